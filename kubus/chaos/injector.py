@@ -50,7 +50,7 @@ class FaultInjector:
         """
         match fault:
             case Kill(actor):
-                prove(f"{actor} exited (pid {await self._processes.end(actor)})")
+                prove(f"{actor} exited (pid {await self._processes.kill_and_wait(actor)})")
             case Stop(actor, for_s):
                 async with self._processes.paused(actor) as pid:
                     prove(f"{actor} is paused (pid {pid})")
@@ -59,21 +59,21 @@ class FaultInjector:
                 await self._crash_at_failpoint(fault, prove)
             case WrongClock(actor, shift_s, for_s):
                 try:
-                    await self._processes.ask(actor, ClockRequest(shift_s), SIGNAL_EFFECT_TIMEOUT_S)
+                    await self._processes.request(actor, ClockRequest(shift_s), SIGNAL_EFFECT_TIMEOUT_S)
                     prove(f"{actor} applied the clock shift")
                     await asyncio.sleep(for_s)
                 finally:
                     # the actor has exited, and its replacement has the correct time
                     with contextlib.suppress(BusError):
-                        await self._processes.ask(actor, ClockRequest(0.0), REVERT_TIMEOUT_S)
+                        await self._processes.request(actor, ClockRequest(0.0), REVERT_TIMEOUT_S)
             case DiskFull():
                 await self._fill_disk(fault, prove)
             case Cut() | Slow():
                 await self._disrupt_link(fault, prove)
             case ContainerdDown(node, for_s):
                 actor = f"containerd@{node}"
-                prove(f"{actor} exited (pid {await self._processes.end(actor)})")
-                await self._processes.keep_away(actor, for_s)
+                prove(f"{actor} exited (pid {await self._processes.kill_and_wait(actor)})")
+                await self._processes.keep_down(actor, for_s)
             case NodeDown():
                 await self._simulate_power_loss(fault, prove)
 
@@ -86,7 +86,7 @@ class FaultInjector:
         deadline = _now() + FAILPOINT_HIT_TIMEOUT_S
         try:
             while _now() < deadline:
-                for actor in self._ended(asked):
+                for actor in self._exited_actors(asked):
                     if not self._processes.is_killed(actor, asked.pop(actor)[0]):
                         prove(f"{actor} crashed at the failpoint")
                         return
@@ -101,17 +101,17 @@ class FaultInjector:
     async def _disarm_failpoint(self, actor: str, name: str) -> None:
         """Disarm a failpoint. This includes crashed actors, because a replacement may have received the request."""
         with contextlib.suppress(BusError):  # an actor that is not running is not armed
-            await self._processes.ask(actor, FailpointRequest(name, "off"), REVERT_TIMEOUT_S)
+            await self._processes.request(actor, FailpointRequest(name, "off"), REVERT_TIMEOUT_S)
 
-    def _ended(self, asked: dict[str, tuple[int, int]]) -> list[str]:
-        return [actor for actor, (pid, started) in asked.items() if self._processes.has_ended(pid, started)]
+    def _exited_actors(self, asked: dict[str, tuple[int, int]]) -> list[str]:
+        return [actor for actor, (pid, started) in asked.items() if self._processes.has_exited(pid, started)]
 
     async def _arm_failpoint(self, point: Failpoint, asked: dict[str, tuple[int, int]], armed: set[str]) -> None:
         for actor, pid in (await self._processes.pids()).items():
             if role_of(actor) == point.role and pid and actor not in armed:
                 asked.setdefault(actor, (pid, self._processes.start_time(pid)))
                 with contextlib.suppress(BusError):  # the actor is restarting or paused; retry in the next round
-                    await self._processes.ask(
+                    await self._processes.request(
                         actor, FailpointRequest(point.name, "crash", point.skip), REQUEST_TIMEOUT_S
                     )
                     armed.add(actor)
@@ -129,14 +129,14 @@ class FaultInjector:
                 await asyncio.sleep(left_s if alarm else min(POLL_INTERVAL_S, left_s))
         finally:
             with contextlib.suppress(BusError):
-                await self._processes.ask(fault.actor, DiskFullRequest(0.0), REVERT_TIMEOUT_S, "work")
+                await self._processes.request(fault.actor, DiskFullRequest(0.0), REVERT_TIMEOUT_S, "work")
         if not alarm:
             raise NoEffectError(f"{fault.actor} did not write while its disk was full")
 
     async def _trigger_nospace_alarm(self, actor: str, for_s: float) -> str:
         """Start the full-disk fault, and return the actor's NOSPACE alarm if it has raised one."""
-        await self._processes.ask(actor, DiskFullRequest(for_s), REQUEST_TIMEOUT_S, "work")
-        found = (await self._processes.ask(actor, InspectRequest(), REQUEST_TIMEOUT_S)).state
+        await self._processes.request(actor, DiskFullRequest(for_s), REQUEST_TIMEOUT_S, "work")
+        found = (await self._processes.request(actor, InspectRequest(), REQUEST_TIMEOUT_S)).state
         return next((alarm for alarm in found.get("alarms", ()) if alarm.startswith("NOSPACE")), "")
 
     async def _disrupt_link(self, fault: Cut | Slow, prove: EvidenceCallback) -> None:
@@ -159,8 +159,8 @@ class FaultInjector:
         unplugged = links.link_changes_for_fault(Cut(fault.node, "both", fault.for_s), self._networks, self._outside)
         async with links.apply_link_changes(unplugged), asyncio.TaskGroup() as away:
             for actor in actors:
-                await self._processes.end(actor)
-                away.create_task(self._processes.keep_away(actor, fault.for_s))
+                await self._processes.kill_and_wait(actor)
+                away.create_task(self._processes.keep_down(actor, fault.for_s))
             pods = kill_pod_processes(self._networks.data_dir, fault.node)
             prove(f"killed {len(actors)} actors and {pods} Pod processes")
 

@@ -55,12 +55,12 @@ class Targets(msgspec.Struct, frozen=True):
     nodes: tuple[str, ...] = ()  # nodes with `own_network`
 
     @property
-    def speaking(self) -> list[str]:
+    def bus_actors(self) -> list[str]:
         """The actors that accept bus requests, which excludes containerd."""
         return [actor for actor in self.actors if role_of(actor) in self.failpoints]
 
     @property
-    def storing(self) -> list[str]:
+    def state_actors(self) -> list[str]:
         return [actor for actor in self.actors if role_of(actor) == "state"]
 
 
@@ -130,9 +130,11 @@ def _candidate_targets(word: str, targets: Targets) -> Sequence[str]:
     """Return the possible targets for a kind of fault. Raises InvalidFaultsError if there are none."""
     if word in NODE_FAULT_KINDS and not targets.nodes:
         raise InvalidFaultsError(f"{word}: {NO_ELIGIBLE_NODES_MESSAGE}")
-    if word == "disk-full" and not targets.storing:
+    if word == "disk-full" and not targets.state_actors:
         raise InvalidFaultsError(f"{word}: no state actor runs on this machine")
-    among = {"clock": targets.speaking, "disk-full": targets.storing} | dict.fromkeys(NODE_FAULT_KINDS, targets.nodes)
+    among = {"clock": targets.bus_actors, "disk-full": targets.state_actors} | dict.fromkeys(
+        NODE_FAULT_KINDS, targets.nodes
+    )
     return among.get(word, targets.actors)
 
 

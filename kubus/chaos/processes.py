@@ -44,30 +44,32 @@ class ActorProcesses:
 
     async def pids(self) -> dict[str, int]:
         """Return the PID of each local actor, or 0 if it is not running."""
-        return {actor.name: actor.pid for actor in await self._rows()}
+        return {actor.name: actor.pid for actor in await self._fetch_actor_statuses()}
 
-    async def renew(self) -> None:
+    async def restart_all(self) -> None:
         """Restart all actors in order, in case an earlier run left one stuck. Raises NoEffectError or BusError."""
-        rows = await self._rows()
+        rows = await self._fetch_actor_statuses()
         for name in actors_in_restart_order(rows, list(dict.fromkeys(row.node for row in rows))):
             before, deadline = (await self.pids())[name], _now() + DEADLINE_S
-            await self.ask(messages.SUPERVISOR_NAME, RestartRequest(name), SIGNAL_EFFECT_TIMEOUT_S)
-            while not any(row.name == name and _has_restarted(row, before) for row in await self._rows()):
+            await self.request(messages.SUPERVISOR_NAME, RestartRequest(name), SIGNAL_EFFECT_TIMEOUT_S)
+            while not any(
+                row.name == name and _has_restarted(row, before) for row in await self._fetch_actor_statuses()
+            ):
                 if _now() > deadline:
                     raise NoEffectError(f"{name} did not become ready after a restart")
                 await asyncio.sleep(POLL_INTERVAL_S)
 
-    async def _rows(self) -> list[ChildStatus]:
-        status: messages.Status = await self.ask(
+    async def _fetch_actor_statuses(self) -> list[ChildStatus]:
+        status: messages.Status = await self.request(
             messages.SUPERVISOR_NAME, StatusRequest(memory=False), SIGNAL_EFFECT_TIMEOUT_S
         )
         return status.actors
 
-    async def ask(self, name: str, request: Request, timeout_s: float, socket: str = "control") -> Any:
+    async def request(self, name: str, request: Request, timeout_s: float, socket: str = "control") -> Any:
         """Send a request to one of an actor's sockets. Raises BusError."""
         return await self._client.request(ipc_endpoint(self._run_dir, name, socket), request, timeout_s=timeout_s)
 
-    def has_ended(self, pid: int, started: int) -> bool:
+    def has_exited(self, pid: int, started: int) -> bool:
         return self._system.start_time(pid) != started
 
     def start_time(self, pid: int) -> int:
@@ -77,7 +79,7 @@ class ActorProcesses:
         """Return whether this run killed the process."""
         return pid in self._killed or actor in self._targets
 
-    async def end(self, actor: str) -> int:
+    async def kill_and_wait(self, actor: str) -> int:
         """Kill an actor and return its PID once it has exited. Raises NoEffectError or BusError."""
         self._targets.add(actor)
         try:
@@ -100,14 +102,14 @@ class ActorProcesses:
         try:
             self._system.kill(pid, started, signal.SIGSTOP)
             while not self._system.is_stopped(pid):
-                if _now() > deadline or self.has_ended(pid, started):
+                if _now() > deadline or self.has_exited(pid, started):
                     raise NoEffectError(f"{actor} did not pause after SIGSTOP")
                 await asyncio.sleep(POLL_INTERVAL_S)
             yield pid
         finally:
             self._system.kill(pid, started, signal.SIGCONT)
 
-    async def keep_away(self, actor: str, for_s: float) -> None:
+    async def keep_down(self, actor: str, for_s: float) -> None:
         """Keep a killed actor down for `for_s` by pausing each process that the supervisor starts for it."""
         with contextlib.suppress(TimeoutError):  # the duration is over
             async with asyncio.timeout(for_s):
@@ -122,7 +124,11 @@ class ActorProcesses:
         while True:
             try:
                 return int(
-                    (await self.ask(messages.SUPERVISOR_NAME, KillRequest(actor, number), SIGNAL_EFFECT_TIMEOUT_S)).pid
+                    (
+                        await self.request(
+                            messages.SUPERVISOR_NAME, KillRequest(actor, number), SIGNAL_EFFECT_TIMEOUT_S
+                        )
+                    ).pid
                 )
             except BusError as error:
                 if getattr(error, "kind", "") != NOT_RUNNING or _now() > deadline:

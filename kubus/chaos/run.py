@@ -84,7 +84,7 @@ async def record_lifecycle_events(site: LocalClusterLayout, recorder: TimelineRe
         async for hint in subscriber:
             if hint.body is not None:
                 words = hint.body["name"], hint.body["what"], hint.body["detail"]
-                recorder.note(ACTOR_EVENT, " ".join(filter(None, words)))
+                recorder.record_event(ACTOR_EVENT, " ".join(filter(None, words)))
     finally:
         subscriber.close()
 
@@ -103,7 +103,7 @@ async def run_chaos(
         ActorProcesses(client, run_dir),
         record_lifecycle_events,
     )
-    work = asyncio.ensure_future(chaos.do(wanted, say))
+    work = asyncio.ensure_future(chaos.plan_and_run(wanted, say))
     end = asyncio.ensure_future(_wait_until_stopped(data_dir))
     try:
         await asyncio.wait((work, end), return_when=asyncio.FIRST_COMPLETED)
@@ -137,14 +137,14 @@ class ChaosRunner:
         self._injector = FaultInjector(processes, site.networks, site.outside)
         self._listen = listen
 
-    async def do(self, wanted: ChaosOptions, say: Callable[[Event], None]) -> Timeline:
+    async def plan_and_run(self, wanted: ChaosOptions, say: Callable[[Event], None]) -> Timeline:
         """Plan and run the faults, and shrink a failed run if requested."""
         found = await self.run(wanted, await self.plan(wanted), say)
         return await self.shrink(wanted, found, say) if wanted.shrink else found
 
     async def plan(self, wanted: ChaosOptions) -> list[Step]:
         """Return the steps generated from the seed, or the given steps. Raises InvalidFaultsError or BusError."""
-        targets = await self._targets()
+        targets = await self._discover_targets()
         if wanted.steps:
             validate_steps(wanted.steps, targets)
             return list(wanted.steps)
@@ -160,16 +160,16 @@ class ChaosRunner:
         recorder = TimelineRecorder(timeline, self._clock.monotonic, say)
         state = BackgroundWorkload(ApiClient(self._client, self._site.apiservers), recorder)
         with _exclusive_run(self._site.run_dir):
-            await state.clear()
+            await state.delete_stale_namespace()
             try:
-                await state.begin()
+                await state.set_up()
                 await _wait_for_first_probe_success(ask)
-                recorder.restart()
+                recorder.reset_clock()
                 await self._run_workload_and_faults(recorder, state, ask)
             finally:
                 if left := await state.remove():
                     timeline.left = left
-                    recorder.note(CLEANUP_FAILED_EVENT, left)
+                    recorder.record_event(CLEANUP_FAILED_EVENT, left)
         timeline.verdict = evaluate_timeline(timeline)
         return timeline
 
@@ -199,21 +199,21 @@ class ChaosRunner:
     ) -> Timeline:
         """Restart all actors, so that earlier runs have no effect, and run a subset of the steps."""
         try:
-            await self._processes.renew()
+            await self._processes.restart_all()
         except NoEffectError as error:
             raise NotSteady(str(error)) from error
         early = shift_steps_earlier(steps, FIRST_FAULT_DELAY_RANGE_S[0])
         duration_s = early[-1].at_s if early else wanted.duration_s
         return await self.run(msgspec.structs.replace(wanted, duration_s=duration_s), early, say)
 
-    async def _targets(self) -> Targets:
+    async def _discover_targets(self) -> Targets:
         actors = tuple(await self._processes.pids())
         failpoints: dict[str, tuple[str, ...]] = {}
         for actor in actors:
             role = role_of(actor)
             if role != NON_ACTOR_ROLE and role not in failpoints:
                 failpoints[role] = tuple(
-                    (await self._processes.ask(actor, FailpointsRequest(), REQUEST_TIMEOUT_S)).names
+                    (await self._processes.request(actor, FailpointsRequest(), REQUEST_TIMEOUT_S)).names
                 )
         networks = self._site.networks
         return Targets(actors, failpoints, tuple(node.node for node in networks.nodes) if networks else ())
@@ -227,13 +227,13 @@ class ChaosRunner:
             watching = [tasks.create_task(self._listen(self._site, recorder))]
             if ask is not None:
                 watching.append(
-                    tasks.create_task(run_probe_loop(ask, lambda: timeline.answers.append(recorder.at_s())))
+                    tasks.create_task(run_probe_loop(ask, lambda: timeline.answers.append(recorder.elapsed_s())))
                 )
-            load = [tasks.create_task(state.write()), tasks.create_task(state.roll_out())]
+            load = [tasks.create_task(state.run_write_loop()), tasks.create_task(state.run_rollout_loop())]
             await self._inject_all(recorder, actors)
             for task in load:
                 task.cancel()
-            await state.settle()
+            await state.collect_final_state()
             timeline.watched_s = await _wait_for_final_probe_success(recorder)
             for task in watching:
                 task.cancel()
@@ -248,17 +248,17 @@ class ChaosRunner:
 
     async def _inject(self, number: int, step: Step, recorder: TimelineRecorder, turns: Sequence[asyncio.Lock]) -> None:
         """Inject a step's fault when it is due and its targets are free, so that each exit has only one cause."""
-        await asyncio.sleep(step.at_s - recorder.at_s())
+        await asyncio.sleep(step.at_s - recorder.elapsed_s())
         async with AsyncExitStack() as taken:
             for turn in turns:
                 await taken.enter_async_context(turn)
-            recorder.note(STRUCK, str(step.fault), number)
+            recorder.record_event(STRUCK, str(step.fault), number)
             try:
-                await self._injector.inject(step.fault, lambda proof: recorder.note(PROVED, proof, number))
+                await self._injector.inject(step.fault, lambda proof: recorder.record_event(PROVED, proof, number))
             except (NoEffectError, BusError, CommandError) as error:
-                recorder.note(UNPROVED, str(error).partition("\n")[0], number)
+                recorder.record_event(UNPROVED, str(error).partition("\n")[0], number)
             finally:
-                recorder.note(UNDONE, str(step.fault), number)
+                recorder.record_event(UNDONE, str(step.fault), number)
 
 
 def _has_failed(timeline: Timeline) -> bool:
@@ -280,9 +280,9 @@ async def _wait_for_first_probe_success(ask: Probe | None) -> None:
 
 async def _wait_for_final_probe_success(recorder: TimelineRecorder) -> float:
     """Wait until the probe succeeds once more or exceeds its allowed gap, and return the time."""
-    timeline, rest_s = recorder.timeline, recorder.at_s()
+    timeline, rest_s = recorder.timeline, recorder.elapsed_s()
     while True:
-        now_s = recorder.at_s()
+        now_s = recorder.elapsed_s()
         last_s = timeline.answers[-1] if timeline.answers else 0.0
         if not timeline.probe or last_s >= rest_s or now_s - last_s > timeline.gap_s:
             return now_s

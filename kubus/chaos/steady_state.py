@@ -36,7 +36,7 @@ class BackgroundWorkload:
         self._recorder = recorder
         self._timeline = recorder.timeline
 
-    async def clear(self) -> None:
+    async def delete_stale_namespace(self) -> None:
         """Delete the namespace left by a killed run. Raises NotSteady, also if `kubus chaos` did not create it."""
         path = path_of("namespaces", name=NAMESPACE)
         try:
@@ -52,7 +52,7 @@ class BackgroundWorkload:
         if left := await self.remove():
             raise NotSteady(left)
 
-    async def begin(self) -> None:
+    async def set_up(self) -> None:
         """Create the namespace and wait for the first rollout to converge. Raises NotSteady."""
         try:
             async with asyncio.timeout(FIRST_ROLLOUT_TIMEOUT_S):
@@ -63,7 +63,7 @@ class BackgroundWorkload:
         if behind := await self._wait_for_rollout(FIRST_ROLLOUT_TIMEOUT_S):
             raise NotSteady(f"the test Deployment did not roll out within {FIRST_ROLLOUT_TIMEOUT_S:g} s: {behind}")
 
-    async def write(self) -> None:
+    async def run_write_loop(self) -> None:
         """Create ConfigMaps until canceled."""
         number = 0
         while True:
@@ -73,13 +73,13 @@ class BackgroundWorkload:
             number += 1
             await asyncio.sleep(WRITE_INTERVAL_S)
 
-    async def roll_out(self) -> None:
+    async def run_rollout_loop(self) -> None:
         """Begin a rollout every few seconds, until cancelled."""
         while True:
             await self._begin_rollout()
             await asyncio.sleep(ROLLOUT_INTERVAL_S)
 
-    async def settle(self) -> None:
+    async def collect_final_state(self) -> None:
         """After all faults, run a final rollout and record which ConfigMaps exist."""
         try:
             async with asyncio.timeout(FINAL_ROLLOUT_TIMEOUT_S):
@@ -118,7 +118,7 @@ class BackgroundWorkload:
         path = path_of("deployments.apps", NAMESPACE, "rollout")
         await self._retry("PATCH", path, {"spec": {"template": template}}, "application/merge-patch+json")
         self._timeline.rollouts = number
-        self._recorder.note("rollout", f"rollout {number} started")
+        self._recorder.record_event("rollout", f"rollout {number} started")
 
     async def _wait_for_rollout(self, limit_s: float) -> str:
         """Wait for the Deployment's rollout. Return the reason on timeout, or else an empty string."""

@@ -29,14 +29,14 @@ class TimelineRecorder:
         self._say = say
         self._began = now()
 
-    def restart(self) -> None:
+    def reset_clock(self) -> None:
         """Reset the run's clock to zero, to exclude the preparation."""
         self._began = self._now()
 
-    def at_s(self) -> float:
+    def elapsed_s(self) -> float:
         return round(self._now() - self._began, 3)
 
-    def note(self, what: str, text: str, step: int = -1) -> None:
-        event = Event(self.at_s(), what, text, step)
+    def record_event(self, what: str, text: str, step: int = -1) -> None:
+        event = Event(self.elapsed_s(), what, text, step)
         self.timeline.events.append(event)
         self._say(event)

@@ -27,16 +27,16 @@ class ActionHandler:
         self._collector = collector
         self._cuts = cuts
 
-    async def do(self, asked: dict[str, Any]) -> dict[str, Any]:
+    async def perform_action(self, asked: dict[str, Any]) -> dict[str, Any]:
         """Perform the action `{"do": ACTION, "of": NAME}`, and return the response for the browser."""
         what, name = asked.get("do"), asked.get("of")
         if not isinstance(name, str):
             return {"fault": "the request does not specify an actor, node or Pod"}
         if what == "way":
-            return {"way": self._collector.way_of(name), "of": name}
+            return {"way": self._collector.pod_lifecycle(name), "of": name}
         try:
             if what in PARTITION_ACTION_MESSAGES:
-                await (self._cuts.cut(name) if what == "cut" else self._cuts.join(name))
+                await (self._cuts.partition(name) if what == "cut" else self._cuts.reconnect(name))
                 return {"said": f"{name} {PARTITION_ACTION_MESSAGES[what]}"}
             if what not in ACTOR_ACTION_MESSAGES:
                 return {"fault": f"unknown action {what!r}"}

@@ -61,7 +61,7 @@ class Collector:
             tasks.create_task(self._watch_actor_lifecycle())
             tasks.create_task(self._poll_status_loop())
 
-    def way_of(self, pod: str) -> list[dict[str, Any]]:
+    def pod_lifecycle(self, pod: str) -> list[dict[str, Any]]:
         """Return the lifecycle steps of a Pod that were observed since the dashboard started."""
         return self._lifecycles.get(pod, [])
 
@@ -87,7 +87,7 @@ class Collector:
         for gone in self._actors - names:
             self._board.put("actor", gone, None)
         if names != self._actors:
-            self._cuts.show()
+            self._cuts.update_rows()
         self._actors = names
         self._board.put("cluster", "", {"fault": "", "data_dir": answer.supervisor.data_dir})
         speaking = [each.name for each in answer.actors if each.health == "serving" and each.role != NON_ACTOR_ROLE]
@@ -111,7 +111,7 @@ class Collector:
         try:
             async for hint in subscriber:
                 if hint.body is not None:
-                    self._events.tell(hint.body["name"], hint.body["what"], hint.body["detail"])
+                    self._events.add_event(hint.body["name"], hint.body["what"], hint.body["detail"])
         finally:
             subscriber.close()
 
@@ -121,9 +121,9 @@ class Collector:
         if old is None or not row or rows.node_row(old)["ready"] == row["ready"]:
             return
         if row["ready"]:
-            self._events.tell(f"node {key}", "ready")
+            self._events.add_event(f"node {key}", "ready")
         else:
-            self._events.tell(f"node {key}", "not ready", f"{len(self._pods.by_index('node', key))} Pods affected")
+            self._events.add_event(f"node {key}", "not ready", f"{len(self._pods.by_index('node', key))} Pods affected")
 
     def _on_pod(self, key: str, old: rows.Object | None, new: rows.Object | None) -> None:
         if self._pods.has_synced:  # skip the Pods of the initial list

@@ -27,7 +27,7 @@ class NetworkPartitions:
         self._partitions: dict[str, AsyncExitStack] = {}
         self._lock = asyncio.Lock()
 
-    def show(self) -> None:
+    def update_rows(self) -> None:
         """Update the board with the nodes that can be partitioned, and whether they are."""
         nodes = partitionable_node_names(self._site())
         for node in nodes:
@@ -35,7 +35,7 @@ class NetworkPartitions:
         for gone in set(self._board.keys("cable")).difference(nodes):
             self._board.put("cable", gone, None)
 
-    async def cut(self, node: str) -> None:
+    async def partition(self, node: str) -> None:
         """Drop all packets to and from a node. Raises NodeNotPartitionableError or CommandError."""
         async with self._lock:
             if node in self._partitions:
@@ -47,10 +47,10 @@ class NetworkPartitions:
             changes = links.link_changes_for_fault(Cut(node, "both", math.inf), site.networks, site.outside)
             await held.enter_async_context(links.apply_link_changes(changes))
             self._partitions[node] = held
-            self._events.tell(f"link of {node}", "disconnected")
-            self.show()
+            self._events.add_event(f"link of {node}", "disconnected")
+            self.update_rows()
 
-    async def join(self, node: str) -> None:
+    async def reconnect(self, node: str) -> None:
         """Remove a node's partition. Raises CommandError if another program has already removed it."""
         async with self._lock:
             if (held := self._partitions.pop(node, None)) is None:
@@ -61,13 +61,13 @@ class NetworkPartitions:
                 if node in partitionable_node_names(self._site()):  # otherwise the node and its link were deleted
                     raise
             finally:
-                self._events.tell(f"link of {node}", "connected")
-                self.show()
+                self._events.add_event(f"link of {node}", "connected")
+                self.update_rows()
 
     async def close(self) -> None:
         """Remove all partitions. Raises CommandError."""
         for node in list(self._partitions):
-            await self.join(node)
+            await self.reconnect(node)
 
 
 def partitionable_node_names(site: LocalClusterLayout | None) -> list[str]:

@@ -80,10 +80,10 @@ class DashboardServer:
 
     async def run(self) -> None:
         """Serve until cancelled."""
-        origins: Any = [f"http://{host}" for host in self._hosts()]
+        origins: Any = [f"http://{host}" for host in self._allowed_hosts()]
         limited: Any = partial(_LimitedConnection, self._unauthenticated)
         async with serve(
-            self._view,
+            self._handle_websocket,
             sock=self._socket,
             process_request=self._handle_request,
             origins=origins,
@@ -92,12 +92,12 @@ class DashboardServer:
         ) as server:
             await server.serve_forever()
 
-    def _hosts(self) -> tuple[str, ...]:
+    def _allowed_hosts(self) -> tuple[str, ...]:
         return f"{HOST}:{self._port}", f"localhost:{self._port}"
 
     def _handle_request(self, connection: ServerConnection, request: Request) -> Response | None:
         """Respond to an HTTP request, or return None to accept a WebSocket."""
-        if request.headers.get("Host") not in self._hosts():
+        if request.headers.get("Host") not in self._allowed_hosts():
             return _response(HTTPStatus.FORBIDDEN, b"The Host header does not match the dashboard's address.\n")
         url = urlsplit(request.path)
         name = url.path.removeprefix("/") or "index.html"
@@ -116,7 +116,7 @@ class DashboardServer:
         given = parse_qs(query).get("token", [""])[0]
         return hmac.compare_digest(given.encode(), self._secret.encode())
 
-    async def _view(self, viewer: ServerConnection) -> None:
+    async def _handle_websocket(self, viewer: ServerConnection) -> None:
         self._unauthenticated.discard(viewer)
         telling = asyncio.ensure_future(self._send_updates(viewer))
         try:
@@ -138,8 +138,8 @@ class DashboardServer:
     async def _send_updates(self, viewer: ServerConnection) -> None:
         seen = 0
         while True:
-            await self._board.changed(seen)
-            news = self._board.since(seen)
+            await self._board.wait_for_change(seen)
+            news = self._board.changes_since(seen)
             seen = news["number"]
             await viewer.send(msgspec.json.encode(news).decode())
             await asyncio.sleep(MIN_UPDATE_INTERVAL_S)

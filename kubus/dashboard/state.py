@@ -40,7 +40,7 @@ class DashboardState:
     def keys(self, kind: str) -> list[str]:
         return [key for (of_kind, key), (_, row) in self._rows.items() if of_kind == kind and row is not None]
 
-    def since(self, number: int) -> dict[str, Any]:
+    def changes_since(self, number: int) -> dict[str, Any]:
         """Return the changes after sequence number `number`. If `whole` is true, the rows replace all earlier ones."""
         whole = number < self._forgotten or number == 0
         rows: dict[str, dict[str, Row | None]] = {}
@@ -51,7 +51,7 @@ class DashboardState:
                 rows.setdefault(kind, {})[key] = row
         return {"whole": whole, "number": self.number, "rows": rows}
 
-    async def changed(self, number: int) -> None:
+    async def wait_for_change(self, number: int) -> None:
         """Wait for a change after sequence number `number`."""
         while self.number <= number:
             self._changed.clear()
@@ -77,7 +77,7 @@ class OutageTracker:
     def __init__(self) -> None:
         self._since: dict[str, float] = {}
 
-    def hear(self, name: str, what: str, now: float) -> float | None:
+    def record_state(self, name: str, what: str, now: float) -> float | None:
         """Record a state change. Return the outage's duration in seconds if `name` has just recovered."""
         if what in OUTAGE_STATES:
             self._since.setdefault(name, now)
@@ -92,9 +92,9 @@ class EventLog:
         self._outages = OutageTracker()
         self._count = 0
 
-    def tell(self, name: str, what: str, detail: str = "") -> None:
+    def add_event(self, name: str, what: str, detail: str = "") -> None:
         """Add an event for an actor, node or link. A recovery event includes the duration of the outage."""
-        away_s = self._outages.hear(name, what, time.monotonic())
+        away_s = self._outages.record_state(name, what, time.monotonic())
         self._count += 1
         event = {"at": time.time(), "name": name, "what": what, "detail": detail, "away_s": away_s}
         self._board.put("event", str(self._count), event)

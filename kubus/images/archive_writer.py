@@ -26,7 +26,7 @@ INDEX_FILES = {"index.json", "manifest.json", "oci-layout"}
 def commit_pending_layer(image: Image, place: Path) -> None:
     """Turn the files that were added since the last layer into a new layer, which is stored in `place`."""
     path = place / f"{secrets.token_hex(8)}.layer"
-    added = list(image.files.added())
+    added = list(image.files.pending_entries())
     extracted = unpack((entry.content for _, entry in added if isinstance(entry.content, LayerFileRef)), place)
     first_names: dict[Entry, str] = {}
     indexes: dict[str, int] = {}
@@ -44,7 +44,7 @@ def commit_pending_layer(image: Image, place: Path) -> None:
         temporary.unlink()
     layer = replace(layer_from_tar(path), is_copied=True)
     image.add(layer)
-    image.files.settle(layer, indexes)
+    image.files.mark_committed(layer, indexes)
 
 
 def layer_from_tar(path: Path) -> Layer:
@@ -70,7 +70,7 @@ def save(output: Path, name: str, image: Image, epoch: int | None = None) -> str
         for path, small in files.items():
             _add_tar_entry(archive, path, Entry(tarfile.REGTYPE, small.mode), small.content)
         for layer in {layer.blob.path: layer for layer in layers}.values():
-            with layer.opened() as content:
+            with layer.open_file() as content:
                 archive.addfile(
                     _build_tar_header(layer.blob.path, Entry(tarfile.REGTYPE, 0o644), layer.blob.size), content
                 )

@@ -141,8 +141,8 @@ class Builder:
 
     def build(self) -> Image:
         """Build the target stage and its dependencies, and return the target image. Raises BuildError on failure."""
-        for stage in self.plan.needed():
-            built = self._stage(stage)
+        for stage in self.plan.required_stages():
+            built = self._get_stage_image(stage)
         for name in self.plan.unused_arguments(self._all_triggers):
             self.warn(f"the build argument {name} has no effect, because no ARG declares it")
         return built
@@ -150,7 +150,7 @@ class Builder:
     def warn(self, message: str) -> None:
         self.machine.say(os.fsencode(f"warning: {message}\n"))
 
-    def _stage(self, stage: Stage) -> Image:
+    def _get_stage_image(self, stage: Stage) -> Image:
         """Return a stage's image, building it on demand. An ONBUILD trigger can refer to a stage that was not
         planned.
         """
@@ -159,21 +159,21 @@ class Builder:
         return self._stages[stage.number]
 
     def _build_stage(self, stage: Stage) -> Image:
-        base = self.plan.base_of(stage)
-        with self.plan.at(stage.base):
-            image = (self._stage(base) if isinstance(base, Stage) else self._image(base)).copy()
+        base = self.plan.resolve_base(stage)
+        with self.plan.error_location(stage.base):
+            image = (self._get_stage_image(base) if isinstance(base, Stage) else self._load_base_image(base)).copy()
         before = len(image.layers)
         steps = StageExecutor(self.plan, image, self.context, self.place, _StageServices(self, stage, image))
-        steps.do([*self._pop_onbuild_triggers(stage, steps.settings), *stage.steps])
+        steps.execute([*self._pop_onbuild_triggers(stage, steps.settings), *stage.steps])
         image.config["config"] = steps.settings
-        if image.files.is_changed() or len(image.layers) == before:
-            with self.plan.at(stage.base):
+        if image.files.has_pending_entries() or len(image.layers) == before:
+            with self.plan.error_location(stage.base):
                 commit_pending_layer(image, self.place)
         return image
 
     def _pop_onbuild_triggers(self, stage: Stage, settings: dict[str, Any]) -> list[DockerfileInstruction]:
         """Remove and return the base image's ONBUILD triggers, so that later images do not inherit them."""
-        with self.plan.at(stage.base):
+        with self.plan.error_location(stage.base):
             found = [
                 parse_trigger(text, stage.base.start_line) for text in settings.pop(ONBUILD_CONFIG_KEY, None) or ()
             ]
@@ -182,12 +182,12 @@ class Builder:
         self._all_triggers += found
         return found
 
-    def files_of(self, name: str, user: Stage) -> ImageSource:
+    def resolve_from_source(self, name: str, user: Stage) -> ImageSource:
         """Return the files of a `--from` source, which is an image or a stage before the stage `user`."""
         stage = resolve_from_stage(self.plan.stages, name, user)
-        return ImageSource((self._stage(stage) if stage else self._image(name)).files, name)
+        return ImageSource((self._get_stage_image(stage) if stage else self._load_base_image(name)).files, name)
 
-    def _image(self, reference: str) -> Image:
+    def _load_base_image(self, reference: str) -> Image:
         if reference not in self._images:
             if not is_valid_reference(reference):
                 raise BuildError(f"{reference}: invalid reference format")
@@ -204,8 +204,8 @@ class _StageServices:
     def __init__(self, builder: Builder, stage: Stage, image: Image) -> None:
         self._builder, self._stage, self._image = builder, stage, image
 
-    def origin(self, name: str) -> ImageSource:
-        return self._builder.files_of(name, self._stage)
+    def from_source(self, name: str) -> ImageSource:
+        return self._builder.resolve_from_source(name, self._stage)
 
     def download(self, address: str, digest: str) -> Path:
         path = self._builder.place / secrets.token_hex(8)
@@ -215,7 +215,7 @@ class _StageServices:
     def run(self, command: Command) -> None:
         """Commit pending copied files as a layer, then add a layer with the changes of the command."""
         image, place = self._image, self._builder.place
-        if image.files.is_changed():
+        if image.files.has_pending_entries():
             commit_pending_layer(image, place)
         if not image.layers:
             raise BuildError(f"cannot run {command.words[0]}: the image is empty")
@@ -228,7 +228,7 @@ class _StageServices:
         else:
             self._builder.machine.say(f"{command.line}\nusing the cached layer\n".encode())
         image.add(layer, f"RUN {' '.join(command.words)}")
-        image.files.read(layer)
+        image.files.apply_layer(layer)
 
     def warn(self, message: str) -> None:
         self._builder.warn(message)
@@ -245,13 +245,13 @@ class _StageServices:
         if mount.kind != BIND:
             return mount
         builder, image = self._builder, images.scratch_image()
-        origin = self.origin(mount.says["from"]) if mount.says.get("from") else builder.context
+        origin = self.from_source(mount.says["from"]) if mount.says.get("from") else builder.context
         source = mount.says.get("source") or "/"
         matches = origin.find(source)
         if [name for name, _ in matches] not in ([normalize_member_path(source)], ["."]):
             raise BuildError(f'--mount: the source "{source}" was not found; wildcards are not supported')
         copying = CopyExecutor(image.files, builder.context, builder.place, builder.plan.mtime, builder.warn)
-        copying.do(CopyInstruction([source], f"/{BIND_SOURCE_NAME}", into=False, origin=origin))
+        copying.execute(CopyInstruction([source], f"/{BIND_SOURCE_NAME}", into=False, origin=origin))
         if normalize_member_path(source):  # unlike COPY, a mount shows the source directory's own mode and owner
             image.files.add(BIND_SOURCE_NAME, origin.entry(matches[0][1]))
         commit_pending_layer(image, builder.place)

@@ -42,7 +42,7 @@ class LocalBuildHost:
 
     def download(self, address: str, path: Path, digest: str) -> None:
         """Download a URL from within the node's network namespace, which RUN also uses."""
-        self._running.enter()
+        self._running.enter_node_namespace()
         self.say(f"downloading {address}\n".encode())
         download(address, path, digest)
 
@@ -57,7 +57,7 @@ def build(folder: Path, name: str, plan: Dockerfile, place: Path, machine: Build
     if not is_valid_reference(name) or "@" in name:
         raise BuildError(f"{name}: invalid reference format")
     archive, image = place / "image.tar", Builder(folder, plan, place, machine, cache).build()
-    return archive, save(archive, full_name_of(name), image, plan.epoch())
+    return archive, save(archive, full_name_of(name), image, plan.source_date_epoch())
 
 
 def build_image(

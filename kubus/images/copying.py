@@ -60,7 +60,7 @@ class CopyExecutor:
         self._instruction = 0
         self._times_copied = Counter[str]()
 
-    def do(self, copy: CopyInstruction) -> None:
+    def execute(self, copy: CopyInstruction) -> None:
         """Execute one COPY or ADD. Raises BuildError, ArchiveError or OSError on failure."""
         self._instruction += 1
         self._times_copied.clear()
@@ -92,7 +92,9 @@ class CopyExecutor:
     def _create_directories(self, copy: CopyInstruction, path: str) -> bool:
         """Create missing directories and return whether any was missing. As in BuildKit, only an octal mode applies."""
         mode = Entry().mode if copy.mode.octal is None else copy.mode.octal
-        created = self._files.make_folders(path, Entry(tarfile.DIRTYPE, mode, *copy.owner or (0, 0), mtime=self._mtime))
+        created = self._files.make_directories(
+            path, Entry(tarfile.DIRTYPE, mode, *copy.owner or (0, 0), mtime=self._mtime)
+        )
         if created and mode >> 2 & ~mode & 0o111:  # readable, but not searchable
             advice = "create it first, or use a symbolic mode such as u=rwX,go=rX"
             self._warn(f"--chmod={mode:o} also applies to the new directory {path}, which blocks access; {advice}")

@@ -152,14 +152,14 @@ class Dockerfile:
         return self.path.name if self.path else ""
 
     @contextmanager
-    def at(self, step: DockerfileInstruction) -> Iterator[None]:
+    def error_location(self, step: DockerfileInstruction) -> Iterator[None]:
         """Add the location of an instruction to the errors that it causes."""
         try:
             yield
         except (BuildError, ArchiveError, OSError) as error:
             raise BuildError(f"{self.name}:{step.start_line}: {error}" if self.name else str(error)) from error
 
-    def expanded(self, text: str, variables: Mapping[str, str], *, is_file: bool = False) -> str:
+    def expand_variables(self, text: str, variables: Mapping[str, str], *, is_file: bool = False) -> str:
         """Expand variables and remove quotes. A here-document keeps its quotes, and always escapes with a backslash."""
         escape = "\\" if is_file else self.escape
         lexer = ShellLex(escape, env=variables, skip_unset_env=False, skip_process_quotes=is_file)
@@ -168,20 +168,20 @@ class Dockerfile:
         except ValueError as error:
             raise BuildError(str(error)) from error
 
-    def argument(self, text: str, variables: Mapping[str, str]) -> tuple[str, str | None]:
+    def resolve_arg(self, text: str, variables: Mapping[str, str]) -> tuple[str, str | None]:
         """Return the name and the value of an ARG. A default is expanded only if it is used."""
         name, has_default, default = text.partition("=")
-        name = self.expanded(name, variables)
+        name = self.expand_variables(name, variables)
         if name in self.given:
             return name, self.given[name]
-        return name, self.expanded(default, variables) if has_default else None
+        return name, self.expand_variables(default, variables) if has_default else None
 
-    def proxies(self) -> dict[str, str]:
+    def proxy_arguments(self) -> dict[str, str]:
         """Return the proxy arguments, which every RUN gets without an ARG, in upper and in lower case."""
         given = sorted((name, value) for name, value in self.given.items() if name.upper() in PROXY_ARGUMENTS)
         return {spelling: value for name, value in given for spelling in (name.upper(), name.lower())}
 
-    def known(self) -> dict[str, str]:
+    def global_arguments(self) -> dict[str, str]:
         """Return the global arguments: the predefined ones, and those declared before the first FROM."""
         architecture = go_architecture(platform.machine())
         native = {"PLATFORM": f"linux/{architecture}", "OS": "linux", "ARCH": architecture}
@@ -190,16 +190,16 @@ class Dockerfile:
         known["TARGETSTAGE"] = self.target or self.stages[-1].name or "default"
         known = {name: self.given.get(name, value) for name, value in known.items()}
         for step in self.arguments:
-            with self.at(step):
+            with self.error_location(step):
                 for word in step.args:
-                    name, value = self.argument(word, known)
+                    name, value = self.resolve_arg(word, known)
                     if value is not None:
                         known[name] = value
         return known
 
-    def epoch(self) -> int | None:
+    def source_date_epoch(self) -> int | None:
         """Return SOURCE_DATE_EPOCH, from `--build-arg` or a global ARG. Raises BuildError."""
-        text = self.given.get(SOURCE_DATE_EPOCH, self.known().get(SOURCE_DATE_EPOCH, ""))
+        text = self.given.get(SOURCE_DATE_EPOCH, self.global_arguments().get(SOURCE_DATE_EPOCH, ""))
         if text and not re.fullmatch("[0-9]{1,11}", text):
             raise BuildError(f"invalid {SOURCE_DATE_EPOCH}: {text!r} is not a number of seconds since 1970")
         return int(text) if text else None
@@ -208,16 +208,16 @@ class Dockerfile:
         """Return the build arguments that have no effect, because no ARG declares them."""
         steps = (*self.arguments, *(step for stage in self.stages for step in stage.steps), *triggers)
         declared = {word.partition("=")[0] for step in steps if step.name == "ARG" for word in step.args}
-        predefined = {*self.known(), *OVERRIDE_ARGUMENTS.values(), SOURCE_DATE_EPOCH}
-        return sorted(self.given.keys() - declared - predefined - self.proxies().keys())
+        predefined = {*self.global_arguments(), *OVERRIDE_ARGUMENTS.values(), SOURCE_DATE_EPOCH}
+        return sorted(self.given.keys() - declared - predefined - self.proxy_arguments().keys())
 
-    def needed(self) -> list[Stage]:
+    def required_stages(self) -> list[Stage]:
         """Return the target stage and the stages that it depends on, in build order. Raises BuildError."""
         wanted = self._target_stage()
         found = {wanted.number: wanted}
         for stage in reversed(self.stages[: wanted.number + 1]):
             if stage.number in found:
-                found |= {source.number: source for source in self._sources(stage)}
+                found |= {source.number: source for source in self._stage_dependencies(stage)}
         return [found[number] for number in sorted(found)]
 
     def _target_stage(self) -> Stage:
@@ -228,23 +228,23 @@ class Dockerfile:
             raise BuildError(f'{self.name}: target stage "{self.target}" could not be found')
         return found
 
-    def _sources(self, stage: Stage) -> Iterator[Stage]:
-        if isinstance(base := self.base_of(stage), Stage):
+    def _stage_dependencies(self, stage: Stage) -> Iterator[Stage]:
+        if isinstance(base := self.resolve_base(stage), Stage):
             yield base
         for step in stage.steps:
-            with self.at(step):
+            with self.error_location(step):
                 found = [resolve_from_stage(self.stages, name, stage) for name in from_references(step)]
             yield from filter(None, found)
 
-    def base_of(self, stage: Stage) -> Stage | str:
+    def resolve_base(self, stage: Stage) -> Stage | str:
         """Return a stage's base, which is an earlier stage or an image reference. Raises BuildError if it is
         invalid.
         """
-        known = self.known()
-        with self.at(stage.base):
+        known = self.global_arguments()
+        with self.error_location(stage.base):
             if (wanted := parse_flags(stage.base).get("platform")) is not None:
-                _check_platform(self.expanded(wanted, known))
-            reference = self.expanded(stage.base.args[0], known)
+                _check_platform(self.expand_variables(wanted, known))
+            reference = self.expand_variables(stage.base.args[0], known)
             before = find_stage_by_name(self.stages[: stage.number], reference)
             if before is None and not is_valid_reference(reference):
                 raise BuildError(f"FROM {reference}: invalid reference format")
@@ -267,8 +267,8 @@ def load_dockerfile(
         raise BuildError(f"{folder} is not a directory")
     path = dockerfile or _find_default_dockerfile(folder)
     plan = _parse_dockerfile(read_text(path) if path else IMPLICIT_DOCKERFILE, path, arguments or {}, target)
-    plan.needed()
-    plan.epoch()
+    plan.required_stages()
+    plan.source_date_epoch()
     return replace(plan, mtime=(path or folder).stat().st_mtime)
 
 
@@ -304,6 +304,6 @@ def _parse_dockerfile(text: str, path: Path | None, given: Mapping[str, str], ta
         path, tuple(steps[:first]), tuple(split_into_stages(steps[first:])), ast.escape_token, given, target
     )
     for step in steps:
-        with plan.at(step):
+        with plan.error_location(step):
             validate_instruction(step)
     return plan

@@ -69,16 +69,16 @@ class FileTree:
         found._root = _copy_tree(self._root)
         return found
 
-    def read(self, layer: Layer) -> None:
+    def apply_layer(self, layer: Layer) -> None:
         """Apply a layer. Its whiteouts affect only the layers below, wherever they are in the archive."""
-        with layer.listed() as reader:
+        with layer.open_tar() as reader:
             members = [
                 (member, _member_content(reader, member, LayerFileRef(layer, index)))
                 for index, member in enumerate(reader)
             ]
         for member, _ in members:
             directory, _, name = normalize_member_path(member.name).rpartition("/")
-            if name.startswith(WHITEOUT) and (parent := self._at(directory.split("/"))) is not None:
+            if name.startswith(WHITEOUT) and (parent := self._find_node(directory.split("/"))) is not None:
                 if name == OPAQUE:
                     parent.children.clear()
                 else:
@@ -115,32 +115,32 @@ class FileTree:
         return "/".join(name for name, _ in trail)
 
     def has(self, path: str) -> bool:
-        return self._at(self.resolve(path).split("/")) is not None
+        return self._find_node(self.resolve(path).split("/")) is not None
 
     def is_folder(self, path: str) -> bool:
-        node = self._at(self.resolve(path).split("/"))
+        node = self._find_node(self.resolve(path).split("/"))
         return node is not None and node.entry.is_directory
 
     def entry(self, path: str) -> Entry:
         """Return an existing entry, without following symbolic links."""
-        node = self._at(path.split("/"))
+        node = self._find_node(path.split("/"))
         assert node is not None, path
         return node.entry
 
     def names(self, folder: str) -> list[str]:
         """Return the sorted names in a directory, or an empty list if it does not exist."""
-        node = self._at(self.resolve(folder).split("/"))
+        node = self._find_node(self.resolve(folder).split("/"))
         return sorted(node.children) if node is not None else []
 
-    def text(self, path: str) -> str:
+    def read_text(self, path: str) -> str:
         """Return the content of a small file, or an empty string if it does not exist."""
-        node = self._at(self.resolve(path).split("/"))
+        node = self._find_node(self.resolve(path).split("/"))
         content = node.entry.content if node is not None else None
         if isinstance(content, LayerFileRef):
             content = content.read()
         return (content.read_bytes() if isinstance(content, Path) else content or b"").decode(errors="replace")
 
-    def make_folders(self, path: str, template: Entry) -> bool:
+    def make_directories(self, path: str, template: Entry) -> bool:
         """Create the missing directories of a path with the metadata of `template`. Return whether any was missing."""
         names = _split_valid_path(self.resolve(path))
         node, created = self._root, False
@@ -161,7 +161,7 @@ class FileTree:
         names = _split_valid_path(f"{self.resolve(directory)}/{name}")
         if len(os.fsencode(entry.target)) > MAX_PATH_BYTES:
             raise BuildError(f"{path}: the target of the symbolic link is longer than {MAX_PATH_BYTES} bytes")
-        before = self._at(names)
+        before = self._find_node(names)
         if before is not None and before.entry.is_directory != entry.is_directory:
             kind = "a directory" if before.entry.is_directory else "not a directory"
             raise BuildError(f"{path} is {kind} in the image, and cannot be replaced")
@@ -172,22 +172,22 @@ class FileTree:
                 node.is_in_layer = True
             _set_child(node, name, entry).is_in_layer = True
 
-    def added(self) -> Iterator[tuple[str, Entry]]:
+    def pending_entries(self) -> Iterator[tuple[str, Entry]]:
         """Yield the entries of the next layer, sorted by name, each directory before its content."""
         yield from ((path, node.entry) for path, node in _iter_pending_nodes("", self._root))
 
-    def is_changed(self) -> bool:
+    def has_pending_entries(self) -> bool:
         """Return whether the next layer has any entry."""
         return any(node.is_in_layer for node in self._root.children.values())
 
-    def settle(self, layer: Layer, indexes: Mapping[str, int]) -> None:
+    def mark_committed(self, layer: Layer, indexes: Mapping[str, int]) -> None:
         """Record that the added entries are now in a layer. `indexes` locates the content of each path in it."""
         for path, node in _iter_pending_nodes("", self._root):
             node.is_in_layer = False
             if node.entry.kind == tarfile.REGTYPE and path not in ACCOUNT_FILES:
                 node.entry = replace(node.entry, content=LayerFileRef(layer, indexes[path]))
 
-    def _at(self, names: Sequence[str]) -> Node | None:
+    def _find_node(self, names: Sequence[str]) -> Node | None:
         node: Node | None = self._root
         for name in filter(None, names):
             node = node.children.get(name) if node is not None else None
@@ -195,7 +195,7 @@ class FileTree:
 
     def _link_target(self, member: tarfile.TarInfo) -> Entry:
         directory, _, name = normalize_member_path(member.linkname).rpartition("/")
-        node = self._at([*self.resolve(directory).split("/"), name])
+        node = self._find_node([*self.resolve(directory).split("/"), name])
         if node is None or node.entry.is_directory:
             raise BuildError(f"the target of the hard link {member.name} in a layer is not an earlier file")
         return node.entry

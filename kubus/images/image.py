@@ -84,7 +84,7 @@ def read_image_archive(path: Path) -> Image:
     except (tarfile.TarError, KeyError, ValueError) as error:
         raise BuildError(f"the base image is invalid: {error}") from error
     for layer in image.layers:
-        image.files.read(layer)
+        image.files.apply_layer(layer)
     return image
 
 

@@ -33,7 +33,7 @@ class Layer:
     is_copied: bool = False  # COPY, ADD or WORKDIR created it in this build
 
     @contextmanager
-    def opened(self) -> Iterator[IO[bytes]]:
+    def open_file(self) -> Iterator[IO[bytes]]:
         if not self.name:
             with self.path.open("rb") as file:
                 yield file
@@ -44,8 +44,8 @@ class Layer:
             yield found
 
     @contextmanager
-    def listed(self) -> Iterator[TarReader]:
-        with self.opened() as file:
+    def open_tar(self) -> Iterator[TarReader]:
+        with self.open_file() as file:
             yield TarReader(file, f"layer {self.blob.digest}", requires_end=False)
 
     @cached_property
@@ -54,7 +54,7 @@ class Layer:
         if not self.is_copied:
             return self.diff_id
         digest = hashlib.sha256()
-        with self.listed() as members:
+        with self.open_tar() as members:
             for member in members:
                 numbers = (member.mode, member.uid, member.gid, member.size, member.devmajor, member.devminor)
                 digest.update(
@@ -74,7 +74,7 @@ class LayerFileRef:
 
     def read(self) -> bytes:
         """Return the content of a small file."""
-        with self.layer.listed() as members:
+        with self.layer.open_tar() as members:
             member = next(member for index, member in enumerate(members) if index == self.index)
             return b"".join(members.chunks(member))
 
@@ -90,7 +90,7 @@ def unpack(files: Iterable[LayerFileRef], directory: Path) -> dict[LayerFileRef,
         wanted.setdefault(file.layer, set()).add(file.index)
     paths: dict[LayerFileRef, Path] = {}
     for layer, indexes in wanted.items():
-        with layer.listed() as members:
+        with layer.open_tar() as members:
             for index, member in zip(range(max(indexes) + 1), members, strict=False):
                 if index in indexes:
                     paths[LayerFileRef(layer, index)] = extract(members, member, directory)

@@ -114,7 +114,7 @@ def _find_account_record(database: str, name: str, files: FileTree) -> list[str]
 
 
 def _read_account_records(database: str, files: FileTree) -> list[list[str]]:
-    lines = (line.split(":") for line in files.text(f"etc/{database}").splitlines())
+    lines = (line.split(":") for line in files.read_text(f"etc/{database}").splitlines())
     return [line for line in lines if len(line) > 3 and _is_numeric_id(line[2])]
 
 

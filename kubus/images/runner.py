@@ -69,16 +69,16 @@ class CommandRunner:
             stale_builds.remove_cgroups(self._node.cgroup)  # the runtime removes them, unless it was killed
             self._runner.run(self._snapshots.close())
 
-    def enter(self) -> ContainerdPaths:
+    def enter_node_namespace(self) -> ContainerdPaths:
         """Enter the node's network namespace on the first call, and return the node's containerd paths."""
-        return self._node or self._runner.run(self._begin())
+        return self._node or self._runner.run(self._set_up())
 
     def run(self, wanted: Command, layers: Sequence[Layer]) -> tuple[Path, list[str]]:
         """Run a command on top of `layers`. Return its diff as a tar file, and its mount points.
 
         Raises BuildError or RuntimeFault on failure.
         """
-        node = self.enter()
+        node = self.enter_node_namespace()
         self._say(f"{wanted.line}\n".encode())
         with (
             prepare_mounts(wanted.mounts, node.builds_dir / "mounts", self._place) as mounts,
@@ -86,9 +86,9 @@ class CommandRunner:
         ):
             files, variables = provide_secrets(wanted.mounts, self._secrets, bundle)
             wanted = replace(wanted, environment=wanted.environment | variables)
-            return self._runner.run(self._run(node, bundle, wanted, layers, [*files, *mounts]))
+            return self._runner.run(self._run_in_snapshot(node, bundle, wanted, layers, [*files, *mounts]))
 
-    async def _run(
+    async def _run_in_snapshot(
         self,
         node: ContainerdPaths,
         bundle: Path,
@@ -103,16 +103,16 @@ class CommandRunner:
         mounts = sorted([*_file_mounts(wanted, bundle), *mounts], key=lambda mount: mount["destination"].count("/"))
         specification = container.build_runtime_spec(template, wanted, f"{node.cgroup}/{self._name}", mounts)
         (bundle / "config.json").write_text(json.dumps(specification, separators=(",", ":")))
-        async with self._snapshots.over(layers) as snapshot:
+        async with self._snapshots.writable_snapshot(layers) as snapshot:
             _mount_snapshot(snapshot.mounts, root)
             try:
-                await self._run_process(self._command(node, bundle), wanted)
+                await self._run_process(self._runtime_command(node, bundle), wanted)
             finally:
                 mounting.unmount(root)
-            await self._snapshots.changes(snapshot, changes)
+            await self._snapshots.write_diff(snapshot, changes)
         return changes, [mount["destination"] for mount in specification["mounts"]]
 
-    async def _begin(self) -> ContainerdPaths:
+    async def _set_up(self) -> ContainerdPaths:
         """Enter the first node's network namespace and a private mount namespace, and create a containerd lease."""
         from kubus.images.snapshots import SnapshotClient  # gRPC is slow to import
 
@@ -123,7 +123,7 @@ class CommandRunner:
         await self._snapshots.open(datetime.now(UTC) + LEASE_LIFETIME)
         return node
 
-    def _command(self, node: ContainerdPaths, bundle: Path) -> list[str]:
+    def _runtime_command(self, node: ContainerdPaths, bundle: Path) -> list[str]:
         runtime = handlers.load_handlers(node.handlers_file).all[0]
         words = ["--root", str(bundle / "records"), "run", "--bundle", str(bundle), self._name]
         found = list[str]()

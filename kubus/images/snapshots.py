@@ -65,7 +65,7 @@ class SnapshotClient:
             await self._connection.close()
 
     @asynccontextmanager
-    async def over(self, layers: Sequence[Layer]) -> AsyncIterator[Snapshot]:
+    async def writable_snapshot(self, layers: Sequence[Layer]) -> AsyncIterator[Snapshot]:
         """Yield a temporary writable snapshot on top of `layers`."""
         parent = await self._ensure_unpacked(layers)
         key = f"{self._lease}-{secrets.token_hex(8)}"
@@ -74,7 +74,7 @@ class SnapshotClient:
         finally:
             await self._remove(key)
 
-    async def changes(self, snapshot: Snapshot, output: Path) -> None:
+    async def write_diff(self, snapshot: Snapshot, output: Path) -> None:
         """Write the snapshot's changes to `output` as a layer."""
         key = f"{snapshot.key}-view"
         view = snapshots.ViewSnapshotRequest(snapshotter=SNAPSHOTTER, key=key, parent=snapshot.parent)
@@ -100,7 +100,7 @@ class SnapshotClient:
 
     async def _unpack(self, layer: Layer, parent: str, name: str) -> None:
         key = f"{self._lease}-{secrets.token_hex(8)}"
-        await self._store(layer)
+        await self._upload_layer(layer)
         mounts = await self._prepare(key, parent)
         blob = diff_pb2.Descriptor(media_type=layer.blob.media_type, digest=layer.blob.digest, size=layer.blob.size)
         try:
@@ -111,7 +111,7 @@ class SnapshotClient:
             if not await self._snapshot_exists(name):  # if it exists, another client committed it concurrently
                 raise
 
-    async def _store(self, layer: Layer) -> None:
+    async def _upload_layer(self, layer: Layer) -> None:
         async def write_requests() -> AsyncIterator[Any]:
             offset, blob = 0, layer.blob
             asked = partial(
@@ -120,7 +120,7 @@ class SnapshotClient:
                 total=blob.size,
                 expected=blob.digest,
             )
-            with layer.opened() as file:
+            with layer.open_file() as file:
                 while data := file.read(UPLOAD_CHUNK_BYTES):
                     yield asked(action=content_pb2.WRITE, offset=offset, data=data)
                     offset += len(data)

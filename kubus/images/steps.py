@@ -49,7 +49,7 @@ MAX_PORT = 65535
 class BuilderServices(Protocol):
     """The builder operations that instructions need."""
 
-    def origin(self, name: str) -> Source:
+    def from_source(self, name: str) -> Source:
         """Return the files of the stage or image that `--from` names."""
 
     def download(self, address: str, digest: str) -> Path:
@@ -73,7 +73,7 @@ class StageExecutor:
         self.settings: dict[str, Any] = dict(image.config.get("config") or SCRATCH_IMAGE_SETTINGS)
         self._dockerfile, self._image, self._files, self._others = dockerfile, image, image.files, others
         self._copying = CopyExecutor(image.files, context, scratch, dockerfile.mtime, self._warn)
-        self._known = dockerfile.known()
+        self._known = dockerfile.global_arguments()
         # ARG and ENV share one namespace, in which the later instruction wins. Only ENV is stored in the image.
         self._variables = image.variables
         inherited = self._environment()
@@ -81,7 +81,7 @@ class StageExecutor:
         self._has_command = False
         self._line = 0
 
-    def do(self, steps: Iterable[DockerfileInstruction]) -> None:
+    def execute(self, steps: Iterable[DockerfileInstruction]) -> None:
         """Execute instructions in order. Raises BuildError with the line number of the failing one."""
         does: dict[str, Callable[[DockerfileInstruction], None]] = {
             "ADD": self._execute_copy,
@@ -104,7 +104,7 @@ class StageExecutor:
         }  # fmt: skip
         for step in steps:
             self._line = step.start_line
-            with self._dockerfile.at(step):
+            with self._dockerfile.error_location(step):
                 does[step.name](step)
 
     def _warn(self, message: str) -> None:
@@ -118,7 +118,7 @@ class StageExecutor:
         self._variables |= values
 
     def _expand_variables(self, text: str) -> str:
-        return self._dockerfile.expanded(text, self._variables)
+        return self._dockerfile.expand_variables(text, self._variables)
 
     def _expanded_args(self, step: DockerfileInstruction) -> list[str]:
         return [self._expand_variables(word) for word in step.args]
@@ -132,7 +132,7 @@ class StageExecutor:
 
     def _execute_arg(self, step: DockerfileInstruction) -> None:
         for word in step.args:
-            name, value = self._dockerfile.argument(word, self._variables)
+            name, value = self._dockerfile.resolve_arg(word, self._variables)
             value = self._known.get(name) if value is None else value
             if value is not None:
                 self._variables[name] = value
@@ -180,7 +180,7 @@ class StageExecutor:
                 resolve_user(self.settings.get("User") or "", self._files),
                 has_network=parse_flags(step).get("network") != "none",
                 script=script,
-                proxies=self._dockerfile.proxies(),
+                proxies=self._dockerfile.proxy_arguments(),
                 mounts=self._resolve_mounts(step),
             )
         )
@@ -223,7 +223,7 @@ class StageExecutor:
         folder = self.settings["WorkingDir"] = self._absolute_path(self._expanded_args(step)[0])
         if not self._files.is_folder(folder):
             uid, gid = resolve_owner(self.settings.get("User") or "", self._files) or (0, 0)
-            self._files.make_folders(folder, Entry(uid=uid, gid=gid, mtime=self._dockerfile.mtime))
+            self._files.make_directories(folder, Entry(uid=uid, gid=gid, mtime=self._dockerfile.mtime))
 
     def _absolute_path(self, path: str) -> str:
         """Resolve a path against the working directory, without a trailing slash."""
@@ -235,7 +235,7 @@ class StageExecutor:
         place = self._absolute_path(target)
         if is_flag_enabled(step, "link") and self._files.resolve(place) != place.lstrip("/"):
             self._warn(f"--link follows the symbolic link in {place}; BuildKit would replace it with a directory")
-        self._copying.do(
+        self._copying.execute(
             CopyInstruction(
                 self._sources(step, flags.get("checksum", "")),
                 place,
@@ -245,7 +245,7 @@ class StageExecutor:
                 unpacks=step.name == "ADD" and is_flag_enabled(step, "unpack", default=True),
                 excluded=compile_exclude_patterns(map(self._expand_variables, flag_values(step, "exclude"))),
                 keeps_parents=is_flag_enabled(step, "parents"),
-                origin=self._others.origin(flags["from"]) if flags.get("from") else None,
+                origin=self._others.from_source(flags["from"]) if flags.get("from") else None,
             )
         )
 
@@ -266,7 +266,7 @@ class StageExecutor:
         independently.
         """
         literal = chomp_heredoc_content(heredoc.content) if heredoc.chomp else heredoc.content
-        text = self._dockerfile.expanded(literal, self._variables, is_file=True) if heredoc.expand else literal
+        text = self._dockerfile.expand_variables(literal, self._variables, is_file=True) if heredoc.expand else literal
         is_constant = not (heredoc.expand and "$" in literal) and any(step in s.steps for s in self._dockerfile.stages)
         mtime = self._dockerfile.mtime if is_constant else time.time()
         content = text.encode(errors="surrogateescape")

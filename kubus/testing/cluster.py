@@ -82,7 +82,7 @@ class Cluster(connection.Cluster):
             self._api: ApiClient | None = None
             self.keep()
         except BaseException:
-            self._remove()
+            self._purge_and_clean_up()
             raise
 
     def apply(self, manifest: Manifest) -> list[Object]:
@@ -174,19 +174,19 @@ class Cluster(connection.Cluster):
 
     def keep(self) -> None:
         """Save the current objects as the baseline that the cluster is reset to before each test."""
-        self._writer.run(lambda client: self._state(client).keep())
+        self._writer.run(lambda client: self._get_clean_state(client).keep())
 
     def clean(self) -> None:
         """Reset the cluster to its baseline. Raises ResetTimeoutError or BusError."""
-        self._writer.run(lambda client: self._state(client).restore())
+        self._writer.run(lambda client: self._get_clean_state(client).restore())
 
     def end(self) -> None:
         """Stop the cluster and remove all its resources."""
         self.close()
         self._writer.close()
-        self._remove()
+        self._purge_and_clean_up()
 
-    def _remove(self) -> None:
+    def _purge_and_clean_up(self) -> None:
         try:
             self._launched.purge()
         finally:
@@ -200,7 +200,7 @@ class Cluster(connection.Cluster):
 
         return self._actor_client.run(run_with_client)
 
-    def _state(self, client: Client) -> CleanState:
+    def _get_clean_state(self, client: Client) -> CleanState:
         if self._clean is None:
             self._clean = CleanState(client, self._names, self.data_dir)
         return self._clean

@@ -52,7 +52,7 @@ class _ClusterManager:
                 self.end()
                 warnings.warn(pytest.PytestWarning(f"recreating the cluster: {error}"), stacklevel=1)
         if self._cluster is None:
-            self._cluster = self._make()
+            self._cluster = self._start_cluster()
         return self._cluster
 
     def end(self) -> None:
@@ -60,7 +60,7 @@ class _ClusterManager:
             self._cluster.end()
             self._cluster = None
 
-    def _make(self) -> "Cluster":
+    def _start_cluster(self) -> "Cluster":
         """Start the cluster. A problem with the options, the config or the machine fails the test without a
         traceback.
         """

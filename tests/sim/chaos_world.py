@@ -261,7 +261,7 @@ class World:
 
     def _publish(self, text: str) -> None:
         for recorder in self._heard:
-            recorder.note(ACTOR_EVENT, text)
+            recorder.record_event(ACTOR_EVENT, text)
 
     def close(self) -> None:
         for servers in self._servers.values():
@@ -285,7 +285,7 @@ def disturb(seed: int, run_dir: Path, wanted: ChaosOptions, bug: Bug | None = No
         chaos = ChaosRunner(client, site, clock, ActorProcesses(client, run_dir, world), world.listen)
         working = asyncio.create_task(world.roll_out())
         try:
-            return await chaos.do(wanted, lambda event: None)
+            return await chaos.plan_and_run(wanted, lambda event: None)
         finally:
             working.cancel()
             client.close()

@@ -58,7 +58,7 @@ async def _serve_dashboard(data_dir: Path, run_dir: Path, port: int, opens: bool
         board, events, lambda: read_cluster_layout(data_dir, run_dir) if recorded_config(data_dir) else None
     )
     collector = Collector(board, events, cuts, client, api, run_dir)
-    page = DashboardServer(board, ActionHandler(client, run_dir, collector, cuts).do, port)
+    page = DashboardServer(board, ActionHandler(client, run_dir, collector, cuts).perform_action, port)
     click.echo(page.address)
     if opens:
         webbrowser.open(page.address)

@@ -9,7 +9,7 @@ import pytest
 import yaml
 
 from kubus.api.manifest_yaml import load_document, needs_quotes
-from kubus.testing.applying import objects_of
+from kubus.testing.applying import parse_manifest
 from tests import installed
 
 SCALARS: dict[str, Any] = {
@@ -27,7 +27,7 @@ MANIFEST = "apiVersion: example.com/v1\nkind: Sample\nmetadata: {name: a}\nspec:
 
 
 def test_scalars_have_the_types_of_kubernetes() -> None:
-    (found,) = objects_of(MANIFEST)
+    (found,) = parse_manifest(MANIFEST)
     assert json.dumps(found["spec"]) == json.dumps(list(SCALARS.values()))
 
 

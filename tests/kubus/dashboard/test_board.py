@@ -11,19 +11,19 @@ def test_a_new_viewer_gets_all_rows():
     board.put("pod", "a", {"node": "w1"})
     board.put("pod", "b", {"node": "w1"})
     board.put("pod", "b", None)
-    assert board.since(0) == {"whole": True, "number": 3, "rows": {"pod": {"a": {"node": "w1"}}}}
+    assert board.changes_since(0) == {"whole": True, "number": 3, "rows": {"pod": {"a": {"node": "w1"}}}}
 
 
 def test_viewer_gets_changed_and_removed_rows():
     board = DashboardState()
     board.put("pod", "a", {"node": "w1"})
     board.put("pod", "b", {"node": "w1"})
-    seen = board.since(0)["number"]
+    seen = board.changes_since(0)["number"]
     board.put("pod", "a", {"node": "w1"})  # nothing new
-    assert board.since(seen)["rows"] == {}
+    assert board.changes_since(seen)["rows"] == {}
     board.put("pod", "a", None)
     board.put("node", "w1", {"ready": False})
-    assert board.since(seen) == {
+    assert board.changes_since(seen) == {
         "whole": False,
         "number": 4,
         "rows": {"node": {"w1": {"ready": False}}, "pod": {"a": None}},
@@ -35,18 +35,18 @@ def test_viewer_that_missed_discarded_removals_gets_all_rows(monkeypatch):
     board = DashboardState()
     for name in "abc":
         board.put("pod", name, {})
-    seen = board.since(0)["number"]
+    seen = board.changes_since(0)["number"]
     board.put("pod", "a", None)
-    assert not board.since(seen)["whole"]
+    assert not board.changes_since(seen)["whole"]
     board.put("pod", "b", None)
-    assert board.since(seen) == {"whole": True, "number": 5, "rows": {"pod": {"c": {}}}}
-    assert not board.since(4)["whole"]
+    assert board.changes_since(seen) == {"whole": True, "number": 5, "rows": {"pod": {"c": {}}}}
+    assert not board.changes_since(4)["whole"]
 
 
 def test_a_viewer_waits_for_the_next_change():
     async def scenario():
         board = DashboardState()
-        waiting = [asyncio.ensure_future(board.changed(0)) for _ in range(2)]
+        waiting = [asyncio.ensure_future(board.wait_for_change(0)) for _ in range(2)]
         await asyncio.sleep(0)
         assert not any(task.done() for task in waiting)
         board.put("pod", "a", {})

@@ -53,17 +53,17 @@ def test_restarted_actor_counts_from_zero():
 
 def test_an_outage_lasts_from_the_first_sign_to_serving():
     outages = OutageTracker()
-    assert outages.hear("state@m1", "serving", 1.0) is None
-    assert outages.hear("state@m1", "killed", 2.0) is None
-    assert outages.hear("state@m1", "exited", 2.5) is None
-    assert outages.hear("state@m1", "starting", 2.6) is None
-    assert outages.hear("state@m1", "serving", 3.5) == 1.5
-    assert outages.hear("state@m1", "serving", 4.0) is None
+    assert outages.record_state("state@m1", "serving", 1.0) is None
+    assert outages.record_state("state@m1", "killed", 2.0) is None
+    assert outages.record_state("state@m1", "exited", 2.5) is None
+    assert outages.record_state("state@m1", "starting", 2.6) is None
+    assert outages.record_state("state@m1", "serving", 3.5) == 1.5
+    assert outages.record_state("state@m1", "serving", 4.0) is None
 
 
 def test_node_and_link_outages_are_tracked_separately():
     outages = OutageTracker()
-    assert outages.hear("link of w1", "disconnected", 1.0) is None
-    assert outages.hear("node w1", "not ready", 5.0) is None
-    assert outages.hear("link of w1", "connected", 6.0) == 5.0
-    assert outages.hear("node w1", "ready", 7.0) == 2.0
+    assert outages.record_state("link of w1", "disconnected", 1.0) is None
+    assert outages.record_state("node w1", "not ready", 5.0) is None
+    assert outages.record_state("link of w1", "connected", 6.0) == 5.0
+    assert outages.record_state("node w1", "ready", 7.0) == 2.0

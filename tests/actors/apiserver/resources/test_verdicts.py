@@ -26,7 +26,7 @@ async def store_without_validation(api: Api, obj: Object) -> None:
     row, metadata = resource(obj["kind"], obj["apiVersion"]), obj["metadata"]
     stored = obj if row.conversion is None else row.conversion.to_stored(obj)
     await api.server.store.create(row, metadata.get("namespace", ""), metadata["name"], stored)
-    await api.server.barrier.fresh()
+    await api.server.barrier.wait_until_fresh()
 
 
 def test_changes_get_the_verdicts_of_kubernetes():
@@ -127,7 +127,7 @@ def test_quality_of_service_includes_the_defaults_of_a_limit_range():
     async def check(api: Api) -> None:
         limits = {"spec.limits": [{"type": "Container", "default": {"cpu": "1", "memory": "1Gi"}}]}
         await api.must("POST", ENTRIES["LimitRange"]["path"], with_changes(ENTRIES["LimitRange"]["object"], limits))
-        await api.server.barrier.fresh()
+        await api.server.barrier.wait_until_fresh()
         pod = with_changes(ENTRIES["Pod"]["object"], {"spec.containers.0.resources": None})
         assert (await api.must("POST", ENTRIES["Pod"]["path"], pod))["status"]["qosClass"] == "Guaranteed"
 

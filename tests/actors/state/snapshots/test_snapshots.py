@@ -18,7 +18,12 @@ class Fetches(SnapshotManager):
     def __init__(self, clock, name="m3", every_bytes=1):
         members = SimpleNamespace(votes=dict.fromkeys(("m1", "m2", "m3"), True))
         node = SimpleNamespace(
-            name=name, members=members, term=1, awaits_reports=False, log=SimpleNamespace(commit=0), progress={}
+            name=name,
+            members=members,
+            term=1,
+            is_awaiting_recovery_reports=False,
+            log=SimpleNamespace(commit=0),
+            progress={},
         )
         self.installed = []
         committer = SimpleNamespace(

@@ -112,7 +112,7 @@ def test_mount_options():
     ],
 )
 def test_accepted(tmp_path, dockerfile):
-    assert load_dockerfile(folder_of(tmp_path, dockerfile)).needed()
+    assert load_dockerfile(folder_of(tmp_path, dockerfile)).required_stages()
 
 
 @pytest.mark.parametrize(

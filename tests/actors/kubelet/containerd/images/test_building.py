@@ -191,7 +191,7 @@ def test_what_a_layer_of_the_base_says_is_gone_is_not_there(tmp_path):
         ["a/new", "a/.wh..wh..opq", "b/.wh.old", "b/new", "bin/new"],
     ):
         (tmp_path / "layer").write_bytes(build_tar({name: File(b"") for name in names}))
-        files.read(layer_from_tar(tmp_path / "layer"))
+        files.apply_layer(layer_from_tar(tmp_path / "layer"))
     there = ["a", "a/new", "b", "b/new", "bin", "bin/new"]
     assert [name for name in (*there, "a/old", "a/deep", "b/old") if files.has(name)] == there
 
