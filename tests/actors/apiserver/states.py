@@ -93,7 +93,7 @@ class MemoryState:
         watcher.wake = awake.set
         yield first
         while True:
-            if (batch := watcher.take()) is not None:
+            if (batch := watcher.next_batch()) is not None:
                 yield batch
                 continue
             awake.clear()
