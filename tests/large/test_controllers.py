@@ -50,7 +50,7 @@ def chosen() -> list[tuple[str, Place]]:
 
 def timed(controller: Controller, took: dict[str, float]) -> None:
     """Record the CPU time of the controller's longest reconciliation."""
-    decide = controller.decide
+    decide = controller.compute_actions
 
     async def measure(key, failure):
         with measured() as work:
@@ -58,7 +58,7 @@ def timed(controller: Controller, took: dict[str, float]) -> None:
         took[controller.name] = max(took.get(controller.name, 0.0), work.cpu_s)
         return actions
 
-    controller.decide = measure  # type: ignore[method-assign]
+    controller.compute_actions = measure  # type: ignore[method-assign]
 
 
 async def first_decided_s(resource: str, obj: dict) -> dict[str, float]:
@@ -74,7 +74,7 @@ async def first_decided_s(resource: str, obj: dict) -> dict[str, float]:
         timed(controller, took)
         for key in list(controller.queue.ready):  # type: ignore[attr-defined]
             if key == "default/many":
-                await controller.decide(key, None)
+                await controller.compute_actions(key, None)
     return took
 
 

@@ -103,7 +103,7 @@ def test_timers_restart_when_majority_returns():
 def of_pool(*, by="", deleting=False, **more):
     found = node("web-1", **more)
     found["metadata"] |= {"finalizers": [MACHINE_FINALIZER], "labels": {POOL_LABEL: "web"}}
-    found["metadata"] |= {"annotations": {machine_lifecycle.MADE_BY: by}} if by else {}
+    found["metadata"] |= {"annotations": {machine_lifecycle.CREATOR_ANNOTATION: by}} if by else {}
     found["metadata"] |= {"deletionTimestamp": "2026-01-01T00:00:00Z"} if deleting else {}
     return found
 
