@@ -32,6 +32,7 @@ from kubus.actors.proxy.node import is_eligible_for_load_balancing, node_port_ne
 from kubus.actors.proxy.other_machines import RemoteRouteManager
 from kubus.actors.proxy.pod_routes import internal_ip, is_address_in_network, vxlan_network_id
 from kubus.actors.proxy.policies.informers import NetworkPolicies
+from kubus.actors.proxy.policies.pod import BuiltinDns
 from kubus.api import addresses, cluster_dns
 from kubus.api.addresses import address_for_pods, dns_addresses, has_dns, nodes_gateway, nodes_of_role
 from kubus.api.client import ApiClient
@@ -59,6 +60,10 @@ class NftablesTable:
     @property
     def family(self) -> IpFamily:
         return family_of(self.pod_cidr)
+
+    def builtin_dns(self, addresses: Sequence[str]) -> BuiltinDns | None:
+        """Return the DNS server as a policy peer, if one of its addresses has this table's IP family."""
+        return next((BuiltinDns(ip, self.pod_cidr) for ip in addresses if self.family.matches_address(ip)), None)
 
     def locality_for_family(self, locality: Locality) -> Locality:
         """Return a copy of the node's `Locality` that has the Pod CIDR of this table's IP family."""
@@ -169,8 +174,9 @@ class ProxyActor(Actor):
         self._checks = HealthChecks(config.proxy, self.clock, self.log)
         self._dirty: set[str] = set()
         self._wake = asyncio.Event()
+        dns_by_family = {table.family: table.builtin_dns(self._dns) for table in self.tables}
         self._policies = NetworkPolicies(
-            self.api, addresses.nodes_on_same_machine(config, setup.node), self._families, self.log, self._wake.set
+            self.api, addresses.nodes_on_same_machine(config, setup.node), dns_by_family, self.log, self._wake.set
         )
         self._needs_full_sync = True  # whether the next transaction rewrites the whole table
         self._is_syncing = False

@@ -13,12 +13,15 @@ from concurrent.futures import ThreadPoolExecutor
 from itertools import permutations
 from typing import Any, NamedTuple
 
+import dns.exception
+import dns.message
+import dns.query
 import psutil
 import pytest
 
 from kubus.runtime.system.network_namespace import enter
 from tests.actors.proxy.packets import Packet
-from tests.actors.proxy.policy_model import allowed_by_definition, pod, policy
+from tests.actors.proxy.policy_model import KUBE_DNS_PEER, allowed_by_definition, pod, policy
 from tests.cluster import Cluster, eventually
 from tests.conformance.access import Api
 from tests.conftest import brought_up
@@ -261,3 +264,41 @@ def test_reachability_matches_the_model(table: Table, form: str) -> None:
         return True
 
     eventually(as_expected, form)
+
+
+DNS_IPS, API_SERVICE_IP = ("10.96.0.10", "fd00:10:96::a"), "10.96.0.1"
+CLUSTER_SERVERS = [*((protocol, ip) for protocol in ("udp", "tcp") for ip in DNS_IPS), ("api", API_SERVICE_IP)]
+RESPONSE_TIMEOUT_S = 0.5  # a round in which a response is late is repeated
+
+
+def responds(protocol: str, ip: str) -> bool:
+    """Return whether the DNS server or the API server responds to the calling thread."""
+    try:
+        if protocol == "api":
+            socket.create_connection((ip, 443), RESPONSE_TIMEOUT_S).close()
+        else:
+            query = dns.message.make_query("kubernetes.default.svc.cluster.local", "A")
+            assert getattr(dns.query, protocol)(query, ip, RESPONSE_TIMEOUT_S).answer
+    except (TimeoutError, dns.exception.Timeout):
+        return False
+    return True
+
+
+def test_egress_to_dns_and_the_api_server_needs_a_rule(table: Table) -> None:
+    def reachable() -> set[tuple[str, str]]:
+        with ThreadPoolExecutor(len(CLUSTER_SERVERS)) as pool:
+            results = pool.map(lambda server: table.within("x/a", lambda: responds(*server)), CLUSTER_SERVERS)
+            return {server for server, is_open in zip(CLUSTER_SERVERS, results, strict=True) if is_open}
+
+    (subset,) = table.api.json("GET", "/api/v1/namespaces/default/endpoints/kubernetes")["subsets"]
+    endpoint = {"ipBlock": {"cidr": f"{subset['addresses'][0]['ip']}/32"}}
+    to_api_server = {"to": [endpoint], "ports": [{"port": subset["ports"][0]["port"]}]}
+    to_dns = {"to": [KUBE_DNS_PEER], "ports": [{"port": 53, "protocol": "UDP"}, {"port": 53}]}
+    for rules, expected in (
+        ([to_dns], set(CLUSTER_SERVERS[:-1])),
+        ([], set()),
+        ([to_api_server], {("api", API_SERVICE_IP)}),
+        ([{"to": [{"ipBlock": {"cidr": "fd00:10:244::/56"}}]}], {("udp", DNS_IPS[1]), ("tcp", DNS_IPS[1])}),
+    ):
+        table.have([policy("x", policyTypes=["Egress"], egress=rules)])
+        eventually(lambda expected=expected: reachable() == expected, f"the egress rules {rules} are enforced")

@@ -5,15 +5,16 @@
     prerouting, output          before DNAT: check load balancer source ranges
     prerouting, output          after DNAT: reject Services without endpoints and unknown ports of cluster IPs, and drop
                                 the rest of the Service CIDR, so that none of it leaves the machine
-    input (filter)              allow only Pods and local nodes to reach the Pod-facing API server and DNS addresses
+    input (filter)              allow only Pods and local nodes to reach the Pod-facing API server and DNS addresses,
+                                and apply egress NetworkPolicies to traffic from a Pod to its node
     forward (filter)            apply NetworkPolicies by the address of the isolated Pod
 
 Forwarded packets traverse few chains, because each adds to the cost of every packet. NAT chains see only the first
 packet of a connection, and none after a DNAT in prerouting. Untracked packets skip them, so the forward hook drops the
 Service CIDR.
 
-Traffic between a node and its own Pods is not forwarded, so policies do not apply to it. Ingress and egress use
-separate base chains, because `accept` ends only its own chain and the policies of both Pods must allow a packet.
+Policies do not apply to connections that a node opens to its own Pods, such as probes. Ingress and egress use separate
+base chains, because `accept` ends only its own chain and the policies of both Pods must allow a packet.
 
 Rejections happen in prerouting (which needs Linux 5.9) instead of forward. The Service CIDR is routed to the Pod
 bridge, so the kernel would first send an ICMP redirect, and its rate limit would then suppress the ICMP error.
@@ -189,7 +190,12 @@ def _base_chains(family: IpFamily, let_in: str, service_cidr: str) -> dict[str, 
         ),
         "for-pods-input": (
             "type filter hook input priority filter",
-            (f'iifname != "lo" {ip} saddr != {let_in} {ip} daddr @{POD_FACING_IPS_SET} drop',),
+            (
+                f'iifname != "lo" {ip} saddr != {let_in} {ip} daddr @{POD_FACING_IPS_SET} drop',
+                ACCEPT_ESTABLISHED_RULE,
+                *family.always,
+                f"{ip} saddr vmap @{EGRESS_ISOLATED_MAP}",
+            ),
         ),
         "filter-output": (
             "type filter hook output priority filter",

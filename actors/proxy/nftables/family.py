@@ -28,7 +28,7 @@ class IpFamily(NamedTuple):
 
 
 IPV4 = IpFamily("ip", "IPv4", "ipv4_addr", "icmp", "127.0.0.0/8", socket.AF_INET)
-# Neighbor discovery between Pods crosses the bridge and therefore traverses the forward hook.
+# An isolated Pod still needs neighbor discovery, which traverses the forward and input hooks.
 _ACCEPT_NEIGHBOR_DISCOVERY_RULE = (
     "icmpv6 type { nd-neighbor-solicit, nd-neighbor-advert, nd-router-solicit, nd-router-advert } accept"
 )

@@ -11,18 +11,19 @@ from typing import TypeVar
 from kubus.actors.proxy.nftables.family import IPV4, IpFamily
 from kubus.actors.proxy.nftables.model import Element, ItemValue, Ruleset, RulesetFragment, RulesetItem
 from kubus.actors.proxy.policies.peers import PeerSetIndex
-from kubus.actors.proxy.policies.pod import NamedPort, Pod
+from kubus.actors.proxy.policies.pod import BuiltinDns, NamedPort, Pod
 from kubus.actors.proxy.policies.policy import EGRESS, INGRESS, PeerSelector, PeerSet, Policy
 from kubus.actors.proxy.policies.rules import render_isolation, render_policy
 from kubus.api.selectors import EVERYTHING
 
 T = TypeVar("T")
 _POLICY, _POD = "NetworkPolicy ", "Pod "  # prefixes of ruleset owners; Service keys never contain a space
+_DNS_POD_KEY = "kube-system/"  # no real Pod has an empty name
 SLOW_RENDER_COMPARISON_COUNT = 5_000  # Pod-selector comparisons that take about 10 ms if all match
 
 
 class PolicyIndex:
-    def __init__(self, nodes: Collection[str], family: IpFamily = IPV4) -> None:
+    def __init__(self, nodes: Collection[str], family: IpFamily = IPV4, dns: BuiltinDns | None = None) -> None:
         """`nodes` are the nodes of this machine. Policies are enforced for their Pods, for one IP family."""
         self._nodes, self.family = nodes, family
         self._policies: dict[str, Policy] = {}
@@ -33,6 +34,8 @@ class PolicyIndex:
         self._users: dict[PeerSet | NamedPort, set[str]] = {}  # keys of the policies that refer to each set
         self._peers = PeerSetIndex()  # the peer sets in `_users`
         self._changed: set[str] = set()  # ruleset owners to render
+        if dns is not None:
+            self.put_pod(_DNS_POD_KEY, dns.as_pod())
 
     def __len__(self) -> int:
         return len(self._policies)

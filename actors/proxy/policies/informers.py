@@ -5,7 +5,7 @@ exclusive access to the indexes. Updates that arrive meanwhile are queued in ord
 """
 
 import asyncio
-from collections.abc import Callable, Collection, Iterable, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from functools import partial
 from itertools import repeat
 from typing import Any
@@ -14,7 +14,7 @@ from kubus.actors.proxy.messages import IsolateRequest
 from kubus.actors.proxy.nftables.family import IpFamily
 from kubus.actors.proxy.nftables.model import Ruleset
 from kubus.actors.proxy.policies.index import PolicyIndex
-from kubus.actors.proxy.policies.pod import is_terminated, parse_pod
+from kubus.actors.proxy.policies.pod import BuiltinDns, is_terminated, parse_pod
 from kubus.actors.proxy.policies.policy import parse_policy
 from kubus.api.client import ApiClient
 from kubus.bus import Context
@@ -33,14 +33,17 @@ class NetworkPolicies:
         self,
         api: ApiClient,
         nodes: Collection[str],
-        families: Sequence[IpFamily],
+        families: Mapping[IpFamily, BuiltinDns | None],
         log: Any,
         changed: Callable[[], None],
     ) -> None:
-        """`nodes` are the nodes of this machine. `changed` is called when there may be rules to write."""
+        """`nodes` are the nodes of this machine, and `families` has its DNS server, if any, for each IP family.
+
+        `changed` is called when there may be rules to write.
+        """
         self._api, self._log, self._changed = api, log, changed
         self._families = families
-        self._indexes = [PolicyIndex(nodes, family) for family in families]
+        self._indexes = [PolicyIndex(nodes, family, dns) for family, dns in families.items()]
         self._pending: list[Callable[[], None]] = []  # index updates that are not yet applied
         self._pending_is_large = self._is_rendering = False
         self._policies = self._create_informer("networkpolicies.networking.k8s.io", self._read_policy, is_dear=True)
@@ -191,7 +194,8 @@ class NetworkPolicies:
                 tell()
 
     def _read_policy(self, policy: Object) -> Object:
-        return {"values": [parse_policy(policy, family) for family in self._families], "is_large": is_large(policy)}
+        values = [parse_policy(policy, family, dns) for family, dns in self._families.items()]
+        return {"values": values, "is_large": is_large(policy)}
 
     def _read_namespace(self, namespace: Object) -> Object:
         return {"values": [namespace["metadata"].get("labels") or {}] * len(self._families)}

@@ -1,9 +1,12 @@
 """The parts of a Pod that NetworkPolicies use: its IP address, labels and named ports.
 
 Policies do not apply to Pods that use the host network, have no IP address yet or have terminated.
+
+The built-in DNS server is not a Pod, but egress rules are written for CoreDNS. `BuiltinDns` makes it match those rules.
 """
 
 from collections.abc import Iterator, Mapping
+from ipaddress import ip_network
 from typing import Any, NamedTuple
 
 from kubus.actors.proxy.nftables.family import IPV4, IpFamily
@@ -29,6 +32,23 @@ class Pod(NamedTuple):
     node: str
     labels: Mapping[str, str]
     ports: Mapping[NamedPort, int]
+
+
+class BuiltinDns(NamedTuple):
+    """The built-in DNS server as a peer of NetworkPolicies, for one IP family."""
+
+    ip: str  # its Service IP, which packets keep because there is no DNAT
+    pod_cidr: str
+
+    @property
+    def ip_for_blocks(self) -> str:
+        """The address that IP blocks are compared with. In Kubernetes they see a Pod IP, and never the Service IP."""
+        return str(ip_network(self.pod_cidr).broadcast_address)
+
+    def as_pod(self) -> Pod:
+        """Return a Pod with the namespace, label and named ports of CoreDNS. It has no node and is never isolated."""
+        ports = {NamedPort("udp", "dns"): 53, NamedPort("tcp", "dns-tcp"): 53, NamedPort("tcp", "metrics"): 9153}
+        return Pod("kube-system", self.ip, "", {"k8s-app": "kube-dns"}, ports)
 
 
 def parse_pod(pod: Object, family: IpFamily = IPV4) -> Pod | None:

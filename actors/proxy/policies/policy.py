@@ -10,7 +10,7 @@ from typing import Any, NamedTuple
 
 from kubus.actors.proxy.nftables.family import IPV4, IpFamily
 from kubus.actors.proxy.nftables.model import unique_object_name
-from kubus.actors.proxy.policies.pod import NamedPort
+from kubus.actors.proxy.policies.pod import BuiltinDns, NamedPort
 from kubus.api.names import parsed_address
 from kubus.api.selectors import EVERYTHING, Selector, from_label_selector
 
@@ -49,6 +49,11 @@ class IpBlock(NamedTuple):
     cidr: str
     excepted: tuple[str, ...]
 
+    def contains(self, ip: str) -> bool:
+        address = ipaddress.ip_address(ip)
+        is_inside, *is_excepted = (address in ipaddress.ip_network(cidr) for cidr in (self.cidr, *self.excepted))
+        return is_inside and not any(is_excepted)
+
 
 class PortRange(NamedTuple):
     protocol: str
@@ -82,7 +87,7 @@ class Policy(NamedTuple):
             yield from allowed
 
 
-def parse_policy(policy: Object, family: IpFamily = IPV4) -> Policy:
+def parse_policy(policy: Object, family: IpFamily = IPV4, dns: BuiltinDns | None = None) -> Policy:
     metadata, spec = policy["metadata"], policy.get("spec") or {}
     namespace = metadata["namespace"]
     types = spec.get("policyTypes") or ["Ingress", *(["Egress"] if spec.get("egress") else [])]
@@ -93,8 +98,25 @@ def parse_policy(policy: Object, family: IpFamily = IPV4) -> Policy:
         for direction in (INGRESS, EGRESS)
         if direction.capitalize() in types
     }
+    if dns is not None and EGRESS in allowed:
+        allowed[EGRESS] = tuple(
+            rule._replace(peers=rule.peers and tuple(_adjust_blocks_for_dns(rule.peers, dns)))
+            for rule in allowed[EGRESS]
+        )
     selector = from_label_selector(spec.get("podSelector") or {})
     return Policy(f"{namespace}/{metadata['name']}", namespace, selector, allowed)
+
+
+def _adjust_blocks_for_dns(peers: Iterable[PeerSet | IpBlock], dns: BuiltinDns) -> Iterator[PeerSet | IpBlock]:
+    """Yield the peers, changed so that IP blocks match the built-in DNS server only if they would match a DNS Pod."""
+    server = str(ipaddress.ip_network(dns.ip))
+    for peer in peers:
+        if isinstance(peer, PeerSet) or peer.contains(dns.ip) == peer.contains(dns.ip_for_blocks):
+            yield peer
+        elif peer.contains(dns.ip):
+            yield peer._replace(excepted=(*peer.excepted, server))
+        else:
+            yield from (peer, IpBlock(server, ()))
 
 
 def _parse_allow_rules(rules: Iterable[Object], whom: str, namespace: str, family: IpFamily) -> Iterator[AllowRule]:

@@ -45,12 +45,12 @@ import asyncio, json, sys, structlog
 from kubus.actors.proxy.load_balancer_ips import AnnouncedAddresses
 from kubus.actors.proxy.nftables.family import IPV4, IPV6
 announced = AnnouncedAddresses("0badcafe", "", structlog.get_logger(), (IPV4, IPV6))
-announced.put("default/web", json.loads(sys.argv[1]))
-announced.written()
+announced.update_service("default/web", json.loads(sys.argv[1]))
+announced.on_rules_written()
 async def main():
-    keeping = asyncio.create_task(announced.keep())
+    keeping = asyncio.create_task(announced.sync_forever())
     if await asyncio.to_thread(sys.stdin.readline):
-        await announced.leave()
+        await announced.release_addresses()
 asyncio.run(main())
 """
 
@@ -102,7 +102,7 @@ class Net:
         code = (
             "import asyncio, json; from kubus.actors.proxy import kernel\n"
             "async def main():\n"
-            "    problems = await kernel.prepare()\n"
+            "    problems = await kernel.enable_forwarding()\n"
             f"    routed = await kernel.ensure_route('{SERVICE_CIDR}', 'br0')\n"
             f"    return problems, routed, kernel.has_route('{SERVICE_CIDR}', 'br0')\n"
             "print(json.dumps(asyncio.run(main())))"

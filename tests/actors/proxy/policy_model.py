@@ -5,7 +5,7 @@ from typing import Any
 
 from kubus.actors.proxy.nftables.model import Ruleset
 from kubus.actors.proxy.policies.index import PolicyIndex
-from kubus.actors.proxy.policies.pod import parse_pod
+from kubus.actors.proxy.policies.pod import BuiltinDns, parse_pod
 from kubus.actors.proxy.policies.policy import parse_policy
 from kubus.api.selectors import matches
 from tests.actors.proxy.packets import Packet, passes
@@ -13,6 +13,11 @@ from tests.actors.proxy.packets import Packet, passes
 Object = dict[str, Any]
 HERE, ELSEWHERE = "n1", "n2"
 NAMESPACES = {"shop": {"team": "a"}, "bank": {"team": "b"}}
+KUBE_SYSTEM_LABELS = {"kubernetes.io/metadata.name": "kube-system"}
+KUBE_DNS_PEER = {
+    "namespaceSelector": {"matchLabels": KUBE_SYSTEM_LABELS},
+    "podSelector": {"matchLabels": {"k8s-app": "kube-dns"}},
+}
 
 
 def pod(namespace: str, name: str, ip: str, node: str = HERE, http: int = 80, **more: Any) -> Object:
@@ -37,8 +42,9 @@ def key_of(found: Object) -> str:
 class World:
     """The rules of node n1, kept up to date by changes alone."""
 
-    def __init__(self, *policies: Object) -> None:
-        self.index, self.ruleset = PolicyIndex({HERE}), Ruleset()
+    def __init__(self, *policies: Object, dns: BuiltinDns | None = None) -> None:
+        self.index, self.ruleset, self.dns = PolicyIndex({HERE}, dns=dns), Ruleset(), dns
+        self.index.put_namespace("kube-system", KUBE_SYSTEM_LABELS)
         for name, labels in NAMESPACES.items():
             self.index.put_namespace(name, labels)
         for found in PODS:
@@ -50,7 +56,7 @@ class World:
         self.index.put_pod(key_of(found), parse_pod(found))
 
     def put_policy(self, found: Object) -> None:
-        self.index.put_policy(key_of(found), parse_policy(found))
+        self.index.put_policy(key_of(found), parse_policy(found, dns=self.dns))
 
     def passes(self, *packet: Any) -> bool:
         self.index.render(self.ruleset)

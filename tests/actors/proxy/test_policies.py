@@ -15,7 +15,7 @@ from kubus.actors.proxy.messages import IsolateRequest
 from kubus.actors.proxy.nftables.family import IPV6
 from kubus.actors.proxy.nftables.model import Ruleset
 from kubus.actors.proxy.policies.index import PolicyIndex
-from kubus.actors.proxy.policies.pod import parse_pod
+from kubus.actors.proxy.policies.pod import BuiltinDns, parse_pod
 from kubus.actors.proxy.policies.policy import MAX_SELECTORS_WITH_OWN_SET, parse_policy
 from kubus.bus import Refused
 from tests.actors.proxy.packets import Packet, passes
@@ -25,6 +25,7 @@ from tests.actors.proxy.policy_model import (
     ELSEWHERE,
     FAR,
     HERE,
+    KUBE_DNS_PEER,
     NAMESPACES,
     PODS,
     TEAM_B,
@@ -132,6 +133,34 @@ def test_a_pod_is_isolated_in_the_directions_of_the_policies_that_select_it(spec
     world = World(policy(app="db", **spec))
     assert (world.passes(OUTSIDE, DB), world.passes(DB, OUTSIDE)) == (comes_in, goes_out)
     assert world.passes(OUTSIDE, WEB) and world.passes(BANK, OUTSIDE)
+
+
+@pytest.mark.parametrize(
+    ("rule", "protocols"),
+    [
+        ({"to": [KUBE_DNS_PEER], "ports": [{"port": 53, "protocol": "UDP"}, {"port": 53}]}, "udp tcp"),
+        ({"to": [KUBE_DNS_PEER], "ports": [{"port": 53}]}, "tcp"),
+        ({"to": [KUBE_DNS_PEER], "ports": [{"port": 443}]}, ""),
+        ({"to": [{"podSelector": KUBE_DNS_PEER["podSelector"]}]}, ""),  # selects Pods of the policy's namespace
+        ({"to": [{"namespaceSelector": KUBE_DNS_PEER["namespaceSelector"]}]}, "udp tcp"),
+        ({"to": [KUBE_DNS_PEER | {"namespaceSelector": TEAM_B}]}, ""),
+        ({"to": [KUBE_DNS_PEER | {"podSelector": app("web")}]}, ""),
+        ({"to": [{"namespaceSelector": {}}]}, "udp tcp"),
+        ({}, "udp tcp"),
+        ({"ports": [{"port": 53, "protocol": "UDP"}]}, "udp"),
+        ({"ports": [{"port": "dns", "protocol": "UDP"}, {"port": "dns-tcp"}]}, "udp tcp"),
+        ({"to": [{"ipBlock": {"cidr": "0.0.0.0/0"}}]}, "udp tcp"),
+        ({"to": [{"ipBlock": {"cidr": "10.244.0.0/16", "except": [f"{DB}/32"]}}]}, "udp tcp"),
+        ({"to": [{"ipBlock": {"cidr": "0.0.0.0/0", "except": ["10.96.0.0/16"]}}]}, "udp tcp"),
+        ({"to": [{"ipBlock": {"cidr": "0.0.0.0/0", "except": ["10.244.0.0/16"]}}]}, ""),
+        ({"to": [{"ipBlock": {"cidr": "10.96.0.10/32"}}]}, ""),  # policies are evaluated after DNAT
+        ({"to": [{"ipBlock": {"cidr": "::/0"}}]}, ""),
+    ],
+)
+def test_builtin_dns_is_allowed_by_the_rules_that_allow_coredns(rule, protocols):
+    dns = BuiltinDns("10.96.0.10", "10.244.0.0/16")
+    world = World(policy(policyTypes=["Egress"], egress=[rule]), policy("kube-system"), dns=dns)
+    assert [each for each in ("udp", "tcp") if world.passes(WEB, dns.ip, each, 53)] == protocols.split()
 
 
 def test_policies_are_additive_and_both_ends_must_allow():

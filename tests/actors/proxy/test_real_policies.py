@@ -104,6 +104,18 @@ def test_default_deny_allows_only_node_traffic_and_replies(cluster):
     assert net.ask("b", A, 8080) == [f"a {B}"]
 
 
+def test_egress_policy_applies_to_the_node_but_not_to_replies(cluster):
+    net = cluster.net
+    net.serve("node", 8082)
+    cluster.apply(core.policy(app="db", policyTypes=["Egress"]))
+    assert net.ask("b", NODE_IP, 8082) == DENIED and net.ask("a", NODE_IP, 8082) == [f"node {A}"]
+    assert net.ask("node", B, 8080) == ["b 10.244.0.1"] and cluster.asks_udp("node", B) == "b"
+    assert net.ask("a", B, 8080) == ANSWERED
+    to_node = {"to": [{"ipBlock": {"cidr": f"{NODE_IP}/32"}}], "ports": [{"port": 8082}]}
+    cluster.apply(core.policy(app="db", policyTypes=["Egress"], egress=[to_node]))
+    assert net.ask("b", NODE_IP, 8082) == [f"node {B}"]
+
+
 def test_only_allowed_traffic_passes(cluster):
     net = cluster.net
     from_web = {"from": [{"podSelector": core.app("web")}], "ports": [{"port": "http"}]}
