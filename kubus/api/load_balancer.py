@@ -1,16 +1,20 @@
 """Conventions for LoadBalancer Services, shared by the controller manager and the proxies.
 
 The controller manager assigns addresses in the Service status, and the proxies serve them. For addresses from a pool,
-an annotation holds the IPv4 address of the machine that announces them on the local network.
+a status condition holds the IPv4 address of the machine that announces them on the local network.
+
+Releases up to 0.2.0 use an annotation instead, which tools report as drift. It is written only while their proxies need
+it. It takes precedence, because their controller manager updates the annotation and not the condition.
 """
 
 import ipaddress
 from typing import Any
 
 LOAD_BALANCER = "LoadBalancer"  # the Service type
-ANNOUNCED_BY = "kubus.io/announced-by"  # annotation on every Service whose addresses Kubus assigned
-BY_NODES = "nodes"  # annotation value: the Service uses the nodes' addresses
-BY_NOBODY = "none"  # annotation value: no node is currently eligible to announce the address
+CONDITION = "kubus.io/Announced"  # on every Service whose addresses Kubus assigned; its message is the announcer
+ANNOUNCED_BY = "kubus.io/announced-by"  # the annotation of earlier releases, with the same value
+BY_NODES = "nodes"  # announcer: the Service uses the nodes' addresses
+BY_NOBODY = "none"  # announcer: no node is currently eligible to announce the address
 
 MAX_ADDRESSES = 65_536  # pool size limit per IP family, which bounds the search for a free address
 
@@ -22,18 +26,31 @@ def has_load_balancer(service: dict[str, Any]) -> bool:
 
 def is_managed_by_kubus(service: dict[str, Any]) -> bool:
     """Return whether Kubus assigned the Service's load balancer addresses."""
-    return ANNOUNCED_BY in (service["metadata"].get("annotations") or {})
+    return _announced_by(service) is not None
 
 
 def announcer(service: dict[str, Any]) -> str:
     """Return the address of the machine that announces a Service's pool addresses, or "" if there is none."""
-    named = (service["metadata"].get("annotations") or {}).get(ANNOUNCED_BY, "")
+    named = _announced_by(service) or ""
     return "" if named in (BY_NODES, BY_NOBODY) else named
 
 
 def has_pool_addresses(service: dict[str, Any]) -> bool:
     """Return whether a Service has dedicated addresses from a pool instead of the nodes' addresses."""
-    return (service["metadata"].get("annotations") or {}).get(ANNOUNCED_BY, BY_NODES) != BY_NODES
+    return _announced_by(service) not in (None, BY_NODES)
+
+
+def announcement_condition(service: dict[str, Any]) -> dict[str, Any] | None:
+    conditions = (service.get("status") or {}).get("conditions") or ()
+    return next((condition for condition in conditions if condition.get("type") == CONDITION), None)
+
+
+def _announced_by(service: dict[str, Any]) -> str | None:
+    annotations = service["metadata"].get("annotations") or {}
+    if ANNOUNCED_BY in annotations:
+        return str(annotations[ANNOUNCED_BY])
+    condition = announcement_condition(service)
+    return None if condition is None else condition.get("message", "")
 
 
 def address_range(text: str) -> range:

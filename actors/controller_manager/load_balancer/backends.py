@@ -50,6 +50,12 @@ def backend_for_node(node: Object | None) -> Backend | None:
     return Backend(address, kubelet.get("Port") or 0, ipv6) if address else None
 
 
+def runs_earlier_release(node: Object | None) -> bool:
+    """Return whether a node of a cluster with an address pool runs Kubus 0.2.0 or earlier."""
+    info = ((node or {}).get("status") or {}).get("nodeInfo") or {}
+    return "+kubus" in info.get("kubeletVersion", "") and not info.get("kubeProxyVersion")
+
+
 def backends_for_family(backends: Mapping[str, Backend], family: str) -> dict[str, Backend]:
     """Return the backends that have an address of the IP family, with `address` set to that address."""
     return {

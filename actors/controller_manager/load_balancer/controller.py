@@ -22,6 +22,7 @@ from kubus.actors.controller_manager.load_balancer.backends import (
     internal_ips,
     limit_addresses,
     nodes_with_endpoints,
+    runs_earlier_release,
 )
 from kubus.actors.controller_manager.load_balancer.node_ports import (
     NodePortAllocator,
@@ -55,7 +56,7 @@ from kubus.api.load_balancer import (
     has_load_balancer,
     is_managed_by_kubus,
 )
-from kubus.api.meta import key_of
+from kubus.api.meta import key_of, now_rfc3339
 from kubus.api.selectors import from_labels
 
 Object = dict[str, Any]
@@ -74,6 +75,7 @@ class ServiceController(Controller):
         self._ports = NodePortAllocator(cluster_reserved_ports(self.context.config))
         self._allocator = self._pool if self._config.addresses else self._ports
         self._waiting: set[str] = set()
+        self._old_nodes: set[str] = set()  # nodes whose proxy needs the annotation of earlier releases
         self._backends: dict[str, Backend] = {}
         self._given: dict[str, tuple[tuple[str, ...], ...]] = {}  # per Service, its previous and its assigned addresses
         self.services = self.watch(SERVICES, _keys_affected_by_service)
@@ -144,7 +146,7 @@ class ServiceController(Controller):
 
     def _publish_addresses(self, key: str, service: Object, answering: LoadBalancerAddresses) -> list[Action]:
         self._given[key] = (tuple(ingress_ips(service)), answering.addresses)
-        return publish_addresses(service, answering)
+        return publish_addresses(service, answering, now_rfc3339(self.clock), bool(self._old_nodes))
 
     def _is_managed_externally(self, key: str, service: Object) -> bool:
         """Return whether another controller, such as MetalLB, assigned the Service's address.
@@ -228,6 +230,12 @@ class ServiceController(Controller):
         before, backend = self._backends.pop(key, None), backend_for_node(new)
         if backend is not None:
             self._backends[key] = backend
+        had_old_nodes = bool(self._old_nodes)
+        self._old_nodes.discard(key)
+        if self._config.addresses and runs_earlier_release(new):
+            self._old_nodes.add(key)
+        if had_old_nodes != bool(self._old_nodes):
+            return [key_of(service) for service in self.services.by_index(_BY_TYPE, LOAD_BALANCER)]
         if before == backend:
             return []
         served = self.services.by_index(_BY_TYPE, LOAD_BALANCER)

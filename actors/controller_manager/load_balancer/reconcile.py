@@ -1,57 +1,67 @@
 """Builds the patches that publish or remove the addresses of a Service of type LoadBalancer.
 
-One patch sets the status, annotation and finalizer, so a crash cannot leave them inconsistent. The Service keeps its
+One patch sets the addresses, condition and finalizer, so a crash cannot leave them inconsistent. The Service keeps its
 addresses while it has the standard Kubernetes cleanup finalizer.
 """
 
 from typing import Any, NamedTuple
 
 from kubus.actors.controller_manager.control_loop.actions import Action, EmitEvent, Patch
-from kubus.api.load_balancer import ANNOUNCED_BY, is_managed_by_kubus
+from kubus.api.load_balancer import (
+    ANNOUNCED_BY,
+    BY_NOBODY,
+    BY_NODES,
+    CONDITION,
+    announcement_condition,
+    is_managed_by_kubus,
+)
 
 Object = dict[str, Any]
 
 SERVICES = "services"
 FINALIZER = "service.kubernetes.io/load-balancer-cleanup"
+_REASONS = {BY_NODES: "NodeAddresses", BY_NOBODY: "NotAnnounced"}
 
 
 class LoadBalancerAddresses(NamedTuple):
     """The load balancer addresses of a Service and the node that announces them."""
 
     addresses: tuple[str, ...]
-    announced_by: str  # value of the ANNOUNCED_BY annotation
+    announced_by: str  # an IPv4 address, BY_NODES or BY_NOBODY
 
 
 def ingress_ips(service: Object) -> list[str]:
     return [point["ip"] for point in ingress_of(service) if point.get("ip")]
 
 
-def publish_addresses(service: Object, answering: LoadBalancerAddresses) -> list[Action]:
+def publish_addresses(service: Object, wanted: LoadBalancerAddresses, now: str, has_old_proxies: bool) -> list[Action]:
     """Return the patch that publishes the Service's addresses, or [] if they are up to date."""
-    metadata = service["metadata"]
-    finalizers = metadata.get("finalizers") or []
-    points = [{"ip": address, "ipMode": "VIP"} for address in answering.addresses]
-    annotation = (metadata.get("annotations") or {}).get(ANNOUNCED_BY)
-    if points == ingress_of(service) and annotation == answering.announced_by and FINALIZER in finalizers:
+    metadata, by, present = service["metadata"], wanted.announced_by, announcement_condition(service) or {}
+    points = [{"ip": address, "ipMode": "VIP"} for address in wanted.addresses]
+    annotation = by if has_old_proxies and by != BY_NODES else None
+    status = "False" if by == BY_NOBODY else "True"
+    since = present.get("lastTransitionTime") if present.get("status") == status else now
+    reason = _REASONS.get(by, "PoolAddresses")
+    condition = {"type": CONDITION, "status": status, "reason": reason, "message": by, "lastTransitionTime": since}
+    is_changed = points != ingress_of(service)
+    is_annotated = (metadata.get("annotations") or {}).get(ANNOUNCED_BY) == annotation
+    if not is_changed and is_annotated and condition == present and FINALIZER in (metadata.get("finalizers") or ()):
         return []
-    is_news = bool(points) and points != ingress_of(service)
-    told = EmitEvent(service, "Normal", "EnsuredLoadBalancer", "Ensured load balancer") if is_news else None
-    return [_patch(service, [*_other_finalizers(service), FINALIZER], answering.announced_by, points, told)]
+    event = (
+        EmitEvent(service, "Normal", "EnsuredLoadBalancer", "Ensured load balancer") if points and is_changed else None
+    )
+    return [_patch(service, condition, annotation, points, event)]
 
 
 def unpublish_addresses(service: Object) -> list[Action]:
-    """Return the patch that removes this controller's addresses, annotation and finalizer from the Service."""
+    """Return the patch that removes this controller's addresses, condition and finalizer from the Service."""
     told = EmitEvent(service, "Normal", "DeletedLoadBalancer", "Deleted load balancer")
-    return [_patch(service, _other_finalizers(service), None, [], told)]
+    return [_patch(service, None, None, [], told)]
 
 
 def yield_to_other_controller(service: Object) -> list[Action]:
     """Return the patch that hands the Service over to another controller that has assigned it an address."""
-    return (
-        [_patch(service, _other_finalizers(service), None, ingress_of(service), None)]
-        if is_managed_by_kubus(service)
-        else []
-    )
+    return [_patch(service, None, None, ingress_of(service), None)] if is_managed_by_kubus(service) else []
 
 
 def report_sync_failure(service: Object, why: str) -> list[Action]:
@@ -59,24 +69,25 @@ def report_sync_failure(service: Object, why: str) -> list[Action]:
     return [EmitEvent(service, "Warning", "SyncLoadBalancerFailed", message)]
 
 
-def _other_finalizers(service: Object) -> list[str]:
-    """Return the Service's finalizers, except the one that this controller manages."""
-    return [name for name in service["metadata"].get("finalizers") or () if name != FINALIZER]
-
-
 def _patch(
-    service: Object, finalizers: list[str], by: str | None, points: list[Object], told: EmitEvent | None
+    service: Object, condition: Object | None, annotation: str | None, points: list[Object], event: EmitEvent | None
 ) -> Patch:
-    metadata = service["metadata"]
+    """Return the patch for a Service. Without a condition, it also removes the finalizer."""
+    metadata, status = service["metadata"], service.get("status") or {}
+    finalizers = [name for name in metadata.get("finalizers") or () if name != FINALIZER]
+    conditions = [each for each in status.get("conditions") or () if each.get("type") != CONDITION]
+    if condition is not None:
+        finalizers.append(FINALIZER)
+        conditions.append(condition)
     patch = {
         "metadata": {
             "resourceVersion": metadata["resourceVersion"],
             "finalizers": finalizers or None,
-            "annotations": {ANNOUNCED_BY: by},
+            "annotations": {ANNOUNCED_BY: annotation},
         },
-        "status": {"loadBalancer": {"ingress": points or None}},
+        "status": {"loadBalancer": {"ingress": points or None}, "conditions": conditions or None},
     }
-    return Patch(SERVICES, metadata["namespace"], metadata["name"], patch, subresource="status", done=told)
+    return Patch(SERVICES, metadata["namespace"], metadata["name"], patch, subresource="status", done=event)
 
 
 def ingress_of(service: Object) -> list[Object]:

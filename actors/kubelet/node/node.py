@@ -61,6 +61,7 @@ class NodeObservation:
     images: Sequence[Image] = ()
     features: RuntimeFeatures = RuntimeFeatures()
     port: int = KUBELET_PORT  # the kubelet's HTTPS port
+    has_address_pool: bool = False  # whether the cluster has a pool of load balancer addresses
     volumes_in_use: Sequence[str] = ()  # volumes that must stay attached
     # device plugin resource -> (capacity, allocatable)
     devices: Mapping[str, tuple[str, str]] = field(default_factory=dict)
@@ -122,7 +123,8 @@ def node_status(name: str, machine: Machine, observed: NodeObservation, previous
         "nodeInfo": dict(machine.info)
         | {
             "kubeletVersion": KUBELET_VERSION,
-            "kubeProxyVersion": "",
+            # Earlier releases clear this field, by which the service controller recognizes their proxies.
+            "kubeProxyVersion": KUBELET_VERSION if observed.has_address_pool else "",
             "containerRuntimeVersion": observed.runtime or "unknown://unknown",
             "operatingSystem": machine.os,
             "architecture": machine.arch,

@@ -65,7 +65,7 @@ def addresses(simulation: Simulation, name: str) -> list[str]:
 
 def announcer(simulation: Simulation, name: str) -> str:
     simulation.run()
-    return service(simulation.world, name)["metadata"]["annotations"][ANNOUNCED_BY]
+    return service(simulation.world, name)["status"]["conditions"][0]["message"]
 
 
 def test_service_uses_node_addresses_without_pool():
@@ -315,3 +315,24 @@ def test_waiting_dual_stack_service_holds_no_address():
         pool.allocate("b", ["IPv6", "IPv4"])
     assert pool.allocated_to("b") == frozenset()
     assert pool.allocate("c", ["IPv6"]) == ("fd00::2",)
+
+
+@pytest.mark.parametrize("config", [AT_NODES, POOL])
+def test_annotation_of_an_earlier_release_is_removed_and_its_announcer_kept(config: LoadBalancerConfig):
+    simulation = cluster(config)
+    put_service(simulation.world, "web")
+    by = "10.0.0.2" if config.addresses else "nodes"
+    simulation.world.edit("services", "default/web", {"metadata": {"annotations": {ANNOUNCED_BY: by}}})
+    assert announcer(simulation, "web") == by
+    assert not service(simulation.world, "web")["metadata"].get("annotations")
+
+
+def test_pool_service_is_annotated_only_while_a_node_runs_an_earlier_release():
+    simulation = cluster(POOL)
+    put_service(simulation.world, "web")
+    for proxy_version in ("", "v1.36.0+kubus", ""):  # before the upgrade, after it, and after a rollback
+        info = {"kubeletVersion": "v1.36.0+kubus", "kubeProxyVersion": proxy_version}
+        simulation.world.edit("nodes", "w1", {"status": {"nodeInfo": info}}, "status")
+        by = announcer(simulation, "web")
+        annotations = service(simulation.world, "web")["metadata"].get("annotations") or {}
+        assert annotations == ({} if proxy_version else {ANNOUNCED_BY: by})
