@@ -15,6 +15,8 @@ config                     loading YAML into typed configuration
 release                    the version number, and which releases can open a data directory
 tls                        server TLS settings and certificate reloading
 http_server, http_client   HTTP for health checks, metrics, probes and the kubelet
+https_server               accepting HTTPS connections within limits
+histograms                 lightweight histograms for Prometheus
 stream_writes              writing to a connection that may be closed
 failpoint                  named points for fault injection
 """

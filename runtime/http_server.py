@@ -4,14 +4,15 @@ The API server has its own HTTP implementation, which is tuned for throughput an
 """
 
 import asyncio
-from collections.abc import Callable, Mapping
+import socket
+from collections.abc import Awaitable, Callable, Mapping
 from http import HTTPStatus
-from typing import Any, NamedTuple
+from typing import Any, NamedTuple, Protocol
 from urllib.parse import parse_qsl, unquote, urlsplit
 
 import httptools
 
-from kubus.runtime.fair_share import ConnectionLimit
+from kubus.runtime.fair_share import ConnectionLimit, peer_ip
 from kubus.runtime.stream_writes import send
 
 MAX_HEAD_BYTES = 8192  # a connection with a longer request is aborted
@@ -90,11 +91,14 @@ class Response(NamedTuple):
 PathHandler = Callable[[str], Response | None]  # returns the response for a path, or None for 404
 
 
-async def start_http_server(handler: PathHandler, max_connections: int, **address: Any) -> asyncio.Server:
+async def start_http_server(
+    handler: PathHandler, max_connections: int, admits: Callable[[str], Awaitable[bool]] | None = None, **address: Any
+) -> asyncio.Server:
     """Serve GET and HEAD requests. `address` is `host` and `port`, or `sock`. Raises OSError if the port is in use.
 
     Any client can connect, so requests are limited in size and time, and each response closes its connection. Beyond
-    `max_connections`, the client with the most connections loses its oldest.
+    `max_connections`, the client with the most connections loses its oldest. A client whose IP address `admits`
+    rejects gets a 403 response.
     """
     connections = ConnectionLimit(max_connections)
 
@@ -102,24 +106,34 @@ async def start_http_server(handler: PathHandler, max_connections: int, **addres
         with connections.track_connection(writer):
             try:
                 async with asyncio.timeout(REQUEST_TIMEOUT_S):
-                    await send(writer, _handle_request(handler, await reader.readuntil(b"\r\n\r\n")))
+                    source, head = peer_ip(writer), await reader.readuntil(b"\r\n\r\n")
+                    is_admitted = admits is None or (bool(source) and await admits(source))
+                    await send(writer, _handle_request(handler if is_admitted else _forbid, head))
             except (OSError, TimeoutError, asyncio.IncompleteReadError, asyncio.LimitOverrunError):
                 writer.transport.abort()  # the client disconnected, or its request is too long or too slow
 
     return await asyncio.start_server(serve_connection, limit=MAX_HEAD_BYTES, **address)
 
 
+def _forbid(path: str) -> Response:
+    return Response(403, b"Forbidden: this port does not serve your address\n")
+
+
 def _handle_request(handler: PathHandler, head: bytes) -> bytes:
     try:
-        request = Request(head)
+        return respond_to(handler, Request(head))
     except MalformedRequestError:
-        return _encode_response(Response(400, b"Bad Request"))
+        return encode_response(Response(400, b"Bad Request"))
+
+
+def respond_to(handler: PathHandler, request: Request) -> bytes:
+    """Return the encoded response to a request, after which the connection must be closed."""
     if request.method not in ("GET", "HEAD"):
-        return _encode_response(Response(405, b"Method Not Allowed", headers=(("Allow", "GET, HEAD"),)))
-    return _encode_response(handler(request.path) or Response(404, b"404 page not found\n"), request.method == "GET")
+        return encode_response(Response(405, b"Method Not Allowed", headers=(("Allow", "GET, HEAD"),)))
+    return encode_response(handler(request.path) or Response(404, b"404 page not found\n"), request.method == "GET")
 
 
-def _encode_response(response: Response, with_body: bool = True) -> bytes:
+def encode_response(response: Response, with_body: bool = True) -> bytes:
     headers = {
         "Content-Type": response.content_type,
         "X-Content-Type-Options": "nosniff",
@@ -128,3 +142,31 @@ def _encode_response(response: Response, with_body: bool = True) -> bytes:
         **dict(response.headers),
     }
     return encode_response_head(response.status, headers) + (response.body if with_body else b"")
+
+
+class StartableServer(Protocol):
+    def start(self) -> None: ...
+
+    async def stop(self) -> None: ...
+
+
+class LazyListener:
+    """A listening socket that creates its server on the first connection."""
+
+    def __init__(self, listener: socket.socket, make: Callable[[socket.socket], StartableServer]):
+        self._listener, self._make = listener, make
+        self._server: StartableServer | None = None
+        self.port: int = listener.getsockname()[1]
+        asyncio.get_running_loop().add_reader(listener.fileno(), self._start_server)
+
+    def _start_server(self) -> None:
+        asyncio.get_running_loop().remove_reader(self._listener.fileno())
+        self._server = self._make(self._listener)
+        self._server.start()
+
+    async def close(self) -> None:
+        if self._server is None:
+            asyncio.get_running_loop().remove_reader(self._listener.fileno())
+        else:
+            await self._server.stop()
+        self._listener.close()

@@ -11,9 +11,11 @@ from collections.abc import Hashable
 from typing import Any
 
 from kubus.runtime.clock import Clock
+from kubus.runtime.histograms import Histogram
 
 BASE_DELAY_S = 0.005  # after a key's first failure; doubles with each further failure
 MAX_DELAY_S = 1000.0
+WAIT_BUCKETS_S = (1e-5, 1e-4, 1e-3, 1e-2, 0.1, 1.0, 10.0)
 
 
 class QueueShutDownError(Exception):
@@ -48,11 +50,13 @@ class WorkQueue:
         self._clock = clock
         self._limiter = limiter or RetryLimiter()
         self._ready: deque[Any] = deque()
-        self._dirty: set[Any] = set()
+        self._dirty: dict[Any, float] = {}  # when each key was added
         self._working: set[Any] = set()
         self._timers: dict[Any, tuple[float, asyncio.TimerHandle]] = {}
         self._waiters: deque[asyncio.Future[None]] = deque()
         self._closed = False
+        self.adds = 0
+        self.waits_s = Histogram(WAIT_BUCKETS_S)  # from `add` to `get`
 
     def __len__(self) -> int:
         return len(self._ready)
@@ -66,7 +70,8 @@ class WorkQueue:
         if self._closed or key in self._dirty:
             return
         self._cancel_timer(key)
-        self._dirty.add(key)
+        self._dirty[key] = self._clock.monotonic()
+        self.adds += 1
         if key not in self._working:
             self._ready.append(key)
             self._wake_one()
@@ -112,7 +117,7 @@ class WorkQueue:
                     self._wake_one()  # pass the wake-up on to another waiter
                 raise
         key = self._ready.popleft()
-        self._dirty.discard(key)
+        self.waits_s.observe(self._clock.monotonic() - self._dirty.pop(key))
         self._working.add(key)
         return key
 

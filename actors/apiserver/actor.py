@@ -13,12 +13,11 @@ import asyncio
 import gc
 import socket
 import sys
+from collections import Counter
 from collections.abc import Mapping
 from functools import partial
 from pathlib import Path
 from typing import Any
-
-from prometheus_client import ProcessCollector
 
 from kubus.actors.apiserver.admission.plugins.settings import load_settings
 from kubus.actors.apiserver.admission.policies.status_controller import PolicyStatusController
@@ -41,7 +40,11 @@ from kubus.actors.apiserver.messages import STATE_ANSWERS, ApiRequest, ApiStream
 from kubus.actors.apiserver.monitoring.audit.auditor import AuditCollector, Auditor
 from kubus.actors.apiserver.monitoring.audit.file import LineWriter, RotatingFile
 from kubus.actors.apiserver.monitoring.audit.policy import load_policy
-from kubus.actors.apiserver.monitoring.component_metrics import ApiServiceAvailability, BuildInfo
+from kubus.actors.apiserver.monitoring.component_metrics import (
+    ApiServiceAvailability,
+    BuildInfo,
+    ClientCertificateLifetimes,
+)
 from kubus.actors.apiserver.monitoring.components import BusComponentHealthChecker
 from kubus.actors.apiserver.monitoring.metrics import RequestMetrics, ServerGauges
 from kubus.actors.apiserver.request.bus_requests import BusRequestHandler
@@ -73,8 +76,10 @@ from kubus.api.addresses import Address, address_for_pods, apiserver_bind, proce
 from kubus.api.config import ApiServerConfig, AuditConfig, cluster_config_from_settings
 from kubus.api.machine.added_nodes import AddedNodes
 from kubus.api.machine.free_port import free_port
+from kubus.api.monitoring.collectors import ProcessMetrics, RestClientMetrics, WorkQueueMetrics
 from kubus.bus import BusError
 from kubus.runtime.actor import Actor
+from kubus.runtime.histograms import DurationHistograms
 from kubus.runtime.tls import ReloadingContext
 
 EVENTS = b"/registry/events/"  # shared by the core and events.k8s.io groups
@@ -138,6 +143,8 @@ class ApiServerActor(Actor):
         self._https = HttpsServer(front, listener, tls)
         self._for_pods = address_for_pods(config, self.setup.node)
         self._https_for_pods = self._open_pod_listener(front, tls)
+        self._own_responses: Counter[tuple[str, int]] = Counter()  # of its own writes, by method and status code
+        self._own_durations = DurationHistograms()
         self._register_metrics()
         await self._start_key_rotation_handler()
         self.spawn(self._reflector.run(), "watch cache feed")
@@ -268,15 +275,24 @@ class ApiServerActor(Actor):
         return {} if aggregator is None else aggregator.api_services()
 
     def _register_metrics(self) -> None:
+        servers = [each for each in (self._https, self._https_for_pods) if each is not None]
+        lifetimes = ClientCertificateLifetimes(
+            lambda: (at for each in servers for at in each.certificate_expiry_times())
+        )
+        for server in servers:
+            server.on_certificate = lifetimes.observe
         for collector in (
             ServerGauges(self.cache, self._handler.in_flight, lambda: self._https.connections),
             FairnessCollector(self._handler.gate),
             BuildInfo(),
-            ApiServiceAvailability(self._api_services),
+            ApiServiceAvailability(self._api_services, self._extensions.availability.outages),
+            lifetimes,
+            ProcessMetrics(),
+            RestClientMetrics(self._own_responses, self._own_durations),
+            WorkQueueMetrics(lambda: {"crd": self._extensions.controller.queue}),
             *([AuditCollector(self._audit)] if self._audit is not None else []),
         ):
             self.metrics.register(collector)
-        ProcessCollector(registry=self.metrics)
 
     def _authorizers(self, config: ApiServerConfig) -> list[str | WebhookAuthorizer]:
         """Return the configured authorizers in order.
@@ -298,7 +314,9 @@ class ApiServerActor(Actor):
 
         Failures are logged. The caller is responsible for retrying.
         """
-        status, response = await send_loopback_request(self._handler, method, path, body)
+        with self._own_durations.timed(method):
+            status, response = await send_loopback_request(self._handler, method, path, body)
+        self._own_responses[method, status] += 1
         if status >= 300 and status != 409:
             self.log.warning("internal API write failed", method=method, path=path, answer=response[:500])
         return status

@@ -1,7 +1,7 @@
 """The controller manager actor, which takes part in leader election and runs all controllers while it is the leader.
 
 It sends Kubernetes API requests over the bus to any API server, and volume create and delete requests to kubelets. It
-serves only its control socket.
+serves only its control socket and its metrics.
 
 The process may crash at any point, because it rereads all state from the API and the next reconcile completes
 unfinished work. If it loses the Lease, it cancels the controllers and drops the caches, and `fence` blocks pending
@@ -23,6 +23,8 @@ from kubus.api.client import ApiClient
 from kubus.api.client.election import LeaderElector
 from kubus.api.client.events import EventBroadcaster, EventRecorder
 from kubus.api.config import cluster_config_from_settings
+from kubus.api.monitoring.collectors import WorkQueueMetrics
+from kubus.api.monitoring.server import serve_metrics
 from kubus.runtime.actor import Actor, Setup
 
 LEADER_LEASE_NAME = "kube-controller-manager"
@@ -34,6 +36,7 @@ class ControllerManagerActor(Actor):
         self._config = cluster_config_from_settings(setup.settings)
         self._api = ApiClient.of_node(self.client, setup.directory, setup.node)
         self._measures = ControllerMetrics(self.metrics)
+        self.metrics.register(WorkQueueMetrics(lambda: self._term.queues() if self._term is not None else {}))
         self._broadcaster = EventBroadcaster(self._api, self.clock)
         self._recorders: dict[str, EventRecorder] = {}
         self._term: LeaderTerm | None = None
@@ -52,6 +55,7 @@ class ControllerManagerActor(Actor):
 
     async def start(self) -> None:
         self._election = self.spawn(self._elector.run(self._run_as_leader), "election")
+        self.spawn(serve_metrics(self, self._api, self._health_checks), "metrics")
 
     async def stop(self) -> None:
         """Stop the controllers, then release the Lease so that another instance can take over immediately."""
@@ -66,6 +70,10 @@ class ControllerManagerActor(Actor):
     def inspect(self) -> dict[str, Any]:
         term = self._term.inspect() if self._term is not None else {}
         return {"leader": self._elector.is_leader, **term}
+
+    def _health_checks(self) -> dict[str, bool]:
+        """Return the health checks. Controllers must not run without the Lease."""
+        return {"leaderElection": self._term is None or self._elector.is_leader}
 
     async def _run_as_leader(self) -> None:
         self._term = LeaderTerm(self._create_controller_context())

@@ -52,6 +52,7 @@ from kubus.actors.controller_manager.workloads.statefulset.controller import Sta
 from kubus.actors.controller_manager.workloads.ttl_after_finished import TtlAfterFinishedController
 from kubus.api.load_balancer import has_load_balancer
 from kubus.api.objects.node_pools import MACHINE_FINALIZER
+from kubus.runtime.workqueue import WorkQueue
 
 # Controllers that always run. A new cluster needs ServiceAccounts and Pod CIDRs first, then workloads. The garbage
 # collector is last because it reuses the caches of all others.
@@ -150,6 +151,9 @@ class LeaderTerm:
         controller = load_controller_class(one.target)(self._context)
         self._controllers.append(controller)
         await controller.run()
+
+    def queues(self) -> dict[str, WorkQueue]:
+        return {controller.name: controller.queue for controller in self._controllers}
 
     def inspect(self) -> dict[str, Any]:
         return {

@@ -28,6 +28,7 @@ from kubus.api.addresses import NAME_SERVER_PORT, Address, dns_addresses, name_s
 from kubus.api.client import ApiClient
 from kubus.api.config import DnsConfig, cluster_config_from_settings, node_config_from_settings
 from kubus.api.machine.resolver import NO_LOOKUPS, Dns, node_dns
+from kubus.api.monitoring.server import READINESS_CHECK, serve_metrics
 from kubus.runtime.actor import Actor, Setup
 from kubus.runtime.http_server import PROMETHEUS_TEXT, Response, start_http_server
 from kubus.runtime.informer import Informer, Transform, TransformingSource
@@ -99,7 +100,7 @@ class DnsActor(Actor):
         self._udp: list[UdpServer] = []
         self._tcp: list[TcpServer] = []
         self._problems: dict[str, str] = {}  # bind errors by listener
-        api = ApiClient.of_node(self.client, setup.directory, setup.node)
+        self._api = api = ApiClient.of_node(self.client, setup.directory, setup.node)
         self._services = self._create_informer(api, "services", transforms.trim_service)
         self._slices = self._create_informer(api, "endpointslices.discovery.k8s.io", transforms.trim_endpoint_slice)
         self._namespaces = self._create_informer(api, "namespaces", transforms.trim_namespace)
@@ -115,6 +116,7 @@ class DnsActor(Actor):
         for informer in (self._services, self._slices, self._namespaces):
             self.spawn(informer.run(), f"informer {informer.name}")
         self.spawn(self._mark_synced(), "wait for informer sync")
+        self.spawn(serve_metrics(self, self._api, self._health_checks), "metrics")
         for address in self._addresses:
             for serve in (self._serve_udp, self._serve_tcp, self._serve_metrics):
                 self.spawn(serve(address), f"{serve.__name__} {address}")
@@ -135,6 +137,9 @@ class DnsActor(Actor):
             "kept_replies": len(self._forwarder),
             "asked_elsewhere": self._forwarder.sent,
         }
+
+    def _health_checks(self) -> dict[str, bool]:
+        return {READINESS_CHECK: all(each.has_synced for each in (self._services, self._slices, self._namespaces))}
 
     def _query_counts(self) -> dict[str, int]:
         """Return the number of queries received, by protocol."""

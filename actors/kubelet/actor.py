@@ -15,8 +15,6 @@ import socket
 from collections.abc import Collection
 from typing import Any
 
-from prometheus_client import ProcessCollector
-
 from kubus.actors.kubelet.node import debug_endpoints
 from kubus.actors.kubelet.node.machine import detect_machine, simulated_machine
 from kubus.actors.kubelet.node.node import Machine
@@ -27,9 +25,9 @@ from kubus.actors.kubelet.pods.isolation import NetworkIsolation, local_proxy_en
 from kubus.actors.kubelet.runtime.runtime import RuntimeDriver
 from kubus.actors.kubelet.runtime.simulated.driver import SimulatedDriver
 from kubus.actors.kubelet.server.bus_requests import ContainerHandlers, PodLookupResult
-from kubus.actors.kubelet.server.port import KUBELET_PORT, Server, open_port, preferred_port
+from kubus.actors.kubelet.server.port import KUBELET_PORT, open_port, preferred_port
 from kubus.actors.kubelet.stats.handlers import StatsHandlers
-from kubus.actors.kubelet.stats.metrics import ApiMetrics, MetricsHandlers
+from kubus.actors.kubelet.stats.metrics import MetricsHandlers
 from kubus.actors.kubelet.streaming.handlers import StreamHandlers
 from kubus.actors.kubelet.streaming.node_router import NodeRouter
 from kubus.actors.kubelet.volumes.store_requests import HostPathRemovalHandler, VolumeStoreHandlers
@@ -38,7 +36,9 @@ from kubus.api.client.events import EventBroadcaster
 from kubus.api.config import ClusterConfig, NodeConfig, cluster_config_from_settings, node_config_from_settings
 from kubus.api.machine.data_dir_location import owner_of
 from kubus.api.machine.own_address import own_address
+from kubus.api.monitoring.collectors import ProcessMetrics, RestClientMetrics
 from kubus.runtime.actor import Actor
+from kubus.runtime.http_server import StartableServer
 from kubus.runtime.informer import Informer
 from kubus.runtime.task_throttle import TaskThrottle
 
@@ -134,7 +134,7 @@ class KubeletActor(Actor):
 
     # -- parts ------------------------------------------------------------------------------------------------------
 
-    def _https_server(self, listener: socket.socket) -> Server:
+    def _https_server(self, listener: socket.socket) -> StartableServer:
         """Create the HTTPS server. This is deferred until the first connection to the kubelet port."""
         from kubus.actors.kubelet.server.access import AccessControl
         from kubus.actors.kubelet.server.handlers import HttpHandlers
@@ -150,8 +150,8 @@ class KubeletActor(Actor):
         paths.register(self.server)
         stats = StatsHandlers({name: kubelet.sampler for name, kubelet in self._kubelets.items()})
         stats.register(self.server)
-        ProcessCollector(registry=self.metrics)
-        process = (self.metrics, ApiMetrics(api.answers))
+        self.metrics.register(ProcessMetrics())
+        process = (self.metrics, RestClientMetrics(api.answers, api.durations))
         metrics = MetricsHandlers(process, {name: kubelet.metrics for name, kubelet in self._kubelets.items()})
         plegs = {name: kubelet.pleg for name, kubelet in self._kubelets.items()}
         views = debug_endpoints.debug_handlers_by_path(self._cluster, self._config, plegs)

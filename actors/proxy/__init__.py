@@ -7,6 +7,7 @@ conntrack            deletion of UDP flows to removed endpoints
 policies/            NetworkPolicies
 healthcheck/         health check endpoints for load balancers
 load_balancer_ips    load balancer IPs on this machine, announced with ARP and NDP
+metrics              the network programming latency
 node                 the parts of the local Node that the rules need
 other_machines       routes to Pods on other machines, using `pod_routes` and `links`
 """

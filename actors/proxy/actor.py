@@ -24,6 +24,7 @@ from kubus.actors.proxy.healthcheck.health_checks import HealthChecks
 from kubus.actors.proxy.links import RemotePodRoutes
 from kubus.actors.proxy.load_balancer_ips import AnnouncedAddresses
 from kubus.actors.proxy.messages import IsolateRequest
+from kubus.actors.proxy.metrics import ProgrammingLatency
 from kubus.actors.proxy.nftables.family import IpFamily, family_of
 from kubus.actors.proxy.nftables.model import Ruleset, RulesetDiff
 from kubus.actors.proxy.nftables.render import render_service
@@ -39,6 +40,8 @@ from kubus.api.client import ApiClient
 from kubus.api.config import NetworkConfig, cluster_config_from_settings, node_config_from_settings
 from kubus.api.machine import nftables
 from kubus.api.machine.network import bridge_name, instance_id, nodes_bridge, proxy_table, vxlan_name
+from kubus.api.monitoring.server import serve_metrics
+from kubus.api.monitoring.targets import pod_facing_host
 from kubus.bus import Context, Refused
 from kubus.bus.address import node_of
 from kubus.bus.record import Empty
@@ -170,6 +173,8 @@ class ProxyActor(Actor):
             self._machines = RemoteRouteManager(links, self._others, self._slices, self.log)
         beside = [name for name in nodes_of_role(config, "apiserver") if config.nodes[name].address == own_address]
         self._apiservers = [found.host for name in beside if (found := address_for_pods(config, name))]
+        if not own.address and (for_metrics := pod_facing_host(config)) not in ("", *self._apiservers):
+            self._apiservers.append(for_metrics)
         self._dns = dns_addresses(config) if has_dns(config, setup.node) else []
         self._checks = HealthChecks(config.proxy, self.clock, self.log)
         self._dirty: set[str] = set()
@@ -190,6 +195,7 @@ class ProxyActor(Actor):
         self._sync_s = Histogram(
             "kubeproxy_sync_proxy_rules_duration_seconds", "Time to render and write the rules.", registry=self.metrics
         )
+        self._programming = ProgrammingLatency(self.metrics, self.clock)
 
     async def start(self) -> None:
         for informer in (self._services, self._slices, self._nodes):
@@ -217,6 +223,7 @@ class ProxyActor(Actor):
             self.spawn(self._delete_stale_flows(), "conntrack")
             self.spawn(self._checks.serve(), "health")
         self.spawn(self._sync_forever(), "sync")
+        self.spawn(serve_metrics(self, self.api, lambda: {"rule-sync": not self._error}), "metrics")
 
     async def stop(self) -> None:
         if not self.simulated:
@@ -244,6 +251,7 @@ class ProxyActor(Actor):
         return await self._policies.wait_for_pod_rules(request, context)
 
     def _on_endpoint_slice(self, key: str, old: Object | None, new: Object | None) -> None:
+        self._programming.slice_changed(old, new)
         for found in (old, new):
             if found is not None and (service := _service_key_of_slice(found)):
                 self._mark_dirty(service)
@@ -309,6 +317,7 @@ class ProxyActor(Actor):
         """Render and write the pending changes. Return whether the kernel is now up to date."""
         with self._sync_s.time():
             dirty, self._dirty = self._dirty, set()
+            self._programming.sync_started()
             for service in dirty:
                 await self._render_service_or_node(service)
             rulesets = [table.ruleset for table in self.tables]
@@ -339,6 +348,7 @@ class ProxyActor(Actor):
         return True
 
     def _on_synced(self) -> None:
+        self._programming.sync_finished()
         self._policies.on_rules_written()
         self._checks.record_sync()
         self._announced.on_rules_written()

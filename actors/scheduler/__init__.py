@@ -7,5 +7,6 @@ filters/, scores/     the filter and score plugins
 plans                 filter and score results, cached for Pods with identical requirements
 preemption/           selection and deletion of lower-priority Pods
 claims/, devices/     PersistentVolumeClaims, ResourceClaims and device allocation
+metrics               Prometheus metrics
 binding               writes Bindings; `diagnosis` builds FailedScheduling messages
 """

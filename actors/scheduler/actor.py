@@ -2,7 +2,7 @@
 
 The leader writes many Bindings concurrently. It also writes PodScheduled conditions, preemption deletions, claim
 updates, Events and the Lease kube-system/kube-scheduler. Standby schedulers keep their caches up to date, so that
-failover is immediate. The actor serves only its control socket.
+failover is immediate. It serves only its control socket and its metrics.
 
 The process crashes if an invariant is violated, and rebuilds its state from the API server. If a binding gets no
 response, the Pod is read before it is retried, so no Pod is bound twice.
@@ -14,8 +14,6 @@ import random
 from collections.abc import Callable, Iterable
 from typing import Any
 
-from prometheus_client import Counter, Gauge, Histogram
-
 from kubus.actors.scheduler.binding import BindingError, bind, unschedulable_status_patch
 from kubus.actors.scheduler.claims import device_claims
 from kubus.actors.scheduler.claims.device_binding import ResourceClaimBinder
@@ -24,6 +22,7 @@ from kubus.actors.scheduler.claims.pvc_binding import PvcBinder
 from kubus.actors.scheduler.core import SCHEDULER_NAME, SchedulerCore
 from kubus.actors.scheduler.decisions import SCHEDULER_ERROR, UNSCHEDULABLE, BindDecision, NotScheduledDecision
 from kubus.actors.scheduler.filters import claim_conflicts
+from kubus.actors.scheduler.metrics import SchedulerMetrics
 from kubus.actors.scheduler.preemption.victim_deletion import VictimDeleter
 from kubus.api.client import ApiClient
 from kubus.api.client.election import LeaderElector, NotLeader
@@ -31,6 +30,7 @@ from kubus.api.client.events import EventBroadcaster, EventRecorder
 from kubus.api.config import cluster_config_from_settings
 from kubus.api.errors import ApiError
 from kubus.api.meta import key_of
+from kubus.api.monitoring.server import READINESS_CHECK, serve_metrics
 from kubus.api.objects.attachments import ATTACHMENTS
 from kubus.api.objects.volume_matching import CLAIMS, CLASSES, VOLUMES, claim_key
 from kubus.bus import BusError
@@ -75,12 +75,14 @@ class SchedulerActor(Actor):
             self.api, claims.get_claim, self._pods.get, handlers, self.elector.fence, self.clock
         )
         self._victim_deletion = VictimDeleter(self.api, self.recorder, self.clock, self._pods.get, SCHEDULER_NAME)
-        self._make_metrics()
+        self._measures = SchedulerMetrics(self.clock, self.core.queue.counts_by_state)
+        self.metrics.register(self._measures)
 
     async def start(self) -> None:
         for informer in self._informers:
             self.spawn(informer.run(), f"informer {informer.name}")
         self.spawn(self.elector.run(self._run_as_leader), "election")
+        self.spawn(serve_metrics(self, self.api, self._health_checks), "metrics")
 
     async def stop(self) -> None:
         await self.elector.release()
@@ -199,24 +201,8 @@ class SchedulerActor(Actor):
         if new is not None:
             self._claims.on_object_changed(CLAIMS, claim_key(new))
 
-    def _make_metrics(self) -> None:
-        registry = self.metrics
-        self._attempts = Counter("scheduler_schedule_attempts", "Decisions by result.", ["result"], registry=registry)
-        self._decision_s = Histogram(
-            "scheduler_scheduling_algorithm_duration_seconds",
-            "Time to schedule one Pod, averaged over its batch.",
-            buckets=(1e-5, 2e-5, 5e-5, 1e-4, 2e-4, 5e-4, 1e-3, 1e-2, 1e-1),
-            registry=registry,
-        )
-        self._victims = Counter(
-            "scheduler_preemption_victims", "Pods selected as preemption victims.", registry=registry
-        )
-        pending = Gauge("scheduler_pending_pods", "Pods in the queue by state.", ["queue"], registry=registry)
-        for state in self.core.queue.counts_by_state():
-            pending.labels(state).set_function(functools.partial(self._pending_count, state))
-
-    def _pending_count(self, state: str) -> float:
-        return self.core.queue.counts_by_state()[state]
+    def _health_checks(self) -> dict[str, bool]:
+        return {READINESS_CHECK: all(informer.has_synced for informer in self._informers)}
 
     def _on_node(self, key: str, old: Object | None, new: Object | None) -> None:
         self.core.node_changed(old, new, self.clock.monotonic())
@@ -230,6 +216,7 @@ class SchedulerActor(Actor):
 
     def _on_pod(self, key: str, old: Object | None, new: Object | None) -> None:
         self.core.pod_changed(key, old, new, self.clock.monotonic())
+        self._measures.pod_changed(key, new)
         self._claims.on_object_changed("pods", key)
         self._devices.changes.notify("pods", key)
         self._wake.set()
@@ -253,14 +240,14 @@ class SchedulerActor(Actor):
     def _schedule_batch(self, now_s: float, limit: int) -> int:
         decisions = self.core.schedule(now_s, limit)
         for decision in decisions:
+            self._measures.attempt_started(decision.key, decision.pod, now_s)
             if isinstance(decision, BindDecision):
-                self._attempts.labels("scheduled").inc()
                 self._start_binding(decision)
             else:
-                self._attempts.labels("unschedulable").inc()
+                self._measures.attempt_finished(decision.key, "unschedulable")
                 self.spawn(self._handle_unscheduled(decision), f"report {decision.key}")
         if decisions:
-            self._decision_s.observe((self.clock.monotonic() - now_s) / len(decisions))
+            self._measures.algorithm_s.observe((self.clock.monotonic() - now_s) / len(decisions))
         return len(decisions)
 
     def _start_binding(self, decision: BindDecision) -> None:
@@ -290,7 +277,8 @@ class SchedulerActor(Actor):
         try:
             self.elector.fence()
             if decision.claims:
-                await self._claims.bind(decision.key, decision.pod, decision.node, decision.claims)
+                with self._measures.volumes_s.timed():
+                    await self._claims.bind(decision.key, decision.pod, decision.node, decision.claims)
             plugin = device_claims.NAME
             await self._reserve_devices(decision)
         except (BindingError, NotLeader, BusError) as error:
@@ -340,6 +328,7 @@ class SchedulerActor(Actor):
             if isinstance(error, BindingError):
                 await self._release_devices(decision, deallocate=False)
         else:
+            self._measures.attempt_finished(decision.key, "scheduled")
             self.core.binding_acknowledged(decision.key, self.clock.monotonic())
             message = f"Successfully assigned {decision.key} to {decision.node}"
             self.recorder.event(decision.pod, "Normal", "Scheduled", message)
@@ -350,6 +339,7 @@ class SchedulerActor(Actor):
 
     def _handle_binding_failure(self, decision: BindDecision, error: Exception) -> None:
         """Requeue a Pod whose binding failed, unless it has been replaced by a new Pod with the same name."""
+        self._measures.attempt_finished(decision.key, "error")
         self.log.info("could not bind the Pod", pod=decision.key, node=decision.node, error=str(error))
         pod = self._pods.get(decision.key)
         if pod is not None and pod["metadata"]["uid"] == decision.pod["metadata"]["uid"]:
@@ -369,7 +359,7 @@ class SchedulerActor(Actor):
 
         If the process crashes in between, the next leader finds a nomination without victims and chooses again.
         """
-        self._victims.inc(len(decision.victims))
+        self._measures.victims += len(decision.victims)
         await self._report_unschedulable(decision)
         for key in decision.displaced:
             await self._clear_nomination(key)

@@ -372,6 +372,9 @@ class ClusterConfig(msgspec.Struct, forbid_unknown_fields=True, frozen=True):
     # The first user ID that [custom actors](../guides/python.md#users-and-permissions) run as, one for each role.
     # 0: root. If not set: 60706, or root in a data directory that release 0.1.0 created. That release rejects this key.
     custom_actor_user: int | msgspec.UnsetType = msgspec.UNSET
+    # Serve the [metrics](../guides/monitoring.md#metrics-of-the-other-components) of the scheduler, controller manager,
+    # proxy and DNS server on their node's address. If not set, true. Releases up to 0.2.0 reject this key.
+    component_metrics: bool | msgspec.UnsetType = msgspec.UNSET
 
     def takes_snapshots(self, *, is_service: bool) -> bool:
         """Return whether the cluster takes scheduled snapshots."""

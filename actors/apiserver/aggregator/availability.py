@@ -6,6 +6,7 @@ availability check is GET /apis/GROUP/VERSION. Failures are retried in the next 
 
 import asyncio
 import uuid
+from collections import Counter
 from collections.abc import Awaitable, Callable
 from typing import Any
 
@@ -16,6 +17,7 @@ from kubus.actors.apiserver.aggregator.api_service import (
     AVAILABLE,
     GROUP_VERSION,
     api_service_resource,
+    is_available,
 )
 from kubus.actors.apiserver.aggregator.remote import read_body
 from kubus.actors.apiserver.customresources.served import REPLACEABLE_GROUPS, ServedResources
@@ -49,6 +51,7 @@ class AvailabilityController:
         self._seen: tuple[int, int] | None = None
         self._is_start = True
         self._slices = 0
+        self.outages: Counter[tuple[str, str]] = Counter()  # by APIService name and reason
 
     async def run(self) -> None:
         """Reconcile the APIServices until cancelled."""
@@ -153,6 +156,8 @@ class AvailabilityController:
         """Check an extension API server and update the Available condition of its APIService."""
         status, reason, message = await self._probe(known)
         if status != "True":
+            if is_available(known.api_service):
+                self.outages[known.name, reason] += 1
             self._aggregator.cache_discovery(known, None)
         now = now_rfc3339(self._server.clock)
 

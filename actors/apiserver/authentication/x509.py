@@ -37,3 +37,8 @@ def identity_from_certificate(certificate: dict[str, Any] | None, der: bytes | N
 def issue_time_s(certificate: dict[str, Any] | None) -> float:
     """Return when a verified peer certificate was issued, in seconds since the epoch; 0 without one."""
     return ssl.cert_time_to_seconds(certificate["notBefore"]) + BACKDATE_S if certificate else 0.0
+
+
+def expiry_time_s(certificate: dict[str, Any]) -> float:
+    """Return when a verified peer certificate expires, in seconds since the epoch."""
+    return ssl.cert_time_to_seconds(certificate["notAfter"])

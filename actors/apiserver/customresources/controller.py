@@ -40,24 +40,24 @@ class CrdController:
     def __init__(self, server: Server, served: ServedResources) -> None:
         self._server = server
         self._served = served
-        self._queue = WorkQueue(server.clock)
+        self.queue = WorkQueue(server.clock)
         self._resource = crd_resource()
         served.on_change = self._on_crd_changed
 
     async def run(self) -> None:
         """Reconcile CRDs until cancelled. Each pass waits for a fresh cache, so it never acts on replayed history."""
         while True:
-            name = await self._queue.get()
+            name = await self.queue.get()
             try:
                 await self._server.barrier.wait_until_fresh()
                 await self.reconcile(name)
             except (ApiError, BusError) as error:
                 self._server.log.info("CRD reconciliation failed; retrying", definition=name, why=str(error))
-                self._queue.add_rate_limited(name)
+                self.queue.add_rate_limited(name)
             else:
-                self._queue.forget(name)
+                self.queue.forget(name)
             finally:
-                self._queue.done(name)
+                self.queue.done(name)
 
     async def reconcile(self, name: str) -> None:
         """Update the status of one CRD, or continue its deletion. Raises ApiError or BusError."""
@@ -75,11 +75,11 @@ class CrdController:
 
     def _on_crd_changed(self, name: str) -> None:
         """Queue a changed CRD, and the CRDs in its group that wait for a name that it may have released."""
-        self._queue.add(name)
+        self.queue.add(name)
         group = name.partition(".")[2]
         for other in self._served.crds_in_group(group):
             if not _has_accepted_names(other):
-                self._queue.add(other["metadata"]["name"])
+                self.queue.add(other["metadata"]["name"])
 
     async def _write_status(self, name: str, now: str) -> None:
         async def apply_status(current: Object, entry: Entry) -> Write:
@@ -102,7 +102,7 @@ class CrdController:
 
             await self._update(name, mark_in_progress)
             if not await self._delete_remaining(definition):
-                self._queue.add_after(name, DELETION_POLL_S)
+                self.queue.add_after(name, DELETION_POLL_S)
                 return
 
         async def remove_finalizer(current: Object, entry: Entry) -> Write:

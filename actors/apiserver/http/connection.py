@@ -64,12 +64,13 @@ class Connection(ResponseWriter):
         connections: "set[Connection]",
         tasks: "set[asyncio.Task[None]]",
         on_authenticated: Callable[[asyncio.Transport], None] = lambda transport: None,
+        on_certificate: Callable[[float], None] = lambda expires_s: None,
     ) -> None:
         super().__init__()
         self._front = front
         self._connections = connections
         self._tasks = tasks
-        self._on_authenticated = on_authenticated
+        self._on_authenticated, self._on_certificate = on_authenticated, on_certificate
         self._waiting: deque[Request] = deque()
         self._request: Request | None = None  # the request being received
         self._current: Request | None = None
@@ -89,6 +90,7 @@ class Connection(ResponseWriter):
         self.identity: Identity | None = None
         self.is_authenticated = False  # by a certificate or by the token of any earlier request
         self.certified_s = 0.0  # issue time of the client certificate, in seconds since the epoch
+        self.certificate_expires_s = 0.0  # 0 without a client certificate
         self.authorization = b""  # header of the last request, cached with its token because it rarely changes
         self.token: str | None = None
         self.source = ""  # the peer's address
@@ -108,6 +110,8 @@ class Connection(ResponseWriter):
             self.identity = x509.identity_from_certificate(certificate, tls.getpeercert(binary_form=True))
             self.certified_s = x509.issue_time_s(certificate)
             if self.identity is not None:
+                self.certificate_expires_s = x509.expiry_time_s(certificate)
+                self._on_certificate(self.certificate_expires_s)
                 self.mark_authenticated()
 
     def mark_authenticated(self) -> None:

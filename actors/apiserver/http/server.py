@@ -3,6 +3,7 @@
 import asyncio
 import errno
 import socket
+from collections.abc import Callable
 from pathlib import Path
 
 from kubus.actors.apiserver.http.connection import Connection
@@ -68,11 +69,16 @@ class HttpsServer:
         self._tasks: set[asyncio.Task[None]] = set()
         self._loop = asyncio.get_running_loop()
         self._is_open = True
+        self.on_certificate: Callable[[float], None] = lambda expires_s: None  # called for each client certificate
         self.address: tuple[str, int] = listener.getsockname()[:2]
 
     @property
     def connections(self) -> int:
         return len(self._connections)
+
+    def certificate_expiry_times(self) -> list[float]:
+        """Return when the client certificates of the open connections expire."""
+        return [each.certificate_expires_s for each in self._connections if each.certificate_expires_s]
 
     def start(self) -> None:
         self._loop.add_reader(self._listener.fileno(), self._accept)
@@ -124,7 +130,9 @@ class HttpsServer:
                 evicted.abort()
 
     def _create_connection(self) -> Connection:
-        return Connection(self._front, self._connections, self._tasks, self._unauthenticated.discard)
+        return Connection(
+            self._front, self._connections, self._tasks, self._unauthenticated.discard, self.on_certificate
+        )
 
     def _pause_accepting(self) -> None:
         self._loop.remove_reader(self._listener.fileno())

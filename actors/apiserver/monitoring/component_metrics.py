@@ -1,21 +1,24 @@
-"""Metrics for build information, health checks, APIService availability and the use of deprecated APIs.
+"""Metrics for build information, health checks, APIService availability, client certificates and deprecated APIs.
 
 The names match Kubernetes, so that existing dashboards and alerts work. Health check metrics are at /metrics/slis.
 """
 
-from collections.abc import Callable, Iterator, Mapping
+import time
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
-from prometheus_client import CollectorRegistry, generate_latest
-from prometheus_client.core import GaugeMetricFamily, Metric
+from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, HistogramMetricFamily, Metric
 from prometheus_client.registry import Collector
 
 from kubus.actors.apiserver.monitoring import health
 from kubus.actors.apiserver.resources.discovery.discovery import version_info
 from kubus.actors.apiserver.resources.resource import Resource
+from kubus.api.monitoring import collectors
+from kubus.runtime.histograms import Histogram
 
 ApiServices = Callable[[], Mapping[str, Mapping[str, Any]]]
+CERTIFICATE_BUCKETS_S = tuple(hours * 3600 for hours in (0, 0.5, 1, 2, 6, 12, 24, 48, 96, 168, 720, 2160, 4320, 8640))
 _BUILD_INFO_LABELS = {
     "build_date": "buildDate", "compiler": "compiler", "git_commit": "gitCommit", "git_tree_state": "gitTreeState",
     "git_version": "gitVersion", "go_version": "goVersion", "major": "major", "minor": "minor", "platform": "platform",
@@ -51,11 +54,12 @@ class DeprecatedRequests(Collector):
         yield found
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, eq=False)
 class ApiServiceAvailability(Collector):
     """A collector that reports which APIServices are unavailable."""
 
     api_services: ApiServices
+    outages: Mapping[tuple[str, str], int]  # by APIService name and reason
 
     def collect(self) -> Iterator[Metric]:
         found = GaugeMetricFamily(
@@ -66,22 +70,46 @@ class ApiServiceAvailability(Collector):
             available = any(one["type"] == "Available" and one["status"] == "True" for one in conditions)
             found.add_metric([name], 0 if available else 1)
         yield found
+        outages = CounterMetricFamily(
+            "aggregator_unavailable_apiservice",
+            "Times that an APIService became unavailable.",
+            labels=["name", "reason"],
+        )
+        for labels, count in self.outages.items():
+            outages.add_metric(labels, count)
+        outages.name, outages.type = f"{outages.name}_total", "unknown"  # a counter would have the gauge's name
+        yield outages
+
+
+class ClientCertificateLifetimes(Collector):
+    """A collector for the remaining lifetime of client certificates.
+
+    Kubernetes observes each request. To keep requests fast, this collector observes each new connection, and each open
+    one at every scrape.
+    """
+
+    def __init__(self, open_connections: Callable[[], Iterable[float]]) -> None:
+        """`open_connections` returns the expiry times of the certificates that open connections use."""
+        self._open_connections = open_connections
+        self._histogram = Histogram(CERTIFICATE_BUCKETS_S)
+
+    def observe(self, expires_s: float) -> None:
+        self._histogram.observe(expires_s - time.time())
+
+    def collect(self) -> Iterator[Metric]:
+        for expires_s in self._open_connections():
+            self.observe(expires_s)
+        name = "apiserver_client_certificate_expiration_seconds"
+        yield self._histogram.add_to(
+            HistogramMetricFamily(name, "Remaining lifetime of client certificates.", labels=())
+        )
 
 
 def render_slis(checks: dict[str, str]) -> bytes:
     """Return the body of /metrics/slis. `checks` maps each health check to its error message, or "" if it passes."""
-    registry = CollectorRegistry()
-    registry.register(_HealthCheckCollector(checks))
-    return generate_latest(registry)
-
-
-@dataclass(frozen=True, slots=True, eq=False)
-class _HealthCheckCollector(Collector):
-    checks: dict[str, str]
-
-    def collect(self) -> Iterator[Metric]:
-        found = GaugeMetricFamily("kubernetes_healthcheck", "1 if the health check passes.", labels=["name", "type"])
-        for path in sorted(health.HEALTH_PATHS):
-            for name, problem in health.checks_for_path(path, self.checks).items():
-                found.add_metric([name, path[1:]], 0 if problem else 1)
-        yield found
+    return collectors.render_slis(
+        {
+            path[1:]: {name: not problem for name, problem in health.checks_for_path(path, checks).items()}
+            for path in health.HEALTH_PATHS
+        }
+    )

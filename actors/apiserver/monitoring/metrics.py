@@ -51,7 +51,7 @@ class Series:
 class RequestMetrics(Collector):
     def __init__(self, registry: CollectorRegistry) -> None:
         self._series: dict[Key, Series] = {}
-        self.terminated: dict[int, int] = {}  # by status code; requests rejected or timed out to protect the server
+        self.terminated = {429: 0, 504: 0}  # by status code; requests rejected or timed out to protect the server
         self.unauthenticated = 0
         self.deprecated = DeprecatedRequests()
         registry.register(self)
@@ -73,8 +73,8 @@ class RequestMetrics(Collector):
         if size_bytes:
             series.bytes += size_bytes
             series.size_buckets[bisect_left(SIZE_BOUNDS_BYTES, size_bytes)] += 1
-        if code in (429, 504):
-            self.terminated[code] = self.terminated.get(code, 0) + 1
+        if code in self.terminated:
+            self.terminated[code] += 1
 
     def collect(self) -> Iterator[Metric]:
         total = CounterMetricFamily("apiserver_request", "Requests by kind and HTTP code.", labels=[*LABELS, "code"])

@@ -14,6 +14,7 @@ Object = dict[str, Any]
 Ports = tuple[tuple[str, str, int, str], ...]  # (name, protocol, port, appProtocol), in the Service's order
 
 IPV4, IPV6 = "IPv4", "IPv6"
+ACTOR_KIND = "Actor"  # the kind of a component that stands in for a Pod; see `components`
 ZONE_LABEL = "topology.kubernetes.io/zone"
 HEADLESS_LABEL = "service.kubernetes.io/headless"
 PREFER_SAME_NODE = "PreferSameNode"
@@ -77,7 +78,8 @@ def can_be_endpoint(pod: Pod) -> bool:
 
 def target_ref(pod: Pod) -> Object:
     metadata = pod["metadata"]
-    return {"kind": "Pod", "namespace": metadata["namespace"], "name": metadata["name"], "uid": metadata["uid"]}
+    kind = pod.get("kind") or "Pod"
+    return {"kind": kind, "namespace": metadata["namespace"], "name": metadata["name"], "uid": metadata["uid"]}
 
 
 def host_name_of(pod: Pod, service: Object) -> str | None:
@@ -103,6 +105,8 @@ def resolve_service_ports(pod: Pod, service: Object) -> Ports:
 
 def target_port(pod: Pod, target: int | str, protocol: str) -> int | None:
     """Resolve a targetPort to a number. Return None if no container declares a port with that name."""
+    if pod.get("kind") == ACTOR_KIND:
+        return pod["spec"]["ports"].get(target)
     if isinstance(target, int):
         return target
     for container in _containers_and_sidecars(pod):

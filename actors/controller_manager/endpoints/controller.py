@@ -10,10 +10,11 @@ from typing import Any
 from kubus.actors.controller_manager.control_loop.actions import Action, Failure
 from kubus.actors.controller_manager.control_loop.controller import Controller
 from kubus.actors.controller_manager.control_loop.relations import namespace_of
-from kubus.actors.controller_manager.endpoints import legacy, mirror, slices
+from kubus.actors.controller_manager.endpoints import components, legacy, mirror, slices
 from kubus.actors.controller_manager.endpoints.addresses import selects_pods
 from kubus.actors.controller_manager.objects.pods import Pod, is_ready, is_terminal, is_terminating
 from kubus.api.meta import key_of
+from kubus.api.monitoring.targets import NODE_ROLES
 from kubus.api.selectors import from_labels
 
 Object = dict[str, Any]
@@ -21,6 +22,7 @@ Object = dict[str, Any]
 SERVICES = "services"
 _BY_LABEL = "label"
 _BY_SELECTOR = "selector"
+_BY_COMPONENT = "component"
 _BY_SERVICE = "service"
 _BY_MIRRORED_ENDPOINTS = "mirrored"
 
@@ -34,15 +36,27 @@ class _ServiceController(Controller):
         self.services = self.watch(SERVICES, self._keys_affected_by_service)
         self.pods = self.watch("pods", self._keys_affected_by_pod)
         self.caches.index(self.services, _BY_SELECTOR, _selector_index_values)
+        self.nodes = self.watch("nodes", self._keys_affected_by_node)
+        self.caches.index(self.services, _BY_COMPONENT, components.selected_roles)
         self.caches.index(self.pods, _BY_LABEL, _label_index_values)
 
     def selected_pods(self, service: Object) -> list[Pod]:
-        """Return the Pods that the Service selects, sorted by name."""
+        """Return the Pods that the Service selects, sorted by name, and the components that stand in for Pods."""
+        actors = []
+        if components.selected_roles(service):
+            actors = components.selected_components(service, self.context.config, self.nodes.list())
+        if not selects_pods(service):
+            return actors
         selector = from_labels(service["spec"]["selector"])
         (term,) = _selector_index_values(service)
         found = self.pods.by_index(_BY_LABEL, term)
         matching = [pod for pod in found if selector.matches(pod["metadata"].get("labels"))]
-        return sorted(matching, key=lambda pod: pod["metadata"]["name"])
+        return sorted(matching, key=lambda pod: pod["metadata"]["name"]) + actors
+
+    def _keys_affected_by_node(self, key: str, old: Object | None, new: Object | None) -> Iterable[str]:
+        if components.reported_targets(old) == components.reported_targets(new):
+            return ()
+        return {key_of(service) for role in NODE_ROLES for service in self.services.by_index(_BY_COMPONENT, role)}
 
     def _keys_affected_by_service(self, key: str, old: Object | None, new: Object | None) -> Iterable[str]:
         return (key,)
@@ -65,13 +79,12 @@ class EndpointSliceController(_ServiceController):
 
     def register_watches(self) -> None:
         super().register_watches()
-        self.nodes = self.cache("nodes")
         self.slices = self.watch(slices.ENDPOINT_SLICES, _keys_affected_by_slice)
         self.caches.index(self.slices, _BY_SERVICE, lambda found: _keys_affected_by_slice("", None, found))
 
     async def compute_actions(self, key: str, failure: Failure | None) -> list[Action]:
         service = self.services.get(key)
-        if service is None or not selects_pods(service) or is_terminating(service):
+        if service is None or not _has_managed_endpoints(service) or is_terminating(service):
             return []  # the garbage collector deletes the slices of a deleted Service
         existing = sorted(self.slices.by_index(_BY_SERVICE, key), key=lambda found: found["metadata"]["name"])
         return slices.reconcile(service, self.selected_pods(service), existing, self.nodes.get, self.clock.wall())
@@ -99,7 +112,7 @@ class EndpointsController(_ServiceController):
             if is_ours or self._left_behind.get(key) == metadata["uid"]:
                 return [legacy.delete_endpoints(current)]
         self._left_behind.pop(key, None)
-        if service is None or not selects_pods(service) or is_terminating(service):
+        if service is None or not _has_managed_endpoints(service) or is_terminating(service):
             return []
         return legacy.reconcile(service, self.selected_pods(service), current)
 
@@ -121,6 +134,10 @@ class EndpointSliceMirroringController(Controller):
         if endpoints is None or is_terminating(endpoints) or not mirror.is_mirrored(endpoints, service):
             return [mirror.delete_slice(found) for found in existing if not is_terminating(found)]
         return mirror.reconcile(endpoints, existing)
+
+
+def _has_managed_endpoints(service: Object) -> bool:
+    return selects_pods(service) or components.is_builtin_dns_service(service)
 
 
 def _selector_index_values(service: Object) -> tuple[str, ...]:

@@ -10,6 +10,7 @@ from typing import Any
 
 from kubus.actors.controller_manager.control_loop.actions import Action, Create, Delete, EmitEvent, Update
 from kubus.actors.controller_manager.endpoints.addresses import IPV4, IPV6, Ports, port_objects
+from kubus.actors.controller_manager.endpoints.components import is_builtin_dns_service
 from kubus.actors.controller_manager.endpoints.slices import (
     ENDPOINT_SLICES,
     MANAGED_BY_LABEL,
@@ -33,7 +34,7 @@ SliceGroupKey = tuple[str, Ports]  # the address family and ports that the endpo
 
 def is_mirrored(endpoints: Object | None, service: Object | None) -> bool:
     """Return whether the Service's Endpoints should be mirrored to EndpointSlices."""
-    if endpoints is None or service is None or service["spec"].get("selector"):
+    if endpoints is None or service is None or service["spec"].get("selector") or is_builtin_dns_service(service):
         return False
     metadata = endpoints["metadata"]
     skips = (metadata.get("labels") or {}).get(SKIP_LABEL) == "true"

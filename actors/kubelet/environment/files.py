@@ -10,8 +10,8 @@ from typing import Any, Protocol
 from kubus.actors.kubelet.devices.container_devices import NO_DEVICES, ContainerDevices
 from kubus.actors.kubelet.pods import pod as pods
 from kubus.actors.kubelet.runtime.runtime import ContainerStatus, Device, Dns, ImageAuth, Mount
-from kubus.actors.kubelet.stats.histograms import DurationHistograms
 from kubus.actors.kubelet.volumes.volumes import VolumeError
+from kubus.runtime.histograms import DurationHistograms
 
 UNKNOWN_POD = ("unknown", "unknown")  # namespace and name
 

@@ -23,7 +23,6 @@ from kubus.actors.kubelet.node.paths import KubeletPaths
 from kubus.actors.kubelet.pods import pod as pods
 from kubus.actors.kubelet.pods.kuberuntime.container_spec import DEFAULT_TERMINATION_LOG_PATH, log_directory, log_path
 from kubus.actors.kubelet.runtime.runtime import ContainerStatus, Device, Dns, ImageAuth, Mount, RuntimeDriver
-from kubus.actors.kubelet.stats.histograms import DurationHistograms
 from kubus.actors.kubelet.volumes import content
 from kubus.actors.kubelet.volumes.claims import CLAIMS, PvcResolver, claim_volumes
 from kubus.actors.kubelet.volumes.cluster_keys import ClusterKeys
@@ -33,6 +32,7 @@ from kubus.actors.kubelet.volumes.volumes import VolumeError, Volumes
 from kubus.api.cluster_dns import DNS_SERVICE_KEY as DNS_SERVICE
 from kubus.api.errors import ApiError
 from kubus.bus import BusError
+from kubus.runtime.histograms import DurationHistograms
 from kubus.runtime.informer import Informer
 from kubus.runtime.offload import in_thread_if, is_large
 

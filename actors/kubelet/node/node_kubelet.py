@@ -64,6 +64,7 @@ from kubus.actors.kubelet.volumes.store import VolumeStore
 from kubus.actors.kubelet.volumes.volume_metrics import VolumeMetrics
 from kubus.api.client.events import EventRecorder
 from kubus.api.config import SHUTDOWN_SLACK_S, SYSTEM_CRITICAL, KubeletConfig, PriorityGrace
+from kubus.api.monitoring.targets import format_node_targets
 from kubus.api.objects.local_volumes import INSTANCE_LABEL, SIMULATED_STORE, STORE_LABEL
 from kubus.api.quantity import bytes_of, cpu_millis
 from kubus.runtime.workqueue import RetryLimiter
@@ -142,7 +143,7 @@ class NodeKubelet:
         self.eviction = self._create_eviction_manager()
         own = NodeMetrics(name, deps.counts, self.pleg, self.pods, self.eviction.evictions, driver)
         volumes = VolumeMetrics(deps.files, self.pods.active_pods)
-        self.metrics = NodeCollectors((own, volumes), ProbeMetrics(deps.prober))
+        self.metrics = NodeCollectors((own, volumes), ProbeMetrics(deps.prober), self.pleg)
         self.static = self._create_static_pods()
         # Simulated nodes emit no Node Events, because there can be thousands of them.
         record_event = self._record_node_event if shared.services is not None else ignore_event
@@ -151,6 +152,7 @@ class NodeKubelet:
             name, machine, shared.config.kubelet, dict(shared.config.labels), taints,
             self._observe_node_state, shared.nodes, shared.api, shared.heartbeats, record_event, shared.clock,
             shared.log, self._volume_store_labels,
+            format_node_targets(shared.cluster, name) if name in shared.cluster.nodes else "",
         )  # fmt: skip
 
     async def start(self) -> None:
@@ -463,6 +465,7 @@ class NodeKubelet:
             runtime=f"{version.name}://{version.version}" if version.name else "",
             images=images,
             port=self._shared.port,
+            has_address_pool=bool(self._shared.cluster.load_balancer.addresses),
             features=self._runtime.features,
             volumes_in_use=self._csi.volumes_in_use if self._csi is not None else (),
             devices=self._device_plugins.capacity_and_allocatable(),

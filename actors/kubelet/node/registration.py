@@ -23,6 +23,7 @@ from kubus.actors.kubelet.node.node import (
 from kubus.api.client import ApiClient
 from kubus.api.config import KubeletConfig
 from kubus.api.errors import ApiError
+from kubus.api.monitoring.targets import NODE_ANNOTATION
 from kubus.api.objects.local_volumes import INSTANCE_LABEL, STORE_LABEL
 from kubus.bus import BusError
 from kubus.runtime.clock import Clock
@@ -60,9 +61,11 @@ class NodeRegistration:
         clock: Clock,
         log: Any,
         store_labels: Callable[[], dict[str, str]] = dict,
+        metrics_targets: str = "",
     ):
         """`write_slots` limits concurrent writes in this process. `record_event` records Node Events."""
         self._store_labels = store_labels
+        self._metrics_targets = metrics_targets
         self._record_event = record_event
         self._start_recorded = False
         self.name = name
@@ -190,6 +193,8 @@ class NodeRegistration:
     async def _register(self) -> dict[str, Any]:
         """Create the Node, or update the labels of the existing one."""
         wanted = new_node(self.name, self.machine, self._labels | self._store_labels(), self._taints)
+        if self._metrics_targets:
+            wanted["metadata"]["annotations"] = {NODE_ANNOTATION: self._metrics_targets}
         try:
             node = await self._api.create("nodes", wanted)
         except ApiError as error:
@@ -208,6 +213,9 @@ class NodeRegistration:
         missing = {name: value for name, value in own.items() if labels.get(name) != value}
         if missing:
             node = await self._api.patch("nodes", self.name, {"metadata": {"labels": missing}})
+        if (node["metadata"].get("annotations") or {}).get(NODE_ANNOTATION, "") != self._metrics_targets:
+            annotations = {NODE_ANNOTATION: self._metrics_targets or None}
+            node = await self._api.patch("nodes", self.name, {"metadata": {"annotations": annotations}})
         return node
 
     async def _renew_lease(self) -> None:

@@ -29,8 +29,8 @@ from kubus.actors.kubelet.runtime.runtime import (
     RuntimeUnreachableError,
     SandboxStatus,
 )
-from kubus.actors.kubelet.stats.histograms import Histogram
 from kubus.runtime.background import spawn
+from kubus.runtime.histograms import Histogram
 
 RELIST_PERIOD_S = 20.0  # catches missed events
 INITIAL_RELIST_DELAY_S = 1.0  # short, because calls from a previous kubelet process may still be running

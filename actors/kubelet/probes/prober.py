@@ -14,9 +14,9 @@ from kubus.actors.kubelet.pods.kuberuntime.compute import Health
 from kubus.actors.kubelet.pods.kuberuntime.observed import PodRuntime, is_running
 from kubus.actors.kubelet.probes.checks import ProbeResult, ProbeTarget
 from kubus.actors.kubelet.probes.probe import ContainerProbes, ProbeKind
-from kubus.actors.kubelet.stats.histograms import DurationHistograms
 from kubus.runtime.background import spawn
 from kubus.runtime.clock import Clock
+from kubus.runtime.histograms import DurationHistograms
 
 NS_PER_S = 1_000_000_000
 PROBE_LABELS = ("probe_type", "result", "container", "pod", "namespace", "pod_uid")

@@ -37,8 +37,9 @@ from kubus.actors.kubelet.runtime.runtime_specs import (
     SandboxSpec,
     Seccomp,
 )
-from kubus.actors.kubelet.stats.histograms import DurationHistograms, RuntimeOperationMetrics
+from kubus.actors.kubelet.stats.histograms import RuntimeOperationMetrics
 from kubus.actors.kubelet.streaming.process import Streams
+from kubus.runtime.histograms import DurationHistograms
 
 # The specs and errors are part of this interface, so they are re-exported.
 __all__ = [

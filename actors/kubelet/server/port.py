@@ -4,26 +4,20 @@ Kubelets on one machine use the ports 10250, 10350, 10450 and so on, in config o
 by another cluster, any free port is chosen. The Node's `daemonEndpoints` reports the actual port.
 """
 
-import asyncio
 import socket
 from collections.abc import Callable
 from pathlib import Path
-from typing import Any, Protocol
+from typing import Any
 
 from kubus.api.addresses import nodes_of_role
 from kubus.api.config import ClusterConfig
+from kubus.runtime.http_server import LazyListener, StartableServer
 
 KUBELET_PORT = 10250
 PORT_STEP_PER_KUBELET = 100  # the ports just above 10250 belong to other components
 BACKLOG = 64
 BUNDLE_CERT_FILE = "kubelet.pem"
 ANY_ADDRESS = "0.0.0.0"  # Pods connect to the node's address, and local tools to loopback
-
-
-class Server(Protocol):
-    def start(self) -> None: ...
-
-    async def stop(self) -> None: ...
 
 
 def preferred_port(config: ClusterConfig, node: str) -> int | None:
@@ -54,35 +48,15 @@ def listen(port: int, host: str = ANY_ADDRESS) -> socket.socket:
     return listener
 
 
-class KubeletPort:
-    """A listening socket that creates its server on the first connection."""
-
-    def __init__(self, listener: socket.socket, make: Callable[[socket.socket], Server]):
-        self._listener, self._make = listener, make
-        self._server: Server | None = None
-        self.port: int = listener.getsockname()[1]
-        asyncio.get_running_loop().add_reader(listener.fileno(), self._start_server)
-
-    def _start_server(self) -> None:
-        asyncio.get_running_loop().remove_reader(self._listener.fileno())
-        self._server = self._make(self._listener)
-        self._server.start()
-
-    async def close(self) -> None:
-        if self._server is None:
-            asyncio.get_running_loop().remove_reader(self._listener.fileno())
-        else:
-            await self._server.stop()
-        self._listener.close()
-
-
 def serving_cert_paths(pki: Path) -> tuple[Path, Path]:
     """Return the paths of the kubelet's certificate and key. A worker machine's bundle has both in one file."""
     bundled = pki / BUNDLE_CERT_FILE
     return (bundled, bundled) if bundled.exists() else (pki / "kubelet.crt", pki / "kubelet.key")
 
 
-def open_port(port: int | None, pki: Path, make: Callable[[socket.socket], Server], log: Any) -> KubeletPort | None:
+def open_port(
+    port: int | None, pki: Path, make: Callable[[socket.socket], StartableServer], log: Any
+) -> LazyListener | None:
     """Open the kubelet's port. Return None if it is disabled, has no serving certificate, or cannot be opened."""
     if port is None:
         return None
@@ -91,7 +65,7 @@ def open_port(port: int | None, pki: Path, make: Callable[[socket.socket], Serve
         log.warning("cannot open the kubelet's HTTPS port", problem=why)
         return None
     try:
-        return KubeletPort(listen(port), make)
+        return LazyListener(listen(port), make)
     except OSError as error:
         log.warning("cannot open the kubelet's HTTPS port", problem=str(error))
         return None

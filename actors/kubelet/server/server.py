@@ -1,11 +1,6 @@
-"""The kubelet's HTTPS server, with one task per connection and limits on connections, request size and time.
-
-Connections that have not sent an authorized request have a lower limit and a short timeout. At that limit, the source
-address with the most such connections loses its oldest, so idle connections cannot lock out other clients.
-"""
+"""The kubelet's HTTPS server, which authorizes each request and limits its size and time."""
 
 import asyncio
-import errno
 import socket
 from collections.abc import AsyncIterator
 from contextlib import aclosing, asynccontextmanager
@@ -13,32 +8,18 @@ from pathlib import Path
 from typing import Any, cast
 
 from kubus.actors.kubelet.messages import NodeReply
-from kubus.actors.kubelet.server.access import (
-    AccessControl,
-    ReviewFailedError,
-    User,
-    authorization_verb,
-    subresources_for_path,
-    user_from_certificate,
-)
+from kubus.actors.kubelet.server.access import AccessControl, authorization_verb, subresources_for_path
 from kubus.actors.kubelet.server.handlers import HttpHandlers, text_response
 from kubus.actors.kubelet.server.port import serving_cert_paths
-from kubus.runtime.fair_share import FairShare
+from kubus.api.client.delegated_auth import ReviewFailedError, User, user_from_certificate
 from kubus.runtime.http_server import MalformedRequestError, Request, encode_chunk, encode_response_head
+from kubus.runtime.https_server import FIRST_REQUEST_TIMEOUT_S, BaseHttpsServer
 from kubus.runtime.stream_writes import send, write
 from kubus.runtime.tls import ReloadingContext, server_context
 
-MAX_UNAUTHORIZED_CONNECTIONS = 64  # connections that have not sent an authorized request
-MAX_CONNECTIONS = 512  # connections in all
-TLS_HANDSHAKE_TIMEOUT_S = 10.0
-FIRST_REQUEST_TIMEOUT_S = 10.0  # the timeout for a connection's first request
 IDLE_TIMEOUT_S = 90.0  # keeps connections open for scrape intervals of up to a minute
 WRITE_TIMEOUT_S = 60.0  # the write timeout
-MAX_HEAD_BYTES = MAX_FORM_BYTES = 32 << 10
-MAX_ACCEPTS_PER_ITERATION = 16  # connections to accept per event-loop iteration
-ACCEPT_RETRY_DELAY_S = 1.0  # the accept delay after running out of file descriptors
-# Errors for a client that disconnected, timed out or sent too much.
-DISCONNECT_ERRORS = (OSError, EOFError, TimeoutError, asyncio.LimitOverrunError)
+MAX_FORM_BYTES = 32 << 10
 
 
 def load_tls_context(pki: Path) -> ReloadingContext:
@@ -46,82 +27,12 @@ def load_tls_context(pki: Path) -> ReloadingContext:
     return ReloadingContext(server_context(pki / "ca.crt"), *serving_cert_paths(pki))
 
 
-class HttpsServer:
+class HttpsServer(BaseHttpsServer):
     def __init__(self, listener: socket.socket, pki: Path, access: AccessControl, pages: HttpHandlers, log: Any):
-        self._listener, self._tls = listener, load_tls_context(pki)
-        self._access, self._handlers, self._log = access, pages, log
-        self._unauthorized: FairShare[asyncio.Task[None]] = FairShare(MAX_UNAUTHORIZED_CONNECTIONS)
-        self._connections: set[asyncio.Task[None]] = set()
-        self._loop = asyncio.get_running_loop()
-        self._is_open = True
+        super().__init__(listener, load_tls_context(pki), log)
+        self._access, self._handlers = access, pages
 
-    def start(self) -> None:
-        if self._is_open:
-            self._loop.add_reader(self._listener.fileno(), self._accept)
-
-    async def stop(self) -> None:
-        """Stop accepting connections and close all open ones."""
-        self._is_open = False
-        self._loop.remove_reader(self._listener.fileno())
-        tasks = [*self._unauthorized, *self._connections]
-        for task in tasks:
-            task.cancel()
-        if tasks:
-            await asyncio.wait(tasks)
-
-    def _accept(self) -> None:
-        self._tls.refresh()
-        for _ in range(MAX_ACCEPTS_PER_ITERATION):
-            try:
-                accepted, address = self._listener.accept()
-            except BlockingIOError:
-                return
-            except OSError as error:
-                if error.errno in (errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM):
-                    self._loop.remove_reader(self._listener.fileno())
-                    self._loop.call_later(ACCEPT_RETRY_DELAY_S, self.start)
-                    return
-                continue  # lost before it was accepted
-            self._start_connection(accepted, address[0])
-
-    def _start_connection(self, accepted: socket.socket, source: str) -> None:
-        if len(self._connections) >= MAX_CONNECTIONS:
-            accepted.close()
-            return
-        task = self._loop.create_task(self._serve(accepted))
-        task.add_done_callback(self._connection_done)
-        evicted = self._unauthorized.add(source, task)
-        if evicted is not None:
-            self._loop.call_soon(evicted.cancel)  # a task that is cancelled before it starts does not close its socket
-
-    def _connection_done(self, task: "asyncio.Task[None]") -> None:
-        self._unauthorized.discard(task)
-        self._connections.discard(task)
-        if not task.cancelled() and task.exception() is not None:  # a bug must only close this connection
-            self._log.error("unexpected error in an HTTPS request", exc_info=task.exception())
-
-    async def _serve(self, accepted: socket.socket) -> None:
-        accepted.setblocking(False)
-        reader = asyncio.StreamReader(limit=MAX_HEAD_BYTES)
-        protocol = asyncio.StreamReaderProtocol(reader)
-        try:
-            transport, _ = await self._loop.connect_accepted_socket(
-                lambda: protocol, accepted, ssl=self._tls.context, ssl_handshake_timeout=TLS_HANDSHAKE_TIMEOUT_S
-            )
-        except DISCONNECT_ERRORS:
-            accepted.close()
-            return
-        writer = asyncio.StreamWriter(cast(asyncio.WriteTransport, transport), protocol, reader, self._loop)
-        try:
-            await self._serve_requests(reader, writer)
-            writer.close()
-        except DISCONNECT_ERRORS:
-            transport.abort()
-        except BaseException:
-            transport.abort()
-            raise
-
-    async def _serve_requests(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+    async def serve_requests(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         tls = writer.get_extra_info("ssl_object")
         by_certificate = user_from_certificate(tls.getpeercert())
         keep_alive, is_known = True, False
@@ -137,7 +48,7 @@ class HttpsServer:
             if refusal is not None:
                 await _write_response(writer, request, refusal, keep_alive=False)
                 return
-            self._mark_authorized(cast("asyncio.Task[None]", asyncio.current_task()))
+            self.mark_authorized()
             is_known, keep_alive = True, request.keep_alive and request.may_chunk
             if not await _read_form(reader, request):
                 await _write_response(writer, request, text_response(413, "request body too large"), keep_alive=False)
@@ -173,11 +84,6 @@ class HttpsServer:
         write(writer, terminals.upgrade_response(request))
         async with _cancel_on_disconnect(writer):
             await terminals.forward_output(terminal, outputs)
-
-    def _mark_authorized(self, task: "asyncio.Task[None]") -> None:
-        if task in self._unauthorized:
-            self._unauthorized.discard(task)
-            self._connections.add(task)
 
     async def _check_access(self, request: Request, by_certificate: User | None) -> NodeReply | None:
         """Return an error response if authentication or authorization fails, or else None."""

@@ -7,7 +7,7 @@ from bisect import bisect_left
 from collections import Counter
 
 from kubus.actors.kubelet.pods import pod as pods
-from kubus.actors.kubelet.stats.histograms import DurationHistograms
+from kubus.runtime.histograms import DurationHistograms
 
 # These bucket bounds match the upstream kubelet, because existing queries refer to them.
 POD_START_BUCKETS_S = (

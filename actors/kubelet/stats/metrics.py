@@ -1,7 +1,7 @@
 """Prometheus collectors for the kubelet's /metrics and /metrics/probes endpoints, with upstream metric names.
 
-Metrics that do not apply are omitted, such as goroutines and client certificate expiry (the kubelet reaches the API
-server over the bus). All values are collected during the scrape.
+Metrics that do not apply are omitted, such as client certificate expiry (the kubelet reaches the API server over the
+bus). All values are collected during the scrape.
 """
 
 import itertools
@@ -21,30 +21,17 @@ from kubus.actors.kubelet.pods.pleg import Pleg
 from kubus.actors.kubelet.probes.prober import DURATION_LABELS, PROBE_LABELS, ProberInterface
 from kubus.actors.kubelet.runtime.runtime import ContainerState, RuntimeDriver
 from kubus.actors.kubelet.stats.counters import POD_START_BUCKETS_S, NodeCounters
+from kubus.api.monitoring.collectors import render_slis
 
 PathHandler = Callable[[str, str], NodeReply]
 
 
 class NodeCollectors(NamedTuple):
-    """One node's collectors for /metrics and for /metrics/probes."""
+    """One node's collectors for /metrics and /metrics/probes, and the source of its health for /metrics/slis."""
 
     of_node: Sequence[Collector]
     of_probes: Collector
-
-
-@dataclass(frozen=True, slots=True, eq=False)
-class ApiMetrics(Collector):
-    """A collector for the API responses that this process has received."""
-
-    answers: Mapping[tuple[str, int], int]  # by method and code
-
-    def collect(self) -> Iterator[Metric]:
-        total = CounterMetricFamily(
-            "rest_client_requests", "API requests by method and status code.", labels=["method", "code"]
-        )
-        for (method, code), count in self.answers.items():
-            total.add_metric([method, str(code)], count)
-        yield total
+    pleg: Pleg
 
 
 @dataclass(frozen=True, slots=True, eq=False)
@@ -174,7 +161,12 @@ class MetricsHandlers:
         return {
             "/metrics": lambda node, query: _metrics_reply(*self._process, *self._nodes[node].of_node),
             "/metrics/probes": lambda node, query: _metrics_reply(self._nodes[node].of_probes),
+            "/metrics/slis": self._serve_slis,
         }
+
+    def _serve_slis(self, node: str, query: str) -> NodeReply:
+        checks = {"ping": True, "container-runtime": self._nodes[node].pleg.reachable}
+        return NodeReply(200, CONTENT_TYPE_LATEST, render_slis({"healthz": checks}))
 
 
 def _metrics_reply(*collectors: Collector) -> NodeReply:

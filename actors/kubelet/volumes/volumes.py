@@ -21,13 +21,13 @@ from kubus.actors.kubelet.node.paths import KubeletPaths
 from kubus.actors.kubelet.pods import pod as pods
 from kubus.actors.kubelet.pods import qos
 from kubus.actors.kubelet.runtime.runtime import Device, Mount, Propagation
-from kubus.actors.kubelet.stats.histograms import DurationHistograms
 from kubus.actors.kubelet.volumes import atomic, content, image_volumes, mounting, ownership
 from kubus.actors.kubelet.volumes.claims import VolumeLocation
 from kubus.actors.kubelet.volumes.cluster_keys import ClusterKeys
 from kubus.actors.kubelet.volumes.content import Tokens
 from kubus.api.quantity import bytes_of
 from kubus.runtime.failpoint import passing
+from kubus.runtime.histograms import DurationHistograms
 
 PROJECTED_SOURCE_TYPES = content.CONTENT_SOURCES
 TMPFS_SOURCE_TYPES = ("secret", "projected")  # on a tmpfs

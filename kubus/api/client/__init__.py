@@ -2,6 +2,7 @@
 
 api_client       requests, lists and watches over the bus
 client_servers   API server selection and failover
+delegated_auth   authentication and authorization of a component's own clients
 election         leader election with a Lease
 events           Event recording
 """

@@ -7,6 +7,7 @@ retried, because its outcome is unknown if the response is lost. The caller's ne
 Resources are named `plural[.group][/version]`, for example `pods` or `deployments.apps`. The default version is v1.
 """
 
+import time
 from collections import Counter
 from collections.abc import AsyncIterator, Callable, Sequence
 from typing import Any, Generic, Literal, TypedDict, TypeVar
@@ -21,6 +22,7 @@ from kubus.api.errors import ApiError
 from kubus.api.meta import key_of
 from kubus.bus import Client, Directory, RemoteError
 from kubus.bus.address import role_of
+from kubus.runtime.histograms import DurationHistograms
 from kubus.runtime.informer import ListWatchError, VersionExpiredError
 
 REQUEST_TIMEOUT_S = 10.0
@@ -67,6 +69,7 @@ class ApiClient:
         self._servers = Servers(client, endpoints)
         self._manager = role_of(client.sender)
         self.answers: Counter[tuple[str, int]] = Counter()  # response counts by HTTP method and status code
+        self.durations = DurationHistograms()  # by HTTP method
 
     @classmethod
     def of_node(cls, client: Client, directory: Directory, node: str) -> "ApiClient":
@@ -188,7 +191,9 @@ class ApiClient:
         """Send one REST request and return the decoded response. Raises ApiError for an error response."""
         encoded = orjson.dumps(body) if body is not None else b""
         request = ApiRequest(verb, path, query, content_type if encoded else "", accept, encoded)
+        began_s = time.perf_counter()
         reply: ApiReply = await self._servers.request(request, timeout_s, repeat=verb == "GET")
+        self.durations.observe(time.perf_counter() - began_s, verb)
         self.answers[verb, reply.status] += 1
         if reply.status >= 300:
             raise ApiError.from_status(orjson.loads(reply.body) if reply.body else {}, reply.status)

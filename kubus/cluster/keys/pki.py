@@ -26,6 +26,7 @@ from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 from kubus.api.addresses import address_for_pods, is_unspecified, kubelet_names, nodes_gateway, nodes_of_role
 from kubus.api.config import ClusterConfig
 from kubus.api.machine.own_address import own_address
+from kubus.api.monitoring.targets import pod_facing_host
 from kubus.api.token_keys import public_key_pem, split_pem_blocks
 from kubus.cluster.keys import encryption
 from kubus.cluster.keys.pki_files import PkiPaths
@@ -118,7 +119,7 @@ def serving_names(config: ClusterConfig) -> list[str]:
     names.append(str(next(ipaddress.ip_network(config.network.service_cidrs[0]).hosts())))
     hosts = [config.apiserver.bind, config.balancer.bind, *(node.address for node in config.nodes.values())]
     hosts += [found.host for node in nodes_of_role(config, "apiserver") if (found := address_for_pods(config, node))]
-    hosts.append(nodes_gateway(config))
+    hosts += [nodes_gateway(config), pod_facing_host(config)]  # the scheduler and controller manager serve there
     names += [host for host in hosts if host and not is_unspecified(host)]
     names += config.apiserver.extra_names
     return list(dict.fromkeys(names))

@@ -108,6 +108,7 @@ KUBUS_ROLES: dict[str, list[Rule]] = {
     ],
     DNS_ROLE: [
         rule("list watch", "namespaces services"),
+        rule("list", "nodes"),  # to recognize the clients of its metrics port
         rule("list watch", "endpointslices", "discovery.k8s.io"),
     ],
     PROXY_ROLE: [

@@ -21,6 +21,8 @@ from kubus.actors.apiserver.storage.cache.entry import Entry
 from kubus.api.addresses import DNS, dns_address, dns_addresses, nodes_of_role
 from kubus.api.cluster_dns import DNS_SERVICE_KEY, OWNER, OWNER_LABEL, addresses_of, is_builtin_dns
 from kubus.api.config import ClusterConfig
+from kubus.api.monitoring.targets import COMPONENT_BY_ROLE, metrics_address
+from kubus.api.monitoring.targets import NAMESPACE as METRICS_NAMESPACE
 
 _PRIORITY_CLASS_DESCRIPTIONS = {
     "system-cluster-critical": "Used for system critical pods that must run in the cluster, but can be moved to "
@@ -56,7 +58,7 @@ DNS_SERVICE_PORTS = (("dns", 53, "UDP"), ("dns-tcp", 53, "TCP"), ("metrics", 915
 def build_dns_service(config: ClusterConfig) -> dict[str, Any]:
     """Return the kube-system/kube-dns Service, with the labels and ports that tools expect of cluster DNS.
 
-    The Service has no endpoints, because each machine serves DNS to its own Pods at the Service's cluster IP.
+    Only its metrics port has endpoints, because each machine serves DNS to its own Pods at the Service's cluster IP.
     """
     address = dns_address(config)
     ports = [
@@ -75,6 +77,28 @@ def build_dns_service(config: ClusterConfig) -> dict[str, Any]:
             "ports": ports,
         },
     }
+
+
+def build_metrics_services(config: ClusterConfig) -> list[dict[str, Any]]:
+    """Return the Services by which kube-prometheus finds the scheduler and the controller manager."""
+    return [
+        {
+            "kind": "Service",
+            "apiVersion": "v1",
+            "metadata": {
+                "name": component.name,
+                "namespace": METRICS_NAMESPACE,
+                "labels": {"app.kubernetes.io/name": component.name, OWNER_LABEL: OWNER},
+            },
+            "spec": {
+                "clusterIP": "None",
+                "selector": {"component": component.name},
+                "ports": [{"name": "https-metrics", "port": component.port, "targetPort": component.port}],
+            },
+        }
+        for role, component in COMPONENT_BY_ROLE.items()
+        if component.is_secure and any(metrics_address(config, role, node) for node in nodes_of_role(config, role))
+    ]
 
 
 def is_dns_enabled(config: ClusterConfig) -> bool:
@@ -179,8 +203,16 @@ async def _ensure_rbac_policy(server: Server, handler: Handler) -> None:
 
 
 async def recreate_deleted_objects(server: Server, handler: Handler, address: tuple[str, int]) -> None:
-    """Recreate the system Namespaces and Services whenever they are deleted. Runs until cancelled."""
+    """Recreate the system Namespaces and Services whenever they are deleted. Runs until cancelled.
+
+    The Services for metrics are created only at startup.
+    """
     has_dns = _find_stored_entry(server, build_dns_service(server.config)) is not None
+    for obj in build_metrics_services(server.config):  # not earlier, because the cluster can start without them
+        try:
+            await _ensure_object(server, handler, obj)
+        except BootstrapError as error:
+            server.log.warning("cannot create a Service for metrics", why=str(error))
     while True:
         await asyncio.sleep(CHECK_INTERVAL_S)
         for obj in (*_system_namespaces(), *kubernetes_service.build_service_and_endpoints(server.config, address)):

@@ -21,9 +21,9 @@ import psutil
 from kubus.actors.kubelet.containerd.machine import CGROUP_ROOT
 from kubus.actors.kubelet.runtime.runtime import Resources
 from kubus.actors.kubelet.stats.cgroups import CgroupReader
-from kubus.actors.kubelet.stats.histograms import DurationHistograms
 from kubus.api.config import NodeConfig
 from kubus.api.quantity import bytes_of
+from kubus.runtime.histograms import DurationHistograms
 
 POD_PREFIX = "pod"
 MIN_SHARES, MAX_SHARES = 2, 262_144  # the kernel's range for cpu.shares

@@ -45,10 +45,11 @@ from kubus.actors.kubelet.runtime.runtime import (
     SandboxStatus,
 )
 from kubus.actors.kubelet.runtime.simulated.rules import ContainerBehavior, container_behavior, is_pullable, is_ready
-from kubus.actors.kubelet.stats.histograms import DurationHistograms, RuntimeOperationMetrics
+from kubus.actors.kubelet.stats.histograms import RuntimeOperationMetrics
 from kubus.actors.kubelet.streaming.process import NoStreams
 from kubus.api.meta import parse_time
 from kubus.runtime.clock import Clock
+from kubus.runtime.histograms import DurationHistograms
 
 READY, UNREADY = Health(), Health(ready=False)
 

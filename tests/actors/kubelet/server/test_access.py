@@ -4,14 +4,8 @@ import asyncio
 
 import pytest
 
-from kubus.actors.kubelet.server.access import (
-    AccessControl,
-    ReviewFailedError,
-    User,
-    authorization_verb,
-    subresources_for_path,
-    user_from_certificate,
-)
+from kubus.actors.kubelet.server.access import AccessControl, authorization_verb, subresources_for_path
+from kubus.api.client.delegated_auth import ReviewFailedError, User, user_from_certificate
 from kubus.runtime.clock import ManualClock
 from tests.actors.kubelet.server.fake_reviews import SCRAPER, Api
 

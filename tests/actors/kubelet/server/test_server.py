@@ -16,12 +16,14 @@ from kubus.actors.kubelet.messages import Accepted, ExecReply, Exited, InputEnd,
 from kubus.actors.kubelet.server import server as door
 from kubus.actors.kubelet.server.access import AccessControl
 from kubus.actors.kubelet.server.handlers import HttpHandlers
-from kubus.actors.kubelet.server.port import KubeletPort, listen, preferred_port
+from kubus.actors.kubelet.server.port import listen, preferred_port
 from kubus.actors.kubelet.server.server import HttpsServer
 from kubus.actors.kubelet.streaming.node_router import NodeRouter
 from kubus.api.config import ClusterConfig
 from kubus.cluster.keys.pki import ensure_pki
+from kubus.runtime import https_server
 from kubus.runtime.clock import SystemClock
+from kubus.runtime.http_server import LazyListener
 from tests.actors.kubelet.server.fake_reviews import Api
 from tests.idle_connections import idle_connections, is_open, until_open
 
@@ -69,7 +71,7 @@ class World:
         self.pki, self.api, self.containers = pki, Api("metrics", "proxy"), Containers()
         access = AccessControl("w1", self.api, SystemClock())  # type: ignore[arg-type]
         pages = HttpHandlers("w1", NodeRouter(["w1"], lambda node: []), self.containers, Streams())  # type: ignore[arg-type]
-        self.door = KubeletPort(
+        self.door = LazyListener(
             listen(0, "127.0.0.1"), lambda taken: HttpsServer(taken, pki, access, pages, structlog.get_logger())
         )
 
@@ -136,7 +138,7 @@ def test_one_connection_serves_many_requests(pki: Path) -> None:
 
 
 def test_idle_unauthenticated_connections_do_not_lock_out_clients(pki: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(door, "MAX_UNAUTHORIZED_CONNECTIONS", 3)
+    monkeypatch.setattr(https_server, "MAX_UNAUTHORIZED_CONNECTIONS", 3)
 
     async def play(world: World) -> None:
         silent = [await world.connected(as_admin=False) for _ in range(6)]
@@ -156,7 +158,7 @@ def test_idle_unauthenticated_connections_do_not_lock_out_clients(pki: Path, mon
 
 
 def test_the_limit_on_idle_connections_holds_in_a_burst(pki: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(door, "MAX_UNAUTHORIZED_CONNECTIONS", 5)
+    monkeypatch.setattr(https_server, "MAX_UNAUTHORIZED_CONNECTIONS", 5)
 
     async def play(world: World) -> None:
         port = world.door.port

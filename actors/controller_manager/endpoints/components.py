@@ -1,0 +1,71 @@
+"""Endpoints for the metrics of components that are Pods in Kubernetes but actors in Kubus.
+
+A headless Service in kube-system that selects a component's labels gets the component's metrics address as an endpoint,
+and so does the built-in kube-dns Service. The reconcilers receive each component in the shape of a Pod.
+"""
+
+from collections.abc import Iterable
+from typing import Any
+
+from kubus.actors.controller_manager.endpoints.addresses import ACTOR_KIND, is_headless, resolve_service_ports
+from kubus.actors.controller_manager.objects.pods import Pod
+from kubus.api.addresses import DNS, Address
+from kubus.api.cluster_dns import DNS_SERVICE_KEY, is_builtin_dns
+from kubus.api.config import ClusterConfig
+from kubus.api.meta import key_of
+from kubus.api.monitoring.targets import (
+    COMPONENT_BY_ROLE,
+    NAMESPACE,
+    NODE_ANNOTATION,
+    NODE_ROLES,
+    metrics_address,
+    parse_node_targets,
+)
+
+Object = dict[str, Any]
+
+
+def is_builtin_dns_service(service: Object) -> bool:
+    return key_of(service) == DNS_SERVICE_KEY and is_builtin_dns(service)
+
+
+def selected_roles(service: Object) -> list[str]:
+    """Return the roles of the components that a Service selects."""
+    if service["metadata"].get("namespace") != NAMESPACE:
+        return []
+    if is_builtin_dns_service(service):
+        return [DNS]
+    selector = service["spec"].get("selector")
+    if not selector or not is_headless(service):
+        return []
+    return [role for role, component in COMPONENT_BY_ROLE.items() if selector.items() <= component.labels.items()]
+
+
+def reported_targets(node: Object | None) -> str:
+    return str((node["metadata"].get("annotations") or {}).get(NODE_ANNOTATION, "")) if node is not None else ""
+
+
+def selected_components(service: Object, config: ClusterConfig, nodes: Iterable[Object]) -> list[Pod]:
+    """Return the components that a Service selects and whose metrics port it targets."""
+    roles = selected_roles(service)
+    found = [
+        _as_pod(role, name, address)
+        for role in roles
+        for name, node in config.nodes.items()
+        if not (role in NODE_ROLES and "kubelet" in node.roles) and (address := metrics_address(config, role, name))
+    ]
+    for reporter in nodes if not set(roles).isdisjoint(NODE_ROLES) else ():
+        name, targets = reporter["metadata"]["name"], parse_node_targets(reported_targets(reporter))
+        found += [_as_pod(role, name, targets[role], has_node=True) for role in roles if role in targets]
+    return sorted((pod for pod in found if resolve_service_ports(pod, service)), key=key_of)
+
+
+def _as_pod(role: str, node: str, address: Address, *, has_node: bool = False) -> Pod:
+    """Return a stand-in for a component. It is always ready, because the scraper finds out whether it is up."""
+    name, port = f"{role}@{node}", COMPONENT_BY_ROLE[role].port
+    return {
+        "kind": ACTOR_KIND,
+        "metadata": {"name": name, "namespace": NAMESPACE, "uid": name},
+        "spec": {"nodeName": node if has_node else "", "ports": {port: address.port, "metrics": address.port}},
+        "status": {"phase": "Running", "podIP": address.host, "conditions": [{"type": "Ready", "status": "True"}]},
+    }
