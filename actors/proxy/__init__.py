@@ -3,7 +3,6 @@
 actor                watches the API and syncs the rules
 service, endpoints   the parts of Services and EndpointSlices that the rules need
 nftables/            rendering and writing of rules; `kernel` sets up forwarding, addresses and routes
-conntrack            deletion of UDP flows to removed endpoints
 policies/            NetworkPolicies
 healthcheck/         health check endpoints for load balancers
 load_balancer_ips    load balancer IPs on this machine, announced with ARP and NDP

@@ -18,8 +18,7 @@ from typing import Any
 from prometheus_client import Counter, Histogram
 
 from kubus.actors.proxy import kernel
-from kubus.actors.proxy.conntrack import EndpointsByFrontend, UdpServices, delete_stale_flows, udp_frontends
-from kubus.actors.proxy.endpoints import SERVICE_NAME_LABEL, Locality
+from kubus.actors.proxy.endpoints import SERVICE_NAME_LABEL, Locality, UdpServices, udp_frontends
 from kubus.actors.proxy.healthcheck.health_checks import HealthChecks
 from kubus.actors.proxy.links import RemotePodRoutes
 from kubus.actors.proxy.load_balancer_ips import AnnouncedAddresses
@@ -39,6 +38,7 @@ from kubus.api.addresses import address_for_pods, dns_addresses, has_dns, nodes_
 from kubus.api.client import ApiClient
 from kubus.api.config import NetworkConfig, cluster_config_from_settings, node_config_from_settings
 from kubus.api.machine import nftables
+from kubus.api.machine.conntrack import EndpointsByFrontend, delete_stale_flows
 from kubus.api.machine.network import bridge_name, instance_id, nodes_bridge, proxy_table, vxlan_name
 from kubus.api.monitoring.server import serve_metrics
 from kubus.api.monitoring.targets import pod_facing_host
@@ -189,6 +189,7 @@ class ProxyActor(Actor):
         self._problems: list[str] = []
         self._routed = False
         self._udp = UdpServices()
+        self._written_udp: EndpointsByFrontend = {}  # frontends whose rules are written and whose flows need a check
         self._flows_stale = asyncio.Event()
         self._first_sync_done = asyncio.Event()  # set after the first successful sync
         self._syncs = Counter("kubeproxy_sync_proxy_rules", "Rule syncs, by result.", ["result"], registry=self.metrics)
@@ -221,6 +222,7 @@ class ProxyActor(Actor):
                 )
             self.spawn(self._detect_flushed_rules(), "look")
             self.spawn(self._delete_stale_flows(), "conntrack")
+            self.spawn(self._configure_conntrack(), "conntrack settings")
             self.spawn(self._checks.serve(), "health")
         self.spawn(self._sync_forever(), "sync")
         self.spawn(serve_metrics(self, self.api, lambda: {"rule-sync": not self._error}), "metrics")
@@ -354,6 +356,7 @@ class ProxyActor(Actor):
         self._announced.on_rules_written()
         self._first_sync_done.set()
         if self._udp.changed:
+            self._written_udp = {**self._written_udp, **self._udp.snapshot_and_reset()}
             self._flows_stale.set()
 
     def _build_transaction(self, whole: bool) -> tuple[list[RulesetDiff], str]:
@@ -398,13 +401,22 @@ class ProxyActor(Actor):
             return self._apiservers
         return [*self._apiservers, *(each for each in cluster_dns.addresses_of(service) if each in self._dns)]
 
+    async def _configure_conntrack(self) -> None:
+        await self._first_sync_done.wait()
+        try:
+            kernel.enable_liberal_tcp_tracking()
+        except CommandError as error:
+            self._problems.append(f"{error}; a delayed TCP segment can reset a connection to a Service")
+            self.log.warning("degraded", problem=self._problems[-1])
+
     async def _delete_stale_flows(self) -> None:
         """Delete stale UDP flows after each sync, when the old rules can no longer recreate them."""
         while True:
             await self._flows_stale.wait()
             self._flows_stale.clear()
+            frontends, self._written_udp = self._written_udp, {}
             try:
-                await delete_stale_flows(self._udp.snapshot_and_reset(), kernel.local_addresses(), self._families)
+                await delete_stale_flows(frontends, [family.slices.lower() for family in self._families])
             except CommandError as error:
                 self.log.info("could not delete stale UDP flows; they will time out", error=str(error))
 
@@ -413,6 +425,7 @@ class ProxyActor(Actor):
             await asyncio.sleep(RULE_CHECK_PERIOD_S)
             if not self._needs_full_sync and not all(self._has_rules(family) for family in self._families):
                 self.log.warning("the nftables rules were deleted; rewriting them")
+                self._udp.changed = True  # flows that began without the rules have no endpoint
                 self._needs_full_sync = True
                 self._wake.set()
 

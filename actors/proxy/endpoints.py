@@ -12,6 +12,8 @@ from dataclasses import dataclass
 from typing import Any, NamedTuple
 
 from kubus.actors.proxy.nftables.family import IPV4, IpFamily, family_of
+from kubus.actors.proxy.service import service_ports
+from kubus.api.machine.conntrack import EndpointsByFrontend, Frontend
 
 SERVICE_NAME_LABEL = "kubernetes.io/service-name"
 
@@ -88,9 +90,63 @@ def endpoints_of(slices: SlicesByPort, port_name: str, protocol: str, locality: 
     )
 
 
-def serving_addresses(slices: SlicesByPort, port_name: str, protocol: str) -> frozenset[str]:
-    """Return the addresses of all ready or serving endpoints, including those that receive no new traffic."""
-    return frozenset(c.endpoint.ip for c in _unique_candidates(slices, port_name, protocol, ()) if c.ready or c.serving)
+def udp_frontends(
+    service: Object | None, slices: Iterable[Object], families: Iterable[IpFamily] = (IPV4,)
+) -> EndpointsByFrontend:
+    """Return the endpoints that existing flows to a Service's UDP ports may keep using.
+
+    Traffic policies and topology hints are ignored, because they apply only to new flows.
+    """
+    frontends: dict[Frontend, frozenset[tuple[str, int]]] = {}
+    listed = list(slices)
+    if service is None:
+        return frontends
+    for family in families:
+        found = SlicesByPort(listed, family)
+        for port in service_ports(service, family):
+            if port.protocol != "udp":
+                continue
+            endpoints = _serving_endpoints(found, port.port_name, port.protocol)
+            for ip in port.cluster_ips + port.external_ips + port.load_balancer_ips:
+                frontends[Frontend(ip, port.port)] = endpoints
+            if port.node_port:
+                at_nodes = Frontend("", port.node_port)  # shared by both IP families
+                frontends[at_nodes] = frontends.get(at_nodes, frozenset()) | endpoints
+    return frontends
+
+
+class UdpServices:
+    """The endpoints of all UDP Service ports, and whether they changed since the last cleanup."""
+
+    def __init__(self) -> None:
+        self._by_service: dict[str, EndpointsByFrontend] = {}
+        self._answering: dict[Frontend, frozenset[tuple[str, int]]] = {}
+        self._gone: set[Frontend] = set()  # deleted frontends whose flows are not yet cleaned up
+        self.changed = False
+
+    def set_frontends(self, service: str, frontends: EndpointsByFrontend) -> None:
+        """Replace the UDP addresses and endpoints of a Service. Pass an empty mapping for a deleted Service."""
+        before = self._by_service.pop(service, {})
+        if frontends:
+            self._by_service[service] = frontends
+        gone = before.keys() - frontends.keys()
+        self._answering |= dict.fromkeys(gone, frozenset())
+        self._answering |= frontends
+        self._gone = (self._gone | gone) - frontends.keys()
+        self.changed = self.changed or before != frontends
+
+    def snapshot_and_reset(self) -> EndpointsByFrontend:
+        """Return the endpoints by frontend, including frontends deleted since the last call, and reset `changed`."""
+        answering = dict(self._answering)
+        for frontend in self._gone:
+            del self._answering[frontend]
+        self._gone, self.changed = set(), False
+        return answering
+
+
+def _serving_endpoints(slices: SlicesByPort, port_name: str, protocol: str) -> frozenset[Endpoint]:
+    """Return all ready or serving endpoints, including those that receive no new traffic."""
+    return frozenset(c.endpoint for c in _unique_candidates(slices, port_name, protocol, ()) if c.ready or c.serving)
 
 
 def local_ready_addresses(slices: Iterable[Object], nodes: Collection[str], family: IpFamily = IPV4) -> frozenset[str]:

@@ -1,4 +1,4 @@
-"""Kernel settings that the proxy needs besides nftables: IP forwarding, bridge netfilter, addresses and routes.
+"""Kernel settings that the proxy needs besides nftables: forwarding, connection tracking, addresses and routes.
 
 Bridged packets must traverse the IP hooks. When a Pod reaches another Pod on its node through a Service, the reply
 crosses the bridge, and only the hooks can reverse the DNAT. The Service CIDR is routed to the bridge, so that a host
@@ -9,8 +9,6 @@ import socket
 from collections.abc import Iterable
 from ipaddress import IPv4Network, IPv6Network, ip_network
 from pathlib import Path
-
-import psutil
 
 from kubus.actors.proxy.nftables.family import IPV4, IPV6, IpFamily
 from kubus.api.machine import ipv6
@@ -23,6 +21,7 @@ BRIDGE_NETFILTER_SYSCTLS = {  # despite their names, these also apply to nftable
     IPV4: "net/bridge/bridge-nf-call-iptables",
     IPV6: "net/bridge/bridge-nf-call-ip6tables",
 }
+TCP_BE_LIBERAL = "net/netfilter/nf_conntrack_tcp_be_liberal"
 IPV4_ROUTE_TABLE_PATH = Path("/proc/self/net/route")
 
 
@@ -58,10 +57,14 @@ async def enable_forwarding(families: Iterable[IpFamily] = (IPV4,)) -> list[str]
     return problems
 
 
-def local_addresses() -> set[str]:
-    """Return the machine's own addresses."""
-    found = (item for items in psutil.net_if_addrs().values() for item in items)
-    return {item.address for item in found if item.family in (socket.AF_INET, socket.AF_INET6)}
+def enable_liberal_tcp_tracking() -> None:
+    """Make conntrack translate TCP segments that are outside the window. Raises CommandError.
+
+    Otherwise such a segment keeps its untranslated addresses, and its receiver responds with a reset that closes the
+    real connection. This is kube-proxy's `--conntrack-tcp-be-liberal`. A rule that drops invalid packets would instead
+    break asymmetric routes. The sysctl exists only after the first rules have loaded the conntrack module.
+    """
+    write_sysctl(TCP_BE_LIBERAL, "1")
 
 
 def has_address(address: str) -> bool:

@@ -25,6 +25,7 @@ from kubus.actors.proxy.pod_routes import is_address_in_network
 from kubus.actors.proxy.service import load_balancer_ips
 from kubus.api.load_balancer import announcer
 from kubus.api.machine import ipv6
+from kubus.api.machine.conntrack import local_addresses
 from kubus.api.machine.network import load_balancer_label, metric_of
 from kubus.runtime.system.command import CommandError, run
 
@@ -130,7 +131,7 @@ class AnnouncedAddresses:
         said, announced = "", dict[str, int]()
         while True:
             self._written.clear()
-            wanted = self.desired_addresses(kernel.local_addresses())
+            wanted = self.desired_addresses(local_addresses())
             announced = {address: announced.get(address, 0) for address in wanted}
             try:
                 await self._reconcile(wanted)

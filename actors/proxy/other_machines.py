@@ -5,10 +5,10 @@ import contextlib
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from kubus.actors.proxy import kernel
 from kubus.actors.proxy.links import RemotePodRoutes
 from kubus.actors.proxy.nftables.family import IPV6
 from kubus.actors.proxy.pod_routes import internal_ip, pod_cidrs_of, remote_api_servers, remote_subnets
+from kubus.api.machine.conntrack import local_addresses
 from kubus.runtime.informer import Informer
 from kubus.runtime.system.command import CommandError
 
@@ -52,7 +52,7 @@ class RemoteRouteManager:
 
     def _desired_routes(self, ways: Mapping[str, str], near: Sequence[str]) -> list[dict[str, str]]:
         """Return the desired next hop by network, for each IP family."""
-        nodes, here = self._nodes.list(), kernel.local_addresses()
+        nodes, here = self._nodes.list(), local_addresses()
         masters = remote_api_servers(self._slices.get(API_SERVER_ENDPOINT_SLICE_KEY), here, near)
         return [
             remote_subnets(nodes, here, ways, links.family) | (masters if links.family is IPV6 else {})

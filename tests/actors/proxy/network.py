@@ -2,6 +2,7 @@
 
 import json
 import os
+import socket
 import subprocess
 import sys
 from collections.abc import Iterator
@@ -11,6 +12,7 @@ from kubus.actors.proxy.endpoints import Locality
 from kubus.actors.proxy.nftables.model import Ruleset
 from kubus.actors.proxy.nftables.render import render_service
 from kubus.actors.proxy.nftables.transaction import render_full_sync, render_incremental_sync
+from kubus.runtime.system.network_namespace import enter
 from tests.actors.proxy.objects import NODE, Object
 
 POD_CIDR, SERVICE_CIDR = "10.244.0.0/16", "10.96.0.0/16"
@@ -72,6 +74,22 @@ class Net:
         done = subprocess.run(command, input=text, capture_output=True, text=True, check=False)
         assert done.returncode == 0, done.stderr
         return done.stdout
+
+    @contextmanager
+    def entered(self, where: str) -> Iterator[None]:
+        """Run the block in a namespace. Sockets that it creates stay there."""
+        with open("/proc/thread-self/ns/net") as before:
+            enter(f"/run/netns/{self.names[where]}")
+            try:
+                yield
+            finally:
+                enter(f"/proc/self/fd/{before.fileno()}")
+
+    def open_socket(self, where: str, kind: socket.SocketKind = socket.SOCK_STREAM) -> socket.socket:
+        with self.entered(where):
+            created = socket.socket(type=kind)
+        created.settimeout(5)
+        return created
 
     def up(self) -> None:
         for name in self.names.values():

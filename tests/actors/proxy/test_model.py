@@ -3,11 +3,12 @@
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from kubus.actors.proxy.conntrack import Flow, UdpServices, find_stale_flows, parse_flows, udp_frontends
+from kubus.actors.proxy.endpoints import UdpServices, udp_frontends
 from kubus.actors.proxy.nftables.base import endpoint_map_name
 from kubus.actors.proxy.nftables.model import Chain, Element, Ruleset
 from kubus.actors.proxy.nftables.render import Locality, render_service
 from kubus.actors.proxy.nftables.transaction import render_full_sync, render_incremental_sync
+from kubus.api.machine.conntrack import Flow, find_stale_flows, parse_flows
 from tests.actors.proxy.objects import NODE, endpoint, endpoint_slice, service
 
 items = st.one_of(
@@ -131,8 +132,8 @@ udp 17 29 src=10.244.0.9 dst=8.8.8.8 sport=5356 dport=30053 src=8.8.8.8 dst=192.
 """
 
 
-def dns(*ips: str, **spec):
-    slices = [endpoint_slice(*map(endpoint, ips), protocol="UDP")]
+def dns(*ips: str, target_port: int = 53, **spec):
+    slices = [endpoint_slice(*map(endpoint, ips), port=target_port, protocol="UDP")]
     return udp_frontends(service(type="NodePort", ports=(("", 53, 30053, "UDP"),), **spec), slices)
 
 
@@ -141,11 +142,12 @@ def stale_now(answering):
 
 
 def test_udp_flows_without_a_serving_endpoint_are_stale():
-    to_service, to_node = Flow("10.96.0.10", 53, "10.244.0.5"), Flow("192.0.2.1", 30053, "10.244.0.5")
-    unanswered = Flow("10.96.0.10", 53, "10.96.0.10")  # from before there were rules for the address
+    to_service, to_node = Flow("10.96.0.10", 53, ("10.244.0.5", 53)), Flow("192.0.2.1", 30053, ("10.244.0.5", 53))
+    unanswered = Flow("10.96.0.10", 53, ("10.96.0.10", 53))  # from before there were rules for the address
     assert stale_now(dns("10.244.0.5")) == [unanswered]
     assert stale_now(dns("10.244.0.6")) == [to_service, unanswered, to_node]
     assert stale_now(dns("10.244.0.5", internalTrafficPolicy="Local", externalTrafficPolicy="Local")) == [unanswered]
+    assert stale_now(dns("10.244.0.5", target_port=5353)) == [to_service, unanswered, to_node]
     assert stale_now({}) == []
     assert udp_frontends(service(), [endpoint_slice(endpoint("10.244.0.5"))]) == {}
 

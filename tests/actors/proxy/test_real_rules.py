@@ -5,23 +5,24 @@ outside 192.0.2.2 ── 192.0.2.1 node 10.244.0.1 ─ bridge ─┬─ pod a 10
 """
 
 import asyncio
-import json
 import os
-import subprocess
+import socket
+import struct
 import sys
 import time
 from collections import Counter
 from collections.abc import Iterator
-from contextlib import contextmanager
 
 import pytest
 
-from kubus.actors.proxy.endpoints import Locality
+from kubus.actors.proxy.endpoints import Locality, udp_frontends
+from kubus.actors.proxy.kernel import enable_liberal_tcp_tracking
 from kubus.actors.proxy.nftables.model import Ruleset
 from kubus.actors.proxy.nftables.render import render_service
 from kubus.actors.proxy.nftables.transaction import render_full_sync
 from kubus.actors.proxy.node import render_node_items
 from kubus.api.load_balancer import ANNOUNCED_BY
+from kubus.api.machine.conntrack import delete_stale_flows
 from tests.actors.proxy.network import CLUSTER_IP, NODE_IP, OUTSIDE_IP, POD_CIDR, SERVICE_CIDR, TABLE, A, B, Net
 from tests.actors.proxy.objects import NODE, Object, endpoint, endpoint_slice, service
 from tests.cluster import eventually
@@ -302,68 +303,71 @@ def test_many_services_are_written_in_little_time(net):
     assert whole_s < 1 and one_s < 0.1
 
 
-# Sends to a Service from one port, and says who answered, until its standard input ends.
-UDP_CLIENT = """
-import socket, sys
-client = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
-client.settimeout(2)
-for line in sys.stdin:
-    client.sendto(b"who", (sys.argv[1], int(sys.argv[2])))
-    try:
-        print(client.recv(100).decode(), flush=True)
-    except OSError as error:
-        print(type(error).__name__, flush=True)
-"""
-UDP_SERVER = """
-import socket, sys
-server = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
-server.bind(("0.0.0.0", 5353))
-print("ready", flush=True)
-while True:
-    _, peer = server.recvfrom(100)
-    server.sendto(sys.argv[1].encode(), peer)
-"""
-
-
-def test_udp_flow_moves_off_a_removed_endpoint(net):
-    """Also when the proxy was not there to see it go: it compares the kernel's flows with what there is."""
+@pytest.mark.parametrize(("pod", "ip", "port"), [("b", B, 5353), ("a", A, 5354)], ids=["address", "port"])
+def test_udp_flow_moves_off_a_removed_endpoint(net, pod, ip, port):
+    """The proxy compares the kernel's flows with the endpoints, so it need not have seen the change."""
     dns = service(ports=(("", 53, 0, "UDP"),))
+    before, after = (endpoint_slice(endpoint(i), port=p, protocol="UDP") for i, p in ((A, 5353), (ip, port)))
 
-    def slices_of(ip: str) -> Object:
-        return endpoint_slice(endpoint(ip), port=5353, protocol="UDP")
+    def delete_stale() -> int:
+        with net.entered("node"):
+            return asyncio.run(delete_stale_flows(udp_frontends(dns, [after])))
 
-    @contextmanager
-    def in_pod(pod: str, code: str, *arguments: str) -> Iterator["subprocess.Popen[str]"]:
-        command = ("ip", "netns", "exec", net.names[pod], sys.executable, "-c", code, *arguments)
-        pipe = subprocess.PIPE
-        with subprocess.Popen(command, stdin=pipe, stdout=pipe, text=True) as running:
-            try:
-                yield running
-            finally:
-                running.kill()
+    with (
+        net.open_socket("a", socket.SOCK_DGRAM) as old,
+        net.open_socket(pod, socket.SOCK_DGRAM) as new,
+        net.open_socket("outside", socket.SOCK_DGRAM) as client,
+    ):
+        old.bind((A, 5353))
+        new.bind((ip, port))
 
-    with in_pod("a", UDP_SERVER, "a") as a, in_pod("b", UDP_SERVER, "b") as b:
-        assert [server.stdout.readline() for server in (a, b)] == ["ready\n"] * 2
-        with in_pod("outside", UDP_CLIENT, CLUSTER_IP, "53") as client:
+        def reaches(server: socket.socket) -> bool:
+            client.sendto(b"ping", (CLUSTER_IP, 53))
+            return server.recv(10) == b"ping"
 
-            def asked() -> str:
-                client.stdin.write("\n")
-                client.stdin.flush()
-                return client.stdout.readline().strip()
+        net.put(dns, before)
+        assert reaches(old)
+        net.put(dns, after)
+        assert reaches(old)
+        assert delete_stale() >= 1
+        assert reaches(new)
+        assert delete_stale() == 0
 
-            net.put(dns, slices_of(A))
-            assert asked() == "a"
-            net.put(dns, slices_of(B))
-            assert asked() == "a"  # the kernel remembers
-            code = (
-                "import asyncio, json, sys; from kubus.actors.proxy import conntrack, kernel\n"
-                "answering = conntrack.udp_frontends(*json.load(sys.stdin))\n"
-                "print(asyncio.run(conntrack.delete_stale_flows(answering, kernel.addresses())))"
-            )
-            known = json.dumps([dns, [slices_of(B)]])
-            assert net.inside("node", sys.executable, "-c", code, text=known) == "1\n"
-            assert asked() == "b"
-            assert net.inside("node", sys.executable, "-c", code, text=known) == "0\n"
+
+TCP_REPAIR, TCP_REPAIR_QUEUE, TCP_QUEUE_SEQ = 19, 20, 21  # from linux/tcp.h
+RECEIVE_QUEUE, SEND_QUEUE = 1, 2
+
+
+def out_of_window_segment(connection: socket.socket) -> bytes:
+    """Return a segment of an idle connection that is valid except for a sequence number far beyond the window."""
+    numbers = []
+    connection.setsockopt(socket.IPPROTO_TCP, TCP_REPAIR, 1)
+    for queue in (SEND_QUEUE, RECEIVE_QUEUE):
+        connection.setsockopt(socket.IPPROTO_TCP, TCP_REPAIR_QUEUE, queue)
+        numbers.append(connection.getsockopt(socket.IPPROTO_TCP, TCP_QUEUE_SEQ))
+    connection.setsockopt(socket.IPPROTO_TCP, TCP_REPAIR, -1)  # leaves repair mode without a window probe
+    (source, source_port), (target, target_port) = connection.getsockname(), connection.getpeername()
+    sequence, acknowledged = (numbers[0] + 2**30) % 2**32, numbers[1] % 2**32
+    header = struct.pack("!HHIIBBH", source_port, target_port, sequence, acknowledged, 5 << 4, 0x18, 1000)
+    rest = b"\0\0late"  # the urgent pointer and the data
+    pseudo_header = socket.inet_aton(source) + socket.inet_aton(target) + struct.pack("!HH", 6, 18 + len(rest))
+    checksum = -int.from_bytes(pseudo_header + header + rest, "big") % 0xFFFF
+    return header + checksum.to_bytes(2, "big") + rest
+
+
+@pytest.mark.parametrize("where", ["node", "a", "outside"])
+def test_out_of_window_segment_does_not_reset_a_service_connection(net, where):
+    with net.entered("node"):
+        enable_liberal_tcp_tracking()
+    with net.entered("b"):
+        listener, raw = socket.create_server((B, 0)), socket.socket(type=socket.SOCK_RAW, proto=socket.IPPROTO_TCP)
+    with listener, raw, net.open_socket(where) as client:
+        net.put(service(), endpoint_slice(endpoint(B), port=listener.getsockname()[1]))
+        client.connect((CLUSTER_IP, 80))
+        with listener.accept()[0] as server:
+            raw.sendto(out_of_window_segment(server), (server.getpeername()[0], 0))
+            server.sendall(b"still open")
+            assert client.recv(20) == b"still open"
 
 
 def test_nft_error_is_reported():

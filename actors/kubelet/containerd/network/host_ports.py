@@ -6,6 +6,9 @@ nftables itself rejects a port that another Pod uses. After a restart, the open 
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from ipaddress import ip_address
+
+import structlog
 
 from kubus.actors.kubelet.containerd.cri import requests
 from kubus.actors.kubelet.containerd.network import network
@@ -17,6 +20,10 @@ from kubus.actors.kubelet.containerd.network.podnetwork import (
 )
 from kubus.actors.kubelet.containerd.proto import cri_pb2 as cri
 from kubus.actors.kubelet.runtime.runtime import PortMapping, RuntimeState, SandboxStatus
+from kubus.api.machine.conntrack import Frontend, delete_stale_flows
+from kubus.runtime.system.command import CommandError
+
+LOG = structlog.get_logger("kubelet.network")
 
 SandboxStatusGetter = Callable[[str], Awaitable[SandboxStatus]]
 SandboxConfigGetter = Callable[[str], Awaitable[cri.PodSandboxConfig]]
@@ -45,6 +52,7 @@ class HostPorts:
         async with self._lock:
             await network.run_network_command("nft", "-f", "-", text=add_host_ports_commands(self._tables, ports))
             self._open[sandbox_id] = ports
+        await delete_stale_udp_flows(ports, are_open=True)
 
     async def close(self, sandbox_id: str) -> None:
         """Close a sandbox's host ports. Idempotent."""
@@ -54,6 +62,7 @@ class HostPorts:
                 await network.run_network_command(
                     "nft", "-f", "-", text=delete_host_ports_commands(self._tables, ports)
                 )
+        await delete_stale_udp_flows(ports, are_open=False)
 
     @contextlib.asynccontextmanager
     async def lock_open_ports(self) -> AsyncIterator[list[HostPort]]:
@@ -63,3 +72,19 @@ class HostPorts:
 
     async def _host_ports_of_sandbox(self, sandbox_id: str, mappings: Sequence[PortMapping]) -> list[HostPort]:
         return host_ports_of(mappings, (await self._status_of(sandbox_id)).ips)
+
+
+async def delete_stale_udp_flows(ports: Sequence[HostPort], *, are_open: bool) -> None:
+    """Delete the UDP flows to these host ports, except those that reach the Pod behind an open port."""
+    frontends: dict[Frontend, frozenset[tuple[str, int]]] = {}
+    families = set()
+    for port in ports:
+        if port.protocol == "udp":
+            frontend = Frontend(port.host_ip and str(ip_address(port.host_ip)), port.port)
+            endpoints = [(port.pod_ip, port.pod_port)] if are_open else []
+            frontends[frontend] = frontends.get(frontend, frozenset()).union(endpoints)
+            families.add(f"ipv{ip_address(port.pod_ip).version}")
+    try:
+        await delete_stale_flows(frontends, families)
+    except CommandError as error:
+        LOG.warning("could not delete stale UDP flows to host ports; they will time out", error=str(error))

@@ -12,7 +12,7 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from kubus.actors.kubelet.containerd.network import network
-from kubus.actors.kubelet.containerd.network.host_ports import HostPorts
+from kubus.actors.kubelet.containerd.network.host_ports import HostPorts, delete_stale_udp_flows
 from kubus.actors.kubelet.containerd.network.podnetwork import HostPort, PodNetwork, table_name
 from kubus.api.machine import nftables
 
@@ -66,6 +66,7 @@ class NetworkRepair:
         """Configure the network unconditionally. Raises NetworkSetupError."""
         await network.ensure_pod_network(self._instance, wanted, host_ports, self._conf_dir, tables=self._tables)
         self._is_dropped = nftables.has_drop_policy(*network.IPTABLES_FORWARD_CHAIN)
+        await delete_stale_udp_flows(host_ports, are_open=True)
 
     async def repair_if_needed(self, wanted: PodNetwork) -> bool:
         """Reconfigure the network if part of it is missing, and return whether it was. Raises NetworkSetupError."""

@@ -6,6 +6,7 @@ import json
 import os
 import platform
 import signal
+import socket
 import subprocess
 import time
 from collections.abc import Iterator
@@ -45,6 +46,7 @@ from kubus.actors.kubelet.runtime.runtime import (
     Seccomp,
 )
 from kubus.actors.kubelet.volumes.mounting import mount_layers, unmount
+from kubus.api.machine.conntrack import parse_flows
 from kubus.cluster.purge.leftovers import find_machine_resources
 from tests.actors.kubelet.containerd.node import POD_CIDR, TOOLBOX, Node, container, running_node, sandbox, until_up
 from tests.actors.kubelet.containerd.registry import PASSWORD, USER, registry
@@ -363,6 +365,28 @@ def test_host_port_is_forwarded_to_exactly_one_pod(node):
                 await until(reached)
                 await gone(restarted, sandbox_id)
             assert await asyncio.to_thread(fetch, "127.0.0.1:18080") == ""
+
+    asyncio.run(scenario())
+
+
+def test_udp_flow_follows_a_host_port_to_the_next_pod(node):
+    async def scenario():
+        async with node.driver() as driver:
+            with socket.socket(type=socket.SOCK_DGRAM) as client:
+
+                def send() -> list[str]:
+                    """Send a datagram from the same port, and return the address that the kernel delivers it to."""
+                    client.sendto(b"ping", ("127.0.0.1", 15514))
+                    listing = subprocess.check_output(["conntrack", "-L", "-p", "udp"], text=True, timeout=20)
+                    return [flow.endpoint[0] for flow in parse_flows(listing) if flow.port == 15514]
+
+                assert send() == ["127.0.0.1"]
+                for name in ("first-udp", "second-udp"):
+                    ports = (PortMapping("UDP", 514, 15514),)
+                    sandbox_id = await driver.run_sandbox(sandbox(node, name, port_mappings=ports))
+                    assert send() == list((await driver.sandbox_status(sandbox_id)).ips)
+                    await gone(driver, sandbox_id)
+                    assert send() == ["127.0.0.1"]
 
     asyncio.run(scenario())
 
