@@ -125,6 +125,48 @@
   evidence: kube-apiserver 1.34.3 logs a panic and closes the connection
   patterns: ['\| \(599, ', '=> .*RemoteDisconnected']
 
+- id: client-errors-are-not-500
+  suite: api
+  reason: upstream-bug
+  summary: An invalid patch, Binding, Eviction or `resourceVersion` gets a 4xx status instead of 500.
+  evidence: kube-apiserver 1.34.3 responds to these client errors with 500
+  patterns: ['^[ef] .*\| \(500, ']
+
+- id: integer-overflow-in-patches
+  suite: api
+  reason: upstream-bug
+  summary: A strategic merge patch or an apply with a number that overflows a 32-bit field is rejected, not truncated.
+  evidence: kube-apiserver 1.34.3 stores 4294967297 as 1
+  patterns: ['^[be] \w+ (strategic-merge|apply\S*) .*\b(2147483648|4294967297|9223372036854775807)\b']
+
+- id: apply-to-custom-scale
+  suite: api
+  reason: upstream-bug
+  summary: Server-side apply works on the `scale` subresource of custom resources.
+  evidence: kube-apiserver 1.34.3 fails to convert the Scale and responds with 500
+  patterns: ['^a Widget apply.*request to convert CR to an invalid group/version']
+
+- id: canonical-quantities
+  suite: api
+  reason: upstream-bug
+  summary: Quantities are always stored in canonical form, so `+1` becomes `1`.
+  evidence: kube-apiserver 1.34.3 keeps the sign, although the API reference says that it is omitted
+  patterns: ["^d .*: '1' \\| '\\+1'"]
+
+- id: table-cells
+  suite: api
+  reason: upstream-bug
+  summary: "`kubectl get` shows the age of IPAddresses, and the parameter selector of a policy binding in selector syntax."
+  evidence: kube-apiserver 1.34.3 sends a cell without a column, and a dump of a Go struct
+  patterns: ['^[dz] IPAddress .*columnDefinitions\[2]', '^d ValidatingAdmissionPolicyBinding .*&LabelSelector\{']
+
+- id: watch-as-metadata-list
+  suite: api
+  reason: upstream-bug
+  summary: A watch that accepts `PartialObjectMetadataList` receives `PartialObjectMetadata` events.
+  evidence: kube-apiserver 1.34.3 responds with 200 and closes the stream at the first event
+  patterns: ['^[dmz] \w+ watch .*as=PartialObjectMetadataList']
+
 # Controllers and scheduler. A difference is described as "KIND/NAME PATH: kubus=VALUE reference=VALUE"; see
 # scenarios/snapshot.py. The generators avoid the entries that have no patterns.
 

@@ -106,4 +106,4 @@ class BearerTokens:
 
 
 def _unauthenticated_status(reason: str) -> dict[str, Any]:
-    return {"authenticated": False, "user": {}, "error": reason}
+    return {"user": {}, "error": reason}

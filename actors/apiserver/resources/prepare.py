@@ -89,7 +89,7 @@ def reset_fields(resource: Resource, subresource: str) -> Fields:
     if (found := _RESET_FIELDS.get((resource.group_resource, subresource))) is not None:
         return found
     if subresource == "status":
-        return _SPEC if resource.custom is None else _METADATA_AND_SPEC
+        return _SPEC
     return _STATUS if not subresource and "status" in resource.subresources else EMPTY_SET
 
 

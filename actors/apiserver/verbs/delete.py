@@ -23,10 +23,9 @@ from kubus.actors.apiserver.serializer.negotiation import DEFAULT_FORMAT
 from kubus.actors.apiserver.serializer.representation import Representation
 from kubus.actors.apiserver.storage.allocation.allocator import allocated_keys_of
 from kubus.actors.apiserver.storage.cache.entry import Entry
-from kubus.actors.apiserver.storage.cache.selection import parse
 from kubus.actors.apiserver.storage.store import Write
 from kubus.actors.apiserver.verbs.deletion import DeleteOptions, check_preconditions, mark_for_deletion, parse_options
-from kubus.actors.apiserver.verbs.list import find_page
+from kubus.actors.apiserver.verbs.list import find_page, parse_list_options
 from kubus.actors.apiserver.verbs.write_requests import success_response, write_response
 from kubus.api import errors
 
@@ -51,7 +50,7 @@ async def delete(server: Server, call: ApiCall, info: RequestInfo, resource: Res
 
 async def delete_collection(server: Server, call: ApiCall, info: RequestInfo, resource: Resource) -> ApiResponse:
     options = await offload_if_large(len(call.body), read_delete_options, call, info)
-    selection = parse(resource, info.query, server.cache.selectable_fields(resource))
+    selection = parse_list_options(server, info, resource)
     page = await find_page(server, info, resource, selection)
     left = iter(page.entries)
     prefix = len(resource.storage_prefix)

@@ -63,7 +63,7 @@ async def list_(server: Server, call: ApiCall, info: RequestInfo, resource: Reso
     wanted = negotiate(call.accept)
     if wanted.form == METADATA:
         raise errors.not_acceptable("a list cannot be returned as PartialObjectMetadata")
-    selection = parse(resource, info.query, server.cache.selectable_fields(resource))
+    selection = parse_list_options(server, info, resource)
     page = await find_page(server, info, resource, selection)
     representation = Representation(resource, wanted, info.query, server.clock, typed_items=call.over_bus)
     metadata: dict = {"resourceVersion": str(page.revision)}
@@ -77,6 +77,15 @@ async def list_(server: Server, call: ApiCall, info: RequestInfo, resource: Reso
     if representation.is_plain:  # no re-encoding needed
         return representation.list_response(bodies, metadata)
     return await offload_if_large(sum(map(len, bodies)), representation.list_response, bodies, metadata)
+
+
+def parse_list_options(server: Server, info: RequestInfo, resource: Resource) -> Selection:
+    """Validate the options of a list or deletecollection request, and return its selectors. Raises ApiError."""
+    query = info.query
+    _validate_list_options(
+        info, query.get("resourceVersion", ""), query.get(VERSION_MATCH_PARAM, ""), query.get("continue", "")
+    )
+    return parse(resource, query, server.cache.selectable_fields(resource))
 
 
 def storage_prefix(resource: Resource, namespace: str) -> bytes:
@@ -93,7 +102,6 @@ async def find_page(server: Server, info: RequestInfo, resource: Resource, selec
     )  # validated only; lists use the server's request timeout
     version, match = query.get("resourceVersion", ""), query.get("resourceVersionMatch", "")
     token = query.get("continue", "")
-    _validate_list_options(info, version, match, token)
     prefix = storage_prefix(resource, info.namespace)
     if token:
         revision, start = _decode_token(token, prefix)

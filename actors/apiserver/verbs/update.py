@@ -143,6 +143,8 @@ class ObjectUpdate:
         )  # fmt: skip
         self._charges: list[QuotaCharge] = []
         self._body_bytes = len(call.body)
+        # A patch that changes the UID is invalid. Actors, also those of earlier releases, expect a conflict instead.
+        self._uid_is_precondition = call.method != "PATCH" or call.over_bus
 
     @property
     def warnings(self) -> list[str]:
@@ -186,7 +188,7 @@ class ObjectUpdate:
         attrs = self._attrs
         size = attrs.size_bytes = max(len(entry.body), self._body_bytes)
         obj = await offload_if_large(size, make, stored)
-        check_preconditions(resource, obj, entry, stored)
+        check_preconditions(resource, obj, entry, stored, check_uid=self._uid_is_precondition)
         attrs.annotations.clear()
         self._charges = []
         old = await offload_if_large(size, self._prepare_for_update, obj, stored)
@@ -244,11 +246,13 @@ class ObjectUpdate:
         return []
 
 
-def check_preconditions(resource: Resource, obj: dict[str, Any], entry: Entry, old: dict[str, Any]) -> None:
+def check_preconditions(
+    resource: Resource, obj: dict[str, Any], entry: Entry, old: dict[str, Any], *, check_uid: bool = True
+) -> None:
     """Raise ApiError if the object's UID or resourceVersion does not match the stored object."""
     metadata = obj["metadata"]
     uid = metadata.get("uid")
-    if uid and uid != old["metadata"].get("uid"):
+    if check_uid and uid and uid != old["metadata"].get("uid"):
         raise errors.conflict(
             resource.group_resource,
             metadata["name"],

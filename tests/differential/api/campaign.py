@@ -127,7 +127,9 @@ class Campaign:
     def _check(self, case_id: str, seed: Json, case: Case) -> None:
         responses, kind = self._request(case), seed["kind"]
         contents = [content(response, case, seed.get("metadata", {}).get("name", "")) for response in responses]
-        found = compare(responses, contents, json.dumps(seed) + case.change)
+        found = compare(
+            responses, contents, json.dumps([case.bodies[1]] if case.verb == "create" else seed) + case.change
+        )
         found = [each for each in found if POSITIONS.sub("", each.detail) not in self._known]
         if not case.change:
             self._known |= {POSITIONS.sub("", detail) for letter, detail in found if letter in RESULT + "f"}
@@ -171,11 +173,23 @@ class Campaign:
     def _await_status(self, case: Case, status: int) -> None:
         eventually(lambda: all(each.status == status for each in self._request(case)), f"{status} for {case.url}")
 
-    def _await_condition(self, url: str, condition: str) -> None:
+    def _await_condition(self, url: str, condition: str, servers: Sequence[Server]) -> None:
         def has_it(server: Server) -> bool:
             return any(each["type"] == condition for each in server.get(url)["status"].get("conditions") or ())
 
-        eventually(lambda: all(map(has_it, self.servers)), f"{url} has the condition {condition}")
+        eventually(lambda: all(map(has_it, servers)), f"{url} has the condition {condition}")
+
+    def _copy_service_cidr_status(self, url: str) -> None:
+        """Write to the reference what its controller manager would write. In Kubus, the API server does that."""
+        kubus, reference = self.servers
+        self._await_condition(url, "Ready", [kubus])
+        written = kubus.get(url)
+        finalizers = {"metadata": {"finalizers": written["metadata"]["finalizers"]}}
+        for at, patch in ((url, finalizers), (f"{url}/status", {"status": written["status"]})):
+            reference.send(
+                Case("merge", "PATCH", at, query={"fieldManager": "kube-apiserver"}, headers=PATCHES["merge"]), patch
+            )
+            assert reference.receive().is_success
 
     def _cases(self, seed: Json, count: int, rng: random.Random) -> Iterator[Case]:
         """Yield creations. Then store the seed with three field managers, yield the other verbs, and delete it."""
@@ -194,7 +208,7 @@ class Campaign:
         stored = {at: [server.get(at) for server in self.servers] for at in urls}
         assert [obj["kind"] for obj in stored[own]] == [seed["kind"]] * 2, f"the seed was not stored: {stored[own]}"
         yield from (Case("update", "PUT", at, stored[at], DRY_RUN) for at in urls)
-        yield Case("table", "GET", own, headers=TABLE)
+        yield from (Case("table", "GET", at, headers=TABLE) for at in urls)
         yield Case("get", "GET", own, headers={"Accept": PROTOBUF})
         yield Case("list", "GET", url)
         for verb in rng.choices([*self.plan["verbs"]], [*self.plan["verbs"].values()], k=count - creations):
@@ -210,7 +224,9 @@ class Campaign:
         head = {"apiVersion": seed["apiVersion"], "kind": seed["kind"], "metadata": {"name": seed["metadata"]["name"]}}
         yield Case("store", "PATCH", url, [new] * 2, {"fieldManager": "first"}, APPLY)
         if condition := self.plan["conditions"].get(seed["kind"]):
-            self._await_condition(url, condition)
+            self._await_condition(url, condition, self.servers)
+        elif seed["kind"] == "ServiceCIDR":
+            self._copy_service_cidr_status(url)
         annotated = edited(head, ("metadata", "annotations", "second"), "too")
         yield Case("store", "PATCH", url, [annotated] * 2, {"fieldManager": "second"}, APPLY)
         if "status" in seed:

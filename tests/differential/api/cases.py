@@ -76,6 +76,7 @@ class Generator:
         query, accept = self._options("list", 0.17), self.rng.choice(self.plan["options"]["accept"])
         if verb == "watch":
             query = {"resourceVersion": "0"} | query | {"watch": "true", "timeoutSeconds": "1"}
+            query.pop("allowWatchBookmarks", None)  # with it, the reference needs a newer etcd than 3.5.1
         return Case(verb, "GET", url, query=query, headers={"Accept": accept}, change=f"{json.dumps(query)} {accept}")
 
     def _options(self, group: str, chance: float) -> Json:

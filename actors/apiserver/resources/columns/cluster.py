@@ -151,7 +151,8 @@ def _subjects_column(kind: str) -> Column:
     def format_subject_names(binding: dict) -> str:
         found = [s for s in binding.get("subjects") or () if s.get("kind") == kind]
         return ", ".join(
-            f"{s.get('namespace')}/{s.get('name')}" if kind == "ServiceAccount" else s.get("name", "") for s in found
+            f"{s.get('namespace', '')}/{s.get('name')}" if kind == "ServiceAccount" else s.get("name", "")
+            for s in found
         )
 
     return computed_column(f"{kind}s", format_subject_names, WIDE_PRIORITY)

@@ -21,6 +21,7 @@ from kubus.actors.apiserver.resources.schema.leaves import LEAF_TYPES, Leaf, Lea
 from kubus.actors.apiserver.resources.schema.omitempty import MAY_BE_EMPTY
 
 _NUMERIC_LEAF_NAMES = frozenset({"bool", "int32", "int64", "double"})
+_ZERO_TIME = "0001-01-01T00:00:00"
 
 
 class TypeMismatchError(ValueError):
@@ -97,7 +98,7 @@ class Struct:
     """
 
     __slots__ = (
-        "_children", "_compact", "_resolve", "fields", "fits", "go_name", "name", "omitted", "required",
+        "_children", "_compact", "_optional_times", "_resolve", "fields", "fits", "go_name", "name", "omitted", "required",
         "serialized", "zeros",
     )  # fmt: skip
 
@@ -112,6 +113,7 @@ class Struct:
         self.serialized: dict[str, Any] = compact.get("zeros", {})
         self.zeros: dict[str, Any] = {}
         self._children: dict[str, Any] = {}
+        self._optional_times: tuple[str, ...] = ()  # pointers, for which the zero time differs from an absent one
         self._compact: dict | None = compact
         self._resolve = resolve
         self.fits = self._resolve_and_check
@@ -127,6 +129,11 @@ class Struct:
                 for name, field in self.fields.items()
                 if _contains_structs(field.shape) and name != "managedFields"
             }
+            self._optional_times = tuple(
+                name
+                for name, kind in compact["fields"].items()
+                if kind in ("time", "microtime") and name not in self.serialized and name != "creationTimestamp"
+            )
             self.zeros = {name: zero for name, zero in self.serialized.items() if self._has_valid_zero(name)}
             self.fits = _compile_struct_check(self.fields, self.omitted, tuple(self.zeros))
             self._compact = None  # last, so that a concurrent thread either repeats the work or sees it complete
@@ -153,6 +160,10 @@ class Struct:
         for name in serialized:
             if name not in value and ((zero := serialized[name]) is not None or nulls):
                 value[name] = {} if name in children and zero is not None else zero
+        if nulls:
+            for name in self._optional_times:
+                if name in value and value[name].startswith(_ZERO_TIME):
+                    value[name] = None
         if children:
             for name, part in value.items():
                 if name in children and part is not None:
@@ -176,6 +187,8 @@ class Struct:
             found = (
                 None if part is None else known.shape.check_and_normalize(part, where, ".".join((*names, key)), report)
             )
+            if found is None and part is not None and key in self._optional_times:
+                found = f"{_ZERO_TIME}.000000Z" if known.shape is LEAF_SHAPES["microtime"] else f"{_ZERO_TIME}Z"
             if found or report.keeps_empty or (found is not None and key not in omitted):
                 conformed[key] = found
         for key in self.zeros if not report.keeps_empty else ():

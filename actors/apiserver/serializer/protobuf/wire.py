@@ -120,6 +120,8 @@ def _decode_value(kind: str, value: int | memoryview, depth: int) -> Any:
         return bool(_expect_number(value))
     if kind in ("int32", "int64", "uint32"):
         number = _expect_number(value)
+        if kind == "int32":  # Protobuf truncates a wider number
+            return (number + (1 << 31)) % (1 << 32) - (1 << 31)
         return number - (1 << 64) if number >= _INT64_SIGN_BIT else number
     if kind == "bytes":
         return base64.b64encode(_expect_bytes(value)).decode()
@@ -161,7 +163,7 @@ def _format_seconds(seconds: int) -> str:
 def _decode_quantity(data: memoryview) -> str:
     for number, value in _iter_fields(data):
         if number == 1:
-            return _decode_string(value) or "0"
+            return _decode_string(value)
     return "0"
 
 

@@ -78,3 +78,6 @@ def _assign_node(pod: dict[str, Any], binding: dict[str, Any], now: str) -> None
     status = pod.setdefault("status", {})
     status.pop("nominatedNodeName", None)  # the nomination applies only while the Pod is pending
     status["conditions"] = set_condition(status.get("conditions"), "PodScheduled", "True", "", "", now)
+    for condition in status["conditions"]:
+        if condition["type"] == "PodScheduled":  # nothing of an earlier PodScheduled=False remains
+            condition.pop("observedGeneration", None)

@@ -455,7 +455,7 @@ async def test_token_is_valid_only_for_its_audience(api):
     path = "/apis/authentication.k8s.io/v1/tokenreviews"
     answer = await api.must("POST", path, {**review, "spec": {"token": text, "audiences": ["vault", "x"]}})
     assert answer["status"]["authenticated"] and answer["status"]["audiences"] == ["vault"]
-    assert not (await api.must("POST", path, {**review, "spec": {"token": text}}))["status"]["authenticated"]
+    assert not (await api.must("POST", path, {**review, "spec": {"token": text}}))["status"].get("authenticated")
 
 
 @with_api()

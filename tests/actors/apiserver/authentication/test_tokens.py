@@ -44,7 +44,7 @@ async def test_token_is_valid_only_for_its_audiences(api):
     await api.server.barrier.wait_until_fresh()
     token = (await token_for(api, audiences=["vault"]))["status"]["token"]
     assert api.server.bearer.authenticate(token) is None
-    assert (await reviewed(api, token))["authenticated"] is False
+    assert "authenticated" not in await reviewed(api, token)
     status = await reviewed(api, token, "vault", "other")
     assert (status["authenticated"], status["audiences"]) == (True, ["vault"])
     assert status["user"]["username"] == "system:serviceaccount:default:default"

@@ -15,7 +15,7 @@ CMS = "/api/v1/namespaces/default/configmaps"
 PODS = "/api/v1/namespaces/default/pods"
 DEPLOYMENTS = "/apis/apps/v1/namespaces/default/deployments"
 TOKEN = "/api/v1/namespaces/default/serviceaccounts/default/token"
-TIME = "2020-01-02T03:04:05Z"
+TIME, ZERO_TIME = "2020-01-02T03:04:05Z", "0001-01-01T00:00:00Z"
 
 
 def with_one_api(test):
@@ -58,7 +58,7 @@ async def test_objects_have_the_zero_values_of_go(api):
     assert secret["data"] == {"a": ""}
 
     await api.must("POST", PODS, pod("p"))
-    condition = {"type": "Tested", "lastTransitionTime": "0001-01-01T00:00:00Z"}
+    condition = {"type": "Tested", "lastTransitionTime": ZERO_TIME}
     _, patched = await api.patch(f"{PODS}/p/status", {"status": {"conditions": [condition]}})
     expected = {"type": "Tested", "status": "", "lastProbeTime": None, "lastTransitionTime": None}
     assert patched["status"]["conditions"] == [expected]
@@ -72,7 +72,7 @@ async def test_an_update_keeps_the_template_that_an_earlier_release_stored(api):
     stored = deep_copy(await api.must("POST", f"{DEPLOYMENTS}?dryRun=All", deployment()))
     claim = {"spec": {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}}
     template = stored["spec"]["template"]
-    template["metadata"]["creationTimestamp"] = "0001-01-01T00:00:00Z"
+    template["metadata"]["creationTimestamp"] = ZERO_TIME
     template["spec"]["volumes"] = [{"name": "v", "ephemeral": {"volumeClaimTemplate": claim}}]
     del template["spec"]["dnsPolicy"]
     await api.server.store.create(resource("Deployment"), "default", "d", stored)
@@ -90,7 +90,12 @@ async def test_an_update_needs_a_name_and_cannot_start_a_deletion(api):
     await api.must("POST", CMS, config_map("a"))
     assert (await api.put(f"{CMS}/a", {"data": {}}))[0] == 400
     assert (await api.patch(f"{CMS}/a", {"metadata": None}))[0] == 400
-    for name, value in (("deletionTimestamp", TIME), ("deletionGracePeriodSeconds", 1)):
+    for name, value in (
+        ("deletionTimestamp", TIME),
+        ("deletionTimestamp", ZERO_TIME),
+        ("deletionGracePeriodSeconds", 1),
+        ("uid", "other"),
+    ):
         status, error = await api.patch(f"{CMS}/a", {"metadata": {name: value}})
         assert (status, error["details"]["causes"][0]["field"]) == (422, f"metadata.{name}")
     assert "selfLink" not in (await api.patch(f"{CMS}/a", {"metadata": {"selfLink": "/"}}))[1]["metadata"]
@@ -114,8 +119,8 @@ async def test_subresources_change_only_the_metadata_that_kubernetes_allows(api)
 async def test_applying_null_conflicts_with_the_owner_of_a_value(api):
     await apply(api, f"{DEPLOYMENTS}/d", deployment())
     head = {"kind": "Deployment", "apiVersion": "apps/v1", "metadata": {"name": "d"}}
-    assert (await apply(api, f"{DEPLOYMENTS}/d", head | {"spec": {"replicas": None}}, "other"))[0] == 409
-    status, kept = await apply(api, f"{DEPLOYMENTS}/d", head | {"spec": None}, "other")
+    assert (await apply(api, f"{DEPLOYMENTS}/d", head | {"spec": {"replicas": None}}, "fieldManager=b"))[0] == 409
+    status, kept = await apply(api, f"{DEPLOYMENTS}/d", head | {"spec": None}, "fieldManager=b")
     assert (status, kept["spec"]["replicas"]) == (200, 2)
 
 

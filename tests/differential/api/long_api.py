@@ -1,0 +1,23 @@
+"""A long comparison of the API server with kube-apiserver, with a fresh seed. `tox -e differential` runs it."""
+
+import random
+
+import pytest
+
+from tests.differential.api import campaign
+from tests.differential.api.comparison import RESULT, VERDICT
+
+COUNT = 10_000
+MAX_VERDICT_SHARE, MAX_RESULT_SHARE = 0.002, 0.01
+
+
+@pytest.mark.timeout(3600)
+def test_verdicts_and_results_agree_for_a_fresh_seed():
+    seed = random.SystemRandom().randrange(1_000_000)
+    print(f"\npython -m tests.differential.api.campaign --seed {seed} --count {COUNT}")
+    with campaign.started() as run:
+        run.run(seed, COUNT)
+    print(campaign.describe(run.records), run.summary(), sep="\n")
+    assert run.total("c") == 0
+    assert run.total(VERDICT) <= MAX_VERDICT_SHARE * run.total()
+    assert run.total(VERDICT + RESULT) <= MAX_RESULT_SHARE * run.total()
