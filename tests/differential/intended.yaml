@@ -151,7 +151,7 @@
   reason: upstream-bug
   summary: Quantities are always stored in canonical form, so `+1` becomes `1`.
   evidence: kube-apiserver 1.34.3 keeps the sign, although the API reference says that it is omitted
-  patterns: ["^d .*: '1' \\| '\\+1'"]
+  patterns: ['^[dm] .* = .*"\+1".* => ']
 
 - id: table-cells
   suite: api

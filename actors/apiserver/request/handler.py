@@ -47,6 +47,16 @@ RETRY_AFTER_S = 1  # Retry-After for requests that are safe to retry
 SAMPLE_PERIOD_S = 0.1  # at most one request per period is published as a sample
 
 _READ_METHODS = frozenset({"GET", "HEAD"})
+_WITHOUT_TABLE = frozenset(  # (resource, subresource) for which Kubernetes has no Table form
+    {
+        ("pods", "ephemeralcontainers"),
+        ("pods", "resize"),
+        ("apiservices.apiregistration.k8s.io", "status"),
+        ("certificatesigningrequests.certificates.k8s.io", "approval"),
+        ("customresourcedefinitions.apiextensions.k8s.io", "status"),
+        ("resourceclaims.resource.k8s.io", "status"),
+    }
+)
 _STREAMING_SUBRESOURCES = frozenset(
     {"log", "exec", "attach", "portforward", "proxy"}
 )  # subresources with a streaming response
@@ -367,7 +377,10 @@ def _check_accept_header(call: ApiCall, info: RequestInfo, resource: Resource) -
     """Reject a request before it has any effect if no accepted media type can represent the response."""
     if info.subresource in _STREAMING_SUBRESOURCES:
         return
-    negotiate(call.accept)
+    if (resource.group_resource, info.subresource) in _WITHOUT_TABLE:
+        call.accept = negotiate(call.accept, has_table=False).content_type
+    else:
+        negotiate(call.accept)
     if call.encoding is not None:
         part = resource.subresources.get(info.subresource)
         api_version, kind = (part.group_version, part.kind) if part else (resource.api_version, resource.kind)

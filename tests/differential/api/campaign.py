@@ -173,18 +173,17 @@ class Campaign:
     def _await_status(self, case: Case, status: int) -> None:
         eventually(lambda: all(each.status == status for each in self._request(case)), f"{status} for {case.url}")
 
-    def _await_condition(self, url: str, condition: str, servers: Sequence[Server]) -> None:
+    def _await_condition(self, url: str, condition: str) -> None:
         def has_it(server: Server) -> bool:
             return any(each["type"] == condition for each in server.get(url)["status"].get("conditions") or ())
 
-        eventually(lambda: all(map(has_it, servers)), f"{url} has the condition {condition}")
+        eventually(lambda: all(map(has_it, self.servers)), f"{url} has the condition {condition}")
 
-    def _copy_service_cidr_status(self, url: str) -> None:
+    def _copy_controller_writes(self, url: str) -> None:
         """Write to the reference what its controller manager would write. In Kubus, the API server does that."""
         kubus, reference = self.servers
-        self._await_condition(url, "Ready", [kubus])
-        written = kubus.get(url)
-        finalizers = {"metadata": {"finalizers": written["metadata"]["finalizers"]}}
+        written = eventually(lambda: (obj := kubus.get(url))["status"] and obj, f"{url} has a status")
+        finalizers = {"metadata": {"finalizers": written["metadata"].get("finalizers")}}
         for at, patch in ((url, finalizers), (f"{url}/status", {"status": written["status"]})):
             reference.send(
                 Case("merge", "PATCH", at, query={"fieldManager": "kube-apiserver"}, headers=PATCHES["merge"]), patch
@@ -224,14 +223,16 @@ class Campaign:
         head = {"apiVersion": seed["apiVersion"], "kind": seed["kind"], "metadata": {"name": seed["metadata"]["name"]}}
         yield Case("store", "PATCH", url, [new] * 2, {"fieldManager": "first"}, APPLY)
         if condition := self.plan["conditions"].get(seed["kind"]):
-            self._await_condition(url, condition, self.servers)
-        elif seed["kind"] == "ServiceCIDR":
-            self._copy_service_cidr_status(url)
+            self._await_condition(url, condition)
+        elif seed["kind"] in self.plan["controlled"]:
+            self._copy_controller_writes(url)
         annotated = edited(head, ("metadata", "annotations", "second"), "too")
         yield Case("store", "PATCH", url, [annotated] * 2, {"fieldManager": "second"}, APPLY)
         if "status" in seed:
             status = head | {"status": seed["status"]}
-            yield Case("store", "PATCH", f"{url}/status", [status] * 2, {"fieldManager": "reporter"}, APPLY)
+            yield Case(
+                "store", "PATCH", f"{url}/status", [status] * 2, {"fieldManager": "reporter", "force": "true"}, APPLY
+            )
 
 
 @contextlib.contextmanager

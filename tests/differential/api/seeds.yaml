@@ -1,6 +1,7 @@
 # The input of the API comparison (campaign.py).
 #   verbs       the relative frequency of each verb on a stored seed; `subresource` updates a subresource such as status
 #   protobuf    the share of creations and updates that use Protobuf for the request or the response
+#   controlled  kinds whose status the controller manager writes in Kubernetes, and the API server in Kubus
 #   conditions  the condition to wait for after a seed is stored, for kinds whose status the API server writes
 #   values      the values for fields, by type
 #   usual       for each type, a value that is valid in most fields
@@ -15,6 +16,8 @@ verbs: {update: 24, subresource: 22, strategic-merge: 11, apply: 8, apply-other:
   delete: 3.5, watch: 0.5}
 
 protobuf: 0.2
+
+controlled: [ServiceCIDR, ValidatingAdmissionPolicy]
 
 conditions: {FlowSchema: Dangling, CustomResourceDefinition: Established, APIService: Available}
 

@@ -98,8 +98,8 @@ class Struct:
     """
 
     __slots__ = (
-        "_children", "_compact", "_optional_times", "_resolve", "fields", "fits", "go_name", "name", "omitted", "required",
-        "serialized", "zeros",
+        "_children", "_compact", "_optional_times", "_resolve", "fields", "fits", "go_name", "name", "omitted",
+        "required", "serialized", "zeros",
     )  # fmt: skip
 
     fits: Callable[[Any], bool]

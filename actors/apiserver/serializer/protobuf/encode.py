@@ -169,7 +169,9 @@ def _decode_base64(value: str) -> bytes:
         raise ValueError(f"bytes are not in base64: {error}") from error
 
 
-def _encode_time(value: str) -> bytes:
+def _encode_time(value: str | None) -> bytes:
+    if value is None:  # the zero time, as a value in a map
+        return b""
     moment = datetime.fromisoformat(value).astimezone(UTC)
     seconds, nanos = int(moment.timestamp()), moment.microsecond * 1000
     return varint(1 << 3) + _encode_integer(seconds) + varint(2 << 3) + _encode_integer(nanos)

@@ -37,6 +37,7 @@ SCALE_RESOURCE = Resource(  # used to render a Scale
     columns=(replace(NAME_COLUMN, format=""), integer_column("Desired", "spec.replicas"),
              integer_column("Available", "status.replicas"), AGE_COLUMN),
 )  # fmt: skip
+CUSTOM_SCALE_RESOURCE = replace(SCALE_RESOURCE, columns=(NAME_COLUMN, *SCALE_RESOURCE.columns[1:]))
 
 
 async def get_scale(server: Server, call: ApiCall, info: RequestInfo, resource: Resource) -> ApiResponse:
@@ -113,6 +114,11 @@ def _scale_response(
     warnings: list[str] | None = None,
 ) -> ApiResponse:
     """Return the object's Scale in the format that the client accepts."""
-    representation = Representation(SCALE_RESOURCE, negotiate(call.accept), info.query, server.clock)
+    representation = Representation(
+        SCALE_RESOURCE if resource.custom is None else CUSTOM_SCALE_RESOURCE,
+        negotiate(call.accept),
+        info.query,
+        server.clock,
+    )
     scale = orjson.dumps(fill_zero_values(to_scale(resource, entry.decode())))
     return ApiResponse(200, representation.render_object(scale), representation.content_type, warnings=warnings)
