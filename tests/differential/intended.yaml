@@ -160,6 +160,13 @@
   evidence: kube-apiserver 1.34.3 sends a cell without a column, and a dump of a Go struct
   patterns: ['^[dz] IPAddress .*columnDefinitions\[2]', '^d ValidatingAdmissionPolicyBinding .*&LabelSelector\{']
 
+- id: daemon-set-generation-annotation
+  suite: api
+  reason: upstream-bug
+  summary: The annotation `deprecated.daemonset.template.generation` appears in Table rows, and its creator does not own it.
+  evidence: kube-apiserver 1.34.3 adds and removes it when it converts between its internal and external forms
+  patterns: ['^[dmz] DaemonSet .* => \S*(rows\[\d+]\.object|managedFields)\S*deprecated\.daemonset\.template\.generation']
+
 - id: watch-as-metadata-list
   suite: api
   reason: upstream-bug
