@@ -94,7 +94,7 @@ FOLLOWED = {
         "cli/lifecycle/snapshot.py:_print_contents",
         "cli/lifecycle/down.py:confirm_volume_deletion",
     ],
-    "actors/state/snapshots/test_archive.py::test_a_restoration_that_is_killed_starts_nothing_and_begins_anew": [
+    "actors/state/snapshots/test_archive.py::test_killed_restore_does_not_start_and_can_be_repeated": [
         "cluster/up/bringup.py:_prepare_startup"
     ],
 }

@@ -1,8 +1,7 @@
-"""A small control plane of real processes for tests of one role: state actor, API server, and what the test adds.
+"""A small control plane of real processes for testing one role: a state actor, an API server, and added actors.
 
-Every actor is the child of a process that does nothing else: one that is forked from the tests' own has locks that its
-threads held, and may wait for them for ever. Logs go to DATA/logs. Time limits are generous, waits end with their
-condition.
+Actors are forked from a dedicated process, because a fork of the test process would inherit locks that its threads
+hold. Logs go to DATA/logs.
 """
 
 import asyncio
@@ -79,7 +78,7 @@ class ControlPlane:
         self.processes[name] = process
 
     async def add_node(self, node: Object) -> None:
-        """Create a Node, and let pods onto it, as the node controller would once its kubelet said that it is ready."""
+        """Create a Node, and remove its not-ready taint as the node controller would."""
         await self.api.create("nodes", node)
         await self.api.patch("nodes", node["metadata"]["name"], {"spec": {"taints": None}})
 
@@ -99,7 +98,7 @@ class ControlPlane:
                 process.join()
 
     async def inspect(self, name: str) -> Object:
-        """Return what an actor says of itself; nothing while it does not answer."""
+        """Return an actor's `control.inspect` result, or nothing if it does not respond."""
         try:
             reply = await self.client.request(self.directory.control(name), InspectRequest(), timeout_s=2.0)
         except BusError:
@@ -122,9 +121,9 @@ async def until(condition: Callable[[], Awaitable[Any]], what: str) -> Any:
 async def control_plane(
     data_dir: Path, roles: list[str], runtime: str = "simulated", *, inherits: bool = False
 ) -> AsyncIterator[ControlPlane]:
-    """Bring up state actor and API server; `roles` are what the test may start on nodes m1 and m2.
+    """Start a state actor and an API server. The test may start `roles` on the nodes m1 and m2.
 
-    With `inherits` actors are children of the test's own process, and have what it has changed there.
+    With `inherits`, actors are forked from the test process, and see its monkeypatches.
     """
     plane = ControlPlane(data_dir, roles, runtime, inherits=inherits)
     try:

@@ -1,4 +1,4 @@
-"""Sockets on the network: who has the key gets in and is who it is; nobody else does, and nothing breaks."""
+"""CURVE on TCP sockets admits only peers with a known key, and authenticates their names."""
 
 import asyncio
 import contextlib
@@ -64,7 +64,7 @@ async def asking(sender, directory=None, name=""):
 
 
 async def why_unavailable(client, endpoint):
-    """Return what keeps a client from a server that is there: known once the handshake has failed."""
+    """Return why a client cannot reach a running server, once the handshake has failed."""
     async with asyncio.timeout(LIMIT_S):
         while True:
             with pytest.raises(Unavailable) as refused:
@@ -74,7 +74,7 @@ async def why_unavailable(client, endpoint):
 
 
 async def serves(server, directory):
-    """Whether everything still works for those who belong there."""
+    """Return whether the server still serves authorized clients."""
     async with asking("adder@b", directory) as client:
         return await client.request(server.endpoint, Echo("hi"), timeout_s=LIMIT_S) == Text("adder@b:hi")
 
@@ -258,7 +258,7 @@ def test_remote_endpoints_require_keys(directory, tmp_path):
 
 
 def test_all_peers_are_rejected_without_a_zap_handler(directory, monkeypatch):
-    """ZeroMQ would let everybody in where there is no ZAP service, if it were not told otherwise."""
+    """By default, ZeroMQ admits every peer if there is no ZAP handler."""
     monkeypatch.setattr("kubus.bus.zeromq.authentication.ZAP_ADDRESS", "inproc://somewhere-else")
 
     async def scenario():
@@ -298,7 +298,7 @@ def test_key_files_are_created_once_with_private_mode(tmp_path):
 
 
 def test_connection_established_during_the_retry_delay_is_kept(directory, monkeypatch):
-    """Somebody hangs up in the midst of a handshake, and the server is there when the client tries again at once."""
+    """The first handshake is aborted, and the client's immediate retry succeeds."""
     monkeypatch.setattr(transport, "HANDSHAKE_RETRY_DELAY_S", 0.2)
 
     async def scenario():

@@ -1,4 +1,4 @@
-"""Hints, and how a subscriber notices what it missed."""
+"""Published events, and how a subscriber detects missed ones."""
 
 import asyncio
 

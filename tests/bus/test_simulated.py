@@ -1,4 +1,4 @@
-"""The real client and server over an imagined network, in virtual time, from a seed."""
+"""The real client and server on a seeded, simulated network in virtual time."""
 
 import asyncio
 from typing import ClassVar

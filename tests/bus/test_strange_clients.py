@@ -1,4 +1,4 @@
-"""What a client sends that no client of ours would: it costs the server nothing that lasts."""
+"""Malformed client messages have no lasting effect on the server."""
 
 import asyncio
 import contextlib

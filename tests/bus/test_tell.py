@@ -1,4 +1,4 @@
-"""A request whose answer goes to a function: it is called once, whatever becomes of the request."""
+"""The callback of a request is called exactly once, whatever the outcome."""
 
 import asyncio
 from typing import ClassVar
@@ -16,7 +16,7 @@ class Misread(Echo, frozen=True, array_like=True, gc=False):
 
 
 class ReplyCallback:
-    """What was told, as (reply, error)."""
+    """Records each callback as (reply, error)."""
 
     def __init__(self) -> None:
         self.all: list = []

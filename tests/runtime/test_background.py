@@ -1,4 +1,4 @@
-"""What fails while nobody awaits it: an actor ends for what broke, and lives on where only a connection did."""
+"""An exception in a background task stops the actor, unless it only reports a broken connection."""
 
 import asyncio
 import gc
@@ -16,7 +16,7 @@ pytestmark = pytest.mark.usefixtures("little_garbage")
 
 
 def heard(happen: Callable[[], Any], new_loop: Callable[[], asyncio.AbstractEventLoop]) -> list[BaseException]:
-    """Return what an actor would end for when that happens in its loop."""
+    """Return the error with which an actor would exit after this happens in its event loop."""
     failures: list[BaseException] = []
 
     async def live() -> None:

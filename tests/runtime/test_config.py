@@ -1,4 +1,4 @@
-"""Config files: what they become, and what the user is told when they are wrong."""
+"""Parsing of config files, and the errors for invalid ones."""
 
 from typing import Literal
 

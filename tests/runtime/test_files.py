@@ -1,4 +1,4 @@
-"""Files are synced before they have their name, and the name after that: what is there after a power loss is whole."""
+"""A file is synced before it is renamed, and its directory afterwards, so that it is complete after a power loss."""
 
 import os
 
@@ -9,7 +9,7 @@ from kubus.runtime.system import files
 
 @pytest.fixture
 def order(monkeypatch):
-    """What reaches the disk, and when: names of files and folders that are synced, and of those that are renamed."""
+    """Record the syncs and renames of files and directories in order."""
     seen = []
     fsync, replace = os.fsync, os.replace
 

@@ -1,4 +1,4 @@
-"""Tasks that become ready together go on a few at a time."""
+"""Tasks that become ready together resume a few at a time."""
 
 import asyncio
 

@@ -6,7 +6,7 @@ from kubus.runtime.virtual_time import VirtualClock, run
 
 
 def test_waiting_for_a_wall_time_terminates() -> None:
-    """Woken just before it, as something else happens there, one looks, and waits for what is left."""
+    """A task that is woken just before the deadline waits again for the remaining time."""
 
     async def wait_until(wall_s: float, clock: VirtualClock) -> int:
         loop, looks = asyncio.get_running_loop(), 0

@@ -1,6 +1,6 @@
-"""The objects that every cluster starts with: made once by the API server itself, then copied into each new store.
+"""Caches the system objects that the API server creates at its first start, and copies them into each new store.
 
-A server that starts on a copy does as after any restart: it looks through them, and writes what is missing.
+A server that starts on a copy behaves as after a restart, and creates any object that is missing.
 """
 
 from typing import Any
@@ -14,14 +14,14 @@ _made: dict[str, list[Put]] = {}  # by the settings of the network, of which som
 
 
 async def copy_into(state: FaultyState, network: dict[str, Any]) -> None:
-    """Put them into an empty store, if they were made before."""
+    """Copy the cached objects into an empty store, if there are any."""
     puts = _made.get(repr(network), [])
     for first in range(0, len(puts), MAX_TXN_OPERATIONS):
         await state.txn(Txn([], puts[first : first + MAX_TXN_OPERATIONS]))
 
 
 async def remember(state: FaultyState, network: dict[str, Any]) -> None:
-    """Keep what a server has made in a store that was empty."""
+    """Cache the objects that a server has created in an empty store."""
     if repr(network) not in _made:
         found = await state.range(Range(REGISTRY_PREFIX, ROOT_END))
         _made[repr(network)] = [Put(kv.key, kv.value) for kv in found.result.kvs]

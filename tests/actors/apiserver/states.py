@@ -27,7 +27,7 @@ REGISTRY = m.DeleteRange(b"/registry/", b"/registry0")
 
 
 class Driver(StateClient, Protocol):
-    """What the API server asks, and what only tests do."""
+    """A storage driver with additional methods for tests."""
 
     async def compact(self, revision: int) -> Any: ...
 
@@ -178,11 +178,11 @@ class FaultyState:
         return found[0].lease if found else 0
 
     async def revoke(self, lease: int) -> None:
-        """What happens when its time is over."""
+        """Expire a lease."""
         await self._driver.revoke(lease)
 
     async def compact(self) -> None:
-        """Forget all that was superseded."""
+        """Discard all superseded revisions."""
         await self._driver.compact((await self._driver.revision()).revision)
 
     def break_watches(self) -> None:
@@ -233,7 +233,7 @@ async def in_memory() -> AsyncIterator[FaultyState]:
 
 
 async def _reached(driver: Any, request: Txn) -> Any:
-    """Its answer, once the store that all tests share can be reached: each test connects anew."""
+    """Return the response once the shared store is reachable. Each test opens a new connection."""
     async with asyncio.timeout(REACH_S):
         while True:
             try:

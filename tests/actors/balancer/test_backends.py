@@ -1,4 +1,4 @@
-"""Who gets the next connection, and when a server that is silent is given up."""
+"""Backend selection for new connections, and detection of unresponsive servers."""
 
 from kubus.actors.balancer.backends import DOWN_AFTER_S, FAILOVER_DELAY_S, SUSPECT_AFTER_S, Backends, Health
 

@@ -33,7 +33,7 @@ KUBELET_PACE = 0.1  # chance that a Pod moves while controllers have something t
 
 
 class Selector(selectors.DefaultSelector):
-    """Asks the kernel only when there is nothing to run: nothing in a simulation comes from outside."""
+    """A selector that polls the kernel only when nothing is runnable, because a simulation has no external input."""
 
     def select(self, timeout: float | None = None) -> list[tuple[selectors.SelectorKey, int]]:
         return [] if timeout == 0 else super().select(timeout)
@@ -45,7 +45,7 @@ def _run_alone(steps: Coroutine[Any, Any, None]) -> None:
 
 
 class SimulatedInformer(Informer):
-    """A real cache that learns of changes when the simulation says so."""
+    """A real informer cache whose events the simulation delivers."""
 
     def __init__(self, world: World, resource: str):
         super().__init__(None, name=resource, log=structlog.get_logger())  # type: ignore[arg-type]
@@ -120,7 +120,7 @@ class SimulatedQueue:
 
 
 class Recorded:
-    """What was told to users."""
+    """The recorded Events."""
 
     def __init__(self) -> None:
         self.events: list[tuple[str, str, str]] = []

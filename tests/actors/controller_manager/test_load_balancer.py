@@ -193,7 +193,7 @@ def test_load_balancer_class_selects_controller():
 
 
 def give(world: World, name: str, address: str) -> None:
-    """Another controller says where a Service answers."""
+    """Set a Service's load balancer address, as another controller would."""
     ingress = [{"ip": address, "ipMode": "VIP"}]
     world.edit("services", f"default/{name}", {"status": {"loadBalancer": {"ingress": ingress}}}, "status")
 

@@ -47,7 +47,7 @@ ROLES = "clusterroles.rbac.authorization.k8s.io"
 
 
 class Case(NamedTuple):
-    """`begin` fills the world; `is_done` says what shall be true in the end."""
+    """A test case in which `begin` creates the objects and `is_done` checks the final state."""
 
     controllers: tuple[type[Controller], ...]
     begin: Callable[[World], Any]

@@ -64,7 +64,7 @@ class Crash(BaseException):
 
 @dataclass
 class Faults:
-    """Chances of each request to be refused as stale, not to arrive, to lose its answer, or to be the last."""
+    """The probabilities that a request conflicts, is lost, loses its response, or precedes a crash."""
 
     rng: random.Random
     conflict: float = 0.0
@@ -308,7 +308,7 @@ class World:
 
 
 def known(resource: str) -> str:
-    """Return the name under which objects are kept here: a resource may be asked for with its version."""
+    """Return the key for a resource name, which may include a version."""
     return resource if resource in KINDS else resource.partition("/")[0]
 
 

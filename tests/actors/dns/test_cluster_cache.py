@@ -1,4 +1,4 @@
-"""Answers that are kept: until what they were made of changes, and as long as a client has room for."""
+"""Cached DNS responses are invalidated when their objects change, and respect the client's size limit."""
 
 import dns.flags
 import dns.message

@@ -1,4 +1,4 @@
-"""Names of others: whom they are asked of, how seldom, and for how long the answers are good."""
+"""Forwarding of external names: server selection, query deduplication and cache lifetimes."""
 
 import asyncio
 from collections.abc import Callable
@@ -75,7 +75,7 @@ def scenario(story: Callable) -> Callable:
 
 
 @scenario
-async def test_a_reply_is_kept_for_as_long_as_it_says():
+async def test_reply_is_cached_for_its_ttl():
     world = World(www_example_org=made("www.example.org.", ttl_s=30))
     assert (await world.get("www.example.org")).answer[0].ttl == 30
     world.now_s += 29.5
@@ -100,7 +100,7 @@ async def test_a_denial_is_kept_for_its_zones_time():
 
 
 @scenario
-async def test_many_who_ask_the_same_cost_one_question():
+async def test_identical_queries_share_one_upstream_query():
     world = World(www_example_org=made("www.example.org."))
     answers = await asyncio.gather(*(world.get("www.example.org") for _ in range(50)))
     assert len(answers) == 50 and world.names() == ["www.example.org"]
@@ -165,8 +165,8 @@ async def test_without_servers_it_refuses():
 
 
 @scenario
-async def test_a_question_that_comes_back_is_not_asked_again():
-    """Servers that ask each other in a circle: this one's question arrives here again."""
+async def test_forwarding_loop_is_stopped():
+    """The upstream server forwards the query back to this server."""
     world = World(a_example_org=made("a.example.org."))
     outer = world.ask
 

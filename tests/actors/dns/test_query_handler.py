@@ -1,4 +1,4 @@
-"""Whatever comes in is answered, or dropped, and brings nothing down."""
+"""Any input gets a response or is dropped, and never crashes the server."""
 
 import asyncio
 import time

@@ -1,4 +1,4 @@
-"""The name service's sockets beside other programs', and those by which it asks others."""
+"""The DNS server's listening and upstream sockets, including conflicts with other programs."""
 
 import asyncio
 import socket
@@ -18,7 +18,7 @@ ASKED = encode_question(("www", "test"), A)
 
 
 def test_udp_still_binds_when_another_program_listens_on_all_addresses():
-    """As dnsmasq listens: whoever has the address itself gets what is sent there by UDP."""
+    """dnsmasq listens like this. A socket that is bound to the specific address receives its UDP traffic."""
     with socket.create_server(("0.0.0.0", 0)) as other, socket.socket(type=socket.SOCK_DGRAM) as beside:
         port = other.getsockname()[1]
         beside.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
@@ -38,7 +38,7 @@ def test_socket_binds_to_an_address_that_is_not_assigned_yet(address: str):
 
 @pytest.mark.real
 def test_upstream_server_may_have_a_link_local_address():
-    """As routers tell their own: fe80::1 is another machine on each link."""
+    """Routers advertise such addresses, and fe80::1 is a different machine on each link."""
     need_real()
 
     async def answer(own: socket.socket) -> None:

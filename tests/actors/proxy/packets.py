@@ -1,4 +1,4 @@
-"""What the kernel would do with a forwarded packet, by the rules for NetworkPolicies that a ruleset wants."""
+"""Evaluates a ruleset's NetworkPolicy rules for a forwarded packet, as the kernel would."""
 
 import re
 from ipaddress import ip_address, ip_network

@@ -1,4 +1,4 @@
-"""What load balancers hear: the answers, and the ports on which they are given."""
+"""The health check responses for load balancers, and their ports."""
 
 import asyncio
 import json
@@ -86,7 +86,7 @@ async def ask(port: int, request: bytes) -> bytes:
 
 
 async def asked(port: int, request: bytes) -> bytes:
-    """Ask once the port is open."""
+    """Send a request once the port is open."""
     async with asyncio.timeout(10):
         while True:
             try:

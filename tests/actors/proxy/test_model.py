@@ -1,4 +1,4 @@
-"""Only what changed is written, and what is written is what is wanted."""
+"""The ruleset writes only changes, and converges to the desired rules."""
 
 from hypothesis import given, settings
 from hypothesis import strategies as st

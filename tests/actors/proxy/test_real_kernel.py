@@ -1,4 +1,4 @@
-"""Real tier: what the proxy gives a machine for its pods is let in by a firewall that drops, and goes in a purge."""
+"""Real tier: Pods reach node services through a default-drop firewall, and a purge removes the rules."""
 
 import asyncio
 import subprocess

@@ -1,4 +1,4 @@
-"""Real tier: a machine without pods, as a master may be, reaches those of another one by IPv6, and is answered."""
+"""Real tier: a machine without Pods reaches the Pods of another machine over IPv6."""
 
 import os
 import subprocess

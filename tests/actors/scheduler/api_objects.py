@@ -15,7 +15,7 @@ async def bound_to(plane: ControlPlane, name: str) -> str:
 
 
 async def events(plane: ControlPlane, reason: str, about: str = "") -> list[str]:
-    """Return what was said for a reason, of one pod or of all."""
+    """Return the Event messages with a reason, for one Pod or for all."""
     listed = (await plane.api.list("events", "default"))["items"]
     return [
         event["message"]

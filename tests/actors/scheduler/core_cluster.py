@@ -32,7 +32,7 @@ class Cluster:
         self.core.pod_changed(key, self.objects.pop(key), None, self.now_s)
 
     def schedule(self) -> dict[str, str]:
-        """Return node or message by pod name, without what is said of preemption."""
+        """Return each Pod's node or failure message, without the part about preemption."""
         decided = {}
         for decision in self.core.schedule(self.now_s, 10_000):
             name = decision.key.removeprefix("default/")

@@ -1,6 +1,6 @@
-"""The filters and scores once more, for one node and one pod at a time, on plain objects: what the arrays must equal.
+"""A naive reference implementation of the filters and scores, for one node and one Pod at a time.
 
-Written from the API's documentation and not from the arrays' code, slow and plain.
+It follows the API documentation, independently of the vectorized code that is compared with it.
 """
 
 from kubus.api.quantity import bytes_of, cpu_millis

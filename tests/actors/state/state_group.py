@@ -22,7 +22,7 @@ def eventually(condition, seconds=WAIT_S):
 
 
 class StateGroup:
-    """`is_patient`: whoever leads goes on to, however busy the machine is, until the test ends it."""
+    """A group of state actors. With `is_patient`, the leader keeps its leadership even on a busy machine."""
 
     def __init__(self, path, size=3, *, is_patient=False, **state):
         self.path = path
@@ -41,7 +41,7 @@ class StateGroup:
         return self
 
     def start_another(self, name):
-        """Start a member that nobody has added yet."""
+        """Start a member that has not been added to the group yet."""
         names = [*self.names, name]
         options = self.options | {"initial_members": self.names}
         self.members[name] = StateProcess(self.path, name=name, names=names, **options).start()
@@ -68,7 +68,7 @@ class StateGroup:
         return eventually(lambda: self.leader(besides))
 
     def ask_leader(self, request, timeout_s=10.0):
-        """Ask whoever leads, until it answers; for requests that may be repeated."""
+        """Send an idempotent request to the current leader, and retry until it responds."""
 
         def ask():
             leader = self.leader()

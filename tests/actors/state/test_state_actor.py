@@ -1,4 +1,4 @@
-"""The state actor as a process: asked over the bus, killed, started again."""
+"""The state actor as a process: bus requests, kills and restarts."""
 
 import asyncio
 import errno
@@ -115,7 +115,7 @@ def test_an_answer_too_large_for_the_bus_is_refused_and_pages_are_served(state):
     assert (len(page.kvs), page.count, page.more) == (20, 52, True)
 
 
-def test_what_was_answered_survives_kill_9(state):
+def test_acknowledged_writes_survive_sigkill(state):
     answered, unknown = {}, {}
 
     def write(worker):
@@ -219,7 +219,7 @@ def test_a_watcher_that_does_not_read_gets_all_of_it_later(state):
     asyncio.run(scenario())
 
 
-def test_commits_are_hinted_at_without_saying_what(state):
+def test_commit_events_contain_no_data(state):
     async def scenario():
         client = Client("apiserver@m1")
         subscriber = Subscriber([state.events], ["state.commits"])

@@ -39,7 +39,7 @@ def test_nothing_is_applied_before_it_is_persisted():
     assert (core.machine.applied, core.pending_command_count) == (2, 0)
 
 
-def test_what_is_proposed_while_a_batch_is_written_goes_into_the_next():
+def test_proposals_during_a_write_go_into_the_next_batch():
     core = new_core()
     core.propose(put(b"a"))
     first = core.ready()
@@ -81,7 +81,7 @@ def test_too_much_at_once_is_refused(monkeypatch):
     core.propose(put(b"b", 1500))
 
 
-def test_what_the_disk_refused_has_not_happened():
+def test_write_rejected_by_the_disk_has_no_effect():
     core = new_core()
     core.propose(put(b"a"))
     ready = core.ready()
@@ -93,7 +93,7 @@ def test_what_the_disk_refused_has_not_happened():
     assert core.machine.store.keys_in(b"\0", b"\0") == [b"c"]
 
 
-def test_who_does_not_lead_refuses_and_says_who_does():
+def test_follower_rejects_writes_and_names_the_leader():
     core = MemberCore(
         StateMachine(), Node("a", {"a": True, "b": True}, RaftLog(), HardState(0, "", 0), randomness=Random(0))
     )
@@ -106,7 +106,7 @@ def test_who_does_not_lead_refuses_and_says_who_does():
     assert refused.value.detail == {"leader": "b"}
 
 
-def test_little_of_what_is_applied_stays_in_memory(monkeypatch):
+def test_applied_entries_are_dropped_from_memory(monkeypatch):
     monkeypatch.setattr(core_module, "MIN_TRIM_BYTES", 10_000)
     core = new_core()
     for number in range(200):
@@ -122,7 +122,7 @@ def repeat(core, command):
     return applied.outcome
 
 
-def test_a_repeated_command_is_answered_and_not_done_again():
+def test_retried_command_is_not_applied_twice():
     core = new_core()
     create = TxnCommand(Txn([Compare(b"k", "mod", "=", 0)], [Put(b"k", b"1")]), "id-1")
     first, again = repeat(core, create), repeat(core, create)
@@ -133,7 +133,7 @@ def test_a_repeated_command_is_answered_and_not_done_again():
     assert repeat(core, GrantCommand(7, 60, "id-4")).result.kind == "lease_exists"
 
 
-def test_a_repeat_too_old_to_tell_is_refused(monkeypatch):
+def test_retry_older_than_the_response_cache_is_rejected(monkeypatch):
     monkeypatch.setattr(answers, "MAX_CACHED_RESPONSES", 3)
     core = new_core()
     commands = [TxnCommand(Txn([], [Put(b"k", b"%d" % number)]), f"id-{number}") for number in range(5)]

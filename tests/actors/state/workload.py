@@ -1,7 +1,6 @@
-"""Clients that write, compare, read and watch a group of state actors, and record what they were answered.
+"""Clients that write, compare, read and watch a group of state actors, and record the responses.
 
-They use the API server's own client. An operation that ended with an error is recorded as one whose outcome is unknown,
-unless the error says that nothing happened.
+They use the API server's client. A failed operation has an unknown outcome, unless its error guarantees no effect.
 """
 
 import asyncio

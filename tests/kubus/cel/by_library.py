@@ -1,6 +1,6 @@
-"""What the library's own evaluator makes of an expression: another implementation to hold the interpreter against.
+"""Evaluates expressions with the C++ library, as a reference for Kubus' interpreter.
 
-It knows the language and its extensions, and nothing that the product declares to the checker.
+The library supports the language and its extensions, but none of the functions that Kubus declares.
 """
 
 from collections.abc import Callable, Mapping
@@ -30,7 +30,7 @@ def _environment(*names: str) -> Any:
 
 
 def evaluator(expression: str, *names: str) -> Callable[[Mapping[str, Any]], Any]:
-    """Return what lets the library evaluate an expression. Raises CompileError; it does EvaluationError."""
+    """Return a function that evaluates an expression with the library. Raises CompileError."""
     try:
         compiled = _environment(*names).compile(expression)
     except RuntimeError as error:

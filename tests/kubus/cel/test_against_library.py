@@ -1,4 +1,4 @@
-"""What the interpreter makes of an expression, held against what the library's own evaluator makes of it."""
+"""Compares the interpreter's results with those of the C++ library."""
 
 import math
 from typing import Any
@@ -230,7 +230,7 @@ EXPRESSIONS = [
 
 
 def by(evaluate: Any) -> Any:
-    """Return a value, or that there was none: errors have the words of who evaluates."""
+    """Return the value, or a marker for an error, because the error messages differ."""
     try:
         return to_python(plain(evaluate({"o": OBJECT, "x": 1})))
     except (EvaluationError, RuntimeError, TypeError, OverflowError):

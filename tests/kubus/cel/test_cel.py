@@ -50,7 +50,7 @@ def test_an_expression_is_true(expression: str):
 
 
 @pytest.mark.parametrize("key", ["[1]", "1.5", "null", "b'a'", "{'a': 1}"])
-def test_what_may_be_no_key_is_an_error_in_a_constant_map_too(key: str):
+def test_invalid_key_in_a_constant_map_is_an_error(key: str):
     with pytest.raises(EvaluationError, match="unsupported key type"):
         value(f"{{{key}: 2}} == {{}}")
 
@@ -115,7 +115,7 @@ def test_expressions_are_checked_against_declared_types():
             CHECKED.compile(bad)
 
 
-def test_what_is_wrong_is_told_once():
+def test_each_error_is_reported_once():
     with pytest.raises(CompileError) as refused:
         CHECKED.compile("self.replicants.of.what > 1 && self.other == 2")
     assert str(refused.value).count("ERROR") == 2 and "*error*" not in str(refused.value)
@@ -125,7 +125,7 @@ def estimate(expression: str) -> int:
     return cost.estimate(CHECKED.compile(expression).serialized(), {"self": SPEC})
 
 
-def test_costs_grow_with_what_is_looked_at():
+def test_cost_grows_with_the_size_of_the_input():
     assert estimate("self.replicas > 1") < 10
     assert estimate("self.hosts.all(h, h.contains('a'))") > estimate("self.hosts.size() < 3")
     bounded = estimate("self.hosts.all(x, self.hosts.exists_one(y, x == y))")

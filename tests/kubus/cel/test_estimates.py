@@ -1,4 +1,4 @@
-"""What evaluations may cost: the units that Kubernetes' own tests expect of expressions, and of rules on schemas."""
+"""Estimated costs match those that Kubernetes' tests expect for expressions and schema rules."""
 
 import pytest
 

@@ -1,5 +1,4 @@
-"""What functions of expressions are worth in Kubernetes: values and errors of cel-go, which are not always those of
-other implementations."""
+"""CEL functions return the values and errors of cel-go, which can differ from other implementations."""
 
 import pytest
 

@@ -65,7 +65,7 @@ def test_an_expression_evaluates_to(expression, value):
         "{'a': 1}.transformMap(k)",
     ],
 )
-def test_what_has_no_value(expression):
+def test_invalid_calls_return_errors(expression):
     with pytest.raises(CelError):
         ENVIRONMENT.compile(expression).evaluate({"o": OBJECT})
 

@@ -1,7 +1,6 @@
-"""Expressions come to the same here as in the library that parses them, which evaluates too: random ones, well typed or
-not, over all that the language has; where one fails, the other does.
+"""Random expressions, well typed or not, have the same result or failure in the interpreter and the C++ library.
 
-The library stops loops after 10,000 turns and knows nothing of Kubernetes' limits, so the expressions stay small.
+The expressions are small, because the library stops loops after 10,000 iterations and has none of Kubernetes' limits.
 """
 
 from collections.abc import Callable
@@ -95,7 +94,7 @@ def evaluated(evaluate: Callable[[dict], Any], given_: dict) -> Any:
 
 
 def comparable(value: Any) -> Any:
-    """A value without what the two may differ in: the order of maps, and Python's types for bytes and for types."""
+    """Return a value without map order and Python's types for bytes and types, in which the two may differ."""
     if isinstance(value, dict):
         return "map", sorted((comparable(key), repr(comparable(item))) for key, item in value.items())
     if isinstance(value, list):
@@ -107,7 +106,7 @@ def comparable(value: Any) -> Any:
 
 @settings(max_examples=250, deadline=None, derandomize=True, suppress_health_check=[HealthCheck.filter_too_much])
 @given(expressions, variables)
-def test_both_come_to_the_same(expression: str, given_: dict):
+def test_interpreter_and_library_agree(expression: str, given_: dict):
     if "'b': " in expression and any(part in expression for part in LISTING):
         reject()
     try:

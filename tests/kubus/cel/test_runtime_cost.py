@@ -1,4 +1,4 @@
-"""What evaluations cost: the units that Kubernetes' own tests expect, and where evaluations stop."""
+"""Runtime costs match those that Kubernetes' tests expect, and evaluations stop at their limits."""
 
 import pytest
 
@@ -198,7 +198,7 @@ def test_asking_the_authorizer_is_dear():
         assert measured(selected, {"authorizer": authorizer()}) == (True, 1821 + 350_001)
 
 
-def test_what_has_no_type_is_charged_as_one_step():
+def test_untyped_call_is_charged_as_one_step():
     program = dynamic_environment("object").compile("object.a + object.a != 'x' && 'y' in object.l")
     given = {"object": {"a": "0123456789" * 10, "l": ["y"] * 50}}
     assert measured(program, given) == (True, 6 + 3)
@@ -225,13 +225,13 @@ def test_expressions_share_a_budget():
         program.evaluate(given, budget)
 
 
-def test_what_fails_is_paid_for_too():
+def test_failed_evaluation_is_charged():
     budget = Budget(1_000)
     with pytest.raises(EvaluationError, match="no such key: a"):
         RULES.compile("self.l.all(x, x.a > 0)").evaluate({"self": {"l": [{}] * 10}}, budget)
     assert budget.left == 1_000 - 3 - 10 * 6
 
 
-def test_what_costs_little_and_takes_long_ends_by_the_clock():
+def test_cheap_but_slow_evaluation_hits_the_time_limit():
     with pytest.raises(CpuTimeExceededError):
         RULES.compile("self.all(x, x >= 0)").evaluate({"self": list(range(1_000))}, Budget(seconds=-1.0))

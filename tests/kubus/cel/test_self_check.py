@@ -16,7 +16,7 @@ def test_a_wrong_value_is_a_fault():
     assert self_check.find_first_failure(lambda expression: 8, {"o.i": 7}) == "'o.i' is 8, and should be 7"
 
 
-def test_a_library_that_refuses_is_named_to_whoever_needs_it(monkeypatch):
+def test_incompatible_library_is_reported_on_first_use(monkeypatch):
     def refuse(*args, **options):
         raise RuntimeError("ALREADY_EXISTS: function already registered")
 

@@ -95,7 +95,7 @@ def test_single_machine_cluster_reports_what_a_second_machine_needs():
         )
 
 
-def test_the_first_master_is_replaced_and_the_others_keep_their_keys(founder, tmp_path):
+def test_first_control_plane_node_is_replaced_and_the_others_keep_their_keys(founder, tmp_path):
     other, again = tmp_path / "m2", tmp_path / "m1"
     machine_bundle.unpack(other, CONFIG, ["m2"], machine_bundle.create_bundle(founder, CONFIG, ["m2"]))
     machine_bundle.unpack(again, CONFIG, ["m1"], machine_bundle.create_bundle(other, CONFIG, ["m1"], replace=True))

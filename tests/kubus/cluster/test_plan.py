@@ -159,7 +159,7 @@ def test_a_packaged_config_goes_by_its_name_unless_there_is_a_file(tmp_path, mon
         load_cluster(Path("lofty"))
 
 
-def test_the_default_is_one_master_and_one_real_worker(tmp_path):
+def test_default_is_one_control_plane_node_and_one_real_worker(tmp_path):
     cluster = load_cluster(None).value
     assert has_real_nodes(cluster)
     specs = {spec.name: spec for spec in compose(cluster, tmp_path, tmp_path / "run").specs}

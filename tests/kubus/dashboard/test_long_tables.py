@@ -107,7 +107,7 @@ def test_changes_come_one_by_one(page):
     assert page.locator("#pods tbody button").all_text_contents() == [f"default/p-{n}" for n in range(1239, 1229, -1)]
 
 
-def test_a_click_counts_though_its_row_changes_and_another_comes(page):
+def test_click_works_while_its_row_changes(page):
     button(page, "p-9999").hover()
     page.mouse.down()
     put(page, "default/p-9999", pod(9999, "Changed"))

@@ -1,4 +1,4 @@
-"""What a process can't do any more that was given up to a user of its own. The kernel answers, so this needs root."""
+"""The restrictions of a process that has dropped its privileges. These tests need root."""
 
 import errno
 import json
@@ -117,7 +117,7 @@ def test_outermost_private_directories_are_found(tmp_path):
 
 
 def test_unrelated_disks_are_unmounted():
-    """Or who unmounts his disk would find it in use for as long as an actor lives."""
+    """Otherwise an actor would keep the disk busy, and a user could not unmount it."""
     mounts = {
         "/": "/dev/sda", "/proc": "proc", "/etc/hosts": "/dev/sda", "/tmp": "/dev/sdb", "/srv": "/dev/sdc",
         "/srv/data/actors": "/dev/sdd", "/mnt/usb\\040stick": "/dev/sde", "/tmp/other": "/dev/loop0",

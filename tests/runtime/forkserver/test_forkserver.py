@@ -26,7 +26,7 @@ class Broken(Actor):
 
 
 class World:
-    """A fork server, and what it said."""
+    """A fork server and its messages."""
 
     def __init__(self, directory: Path, preload: tuple[str, ...]):
         self.directory = directory
@@ -60,7 +60,7 @@ class World:
 
 
 def alive(pid: int) -> bool:
-    """Where the tests are process 1 of a container, nobody reaps the orphans that have ended."""
+    """Return whether a process runs. If the tests are PID 1 of a container, exited orphans remain as zombies."""
     try:
         return psutil.Process(pid).status() != psutil.STATUS_ZOMBIE
     except psutil.NoSuchProcess:

@@ -1,4 +1,4 @@
-"""Whoever works for too long is interrupted, and nobody else."""
+"""Only the work that exceeds its CPU limit is interrupted."""
 
 import asyncio
 import threading

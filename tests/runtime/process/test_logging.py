@@ -1,4 +1,4 @@
-"""What a process loads to write its log."""
+"""The modules that logging imports."""
 
 import subprocess
 import sys

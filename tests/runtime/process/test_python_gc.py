@@ -1,4 +1,4 @@
-"""The pace of looking for cyclic garbage follows what lives, and what is found."""
+"""The garbage collection interval adapts to the heap size and the amount of garbage."""
 
 import gc
 from collections.abc import Iterator

@@ -175,7 +175,7 @@ def test_unresponsive_child_is_unhealthy_and_killed_at_the_threshold():
 
 
 def silent(cpu_of, policy=POLICY):
-    """Return for how long a child that has served is silent until it is killed; `cpu_of` says what it had by then."""
+    """Return how long a child is unresponsive until it is killed. `cpu_of` returns its CPU time."""
     script = Script(spec("a"), policy=policy)
     script.up("a")
     script.do(ProbeResult("a", 1, "serving", cpu=cpu_of(0)))
@@ -319,7 +319,7 @@ def test_inconsistent_specs_are_rejected(specs):
 
 
 class World:
-    """Processes and a fork server as they might be, from a seed; checks what must always hold."""
+    """A seeded simulation of processes and a fork server, which checks the supervisor's invariants."""
 
     def __init__(self, seed):
         self.random = random.Random(seed)

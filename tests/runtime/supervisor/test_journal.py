@@ -1,4 +1,4 @@
-"""The supervisor's log, and the limit on everybody's."""
+"""The supervisor's log, and the size limit of all logs."""
 
 import json
 

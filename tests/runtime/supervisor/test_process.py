@@ -1,4 +1,4 @@
-"""What the system tells of a process."""
+"""Process information from the operating system."""
 
 import os
 import sys

@@ -1,4 +1,4 @@
-"""The supervisor with real processes: kills seen at once, nothing left behind, a status that tells the truth."""
+"""The supervisor with real processes: detection of kills, cleanup and status."""
 
 import asyncio
 import errno

@@ -137,7 +137,7 @@ async def test_csr_for_system_masters_is_denied(api):
 
 
 def test_csr_with_many_pem_headers_is_parsed_once():
-    """Each looked for its end through all that followed: 0.9 MB took 18 s."""
+    """Searching for the end of each header separately took 18 s for 0.9 MB."""
     text = b"-----BEGIN A-----\n" * 50_000 + PEM
     with measured() as work:
         assert parse_request(base64.b64encode(text).decode()).subject

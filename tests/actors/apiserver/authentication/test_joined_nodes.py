@@ -19,7 +19,7 @@ WORKER = NodeConfig(roles=["kubelet", "proxy"], address="10.0.0.4")
 
 
 class Master:
-    """An API server's part in it: its watch cache, and its machine's keys."""
+    """An API server's watch cache and the bus keys of its machine."""
 
     def __init__(self, directory: Path, cache: WatchCache | None = None) -> None:
         self.directory = directory
@@ -28,7 +28,7 @@ class Master:
         self.nodes = JoinedNodes(CONFIG, directory, self.cache, structlog.get_logger(), self.hung_up.append)
 
     def told(self, node: str, known: JoinedNode, revision: int, *, deleted: bool = False) -> None:
-        """A record has changed, and what that means is on disk."""
+        """Apply a changed node record, and wait until its keys are on disk."""
         secret = secret_of(node, known)
         secret = {"kind": secret.pop("kind"), "apiVersion": secret.pop("apiVersion"), **secret}
         secret["metadata"] = {"resourceVersion": "", **secret["metadata"]}
@@ -74,7 +74,7 @@ def test_deleting_a_node_record_revokes_its_keys(tmp_path: Path):
 
 
 def test_node_record_can_only_add_keys_of_that_node(tmp_path: Path):
-    """Who may write Secrets in kube-system does not become a master by it."""
+    """Write access to Secrets in kube-system must not grant control-plane access."""
     own = new_key()
     keys.trust_key(tmp_path, "kubelet@m1", own.encode())
     master = Master(tmp_path)

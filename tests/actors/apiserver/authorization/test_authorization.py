@@ -137,7 +137,7 @@ class Hook:
 
 
 def with_hook(api: Any, beside: Path, *, last: bool = False, **more: Any) -> Hook:
-    """Let an API server ask a webhook before, or after, the others."""
+    """Configure an authorization webhook before or after the built-in authorizers."""
     found = Hook()
     [made] = compile_authorizers(configuration(hook(**more)), "x", beside)
     assert isinstance(made, Webhook)

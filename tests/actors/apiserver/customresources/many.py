@@ -25,7 +25,7 @@ def branch(depth: int) -> dict[str, Any]:
 
 
 def made(number: int) -> dict[str, Any]:
-    """One definition, as it is before anybody has looked at it."""
+    """Return a CRD without a status."""
     spec = {**branch(DEPTH), "description": f"What number {number} shall be."}
     group = f"group{number // A_GROUP}.example.com"
     return definition(
@@ -34,7 +34,7 @@ def made(number: int) -> dict[str, Any]:
 
 
 def established(number: int) -> dict[str, Any]:
-    """One definition, as it is stored when it is served."""
+    """Return a CRD with the status of an established one."""
     obj = made(number)
     strategy = CustomResourceDefinitionStrategy()
     strategy.default(obj)

@@ -19,7 +19,7 @@ NOW = "2026-01-01T00:00:00Z"
 
 
 def causes(made: dict[str, Any]) -> dict[str, str]:
-    """Return what is wrong with a definition, by field; several messages of one field are joined."""
+    """Return a CRD's validation errors by field, joining several messages for one field."""
     assert RESOURCE is not None
     made = copy.deepcopy(made)
     prepare_for_create(RESOURCE, made, "u", NOW)

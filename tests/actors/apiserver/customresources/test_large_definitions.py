@@ -32,7 +32,7 @@ def ruled(count: int) -> dict[str, Any]:
 
 
 async def longest_hold(work: Awaitable[Any]) -> tuple[float, Any]:
-    """Return for how long work has kept the loop from all else at most, in CPU time of its thread, and what it gave."""
+    """Return the longest CPU time for which the work blocked the event loop, and its result."""
     with watched() as stalls:
         answer = await work
     return stalls.longest_s, answer
@@ -80,7 +80,7 @@ async def test_large_custom_objects_are_converted_in_a_thread(api):
 
 
 def test_valid_crd_spec_is_not_validated_again(monkeypatch: pytest.MonkeyPatch):
-    """As whoever keeps a cluster in order applies the same definitions every few minutes."""
+    """GitOps tools apply the same CRDs every few minutes."""
     checked: list[Any] = []
     original = version_checks.validate_versions
     monkeypatch.setattr(version_checks, "validate_versions", lambda spec: checked.append(spec) or original(spec))

@@ -30,7 +30,7 @@ pytestmark = pytest.mark.timeout(180)
 
 
 async def read(api: Api, path: str, accept: str = "application/json", tag: str = "") -> tuple[ApiResponse, int]:
-    """Ask as a client of its own, and take the answer piece by piece; return it and how many bytes it had."""
+    """Read a response in chunks with a separate client, and return it with its size in bytes."""
     others = [(b"if-none-match", tag.encode())] if tag else []
     call = ApiCall(ADMIN, "GET", path, accept=accept, others=others)
     answer = await asyncio.ensure_future(api.handler.handle(call))

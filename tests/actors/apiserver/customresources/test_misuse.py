@@ -20,7 +20,7 @@ AGGREGATED = "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryLi
 
 
 def says(body: bytes, *, then: m.Behave | None = None) -> m.Behave:
-    """Return a server that answers any question with a body, and goes on as `then` if that is not for discovery."""
+    """Return a server that responds to discovery with a body, and handles other requests with `then`."""
 
     def behave(peer: m.Peer) -> None:
         peer.secure()
@@ -71,7 +71,7 @@ async def freshness(api: Api) -> dict[str, str]:
     ],
 )  # fmt: skip
 def test_invalid_discovery_response_marks_the_group_stale(said):
-    """It is there, and its group is told as stale; whoever needs all resources learns that these can't be told."""
+    """Clients that need all resources can thus detect that the list is incomplete."""
 
     async def check(port: int) -> None:
         async with asyncio.timeout(30), serving() as api:
@@ -150,7 +150,7 @@ def upgrades_unasked(peer: m.Peer) -> None:
         (upgrades_unasked, "error trying to reach service: unexpected status 101"),
     ],
 )
-def test_a_request_that_gets_no_answer(behave, said):
+def test_request_without_a_response_fails(behave, said):
     async def check(api: Api) -> None:
         status, answer = await api.get("/apis/bad.example.com/v1/things")
         assert (status, answer["reason"]) == (503, "ServiceUnavailable")
@@ -159,8 +159,8 @@ def test_a_request_that_gets_no_answer(behave, said):
     with_bad(behave, check)
 
 
-def test_a_watch_whose_server_dies():
-    """What came is handed on, and then the client's answer breaks off as the server's did."""
+def test_watch_is_aborted_when_its_server_dies():
+    """The client receives the earlier events first."""
     is_taken = threading.Event()
 
     def dies(peer: m.Peer) -> None:
@@ -184,7 +184,7 @@ def test_a_watch_whose_server_dies():
 
 
 def with_bad(behave, check) -> None:
-    """Run `check(api)` with a server that says well what it has, and behaves so when it is asked for it."""
+    """Run `check(api)` with a server whose discovery is valid, but whose other responses misbehave."""
 
     async def main(port: int) -> None:
         async with asyncio.timeout(30), serving() as api:

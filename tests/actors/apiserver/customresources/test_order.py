@@ -21,7 +21,7 @@ def api_service(group: str, of: str, most: int, priority: int) -> dict[str, Any]
 
 
 async def told(api: Api) -> dict[str, list[str]]:
-    """Return groups and versions in their order; both forms of discovery must agree."""
+    """Return the groups and versions in order, and check that both discovery formats agree."""
     groups = (await api.must("GET", "/apis"))["groups"]
     assert all(group["preferredVersion"] == group["versions"][0] for group in groups)
     listed = {group["name"]: [one["version"] for one in group["versions"]] for group in groups}
@@ -50,7 +50,7 @@ async def test_crds_and_extension_servers_are_ordered_by_priority(api: Api):
 
 @with_api()
 async def test_outdated_local_api_services_are_updated(api: Api):
-    """Those that an earlier release has left are given the priorities of today, once; and nobody's server is taken."""
+    """APIServices of an earlier release get the current priorities once. Those of extension servers are unchanged."""
     old = api_service("apps", "v1", 17_000, 15)
     del old["spec"]["service"]
     old["metadata"]["labels"] = {"kube-aggregator.kubernetes.io/automanaged": "onstart"}

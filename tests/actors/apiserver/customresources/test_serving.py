@@ -47,7 +47,7 @@ async def test_a_definition_is_established_served_and_removed(api: Api):
 
 
 @with_api()
-async def test_discovery_and_openapi_tell_at_once(api: Api):
+async def test_discovery_and_openapi_reflect_a_crd_immediately(api: Api):
     """Custom Resource OpenAPI Publish, with validation schema; varying versions."""
     await established(api, definition(versions=[version(), version("v2beta1", storage=False)]))
     groups = (await api.must("GET", "/apis"))["groups"]
@@ -88,7 +88,7 @@ async def test_object_that_violates_the_schema_is_rejected(api: Api):
 
 
 @with_api()
-async def test_unknown_fields_are_pruned_and_told(api: Api):
+async def test_unknown_fields_are_pruned_with_a_warning(api: Api):
     """Server side field validation, unknown fields CR fails validation; unknown metadata."""
     await established(api, definition())
     made = await api.must("POST", TABS, cron_tab(extra=1))

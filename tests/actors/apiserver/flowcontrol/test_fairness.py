@@ -184,7 +184,7 @@ def test_a_greedy_client_does_not_starve_others():
 
 
 def test_a_wide_request_gets_its_seats_while_others_borrow():
-    """A borrower that comes again and again takes nothing from a level that waits for its own."""
+    """A level that keeps borrowing must not starve a level that waits for its own seats."""
     fairness = FairnessDispatcher(20)
     fairness.configure(
         [schema("a", "low", ["ann"]), schema("z", "high", ["zoe"])],

@@ -12,7 +12,7 @@ CMS = "/api/v1/namespaces/default/configmaps"
 
 
 class Transport:
-    """What a transport is to a protocol. `identity` of the connection is set by the test."""
+    """A fake asyncio transport. The test sets the connection's `identity`."""
 
     def __init__(self) -> None:
         self.written = b""
@@ -44,7 +44,7 @@ class Transport:
 
 
 class Peer:
-    """A client's end of an imagined connection to an API."""
+    """The client side of an in-memory connection to the API server."""
 
     def __init__(self, api: Api) -> None:
         front = HttpDispatcher(api.handler, api.server.authorizer, api.server.bearer, structlog.get_logger())
@@ -58,7 +58,7 @@ class Peer:
         self.connection.data_received(text.replace("\n", "\r\n").encode() + body)
 
     async def receive(self, until: bytes = b"") -> bytes:
-        """What has been written when nothing more is being worked on, or when `until` is in it."""
+        """Return the written data once no request is in progress, or once it contains `until`."""
         async with asyncio.timeout(LIMIT_S):
             while (until and until not in self.transport.written) or (not until and self.tasks):
                 await asyncio.sleep(0.001)

@@ -54,7 +54,7 @@ async def test_pipelined_requests_are_answered_in_order(api, peer):
 
 @over_http
 async def test_upgrade_request_waits_for_the_previous_response(api, peer):
-    """A quick client's comes when the answer before it is written, but the connection has not heard of its end."""
+    """The request arrives after the previous response is written, but before the connection has processed its end."""
     peer.send("GET /version HTTP/1.1\nHost: x\n\n")
     await peer.transport.wrote.wait()
     peer.send("GET /healthz HTTP/1.1\nHost: x\nConnection: Upgrade\nUpgrade: websocket\n\nearly")

@@ -19,7 +19,7 @@ LARGE = 3_000_000
 
 
 class Protocol(asyncio.Protocol):
-    """Keeps what comes, and answers each whole line with what the test says."""
+    """A protocol that records its input, and responds to each complete line as the test specifies."""
 
     def __init__(self, answer: bytes = b"") -> None:
         self.answer = answer
@@ -136,7 +136,7 @@ def test_bytes_go_both_ways_and_the_client_certificate_is_known(pki):
 
 
 def test_no_ticket_follows_the_handshake(pki):
-    """Clients with a thread that reads and one that writes hang when it comes between the two."""
+    """A session ticket can deadlock clients that read and write in separate threads."""
 
     async def test():
         with door(pki, b"pong\n") as opened:

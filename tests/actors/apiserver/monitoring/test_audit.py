@@ -152,7 +152,7 @@ async def test_write_events_record_user_object_and_result(api):
 
 @with_api()
 async def test_an_event_is_one_line_however_an_object_was_written(api):
-    """Else a client could write a line that looks like somebody else's event."""
+    """Otherwise a client could forge another user's audit event."""
     lines = audited(api, everything("RequestResponse", omitStages=["RequestReceived"]))
     body = orjson.dumps(config_map("a"), option=orjson.OPT_INDENT_2 | orjson.OPT_APPEND_NEWLINE)
     call = ApiCall(ADMIN, "POST", CMS, "pretty=true", content_type="application/json", body=body)

@@ -14,7 +14,7 @@ ACTORS = ("state@m1", "state@m2", "scheduler@m1", "controller-manager@m1")
 
 
 class Answers:
-    """A client of the bus: what each socket answers, or raises."""
+    """A fake bus client with a response or an exception for each socket."""
 
     def __init__(self, **answers) -> None:
         self.answers = answers

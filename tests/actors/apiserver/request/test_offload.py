@@ -46,7 +46,7 @@ def test_work_of_a_cancelled_request_is_interrupted():
 
 
 def test_forked_process_gets_a_new_thread_pool():
-    """Its parent's stay behind: whoever waited for one of them would wait for ever."""
+    """The parent's threads do not exist in the child, so waiting for one would never end."""
     asyncio.run(every_thread_is_free())
     child = multiprocessing.get_context("fork").Process(target=lambda: asyncio.run(every_thread_is_free()))
     child.start()

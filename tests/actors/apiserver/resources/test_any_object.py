@@ -101,7 +101,7 @@ class Maker:
 
 
 def made_of(resource: Resource, obj: dict[str, Any]) -> dict[str, Any] | None:
-    """Return an object as a create would store it, after all that looks at it has done so; None when it is refused."""
+    """Return an object as a create would store it, or None if it is rejected."""
     made = copy.deepcopy(obj)
     try:
         prepare_for_create(resource, made, UID, NOW)

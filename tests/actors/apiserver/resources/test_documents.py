@@ -19,7 +19,7 @@ def test_every_stored_kind_has_a_document():
 
 
 def meant(obj: dict[str, Any]) -> dict[str, Any]:
-    """Return an object without what controllers write meanwhile into those kinds that they look after."""
+    """Return an object without the fields that controllers write concurrently."""
     if obj["kind"] not in LOOKED_AFTER:
         return obj
     metadata = {

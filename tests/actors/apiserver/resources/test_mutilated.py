@@ -30,7 +30,7 @@ def places(value: Any) -> Iterator[Place]:
 
 
 def mutilate(obj: dict[str, Any], choose: random.Random) -> None:
-    """Break an object at one place; what it is must stay."""
+    """Corrupt one field of an object, keeping its kind."""
     found = [place for place in places(obj) if place[1] not in ("kind", "apiVersion") or place[0] is not obj]
     if not found:
         return

@@ -39,7 +39,7 @@ def test_empty_pod_lists_maps_and_scalars_are_omitted():
     assert decoded("Pod", spec=spec)["spec"] == {"containers": [{"name": "a", "resources": {}, "env": [{"name": "A"}]}]}
 
 
-def test_pointers_structs_and_what_is_in_maps_and_lists_stay():
+def test_pointers_structs_and_collection_items_are_kept():
     volume = {"name": "v", "emptyDir": {}}
     secure = {"privileged": False, "runAsUser": 0}
     spec = {"securityContext": {}, "volumes": [volume], "containers": [{"name": "a", "securityContext": secure}]}

@@ -153,7 +153,7 @@ def generated_name(told: Object) -> str:
 
 
 def test_operations_are_those_of_the_published_client(old):
-    """Whoever generates a client from our document gets the one that there is."""
+    """A client that is generated from Kubus' document must match the official one."""
     compared = 0
     for path, method, name, query in published():
         item = old["paths"].get(path) or old["paths"].get(f"{path}/")

@@ -67,7 +67,7 @@ def test_json_and_protobuf_documents_have_the_same_content():
 
 
 def test_patch_operation_lists_field_validation_and_dry_run():
-    """Whether the server validates fields, and tries without doing: told in the operation, for that kind."""
+    """kubectl detects both features from the parameters of the kind's patch operation."""
     made = read(run_steps(OpenApiDocuments(REGISTRY).v2_document(DocumentFormat.V2_PROTOBUF)).decompress())
     path = "/apis/apps/v1/namespaces/{namespace}/deployments/{name}"
     patch = next(one["value"] for one in made["paths"]["path"] if one["name"] == path)["patch"]

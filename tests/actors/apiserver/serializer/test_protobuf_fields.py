@@ -58,7 +58,7 @@ def is_empty(shape: Shape, value: Any) -> bool:
 
 
 def lean(shape: Shape, value: Any) -> Any:
-    """Leave out what Go writes though it is empty, and Protobuf does not: texts, and objects of zeros."""
+    """Omit the empty strings and zero objects that Go writes in JSON but not in Protobuf."""
     if isinstance(shape, ListOf):
         return [lean(shape.item, part) for part in value]
     if isinstance(shape, MapOf):

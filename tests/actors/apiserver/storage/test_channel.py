@@ -23,7 +23,7 @@ def event(number: int) -> CacheEvent:
 
 
 def seen(watcher: Watcher) -> list[int]:
-    """The revisions that a watcher was told of since the last look."""
+    """Return the revisions that a watcher has received since the previous call."""
     return [int(line.split(b'"resourceVersion":"')[1].split(b'"')[0]) for line in watcher.take_buffered().splitlines()]
 
 
@@ -178,7 +178,7 @@ def test_unhurried_watchers_receive_the_first_event_immediately_and_the_rest_bat
 
 
 def test_lagging_reader_receives_its_buffer_in_parts():
-    """What is buffered its channel's other watchers share; what is taken is a copy, and lies about if nobody reads."""
+    """Buffered data is shared between watchers, but data that was taken is a copy that a slow reader would retain."""
     watcher = Watcher(lambda closed: None)
     pushed = [b"%d" % number * 10_000 for number in range(100)]
     for data in pushed:

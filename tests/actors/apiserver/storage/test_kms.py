@@ -25,7 +25,7 @@ PREFIX = b"k8s:enc:kms:v2:ours:"
 
 
 class Plugin:
-    """Its encryption is to turn bytes around and to say with which key."""
+    """A fake KMS plugin that reverses the bytes and reports its key ID."""
 
     def __init__(self) -> None:
         self.key_id = "first"

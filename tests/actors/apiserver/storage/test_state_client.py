@@ -15,7 +15,7 @@ NAMES = ("state@m1", "state@m2", "state@m3")
 
 
 class Member:
-    """A state actor that says who leads, and answers when that is itself."""
+    """A fake state actor that reports the leader, and serves requests if it is the leader."""
 
     def __init__(self, group, name):
         self.group, self.name, self.hangs, self.asked = group, name, False, 0
@@ -116,7 +116,7 @@ def test_a_slow_leader_that_still_leads_is_waited_for(play):
 
 @pytest.mark.timing
 def test_a_leader_that_serves_its_peers_and_not_its_clients_is_noticed(play):
-    """Its successor never comes, for the others hear it: an API server that it does not answer must say so."""
+    """The other members elect no successor, so the API server must report that it is not ready."""
 
     async def test(group, state):
         loop = asyncio.get_running_loop()
@@ -158,7 +158,7 @@ def test_lagging_watch_is_closed_and_moves_to_another_member(play, monkeypatch):
 
 
 class Come:
-    """Records of a watch that are here, or come in the turn after they were asked for."""
+    """Watch records that are available immediately, or in the next event loop iteration."""
 
     def __init__(self, here, coming):
         self.here, self.coming = here, coming

@@ -15,7 +15,7 @@ NOT_LEADER = RemoteError("not the leader", {"leader": "state@m2"}, m.NOT_LEADER)
 
 
 class Carrier:
-    """Answers each txn with the number of the message that brought it, or with an error that was set for its key."""
+    """Responds to each transaction with the number of its message, or with the error that is set for its key."""
 
     def __init__(self):
         self.messages = []

@@ -140,7 +140,7 @@ async def test_a_pod_that_is_not_ready_is_evicted_where_its_budget_does_not_need
 
 @with_api()
 async def test_eviction_uses_the_latest_budget(api):
-    """It may have been made at another API server, and the watch be late."""
+    """Another API server may have created the budget, and this server's watch may lag."""
     await with_account(api)
     body = await running(api, "p", "True")
     api.state.hold = asyncio.Event()

@@ -174,7 +174,7 @@ def test_request_is_deleted_when_its_certificate_expires(authority):
     ],
 )
 def test_kubelet_serving_request_is_approved_for_own_names(authority, user, names, known):
-    """As a machine without masters asks when its certificate ends."""
+    """A worker machine sends such a request when its certificate is about to expire."""
     nodes = {"m1": "10.0.0.9", "w1": "10.0.0.1", "w2": "10.0.0.1"}
     config = ClusterConfig(nodes={name: NodeConfig(roles=["kubelet"], address=at) for name, at in nodes.items()})
     asked = build_csr("w1", names, new_key())

@@ -28,7 +28,7 @@ def test_throttle_delay_is_capped() -> None:
 
 
 class Slow(Controller):
-    """Each key takes until `go_on`."""
+    """A controller that blocks on each key until `go_on` is set."""
 
     workers = 3
 

@@ -226,7 +226,7 @@ def test_confirm_actions_bypass_the_cache(bench):
 
 
 class Echo(Controller):
-    """Writes a label on each Pod; fails as told."""
+    """A controller that labels each Pod, and fails on request."""
 
     name = "echo"
 

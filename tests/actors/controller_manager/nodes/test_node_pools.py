@@ -34,7 +34,7 @@ def member(name, absent_s=None, pods=0, is_new=False):
 
 
 def done(actions):
-    """Return who is deleted, and how many are made."""
+    """Return the deleted Pods and the number of created Pods."""
     gone = [action.name for action in actions if isinstance(action, Delete)]
     return gone, sum(isinstance(action, Create) for action in actions)
 

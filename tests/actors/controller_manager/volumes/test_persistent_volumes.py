@@ -309,7 +309,7 @@ def selected(name: str = "w1", **annotations: str) -> dict[str, str]:
 
 
 def test_a_bound_claim_keeps_its_capacity():
-    """A volume that grew is not a file system that did: whoever resizes that tells the claim."""
+    """The resizer updates the claim's capacity, after it has also expanded the file system."""
     bound = claim(spec={"volumeName": "pv"}, annotations={"pv.kubernetes.io/bind-completed": "yes"})
     bound["status"] = {"phase": "Bound", "accessModes": ["ReadWriteOnce"], "capacity": {"storage": "1Gi"}}
     grown = volume(size="2Gi", to=bound, phase="Bound")

@@ -58,7 +58,7 @@ class World(Simulation):
         return found
 
     def move(self, pod: Object) -> None:
-        """The scheduler binds a Pod where it asks to be."""
+        """Bind each Pod to the node that its affinity selects."""
         if "deletionTimestamp" in pod["metadata"] or pod["spec"].get("nodeName"):
             super().move(pod)
         else:

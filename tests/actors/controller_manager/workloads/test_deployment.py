@@ -82,7 +82,7 @@ def test_non_numeric_annotation_counts_as_missing():
 
 
 def test_the_hash_is_stable():
-    """A change of it would make every Deployment of a cluster roll out anew at an upgrade."""
+    """A changed hash would roll out every Deployment during an upgrade."""
     assert revisions.template_hash(template(), 0) == "794686fc5b"
     assert revisions.template_hash(template(), 1) != revisions.template_hash(template(), 0)
     odd = {"a": 'é"\\/\n\x01\x7f\u2028', "Z": [1, -1, True, None, {}], "é": {"b": "", "a": []}}

@@ -84,7 +84,7 @@ def test_completed_indexes_are_written_as_ranges():
 
 @pytest.mark.parametrize("seed", range(20))
 def test_each_pod_is_counted_once(seed):
-    """Whatever is lost or crashes: as many succeed and fail as the status says."""
+    """The status counts match the Pods despite lost requests and crashes."""
     world = World(seed, job(12, 4, backoffLimit=100), fate=lambda pod: int(pod["metadata"]["uid"][-1] in "37"))
 
     def never_too_many():
@@ -225,7 +225,7 @@ def test_pods_of_deleted_job_lose_finalizer(seed):
 
 
 def test_completion_time_is_not_before_start_time():
-    """Another master, whose clock is late, may end it; the API server would refuse such a status."""
+    """A control-plane node with a slow clock may complete the Job, and the API server would reject such a status."""
     begun = job(0) | {"status": {"startTime": rfc3339(1000)}}
     begun["metadata"] |= {"uid": "a"}
     update, *_ = reconcile(begun, [], 990)

@@ -1,4 +1,4 @@
-"""An image that a test has built, without a node: what a RUN would do is said by the test."""
+"""Builds images without a node. The test specifies the effects of RUN instructions."""
 
 import hashlib
 import io
@@ -138,7 +138,7 @@ def refused(folder: Path, base: ImageDescription | bytes | None = None) -> str:
 
 
 def changed(*members: tuple[str, bytes, int]) -> bytes:
-    """Return a layer as containerd makes it, with times and extended attributes."""
+    """Return a layer as containerd creates it, with times and extended attributes."""
     output = io.BytesIO()
     with tarfile.open(fileobj=output, mode="w", format=tarfile.PAX_FORMAT) as layer:
         for name, kind, size in members:

@@ -1,7 +1,6 @@
-"""A node for the real tier: a containerd of its own in a network namespace of its own, and a driver on it.
+"""A node for real-tier tests: a containerd and a driver in an anonymous network namespace.
 
-The namespace is anonymous: the test's thread enters it, everything that is started from there is in it, and the kernel
-removes it after the last of them. So tests meet nobody else's bridge, rules and addresses.
+The test's thread enters the namespace, its subprocesses inherit it, and the kernel removes it when the last one exits.
 """
 
 import asyncio
@@ -43,10 +42,10 @@ POD_CIDR = "10.77.0.0/24"
 
 @contextlib.contextmanager
 def own_network() -> Iterator[None]:
-    """Put this thread, and what it starts, into a new network namespace with a loopback.
+    """Move this thread and its future children into a new network namespace with a loopback interface.
 
-    Threads that are begun in there stay in there. gRPC makes its connections in threads of its own, which live as long
-    as any channel does: so they are begun out here, or the tests that come later in this process would reach nobody.
+    gRPC's connection threads live as long as any channel, so they are started first. Otherwise they would stay in the
+    namespace, and later tests in this process could not connect.
     """
     libc = ctypes.CDLL(None, use_errno=True)
     with contextlib.closing(grpc.insecure_channel("unix:nobody")):
@@ -88,7 +87,7 @@ class Node:
 
     @contextlib.asynccontextmanager
     async def driver(self, containerd_socket: str = "") -> AsyncIterator[ContainerdDriver]:
-        """A driver that has found its containerd, or somebody else's."""
+        """Return a driver that is connected to the node's containerd, or to an existing one."""
         node = NodeConfig(roles=["kubelet"], containerd_socket=containerd_socket)
         settings = {
             "cluster": msgspec.to_builtins(ClusterConfig(nodes={"m1": node})),

@@ -1,7 +1,4 @@
-"""A registry on loopback that holds one image: enough of the distribution protocol for containerd to pull it.
-
-Without credentials it answers as registries do that want some; what it does not hold is not found.
-"""
+"""A minimal registry on loopback with one image, which containerd can pull with or without credentials."""
 
 import base64
 import contextlib
@@ -35,7 +32,7 @@ def registry(archive: bytes, repository: str, tag: str) -> Iterator[str]:
         protocol_version = "HTTP/1.1"
 
         def handle(self) -> None:
-            """Tell who begins with TLS, as containerd 1.7 does, that this is HTTP: it asks again without."""
+            """Reject a TLS handshake with an HTTP response, so that containerd 1.7 retries without TLS."""
             if self.rfile.peek(1)[:1] == b"\x16":
                 self.wfile.write(b"HTTP/1.0 400 Bad Request\r\n\r\n")
             else:
@@ -72,7 +69,7 @@ def registry(archive: bytes, repository: str, tag: str) -> Iterator[str]:
                 self.wfile.write(body)
 
         def log_message(self, *arguments: object) -> None:
-            """Say nothing: a test's output is for its failures."""
+            """Suppress the request log."""
 
     server = http.server.ThreadingHTTPServer(("127.0.0.1", 0), Handler)
     thread = threading.Thread(target=server.serve_forever)

@@ -426,7 +426,7 @@ def test_containers_outlive_containerd_and_a_new_driver_takes_them_over(node):
 
 
 def test_leases_of_a_crashed_containerd_are_deleted(node):
-    """Its leases would keep it, a container's snapshot say, for a day. Those of the living one are its own business."""
+    """They would otherwise keep a snapshot for a day. The leases of the running containerd are kept."""
 
     socket = containerd_paths(node.data_dir, "m1").socket
 
@@ -517,7 +517,7 @@ def test_image_interrupted_by_power_loss_is_fetched_again(node):
 
 
 def test_orphaned_shim_is_killed(node):
-    """As it is when containerd is killed as it makes a sandbox: it finds neither task nor container when it is back."""
+    """This happens if containerd is killed while it creates a sandbox, and then finds neither task nor container."""
     places = containerd_paths(node.data_dir, "m1")
     bundle = places.state_dir / "io.containerd.runtime.v2.task/k8s.io/left"
 
@@ -650,7 +650,7 @@ def test_hidden_cgroup_hierarchy_has_no_leftovers(node):
 
 
 def test_leftovers_of_a_killed_containerd_are_removed_for_each_handler(node):
-    """A record of a runtime without task and container goes away with its bundle, whoever wrote it."""
+    """A runtime's record without a task or container is removed together with its bundle."""
     places = containerd_paths(node.data_dir, "m1")
 
     async def scenario():

@@ -1,4 +1,4 @@
-"""A containerd of somebody's: what it says of itself, and cgroups that systemd makes for it."""
+"""An existing containerd: its reported configuration, and cgroups that systemd manages."""
 
 import asyncio
 import json
@@ -24,7 +24,7 @@ PLACE = "/var/lib/containerd/io.containerd.snapshotter.v1."
 
 
 class Containerd:
-    """Answers as one does. `config` is that of 1.x; a containerd 2 tells its driver."""
+    """A fake containerd. Version 1.x returns `config`, and version 2 reports its cgroup driver."""
 
     def __init__(
         self, config: Any = None, driver: Any = None, name: str = "containerd", snapshotter: str = "overlayfs"

@@ -1,4 +1,4 @@
-"""What is written to the node: cgroups (in a folder that plays the kernel), CNI configuration, nftables."""
+"""The node's cgroups (in a fake cgroup file system), CNI configuration and nftables rules."""
 
 import asyncio
 import contextlib
@@ -99,7 +99,7 @@ def test_pod_pid_limit_is_set(tmp_path, limit, written):
 
 
 def test_pod_cgroups_use_the_upstream_layout(v1, tmp_path):
-    """The burstable weigh what they do together, and who was made by an earlier release stays where it is."""
+    """The burstable cgroup has the sum of its Pods' weights, and cgroups of an earlier release stay in place."""
     weights = tmp_path / "cpu/kubus-x/m1/kubepods"
 
     def made(uid, qos_class, shares):

@@ -37,7 +37,7 @@ class Claims:
         return self.store.objects[device_world.CLAIMS, "default/c"]
 
     def tell(self, **conditions: str) -> None:
-        """Have the driver say something of the device."""
+        """Set a device condition as its driver would."""
         told = [{"type": name, "status": status, "reason": "Told"} for name, status in conditions.items()]
         devices = [{**RESULT, "conditions": told}]
         self.store.put(device_world.CLAIMS, {**self.claim, "status": {**self.claim["status"], "devices": devices}})

@@ -181,7 +181,7 @@ def test_an_unmigrated_volume_keeps_its_pods_where_it_was_used() -> None:
     assert "is not known; see the events of PersistentVolumeClaim default/data" in with_local_volume({}).schedule()
 
 
-def test_a_pod_whose_volume_store_is_gone_learns_what_to_do_and_runs_when_it_is_back() -> None:
+def test_pod_without_its_volume_store_gets_advice_and_runs_when_the_store_returns() -> None:
     cluster = with_local_volume({local.STORE: "s1", local.NODES: "n3"}, nodeAffinity=local.affinity_to("s1"))
     message = cluster.schedule()
     assert "last seen on node n3" in message and "annotate pvc -n default data" in message

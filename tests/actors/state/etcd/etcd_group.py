@@ -1,4 +1,4 @@
-"""State actors that serve etcd's API, each a program of its own, and the command line of etcd's clients to ask them."""
+"""A group of state actor processes that serve the etcd API, and etcdctl commands for it."""
 
 import contextlib
 import os
@@ -58,7 +58,7 @@ class EtcdGroup:
         return eventually(lambda: self.status(name).etcd_url)
 
     def leader(self) -> str:
-        """Return the member that leads, as all who answer see it."""
+        """Return the leader on which all responding members agree."""
 
         def agreed():
             seen = set()
@@ -83,7 +83,7 @@ class EtcdGroup:
         self.processes.clear()
 
     def command(self, *words: str, at: str | None = None) -> list[str]:
-        """Return the command line of etcdctl; `at`: the members to ask, all of them unless said."""
+        """Return an etcdctl command line for the members in `at`, or for all members."""
         endpoints = ",".join(self.url(name) for name in ([at] if at else self.processes))
         keys = self.path / "pki" / "etcd"
         tls = ["--cacert", keys / "ca.crt", "--cert", keys / "client.crt", "--key", keys / "client.key"]
@@ -96,7 +96,7 @@ class EtcdGroup:
         ]
 
     def etcdctl(self, *words: str, at: str | None = None, stdin: str = "", status: int = 0) -> str:
-        """Run it and return what it printed, all of it; AssertionError unless it ends with `status`."""
+        """Run etcdctl and return its output. Fail unless it exits with `status`."""
         done = subprocess.run(
             self.command(*words, at=at),
             input=stdin,

@@ -223,7 +223,7 @@ async def test_a_large_revision_is_given_in_fragments(calls):
 
 
 @with_calls
-async def test_what_is_compacted_ends_a_watch_with_the_revision_that_is_left(calls):
+async def test_compaction_cancels_a_watch_with_the_compact_revision(calls):
     for _ in range(3):
         last = await put(calls, b"c")
     compacted = last.header.revision - 1
@@ -259,7 +259,7 @@ async def test_leases_are_granted_kept_shown_and_revoked(calls):
 
 
 @with_calls
-async def test_the_member_says_how_it_is(calls):
+async def test_member_reports_its_status(calls):
     await put(calls, b"m")
     status = await calls.Status(StatusRequest())
     assert status.leader == status.header.member_id and status.dbSize > 0 and not status.errors

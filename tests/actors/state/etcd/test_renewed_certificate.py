@@ -16,7 +16,7 @@ from kubus.cluster.keys import pki
 
 
 class Nothing:
-    """A service that nobody asks for anything."""
+    """A service that receives no requests."""
 
     def __getattr__(self, name: str):
         return None
@@ -50,8 +50,8 @@ def test_the_next_handshake_shows_the_new_certificate(tmp_path):
     asyncio.run(main())
 
 
-def test_an_api_server_takes_up_new_keys_for_its_etcd(tmp_path):
-    """Its certificate has ended; somebody puts another one in its place."""
+def test_api_server_loads_replaced_etcd_certificates(tmp_path):
+    """The old certificate has expired."""
     config = ClusterConfig(nodes={"m1": NodeConfig(roles=["state"])}, state=StateConfig(etcd=EtcdConfig()))
     now = datetime.datetime.now(datetime.UTC)
     keys = pki.ensure_pki(tmp_path, config, pki.RenewalOptions(now - datetime.timedelta(days=400))).directory / "etcd"

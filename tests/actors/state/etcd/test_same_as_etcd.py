@@ -1,8 +1,8 @@
-"""The same random requests to a real etcd and to a state actor: whole answers are equal, but for ids and times.
+"""Sends the same random requests to a real etcd and a state actor. Responses are equal except for IDs and times.
 
-Some things are never asked, since etcd's own answers contradict each other there. In one transaction a key may not be
-put and deleted, which it forgets of a deletion up to the end of all keys, and of two transactions side by side in a
-third. Of a transaction that is wrong in two ways either may be named.
+Requests on which etcd is inconsistent are excluded. etcd forbids putting and deleting a key in one transaction, but
+misses this for a deletion to the end of the key space, and for sibling nested transactions. A transaction with two
+errors may report either one.
 """
 
 import asyncio
@@ -50,7 +50,7 @@ def both(tmp_path_factory):
 
 
 class Requests:
-    """Makes requests of any kind; what they name mostly is there."""
+    """Generates requests of every kind, mostly for keys and leases that exist."""
 
     def __init__(self, seed: int) -> None:
         self.choose = random.Random(seed)
@@ -192,7 +192,7 @@ def test_random_requests_have_equal_answers(both, seed):
 
 
 async def watched(calls, start: int, last: bytes, **options: object) -> list[object]:
-    """Return what a watch says from a revision to the put of a last key; the client has done writing before that."""
+    """Return a watch's events from a revision until the put of a final key."""
     stream = calls.Watch()
     request = WatchCreateRequest(key=b"w", range_end=b"x", start_revision=start, **options)
     await stream.write(WatchRequest(create_request=request))
@@ -207,7 +207,7 @@ async def watched(calls, start: int, last: bytes, **options: object) -> list[obj
             return told
 
 
-def test_watches_tell_the_same_and_outlive_what_the_client_asks(both):
+def test_watches_deliver_the_same_events(both):
     async def main():
         (one, theirs), (two, ours) = map(connect, both)
         async with one, two, asyncio.timeout(100):

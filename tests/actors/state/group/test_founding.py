@@ -1,4 +1,4 @@
-"""Who may found a group: those that come late must not, or there would be a second one."""
+"""Bootstrap of a group. A member that starts late must not create a second group."""
 
 import pytest
 
@@ -26,12 +26,12 @@ def read(member):
 
 
 def waits(member):
-    """Return how often a member has said that it waits for another founder."""
+    """Return how often a member has logged that it waits for another initial member."""
     return member.log.count("waiting for another initial member") if member.log_path.exists() else 0
 
 
 def refusal(member):
-    """Wait until a member has given up, and return what it said."""
+    """Wait until a member exits, and return its error message."""
     member.process.join(20)
     assert member.process.exitcode == EXIT_CANNOT_SERVE
     return member.log
@@ -48,7 +48,7 @@ def test_members_that_come_late_do_not_found_a_second_group(group, tmp_path):
     assert read(group.members["state@m1"]) == b"old"
 
 
-def test_nobody_leads_before_all_founders_have_met_and_a_crash_on_the_way_is_harmless(group):
+def test_no_leader_is_elected_before_all_initial_members_meet_despite_crashes(group):
     first, second, third = group.members.values()
     first.launch()
     second.launch()

@@ -75,7 +75,7 @@ def test_a_killed_leader_is_succeeded_and_comes_back(group):
         eventually(group.agree)
 
 
-def test_a_repeat_at_the_next_leader_is_answered_and_not_done_again(group):
+def test_retry_at_the_next_leader_is_not_applied_twice(group):
     leader = group.wait_for_leader()
     request = m.TxnRequest(m.Txn([m.Compare(b"k", "mod", "=", 0)], [m.Put(b"k", b"1")]))
     first = ask_as(leader, request, "0badcafe-1")
@@ -109,7 +109,7 @@ def test_a_member_that_was_away_for_long_is_given_a_snapshot(tmp_path):
         group.stop()
 
 
-def test_members_come_and_go(group):
+def test_members_are_added_and_removed(group):
     leader = group.wait_for_leader()
     leader.ask(put(b"k", b"1"))
     group.start_another("state@m4")
@@ -154,7 +154,7 @@ def test_a_member_may_be_removed_while_it_is_waited_for(alone):
     assert '"unexpected error"' not in leader.log
 
 
-def test_changes_that_come_at_once_are_made_one_after_the_other(alone):
+def test_concurrent_membership_changes_are_serialized(alone):
     leader = alone.wait_for_leader()
     names = [f"state@m{number}" for number in range(2, 8)]
     with ThreadPoolExecutor(len(names)) as pool:
@@ -172,7 +172,7 @@ def test_a_leader_is_removed_by_the_one_that_has_just_taken_its_lead(group):
     assert (reply.leader, len(reply.members)) == (heir.name, 2)
 
 
-def test_whoever_votes_already_is_not_waited_for_the_leader_least_of_all(group):
+def test_adding_an_existing_voter_returns_immediately(group):
     leader = group.wait_for_leader()
     for name in group.names:
         reply = leader.ask(m.MemberAddRequest(name), "cli@m1")
@@ -200,7 +200,7 @@ def test_the_lead_is_handed_over_on_request_and_at_an_orderly_stop(group):
     assert successor is not heir
 
 
-def test_leases_end_at_whoever_leads(group):
+def test_leases_expire_after_a_leader_change(group):
     leader = group.wait_for_leader()
     leader.ask(m.LeaseGrantRequest(3, 7))
     leader.ask(put(b"k", lease=7))
@@ -210,7 +210,7 @@ def test_leases_end_at_whoever_leads(group):
     eventually(lambda: read(successor, b"k") == [])
 
 
-def test_a_stopped_leader_does_not_answer_reads_of_the_past(group):
+def test_paused_leader_serves_no_stale_reads(group):
     leader = group.wait_for_leader()
     leader.ask(put(b"k", b"old"))
     leader.pause()

@@ -17,7 +17,7 @@ ASKER = "apiserver@m1"
 
 
 class Machines:
-    """A founder makes the keys; each machine has those of its bundle, and asks by tcp whatever is not its own."""
+    """Machines with the keys of their bundles, which reach each other over TCP."""
 
     def __init__(self, path):
         founder = path / "founder"

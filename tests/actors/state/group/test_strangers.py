@@ -56,7 +56,7 @@ def peers_with(client, received=(), cluster_id=OURS):
 
 
 @pytest.mark.parametrize("request_", [RaftFeedRequest(THEIRS, "b"), SnapshotRequest(THEIRS)], ids=["feed", "snapshot"])
-def test_a_member_of_another_cluster_is_told_nothing(tmp_path, request_):
+def test_member_of_another_cluster_receives_no_messages(tmp_path, request_):
     state = StateProcess(tmp_path).start()
 
     async def ask():
@@ -83,7 +83,7 @@ def test_messages_of_another_cluster_are_not_listened_to():
     assert received == [TimeoutNow(9)]
 
 
-def test_who_joins_while_nothing_is_to_be_said_speaks_as_a_member_then():
+def test_member_that_joins_an_idle_group_is_recognized():
     peers = peers_with(None, cluster_id="")
 
     async def hear():
@@ -121,7 +121,7 @@ def test_a_snapshot_of_another_cluster_is_not_taken(cluster_id, is_ours):
 
 
 def test_a_member_that_comes_with_the_data_of_another_cluster_is_left_out_and_does_no_harm(tmp_path):
-    """As when somebody has mixed up two machines' disks."""
+    """This happens if the disks of two machines are swapped by mistake."""
     other = StateGroup(tmp_path / "other", size=4, is_patient=True)
     group = StateGroup(tmp_path / "own", is_patient=True)
     for each in (other, group):

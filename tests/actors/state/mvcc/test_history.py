@@ -54,7 +54,7 @@ def judge(recorded, last):
 
 
 @pytest.mark.parametrize(("fault", "times"), [(kill, 4), (stop, 3)])
-def test_nothing_that_was_answered_is_lost_or_goes_back_in_time(tmp_path, fault, times):
+def test_acknowledged_writes_are_never_lost_or_reordered(tmp_path, fault, times):
     group = StateGroup(tmp_path, snapshot_every_bytes=100_000, segment_bytes=65_536).start()
 
     async def scenario():

@@ -83,7 +83,7 @@ def test_an_expired_lease_cannot_be_renewed_once_its_revocation_is_proposed():
         lessor.remaining_s(1, 10.0)
 
 
-def test_a_revocation_that_could_not_be_written_comes_again():
+def test_failed_revocation_is_retried():
     lessor = Lessor()
     lessor.renew(1, 10, now_s=0.0)
     assert lessor.pop_expired(10.0) == [1]

@@ -273,7 +273,7 @@ def nested(depth):
         (Txn([], [Range(b"k", limit=-1)]), "invalid"),
     ],
 )
-def test_what_no_store_can_run_is_refused(wanted, kind):
+def test_invalid_transactions_are_rejected(wanted, kind):
     with pytest.raises(RemoteError) as refused:
         txn.check(wanted)
     assert kind_of(refused) == kind

@@ -166,7 +166,7 @@ def put(world, key, value=b"v"):
     world.hub.publish(world.store.revision, changes)
 
 
-def test_a_watcher_is_woken_once_for_what_it_has_not_taken():
+def test_watcher_is_woken_once_for_pending_events():
     world = World()
     woken = []
     watcher = world.hub.watch(b"k")
@@ -206,7 +206,7 @@ def test_a_slow_watcher_of_large_values_is_bounded_by_bytes():
     assert sum(sizes) == 5 and max(sizes) <= 2
 
 
-def test_a_watch_of_what_is_gone_says_so():
+def test_watch_of_a_compacted_revision_fails():
     world = World()
     for _ in range(5):
         put(world, b"k")
@@ -299,8 +299,8 @@ def test_a_put_among_many_watches_looks_at_few(monkeypatch):
     assert len(visited) < 40
 
 
-def test_what_comes_together_with_the_end_of_a_wait_is_not_missed():
-    """A member that was stopped finds both when it goes on; it used to end over it."""
+def test_message_that_arrives_with_a_timeout_is_not_missed():
+    """A paused member sees both events when it resumes."""
 
     async def scenario():
         loop, awake = asyncio.get_running_loop(), asyncio.Event()

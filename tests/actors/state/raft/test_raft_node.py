@@ -37,7 +37,7 @@ def work(node):
     return [(each.to, each.message) for each in sent]
 
 
-def test_a_beat_is_answered_while_the_disk_is_busy_and_promises_no_more_than_is_on_it():
+def test_heartbeat_response_acknowledges_only_persisted_entries():
     node = follower()
     node.step("a", AppendEntries(1, 0, 0, [Entry(1, 1, b"x")], 0))
     ready = node.ready()
@@ -49,7 +49,7 @@ def test_a_beat_is_answered_while_the_disk_is_busy_and_promises_no_more_than_is_
     assert work(node) == [("a", AppendEntriesResponse(1, 1, round=8))]
 
 
-def test_the_first_beat_of_a_new_term_is_answered_once_the_term_is_on_disk():
+def test_first_heartbeat_of_a_term_is_acknowledged_after_the_term_is_persisted():
     node = follower()
     node.step("c", AppendEntries(2, 0, 0, [], 0))
     ready = node.ready()
@@ -57,7 +57,7 @@ def test_the_first_beat_of_a_new_term_is_answered_once_the_term_is_on_disk():
     assert [each.message for each in node.mark_persisted(ready)] == [AppendEntriesResponse(2, 0)]
 
 
-def test_who_asks_for_a_vote_too_early_is_answered_when_this_member_misses_the_leader_too():
+def test_early_vote_request_is_granted_once_the_leader_is_lost():
     request = RequestVote(2, 0, 0, pre=True)
     node = follower()
     node.step("c", request)
@@ -77,7 +77,7 @@ def test_who_asks_for_a_vote_too_early_is_answered_when_this_member_misses_the_l
     assert ("c", RequestVoteResponse(2, True, pre=True)) in work(node)
 
 
-def test_a_campaign_that_nobody_won_is_tried_again_soon_then_less_often():
+def test_failed_election_is_retried_with_backoff():
     node = follower()
     node.on_leader_disconnected()
     waits, since = [], 0
@@ -96,7 +96,7 @@ def test_a_campaign_that_nobody_won_is_tried_again_soon_then_less_often():
     assert (node.campaigns, node.leader) == (0, "a")
 
 
-def test_what_an_earlier_leader_left_is_not_committed_by_counting():
+def test_entries_of_earlier_terms_are_not_committed_by_counting():
     """The paper's figure 8: until an entry of its own term is on a majority, a leader commits nothing."""
     entries = RaftLog(0, 0, [Entry(1, 2, b"old")])
     node = Node("a", dict.fromkeys(NAMES, True), entries, HardState(3, "", 0), randomness=random.Random(0))
@@ -125,7 +125,7 @@ def leader():
     return node
 
 
-def test_who_voted_for_a_leader_is_its_heir_at_once():
+def test_voter_succeeds_a_lost_leader_immediately():
     assert leader().leadership_candidates() == ["b"]
 
 
@@ -142,7 +142,7 @@ def test_a_member_is_active_until_it_was_silent_from_one_look_to_the_next():
     assert successors[first_look] == successors[first_look - 1] and node.role is Role.LEADER
 
 
-def test_a_leader_that_hears_nobody_and_may_be_heard_names_who_should_be_next():
+def test_leader_without_responses_nominates_a_successor():
     node = Node("a", dict.fromkeys(NAMES, True), RaftLog(), HardState(0, "", 0), randomness=random.Random(0),
                 timing=TIMING)  # fmt: skip
     node.campaign()

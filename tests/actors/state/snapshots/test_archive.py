@@ -1,4 +1,4 @@
-"""Snapshots outside of a data directory: whole or refused, and what is restored of them."""
+"""Snapshot archives are restored completely or rejected."""
 
 import hashlib
 import random
@@ -45,7 +45,7 @@ def shown(store):
     return store.revision, store.compact_revision, store.current_key_values(), sorted(store.leases.items())
 
 
-def test_what_is_saved_is_read_back(tmp_path):
+def test_saved_archive_is_read_back(tmp_path):
     core = a_core()
     file = StoredFile("pki/ca.key", 0o600, b"key")
     found = archive.read(save(tmp_path / "s", core, [file]))
@@ -93,12 +93,12 @@ def test_damage_anywhere_is_refused(tmp_path):
 
 
 def sealed(content):
-    """Return content with a checksum that fits: made to deceive, or by another program."""
+    """Return content with a valid checksum, as a forged or foreign file could have."""
     content += bytes(-len(content) % archive.BLOCK_BYTES)
     return content + hashlib.sha256(content).digest()
 
 
-def test_what_is_whole_and_yet_no_snapshot_is_refused(tmp_path):
+def test_foreign_file_with_a_valid_checksum_is_rejected(tmp_path):
     path = save(tmp_path / "s", a_core())
     content = path.read_bytes()[: -archive.DIGEST_BYTES]
     newer = frames.FileHeader(archive.MAGIC, 0, 1, archive.MACHINE_FORMAT + 1).pack()
@@ -123,7 +123,7 @@ def test_a_snapshot_writes_nowhere_else(tmp_path, path):
     assert not (tmp_path / "data").exists()
 
 
-def test_a_plan_needs_somebody_to_restore_into(tmp_path):
+def test_restore_plan_needs_a_state_actor(tmp_path):
     file = save(tmp_path / "s", a_core())
     with pytest.raises(snapshots.RestoreError, match="specify one with --config"):
         snapshots.plan(file, tmp_path / "data", snapshots.RestoreOptions())
@@ -171,8 +171,8 @@ def test_a_restoration_that_fails_leaves_nothing_and_may_be_repeated(tmp_path, m
 
 
 @pytest.mark.parametrize("moved", [0, 1, 2, 3])
-def test_a_restoration_that_is_killed_starts_nothing_and_begins_anew(tmp_path, monkeypatch, moved):
-    """Killed after so many of its parts are in their place: nobody cleans up then."""
+def test_killed_restore_does_not_start_and_can_be_repeated(tmp_path, monkeypatch, moved):
+    """The restore is killed after each number of steps, without any cleanup."""
     rename, renamed = Path.rename, []
 
     def until_killed(self, target):

@@ -1,4 +1,4 @@
-"""From whom a member fetches the state when leaders come and go."""
+"""Snapshot transfers during leader changes."""
 
 import asyncio
 from types import SimpleNamespace
@@ -13,7 +13,7 @@ from kubus.runtime.clock import ManualClock
 
 
 class Fetches(SnapshotManager):
-    """Records whom it asks; what becomes of a fetch is the test's to say."""
+    """Records the requested members. The test decides the result of each transfer."""
 
     def __init__(self, clock, name="m3", every_bytes=1):
         members = SimpleNamespace(votes=dict.fromkeys(("m1", "m2", "m3"), True))

@@ -1,4 +1,4 @@
-"""Work beside the loop: how long it rests, and what it must bear from what happens meanwhile."""
+"""Throttling of background work, and its tolerance of concurrent changes."""
 
 import contextlib
 import threading

@@ -1,4 +1,4 @@
-"""A real directory: what was written to a file is what is in it, and what comes after it is blank."""
+"""Files in a real directory contain the written data, followed by zeros."""
 
 import random
 

@@ -1,4 +1,4 @@
-"""A leader whose disk hangs, and nothing else of it: the others hear it, its clients get no answer."""
+"""A leader whose disk hangs keeps sending heartbeats, but cannot acknowledge writes."""
 
 import functools
 import time
@@ -41,7 +41,7 @@ def group(tmp_path):
     made.stop()
 
 
-def test_a_leader_whose_disk_hangs_gives_the_lead_to_another_and_follows_once_it_goes_on(group):
+def test_leader_with_a_hung_disk_transfers_leadership_and_follows_later(group):
     leader = group.wait_for_leader()
     leader.ask(put(b"/before"))
     hangs(leader).touch()
@@ -56,7 +56,7 @@ def test_a_leader_whose_disk_hangs_gives_the_lead_to_another_and_follows_once_it
     assert keys == [b"/before", b"/meanwhile", b"/unknown"], "it was stored by the others, and so it happened"
 
 
-def test_a_follower_whose_disk_hangs_holds_up_nobody(group):
+def test_follower_with_a_hung_disk_does_not_block_the_group(group):
     leader = group.wait_for_leader()
     follower = next(member for member in group.members.values() if member is not leader)
     hangs(follower).touch()

@@ -80,7 +80,7 @@ class Member:
                 core.propose(random_command(self.rng))
 
     def settle(self, machine):
-        """What was acknowledged is there; the batch under way is there whole, or not at all."""
+        """Check that acknowledged writes exist, and that the batch in progress is complete or absent."""
         survived = machine.applied - len(self.history)
         assert survived in (0, len(self.under_way)), (machine.applied, len(self.history), len(self.under_way))
         if survived:
@@ -93,7 +93,7 @@ class Member:
 
 
 @pytest.mark.parametrize("seed", range(CRASH_SEEDS))
-def test_what_was_acknowledged_survives_any_crash(seed):
+def test_acknowledged_writes_survive_any_crash(seed):
     member = Member(seed)
     for _ in range(6):
         member.disk.crash_after = member.rng.choice([3, 10, 30, 100, 200])
@@ -139,7 +139,7 @@ def frame_offsets(disk, name):
     return [*offsets, offset]
 
 
-def test_a_torn_last_write_is_cut_and_said_so():
+def test_torn_last_write_is_truncated_and_reported():
     disk = filled()
     name = logs(disk)[-1]
     offsets = frame_offsets(disk, name)
@@ -156,7 +156,7 @@ def test_a_torn_last_write_is_cut_and_said_so():
 
 
 @pytest.mark.parametrize("where", ["magic", "length", "sequence", "checksum", "payload", "zeroed"])
-def test_damage_in_the_middle_is_refused_with_the_place_and_what_to_do(where):
+def test_damage_in_the_middle_is_reported_with_location_and_remedy(where):
     disk = filled()
     name = logs(disk)[-1]
     offsets = frame_offsets(disk, name)
@@ -324,7 +324,7 @@ def test_a_snapshot_on_a_full_disk_leaves_all_as_it_was():
     assert state_of(Storage(disk, SEGMENT_BYTES).recover().machine) == state_of(machine)
 
 
-def test_a_write_that_failed_half_way_cannot_come_back():
+def test_partially_failed_write_does_not_reappear():
     disk = SimulatedDisk(0)
     storage = Storage(disk, SEGMENT_BYTES)
     core = write(storage, 3)
@@ -407,7 +407,7 @@ def entries(term, *indexes):
     return [Entry(index, term, b"") for index in indexes]
 
 
-def test_a_later_batch_replaces_what_it_begins_before():
+def test_later_batch_replaces_overlapping_entries():
     disk = SimulatedDisk(0)
     storage = Storage(disk, SEGMENT_BYTES, "a", Group.with_initial_members("c", ["a", "b", "c"]))
     storage.recover()
@@ -438,7 +438,7 @@ def test_the_hard_state_outlives_the_segments_it_was_written_to():
 
 
 def write_format_1(disk):
-    """What a program of format 1 has left: entries without membership, no hard state, no group."""
+    """Write a directory of format 1: entries without membership, hard state or group."""
     encode = msgspec.msgpack.encode
     frames_of_1 = [[[1, 1, encode_command(put(b"a"))]], [[2, 1, encode_command(put(b"b"))]]]
     disk.create("format").write_at(0, b"kubus-state 1\n")

@@ -53,7 +53,7 @@ def test_a_small_write_that_is_alone_is_synced_here_while_the_disk_is_quick(took
 
 
 def told_syncs(path):
-    """Have a member tell in which threads it syncs, and find its disk slow while a file says so, whatever it is."""
+    """Make a member report the threads in which it syncs, and treat its disk as slow while a marker file exists."""
 
     def tell():
         sync, took = DirectoryFile.sync, InlineSyncPolicy.record_sync_duration

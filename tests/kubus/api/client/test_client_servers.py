@@ -1,4 +1,4 @@
-"""Which API server is asked when one can't be reached, stops, hangs, or dies under a request."""
+"""Failover between API servers that are unreachable, stop, hang or crash during a request."""
 
 import asyncio
 
@@ -11,7 +11,7 @@ from kubus.bus import Client, Directory, Overloaded, Server, StreamLost, Unavail
 
 
 class Imagined:
-    """An API server that answers with its name, unless told otherwise."""
+    """A fake API server that responds with its name by default."""
 
     def __init__(self, path, name):
         self.name, self.asked, self.hangs, self.stops = name, [], False, False
@@ -103,7 +103,7 @@ def test_a_read_is_repeated_elsewhere(world):
     world(test)
 
 
-def test_a_slow_answer_is_waited_for_while_there_are_signs_of_life(world, monkeypatch):
+def test_slow_response_is_awaited_while_health_checks_pass(world, monkeypatch):
     monkeypatch.setattr(client_servers, "HEALTH_CHECK_TIMEOUT_S", 5.0)
 
     async def test(servers, first, second):

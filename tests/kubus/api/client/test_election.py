@@ -1,4 +1,4 @@
-"""Who may lead, decided from a Lease and from when we first saw it."""
+"""Leader election decisions, based on a Lease and the time at which it was first observed."""
 
 import asyncio
 
@@ -29,7 +29,7 @@ def lease(holder, duration_s=15, version="1"):
         (lease("other"), None, 100, Step.WAIT),
     ],
 )
-def test_what_a_candidate_may_do(found, seen_at, now, step):
+def test_candidate_action_follows_from_the_lease(found, seen_at, now, step):
     seen = None if seen_at is None else Observation("1", seen_at)
     assert decide(found, seen, "me", now) is step
 

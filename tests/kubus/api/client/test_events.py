@@ -1,4 +1,4 @@
-"""Events go out in order and at a measured pace; what comes too fast is dropped and counted, never in the way."""
+"""Events are sent in order at a limited rate. Excess Events are dropped and counted without blocking."""
 
 import asyncio
 from collections.abc import Callable, Coroutine
@@ -133,7 +133,7 @@ def test_the_same_again_counts_up_and_a_burst_about_one_object_is_cut() -> None:
     scenario(play)
 
 
-def test_what_the_api_does_not_take_is_counted_and_not_sent_again() -> None:
+def test_rejected_events_are_counted_and_not_retried() -> None:
     async def play(api: Api, broadcaster: EventBroadcaster, recorder: EventRecorder) -> None:
         for failure in (Unavailable("away"), errors.forbidden("events", "e", "no")):
             api.failure = failure

@@ -1,4 +1,4 @@
-"""What an informer gets of a collection."""
+"""The objects that an informer receives from a list and a watch."""
 
 import asyncio
 from collections.abc import AsyncIterator
@@ -26,7 +26,7 @@ def pod(name: str, version: str) -> dict[str, Any]:
 
 
 class Played:
-    """An API client that says what it was told to."""
+    """An API client with scripted responses."""
 
     async def list(self, resource: str, namespace: str | None, **options: Any) -> dict[str, Any]:
         items = [pod("a", "3"), pod("b", "4")]
@@ -40,7 +40,7 @@ class Played:
             yield orjson.dumps({"type": kind, "object": obj}) + b"\n"
 
 
-def test_objects_come_whole_but_for_their_managed_fields():
+def test_objects_are_complete_except_for_managed_fields():
     async def main() -> None:
         source = ListWatch(Played(), "pods", None, "", "")
         objects, version = await source.list()
@@ -58,7 +58,7 @@ def test_objects_come_whole_but_for_their_managed_fields():
     asyncio.run(main())
 
 
-def test_objects_with_a_shape_have_only_what_it_names():
+def test_objects_with_a_shape_have_only_its_fields():
     async def main() -> None:
         source = ListWatch(Played(), "pods", None, "", "", shape=Shape)
         objects, _ = await source.list()

@@ -5,7 +5,7 @@ import socket
 from kubus.api.machine import free_port
 
 
-def test_it_is_one_that_nobody_has(monkeypatch):
+def test_chosen_network_is_unused(monkeypatch):
     port = free_port.free_port("127.0.0.1")
     assert port in free_port.NON_EPHEMERAL_PORTS
     monkeypatch.setattr(free_port, "NON_EPHEMERAL_PORTS", range(port, port + 1))

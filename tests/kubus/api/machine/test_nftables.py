@@ -1,4 +1,4 @@
-"""Whether rules are there, asked of the kernel itself in a network of the test's own."""
+"""Kernel queries for existing rules, in a separate network namespace."""
 
 import os
 import subprocess
@@ -35,7 +35,7 @@ def inside():
 
 
 @pytest.mark.real
-def test_rules_are_seen_until_somebody_flushes_them(inside):
+def test_rules_are_found_until_they_are_flushed(inside):
     nothing = "(False, False)"
     assert inside(sys.executable, "-c", LOOK) == f"{nothing} {nothing} {nothing}"
     inside("nft", "-f", "-", text=RULES)

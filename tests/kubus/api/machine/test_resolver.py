@@ -1,4 +1,4 @@
-"""Which file tells pods their name servers."""
+"""Selection of the resolv.conf file for Pods."""
 
 import pytest
 
@@ -19,7 +19,7 @@ STUB = "nameserver 127.0.0.53\noptions edns0 trust-ad\nsearch corp\n"
         (None, None, ()),
     ],
 )
-def test_servers_behind_the_machines_own_resolver_are_asked(tmp_path, usual, behind, servers):
+def test_upstream_servers_of_a_local_resolver_are_used(tmp_path, usual, behind, servers):
     files = tmp_path / "usual", tmp_path / "behind"
     for path, text in zip(files, (usual, behind), strict=True):
         if text is not None:

@@ -48,7 +48,7 @@ def test_a_missing_hour_has_no_start_and_a_repeated_one_two():
     ]  # fmt: skip
 
 
-def test_a_date_that_never_comes():
+def test_impossible_date_never_fires():
     assert Schedule("0 0 30 2 *").next_after(at("2026-01-01")) is None
     assert Schedule("0 0 30 2 *").latest(at("2020-01-01"), at("2026-01-01")) is None
 

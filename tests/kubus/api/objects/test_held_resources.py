@@ -1,4 +1,4 @@
-"""What a pod holds while a resize of it is on its way."""
+"""The resources that a Pod holds during a resize."""
 
 from typing import Any
 
@@ -33,13 +33,13 @@ def resized(asked: dict[str, Any], given: dict[str, Any], reason: str = "", of: 
         (resized(GIVEN, {**GIVEN, "requests": {"cpu": "1000m"}}), GIVEN),
     ],
 )
-def test_what_a_container_holds(pod: dict[str, Any], held: dict[str, Any]) -> None:
+def test_resources_held_by_a_container(pod: dict[str, Any], held: dict[str, Any]) -> None:
     assert held_spec(pod)["containers"][0]["resources"] == held
     used = to_resource_list(usage("pods", pod, 0.0))
     assert (used["requests.cpu"], used["limits.cpu"]) == (held["requests"]["cpu"], held["limits"]["cpu"])
 
 
-def test_a_pod_that_nobody_resizes_is_not_copied() -> None:
+def test_pod_without_a_resize_is_not_copied() -> None:
     pod = resized(GIVEN, GIVEN)
     assert held_spec(pod) is pod["spec"]
     assert held_spec({"spec": pod["spec"]}) is pod["spec"]

@@ -1,4 +1,4 @@
-"""What objects use of a quota, and which quota speaks of which object."""
+"""The quota usage of objects, and which quotas apply to them."""
 
 import pytest
 
@@ -76,11 +76,11 @@ def test_amounts_in_a_message():
         (pod(container(requests={"cpu": "1"}), resources={"requests": {"cpu": "3"}}), {"cpu": "3"}),
     ],
 )  # fmt: skip
-def test_what_a_pod_requests(of, requests):
+def test_pod_usage_includes_its_requests(of, requests):
     assert to_resource_list(pod_requests(of)) == requests
 
 
-def test_overhead_is_added_to_limits_that_are_there():
+def test_overhead_is_added_only_to_existing_limits():
     of = pod(container(limits={"cpu": "1"}), overhead={"cpu": "250m", "memory": "1Mi"})
     assert to_resource_list(pod_limits(of)) == {"cpu": "1250m"}
 
@@ -156,7 +156,7 @@ def test_usage_of_a_service(spec, node_ports, load_balancers):
         ("nonsense", ""),
     ],
 )
-def test_what_a_name_is_about(name, resource):
+def test_quota_name_maps_to_its_resource(name, resource):
     assert group_resource_of(name) == resource
     assert matching_resource_names(resource, [name, "other"]) == ([name] if resource else [])
 
@@ -210,13 +210,13 @@ def test_a_scoped_quota_speaks_of_no_other_kind():
     assert not quota_applies(quota({"services": "1"}, scopes=["Terminating"]), "services", {}, ["services"])
 
 
-def test_what_containers_must_declare():
+def test_containers_must_declare_the_limited_resources():
     of = pod(container("a", requests={"cpu": "1"}), container("b"))
     assert describe_missing_resources(of, ["cpu", "limits.memory", "pods"]) == "cpu for: b; limits.memory for: a,b"
     assert describe_missing_resources(of, ["pods", "requests.ephemeral-storage"]) == ""
 
 
-def test_the_total_has_zeros_and_only_what_the_quota_names():
+def test_total_has_exactly_the_resources_of_the_quota():
     of = quota({"pods": "5", "requests.cpu": "3", "services": "1"})
     found = [pod(container(requests={"cpu": "1", "memory": "1"})), pod(phase="Failed")]
     assert to_resource_list(total(of, "pods", found, NOW)) == {"pods": "1", "requests.cpu": "1"}

@@ -23,7 +23,7 @@ from kubus.api.spdy.headers import DICTIONARY, MAX_BLOCK_BYTES, Compressor, Deco
 
 
 class Pair:
-    """A client and a server; `pass_on` moves what each has to say to the other, in pieces of a given size."""
+    """A client and a server. `pass_on` transfers their pending data in chunks of a given size."""
 
     def __init__(self, piece: int = 1 << 20):
         self.client, self.server = SpdyConnection(Role.CLIENT), SpdyConnection(Role.SERVER)
@@ -78,7 +78,7 @@ def test_the_compression_context_lasts_for_the_connection():
     assert len(b"".join(pair.client.take())) < first
 
 
-def test_a_reset_ends_both_ways_and_what_was_under_way_is_ignored():
+def test_reset_closes_both_directions_and_drops_data_in_flight():
     pair = Pair()
     stream = opened(pair)
     pair.server.send(stream, b"late")
@@ -96,7 +96,7 @@ def test_pings_are_answered_by_the_other_side_only():
     assert b"".join(pair.server.take()) == b""
 
 
-def test_going_away_is_told_with_the_last_stream():
+def test_goaway_names_the_last_stream():
     pair = Pair()
     stream = opened(pair)
     pair.server.go_away()
@@ -165,5 +165,5 @@ def test_any_bytes_are_read_or_refused(data):
 
 
 @given(st.dictionaries(st.from_regex(r"[a-z-]{1,20}", fullmatch=True), st.text(st.characters(max_codepoint=255))))
-def test_headers_come_out_as_they_went_in(headers):
+def test_headers_survive_a_round_trip(headers):
     assert Decompressor().unpack(Compressor().pack(headers)) == headers

@@ -10,7 +10,7 @@ from kubus.api.spdy.session import Session, SessionEnded
 
 
 class Pipe:
-    """One end of an imagined connection."""
+    """One end of an in-memory connection."""
 
     def __init__(self):
         self.incoming: asyncio.Queue[bytes] = asyncio.Queue()

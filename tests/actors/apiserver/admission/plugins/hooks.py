@@ -22,7 +22,7 @@ Answer = Callable[[dict[str, Any]], dict[str, Any]]  # the review's request -> t
 
 
 class Webhooks:
-    """Stands for all servers: what each hook answers, and what it was asked, in order."""
+    """Fake webhook servers, with a handler for each webhook and a record of the requests."""
 
     def __init__(self) -> None:
         self.answers: dict[str, Answer | Exception] = {}

@@ -121,7 +121,7 @@ def test_denial_has_the_configured_reason_and_message(failure_policy, validation
 
 @with_api()
 async def test_a_binding_warns_or_audits_without_denying(api):
-    """A binding may only warn, and its audit annotations tell the same."""
+    """A binding with the actions Warn and Audit returns a warning and adds an audit annotation."""
     await install(
         api,
         policy(validations=[{"expression": "false", "message": "not so good"}]),
@@ -404,7 +404,6 @@ def test_invalid_policy_is_rejected(change, field):
 
 @with_api()
 async def test_authorizer_variable_denies_a_user_without_permissions(api):
-    """The authorizer speaks of who writes."""
     jane = Identity("jane", (AUTHENTICATED,))
     rules = [{"verbs": ["create"], "apiGroups": [""], "resources": ["configmaps"]}]
     role = {
@@ -429,7 +428,7 @@ async def test_authorizer_variable_denies_a_user_without_permissions(api):
 
 
 def dear(checks: int) -> str:
-    """True, at a cost of 350,004 units for each time that the authorizer is asked."""
+    """Return a true expression that costs 350,004 units for each authorization check."""
     return " && ".join(["authorizer.group('').resource('pods').check('get').allowed()"] * checks)
 
 

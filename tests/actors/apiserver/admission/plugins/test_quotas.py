@@ -106,7 +106,7 @@ async def test_quota_is_charged_and_enforced_over_its_lifecycle(api):
 
 @with_api()
 async def test_existing_objects_count_toward_a_new_quota(api):
-    """A quota that nobody has counted yet is counted when it is first needed."""
+    """Admission computes the usage of a quota that has no status yet."""
     await with_account(api)
     await api.must("POST", PODS, with_cpu("before", "1"))
     await api.must("POST", QUOTAS, quota({"requests.cpu": "2", "configmaps": "5"}))
@@ -129,7 +129,6 @@ async def test_a_creation_that_fails_charges_nothing(api):
 
 @with_api()
 async def test_concurrent_creates_never_exceed_the_quota(api):
-    """However many come at the same time, and whatever races with them."""
     await limit(api, {"count/configmaps": "7"})
     await limit_again(api)
 

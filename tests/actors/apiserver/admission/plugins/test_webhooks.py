@@ -138,7 +138,7 @@ def test_long_warnings_are_truncated():
 
 @with_api()
 async def test_a_webhook_denies_a_write(api):
-    """AdmissionWebhook: deny; it is told who, what and how."""
+    """AdmissionWebhook: deny. The review contains the user, the object and the operation."""
     hooks = install(api)
     hooks.answers["a.b.c"] = deny("not today", code=403, reason="Forbidden")
     await configure(api, "Validating", "v", webhook("a.b.c"))
@@ -262,7 +262,7 @@ async def test_configurations_of_admission_are_exempt(api):
 
 @with_api()
 async def test_a_webhook_sees_old_and_new_object(api):
-    """A deletion shows what goes, an update what was and what shall be."""
+    """A review of a deletion has the old object, and a review of an update has both objects."""
     hooks = install(api)
     await api.must("POST", CMS, config_map("one"))
     hooks.answers["a.b.c"] = lambda request: {"allowed": request["operation"] != "DELETE"}

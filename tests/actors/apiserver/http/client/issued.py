@@ -81,7 +81,7 @@ def _general(text: str) -> x509.GeneralName:
 
 
 def issue_version_1(name: str) -> Issued:
-    """Return one that signed itself, as OpenSSL before 3.2 made them from a request: version 1 knows no extensions."""
+    """Return a self-signed version 1 certificate, without extensions, as OpenSSL before 3.2 created from a request."""
     later = issue(name, names=())
     told = _der(0x30, later.certificate.tbs_certificate_bytes.partition(VERSION_3)[2])
     signature = _der(0x03, b"\0" + later.key.sign(told, ec.ECDSA(hashes.SHA256())))

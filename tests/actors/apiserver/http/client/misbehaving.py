@@ -89,7 +89,7 @@ def serving(context: ssl.SSLContext, behave: Behave) -> Iterator[Server]:
 
 
 class Bystanders:
-    """Descriptors that nobody but this may close."""
+    """File descriptors that the code under test must not close."""
 
     def __init__(self) -> None:
         self._all: dict[int, tuple[int, int]] = {}
@@ -210,14 +210,14 @@ def drips(peer: Peer) -> None:
 
 
 def behaves(peer: Peer) -> None:
-    """Answer whatever is asked, over one connection."""
+    """Respond to every request on one connection."""
     peer.secure()
     while peer.asked():
         peer.say(OK)
 
 
 def by_chance(seed: int) -> Behave:
-    """Return a server that breaks off, changes or repeats its answer anywhere, with each connection another way."""
+    """Return a server that randomly truncates, changes or repeats its response on each connection."""
     chance, lock = random.Random(seed), threading.Lock()
 
     def behave(peer: Peer) -> None:

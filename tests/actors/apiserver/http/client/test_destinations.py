@@ -42,7 +42,7 @@ def slice_of(address: str, kind: str, **endpoint) -> dict:
 
 
 async def with_stored(api, endpoints: dict) -> None:
-    """Have a Service with this slice, which is stored as it is, as an earlier version may have stored it."""
+    """Store a Service with this EndpointSlice without validation, as an earlier release may have."""
     await with_account(api)
     service = {"kind": "Service", "apiVersion": "v1", "metadata": {"name": "web"}}
     service["spec"] = {"ports": [{"port": 80}], "selector": {"app": "web"}}
@@ -82,7 +82,7 @@ def test_loopback_service_endpoints_are_skipped(address, kind):
 
 @pytest.mark.parametrize(("runtime", "is_reached"), [("containerd://2.1.0", True), ("simulated://1.0", False)])
 def test_simulated_pod_endpoints_are_skipped(runtime, is_reached):
-    """Nor at a Service's cluster address: in the network outside, both may be somebody else's."""
+    """The cluster IP is not used either, because both addresses may belong to other hosts."""
 
     async def scenario(api):
         await with_stored(api, slice_of("10.1.2.3", "IPv4", nodeName="w1"))

@@ -34,7 +34,7 @@ class Hook:
 
 
 async def outcome(client: WebhookClient, port: int, timeout_s: float = LIMIT_S, body: bytes = b"{}") -> str:
-    """Return what a call brings: an answer, or why there is none."""
+    """Return the response to a call, or its error."""
     try:
         return (await client.call(Hook(port), body, timeout_s)).decode("latin-1")
     except WebhookCallError as error:
@@ -103,7 +103,7 @@ def test_connection_reset_does_not_close_an_unrelated_descriptor(behave):
 @pytest.mark.timing
 @pytest.mark.parametrize("seed", range(4))
 def test_randomly_misbehaving_servers_leak_no_descriptors(seed):
-    """Many calls at once, each with an end; no descriptor too many or too few; a good server is asked as ever."""
+    """Every concurrent call ends, the number of open descriptors is unchanged, and a healthy server still works."""
 
     async def check(bad: int, good: int) -> None:
         client, bystanders = WebhookClient(lambda service: ("", 0)), m.Bystanders()
@@ -132,7 +132,7 @@ def test_randomly_misbehaving_servers_leak_no_descriptors(seed):
 
 
 def test_server_that_does_not_read_cannot_hold_the_connection():
-    """What it was sent is dropped with the call, not kept until it reads."""
+    """The unsent request data is discarded when the call ends."""
 
     is_over = threading.Event()
 

@@ -52,7 +52,7 @@ def replaced(live: dict[str, Any], config: dict[str, Any]) -> dict[str, Any]:
 
 
 def walk(steps: list) -> dict[str, Any]:
-    """Do the steps to an object that is not there, and check what must hold after each."""
+    """Apply the steps to a new object, and check the invariants after each one."""
     live = whole({"metadata": {"name": "x", "uid": UID}})
     for now, (action, manager, parts) in enumerate(steps):
         config, who = whole(parts), writer(manager, now, api_version=WIDGET[0])
@@ -88,7 +88,7 @@ def is_applied(
 
 
 def leaves_of(fields: field_set.Fields) -> field_set.Fields:
-    """Members without members below: an item or a map may stay for what is in it."""
+    """Return the leaf fields. An item or a map may remain because of the fields in it."""
     found = {}
     for element, node in fields.items():
         if not node:
@@ -122,7 +122,7 @@ def test_apply_invariants_hold_for_any_write_order(steps):
 @settings(max_examples=50, deadline=None)
 @given(STEPS, CONFIGS)
 def test_reverting_an_apply_restores_the_object(steps, parts):
-    """Nothing of an object is lost by somebody who applies something new and then nothing."""
+    """Applying new fields and then an empty configuration must restore the original object."""
     live = walk(steps)
     config = whole(parts)
     who = writer("late", 60, api_version=WIDGET[0])

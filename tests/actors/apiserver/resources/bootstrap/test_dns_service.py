@@ -15,7 +15,7 @@ SERVICES = "/api/v1/namespaces/kube-system/services"
 
 
 async def started(api: Api, config: ClusterConfig) -> None:
-    """Do what each start of an API server does."""
+    """Run the startup steps of an API server."""
     api.server.config = config
     await ensure_system_objects(api.server, api.handler, ("127.0.0.1", 6443))
     await api.server.barrier.wait_until_fresh()

@@ -32,7 +32,7 @@ def full_name(obj: dict) -> str:
 
 
 def allowed(rules: list[dict]) -> dict[str, str]:
-    """What rules allow, however they are divided: a thing -> its verbs."""
+    """Return the allowed verbs for each resource, regardless of how the rules are split."""
     found: dict[str, set[str]] = {}
     for rule in rules:
         things = [f"{url} path" for url in rule.get("nonResourceURLs") or ()]
@@ -142,7 +142,7 @@ def test_autoupdate_false_disables_reconciliation():
 
 
 def old_binding(name: str, group: str, **metadata) -> dict:
-    """As versions before this one made it."""
+    """Return a binding as an earlier release created it."""
     marks = {"labels": policy.BOOTSTRAP_LABELS, "annotations": {policy.AUTOUPDATE_ANNOTATION: "true"}} | metadata
     return {
         "kind": "ClusterRoleBinding", "apiVersion": policy.API_VERSION, "metadata": {"name": name, **marks},

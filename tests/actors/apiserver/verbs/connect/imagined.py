@@ -172,7 +172,7 @@ WEBSOCKET = {
 
 
 class KubeletStream:
-    """A stream to a kubelet, played by the test: `say` gives it items, `heard` is what was sent to it."""
+    """A fake kubelet stream. `say` adds items to it, and `heard` has the items that were sent to it."""
 
     def __init__(self) -> None:
         self._items: asyncio.Queue = asyncio.Queue()

@@ -106,7 +106,7 @@ def test_oldest_protocol_sends_a_message_only_on_failure():
 
 
 def test_the_server_hangs_up_without_waiting_for_the_client():
-    """Who reads no more than the status is woken by the end of the connection, and reads on."""
+    """A client that reads only the status is woken when the connection closes."""
 
     async def scenario(api, kubelets):
         client = Client(api)

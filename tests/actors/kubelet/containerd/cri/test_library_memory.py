@@ -1,4 +1,4 @@
-"""Which pages may be given back, by an imagined table of mappings and by this process's own."""
+"""Selection of releasable memory pages, from a fake mapping table and from this process's own."""
 
 import subprocess
 import sys

@@ -98,7 +98,7 @@ on_x86_64_linux = pytest.mark.skipif(
 
 
 def waits(pid: int) -> bool:
-    """Tell whether a process sleeps, as pause does only once it takes signals."""
+    """Return whether a process is sleeping, which pause does only after it has installed its signal handlers."""
     return bool(psutil.Process(pid).status() == psutil.STATUS_SLEEPING)
 
 

@@ -1,4 +1,4 @@
-"""Images made of folders: what a Dockerfile says becomes files and settings, and what needs a container is refused."""
+"""Image builds without a container runtime: Dockerfile instructions become files and settings."""
 
 import hashlib
 import io
@@ -26,7 +26,7 @@ from kubus.images.runtime_mounts import prepare_mounts
 from tests.actors.kubelet.containerd.built import DEBIAN, Built, changed, folder_of, refused
 
 
-def test_a_folder_without_a_dockerfile_is_an_image_of_its_files(tmp_path):
+def test_directory_without_a_dockerfile_becomes_an_image_of_its_files(tmp_path):
     folder = folder_of(tmp_path, app__run="#!/bin/sh", ignored="x")
     (folder / "app" / "run").chmod(0o4750)
     (folder / "app" / "empty").mkdir(mode=0o700)
@@ -107,7 +107,7 @@ def test_settings_are_the_base_s_with_those_of_the_dockerfile(tmp_path):
         ('SHELL ["/bin/bash", "-c"]\nCMD x', ["/bin/sh"], ["/bin/bash", "-c", "x"]),
     ],
 )
-def test_what_is_run(tmp_path, said, entrypoint, command):
+def test_entrypoint_and_command_are_recorded(tmp_path, said, entrypoint, command):
     settings = Built(folder_of(tmp_path, f"FROM debian\n{said}\n"), DEBIAN).settings
     assert (settings["Entrypoint"], settings.get("Cmd")) == (entrypoint, command)
 
@@ -174,7 +174,7 @@ def test_folders_that_the_base_has_stay_as_they_are(tmp_path):
     ]
 
 
-def test_parents_are_like_those_of_the_folder(tmp_path):
+def test_parent_directories_match_the_build_context(tmp_path):
     folder = folder_of(tmp_path, "FROM debian\nCOPY --parents --chown=1 tmp/own/a tmp/own/b /\n", tmp__own__a="1")
     (folder / "tmp" / "own" / "b").symlink_to("a")
     (folder / "tmp" / "own").chmod(0o700)
@@ -184,7 +184,7 @@ def test_parents_are_like_those_of_the_folder(tmp_path):
     ]
 
 
-def test_what_a_layer_of_the_base_says_is_gone_is_not_there(tmp_path):
+def test_whiteouts_of_the_base_image_are_applied(tmp_path):
     files = FileTree()
     for names in (
         ["a/old", "a/deep/old", "b/old", "bin"],
@@ -196,7 +196,7 @@ def test_what_a_layer_of_the_base_says_is_gone_is_not_there(tmp_path):
     assert [name for name in (*there, "a/old", "a/deep", "b/old") if files.has(name)] == there
 
 
-def test_what_is_ignored_is_not_there(tmp_path):
+def test_ignored_files_are_not_copied(tmp_path):
     files = {
         ".dockerignore": "**/*.log\nsecret\n!sub/keep.log\n",
         "b.log": "",
@@ -269,7 +269,7 @@ def test_what_is_ignored_is_not_there(tmp_path):
         ("FROM scratch\nENV A=${B:?is needed}", "Dockerfile:2: "),
     ],
 )
-def test_what_cannot_be_done_is_told_with_its_line(tmp_path, dockerfile, said):
+def test_unsupported_instruction_is_reported_with_its_line(tmp_path, dockerfile, said):
     folder = folder_of(tmp_path, dockerfile, a="1", b="2")
     (folder / "out").symlink_to("/etc/passwd")
     (folder / "up").symlink_to("/")
@@ -318,7 +318,7 @@ def test_stages_take_files_of_each_other_and_of_images(tmp_path):
     ]
 
 
-def test_a_stage_goes_on_from_another_one(tmp_path):
+def test_stage_builds_on_an_earlier_stage(tmp_path):
     folder = folder_of(tmp_path, STAGES, a="1", sub__b="2")
     built = Built(folder, DEBIAN, target="build", WHO="Ada")
     assert built.settings["Env"] == ["PATH=/bin", "HOME=/root", "A=1", "WHO=Ada"]
@@ -352,7 +352,7 @@ B
 """
 
 
-def test_what_is_run_and_over_what(tmp_path):
+def test_run_gets_its_command_and_base_layers(tmp_path):
     ran = Built(folder_of(tmp_path, RUNS, a="1"), DEBIAN, changes=changed(), WHO="Ada", http_proxy="p").ran
     assert [layers for layers, _ in ran] == [1, 3, 4, 5, 6]
     shell = ("/bin/bash", "-ec")
@@ -372,7 +372,7 @@ def test_what_is_run_and_over_what(tmp_path):
     assert first.line == 'Dockerfile:5: RUN make "$WHO"'
 
 
-def test_what_a_run_changes_is_a_layer_without_mount_points(tmp_path):
+def test_changes_of_run_become_a_layer_without_mount_points(tmp_path):
     folders = [(name, tarfile.DIRTYPE, 0) for name in ("cache", "cache/a", "cache/a/b", "etc", "proc")]
     files = [(name, tarfile.REGTYPE, size) for name, size in (("etc/.wh.group", 0), ("etc/hosts", 0), ("srv", 3))]
     dockerfile = "FROM debian\nRUN true\nFROM scratch\nCOPY --from=0 /srv /etc/grou? /x/"
@@ -385,7 +385,7 @@ def test_what_a_run_changes_is_a_layer_without_mount_points(tmp_path):
     assert built.config["history"][-1]["created_by"] == "RUN /bin/sh -c true" and len(built.layers) == 2
 
 
-def test_a_container_of_a_run_is_one_of_the_node_s_with_its_network():
+def test_run_container_uses_the_network_of_the_node():
     template = {
         "ociVersion": "1.0.2",
         "process": {"noNewPrivileges": True, "rlimits": [{}], "capabilities": {"bounding": ["CAP_CHOWN"]}},
@@ -449,7 +449,7 @@ def test_layers_that_were_not_used_for_longest_go(tmp_path, monkeypatch):
     assert {path.name[0] for path in (tmp_path / "kept").iterdir()} == {"a", "c"}
 
 
-def test_what_a_run_has_mounted(tmp_path):
+def test_run_gets_its_mounts(tmp_path):
     dockerfile = """
         FROM debian AS tools
         FROM debian
@@ -482,7 +482,7 @@ def test_a_mounted_cache_is_the_same_for_all_or_one_s_own(tmp_path):
         assert one["source"] == other["source"] == first["source"]
 
 
-def test_memory_is_mounted_as_large_as_it_shall_be(tmp_path):
+def test_tmpfs_mount_has_the_requested_size(tmp_path):
     with prepare_mounts([parse_mount("type=tmpfs,dst=/t,size=2mb")], tmp_path, tmp_path) as (memory,):
         assert (memory["destination"], memory["type"]) == ("/t", "tmpfs")
         assert memory["options"] == ["nosuid", "rw", "size=2097152"]

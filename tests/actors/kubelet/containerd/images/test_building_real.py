@@ -1,4 +1,4 @@
-"""`kubus image build`: a container runs what the folder holds, over an image that only the node has."""
+"""`kubus image build` on a real node, with a base image that only the node has."""
 
 import asyncio
 import base64
@@ -32,7 +32,7 @@ spec: {restartPolicy: Never, containers: [{name: c, image: "second:1", imagePull
 """
 
 
-def test_a_pod_runs_an_image_made_of_a_folder(real_cluster: Cluster, tmp_path):
+def test_pod_runs_an_image_built_from_a_directory(real_cluster: Cluster, tmp_path):
     (tmp_path / "Dockerfile").write_text(
         "FROM kubus.local/toolbox\nWORKDIR /app\nCOPY --chmod=755 --chown=nobody:nogroup hello .\nENV WHO=nobody\n"
         "RUN mv hello run && echo $(pwd) $WHO > /to && echo moved\n"

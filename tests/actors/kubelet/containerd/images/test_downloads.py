@@ -72,7 +72,7 @@ def test_downloaded_archive_is_extracted_only_with_unpack(tmp_path, address):
         (f"--checksum=sha256:{'0' * 64} {{}}/a%20b /", f"digest mismatch {DIGEST}: sha256:000"),
     ],
 )
-def test_what_cannot_be_added(tmp_path, address, said, why):
+def test_invalid_add_sources_are_rejected(tmp_path, address, said, why):
     with pytest.raises(BuildError, match=f"Dockerfile:2: .*{why}"):
         Built(folder_of(tmp_path, f"FROM scratch\nADD {said.format(address)}\n"))
 

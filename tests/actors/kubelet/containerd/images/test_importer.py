@@ -1,4 +1,4 @@
-"""The node's own images: an archive that is there is imported as it is, and built again when containerd refuses it."""
+"""Existing archives of the built-in images are imported, and rebuilt if containerd rejects them."""
 
 import asyncio
 from contextlib import nullcontext

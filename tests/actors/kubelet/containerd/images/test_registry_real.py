@@ -38,7 +38,7 @@ def an_image() -> bytes:
     )
 
 
-def test_tags_digests_and_what_is_missing(program: str, node: Node, tmp_path: Path):  # noqa: F811
+def test_pull_by_tag_or_digest_and_missing_images(program: str, node: Node, tmp_path: Path):  # noqa: F811
     async def scenario(port: int, digest: str) -> None:
         async with node.driver() as driver:
             by_tag = await driver.pull_image(f"127.0.0.1:{port}/team/hello:1")

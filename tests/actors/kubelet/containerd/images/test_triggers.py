@@ -1,4 +1,4 @@
-"""ONBUILD: what an image has done in the builds that begin with it."""
+"""ONBUILD triggers run in builds that use the image as their base."""
 
 import pytest
 
@@ -19,7 +19,7 @@ a /srv/
 """
 
 
-def test_what_is_kept_is_done_right_after_from_and_once(tmp_path):
+def test_triggers_run_once_directly_after_from(tmp_path):
     folder = folder_of(tmp_path, STAGES, a="1", b="2")
     base = Built(folder, DEBIAN, target="base")
     assert base.settings["OnBuild"] == ["COPY --chown=web a /srv/", "ENV B=$A", 'RUN ["make"]']

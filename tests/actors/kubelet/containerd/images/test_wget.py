@@ -44,7 +44,7 @@ class Slow(BaseHTTPRequestHandler):
             time.sleep(0.25 if self.path == "/slow" else 0)
 
     def log_message(self, *_: object) -> None:
-        """Say nothing."""
+        """Suppress the request log."""
 
 
 @pytest.fixture(scope="module")

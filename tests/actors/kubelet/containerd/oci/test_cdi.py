@@ -1,4 +1,4 @@
-"""What devices bring into a container, by the files that their drivers write."""
+"""The container edits that CDI files specify for devices."""
 
 import json
 from pathlib import Path

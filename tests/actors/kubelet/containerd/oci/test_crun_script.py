@@ -1,4 +1,4 @@
-"""The script that runs crun, with a program in crun's place that shows what it was given."""
+"""The crun wrapper script, with a fake crun that prints its input."""
 
 import json
 import stat
@@ -16,7 +16,7 @@ TRICKY = 'FOO=a,"HOME=/trick","cwd":"/","env":["'  # what a user may write, in J
 
 
 class World:
-    """A containerd's folder with one bundle, and a program that prints its words and what it is to run."""
+    """A containerd directory with one bundle, and a fake crun that prints its arguments and the OCI spec."""
 
     def __init__(self, folder: Path, wants: Workarounds):
         self.places = containerd_paths(folder / "the data", "w1")

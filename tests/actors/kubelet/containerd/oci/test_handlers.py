@@ -1,4 +1,4 @@
-"""Which OCI runtime starts containers, on imagined machines."""
+"""Selection of the OCI runtime, on fake machines."""
 
 import os
 import tomllib
