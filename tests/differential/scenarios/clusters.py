@@ -56,7 +56,7 @@ REFERENCE_FLAGS = {
         "--node-monitor-period=1s",
         "--node-monitor-grace-period=24h",
         "--node-startup-grace-period=24h",
-        "--pvclaimbinder-sync-period=1s",  # only this sync offers a new volume to waiting claims
+        "--pvclaimbinder-sync-period=2s",  # only this sync offers a new volume to waiting claims
         "--concurrent-daemonset-syncs=8",
         "--allocate-node-cidrs",
         "--cluster-cidr=10.244.0.0/16",

@@ -116,10 +116,10 @@ class _Storage:
         steps = [[create(volume)], self.add_claim(accessModes=[ONCE])]
         return [step for each in self.rng.sample(steps, 2) for step in each]
 
-    def add_pod(self) -> list[Step]:
+    def add_pod(self, most_claims: int = 2) -> list[Step]:
         rng, name = self.rng, f"p{len(self.pods)}"
         self.pods.append(name)
-        names = some(rng, list(self.claims)[-3:] or ["c0"], 2, 1)
+        names = some(rng, list(self.claims)[-3:] or ["c0"], most_claims, 1)
         volumes = [{"name": claim, "persistentVolumeClaim": {"claimName": claim}} for claim in names]
         # While a Pod waits for a provisioner, its condition shows whether it won the race with its ephemeral claim.
         if self.is_delayed and self.provisioner == NO_PROVISIONER and rng.random() < 0.2:
@@ -223,11 +223,12 @@ def provisioned_volumes(rng: Random) -> list[Step]:
     ):
         steps += add()
     changes = (storage.provision, storage.add_capacity, storage.end_pod, storage.delete_claim, storage.expand_claim)
-    for _ in range(rng.randint(2, 3)):
-        steps += [*storage.add_claim(), *storage.add_pod()]
-        for change in rng.choices(changes, (6, 2, 1, 1, 1), k=rng.randint(1, 3)):
+    for _ in range(2):
+        steps += [*storage.add_claim(), *storage.add_pod(most_claims=1)]
+        for change in rng.choices(changes, (6, 2, 1, 1, 1), k=rng.randint(1, 2)):
             steps += change()
-    return steps
+    # Kubernetes notices a failed claim only after the Pod's earlier claims are bound, so a Pod with two comes last.
+    return [*steps, *storage.add_claim(), *storage.add_pod()]
 
 
 GENERATORS = {

@@ -99,7 +99,8 @@ def directory_to_remove(volume: Object) -> Path:
     """Return the directory of a volume that a user created. Raises ValueError unless it is below /tmp, as upstream."""
     source = volume["spec"].get("hostPath")
     if source is None:
-        raise ValueError("no volume plugin matched: only hostPath volumes can be deleted")
+        name = volume["metadata"]["name"]
+        raise ValueError(f'error getting deleter volume plugin for volume "{name}": no volume plugin matched')
     path = Path(source["path"])
     if DELETABLE_HOST_PATH_ROOT in path.parents and ".." not in path.parts:
         return path
