@@ -106,14 +106,18 @@ class _PodPlanner:
     def plan(self) -> tuple[list[Action], list[Delete]]:
         """Return the actions that create missing and delete surplus Pods, and the deletions of outdated Pods."""
         steps: list[Action] = []
+        if not self._in_order:
+            # Groups of 1, 2, 4 and so on. A rejection, for example by a quota, keeps later groups from being tried.
+            slots = list(self._slots.items())
+            for size in (2**power for power in range(len(slots).bit_length())):
+                group = slots[size - 1 : 2 * size - 1]
+                steps += _group_into_batches([step for slot in group for step in self._ensure_pod(*slot)])
+            return steps + _group_into_batches(self._scale_down()), self._delete_outdated_pods()
         for ordinal, pod in self._slots.items():
             steps += self._ensure_pod(ordinal, pod)
-            if self._in_order and not self._is_healthy(pod):
+            if not self._is_healthy(pod):
                 return steps, []
-        steps += self._scale_down()
-        if self._in_order:
-            return steps, [] if self._leaving else self._delete_outdated_pods()
-        return _group_into_batches(steps), self._delete_outdated_pods()
+        return steps + self._scale_down(), [] if self._leaving else self._delete_outdated_pods()
 
     def _is_healthy(self, pod: Pod | None) -> bool:
         return pod is not None and not is_terminal(pod) and is_running_and_available(self._set, pod, self._now)
@@ -215,11 +219,10 @@ class _PodPlanner:
 
 
 def _group_into_batches(steps: list[Action]) -> list[Action]:
-    """Group the steps into concurrent batches, creating PersistentVolumeClaims before the Pods that need them."""
+    """Group the steps into concurrent batches, writing PersistentVolumeClaims before their Pods."""
     first: list[Create | Delete | Patch] = []
     rest: list[Create | Delete | Patch] = []
     for step in steps:
         if isinstance(step, Create | Delete | Patch):
-            is_claim = isinstance(step, Create) and step.resource == claims.CLAIMS
-            (first if is_claim else rest).append(step)
-    return [Batch(tuple(writes), slow_start=True, tolerant=True) for writes in (first, rest) if writes]
+            (first if step.resource == claims.CLAIMS else rest).append(step)
+    return [Batch(tuple(writes)) for writes in (first, rest) if writes]
