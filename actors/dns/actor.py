@@ -62,8 +62,7 @@ class UpstreamServerProvider:
         found = self._configured or tuple(
             Address(each, NAME_SERVER_PORT) for each in node.servers if node != NO_LOOKUPS
         )
-        searches = tuple(labels for each in node.searches if (labels := _split_domain_labels(each)))
-        return UpstreamServers(tuple(each for each in found if each.host not in self._own), self._stubs, searches)
+        return UpstreamServers(tuple(each for each in found if each.host not in self._own), self._stubs)
 
 
 def _split_domain_labels(domain: str) -> tuple[str, ...]:
@@ -82,7 +81,6 @@ METRIC_HELP = {
     "dns_questions": "DNS queries received over UDP and TCP.",
     "dns_unheard_questions": "DNS queries dropped because too many were pending.",
     "dns_forwarded_questions": "DNS queries sent to upstream servers.",
-    "dns_spared_questions": "Upstream queries skipped because a parent name in the search domain does not exist.",
 }
 
 
@@ -150,7 +148,6 @@ class DnsActor(Actor):
             "dns_questions": sum(self._query_counts().values()),
             "dns_unheard_questions": sum(server.unheard for server in self._udp),
             "dns_forwarded_questions": self._forwarder.sent,
-            "dns_spared_questions": self._forwarder.spared,
         }
 
     def _create_informer(self, api: ApiClient, resource: str, transform: Transform) -> Informer:

@@ -3,10 +3,9 @@
 Identical concurrent queries share one upstream query, which also breaks forwarding loops. Responses are cached for
 their TTL.
 
-Pods try www.example.org under each search domain first. For a search domain of the node, the forwarder checks once
-whether `org.DOMAIN` exists. If not, no name below it exists either (RFC 8020), and those queries are skipped. Some
-servers wrongly return NXDOMAIN for empty non-terminals, so this applies only to top-level domains that have been seen
-in successfully resolved external names.
+A negative response is used only for the name that was queried. NXDOMAIN for a parent does not prove that a name is
+missing, despite RFC 8020: the parent may be a dangling CNAME, the name may be in a stub domain, and some servers return
+NXDOMAIN for empty non-terminals.
 """
 
 import asyncio
@@ -18,7 +17,7 @@ from kubus.actors.dns import upstream_response, wire
 from kubus.actors.dns.records import Labels
 from kubus.actors.dns.upstream import NoReplyError
 from kubus.actors.dns.upstream_response import Reply
-from kubus.actors.dns.wire import NXDOMAIN, Query
+from kubus.actors.dns.wire import Query
 from kubus.api.addresses import Address
 from kubus.runtime.fair_share import FairShare
 
@@ -26,7 +25,6 @@ MAX_CACHED_RESPONSES = 10_000  # cached responses; the oldest is evicted first
 MAX_IN_FLIGHT = 1_000  # concurrent upstream queries, one socket each; then the client with the most queries is refused
 PER_SERVER_TIMEOUT_S = 2.0  # timeout per server; the slowest names take this long to resolve
 TOTAL_QUERY_TIMEOUT_S = 4.5  # timeout across all servers; clients give up after 5 s
-MAX_KNOWN_TLDS = 2_000  # remembered top-level domains; about 1,500 exist
 ATTEMPTS_PER_SERVER = 2  # attempts per server, because a query may be lost
 UNRESPONSIVE_PENALTY_S = 10.0  # how long an unresponsive server is tried last
 
@@ -36,13 +34,10 @@ UpstreamQueryFunction = Callable[
 
 
 class UpstreamServers(NamedTuple):
-    """The upstream servers: `stubs` by stub domain and `others` by default. `searches` are the node's search
-    domains.
-    """
+    """The upstream servers: `stubs` by stub domain and `others` by default."""
 
     others: Sequence[Address] = ()
     stubs: Mapping[Labels, Sequence[Address]] = {}
-    searches: Sequence[Labels] = ()
 
     def servers_for_name(self, name: Labels) -> Sequence[Address]:
         """Return the servers for a name, by the longest matching stub domain."""
@@ -72,8 +67,7 @@ class Forwarder:
         self._asked: dict[_QueryKey, asyncio.Task[Reply]] = {}
         self._slots: FairShare[asyncio.Task[Reply]] = FairShare(MAX_IN_FLIGHT)
         self._unresponsive_at: dict[Address, float] = {}
-        self._known_tlds: set[str] = set()  # top-level domains of resolved names outside the search domains
-        self.sent = self.spared = 0
+        self.sent = 0
 
     def __len__(self) -> int:
         return len(self._cache)
@@ -92,18 +86,6 @@ class Forwarder:
 
     async def resolve(self, name: Labels, query: Query, client: str = "") -> tuple[Reply, int]:
         """Return the response for a name and its age in seconds. It is an error response if no server replies."""
-        if found := self.get_cached_reply(name, query):
-            return found
-        above = _ancestor_under_search_domain(name, self._servers().searches)
-        if above and above[0] in self._known_tlds:
-            reply, age_s = await self._lookup(above, query._replace(kind=wire.A), client)
-            if reply.rcode == NXDOMAIN and reply.soa:
-                self.spared += 1
-                return reply.as_subtree_nxdomain(), age_s
-        return await self._lookup(name, query, client)
-
-    async def _lookup(self, name: Labels, query: Query, client: str) -> tuple[Reply, int]:
-        """Return a cached or fetched response. Identical queries share one upstream query."""
         if found := self.get_cached_reply(name, query):
             return found
         asked = _query_key(name, query)
@@ -132,14 +114,10 @@ class Forwarder:
         return task
 
     async def _fetch(self, name: Labels, asked: _QueryKey) -> Reply:
-        known = self._servers()
-        servers = known.servers_for_name(name)
+        servers = self._servers().servers_for_name(name)
         if not servers:
             return upstream_response.REFUSED_REPLY
         reply = await self._query_servers_in_order(servers, asked)
-        is_beyond = reply.rcode == wire.NOERROR and len(name) > 1 and not _is_in_search_domain(name, known.searches)
-        if is_beyond and len(self._known_tlds) < MAX_KNOWN_TLDS:
-            self._known_tlds.add(name[-1])
         if reply.lifetime_s:
             while len(self._cache) >= MAX_CACHED_RESPONSES:
                 del self._cache[next(iter(self._cache))]
@@ -176,16 +154,3 @@ def _query_key(name: Labels, query: Query) -> _QueryKey:
     return _QueryKey(
         wire.encode_question(name, query.kind), query.wants_dnssec, bool(query.flags & wire.CHECKING_DISABLED)
     )
-
-
-def _is_in_search_domain(name: Labels, searches: Sequence[Labels]) -> bool:
-    return any(name[-len(search) :] == search for search in searches)
-
-
-def _ancestor_under_search_domain(name: Labels, searches: Sequence[Labels]) -> Labels:
-    """Return the ancestor of a name that is directly below a search domain, or () if there is none."""
-    for search in searches:
-        start = len(name) - len(search) - 1
-        if start > 0 and name[start + 1 :] == search:
-            return name[start:]
-    return ()

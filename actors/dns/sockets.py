@@ -23,6 +23,8 @@ MAX_PENDING_UDP_QUERIES = (
     2_000  # pending UDP queries; then the oldest query of the client with the most queries is dropped
 )
 MAX_CONNECTIONS = 256  # then the client with the most connections loses the one that has been idle longest
+MAX_QUERIES_PER_CONNECTION = 128  # pending queries; then the connection is not read until one is answered
+MAX_PENDING_TCP_QUERIES = 2_000  # then the client with the most queries loses the connection of its oldest one
 TCP_IDLE_TIMEOUT_S = 10.0  # idle timeout of a TCP connection (RFC 7766)
 BACKLOG = 128
 
@@ -95,9 +97,12 @@ class UdpServer:
 
 
 class TcpServer:
+    """Answers the queries of a connection concurrently, and sends each response when it is ready (RFC 7766)."""
+
     def __init__(self, own: socket.socket, questions: QueryHandler) -> None:
         self._socket, self._questions = own, questions
         self._connections = ConnectionLimit(MAX_CONNECTIONS)
+        self._pending: FairShare[tuple[asyncio.Task[None], asyncio.StreamWriter]] = FairShare(MAX_PENDING_TCP_QUERIES)
         self._server: asyncio.Server | None = None
         self.questions = 0
 
@@ -112,21 +117,45 @@ class TcpServer:
         with self._connections.track_connection(writer):
             try:
                 await self._answer_queries(reader, writer)
-            except (OSError, TimeoutError, asyncio.IncompleteReadError):
+            except* (OSError, TimeoutError):
                 writer.transport.abort()
 
     async def _answer_queries(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        client = peer_ip(writer)
-        while True:
-            async with asyncio.timeout(TCP_IDLE_TIMEOUT_S):
-                message = await reader.readexactly(int.from_bytes(await reader.readexactly(2), "big"))
-            self.questions += 1
-            self._connections.touch(writer)
-            answer = await self._questions.answer(message, by_tcp=True, client=client)
-            if answer is None:
-                return
-            async with asyncio.timeout(TCP_IDLE_TIMEOUT_S):
-                await send(
-                    writer, (len(answer) + MESSAGE_ID_BYTES).to_bytes(2, "big") + message[:MESSAGE_ID_BYTES] + answer
-                )
-            await asyncio.sleep(0)  # pipelined queries are already buffered, so nothing above yields to other clients
+        """Answer queries until the client stops sending, and then wait for the remaining responses."""
+        if writer.is_closing():
+            return
+        writer.transport.set_write_buffer_limits(0)  # so that a query is pending until the kernel has its response
+        client, slots, sending = peer_ip(writer), asyncio.Semaphore(MAX_QUERIES_PER_CONNECTION), asyncio.Lock()
+        async with asyncio.TaskGroup() as queries:
+            while (message := await _read_message(reader)) is not None and not writer.is_closing():
+                self.questions += 1
+                self._connections.touch(writer)
+                await slots.acquire()
+                task = queries.create_task(self._answer(message, client, writer, sending), name="DNS query")
+                task.add_done_callback(lambda _: slots.release())
+                self._track_query(client, task, writer)
+                await asyncio.sleep(0)  # pipelined queries are already buffered, so nothing above yields
+
+    def _track_query(self, client: str, task: asyncio.Task[None], writer: asyncio.StreamWriter) -> None:
+        task.add_done_callback(lambda _: self._pending.discard((task, writer)))
+        if (evicted := self._pending.add(client, (task, writer))) is not None:
+            evicted_task, its_writer = evicted
+            evicted_task.cancel()
+            its_writer.transport.abort()  # a TCP client does not repeat a query on an open connection
+
+    async def _answer(self, message: bytes, client: str, writer: asyncio.StreamWriter, sending: asyncio.Lock) -> None:
+        answer = await self._questions.answer(message, by_tcp=True, client=client)
+        if answer is None:
+            raise ConnectionAbortedError("the client sent a message that is not a DNS query")
+        response = message[:MESSAGE_ID_BYTES] + answer
+        async with sending, asyncio.timeout(TCP_IDLE_TIMEOUT_S):
+            await send(writer, len(response).to_bytes(2, "big") + response)
+
+
+async def _read_message(reader: asyncio.StreamReader) -> bytes | None:
+    """Return the next message of a TCP connection, or None at its end. Raises TimeoutError if it is idle."""
+    try:
+        async with asyncio.timeout(TCP_IDLE_TIMEOUT_S):
+            return await reader.readexactly(int.from_bytes(await reader.readexactly(2), "big"))
+    except asyncio.IncompleteReadError:
+        return None

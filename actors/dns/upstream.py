@@ -51,6 +51,9 @@ async def _query_over_udp(server: Address, request: bytes, question: bytes) -> R
         while True:
             message = await loop.sock_recv(own, _MAX_MESSAGE_BYTES)
             if message[: wire.MESSAGE_ID_BYTES] == request[: wire.MESSAGE_ID_BYTES]:
+                flags = int.from_bytes(message[wire.MESSAGE_ID_BYTES : wire.MESSAGE_ID_BYTES + 2], "big")
+                if flags & wire.RESPONSE and flags & wire.TRUNCATED:
+                    return Reply(flags, (0, 0, 0))  # not parsed, because it may end anywhere (RFC 2181, 9)
                 try:
                     return parse_reply(message, question)
                 except MalformedReplyError:

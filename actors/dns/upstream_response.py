@@ -27,7 +27,6 @@ SERVFAIL_CACHE_TTL_S = 1  # cache time of a server failure, to avoid a retry sto
 _FLAGS_AND_COUNTS_STRUCT = struct.Struct("!HHHHH")
 _RECORD_HEADER_STRUCT = struct.Struct("!HHIH")
 _COMPRESSION_POINTER_FLAG = 0xC0
-_MAX_COMPRESSION_POINTERS = 16  # compression pointers per name; more indicate a loop
 
 
 class MalformedReplyError(ValueError):
@@ -38,7 +37,7 @@ class Reply(NamedTuple):
     """A parsed upstream response.
 
     `records` holds the bytes after the question. `times_at` and `answers_end` are the offsets of TTLs and of answer
-    ends in it. `soa` is the SOA record of a negative response.
+    ends in it.
     """
 
     flags: int
@@ -47,7 +46,6 @@ class Reply(NamedTuple):
     times_at: tuple[int, ...] = ()
     answers_end: tuple[int, ...] = ()
     lifetime_s: int = 0
-    soa: bytes = b""
 
     @property
     def rcode(self) -> int:
@@ -74,10 +72,6 @@ class Reply(NamedTuple):
             left = max(int.from_bytes(aged[place : place + 4], "big") - age_s, 0)
             aged[place : place + 4] = left.to_bytes(4, "big")
         return bytes(aged)
-
-    def as_subtree_nxdomain(self) -> "Reply":
-        """Return this NXDOMAIN response in a form that applies to every name below the queried one (RFC 8020)."""
-        return Reply(self.flags, (0, 1, 0), self.soa, (_end_of_name(self.soa, 0) + 4,), (), self.lifetime_s, self.soa)
 
 
 SERVFAIL_REPLY = Reply(wire.SERVFAIL, (0, 0, 0), lifetime_s=SERVFAIL_CACHE_TTL_S)
@@ -117,29 +111,28 @@ class _RecordParser:
             self._read_next_record()
             ends.append(self._position - self._start)
         answer_s = self._least_s
-        soa, denial_s = b"", 0
+        has_soa, denial_s = False, 0
         for _ in range(authorities):
-            start, kind, ttl_s = self._read_next_record()
+            kind, ttl_s = self._read_next_record()
             if kind == SOA:
                 minimum_s = int.from_bytes(self._message[self._position - 4 : self._position], "big")
-                soa, denial_s = self._expand_soa(start), min(ttl_s, minimum_s, MAX_NEGATIVE_CACHE_TTL_S)
+                has_soa, denial_s = True, min(ttl_s, minimum_s, MAX_NEGATIVE_CACHE_TTL_S)
         end, kept = self._position, 0
         for _ in range(additional):
-            _, kind, _ = self._read_next_record()
+            kind, _ = self._read_next_record()
             if kind == OPT:  # OPT is hop-by-hop, so drop it and what follows
                 self._times_at.pop()
                 break
             end, kept = self._position, kept + 1
-        lifetime_s = min(answer_s, denial_s) if soa or not answers else self._least_s
+        lifetime_s = min(answer_s, denial_s) if has_soa or not answers else self._least_s
         if flags & RCODE not in (NOERROR, NXDOMAIN):
             lifetime_s = SERVFAIL_CACHE_TTL_S
         records = self._message[self._start : end]
-        return Reply(flags, (answers, authorities, kept), records, tuple(self._times_at), tuple(ends), lifetime_s, soa)
+        return Reply(flags, (answers, authorities, kept), records, tuple(self._times_at), tuple(ends), lifetime_s)
 
-    def _read_next_record(self) -> tuple[int, int, int]:
-        """Advance past the next record and return its offset, type and TTL."""
-        start = self._position
-        place = _end_of_name(self._message, start)
+    def _read_next_record(self) -> tuple[int, int]:
+        """Advance past the next record and return its type and TTL."""
+        place = _end_of_name(self._message, self._position)
         kind, _, ttl_s, length = _RECORD_HEADER_STRUCT.unpack_from(self._message, place)
         self._position = place + _RECORD_HEADER_STRUCT.size + length
         if self._position > len(self._message):
@@ -147,18 +140,7 @@ class _RecordParser:
         self._times_at.append(place + 4 - self._start)
         if kind != OPT:
             self._least_s = min(self._least_s, ttl_s)
-        return start, kind, ttl_s
-
-    def _expand_soa(self, start: int) -> bytes:
-        """Return an SOA record with its names decompressed."""
-        place = _end_of_name(self._message, start)
-        data = place + _RECORD_HEADER_STRUCT.size
-        middle = _end_of_name(self._message, data)
-        times = _end_of_name(self._message, middle)
-        names = _expand_name(self._message, data) + _expand_name(self._message, middle)
-        written = names + self._message[times : self._position]
-        fixed = self._message[place : place + _RECORD_HEADER_STRUCT.size - 2]
-        return _expand_name(self._message, start) + fixed + len(written).to_bytes(2, "big") + written
+        return kind, ttl_s
 
 
 def _end_of_name(message: bytes, position: int) -> int:
@@ -167,17 +149,3 @@ def _end_of_name(message: bytes, position: int) -> int:
             return position + 2
         position += 1 + length
     return position + 1
-
-
-def _expand_name(message: bytes, position: int) -> bytes:
-    written, pointers = b"", 0
-    while length := message[position]:
-        if length >= _COMPRESSION_POINTER_FLAG:
-            position = int.from_bytes(message[position : position + 2], "big") & 0x3FFF
-            pointers += 1
-        else:
-            written += message[position : position + 1 + length]
-            position += 1 + length
-        if pointers > _MAX_COMPRESSION_POINTERS or len(written) > wire.MAX_NAME_BYTES:
-            raise MalformedReplyError("DNS name is too long or has a compression loop")
-    return written + b"\0"

@@ -105,7 +105,7 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
     need_real()
     resolver = tmp_path_factory.mktemp("node") / "resolv.conf"
     resolver.parent.chmod(0o755)  # the name service is not root
-    resolver.write_text(f"nameserver {NODE_ADDRESS}\nsearch corp.test lan.test\n")
+    resolver.write_text(f"nameserver {NODE_ADDRESS}\nsearch corp.test. lan.test .\n")
     config = Path("configs/single.yaml").read_text().replace(
         "    runtime: containerd", f"    runtime: containerd\n    kubelet: {{resolvConf: {resolver}}}"
     )  # fmt: skip
@@ -172,14 +172,13 @@ def test_change_is_visible_in_the_next_dns_response(cluster):
     assert max(map(looks.count, looks)) <= 2, "at the second look at the latest, which follows at once"
 
 
-def test_external_name_takes_one_upstream_query(cluster, upstream):
+def test_external_name_is_forwarded_under_each_search_domain_and_cached(cluster, upstream):
     assert lookup(cluster, "www.example.org", "-type=a") == ["198.51.100.7"]
-    assert in_pod(cluster, "nslookup", "-type=a", "many.example.org", status=None)
-    assert {"org.corp.test. A udp", "org.lan.test. A udp"} <= set(upstream.asked())
-    assert in_pod(cluster, "nslookup", "-type=a", "another.example.org", status=None)
-    assert upstream.asked() == ["another.example.org. A udp"]
-    lookup(cluster, "www.example.org", "-type=a")
-    assert upstream.asked() == [], "it is known by now"
+    assert upstream.asked() == [f"www.example.org.{search} A udp" for search in ("corp.test.", "lan.test.", "")]
+    assert lookup(cluster, "www.example.org", "-type=a") == ["198.51.100.7"]
+    assert upstream.asked() == []
+    in_pod(cluster, "nslookup", "-type=a", "many.example.org.", status=None)
+    assert upstream.asked() == ["many.example.org. A udp", "many.example.org. A tcp"]
 
 
 def test_search_domains_of_the_node_work(cluster, upstream):

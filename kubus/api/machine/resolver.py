@@ -53,8 +53,12 @@ def _is_loopback(server: str) -> bool:
 
 
 def resolv_conf(text: str) -> Dns:
-    """Parse the text of a resolv.conf file."""
-    servers, searches, options = [], [], []
+    """Parse the text of a resolv.conf file as the upstream kubelet does.
+
+    The last `search` line applies, without the root domain and trailing dots. Options accumulate, and the last value of
+    each applies.
+    """
+    servers, searches, options = [], [], dict[str, str]()
     for line in text.splitlines():
         words = line.split()
         if not words or words[0].startswith(("#", ";")):
@@ -62,10 +66,10 @@ def resolv_conf(text: str) -> Dns:
         if words[0] == "nameserver" and len(words) > 1:
             servers.append(words[1])
         elif words[0] == "search":
-            searches = words[1:]
+            searches = [domain.removesuffix(".") for domain in words[1:] if domain != "."]
         elif words[0] == "options":
-            options = words[1:]
-    return Dns(tuple(servers), tuple(searches), tuple(options))
+            options |= {option.partition(":")[0]: option for option in words[1:]}
+    return Dns(tuple(servers), tuple(searches), tuple(options.values()))
 
 
 def _read_resolv_conf(path: Path) -> Dns:

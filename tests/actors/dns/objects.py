@@ -78,4 +78,4 @@ def some_answers() -> ClusterCache:
     return ClusterCache(some_records())
 
 
-SERVERS = UpstreamServers((Address("10.0.0.1", 53),), searches=(("corp", "test"),))
+SERVERS = UpstreamServers((Address("10.0.0.1", 53),))

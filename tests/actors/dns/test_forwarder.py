@@ -22,7 +22,6 @@ from kubus.api.config import DnsConfig
 from kubus.api.machine.resolver import NO_LOOKUPS, Dns
 
 FIRST, SECOND, STUB = Address("10.0.0.1", 53), Address("10.0.0.2", 53), Address("10.0.0.3", 5353)
-SEARCHES = (("corp", "test"), ("lan",))
 
 
 def made(name: str, kind: str = "A", ttl_s: int = 300, found: tuple = ("192.0.2.7",), rcode: str = "NOERROR") -> bytes:
@@ -43,7 +42,7 @@ class World:
         self.now_s = 1000.0
         self.answers = {name.replace("_", "."): answer for name, answer in answers.items()}
         self.asked: list[tuple[str, Address]] = []
-        self.servers = UpstreamServers((FIRST, SECOND), {("stub", "test"): (STUB,)}, SEARCHES)
+        self.servers = UpstreamServers((FIRST, SECOND), {("stub", "test"): (STUB,)})
         self.forwarder = Forwarder(lambda: self.servers, self.ask, lambda: self.now_s)
 
     async def ask(self, server: Address, asked: bytes, dnssec: bool, unchecked: bool, within_s: float) -> Reply:
@@ -107,31 +106,13 @@ async def test_identical_queries_share_one_upstream_query():
 
 
 @scenario
-async def test_search_domains_without_such_an_ending_are_asked_once():
-    world = World(www_example_org=made("www.example.org."), db_corp_test=made("db.corp.test."))
-    for name, expected in (
-        ("www", ["www.example.org.corp.test", "www.example.org.lan", "www.example.org"]),  # and so there is an org
-        ("ftp", ["org.corp.test", "org.lan", "ftp.example.org"]),
-        ("irc", ["irc.example.org"]),
-    ):
-        for search in (".corp.test", ".lan", ""):
-            answer = await world.get(f"{name}.example.org{search}")
-            assert (answer.rcode() == dns.rcode.NXDOMAIN) == (bool(search) or name != "www")
-        assert world.names() == expected
-    assert (await world.get("db.corp.test")).answer and world.names() == ["db.corp.test"]
-
-
-@scenario
-async def test_what_is_below_a_search_domain_is_found():
-    """Also where its server denies the name above, which it should not (RFC 8020), and some do."""
-    world = World(vm_zone1_corp_test=made("vm.zone1.corp.test."), www_example_org=made("www.example.org."))
-    await world.get("www.example.org")
-    assert (await world.get("vm.zone1.corp.test")).answer
-    assert world.names() == ["www.example.org", "vm.zone1.corp.test"]
-    world = World(vm_org_corp_test=made("vm.org.corp.test."), org_corp_test=made("org.corp.test.", found=()),
-                  www_example_org=made("www.example.org."))  # fmt: skip
-    await world.get("www.example.org")
-    assert (await world.get("vm.org.corp.test")).answer
+async def test_nxdomain_for_a_parent_does_not_hide_a_name():
+    """The parent may be an empty non-terminal on a faulty server, a dangling CNAME, or outside the stub domain."""
+    world = World(www_example_dev=made("www.example.dev."), vm_dev_corp_test=made("vm.dev.corp.test."))
+    assert (await world.get("www.example.dev")).answer
+    assert (await world.get("dev.corp.test")).rcode() == dns.rcode.NXDOMAIN
+    assert (await world.get("vm.dev.corp.test")).answer
+    assert world.names() == ["www.example.dev", "dev.corp.test", "vm.dev.corp.test"]
 
 
 @scenario
@@ -188,7 +169,7 @@ def test_upstream_servers_come_from_config_or_resolv_conf():
 
     node = Dns(("10.0.0.1", own, "fd00:10:96::a", "fe80::1%eth0"), ("corp.Test.", "."))
     found = servers(node, stub_domains={"stub.test": ["10.0.0.3:5353"]})
-    assert found.others == (FIRST, Address("fe80::1%eth0", 53)) and found.searches == (("corp", "test"),)
+    assert found.others == (FIRST, Address("fe80::1%eth0", 53))
     assert (
         found.servers_for_name(("x", "stub", "test")) == (STUB,)
         and found.servers_for_name(("stub", "example")) == found.others

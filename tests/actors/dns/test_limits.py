@@ -118,6 +118,56 @@ def test_a_client_at_its_limit_is_refused_only_for_the_unresponsive_upstream():
     uvloop.run(main())
 
 
+async def send_pipelined(port: int, names: list[str], source: str = HOST):
+    """Send queries on one connection, each with its position as the ID, and close the sending side."""
+    reader, writer = await asyncio.open_connection(HOST, port, local_addr=(source, 0))
+    for number, name in enumerate(names):
+        writer.write(dns.message.make_query(name, "A", id=number).to_wire(prepend_length=True))
+    writer.write_eof()
+    return reader, writer
+
+
+async def read_response_id(reader: asyncio.StreamReader) -> int:
+    return dns.message.from_wire(await reader.readexactly(int.from_bytes(await reader.readexactly(2), "big"))).id
+
+
+def test_slow_query_does_not_delay_later_ones_on_its_connection():
+    async def main():
+        async with dns_server() as server:
+            names = ["slow.test", "good.test", "web.shop.svc.cluster.local"]
+            reader, writer = await send_pipelined(server.tcp_port, names)
+            assert {await read_response_id(reader) for _ in range(2)} == {1, 2}
+            writer.close()
+
+    uvloop.run(main())
+
+
+def test_all_pipelined_queries_are_answered_before_the_connection_closes(monkeypatch):
+    monkeypatch.setattr(sockets, "MAX_QUERIES_PER_CONNECTION", 4)
+
+    async def main():
+        async with dns_server() as server:
+            reader, writer = await send_pipelined(server.tcp_port, [f"good.{number}.test" for number in range(50)])
+            assert sorted([await read_response_id(reader) for _ in range(50)]) == list(range(50))
+            assert await reader.read() == b""
+            writer.close()
+
+    uvloop.run(main())
+
+
+def test_client_with_too_many_pending_tcp_queries_loses_its_connection(monkeypatch):
+    monkeypatch.setattr(sockets, "MAX_PENDING_TCP_QUERIES", 10)
+
+    async def main():
+        async with dns_server() as server:
+            reader, writer = await send_pipelined(server.tcp_port, ["slow.test"] * 11, GREEDY)
+            assert await reader.read() == b""
+            assert await rcode_of(dns.asyncquery.tcp, server.tcp_port, "good.test") == wire.NOERROR
+            writer.close()
+
+    uvloop.run(main())
+
+
 def test_idle_connections_do_not_block_the_metrics_page():
     async def main():
         listener = bind_socket(HOST, 0, socket.SOCK_STREAM)

@@ -4,6 +4,9 @@ import asyncio
 import socket
 import subprocess
 
+import dns.flags
+import dns.message
+import dns.rrset
 import pytest
 
 from kubus.actors.dns.sockets import bind_socket
@@ -34,6 +37,32 @@ def test_udp_still_binds_when_another_program_listens_on_all_addresses():
 @pytest.mark.parametrize("address", ["192.0.2.200", "fd00::200"])
 def test_socket_binds_to_an_address_that_is_not_assigned_yet(address: str):
     bind_socket(address, 0, socket.SOCK_STREAM).close()
+
+
+@pytest.mark.parametrize("length", [12, 20, 26, 100], ids=["header", "in the question", "question", "in a record"])
+def test_truncated_upstream_response_is_retried_over_tcp(length: int):
+    def respond(query: bytes, flags: int = 0) -> bytes:
+        response = dns.message.make_response(dns.message.from_wire(query))
+        response.flags |= flags
+        response.answer.append(dns.rrset.from_text("www.test.", 60, "IN", "A", *(f"192.0.2.{n}" for n in range(100))))
+        return response.to_wire(max_size=65_535)
+
+    async def serve_udp(udp: socket.socket) -> None:
+        query, client = await asyncio.get_running_loop().sock_recvfrom(udp, 512)
+        udp.sendto(respond(query, dns.flags.TC)[:length], client)
+
+    async def serve_tcp(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        response = respond(await reader.readexactly(int.from_bytes(await reader.readexactly(2), "big")))
+        writer.write(len(response).to_bytes(2, "big") + response)
+        writer.close()
+
+    async def query() -> Reply:
+        async with await asyncio.start_server(serve_tcp, "127.0.0.9", 0) as tcp:
+            server = Address(*tcp.sockets[0].getsockname())
+            with bind_socket(*server, socket.SOCK_DGRAM) as udp:
+                return (await asyncio.gather(serve_udp(udp), query_upstream(server, ASKED, False, False, 10.0)))[1]
+
+    assert asyncio.run(query()).counts[0] == 100
 
 
 @pytest.mark.real

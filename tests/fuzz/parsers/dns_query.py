@@ -12,7 +12,7 @@ from kubus.actors.dns.upstream_response import Reply, parse_reply
 from kubus.api.addresses import Address
 from tests.actors.dns.objects import some_answers
 
-SERVERS = UpstreamServers((Address("192.0.2.1", 53),), searches=(("corp", "test"),))
+SERVERS = UpstreamServers((Address("192.0.2.1", 53),))
 QUERIES = [
     ("web.shop.svc.cluster.local", "A"),
     ("both.shop.svc.cluster.local", "AAAA"),

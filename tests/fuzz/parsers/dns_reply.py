@@ -32,8 +32,6 @@ def run(data: bytes) -> bool:
     for room in (wire.MAX_UDP_BYTES_WITHOUT_EDNS, wire.MAX_TCP_BYTES):
         response = reply.encode_for_query(QUERY._replace(room=room), age_s=3)
         assert wire.MESSAGE_ID_BYTES + len(response) <= room
-    if reply.soa:
-        reply.as_subtree_nxdomain().encode_for_query(QUERY, age_s=3)
     with suppress(ValueError):  # becomes SERVFAIL
         slow_path.external_name_response(QUERY, (), 30, response)
     return True

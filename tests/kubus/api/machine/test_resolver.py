@@ -2,7 +2,7 @@
 
 import pytest
 
-from kubus.api.machine.resolver import NO_LOOKUPS, Dns, node_dns
+from kubus.api.machine.resolver import NO_LOOKUPS, Dns, node_dns, resolv_conf
 
 STUB = "nameserver 127.0.0.53\noptions edns0 trust-ad\nsearch corp\n"
 
@@ -31,3 +31,15 @@ def test_the_config_names_another_file_or_none(tmp_path):
     (tmp_path / "own").write_text("nameserver 192.0.2.1\nsearch x\n")
     assert node_dns(str(tmp_path / "own")) == Dns(("192.0.2.1",), ("x",))
     assert node_dns("") == NO_LOOKUPS
+
+
+@pytest.mark.parametrize(
+    ("text", "expected"),
+    [
+        ("search .\n", Dns()),
+        ("search old\nsearch corp.example. . lan\n", Dns(searches=("corp.example", "lan"))),
+        ("options ndots:1 edns0\noptions rotate ndots:3\n", Dns(options=("ndots:3", "edns0", "rotate"))),
+    ],
+)
+def test_search_domains_are_normalized_and_options_accumulate(text, expected):
+    assert resolv_conf(text) == expected
