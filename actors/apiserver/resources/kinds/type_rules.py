@@ -95,6 +95,8 @@ UNCHECKED_FIELDS = frozenset({
     "core.Event.involvedObject",
     "core.NodeSpec.configSource",
     "core.PreferredSchedulingTerm.preference",
+    "core.ScaleIOPersistentVolumeSource.secretRef",
+    "core.ScaleIOVolumeSource.secretRef",
     "discovery.ForZone.name",
     "events.Event.series",
     "resource.Counter.value",

@@ -14,9 +14,7 @@ _GATED_POD_FIELDS: tuple[Path, ...] = (
     ("volumes", "*", "projected", "sources", "*", "clusterTrustBundle"),  # ClusterTrustBundleProjection
     ("volumes", "*", "projected", "sources", "*", "podCertificate"),  # PodCertificateRequest
 )
-_STOP_SIGNAL_FIELDS: tuple[Path, ...] = tuple(  # ContainerStopSignals
-    (kind, "*", "lifecycle", "stopSignal") for kind in ("containers", "initContainers")
-)
+_CONTAINER_LISTS = ("containers", "initContainers", "ephemeralContainers")
 _TEMPLATE_SPEC_PATH: Path = ("spec", "template", "spec")
 _POD_SPEC_PATHS: Mapping[str, Path] = {
     "pods": ("spec",),
@@ -54,13 +52,25 @@ def drop_disabled_fields(group_resource: str, obj: dict[str, Any], old: dict[str
         spec = spec.get(name) or {}
     if _may_have_gated_fields(spec):
         before = next(_objects_at_path(old, at), None)
-        for path in _GATED_POD_FIELDS if spec.get("os") else (*_GATED_POD_FIELDS, *_STOP_SIGNAL_FIELDS):
+        for path in _GATED_POD_FIELDS:
             _drop_field(spec, path, before)
+        if not spec.get("os"):
+            _drop_stop_signals(spec, before)
+
+
+def _drop_stop_signals(spec: dict[str, Any], old: dict[str, Any] | None) -> None:
+    """Drop `lifecycle.stopSignal` (ContainerStopSignals), and `lifecycle` if it held nothing else."""
+    for kind in _CONTAINER_LISTS:
+        having = [container for container in spec.get(kind) or () if container.get("lifecycle")]
+        _drop_field(spec, (kind, "*", "lifecycle", "stopSignal"), old)
+        for container in having:
+            if not container["lifecycle"]:
+                del container["lifecycle"]
 
 
 def _may_have_gated_fields(spec: dict[str, Any]) -> bool:
     """Return False if a Pod spec cannot contain gated fields. This is a fast path for the common case."""
-    if "volumes" in spec or "initContainers" in spec or "schedulingGroup" in spec:
+    if "volumes" in spec or "initContainers" in spec or "ephemeralContainers" in spec or "schedulingGroup" in spec:
         return True
     for container in spec.get("containers") or ():  # noqa: SIM110 - a loop costs less than a generator
         if "lifecycle" in container:

@@ -33,7 +33,6 @@ def at(value: Any, path: str) -> Any:
 @pytest.mark.parametrize(
     ("kind", "text", "path", "left"),
     [
-        ("Pod", f"{{metadata: {{name: x}}, spec: {{{CONTAINER}}}}}", "spec.containers.0.lifecycle", {}),
         ("Pod", f"{{metadata: {{name: x}}, spec: {{{CONTAINER}, os: {{name: linux}}}}}}",
          "spec.containers.0.lifecycle", {"stopSignal": "SIGUSR1"}),
         ("StatefulSet", SET % CONTAINER, "spec.updateStrategy.rollingUpdate", {"partition": 0}),
@@ -57,7 +56,7 @@ def test_stored_gated_field_is_kept():
     changed = decoded("StatefulSet", loaded(text))
     prepare_for_update(resource("StatefulSet"), changed, old)
     assert changed["spec"]["updateStrategy"]["rollingUpdate"]["maxUnavailable"] == 2
-    assert "stopSignal" not in changed["spec"]["template"]["spec"]["containers"][0]["lifecycle"]
+    assert "lifecycle" not in changed["spec"]["template"]["spec"]["containers"][0]
 
 
 def test_tolerations_do_not_compare_numbers():

@@ -11,6 +11,7 @@
       containers: [{name: c, image: "i:1", resources: {requests: {memory: 1Gi}}}]
       volumes: [{name: v, emptyDir: {}}]
   status:
+    observedGeneration: 1
     hostIP: 10.2.0.1
     hostIPs: [{ip: 10.2.0.1}]
     podIP: 10.1.2.3
@@ -20,6 +21,10 @@
     - [create, {spec.containers.0.resources.limits: {cpu: 1, hugepages-2Mi: 0}}, {}]
     - [create, {spec.containers.0.resources.limits: {cpu: 1, hugepages-2Mi: 3Mi}}, "spec.containers[0].resources.limits[hugepages-2Mi]"]
     - [create, {spec.containers.0.resources.limits: {requests.a/b: 1}}, "spec.containers[0].resources.limits[requests.a/b]"]
+    - - create
+      - {spec.resources.limits: {memory: 2Gi}, spec.containers.0.resources.limits: {hugepages-2Mi: 4Mi}}
+      - {spec.resources: {limits: {memory: 2Gi, hugepages-2Mi: 4Mi}, requests: {memory: 1Gi, hugepages-2Mi: 4Mi}}}
+    - [create, {spec.containers.0.lifecycle: {stopSignal: SIGBOGUS}}, {spec.containers.0.lifecycle: null}]
     - [create, {spec.containers.0.image: a b}, {spec.containers.0.imagePullPolicy: IfNotPresent}]
     - [create, {spec.containers.0.image: "i "}, "spec.containers[0].image"]
     - [create, {spec.containers.0.env: [{name: A, valueFrom: {fieldRef: {fieldPath: spec.host}}}]}, {}]
@@ -60,7 +65,7 @@
     - [status, {status.podIP: abc}, "status.podIPs[0]"]
     - [status, {status.podIP: 10.1.2.4}, {status.podIPs.0.ip: 10.1.2.4}]
     - [status, {status.hostIP: 10.2.0.2}, "status.hostIPs[0].ip"]
-    - [status, {status.qosClass: null}, {status.qosClass: Burstable}]
+    - [status, {status.qosClass: null, status.observedGeneration: null}, {status.qosClass: Burstable, status.observedGeneration: 1}]
     - [status, {status.qosClass: Guaranteed}, status.qosClass]
     - [status, {status.containerStatuses.0.state: {running: {}}}, "status.containerStatuses[0].state"]
     - [status, {status.resourceClaimStatuses: [{name: a}]}, "status.resourceClaimStatuses[0].name"]
@@ -89,6 +94,7 @@
   cases:
     - [create, {}, {metadata.annotations: {deprecated.daemonset.template.generation: "1"}}]
     - [create, {spec.selector.matchExpressions: [{key: a, operator: NotIn, values: [a b]}]}, "spec.selector.matchExpressions[0].values[0]"]
+    - [create, {spec.updateStrategy: {type: OnDelete, rollingUpdate: {maxUnavailable: -1}}}, {spec.updateStrategy.rollingUpdate.maxSurge: 0}]
     - [update, {spec.minReadySeconds: 1, metadata.annotations: null}, {metadata.annotations: {deprecated.daemonset.template.generation: "1"}}]
     - [update, {spec.template.spec.hostname: a}, {metadata.annotations: {deprecated.daemonset.template.generation: "2"}}]
 
@@ -332,6 +338,7 @@
     - [create, {spec.matchConstraints.resourceRules.0.apiVersions: [""]}, "spec.matchConstraints.resourceRules[0].apiVersions[0]"]
     - [create, {spec.matchConstraints.resourceRules.0.resources: ["*", things]}, "spec.matchConstraints.resourceRules[0].resources"]
     - [create, {spec.matchConstraints.resourceRules.0.resourceNames: [a, a]}, "spec.matchConstraints.resourceRules[0].resourceNames[1]"]
+    - [update, {spec.paramKind: {apiVersion: v1}}, spec.paramKind.kind]
     - [create, {spec.paramKind: {apiVersion: v1, kind: a/b}}, spec.paramKind.kind]
     - [create, {spec.auditAnnotations: [{key: a.b/c, valueExpression: "'a'"}]}, "spec.auditAnnotations[0].key"]
 

@@ -14,7 +14,8 @@ VALIDATION_REASONS = ("Forbidden", "Invalid", "RequestEntityTooLarge")
 VALIDATION_ACTIONS = ("Audit", "Deny", "Warn")
 PATCH_TYPES = ("ApplyConfiguration", "JSONPatch")
 PARAM_NOT_FOUND_ACTIONS = ("Allow", "Deny")
-MAX_MESSAGE_BYTES = 20_480  # upstream limit for a message expression or an audit annotation
+MAX_AUDIT_ANNOTATIONS = 20
+MAX_AUDIT_EXPRESSION_BYTES = 5 * 1024
 MAX_VARIABLES = 1000  # per policy; not an upstream limit, but the type checker fails at a few thousand
 _CEL_IDENTIFIER_PATTERN = re.compile(r"[_a-zA-Z][_a-zA-Z0-9]*")
 _CEL_RESERVED = frozenset(
@@ -210,6 +211,8 @@ def _validate_validation_rule(validation: Object, at: str, known: DeclaredVariab
 def _validate_audit_annotations(annotations: list[Object], policy_name: str, known: DeclaredVariables) -> list[Cause]:
     causes: list[Cause] = []
     seen: set[str] = set()
+    if len(annotations) > MAX_AUDIT_ANNOTATIONS:
+        return [field.too_many("spec.auditAnnotations", len(annotations), MAX_AUDIT_ANNOTATIONS)]
     for i, annotation in enumerate(annotations):
         at, key = f"spec.auditAnnotations[{i}]", annotation.get("key", "")
         if not key:
@@ -219,7 +222,9 @@ def _validate_audit_annotations(annotations: list[Object], policy_name: str, kno
         if key in seen:
             causes.append(field.duplicate(f"{at}.key", key))
         seen.add(key)
-        value = {"expression": annotation.get("valueExpression")}
+        value = {"expression": annotation.get("valueExpression") or ""}
+        if len(value["expression"].strip().encode()) > MAX_AUDIT_EXPRESSION_BYTES:
+            causes.append(field.too_long(f"{at}.valueExpression", MAX_AUDIT_EXPRESSION_BYTES))
         causes += _validate_expression(value, f"{at}.valueExpression", rules.STRING_OR_NULL, known)
     return causes
 

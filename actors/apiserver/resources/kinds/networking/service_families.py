@@ -118,7 +118,7 @@ def _validate_cluster_ips(spec: dict[str, Any]) -> list[Cause]:
         return [field.invalid(at, addresses, "'None' must be the first and only value")]
     causes = [field.invalid(at, addresses, "may only hold up to 2 values")] if len(addresses) > MAX_IP_FAMILIES else []
     for i, address in enumerate(addresses):
-        if address in ("", _HEADLESS_CLUSTER_IP):
+        if address == _HEADLESS_CLUSTER_IP:
             continue
         wrong = names.ip_address(address)
         causes += field.to_causes(f"{at}[{i}]", address, wrong)

@@ -335,8 +335,6 @@ def _validate_restart_rule(rule: dict[str, Any], at: str) -> list[Cause]:
         return [*found, field.required(f"{at}.exitCodes", "must be specified")]
     found += field.required_one_of(f"{at}.exitCodes.operator", codes.get("operator", ""), _EXIT_CODE_OPERATORS)
     values = codes.get("values") or ()
-    if not values:
-        found.append(field.required(f"{at}.exitCodes.values", "must specify at least one exit code"))
     if len(values) > _MAX_EXIT_CODES:
         found.append(field.too_many(f"{at}.exitCodes.values", len(values), _MAX_EXIT_CODES))
     return found

@@ -16,7 +16,12 @@ from kubus.actors.apiserver.resources.kinds.pods.pod_spec import (
     validate_pod_annotations,
     validate_pod_spec,
 )
-from kubus.actors.apiserver.resources.kinds.pods.pod_status import initial_pod_status, sync_pod_ips, validate_pod_status
+from kubus.actors.apiserver.resources.kinds.pods.pod_status import (
+    initial_pod_status,
+    restore_omitted_fields,
+    sync_pod_ips,
+    validate_pod_status,
+)
 from kubus.actors.apiserver.resources.kinds.pods.pod_warnings import name_warnings, pod_warnings
 from kubus.actors.apiserver.resources.kinds.pods.resource_lists import are_equal
 from kubus.actors.apiserver.resources.kinds.pods.volumes import validate_volumes_of_pod
@@ -27,8 +32,6 @@ from kubus.api.meta import deep_copy
 from kubus.api.objects.qos import qos_class
 
 RESIZABLE_RESOURCES = frozenset({"cpu", "memory"})
-
-
 _TERMINAL_PHASES = ("Succeeded", "Failed")
 _FORBIDDEN_UPDATE_MESSAGE = (
     "pod updates may not change fields other than `spec.containers[*].image`,`spec.initContainers[*].image`,"
@@ -83,8 +86,7 @@ class PodStrategy(StatusSubresourceStrategy):
 
     def prepare_for_status_update(self, obj: dict[str, Any], old: dict[str, Any]) -> None:
         super().prepare_for_status_update(obj, old)
-        if qos := (old.get("status") or {}).get("qosClass"):
-            obj["status"].setdefault("qosClass", qos)
+        restore_omitted_fields(obj["status"], old.get("status") or {})
 
     def warnings(self, obj: dict[str, Any]) -> list[str]:
         metadata = obj["metadata"]

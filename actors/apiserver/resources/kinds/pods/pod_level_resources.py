@@ -6,26 +6,30 @@ from kubus.actors.apiserver.resources.kinds.pods import resource_lists
 from kubus.actors.apiserver.resources.validation import field
 from kubus.api.errors import Cause
 from kubus.api.objects.quota.amounts import Amounts, amounts, to_resource_list
-from kubus.api.objects.quota.pod_resources import pod_requests
+from kubus.api.objects.quota.pod_resources import pod_limits, pod_requests
 
 _CONTAINER_LISTS = ("initContainers", "containers")
 
 
 def default_pod_level_resources(spec: dict[str, Any]) -> None:
-    """If Pod-level limits are set, default each missing request to the containers' total, or else to the limit."""
+    """Default huge page limits to the containers' total, and each request to the containers' total or to the limit."""
     resources = spec.get("resources") or {}
-    if not resources.get("limits"):
+    if not resources.get("limits") and not resources.get("requests"):
         return
-    requests = resources.setdefault("requests", {})
+    requests = resources.get("requests") or {}
     try:
-        of_containers = to_resource_list(_container_requests(spec))
+        total_requests, total_limits = to_resource_list(_container_requests(spec)), _container_huge_pages(spec)
     except ValueError:
         return  # validation reports the invalid quantity
-    for name, amount in of_containers.items():
-        if _is_pod_level_resource(name):
-            requests.setdefault(name, amount)
-    for name, amount in resources["limits"].items():
-        requests.setdefault(name, amount)
+    limits = {name: str(total) for name, total in total_limits.items() if name not in requests}
+    if limits := limits | (resources.get("limits") or {}):
+        totals = {name: total for name, total in total_requests.items() if name in ("cpu", "memory")}
+        resources["limits"], resources["requests"] = limits, limits | totals | requests
+
+
+def _container_huge_pages(spec: dict[str, Any]) -> Amounts:
+    limits = pod_limits({"spec": {kind: spec.get(kind) for kind in _CONTAINER_LISTS}})
+    return {name: total for name, total in limits.items() if name.startswith(resource_lists.HUGE_PAGES_PREFIX)}
 
 
 def validate_pod_level_resources(spec: dict[str, Any], path: str) -> list[Cause]:
@@ -51,6 +55,10 @@ def _validate_container_totals(spec: dict[str, Any], resources: dict[str, Any], 
             detail = f"must be greater than or equal to aggregate container requests of {requested[name]}"
             causes.append(field.invalid(f"{path}.requests[{name}]", str(whole), detail))
     bounds = amounts(resources.get("limits"))
+    for name, total in _container_huge_pages(spec).items():
+        if name in bounds and total.value > bounds[name].value:
+            detail = f"must be greater than or equal to aggregate container limits of {total}"
+            causes.append(field.invalid(f"{path}.limits[{name}]", str(bounds[name]), detail))
     for i, container in enumerate(spec.get("containers") or ()):
         for name, own in amounts((container.get("resources") or {}).get("limits")).items():
             if name in bounds and own.value > bounds[name].value:

@@ -38,6 +38,17 @@ def sync_pod_ips(status: Object) -> None:
         status["podIP"] = first
 
 
+def restore_omitted_fields(status: Object, before: Object) -> None:
+    """Keep the QoS class and the observed generations, which a client that does not know them would clear."""
+    for name in ("qosClass", "observedGeneration"):
+        if name in before:
+            status.setdefault(name, before[name])
+    observed = {one.get("type"): one.get("observedGeneration") for one in before.get("conditions") or ()}
+    for condition in status.get("conditions") or ():
+        if generation := observed.get(condition.get("type")):
+            condition.setdefault("observedGeneration", generation)
+
+
 def validate_pod_status(pod: Object, old: Object) -> list[Cause]:
     spec, status, before = pod["spec"], pod["status"], old.get("status") or {}
     causes = field.non_negative("status.observedGeneration", status.get("observedGeneration"))
@@ -91,15 +102,19 @@ def _validate_transitions(
         container: Object = next((one for one in spec.get(kind) or () if one.get("name") == name), {})
         policy = container.get("restartPolicy") or default_policy
         may_restart = policy == "Always" or (policy == "OnFailure" and terminated.get("exitCode"))
-        if not may_restart and not _has_restart_rules(spec, container):
+        if not may_restart and not _has_restart_rule(spec, container, terminated.get("exitCode", 0)):
             causes.append(field.forbidden(f"{path}[{i}].state", "may not be transitioned to non-terminated state"))
     return causes
 
 
-def _has_restart_rules(spec: Object, container: Object) -> bool:
+def _has_restart_rule(spec: Object, container: Object, exit_code: int) -> bool:
     """Return whether a rule of this container, or a RestartAllContainers rule of any container, may restart it."""
+    for rule in container.get("restartPolicyRules") or ():
+        codes = rule.get("exitCodes") or {}
+        if (exit_code in (codes.get("values") or ())) == (codes.get("operator") == "In"):
+            return True
     actions = (rule.get("action") for one in all_containers(spec) for rule in one.get("restartPolicyRules") or ())
-    return "restartPolicyRules" in container or "RestartAllContainers" in actions
+    return "RestartAllContainers" in actions
 
 
 def _validate_container_status(spec: Object, container: Object | None, status: Object, at: str) -> list[Cause]:

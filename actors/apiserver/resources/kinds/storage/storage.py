@@ -108,10 +108,6 @@ def validate_pv_spec(spec: dict[str, Any], path: str) -> list[Cause]:
     if not sources:
         causes.append(field.required(path, "must specify a volume type"))
     causes += [field.forbidden(f"{path}.{name}", "may not specify more than 1 volume type") for name in sources[1:]]
-    if (name := spec.get("volumeAttributesClassName")) is not None:
-        causes += field.required_name(f"{path}.volumeAttributesClassName", name, names.dns_subdomain)
-        if "csi" not in spec:
-            causes.append(field.required(f"{path}.csi", "has to be specified when using volumeAttributesClassName"))
     return causes
 
 
@@ -317,6 +313,10 @@ class PersistentVolumeStrategy(StatusSubresourceStrategy):
             causes.append(field.forbidden("spec.persistentVolumeReclaimPolicy", detail))
         if name := spec.get("storageClassName"):
             causes += field.to_causes("spec.storageClassName", name, names.dns_subdomain(name))
+        if (name := spec.get("volumeAttributesClassName")) is not None:
+            causes += field.required_name("spec.volumeAttributesClassName", name, names.dns_subdomain)
+            if "csi" not in spec:
+                causes.append(field.required("spec.csi", "has to be specified when using volumeAttributesClassName"))
         if "nodeAffinity" in spec and "required" not in spec["nodeAffinity"]:
             causes.append(field.required("spec.nodeAffinity.required", "must specify required node constraints"))
         elif "local" in spec and "nodeAffinity" not in spec:

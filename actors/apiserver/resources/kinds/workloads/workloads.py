@@ -262,17 +262,19 @@ class DaemonSetStrategy(WorkloadStrategy):
         if strategy["type"] == "RollingUpdate":
             rolling = strategy.setdefault("rollingUpdate", {})
             rolling.setdefault("maxUnavailable", 1)
-            rolling.setdefault("maxSurge", 0)
+        for name in ("maxUnavailable", "maxSurge") if "rollingUpdate" in strategy else ():
+            strategy["rollingUpdate"].setdefault(name, 0)
         spec.setdefault("revisionHistoryLimit", 10)
 
     def validate_spec(self, spec: dict[str, Any]) -> list[Cause]:
         strategy, path = spec["updateStrategy"], "spec.updateStrategy"
-        causes = field.one_of(f"{path}.type", strategy["type"], ("OnDelete", "RollingUpdate"))
-        rolling = strategy.get("rollingUpdate") or {}
+        if strategy["type"] != "RollingUpdate":
+            return field.one_of(f"{path}.type", strategy["type"], ("OnDelete", "RollingUpdate"))
+        causes, rolling = [], strategy["rollingUpdate"]
         for name in ("maxUnavailable", "maxSurge"):
             causes += validate_int_or_percent(rolling.get(name), f"{path}.rollingUpdate.{name}", 100)
         both_zero = _is_zero(rolling.get("maxUnavailable")) and _is_zero(rolling.get("maxSurge"))
-        if strategy["type"] == "RollingUpdate" and both_zero:
+        if both_zero:
             detail = "cannot be 0 when maxSurge is 0"
             causes.append(field.required(f"{path}.rollingUpdate.maxUnavailable", detail))
         if not _is_zero(rolling.get("maxUnavailable")) and not _is_zero(rolling.get("maxSurge")):
@@ -420,9 +422,7 @@ def _template_generation(daemon_set: dict[str, Any]) -> int:
 
 
 def _set_template_generation(daemon_set: dict[str, Any], generation: int) -> None:
-    if generation:
-        metadata = daemon_set["metadata"]
-        metadata["annotations"] = {
-            **(metadata.get("annotations") or {}),
-            _TEMPLATE_GENERATION_ANNOTATION: str(generation),
-        }
+    metadata = daemon_set["metadata"]
+    annotations = metadata.get("annotations") or {}
+    if generation or _TEMPLATE_GENERATION_ANNOTATION in annotations:
+        metadata["annotations"] = annotations | {_TEMPLATE_GENERATION_ANNOTATION: str(generation)}
