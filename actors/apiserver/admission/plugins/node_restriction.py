@@ -111,6 +111,10 @@ def admit_update(attrs: AdmissionAttributes, obj: Object, old: Object) -> None:
             raise _forbidden(attrs, f'node "{requesting_node_name(attrs)}" cannot update labels through pod status')
         if _resource_claim_statuses(obj) != _resource_claim_statuses(old):
             raise _forbidden(attrs, f'node "{requesting_node_name(attrs)}" cannot update resource claim statuses')
+    if group_resource == "persistentvolumeclaims":
+        for name in ("labels", "annotations", "finalizers", "ownerReferences"):
+            if obj["metadata"].get(name) != old["metadata"].get(name):
+                raise _forbidden(attrs, f'node "{requesting_node_name(attrs)}" is not allowed to modify {name}')
 
 
 def admit_delete(attrs: AdmissionAttributes, old: Object) -> None:

@@ -7,12 +7,14 @@ and renews it. A Pod or its ServiceAccount can opt out of the mount.
 
 import asyncio
 from collections.abc import Iterator
+from functools import cache
 from typing import Any
 
 from kubus.actors.apiserver.admission.attributes import AdmissionAttributes
 from kubus.actors.apiserver.authorization.pod_graph import MIRROR_POD_ANNOTATION
 from kubus.actors.apiserver.request.offload import offload_if_large
 from kubus.actors.apiserver.resources.prepare import generate_name
+from kubus.actors.apiserver.resources.schema.shapes import constant
 
 SERVICE_ACCOUNTS_PREFIX = b"/registry/serviceaccounts/"
 DEFAULT_ACCOUNT_NAME = "default"
@@ -69,18 +71,20 @@ def _mount_token(attrs: AdmissionAttributes, spec: Object) -> None:
     name = next((name for one in volumes if (name := one.get("name", "")).startswith(VOLUME_PREFIX)), "")
     if not name:
         name = generate_name(VOLUME_PREFIX, attrs.deps.random)
-        spec["volumes"] = [*volumes, token_volume(name)]
+        spec["volumes"] = [*volumes, {"name": name, "projected": _token_projection()}]
     mount = {"name": name, "readOnly": True, "mountPath": TOKEN_PATH}
     for one in lacking:
         one["volumeMounts"] = [*(one.get("volumeMounts") or ()), dict(mount)]
 
 
-def token_volume(name: str) -> Object:
+@cache
+def _token_projection() -> Object:
+    """Return the source of the token volume. All Pods share it, so it must not be modified."""
     token = {"expirationSeconds": TOKEN_LIFETIME_S, "path": "token"}
     ca = {"name": "kube-root-ca.crt", "items": [{"key": "ca.crt", "path": "ca.crt"}]}
     namespace = {"path": "namespace", "fieldRef": {"apiVersion": "v1", "fieldPath": "metadata.namespace"}}
     sources = [{"serviceAccountToken": token}, {"configMap": ca}, {"downwardAPI": {"items": [namespace]}}]
-    return {"name": name, "projected": {"sources": sources, "defaultMode": _TOKEN_FILE_MODE}}
+    return constant({"sources": sources, "defaultMode": _TOKEN_FILE_MODE})
 
 
 def _containers(spec: Object) -> Iterator[Object]:

@@ -23,6 +23,14 @@ from kubus.actors.apiserver.resources.schema.omitempty import MAY_BE_EMPTY
 _NUMERIC_LEAF_NAMES = frozenset({"bool", "int32", "int64", "double"})
 _ZERO_TIME = "0001-01-01T00:00:00"
 
+CONSTANTS: dict[int, Any] = {}  # by id; holding the values keeps their ids unique
+
+
+def constant(value: dict[str, Any]) -> dict[str, Any]:
+    """Register a valid and complete value that the server adds to many objects, so that walks over them skip it."""
+    CONSTANTS[id(value)] = value
+    return value
+
 
 class TypeMismatchError(ValueError):
     """A value in an object has the wrong type. The message matches Go's JSON decoder."""
@@ -150,6 +158,8 @@ class Struct:
 
         Without `nulls`, only null fields are dropped, and none is added.
         """
+        if id(value) in CONSTANTS:
+            return
         if self._compact is not None:
             self.resolve_fields()
         serialized, children = self.serialized, self._children

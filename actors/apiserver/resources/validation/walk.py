@@ -11,7 +11,7 @@ from typing import Any
 from kubus.actors.apiserver.resources import schema
 from kubus.actors.apiserver.resources.kinds.type_rules import RULES, UNCHECKED_FIELDS
 from kubus.actors.apiserver.resources.resource import Resource
-from kubus.actors.apiserver.resources.schema.shapes import LeafShape, ListOf, MapOf, Shape, Struct
+from kubus.actors.apiserver.resources.schema.shapes import CONSTANTS, LeafShape, ListOf, MapOf, Shape, Struct
 from kubus.actors.apiserver.resources.validation import field
 from kubus.api.errors import Cause
 
@@ -64,6 +64,8 @@ def _compile_struct(struct: Struct, enforces_required: bool, skipped: tuple[str,
     steps: dict[str, Step | None] = dict.fromkeys(skipped)
 
     def walk_struct(value: dict[str, Any], path: str, causes: list[Cause]) -> None:
+        if id(value) in CONSTANTS:
+            return
         prefix = path + "." if path else ""
         for name in strings:
             if not value.get(name):

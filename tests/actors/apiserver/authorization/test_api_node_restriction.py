@@ -205,3 +205,16 @@ async def test_kubelet_can_read_csi_secrets_of_its_pods_volumes(api):
     await api.server.barrier.wait_until_fresh()
     asked = [(await api.get(f"{SECRETS}/{name}", identity=KUBELET))[0] for name in ("stage", "publish", "attach")]
     assert asked == [200, 403, 403]
+
+
+@with_api()
+async def test_kubelet_cannot_change_the_metadata_of_a_claim_through_its_status(api):
+    await with_account(api)
+    claims = "/api/v1/namespaces/default/persistentvolumeclaims"
+    spec = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}
+    await api.must("POST", claims, {"metadata": {"name": "c"}, "spec": spec})
+    await api.must("POST", PODS, pod("a", "w1", volumes=[{"name": "v", "persistentVolumeClaim": {"claimName": "c"}}]))
+    await api.server.barrier.wait_until_fresh()
+    resized = {"status": {"capacity": {"storage": "2Gi"}}}
+    assert (await api.patch(f"{claims}/c/status", resized, identity=KUBELET))[0] == 200
+    assert (await api.patch(f"{claims}/c/status", {"metadata": {"finalizers": None}}, identity=KUBELET))[0] == 403

@@ -57,7 +57,9 @@ async def test_objects_have_the_zero_values_of_go(api):
     )
     assert secret["data"] == {"a": ""}
 
-    await api.must("POST", PODS, pod("p"))
+    made = await api.must("POST", PODS, pod("p"))
+    copy = {"metadata": {"name": "copy"}, "spec": made["spec"]}  # its token volume is validated like any other
+    assert (await api.must("POST", PODS, copy))["spec"] == made["spec"]
     condition = {"type": "Tested", "lastTransitionTime": ZERO_TIME}
     _, patched = await api.patch(f"{PODS}/p/status", {"status": {"conditions": [condition]}})
     expected = {"type": "Tested", "status": "", "lastProbeTime": None, "lastTransitionTime": None}
@@ -183,3 +185,12 @@ def test_nested_schemas_of_a_definition_are_type_checked(part):
         assert (await api.post("/apis/apiextensions.k8s.io/v1/customresourcedefinitions", body))[0] == 400
 
     check()
+
+
+@with_one_api
+async def test_some_subresources_have_no_table(api):
+    await api.must("POST", PODS, pod("p"))
+    table = "application/json;as=Table;g=meta.k8s.io;v=v1"
+    assert (await api.must("GET", f"{PODS}/p/status", accept=table))["kind"] == "Table"
+    assert (await api.get(f"{PODS}/p/resize", accept=table))[0] == 406
+    assert (await api.must("GET", f"{PODS}/p/resize", accept=f"{table},application/json"))["kind"] == "Pod"
