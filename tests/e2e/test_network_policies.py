@@ -6,6 +6,7 @@ from typing import Any
 
 import pytest
 
+from kubus.actors.proxy.kernel import TCP_BE_LIBERAL
 from tests.cluster import Cluster, eventually
 from tests.conftest import brought_up
 from tests.real_tier import need_real
@@ -77,6 +78,10 @@ def test_only_allowed_peers_and_probes_reach_an_isolated_pod(cluster):
     cluster.kubectl("wait", "--for=condition=Ready", "pod/web", "--timeout=60s")
     eventually(lambda: reaches(cluster, "friend"), "the new pod answers")
     assert not reaches(cluster, "stranger")
+
+
+def test_proxy_makes_conntrack_accept_out_of_window_segments(cluster):
+    eventually(lambda: cluster.run("cat", f"/proc/sys/{TCP_BE_LIBERAL}").stdout == "1\n", "the sysctl is set")
 
 
 def test_a_pod_is_isolated_before_its_first_packet(cluster):

@@ -18,13 +18,15 @@ import dns.message
 import dns.query
 import psutil
 import pytest
+import yaml
 
 from kubus.runtime.system.network_namespace import enter
 from tests.actors.proxy.packets import Packet
-from tests.actors.proxy.policy_model import KUBE_DNS_PEER, allowed_by_definition, pod, policy
+from tests.actors.proxy.policy_model import allowed_by_definition, pod, policy
 from tests.cluster import Cluster, eventually
 from tests.conformance.access import Api
 from tests.conftest import brought_up
+from tests.pages import examples
 from tests.real_tier import need_real
 
 pytestmark = [pytest.mark.real, pytest.mark.timeout(240)]
@@ -293,9 +295,9 @@ def test_egress_to_dns_and_the_api_server_needs_a_rule(table: Table) -> None:
     (subset,) = table.api.json("GET", "/api/v1/namespaces/default/endpoints/kubernetes")["subsets"]
     endpoint = {"ipBlock": {"cidr": f"{subset['addresses'][0]['ip']}/32"}}
     to_api_server = {"to": [endpoint], "ports": [{"port": subset["ports"][0]["port"]}]}
-    to_dns = {"to": [KUBE_DNS_PEER], "ports": [{"port": 53, "protocol": "UDP"}, {"port": 53}]}
+    (documented,) = examples("networking.md", "NetworkPolicy")
     for rules, expected in (
-        ([to_dns], set(CLUSTER_SERVERS[:-1])),
+        (yaml.safe_load(documented)["spec"]["egress"], set(CLUSTER_SERVERS[:-1])),
         ([], set()),
         ([to_api_server], {("api", API_SERVICE_IP)}),
         ([{"to": [{"ipBlock": {"cidr": "fd00:10:244::/56"}}]}], {("udp", DNS_IPS[1]), ("tcp", DNS_IPS[1])}),
