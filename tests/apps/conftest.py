@@ -1,6 +1,7 @@
 """Third-party programs from conda-forge, and a cluster with containers to run them against: `tox -e apps`."""
 
 import os
+import re
 import shutil
 import subprocess
 from collections.abc import Callable, Iterator
@@ -57,14 +58,17 @@ def cluster(prefix: Path) -> Iterator[Cluster]:
 
 @pytest.fixture
 def build_image(cluster: Cluster, prefix: Path, tmp_path: Path) -> Callable[[str], None]:
-    """A function that builds the image `apps.test/PROGRAM:1` from a statically linked program."""
+    """A function that builds the image `apps.test/PROGRAM:1` from a Go program."""
 
     def build(program: str) -> None:
         context = tmp_path / program
-        context.mkdir()
-        shutil.copy(prefix / "bin" / program, context)
-        dockerfile = f'FROM scratch\nCOPY {program} /{program}\nUSER 65534:65534\nENTRYPOINT ["/{program}"]\n'
+        # A position-independent Go program needs the dynamic loader, although it loads no library.
+        (loader,) = re.findall(r"^\s+(/\S+) \(0x", subprocess.check_output(["ldd", "/bin/sh"], text=True), re.M)
+        for source, target in ((prefix / "bin" / program, program), (loader, loader.lstrip("/"))):
+            (context / "root" / target).parent.mkdir(parents=True, exist_ok=True)
+            shutil.copy(source, context / "root" / target)
+        dockerfile = f'FROM scratch\nCOPY root /\nUSER 65534:65534\nENTRYPOINT ["/{program}"]\n'
         (context / "Dockerfile").write_text(dockerfile)
-        cluster.kubus("image", "build", "-t", f"apps.test/{program}:1", str(context), limit_s=600)
+        cluster.kubus("image", "build", str(context), f"apps.test/{program}:1", limit_s=600)
 
     return build
