@@ -201,6 +201,12 @@
   summary: A Pod that finishes while it is not ready is removed from its endpoints at once.
   evidence: "`podEndpointsChanged` in `k8s.io/endpointslice/util/controller_utils.go` ignores the phase"
 
+- id: budget-after-relabeling
+  suite: scenarios
+  reason: upstream-bug
+  summary: A PodDisruptionBudget stops counting a Pod as soon as the Pod's labels no longer match.
+  evidence: "`updatePod` in `pkg/controller/disruption/disruption.go` considers only the new labels"
+
 - id: daemon-set-status-after-taint
   suite: scenarios
   reason: upstream-bug

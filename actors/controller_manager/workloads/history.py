@@ -9,7 +9,7 @@ from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass
 from typing import Any
 
-from kubus.actors.controller_manager.control_loop.actions import Action, Create, Delete, Update
+from kubus.actors.controller_manager.control_loop.actions import Action, Batch, Create, Delete, Update
 from kubus.actors.controller_manager.objects.pods import is_terminating
 from kubus.actors.controller_manager.workloads.deployment.revisions import are_equivalent, template_hash
 from kubus.api.meta import owner_reference
@@ -79,13 +79,11 @@ def prune_revisions(
         return []
     old = sorted((found for found in revisions if found["metadata"]["name"] not in live), key=_oldest_first_sort_key)
     gone = old[: max(0, len(old) + counted - (DEFAULT_HISTORY_LIMIT if limit is None else limit))]
-    return [
-        Delete(
-            CONTROLLER_REVISIONS, found["metadata"]["namespace"], found["metadata"]["name"], found["metadata"]["uid"]
-        )
-        for found in gone
-        if "deletionTimestamp" not in found["metadata"]
-    ]
+    deletions = tuple(
+        Delete(CONTROLLER_REVISIONS, metadata["namespace"], metadata["name"], metadata["uid"])
+        for metadata in (found["metadata"] for found in gone if not is_terminating(found))
+    )
+    return [Batch(deletions, tolerant=True)] if deletions else []
 
 
 def _revision_data(owner: Object) -> Object:

@@ -403,6 +403,12 @@ def budgets(rng: Random) -> list[Step]:
         spec = without_none({"selector": selector, "unhealthyPodEvictionPolicy": policy, **limit()})
         return create({"kind": "PodDisruptionBudget", "metadata": {"name": "app"}, "spec": spec})
 
+    def leave_budget() -> list[Step]:
+        # See budget-after-relabeling in the list of intended differences.
+        resync = relabel("PodDisruptionBudget", "app", edit=str(next(numbers)))
+        return [uncompared(relabel("Pod", _some_pod(rng), app="other")), resync]
+
+    numbers = iter(range(100))
     kind = rng.choice(["Deployment", "ReplicaSet", "StatefulSet", "ReplicationController", "Pod"])
     grace_s, replicas = rng.choice([0, 30]), rng.randint(2, 4)
     policy = "Parallel" if kind == "StatefulSet" else None
@@ -415,7 +421,7 @@ def budgets(rng: Random) -> list[Step]:
         (0.5, lambda: delete("PodDisruptionBudget", "app")),
         (kind != "Pod", lambda: edit(kind, replicas=rng.randint(1, 5))),
         (kind == "Deployment", lambda: [wait(1), set_image(kind, _image(rng))]),
-        (kind != "StatefulSet", lambda: relabel("Pod", _some_pod(rng), app="other")),
+        (kind != "StatefulSet", leave_budget),
     ]
     return [node("n"), *pods, kubelet("ready"), budget(), *_changes(rng, changes + _pod_changes(rng), 9)]
 

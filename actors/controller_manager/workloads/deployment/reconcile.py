@@ -63,12 +63,13 @@ def reconcile(deployment: Object, observed: ObservedState, now: float) -> list[A
 
 def _advance_rollout(rollout: Rollout, observed: ObservedState, status: Object, now: float) -> list[Action]:
     """Advance the rollout by one step, prune old ReplicaSets if it is complete, and update the status."""
+    waits = not is_rolling(rollout.deployment) and _recreate_must_wait(rollout, observed)
     if is_rolling(rollout.deployment):
         rolling.step_rolling_update(rollout)
-    elif not _recreate_must_wait(rollout, observed) and rollout.new is not None:
+    elif not waits and rollout.new is not None:
         rollout.resize(rollout.new, rolling.new_replica_set_size(rollout))
     actions = rollout.patches()
-    if not rollout.has_size_changes and progress.is_complete(rollout.deployment, status):
+    if not waits and not rollout.has_size_changes and progress.is_complete(rollout.deployment, status):
         actions += _prune_history(rollout)
     progress.update_progressing_condition(rollout, status, now)
     copy_replica_failure(status, rollout, now)

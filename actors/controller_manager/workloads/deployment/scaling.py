@@ -33,7 +33,8 @@ def scale(rollout: Rollout) -> None:
     only = _active_or_latest(rollout)
     if only is not None:
         rollout.resize(only, wanted)
-        rollout.annotate(only, size_annotations(rollout.deployment))
+        if is_scaling_event(rollout):  # otherwise an outdated annotation would hold up the rollout
+            rollout.annotate(only, size_annotations(rollout.deployment))
     elif _is_saturated(rollout):
         for replica_set in rollout.active_old_replica_sets:
             rollout.resize(replica_set, 0)

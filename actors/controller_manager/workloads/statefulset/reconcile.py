@@ -74,10 +74,9 @@ def reconcile(stateful_set: Object, observed: ObservedState, now: float) -> list
     wanted = observed_status(stateful_set, observed.pods, *names, now, replaced=len(replacements))
     if wanted != status:
         actions.append(Update(STATEFUL_SETS, {**stateful_set, "status": wanted}, subresource="status"))
-    # The status comes first. A rejected Pod must not block it, and its currentReplicas can decide a new Pod's revision.
+    actions += prune_revisions(stateful_set, observed.revisions, {*names, *map(revision_of, observed.pods)})
+    # Pods come last. A rejected Pod must not block the rest, and currentReplicas can decide a new Pod's revision.
     actions += [*steps, *replacements]
-    live = {*names, *map(revision_of, observed.pods)}
-    actions += prune_revisions(stateful_set, observed.revisions, live)
     wait_s = seconds_until_next_available(stateful_set, observed.pods, now)
     return actions if wait_s is None else [*actions, RequeueAfter(wait_s)]
 

@@ -335,3 +335,9 @@ def test_deployment_that_is_created_paused_gets_a_status():
     status = status_of(decide(deployment(spec={"paused": True})))
     assert status["observedGeneration"] == 1
     assert condition({"status": status}, "Progressing")["reason"] == "DeploymentPaused"
+
+
+def test_recreate_keeps_an_old_replica_set_until_its_pods_have_stopped():
+    found = deployment(replicas=0, image="web:2", recreate=True, spec={"revisionHistoryLimit": 0})
+    old = rs_of(found, "web-old", 0, status={"observedGeneration": 1})
+    assert of_type(decide(found, old, old_pods=[pod("stopping", deleting=True)]), Delete) == []
