@@ -50,6 +50,8 @@ def record_replica_set_created(deployment: Object, status: Object, name: str, no
     if progress_deadline_s(deployment) is not None:
         message = f'Created new replica set "{name}"'
         set_condition(status, PROGRESSING, "True", "NewReplicaSetCreated", message, now)
+        if _has_progressed(deployment.get("status") or {}, status):  # with Recreate, the old Pods have just stopped
+            set_condition(status, PROGRESSING, "True", "ReplicaSetUpdated", f'ReplicaSet "{name}" is progressing.', now)
 
 
 def record_create_error(deployment: Object, status: Object, name: str, error: str, now: float) -> None:

@@ -341,3 +341,9 @@ def test_recreate_keeps_an_old_replica_set_until_its_pods_have_stopped():
     found = deployment(replicas=0, image="web:2", recreate=True, spec={"revisionHistoryLimit": 0})
     old = rs_of(found, "web-old", 0, status={"observedGeneration": 1})
     assert of_type(decide(found, old, old_pods=[pod("stopping", deleting=True)]), Delete) == []
+
+
+def test_stopped_old_pods_count_as_progress_when_the_new_replica_set_is_created():
+    found = deployment(replicas=1, image="web:2", recreate=True, status={"replicas": 1})
+    status = status_of(decide(found, rs_of(found, "web-old", 0, status={"observedGeneration": 1})))
+    assert condition({"status": status}, "Progressing")["reason"] == "ReplicaSetUpdated"
