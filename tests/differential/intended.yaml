@@ -207,6 +207,12 @@
   summary: A PodDisruptionBudget stops counting a Pod as soon as the Pod's labels no longer match.
   evidence: "`updatePod` in `pkg/controller/disruption/disruption.go` considers only the new labels"
 
+- id: quota-after-resize
+  suite: scenarios
+  reason: upstream-bug
+  summary: A ResourceQuota's usage falls as soon as a Pod that has not started is resized down.
+  evidence: "`DefaultUpdateFilter` in `pkg/quota/v1/install` considers only the container statuses"
+
 - id: daemon-set-status-after-taint
   suite: scenarios
   reason: upstream-bug

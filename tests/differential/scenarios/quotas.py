@@ -4,7 +4,17 @@ from collections.abc import Callable
 from random import Random
 
 from tests.differential.scenarios.scheduling import DEVICE, HOSTNAME, UNLIMITED, maybe, some
-from tests.differential.scenarios.steps import Object, Step, create, delete, kubelet, node, patch, without_none
+from tests.differential.scenarios.steps import (
+    Object,
+    Step,
+    create,
+    delete,
+    kubelet,
+    node,
+    patch,
+    uncompared,
+    without_none,
+)
 
 CLAIM = "PersistentVolumeClaim"
 COUNTS = ("0", "1", "2", "3", "9")
@@ -100,14 +110,15 @@ def _pod(rng: Random, name: str) -> Step:
     return create({"kind": "Pod", "metadata": {"name": name}, "spec": without_none(spec)})
 
 
-def _change_pod(rng: Random, name: str) -> Step:
+def _change_pod(rng: Random, name: str) -> list[Step]:
     resized = {"spec": {"containers": [{"name": "c0", "image": "app:1", "resources": _resources(rng)}]}}
     changes = (
-        delete("Pod", name),
-        delete("Pod", name, grace=0),
-        kubelet(rng.choice(("succeeded", "failed", "gone")), name),
-        patch("Pod", name, {"spec": {"activeDeadlineSeconds": 1800}}),
-        patch("Pod", name, resized, "resize"),
+        [delete("Pod", name)],
+        [delete("Pod", name, grace=0)],
+        [kubelet(rng.choice(("succeeded", "failed", "gone")), name)],
+        [patch("Pod", name, {"spec": {"activeDeadlineSeconds": 1800}})],
+        # See quota-after-resize in the list of intended differences. The response is still compared.
+        [uncompared(patch("Pod", name, resized, "resize")), delete("Pod", name, grace=0)],
     )
     return rng.choice(changes)
 
@@ -183,7 +194,7 @@ def _with_pods(rng: Random, policies: list[Step], others: Callable[[str], Step])
     for number in range(rng.randint(4, 7)):
         steps += [*(policies[:1] if number == late else ()), _pod(rng, f"p{number}")]
         if rng.random() < 0.6:
-            steps.append(_change_pod(rng, f"p{rng.randint(0, number)}"))
+            steps += _change_pod(rng, f"p{rng.randint(0, number)}")
         if rng.random() < 0.25:
             steps.append(others(f"c{number}"))
     return steps
