@@ -1,14 +1,129 @@
-"""Detect invalid literals such as `duration('1d')` or `self.s.matches('(')` when a rule is created.
+"""The checks that Kubernetes makes on a new expression after type checking.
 
-This corresponds to cel-go's literal validators, which Kubernetes enables.
+They find invalid literals such as `duration('1d')` or `[1, 'a']`, and functions that Kubernetes does not have. Stored
+expressions are not checked, so they keep working.
 """
 
+import re
+from collections.abc import Collection, Iterator
 from typing import Any
 
 from kubus.api.patterns import BadPattern, compile_pattern
 from kubus.cel import tree
 from kubus.cel.errors import EvaluationError
-from kubus.cel.library import times
+from kubus.cel.evaluation.call_rewriter import code_only
+from kubus.cel.evaluation.conversions import CONVERSIONS
+from kubus.cel.library import formatting, times
+from kubus.cel.values import MISSING, Uint
+
+_EXTENSION_CALL = re.compile(r"(?<![\w.])(math|base64|cel|jsonpatch) ?\. ?(\w+) ?\(")
+_EXTENSION_FUNCTIONS = {"base64": ("encode", "decode"), "cel": ("bind",), "jsonpatch": ("escapeKey",)}
+_PRIMITIVE_NAMES = {1: "bool", 2: "int", 3: "uint", 4: "double", 5: "string", 6: "bytes"}
+_FORMAT_SAMPLES = {"bool": True, "int": 1, "uint": Uint(1), "double": 1.0, "string": "NaN", "bytes": b"a"}
+
+
+def find_error(
+    source: str,
+    serialized: bytes,
+    dynamic: Collection[str] = (),
+    allowed: Collection[str] = (),
+    has_objects: bool = False,
+) -> str:
+    """Return why Kubernetes rejects an expression that passed type checking, or "" if it does not.
+
+    `dynamic` names the variables that have no static type in Kubernetes either. `allowed` has the namespaces of extra
+    libraries, such as "cel" for `cel.bind`. With `has_objects`, map literals may stand for objects.
+    """
+    parsed = tree.parse(serialized)
+    errors = [*_unavailable_functions(source, parsed, allowed), *_invalid_constant_calls(parsed)]
+    errors += () if has_objects else _mixed_literals(parsed, dynamic)
+    return find_invalid_literal(serialized) or next(iter(errors), "")
+
+
+def has_dynamic_result(serialized: bytes, dynamic: Collection[str]) -> bool:
+    """Return whether the result certainly has no static type in Kubernetes. See `find_error` for `dynamic`."""
+    return _is_dynamic(tree.parse(serialized).root, dynamic)
+
+
+def _is_dynamic(node: Any, dynamic: Collection[str]) -> bool:
+    while True:
+        if node.HasField("select_expr") and not node.select_expr.test_only:
+            node = node.select_expr.operand
+        elif node.call_expr.function == "_[_]":
+            node = node.call_expr.args[0]
+        else:
+            return node.call_expr.function == "dyn" or node.ident_expr.name in dynamic
+
+
+def _expressions(root: Any) -> Iterator[Any]:
+    return (node for node in tree.nodes(root) if node.DESCRIPTOR.name == "Expr")
+
+
+def _unavailable_functions(source: str, parsed: tree.Tree, allowed: Collection[str]) -> Iterator[str]:
+    calls = [node.call_expr for node in _expressions(parsed.root)]
+    has_math = any(call.function.startswith("math.") for call in calls)
+    for namespace, name in _EXTENSION_CALL.findall(code_only(source)):
+        if namespace not in allowed and (
+            name in _EXTENSION_FUNCTIONS.get(namespace, ()) or (has_math and namespace == "math")
+        ):
+            yield f"undeclared reference to '{namespace}': Kubernetes does not have {namespace}.{name}() here"
+    if any(call.function == "sign" and call.HasField("target") for call in calls):
+        yield "found no matching overload for 'sign' as a method; write sign(quantity)"
+
+
+def _invalid_constant_calls(parsed: tree.Tree) -> Iterator[str]:
+    """Yield the errors of conversions of constants and of constant format strings."""
+    for node in _expressions(parsed.root):
+        call = node.call_expr
+        try:
+            _constant_value(node)
+            if call.function == "format" and call.args and call.args[0].HasField("list_expr"):
+                kinds = [_type_name(parsed.types.get(one.id)) for one in call.args[0].list_expr.elements]
+                if (text := _string_literal_value(call.target)) is not None:
+                    formatting.check_format(text, [_FORMAT_SAMPLES.get(kind, MISSING) for kind in kinds])
+        except EvaluationError as error:
+            yield str(error)
+
+
+def _constant_value(node: Any) -> Any:
+    """Return the value of a literal or of its conversion, or else MISSING. Raises EvaluationError."""
+    if kind := node.const_expr.WhichOneof("kind"):
+        value = getattr(node.const_expr, kind)
+        return {"uint64_value": Uint, "null_value": lambda _: None}.get(kind, type(value))(value)
+    call = node.call_expr
+    if call.function in CONVERSIONS and len(call.args) == 1 and (value := _constant_value(call.args[0])) is not MISSING:
+        return CONVERSIONS[call.function](value)
+    return MISSING
+
+
+def _mixed_literals(parsed: tree.Tree, dynamic: Collection[str]) -> Iterator[str]:
+    """Yield errors for list and map literals with mixed types. The arguments of `format` are exempt."""
+    nodes = list(_expressions(parsed.root))
+    exempt = {inner.id for node in nodes if node.call_expr.function == "format" for inner in _expressions(node)}
+    for node in nodes:
+        listed, entries = node.list_expr, node.struct_expr.entries
+        if node.id in exempt or node.struct_expr.message_name:
+            continue
+        for group in (
+            [one for i, one in enumerate(listed.elements) if i not in listed.optional_indices],
+            [entry.map_key for entry in entries],
+            [entry.value for entry in entries if not entry.optional_entry],
+        ):
+            kinds = ("dyn" if _is_dynamic(one, dynamic) else _type_name(parsed.types.get(one.id)) for one in group)
+            known = [kind for kind in dict.fromkeys(kinds) if "?" not in kind]
+            if len(known) > 1:
+                yield f"expected type '{known[0]}' but found '{known[1]}'"
+
+
+def _type_name(kind: Any) -> str:
+    """Return the name of a checked type, with "?" for each part that Kubernetes may know more precisely."""
+    if kind is None:
+        return "?"
+    if kind.HasField("list_type"):
+        return f"list({_type_name(kind.list_type.elem_type)})"
+    if kind.HasField("map_type"):
+        return f"map({_type_name(kind.map_type.key_type)}, {_type_name(kind.map_type.value_type)})"
+    return _PRIMITIVE_NAMES.get(kind.primitive, "?" if kind.ByteSize() else "null")
 
 
 def _is_valid_regex(text: str) -> bool:
@@ -23,6 +138,8 @@ _VALIDATORS = {
     "duration": lambda text: times.parsed_duration(text) is not None,
     "timestamp": lambda text: times.parsed_timestamp(text) is not None,
     "matches": _is_valid_regex,
+    "find": _is_valid_regex,
+    "findAll": _is_valid_regex,
 }
 
 
@@ -31,7 +148,7 @@ def find_invalid_literal(serialized: bytes) -> str:
     for node in tree.nodes(tree.parse(serialized).root):
         if node.DESCRIPTOR.name != "Call" or node.function not in _VALIDATORS or not node.args:
             continue
-        text = _string_literal_value(node.args[-1])
+        text = _string_literal_value(node.args[0 if node.HasField("target") else -1])
         if text is not None and not _is_valid_literal(node.function, text):
             return f"invalid {node.function} argument"
     return ""

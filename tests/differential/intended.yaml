@@ -111,6 +111,30 @@
   evidence: kubernetes/kubernetes pull request 136582
   patterns: ['^b Widget .*with format int32']
 
+- id: custom-resource-name-formats
+  suite: api
+  reason: version
+  summary: Custom resource fields with the formats `k8s-short-name` and `k8s-long-name` are checked.
+  evidence: "`pkg/apiserver/validation/formats.go` in apiextensions-apiserver enables them for compatibility version 1.34"
+  patterns: ['^b (Schema|Value) .*must be of type k8s-']
+
+- id: custom-resource-numbers
+  suite: api
+  reason: upstream-bug
+  summary: Custom resource validation does not truncate fractions such as `multipleOf` 0.5, and writing 2.0 again is no change.
+  evidence: "`MultipleOfNativeType` in kube-openapi's `pkg/validation/validate/values.go` converts to the type of the value"
+  patterns:
+    - '^a (Schema|Value) .*"multipleOf": 0\.5.* must be positive: 0'
+    - '^b (Schema|Value) .*(greater than or equal to 1\.5|Unsupported value: (1|1\.5): supported values: ("a", |"null", )*"1(\.5)?")'
+    - '^. Value .* <- .*2\.0.* after .*2\.0'
+
+- id: custom-resource-types
+  suite: api
+  reason: upstream-bug
+  summary: A custom resource field of type `string` rejects an array even if it has a `format`.
+  evidence: kube-openapi's `pkg/validation/validate/type.go`
+  patterns: ['^b (Schema|Value) .*"format".*must be of type string: "array"']
+
 - id: node-port-range-in-dry-run
   suite: api
   reason: upstream-bug

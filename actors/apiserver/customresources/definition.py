@@ -47,9 +47,6 @@ class CustomResourceDefinitionStrategy(StatusSubresourceStrategy):
         client = (conversion.get("webhook") or {}).get("clientConfig") or {}
         if service := client.get("service"):
             service.setdefault("port", 443)
-        for version in spec.get("versions") or ():
-            if schema := (version.get("schema") or {}).get("openAPIV3Schema"):
-                structural.normalize_nested_schemas(schema)
 
     def initial_status(self, obj: dict[str, Any]) -> dict[str, Any]:
         """Return a status with no accepted names and the storage version as the only stored version."""
@@ -76,7 +73,7 @@ class CustomResourceDefinitionStrategy(StatusSubresourceStrategy):
     def validate(self, obj: dict[str, Any]) -> list[Cause]:
         spec = obj["spec"]
         causes = _validate_group(spec, obj["metadata"])
-        causes += _validate_names(spec)
+        causes += _validate_names(spec.get("names") or {}, "spec.names", True)
         wanted = f"{(spec.get('names') or {}).get('plural', '')}.{spec.get('group', '')}"
         name = obj["metadata"].get("name", "")
         if name != wanted:
@@ -100,7 +97,7 @@ class CustomResourceDefinitionStrategy(StatusSubresourceStrategy):
         return causes + _validate_stored_versions(obj)
 
     def validate_status_update(self, obj: dict[str, Any], old: dict[str, Any]) -> list[Cause]:
-        return _validate_stored_versions(obj)
+        return _validate_names((obj.get("status") or {}).get("acceptedNames") or {}, "status.acceptedNames", False)
 
 
 def _validate_versions(spec: dict[str, Any]) -> list[Cause]:
@@ -142,23 +139,22 @@ def _validate_group(spec: dict[str, Any], metadata: dict[str, Any]) -> list[Caus
     return [field.invalid(where, annotation, why)] if reason == conditions.INVALID else []
 
 
-def _validate_names(spec: dict[str, Any]) -> list[Cause]:
-    given = spec.get("names") or {}
+def _validate_names(given: dict[str, Any], path: str, are_required: bool) -> list[Cause]:
     causes: list[Cause] = []
     for name in ("plural", "singular", "kind", "listKind"):
         value = given.get(name, "")
-        where = f"spec.names.{name}"
+        where = f"{path}.{name}"
         if not value:
-            causes.append(field.required(where))
+            causes += [field.required(where)] if are_required else []
             continue
         form = value.lower() if name in ("kind", "listKind") else value
         causes += field.to_causes(where, value, names.dns_label_1035(form))
     for name in ("shortNames", "categories"):
         for i, value in enumerate(given.get(name) or ()):
-            causes += field.to_causes(f"spec.names.{name}[{i}]", value, names.dns_label_1035(value))
+            causes += field.to_causes(f"{path}.{name}[{i}]", value, names.dns_label_1035(value))
     if given.get("kind") and given.get("kind") == given.get("listKind"):
         detail = "kind and listKind may not be the same"
-        causes.append(field.invalid("spec.names.listKind", given["listKind"], detail))
+        causes.append(field.invalid(f"{path}.listKind", given["listKind"], detail))
     return causes
 
 

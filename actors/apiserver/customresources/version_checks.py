@@ -14,7 +14,10 @@ from kubus.api.errors import Cause
 
 
 def validate_defaults(schema: StructuralSchema, path: str) -> list[Cause]:
-    """Validate that each default value in a schema satisfies its own schema and has no unknown fields."""
+    """Validate that each default value in a schema satisfies its own schema and has no unknown fields.
+
+    As in Kubernetes, nested defaults are not applied first, and defaults below additionalProperties are not checked.
+    """
     causes: list[Cause] = []
     if schema.root and schema.default_bytes:
         causes.append(field.forbidden(f"{path}.default", "must be unset at the root"))
@@ -29,8 +32,6 @@ def _validate_defaults_recursively(schema: StructuralSchema, path: str, causes: 
         if schema.root and name == "metadata":
             continue
         _validate_defaults_recursively(inner, f"{path}.properties[{name}]", causes)
-    if isinstance(schema.additional, StructuralSchema):
-        _validate_defaults_recursively(schema.additional, f"{path}.additionalProperties", causes)
     if schema.items is not None:
         _validate_defaults_recursively(schema.items, f"{path}.items", causes)
 
@@ -46,7 +47,6 @@ def _validate_default_value(schema: StructuralSchema, path: str, causes: list[Ca
         detail = "must not have unknown fields"
         causes.append(field.invalid(where, orjson.loads(schema.default_bytes), detail))
         return
-    schema.default(value)
     found: list[Cause] = []
     schema.validate(value, where, found)
     causes += found

@@ -1,6 +1,6 @@
-"""Rewrite `validate` and `format.named` calls before compilation.
+"""Rewrite `validate`, `format.named`, `optional.unwrap` and `unwrapOpt` calls before compilation.
 
-Both return optionals, which cannot be declared to the cel-expr-python checker. For example,
+They take or return optionals, which cannot be declared to the cel-expr-python checker. For example,
 `format.dns1123Label().validate(x)` becomes `optional.ofNonZeroValue(kubernetes.validated(...))`, where the inner
 function returns a possibly empty list of errors. `library.formats` implements the inner functions.
 """
@@ -20,9 +20,10 @@ _TOKEN_PATTERN = re.compile(
 _REPLACEMENTS_BY_METHOD = {  # the text to insert before and after the arguments
     "named": ("optional.ofNonZeroValue(kubernetes.namedFormat(", "))"),
     "validate": ("optional.ofNonZeroValue(kubernetes.validated(", "))"),
+    **dict.fromkeys(("unwrap", "unwrapOpt"), ("(", ").filter(o__, o__.hasValue()).map(o__, o__.value())")),
 }
-_OF_FORMAT = "named"  # its receiver `format` is a namespace, not a value
-_may_need_rewrite = re.compile(r"\.\s*(?:named|validate)\s*\(").search
+_NAMESPACES = {"named": "format", "unwrap": "optional"}  # these receivers are not values
+_may_need_rewrite = re.compile(r"\.\s*(?:named|validate|unwrap|unwrapOpt)\s*\(").search
 _OPENING_BRACKETS = {")": "(", "]": "[", "}": "{"}
 _KEYWORD_OPERATORS = frozenset({"in"})  # keywords that cannot end an operand
 MAX_REWRITTEN = 64  # rewrites per expression; the compiler rejects any remaining calls
@@ -31,7 +32,7 @@ Token = tuple[str, str]  # (kind, text)
 
 
 def rewrite_calls(expression: str) -> str:
-    """Return the expression with `validate` and `format.named` rewritten as function calls."""
+    """Return the expression with the calls that cannot be declared rewritten."""
     if _may_need_rewrite(expression) is None:
         return expression
     tokens = _tokenize(expression)
@@ -41,6 +42,11 @@ def rewrite_calls(expression: str) -> str:
             break
         tokens = _replace_call(tokens, *at)
     return "".join(text for _, text in tokens)
+
+
+def code_only(expression: str) -> str:
+    """Return the expression with a space in place of each string literal, comment and run of whitespace."""
+    return "".join(" " if kind in ("string", "blank") else text for kind, text in _tokenize(expression))
 
 
 def _tokenize(text: str) -> list[Token]:
@@ -57,7 +63,7 @@ def _find_call_to_rewrite(tokens: list[Token]) -> tuple[int, int, int, int] | No
         if opening >= len(tokens) or tokens[name][1] not in _REPLACEMENTS_BY_METHOD or tokens[opening][1] != "(":
             continue
         begin = _receiver_start(tokens, dot)
-        if begin is None or (tokens[name][1] == _OF_FORMAT and tokens[begin][1] != "format"):
+        if begin is None or _NAMESPACES.get(tokens[name][1]) not in (None, tokens[begin][1]):
             continue
         return begin, dot, name, opening
     return None
@@ -67,8 +73,9 @@ def _replace_call(tokens: list[Token], begin: int, dot: int, name: int, opening:
     end = _closing_bracket(tokens, opening)
     before, after = map(_tokenize, _REPLACEMENTS_BY_METHOD[tokens[name][1]])
     arguments = tokens[opening + 1 : end]
-    if tokens[name][1] != _OF_FORMAT:
-        arguments = [*tokens[begin:dot], ("other", ","), *arguments]
+    if tokens[name][1] not in _NAMESPACES:
+        has_arguments = _next_token_index(tokens, opening) < end
+        arguments = [*tokens[begin:dot], *[("other", ",")] * has_arguments, *arguments]
     return [*tokens[:begin], *before, *arguments, *after, *tokens[end + 1 :]]
 
 

@@ -16,7 +16,7 @@ from kubus.cel import tree
 from kubus.cel.cost import charges
 from kubus.cel.cost.limits import Budget
 from kubus.cel.errors import EvaluationError
-from kubus.cel.evaluation import macros, operators
+from kubus.cel.evaluation import macros
 from kubus.cel.evaluation.calls import SPECIAL_FORMS, compile_call, set_membership
 from kubus.cel.evaluation.field_access import (
     add_qualifier,
@@ -105,9 +105,7 @@ class _AstCompiler:
             not option and type(key.constant) in _MAP_KEY_TYPES and value.constant is not MISSING
             for key, value, option in entries
         ):
-            made = {key.constant: value.constant for key, value, _ in entries}
-            if len(made) == len(entries):  # a duplicate key must fail at evaluation time
-                return constant(made)
+            return constant({key.constant: value.constant for key, value, _ in entries})
         return Step(_compile_map_literal([(key.run, value.run, option) for key, value, option in entries]))
 
     def _comprehension(self, node: Any) -> Step:
@@ -168,7 +166,7 @@ class _AstCompiler:
 
 
 _CONVERTED_CONSTANT_KINDS = frozenset({"null_value", "uint64_value"})
-_MAP_KEY_TYPES = (str, int, bool, Uint)  # valid map key types
+_MAP_KEY_TYPES = (str, int, bool, Uint, float)  # as in cel-go, where a repeated key also takes the last value
 
 
 def _fold_constant(step: Step) -> Step:
@@ -204,8 +202,6 @@ def _compile_map_literal(entries: list[tuple[Run, Run, bool]]) -> Run:
             key, value = key_of(frame), value_of(frame)
             if type(key) not in _MAP_KEY_TYPES:
                 raise EvaluationError(f"unsupported key type: {type(key).__name__}")
-            if operators.in_(key, made):
-                raise EvaluationError(f"Failed with repeated key: {key}")
             if not option:
                 made[key] = value
             elif _has_value(value):

@@ -1,6 +1,7 @@
 """The CEL `ip('10.0.0.1')` and `cidr('10.0.0.0/8')` libraries. Zones and IPv4-mapped IPv6 addresses are rejected."""
 
 import ipaddress
+import re
 from typing import Any
 
 from kubus.cel import opaque
@@ -29,7 +30,7 @@ def _parse_strict_ip(text: str) -> _Address:
 
 
 def _parse_strict_cidr(text: str) -> _Interface:
-    if "/" not in text or not text.rpartition("/")[2].isdigit():
+    if not re.fullmatch("0|[1-9][0-9]*", text.partition("/")[2]):
         raise ValueError(f"network address parse error during conversion from string: {text!r}")
     _parse_strict_ip(text.partition("/")[0])
     return ipaddress.ip_interface(text)

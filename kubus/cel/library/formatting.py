@@ -1,6 +1,6 @@
 """CEL string formatting, such as `'%s has %d'.format(['a', 1])`, as in version 2 of cel-go's strings library.
 
-Doubles use the en-US locale: `%f` formats 12345.678 as 12,345.678000, and `%e` as 1.234568 × 10⁰⁴. Values inside a list
+Doubles use the en-US locale: `%f` formats 12345.678 as 12,345.678000, and `%e` as 1.234568×10⁰⁴. Values inside a list
 or map are formatted as CEL literals, so strings are quoted.
 """
 
@@ -14,7 +14,7 @@ from google.protobuf.timestamp_pb2 import Timestamp
 
 from kubus.cel.errors import EvaluationError
 from kubus.cel.evaluation.conversions import to_string
-from kubus.cel.values import Uint, type_of
+from kubus.cel.values import MISSING, Uint, type_of
 
 MAX_PRECISION = 1000  # decimal places; keeps the output proportional to the charged cost
 _DEFAULT_PRECISION = 6
@@ -40,6 +40,18 @@ def format_string(text: str, values: list[Any]) -> str:
         made.append(_format_clause(found, values[used]))
         used += 1
     return "".join(made) + text[end:]
+
+
+def check_format(text: str, samples: list[Any]) -> None:
+    """Raise EvaluationError if a format string does not suit its arguments. A sample of unknown type is MISSING."""
+    clauses = [found for found in _CLAUSE_PATTERN.finditer(text) if not found[1]]
+    if len(clauses) > len(samples):
+        raise EvaluationError(f"index {len(samples)} out of range")
+    if len(clauses) < len(samples):
+        detail = f"expected {len(clauses)}, got {len(samples)}"
+        raise EvaluationError(f"too many arguments supplied to string.format ({detail})")
+    for found, sample in zip(clauses, samples, strict=True):
+        _format_clause(found, sample if sample is not MISSING else 1.0 if found[4] in "fe" else 1)
 
 
 def _format_clause(found: re.Match[str], value: Any) -> str:
@@ -137,7 +149,7 @@ def _format_scientific(value: Any, precision: int) -> str:
     if not math.isfinite(number):
         return _format_non_finite(number)
     digits, _, exponent = f"{number:.{precision}e}".partition("e")
-    return f"{digits}\u202f\u00d7\u202f10{exponent.removeprefix('+').translate(_SUPERSCRIPT_DIGITS)}"
+    return f"{digits}\u00d710{exponent.removeprefix('+').translate(_SUPERSCRIPT_DIGITS)}"
 
 
 def _format_non_finite(number: float) -> str:

@@ -61,7 +61,11 @@ def functions() -> list[Any]:
         declare("isInteger", method("quantity_is_integer", BOOL, [QUANTITY], _is_integer)),
         declare("asInteger", method("quantity_as_integer", INT, [QUANTITY], _as_integer)),
         declare("asApproximateFloat", method("quantity_as_float", DOUBLE, [QUANTITY], lambda q: float(_to_decimal(q)))),
-        declare("sign", method("quantity_sign", INT, [QUANTITY], _sign)),
+        declare(
+            "sign",
+            function("quantity_get_sign", INT, [QUANTITY], _sign),
+            method("quantity_sign", INT, [QUANTITY], _sign),  # only for stored expressions
+        ),
         declare(
             "add",
             method("quantity_add", QUANTITY, pair, lambda a, b: _to_quantity(_to_decimal(a) + _to_decimal(b))),

@@ -20,10 +20,13 @@ def _find(text: str, pattern: str) -> str:
 
 def _find_all(text: str, pattern: str, limit: int = -1) -> list[str]:
     found: list[str] = []
+    end = -1
     for match in _compile_regex(pattern).finditer(text):
         if 0 <= limit <= len(found):
             break
-        found.append(match.group())
+        if match.end() != end:  # Go ignores an empty match directly after another match
+            found.append(match.group())
+        end = match.end()
     return found
 
 

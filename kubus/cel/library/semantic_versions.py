@@ -22,11 +22,11 @@ def _canonicalize(text: str, normalize: bool = False) -> str:
     if found is None:
         raise ValueError(f"Invalid semver: {text[:LONGEST]!r}")
     numbers = ".".join(str(int(part or 0)) for part in found.groups()[:3])
-    before, build = found.group(4), found.group(5)
+    before = found.group(4)
     for word in (before or "").split("."):
         if word.isdigit() and word != "0" and word.startswith("0"):
             raise ValueError(f"Invalid semver: numeric pre-release {word} has leading zeros")
-    return numbers + (f"-{before}" if before else "") + (f"+{build}" if build else "")
+    return numbers + (f"-{before}" if before else "")  # build metadata does not affect equality
 
 
 def parse(text: str, normalize: bool = False) -> Any:
@@ -35,7 +35,7 @@ def parse(text: str, normalize: bool = False) -> Any:
 
 def _sort_key(value: Any) -> tuple:
     """Return a version's sort key. A pre-release sorts before its release, and build metadata is ignored."""
-    numbers, _, before = opaque.text_of(value).partition("+")[0].partition("-")
+    numbers, _, before = opaque.text_of(value).partition("-")
     words = tuple((0, int(word), "") if word.isdigit() else (1, 0, word) for word in before.split(".") if before)
     return tuple(int(part) for part in numbers.split(".")), 0 if before else 1, words
 

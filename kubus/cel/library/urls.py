@@ -40,7 +40,7 @@ def parse(text: str) -> Any:
 
 
 def _url_components(value: Any) -> Any:
-    return urlsplit(opaque.text_of(value), allow_fragments=False)
+    return urlsplit(opaque.text_of(value))
 
 
 def _host(value: Any) -> str:
@@ -59,6 +59,11 @@ def _port(value: Any) -> str:
     return "" if port is None else str(port)
 
 
+def _escaped_path(value: Any) -> str:
+    path = _url_components(value).path
+    return quote(path, _SAFE_IN_PATH) if path.startswith("/") else ""  # an opaque URL such as mailto:a has no path
+
+
 def functions() -> list[Any]:
     queries = Type.Map(STRING, Type.List(STRING))
     return [
@@ -70,7 +75,7 @@ def functions() -> list[Any]:
         declare("getPort", method("url_get_port", STRING, [URL], _port)),
         declare(
             "getEscapedPath",
-            method("url_get_path", STRING, [URL], lambda u: quote(_url_components(u).path, _SAFE_IN_PATH)),
+            method("url_get_path", STRING, [URL], _escaped_path),
         ),
         declare(
             "getQuery",

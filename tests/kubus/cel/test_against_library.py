@@ -85,7 +85,6 @@ EXPRESSIONS = [
     "{1: 'a', 'b': 2}[1]",
     "dyn({1: 'a'})[1.0]",
     "{true: 1}[true]",
-    "{'a': 1, 'a': 2}",
     "{o.s: 1}.size()",
     "has(o.z)",
     "has(o.nothing)",

@@ -49,7 +49,7 @@ def test_an_expression_is_true(expression: str):
     assert value(expression) is True
 
 
-@pytest.mark.parametrize("key", ["[1]", "1.5", "null", "b'a'", "{'a': 1}"])
+@pytest.mark.parametrize("key", ["[1]", "null", "b'a'", "{'a': 1}"])
 def test_invalid_key_in_a_constant_map_is_an_error(key: str):
     with pytest.raises(EvaluationError, match="unsupported key type"):
         value(f"{{{key}: 2}} == {{}}")

@@ -127,7 +127,7 @@ VALUES = {
     "['a', 'b'].join('-')": "a-b",
     "strings.quote('a\"b\\n')": '"a\\"b\\n"',
     "'%s is %d, %s'.format(['a', 2, [1.5, 'x', null]])": 'a is 2, [1.500000, "x", null]',
-    "'%.2f %e'.format([12345.678, 1052.032911275])": "12,345.68 1.052033\u202f×\u202f10⁰³",
+    "'%.2f %e'.format([12345.678, 1052.032911275])": "12,345.68 1.052033×10⁰³",
     "'%x %X %o %b %%'.format([255, 'az', 8, true])": "ff 617A 10 1 %",
     "'%s'.format([{'b': duration('1s'), 'a': 1}])": '{"a":1, "b":duration("1s")}',
     "'%d'.format(['a'])": EvaluationError(

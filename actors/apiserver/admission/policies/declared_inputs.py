@@ -8,10 +8,12 @@ from functools import lru_cache
 
 from kubus.actors.apiserver.admission.policies.literals import rewrite_object_literals
 from kubus.actors.apiserver.admission.webhooks.conditions import VARIABLE_NAMES
-from kubus.cel import declared, typecheck
+from kubus.cel import declared, literal_checks, typecheck
 from kubus.cel.declared import ANY_STRING, ANYTHING, Declared, list_of, map_of
-from kubus.cel.environment import Environment, Program
+from kubus.cel.environment import Environment
+from kubus.cel.errors import CompileError
 
+_DYNAMIC = ("object", "oldObject", "params")
 _BOOL, _INT, _TIMESTAMP = Declared(declared.BOOL), Declared(declared.INT), Declared(declared.TIMESTAMP)
 
 
@@ -56,13 +58,27 @@ NAMESPACE_TYPE = _object_type(
         finalizers=list_of(ANY_STRING),
     ),
     spec=_object_type(finalizers=list_of(ANY_STRING)),
-    status=_object_type(phase=ANY_STRING),
+    status=_object_type(
+        phase=ANY_STRING,
+        conditions=list_of(
+            _object_type(**_string_fields("status", "type", "message", "reason").fields, lastTransitionTime=_TIMESTAMP)
+        ),
+    ),
 )
 
 
-def compile_with_type_check(expression: str, more_names: tuple[str, ...], variables: tuple[str, ...]) -> Program:
-    """Compile and type-check an expression, given the names of the policy's `variables`. Raises CompileError."""
-    return _environment(more_names, variables).compile(rewrite_object_literals(expression))
+def check_expression(expression: str, more_names: tuple[str, ...], variables: tuple[str, ...], mutates: bool) -> str:
+    """Type-check a new expression, given the names of the policy's `variables`. Raises CompileError.
+
+    Return the name of the result type, or "" if Kubernetes may infer a type that is dynamic here.
+    """
+    rewritten = rewrite_object_literals(expression)
+    program = _environment(more_names, variables).compile(rewritten)
+    serialized, allowed = program.serialized(), ("jsonpatch",) if mutates else ()
+    if wrong := literal_checks.find_error(expression, serialized, _DYNAMIC, allowed, rewritten != expression):
+        raise CompileError(wrong)
+    result = program.result_type()
+    return "" if result == "DYN" and not literal_checks.has_dynamic_result(serialized, _DYNAMIC) else result
 
 
 @lru_cache(maxsize=16)  # half a megabyte each

@@ -114,7 +114,7 @@ def _cel_type_for_kind(resource: Resource) -> Declared:
     shape = schema.shape_for_kind(resource.api_version, resource.kind)
     if isinstance(shape, Struct):
         return _cel_type_for_schema(shape, 0)
-    node = getattr(shape, "node", None)
+    node = getattr(shape, "schema", None)
     return ANYTHING if node is None else declare(node)
 
 

@@ -4,6 +4,7 @@ A check takes a value of the right type and its path, and returns a `Cause` or N
 validation, for example "spec.replicas in body should be less than or equal to 10".
 """
 
+import math
 from collections.abc import Callable
 from typing import Any
 
@@ -16,6 +17,7 @@ from kubus.api.patterns import compile_pattern
 
 Check = Callable[[Any, str], Cause | None]
 
+_SCALARS = (str, int, float, bool)
 _INTEGER_RANGES = {"int32": (-(2**31), 2**31 - 1), "int64": (-(2**63), 2**63 - 1)}
 
 
@@ -82,11 +84,19 @@ def _compile_minimum(schema: dict[str, Any]) -> Check:
     return check
 
 
+def _is_nearly_whole(number: float) -> bool:
+    return math.isfinite(number) and abs(number - round(number)) < 1e-9
+
+
 def _compile_multiple_of(schema: dict[str, Any]) -> Check:
     factor = schema["multipleOf"]
 
     def check(value: Any, path: str) -> Cause | None:
-        if type(value) not in (int, float) or not factor or abs(value / factor - round(value / factor)) < 1e-9:
+        if type(value) not in (int, float):
+            return None
+        if factor <= 0:
+            return field.invalid(path, factor, f"factor MultipleOf declared for {path} must be positive: {factor}")
+        if value % factor == 0 if type(value) is type(factor) is int else _is_nearly_whole(value / factor):
             return None
         return invalid(value, path, f"should be a multiple of {_format_number(factor)}")
 
@@ -152,13 +162,13 @@ def _compile_format(schema: dict[str, Any]) -> Check:
 def _compile_enum(schema: dict[str, Any]) -> Check:
     allowed = schema["enum"]
     texts = [one if type(one) is str else orjson.dumps(one).decode() for one in allowed]
-    exact = {(type(one), one) for one in allowed if type(one) in (str, int, bool)}
+    exact = {(type(one) is bool, one) for one in allowed if type(one) in _SCALARS}
 
     def check(value: Any, path: str) -> Cause | None:
-        if type(value) in (str, int, bool):
-            if (type(value), value) in exact:
+        if type(value) in _SCALARS:
+            if (type(value) is bool, value) in exact:
                 return None
-        elif value in allowed:
+        elif value is not None and value in allowed:  # in Kubernetes, null matches no enum
             return None
         return field.not_supported(path, value, texts)
 

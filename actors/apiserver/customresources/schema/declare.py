@@ -77,6 +77,8 @@ def _declare_object(schema: StructuralSchema) -> Declared:
             continue
         if escaped := declared.escape(name):
             fields[escaped] = made
+        if escaped == f"__{name}__":  # a reserved word, which also works without the escape
+            fields[name] = made
         if name in schema.required and not one.default_bytes:
             smallest += len(name) + made.smallest_bytes + len('"":,')
     if schema.root or schema.embedded:
@@ -145,6 +147,7 @@ def _map_list_key(part: Any, keys: tuple[str, ...]) -> Any:
 def _object_converter(schema: StructuralSchema) -> ValueConverter | None:
     """Return a converter that escapes property names, converts values and drops nullable properties that are null."""
     renamed = {name: declared.escape(name) for name in schema.properties if declared.escape(name) not in ("", name)}
+    reserved = frozenset(name for name, escaped in renamed.items() if escaped == f"__{name}__")
     inner = {name: change for name, one in schema.properties.items() if (change := converter(one)) is not None}
     nullable = frozenset(name for name, one in schema.properties.items() if one.nullable)
     if not renamed and not inner and not nullable:
@@ -159,6 +162,8 @@ def _object_converter(schema: StructuralSchema) -> ValueConverter | None:
                 continue
             change = inner.get(name)
             made[renamed.get(name, name)] = part if change is None or part is None else change(part)
+            if name in reserved:
+                made[name] = made[renamed[name]]
         return made
 
     return convert

@@ -67,6 +67,14 @@ def _validate_object_meta(metadata: dict[str, Any], at: str) -> list[Cause]:
     causes = field.to_causes(f"{at}.name", name, names.path_segment(name)) if name else []
     if namespace:
         causes += field.to_causes(f"{at}.namespace", namespace, names.dns_label(namespace))
+    if prefix := metadata.get("generateName"):
+        causes += field.to_causes(f"{at}.generateName", prefix, names.path_segment(prefix + "a"))
+    if metadata.get("generation", 0) < 0:
+        causes.append(field.invalid(f"{at}.generation", metadata["generation"], "must be greater than or equal to 0"))
+    for i, entry in enumerate(metadata.get("managedFields") or ()):
+        where = f"{at}.managedFields[{i}]"
+        causes += field.required_one_of(f"{where}.operation", entry.get("operation"), ("Apply", "Update"))
+        causes += field.one_of(f"{where}.fieldsType", entry.get("fieldsType", "FieldsV1"), ("FieldsV1",))
     causes += validate_labels(metadata.get("labels"), f"{at}.labels")
     causes += validate_annotations(metadata.get("annotations"), f"{at}.annotations")
     causes += validate_owner_references(metadata.get("ownerReferences"), f"{at}.ownerReferences")

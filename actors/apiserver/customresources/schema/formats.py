@@ -1,35 +1,63 @@
 """Checks for the string formats that Kubernetes validates. Other formats are ignored. Each runs in linear time."""
 
-import binascii
 import datetime
 import ipaddress
 import re
-import uuid
+import unicodedata
 from collections.abc import Callable
-from urllib.parse import urlsplit
+
+from kubus.api import names
 
 MAX_CHECKED_LENGTH = 4096  # in characters; longer strings are invalid in every format except base64
 
-_HOSTNAME = re.compile(
-    r"(?=.{1,255}\Z)[0-9A-Za-z](?:[0-9A-Za-z-]{0,61}[0-9A-Za-z])?(?:\.[0-9A-Za-z-]{1,63})*\.?"
-).fullmatch
-_EMAIL = re.compile(r"[^@\s\"(),:;<>\[\]\\]{1,64}@[0-9A-Za-z.-]{1,253}").fullmatch
-_DATE_TIME = re.compile(r"\d{4}-\d\d-\d\d[Tt ]\d\d:\d\d:\d\d(?:\.\d{1,9})?(?:[Zz]|[+-]\d\d:?\d\d)?", re.ASCII).fullmatch
+# Kubernetes allows only one hyphen in a name without dots, and only letters in a top-level domain. "a" stands for any
+# letter, and "0" for any digit or symbol.
+_HOSTNAME = re.compile(r"[a0]-?[a0]{0,62}|(?:[a0](?:[a0-]{0,61}[a0])?\.)+a{2,63}").fullmatch
+_ATOM = r'[^\x00-\x20\x7f"(),.:;<>@\[\]\\]++'
+_QUOTED = r'"(?:[^"\\]|\\.)++"'
+_ADDRESS = rf"(?:{_ATOM}(?:\.{_ATOM})*+|{_QUOTED})@{_ATOM}(?:\.{_ATOM})*+"
+_EMAIL = re.compile(rf" *+(?:{_ADDRESS}|(?:{_ATOM}|{_QUOTED}|[ .])*+<{_ADDRESS}>) *+(?:\([^()]*+\) *+)?").fullmatch
+_DATE = re.compile(r"(\d{4})-(\d\d)-(\d\d)", re.ASCII).fullmatch
+_TIME = re.compile(r"[Tt](?:[01]\d|2[0-3]):[0-5]\d:[0-5]\d(?:.\d+)?(?:[Zz]|[+-]\d\d:\d\d)", re.ASCII).fullmatch
+_URI = re.compile(r"\*|(?:[a-z][a-z\d+.-]*:(?://(?:[^/?]*@)?([^/?]*)|[^/].*)?|(?=/))(/[^?]*)?(?:\?.*)?", re.I).fullmatch
+_URI_HOST = re.compile(r"(?:\[[^]]*]|[^ :#\\^`{|}]*)(?::\d*)?").fullmatch
+_BASE64 = re.compile(r"[A-Za-z0-9+/]++={0,2}").fullmatch
 _DURATION_PART = re.compile(r"(\d+(?:\.\d*)?|\.\d+)(ns|us|µs|μs|ms|s|m|h)")
-_UNITS = "ns|nanos?|us|micros?|ms|millis?|s|secs?|seconds?|m|mins?|minutes?|h|hrs?|hours?|d|days?|w|wks?|weeks?"
-_WORD_DURATION = re.compile(rf"\d+\s*(?:{_UNITS})").fullmatch
+_NUMBER_AND_WORD = re.compile(r"(?<!\d)(\d++)\s*+([A-Za-zµ]+)", re.ASCII)
 _HEX_PAIR = "[0-9A-Fa-f]{2}"
 _MAC = re.compile(
-    rf"(?:{_HEX_PAIR}[:-]){{5}}{_HEX_PAIR}|(?:{_HEX_PAIR}[:-]){{7}}{_HEX_PAIR}|(?:{_HEX_PAIR}{_HEX_PAIR}\.){{2}}{_HEX_PAIR}{_HEX_PAIR}"
+    rf"{_HEX_PAIR}([:-]){_HEX_PAIR}(?:\1{_HEX_PAIR})*|(?:{_HEX_PAIR}{_HEX_PAIR}\.)+{_HEX_PAIR}{_HEX_PAIR}"
 ).fullmatch
 _NANOSECONDS = {
     "ns": 1, "us": 1_000, "µs": 1_000, "μs": 1_000, "ms": 1_000_000, "s": 10**9, "m": 60 * 10**9, "h": 3600 * 10**9,
 }  # fmt: skip
 _MAX_DURATION_NS = 2**63 - 1
+_UNIT_WORDS = {
+    r"ns|nano.*": 1, r"us|µs|micro.*": 1_000, r"ms|milli.*": 10**6, r"s|sec.*": 10**9, r"m|min.*": 60 * 10**9,
+    r"h|hr|hour.*": 3600 * 10**9, r"d|day.*": 86_400 * 10**9, r"w|wk|week.*": 7 * 86_400 * 10**9,
+}  # fmt: skip
+_COLOR_LEVEL = r"\s*(?:25[0-5]|2[0-4]\d|1\d\d|[1-9]?\d)\s*"
+_CARD_NUMBER = re.compile(
+    r"4\d{12}(?:\d{3})?|5[1-5]\d{14}|6(?:011|5\d\d)\d{12}|3[47]\d{13}|3(?:0[0-5]|[68]\d)\d{11}|(?:2131|1800|35\d{3})\d{11}"
+).fullmatch
 
 
 def duration_ns(text: str) -> int:
-    """Return a Go duration such as 1h30m in nanoseconds. Raises ValueError."""
+    """Return a duration such as 1h30m or "2 weeks" in nanoseconds. Raises ValueError.
+
+    As in Kubernetes, text around the numbers and their units is ignored, so P1D is one day.
+    """
+    try:
+        return _go_duration_ns(text)
+    except ValueError:
+        pairs = _NUMBER_AND_WORD.findall(text)
+        parts = [int(n) * ns for n, word in pairs for unit, ns in _UNIT_WORDS.items() if re.fullmatch(unit, word, re.I)]
+        if not parts:
+            raise
+        return min(sum(parts), _MAX_DURATION_NS)
+
+
+def _go_duration_ns(text: str) -> int:
     sign, rest = (-1, text[1:]) if text.startswith("-") else (1, text.removeprefix("+"))
     if rest == "0":
         return 0
@@ -46,56 +74,57 @@ def duration_ns(text: str) -> int:
 
 
 def _is_duration(text: str) -> bool:
-    if _WORD_DURATION(text):
-        return True
     duration_ns(text)
     return True
 
 
 def _is_date(text: str) -> bool:
-    datetime.datetime.strptime(text, "%Y-%m-%d")
-    return len(text) == 10
-
-
-def parse_date_time(text: str) -> datetime.datetime:
-    """Parse an RFC 3339 timestamp. Raises ValueError if it is malformed."""
-    if not _DATE_TIME(text):
-        raise ValueError(f"{text!r} is not an RFC 3339 timestamp")
-    moment = datetime.datetime.fromisoformat(text.upper().replace(" ", "T"))
-    return moment if moment.tzinfo else moment.replace(tzinfo=datetime.UTC)
+    found = _DATE(text)
+    return bool(found and datetime.date(int(found[1]) or 400, int(found[2]), int(found[3])))  # year 0 is a leap year
 
 
 def _is_date_time(text: str) -> bool:
-    parse_date_time(text)
-    return True
+    return _is_date(text[:10]) and _TIME(text[10:]) is not None
 
 
-def _ip_address_check(version: int) -> Callable[[str], bool]:
-    return lambda text: ipaddress.ip_address(text).version == version and "%" not in text
+def parse_date_time(text: str) -> datetime.datetime:
+    """Parse a timestamp, also in the laxer forms that stored objects may have. Raises ValueError if it is malformed."""
+    moment = datetime.datetime.fromisoformat(text.upper())
+    return moment if moment.tzinfo else moment.replace(tzinfo=datetime.UTC)
+
+
+def _is_hostname(text: str) -> bool:
+    classes = "".join(
+        "a" if c.isalpha() else "0" if c in "0123456789" or unicodedata.category(c)[0] == "S" else c for c in text
+    )
+    return len(text.encode()) <= 255 and _HOSTNAME(classes) is not None
+
+
+def _without_leading_zeros(text: str) -> str:
+    return re.sub(r"(?<![0-9A-Fa-f])0+(?=[0-9A-Fa-f])", "", text)
+
+
+def _is_ip_address(text: str) -> bool:
+    return "%" not in text and bool(ipaddress.ip_address(text))
 
 
 def _is_cidr(text: str) -> bool:
-    return "/" in text and bool(ipaddress.ip_interface(text))
+    address, _, length = _without_leading_zeros(text).partition("/")
+    return _is_ip_address(address) and length.isdigit() and int(length) <= (128 if ":" in address else 32)
 
 
-def _uuid_check(version: int | None) -> Callable[[str], bool]:
-    def check(text: str) -> bool:
-        if len(text) not in (32, 36):
-            return False
-        found = uuid.UUID(text)
-        return version is None or found.version == version
-
-    return check
+def _is_mac(text: str) -> bool:
+    return _MAC(text) is not None and len(re.sub("[:.-]", "", text)) in (12, 16, 40)
 
 
-def _is_base64(text: str) -> bool:
-    binascii.a2b_base64(text.replace("\n", "").replace("\r", ""), strict_mode=True)
-    return True
+def _uuid_check(version: str = "[0-9a-f]", variant: str = "[0-9a-f]") -> Callable[[str], bool]:
+    return _regex_check(f"(?i)H{{8}}-?H{{4}}-?{version}H{{3}}-?{variant}H{{3}}-?H{{12}}".replace("H", "[0-9a-f]"))
 
 
 def _is_uri(text: str) -> bool:
-    parts = urlsplit(text)
-    return bool(parts.scheme or text.startswith("/")) and not any(c.isspace() for c in text)
+    """Return whether the text is an absolute URI or an absolute path."""
+    found = None if re.search(r"[\x00-\x1f\x7f]", text) else _URI(text)
+    return bool(found and _URI_HOST(found[1] or "") and not re.search("%(?![0-9A-Fa-f]{2})", found[2] or ""))
 
 
 def _regex_check(pattern: str) -> Callable[[str], bool]:
@@ -104,7 +133,7 @@ def _regex_check(pattern: str) -> Callable[[str], bool]:
 
 
 def _is_isbn(text: str) -> bool:
-    digits = text.replace("-", "").replace(" ", "").upper()
+    digits = text.replace("-", "").replace(" ", "")
     if len(digits) == 13 and digits.isdigit():
         return sum(int(d) * (3 if i % 2 else 1) for i, d in enumerate(digits)) % 10 == 0
     if len(digits) != 10 or not digits[:9].isdigit() or digits[9] not in "0123456789X":
@@ -113,8 +142,8 @@ def _is_isbn(text: str) -> bool:
 
 
 def _is_credit_card(text: str) -> bool:
-    digits = text.replace("-", "").replace(" ", "")
-    if not digits.isdigit() or not 13 <= len(digits) <= 19:
+    digits = re.sub("[^0-9]", "", text)
+    if not _CARD_NUMBER(digits):
         return False
     doubled = (int(d) * (2 if i % 2 else 1) for i, d in enumerate(reversed(digits)))
     return sum(d - 9 if d > 9 else d for d in doubled) % 10 == 0
@@ -124,23 +153,25 @@ _CHECKS: dict[str, Callable[[str], bool]] = {
     "bsonobjectid": _regex_check(r"[0-9a-fA-F]{24}"),
     "uri": _is_uri,
     "email": lambda text: _EMAIL(text) is not None,
-    "hostname": lambda text: _HOSTNAME(text) is not None,
-    "ipv4": _ip_address_check(4),
-    "ipv6": _ip_address_check(6),
+    "hostname": _is_hostname,
+    "ipv4": lambda text: "." in text and _is_ip_address(_without_leading_zeros(text)),
+    "ipv6": lambda text: ":" in text and _is_ip_address(text),
     "cidr": _is_cidr,
-    "mac": lambda text: _MAC(text) is not None,
-    "uuid": _uuid_check(None),
-    "uuid3": _uuid_check(3),
-    "uuid4": _uuid_check(4),
-    "uuid5": _uuid_check(5),
+    "mac": _is_mac,
+    "uuid": _uuid_check(),
+    "uuid3": _uuid_check("3"),
+    "uuid4": _uuid_check("4", "[89ab]"),
+    "uuid5": _uuid_check("5", "[89ab]"),
     "isbn": _is_isbn,
     "isbn10": lambda text: len(text.replace("-", "").replace(" ", "")) == 10 and _is_isbn(text),
     "isbn13": lambda text: len(text.replace("-", "").replace(" ", "")) == 13 and _is_isbn(text),
     "creditcard": _is_credit_card,
-    "ssn": _regex_check(r"\d{3}[- ]?\d{2}[- ]?\d{4}"),
+    "ssn": _regex_check(r"\d{3}[- ]\d{2}[- ]\d{4}"),
     "hexcolor": _regex_check(r"#?(?:[0-9a-fA-F]{3}|[0-9a-fA-F]{6})"),
-    "rgbcolor": _regex_check(r"rgb\(\s*\d{1,3}\s*,\s*\d{1,3}\s*,\s*\d{1,3}\s*\)"),
-    "byte": _is_base64,
+    "rgbcolor": _regex_check(rf"rgb\({_COLOR_LEVEL},{_COLOR_LEVEL},{_COLOR_LEVEL}\)"),
+    "byte": lambda text: len(text) % 4 == 0 and _BASE64(text) is not None,
+    "k8s-short-name": lambda text: not names.dns_label(text),
+    "k8s-long-name": lambda text: not names.dns_subdomain(text),
     "date": _is_date,
     "duration": _is_duration,
     "date-time": _is_date_time,
@@ -150,7 +181,7 @@ KNOWN_FORMATS = frozenset(_CHECKS)
 
 
 def has_format(text: str, name: str) -> bool:
-    """Return whether the string is valid in the format `name`, which must be in KNOWN."""
+    """Return whether the string is valid in the format `name`, which must be in KNOWN_FORMATS."""
     if len(text) > MAX_CHECKED_LENGTH and name != "byte":
         return False
     try:

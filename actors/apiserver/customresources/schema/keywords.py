@@ -94,7 +94,7 @@ def _check_type(schema: Schema, path: str, causes: list[Cause]) -> None:
 
 def _check_unsupported(schema: Schema, path: str, causes: list[Cause]) -> None:
     for name in _UNSUPPORTED_KEYWORDS:
-        if schema.get(name):
+        if schema.get(name) or (name in ("additionalItems", "$ref") and schema.get(name) is not None):
             causes.append(field.forbidden(f"{path}.{name}", f"{name} is not supported"))
     if isinstance(schema.get("items"), list):
         causes.append(field.forbidden(f"{path}.items", "items must be a schema object and not an array"))
@@ -102,9 +102,7 @@ def _check_unsupported(schema: Schema, path: str, causes: list[Cause]) -> None:
         detail = "uniqueItems cannot be set to true since the runtime complexity becomes quadratic"
         causes.append(field.forbidden(f"{path}.uniqueItems", detail))
     extra = schema.get("additionalProperties")
-    if not isinstance(extra, dict | bool | None):
-        causes.append(field.invalid(f"{path}.additionalProperties", extra, "must be a schema, or a boolean"))
-    elif schema.get("properties") and extra is not None and extra is not True:
+    if schema.get("properties") and extra is not None and extra is not True:
         detail = "additionalProperties and properties are mutual exclusive"
         causes.append(field.forbidden(f"{path}.additionalProperties", detail))
     if schema.get(PRESERVE_UNKNOWN_FIELDS) is False:

@@ -63,13 +63,11 @@ def validate_defaults_against_rules(schema: StructuralSchema, path: str) -> list
     run = RuleEvaluation()
     if schema.default_bytes and not schema.root and (scope := compile_rule_scope(schema)) is not None:
         value = orjson.loads(schema.default_bytes)
-        schema.default(value)
-        scope.run(value, f"{path}.default", UNSET, run)
+        for old in (UNSET, value):  # the second run is for transition rules
+            scope.run(value, f"{path}.default", old, run)
     causes = run.causes
     for name, inner in schema.properties.items():
         causes += validate_defaults_against_rules(inner, f"{path}.properties[{name}]")
-    if isinstance(schema.additional, StructuralSchema):
-        causes += validate_defaults_against_rules(schema.additional, f"{path}.additionalProperties")
     return causes + (validate_defaults_against_rules(schema.items, f"{path}.items") if schema.items is not None else [])
 
 
@@ -104,11 +102,11 @@ def _multiply_cardinality(times: int | None, most: int | None) -> int | None:
 def _check_schema_rules(
     schema: StructuralSchema, rules: list[Any], path: str, times: int | None, uncorrelatable: str, found: _Findings
 ) -> None:
-    if schema.list_type and schema.wanted == "":
+    own = declare(schema)
+    if own.kind == declared.DYN and not schema.source.get(structural.INT_OR_STRING):
         where = f"{path}.type"
         found.causes.append(causes_.required(where, "must not be empty for x-kubernetes-validations"))
         return
-    own = declare(schema)
     if times is None:
         times = MAX_REQUEST_BYTES // (own.smallest_bytes + 1)
     known = {
@@ -137,7 +135,7 @@ def _check_rule_fields(rule: dict[str, Any], where: str, schema: StructuralSchem
     if rule.get("messageExpression") and not rule["messageExpression"].strip():
         detail = "messageExpression must be non-empty if specified"
         causes.append(causes_.required(f"{where}.messageExpression", detail))
-    if rule.get("reason"):
+    if "reason" in rule:
         causes += causes_.one_of(f"{where}.reason", rule["reason"], REASONS)
     if path := rule.get("fieldPath"):
         causes += _validate_field_path(path, f"{where}.fieldPath", schema)
@@ -183,11 +181,12 @@ def _check_rule(
         except CompileError as error:
             found.causes.append(causes_.invalid(f"{where}.{name}", text, f"compilation failed: {error}"))
             continue
-        if program.result_type() not in (wanted, "DYN"):
+        dynamic = (SELF, OLD_SELF) if sizes[SELF].kind == declared.DYN else ()
+        if program.result_type() not in (wanted, "DYN") or literal_checks.has_dynamic_result(serialized, dynamic):
             detail = f"cel expression must evaluate to a {word}"
             found.causes.append(causes_.invalid(f"{where}.{name}", text, detail))
             continue
-        if wrong := literal_checks.find_invalid_literal(serialized):
+        if wrong := literal_checks.find_error(text, serialized, dynamic):
             found.causes.append(causes_.invalid(f"{where}.{name}", text, f"compilation failed: {wrong}"))
             continue
         uses_old = OLD_SELF in tree.identifiers(serialized, is_bound=bool(rule.get("optionalOldSelf")))

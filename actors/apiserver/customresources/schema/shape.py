@@ -45,6 +45,10 @@ class CustomShape:
         return StructuralSchema(self.structural, root=True)
 
     @cached_property
+    def has_untyped_values(self) -> bool:
+        return b'"additionalProperties":true' in orjson.dumps(self.structural)
+
+    @cached_property
     def rules(self) -> "RuleScope | None":
         if not structural.has_rules(self.structural):
             return None

@@ -8,15 +8,12 @@ passes this module and `keywords` can be compiled without further checks.
 from collections.abc import Iterator
 from typing import Any
 
-from kubus.actors.apiserver.resources.schema import SCHEMAS
-from kubus.actors.apiserver.resources.schema.shapes import DecodeReport, TypeMismatchError
 from kubus.actors.apiserver.resources.validation import field
 from kubus.api.errors import Cause
 from kubus.api.patterns import BadPattern, compile_pattern
 
 MAX_NESTING = 100  # maximum schema depth, which protects the stack
 
-JSON_SCHEMA_PROPS = "io.k8s.apiextensions-apiserver.pkg.apis.apiextensions.v1.JSONSchemaProps"
 JUNCTORS = ("allOf", "anyOf", "oneOf")
 
 INT_OR_STRING = "x-kubernetes-int-or-string"
@@ -34,9 +31,8 @@ _FORBIDDEN_IN_JUNCTORS = {  # keywords that are forbidden inside junctors
     LIST_TYPE: _UNDEFINED, MAP_TYPE: _UNDEFINED, VALIDATIONS_KEYWORD: _EMPTY,
 }  # fmt: skip
 _INTEGER_OR_STRING = [{"type": "integer"}, {"type": "string"}]  # the only types allowed in a junctor, in this order
+_DOCUMENTATION = ("example", "externalDocs")
 _METADATA_KEYWORDS = frozenset({"type", "description", "title", "properties", "default"})
-
-_NESTING_KEYWORDS = frozenset({"properties", "items", "additionalProperties", "not", *JUNCTORS})
 
 Schema = dict[str, Any]
 
@@ -74,58 +70,16 @@ def has_rules(schema: Any) -> bool:
     return any(has_rules(inner) for inner, _ in child_schemas(schema, ""))
 
 
-def normalize_nested_schemas(schema: Schema) -> None:
-    """Normalize `items` and `additionalProperties` as schemas, because request decoding accepts any value for them.
-
-    Invalid values are left for `validate_structural` to report. The request's depth limit bounds the recursion.
-    """
-    if _NESTING_KEYWORDS.isdisjoint(schema):
-        return
-    shape = SCHEMAS.shape_for_definition(JSON_SCHEMA_PROPS)
-    parts = [schema.get("not"), *(schema.get("properties") or {}).values()]
-    for junctor in JUNCTORS:
-        parts += schema.get(junctor) or ()
-    for name in ("items", "additionalProperties"):
-        if not isinstance(schema.get(name), dict):
-            continue
-        if not shape.fits(schema[name]):
-            try:
-                schema[name] = shape.check_and_normalize(schema[name], "", "JSONSchemaProps", DecodeReport())
-            except TypeMismatchError:
-                continue
-        parts.append(schema[name])
-    for part in parts:
-        if isinstance(part, dict):
-            normalize_nested_schemas(part)
-
-
-def _schema_type_error(inner: Any) -> str:
-    """Return why a value is not a valid JSONSchemaProps, or "" if it is valid."""
-    shape = SCHEMAS.shape_for_definition(JSON_SCHEMA_PROPS)
-    if shape.fits(inner):
-        return ""
-    try:
-        shape.check_and_normalize(inner, "", "JSONSchemaProps", DecodeReport())
-    except TypeMismatchError as error:
-        return str(error)
-    return "must be a schema without nulls and unknown fields"
-
-
-def _check_depth_and_nesting(schema: Schema, path: str, causes: list[Cause], depth: int) -> bool:
-    """Append a cause and return False if the schema is too deep or has invalid `items` or `additionalProperties`."""
+def _check_depth(path: str, causes: list[Cause], depth: int) -> bool:
+    """Append a cause and return False if a schema is nested too deeply."""
     if depth > MAX_NESTING:
         causes.append(field.forbidden(path, f"schemas may not nest deeper than {MAX_NESTING} levels"))
-        return False
-    for name in ("items", "additionalProperties"):
-        if isinstance(schema.get(name), dict) and (wrong := _schema_type_error(schema[name])):
-            causes.append(field.invalid(f"{path}.{name}", schema[name], wrong))
-            return False
-    return True
+    return depth <= MAX_NESTING
 
 
 def _check_structure(schema: Schema, path: str, place: str, causes: list[Cause], depth: int) -> None:
     """Validate a schema outside junctors, recursively. `place` describes its location in error messages."""
-    if not _check_depth_and_nesting(schema, path, causes, depth):
+    if not _check_depth(path, causes, depth):
         return
     _check_type(schema, path, place, causes)
     _check_combinations(schema, path, place, causes)
@@ -133,7 +87,7 @@ def _check_structure(schema: Schema, path: str, place: str, causes: list[Cause],
         _check_object_fields(schema, path, place, causes)
     _check_pattern(schema, path, causes)
     _check_junctors(schema, path, causes, depth, _junctors_allowing_type(schema))
-    for inner, where in junctor_schemas(schema, path):
+    for inner, where in junctor_schemas(schema, path) if place == _ROOT else ():  # Kubernetes checks only the root
         _check_junctor_fields_defined(inner, schema, path, where, causes, depth)
     for inner, where in child_schemas(schema, path):
         _check_structure(inner, where, _ITEM if where.endswith(".items") else _FIELD, causes, depth + 1)
@@ -197,11 +151,16 @@ def _check_pattern(schema: Schema, path: str, causes: list[Cause]) -> None:
 
 def _junctors_allowing_type(schema: Schema) -> tuple[str, ...]:
     """Return the junctor paths that may specify a type, which only the two int-or-string patterns allow."""
-    if schema.get("anyOf") == _INTEGER_OR_STRING:
+    if _is_integer_or_string(schema):
         return (".anyOf[0]", ".anyOf[1]")
-    if (schema.get("allOf") or [{}])[0].get("anyOf") == _INTEGER_OR_STRING:
+    if _is_integer_or_string((schema.get("allOf") or [{}])[0]):
         return (".allOf[0].anyOf[0]", ".allOf[0].anyOf[1]")
     return ()
+
+
+def _is_integer_or_string(schema: Schema) -> bool:
+    choices = schema.get("anyOf") or ()
+    return [{key: one[key] for key in one if key not in _DOCUMENTATION} for one in choices] == _INTEGER_OR_STRING
 
 
 def _check_junctors(schema: Schema, path: str, causes: list[Cause], depth: int, typed: tuple[str, ...]) -> None:
@@ -216,10 +175,11 @@ def _check_inside_junctor(
     schema: Schema, path: str, causes: list[Cause], depth: int, typed: tuple[str, ...] = ()
 ) -> None:
     """Validate a schema inside a junctor. It may constrain values but must not define their structure."""
-    if not _check_depth_and_nesting(schema, path, causes, depth):
+    if not _check_depth(path, causes, depth):
         return
     for name, must in _FORBIDDEN_IN_JUNCTORS.items():
-        if schema.get(name) or (must == _UNDEFINED and schema.get(name) is not None):
+        value = schema.get(name)
+        if value or (must == _UNDEFINED and value is not None and (name, value) != ("additionalProperties", False)):
             causes.append(field.forbidden(f"{path}.{name}", f"{must} to be structural"))
     if "metadata" in (schema.get("properties") or {}):
         detail = "must not be specified in a nested context"

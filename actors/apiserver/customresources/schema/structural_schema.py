@@ -39,16 +39,28 @@ def json_equal(value: Any, old: Any) -> bool:
         return False
     if type(value) not in (dict, list):
         return True
-    return orjson.dumps(value, option=orjson.OPT_SORT_KEYS) == orjson.dumps(old, option=orjson.OPT_SORT_KEYS)
+    return _canonical_json(value) == _canonical_json(old)
+
+
+def _canonical_json(value: Any) -> bytes:
+    return orjson.dumps(value, option=orjson.OPT_SORT_KEYS)
+
+
+def _empty_objects(value: Any) -> None:
+    if type(value) is dict:
+        value.clear()
+    elif type(value) is list:
+        for part in value:
+            _empty_objects(part)
 
 
 class StructuralSchema:
     """One compiled schema node. A node inside a junctor (`inside`) only validates, and never prunes or defaults."""
 
     __slots__ = (
-        "additional", "checks", "default_bytes", "defaulted", "embedded", "fits", "items", "junctions", "list_keys",
-        "list_type", "map_type", "nullable", "preserve", "properties", "required", "root", "source", "types",
-        "wanted",
+        "additional", "checks", "default_bytes", "defaulted", "embedded", "fits", "is_closed", "items", "junctions",
+        "list_keys", "list_type", "map_type", "nullable", "preserve", "properties", "required", "root", "source",
+        "types", "wanted",
     )  # fmt: skip
 
     def __init__(self, source: Mapping[str, Any], inside: bool = False, root: bool = False) -> None:
@@ -57,7 +69,7 @@ class StructuralSchema:
         kind = source.get("type") or ("object" if root else "")
         self.types = _TYPES.get(kind, ())
         self.wanted = kind
-        if source.get(structural.INT_OR_STRING) and not kind:
+        if source.get(structural.INT_OR_STRING):
             self.types, self.wanted = (int, str), "integer,string"
         self.nullable = bool(source.get("nullable"))
         self.preserve = inside or bool(source.get(structural.PRESERVE_UNKNOWN_FIELDS))
@@ -74,11 +86,11 @@ class StructuralSchema:
         self.additional: StructuralSchema | bool = (
             StructuralSchema(extra, inside) if isinstance(extra, dict) else bool(extra)
         )
+        self.is_closed = extra is False  # other properties are errors, instead of being pruned
         self.items = StructuralSchema(items, inside) if isinstance(items, dict) else None
         self.checks = compile_value_checks(dict(source))
-        self.junctions = (
-            _LogicalJunctors(source) if any(source.get(one) for one in (*structural.JUNCTORS, "not")) else None
-        )
+        has_junctors = source.get("not") is not None or any(map(source.get, structural.JUNCTORS))
+        self.junctions = _LogicalJunctors(source) if has_junctors else None
         self.defaulted = tuple(name for name, one in self.properties.items() if one.default_bytes)
         self.fits: Callable[[Any], bool] = self._compile_fast_check()
 
@@ -100,6 +112,8 @@ class StructuralSchema:
         if value is None:
             if not self.nullable and self.types:
                 causes.append(wrong_type_cause(value, self.wanted, path))
+            elif self.source.get("enum"):
+                causes += [cause for check in self.checks if (cause := check(value, path))]
             return
         if not self.has_type(value):
             causes.append(wrong_type_cause(value, self.wanted, path))
@@ -128,6 +142,8 @@ class StructuralSchema:
                 schema = self.additional
             if schema is not None:
                 schema.validate(part, prefix + name, causes, before.get(name, UNSET))
+            elif self.is_closed:
+                causes.append(field.invalid(path, name, f"{prefix}{name} in body is a forbidden property"))
 
     def _validate_list(self, value: list[Any], path: str, causes: list[Cause], old: Any) -> None:
         if self.list_type != "atomic":
@@ -154,7 +170,7 @@ class StructuralSchema:
         """Return the key that must be unique among the items of a list of type set or map."""
         if self.list_type == "map":
             return self.list_map_key(part)
-        return orjson.dumps(part, option=orjson.OPT_SORT_KEYS)
+        return _canonical_json(part)
 
     def list_map_key(self, part: Any) -> bytes:
         """Return the encoded key fields of an item in a list of type map."""
@@ -190,9 +206,28 @@ class StructuralSchema:
                 schema = self.additional
             if schema is not None:
                 schema.prune(value[name], prefix + name, unknown)
-            elif not keeps and not self.additional:
+            elif not keeps and not self.additional and not self.is_closed:
                 unknown.append(prefix + name)
                 del value[name]
+
+    def prune_untyped(self, value: Any, old: Any) -> None:
+        """Empty the objects in the values that only `additionalProperties: true` allows, as Kubernetes does.
+
+        Values that equal `old` are kept, because earlier releases stored them in full.
+        """
+        if type(value) is list and self.items is not None:
+            kept = {_canonical_json(part) for part in old} if type(old) is list else set()
+            for part in value:
+                if not kept or _canonical_json(part) not in kept:
+                    self.items.prune_untyped(part, UNSET)
+        elif type(value) is dict:
+            before = old if type(old) is dict else {}
+            for name, part in value.items():
+                schema = self.properties.get(name, self.additional)
+                if isinstance(schema, StructuralSchema):
+                    schema.prune_untyped(part, before.get(name, UNSET))
+                elif schema and not (self.preserve or json_equal(part, before.get(name, UNSET))):
+                    _empty_objects(part)
 
     def default(self, value: Any) -> None:
         """Fill in defaults, and remove nulls that the schema does not allow, in place."""
@@ -218,7 +253,7 @@ class StructuralSchema:
             if value[name] is None:
                 if not inner.nullable and inner.default_bytes:
                     value[name] = orjson.loads(inner.default_bytes)
-                elif not inner.nullable and inner.types:
+                elif not inner.nullable:
                     del value[name]
             else:
                 inner.default(value[name])
@@ -227,7 +262,7 @@ class StructuralSchema:
 
     def _compile_fast_check(self) -> Callable[[Any], bool]:
         own = self._compile_non_null_check()
-        if self.nullable:
+        if self.nullable and not self.source.get("enum"):
             return lambda value: value is None or own(value)
         return own
 
@@ -243,7 +278,7 @@ class StructuralSchema:
         if self.embedded:
             return lambda value: False  # embedded metadata always takes the slow path
         if not kinds and not checks and junctions is None and not self._has_child_schemas():
-            return lambda value: True  # any value is preserved
+            return lambda value: value is not None  # any other value is preserved
 
         def fits(value: Any) -> bool:
             if value is None or (kinds and type(value) not in kinds):
@@ -263,7 +298,7 @@ class StructuralSchema:
             for name in (*_TYPE_META, "metadata"):
                 fits_of.setdefault(name, lambda value: True)
         extra = self.additional.fits if isinstance(self.additional, StructuralSchema) else None
-        anything = self.preserve or self.additional is True
+        anything = (self.preserve and not self.is_closed) or self.additional is True
         checks, junctions = self.checks, self.junctions
         needed = frozenset((*self.required, *self.defaulted))
 
@@ -313,7 +348,7 @@ class _LogicalJunctors:
         self.all_of, self.any_of, self.one_of = (
             tuple(StructuralSchema(one, inside=True) for one in source.get(name) or ()) for name in structural.JUNCTORS
         )
-        self.not_ = StructuralSchema(source["not"], inside=True) if source.get("not") else None
+        self.not_ = StructuralSchema(source["not"], inside=True) if source.get("not") is not None else None
 
     def are_valid(self, value: Any) -> bool:
         causes: list[Cause] = []

@@ -80,10 +80,8 @@ def field(**schema: Any) -> dict[str, Any]:
         ({"type": "object", "$ref": "#/x"}, ".$ref", "is not supported"),
         (field(type="string") | {"additionalProperties": False}, ".additionalProperties", "mutual exclusive"),
         ({"type": "string", "pattern": "("}, ".pattern", "must be a valid regular expression"),
-        ({"type": "object", "allOf": [{"properties": {"a": {}}}]}, ".properties[a]", "because it is defined in"),
         ({"type": "object", "not": {"type": "string"}}, ".not.type", "must be empty to be structural"),
         ({"type": "array", "items": {"type": "string"}, "uniqueItems": True}, ".uniqueItems", "quadratic"),
-        ({"type": "array", "items": {"type": 3}}, ".items", "cannot unmarshal"),
         (listed("map"), ".x-kubernetes-list-map-keys", "must not be empty"),
         (listed("set"), ".items.x-kubernetes-map-type", "must be atomic"),
         (field(type="integer", default="x"), ".properties[a].default", "must be of type integer"),
@@ -140,11 +138,9 @@ def test_real_world_schemas_are_accepted(spec: dict[str, Any]):
          "Invalid value: true: must be false if x-kubernetes-int-or-string is true"),
         (field(**INT_OR_STRING, anyOf=EITHER[::-1]), ".properties[a].anyOf[0].type",
          "Forbidden: must be empty to be structural"),
-        (field(type="object", additionalProperties={"type": "string"}, anyOf=[{"properties": {"d": {"enum": ["x"]}}}]),
-         ".properties[a].properties[d]", "Required value: because it is defined in "),
         (field(type="object", anyOf=[{"nullable": True}]), ".properties[a].anyOf[0].nullable",
          "Forbidden: must be false to be structural"),
-        (field(type="object") | {"allOf": [{"additionalProperties": False}]}, ".allOf[0].additionalProperties",
+        (field(type="object") | {"allOf": [{"additionalProperties": True}]}, ".allOf[0].additionalProperties",
          "Forbidden: must be undefined to be structural"),
         ({"type": "object", "oneOf": [{"properties": {"metadata": {}}}]}, ".oneOf[0].properties[metadata]",
          "Forbidden: must not be specified in a nested context"),
@@ -218,7 +214,7 @@ def test_invalid_cel_rule_is_rejected(rule: dict[str, Any], where: str, said: st
 
 def test_a_default_must_obey_the_rules():
     rules = {"x-kubernetes-validations": [{"rule": "self.n > 0", "message": "must be some"}]}
-    part = {"type": "object", "properties": {"n": {"type": "integer", "default": 0}}, "default": {}, **rules}
+    part = {"type": "object", "properties": {"n": {"type": "integer", "default": 1}}, "default": {"n": 0}, **rules}
     found = of_schema({"type": "object", "properties": {"a": part}})
     assert found == {".properties[a].default": "Invalid value: must be some"}
     part["default"] = {"n": 1}

@@ -24,7 +24,8 @@ _CEL_RESERVED = frozenset(
 )  # fmt: skip
 
 Object = dict[str, Any]
-DeclaredVariables = tuple[tuple[str, ...], tuple[str, ...]]  # (top-level CEL variables, names under `variables`)
+# (top-level CEL variables, names under `variables`, whether the policy mutates)
+DeclaredVariables = tuple[tuple[str, ...], tuple[str, ...], bool]
 _PATH_NAME = r"[^ .,\[\]$@{}]*+"
 _is_field_reference = re.compile(  # a JSONPath: subscripts, fields, numbers and identifiers
     rf"(?:[ @$]|\[[^][]*+]|\.{_PATH_NAME}|[+-]?\d++(?:\.\d*+)?+(?!\.)|[^\W\d]{_PATH_NAME})*+"
@@ -144,7 +145,7 @@ def policy_variable_names(spec: Object) -> tuple[str, ...]:
 
 
 def _declared_variables(spec: Object) -> DeclaredVariables:
-    return cel_variable_names(spec), policy_variable_names(spec)
+    return cel_variable_names(spec), policy_variable_names(spec), "mutations" in spec
 
 
 def _validate_match_resources(constraints: Object | None, at: str, *, needs_rules: bool) -> list[Cause]:
@@ -164,7 +165,7 @@ def _validate_variables(spec: Object) -> list[Cause]:
     variables = spec.get("variables") or ()
     if len(variables) > MAX_VARIABLES:
         return [field.too_many("spec.variables", len(variables), MAX_VARIABLES)]
-    (names_known, every), seen = _declared_variables(spec), set[str]()
+    (names_known, every, mutates), seen = _declared_variables(spec), set[str]()
     for i, variable in enumerate(variables):
         at, name = f"spec.variables[{i}]", variable.get("name", "")
         if not name:
@@ -175,7 +176,7 @@ def _validate_variables(spec: Object) -> list[Cause]:
             causes.append(field.duplicate(f"{at}.name", name))
         readable = _variables_in_scope(variable.get("expression") or "", every, seen - {name})
         seen.add(name)
-        causes += _validate_expression(variable, f"{at}.expression", (), (names_known, readable))
+        causes += _validate_expression(variable, f"{at}.expression", (), (names_known, readable, mutates))
     return causes
 
 

@@ -94,21 +94,26 @@ def validate_match_conditions(
 
 
 def validate_expression(
-    expression: str, at: str, wanted: tuple[str, ...], more_names: tuple[str, ...], variables: tuple[str, ...] = ()
+    expression: str,
+    at: str,
+    wanted: tuple[str, ...],
+    more_names: tuple[str, ...],
+    variables: tuple[str, ...] = (),
+    mutates: bool = False,
 ) -> list[Cause]:
     """Validate that a CEL expression compiles and, if `wanted` is not empty, has one of those result types.
 
-    A dynamic result type is accepted because it is known only at evaluation. `variables` are the policy's variables.
+    `variables` are the policy's variables. `mutates` is set for the variables and mutations of a mutating policy.
     """
-    from kubus.actors.apiserver.admission.policies.declared_inputs import compile_with_type_check
+    from kubus.actors.apiserver.admission.policies.declared_inputs import check_expression
     from kubus.cel.errors import CompileError  # imported lazily because it loads CEL
 
     try:
-        made = compile_with_type_check(expression, more_names, variables).result_type()
+        made = check_expression(expression, more_names, variables, mutates)
     except CompileError as error:
         return [field.invalid(at, expression, f"compilation failed: {error}")]
-    if not wanted or made in wanted or made == "DYN":
+    if not wanted or not made or made in wanted:
         return []
     names_of = [_TYPE_NAMES[one] for one in wanted]
     expected = names_of[0] if len(names_of) == 1 else f"one of [{' '.join(names_of)}]"
-    return [field.invalid(at, expression, f"must evaluate to {expected}")]
+    return [field.invalid(at, expression, f"must evaluate to {expected} but got {made.lower()}")]

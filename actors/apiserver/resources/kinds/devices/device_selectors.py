@@ -8,7 +8,7 @@ from functools import cache
 
 from kubus.actors.apiserver.resources.validation import field
 from kubus.api.errors import Cause
-from kubus.cel import declared, typecheck
+from kubus.cel import declared, literal_checks, typecheck
 from kubus.cel.cost import cost
 from kubus.cel.declared import Declared, map_of
 from kubus.cel.environment import Environment
@@ -46,6 +46,8 @@ def validate_expression(expression: str, path: str) -> list[Cause]:
         program = _cel_environment().compile(expression)
     except CompileError as error:
         return [field.invalid(path, expression, f"compilation failed: {error}")]
+    if wrong := literal_checks.find_error(expression, program.serialized(), allowed=("cel",)):
+        return [field.invalid(path, expression, f"compilation failed: {wrong}")]
     if program.result_type() not in ("BOOL", "DYN"):
         detail = f"must evaluate to bool or the unknown type, not {program.result_type().lower()}"
         return [field.invalid(path, expression, detail)]

@@ -1,0 +1,160 @@
+"""Verdicts on CRD schemas, custom objects and CEL expressions. The expected values are those of kube-apiserver."""
+
+from typing import Any
+
+import pytest
+import yaml
+
+from kubus.actors.apiserver.customresources.definition import CustomResourceDefinitionStrategy, crd_resource
+from kubus.actors.apiserver.customresources.schema.formats import has_format
+from kubus.actors.apiserver.customresources.schema.shape import CustomShape
+from kubus.actors.apiserver.customresources.strategy import CustomStrategy
+from kubus.actors.apiserver.customresources.version_checks import validate_schema
+from kubus.actors.apiserver.resources.kinds.admission.admission_rules import BOOL, validate_expression
+from kubus.actors.apiserver.resources.validation.validation import validate
+from kubus.api.errors import ApiError
+from kubus.api.meta import deep_copy
+from kubus.cel.environment import dynamic_environment
+from tests.actors.apiserver.customresources.definitions import definition, schema, version
+
+RULES = "x-kubernetes-validations"
+
+
+def strategy_for(spec: str) -> CustomStrategy:
+    return CustomStrategy(CustomShape(schema(yaml.safe_load(spec))), has_status=False)
+
+
+@pytest.mark.parametrize(
+    ("name", "valid", "invalid"),
+    [
+        ("date-time", ["2020-02-03t04:05:06z"], ["2020-02-03 04:05:06Z", "2020-02-03T04:05:06"]),
+        ("duration", ["1h30m", "P1D", "1d 2h"], ["1y", ""]),
+        ("email", ["Ada <a@b.c>", "a@b"], ["a", "a..b@c.d"]),
+        ("hostname", ["a", "a.bc", "é.com"], ["a.b", "a.bc.", "1.2.3.4"]),
+        ("uri", ["*", "/a", "http://a/b c"], ["a/b", "http://a/%zz", "http://a:x/"]),
+        ("ipv4", ["01.2.3.4", "::ffff:1.2.3.4"], ["::1", "256.1.1.1"]),
+        ("cidr", ["01.2.3.4/8", "::/0"], ["1.2.3.4/33", "1.2.3.4/255.0.0.0"]),
+        ("byte", ["YQ=="], ["", "YQ"]),
+        ("ssn", ["123-45-6789"], ["123456789"]),
+        ("rgbcolor", ["rgb(0, 10,255)"], ["rgb(256,0,0)", "rgb(01,0,0)"]),
+    ],
+)
+def test_formats(name: str, valid: list[str], invalid: list[str]):
+    assert [text for text in valid + invalid if has_format(text, name)] == valid
+
+
+@pytest.mark.parametrize(
+    ("spec", "is_valid"),
+    [
+        ("{type: object, anyOf: [{properties: {b: {minLength: 1}}}]}", True),
+        ("{type: string, anyOf: [{additionalProperties: false}]}", True),
+        ("{type: string, additionalItems: false}", False),
+        ("{type: object, additionalProperties: {type: string, default: 1}}", True),
+        ("{type: object, required: [a], default: {}, properties: {a: {type: integer, default: 1}}}", False),
+        ("{type: integer, default: 1, RULES: [{rule: self != oldSelf}]}", False),
+        ("{type: object, properties: {namespace: {type: string}}, RULES: [{rule: has(self.namespace)}]}", True),
+        ("{type: array, items: {x-kubernetes-preserve-unknown-fields: true}, RULES: [{rule: 'true'}]}", False),
+        ("{type: integer, RULES: [{rule: 'math.abs(self) > 1'}]}", False),
+    ],
+)
+def test_schemas(spec: str, is_valid: bool):
+    causes = validate_schema(schema(yaml.safe_load(spec.replace("RULES", RULES))), "")
+    assert (not causes) is is_valid, causes
+
+
+@pytest.mark.parametrize(
+    ("spec", "value", "is_valid"),
+    [
+        ("{type: integer, multipleOf: 0}", 1, False),
+        ("{type: string, enum: [a], nullable: true}", None, False),
+        ("{type: string, not: {}}", "a", False),
+        ("{type: object, additionalProperties: false}", {"a": 1}, False),
+        ("{x-kubernetes-int-or-string: true, type: string}", 1, True),
+        (f"{{type: string, format: duration, {RULES}: [{{rule: self > duration('1h')}}]}}", "1d", True),
+        (
+            "{type: object, x-kubernetes-embedded-resource: true, x-kubernetes-preserve-unknown-fields: true}",
+            {"apiVersion": "v1", "kind": "A", "metadata": {"generation": -1}},
+            False,
+        ),
+    ],
+)
+def test_values_and_their_ratcheting(spec: str, value: Any, is_valid: bool):
+    strategy, obj = strategy_for(spec), {"metadata": {}, "spec": value}
+    assert (not strategy.validate(obj)) is is_valid
+    assert strategy.validate_update(obj | {"status": {"replicas": 1}}, obj) == []
+
+
+def test_untyped_values_are_pruned_unless_they_are_stored():
+    strategy = strategy_for("{type: object, additionalProperties: true}")
+    stored = {"metadata": {}, "spec": {"old": {"a": 1}}}
+    obj = {"metadata": {}, "spec": {"old": {"a": 1}, "new": [{"a": 1}, 2]}}
+    strategy.prepare_for_update(obj, stored)
+    assert obj["spec"] == {"old": {"a": 1}, "new": [{}, 2]}
+    strategy.prepare_for_create(obj)
+    assert obj["spec"] == {"old": {}, "new": [{}, 2]}
+
+
+def test_stored_definition_with_a_rule_that_is_now_invalid_stays_usable():
+    spec = {"type": "integer", RULES: [{"rule": "cel.bind(x, math.abs(self), x in [1, 2.0])"}]}
+    stored, strategy = definition(versions=[version(spec=spec)]), CustomResourceDefinitionStrategy()
+    strategy.default(stored)
+    stored["status"] = strategy.initial_status(stored)
+    with pytest.raises(ApiError, match="undeclared reference to 'cel'"):
+        validate(crd_resource(), stored)
+    changed = deep_copy(stored)
+    changed["spec"]["names"]["shortNames"] = ["ct"]
+    validate(crd_resource(), changed, stored)
+    served = CustomStrategy(CustomShape(schema(spec)), has_status=False)
+    assert [bool(served.validate({"spec": value})) for value in (-1, 3)] == [False, True]
+
+
+def test_status_update_checks_accepted_names_but_not_stored_versions():
+    obj = definition() | {"status": {"acceptedNames": {"plural": "é"}, "storedVersions": ["other"]}}
+    causes = CustomResourceDefinitionStrategy().validate_status_update(obj, obj)
+    assert [cause.field for cause in causes] == ["status.acceptedNames.plural"]
+
+
+@pytest.mark.parametrize(
+    ("expression", "error"),
+    [
+        ("object.spec.paused", "must evaluate to bool but got dyn"),
+        ("size([1, 'a']) == 2", "expected type 'int' but found 'string'"),
+        ("size([object.metadata.name, null]) > 0", "expected type 'dyn' but found 'null'"),
+        ("size({'a': 1, 'b': 'x'}) == 2", "expected type 'int' but found 'string'"),
+        ("int('0x10') == 16", "type conversion error"),
+        ("'%d'.format(['a']) == ''", "decimal clause can only be used on integers"),
+        ("'%s %s'.format(['a']) == ''", "index 1 out of range"),
+        ("'abc'.matches('(?=a)')", "invalid matches argument"),
+        ("quantity('-1').sign() == -1", "no matching overload for 'sign'"),
+        ("base64.encode(b'a') == ''", "undeclared reference to 'base64'"),
+        ("jsonpatch.escapeKey('a/b') == ''", "undeclared reference to 'jsonpatch'"),
+        ("'%s %d'.format(['cel.bind(', 1]) == ''", ""),
+        ("has(namespaceObject.status.conditions)", ""),
+        ("variables.flag", ""),
+    ],
+)
+def test_policy_expressions(expression: str, error: str):
+    causes = validate_expression(expression, "", BOOL, ("namespaceObject", "variables"), ("flag",))
+    assert [error in cause.message for cause in causes] == [True] * bool(error), causes
+
+
+@pytest.mark.parametrize(
+    "expression",
+    [
+        "sign(quantity('-1')) == -1",
+        "optional.unwrap([optional.of(1), optional.none()]) == [1]",
+        "[optional.of(1)].unwrapOpt() == [1]",
+        "{'a': 1, 'a': 2}.size() == 1 && {1.5: 'a'}.size() == 1",
+        "semver('1.2.3+x') == semver('1.2.3+y')",
+        "'uuid'.findAll('.*') == ['uuid']",
+        "!isCIDR('1.2.3.4/08')",
+        "url('https://a.b/%2f#g').getEscapedPath() == '/%2f' && url('a:b').getEscapedPath() == ''",
+    ],
+)
+def test_expression_is_true(expression: str):
+    assert dynamic_environment().compile(expression).evaluate({}) is True
+
+
+def test_junctors_at_the_root_may_only_name_defined_properties():
+    causes = validate_schema(schema(anyOf=[{"properties": {"other": {}}}]), "")
+    assert [cause.field for cause in causes] == [".properties[other]"]

@@ -1,0 +1,19 @@
+"""Compares generated CRD schemas, custom objects and CEL expressions with the reference, with a fresh seed."""
+
+import random
+
+from tests.differential.api.campaign import started
+from tests.differential.api.comparison import RESULT, VERDICT
+from tests.differential.api.schemas import SchemaCampaign, describe
+
+
+def test_schemas_values_and_expressions_agree():
+    seed = random.randrange(1_000, 1_000_000)
+    with started() as general:
+        campaign = SchemaCampaign(general.servers)
+        campaign.run_schemas(seed, 1_500)
+        campaign.run_expressions(seed, 3_000)
+    report = f"seed {seed}: {campaign.summary()}\n{describe(campaign)}"
+    assert campaign.total("c") == 0, report
+    assert campaign.total(VERDICT) <= 0.002 * campaign.total(), report
+    assert campaign.total(VERDICT + RESULT) <= 0.01 * campaign.total(), report
