@@ -126,7 +126,7 @@
   patterns:
     - '^a (Schema|Value) .*"multipleOf": 0\.5.* must be positive: 0'
     - '^b (Schema|Value) .*(greater than or equal to 1\.5|Unsupported value: (1|1\.5): supported values: ("a", |"null", )*"1(\.5)?")'
-    - '^. Value .* <- .*2\.0.* after .*2\.0'
+    - '^. Value .* <- .*(2\.0.* after .*\b2\b| after .*2\.0)'
 
 - id: custom-resource-types
   suite: api

@@ -13,7 +13,7 @@ _match_semver = re.compile(
     rf"{_VERSION_CORE_PATTERN}(?:-({_IDENTIFIERS_PATTERN}))?(?:\+({_IDENTIFIERS_PATTERN}))?"
 ).fullmatch
 _match_loose_semver = re.compile(
-    rf"v?(\d+)(?:\.(\d+))?(?:\.(\d+))?(?:-({_IDENTIFIERS_PATTERN}))?(?:\+({_IDENTIFIERS_PATTERN}))?"
+    rf"v?(\d+)(?:\.(\d+))?(?:\.(\d+)(?:-({_IDENTIFIERS_PATTERN}))?(?:\+({_IDENTIFIERS_PATTERN}))?)?"
 ).fullmatch
 
 

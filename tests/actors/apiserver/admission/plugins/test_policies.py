@@ -104,7 +104,7 @@ async def test_expressions_refer_to_variables(api):
          "expression 'object.data.none == 'x'' resulted in error: no such key: none"),
         ("Ignore", {"expression": "object.data.none == 'x'"}, 201, ""),
         ("Ignore", {"expression": "false"}, 422, "failed expression: false"),
-        ("Fail", {"expression": "false", "message": "m", "messageExpression": "object.data.none"}, 422, "request: m"),
+        ("Fail", {"expression": "false", "message": "m", "messageExpression": "string(object.no)"}, 422, "request: m"),
         ("Fail", {"expression": "false", "message": "m", "messageExpression": "'two\\nlines'"}, 422, "request: m"),
     ],
 )  # fmt: skip
@@ -361,7 +361,7 @@ async def test_parameters_are_type_checked(api):
 @with_api()
 async def test_wildcard_rules_are_not_type_checked(api):
     rule = {"apiGroups": ["*"], "apiVersions": ["*"], "resources": ["*"], "operations": ["CREATE"]}
-    found = await looked_at(api, policy(rule=rule, validations=[{"expression": "object.nothing.of.it"}]))
+    found = await looked_at(api, policy(rule=rule, validations=[{"expression": "object.nothing.of.it == 1"}]))
     assert found["status"]["typeChecking"] == {}
 
 
