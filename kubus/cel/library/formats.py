@@ -27,7 +27,7 @@ def _validate_uri(text: str) -> list[str]:
         _ = parts.port
     except ValueError as error:
         return [f"parse {text!r}: {error}"]
-    if any(c.isspace() or not c.isprintable() for c in text) or not (parts.scheme or text.startswith("/")):
+    if " " in parts.netloc or not text.isprintable() or not (parts.scheme or text.startswith("/")):
         return [f'parse "{text}": invalid URI for request']
     return []
 

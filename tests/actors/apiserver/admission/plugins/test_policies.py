@@ -99,7 +99,7 @@ async def test_expressions_refer_to_variables(api):
     ("failure_policy", "validation", "status", "said"),
     [
         ("Fail", {"expression": "false", "message": "never", "reason": "Forbidden"}, 403, "denied request: never"),
-        ("Fail", {"expression": "false", "reason": "Unauthorized"}, 401, "failed expression: false"),
+        ("Fail", {"expression": "false", "reason": "RequestEntityTooLarge"}, 413, "failed expression: false"),
         ("Fail", {"expression": "object.data.none == 'x'"}, 422,
          "expression 'object.data.none == 'x'' resulted in error: no such key: none"),
         ("Ignore", {"expression": "object.data.none == 'x'"}, 201, ""),
