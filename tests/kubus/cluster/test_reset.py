@@ -47,7 +47,7 @@ def data_dir(tmp_path):
 def check_is_reset(data_dir, before, old_keys):
     after = read_stopped_member(data_dir / "actors" / "state@m2")
     assert after.members == {"state@m2": True}
-    assert after.machine.store.current_key_values() == before.machine.store.live()
+    assert after.machine.store.current_key_values() == before.machine.store.current_key_values()
     assert after.group.replaced_ids == [before.group.cluster_id] != [after.group.cluster_id]
     assert after.machine.store.revision == before.machine.store.revision + 1_000_000_000
     with pytest.raises(RemoteError, match="has been compacted"):
