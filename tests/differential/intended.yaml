@@ -191,6 +191,13 @@
   evidence: kube-apiserver 1.34.3 adds and removes it when it converts between its internal and external forms
   patterns: ['^[dmz] DaemonSet .* => \S*(rows\[\d+]\.object|managedFields)\S*deprecated\.daemonset\.template\.generation']
 
+- id: unnamed-secret-references
+  suite: api
+  reason: upstream-bug
+  summary: A ServiceAccount keeps its `managedFields` when an entry of `secrets` has no name.
+  evidence: kube-apiserver 1.34.3 fails to compute them and drops them all
+  patterns: ['^m ServiceAccount \S+ secrets.* => \S*managedFields.*\| .<absent>.$']
+
 - id: watch-as-metadata-list
   suite: api
   reason: upstream-bug

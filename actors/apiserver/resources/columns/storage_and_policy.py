@@ -29,7 +29,9 @@ CSI_DRIVER_COLUMNS: tuple[Column, ...] = (
     _boolean_column("StorageCapacity", "spec.storageCapacity"),
     computed_column(
         "TokenRequests",
-        lambda obj: ",".join(item.get("audience", "") for item in read_path(obj, "spec.tokenRequests", [])) or UNSET,
+        lambda obj: ",".join(
+            item.get("audience", "") for item in read_path(obj, "spec.tokenRequests") or [{"audience": UNSET}]
+        ),
     ),
     _boolean_column("RequiresRepublish", "spec.requiresRepublish"),
     computed_column("Modes", lambda obj: ",".join(read_path(obj, "spec.volumeLifecycleModes", []))),

@@ -41,12 +41,14 @@ def apply_patch_for_kind(
     patch: bytes,
     content_type: str,
     field_validation: str = decode.WARN,
+    *,
+    allows_strategic: bool = True,
 ) -> tuple[dict[str, Any], list[str]]:
     """Like `apply_patch`, but for an explicit kind, such as the Scale of a subresource."""
     decode.check_field_validation(field_validation)
     media = content_type.partition(";")[0].strip().lower()
     shape = schema.shape_for_kind(api_version, kind)
-    merges = isinstance(shape, Struct)
+    merges = allows_strategic and isinstance(shape, Struct)
     supported = (JSON_PATCH, MERGE_PATCH, STRATEGIC_PATCH) if merges else (JSON_PATCH, MERGE_PATCH)
     if media not in supported:
         raise _unsupported_media_type_error(supported)
@@ -163,7 +165,9 @@ def _decode_patched_object(
     try:
         if type(patched) is not dict:
             raise TypeMismatchError(f"the patch result is not a {kind} object")
-        found = patched.setdefault("apiVersion", api_version), patched.setdefault("kind", kind)
+        if "apiVersion" not in patched:
+            raise errors.bad_request("the patch removes the apiVersion of the object, which must be kept")
+        found = patched["apiVersion"], patched.setdefault("kind", kind)
         if found != (api_version, kind):
             raise TypeMismatchError(decode.kind_mismatch_message(str(found[0]), str(found[1]), kind))
         bodies.check_depth(patched)

@@ -69,7 +69,13 @@ async def patch_scale(server: Server, call: ApiCall, info: RequestInfo, resource
     def build_object(current: dict[str, Any]) -> dict[str, Any]:
         seen = fill_zero_values(to_scale(resource, current))
         scale, warnings[:] = apply_patch_for_kind(
-            f"{GROUP}/{VERSION}", KIND, seen, call.body, call.content_type, field_validation(info)
+            f"{GROUP}/{VERSION}",
+            KIND,
+            seen,
+            call.body,
+            call.content_type,
+            field_validation(info),
+            allows_strategic=resource.custom is None,
         )
         check_name(resource, info, scale)
         _validate_metadata(resource, scale)

@@ -92,6 +92,7 @@ async def test_an_update_needs_a_name_and_cannot_start_a_deletion(api):
     await api.must("POST", CMS, config_map("a"))
     assert (await api.put(f"{CMS}/a", {"data": {}}))[0] == 400
     assert (await api.patch(f"{CMS}/a", {"metadata": None}))[0] == 400
+    assert (await api.patch(f"{CMS}/a", {"apiVersion": None}))[0] == 400
     for name, value in (
         ("deletionTimestamp", TIME),
         ("deletionTimestamp", ZERO_TIME),
