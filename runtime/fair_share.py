@@ -14,7 +14,10 @@ Holder = TypeVar("Holder", bound=Hashable)
 
 
 class FairShare(Generic[Holder]):
-    """At most `limit` holders, such as connections or tasks, grouped by client. Each operation takes constant time."""
+    """A bounded set of connections or tasks. Beyond `limit`, the client that has the most loses its oldest.
+
+    Each operation takes constant time.
+    """
 
     def __init__(self, limit: int) -> None:
         self._limit = limit

@@ -24,7 +24,7 @@ from kubus.actors.apiserver.admission.policies.status_controller import PolicySt
 from kubus.actors.apiserver.authentication.bus_identity import BusIdentities
 from kubus.actors.apiserver.authentication.joined_nodes import JoinedNodes
 from kubus.actors.apiserver.authentication.jwt_issuers import Issuer, load_authentication
-from kubus.actors.apiserver.authentication.oidc import OidcTokens, create_https_fetcher
+from kubus.actors.apiserver.authentication.oidc import OidcAuthenticator, create_https_fetcher
 from kubus.actors.apiserver.authentication.tokens import ServiceAccountTokens, StaticTokens
 from kubus.actors.apiserver.authorization.authorization_config import load_authorizers
 from kubus.actors.apiserver.authorization.authorizer import Authorizer, attributes
@@ -306,8 +306,10 @@ class ApiServerActor(Actor):
             for step in load_authorizers(config, Path(self.setup.data_dir))
         ]
 
-    def _oidc_authenticator(self, issuer: Issuer) -> OidcTokens:
-        return OidcTokens(issuer, create_https_fetcher(issuer.authority_file, issuer.authority), self.clock, self.log)
+    def _oidc_authenticator(self, issuer: Issuer) -> OidcAuthenticator:
+        return OidcAuthenticator(
+            issuer, create_https_fetcher(issuer.authority_file, issuer.authority), self.clock, self.log
+        )
 
     async def _write_as_self(self, method: str, path: str, body: dict[str, Any]) -> int:
         """Write an object with the API server's own identity and return the HTTP status.

@@ -116,7 +116,7 @@ def _generator_for_kind(word: str, targets: Targets) -> FaultGenerator:
         passed = [name for name in ROLLOUT_FAILPOINTS if name in roles]
         if not passed:
             raise InvalidFaultsError(
-                "failpoints: no actor on this machine has a failpoint that the test rollout reaches"
+                "failpoints: no actor on this machine has a failpoint that the chaos run can trigger"
             )
         return lambda dice: _random_failpoint(dice, dice.choice(passed), roles)
     if word not in FAULT_GENERATORS:

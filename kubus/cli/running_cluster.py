@@ -98,7 +98,7 @@ def run_with_api_client(data_dir: Path, work: Callable[[Any], Awaitable[Any]]) -
 
 
 def run_with_key_client(data_dir: Path, work: Callable[[Any], Awaitable[Any]]) -> None:
-    """Run `work` with a client that manages the keys of all API servers."""
+    """Run `work` with a client that manages the encryption and token signing keys of all API servers."""
     run_dir, _ = require_running_cluster(data_dir)
     import asyncio
 

@@ -117,7 +117,7 @@ class ControlSocket:
             raise RemoteError(f"{request.signal} is not a valid signal number", kind="invalid")
         pid = self._supervisor.signal(request.name, request.signal)
         if not pid:
-            raise RemoteError(f"{request.name} has no process", kind=NOT_RUNNING)
+            raise RemoteError(f"{request.name} is not running, so it has no process", kind=NOT_RUNNING)
         return Killed(pid)
 
     def _require_child(self, name: str) -> None:

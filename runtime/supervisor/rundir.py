@@ -70,7 +70,7 @@ def _create(run_dir: Path) -> None:
         run_dir.mkdir(mode=DIRECTORY_MODE, exist_ok=True)
         status = os.lstat(run_dir)
     except OSError as error:
-        raise RunDirError(f"run directory {run_dir}: {error.strerror}") from error
+        raise RunDirError(f"cannot create the run directory {run_dir}: {error.strerror}") from error
     if not stat.S_ISDIR(status.st_mode) or status.st_uid != os.geteuid():
         raise RunDirError(f"run directory {run_dir} belongs to another user")
     os.chmod(run_dir, DIRECTORY_MODE)

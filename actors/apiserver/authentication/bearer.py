@@ -7,7 +7,7 @@ from typing import Any
 
 from kubus.actors.apiserver.authentication.bootstrap_tokens import BootstrapTokens
 from kubus.actors.apiserver.authentication.legacy_tokens import LegacyTokens
-from kubus.actors.apiserver.authentication.oidc import OidcTokens
+from kubus.actors.apiserver.authentication.oidc import OidcAuthenticator
 from kubus.actors.apiserver.authentication.tokens import ServiceAccountTokens, StaticTokens
 from kubus.actors.apiserver.request.call import Identity
 from kubus.api import errors
@@ -52,7 +52,7 @@ class BearerTokens:
         accounts: ServiceAccountTokens,
         bootstrap: BootstrapTokens,
         static: StaticTokens | None = None,
-        issuers: Sequence[OidcTokens] = (),
+        issuers: Sequence[OidcAuthenticator] = (),
         legacy: LegacyTokens | None = None,
     ) -> None:
         self._accounts = accounts

@@ -40,7 +40,7 @@ class ProviderError(Exception):
     """The OIDC provider returned no usable response."""
 
 
-class OidcTokens:
+class OidcAuthenticator:
     """The authenticator for the ID tokens of one issuer."""
 
     def __init__(self, issuer: Issuer, fetch: Fetch, clock: Clock, log: Any) -> None:

@@ -31,7 +31,7 @@ LEVELS_PREFIX = f"/registry/{GROUP}/prioritylevelconfigurations/".encode()
 SCHEMAS_PREFIX = f"/registry/{GROUP}/flowschemas/".encode()
 
 
-class Gate:
+class FlowControlGate:
     def __init__(self, cache: WatchCache, registry: Registry, clock: Clock, seats: int) -> None:
         self._cache = cache
         self._registry = registry
@@ -141,7 +141,7 @@ class Gate:
 class FairnessCollector(Collector):
     """A Prometheus collector for the API Priority and Fairness metrics, with the upstream metric names."""
 
-    def __init__(self, gate: Gate) -> None:
+    def __init__(self, gate: FlowControlGate) -> None:
         self._gate = gate
 
     def collect(self) -> Iterator[Metric]:

@@ -13,7 +13,7 @@ from functools import partial
 from typing import Any
 
 from kubus.actors.apiserver.authorization.authorizer import attributes
-from kubus.actors.apiserver.flowcontrol.gate import Gate
+from kubus.actors.apiserver.flowcontrol.gate import FlowControlGate
 from kubus.actors.apiserver.flowcontrol.limits import InFlightLimiter, estimate_write_memory
 from kubus.actors.apiserver.monitoring.audit.auditor import Auditor
 from kubus.actors.apiserver.monitoring.metrics import RequestMetrics
@@ -86,7 +86,7 @@ class Handler:
         self.memory = server.memory
         config = server.config.apiserver
         seats = max(1, config.max_requests_inflight // config.processes)
-        self.gate = Gate(server.cache, server.registry, server.clock, seats)
+        self.gate = FlowControlGate(server.cache, server.registry, server.clock, seats)
         self.stopping = False
         self._translations = asyncio.Semaphore(MAX_ENCODING_THREADS)
 

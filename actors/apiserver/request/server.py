@@ -12,7 +12,7 @@ from kubus.actors.apiserver.admission.plugins.resource_quota import QuotaAccesso
 from kubus.actors.apiserver.authentication.bearer import BearerTokens
 from kubus.actors.apiserver.authentication.bootstrap_tokens import BootstrapTokens
 from kubus.actors.apiserver.authentication.legacy_tokens import LegacyTokens
-from kubus.actors.apiserver.authentication.oidc import OidcTokens
+from kubus.actors.apiserver.authentication.oidc import OidcAuthenticator
 from kubus.actors.apiserver.authentication.tokens import ServiceAccountTokens, StaticTokens
 from kubus.actors.apiserver.flowcontrol.limits import RequestMemory
 from kubus.actors.apiserver.request.dependencies import Dependencies
@@ -57,7 +57,7 @@ class Server(Dependencies):
     components: ComponentHealthChecker
     metrics: CollectorRegistry
     static_tokens: StaticTokens | None = None
-    issuers: tuple[OidcTokens, ...] = ()
+    issuers: tuple[OidcAuthenticator, ...] = ()
     # additional paths that accept anonymous requests; None for all
     anonymous_paths: frozenset[str] | None = frozenset()
     bearer: BearerTokens = field(init=False)

@@ -89,7 +89,9 @@ class ResourceClaimBinder:
         try:
             await self._api.patch("pods", metadata["name"], patch, metadata["namespace"], subresource="status")
         except ApiError as error:
-            raise BindingError(f"update {CLAIM_STATUS_FIELD} of pod {key_of(pod)}: {error.message}") from error
+            raise BindingError(
+                f"failed to update {CLAIM_STATUS_FIELD} of pod {key_of(pod)}: {error.message}"
+            ) from error
 
     async def wait_for_binding_conditions(
         self, pod: Object, reservations: Iterable[Reservation], waits: Callable[[], None]

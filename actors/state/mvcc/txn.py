@@ -169,7 +169,7 @@ class _EvaluatedTxn(NamedTuple):
 
 
 def run(store: Store, txn: Txn) -> TxnResult:
-    """Run a checked transaction. The caller must commit. If it raises, the store is unchanged."""
+    """Run a transaction that has passed `check`. The caller must commit. If this raises, the store is unchanged."""
     decided = _evaluate_compares(store, txn)
     _check_against_store(store, decided)
     return _execute(store, decided)

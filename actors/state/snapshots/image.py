@@ -133,7 +133,7 @@ def restore(chunks: Iterable[bytes]) -> RestoredState:
     stream = (_decode(chunk) for chunk in chunks)
     head = next(stream, None)
     if not isinstance(head, Head):
-        raise InvalidImageError("the first chunk is not a header")
+        raise InvalidImageError("the snapshot is corrupt: the first chunk is not a header")
     machine = StateMachine(Store(), head.applied)
     if len(dict(head.leases)) != len(head.leases):
         raise InvalidImageError("the snapshot lists a lease twice")
@@ -171,7 +171,7 @@ def decode_header(chunk: bytes) -> Head:
     """Decode the first chunk of an image. Raises InvalidImageError if it is not a header."""
     head = _decode(chunk)
     if not isinstance(head, Head):
-        raise InvalidImageError("the first chunk is not a header")
+        raise InvalidImageError("the snapshot is corrupt: the first chunk is not a header")
     return head
 
 
@@ -179,7 +179,7 @@ def _decode(chunk: bytes) -> Chunk:
     try:
         return _decoder.decode(chunk)
     except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:
-        raise InvalidImageError(f"a chunk cannot be decoded: {error}") from error
+        raise InvalidImageError(f"the snapshot is corrupt: a chunk cannot be decoded: {error}") from error
 
 
 def _split_by_size(kvs: list[KeyValue]) -> Iterator[list[KeyValue]]:

@@ -268,7 +268,7 @@ class TreeWriter:
 
     def _write(self, extent: Extent) -> None:
         if self._file is None or extent.offset + len(extent.data) > self._unfinished[-1].size_bytes:
-            raise InvalidArchiveError("it contains volume data that belongs to no file")
+            raise InvalidArchiveError("the snapshot has volume data that belongs to no file entry")
         written = 0
         while written < len(extent.data):
             written += os.pwrite(self._file, extent.data[written:], extent.offset + written)

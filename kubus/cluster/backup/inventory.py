@@ -22,7 +22,7 @@ class PersistentVolume:
     is_provisioned_by_kubus: bool
 
 
-def store_entries(data_dir: Path) -> list[str]:
+def volume_store_entries(data_dir: Path) -> list[str]:
     """Return the names in DATA/volumes, which are the volumes and the hidden metadata entries."""
     directory = data_dir / VOLUMES
     return (
@@ -33,7 +33,7 @@ def store_entries(data_dir: Path) -> list[str]:
 
 
 def volume_names(data_dir: Path) -> list[str]:
-    return [name for name in store_entries(data_dir) if is_volume_name(name)]
+    return [name for name in volume_store_entries(data_dir) if is_volume_name(name)]
 
 
 def volume_sizes(data_dir: Path) -> dict[str, int]:

@@ -162,7 +162,7 @@ def _check_machine(wanted: RestorePlan) -> None:
         )
     if (
         held.has_volumes
-        and inventory.store_entries(data_dir)
+        and inventory.volume_store_entries(data_dir)
         and not (data_dir / RESTORE_IN_PROGRESS_DIR / OWNS_VOLUMES_MARKER).exists()
     ):
         raise RestoreError(f"{data_dir / VOLUMES} is not empty; move its content away, or use another --data-dir")

@@ -307,7 +307,7 @@ def _stored_files(base: Path, paths: Iterable[Path]) -> Iterator[StoredFile]:
 def _write_volumes(output: _SnapshotWriter, data_dir: Path) -> None:
     directory, instance = data_dir / VOLUMES, _cgroup_instance_id(data_dir)
     volumes = inventory.volume_names(data_dir)
-    for name in inventory.store_entries(data_dir):
+    for name in inventory.volume_store_entries(data_dir):
         if name not in volumes:
             output.add(file_trees.read_tree(directory, name))
         elif not (directory / name).exists():

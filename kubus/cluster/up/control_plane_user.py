@@ -84,7 +84,7 @@ class UserAccessError(Exception):
 
 
 def privilege_drop_for(config: ClusterConfig, data_dir: Path, run_dir: Path) -> PrivilegeDropSpec | None:
-    """Return the privilege drop for the control plane, or None if it runs as the invoking user."""
+    """Return the user and restrictions for control-plane actors, or None if they run as the invoking user."""
     if os.geteuid() != 0 or sys.platform != "linux" or config.control_plane_user == 0:
         return None
     places = [sys.prefix, sys.base_prefix, IMPORT_ROOT, *sys.path, str(data_dir), str(run_dir)]

@@ -64,7 +64,7 @@ def _decode_envelope(data: memoryview) -> tuple[str, str, memoryview]:
         elif number == 3 and _decode_string(value):
             raise MalformedProtobufError(f"content encoding {_decode_string(value)!r} is not known")
     if not kind:
-        raise MalformedProtobufError("the envelope has no kind")
+        raise MalformedProtobufError("the Protobuf envelope has no kind")
     return api_version, kind, raw
 
 

@@ -104,7 +104,7 @@ class EtcdWatch:
             if not self._is_of_everything or self._seen >= self._newest():
                 stalled_s = loop.time()
             elif loop.time() - stalled_s > STALL_TIMEOUT_S:
-                raise self._stream_lost_error(f"stalled at revision {self._seen} of {self._newest()}")
+                raise self._stream_lost_error(f"the watch stalled at revision {self._seen} of {self._newest()}")
         return None
 
     async def _request_progress(self) -> rpc_pb2.WatchResponse:
@@ -132,7 +132,7 @@ class EtcdWatch:
                 raise refusal from error
             raise self._stream_lost_error(error.details() or error.code().name) from error
         if response is aio.EOF:
-            raise self._stream_lost_error("etcd ended it")
+            raise self._stream_lost_error("etcd closed the watch stream")
         return response
 
     def _cancel_error(self, response: rpc_pb2.WatchResponse) -> Exception:

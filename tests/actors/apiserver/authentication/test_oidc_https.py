@@ -10,7 +10,7 @@ import structlog
 from aiohttp import web
 
 from kubus.actors.apiserver.authentication.jwt_issuers import issuer_from_oidc
-from kubus.actors.apiserver.authentication.oidc import OidcTokens, ProviderError, create_https_fetcher
+from kubus.actors.apiserver.authentication.oidc import OidcAuthenticator, ProviderError, create_https_fetcher
 from kubus.actors.apiserver.authorization.authorization_config import Endpoint
 from kubus.actors.apiserver.authorization.webhook_authorizer import (
     Decision,
@@ -60,7 +60,7 @@ def test_keys_are_fetched_and_tokens_verified(pki):
             answers["/.well-known/openid-configuration"] = {"issuer": url, "jwks_uri": f"{url}/keys"}
             answers["/keys"] = {"keys": [{**key, "kid": "one", "use": "sig"}]}
             config = OidcConfig(issuer_url=url, client_id="kubus", ca_file=str(pki.ca_crt))
-            tokens = OidcTokens(
+            tokens = OidcAuthenticator(
                 issuer_from_oidc(config), create_https_fetcher(config.ca_file), SystemClock(), structlog.get_logger()
             )
             await tokens.run()

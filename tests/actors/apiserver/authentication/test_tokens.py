@@ -10,7 +10,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 
 from kubus.actors.apiserver.authentication.jwt_issuers import InvalidClaimsError, issuer_from_oidc
-from kubus.actors.apiserver.authentication.oidc import OidcTokens, ProviderError
+from kubus.actors.apiserver.authentication.oidc import OidcAuthenticator, ProviderError
 from kubus.actors.apiserver.request.call import AUTHENTICATED, Identity
 from kubus.actors.controller_manager.auth.tokens.service_account import ACCOUNT_NAME_ANNOTATION, SECRET_TYPE, reconcile
 from kubus.api.config import OidcConfig
@@ -198,7 +198,7 @@ class Provider:
         self.keys = ["one"]
         self.asked: list[str] = []
         self.is_down = False
-        self.tokens = OidcTokens(issuer_from_oidc(CONFIG), self.fetch, self.clock, structlog.get_logger())
+        self.tokens = OidcAuthenticator(issuer_from_oidc(CONFIG), self.fetch, self.clock, structlog.get_logger())
 
     async def fetch(self, url: str) -> dict:
         self.asked.append(url)

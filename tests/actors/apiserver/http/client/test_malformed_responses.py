@@ -12,7 +12,7 @@ import structlog
 
 from kubus.actors.apiserver.admission.webhooks.review import InvalidReviewError, denial_error, parse_response
 from kubus.actors.apiserver.authentication.jwt_issuers import ClaimMapping, Issuer
-from kubus.actors.apiserver.authentication.oidc import OidcTokens, ProviderError
+from kubus.actors.apiserver.authentication.oidc import OidcAuthenticator, ProviderError
 from kubus.actors.apiserver.authorization.webhook_authorizer import WebhookError, parse_decision
 from kubus.actors.apiserver.customresources.webhook import Converter
 from kubus.api.errors import ApiError
@@ -103,7 +103,7 @@ KEY = {**jwt.algorithms.RSAAlgorithm.to_jwk(provider_key("one").public_key(), as
 ISSUER = Issuer("https://id.test", ("kubus",), ClaimMapping("sub"), ClaimMapping("groups"), ClaimMapping("id"))
 
 
-def tokens(*documents: Any) -> OidcTokens:
+def tokens(*documents: Any) -> OidcAuthenticator:
     """Return the tokens of a provider that answers with these, one after the other."""
     left = list(documents)
 
@@ -113,7 +113,7 @@ def tokens(*documents: Any) -> OidcTokens:
             raise ProviderError("not a JSON object")
         return found
 
-    return OidcTokens(ISSUER, fetch, ManualClock(), structlog.get_logger())
+    return OidcAuthenticator(ISSUER, fetch, ManualClock(), structlog.get_logger())
 
 
 def test_malformed_oidc_documents_are_handled():
