@@ -164,7 +164,7 @@ class SchedulerCore:
 
     def binding_acknowledged(self, key: str, now_s: float) -> None:
         """Record that the API server bound the Pod. The Pod stays assumed until the watch confirms it."""
-        self.volumes.forget_selected_node(key)
+        self.volumes.release_choices(key)
         self.cache.on_binding_acknowledged(key, now_s)
 
     def binding_failed(self, key: str, now_s: float) -> None:
@@ -292,7 +292,7 @@ class SchedulerCore:
 
     def _release_volumes(self, key: str, now_s: float) -> None:
         """Offer the volumes that were chosen for a Pod to other Pods, because the Pod will not be bound."""
-        if self.volumes.forget_selected_node(key):
+        if self.volumes.release_choices(key):
             self.volumes_changed(now_s)
 
     def _any_node_has_label(self, key: str) -> bool:

@@ -126,7 +126,7 @@ class StorageCache:
             if choice.needs_node:
                 self._selected.setdefault(choice.claim, {})[pod] = node
 
-    def forget_selected_node(self, pod: str) -> bool:
+    def release_choices(self, pod: str) -> bool:
         """Forget a Pod's choices after its binding has finished or failed. Return whether it had any."""
         choices = self._choices.pop(pod, ())
         for choice in choices:
