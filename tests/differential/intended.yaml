@@ -250,4 +250,22 @@
   summary: A DaemonSet's status is updated as soon as a `NoSchedule` taint changes on a Node that runs its Pod.
   evidence: "`syncNodeUpdate` in `pkg/controller/daemon/daemon_controller.go` does not queue the DaemonSet"
 
+- id: score-of-pod-level-requests
+  suite: scenarios
+  reason: upstream-bug
+  summary: The scheduler counts Pod-level requests when it scores Nodes, as it does when it filters them.
+  evidence: "`NewFit` in `pkg/scheduler/framework/plugins/noderesources/fit.go` enables them only for the filter"
+
+- id: failure-of-a-later-claim
+  suite: scenarios
+  reason: upstream-bug
+  summary: A Pod is rescheduled as soon as provisioning fails for any of its claims.
+  evidence: "`checkBindings` in `pkg/scheduler/framework/plugins/volumebinding/binder.go` stops at an unbound claim"
+
+- id: reserved-volume-without-access-mode
+  suite: scenarios
+  reason: upstream-bug
+  summary: The scheduler does not choose a reserved volume that lacks the claim's access modes and can never be bound.
+  evidence: "`FindMatchingVolume` in `k8s.io/component-helpers/storage/volume/pv_helpers.go` returns it unchecked"
+
 # Node.
