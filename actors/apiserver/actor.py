@@ -143,8 +143,6 @@ class ApiServerActor(Actor):
         self._https = HttpsServer(front, listener, tls)
         self._for_pods = address_for_pods(config, self.setup.node)
         self._https_for_pods = self._open_pod_listener(front, tls)
-        self._own_responses: Counter[tuple[str, int]] = Counter()  # of its own writes, by method and status code
-        self._own_durations = DurationHistograms()
         self._register_metrics()
         await self._start_key_rotation_handler()
         self.spawn(self._reflector.run(), "watch cache feed")
@@ -275,6 +273,8 @@ class ApiServerActor(Actor):
         return {} if aggregator is None else aggregator.api_services()
 
     def _register_metrics(self) -> None:
+        self._own_responses: Counter[tuple[str, int]] = Counter()  # of its own writes, by method and status code
+        self._own_durations = DurationHistograms()
         servers = [each for each in (self._https, self._https_for_pods) if each is not None]
         lifetimes = ClientCertificateLifetimes(
             lambda: (at for each in servers for at in each.certificate_expiry_times())

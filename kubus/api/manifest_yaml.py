@@ -88,6 +88,9 @@ class ManifestLoader(yaml.CSafeLoader):
             raise _error(node, f"cannot decode {node.value!r} as a boolean")
         return node.value in _TRUE
 
+    def _construct_text(self, node: yaml.ScalarNode) -> str:
+        return str(self.construct_scalar(node))
+
     def _construct_binary(self, node: yaml.ScalarNode) -> str:
         return str(self.construct_yaml_binary(node).decode(errors="replace"))
 
@@ -102,7 +105,7 @@ for _tag in ("!number", f"{_TAG}int", f"{_TAG}float"):
     ManifestLoader.add_constructor(_tag, ManifestLoader._construct_number)
 ManifestLoader.add_constructor(f"{_TAG}bool", ManifestLoader._construct_bool)
 ManifestLoader.add_constructor(f"{_TAG}binary", ManifestLoader._construct_binary)
-ManifestLoader.add_constructor(f"{_TAG}timestamp", ManifestLoader.construct_yaml_str)
+ManifestLoader.add_constructor(f"{_TAG}timestamp", ManifestLoader._construct_text)
 
 
 def load_documents(text: str | bytes) -> Iterator[Any]:
