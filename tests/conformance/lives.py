@@ -76,13 +76,14 @@ def goes_through(life: Life, space: Space, label: str) -> None:
     assert {item["metadata"]["name"] for item in space.list(life.resource, selector)} == set(names)
     everywhere = Space(space.api, "")
     assert {item["metadata"]["name"] for item in everywhere.list(life.resource, selector)} == set(names)
+    initial = space.get(life.resource, one)["metadata"].get("annotations", {})  # a DaemonSet is created with one
     changed = space.patch(life.resource, one, {"metadata": {"annotations": {"patched": "yes"}}})
-    assert changed["metadata"]["annotations"] == {"patched": "yes"}
+    assert changed["metadata"]["annotations"] == initial | {"patched": "yes"}
     path = "/metadata/annotations/json"
     space.patch(life.resource, one, [{"op": "add", "path": path, "value": "yes"}], kind=JSON_PATCH)
     space.modify(life.resource, one, lambda found: found["metadata"]["annotations"].update(updated="yes"))
     annotations = space.get(life.resource, one)["metadata"]["annotations"]
-    assert annotations == {"patched": "yes", "json": "yes", "updated": "yes"}
+    assert annotations == initial | {"patched": "yes", "json": "yes", "updated": "yes"}
     space.delete(life.resource, one)
     eventually(lambda: not space.has(life.resource, one), f"{one} is gone", 10)
     assert {item["metadata"]["name"] for item in space.list(life.resource, selector)} == set(names[1:])

@@ -205,6 +205,27 @@
   evidence: kube-apiserver 1.34.3 responds with 200 and closes the stream at the first event
   patterns: ['^[dmz] \w+ watch .*as=PartialObjectMetadataList']
 
+- id: limit-range-ratio-overflow
+  suite: api
+  reason: upstream-bug
+  summary: A LimitRange can combine `maxLimitRequestRatio` with a maximum that does not fit in 64 bits.
+  evidence: kube-apiserver 1.34.3 computes max/min = 0 for a maximum of `100E`
+  patterns: ['^a LimitRange .*greater than max/min = 0\.000000']
+
+- id: endpoint-slice-port-range
+  suite: api
+  reason: upstream-bug
+  summary: An EndpointSlice with a port outside 0 to 65535 is rejected.
+  evidence: kube-apiserver 1.34.3 stores any 32-bit number
+  patterns: ['^[be] EndpointSlice .*ports\[\d+]\.port: Invalid value: -?\d+: must be between']
+
+- id: generation-for-dropped-topology
+  suite: api
+  reason: upstream-bug
+  summary: An update of `deprecatedTopology`, which is ignored, does not increment the generation of an EndpointSlice.
+  evidence: kube-apiserver 1.34.3 increments the generation and stores no other change
+  patterns: ['^d EndpointSlice .*deprecatedTopology.* => \.metadata\.generation']
+
 # Controllers and scheduler. A difference is described as "KIND/NAME PATH: kubus=VALUE reference=VALUE"; see
 # scenarios/snapshot.py. The generators avoid the entries that have no patterns.
 
