@@ -6,6 +6,7 @@ schema/              type checking of objects, based on the upstream OpenAPI sch
 kinds/               defaulting and validation for each kind
 validation/          metadata validation and field errors, common to all kinds
 prepare              server-populated fields: uid, timestamps, generation
+unsupported          warnings about fields that have no effect in Kubus
 patch/, apply/       patches, server-side apply and managed fields
 columns/             table columns for `kubectl get`
 discovery/           discovery and OpenAPI documents

@@ -21,6 +21,7 @@ from kubus.actors.apiserver.resources.apply.tracking import track_create
 from kubus.actors.apiserver.resources.prepare import generate_name, new_uid, prepare_for_create
 from kubus.actors.apiserver.resources.resource import Resource
 from kubus.actors.apiserver.resources.schema import fill_zero_values
+from kubus.actors.apiserver.resources.unsupported import unsupported_field_warnings
 from kubus.actors.apiserver.resources.validation.metadata import remove_duplicate_owner_references
 from kubus.actors.apiserver.resources.validation.validation import validate
 from kubus.actors.apiserver.storage.allocation.allocator import Allocator, allocator_for
@@ -150,7 +151,7 @@ def _finalize_and_validate(resource: Resource, obj: dict[str, Any]) -> list[str]
     """Finalize and validate an object after mutating admission, and return the warnings for the client."""
     resource.strategy.set_derived_fields(obj)
     validate(resource, obj)
-    warnings = resource.strategy.warnings(obj)
+    warnings = resource.strategy.warnings(obj) + unsupported_field_warnings(resource.group_resource, obj)
     fill_zero_values(obj)
     return warnings
 

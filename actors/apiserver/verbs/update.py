@@ -23,6 +23,7 @@ from kubus.actors.apiserver.resources.prepare import (
     to_stored_form,
 )
 from kubus.actors.apiserver.resources.resource import Resource
+from kubus.actors.apiserver.resources.unsupported import unsupported_field_warnings
 from kubus.actors.apiserver.resources.validation.metadata import remove_duplicate_owner_references
 from kubus.actors.apiserver.resources.validation.validation import validate, validate_status, validate_subresource
 from kubus.actors.apiserver.serializer.decode import decode
@@ -240,9 +241,11 @@ class ObjectUpdate:
             validate_status(resource, obj, old)
         elif part in PARTIAL_SUBRESOURCES:
             validate_subresource(resource, part, obj, old)
+            return unsupported_field_warnings(resource.group_resource, obj, old)
         else:
             validate(resource, obj, old)
-            return resource.strategy.update_warnings(obj, old)
+            unsupported = unsupported_field_warnings(resource.group_resource, obj, old)
+            return resource.strategy.update_warnings(obj, old) + unsupported
         return []
 
 

@@ -16,7 +16,7 @@ _GATED_POD_FIELDS: tuple[Path, ...] = (
 )
 _CONTAINER_LISTS = ("containers", "initContainers", "ephemeralContainers")
 _TEMPLATE_SPEC_PATH: Path = ("spec", "template", "spec")
-_POD_SPEC_PATHS: Mapping[str, Path] = {
+POD_SPEC_PATHS: Mapping[str, Path] = {
     "pods": ("spec",),
     "podtemplates": ("template", "spec"),
     "replicationcontrollers": _TEMPLATE_SPEC_PATH,
@@ -44,7 +44,7 @@ def drop_disabled_fields(group_resource: str, obj: dict[str, Any], old: dict[str
     """Remove the gated fields from an object, except those that `old` already uses."""
     for path in _GATED_FIELDS_BY_RESOURCE.get(group_resource, ()):
         _drop_field(obj, path, old)
-    at = _POD_SPEC_PATHS.get(group_resource)
+    at = POD_SPEC_PATHS.get(group_resource)
     if at is None:
         return
     spec: Any = obj
