@@ -37,7 +37,9 @@ SCALE_RESOURCE = Resource(  # used to render a Scale
     columns=(replace(NAME_COLUMN, format=""), integer_column("Desired", "spec.replicas"),
              integer_column("Available", "status.replicas"), AGE_COLUMN),
 )  # fmt: skip
-CUSTOM_SCALE_RESOURCE = replace(SCALE_RESOURCE, columns=(NAME_COLUMN, *SCALE_RESOURCE.columns[1:]))
+CUSTOM_SCALE_RESOURCE = replace(
+    SCALE_RESOURCE, columns=(NAME_COLUMN, *SCALE_RESOURCE.columns[1:-1], replace(AGE_COLUMN, type="date"))
+)
 
 
 async def get_scale(server: Server, call: ApiCall, info: RequestInfo, resource: Resource) -> ApiResponse:

@@ -1,0 +1,36 @@
+"""A short comparison of the API server with kube-apiserver, with a fixed seed."""
+
+import pytest
+
+from tests.differential.api import campaign
+from tests.differential.api.cases import Case
+from tests.differential.api.comparison import RESULT, VERDICT, Response, compare, content
+
+SEED, COUNT = 1, 1000
+
+
+@pytest.mark.timeout(600)
+def test_verdicts_and_results_agree():
+    with campaign.started() as run:
+        run.run(SEED, COUNT)
+    assert run.total() > COUNT
+    assert run.total(VERDICT + RESULT) == 0, campaign.describe(run.records)
+
+
+@pytest.mark.parametrize(
+    ("ours", "theirs", "expected"),
+    [
+        ((200, b'{"a": 1}'), (200, b'{"a": 1}'), ""),
+        ((200, b'{"metadata": {"resourceVersion": "1"}}'), (200, b'{"metadata": {"resourceVersion": "2"}}'), ""),
+        ((500, b"{}"), (422, b"{}"), "c"),
+        ((200, b"{}"), (422, b"{}"), "a"),
+        ((422, b"{}"), (200, b"{}"), "b"),
+        ((200, b'{"a": 1}'), (200, b'{"a": 2}'), "d"),
+        ((200, b'{"a": 1, "b": []}'), (200, b'{"a": 1, "b": null}'), "z"),
+        ((400, b'{"message": "x"}'), (422, b'{"message": "y"}'), "ef"),
+    ],
+)
+def test_differences_are_classified(ours, theirs, expected):
+    responses = [Response(*ours), Response(*theirs)]
+    contents = [content(response, Case("create", "POST", "/"), "") for response in responses]
+    assert "".join(difference.letter for difference in compare(responses, contents, "")) == expected
