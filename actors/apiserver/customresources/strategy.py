@@ -32,10 +32,8 @@ class CustomStrategy(StatusSubresourceStrategy):
         if self._has_status:
             obj.pop("status", None)
         obj["metadata"]["generation"] = 1
-        self._prune_untyped(obj, UNSET)
 
     def prepare_for_update(self, obj: dict[str, Any], old: dict[str, Any]) -> None:
-        self._prune_untyped(obj, old)
         if self._has_status:
             super().prepare_for_update(obj, old)
         elif self.generation_tracked_fields(obj) != self.generation_tracked_fields(old):
@@ -48,7 +46,6 @@ class CustomStrategy(StatusSubresourceStrategy):
 
     def prepare_for_status_update(self, obj: dict[str, Any], old: dict[str, Any]) -> None:
         given = "status" in obj
-        self._prune_untyped(obj, old)
         super().prepare_for_status_update(obj, old)
         if not given:
             obj.pop("status", None)
@@ -66,11 +63,9 @@ class CustomStrategy(StatusSubresourceStrategy):
         return finalizer_warnings(obj["metadata"])
 
     def update_warnings(self, obj: dict[str, Any], old: dict[str, Any]) -> list[str]:
-        return finalizer_warnings(obj["metadata"], old["metadata"])
-
-    def _prune_untyped(self, obj: dict[str, Any], old: Any) -> None:
-        if self._shape.has_untyped_values:
-            self._shape.schema.prune_untyped(obj, old)
+        detail = "Kubernetes would drop the fields of this object; set x-kubernetes-preserve-unknown-fields in the CRD"
+        untyped = [f"{path}: {detail}" for path in self._shape.untyped_objects(obj)]
+        return finalizer_warnings(obj["metadata"], old["metadata"]) + untyped
 
     def _validate_schema_and_rules(self, obj: dict[str, Any], old: Any) -> list[Cause]:
         """Validate an object against the schema. CEL rules run only if the schema validation passes."""

@@ -9,6 +9,7 @@ from typing import Any
 
 from kubus.actors.apiserver.admission.policies.expressions import ALL_VARIABLES
 from kubus.actors.apiserver.customresources.schema.declare import declare
+from kubus.actors.apiserver.customresources.schema.shape import CustomShape
 from kubus.actors.apiserver.resources import schema
 from kubus.actors.apiserver.resources.resource import Resource
 from kubus.actors.apiserver.resources.schema.shapes import LeafShape, ListOf, MapOf, Shape, Struct
@@ -114,8 +115,9 @@ def _cel_type_for_kind(resource: Resource) -> Declared:
     shape = schema.shape_for_kind(resource.api_version, resource.kind)
     if isinstance(shape, Struct):
         return _cel_type_for_schema(shape, 0)
-    node = getattr(shape, "schema", None)
-    return ANYTHING if node is None else declare(node)
+    if not isinstance(shape, CustomShape) or shape.schema.preserve:
+        return ANYTHING
+    return Declared(declared.OBJECT, fields={**declare(shape.schema).fields, "metadata": ANYTHING})
 
 
 def _cel_type_for_schema(shape: Shape, depth: int) -> Declared:

@@ -45,7 +45,7 @@ class CustomShape:
         return StructuralSchema(self.structural, root=True)
 
     @cached_property
-    def has_untyped_values(self) -> bool:
+    def _has_untyped_values(self) -> bool:
         return b'"additionalProperties":true' in orjson.dumps(self.structural)
 
     @cached_property
@@ -74,7 +74,11 @@ class CustomShape:
         """Return whether the value is valid and needs no pruning or defaulting."""
         if type(value) is not dict or not metadata_shape().fits(value.get("metadata", {})):
             return False
-        return self.schema.fits(value)
+        return self.schema.fits(value) and not self.untyped_objects(value)
+
+    def untyped_objects(self, value: Any) -> dict[str, dict[str, Any]]:
+        """Return the objects whose fields Kubernetes prunes although `additionalProperties` is true, by path."""
+        return dict(self.schema.untyped_objects(value)) if self._has_untyped_values else {}
 
     def check_and_normalize(self, value: dict[str, Any], path: str, field: str, report: DecodeReport) -> dict[str, Any]:
         """Prune a value in place. Raises TypeMismatchError if its metadata has a value of the wrong type."""
@@ -86,4 +90,9 @@ class CustomShape:
                 metadata, "metadata", "ObjectMeta.metadata", report
             )
         self.schema.prune(value, "", report.unknown)
+        # Earlier releases stored untyped objects in full, so they are pruned only from new objects.
+        if not report.keeps_empty and value.get("metadata", {}).keys().isdisjoint(("uid", "resourceVersion")):
+            for where, untyped in self.untyped_objects(value).items():
+                report.unknown += [f"{where}.{name}" for name in untyped]
+                untyped.clear()
         return value

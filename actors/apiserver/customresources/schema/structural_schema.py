@@ -8,7 +8,7 @@ Updates use validation ratcheting (KEP-4008): unchanged values are not validated
 by property name, map key, or the keys of a list of type map. Items of other lists have no old value.
 """
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from typing import Any
 
 import orjson
@@ -46,12 +46,12 @@ def _canonical_json(value: Any) -> bytes:
     return orjson.dumps(value, option=orjson.OPT_SORT_KEYS)
 
 
-def _empty_objects(value: Any) -> None:
-    if type(value) is dict:
-        value.clear()
+def _nonempty_objects(value: Any, path: str) -> Iterator[tuple[str, dict[str, Any]]]:
+    if type(value) is dict and value:
+        yield path, value
     elif type(value) is list:
-        for part in value:
-            _empty_objects(part)
+        for i, part in enumerate(value):
+            yield from _nonempty_objects(part, f"{path}[{i}]")
 
 
 class StructuralSchema:
@@ -210,24 +210,18 @@ class StructuralSchema:
                 unknown.append(prefix + name)
                 del value[name]
 
-    def prune_untyped(self, value: Any, old: Any) -> None:
-        """Empty the objects in the values that only `additionalProperties: true` allows, as Kubernetes does.
-
-        Values that equal `old` are kept, because earlier releases stored them in full.
-        """
+    def untyped_objects(self, value: Any, path: str = "") -> Iterator[tuple[str, dict[str, Any]]]:
+        """Yield the objects that only `additionalProperties: true` allows. Kubernetes prunes all of their fields."""
         if type(value) is list and self.items is not None:
-            kept = {_canonical_json(part) for part in old} if type(old) is list else set()
-            for part in value:
-                if not kept or _canonical_json(part) not in kept:
-                    self.items.prune_untyped(part, UNSET)
+            for i, part in enumerate(value):
+                yield from self.items.untyped_objects(part, f"{path}[{i}]")
         elif type(value) is dict:
-            before = old if type(old) is dict else {}
             for name, part in value.items():
-                schema = self.properties.get(name, self.additional)
+                schema, where = self.properties.get(name, self.additional), f"{path}.{name}" if path else name
                 if isinstance(schema, StructuralSchema):
-                    schema.prune_untyped(part, before.get(name, UNSET))
-                elif schema and not (self.preserve or json_equal(part, before.get(name, UNSET))):
-                    _empty_objects(part)
+                    yield from schema.untyped_objects(part, where)
+                elif schema and not self.preserve:
+                    yield from _nonempty_objects(part, where)
 
     def default(self, value: Any) -> None:
         """Fill in defaults, and remove nulls that the schema does not allow, in place."""

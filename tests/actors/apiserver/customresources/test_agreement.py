@@ -11,6 +11,7 @@ from kubus.actors.apiserver.customresources.schema.shape import CustomShape
 from kubus.actors.apiserver.customresources.strategy import CustomStrategy
 from kubus.actors.apiserver.customresources.version_checks import validate_schema
 from kubus.actors.apiserver.resources.kinds.admission.admission_rules import BOOL, validate_expression
+from kubus.actors.apiserver.resources.schema.shapes import DecodeReport
 from kubus.actors.apiserver.resources.validation.validation import validate
 from kubus.api.errors import ApiError
 from kubus.api.meta import deep_copy
@@ -84,14 +85,16 @@ def test_values_and_their_ratcheting(spec: str, value: Any, is_valid: bool):
     assert strategy.validate_update(obj | {"status": {"replicas": 1}}, obj) == []
 
 
-def test_untyped_values_are_pruned_unless_they_are_stored():
-    strategy = strategy_for("{type: object, additionalProperties: true}")
-    stored = {"metadata": {}, "spec": {"old": {"a": 1}}}
-    obj = {"metadata": {}, "spec": {"old": {"a": 1}, "new": [{"a": 1}, 2]}}
-    strategy.prepare_for_update(obj, stored)
-    assert obj["spec"] == {"old": {"a": 1}, "new": [{}, 2]}
-    strategy.prepare_for_create(obj)
-    assert obj["spec"] == {"old": {}, "new": [{}, 2]}
+def test_untyped_objects_are_pruned_only_from_new_objects():
+    shape, report = CustomShape(schema({"type": "object", "additionalProperties": True})), DecodeReport()
+    stored = {"metadata": {"uid": "a"}, "spec": {"a": [{"b": 1}, 2]}}
+    new = deep_copy(stored) | {"metadata": {}}
+    assert not shape.fits(new)
+    assert shape.check_and_normalize(new, "", "", report)["spec"] == {"a": [{}, 2]}
+    assert shape.check_and_normalize(deep_copy(stored), "", "", report) == stored
+    assert report.unknown == ["spec.a[0].b"]
+    warnings = CustomStrategy(shape, has_status=False).update_warnings(stored, stored)
+    assert [each.partition(":")[0] for each in warnings] == ["spec.a[0]"]
 
 
 def test_stored_definition_with_a_rule_that_is_now_invalid_stays_usable():

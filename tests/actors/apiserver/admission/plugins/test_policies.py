@@ -16,6 +16,7 @@ from tests.actors.apiserver.admission.plugins.policy_objects import (
     policy,
 )
 from tests.actors.apiserver.api_harness import config_map, pod, with_account, with_api
+from tests.actors.apiserver.customresources.definitions import definition, established
 
 DEPLOYMENTS = "/apis/apps/v1/namespaces/default/deployments"
 OF_DEPLOYMENTS = {
@@ -356,6 +357,16 @@ async def test_parameters_are_type_checked(api):
         "spec.validations[0].expression",
         True,
     )
+
+
+@with_api()
+async def test_custom_resources_are_type_checked(api):
+    await established(api, definition())
+    rule = {"apiGroups": ["stable.example.com"], "apiVersions": ["v1"], "resources": ["crontabs"], "operations": ["*"]}
+    validations = [{"expression": f"has(object.{path})"} for path in ("spec.cron", "metadata.labels", "spec.corn")]
+    found = await looked_at(api, policy(rule=rule, validations=validations))
+    warnings = found["status"]["typeChecking"]["expressionWarnings"]
+    assert [each["fieldRef"] for each in warnings] == ["spec.validations[2].expression"]
 
 
 @with_api()
