@@ -125,8 +125,16 @@
   evidence: "`MultipleOfNativeType` in kube-openapi's `pkg/validation/validate/values.go` converts to the type of the value"
   patterns:
     - '^a (Schema|Value) .*"multipleOf": 0\.5.* must be positive: 0'
+    - '^a Widget .*MultipleOf declared for spec.ratio must be positive: 0'
     - '^b (Schema|Value) .*(greater than or equal to 1\.5|Unsupported value: (1|1\.5): supported values: ("a", |"null", )*"1(\.5)?")'
     - '^. Value .* <- .*(2\.0.* after .*\b2\b| after .*2\.0)'
+
+- id: definition-scalar-items
+  suite: api
+  reason: upstream-bug
+  summary: A scalar in place of `items` in a CRD schema is dropped without a change of the CRD's generation.
+  evidence: "`JSONSchemaPropsOrArray.UnmarshalJSON` in `pkg/apis/apiextensions/v1/marshal.go` leaves an empty value"
+  patterns: ['^d CustomResourceDefinition \S+ \S+\.items = [^{\[].*generation: 1 \| 2']
 
 - id: custom-resource-types
   suite: api

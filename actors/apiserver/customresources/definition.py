@@ -42,8 +42,7 @@ class CustomResourceDefinitionStrategy(StatusSubresourceStrategy):
         if kind := given.get("kind"):
             given["singular"] = given.get("singular") or kind.lower()
             given["listKind"] = given.get("listKind") or f"{kind}List"
-        conversion = spec.setdefault("conversion", {})
-        conversion.setdefault("strategy", "None")
+        conversion = spec.setdefault("conversion", {"strategy": "None"})
         client = (conversion.get("webhook") or {}).get("clientConfig") or {}
         if service := client.get("service"):
             service.setdefault("port", 443)
@@ -60,6 +59,11 @@ class CustomResourceDefinitionStrategy(StatusSubresourceStrategy):
             name = version.get("name", "")
             if version.get("storage") and name and name not in stored:
                 obj["status"] = {**(obj.get("status") or {}), "storedVersions": [*stored, name]}
+
+    def prepare_for_status_update(self, obj: dict[str, Any], old: dict[str, Any]) -> None:
+        super().prepare_for_status_update(obj, old)
+        status = obj.setdefault("status", {})
+        status["storedVersions"] = status.get("storedVersions") or self.initial_status(obj)["storedVersions"]
 
     def add_deletion_finalizers(self, obj: dict[str, Any], now: str) -> None:
         """Add the cleanup finalizer, which keeps the CRD until its objects are deleted."""
@@ -160,8 +164,8 @@ def _validate_names(given: dict[str, Any], path: str, are_required: bool) -> lis
 
 def _validate_conversion(spec: dict[str, Any]) -> list[Cause]:
     conversion, where = spec.get("conversion") or {}, "spec.conversion"
-    strategy = conversion.get("strategy", "None")
-    causes = field.one_of(f"{where}.strategy", strategy, ("None", "Webhook"))
+    strategy = conversion.get("strategy")
+    causes = field.required_one_of(f"{where}.strategy", strategy, ("None", "Webhook"))
     webhook = conversion.get("webhook")
     if strategy != "Webhook":
         if webhook:

@@ -4,7 +4,6 @@ A check takes a value of the right type and its path, and returns a `Cause` or N
 validation, for example "spec.replicas in body should be less than or equal to 10".
 """
 
-import math
 from collections.abc import Callable
 from typing import Any
 
@@ -85,7 +84,7 @@ def _compile_minimum(schema: dict[str, Any]) -> Check:
 
 
 def _is_nearly_whole(number: float) -> bool:
-    return math.isfinite(number) and abs(number - round(number)) < 1e-9
+    return abs(number) < 2**53 and abs(number - round(number)) < 1e-9
 
 
 def _compile_multiple_of(schema: dict[str, Any]) -> Check:

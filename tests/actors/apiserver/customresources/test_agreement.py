@@ -117,6 +117,18 @@ def test_status_update_checks_accepted_names_but_not_stored_versions():
     assert [cause.field for cause in causes] == ["status.acceptedNames.plural"]
 
 
+def test_stored_versions_default_to_the_storage_version():
+    obj = definition() | {"status": {}}
+    CustomResourceDefinitionStrategy().prepare_for_status_update(obj, definition())
+    assert obj["status"]["storedVersions"] == ["v1"]
+
+
+def test_conversion_needs_a_strategy():
+    obj, strategy = definition(conversion={}), CustomResourceDefinitionStrategy()
+    strategy.default(obj)
+    assert [cause.field for cause in strategy.validate(obj)] == ["spec.conversion.strategy"]
+
+
 @pytest.mark.parametrize(
     ("expression", "error"),
     [
