@@ -125,6 +125,7 @@ class ApiServerActor(Actor):
                 self.clock,
                 config.apiserver.service_account_extend_token_expiration,
             ),
+            data_dir=Path(self.setup.data_dir),
             static_tokens=StaticTokens(pki / "tokens.csv"),
             issuers=tuple(map(self._oidc_authenticator, access.issuers)),
             anonymous_paths=access.anonymous_paths,

@@ -100,6 +100,9 @@ class ApiServerConfig(msgspec.Struct, forbid_unknown_fields=True, frozen=True):
     # Path of an EncryptionConfiguration to use instead of the generated one, absolute or relative to the data
     # directory.
     encryption_provider_config: str = ""
+    # Path of the CA file that verifies the serving certificates of Kubernetes' own kubelets, absolute or relative to
+    # the data directory. If not set, these certificates are not verified.
+    kubelet_certificate_authority: str = ""
     admission: AccessConfig | None = None  # An AdmissionConfiguration with cluster-wide Pod Security settings.
     # Optional admission plugins to enable.
     enable_admission_plugins: list[Literal["AlwaysPullImages", "DenyServiceExternalIPs"]] = []

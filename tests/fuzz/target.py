@@ -63,6 +63,9 @@ def examples(count: int, *phases: Phase) -> Callable:
 class DeadKubelets:
     """No node answers."""
 
+    def is_on_bus(self, node: str) -> bool:
+        return True
+
     async def logs(self, node: str, request: LogsRequest) -> AsyncGenerator[bytes, None]:
         raise Unavailable("no such kubelet")
         yield b""

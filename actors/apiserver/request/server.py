@@ -3,6 +3,7 @@
 from collections.abc import AsyncGenerator, Iterable
 from contextlib import AbstractAsyncContextManager
 from dataclasses import dataclass, field
+from pathlib import Path
 from typing import TYPE_CHECKING, Any, Protocol
 
 from prometheus_client import CollectorRegistry
@@ -28,6 +29,9 @@ if TYPE_CHECKING:
 
 class KubeletClient(Protocol):
     """The interface for sending requests to kubelets."""
+
+    def is_on_bus(self, node: str) -> bool:
+        """Return whether a node has a kubelet on the bus. Any other kubelet is reached over HTTPS."""
 
     def logs(self, node: str, request: LogsRequest) -> AsyncGenerator[bytes, None]:
         """Yield a container's log. Raises ApiError if the kubelet is unreachable or rejects the request."""
@@ -56,6 +60,7 @@ class Server(Dependencies):
     kubelets: KubeletClient
     components: ComponentHealthChecker
     metrics: CollectorRegistry
+    data_dir: Path = Path()
     static_tokens: StaticTokens | None = None
     issuers: tuple[OidcAuthenticator, ...] = ()
     # additional paths that accept anonymous requests; None for all

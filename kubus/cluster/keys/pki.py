@@ -41,6 +41,7 @@ CERTIFICATE_MODE = 0o644
 
 ADMIN_USER = "kubernetes-admin"
 FRONT_PROXY_USER = "front-proxy-client"
+KUBELET_CLIENT_USER = "kube-apiserver-kubelet-client"  # bound to the ClusterRole system:kubelet-api-admin
 ADMIN_GROUP = "system:masters"
 
 
@@ -81,6 +82,8 @@ def ensure_pki(data_dir: Path, config: ClusterConfig, occasion: RenewalOptions |
     )
     admin = _subject_name(ADMIN_USER, [ADMIN_GROUP])
     _ensure_leaf(pki, "admin", admin, ExtendedKeyUsageOID.CLIENT_AUTH, ca, ca_key, when)
+    kubelet_client = _subject_name(KUBELET_CLIENT_USER)
+    _ensure_leaf(pki, "apiserver-kubelet-client", kubelet_client, ExtendedKeyUsageOID.CLIENT_AUTH, ca, ca_key, when)
     _ensure_front_proxy_certificates(pki, when)
     _ensure_token_signing_key(pki)
     if config.state.etcd is not None:

@@ -54,6 +54,9 @@ class FakeKubelets:
         self.chunks: list[bytes] = [b"hello\n"]
         self.error: Exception | None = None
 
+    def is_on_bus(self, node: str) -> bool:
+        return True
+
     async def logs(self, node: str, request: LogsRequest):
         self.asked.append((node, request))
         if self.error is not None:

@@ -134,6 +134,7 @@ _CLUSTER_ROLE_BINDINGS = {
     "system:kube-controller-manager": ["User system:kube-controller-manager"],
     "system:kube-dns": ["ServiceAccount kube-dns"],
     "system:kube-scheduler": ["User system:kube-scheduler"],
+    "system:kubelet-api-admin": ["User kube-apiserver-kubelet-client"],
     "system:monitoring": ["Group system:monitoring"],
     "system:node": [],
     "system:node-proxier": ["User system:kube-proxy"],

@@ -41,6 +41,7 @@ HEALTHY_STATUS_TTL_S = 180.0  # how long a seed may encrypt after the last healt
 MAX_SEEDS = 4096  # cached seeds; each API server start since the last re-encryption adds one
 _GRPC_OPTIONS = [
     ("grpc.enable_http_proxy", 0),
+    ("grpc.default_authority", "localhost"),  # some gRPC servers reject the default, which is the socket's path
     ("grpc.initial_reconnect_backoff_ms", 50),
     ("grpc.min_reconnect_backoff_ms", 50),
     ("grpc.max_reconnect_backoff_ms", 1_000),

@@ -7,6 +7,7 @@
     websocket_watch                            watches and logs over WebSocket
     proxy, target                              pods/proxy, services/proxy and nodes/proxy, and their targets
     pipe, exchange, proxied_response           the connection to a proxied server, and its response
+    external_kubelet                           the HTTPS client for kubelets that are not on the bus
 
-Traffic to a Pod goes through a bus stream to its kubelet.
+Traffic to a Pod goes through a bus stream to its kubelet, if that kubelet is an actor.
 """

@@ -14,7 +14,7 @@ from urllib.parse import parse_qsl
 from kubus.actors.apiserver.admission import chain
 from kubus.actors.apiserver.admission.attributes import CONNECT, AdmissionAttributes
 from kubus.actors.apiserver.authorization.authorizer import attributes
-from kubus.actors.apiserver.request.call import ApiCall, ApiResponse, UpgradeResponse
+from kubus.actors.apiserver.request.call import ApiCall, ApiResponse, StreamResponse, UpgradeResponse
 from kubus.actors.apiserver.request.integers import MAX_PORT, parse_port
 from kubus.actors.apiserver.request.request_info import RequestInfo, is_true
 from kubus.actors.apiserver.request.resource_version import wait_for_version
@@ -33,7 +33,7 @@ from kubus.actors.apiserver.verbs.connect.websocket import (
     handshake_error,
     handshake_response_headers,
 )
-from kubus.actors.apiserver.verbs.subresources.log import container_name
+from kubus.actors.apiserver.verbs.subresources.log import container_name, find_external_kubelet
 from kubus.actors.kubelet.messages import AttachRequest, ExecStreamRequest, TunnelRequest
 from kubus.api import errors
 from kubus.api.spdy.connection import Role
@@ -79,7 +79,7 @@ class Stdio:
         return frozenset({"error", *(name for name, is_wanted in wanted.items() if is_wanted)})
 
 
-async def exec_(server: Server, call: ApiCall, info: RequestInfo, pods: Resource) -> ApiResponse | UpgradeResponse:
+async def exec_(server: Server, call: ApiCall, info: RequestInfo, pods: Resource) -> ApiResponse | StreamResponse:
     """Run a command in a container."""
     fields = _parse_query_fields(call)
     stdio = _parse_stdio_options(fields)
@@ -88,35 +88,41 @@ async def exec_(server: Server, call: ApiCall, info: RequestInfo, pods: Resource
         raise errors.bad_request("you must specify at least one command for the container")
     options = {"kind": "PodExecOptions", "apiVersion": "v1", **_admission_options(fields, stdio), "command": command}
     pod = await _authorize_and_admit(server, call, info, pods, options)
+    container = container_name(pod.document, options["container"])
+    if kubelet := find_external_kubelet(server, pod.node):
+        _requested_upgrade_protocol(call)
+        return await kubelet.run_command(call, f"/exec/{pod.namespace}/{pod.name}/{container}", command, stdio)
     request = ExecStreamRequest(
-        pod.namespace, pod.name, container_name(pod.document, options["container"]), command,
-        stdio.stdin, stdio.stdout, stdio.stderr, stdio.tty, pod.uid,
-    )  # fmt: skip
+        pod.namespace, pod.name, container, command, stdio.stdin, stdio.stdout, stdio.stderr, stdio.tty, pod.uid
+    )
     return await _start_command_session(server, call, pod, request, stdio)
 
 
-async def attach(server: Server, call: ApiCall, info: RequestInfo, pods: Resource) -> ApiResponse | UpgradeResponse:
+async def attach(server: Server, call: ApiCall, info: RequestInfo, pods: Resource) -> ApiResponse | StreamResponse:
     """Attach to the main process of a container."""
     fields = _parse_query_fields(call)
     stdio = _parse_stdio_options(fields)
     options = {"kind": "PodAttachOptions", "apiVersion": "v1", **_admission_options(fields, stdio)}
     pod = await _authorize_and_admit(server, call, info, pods, options)
-    request = AttachRequest(
-        pod.namespace, pod.name, container_name(pod.document, options["container"]),
-        stdio.stdin, stdio.stdout, stdio.stderr, pod.uid,
-    )  # fmt: skip
+    container = container_name(pod.document, options["container"])
+    if kubelet := find_external_kubelet(server, pod.node):
+        _requested_upgrade_protocol(call)
+        return await kubelet.run_command(call, f"/attach/{pod.namespace}/{pod.name}/{container}", (), stdio)
+    request = AttachRequest(pod.namespace, pod.name, container, stdio.stdin, stdio.stdout, stdio.stderr, pod.uid)
     return await _start_command_session(server, call, pod, request, stdio)
 
 
 async def port_forward(
     server: Server, call: ApiCall, info: RequestInfo, pods: Resource
-) -> ApiResponse | UpgradeResponse:
+) -> ApiResponse | StreamResponse:
     """Forward TCP connections to a Pod's ports."""
     fields = _parse_query_fields(call)
     ports = _parse_ports(fields)
     options = {"kind": "PodPortForwardOptions", "apiVersion": "v1", "ports": ports}
     pod = await _authorize_and_admit(server, call, info, pods, options)
     kind = _requested_upgrade_protocol(call)
+    if kubelet := find_external_kubelet(server, pod.node):
+        return await kubelet.forward_ports(call, f"/portForward/{pod.namespace}/{pod.name}", ports)
 
     def open_tunnel(port: int) -> AbstractAsyncContextManager[Any]:
         if not 0 < port <= MAX_PORT:
@@ -128,7 +134,7 @@ async def port_forward(
     if kind == SPDY:
         chosen = _negotiate_spdy_protocol(call, (PORT_FORWARD,))
         return UpgradeResponse(_spdy_headers(chosen), lambda wire: PortForward(wire, open_tunnel, target).run())
-    offered = _offered_subprotocols(call)
+    offered = offered_subprotocols(call)
     if SPDY_TUNNEL_PROTOCOL in offered:
         headers = handshake_response_headers(call.header("sec-websocket-key"), SPDY_TUNNEL_PROTOCOL)
         return UpgradeResponse(
@@ -224,7 +230,7 @@ async def _start_command_session(
         headers = _spdy_headers(chosen)
         serve = lambda kubelet: _spdy_relay(chosen, kubelet, pod, stdio)  # noqa: E731
     else:
-        protocol = _negotiate_websocket_protocol(_offered_subprotocols(call), channels.COMMAND_PROTOCOLS)
+        protocol = _negotiate_websocket_protocol(offered_subprotocols(call), channels.COMMAND_PROTOCOLS)
         headers = handshake_response_headers(call.header("sec-websocket-key"), protocol.name)
         serve = lambda kubelet: _websocket_relay(protocol, kubelet, pod, stdio)  # noqa: E731
     stack = AsyncExitStack()
@@ -277,7 +283,7 @@ def _requested_upgrade_protocol(call: ApiCall) -> str:
     return kind
 
 
-def _offered_subprotocols(call: ApiCall) -> list[str]:
+def offered_subprotocols(call: ApiCall) -> list[str]:
     return [name.strip() for name in call.header("sec-websocket-protocol").split(",") if name.strip()]
 
 

@@ -11,7 +11,8 @@ from collections.abc import AsyncGenerator, Iterable, Iterator
 import httptools
 
 from kubus.actors.apiserver.verbs.connect.pipe import Pipe, PipeError
-from kubus.actors.apiserver.verbs.connect.upgraded_connection import ConnectionClosedError, UpgradedConnection
+from kubus.actors.apiserver.verbs.connect.upgraded_connection import ConnectionClosedError
+from kubus.api.spdy.session import ByteStream
 
 MAX_HEADER_BYTES = 64 * 1024  # for response headers; Go allows 1 MB, but typical servers send a few hundred bytes
 
@@ -179,7 +180,7 @@ class HttpExchange:
             self.headers.clear()  # discard the headers of a 1xx response
 
 
-async def splice(wire: UpgradedConnection, pipe: Pipe, early: bytes) -> None:
+async def splice(wire: ByteStream, pipe: Pipe, early: bytes) -> None:
     """Copy data in both directions between an upgraded client and server until either closes."""
 
     async def copy_to_server() -> None:

@@ -1,7 +1,7 @@
 """Byte streams to upstream servers, through a kubelet tunnel or direct TCP, with optional TLS.
 
-Pods are always reached through their kubelet's tunnel, which works wherever the node is. Other addresses are dialed
-directly. Failures raise `PipeError` with Go's error messages.
+Pods are reached through their kubelet's tunnel if that kubelet is on the bus. Other addresses are dialed directly.
+Failures raise `PipeError` with Go's error messages.
 
 The event loop is given a host and port, never a socket. If the peer resets the connection immediately, uvloop closes
 the socket's descriptor, and Python would later close the same number after it has been reused.

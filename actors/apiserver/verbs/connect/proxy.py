@@ -24,6 +24,7 @@ from kubus.actors.apiserver.verbs.connect.exchange import (
 from kubus.actors.apiserver.verbs.connect.pipe import Pipe, PipeError, TcpPipe, TlsPipe, TunnelPipe
 from kubus.actors.apiserver.verbs.connect.proxied_response import proxied_response
 from kubus.actors.apiserver.verbs.connect.target import Target
+from kubus.actors.apiserver.verbs.subresources.log import find_external_kubelet
 from kubus.actors.kubelet.messages import NodeRequest, TunnelRequest
 from kubus.api import errors
 from kubus.bus import BusError
@@ -40,6 +41,8 @@ async def proxy(server: Server, call: ApiCall, info: RequestInfo, resource: Reso
     if resource.plural == "nodes":
         target = targets.node_target(server, resource, wanted)
         if not target.address:
+            if kubelet := find_external_kubelet(server, target.node):
+                return await kubelet.forward(call, f"{path or '/'}?{call.query}")
             return await _proxy_to_kubelet(server, call, target, path)
     elif resource.plural == "pods":
         target = targets.pod_target(server, resource, info.namespace, wanted)
@@ -75,7 +78,7 @@ async def _forward_request(
 async def _connect_to_target(server: Server, target: Target, stack: AsyncExitStack) -> Pipe:
     """Open a pipe to the target and register its cleanup on `stack`."""
     pipe: Pipe
-    if target.pod:
+    if target.pod and server.kubelets.is_on_bus(target.node):
         request = TunnelRequest(target.namespace, target.pod, target.port, False, target.uid)
         tunnel = TunnelPipe(await stack.enter_async_context(server.kubelets.open_duplex_stream(target.node, request)))
         await tunnel.wait_until_connected()

@@ -17,7 +17,7 @@ from kubus.actors.apiserver.resources.resource import Resource
 from kubus.api import errors
 
 SERVICE_NAME_LABEL = "kubernetes.io/service-name"  # the label that links an EndpointSlice to its Service
-KUBELET_PORT = 10250  # the kubelet's HTTPS port; requests for it are sent over the bus
+KUBELET_PORT = 10250  # the kubelet's default HTTPS port
 DEFAULT_PORTS = {"http": 80, "https": 443}
 
 
@@ -138,14 +138,31 @@ def _ready_endpoints(
 def node_target(server: Server, nodes: Resource, wanted: TargetName) -> Target:
     """Return the target for a Node. A target without an address stands for the kubelet."""
     node = _get_cached_object(server, nodes, "", wanted.name)
-    if not wanted.port or wanted.port == str(KUBELET_PORT):
+    if wanted.port in ("", str(KUBELET_PORT), str(_kubelet_port(node))):
         return Target(wanted.scheme, "", KUBELET_PORT, node=wanted.name)
+    return Target(wanted.scheme, _node_address(node), _parse_port_number(wanted.port))
+
+
+def kubelet_address(server: Server, name: str) -> tuple[str, int]:
+    """Return the IP address and HTTPS port of a Node's kubelet. Raises ApiError."""
+    nodes = server.registry.lookup("", "v1", "nodes")
+    assert nodes is not None, "nodes are built in"
+    node = _get_cached_object(server, nodes, "", name)
+    return _node_address(node), _kubelet_port(node)
+
+
+def _kubelet_port(node: dict[str, Any]) -> int:
+    endpoint = ((node.get("status") or {}).get("daemonEndpoints") or {}).get("kubeletEndpoint") or {}
+    return parse_port(str(endpoint.get("Port"))) or KUBELET_PORT
+
+
+def _node_address(node: dict[str, Any]) -> str:
     listed = (node.get("status") or {}).get("addresses") or ()
     addresses = {item["type"]: item["address"] for item in reversed(listed)}  # use the first address of each type
     address = addresses.get("InternalIP") or addresses.get("ExternalIP")
     if not address:
-        raise errors.unavailable(f"node {wanted.name} has no address")
-    return Target(wanted.scheme, _validate_proxy_address(address), _parse_port_number(wanted.port))
+        raise errors.unavailable(f"node {node['metadata']['name']} has no address")
+    return _validate_proxy_address(address)
 
 
 def _get_cached_object(server: Server, resource: Resource, namespace: str, name: str) -> dict[str, Any]:

@@ -1,7 +1,7 @@
 """The handler for pods/log, which streams a container's log from its kubelet."""
 
 from collections.abc import AsyncGenerator
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from kubus.actors.apiserver.request.call import ApiCall, ApiResponse, StreamResponse
 from kubus.actors.apiserver.request.integers import parse_int_param
@@ -13,6 +13,9 @@ from kubus.actors.apiserver.resources.schema.leaves import LeafTypeError, parse_
 from kubus.actors.kubelet.messages import LogsRequest
 from kubus.api import errors
 from kubus.api.errors import Cause
+
+if TYPE_CHECKING:
+    from kubus.actors.apiserver.verbs.connect.external_kubelet import ExternalKubelet
 
 TEXT = "text/plain"
 DEFAULT_CONTAINER = "kubectl.kubernetes.io/default-container"
@@ -30,12 +33,22 @@ async def serve_pod_log(
     node = (pod.get("spec") or {}).get("nodeName", "")
     if not node:
         return ApiResponse(200, b"", TEXT)
-    chunks = server.kubelets.logs(node, request)
+    kubelet = find_external_kubelet(server, node)
+    chunks = kubelet.logs(request) if kubelet else server.kubelets.logs(node, request)
     try:
         first = await anext(chunks)  # errors arrive before any data, so they can still be returned as a Status
     except StopAsyncIteration:
         return ApiResponse(200, b"", TEXT)
     return StreamResponse(_prepend_chunk(first, chunks), TEXT)
+
+
+def find_external_kubelet(server: Server, node: str) -> "ExternalKubelet | None":
+    """Return the HTTPS client for a Node's kubelet, or None if that kubelet is on the bus. Raises ApiError."""
+    if server.kubelets.is_on_bus(node):
+        return None
+    from kubus.actors.apiserver.verbs.connect.external_kubelet import ExternalKubelet  # few clusters have one
+
+    return ExternalKubelet(server, node)
 
 
 async def _prepend_chunk(first: bytes, chunks: AsyncGenerator[bytes, None]) -> AsyncGenerator[bytes, None]:

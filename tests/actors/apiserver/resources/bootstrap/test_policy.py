@@ -72,6 +72,7 @@ def test_bindings_are_kubernetes_own():
         ]
         found[name] = ", ".join([f"{binding['roleRef']['kind']} {binding['roleRef']['name']}", *subjects])
     own = {
+        "system:kubelet-api-admin": "ClusterRole system:kubelet-api-admin, User kube-apiserver-kubelet-client",
         CONTROLLER_MANAGER_ROLE: f"ClusterRole {CONTROLLER_MANAGER_ROLE}, User system:kube-controller-manager",
         DNS_ROLE: f"ClusterRole {DNS_ROLE}, User system:kube-dns",
         PROXY_ROLE: f"ClusterRole {PROXY_ROLE}, User system:kube-proxy",

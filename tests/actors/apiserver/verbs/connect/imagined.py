@@ -219,6 +219,9 @@ class Kubelets:
         self.prepare = lambda request, stream: None
         self.answer: object = None
 
+    def is_on_bus(self, node: str) -> bool:
+        return True
+
     @asynccontextmanager
     async def open_duplex_stream(self, node: str, request):
         stream = KubeletStream()

@@ -1,0 +1,229 @@
+"""Runs generated Pods on both kubelets, and compares their status, their Events and the reports of their containers.
+
+    python -m tests.differential.node.campaign --seeds 0:100
+
+A Pod is compared when it has settled after its creation, after its change (if it has one), and after its deletion. The
+two sides agree if their descriptions stay equal for `AGREEMENT_S`. Messages of Events and of waiting containers are not
+compared.
+"""
+
+import argparse
+import json
+import re
+import sys
+import time
+from collections.abc import Generator, Iterable, Iterator
+from typing import Any
+
+from kubus.api.quantity import parse_quantity
+
+from tests.conformance.access import MERGE, STRATEGIC
+from tests.differential import intended
+from tests.differential.node.kubelets import SIDES, Nodes, started
+from tests.differential.node.pods import END_OF_REPORT, SHARED_OBJECTS, Case, Object, generate
+
+POLL_S = 1.0
+AGREEMENT_S = 4.0
+DISAGREEMENT_S = 25.0  # without any change on either side; longer than the reference's sync period
+STAGE_TIMEOUT_S = 180.0
+STATUS_LISTS = ("initContainerStatuses", "containerStatuses", "ephemeralContainerStatuses")
+STARTING_REASONS = ("ContainerCreating", "PodInitializing")
+RANDOM_TEXT = (
+    (r"\.\.\d{4}(_\d\d){5}\.\d+", "..<time>"),
+    (r"\d{4}-\d\d-\d\dT[\d:.]+Z", "<time>"),
+    (r"containerd://[0-9a-f]{64}", "<container ID>"),
+    (r"kube-api-access-\w{5}", "kube-api-access"),
+    (r"eyJ[\w-]+\.[\w-]+\.[\w-]+", "<token>"),
+    (r"-(kubus|reference)\b", "-<side>"),
+)
+
+
+class Side:
+    """The Pods of one kubelet, which are in a namespace of their own."""
+
+    def __init__(self, nodes: Nodes, name: str) -> None:
+        self.name, self.api, self.path = name, nodes.api, f"/api/v1/namespaces/pods-{name}"
+        self.pods: dict[str, Object] = {}
+        self._events: list[Object] = []
+        self._logs: dict[str, str] = {}  # complete reports, by container ID
+        self._host_directory = nodes.directory / "host"
+        self._host_directory.mkdir(exist_ok=True)
+        self.api.json("POST", "/api/v1/namespaces", {"metadata": {"name": f"pods-{name}"}})
+        self.api.ask("POST", f"{self.path}/serviceaccounts", {"metadata": {"name": "default"}})
+        made = {kind: self.api.json("POST", f"{self.path}/{kind}", obj) for kind, obj in SHARED_OBJECTS.items()}
+        allocatable = self.api.json("GET", f"/api/v1/nodes/node-{name}")["status"]["allocatable"]
+        self._values = {made["services"]["spec"]["clusterIP"]: "<Service IP>"}
+        for resource in ("memory", "ephemeral-storage"):
+            self._values[str(int(parse_quantity(allocatable[resource])))] = f"<allocatable {resource}>"
+
+    def create(self, pod: Object) -> None:
+        text = json.dumps(pod).replace("$SIDE", self.name).replace("$HOST", str(self._host_directory))
+        self.api.json("POST", f"{self.path}/pods", json.loads(text))
+
+    def refresh(self) -> None:
+        self.pods = {pod["metadata"]["name"]: pod for pod in self.api.json("GET", f"{self.path}/pods")["items"]}
+        self._events = self.api.json("GET", f"{self.path}/events")["items"]
+
+    def remove(self, name: str) -> None:
+        self.api.json("DELETE", f"{self.path}/pods/{name}")
+        self.api.json("PATCH", f"{self.path}/pods/{name}", {"metadata": {"finalizers": None}}, MERGE)
+        self.api.json("DELETE", f"{self.path}/events", fieldSelector=f"involvedObject.name={name}")
+
+    def describe(self, name: str, *, with_reports: bool) -> tuple[set[str], bool]:
+        """Return the facts about a Pod as lines, and whether it has settled."""
+        pod = self.pods[name]
+        status = pod["status"]
+        lines = set(_flatten("status", _comparable(status)))
+        events = [event for event in self._events if event["involvedObject"]["name"] == name]
+        lines |= {f"event {e['type']} {e['reason']} {e['involvedObject'].get('fieldPath', '')}" for e in events}
+        has_reports = True
+        for container in _container_statuses(status) if with_reports else ():
+            log = self._log(name, container)
+            has_reports &= END_OF_REPORT in log or "running" not in container["state"]
+            lines |= {f"report {container['name']} {line}" for line in log.splitlines()}
+        values = self._values | {pod["metadata"]["uid"]: "<UID>"}
+        values |= {status[field]: f"<{field}>" for field in ("podIP", "hostIP") if field in status}
+        text = re.sub(rf"\b({'|'.join(map(re.escape, values))})\b", lambda found: values[found[0]], "\n".join(lines))
+        for pattern, replacement in RANDOM_TEXT:
+            text = re.sub(pattern, replacement, text)
+        return set(text.split("\n")), has_reports and _has_settled(pod, {event["reason"] for event in events})
+
+    def _log(self, pod: str, container: Object) -> str:
+        identity = container.get("containerID")
+        if identity and identity not in self._logs:
+            response = self.api.ask("GET", f"{self.path}/pods/{pod}/log", container=container["name"])
+            log = response.body.decode(errors="replace") if response.code == 200 else ""
+            if END_OF_REPORT not in log:
+                return log
+            self._logs[identity] = log
+        return self._logs.get(identity or "", "")
+
+
+def _container_statuses(status: Object) -> list[Object]:
+    return [container for field in STATUS_LISTS for container in status.get(field) or ()]
+
+
+def _has_settled(pod: Object, event_reasons: set[str]) -> bool:
+    status = pod["status"]
+    if status["phase"] in ("Succeeded", "Failed"):
+        return True
+    if "deletionTimestamp" in pod["metadata"] or "activeDeadlineSeconds" in pod["spec"]:
+        return False
+    waiting = [
+        one["state"]["waiting"].get("reason") for one in _container_statuses(status) if "waiting" in one["state"]
+    ]
+    is_blocked = "FailedMount" in event_reasons or any(reason not in STARTING_REASONS for reason in waiting)
+    is_current = status.get("observedGeneration") == pod["metadata"]["generation"]
+    return is_current and (is_blocked or not waiting)
+
+
+def _comparable(status: Object) -> Object:
+    """Return a copy of a status without the values that depend on when it is read, or on the OCI runtime."""
+    status = json.loads(json.dumps(status))
+    status["conditions"] = {condition["type"]: condition for condition in status.get("conditions") or ()}
+    for container in _container_statuses(status):
+        container["restartCount"] = min(container["restartCount"], 1)
+        for state in (container["state"], container.get("lastState") or {}):
+            if waiting := state.get("waiting"):
+                waiting["message"] = bool(waiting.get("message"))
+                waiting["reason"] = waiting.get("reason", "").replace("ErrImagePull", "ImagePullBackOff")
+            if state.get("terminated", {}).get("reason") == "StartError":
+                state["terminated"]["message"] = bool(state["terminated"].get("message"))
+    return status
+
+
+def _flatten(path: str, value: Any) -> Iterator[str]:
+    if isinstance(value, dict) and value:
+        for key, item in value.items():
+            yield from _flatten(f"{path}.{key}", item)
+    elif isinstance(value, list) and value:
+        for index, item in enumerate(value):
+            yield from _flatten(f"{path}[{index}]", item)
+    elif value not in (None, {}, []):
+        yield f"{path} = {json.dumps(value)}"
+
+
+def _compare(sides: list[Side], name: str, stage: str) -> Generator[None, None, list[str]]:
+    """Yield until the sides agree or have stopped changing, and return the differences that are not intended."""
+    started_s = changed_s = time.monotonic()
+    previous = None
+    while True:
+        yield
+        described = [side.describe(name, with_reports=stage != "deleted") for side in sides]
+        (ours, is_ours_settled), (theirs, is_theirs_settled) = described
+        found = [f"{stage}: only in kubus: {line}" for line in sorted(ours - theirs)]
+        found += [f"{stage}: only in reference: {line}" for line in sorted(theirs - ours)]
+        found = [line for line in found if not intended.match("node", line)]
+        now_s = time.monotonic()
+        if described != previous:
+            previous, changed_s = described, now_s
+        is_settled = is_ours_settled and is_theirs_settled
+        if is_settled and now_s - changed_s >= (DISAGREEMENT_S if found else AGREEMENT_S):
+            return found
+        if now_s - started_s > STAGE_TIMEOUT_S:
+            return found or [f"{stage}: the Pod did not settle"]
+
+
+def _run_case(sides: list[Side], case: Case) -> Generator[None, None, list[str]]:
+    """Run the stages of one Pod, and return the differences of the first stage that has any."""
+    name = case.pod["metadata"]["name"]
+    for side in sides:
+        side.create(case.pod)
+    found = yield from _compare(sides, name, "created")
+    if case.patch and not found:
+        for side in sides:
+            side.api.json("PATCH", f"{side.path}/pods/{name}/{case.subresource}".rstrip("/"), case.patch, STRATEGIC)
+        found = yield from _compare(sides, name, "changed")
+    if not found:
+        for side in sides:
+            side.api.json("DELETE", f"{side.path}/pods/{name}")
+        found = yield from _compare(sides, name, "deleted")
+    for side in sides:
+        side.remove(name)
+    return found
+
+
+def run(sides: list[Side], seeds: Iterable[int], concurrency: int = 12) -> Iterator[tuple[int, list[str]]]:
+    """Yield each seed with its differences."""
+    waiting = list(seeds)
+    running: dict[int, Generator[None, None, list[str]]] = {}
+    while waiting or running:
+        if waiting and len(running) < concurrency:
+            seed = waiting.pop(0)
+            running[seed] = _run_case(sides, generate(seed))
+        for seed, case in list(running.items()):
+            try:
+                next(case)
+            except StopIteration as end:
+                del running[seed]
+                yield seed, end.value
+        time.sleep(POLL_S)
+        for side in sides:
+            side.refresh()
+
+
+def _parse_seeds(text: str) -> list[int]:
+    ranges = [part.partition(":") for part in text.split(",")]
+    return [seed for first, _, end in ranges for seed in range(int(first), int(end or int(first) + 1))]
+
+
+def main() -> int:
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("--seeds", type=_parse_seeds, default="0:50", help="numbers and ranges, such as 3,10:20")
+    parser.add_argument("--concurrency", type=int, default=12, help="Pods on each node at a time")
+    parser.add_argument("--show", action="store_true", help="print the cases instead of running them")
+    options = parser.parse_args()
+    if options.show:
+        print(json.dumps([vars(generate(seed)) for seed in options.seeds], indent=2))
+        return 0
+    differing = 0
+    with started() as nodes:
+        for seed, found in run([Side(nodes, name) for name in SIDES], options.seeds, options.concurrency):
+            differing += bool(found)
+            print("\n".join(f"{seed} {line}" for line in found or ["agrees"]), flush=True)
+    print(f"{differing} of {len(options.seeds)} Pods differ")
+    return int(differing > 0)
+
+
+if __name__ == "__main__":
+    sys.exit(main())
