@@ -83,14 +83,11 @@ class DevicePlugins:
 
     async def register(self, plugin: Plugin) -> None:
         """Register a plugin that was discovered in plugins_registry."""
-        from kubus.actors.kubelet.plugins.proto import device_plugin_pb2 as messages
-
         if DEVICE_PLUGIN_API_VERSION not in plugin.versions:
             raise PluginRejectedError(
                 f"device plugin {plugin.name} does not support the required API version {DEVICE_PLUGIN_API_VERSION}"
             )
-        options = await self._call(plugin.endpoint, "GetDevicePluginOptions", messages.Empty(), CALL_TIMEOUT_S)
-        self._add_plugin(plugin.name, plugin.endpoint, options)
+        await self._add_plugin(plugin.name, plugin.endpoint)
 
     async def deregister(self, plugin: Plugin) -> None:
         offered = self._offered.get(plugin.name)
@@ -100,7 +97,11 @@ class DevicePlugins:
 
     async def call(self, resource: str, method: str, request: Any) -> Any:
         """Call a method of the plugin for a resource. Raises `PluginCallError` on failure."""
-        return await self._call(self._offered[resource].endpoint, method, request, ALLOCATE_TIMEOUT_S)
+        from kubus.actors.kubelet.plugins.connection import PluginConnection
+        from kubus.actors.kubelet.plugins.proto import device_plugin_pb2 as messages
+
+        async with PluginConnection(self._offered[resource].endpoint, messages) as plugin:
+            return await plugin.call(method, request, ALLOCATE_TIMEOUT_S)
 
     async def _handle_registration(self, request: Any) -> None:
         if request.version != DEVICE_PLUGIN_API_VERSION:
@@ -110,11 +111,20 @@ class DevicePlugins:
             raise PluginRejectedError(
                 f'endpoint "{request.endpoint}" must be a socket name in the device-plugins directory'
             )
-        self._add_plugin(request.resource_name, self._folder / request.endpoint, request.options)
+        try:
+            await self._add_plugin(request.resource_name, self._folder / request.endpoint)
+        except PluginCallError as error:
+            raise PluginRejectedError(f"failed to get device plugin options: {error}") from error
 
-    def _add_plugin(self, resource: str, endpoint: Path, options: Any) -> None:
+    async def _add_plugin(self, resource: str, endpoint: Path) -> None:
+        """Add a plugin. As in Kubernetes, its options come from a call, and those in a RegisterRequest are ignored."""
+        from kubus.actors.kubelet.plugins.connection import PluginConnection
+        from kubus.actors.kubelet.plugins.proto import device_plugin_pb2 as messages
+
         if not is_extended_resource(resource):
             raise PluginRejectedError(f'the ResourceName "{resource}" is invalid')
+        async with PluginConnection(endpoint, messages) as plugin:  # a plugin may register before it listens
+            options = await plugin.call("GetDevicePluginOptions", messages.Empty(), CALL_TIMEOUT_S, wait=True)
         before = self._offered.get(resource)
         if before is not None and before.listening is not None:
             before.listening.cancel()
@@ -144,10 +154,3 @@ class DevicePlugins:
     def _mark_unhealthy(self, offered: PluginResource) -> None:
         offered.devices = dict.fromkeys(offered.devices, False)
         self._changed()
-
-    async def _call(self, endpoint: Path, method: str, request: Any, timeout_s: float) -> Any:
-        from kubus.actors.kubelet.plugins.connection import PluginConnection
-        from kubus.actors.kubelet.plugins.proto import device_plugin_pb2 as messages
-
-        async with PluginConnection(endpoint, messages) as plugin:
-            return await plugin.call(method, request, timeout_s)

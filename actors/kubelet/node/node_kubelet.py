@@ -10,9 +10,10 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from kubus.actors.kubelet.devices.device_plugins import DevicePlugins
+from kubus.actors.kubelet.devices.dra_drivers import DraDrivers, SliceCleaner
 from kubus.actors.kubelet.devices.node_devices import NodeDevices
 from kubus.actors.kubelet.devices.plugin_devices import PluginDevices
-from kubus.actors.kubelet.devices.pod_claims import DraDrivers, PodClaims
+from kubus.actors.kubelet.devices.pod_claims import PodClaims
 from kubus.actors.kubelet.environment.files import NoopFileManager, PodFileManager
 from kubus.actors.kubelet.environment.name_servers import cluster_domain_of, name_servers
 from kubus.actors.kubelet.environment.objects import ObjectCache
@@ -121,7 +122,8 @@ class NodeKubelet:
         self._attachments = Attachments(shared.api, name, lambda: shared.nodes.get(name))
         self._csi: CsiVolumes | None = None  # None on simulated nodes
         self._pod_resources: PodResources | None = None  # None on simulated nodes
-        self._dra_drivers = DraDrivers(lambda name: self.pods.sync_all())
+        self._dra_drivers = DraDrivers(self._on_dra_driver_registered)
+        self._slices: SliceCleaner | None = None  # None on simulated nodes
         self._device_plugins = DevicePlugins(self._places, self._on_devices_changed, shared.spawn, shared.log)
         self._pull_records = None if shared.services is None else self._create_pull_records()
         self.recorder = EventRecorder(shared.broadcaster, "kubelet", name, shared.clock)
@@ -175,6 +177,8 @@ class NodeKubelet:
             self._shared.spawn(self.pods.run_orphan_cleanup(), f"orphans of {self.name}")
             self._shared.spawn(self._create_plugin_watcher().run(), f"drivers of {self.name}")
             self._shared.spawn(self._device_plugins.run(), f"device plugins of {self.name}")
+        if self._slices is not None:
+            self._shared.spawn(self._slices.run(), f"ResourceSlices of {self.name}")
         if self._pod_resources is not None:
             self._shared.spawn(self._pod_resources.run(), f"pod resources of {self.name}")
         self._shared.spawn(self.eviction.run(), f"eviction on {self.name}")
@@ -349,6 +353,8 @@ class NodeKubelet:
 
         plugins, places = self._device_plugins, self._places
         claims = PodClaims(places.dra_checkpoint_dir, self._dra_drivers, self._shared.api.get)
+        file = places.dra_checkpoint_dir / "drivers"
+        self._slices = SliceCleaner(file, self.name, self._dra_drivers, self._shared.api, self._shared.log)
         of_plugins, admitted = (
             PluginDevices(places.device_plugin_checkpoint_dir, plugins),
             lambda: self.pods.admitted_pods(),
@@ -374,10 +380,16 @@ class NodeKubelet:
             self._places, drivers, self._attachments, inputs, shared.api, report, shared.clock, shared.log
         )
 
+    def _on_dra_driver_registered(self, name: str) -> None:
+        if self._slices is not None:
+            self._slices.add_driver(name)
+        self.pods.sync_all()
+
     def _on_csi_driver_registered(self, name: str) -> None:
         """Clean up a newly registered CSI driver's volumes, and sync the Pods that may be waiting for it."""
         if self._csi is not None:
             self._shared.spawn(self._csi.unstage_unused(name), f"volumes of {name}")
+            self._shared.spawn(self._csi.run_limit_updates(name), f"volume limit of {name}")
         self.pods.sync_all()
 
     def _cluster_keys_to_hide(self) -> ClusterKeys | None:

@@ -33,10 +33,13 @@ class PluginConnection:
     ) -> None:
         await self.close()
 
-    async def call(self, method: str, request: Message, timeout_s: float) -> Any:
-        """Call a method by its name in the `.proto` file. Raises `PluginCallError` on failure."""
+    async def call(self, method: str, request: Message, timeout_s: float, *, wait: bool = False) -> Any:
+        """Call a method by its name in the `.proto` file. Raises `PluginCallError` on failure.
+
+        With `wait`, the call waits for a plugin that does not listen yet.
+        """
         try:
-            return await self._methods[method](request, timeout=timeout_s)
+            return await self._methods[method](request, timeout=timeout_s, wait_for_ready=wait)
         except RpcError as error:
             raise PluginCallError(error.code().name, error.details() or "") from error
 

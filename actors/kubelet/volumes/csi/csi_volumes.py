@@ -11,13 +11,13 @@ remains until a retry succeeds.
 import asyncio
 import base64
 import json
-from collections.abc import Callable
+from collections.abc import Callable, Coroutine
 from dataclasses import dataclass, field
 from typing import Any
 
 from kubus.actors.kubelet.environment.tokens import Tokens
 from kubus.actors.kubelet.node.paths import KubeletPaths
-from kubus.actors.kubelet.plugins.plugin import PluginCallError
+from kubus.actors.kubelet.plugins.plugin import PluginCallError, PluginRejectedError
 from kubus.actors.kubelet.plugins.proto import csi_pb2 as csi
 from kubus.actors.kubelet.pods import pod as pods
 from kubus.actors.kubelet.volumes import mounting, ownership
@@ -90,6 +90,7 @@ class DriverInputs:
 RETRY_DELAY_RANGE_S = (0.5, 122.0)  # initial and maximum retry delay, as in Kubernetes
 REPUBLISH_INTERVAL_S = 60.0  # the interval for drivers that set requiresRepublish
 NEVER_REPUBLISH = float("inf")
+DRIVER_RECHECK_INTERVAL_S = 60.0  # for noticing a changed nodeAllocatableUpdatePeriodSeconds
 
 
 @dataclass(slots=True)
@@ -101,6 +102,7 @@ class _Volume:
     staged: Record | None = None
     is_staged: bool = False  # NodeStageVolume has succeeded in this kubelet process
     is_attachable: bool = False
+    expanded_size: str = ""  # the size of the last successful NodeExpandVolume
 
 
 @dataclass(frozen=True, slots=True)
@@ -197,24 +199,23 @@ class CsiVolumes:
 
     async def expand(self, uid: str, volume: CsiVolume, claim: Object) -> None:
         """Expand a resized volume's file system and update the PVC's status. Raises `VolumeError` on failure."""
+        known = self._volumes[volume.unique_name]
         try:
-            found = await self._api.get("persistentvolumes", volume.name)
-            size = csi_volume.pending_resize_capacity(claim, found)
-            if size:
-                driver = self.drivers.find(volume.driver)
-                secrets = await self._inputs.secrets("NodeExpandSecretRef", volume.expand_secret)
-                path = driver.to_driver_path(records.published_volume_record(self._places, uid, volume).path)
-                staged = self._volumes[volume.unique_name].staged
-                paths = (driver.to_driver_path(staged.path) if staged is not None else "", path)
-                use = requests.build_volume_capability(volume, driver.capabilities, None)
-                await driver.call(
-                    "NodeExpandVolume", requests.build_expand_request(volume, use, paths, bytes_of(size), secrets)
-                )
-            patch = csi_volume.expansion_done_patch(claim, found["spec"]["capacity"]["storage"])
-            namespace, name = claim["metadata"]["namespace"], claim["metadata"]["name"]
-            await self._api.patch("persistentvolumeclaims", name, patch, namespace, subresource="status")
+            async with known.lock:
+                found = await self._api.get("persistentvolumes", volume.name)
+                size = csi_volume.pending_resize_capacity(claim, found)
+                if size and size != known.expanded_size:  # Pods that share the volume all see the pending claim
+                    await self._expand_file_system(known, uid, volume, bytes_of(size))
+                    known.expanded_size = size
+                patch = csi_volume.expansion_done_patch(claim, found["spec"]["capacity"]["storage"])
+                namespace, name = claim["metadata"]["namespace"], claim["metadata"]["name"]
+                await self._api.patch("persistentvolumeclaims", name, patch, namespace, subresource="status")
         except (PluginCallError, InvalidVolumeError, ApiError, BusError) as error:
             raise VolumeError(volume.name, str(error), "NodeExpandVolume") from error
+
+    def run_limit_updates(self, name: str) -> Coroutine[Any, Any, None]:
+        """Return the loop that implements `nodeAllocatableUpdatePeriodSeconds` for a driver that has registered."""
+        return self._update_limit_periodically(self.drivers.find(name))
 
     async def unmount(self, uid: str) -> None:
         """Unpublish a Pod's volumes and unstage unused ones. Can be retried after `PluginCallError` or `OSError`."""
@@ -255,6 +256,30 @@ class CsiVolumes:
             for record in found:
                 known = self._volumes.setdefault(record.unique_name, _Volume(is_attachable=record.is_attachable))
                 known.users.add(uid)
+
+    async def _update_limit_periodically(self, driver: Driver) -> None:
+        name, now = driver.plugin.name, asyncio.get_running_loop().time
+        updated_s = now()
+        while self.drivers.is_current(driver):
+            delay_s = DRIVER_RECHECK_INTERVAL_S
+            try:
+                spec = (await self._inputs.csi_driver(name) or {}).get("spec") or {}
+                if period_s := spec.get("nodeAllocatableUpdatePeriodSeconds"):
+                    if now() >= updated_s + period_s:
+                        updated_s, delay_s = now(), min(delay_s, period_s)
+                        await self.drivers.update_node_info(driver)
+                    delay_s = min(delay_s, updated_s + period_s - now())
+            except (PluginCallError, PluginRejectedError, ApiError, BusError) as error:
+                self._log.warning("could not update the volume limit of a CSI driver", driver=name, error=str(error))
+            await asyncio.sleep(delay_s)
+
+    async def _expand_file_system(self, known: _Volume, uid: str, volume: CsiVolume, size_bytes: int) -> None:
+        driver = self.drivers.find(volume.driver)
+        secrets = await self._inputs.secrets("NodeExpandSecretRef", volume.expand_secret)
+        path = driver.to_driver_path(records.published_volume_record(self._places, uid, volume).path)
+        paths = (driver.to_driver_path(known.staged.path) if known.staged is not None else "", path)
+        use = requests.build_volume_capability(volume, driver.capabilities, None)
+        await driver.call("NodeExpandVolume", requests.build_expand_request(volume, use, paths, size_bytes, secrets))
 
     def _add_user(self, uid: str, volume: CsiVolume) -> _Volume:
         known = self._volumes.setdefault(volume.unique_name, _Volume())

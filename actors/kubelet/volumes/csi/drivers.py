@@ -63,14 +63,20 @@ class CsiDrivers:
     async def register(self, plugin: Plugin) -> None:
         validate_plugin(plugin)
         told = await _call(plugin, "NodeGetCapabilities", csi.NodeGetCapabilitiesRequest())
-        info = await _call(plugin, "NodeGetInfo", csi.NodeGetInfoRequest())
-        if not info.node_id:
-            raise PluginRejectedError("error adding CSI driver node info: driverNodeID must not be empty")
-        topology = dict(info.accessible_topology.segments)
-        await self._node.install(NodeInfo(plugin.name, info.node_id, topology, info.max_volumes_per_node))
+        await self._node.install(await _get_node_info(plugin))
         capabilities = frozenset(item.rpc.type for item in told.capabilities)
         self._drivers[plugin.name] = Driver(plugin, capabilities, self._places)
         self._changed(plugin.name)
+
+    def is_current(self, driver: Driver) -> bool:
+        """Return whether a driver is still registered, and has not been replaced by a newer instance."""
+        return self._drivers.get(driver.plugin.name) is driver
+
+    async def update_node_info(self, driver: Driver) -> None:
+        """Publish a driver's current volume limit. Raises `PluginCallError` or `PluginRejectedError`."""
+        info = await _get_node_info(driver.plugin)
+        if self.is_current(driver):
+            await self._node.install(info)
 
     async def deregister(self, plugin: Plugin) -> None:
         driver = self._drivers.get(plugin.name)
@@ -94,6 +100,13 @@ def validate_plugin(plugin: Plugin) -> None:
 
 def major_versions(versions: Sequence[str]) -> set[int]:
     return {int(found[1]) for found in map(_VERSION_PATTERN.fullmatch, versions) if found}
+
+
+async def _get_node_info(plugin: Plugin) -> NodeInfo:
+    info = await _call(plugin, "NodeGetInfo", csi.NodeGetInfoRequest())
+    if not info.node_id:
+        raise PluginRejectedError("error adding CSI driver node info: driverNodeID must not be empty")
+    return NodeInfo(plugin.name, info.node_id, dict(info.accessible_topology.segments), info.max_volumes_per_node)
 
 
 async def _call(plugin: Plugin, method: str, request: Message) -> Any:

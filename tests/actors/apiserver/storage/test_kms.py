@@ -145,3 +145,20 @@ def opened_as_documented(value: bytes) -> bytes:
     info, nonce, sealed = found.encryptedData[:32], found.encryptedData[32:44], found.encryptedData[44:]
     own_key = HKDFExpand(SHA256(), 32, info).derive(found.encryptedDEKSource[::-1])
     return AESGCM(own_key).decrypt(nonce, sealed, KEY)
+
+
+@in_loop
+async def test_requests_have_the_authority_localhost(tmp_path):
+    """gRPC hides this header from a server, so the test reads the first request from the socket."""
+    received = asyncio.get_running_loop().create_future()
+
+    async def read_request(reader, writer):
+        writer.write(b"\0\0\0\4\0\0\0\0\0")  # an empty HTTP/2 SETTINGS frame
+        received.set_result(await reader.readuntil(b"application/grpc"))
+        writer.close()
+
+    keys = keyring(tmp_path, ManualClock())
+    async with await asyncio.start_unix_server(read_request, tmp_path / "kms.sock"):
+        await keys.check_plugins()
+    await keys.close()
+    assert b":authority\x09localhost" in received.result()

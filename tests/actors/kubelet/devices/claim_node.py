@@ -3,7 +3,8 @@
 from pathlib import Path
 from typing import Any
 
-from kubus.actors.kubelet.devices.pod_claims import DRA_SERVICE_VERSION, DraDrivers, PodClaims
+from kubus.actors.kubelet.devices.dra_drivers import DRA_SERVICE_VERSION, DraDrivers
+from kubus.actors.kubelet.devices.pod_claims import PodClaims
 from kubus.actors.kubelet.plugins.plugin import DRA, Plugin
 from kubus.actors.kubelet.plugins.proto import dra_pb2
 from kubus.api.errors import not_found

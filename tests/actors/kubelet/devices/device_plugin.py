@@ -55,8 +55,12 @@ class DevicePlugin:
         self.started += request.devices_ids
         return messages.PreStartContainerResponse()
 
+    async def _options(self, request: Any, context: Any) -> Any:
+        return self.options
+
     def handler(self) -> grpc.GenericRpcHandler:
         answers = {
+            "GetDevicePluginOptions": (self._options, messages.Empty),
             "Allocate": (self._allocate, messages.AllocateRequest),
             "GetPreferredAllocation": (self._prefer, messages.PreferredAllocationRequest),
             "PreStartContainer": (self._start, messages.PreStartContainerRequest),
@@ -79,7 +83,7 @@ async def running(folder: Path, plugin: DevicePlugin, resource: str = RESOURCE) 
     server.add_insecure_port(f"unix://{folder / 'dongle.sock'}")
     await server.start()
     try:
-        await call(folder, resource_name=resource, options=plugin.options)
+        await call(folder, resource_name=resource)
         yield
     finally:
         await server.stop(None)

@@ -1,14 +1,18 @@
 """Tests for preparing and unpreparing ResourceClaims across crashes, with a real gRPC driver."""
 
 import asyncio
+import dataclasses
 from collections.abc import Awaitable, Callable
 from pathlib import Path
 
 import pytest
+import structlog
 
-from kubus.actors.kubelet.devices.pod_claims import DRA_SERVICE_VERSION, DevicePreparationError
+from kubus.actors.kubelet.devices.dra_drivers import DRA_SERVICE_VERSION, SliceCleaner
+from kubus.actors.kubelet.devices.pod_claims import DevicePreparationError
 from kubus.actors.kubelet.plugins.plugin import DRA, Plugin, PluginCallError, PluginRejectedError
 from kubus.actors.kubelet.plugins.proto import dra_pb2
+from kubus.bus import Unavailable
 from tests.actors.kubelet.devices.claim_node import NAME, Node, Object, claim
 from tests.actors.kubelet.plugins.grpc_server import serving
 
@@ -124,3 +128,50 @@ def test_extended_resource_request_gets_dra_devices(tmp_path: Path) -> None:
         assert node.prepared == []
 
     run(tmp_path, scenario)
+
+
+class SliceApi:
+    """Records the field selectors of the requests that delete ResourceSlices."""
+
+    def __init__(self) -> None:
+        self.deleted: list[str] = []
+        self.is_down = False
+
+    async def delete_collection(self, resource: str, namespace: None, *, field_selector: str) -> None:
+        if self.is_down:
+            raise Unavailable("the API server is down")
+        self.deleted.append(field_selector)
+
+
+def test_resource_slices_are_deleted_once_their_driver_has_been_unavailable_for_30_seconds(tmp_path: Path) -> None:
+    async def scenario() -> None:
+        node, api = Node(tmp_path), SliceApi()
+
+        def start_cleaner() -> SliceCleaner:
+            return SliceCleaner(tmp_path / "drivers", "w1", node.drivers, api, structlog.get_logger())
+
+        async def deletions(cleaner: SliceCleaner, *times_s: float) -> list[str]:
+            api.deleted = []
+            for now_s in times_s:
+                await cleaner.check(now_s)
+            return api.deleted
+
+        cleaner, selector = start_cleaner(), f"spec.nodeName=w1,spec.driver={NAME}"
+        successor = dataclasses.replace(node.plugin, endpoint=tmp_path / "new.sock")
+        async with serving(node.plugin.endpoint, dra_pb2, {}):
+            await node.drivers.register(node.plugin)
+            cleaner.add_driver(NAME)
+            await node.drivers.register(successor)
+            await node.drivers.deregister(successor)  # a failed rolling update
+            assert await deletions(cleaner, 0, 100) == []
+        assert await deletions(cleaner, 101, 130) == []
+        assert await deletions(cleaner, 131, 200, 300) == [selector]
+
+        node.restart()
+        cleaner, api.is_down = start_cleaner(), True
+        assert await deletions(cleaner, 0, 30) == []
+        api.is_down = False
+        assert await deletions(cleaner, 35, 40) == [selector]
+        assert await deletions(start_cleaner(), 0, 30) == []
+
+    asyncio.run(scenario())

@@ -30,6 +30,7 @@ class FolderDriver:
         self.places, self.able = places, tuple(able)
         self.calls: list[tuple[str, Any]] = []  # method, request
         self.refuses: dict[str, grpc.StatusCode] = {}  # by method
+        self.limit = 16
         self.socket = places.plugins / NAME / "csi.sock"
 
     def asked(self, *methods: str) -> list[str]:
@@ -74,7 +75,7 @@ class FolderDriver:
 
     def NodeGetInfo(self, request: Any) -> Any:
         topology = csi.Topology(segments={"example.com/rack": "7"})
-        return csi.NodeGetInfoResponse(node_id="node-7", max_volumes_per_node=16, accessible_topology=topology)
+        return csi.NodeGetInfoResponse(node_id="node-7", max_volumes_per_node=self.limit, accessible_topology=topology)
 
     def NodeStageVolume(self, request: Any) -> Any:
         assert Path(request.staging_target_path).is_dir()

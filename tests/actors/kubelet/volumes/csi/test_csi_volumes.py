@@ -281,12 +281,34 @@ def test_file_system_is_expanded_after_a_volume_resize(tmp_path: Path) -> None:
             with pytest.raises(VolumeError, match="NodeExpandVolume failed .* FailedPrecondition"):
                 await world.volumes.expand("uid-a", VOLUME, claim)
             world.driver.refuses.clear()
-            await world.volumes.expand("uid-a", VOLUME, claim)
+            await world.volumes.mount(named("b"), VOLUME)
+            world.driver.calls.clear()
+            expansions = [world.volumes.expand(uid, VOLUME, claim) for uid in ("uid-a", "uid-b")]
+            await asyncio.gather(*expansions, world.volumes.unmount("uid-a"))
+            assert world.driver.asked() == ["NodeExpandVolume", "NodeUnpublishVolume"]
         asked = world.driver.last("NodeExpandVolume")
         assert (asked.capacity_range.required_bytes, Path(asked.volume_path).name) == (2**31, "mount")
         told = world.api.objects["persistentvolumeclaims"]["default/c"]["status"]
         assert told["capacity"] == {"storage": "2Gi"}
         assert [item["type"] for item in told["conditions"]] == ["Other"]
+
+    asyncio.run(scenario())
+
+
+def test_volume_limit_is_updated_periodically_until_the_driver_deregisters(tmp_path: Path) -> None:
+    async def scenario() -> None:
+        world = World(tmp_path, nodeAllocatableUpdatePeriodSeconds=0.01)
+        async with world.driver.running(), asyncio.timeout(20):
+            await world.drivers.register(world.plugin)
+            changes = world.api.subscribe(CSI_NODES)
+            updates = asyncio.create_task(world.volumes.run_limit_updates(NAME))
+            for limit in (15, 14):
+                world.driver.limit = limit
+                _, csi_node, _ = await changes.get()
+                assert csi_node["spec"]["drivers"][0]["allocatable"] == {"count": limit}
+            await world.drivers.deregister(world.plugin)
+            await updates
+        assert world.api.objects[CSI_NODES]["w1"]["spec"]["drivers"] == []
 
     asyncio.run(scenario())
 
