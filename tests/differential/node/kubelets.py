@@ -74,7 +74,7 @@ def started() -> Iterator[Nodes]:
 
 
 def _cluster_config(directory: Path) -> str:
-    kubelet = {"cluster_dns": [CLUSTER_DNS], "resolv_conf": str(directory / "resolv.conf")}
+    kubelet = {"clusterDNS": [CLUSTER_DNS], "resolvConf": str(directory / "resolv.conf")}
     return yaml.safe_dump(
         {
             "name": "nodes",
