@@ -298,3 +298,21 @@
   evidence: "`FindMatchingVolume` in `k8s.io/component-helpers/storage/volume/pv_helpers.go` returns it unchecked"
 
 # Node.
+
+# Nodes. A difference is described as "STAGE: only in SIDE: FACT"; see node/campaign.py.
+
+- id: last-state-of-deleted-pod
+  suite: node
+  reason: version
+  summary: The containers of a deleted Pod keep their `lastState`.
+  evidence: Feature gate `RestartAllContainersOnContainerExits`, in `pkg/kubelet/kubelet_pods.go`
+  patterns: ['^deleted: only in kubus: status\.\w+\[\d+]\.lastState\.']
+
+- id: conditions-of-deleted-pending-pod
+  suite: node
+  reason: upstream-bug
+  summary: A Pod that is deleted while it is pending gets the reason `PodFailed` in its readiness conditions, like other failed Pods.
+  evidence: '`TerminatePod` in `pkg/kubelet/status/status_manager.go` changes the phase but not the conditions'
+  patterns:
+    - '^deleted: only in kubus: status\.conditions\.(Containers)?Ready\.reason = "PodFailed"'
+    - '^deleted: only in reference: status\.conditions\.(Containers)?Ready\.(reason = "ContainersNotReady|message = "containers with)'

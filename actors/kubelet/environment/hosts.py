@@ -11,8 +11,8 @@ HOSTS_HEADER_HOST_NETWORK = "# Kubernetes-managed hosts file (host network).\n"
 LOCALHOST_ENTRIES = (
     "127.0.0.1\tlocalhost\n"
     "::1\tlocalhost ip6-localhost ip6-loopback\n"
-    "fe00::\tip6-localnet\n"
-    "fe00::\tip6-mcastprefix\n"
+    "fe00::0\tip6-localnet\n"
+    "fe00::0\tip6-mcastprefix\n"
     "fe00::1\tip6-allnodes\n"
     "fe00::2\tip6-allrouters\n"
 )

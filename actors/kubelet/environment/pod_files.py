@@ -146,7 +146,7 @@ class PodFiles:
     ) -> Sequence[Mount]:
         mounts = self._volumes.mounts(pod, container, dict(env))
         targets = {mount.container_path for mount in mounts}
-        if "/etc/hosts" not in targets and (not pods.is_host_network(pod) or pod["spec"].get("hostAliases")):
+        if "/etc/hosts" not in targets:
             mounts.append(self._write_hosts_file_mount(pod, pod_ips))
         message_path = container.get("terminationMessagePath") or DEFAULT_TERMINATION_LOG_PATH
         if message_path not in targets:

@@ -64,6 +64,7 @@ class ContainerSecurity:
     """The effective security context, after merging container and Pod settings."""
 
     run_as_user: int | None = None  # None uses the image's user
+    run_as_username: str = ""  # an alternative to `run_as_user`
     run_as_group: int | None = None
     supplemental_groups: Sequence[int] = ()
     strict_groups: bool = False  # ignore the groups in the image's /etc/group

@@ -59,14 +59,16 @@ def container_statuses(
 ) -> list[dict[str, Any]]:
     """Return the statuses of the Pod's regular, init or ephemeral containers, in spec order."""
     before = {item["name"]: item for item in previous.get(list_name) or ()}
-    missed_start = list_name == "containerStatuses" and facts.finished and _is_initialized(pod, runtime)
-    of = _ListContext(is_init=list_name == "initContainerStatuses", missed_start=missed_start)
+    missed = _missed_containers(pod, runtime) if facts.finished else frozenset()
+    of = _ListContext(is_init=list_name == "initContainerStatuses", missed=missed)
     statuses = []
     for container in containers:
         earlier = before.get(container["name"])
         status = _build_container_status(pod, container, runtime, earlier, facts, of)
         if earlier and "terminated" not in status["state"] and _is_final(pod, container, earlier, list_name):
             status = earlier
+        if list_name == "ephemeralContainerStatuses":
+            status = {field: value for field, value in status.items() if field != "started"}
         statuses.append(status)
     return statuses
 
@@ -89,7 +91,7 @@ class _ListContext:
     """Properties shared by all containers in one status list."""
 
     is_init: bool
-    missed_start: bool  # the Pod has finished, and its init containers succeeded
+    missed: frozenset[str]  # the containers whose turn to start had come when the Pod finished
 
     def is_non_sidecar_init_container(self, container: pods.ContainerDict) -> bool:
         """Return whether this is a non-sidecar init container, which is ready once it has succeeded."""
@@ -128,8 +130,17 @@ def _build_container_status(
         **_stop_signal(container),
         **_volume_mounts(container, facts),
         **_user_status_field(newest),
-        **facts.resources.get(name, {}),
+        **(facts.resources.get(name) or _initial_resources(container)),
     }
+
+
+def _initial_resources(container: pods.ContainerDict) -> dict[str, Any]:
+    """Return the resource fields of a container whose resources are not tracked for resizing."""
+    resources = container.get("resources") or {}
+    fields: dict[str, Any] = {
+        "resources": {key: resources[key] for key in ("limits", "requests") if resources.get(key)}
+    }
+    return fields | {"allocatedResources": resources["requests"]} if resources.get("requests") else fields
 
 
 def _stop_signal(container: pods.ContainerDict) -> dict[str, Any]:
@@ -223,7 +234,7 @@ def _terminated_state(status: ContainerStatus, runtime_name: str) -> dict[str, A
     state: dict[str, Any] = {
         "exitCode": status.exit_code,
         "reason": status.reason or ("Completed" if status.exit_code == 0 else "Error"),
-        "startedAt": _format_time(status.started_ns),
+        "startedAt": rfc3339(max(status.started_ns, 0) / NS_PER_S),  # the epoch, if the start failed
         "finishedAt": _format_time(status.finished_ns),
         "containerID": container_id(runtime_name, status.container.id),
     }
@@ -251,7 +262,7 @@ def _status_without_runtime_container(
     of: _ListContext,
 ) -> dict[str, Any]:
     """Return the status of a container that has no instance in the runtime, because it never ran or was lost."""
-    waiting = facts.waiting.get(container["name"]) or _default_waiting(pod)
+    waiting = (None if facts.finished else facts.waiting.get(container["name"])) or _default_waiting(pod)
     status: dict[str, Any] = {
         "name": container["name"],
         "state": _waiting_state(waiting),
@@ -261,9 +272,10 @@ def _status_without_runtime_container(
         "restartCount": int((before or {}).get("restartCount", 0)),
         "image": container.get("image", ""),
         "imageID": (before or {}).get("imageID", ""),
+        **_volume_mounts(container, facts),
     }
     if not before or not before.get("containerID"):
-        if of.missed_start:
+        if container["name"] in of.missed:
             status["state"] = {
                 "terminated": CONTAINER_STATUS_UNKNOWN_STATE
             }  # the container should have started, and now never will
@@ -281,12 +293,13 @@ def _status_without_runtime_container(
     return status
 
 
-def _is_initialized(pod: pods.Pod, runtime: PodRuntime) -> bool:
-    return all(
-        has_succeeded(runtime.newest_instance(item["name"]))
-        for item in pods.init_containers(pod)
-        if not pods.is_sidecar(item)
-    )
+def _missed_containers(pod: pods.Pod, runtime: PodRuntime) -> frozenset[str]:
+    """Return the regular containers of an initialized Pod, or else the first init container."""
+    inits = pods.init_containers(pod)
+    instances = ((item, runtime.newest_instance(item["name"])) for item in inits)
+    if all(newest is not None if pods.is_sidecar(item) else has_succeeded(newest) for item, newest in instances):
+        return frozenset(item["name"] for item in pods.containers(pod))
+    return frozenset({inits[0]["name"]})
 
 
 def _format_time(ns: int) -> str | None:

@@ -23,7 +23,7 @@ from kubus.api.meta import rfc3339
 
 EVICTED = "Evicted"
 KUBELET_OWNED_CONDITIONS = (
-    "PodReadyToStartContainers", "Initialized", "Ready", "ContainersReady", "AllContainersRestarting"
+    "PodReadyToStartContainers", "Initialized", "Ready", "ContainersReady", "PodScheduled", "AllContainersRestarting"
 )  # fmt: skip
 
 
@@ -75,11 +75,12 @@ def generate_pod_status(
     if pod["metadata"].get("generation"):
         status["observedGeneration"] = pod["metadata"]["generation"]
     status["conditions"] = _pod_conditions(pod, runtime, regular, inits, phase, previous, facts)
-    status |= _ip_fields(pod, runtime, previous, facts)
     status["startTime"] = previous.get("startTime") or rfc3339(facts.now_s)
     if _was_rejected(runtime, previous, facts):
         regular, inits, ephemeral = [], [], []
+        status["conditions"] = [item for item in status["conditions"] if item["type"] not in KUBELET_OWNED_CONDITIONS]
     else:
+        status |= _ip_fields(pod, runtime, previous, facts)
         status["containerStatuses"] = regular
     if inits:
         status["initContainerStatuses"] = inits
@@ -92,7 +93,7 @@ def generate_pod_status(
 
 
 def _was_rejected(runtime: PodRuntime, previous: dict[str, Any], facts: StatusInputs) -> bool:
-    """Return whether the Pod failed before anything was started. Its status then lists no containers."""
+    """Return whether the Pod failed before anything was started. Its status then has little more than a reason."""
     begun = runtime.sandboxes or runtime.containers or previous.get("containerStatuses")
     return facts.ending is not None and not begun
 
@@ -171,10 +172,12 @@ def _pod_conditions(
         "Initialized": _initialized_condition(pod, regular, inits, phase),
         "Ready": _ready_condition(pod, containers_ready),
         "ContainersReady": containers_ready,
+        "PodScheduled": (True, "", ""),  # a Pod that was created with a nodeName has no such condition yet
     }
     if has_restart_all_rule(pod):
         verdicts["AllContainersRestarting"] = _all_containers_restarting_condition(pod, runtime, phase)
-    before = {item["type"]: item for item in previous.get("conditions") or ()}
+    stored = [item for item in (pod.get("status") or {}).get("conditions") or () if item["type"] == "PodScheduled"]
+    before = {item["type"]: item for item in (*(previous.get("conditions") or ()), *stored)}
     generation = pod["metadata"].get("generation")
     made = [
         _build_condition(kind, *verdict, before.get(kind), generation, facts.now_s)
@@ -221,8 +224,13 @@ def _is_sandbox_ready(runtime: PodRuntime) -> bool:
 def _initialized_condition(pod: pods.Pod, regular: list[Any], inits: list[Any], phase: str) -> tuple[bool, str, str]:
     if phase == "Succeeded":
         return True, "PodCompleted", ""
-    missing = _incomplete_init_containers(pod, inits)
-    if not missing or _has_any_container_started(regular):
+    both = zip(pods.init_containers(pod), inits, strict=True)
+    missing = [
+        container["name"]
+        for container, item in both
+        if not (item.get("started") if pods.is_sidecar(container) else _exit_code(item) == 0)
+    ]
+    if not missing or any(item.get("containerID") or item.get("lastState") for item in regular):
         return True, "", ""
     return False, "ContainersNotInitialized", f"containers with incomplete status: [{' '.join(missing)}]"
 
@@ -281,7 +289,7 @@ def _ip_fields(pod: pods.Pod, runtime: PodRuntime, previous: dict[str, Any], fac
         fields["hostIPs"] = [{"ip": ip} for ip in facts.host_ips]
     sandbox = runtime.sandbox
     if pods.is_host_network(pod):
-        ips = list(facts.host_ips) if sandbox is not None or previous.get("podIP") else []
+        ips = list(facts.host_ips)
     else:
         ips = list(sandbox.ips) if sandbox is not None else []
     if not ips and (facts.finished or facts.ending or pods.is_deleting(pod)):

@@ -31,9 +31,9 @@ def write(root: Path, payload: Payload, group: int | None = None) -> bool:
     for name, file in payload.items():
         _write_file(made / name, file, modes[name], group)
     for directory in (made, *(path for path in made.rglob("*") if path.is_dir())):
-        directory.chmod(0o755)  # regardless of the umask
         if group is not None:
             os.chown(directory, -1, group)
+        directory.chmod(0o755 if group is None else 0o2755)  # regardless of the umask
     link = root / TEMPORARY_DATA_LINK_NAME
     link.unlink(missing_ok=True)
     link.symlink_to(made.name)

@@ -131,11 +131,23 @@ def _downward_files(pod: pods.Pod, part: dict[str, Any], mode: int, sources: Pod
     files = {}
     for item in part.get("items") or ():
         if item.get("fieldRef"):
-            text = field_value(pod, item["fieldRef"]["fieldPath"], sources.pod_ips, sources.host_ips)
+            text = field_value(
+                _with_kubelet_annotations(pod), item["fieldRef"]["fieldPath"], sources.pod_ips, sources.host_ips
+            )
         else:
             text = resource_value(pod, "", item["resourceFieldRef"], sources.allocatable or {})
         files[item["path"]] = File(text.encode(), _file_mode(item, mode))
     return files
+
+
+def _with_kubelet_annotations(pod: pods.Pod) -> pods.Pod:
+    """Add the annotations that the kubelet of Kubernetes keeps in its own copy of a Pod.
+
+    The creation time stands in for the time at which the Pod was first seen, so a restart does not change the file.
+    """
+    metadata = pod["metadata"]
+    own = {"kubernetes.io/config.seen": metadata.get("creationTimestamp") or "", "kubernetes.io/config.source": "api"}
+    return {**pod, "metadata": {**metadata, "annotations": own | pods.annotations(pod)}}
 
 
 def _file_mode(item: Mapping[str, Any], default: int) -> int:

@@ -222,6 +222,11 @@ def bind_subpath(volume: Path, subpath: str, target: Path) -> None:
         os.close(handle)
 
 
+def create_mount_point_in_volume(volume: Path, path: str) -> None:
+    """Create a directory in a volume unless the path exists. Raises `OSError` if it leads outside the volume."""
+    os.close(_open_path_in_volume(volume, path, mode_mask=0o2755))
+
+
 def read_file_in_volume(volume: Path, path: str, limit_bytes: int) -> bytes:
     """Read a file in a volume, following only symlinks that stay inside it.
 
@@ -241,7 +246,7 @@ def read_file_in_volume(volume: Path, path: str, limit_bytes: int) -> bytes:
     return content
 
 
-def _open_path_in_volume(volume: Path, subpath: str, makes: bool = True) -> int:
+def _open_path_in_volume(volume: Path, subpath: str, makes: bool = True, mode_mask: int = 0o7777) -> int:
     """Return an O_PATH descriptor for a path inside a volume. With `makes`, missing directories are created."""
     if "\0" in subpath:
         raise OSError(errno.EINVAL, "a path cannot contain a NUL character")
@@ -253,14 +258,14 @@ def _open_path_in_volume(volume: Path, subpath: str, makes: bool = True) -> int:
     handle = os.open(root, flags | os.O_DIRECTORY)
     for part in wanted.relative_to(root).parts:
         try:
-            inner = _open_component(handle, part, flags, makes)
+            inner = _open_component(handle, part, flags, makes, mode_mask)
         finally:
             os.close(handle)
         handle = inner
     return handle
 
 
-def _open_component(parent: int, part: str, flags: int, makes: bool) -> int:
+def _open_component(parent: int, part: str, flags: int, makes: bool, mode_mask: int) -> int:
     try:
         inner = os.open(part, flags, dir_fd=parent)
     except FileNotFoundError:
@@ -268,7 +273,7 @@ def _open_component(parent: int, part: str, flags: int, makes: bool) -> int:
             raise
         os.mkdir(part, dir_fd=parent)
         inner = os.open(part, flags, dir_fd=parent)
-        os.chmod(f"/proc/self/fd/{inner}", stat.S_IMODE(os.stat(f"/proc/self/fd/{parent}").st_mode))
+        os.chmod(f"/proc/self/fd/{inner}", os.stat(f"/proc/self/fd/{parent}").st_mode & mode_mask)
     if stat.S_ISLNK(os.fstat(inner).st_mode):
         os.close(inner)
         raise OSError(errno.ELOOP, f"{part!r} was replaced by a symlink while being opened")

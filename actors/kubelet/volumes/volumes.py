@@ -10,7 +10,7 @@ import os
 import shutil
 import stat
 import time
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from pathlib import Path
 from typing import Any
 
@@ -30,7 +30,7 @@ from kubus.runtime.failpoint import passing
 from kubus.runtime.histograms import DurationHistograms
 
 PROJECTED_SOURCE_TYPES = content.CONTENT_SOURCES
-TMPFS_SOURCE_TYPES = ("secret", "projected")  # on a tmpfs
+TMPFS_SOURCE_TYPES = ("secret", "downwardAPI", "projected")
 PLUGIN_NAME_BY_SOURCE = {
     "emptyDir": "empty-dir",
     "configMap": "configmap",
@@ -42,6 +42,7 @@ PLUGIN_NAME_BY_SOURCE = {
 PVC_PLUGIN_NAME = "kubernetes.io/local-volume"
 MOUNT_DURATION_BUCKETS_S = (0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0, 15.0, 25.0, 50.0, 120.0, 300.0, 600.0)
 EMPTY_DIR_MODE = 0o777
+TMPFS_MODE = 0o1777
 SHARED_MEMORY_PATH = Path("/dev/shm")
 HUGEPAGES_RESOURCE_PREFIX = "hugepages-"  # the resource name prefix, followed by the page size
 FS_GROUP_DIR_MODE_BITS = 0o2070  # the mode bits that fsGroup adds to a directory
@@ -196,7 +197,8 @@ class Volumes:
                 source = target
             if recursive or "image" in volume:  # already read-only; the runtime would replace the mount's flags
                 wanted = {**wanted, "readOnly": False}
-            mounts.append(_build_mount(wanted, source, location is not None and location.readonly))
+            is_projected = not recursive and any(kind in volume for kind in PROJECTED_SOURCE_TYPES)
+            mounts.append(_build_mount(wanted, source, is_projected or (location is not None and location.readonly)))
             if (
                 self._keys is not None
                 and ("hostPath" in volume or location is not None)
@@ -252,10 +254,15 @@ class Volumes:
             return
         if not path.is_dir():
             path.mkdir(parents=True)
-            path.chmod(0o755)
-        if any(kind in volume for kind in TMPFS_SOURCE_TYPES):
-            self._mount_tmpfs(path)
+            path.chmod(EMPTY_DIR_MODE)
+        if not self._was_set_up(pod, volume):  # a new mount would hide the files that containers use
+            if any(kind in volume for kind in TMPFS_SOURCE_TYPES):
+                self._mount_tmpfs(path)
+            if group is not None:
+                ownership.set_volume_ownership(path, group, readonly=True)
         atomic.write(path, content.build_volume_files(pod, volume, sources, tokens), group)
+        for nested in _nested_mount_paths(pod, volume["name"]):  # the runtime cannot write to a read-only volume
+            mounting.create_mount_point_in_volume(path, nested)
 
     def _apply_fs_group(self, pod: pods.Pod, volume: str) -> str:
         """Apply fsGroup to a local PersistentVolume, and return a warning, if any."""
@@ -284,10 +291,11 @@ class Volumes:
             passing("kubelet.huge-pages-mounted")
         if was_used and not mounting.is_mount(path):
             return  # mounting is not permitted, so containers already use the plain directory
-        path.chmod(EMPTY_DIR_MODE)
+        mode = TMPFS_MODE if medium == "Memory" else EMPTY_DIR_MODE
+        path.chmod(mode)
         if group is not None:
             os.chown(path, -1, group)
-            path.chmod(EMPTY_DIR_MODE | FS_GROUP_DIR_MODE_BITS)
+            path.chmod(mode | FS_GROUP_DIR_MODE_BITS)
 
     def _mount_tmpfs(self, path: Path, size_bytes: int = 0) -> None:
         if not self._may_mount:
@@ -354,6 +362,19 @@ def _should_mount_recursive_readonly(wanted: dict[str, Any]) -> bool:
     if not mounting.supports_recursive_readonly() and mode == "Enabled":
         raise ConfigError(f"volume {wanted['name']} requests recursive read-only, which needs Linux 5.12 or later")
     return mounting.supports_recursive_readonly()
+
+
+def _nested_mount_paths(pod: pods.Pod, volume: str) -> Iterator[str]:
+    """Yield the relative paths in a volume at which containers mount other volumes."""
+    for container in pods.all_containers(pod):
+        mounts = container.get("volumeMounts") or ()
+        for outer in (_absolute_mount_path(mount) for mount in mounts if mount["name"] == volume):
+            inner = (_absolute_mount_path(mount) for mount in mounts)
+            yield from (path.removeprefix(f"{outer}/") for path in inner if path.startswith(f"{outer}/"))
+
+
+def _absolute_mount_path(mount: dict[str, Any]) -> str:
+    return os.path.normpath(os.path.join("/", mount["mountPath"]))
 
 
 def _is_privileged(container: pods.ContainerDict) -> bool:

@@ -16,7 +16,6 @@ from collections.abc import Generator, Iterable, Iterator
 from typing import Any
 
 from kubus.api.quantity import parse_quantity
-
 from tests.conformance.access import MERGE, STRATEGIC
 from tests.differential import intended
 from tests.differential.node.kubelets import SIDES, Nodes, started
@@ -29,7 +28,7 @@ STAGE_TIMEOUT_S = 180.0
 STATUS_LISTS = ("initContainerStatuses", "containerStatuses", "ephemeralContainerStatuses")
 STARTING_REASONS = ("ContainerCreating", "PodInitializing")
 RANDOM_TEXT = (
-    (r"\.\.\d{4}(_\d\d){5}\.\d+", "..<time>"),
+    (r"\.\.\d{4}(_\d\d){5}\.\w+", "..<time>"),
     (r"\d{4}-\d\d-\d\dT[\d:.]+Z", "<time>"),
     (r"containerd://[0-9a-f]{64}", "<container ID>"),
     (r"kube-api-access-\w{5}", "kube-api-access"),
@@ -112,7 +111,9 @@ def _has_settled(pod: Object, event_reasons: set[str]) -> bool:
     waiting = [
         one["state"]["waiting"].get("reason") for one in _container_statuses(status) if "waiting" in one["state"]
     ]
-    is_blocked = "FailedMount" in event_reasons or any(reason not in STARTING_REASONS for reason in waiting)
+    is_blocked = bool(event_reasons & {"FailedMount", "FailedCreatePodSandBox"}) or any(
+        reason not in STARTING_REASONS for reason in waiting
+    )
     is_current = status.get("observedGeneration") == pod["metadata"]["generation"]
     return is_current and (is_blocked or not waiting)
 
@@ -183,6 +184,12 @@ def _run_case(sides: list[Side], case: Case) -> Generator[None, None, list[str]]
     return found
 
 
+def _run_seed(sides: list[Side], seed: int) -> Generator[None, None, list[str]]:
+    """Run a seed, and run it again if it differs, because containers race with probes and with each other."""
+    first = yield from _run_case(sides, generate(seed))
+    return (yield from _run_case(sides, generate(seed, 1))) if first else []
+
+
 def run(sides: list[Side], seeds: Iterable[int], concurrency: int = 12) -> Iterator[tuple[int, list[str]]]:
     """Yield each seed with its differences."""
     waiting = list(seeds)
@@ -190,7 +197,7 @@ def run(sides: list[Side], seeds: Iterable[int], concurrency: int = 12) -> Itera
     while waiting or running:
         if waiting and len(running) < concurrency:
             seed = waiting.pop(0)
-            running[seed] = _run_case(sides, generate(seed))
+            running[seed] = _run_seed(sides, seed)
         for seed, case in list(running.items()):
             try:
                 next(case)

@@ -78,10 +78,15 @@ def _cluster_config(directory: Path) -> str:
     return yaml.safe_dump(
         {
             "name": "nodes",
-            "apiserver": {"bind": NODE_ADDRESS, "kubelet_certificate_authority": "pki/ca.crt"},
+            "apiserver": {"bind": NODE_ADDRESS, "kubelet_certificate_authority": str(directory / "kubelet-ca.crt")},
             "nodes": {
                 "m1": {"roles": ["state", "apiserver", "controller-manager"]},
-                "node-kubus": {"roles": ["kubelet"], "runtime": "containerd", "kubelet": kubelet},
+                "node-kubus": {
+                    "roles": ["kubelet"],
+                    "runtime": "containerd",
+                    "runtime_handler": "runc",
+                    "kubelet": kubelet,
+                },
             },
             "controllers": {"node_monitor_grace_period_s": 600},
         }
@@ -173,7 +178,8 @@ def _write_credentials(nodes: Nodes) -> None:
     for name, content in zip(("client.crt", "client.key", "serving.crt", "serving.key"), client + serving, strict=True):
         (nodes.directory / name).touch(0o600)
         (nodes.directory / name).write_bytes(content)
-    shutil.copy(pki.ca_crt, nodes.directory)
+    for name in ("ca.crt", "kubelet-ca.crt"):
+        shutil.copy(pki.ca_crt, nodes.directory / name)
     server = "https://{}:{}".format(*nodes.api.address)
     kubeconfig = {
         "clusters": [{"name": "kubus", "cluster": {"server": server, "certificate-authority": "ca.crt"}}],

@@ -61,14 +61,15 @@ class Case:
     subresource: str = ""
 
 
-def generate(seed: int) -> Case:
-    return _Generator(seed).case()
+def generate(seed: int, attempt: int = 0) -> Case:
+    """Return the case for a seed. The attempt affects only the name of its Pod."""
+    return _Generator(seed, f"pod-{seed}-{attempt}").case()
 
 
 class _Generator:
-    def __init__(self, seed: int) -> None:
+    def __init__(self, seed: int, name: str) -> None:
         self.rng = random.Random(seed)
-        self.name = f"pod-{seed}"
+        self.name = name
 
     def chance(self, probability: float) -> bool:
         return self.rng.random() < probability
@@ -138,6 +139,8 @@ class _Generator:
             supplementalGroups=[[4000, 5000]],
             seccompProfile=[{"type": "RuntimeDefault"}],
         )
+        if "runAsGroup" in security and self.chance(0.8):  # without a user, the sandbox cannot be created
+            security["runAsUser"] = 1000
         if "hostNetwork" not in settings:
             ports = {"name": "net.ipv4.ip_local_port_range", "value": "2000 3000"}
             security |= self.some(0.1, sysctls=[[ports], [ports], [{"name": "net.core.somaxconn", "value": "99"}]])
@@ -195,6 +198,8 @@ class _Generator:
 
     def container(self, name: str, volumes: list[Object], behavior: str) -> Object:
         mounts = [self.mount(volume) for volume in volumes if self.chance(0.8)]
+        if mounts and mounts[0].keys() == {"name", "mountPath"} and self.chance(0.3):
+            mounts.append({"name": "state", "mountPath": f"{mounts[0]['mountPath']}/nested/state"})
         sources = [{self.rng.choice(["configMapRef", "secretRef"]): self.reference(), **self.some(0.5, prefix=["P_"])}]
         security = self.some(
             0.12,

@@ -141,8 +141,8 @@ def _sandbox_security(spec: SandboxSpec, default_seccomp: Seccomp) -> cri.LinuxS
         context.namespace_options.userns_options.CopyFrom(cri.UserNamespace(mode=cri.POD, uids=own, gids=own))
     if security.run_as_user is not None:
         context.run_as_user.value = security.run_as_user
-        if security.run_as_group is not None:
-            context.run_as_group.value = security.run_as_group
+    if security.run_as_group is not None:  # containerd rejects a group without a user, as it does in Kubernetes
+        context.run_as_group.value = security.run_as_group
     return context
 
 
@@ -223,6 +223,7 @@ def _container_security(
         context.apparmor.CopyFrom(_to_cri_security_profile(security.apparmor))
     if security.run_as_user is not None:
         context.run_as_user.value = security.run_as_user
+    context.run_as_username = security.run_as_username
     if security.run_as_group is not None:
         context.run_as_group.value = security.run_as_group
     return context

@@ -7,7 +7,12 @@ from pathlib import Path
 from kubus.actors.kubelet.environment.environment import expand_all
 from kubus.actors.kubelet.pods import pod as pods
 from kubus.actors.kubelet.pods import qos
-from kubus.actors.kubelet.pods.kuberuntime.security import check_non_root, container_security, sandbox_security
+from kubus.actors.kubelet.pods.kuberuntime.security import (
+    check_non_root,
+    container_security,
+    sandbox_security,
+    with_image_user,
+)
 from kubus.actors.kubelet.runtime.runtime import (
     CONTAINER_HASH,
     CONTAINER_NAME_LABEL,
@@ -154,7 +159,7 @@ def container_spec(
         stdin_once=bool(container.get("stdinOnce")),
         tty=bool(container.get("tty")),
         resources=qos.container_resources(pod, container, node.memory_bytes),
-        security=container_security(pod, container, node.seccomp_root, node.seccomp_default),
+        security=with_image_user(container_security(pod, container, node.seccomp_root, node.seccomp_default), image),
         target_id=target_id,
         is_finite=_runs_to_completion(pod, container),
     )

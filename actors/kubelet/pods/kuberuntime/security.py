@@ -3,6 +3,7 @@
 The only I/O is resolving symlinks in the seccomp profile directory.
 """
 
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -37,6 +38,14 @@ def container_security(
         masked_paths=() if unmasked else None,
         readonly_paths=() if unmasked else None,
     )
+
+
+def with_image_user(security: ContainerSecurity, image: Image) -> ContainerSecurity:
+    """Name the image's user if only a group is set, because the CRI does not allow a group without a user."""
+    if security.run_as_group is None or security.run_as_user is not None:
+        return security
+    user = image.user.partition(":")[0] or "0"
+    return replace(security, run_as_user=int(user)) if user.isdecimal() else replace(security, run_as_username=user)
 
 
 def sandbox_security(pod: pods.Pod) -> ContainerSecurity:

@@ -1,7 +1,8 @@
 """Execution of the actions that `compute` returns for a Pod that should be running.
 
-Volumes are prepared concurrently with the sandbox, and containers start when both are ready. Each failure records a
-retry time (`retry_s`) and a reason for the status (`waiting`). The sync is interrupted when the Pod starts terminating.
+Volumes are prepared before the sandbox, so that a Pod whose volumes are missing has no IP address. Each failure records
+a retry time (`retry_s`) and a reason for the status (`waiting`). The sync is interrupted when the Pod starts
+terminating.
 """
 
 import asyncio
@@ -67,13 +68,13 @@ class PodSync:
             )
             try:
                 await self._kill_containers(actions)
-                sandbox = await self._ensure_sandbox(actions)
                 ready = preparing is None or await self._state.run_unless_terminating(preparing)
             finally:
                 if preparing is not None:
                     preparing.cancel()
                     await asyncio.wait((preparing,))
-            if sandbox is not None and ready and await self._apply_network_policies(actions, sandbox):
+            sandbox = await self._ensure_sandbox(actions) if ready else None
+            if sandbox is not None and await self._apply_network_policies(actions, sandbox):
                 await self._start_containers(actions, sandbox)
             self._report_crash_loop_back_off(actions)
         finally:

@@ -148,3 +148,17 @@ def test_huge_grace_period_is_capped_for_the_runtime() -> None:
         request = cri_pb2.StopContainerRequest(container_id="c", timeout=round_up_to_seconds(left_s))
         assert 10**8 < request.timeout < 2**63 / 10**9
     assert pods.grace_period_s(pod(terminationGracePeriodSeconds=longest)) == asked <= pods.MAX_GRACE_PERIOD_S
+
+
+def test_pod_gets_no_sandbox_until_its_volumes_are_ready(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    async def fail(self: NoopFileManager, pod: Any) -> None:
+        raise FULL
+
+    monkeypatch.setattr(NoopFileManager, "prepare", fail)
+
+    async def play(world: World) -> None:
+        world.create()
+        await world.until(lambda: world.status() and any(e["reason"] == "FailedMount" for e in world.api.events))
+        assert "podIP" not in world.status()
+
+    scenario(tmp_path, play)

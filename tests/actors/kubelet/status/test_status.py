@@ -24,7 +24,7 @@ def status(spec, observed, previous: dict[str, Any] | None = None, **facts: Any)
 
 def conditions(made: dict[str, Any]) -> str:
     letters = {"PodReadyToStartContainers": "S", "Initialized": "I", "Ready": "R", "ContainersReady": "C"}
-    return "".join(letters[item["type"]] for item in made["conditions"] if item["status"] == "True")
+    return "".join(letters.get(item["type"], "") for item in made["conditions"] if item["status"] == "True")
 
 
 def exited(of, code=0, **how):
@@ -251,3 +251,40 @@ def test_container_that_will_not_restart_stays_terminated_when_the_runtime_loses
         made = status(debugged, NONE, previous)
         assert list(made["containerStatuses"][0]["state"]) == [state]
         assert made["ephemeralContainerStatuses"] == previous["ephemeralContainerStatuses"]
+
+
+def by_type(made: dict[str, Any]) -> dict[str, dict[str, Any]]:
+    return {item["type"]: item for item in made["conditions"]}
+
+
+def test_pod_scheduled_is_reported_and_keeps_the_schedulers_transition_time() -> None:
+    assert by_type(status(pod(WEB), NONE))["PodScheduled"]["status"] == "True"
+    scheduled = {"type": "PodScheduled", "status": "True", "lastTransitionTime": "2020-01-01T00:00:00Z"}
+    made = status(pod(WEB) | {"status": {"conditions": [scheduled]}}, NONE)
+    assert by_type(made)["PodScheduled"]["lastTransitionTime"] == "2020-01-01T00:00:00Z"
+
+
+def test_rejected_pod_has_no_conditions_or_addresses() -> None:
+    made = status(pod(WEB, hostNetwork=True), NONE, ending=Termination("NodeAffinity", "rejected"), finished=True)
+    assert (made["phase"], made["conditions"], made.keys() & {"hostIP", "podIP"}) == ("Failed", [], set())
+
+
+def test_mounts_and_host_network_address_are_reported_before_the_sandbox_exists() -> None:
+    mounts = [{"name": "data", "mountPath": "/data"}]
+    made = status(pod(container("web", volumeMounts=mounts), hostNetwork=True), NONE)
+    assert (made["podIP"], made["containerStatuses"][0]["volumeMounts"]) == ("192.0.2.1", mounts)
+
+
+def test_init_container_reports_resources_and_ephemeral_container_omits_started() -> None:
+    init, debug = container("init", resources={"requests": {"cpu": "1"}}), container("debug")
+    made = status(pod(WEB, inits=(init,), ephemeralContainers=[debug]), runtime(instance(init), instance(debug)))
+    assert made["initContainerStatuses"][0]["allocatedResources"] == {"cpu": "1"}
+    assert "started" not in made["ephemeralContainerStatuses"][0]
+
+
+def test_pod_that_finishes_before_its_sidecar_starts_is_not_initialized() -> None:
+    waiting = {"proxy": Waiting("CreateContainerConfigError", "no such Secret")}
+    made = status(pod(WEB, inits=(PROXY,)), runtime(), waiting=waiting, finished=True)
+    assert by_type(made)["Initialized"]["status"] == "False"
+    assert made["initContainerStatuses"][0]["state"]["terminated"]["reason"] == "ContainerStatusUnknown"
+    assert made["containerStatuses"][0]["state"] == {"waiting": {"reason": "PodInitializing"}}

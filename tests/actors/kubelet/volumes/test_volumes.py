@@ -318,3 +318,21 @@ def test_symlinks_missing_after_a_crash_are_recreated(tmp_path: Path) -> None:
     (tmp_path / "a").unlink()
     assert not atomic.write(tmp_path, {"a": File(b"1", 0o644)})
     assert (tmp_path / "a").read_bytes() == b"1"
+
+
+def test_projected_volume_is_read_only_with_nested_mount_points_and_fs_group(tmp_path: Path) -> None:
+    mounts = [{"name": "settings", "mountPath": "/etc/app/"}, {"name": "cache", "mountPath": "/etc/app/var/cache"}]
+    web = container("web", volumeMounts=mounts)
+    sources = [{"name": "settings", "configMap": {"name": "cm"}}, {"name": "cache", "emptyDir": {}}]
+    spec = pod(web, volumes=sources, securityContext={"fsGroup": os.getgid()})
+    volumes = Volumes(KubeletPaths(tmp_path), lambda uid, name: None, None)
+    assert volumes.prepare(spec, AROUND, str) == []
+    assert [mount.readonly for mount in volumes.mounts(spec, web, {})] == [True, False]
+    root = volumes.path(spec, sources[0])
+    modes = [(root / name).stat().st_mode & 0o7777 for name in (".", "..data", "var/cache")]
+    assert modes == [0o2777, 0o2755, 0o2755]
+
+
+def test_annotations_file_includes_the_kubelets_annotations() -> None:
+    items = [{"path": "all", "fieldRef": {"fieldPath": "metadata.annotations"}}]
+    assert b'kubernetes.io/config.source="api"' in files({"downwardAPI": {"items": items}})["all"][0]

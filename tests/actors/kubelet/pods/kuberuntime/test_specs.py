@@ -297,3 +297,10 @@ def test_credentials_are_parsed_from_pull_secrets() -> None:
     assert credentials_for_image("r.example/x", [pull_secret({"r.example": {"auth": packed}}, type="Opaque")]) == []
     for broken in ({"r.example": {"auth": "%"}}, {"r.example": 5}, [], {"r.example": {"auth": "dQ=="}}):
         assert credentials_for_image("r.example/x", [pull_secret(broken)]) == []  # type: ignore[arg-type]
+
+
+@pytest.mark.parametrize(("user", "expected"), [("", (0, "")), ("12:13", (12, "")), ("www", (None, "www"))])
+def test_run_as_group_without_a_user_uses_the_user_of_the_image(user: str, expected: tuple[int | None, str]) -> None:
+    web = container("web", securityContext={"runAsGroup": 6})
+    made = container_spec(pod(web), web, 0, dataclasses.replace(IMAGE, user=user), (), (), NODE).security
+    assert (made.run_as_user, made.run_as_username, made.run_as_group) == (*expected, 6)
