@@ -12,7 +12,7 @@ import json
 import re
 import sys
 import time
-from collections.abc import Generator, Iterable, Iterator
+from collections.abc import Generator, Iterable, Iterator, Sequence
 from typing import Any
 
 from kubus.api.quantity import parse_quantity
@@ -21,6 +21,7 @@ from tests.differential import intended
 from tests.differential.node.kubelets import SIDES, Nodes, started
 from tests.differential.node.pods import END_OF_REPORT, SHARED_OBJECTS, Case, Object, generate
 
+CONCURRENCY = 15  # Pods on each node at a time
 POLL_S = 1.0
 AGREEMENT_S = 4.0
 DISAGREEMENT_S = 25.0  # without any change on either side; longer than the reference's sync period
@@ -190,7 +191,7 @@ def _run_seed(sides: list[Side], seed: int) -> Generator[None, None, list[str]]:
     return (yield from _run_case(sides, generate(seed, 1))) if first else []
 
 
-def run(sides: list[Side], seeds: Iterable[int], concurrency: int = 12) -> Iterator[tuple[int, list[str]]]:
+def _run_seeds(sides: list[Side], seeds: Iterable[int], concurrency: int) -> Iterator[tuple[int, list[str]]]:
     """Yield each seed with its differences."""
     waiting = list(seeds)
     running: dict[int, Generator[None, None, list[str]]] = {}
@@ -209,6 +210,16 @@ def run(sides: list[Side], seeds: Iterable[int], concurrency: int = 12) -> Itera
             side.refresh()
 
 
+def compare(nodes: Nodes, seeds: Sequence[int], concurrency: int = CONCURRENCY) -> list[int]:
+    """Print the result of each seed, and return the seeds that differ."""
+    differing = []
+    for seed, found in _run_seeds([Side(nodes, name) for name in SIDES], seeds, concurrency):
+        differing += [seed] if found else []
+        print("\n".join(f"{seed} {line}" for line in found or ["agrees"]), flush=True)
+    print(f"{len(differing)} of {len(seeds)} Pods differ")
+    return differing
+
+
 def _parse_seeds(text: str) -> list[int]:
     ranges = [part.partition(":") for part in text.split(",")]
     return [seed for first, _, end in ranges for seed in range(int(first), int(end or int(first) + 1))]
@@ -217,19 +228,14 @@ def _parse_seeds(text: str) -> list[int]:
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--seeds", type=_parse_seeds, default="0:50", help="numbers and ranges, such as 3,10:20")
-    parser.add_argument("--concurrency", type=int, default=12, help="Pods on each node at a time")
+    parser.add_argument("--concurrency", type=int, default=CONCURRENCY, help="Pods on each node at a time")
     parser.add_argument("--show", action="store_true", help="print the cases instead of running them")
     options = parser.parse_args()
     if options.show:
         print(json.dumps([vars(generate(seed)) for seed in options.seeds], indent=2))
         return 0
-    differing = 0
     with started() as nodes:
-        for seed, found in run([Side(nodes, name) for name in SIDES], options.seeds, options.concurrency):
-            differing += bool(found)
-            print("\n".join(f"{seed} {line}" for line in found or ["agrees"]), flush=True)
-    print(f"{differing} of {len(options.seeds)} Pods differ")
-    return int(differing > 0)
+        return int(bool(compare(nodes, options.seeds, options.concurrency)))
 
 
 if __name__ == "__main__":

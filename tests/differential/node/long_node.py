@@ -9,7 +9,7 @@ import pytest
 
 from tests.cluster import eventually
 from tests.differential.node import campaign, kubelets
-from tests.differential.node.kubelets import REFERENCE_NODE, SIDES
+from tests.differential.node.kubelets import REFERENCE_NODE
 from tests.differential.node.pods import IMAGE
 
 PODS = 300
@@ -82,6 +82,4 @@ def test_pods_agree(nodes):
     first = random.randrange(10**9)
     seeds = os.environ.get("KUBUS_NODE_SEEDS", f"{first}:{first + PODS}")
     print(f"seeds {seeds}")
-    results = campaign.run([campaign.Side(nodes, name) for name in SIDES], range(*map(int, seeds.split(":"))))
-    differences = [f"{seed} {line}" for seed, found in results for line in found]
-    assert not differences, "\n".join(differences)
+    assert campaign.compare(nodes, range(*map(int, seeds.split(":")))) == []

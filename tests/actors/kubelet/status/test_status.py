@@ -92,6 +92,7 @@ def test_running_pod_has_a_complete_status() -> None:
             "lastState": {},
             "ready": True,
             "started": True,
+            "resources": {},
             "restartCount": 0,
             "image": "web:1",
             "imageID": "sha256:web",

@@ -102,7 +102,7 @@ def test_an_empty_dir_keeps_its_mode(tmp_path: Path, monkeypatch: pytest.MonkeyP
     monkeypatch.setattr(mounting, "mount_tmpfs", deny)
     volume, kubelet = {"name": "scratch", "emptyDir": source}, Kubelet(tmp_path)
     path = kubelet.prepare("a", volume)
-    assert mode(path) == 0o2777
+    assert mode(path) == (0o3777 if source else 0o2777)
     kubelet.places.containers("a").mkdir()
     path.chmod(0o700)
     kubelet.prepare("a", volume)
