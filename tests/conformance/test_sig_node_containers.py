@@ -167,8 +167,8 @@ def test_kubelet_managed_etc_hosts(space: Space):
         found = space.ended(name)
         assert space.log(name, "own") == hosts
         text = space.log(name, "other")
-        assert ("Kubernetes-managed hosts file" in text) is not network, json.dumps(found["status"])
-        assert (text == hosts) is network
+        assert text.startswith("# Kubernetes-managed hosts file.") is not network, json.dumps(found["status"])
+        assert (text.partition("\n")[2] == hosts) is network
 
 
 def test_deleted_pod_terminates_gracefully(space: Space):

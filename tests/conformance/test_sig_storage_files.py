@@ -83,7 +83,7 @@ def empty_dir(medium: str, mode: int, shown: str, user: int | None = None) -> Ca
 def new_volume(medium: str) -> Case:
     source = {"emptyDir": {"medium": medium} if medium else {}}
     return script("stat -c %A /v" + (TYPE if medium else ""), {"/v": source}), [
-        "drwxrwxrwx",
+        "drwxrwxrwt" if medium else "drwxrwxrwx",
         *(["tmpfs"] if medium else ()),
     ]
 
