@@ -107,7 +107,7 @@ def _reference_kubelet(program: str, nodes: Nodes) -> Iterator[None]:
         environment = os.environ | child.containerd_env()
         process = psutil.Popen(
             nodes.cluster.inside(command), cwd=directory, env=environment, stdin=subprocess.DEVNULL, stdout=output,
-            stderr=output,
+            stderr=output, start_new_session=True,  # as a daemon, so that it gets its own share of the CPU
         )  # fmt: skip
         try:
             eventually(lambda: process.poll() is not None or _is_ready(nodes.api), "the Node", STARTUP_TIMEOUT_S)
