@@ -63,7 +63,7 @@ def test_certificates_of_a_running_cluster_never_expire(data_dir):
 
 def test_after_thirteen_months_off_the_next_start_renews_everything(data_dir):
     now = today() + 395 * DAY
-    assert len(expiry.warnings(data_dir, now)) == 7
+    assert len(expiry.warnings(data_dir, now)) == 8
     assert "the certificate admin expired on" in key_checks.evaluate(data_dir, now)[0].why
     renew(data_dir, now=now)
     assert expiry.warnings(data_dir, now) == []
