@@ -126,6 +126,18 @@ def test_dns_is_served_over_ipv6(workers: Cluster):
         eventually(lambda ask=ask: wanted in workers.kubectl(*ask), f"a pod of {node} is answered", 20)
 
 
+def test_pod_reaches_the_metrics_of_every_node_and_of_the_control_plane(workers: Cluster):
+    def hosts(service: str) -> list[str]:
+        (subset,) = workers.get("endpoints", service, "-n", "kube-system")["subsets"]
+        return [address["ip"] for address in subset["addresses"]]
+
+    (scheduler,), nodes = hosts("kube-scheduler"), hosts("kube-dns")
+    assert len(nodes) == 2
+    urls = [f"http://{node}:{port}/livez" for node in nodes for port in (9153, 10249)]
+    script = f"nc -w 5 {scheduler} 10259 </dev/null && for url in {' '.join(urls)}; do wget -qO- $url; done"
+    assert workers.kubectl("exec", "on-w1", "--", "sh", "-c", script) == "ok" * 4
+
+
 def test_load_balancer_address_is_on_the_host_and_reachable_from_nodes(workers: Cluster):
     spec = '{"spec": {"type": "LoadBalancer", "ipFamilyPolicy": "PreferDualStack"}}'
     workers.kubectl("patch", "service/at-w1", "--patch", spec)

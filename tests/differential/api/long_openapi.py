@@ -3,6 +3,8 @@
 from collections.abc import Iterator
 from typing import Any
 
+import pytest
+
 from tests.differential.api.campaign import started
 from tests.differential.api.cases import Case
 
@@ -28,6 +30,7 @@ def keywords_by_field(path: str, schema: dict[str, Any]) -> Iterator[tuple[str, 
         yield from keywords_by_field(f"{path}.{name}", child)
 
 
+@pytest.mark.timeout(900)  # both servers start, and build all their documents
 def test_types_formats_enums_and_defaults_agree():
     with started() as campaign:
 
