@@ -93,7 +93,8 @@ def test_a_pod_waits_until_a_volume_is_detached_from_its_node(tmp_path):
         kind = {"apiVersion": "v1", "kind": "PersistentVolume"}
         await plane.api.create("persistentvolumes", {**kind, "metadata": {"name": name}, "spec": spec})
         spec = {"volumeName": name, "accessModes": modes, "resources": {"requests": amount}, "storageClassName": ""}
-        made = {"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": metadata | {"name": name}}
+        bound = {"name": name, "annotations": {"pv.kubernetes.io/bind-completed": "yes"}}  # no volume binder runs
+        made = {"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": metadata | bound}
         await plane.api.create("persistentvolumeclaims", {**made, "spec": spec})
         volume = {"name": "v", "persistentVolumeClaim": {"claimName": name}}
         await plane.api.create("pods", a_pod(name, "1", volumes=[volume]))
