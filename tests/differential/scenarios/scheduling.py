@@ -5,7 +5,8 @@ Kubernetes leaves ties and races to chance, so the generators avoid both:
 - Each Pod ranks the Nodes with preferred node affinity. The weights are so close that they only break ties.
 - CPU and memory are requested in one ratio. The balanced allocation score, which changed in 1.36, is then constant.
 - Pods that stay pending are deleted before the next one is created, so that they do not compete for a freed Node.
-- No two Pods have the same priority, which decides between the candidates for preemption.
+- No two Pods have the same priority, which decides between the candidates for preemption. No priority is
+  negative, because a busy kube-scheduler would starve such a Pod behind those of other scenarios.
 """
 
 from collections.abc import Callable, Sequence
@@ -302,7 +303,7 @@ def preemption(rng: Random) -> list[Step]:
     for number, selector in enumerate(rng.choice((by_app, by_app, [{"matchLabels": EXACT_PLACEMENT}], [{}]))):
         budget = {"selector": selector, "minAvailable": rng.randint(0, 2)}
         steps.append(create({"kind": "PodDisruptionBudget", "metadata": {"name": f"b{number}"}, "spec": budget}))
-    values = sorted(rng.sample(range(-5, 50), rng.randint(3, 6)), key=lambda value: value + rng.randint(0, 30))
+    values = sorted(rng.sample(range(95, 150), rng.randint(3, 6)), key=lambda value: value + rng.randint(0, 30))
     for number, value in enumerate(values):
         policy = maybe(rng, 0.15, "Never")
         of_class = {"metadata": {"name": f"$ID-{number}"}, "value": value, "preemptionPolicy": policy}
@@ -320,7 +321,7 @@ def preemption(rng: Random) -> list[Step]:
         }
         steps += [create({"kind": "PriorityClass", **without_none(of_class)}), DELETE_PENDING, story.add_pod(spec)]
         if number > 1 and rng.random() < 0.3:  # a Pod that must respect the nomination of the previous one
-            lowest = {"kind": "PriorityClass", "metadata": {"name": f"$ID-low{number}"}, "value": -10 - number}
+            lowest = {"kind": "PriorityClass", "metadata": {"name": f"$ID-low{number}"}, "value": 90 - number}
             spec = {"priorityClassName": f"$ID-low{number}", "affinity": maybe(rng, 0.5, apart) or {}}
             steps += [create(lowest), story.add_pod(spec)]
         elif rng.random() < 0.25:
