@@ -69,15 +69,17 @@ class Side:
         self.api.json("PATCH", f"{self.path}/pods/{name}", {"metadata": {"finalizers": None}}, MERGE)
         self.api.json("DELETE", f"{self.path}/events", fieldSelector=f"involvedObject.name={name}")
 
-    def describe(self, name: str, *, with_reports: bool) -> tuple[set[str], bool]:
+    def describe(self, name: str, *, is_deleted: bool) -> tuple[set[str], bool]:
         """Return the facts about a Pod as lines, and whether it has settled."""
         pod = self.pods[name]
         status = pod["status"]
         lines = set(_flatten("status", _comparable(status)))
         events = [event for event in self._events if event["involvedObject"]["name"] == name]
+        if is_deleted:  # a probe fails only if it happens to run while its container stops
+            events = [event for event in events if event["reason"] != "Unhealthy"]
         lines |= {f"event {e['type']} {e['reason']} {e['involvedObject'].get('fieldPath', '')}" for e in events}
         has_reports = True
-        for container in _container_statuses(status) if with_reports else ():
+        for container in () if is_deleted else _container_statuses(status):
             log = self._log(name, container)
             has_reports &= END_OF_REPORT in log or "running" not in container["state"]
             lines |= {f"report {container['name']} {line}" for line in log.splitlines()}
@@ -151,7 +153,7 @@ def _compare(sides: list[Side], name: str, stage: str) -> Generator[None, None, 
     previous = None
     while True:
         yield
-        described = [side.describe(name, with_reports=stage != "deleted") for side in sides]
+        described = [side.describe(name, is_deleted=stage == "deleted") for side in sides]
         (ours, is_ours_settled), (theirs, is_theirs_settled) = described
         found = [f"{stage}: only in kubus: {line}" for line in sorted(ours - theirs)]
         found += [f"{stage}: only in reference: {line}" for line in sorted(theirs - ours)]

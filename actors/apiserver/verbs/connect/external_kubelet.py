@@ -196,7 +196,8 @@ async def _relay_command(client: WebSocketCommandClient, session: Session, stdio
     await client.send_ready_message(stdio.first_output_channel)
     feeding = asyncio.ensure_future(_copy_input(client, streams))
     outputs = [_copy_output(client, streams[kind], kind == "stderr") for kind in streams.keys() & {"stdout", "stderr"}]
-    running = [asyncio.ensure_future(job) for job in (_read_status(streams["error"]), *outputs)]
+    status = asyncio.ensure_future(_read_status(streams["error"]))
+    running: list[asyncio.Future[Any]] = [status, *(asyncio.ensure_future(job) for job in outputs)]
     exited = asyncio.ensure_future(asyncio.wait(running))
     try:
         await asyncio.wait([feeding, exited], return_when=asyncio.FIRST_COMPLETED)
@@ -205,9 +206,11 @@ async def _relay_command(client: WebSocketCommandClient, session: Session, stdio
         for task in (feeding, exited, *running):
             task.cancel()
         await asyncio.wait([feeding, exited, *running])
-    results = [task.result() for task in (*running, feeding) if not task.cancelled()]
+    for task in (*running, feeding):
+        if not task.cancelled():
+            task.result()  # raises the task's exception
     if has_exited:
-        await client.finish(results[0])
+        await client.finish(status.result())
 
 
 async def _copy_input(client: WebSocketCommandClient, streams: dict[str, SpdyStream]) -> None:
