@@ -136,8 +136,9 @@ class ApiServerActor(Actor):
             metrics=self.metrics,
         )
         self._extensions = ApiExtensions(self._server, pki)
-        request_metrics = RequestMetrics(self.metrics)
-        self._handler = Handler(self._server, request_metrics, self._readiness_checks, self._publish_sample)
+        self._handler = Handler(
+            self._server, RequestMetrics(self.metrics), self._readiness_checks, self._publish_sample
+        )
         self._audit = self._start_audit(config.apiserver.audit)
         front = HttpDispatcher(self._handler, self._server.authorizer, self._server.bearer, self.log, nodes)
         tls = server_tls(pki / "apiserver.crt", pki / "apiserver.key", pki / "ca.crt")

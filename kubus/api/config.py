@@ -100,9 +100,6 @@ class ApiServerConfig(msgspec.Struct, forbid_unknown_fields=True, frozen=True):
     # Path of an EncryptionConfiguration to use instead of the generated one, absolute or relative to the data
     # directory.
     encryption_provider_config: str = ""
-    # Path of the CA file that verifies the serving certificates of Kubernetes' own kubelets, absolute or relative to
-    # the data directory. If not set, these certificates are not verified.
-    kubelet_certificate_authority: str = ""
     admission: AccessConfig | None = None  # An AdmissionConfiguration with cluster-wide Pod Security settings.
     # Optional admission plugins to enable.
     enable_admission_plugins: list[Literal["AlwaysPullImages", "DenyServiceExternalIPs"]] = []
@@ -116,6 +113,9 @@ class ApiServerConfig(msgspec.Struct, forbid_unknown_fields=True, frozen=True):
     # Concurrency limit (seats) that the priority levels share, across all processes of an API server.
     max_requests_inflight: int = 400
     event_ttl_s: int = 3600  # Seconds to retain an Event after its last update.
+    # Path of the CA file that verifies the serving certificates of Kubernetes' own kubelets, absolute or relative to
+    # the data directory. If not set, these certificates are not verified.
+    kubelet_certificate_authority: str = ""
 
 
 class BalancerConfig(msgspec.Struct, forbid_unknown_fields=True, frozen=True):
