@@ -1,0 +1,187 @@
+"""Checks that no field of a served kind is accepted and then silently ignored.
+
+Each field outside metadata and status must be read by the source, be meant for other programs, be dropped as Kubernetes
+drops it, or draw a warning. "Read" means that its name is a string literal in code that does more than validate,
+default or print objects. This static search has a limit: it cannot distinguish fields of different types that have the
+same name, and it does not show that the effect is correct.
+"""
+
+import re
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+import yaml
+
+from kubus.actors.apiserver.resources import schema
+from kubus.actors.apiserver.resources.registry import REGISTRY
+from kubus.actors.apiserver.resources.schema.shapes import ListOf, MapOf, Shape, Struct
+from kubus.actors.apiserver.resources.unsupported import (
+    OWN_PROVISIONER,
+    POD_SPEC,
+    UNSUPPORTED_FIELDS,
+    unsupported_field_warnings,
+)
+from kubus.actors.controller_manager.volumes.persistent_volume.provisioner import PROVISIONER
+from tests.actors.apiserver.api_harness import pod, with_account, with_api
+
+ROOT = Path(__file__).resolve().parents[4]
+NOT_AN_EFFECT = re.compile(
+    r"apiserver/resources/(kinds|schema|validation|columns|discovery|bootstrap|unsupported)|apiserver/serializer/"
+    r"|pod_security/|pod_graph\.py|customresources/definition\.py|pods/config/manifest\.py|_pb2"
+)
+
+# An entry is Type.field or a whole type, and covers everything below it.
+FOR_OTHER_PROGRAMS = {
+    "Ingress controllers": "IngressSpec IngressClassSpec",
+    "CSI sidecars": """StorageClass.parameters VolumeAttributesClass.parameters VolumeAttachmentSource.inlineVolumeSpec
+        CSIPersistentVolumeSource.controllerExpandSecretRef CSIPersistentVolumeSource.controllerPublishSecretRef""",
+    "DRA drivers": "DeviceClassConfiguration.opaque DeviceClaimConfiguration.opaque",
+    "cloud providers": "NodeSpec.providerID NodeSpec.externalID",
+    "Windows kubelets": "SecurityContext.windowsOptions PodSecurityContext.windowsOptions",
+    "readers of Events": "Event",
+    "readers of OpenAPI documents": "JSONSchemaProps.example JSONSchemaProps.externalDocs",
+}
+# These fields take effect in defaulting, conversion or validation, in the named file of resources/kinds/.
+EFFECT_IN_STRATEGY = {
+    "ConfigMap.immutable": "configuration.py",
+    "Secret.immutable": "configuration.py",
+    "Secret.stringData": "configuration.py",
+    "HorizontalPodAutoscalerSpec.targetCPUUtilizationPercentage": "workloads/autoscaling.py",
+    "JobSpec.manualSelector": "workloads/batch.py",
+    "PodAffinityTerm.mismatchLabelKeys": "pods/placement.py",
+}
+READ_WITHOUT_NAME = ("DeviceAttribute.int",)  # the scheduler reads whichever value an attribute has
+# Kubernetes drops or rejects these fields too.
+DISABLED = """
+    PodSpec.schedulingGroup VolumeProjection.clusterTrustBundle VolumeProjection.podCertificate NodeSpec.configSource
+    Endpoint.deprecatedTopology LeaseSpec.preferredHolder CSIDriverSpec.preventPodSchedulingIfMissing
+    Device.nodeAllocatableResourceMappings DeviceAttribute.bools DeviceAttribute.ints DeviceAttribute.strings
+    CustomResourceDefinitionSpec.preserveUnknownFields
+"""
+
+
+def string_literals(path: Path) -> set[str]:
+    return set(re.findall(r"""["']([\w$-]+)["']""", path.read_text()))
+
+
+def struct_of(shape: Shape | None) -> Struct | None:
+    while isinstance(shape, ListOf | MapOf):
+        shape = shape.item if isinstance(shape, ListOf) else shape.value
+    return shape.resolve_fields() if isinstance(shape, Struct) else None
+
+
+def kinds() -> dict[str, list[Struct]]:
+    """Return the types of each resource's versions, and the type of a Pod spec."""
+    found: dict[str, list[Struct]] = {}
+    for resource in REGISTRY:
+        if struct := struct_of(schema.shape_for_kind(resource.api_version, resource.kind)):
+            found.setdefault(resource.group_resource, []).append(struct)
+    return found | {POD_SPEC: [struct_of(found["pods"][0].fields["spec"].shape)]}
+
+
+def fields(covered: set[str]) -> Iterator[str]:
+    """Yield Type.field for each field that can be reached without passing a covered field or type."""
+    roots = [struct for structs in kinds().values() for struct in structs]
+    waiting, seen = list(roots), set()
+    while waiting:
+        if (struct := waiting.pop()) is None or struct.name in seen or struct.go_name in covered:
+            continue
+        seen.add(struct.name)
+        for name, field in struct.fields.items():
+            if name != "metadata" and (name != "status" or struct not in roots):
+                full_name = f"{struct.go_name}.{name}"
+                if full_name not in covered:
+                    yield full_name
+                    waiting.append(struct_of(field.shape))
+
+
+def warned_fields() -> Iterator[str]:
+    """Yield Type.field for each entry of the table. Raises KeyError for a path that is not in the schema."""
+    types = kinds()
+    for each in UNSUPPORTED_FIELDS:
+        *parents, name = each.path.split(".")
+        struct = types[each.resource][0]
+        for parent in parents:
+            struct = struct_of(struct.fields[parent].shape)
+        assert name in struct.fields, each
+        yield f"{struct.go_name}.{name}"
+
+
+def reviewed_fields() -> set[str]:
+    return {*" ".join([*FOR_OTHER_PROGRAMS.values(), DISABLED]).split(), *EFFECT_IN_STRATEGY, *READ_WITHOUT_NAME}
+
+
+def test_every_field_has_an_effect_or_a_warning():
+    sources = [path for top in ("actors", "kubus/api") for path in (ROOT / top).rglob("*.py")]
+    read = {name for path in sources if not NOT_AN_EFFECT.search(str(path)) for name in string_literals(path)}
+    remaining = set(fields(reviewed_fields() | set(warned_fields())))
+    assert len(remaining) > 900
+    assert sorted(name for name in remaining if name.partition(".")[2] not in read) == []
+
+
+def test_reviewed_lists_are_current():
+    every = set(fields(set()))
+    assert reviewed_fields() - every - {name.partition(".")[0] for name in every} == set()
+    for name, file in EFFECT_IN_STRATEGY.items():
+        assert name.partition(".")[2] in string_literals(ROOT / "actors/apiserver/resources/kinds" / file)
+    assert OWN_PROVISIONER == PROVISIONER
+
+
+def test_limitations_page_lists_the_unsupported_fields():
+    page = (ROOT / "docs/getting-started/limitations.md").read_text()
+    rows = re.findall(r"^\|[^|]*\|([^|]*)\|", page.split("## Unsupported fields")[1].split("\n## ")[0], re.MULTILINE)
+    listed = {path.rpartition(".")[2] for path in re.findall(r"`([\w.]+)`", "".join(rows))}
+    assert listed == {each.path.rpartition(".")[2] for each in UNSUPPORTED_FIELDS}
+
+
+@pytest.mark.parametrize(
+    ("resource", "text", "paths"),
+    [
+        ("pods", "spec: {containers: [{securityContext: {seLinuxOptions: {}}}], volumes: [{emptyDir: {}}]}", []),
+        (
+            "jobs.batch",
+            "spec: {template: {spec: {containers: [{}, {securityContext: {seLinuxOptions: {level: s0}}}]}}}",
+            ["spec.template.spec.containers[1].securityContext.seLinuxOptions"],
+        ),
+        (
+            "persistentvolumes",
+            "spec: {csi: {driver: a}, mountOptions: [ro], persistentVolumeReclaimPolicy: Retain}",
+            [],
+        ),
+        ("persistentvolumes", "spec: {local: {path: /a}, mountOptions: [ro]}", ["spec.mountOptions"]),
+        ("persistentvolumes", "spec: {persistentVolumeReclaimPolicy: Recycle}", ["spec.persistentVolumeReclaimPolicy"]),
+        ("storageclasses.storage.k8s.io", "{provisioner: example.com/a, parameters: {a: b}}", []),
+        ("storageclasses.storage.k8s.io", f"{{provisioner: {PROVISIONER}, parameters: {{a: b}}}}", ["parameters"]),
+        ("csidrivers.storage.k8s.io", "spec: {seLinuxMount: false}", []),
+        ("serviceaccounts", "{metadata: {}, secrets: [{name: a}]}", []),
+        (
+            "serviceaccounts",
+            "{metadata: {annotations: {kubernetes.io/enforce-mountable-secrets: 'true'}}, secrets: [{name: a}]}",
+            ["secrets"],
+        ),
+        (
+            "validatingwebhookconfigurations.admissionregistration.k8s.io",
+            "webhooks: [{admissionReviewVersions: [v1beta1, v1]}, {admissionReviewVersions: [v1beta1]}]",
+            ["webhooks[1].admissionReviewVersions"],
+        ),
+    ],
+)
+def test_only_used_fields_draw_a_warning(resource: str, text: str, paths: list[str]):
+    assert [each.partition(":")[0] for each in unsupported_field_warnings(resource, yaml.safe_load(text))] == paths
+
+
+@with_api()
+async def test_client_is_warned_when_it_first_sets_a_field(api):
+    await with_account(api)
+    created = pod("a", volumes=[{"name": "v", "nfs": {"server": "example.com", "path": "/"}}])
+    assert (await api.raw("POST", "/api/v1/namespaces/default/pods", created)).warnings == [
+        "spec.volumes[0].nfs: not supported by Kubus: Pods with this volume do not start; use a CSI driver"
+    ]
+    drivers = "/apis/storage.k8s.io/v1/csidrivers"
+    await api.must("POST", drivers, {"metadata": {"name": "a"}, "spec": {}})
+    for label, count in (("first", 1), ("second", 0)):
+        driver = await api.must("GET", f"{drivers}/a")
+        driver["metadata"]["labels"], driver["spec"]["seLinuxMount"] = {"update": label}, True
+        response = await api.raw("PUT", f"{drivers}/a", driver)
+        assert (response.status, len(response.warnings)) == (200, count)
