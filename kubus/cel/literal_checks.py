@@ -89,7 +89,7 @@ def _constant_value(node: Any) -> Any:
     """Return the value of a literal or of its conversion, or else MISSING. Raises EvaluationError."""
     if kind := node.const_expr.WhichOneof("kind"):
         value = getattr(node.const_expr, kind)
-        return {"uint64_value": Uint, "null_value": lambda _: None}.get(kind, type(value))(value)
+        return None if kind == "null_value" else Uint(value) if kind == "uint64_value" else value
     call = node.call_expr
     if call.function in CONVERSIONS and len(call.args) == 1 and (value := _constant_value(call.args[0])) is not MISSING:
         return CONVERSIONS[call.function](value)
