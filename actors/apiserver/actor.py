@@ -92,8 +92,8 @@ class ApiServerActor(Actor):
     async def start(self) -> None:
         config = cluster_config_from_settings(self.setup.settings)
         self._config = config.apiserver
-        pki = Path(self.setup.data_dir) / "pki"
-        schema.set_cache_dir(Path(self.setup.data_dir) / "cache")
+        data_dir, pki = Path(self.setup.data_dir), Path(self.setup.data_dir) / "pki"
+        schema.set_cache_dir(data_dir / "cache")
         self._first, *others = processes_of(config, "apiserver", self.setup.node)
         self._is_shared = bool(others)
         listener = self._listen(*apiserver_bind(config, self.setup.node))
@@ -106,8 +106,7 @@ class ApiServerActor(Actor):
         self._reflector = Reflector(state, self.cache, self.log)
         self._state_health = DatastoreHealthCheck(state)
         lifetimes = ObjectLeases(state, self.clock, {EVENTS: config.apiserver.event_ttl_s})
-        access = load_authentication(config.apiserver, Path(self.setup.data_dir))
-        directory = self.setup.directory
+        access, directory = load_authentication(config.apiserver, data_dir), self.setup.directory
         self._server = Server(
             config=config,
             registry=ServedResources(build_registry(config.network), self.cache),
@@ -125,7 +124,7 @@ class ApiServerActor(Actor):
                 self.clock,
                 config.apiserver.service_account_extend_token_expiration,
             ),
-            data_dir=Path(self.setup.data_dir),
+            data_dir=data_dir,
             static_tokens=StaticTokens(pki / "tokens.csv"),
             issuers=tuple(map(self._oidc_authenticator, access.issuers)),
             anonymous_paths=access.anonymous_paths,
@@ -136,9 +135,8 @@ class ApiServerActor(Actor):
             metrics=self.metrics,
         )
         self._extensions = ApiExtensions(self._server, pki)
-        self._handler = Handler(
-            self._server, RequestMetrics(self.metrics), self._readiness_checks, self._publish_sample
-        )
+        request_metrics = RequestMetrics(self.metrics)
+        self._handler = Handler(self._server, request_metrics, self._readiness_checks, self._publish_sample)
         self._audit = self._start_audit(config.apiserver.audit)
         front = HttpDispatcher(self._handler, self._server.authorizer, self._server.bearer, self.log, nodes)
         tls = server_tls(pki / "apiserver.crt", pki / "apiserver.key", pki / "ca.crt")
