@@ -211,10 +211,13 @@ def daemon_sets(rng: Random) -> list[Step]:
     surge, unavailable = rng.choice(limits)
     rolling = {"type": "RollingUpdate", "rollingUpdate": {"maxSurge": surge, "maxUnavailable": unavailable}}
     toleration = {"key": "special", "operator": "Exists", "effect": "NoSchedule"}
+    # During a surge, a terminating Pod would distinguish Nodes between which the controller chooses at random.
     creation = workload(
         "DaemonSet",
         template(
-            grace_s=rng.choice([0, 0, 30]), nodeSelector={"daemon": "yes"}, hostNetwork=rng.random() < 0.1 or None
+            grace_s=0 if is_limited and surge else rng.choice([0, 0, 30]),
+            nodeSelector={"daemon": "yes"},
+            hostNetwork=rng.random() < 0.1 or None,
         ),
         updateStrategy=rolling if rng.random() < 0.85 else {"type": "OnDelete"},
         minReadySeconds=rng.choice([None, None, HOUR_S]),
