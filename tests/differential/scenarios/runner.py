@@ -26,8 +26,8 @@ POLL_S = 0.2  # for looking at the views; it causes no requests
 QUIET_S = 0.3
 BATCHING_QUIET_S = 1.3  # for Jobs, whose controller collects changes for a second, and after the last step
 PATIENCE_S = 6.0  # exceeds the delays of the garbage collector and the scheduler's first backoffs
-BACKLOG_PATIENCE = 5  # multiplies the patience while a controller has not observed a change yet
-RESTLESS_S = 90.0  # a control plane that still writes this long after a step is in a loop
+BACKLOG_PATIENCE = 10  # multiplies the patience while a controller or the scheduler has not observed a change yet
+MAX_CHANGED_POLLS = 200  # a control plane that is seen to write this often after one step is in a loop
 ATTEMPTS = 3
 OBSERVING_KINDS = {"Deployment", "ReplicaSet", "ReplicationController", "StatefulSet", "DaemonSet"}
 UNUSED_UID = "00000000-0000-0000-0000-000000000000"
@@ -120,11 +120,12 @@ class Runner:
 
     async def _compare(self, sides: list["_Side"], quiet_s: float, patience_s: float, outcome: Outcome) -> list[str]:
         """Return no differences as soon as both sides are quiet and agree, or else those that outlast `patience_s`."""
-        began, compared, found = time.monotonic(), None, []
+        observed, compared, found = set(), None, []
         while True:
             await asyncio.sleep(POLL_S)
             changes = [side.view.changed_s for side in sides]
-            if max(changes) - began > RESTLESS_S:
+            observed.add(max(changes))
+            if len(observed) > MAX_CHANGED_POLLS:
                 return [f"Control plane/{sides[changes.index(max(changes))].plane.name}: does not become quiet"]
             if not all(side.is_quiet(quiet_s) for side in sides):
                 continue
