@@ -71,14 +71,14 @@ class Client:
                     left_s = deadline - loop.time()
                 sent = True
                 attempt_s = left_s if last or not retry else left_s * ATTEMPT_TIMEOUT_FRACTION
-                answer = await self._request_once(connection, message_id, request, body, cause, attempt_s)
+                response = await self._request_once(connection, message_id, request, body, cause, attempt_s)
             except (Unavailable, DeadlineExceeded, Overloaded):
                 if last or (sent and not retry) or deadline - loop.time() <= RETRY_DELAY_S:
                     raise
                 await asyncio.sleep(min(RETRY_DELAY_S * 2**attempt, deadline - loop.time()))
             else:
                 self._remember_last_good(endpoints, endpoint)
-                return decode(answer, request.reply)
+                return decode(response, request.reply)
         raise Unavailable("no endpoint to send the request to")
 
     def tell(
@@ -185,12 +185,12 @@ class Client:
             raise Refused(f"{request.method} is a streaming method; use stream()")
         if timeout_s <= 0:
             raise DeadlineExceeded(f"{request.method}: deadline exceeded before sending to {connection.endpoint}")
-        answer = connection.request(message_id, self._request_header(request, message_id, cause, timeout_s), body)
+        response = connection.request(message_id, self._request_header(request, message_id, cause, timeout_s), body)
         timer = asyncio.get_running_loop().call_later(
-            timeout_s, _expire_future, answer, request.method, connection.endpoint
+            timeout_s, _expire_future, response, request.method, connection.endpoint
         )
         try:
-            return await answer
+            return await response
         except asyncio.CancelledError:
             connection.cancel(message_id)
             raise

@@ -69,10 +69,10 @@ class Connection:
 
     def request(self, message_id: str, header: bytes, body: bytes) -> "asyncio.Future[bytes]":
         """Send a request and return a future for the reply body or the error."""
-        answer: asyncio.Future[bytes] = self._loop.create_future()
+        response: asyncio.Future[bytes] = self._loop.create_future()
         self._send(header, body)
-        self._waiting[message_id] = answer
-        return answer
+        self._waiting[message_id] = response
+        return response
 
     def request_with_callback(self, message_id: str, header: bytes, body: bytes, callback: ReplyCallback) -> None:
         """Send a request whose reply is passed to a callback."""
@@ -140,9 +140,9 @@ class Connection:
     def _dispatch(self, fields: tuple[Any, ...], body: bytes) -> None:
         kind, message_id = fields[0], fields[1]
         if kind == Kind.REPLY:
-            answer = self._waiting.pop(message_id, None)
-            if answer is not None and not answer.done():
-                answer.set_result(body)
+            response = self._waiting.pop(message_id, None)
+            if response is not None and not response.done():
+                response.set_result(body)
         elif kind == Kind.ERROR:
             self._on_error(message_id, frames.unpack_error(body))
         elif kind in (Kind.ITEM, Kind.ALIVE):
@@ -162,9 +162,9 @@ class Connection:
             raise ProtocolViolation(f"a client cannot receive messages of kind {kind!r}")
 
     def _on_error(self, message_id: str, error: BusError) -> None:
-        answer = self._waiting.pop(message_id, None)
-        if answer is not None and not answer.done():
-            answer.set_exception(error)
+        response = self._waiting.pop(message_id, None)
+        if response is not None and not response.done():
+            response.set_exception(error)
         stream = self._streams.pop(message_id, None)
         self._close_input(message_id, error)
         if stream is not None:
@@ -186,9 +186,9 @@ class Connection:
     def _fail_all(self, why: str) -> None:
         waiting, self._waiting = self._waiting, {}
         streams, self._streams = self._streams, {}
-        for answer in waiting.values():
-            if not answer.done():
-                answer.set_exception(Unavailable(f"{self.endpoint}: {why}"))
+        for response in waiting.values():
+            if not response.done():
+                response.set_exception(Unavailable(f"{self.endpoint}: {why}"))
         for stream in streams.values():
             stream.mark_lost(f"{self.endpoint}: {why}")
         for message_id in list(self._inputs):

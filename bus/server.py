@@ -349,9 +349,9 @@ class Server:
         return request_type, handler
 
     def _handle_duplicate_request(self, peer: bytes, message_id: str) -> bool:
-        answer = self._answered.cached_reply(message_id)
-        if answer is not None:
-            self._send(peer, answer)
+        response = self._answered.cached_reply(message_id)
+        if response is not None:
+            self._send(peer, response)
             return True
         return self._answered.wait_if_in_progress(message_id, peer, functools.partial(self._send, peer))
 
@@ -361,17 +361,17 @@ class Server:
         if kind.once:
             self._answered.begin(context.message_id)
         try:
-            answer = handler(request, context)
+            response = handler(request, context)
         except BusError as error:
             self._reply_with_error(peer, kind, context.message_id, error)
             return
         except Exception as error:
             self._on_handler_bug(peer, kind, context.message_id, error)
             raise
-        if isinstance(answer, Record):
-            self._send_reply(peer, kind, context.message_id, answer)
+        if isinstance(response, Record):
+            self._send_reply(peer, kind, context.message_id, response)
         else:
-            self._await_handler(peer, kind, context, answer)
+            self._await_handler(peer, kind, context, response)
 
     def _await_handler(self, peer: bytes, kind: type[Request], context: Context, answer: Awaitable[Record]) -> None:
         task = asyncio.ensure_future(answer)
@@ -403,16 +403,16 @@ class Server:
             self._on_handler_bug(peer, kind, message_id, error)
 
     def _send_reply(self, peer: bytes, kind: type[Request], message_id: str, record: Record) -> None:
-        answer = (frames.pack(Kind.REPLY, message_id), encode(record))
+        response = (frames.pack(Kind.REPLY, message_id), encode(record))
         if kind.once:
-            self._answered.finish(message_id, answer)
-        self._send(peer, answer)
+            self._answered.finish(message_id, response)
+        self._send(peer, response)
 
     def _reply_with_error(self, peer: bytes, kind: type[Request], message_id: str, error: BusError) -> None:
-        answer = (frames.pack(Kind.ERROR, message_id), frames.pack_error(error))
+        response = (frames.pack(Kind.ERROR, message_id), frames.pack_error(error))
         if kind.once:
-            self._answered.finish(message_id, answer, keep=not isinstance(error, (DeadlineExceeded, Overloaded)))
-        self._send(peer, answer)
+            self._answered.finish(message_id, response, keep=not isinstance(error, (DeadlineExceeded, Overloaded)))
+        self._send(peer, response)
 
     def _on_handler_bug(self, peer: bytes, kind: type[Request], message_id: str, error: BaseException) -> None:
         self._reply_with_error(peer, kind, message_id, BusError(f"{self.name} failed in {kind.method}"))

@@ -269,14 +269,14 @@ class _UnloadableActor(RuntimeActor):
         raise CannotServe(self._reason)
 
 
-def _put_on_path(folders: Iterable[str]) -> None:
+def _put_on_path(directories: Iterable[str]) -> None:
     """Add the user's directories to sys.path, after the standard library and before Kubus' own location.
 
     The user's project may have a package named `actors`, which must take precedence.
     """
     installed = str(Path(__file__).parents[1])
     place = sys.path.index(installed) if installed in sys.path else len(sys.path)
-    sys.path[place:place] = [folder for folder in folders if folder not in sys.path]
+    sys.path[place:place] = [directory for directory in directories if directory not in sys.path]
 
 
 def play(setup: Setup) -> RuntimeActor:

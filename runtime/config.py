@@ -237,13 +237,13 @@ def _is_struct(kind: Any) -> bool:
     return isinstance(kind, type) and issubclass(kind, msgspec.Struct)
 
 
-def _config_error(source: str, lines: dict[KeyPath, int], place: KeyPath, complaint: str) -> ConfigError:
+def _config_error(source: str, lines: dict[KeyPath, int], place: KeyPath, problem: str) -> ConfigError:
     known = place
     while known and known not in lines:
         known = known[:-1]
     line = f":{lines[known]}" if known in lines else ""
     where = f" {_format_key_path(place)}:" if place else ""
-    return ConfigError(f"{source}{line}:{where} {complaint}")
+    return ConfigError(f"{source}{line}:{where} {problem}")
 
 
 def _format_key_path(place: KeyPath) -> str:

@@ -73,9 +73,9 @@ class UdpServer:
             except OSError:
                 return  # no query is waiting, or an earlier send was refused
             self.questions += 1
-            answer = known(message[MESSAGE_ID_BYTES:]) or self._questions.try_answer_synchronously(message)
-            if answer is not None:
-                self._send(message, answer, client)
+            response = known(message[MESSAGE_ID_BYTES:]) or self._questions.try_answer_synchronously(message)
+            if response is not None:
+                self._send(message, response, client)
             else:
                 self._start_async_query(message, client)
 
@@ -87,9 +87,9 @@ class UdpServer:
             self.unheard += 1
 
     async def _answer_async(self, message: bytes, client: Any) -> None:
-        answer = await self._questions.answer(message, client=client[0])
-        if answer is not None:
-            self._send(message, answer, client)
+        response = await self._questions.answer(message, client=client[0])
+        if response is not None:
+            self._send(message, response, client)
 
     def _send(self, message: bytes, answer: bytes, client: Any) -> None:
         with contextlib.suppress(OSError):  # full buffer or no route; the client retries
@@ -144,10 +144,10 @@ class TcpServer:
             its_writer.transport.abort()  # a TCP client does not repeat a query on an open connection
 
     async def _answer(self, message: bytes, client: str, writer: asyncio.StreamWriter, sending: asyncio.Lock) -> None:
-        answer = await self._questions.answer(message, by_tcp=True, client=client)
-        if answer is None:
+        reply = await self._questions.answer(message, by_tcp=True, client=client)
+        if reply is None:
             raise ConnectionAbortedError("the client sent a message that is not a DNS query")
-        response = message[:MESSAGE_ID_BYTES] + answer
+        response = message[:MESSAGE_ID_BYTES] + reply
         async with sending, asyncio.timeout(TCP_IDLE_TIMEOUT_S):
             await send(writer, len(response).to_bytes(2, "big") + response)
 

@@ -53,12 +53,12 @@ class Reply(NamedTuple):
 
     def encode_for_query(self, query: Query, age_s: int = 0) -> bytes:
         """Encode this upstream reply as the response to `query`, without the ID and within the client's size limit."""
-        answers, authorities, additional = self.counts
+        responses, authorities, additional = self.counts
         records, after = self._records_with_reduced_ttls(age_s), wire.encode_opt_record(query)
         room = query.room - QUESTION_OFFSET - len(query.question) - len(after)
         if len(records) <= room:
             return (
-                wire.encode_header_and_question(query, self.rcode, answers, authorities, additional) + records + after
+                wire.encode_header_and_question(query, self.rcode, responses, authorities, additional) + records + after
             )
         ends = [end for end in self.answers_end if end <= room]
         kept = records[: ends[-1]] if ends else b""
@@ -81,7 +81,7 @@ REFUSED_REPLY = Reply(wire.REFUSED, (0, 0, 0))
 def parse_reply(message: bytes, question: bytes) -> Reply:
     """Parse the response to a lower-case question. Raises MalformedReplyError."""
     try:
-        flags, questions, answers, authorities, additional = _FLAGS_AND_COUNTS_STRUCT.unpack_from(
+        flags, questions, responses, authorities, additional = _FLAGS_AND_COUNTS_STRUCT.unpack_from(
             message, MESSAGE_ID_BYTES
         )
         start = QUESTION_OFFSET + len(question)
@@ -91,7 +91,7 @@ def parse_reply(message: bytes, question: bytes) -> Reply:
             return Reply(flags, (0, 0, 0), lifetime_s=SERVFAIL_CACHE_TTL_S)
         if message[QUESTION_OFFSET : start - 4].lower() + message[start - 4 : start] != question:
             raise MalformedReplyError("the DNS response does not match the query")
-        return _RecordParser(message, start).read(flags, answers, authorities, additional)
+        return _RecordParser(message, start).read(flags, responses, authorities, additional)
     except (IndexError, struct.error) as error:
         raise MalformedReplyError("truncated response") from error
 

@@ -54,10 +54,10 @@ class Query(NamedTuple):
 def parse_query(message: bytes) -> Query | None:
     """Parse a standard query with one question, with or without EDNS. Return None for anything else."""
     try:
-        flags, questions, answers, authorities, additional = _FLAGS_AND_COUNTS_STRUCT.unpack_from(
+        flags, questions, responses, authorities, additional = _FLAGS_AND_COUNTS_STRUCT.unpack_from(
             message, MESSAGE_ID_BYTES
         )
-        if flags & (RESPONSE | OPCODE) or questions != 1 or answers or authorities or additional > 1:
+        if flags & (RESPONSE | OPCODE) or questions != 1 or responses or authorities or additional > 1:
             return None
         labels, end = _read_labels(message)
         kind, klass = _TYPE_AND_CLASS_STRUCT.unpack_from(message, end)

@@ -155,8 +155,8 @@ class KubeletActor(Actor):
         metrics = MetricsHandlers(process, {name: kubelet.metrics for name, kubelet in self._kubelets.items()})
         plegs = {name: kubelet.pleg for name, kubelet in self._kubelets.items()}
         views = debug_endpoints.debug_handlers_by_path(self._cluster, self._config, plegs)
-        for path, answer in (stats.handlers_by_path() | metrics.handlers_by_path() | views).items():
-            paths.add_handler(path, answer)
+        for path, response in (stats.handlers_by_path() | metrics.handlers_by_path() | views).items():
+            paths.add_handler(path, response)
         return paths
 
     def _node_names(self) -> list[str]:

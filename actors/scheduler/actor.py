@@ -302,8 +302,8 @@ class SchedulerActor(Actor):
             self._wake.set()
             if decision.note != extended_claim_status(decision.pod):
                 await self._devices.write_extended_claim_status(decision.pod, decision.note)
-            why = f"waiting for binding conditions for device on node {decision.node}"
-            handler = functools.partial(self.recorder.event, decision.pod, "Normal", "BindingConditionsPending", why)
+            reason = f"waiting for binding conditions for device on node {decision.node}"
+            handler = functools.partial(self.recorder.event, decision.pod, "Normal", "BindingConditionsPending", reason)
             await self._devices.wait_for_binding_conditions(decision.pod, decision.devices, handler)
         except BindingError:
             await self._release_devices(decision, deallocate=is_reserved)

@@ -61,7 +61,7 @@ class PendingProposals:
         found = self._waiting.pop(applied.index, None)
         if found is None:
             return
-        term, future, answer = found
+        term, future, response = found
         if future.done():  # the caller cancelled; the command was still applied
             return
         result = applied.outcome.result
@@ -72,7 +72,7 @@ class PendingProposals:
         elif isinstance(result, RemoteError):
             future.set_exception(result)
         else:
-            future.set_result(answer(applied.outcome))
+            future.set_result(response(applied.outcome))
 
     def fail_all(self, error: Callable[[], BusError]) -> None:
         """Fail all pending proposals with the given error."""

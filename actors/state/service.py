@@ -108,15 +108,15 @@ class DatastoreService:
             return self._write(
                 request.txns[0], m.batch_item_message_id(context.message_id, 0), self._single_txn_batch_reply
             )
-        answers: list[ReplyOrAwaitable | BusError] = []
+        responses: list[ReplyOrAwaitable | BusError] = []
         last = len(request.txns) - 1
         for number, wanted in enumerate(request.txns):
             try:
                 message_id = m.batch_item_message_id(context.message_id, number)
-                answers.append(self._txn(wanted, message_id, more_follow=number < last))
+                responses.append(self._txn(wanted, message_id, more_follow=number < last))
             except BusError as error:
-                answers.append(error)
-        return self._await_batch_outcomes(answers)
+                responses.append(error)
+        return self._await_batch_outcomes(responses)
 
     async def _await_batch_outcomes(self, answers: "list[ReplyOrAwaitable | BusError]") -> Record:
         """Wait for all transactions of a batch and return their outcomes."""
@@ -272,11 +272,11 @@ async def batch_outcomes(answers: "list[ReplyOrAwaitable | BusError]") -> list[m
     """
     outcomes: list[m.TxnOutcome] = []
     size_bytes = 0
-    for answer in answers:
+    for response in answers:
         try:
-            if isinstance(answer, BusError):
-                raise answer
-            reply = answer if isinstance(answer, Record) else await answer
+            if isinstance(response, BusError):
+                raise response
+            reply = response if isinstance(response, Record) else await response
             assert isinstance(reply, m.TxnReply), "the results of the transaction"
             size_bytes += sum(len(kv.key) + len(kv.value) for kv in _key_values_in_result(reply.result))
             if size_bytes > MAX_REPLY_BYTES:

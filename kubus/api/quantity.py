@@ -44,8 +44,8 @@ def parse_quantity(value: str | int | float) -> Decimal:
     try:
         number, suffix = _parse_number_and_suffix(text)
     except BadQuantity as error:
-        complaint = f"{text[:LONGEST]!r} is not a quantity: expected a number and a suffix such as m, k, Mi or Gi"
-        raise BadQuantity(complaint) from error
+        problem = f"{text[:LONGEST]!r} is not a quantity: expected a number and a suffix such as m, k, Mi or Gi"
+        raise BadQuantity(problem) from error
     with localcontext(EXACT):
         return max(-LARGEST, min(LARGEST, number * _multiplier(suffix))).quantize(NANO, rounding=ROUND_UP)
 

@@ -55,11 +55,11 @@ def supervisor_endpoint(run_dir: Path) -> str:
 
 def status(blocking: BlockingClient, run_dir: Path, *, memory: bool) -> messages.Status:
     """Request the status of all actors from the supervisor."""
-    answer: Any = blocking.request(
+    response: Any = blocking.request(
         supervisor_endpoint(run_dir), messages.StatusRequest(memory=memory), timeout_s=TIMEOUT_S
     )
-    assert isinstance(answer, messages.Status)
-    return answer
+    assert isinstance(response, messages.Status)
+    return response
 
 
 def find_actor(names: list[str], wanted: str) -> str:

@@ -76,34 +76,34 @@ class Collector:
             await asyncio.sleep(STATUS_POLL_INTERVAL_S)
 
     async def _poll_status(self, *, memory: bool) -> None:
-        answer: messages.Status = await self._client.request(
+        response: messages.Status = await self._client.request(
             self._endpoint(messages.SUPERVISOR_NAME, "control"), messages.StatusRequest(memory), timeout_s=TIMEOUT_S
         )
-        for actor in answer.actors:
+        for actor in response.actors:
             if memory:
                 self._memory_mb[actor.name] = actor.pss_mb
             self._board.put("actor", actor.name, rows.actor_row(actor, self._memory_mb.get(actor.name, 0)))
-        names = {actor.name for actor in answer.actors}
+        names = {actor.name for actor in response.actors}
         for gone in self._actors - names:
             self._board.put("actor", gone, None)
         if names != self._actors:
             self._cuts.update_rows()
         self._actors = names
-        self._board.put("cluster", "", {"fault": "", "data_dir": answer.supervisor.data_dir})
-        speaking = [each.name for each in answer.actors if each.health == "serving" and each.role != NON_ACTOR_ROLE]
+        self._board.put("cluster", "", {"fault": "", "data_dir": response.supervisor.data_dir})
+        speaking = [each.name for each in response.actors if each.health == "serving" and each.role != NON_ACTOR_ROLE]
         await asyncio.gather(*map(self._count_messages, speaking))
 
     async def _count_messages(self, name: str) -> None:
         try:
-            answer: Traffic = await self._client.request(
+            response: Traffic = await self._client.request(
                 self._endpoint(name, "control"), TrafficRequest(), timeout_s=TIMEOUT_S
             )
         except BusError:
             return  # the actor is exiting, which the next status will show
         now = time.monotonic()
-        then, before = self._traffic.get(name, (now, answer.peers))
-        self._traffic[name] = now, answer.peers
-        found = rows.traffic_rows(before, answer.peers, now - then or 1.0)
+        then, before = self._traffic.get(name, (now, response.peers))
+        self._traffic[name] = now, response.peers
+        found = rows.traffic_rows(before, response.peers, now - then or 1.0)
         self._board.put("traffic", name, found or None)
 
     async def _watch_actor_lifecycle(self) -> None:

@@ -118,15 +118,15 @@ class DashboardServer:
 
     async def _handle_websocket(self, viewer: ServerConnection) -> None:
         self._unauthenticated.discard(viewer)
-        telling = asyncio.ensure_future(self._send_updates(viewer))
+        reporter = asyncio.ensure_future(self._send_updates(viewer))
         try:
             async for message in viewer:
                 await viewer.send(json.dumps({"answer": await self._handle_action(message)}))
         except ConnectionClosed:
             pass  # browsers often disconnect without a close frame
         finally:
-            telling.cancel()
-            await asyncio.wait((telling,))
+            reporter.cancel()
+            await asyncio.wait((reporter,))
 
     async def _handle_action(self, message: str | bytes) -> dict[str, Any]:
         try:

@@ -54,7 +54,7 @@ def _present(name: str) -> str:
 def _folders(package: str) -> list[str]:
     """Return the folders on the path that have a package's name, and are none themselves."""
     found = (Path(place, package) for place in sys.path)
-    return [str(folder) for folder in found if folder.is_dir() and not (folder / "__init__.py").exists()]
+    return [str(directory) for directory in found if directory.is_dir() and not (directory / "__init__.py").exists()]
 
 
 class _Former(MetaPathFinder, InspectLoader):

@@ -56,8 +56,8 @@ class ImageSource:
         return [name for name in self._files.names(folder) if self.has(f"{folder}/{name}")]
 
     def is_link(self, path: str) -> bool:
-        folder, _, name = path.rpartition("/")
-        return self._files.entry(f"{self.follow(folder)}/{name}").kind == tarfile.SYMTYPE
+        directory, _, name = path.rpartition("/")
+        return self._files.entry(f"{self.follow(directory)}/{name}").kind == tarfile.SYMTYPE
 
     def follow(self, path: str) -> str:
         return self._files.resolve(path)

@@ -100,13 +100,13 @@ class CopyExecutor:
             self._warn(f"--chmod={mode:o} also applies to the new directory {path}, which blocks access; {advice}")
         return created
 
-    def _copy_parents(self, copy: CopyInstruction, origin: Source, folders: Mapping[str, str]) -> None:
+    def _copy_parents(self, copy: CopyInstruction, origin: Source, directories: Mapping[str, str]) -> None:
         """Copy the parent directories of a source, for `--parents`. Existing directories are not changed."""
-        for below, folder in folders.items():
+        for below, directory in directories.items():
             path = f"{copy.place}/{below}"
             if not self._files.is_folder(path):
                 self._create_directories(copy, posixpath.dirname(path))
-                self._files.add(path, _with_owner_and_mode(origin.entry(origin.follow(folder)), copy))
+                self._files.add(path, _with_owner_and_mode(origin.entry(origin.follow(directory)), copy))
 
     def _copy_file(self, copy: CopyInstruction, name: str, entry: Entry, unpacks: bool) -> None:
         if unpacks and isinstance(entry.content, Path):
@@ -167,10 +167,10 @@ def _filter_excluded(paths: Iterable[str], excluded: PatternMatcher) -> list[str
         return list(paths)
     needed = set[str]()
     for path in paths:
-        folder = "" if excluded.matches(path) else path
-        while folder and folder not in needed:
-            needed.add(folder)
-            folder = posixpath.dirname(folder)
+        directory = "" if excluded.matches(path) else path
+        while directory and directory not in needed:
+            needed.add(directory)
+            directory = posixpath.dirname(directory)
     return [path for path in paths if path in needed]
 
 

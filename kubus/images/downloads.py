@@ -52,11 +52,11 @@ def file_name_from_url(address: str) -> str:
 def download(address: str, path: Path, digest: str = "") -> None:
     """Download a URL. The file's modification time is Last-Modified, or else the current time. Raises BuildError."""
     try:
-        with urllib.request.urlopen(address, timeout=READ_TIMEOUT_S) as answer, path.open("wb") as file:
-            shutil.copyfileobj(answer, file)
-        if getattr(answer, "length", 0):  # http.client does not report this to callers that read in chunks
-            raise HTTPException(f"the connection closed {answer.length} bytes before the end of the file")
-        if modified := parsedate_tz(answer.headers.get("Last-Modified", "")):
+        with urllib.request.urlopen(address, timeout=READ_TIMEOUT_S) as response, path.open("wb") as file:
+            shutil.copyfileobj(response, file)
+        if getattr(response, "length", 0):  # http.client does not report this to callers that read in chunks
+            raise HTTPException(f"the connection closed {response.length} bytes before the end of the file")
+        if modified := parsedate_tz(response.headers.get("Last-Modified", "")):
             os.utime(path, (mktime_tz(modified),) * 2)
     except (OSError, HTTPException, ValueError, OverflowError) as error:
         raise BuildError(f"ADD {address}: {error}") from error

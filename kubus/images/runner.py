@@ -161,12 +161,12 @@ class CommandRunner:
 @contextmanager
 def _tmpfs_directory(place: Path) -> Iterator[Path]:
     """Yield a tmpfs directory for a container's bundle and secrets. Only this build can see it."""
-    folder = Path(tempfile.mkdtemp(dir=place))
-    mounting.mount_tmpfs(folder)
+    directory = Path(tempfile.mkdtemp(dir=place))
+    mounting.mount_tmpfs(directory)
     try:
-        yield folder
+        yield directory
     finally:
-        mounting.unmount(folder)
+        mounting.unmount(directory)
 
 
 def _mount_snapshot(mounts: Sequence[Any], root: Path) -> None:

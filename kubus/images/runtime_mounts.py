@@ -59,11 +59,11 @@ def prepare_mounts(mounts: Sequence[Mount], caches: Path, place: Path) -> Iterat
 
 def _extract_bind_source(layer: Layer | None, place: Path) -> Path:
     assert layer is not None, "a bind mount must have a resolved source layer"
-    folder = Path(tempfile.mkdtemp(dir=place))
+    directory = Path(tempfile.mkdtemp(dir=place))
     with tarfile.open(layer.path, encoding="utf-8") as files:
         files.extraction_filter = _accept_all_members
-        files.extractall(folder, numeric_owner=True)
-    return folder / BIND_SOURCE_NAME
+        files.extractall(directory, numeric_owner=True)
+    return directory / BIND_SOURCE_NAME
 
 
 def _accept_all_members(member: tarfile.TarInfo, path: str) -> tarfile.TarInfo:
@@ -107,6 +107,6 @@ def _acquire_cache_directory(mount: Mount, folder: Path, place: Path, held: Exit
 
 
 def _delete_expired_caches(caches: Path) -> None:
-    for folder in caches.iterdir():
-        if folder.is_dir() and folder.stat().st_mtime < time.time() - CACHE_MOUNT_TTL_S:
-            shutil.rmtree(folder, ignore_errors=True)
+    for directory in caches.iterdir():
+        if directory.is_dir() and directory.stat().st_mtime < time.time() - CACHE_MOUNT_TTL_S:
+            shutil.rmtree(directory, ignore_errors=True)

@@ -41,7 +41,7 @@ def expand_wildcards(pattern: str, tree: Tree) -> list[str]:
     """
     found = [""]
     for part in filter(None, pattern.split("/")):
-        found = list(dict.fromkeys(path for folder in found for path in _expand_component(folder, part, tree)))
+        found = list(dict.fromkeys(path for directory in found for path in _expand_component(directory, part, tree)))
     return found
 
 
@@ -121,8 +121,8 @@ def match_sources(source: str, origin: Source, keeps_parents: bool) -> Iterator[
     for found_by, path in origin.find(pattern):
         names = [name for name in found_by.split("/") if name not in ("", ".")]
         ends = range(depth + 1, len(names) + origin.is_folder(path))
-        folders = {"/".join(names[depth:end]): "/".join(names[:end]) for end in ends}
-        yield MatchedSource(path, "/".join(names[depth:]), folders)
+        directories = {"/".join(names[depth:end]): "/".join(names[:end]) for end in ends}
+        yield MatchedSource(path, "/".join(names[depth:]), directories)
 
 
 def _split_at_pivot(source: str) -> tuple[str, int]:

@@ -220,10 +220,10 @@ class StageExecutor:
 
     def _execute_workdir(self, step: DockerfileInstruction) -> None:
         """Set the working directory. If it is missing, create it with the current USER as its owner."""
-        folder = self.settings["WorkingDir"] = self._absolute_path(self._expanded_args(step)[0])
-        if not self._files.is_folder(folder):
+        directory = self.settings["WorkingDir"] = self._absolute_path(self._expanded_args(step)[0])
+        if not self._files.is_folder(directory):
             uid, gid = resolve_owner(self.settings.get("User") or "", self._files) or (0, 0)
-            self._files.make_directories(folder, Entry(uid=uid, gid=gid, mtime=self._dockerfile.mtime))
+            self._files.make_directories(directory, Entry(uid=uid, gid=gid, mtime=self._dockerfile.mtime))
 
     def _absolute_path(self, path: str) -> str:
         """Resolve a path against the working directory, without a trailing slash."""

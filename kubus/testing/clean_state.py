@@ -41,9 +41,9 @@ def kill_pod_processes(data_dir: Path, uids: Collection[str]) -> None:
     wanted = {f"pod{uid}" for uid in uids}
     for node in (data_dir / "nodes").glob("*/containerd"):
         cgroup = containerd_paths(data_dir, node.parent.name).cgroup.lstrip("/")
-        for folder, names, _ in os.walk(_cgroup_directory(cgroup)):
+        for directory, names, _ in os.walk(_cgroup_directory(cgroup)):
             for name in wanted.intersection(names):
-                _kill_cgroup(Path(folder) / name)
+                _kill_cgroup(Path(directory) / name)
 
 
 def _cgroup_directory(cgroup: str) -> Path:
@@ -53,9 +53,9 @@ def _cgroup_directory(cgroup: str) -> Path:
 
 
 def _kill_cgroup(group: Path) -> None:
-    for folder, _, _ in os.walk(group):
+    for directory, _, _ in os.walk(group):
         try:
-            pids = (Path(folder) / "cgroup.procs").read_text().split()
+            pids = (Path(directory) / "cgroup.procs").read_text().split()
         except OSError:
             continue  # the cgroup has been removed
         for pid in pids:

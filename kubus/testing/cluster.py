@@ -28,10 +28,10 @@ def load_cluster_config(path: Path | None, root: Path) -> ClusterConfig:
     `python_path` is resolved against both the working directory and the project's `root`.
     """
     config = load_cluster(path).value
-    folders = dict.fromkeys(
-        str((place / folder).absolute()) for folder in config.python_path for place in (Path(), root)
+    directories = dict.fromkeys(
+        str((place / directory).absolute()) for directory in config.python_path for place in (Path(), root)
     )
-    return with_absolute_paths(msgspec.structs.replace(config, python_path=list(folders)))
+    return with_absolute_paths(msgspec.structs.replace(config, python_path=list(directories)))
 
 
 def adapt_config_for_tests(config: ClusterConfig, address: str, *, real: bool) -> str:

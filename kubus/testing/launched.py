@@ -160,13 +160,13 @@ def eventually(condition: Callable[[], Any], what: str, limit_s: float = 30.0) -
     """Poll `condition` and return its first truthy result. On timeout, raise AssertionError with the last result."""
     deadline = time.monotonic() + limit_s
     while True:
-        answer: Any
+        response: Any
         try:
-            answer = condition()
-            if answer:
-                return answer
+            response = condition()
+            if response:
+                return response
         except RETRYABLE_ERRORS as error:
-            answer = error
+            response = error
         if time.monotonic() > deadline:
-            raise AssertionError(f"timed out after {limit_s:.0f} s waiting for: {what}; last result: {answer!r}")
+            raise AssertionError(f"timed out after {limit_s:.0f} s waiting for: {what}; last result: {response!r}")
         time.sleep(POLL_S)

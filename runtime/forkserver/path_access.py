@@ -57,7 +57,7 @@ def unrelated_disks(mountinfo: str, needed: Iterable[Path]) -> list[Path]:
         point = Path(mount.split(" ")[4].encode("latin-1", "surrogateescape").decode("unicode_escape"))
         is_needed = any(place.is_relative_to(point) or point.is_relative_to(place) for place in places)
         is_system = str(point) in TEMPORARY_DIRECTORIES or any(
-            point.is_relative_to(folder) for folder in SYSTEM_DIRECTORIES
+            point.is_relative_to(directory) for directory in SYSTEM_DIRECTORIES
         )
         if disk.split(" ")[1].startswith("/dev/") and not is_needed and not is_system:
             found.append(point)

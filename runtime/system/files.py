@@ -56,12 +56,12 @@ def sync_trees(roots: Iterable[Path]) -> None:
 
     With many files it syncs the whole file system, which is usually cheaper even though it includes unrelated writes.
     """
-    folders = [(folder, names) for root in roots for folder, _, names in os.walk(root)]
-    if sum(len(names) for _, names in folders) > SYNCFS_FILE_THRESHOLD:
-        _sync_filesystem(Path(folders[0][0]))
+    directories = [(directory, names) for root in roots for directory, _, names in os.walk(root)]
+    if sum(len(names) for _, names in directories) > SYNCFS_FILE_THRESHOLD:
+        _sync_filesystem(Path(directories[0][0]))
         return
-    for folder, names in folders:
-        for path in (Path(folder), *(Path(folder, name) for name in names)):
+    for directory, names in directories:
+        for path in (Path(directory), *(Path(directory, name) for name in names)):
             with contextlib.suppress(FileNotFoundError):  # removed concurrently
                 if path.is_symlink() or not (path.is_file() or path.is_dir()):
                     continue

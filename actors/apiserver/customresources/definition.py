@@ -136,11 +136,11 @@ def _validate_group(spec: dict[str, Any], metadata: dict[str, Any]) -> list[Caus
     if not conditions.is_protected_group(group):
         return []
     annotation = (metadata.get("annotations") or {}).get(conditions.APPROVAL_ANNOTATION, "")
-    _, reason, why = conditions.approval_condition(annotation)
+    _, reason, explanation = conditions.approval_condition(annotation)
     where = f"metadata.annotations[{conditions.APPROVAL_ANNOTATION}]"
     if reason == conditions.MISSING:
-        return [field.required(where, why)]
-    return [field.invalid(where, annotation, why)] if reason == conditions.INVALID else []
+        return [field.required(where, explanation)]
+    return [field.invalid(where, annotation, explanation)] if reason == conditions.INVALID else []
 
 
 def _validate_names(given: dict[str, Any], path: str, are_required: bool) -> list[Cause]:

@@ -91,10 +91,10 @@ class Converter:
         request = {"uid": uid, "desiredAPIVersion": api_version, "objects": others}
         review = {"kind": "ConversionReview", "apiVersion": "apiextensions.k8s.io/v1", "request": request}
         try:
-            answer = await self._webhooks.call(self._endpoint, orjson.dumps(review))
+            response = await self._webhooks.call(self._endpoint, orjson.dumps(review))
         except WebhookCallError as error:
             raise self._error(others[0], str(error)) from error
-        converted = iter(self._parse_response(answer, uid, others, api_version))
+        converted = iter(self._parse_response(response, uid, others, api_version))
         return [obj if obj["apiVersion"] == api_version else next(converted) for obj in objects]
 
     def _parse_response(self, body: bytes, uid: str, objects: list[Object], api_version: str) -> list[Object]:

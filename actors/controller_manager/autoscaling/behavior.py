@@ -102,8 +102,8 @@ def stabilize(autoscaler: Object, history: ScalingHistory, current: int, wanted:
     if replicas == wanted:
         return ScaleDecision(replicas, "ReadyForNewScale", "recommended size matches current size")
     low, high = ("lower", "lowest") if wanted >= current else ("higher", "highest")
-    why = f"recent recommendations were {low} than current one, applying the {high} recent recommendation"
-    return ScaleDecision(replicas, "ScaleUpStabilized" if wanted >= current else "ScaleDownStabilized", why)
+    reason = f"recent recommendations were {low} than current one, applying the {high} recent recommendation"
+    return ScaleDecision(replicas, "ScaleUpStabilized" if wanted >= current else "ScaleDownStabilized", reason)
 
 
 def apply_limits(
@@ -114,18 +114,18 @@ def apply_limits(
         limit = max(current, _policy_replica_limit(behavior_of(autoscaler, "scaleUp"), history, current, now, 1))
         if wanted > min(bounds.most, limit):
             if bounds.most > limit:
-                why = "the desired replica count is increasing faster than the maximum scale rate"
-                return ScaleDecision(limit, "ScaleUpLimit", why)
-            why = "the desired replica count is more than the maximum replica count"
-            return ScaleDecision(bounds.most, "TooManyReplicas", why)
+                reason = "the desired replica count is increasing faster than the maximum scale rate"
+                return ScaleDecision(limit, "ScaleUpLimit", reason)
+            reason = "the desired replica count is more than the maximum replica count"
+            return ScaleDecision(bounds.most, "TooManyReplicas", reason)
     elif wanted < current:
         limit = min(current, _policy_replica_limit(behavior_of(autoscaler, "scaleDown"), history, current, now, -1))
         if wanted < max(bounds.least, limit):
             if bounds.least < limit:
-                why = "the desired replica count is decreasing faster than the maximum scale rate"
-                return ScaleDecision(limit, "ScaleDownLimit", why)
-            why = "the desired replica count is less than the minimum replica count"
-            return ScaleDecision(bounds.least, "TooFewReplicas", why)
+                reason = "the desired replica count is decreasing faster than the maximum scale rate"
+                return ScaleDecision(limit, "ScaleDownLimit", reason)
+            reason = "the desired replica count is less than the minimum replica count"
+            return ScaleDecision(bounds.least, "TooFewReplicas", reason)
     return ScaleDecision(wanted, *WITHIN_RANGE_REASON)
 
 

@@ -120,8 +120,8 @@ class MetricsReader:
         path = f"/apis/{RESOURCE_METRICS_GROUP}/v1beta1/namespaces/{quote(namespace, safe='')}/pods"
         found = await self._get(path, "resource", _PodMetricsList, labelSelector=selector)
         if not found.items:
-            why = "no metrics returned from resource metrics API"
-            raise MetricsUnavailableError(f"unable to get metrics for resource {resource}: {why}")
+            reason = "no metrics returned from resource metrics API"
+            raise MetricsUnavailableError(f"unable to get metrics for resource {resource}: {reason}")
         samples: Samples = {}
         for pod in found.items:
             containers = [one for one in pod.containers if container in ("", one.name)]
@@ -180,8 +180,8 @@ class MetricsReader:
             group = await self._api.call("GET", f"/apis/{CUSTOM}")
             return f"/apis/{msgspec.convert(group['preferredVersion']['groupVersion'], str)}"
         except (ApiError, BusError, LookupError, TypeError, msgspec.ValidationError) as error:
-            why = f"no custom metrics API ({CUSTOM}) registered"
-            raise MetricsUnavailableError(f"unable to fetch metrics from custom metrics API: {why}") from error
+            reason = f"no custom metrics API ({CUSTOM}) registered"
+            raise MetricsUnavailableError(f"unable to fetch metrics from custom metrics API: {reason}") from error
 
     async def _get(self, path: str, api: str, shape: type[Any], **query: str) -> Any:
         try:

@@ -80,8 +80,8 @@ def reconcile(
     current = (target.scale.get("spec") or {}).get("replicas") or 0
     status |= {"currentReplicas": current, "desiredReplicas": current}
     if failure is not None and failure.verb == "update" and failure.resource == target.resource:
-        why = f"the HPA controller was unable to update the target scale: {failure.message}"
-        set_condition(status, ABLE_TO_SCALE, "False", "FailedUpdateScale", why, now)
+        reason = f"the HPA controller was unable to update the target scale: {failure.message}"
+        set_condition(status, ABLE_TO_SCALE, "False", "FailedUpdateScale", reason, now)
         return ReconcileResult(_status_actions(autoscaler, status, []), history._replace(asked=None))
     set_condition(
         status,
@@ -96,8 +96,8 @@ def reconcile(
     desired, history = _compute_desired_replicas(autoscaler, target, found, history, status, events, now)
     if desired.replicas == current:
         return ReconcileResult(_status_actions(autoscaler, status, events), history)
-    why = f"{_CONTROLLER_DISPLAY_NAME} was able to update the target scale to {desired.replicas}"
-    set_condition(status, ABLE_TO_SCALE, "True", "SucceededRescale", why, now)
+    reason = f"{_CONTROLLER_DISPLAY_NAME} was able to update the target scale to {desired.replicas}"
+    set_condition(status, ABLE_TO_SCALE, "True", "SucceededRescale", reason, now)
     status |= {"desiredReplicas": desired.replicas, "lastScaleTime": rfc3339(now)}
     resized = _build_scale_update(autoscaler, target, desired)
     return ReconcileResult(
@@ -133,8 +133,8 @@ def _compute_desired_replicas(
     if status.get("currentMetrics"):  # the API server stores an empty list as null
         status["currentMetrics"] = None
     if not current and bounds.least:
-        why = "scaling is disabled since the replica count of the target is zero"
-        set_condition(status, SCALING_ACTIVE, "False", "ScalingDisabled", why, now)
+        explanation = "scaling is disabled since the replica count of the target is zero"
+        set_condition(status, SCALING_ACTIVE, "False", "ScalingDisabled", explanation, now)
         return _DesiredReplicas(current), history
     if current > bounds.most:
         return _DesiredReplicas(bounds.most, "Current number of replicas above Spec.MaxReplicas"), history
@@ -188,8 +188,8 @@ def _best_proposal(
     if best is None or (refusals and best.replicas < scaled.replicas):
         _report_missing_metrics(autoscaler, len(metrics), refusals, status, events, now)
         return None
-    why = f"the HPA was able to successfully calculate a replica count from {best.name}"
-    set_condition(status, SCALING_ACTIVE, "True", "ValidMetricFound", why, now)
+    reason = f"the HPA was able to successfully calculate a replica count from {best.name}"
+    set_condition(status, SCALING_ACTIVE, "True", "ValidMetricFound", reason, now)
     return best
 
 
@@ -199,8 +199,8 @@ def _report_missing_metrics(
     first = refusals[0]
     message = f"the HPA was unable to compute the replica count: {first.message}"
     set_condition(status, SCALING_ACTIVE, "False", first.reason, message, now)
-    why = f"invalid metrics ({len(refusals)} invalid out of {count}), first error is: {first.summary}"
-    events.append(EmitEvent(autoscaler, "Warning", "FailedComputeMetricsReplicas", why))
+    reason = f"invalid metrics ({len(refusals)} invalid out of {count}), first error is: {first.summary}"
+    events.append(EmitEvent(autoscaler, "Warning", "FailedComputeMetricsReplicas", reason))
 
 
 def _selector_error(target: ScaleTarget) -> tuple[str, str] | None:

@@ -58,7 +58,7 @@ async def discover(api: DiscoveryClient) -> DiscoveryResult:
     untold = [name for group in groups for name, version in group.items() if version.get("freshness") == "Stale"]
     read = dict(zip(untold, await asyncio.gather(*(_fetch_group_version(api, one) for one in untold)), strict=True))
     types = tuple(type_ for group in groups for type_ in _preferred_types(group, read))
-    return DiscoveryResult(types, {name: answer for name, answer in read.items() if isinstance(answer, str)})
+    return DiscoveryResult(types, {name: response for name, response in read.items() if isinstance(response, str)})
 
 
 def _versions_by_preference(group: Object) -> dict[str, Object]:

@@ -179,13 +179,13 @@ class Executor:
         name = _key_of_write(write)
         self._expect_before_write(key, write, name)
         try:
-            answer = await self._send(write)
+            response = await self._send(write)
         except ApiError as error:
             self.expectations.cancel(key, write.resource, name)
             return self._handle_rejection(key, write, name, error)
         except BusError as error:
             return self._handle_no_response(key, write, name, error)
-        self._expect_after_write(key, write, name, answer)
+        self._expect_after_write(key, write, name, response)
         if write.done is not None:
             self._emit(write.done, name=name.rpartition("/")[2])
         return None

@@ -123,12 +123,12 @@ def _selection_events(budget: Object, pods: Sequence[Pod], scale: ExpectedScale)
     if not pods:
         remarks.append(EmitEvent(budget, "Normal", "NoPods", "No matching pods found"))
     if scale.unmanaged:
-        why = (
+        reason = (
             "Pods selected by this PodDisruptionBudget were found to be unmanaged. As a result, the status of the PDB "
             "cannot be calculated correctly, which may result in undefined behavior. To account for these pods please "
             'set ".spec.minAvailable" field of the PDB to an integer value.'
         )
-        remarks.append(EmitEvent(budget, "Warning", "UnmanagedPods", why))
+        remarks.append(EmitEvent(budget, "Warning", "UnmanagedPods", reason))
     return remarks
 
 

@@ -110,7 +110,7 @@ def _discovery_failure_condition(failures: Mapping[str, str]) -> _Condition:
     type_ = "NamespaceDeletionDiscoveryFailure"
     if not failures:
         return type_, "False", "ResourcesDiscovered", "All resources successfully discovered"
-    said = ", ".join(f"{group_version}: {why}" for group_version, why in sorted(failures.items()))
+    said = ", ".join(f"{group_version}: {reason}" for group_version, reason in sorted(failures.items()))
     message = f"Discovery failed for some groups, {len(failures)} failing: {_INCOMPLETE_DISCOVERY_MESSAGE}: {said}"
     return type_, "True", "DiscoveryFailed", message
 

@@ -68,8 +68,8 @@ def reconcile_pod(pod: Pod, claims: Mapping[str, Object], templates: Mapping[str
         elif template in templates:
             made.append(_create_claim(pod, name, templates[template]))
         else:
-            why = f'PodResourceClaim {name}: resource claim template "{template}": not found'
-            made.append(EmitEvent(pod, "Warning", "FailedResourceClaimCreation", why))
+            reason = f'PodResourceClaim {name}: resource claim template "{template}": not found'
+            made.append(EmitEvent(pod, "Warning", "FailedResourceClaimCreation", reason))
     return [*made, *_record_claim_names(pod, names), *_reserve_claims(pod, names.values(), claims)]
 
 

@@ -42,10 +42,10 @@ class RuntimeMissingError(Exception):
 
 def containerd_version(program: str) -> tuple[int, int]:
     """Return containerd's (major, minor) version."""
-    answer = subprocess.run(
+    response = subprocess.run(
         [program, "--version"], capture_output=True, text=True, timeout=VERSION_TIMEOUT_S, check=True
     )
-    return parse_version(answer.stdout)
+    return parse_version(response.stdout)
 
 
 def detect_container_prerequisites(places: ContainerdPaths, handler: str = "") -> MachineFeatures:
@@ -73,8 +73,8 @@ def detect_container_prerequisites(places: ContainerdPaths, handler: str = "") -
 
 def prepare_directories_and_config(places: ContainerdPaths, handler: str = "") -> None:
     """Create containerd's directories and write its config. Idempotent, and safe while containers run."""
-    for folder in (places.root, places.state_dir, places.cni_conf, places.registry_hosts, places.socket_dir):
-        folder.mkdir(parents=True, exist_ok=True)
+    for directory in (places.root, places.state_dir, places.cni_conf, places.registry_hosts, places.socket_dir):
+        directory.mkdir(parents=True, exist_ok=True)
     for private in (places.base_dir, places.socket_dir):
         private.chmod(0o711)  # non-root Pods must traverse it; the subdirectories are stricter
     handlers.delete_seccomp_cache(places)
@@ -132,6 +132,6 @@ def containerd_env() -> dict[str, str]:
     """
     path = os.environ.get("PATH", "").split(os.pathsep)
     return {
-        "PATH": os.pathsep.join([*path, *(folder for folder in SYSTEM_DIRS if folder not in path)]),
+        "PATH": os.pathsep.join([*path, *(directory for directory in SYSTEM_DIRS if directory not in path)]),
         "OTEL_SDK_DISABLED": "true",
     }

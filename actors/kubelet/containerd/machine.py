@@ -18,9 +18,9 @@ CAP_SYS_RESOURCE = 24  # linux/capability.h
 
 def find_cni_dir() -> str | None:
     """Return the first directory that contains all required CNI plugins."""
-    for folder in CNI_BIN_DIRS:
-        if all(os.access(os.path.join(folder, plugin), os.X_OK) for plugin in CNI_PLUGINS):
-            return folder
+    for directory in CNI_BIN_DIRS:
+        if all(os.access(os.path.join(directory, plugin), os.X_OK) for plugin in CNI_PLUGINS):
+            return directory
     return None
 
 

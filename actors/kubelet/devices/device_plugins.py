@@ -143,9 +143,9 @@ class DevicePlugins:
 
         try:
             async with PluginConnection(offered.endpoint, messages) as plugin:
-                async for answer in plugin.stream("ListAndWatch", messages.Empty()):
-                    offered.devices = {device.ID: device.health == HEALTHY for device in answer.devices}
-                    offered.numa_nodes = {one.ID: [node.ID for node in one.topology.nodes] for one in answer.devices}
+                async for response in plugin.stream("ListAndWatch", messages.Empty()):
+                    offered.devices = {device.ID: device.health == HEALTHY for device in response.devices}
+                    offered.numa_nodes = {one.ID: [node.ID for node in one.topology.nodes] for one in response.devices}
                     self._changed()
         except PluginCallError as error:
             self._log.warning("lost the connection to a device plugin", resource=resource, error=str(error))

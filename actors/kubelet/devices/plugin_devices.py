@@ -109,8 +109,8 @@ class PluginDevices:
 
         request, every = messages.PreferredAllocationRequest(), [*first, *free]
         request.container_requests.add(available_deviceIDs=every, must_include_deviceIDs=first, allocation_size=count)
-        answer = await self._call_plugin(resource, "GetPreferredAllocation", request)
-        wished = [name for one in answer.container_responses for name in one.deviceIDs if name in free]
+        response = await self._call_plugin(resource, "GetPreferredAllocation", request)
+        wished = [name for one in response.container_responses for name in one.deviceIDs if name in free]
         return list(dict.fromkeys((*wished, *free)))
 
     async def _allocate(self, resource: str, devices: Sequence[str]) -> bytes:
@@ -118,10 +118,10 @@ class PluginDevices:
 
         request = messages.AllocateRequest()
         request.container_requests.add(devices_ids=devices)
-        answer = await self._call_plugin(resource, "Allocate", request)
-        if len(answer.container_responses) != 1:
-            raise DevicePreparationError(f"no containers return in allocation response {answer}")
-        return bytes(answer.container_responses[0].SerializeToString())
+        response = await self._call_plugin(resource, "Allocate", request)
+        if len(response.container_responses) != 1:
+            raise DevicePreparationError(f"no containers return in allocation response {response}")
+        return bytes(response.container_responses[0].SerializeToString())
 
     async def _pre_start(self, share: DeviceAllocation) -> None:
         """Call PreStartContainer, so that the plugin can reset the devices before the container starts."""

@@ -169,15 +169,15 @@ class PodClaims:
                 claim = await self._get(RESOURCE_CLAIMS_RESOURCE, name, pods.namespace(pod))
             except ApiError as error:
                 raise DevicePreparationError(f"fetch ResourceClaim {name}: {error.message}") from error
-            if why := _claim_error(pod, claim, asked in made):
-                raise DevicePreparationError(why)
+            if reason := _claim_error(pod, claim, asked in made):
+                raise DevicePreparationError(reason)
             yield claim
 
     async def _prepare_claim(self, claim: PreparedClaim, pod: str) -> None:
         other = self._prepared.find_by_name(claim.namespace, claim.name)
         if other is not None and other.uid != claim.uid:
-            why = f"old ResourceClaim with same name {other.name} and different UID {other.uid} still exists"
-            raise DevicePreparationError(why)
+            reason = f"old ResourceClaim with same name {other.name} and different UID {other.uid} still exists"
+            raise DevicePreparationError(reason)
         known = other or claim
         known = msgspec.structs.replace(known, pods=sorted({*known.pods, pod}))
         self._prepared.put(known)
@@ -186,8 +186,8 @@ class PodClaims:
         passing("kubelet.devices-wanted")
         devices: list[PreparedDevice] = []
         for driver in known.drivers:
-            answer = await self._call_driver(driver, "NodePrepareResources", known)
-            devices += [_to_prepared_device(driver, one) for one in answer.devices]
+            response = await self._call_driver(driver, "NodePrepareResources", known)
+            devices += [_to_prepared_device(driver, one) for one in response.devices]
         self._prepared.put(msgspec.structs.replace(known, is_ready=True, devices=devices))
 
     async def _call_driver(self, driver: str, method: str, claim: PreparedClaim) -> Any:
@@ -198,12 +198,12 @@ class PodClaims:
 
         request = getattr(dra_pb2, f"{method}Request")()
         request.claims.add(namespace=claim.namespace, uid=claim.uid, name=claim.name)
-        answer = await self._drivers.call(driver, method, request)
-        if claim.uid not in answer.claims:
+        response = await self._drivers.call(driver, method, request)
+        if claim.uid not in response.claims:
             raise PluginCallError("INTERNAL", f"{method} skipped 1 ResourceClaims")
-        if why := answer.claims[claim.uid].error:
-            raise PluginCallError("INTERNAL", f"{method} failed for ResourceClaim {claim.name}: {why}")
-        return answer.claims[claim.uid]
+        if reason := response.claims[claim.uid].error:
+            raise PluginCallError("INTERNAL", f"{method} failed for ResourceClaim {claim.name}: {reason}")
+        return response.claims[claim.uid]
 
     @asynccontextmanager
     async def _claim_lock(self, uid: str) -> AsyncIterator[None]:

@@ -43,8 +43,8 @@ class PodResources:
         from kubus.actors.kubelet.plugins.server import serve_grpc  # gRPC must not load before the fork
 
         self._folder.mkdir(parents=True, exist_ok=True)
-        answers = {"List": self._list, "Get": self._get, "GetAllocatableResources": self._get_allocatable}
-        async with serve_grpc(self._folder / POD_RESOURCES_SOCKET_NAME, messages, answers):
+        responses = {"List": self._list, "Get": self._get, "GetAllocatableResources": self._get_allocatable}
+        async with serve_grpc(self._folder / POD_RESOURCES_SOCKET_NAME, messages, responses):
             await asyncio.Event().wait()
 
     async def _list(self, request: Any) -> Any:

@@ -90,9 +90,9 @@ class PodFiles:
         if not pods.is_static(pod):  # static Pods must start without the API server
             await self._services.synced()
         outdated += await self._prepare_volumes(pod)
-        folder = log_directory(self._places.logs, pod).name
+        directory = log_directory(self._places.logs, pod).name
         names = [container["name"] for container in pods.all_containers(pod)]
-        await in_thread_if(is_large(pod), self._logs.create_pod_log_directory, folder, names)
+        await in_thread_if(is_large(pod), self._logs.create_pod_log_directory, directory, names)
         return outdated
 
     async def _mount_csi_volumes(self, pod: pods.Pod) -> list[VolumeError]:
@@ -216,7 +216,7 @@ class PodFiles:
 
     def pods_on_disk(self) -> dict[str, tuple[str, str]]:
         logs = os.listdir(self._places.logs) if self._places.logs.is_dir() else ()
-        parts = (folder.split("_") for folder in logs)  # NAMESPACE_NAME_UID; no part can contain "_"
+        parts = (directory.split("_") for directory in logs)  # NAMESPACE_NAME_UID; no part can contain "_"
         named = {part[2]: (part[0], part[1]) for part in parts if len(part) == 3}
         return (
             dict.fromkeys((*self._volumes.pods_on_disk(), *self._node_devices.pod_uids_with_devices()), UNKNOWN_POD)

@@ -101,10 +101,10 @@ class Tokens:
             },
         }
         account = pod["spec"].get("serviceAccountName") or "default"
-        answer = await self._api.create(
+        response = await self._api.create(
             "serviceaccounts", request, pods.namespace(pod), subresource="token", name=account
         )
-        return _Token(answer["status"]["token"], now_s, parse_time(answer["status"]["expirationTimestamp"]))
+        return _Token(response["status"]["token"], now_s, parse_time(response["status"]["expirationTimestamp"]))
 
 
 def _token_cache_key(pod: pods.Pod, source: dict[str, Any]) -> _Key:

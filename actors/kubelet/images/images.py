@@ -92,12 +92,12 @@ class Images:
     ) -> None:
         written, name = container["image"], container.get("name", "")
         key = f"{pods.uid(pod)}/{reference}"
-        failed_s, why = self._failures.get(key, (0.0, ""))
+        failed_s, reason = self._failures.get(key, (0.0, ""))
         due_s = self._backoff.next_retry_time_s(key, failed_s)
         if due_s > self._clock.wall():
             message = f'Back-off pulling image "{written}"'
             self._record_event(pod, "Normal", "BackOff", message, name)
-            raise ImageNotReadyError("ImagePullBackOff", f"{message}: ErrImagePull: {why}", due_s)
+            raise ImageNotReadyError("ImagePullBackOff", f"{message}: ErrImagePull: {reason}", due_s)
         self._record_event(pod, "Normal", "Pulling", f'Pulling image "{written}"', name)
         begin = self._clock.monotonic()
         try:

@@ -80,11 +80,13 @@ def link_name(pod: str, namespace: str, container: str, identity: str) -> str:
 
 def find_system_logs(own: Iterable[Path], system: Path = SYSTEM_LOG_DIR) -> tuple[Sequence[Path], Sequence[Path]]:
     """Return the container log symlinks and Pod log directories in /var/log that belong to the `own` directories."""
-    folders = []
+    directories = []
     for root in own:
         links = [path for path in root.iterdir() if path.is_symlink()] if root.is_dir() else []
-        folders += [Path(os.readlink(path)) for path in links]
-    claimed = {folder for folder in folders if folder.parent == system / "pods" and os.path.lexists(folder)}
+        directories += [Path(os.readlink(path)) for path in links]
+    claimed = {
+        directory for directory in directories if directory.parent == system / "pods" and os.path.lexists(directory)
+    }
     containers = system / "containers"
     links = [path for path in containers.iterdir() if path.is_symlink()] if claimed and containers.is_dir() else []
     return [link for link in links if Path(os.readlink(link)).parent.parent in claimed], sorted(claimed)

@@ -147,13 +147,13 @@ class NodeRegistration:
         patch = {"metadata": {"uid": node["metadata"]["uid"]}, "status": node_status_patch(status)}
         try:
             async with self._write_slots:
-                answer = await self._api.patch("nodes", self.name, patch, subresource="status", kind="strategic")
+                response = await self._api.patch("nodes", self.name, patch, subresource="status", kind="strategic")
         except ApiError:
             self._uncached_node = None  # the Node may have been deleted or replaced before the informer saw it
             raise
         self._record_condition_events(node.get("status") or {}, status)
         self._written, self._written_s = status, self._clock.monotonic()
-        self._log.debug("node status written", node=self.name, version=answer["metadata"]["resourceVersion"])
+        self._log.debug("node status written", node=self.name, version=response["metadata"]["resourceVersion"])
 
     async def _write_store_labels(self, node: dict[str, Any]) -> None:
         """Update the volume store labels, which change when a disk is mounted or lost or the machine is replaced."""

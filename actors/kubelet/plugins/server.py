@@ -28,15 +28,15 @@ async def serve_grpc(socket: Path, messages: ModuleType, answers: Mapping[str, H
         if methods:
             server.add_generic_rpc_handlers((grpc.method_handlers_generic_handler(service.full_name, methods),))
     socket.unlink(missing_ok=True)
-    folder = os.open(socket.parent, os.O_PATH | os.O_CLOEXEC)
+    directory = os.open(socket.parent, os.O_PATH | os.O_CLOEXEC)
     try:
         short = len(os.fsencode(socket)) <= SOCKET_PATH_MAX
-        server.add_insecure_port(f"unix://{socket}" if short else f"unix:///proc/self/fd/{folder}/{socket.name}")
+        server.add_insecure_port(f"unix://{socket}" if short else f"unix:///proc/self/fd/{directory}/{socket.name}")
         await server.start()
         yield
     finally:
         await server.stop(None)
-        os.close(folder)
+        os.close(directory)
         socket.unlink(missing_ok=True)
 
 

@@ -179,9 +179,9 @@ def _host_ports(pod: pods.Pod) -> set[tuple[str, str, int]]:
 
 def _check_sysctls(pod: pods.Pod, node_info: NodeInfo) -> Termination | None:
     for item in (pod["spec"].get("securityContext") or {}).get("sysctls") or ():
-        why = _sysctl_error(pod, item["name"].replace("/", "."), node_info.sysctls)
-        if why:
-            return _rejection("SysctlForbidden", f'forbidden sysctl: "{item["name"]}" {why}')
+        reason = _sysctl_error(pod, item["name"].replace("/", "."), node_info.sysctls)
+        if reason:
+            return _rejection("SysctlForbidden", f'forbidden sysctl: "{item["name"]}" {reason}')
     return None
 
 

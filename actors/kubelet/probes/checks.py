@@ -137,10 +137,10 @@ async def check_grpc_health(address: str, service: str, timeout_s: float) -> str
             return f'timeout: failed to connect service "{address}" within {timeout_s:g}s: context deadline exceeded'
         call = channel.unary_unary(GRPC_HEALTH_METHOD, request_serializer=bytes, response_deserializer=bytes)
         try:
-            answer = await call(request, timeout=end_s - asyncio.get_running_loop().time())
+            response = await call(request, timeout=end_s - asyncio.get_running_loop().time())
         except grpc.aio.AioRpcError as error:
             return _grpc_error_text(error.code().name, error.details() or "", timeout_s)
-    return _status_error(answer)
+    return _status_error(response)
 
 
 def _grpc_error_text(code: str, details: str, timeout_s: float) -> str:

@@ -169,8 +169,8 @@ class Prober:
     def _record_outcome(self, item: _ProbedContainer, kind: ProbeKind, outcome: ProbeResult) -> None:
         self._count_result(item, kind, outcome)
         if not outcome.is_known:
-            why = f"{kind.value} probe errored and resulted in unknown state: {outcome.message}"
-            self._on_failure(item.pod, item.target.container["name"], "Unhealthy", why)
+            reason = f"{kind.value} probe errored and resulted in unknown state: {outcome.message}"
+            self._on_failure(item.pod, item.target.container["name"], "Unhealthy", reason)
             return  # an unknown result counts as neither success nor failure
         name = item.target.container["name"]
         if not outcome.passed:

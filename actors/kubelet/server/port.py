@@ -61,8 +61,8 @@ def open_port(
     if port is None:
         return None
     if not serving_cert_paths(pki)[0].exists():
-        why = f"{pki / BUNDLE_CERT_FILE} does not exist; install a new bundle on this machine"
-        log.warning("cannot open the kubelet's HTTPS port", problem=why)
+        reason = f"{pki / BUNDLE_CERT_FILE} does not exist; install a new bundle on this machine"
+        log.warning("cannot open the kubelet's HTTPS port", problem=reason)
         return None
     try:
         return LazyListener(listen(port), make)

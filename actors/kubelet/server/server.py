@@ -56,11 +56,11 @@ class HttpsServer(BaseHttpsServer):
             if request.upgrades:
                 await self._serve_upgrade(request, reader, writer)
                 return
-            answer = await self._handlers.handle_request(request)
-            if isinstance(answer, NodeReply):
-                await _write_response(writer, request, answer, keep_alive)
+            response = await self._handlers.handle_request(request)
+            if isinstance(response, NodeReply):
+                await _write_response(writer, request, response, keep_alive)
             else:
-                await _write_stream(writer, request, answer, keep_alive)
+                await _write_stream(writer, request, response, keep_alive)
 
     async def _serve_upgrade(
         self, request: Request, reader: asyncio.StreamReader, writer: asyncio.StreamWriter
@@ -70,14 +70,14 @@ class HttpsServer(BaseHttpsServer):
 
         outputs = None
         terminal = terminals.ChannelWebSocket(reader, writer)
-        wanted, why = terminals.parse_stream_request(request), terminals.upgrade_error(request)
-        if wanted is not None and not why:
+        wanted, reason = terminals.parse_stream_request(request), terminals.upgrade_error(request)
+        if wanted is not None and not reason:
             outputs = await self._handlers.start_exec_or_attach(wanted, terminal.inputs())
         if not isinstance(outputs, AsyncIterator):
             await _write_response(
                 writer,
                 request,
-                outputs or text_response(400, why or "only /exec and /attach support upgrades"),
+                outputs or text_response(400, reason or "only /exec and /attach support upgrades"),
                 keep_alive=False,
             )
             return

@@ -25,9 +25,9 @@ class CgroupReader:
 
     def any_pid(self, cgroup: str) -> int:
         """Return the PID of a process in the cgroup, or 0 if there is none."""
-        folder = self._root if self.unified else self._root / "cpuacct"
+        directory = self._root if self.unified else self._root / "cpuacct"
         try:
-            with open(folder / cgroup.lstrip("/") / "cgroup.procs", "rb", buffering=0) as file:
+            with open(directory / cgroup.lstrip("/") / "cgroup.procs", "rb", buffering=0) as file:
                 return int(file.read(64).split(b"\n")[0] or 0)
         except OSError:
             return 0

@@ -110,10 +110,10 @@ class StatusWriter:
                 patch, sent = _status_patch(entry), entry.wanted
                 if patch is None:
                     return False
-                answer = await self._api.patch("pods", name, patch, namespace, subresource="status")
+                response = await self._api.patch("pods", name, patch, namespace, subresource="status")
             passing("kubelet.status-written")
             self.writes += 1
-            entry.pod = _newer_pod_version(entry.pod, answer)
+            entry.pod = _newer_pod_version(entry.pod, response)
             if sent is None or not _was_overwritten(sent, entry.pod):
                 entry.written = sent
                 self._limiter.forget(uid)

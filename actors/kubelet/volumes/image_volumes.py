@@ -47,8 +47,8 @@ class ImageVolumes:
 
     async def release(self, uid: str) -> None:
         """Unmount a Pod's image volumes and release their layers."""
-        folder = self._path(uid, "")
-        for path in sorted(folder.iterdir()) if folder.is_dir() else ():
+        directory = self._path(uid, "")
+        for path in sorted(directory.iterdir()) if directory.is_dir() else ():
             mounting.unmount(path)
             await self._driver.release_image_layers(_layer_pin_key(uid, path.name))
 

@@ -46,9 +46,9 @@ def set_volume_ownership(root: Path, group: int, policy: str = "Always", readonl
     """Recursively set a directory tree's group and grant it read and write access. Symlinks are not followed."""
     if policy == ON_ROOT_MISMATCH and _has_group_access(root, group, readonly):
         return
-    for folder, names, files in os.walk(root, topdown=False):
+    for directory, names, files in os.walk(root, topdown=False):
         for name in (*files, *names):
-            _set_group(Path(folder) / name, group, readonly)
+            _set_group(Path(directory) / name, group, readonly)
     _set_group(root, group, readonly)  # last, so that OnRootMismatch repeats an interrupted run
 
 

@@ -44,10 +44,10 @@ class HostPathRemovalHandler:
 
     async def remove(self, request: RemoveVolumeRequest, context: Context) -> Empty:
         path = Path(request.path)
-        folder = path.parent.resolve()  # so that a symlink cannot escape the allowed directories
+        directory = path.parent.resolve()  # so that a symlink cannot escape the allowed directories
         # A restored cluster's PersistentVolumes have the paths of the original, whose data directory can be in /tmp.
-        is_temporary = folder.is_relative_to(REMOVABLE_VOLUME_ROOT.resolve()) and not (folder / STORES).is_dir()
-        if (folder != self._volumes.resolve() and not is_temporary) or path.name == "..":
+        is_temporary = directory.is_relative_to(REMOVABLE_VOLUME_ROOT.resolve()) and not (directory / STORES).is_dir()
+        if (directory != self._volumes.resolve() and not is_temporary) or path.name == "..":
             raise RemoteError(f"{path} cannot be removed: it is not a volume under /tmp", kind=BAD_REQUEST)
         try:
             await asyncio.to_thread(_remove_directory, path)

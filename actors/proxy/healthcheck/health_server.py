@@ -51,7 +51,7 @@ class HealthServers:
             if self._wanted.get(name, ("", 0))[:2] != (host, port):
                 server.close()
                 del self._open[name]
-        self._refused = {name: why for name, why in self._refused.items() if name in self._wanted}
+        self._refused = {name: reason for name, reason in self._refused.items() if name in self._wanted}
         for name, (host, port, handler) in list(self._wanted.items()):
             if name not in self._open:
                 await self._listen(name, host, port, handler)
@@ -60,10 +60,10 @@ class HealthServers:
         try:
             server = await start_http_server(handler, MAX_CONNECTIONS, host=host, port=port)
         except OSError as error:
-            why = f"cannot serve health checks for {name} on {host}:{port}: {error.strerror or error}"
-            if self._refused.get(name) != why:
-                self._log.warning("could not bind health check port", problem=why)
-            self._refused[name] = why
+            reason = f"cannot serve health checks for {name} on {host}:{port}: {error.strerror or error}"
+            if self._refused.get(name) != reason:
+                self._log.warning("could not bind health check port", problem=reason)
+            self._refused[name] = reason
             return
         self._refused.pop(name, None)
         self._open[name] = (host, port, server)

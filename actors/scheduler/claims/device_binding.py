@@ -210,8 +210,8 @@ def _conditions_pending_since(key: str, claim: Object) -> float | None:
         for name in result.get("bindingFailureConditions") or ():
             failed = get_condition(conditions, name)
             if failed is not None and failed["status"] == "True":
-                why = f'reason={failed.get("reason", "")}, message="{failed.get("message", "")}"'
-                raise BindingError(f"claim {split_key(key)[1]} binding failed: {why}")
+                reason = f'reason={failed.get("reason", "")}, message="{failed.get("message", "")}"'
+                raise BindingError(f"claim {split_key(key)[1]} binding failed: {reason}")
         found = [get_condition(conditions, name) for name in result["bindingConditions"]]
         waits |= any(one is None or one["status"] != "True" for one in found)
     return parse_time(allocation["allocationTimestamp"]) if waits else None

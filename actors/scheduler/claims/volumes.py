@@ -151,8 +151,8 @@ class StorageCache:
             if claim is None:
                 waiting = f'waiting for ephemeral volume controller to create the persistentvolumeclaim "{name}"'
                 return VolumePlacement(waiting if is_ephemeral else f'persistentvolumeclaim "{name}" not found')
-            if why := self._claim_unusable_reason(claim, pod if is_ephemeral else None):
-                return VolumePlacement(why)
+            if reason := self._claim_unusable_reason(claim, pod if is_ephemeral else None):
+                return VolumePlacement(reason)
             claims.append(claim)
         conflicts = np.zeros(self._arrays.size, dtype=np.uint8)
         in_zone, unplaced = self._mask(None), []
@@ -176,11 +176,11 @@ class StorageCache:
             volume = self._volumes.get(claim["spec"].get("volumeName") or "")
             store = local_volumes.volume_store_id(volume) if volume is not None else ""
             if volume is not None and store and not has_label(local_volumes.STORE_LABEL + store):
-                why, remedy = (
+                reason, remedy = (
                     local_volumes.missing_store_message(volume),
                     local_volumes.recovery_instructions(*key.split("/")),
                 )
-                return f'The data of volume "{volume["metadata"]["name"]}" is missing: {why}. {remedy}'
+                return f'The data of volume "{volume["metadata"]["name"]}" is missing: {reason}. {remedy}'
         return ""
 
     def _claim_unusable_reason(self, claim: Object, owner: Object | None) -> str:

@@ -118,8 +118,8 @@ class DeviceSearch:
             is_met &= any(count >= max(one.device_count, 1) for one, count in zip(alternatives, found, strict=True))
             least += min(wanted)
         if least > MAX_DEVICES_PER_CLAIM:
-            why = f"number of requested devices {least} exceeds the claim limit of {MAX_DEVICES_PER_CLAIM}"
-            raise AllocationError(f"claim {claim.key}: {why}")
+            reason = f"number of requested devices {least} exceeds the claim limit of {MAX_DEVICES_PER_CLAIM}"
+            raise AllocationError(f"claim {claim.key}: {reason}")
         return is_met
 
     def _next_positions(self, at: SearchPosition) -> Iterator[SearchPosition]:

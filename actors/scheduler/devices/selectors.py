@@ -44,8 +44,8 @@ def _evaluate(selector: Selector, device: Device) -> bool:
     except CelError as error:
         raise AllocationError(f"{what} on device {device.id}: CEL runtime error: {error}") from error
     if not isinstance(answer, bool):
-        why = f"CEL result of type {type(answer).__name__} could not be converted to bool"
-        raise AllocationError(f"{what} on device {device.id}: CEL runtime error: {why}")
+        reason = f"CEL result of type {type(answer).__name__} could not be converted to bool"
+        raise AllocationError(f"{what} on device {device.id}: CEL runtime error: {reason}")
     return answer
 
 

@@ -97,12 +97,12 @@ class RequestForwarder:
             return await self._client.request(endpoint, request, timeout_s=timeout_s, message_id=message_id)
         deadline = self._clock.monotonic() + timeout_s
         context = Context(self.member, message_id, "", deadline, self._clock.monotonic)
-        answer = self._handlers[type(request)](request, context)
-        if isinstance(answer, Record):
-            return answer
+        response = self._handlers[type(request)](request, context)
+        if isinstance(response, Record):
+            return response
         try:
             async with asyncio.timeout(timeout_s):
-                return await answer
+                return await response
         except TimeoutError:
             raise DeadlineExceeded("the datastore did not respond in time") from None
 

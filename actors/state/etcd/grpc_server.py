@@ -39,13 +39,13 @@ class AuthHandler(grpc.GenericRpcHandler):
         method = handler_call_details.method
         if not method.startswith(AUTH_METHOD_PREFIX):
             return None
-        answers = {
+        responses = {
             "AuthStatus": _handle_auth_status,
             "Authenticate": _handle_authenticate,
             "AuthDisable": _handle_authenticate,
         }
         return grpc.unary_unary_rpc_method_handler(
-            answers.get(method.removeprefix(AUTH_METHOD_PREFIX), _reject_auth_method)
+            responses.get(method.removeprefix(AUTH_METHOD_PREFIX), _reject_auth_method)
         )
 
 

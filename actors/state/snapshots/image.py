@@ -89,9 +89,9 @@ class StateImage:
             yield _encoder.encode(Base(kvs))
         for kvs in _split_by_size(self.changes):
             yield _encoder.encode(Changes(kvs))
-        answers = self.answers.answers
-        for at in range(0, max(1, len(answers)), RESPONSES_PER_CHUNK):
-            yield _encoder.encode(Answers(answers[at : at + RESPONSES_PER_CHUNK], self.answers.forgotten_revision))
+        responses = self.answers.answers
+        for at in range(0, max(1, len(responses)), RESPONSES_PER_CHUNK):
+            yield _encoder.encode(Answers(responses[at : at + RESPONSES_PER_CHUNK], self.answers.forgotten_revision))
 
 
 def capture(

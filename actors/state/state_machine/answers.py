@@ -48,8 +48,8 @@ class ResponseCache:
 
     def load(self, answers: list[Answer], forgotten_revision: int) -> None:
         """Add the responses from a snapshot."""
-        for answer in answers:
-            self._add(answer)
+        for response in answers:
+            self._add(response)
         self.forgotten_revision = forgotten_revision
 
     def _add(self, answer: Answer) -> None:

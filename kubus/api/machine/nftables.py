@@ -44,10 +44,10 @@ def _netlink_request(message: int, attributes: bytes, family: int) -> bytes:
     with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, NETLINK_NETFILTER) as asking:
         asking.settimeout(REPLY_TIMEOUT_S)
         asking.send(HEAD.pack(HEAD.size + len(body), message, REQUEST, 0, 0) + body)
-        answer = asking.recv(65536)
-    if HEAD.unpack_from(answer)[1] != ERROR:
-        return answer[HEAD.size + FAMILY_HEAD.size :]
-    code = -struct.unpack_from("=i", answer, HEAD.size)[0]
+        response = asking.recv(65536)
+    if HEAD.unpack_from(response)[1] != ERROR:
+        return response[HEAD.size + FAMILY_HEAD.size :]
+    code = -struct.unpack_from("=i", response, HEAD.size)[0]
     if code == errno.ENOENT:
         return b""
     raise OSError(code, f"netfilter: {os.strerror(code)}")

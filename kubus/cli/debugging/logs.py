@@ -26,11 +26,11 @@ def command(actor: str, data_dir: Path, follow: bool, tail: int | None) -> None:
     """
     from kubus.cli.running_cluster import find_actor
 
-    folder = data_dir.absolute() / "logs"
-    names = sorted(path.stem for path in folder.glob("*.log"))
+    directory = data_dir.absolute() / "logs"
+    names = sorted(path.stem for path in directory.glob("*.log"))
     if not names:
-        fail(f"no logs in {folder}")
-    path = folder / f"{find_actor(names, actor)}.log"
+        fail(f"no logs in {directory}")
+    path = directory / f"{find_actor(names, actor)}.log"
     with open(path, "rb") as file:
         _print_lines(deque(file, tail) if tail is not None else file)
         try:

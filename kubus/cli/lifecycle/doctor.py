@@ -55,6 +55,6 @@ def command(config: Path | None, data_dir: Path, output: str) -> None:
 
 def _print_check_results(rows: list[tuple[str, str, str, str]]) -> None:
     width = max(len(name) for name, *_ in rows)
-    for name, verdict, why, cure in rows:
+    for name, verdict, reason, cure in rows:
         shown = click.style(verdict.ljust(8), fg=COLOR_BY_VERDICT.get(verdict))
-        click.echo(f"{name.ljust(width)}  {shown}  {why}" + (f": {cure}" if cure else ""))
+        click.echo(f"{name.ljust(width)}  {shown}  {reason}" + (f": {cure}" if cure else ""))

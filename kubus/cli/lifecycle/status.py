@@ -48,8 +48,8 @@ def command(data_dir: Path, output: str) -> None:
     from kubus.cli.running_cluster import client, status
 
     with client() as blocking:
-        answer = status(blocking, run_dir, memory=True)
-    document = build_status_document(answer)
+        response = status(blocking, run_dir, memory=True)
+    document = build_status_document(response)
     document["datastore"] = datastore = _fetch_datastore_health(data_dir, run_dir, document["actors"])
     click.echo(json.dumps(document, indent=2) if output == "json" else _format_table(document))
     if output == "table":

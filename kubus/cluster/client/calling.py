@@ -140,8 +140,8 @@ class MethodCaller:
         endpoint = self._endpoint(name, "work")
         full = method if "." in method else f"{role_of(name)}.{method}"
         if full not in self._own.get(name, {}):
-            answer = await self._client.request(endpoint, OwnMethodsRequest(), timeout_s=timeout_s)
-            self._own[name] = {each.name: each for each in answer.methods}
+            response = await self._client.request(endpoint, OwnMethodsRequest(), timeout_s=timeout_s)
+            self._own[name] = {each.name: each for each in response.methods}
         found = self._own[name].get(full)
         if found is None:
             signatures = [f"{each.name}{each.signature}" for each in self._own[name].values()]

@@ -107,8 +107,8 @@ class Cluster:
 
     def full_status(self, *, memory: bool = True) -> Status:
         """Return the status of the supervisor and its children. `memory` adds a few milliseconds per process."""
-        answer: Status = self._client.request(self._supervisor_endpoint, StatusRequest(memory=memory))
-        return answer
+        response: Status = self._client.request(self._supervisor_endpoint, StatusRequest(memory=memory))
+        return response
 
     def chaos(
         self,

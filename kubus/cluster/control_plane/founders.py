@@ -83,7 +83,7 @@ def _check_not_bootstrapping_again(config: ClusterConfig, data_dir: Path, new: l
 
 def members_with_data(data_dir: Path) -> list[str]:
     """Return the state actors that have data on this machine, whether or not the config lists them."""
-    names = sorted(folder.name for folder in (data_dir / "actors").glob("state@*"))
+    names = sorted(directory.name for directory in (data_dir / "actors").glob("state@*"))
     return [name for name in names if _has_data(data_dir, name) and not _is_waiting_to_bootstrap(data_dir, name)]
 
 

@@ -88,9 +88,9 @@ class RollingRestart:
         others = [each for each in self._members().members if each.name != name]
         return all(each.is_active and each.behind < CAUGHT_UP_ENTRIES for each in others)
 
-    def _wait(self, condition: Callable[[], bool], complaint: str) -> None:
+    def _wait(self, condition: Callable[[], bool], problem: str) -> None:
         deadline = time.monotonic() + DEADLINE_S
         while not condition():
             if time.monotonic() > deadline:
-                raise RestartTimeoutError(f"{complaint} after {DEADLINE_S:.0f} s; no further actors were restarted")
+                raise RestartTimeoutError(f"{problem} after {DEADLINE_S:.0f} s; no further actors were restarted")
             time.sleep(POLL_S)

@@ -67,5 +67,5 @@ async def send_keys(client: Client, actors: Mapping[str, str], request: TrustKey
             return error.message
         return ""
 
-    answers = await asyncio.gather(*map(send_to_actor, actors.values()))
-    return {name: fault for name, fault in zip(actors, answers, strict=True) if fault}
+    responses = await asyncio.gather(*map(send_to_actor, actors.values()))
+    return {name: fault for name, fault in zip(actors, responses, strict=True) if fault}

@@ -113,12 +113,12 @@ def write(data_dir: Path, config: ClusterConfig, here: Collection[str] = ()) -> 
     but a file that gets replaced cannot.
     """
     target = path(data_dir)
-    folder = target.with_name(ADMIN_DIRECTORY)
-    make_directory(folder, 0o700)
+    directory = target.with_name(ADMIN_DIRECTORY)
+    make_directory(directory, 0o700)
     content = _merge_user_additions(target, render(data_dir, config, here))
-    write_if_changed(folder / target.name, content, FILE_MODE)
+    write_if_changed(directory / target.name, content, FILE_MODE)
     if not target.is_symlink():
-        beside = folder / "link"
+        beside = directory / "link"
         beside.unlink(missing_ok=True)
         beside.symlink_to(f"{ADMIN_DIRECTORY}/{target.name}")
         beside.replace(target)

@@ -77,8 +77,8 @@ def _check_result(name: str, good: bool, fine: str, bad: str, cure: str, verdict
 
 def _check_cel(facts: MachineFacts) -> Check:
     fine = "CEL rules in CRDs and admission policies can be evaluated"
-    why, _, cure = facts.expressions.rpartition(": ")
-    return _check_result("expressions", not facts.expressions, fine, why, cure, Verdict.DEGRADED)
+    reason, _, cure = facts.expressions.rpartition(": ")
+    return _check_result("expressions", not facts.expressions, fine, reason, cure, Verdict.DEGRADED)
 
 
 def _check_kubectl(facts: MachineFacts) -> Check:

@@ -137,12 +137,12 @@ def install_first_available(packages: Sequence[str], report: Callable[[str], Non
 def _is_package_available(package: str) -> bool:
     """Return whether the local package lists contain a package."""
     try:
-        answer = subprocess.run(
+        response = subprocess.run(
             ["apt-cache", "-q", "show", package], capture_output=True, timeout=PACKAGE_LOOKUP_TIMEOUT_S
         )
     except (OSError, subprocess.TimeoutExpired):
         return False
-    return b"Package:" in answer.stdout  # the exit status is 0 for a virtual package too
+    return b"Package:" in response.stdout  # the exit status is 0 for a virtual package too
 
 
 def _install_required_packages(report: Callable[[str], None]) -> list[str]:
@@ -190,13 +190,13 @@ def _run_apt_get(*arguments: str) -> None:
     command = ["apt-get", "-q", "-o", f"DPkg::Lock::Timeout={APT_LOCK_WAIT_S}", *arguments]
     environment = {**os.environ, "DEBIAN_FRONTEND": "noninteractive", "LC_ALL": "C", "NEEDRESTART_MODE": "l"}
     try:
-        answer = subprocess.run(
+        response = subprocess.run(
             command, env=environment, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=APT_TIMEOUT_S
         )
     except subprocess.TimeoutExpired as error:
         raise InstallError(f"apt-get {arguments[0]} did not finish in {APT_TIMEOUT_S:.0f} s") from error
-    if answer.returncode:
-        raise InstallError(f"apt-get {arguments[0]} failed: {apt_error_message(answer.stdout, answer.stderr)}")
+    if response.returncode:
+        raise InstallError(f"apt-get {arguments[0]} failed: {apt_error_message(response.stdout, response.stderr)}")
 
 
 def apt_error_message(stdout: str, stderr: str) -> str:

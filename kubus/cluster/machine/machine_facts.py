@@ -143,12 +143,12 @@ def _command_output(*command: str) -> str:
     if program is None:
         return ""
     try:
-        answer = subprocess.run(
+        response = subprocess.run(
             [program, *command[1:]], capture_output=True, text=True, timeout=PROGRAM_TIMEOUT_S, check=False
         )
     except (OSError, subprocess.TimeoutExpired):
         return ""  # a separate check reports whether the program exists
-    return answer.stdout
+    return response.stdout
 
 
 def _version_of(*command: str) -> str:

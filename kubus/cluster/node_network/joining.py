@@ -37,7 +37,7 @@ def with_node_addresses(
     """Return the config with the addresses that nodes have on this machine. Raises AddressesExhaustedError."""
     if not any(has_node_networks(found) for found in (before, config) if found):
         return config
-    there, instance = [folder.name for folder in data_dir.glob("nodes/*/")], instance_id(data_dir)
+    there, instance = [directory.name for directory in data_dir.glob("nodes/*/")], instance_id(data_dir)
     return assign_node_addresses(before, config, there, networks_in_use(instance), say, first=int(instance, 16))
 
 

@@ -117,7 +117,7 @@ def _list_cgroups(name: str) -> list[str]:
     tops = [CGROUP_ROOT, *(path for path in _list_directory(CGROUP_ROOT) if path.is_dir() and not path.is_symlink())]
     found: list[str] = []
     for top in tops:
-        found += [folder for folder, _, _ in os.walk(top / name, topdown=False)]
+        found += [directory for directory, _, _ in os.walk(top / name, topdown=False)]
     return found
 
 
@@ -196,5 +196,5 @@ def _command_output(*command: str) -> str:
     program = find_program(command[0])
     if program is None:
         return ""
-    answer = subprocess.run([program, *command[1:]], capture_output=True, text=True, timeout=PROGRAM_TIMEOUT_S)
-    return answer.stdout if answer.returncode == 0 else ""
+    response = subprocess.run([program, *command[1:]], capture_output=True, text=True, timeout=PROGRAM_TIMEOUT_S)
+    return response.stdout if response.returncode == 0 else ""

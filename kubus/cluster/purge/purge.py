@@ -149,10 +149,10 @@ def _shim_sockets(scope: PurgeScope, found: MachineResources) -> list[str]:
 
 def _cluster_mounts(scope: PurgeScope, mounts: Sequence[str]) -> list[str]:
     """Return the mounts under the cluster's directories, deepest and newest first, except the user's disks."""
-    folders = (
+    directories = (
         scope.containerd_directories if scope.node else (scope.moved_to or scope.data_dir, *_cluster_directories(scope))
     )
-    roots = [str(path) for path in folders]
+    roots = [str(path) for path in directories]
     inside = [path for path in mounts if any(path == root or path.startswith(root + "/") for root in roots)]
     disks = {disk for root in roots for disk in user_disk_mounts(root, mounts)}
     return sorted((path for path in reversed(inside) if path not in disks), key=lambda path: -path.count("/"))
@@ -242,8 +242,8 @@ def _check_can_purge(path: Path) -> None:
 
 
 def node_containerd_paths(data_dir: Path) -> tuple[ContainerdPaths, ...]:
-    folder = data_dir / "nodes"
-    names = sorted(item.name for item in folder.iterdir() if item.is_dir()) if folder.is_dir() else []
+    directory = data_dir / "nodes"
+    names = sorted(item.name for item in directory.iterdir() if item.is_dir()) if directory.is_dir() else []
     return tuple(containerd_paths(data_dir, name) for name in names)
 
 

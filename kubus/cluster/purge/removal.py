@@ -106,7 +106,7 @@ def _run(*command: str) -> None:
     program = find_program(command[0])
     if program is None:
         raise RemovalError(f"{command[0]} is not installed")
-    answer = subprocess.run([program, *command[1:]], capture_output=True, text=True, timeout=PROGRAM_TIMEOUT_S)
+    response = subprocess.run([program, *command[1:]], capture_output=True, text=True, timeout=PROGRAM_TIMEOUT_S)
     gone = (
         "Cannot find device",
         "No such file or directory",
@@ -114,8 +114,8 @@ def _run(*command: str) -> None:
         "Bad rule",
         "No such process",
     )  # "No such process" is the error for a missing route
-    if answer.returncode and not any(words in answer.stderr for words in gone):
-        raise RemovalError(answer.stderr.strip())
+    if response.returncode and not any(words in response.stderr for words in gone):
+        raise RemovalError(response.stderr.strip())
 
 
 def _delete_rule(rule: str) -> None:

@@ -41,9 +41,9 @@ class ExistingData:
 
 
 def existing_data(data_dir: Path, config: ClusterConfig) -> ExistingData:
-    folders = sorted((data_dir / "nodes").glob("*/"))
-    left = [folder.name for folder in folders if _orphan_reason(config, folder.name)]
-    has_pods = any(any(folder.glob("pods/*")) for folder in folders)
+    directories = sorted((data_dir / "nodes").glob("*/"))
+    left = [directory.name for directory in directories if _orphan_reason(config, directory.name)]
+    has_pods = any(any(directory.glob("pods/*")) for directory in directories)
     if not left:
         return ExistingData(members_with_data(data_dir), has_pods=has_pods)
     from kubus.cluster.purge.leftovers import node_pod_pids  # rarely needed
@@ -120,9 +120,9 @@ def _check_missing_data(
 
 def _check_nodes(config: ClusterConfig, held: ExistingData) -> None:
     for name in held.running:
-        if why := _orphan_reason(config, name):
+        if reason := _orphan_reason(config, name):
             raise ConfigChangeError(
-                f"{name} {why}, but its containers run here, and no kubelet would manage them. Run `kubus down "
+                f"{name} {reason}, but its containers run here, and no kubelet would manage them. Run `kubus down "
                 f"--purge --only {name}` to stop them and delete the node's data on this machine"
             )
 

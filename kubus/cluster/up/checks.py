@@ -77,8 +77,8 @@ def _check_snapshots(loaded: LoadedConfig[ClusterConfig]) -> None:
 
 def _check_names(loaded: LoadedConfig[ClusterConfig]) -> None:
     if names.dns_label(loaded.value.name):
-        complaint = f"expected lower-case letters, digits and '-', got {loaded.value.name!r}"
-        raise loaded.error(["name"], f"{complaint}; at most {names.DNS_LABEL_MAX}")
+        problem = f"expected lower-case letters, digits and '-', got {loaded.value.name!r}"
+        raise loaded.error(["name"], f"{problem}; at most {names.DNS_LABEL_MAX}")
     for name in loaded.value.nodes:
         if names.dns_subdomain(name) or len(name) > MAX_NODE_NAME_LENGTH:
             raise loaded.error(
@@ -92,8 +92,8 @@ def _check_roles(loaded: LoadedConfig[ClusterConfig]) -> None:
     for name, node in nodes.items():
         for index, role in enumerate(node.roles):
             if role not in ROLES:
-                complaint = f"{role!r} is not a valid role; {suggest_key(role, ROLES)}"
-                raise loaded.error(["nodes", name, "roles", index], complaint)
+                problem = f"{role!r} is not a valid role; {suggest_key(role, ROLES)}"
+                raise loaded.error(["nodes", name, "roles", index], problem)
             if role in node.roles[:index]:
                 raise loaded.error(["nodes", name, "roles", index], f"{role} is listed twice")
     if not nodes_of_role(loaded.value, "apiserver"):
@@ -114,8 +114,8 @@ def _check_backend(loaded: LoadedConfig[ClusterConfig]) -> None:
             if not _ETCD_ENDPOINT_PATTERN.match(endpoint):
                 raise loaded.error(["state", "endpoints", index], "expected http://HOST:PORT or https://HOST:PORT")
         if holders:
-            complaint = "state.backend is etcd, so no node may have the role state"
-            raise loaded.error(["nodes", holders[0], "roles"], complaint)
+            problem = "state.backend is etcd, so no node may have the role state"
+            raise loaded.error(["nodes", holders[0], "roles"], problem)
         return
     for key in ("endpoints", "tls"):
         if getattr(state, key):
@@ -132,8 +132,8 @@ def _check_members(loaded: LoadedConfig[ClusterConfig]) -> None:
     known = [f"state@{name}" for name in nodes_of_role(loaded.value, "state")]
     for index, name in enumerate(loaded.value.state.initial_members):
         if name not in known:
-            complaint = f"{name} is not a state actor of this cluster; {suggest_key(name, known)}"
-            raise loaded.error(["state", "initial_members", index], complaint)
+            problem = f"{name} is not a state actor of this cluster; {suggest_key(name, known)}"
+            raise loaded.error(["state", "initial_members", index], problem)
 
 
 def _check_ports(loaded: LoadedConfig[ClusterConfig]) -> None:
@@ -148,8 +148,8 @@ def _check_ports(loaded: LoadedConfig[ClusterConfig]) -> None:
         if int(found[1]) <= port <= int(found[2]):
             raise loaded.error([key, "port"], f"{port} is within network.node_ports")
     if not 1 <= config.apiserver.processes <= MAX_PROCESSES:
-        complaint = f"expected 1 to {MAX_PROCESSES}, got {config.apiserver.processes}"
-        raise loaded.error(["apiserver", "processes"], complaint)
+        problem = f"expected 1 to {MAX_PROCESSES}, got {config.apiserver.processes}"
+        raise loaded.error(["apiserver", "processes"], problem)
     _check_listen_addresses(loaded)
 
 
@@ -169,8 +169,8 @@ def _check_listen_addresses(loaded: LoadedConfig[ClusterConfig]) -> None:
                 continue
             other = taken.setdefault((config.nodes[name].address, host, port), f"{role}@{name}")
             if other != f"{role}@{name}":
-                complaint = f"{role}@{name} and {other} would both listen on {host} port {port}; choose another one"
-                raise loaded.error([*place, "port"], complaint)
+                problem = f"{role}@{name} and {other} would both listen on {host} port {port}; choose another one"
+                raise loaded.error([*place, "port"], problem)
 
 
 def _check_binds(loaded: LoadedConfig[ClusterConfig]) -> None:
@@ -209,11 +209,11 @@ def _check_addresses(loaded: LoadedConfig[ClusterConfig]) -> None:
         _check_address(loaded, name, node)
         for other, (address, first) in ((other, place) for place, other in ports.items()):
             if address == node.address and abs(first - node.bus_port) < PORTS_PER_NODE:
-                complaint = (
+                problem = (
                     f"{other} uses overlapping ports at {address}: each node needs {PORTS_PER_NODE} ports starting "
                     "at bus_port; choose another bus_port"
                 )
-                raise loaded.error(["nodes", name, "bus_port"], complaint)
+                raise loaded.error(["nodes", name, "bus_port"], problem)
         ports[node.address, node.bus_port] = name
 
 
@@ -253,8 +253,8 @@ def _check_networks(loaded: LoadedConfig[ClusterConfig]) -> None:
             ["network", "domain"], f"expected a DNS domain, such as cluster.local, got {network.domain!r}"
         )
     if network.bridge and not _BRIDGE_NAME_PATTERN.fullmatch(network.bridge):
-        complaint = f"expected the name of a network interface, up to 15 letters and digits, got {network.bridge!r}"
-        raise loaded.error(["network", "bridge"], complaint)
+        problem = f"expected the name of a network interface, up to 15 letters and digits, got {network.bridge!r}"
+        raise loaded.error(["network", "bridge"], problem)
     pods = _parse_ipv4_network(loaded, "pod_cidr", network.pod_cidrs[0])
     services = _parse_ipv4_network(loaded, "service_cidr", network.service_cidrs[0])
     if pods.overlaps(services):
@@ -290,8 +290,8 @@ def _check_proxy(loaded: LoadedConfig[ClusterConfig]) -> None:
     except ValueError:
         fine = False
     if not fine:
-        complaint = f"expected an IP address and a port, such as 0.0.0.0:10256, got {text!r}"
-        raise loaded.error(["proxy", "healthz_bind_address"], complaint)
+        problem = f"expected an IP address and a port, such as 0.0.0.0:10256, got {text!r}"
+        raise loaded.error(["proxy", "healthz_bind_address"], problem)
 
 
 def _parse_ipv4_network(loaded: LoadedConfig[ClusterConfig], key: str, text: str) -> ipaddress.IPv4Network:

@@ -142,13 +142,13 @@ def _grant_access(config: ClusterConfig, data_dir: Path, run_dir: Path, actors: 
     for path in (*own, *logs.glob("audit*.log"), *files_referenced_by_config(config, data_dir)):
         if data_dir in path.parents:
             _chown_tree(path, user)
-    for folder in (data_dir, data_dir / "actors", data_dir / "nodes"):
-        folder.mkdir(exist_ok=True)
-        _share_with_group(folder, user, ENTER)
+    for directory in (data_dir, data_dir / "actors", data_dir / "nodes"):
+        directory.mkdir(exist_ok=True)
+        _share_with_group(directory, user, ENTER)
     _allow_node_commands(data_dir, user, is_allowed=any(pool.hook for pool in config.pools.values()))
-    for folder in (run_dir, *(data_dir / name for name in SHARED_SUBDIRECTORIES)):
-        folder.mkdir(exist_ok=True)
-        _share_with_group(folder, user, SHARE)
+    for directory in (run_dir, *(data_dir / name for name in SHARED_SUBDIRECTORIES)):
+        directory.mkdir(exist_ok=True)
+        _share_with_group(directory, user, SHARE)
 
 
 def _allow_node_commands(data_dir: Path, user: int, *, is_allowed: bool) -> None:
@@ -168,9 +168,9 @@ def chown_actor_directories(data_dir: Path, actors: Collection[str], user: int) 
     """Make the control-plane user the owner of the directories of unprivileged actors."""
     for name in actors:
         if role_of(name) in UNPRIVILEGED_ROLES:
-            folder = data_dir / "actors" / name
-            folder.mkdir(mode=0o700, parents=True, exist_ok=True)
-            _chown_tree(folder, user)
+            directory = data_dir / "actors" / name
+            directory.mkdir(mode=0o700, parents=True, exist_ok=True)
+            _chown_tree(directory, user)
 
 
 def _chown_tree(top: Path, user: int) -> None:
@@ -180,9 +180,9 @@ def _chown_tree(top: Path, user: int) -> None:
     user's own directories, files with several hard links keep their owner.
     """
     if top.is_dir() and not top.is_symlink():
-        for _, folders, files, descriptor in os.fwalk(top, topdown=False):
+        for _, directories, files, descriptor in os.fwalk(top, topdown=False):
             is_users_directory = os.fstat(descriptor).st_uid == user
-            for name in (*folders, *files):
+            for name in (*directories, *files):
                 status = os.lstat(name, dir_fd=descriptor)
                 if status.st_uid != user and not (
                     is_users_directory and status.st_nlink > 1 and stat.S_ISREG(status.st_mode)

@@ -68,10 +68,10 @@ def _check_servers(loaded: LoadedConfig[ClusterConfig], place: list[str], server
         except ValueError:
             fine = False
         if not fine:
-            complaint = (
+            problem = (
                 f"expected an IP address, with an optional port, such as 10.0.0.2 or 10.0.0.2:5353, got {server!r}"
             )
-            raise loaded.error([*place, index], complaint)
+            raise loaded.error([*place, index], problem)
 
 
 def nodes_without_dns_key(config: ClusterConfig, data_dir: Path, here: Collection[str]) -> list[str]:

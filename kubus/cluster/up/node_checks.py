@@ -59,16 +59,16 @@ def check_node(loaded: LoadedConfig[ClusterConfig], node: NodeConfig, place: Seq
 
 def _check_custom_actors(loaded: LoadedConfig[ClusterConfig], place: list[str], node: NodeConfig) -> None:
     if node.address and len(node.actors) > MAX_OWN_ACTORS:
-        complaint = (
+        problem = (
             f"a node with an address can have at most {MAX_OWN_ACTORS} custom actors, because each needs its own port"
         )
-        raise loaded.error([*place, "actors"], complaint)
+        raise loaded.error([*place, "actors"], problem)
     for name, target in node.actors.items():
         if name in RESERVED_ROLES:
             raise loaded.error([*place, "actors", name], "is a reserved name")
         if names.dns_label(name) or len(name) > MAX_CUSTOM_ROLE_LENGTH:
-            complaint = f"expected a name of at most {MAX_CUSTOM_ROLE_LENGTH} lower-case letters, digits and '-'"
-            raise loaded.error([*place, "actors", name], complaint)
+            problem = f"expected a name of at most {MAX_CUSTOM_ROLE_LENGTH} lower-case letters, digits and '-'"
+            raise loaded.error([*place, "actors", name], problem)
         if not ACTOR_CLASS_PATTERN.fullmatch(target):
             raise loaded.error(
                 [*place, "actors", name], f"expected module:Class, such as shop.orders:Orders, got {target!r}"
@@ -99,17 +99,17 @@ def _check_taint(loaded: LoadedConfig[ClusterConfig], place: list[str | int], ta
     if names.label_value(taint.get("value", "")):
         raise loaded.error([*place, "value"], f"{taint['value']!r} is not a valid taint value; {example}")
     if taint["effect"] not in TAINT_EFFECTS:
-        complaint = f"{taint['effect']!r} is not a valid taint effect; {suggest_key(taint['effect'], TAINT_EFFECTS)}"
-        raise loaded.error([*place, "effect"], complaint)
+        problem = f"{taint['effect']!r} is not a valid taint effect; {suggest_key(taint['effect'], TAINT_EFFECTS)}"
+        raise loaded.error([*place, "effect"], problem)
 
 
 def _check_quantities(loaded: LoadedConfig[ClusterConfig], place: list[str], amounts: Mapping[str, str]) -> None:
     for name, amount in amounts.items():
         if name not in RESOURCES and "/" not in name and not name.startswith("hugepages-"):
-            complaint = (
+            problem = (
                 f"unknown node resource; {suggest_key(name, RESOURCES)}, or an extended resource with a domain prefix"
             )
-            raise loaded.error([*place, name], complaint)
+            raise loaded.error([*place, name], problem)
         if not _is_quantity(amount):
             raise loaded.error([*place, name], f"{EXPECTED_QUANTITY_MESSAGE}, got {amount!r}")
 
@@ -125,20 +125,20 @@ def _check_kubelet(loaded: LoadedConfig[ClusterConfig], place: list[str], kubele
         if getattr(kubelet, key) < 0:
             raise loaded.error([*place, key], f"expected 0 or more, got {getattr(kubelet, key)}")
     if kubelet.shutdown_grace_period_critical_pods_s > kubelet.shutdown_grace_period_s:
-        complaint = "must not exceed shutdown_grace_period_s, of which it is a part"
-        raise loaded.error([*place, "shutdown_grace_period_critical_pods_s"], complaint)
+        problem = "must not exceed shutdown_grace_period_s, of which it is a part"
+        raise loaded.error([*place, "shutdown_grace_period_critical_pods_s"], problem)
     groups = kubelet.shutdown_grace_period_by_pod_priority
     if groups and kubelet.shutdown_grace_period_s:
-        complaint = "cannot be combined with shutdown_grace_period_s; set only one of them"
-        raise loaded.error([*place, "shutdown_grace_period_by_pod_priority"], complaint)
+        problem = "cannot be combined with shutdown_grace_period_s; set only one of them"
+        raise loaded.error([*place, "shutdown_grace_period_by_pod_priority"], problem)
     if len({group.priority for group in groups}) < len(groups):
         raise loaded.error([*place, "shutdown_grace_period_by_pod_priority"], "lists the same priority twice")
     if any(group.shutdown_grace_period_s < 0 for group in groups):
         raise loaded.error([*place, "shutdown_grace_period_by_pod_priority"], "expected durations of 0 or more")
     low, high = kubelet.image_gc_low_threshold_percent, kubelet.image_gc_high_threshold_percent
     if not 0 <= low < high <= 100:
-        complaint = f"expected 0 <= image_gc_low_threshold_percent < this <= 100, got {low} and {high}"
-        raise loaded.error([*place, "image_gc_high_threshold_percent"], complaint)
+        problem = f"expected 0 <= image_gc_low_threshold_percent < this <= 100, got {low} and {high}"
+        raise loaded.error([*place, "image_gc_high_threshold_percent"], problem)
     if kubelet.pod_manifests and not Path(kubelet.pod_manifests).is_absolute():
         raise loaded.error(
             [*place, "pod_manifests"], "expected the absolute path of a directory, such as /etc/kubus/pods"
@@ -146,8 +146,8 @@ def _check_kubelet(loaded: LoadedConfig[ClusterConfig], place: list[str], kubele
     if kubelet.resolv_conf and not Path(kubelet.resolv_conf).is_absolute():
         raise loaded.error([*place, "resolvConf"], "expected the absolute path of a file, such as /etc/resolv.conf")
     if kubelet.pod_pids_limit < 1 and kubelet.pod_pids_limit != -1:
-        complaint = f"expected 1 or more, or -1 for no limit, got {kubelet.pod_pids_limit}"
-        raise loaded.error([*place, "podPidsLimit"], complaint)
+        problem = f"expected 1 or more, or -1 for no limit, got {kubelet.pod_pids_limit}"
+        raise loaded.error([*place, "podPidsLimit"], problem)
     _check_dns_settings(loaded, place, kubelet)
     _check_quantities(loaded, [*place, "system_reserved"], kubelet.system_reserved)
     _check_eviction(loaded, place, kubelet)
@@ -161,16 +161,16 @@ def _check_dns_settings(loaded: LoadedConfig[ClusterConfig], place: list[str], k
                 [*place, "clusterDNS", index], f"expected an IP address, such as 10.96.0.10, got {server!r}"
             )
     if kubelet.cluster_domain and names.dns_subdomain(kubelet.cluster_domain):
-        complaint = f"expected a DNS domain, such as cluster.local, got {kubelet.cluster_domain!r}"
-        raise loaded.error([*place, "clusterDomain"], complaint)
+        problem = f"expected a DNS domain, such as cluster.local, got {kubelet.cluster_domain!r}"
+        raise loaded.error([*place, "clusterDomain"], problem)
 
 
 def _check_eviction(loaded: LoadedConfig[ClusterConfig], place: list[str], kubelet: KubeletConfig) -> None:
     for field in ("eviction_hard", "eviction_soft", "eviction_minimum_reclaim", "eviction_soft_grace_period_s"):
         for signal, value in getattr(kubelet, field).items():
             if signal not in EVICTION_SIGNALS:
-                complaint = f"unknown eviction signal; {suggest_key(signal, EVICTION_SIGNALS)}"
-                raise loaded.error([*place, field, signal], complaint)
+                problem = f"unknown eviction signal; {suggest_key(signal, EVICTION_SIGNALS)}"
+                raise loaded.error([*place, field, signal], problem)
             if field == "eviction_soft_grace_period_s":
                 if value <= 0:
                     raise loaded.error([*place, field, signal], f"expected more than 0, got {value}")
@@ -181,8 +181,8 @@ def _check_eviction(loaded: LoadedConfig[ClusterConfig], place: list[str], kubel
                 )
     for signal in kubelet.eviction_soft:
         if signal not in kubelet.eviction_soft_grace_period_s:
-            complaint = f"also needs a grace period: eviction_soft_grace_period_s: {{{signal}: 90}}"
-            raise loaded.error([*place, "eviction_soft", signal], complaint)
+            problem = f"also needs a grace period: eviction_soft_grace_period_s: {{{signal}: 90}}"
+            raise loaded.error([*place, "eviction_soft", signal], problem)
 
 
 def may_have_own_network(node: NodeConfig) -> bool:

@@ -95,8 +95,8 @@ def with_absolute_paths(config: ClusterConfig) -> ClusterConfig:
     }
     config = msgspec.structs.replace(config, pools=pools)
     if any(node.actors for node in (*config.nodes.values(), *(pool.node for pool in pools.values()))):
-        folders = [str(Path(folder).absolute()) for folder in config.python_path]
-        config = msgspec.structs.replace(config, python_path=folders)
+        directories = [str(Path(directory).absolute()) for directory in config.python_path]
+        config = msgspec.structs.replace(config, python_path=directories)
     oidc = config.apiserver.oidc
     if oidc is None or not oidc.ca_file:
         return config

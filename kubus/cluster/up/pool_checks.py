@@ -47,20 +47,18 @@ def _check_local_pool(loaded: LoadedConfig[ClusterConfig], place: list[str], poo
     """Check a pool whose nodes the supervisor creates on its own machine."""
     nodes, node = loaded.value.nodes.values(), pool.node
     if any(other.address and not other.own_network for other in nodes):
-        complaint = (
-            "key hook is missing: in a multi-machine cluster, a pool needs a hook command that creates its nodes"
-        )
-        raise loaded.error(place, complaint)
+        problem = "key hook is missing: in a multi-machine cluster, a pool needs a hook command that creates its nodes"
+        raise loaded.error(place, problem)
     if node.own_network and (node.runtime != "containerd" or node.containerd_socket):
         raise loaded.error(
             [*place, "node", "own_network"], "allowed only for nodes whose containerd is started by Kubus"
         )
     if pool.bounds[1] > 1 and node.containerd_socket:
-        complaint = "several nodes cannot share one containerd; remove this key, and each node gets its own"
-        raise loaded.error([*place, "node", "containerd_socket"], complaint)
+        problem = "several nodes cannot share one containerd; remove this key, and each node gets its own"
+        raise loaded.error([*place, "node", "containerd_socket"], problem)
     if pool.bounds[1] > 1 and "balancer" in node.roles:
-        complaint = "the balancers of several nodes on this machine would need the same port; move the role to `nodes`"
-        raise loaded.error([*place, "node", "roles"], complaint)
+        problem = "the balancers of several nodes on this machine would need the same port; move the role to `nodes`"
+        raise loaded.error([*place, "node", "roles"], problem)
 
 
 def _check_node_cidr(loaded: LoadedConfig[ClusterConfig]) -> None:
@@ -74,8 +72,8 @@ def _check_node_cidr(loaded: LoadedConfig[ClusterConfig]) -> None:
         else DEFAULT_NODE_NETWORK_SIZE
     )
     if pooled and wanted > size - RESERVED_ADDRESSES:
-        complaint = f"has {size - RESERVED_ADDRESSES} addresses for up to {wanted} nodes; specify a larger network"
-        raise loaded.error(["network", "node_cidr"], complaint)
+        problem = f"has {size - RESERVED_ADDRESSES} addresses for up to {wanted} nodes; specify a larger network"
+        raise loaded.error(["network", "node_cidr"], problem)
 
 
 def _check_replace_after(loaded: LoadedConfig[ClusterConfig], place: list[str], pool: PoolConfig) -> None:
@@ -83,8 +81,8 @@ def _check_replace_after(loaded: LoadedConfig[ClusterConfig], place: list[str], 
     nodes = [*loaded.value.nodes.values(), *(other.node for other in loaded.value.pools.values())]
     renewal_s = max(node.kubelet.lease_renew_s for node in nodes if "kubelet" in node.roles)
     if pool.replace_after_s < 2 * renewal_s:
-        complaint = f"expected {2 * renewal_s:g} or more, twice the longest kubelet.lease_renew_s of the cluster"
-        raise loaded.error([*place, "replace_after_s"], f"{complaint}, got {pool.replace_after_s:g}")
+        problem = f"expected {2 * renewal_s:g} or more, twice the longest kubelet.lease_renew_s of the cluster"
+        raise loaded.error([*place, "replace_after_s"], f"{problem}, got {pool.replace_after_s:g}")
 
 
 def _check_count(loaded: LoadedConfig[ClusterConfig], place: list[str], pool: PoolConfig) -> None:
@@ -98,12 +96,12 @@ def _check_count(loaded: LoadedConfig[ClusterConfig], place: list[str], pool: Po
 def _check_roles(loaded: LoadedConfig[ClusterConfig], place: list[str], pool: PoolConfig) -> None:
     for index, role in enumerate(pool.node.roles):
         if role not in ALLOWED_POOL_ROLES:
-            complaint = (
+            problem = (
                 "a pool cannot have control-plane roles"
                 if role in MASTER_ROLES
                 else suggest_key(role, ALLOWED_POOL_ROLES)
             )
-            raise loaded.error([*place, "node", "roles", index], f"{role!r}: {complaint}")
+            raise loaded.error([*place, "node", "roles", index], f"{role!r}: {problem}")
     if "kubelet" not in pool.node.roles:
         raise loaded.error([*place, "node", "roles"], "the nodes of a pool need the kubelet role")
     if pool.node.count != 1 or pool.node.address:

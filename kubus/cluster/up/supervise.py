@@ -217,14 +217,14 @@ async def _run_readiness_checks(
     try:
         deadline = time.monotonic() + _ready_deadline_s(config)
         readiness = ReadinessWaiter(client, cluster.directory.work_of_role("apiserver"), deadline)
-        telling = asyncio.create_task(
+        reporter = asyncio.create_task(
             other_machines.report_unreachable(client, cluster, report.note), name="who is missing"
         )
         try:
             await _join_datastore(up_options, cluster, client, report)
             await readiness.wait_for_api()
         finally:
-            telling.cancel()
+            reporter.cancel()
         await other_machines.wait_until_voting_members(client, cluster, deadline)
         api_after_s = time.monotonic() - up_options.begun
         await _wait_until_serving(

@@ -78,15 +78,15 @@ def encode_review(request: Object) -> bytes:
 def parse_response(body: bytes, uid: str, *, mutating: bool) -> WebhookResponse:
     """Parse a webhook's response. Raises InvalidReviewError if it is invalid, or ApiError if its patch is malformed."""
     try:
-        answer = orjson.loads(body)
+        reply = orjson.loads(body)
     except orjson.JSONDecodeError as error:
         raise InvalidReviewError(f"couldn't get version/kind; json parse error: {error}") from error
-    if not isinstance(answer, dict):
+    if not isinstance(reply, dict):
         raise InvalidReviewError("couldn't get version/kind; json parse error: not an object")
-    if answer.get("apiVersion") != API_VERSION or answer.get("kind") != KIND:
-        found = f"{answer.get('apiVersion', '')}, Kind={answer.get('kind', '')}"
+    if reply.get("apiVersion") != API_VERSION or reply.get("kind") != KIND:
+        found = f"{reply.get('apiVersion', '')}, Kind={reply.get('kind', '')}"
         raise InvalidReviewError(f"expected webhook response of {API_VERSION}, Kind={KIND}, got {found}")
-    response = answer.get("response")
+    response = reply.get("response")
     if not isinstance(response, dict):
         raise InvalidReviewError("webhook response was absent")
     if response.get("uid") != uid:

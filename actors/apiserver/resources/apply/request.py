@@ -150,11 +150,11 @@ def _typed_patch_error(
     if isinstance(error, ApiError) and not wrong:
         return error
     wrong = wrong or list(error.args)
-    why = wrong[0] if len(wrong) == 1 else "\n  ".join(["errors:", *wrong])
+    reason = wrong[0] if len(wrong) == 1 else "\n  ".join(["errors:", *wrong])
     metadata = config.get("metadata")
     name, namespace = (metadata.get(key) or "" for key in ("name", "namespace")) if type(metadata) is dict else ("", "")
     what = f"{namespace}/{name}; {_format_gvk(config['apiVersion'], config['kind'])}"
-    return errors.bad_request(f"failed to create typed patch object ({what}): {why}")
+    return errors.bad_request(f"failed to create typed patch object ({what}): {reason}")
 
 
 def apply_configuration(

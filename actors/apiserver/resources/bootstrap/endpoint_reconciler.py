@@ -85,8 +85,8 @@ class EndpointReconciler:
     async def run(self) -> None:
         """Reconcile the endpoints of the default/kubernetes Service until this API server shuts down."""
         while not self._is_leaving:
-            answers = await asyncio.gather(*(_accepts_connections(each.probe_address) for each in self._others))
-            self._alive = {each.host for each, lives in zip(self._others, answers, strict=True) if lives}
+            responses = await asyncio.gather(*(_accepts_connections(each.probe_address) for each in self._others))
+            self._alive = {each.host for each, lives in zip(self._others, responses, strict=True) if lives}
             await self._reconcile()
             await asyncio.sleep(RECONCILE_INTERVAL_S)
 

@@ -277,17 +277,17 @@ async def send_loopback_request(handler: Handler, method: str, path: str, obj: d
         body=orjson.dumps(obj),
         user_agent="kube-apiserver",
     )
-    answer = await handler.handle(call)
-    assert not isinstance(answer, StreamResponse), "a write request returned a stream"
-    return answer.status, answer.body.decode()
+    response = await handler.handle(call)
+    assert not isinstance(response, StreamResponse), "a write request returned a stream"
+    return response.status, response.body.decode()
 
 
 async def _send_or_raise(
     handler: Handler, method: str, path: str, obj: dict[str, Any], accept: tuple[int, ...]
 ) -> None:
-    status, answer = await send_loopback_request(handler, method, path, obj)
+    status, response = await send_loopback_request(handler, method, path, obj)
     if status not in accept:
-        raise BootstrapError(f"{method} {path}: {answer[:500]}")
+        raise BootstrapError(f"{method} {path}: {response[:500]}")
 
 
 def _collection_path(resource: Resource, namespace: str) -> str:

@@ -220,8 +220,8 @@ def _build_builtin_parts(
 ) -> Steps[list[DocumentPart]]:
     """Build the document parts for built-in resources."""
     names = definition_names_by_kind(rows)
-    answers = [name for item in items for op in item.operations for name in op.answers.values()]
-    definitions = yield from collect_definitions([*names.values(), *answers, *needed], form is not DocumentFormat.V3)
+    responses = [name for item in items for op in item.operations for name in op.answers.values()]
+    definitions = yield from collect_definitions([*names.values(), *responses, *needed], form is not DocumentFormat.V3)
     found = list(definitions.items())
     parts = [_encode_part(form, _render_paths(form, items), {})]
     if form is DocumentFormat.V2_PROTOBUF:

@@ -123,7 +123,7 @@ class OperationTarget:
         is_custom = resource.custom is not None
         rule = (is_custom and _CUSTOM_VERB_DESCRIPTIONS.get(verb)) or VERB_DESCRIPTIONS[verb]
         many = "Collection" if verb == "deletecollection" else ""
-        answer = {"list": self.listed, "deletecollection": STATUS, "delete": self._delete_response_schema()}.get(
+        response = {"list": self.listed, "deletecollection": STATUS, "delete": self._delete_response_schema()}.get(
             verb, self.schema
         )
         body = "" if verb in ("get", "list") else self.schema
@@ -138,7 +138,7 @@ class OperationTarget:
             operation_id=self._operation_id(rule.word, many, in_namespace),
             tag=operation_tag(resource.group or "core", resource.version),
             description=f"{rule.description} {self.what}",
-            answers=dict.fromkeys(rule.statuses, answer),
+            answers=dict.fromkeys(rule.statuses, response),
             parameters=rule.parameters,
             body=body,
             needs_body=body != DELETE_OPTIONS,

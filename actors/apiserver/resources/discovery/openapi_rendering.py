@@ -126,11 +126,11 @@ def _render_v2_operation(operation: Operation, names: tuple[str, ...]) -> Object
     made = _common_operation_fields(operation)
     if parameters := [*_v2_body_parameters(operation), *_query_parameters_v2(names)]:
         made["parameters"] = parameters
-    answers = {
-        status: {"description": _STATUS_DESCRIPTIONS[status], "schema": _schema_reference(answer, V2_REF_PREFIX)}
-        for status, answer in operation.answers.items()
+    responses = {
+        status: {"description": _STATUS_DESCRIPTIONS[status], "schema": _schema_reference(response, V2_REF_PREFIX)}
+        for status, response in operation.answers.items()
     }
-    made["responses"] = {**answers, "401": _UNAUTHORIZED_RESPONSE}
+    made["responses"] = {**responses, "401": _UNAUTHORIZED_RESPONSE}
     if operation.consumes:
         made["consumes"] = operation.consumes
     if operation.produces:
@@ -146,14 +146,14 @@ def _render_v3_operation(operation: Operation, names: tuple[str, ...]) -> Object
     if operation.body:
         content = {media: {"schema": _schema_reference(operation.body, V3_REF_PREFIX)} for media in operation.consumes}
         made["requestBody"] = {"content": content, **({"required": True} if operation.needs_body else {})}
-    answers = {
+    responses = {
         status: {
             "description": _STATUS_DESCRIPTIONS[status],
-            "content": {media: {"schema": _schema_reference(answer, V3_REF_PREFIX)} for media in operation.produces},
+            "content": {media: {"schema": _schema_reference(response, V3_REF_PREFIX)} for media in operation.produces},
         }
-        for status, answer in operation.answers.items()
+        for status, response in operation.answers.items()
     }
-    made["responses"] = {**answers, "401": _UNAUTHORIZED_RESPONSE}
+    made["responses"] = {**responses, "401": _UNAUTHORIZED_RESPONSE}
     return made
 
 

@@ -72,8 +72,8 @@ class _Patcher:
         try:
             container[key if type(container) is dict else _list_index(container, key)] = value
         except JsonPatchError:
-            why = f"replace operation does not apply: doc is missing key: {path}: {_MISSING_VALUE_MESSAGE}"
-            raise JsonPatchError(why) from None
+            reason = f"replace operation does not apply: doc is missing key: {path}: {_MISSING_VALUE_MESSAGE}"
+            raise JsonPatchError(reason) from None
 
     def move(self, operation: Operation) -> None:
         source = _read_pointer(operation, "from", "move operation failed to decode from")

@@ -52,9 +52,9 @@ def apply_patch_for_kind(
     supported = (JSON_PATCH, MERGE_PATCH, STRATEGIC_PATCH) if merges else (JSON_PATCH, MERGE_PATCH)
     if media not in supported:
         raise _unsupported_media_type_error(supported)
-    data, complaints = _parse_patch(patch, field_validation != decode.IGNORE)
+    data, problems = _parse_patch(patch, field_validation != decode.IGNORE)
     if media == JSON_PATCH:
-        complaints = _check_operations(data, field_validation) + [f"json patch {text}" for text in complaints]
+        problems = _check_operations(data, field_validation) + [f"json patch {text}" for text in problems]
         patched = _apply_json_patch(orjson.loads(orjson.dumps(current)), data or [])
     elif media == MERGE_PATCH:
         patched = merge_patch(_copy_without_managed_fields(current), _require_object(data))
@@ -63,7 +63,7 @@ def apply_patch_for_kind(
             _copy_without_managed_fields(current), _require_object({} if data is None else data), shape
         )
         patched["kind"], patched["apiVersion"] = kind, api_version  # a patch cannot change these
-    return _decode_patched_object(patched, api_version, kind, field_validation, complaints)
+    return _decode_patched_object(patched, api_version, kind, field_validation, problems)
 
 
 def _copy_without_managed_fields(obj: dict[str, Any]) -> dict[str, Any]:
@@ -159,7 +159,7 @@ def _unprocessable_error(why: str) -> ApiError:
 
 
 def _decode_patched_object(
-    patched: Any, api_version: str, kind: str, field_validation: str, complaints: list[str]
+    patched: Any, api_version: str, kind: str, field_validation: str, problems: list[str]
 ) -> tuple[dict[str, Any], list[str]]:
     """Decode a patch result and return (object, warnings). Raises ApiError (Invalid) if it does not match the kind."""
     try:
@@ -171,7 +171,7 @@ def _decode_patched_object(
         if found != (api_version, kind):
             raise TypeMismatchError(decode.kind_mismatch_message(str(found[0]), str(found[1]), kind))
         bodies.check_depth(patched)
-        return decode.normalize_or_raise_mismatch(patched, api_version, kind, field_validation, complaints)
+        return decode.normalize_or_raise_mismatch(patched, api_version, kind, field_validation, problems)
     except (TypeMismatchError, bodies.MalformedBodyError) as error:
         shown = orjson.dumps(orjson.dumps(patched).decode()).decode()
         cause = Cause("FieldValueInvalid", f"Invalid value: {shown}: {error}", "patch")

@@ -116,8 +116,8 @@ def _encode_operation(operation: Object) -> bytes:
         _encode_field(tags["parameters"], _encode_parameters_item(parameter))
         for parameter in operation.get("parameters", ())
     ]
-    answers = (_encode_response(status, **answer) for status, answer in operation["responses"].items())
-    out.append(_encode_field(tags["responses"], b"".join(answers)))
+    responses = (_encode_response(status, **response) for status, response in operation["responses"].items())
+    out.append(_encode_field(tags["responses"], b"".join(responses)))
     out += [_encode_vendor_extension(tags, name, value) for name, value in operation.items() if name.startswith("x-")]
     return b"".join(out)
 

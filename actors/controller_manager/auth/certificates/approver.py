@@ -118,8 +118,8 @@ class ApprovingController(Controller):
         if is_own_serving_request(csr, await self._config_with_joined_node(csr)):
             return approve(csr, SERVING_CERT_PERMISSION, self.clock.wall())
         for permission in approving_permissions(csr):
-            answer = await self.context.api.create(SUBJECT_ACCESS_REVIEWS, build_access_review(csr, permission))
-            if (answer.get("status") or {}).get("allowed"):
+            response = await self.context.api.create(SUBJECT_ACCESS_REVIEWS, build_access_review(csr, permission))
+            if (response.get("status") or {}).get("allowed"):
                 return approve(csr, permission, self.clock.wall())
         return []
 

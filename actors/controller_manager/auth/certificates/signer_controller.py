@@ -104,16 +104,16 @@ def reconcile(csr: Object, authority: CertificateAuthority, now_s: float) -> lis
     if not has_condition(csr, ("Approved",)) or has_condition(csr, ("Denied", "Failed")):
         return []
     try:
-        why = rejection_reason(csr)
+        reason = rejection_reason(csr)
     except MalformedRequestError as error:
-        why = str(error)
-    if why:
+        reason = str(error)
+    if reason:
         now = rfc3339(now_s)
         failed = {
             "type": "Failed",
             "status": "True",
             "reason": "SignerValidationFailure",
-            "message": why,
+            "message": reason,
             "lastUpdateTime": now,
             "lastTransitionTime": now,
         }

@@ -44,8 +44,8 @@ def rejection_reason(csr: Object) -> str:
         return "the request's signature does not match its public key"
     if spec["signerName"] == API_CLIENT_SIGNER:
         return _client_request_error(request, usages)
-    if why := _node_subject_error(request):
-        return why
+    if reason := _node_subject_error(request):
+        return reason
     if spec["signerName"] == KUBELET_CLIENT_SIGNER:
         if usages not in ({_SIGN, _CLIENT}, {_SIGN, _CLIENT, _ENCIPHER}):
             return "usages did not match [digital signature, client auth] with or without key encipherment"

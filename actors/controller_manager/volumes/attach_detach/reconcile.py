@@ -92,8 +92,8 @@ def _attach(volume: Object, node: str, pod: Pod) -> Create:
         "metadata": {"name": attachment_name(source, node)},
         "spec": spec,
     }
-    why = f'AttachVolume.Attach failed for volume "{name}" : {ERROR_PLACEHOLDER}'
-    return Create(ATTACHMENTS, obj, failed=EmitEvent(pod, "Warning", "FailedAttachVolume", why))
+    reason = f'AttachVolume.Attach failed for volume "{name}" : {ERROR_PLACEHOLDER}'
+    return Create(ATTACHMENTS, obj, failed=EmitEvent(pod, "Warning", "FailedAttachVolume", reason))
 
 
 def _detach(attachment: Object, volume: Object, node: Object | None, now: float) -> list[Action]:
@@ -118,15 +118,15 @@ def _attach_error_events(attachment: Object, pods: Sequence[Pod]) -> list[Action
     if not error:
         return []
     name = attachment["spec"]["source"].get("persistentVolumeName")
-    why = f'AttachVolume.Attach failed for volume "{name}" : {error.get("message", "")}'
-    return [EmitEvent(pod, "Warning", "FailedAttachVolume", why) for pod in pods]
+    reason = f'AttachVolume.Attach failed for volume "{name}" : {error.get("message", "")}'
+    return [EmitEvent(pod, "Warning", "FailedAttachVolume", reason) for pod in pods]
 
 
 def _multi_attach_events(volume: Object, by_node: dict[str, list[Pod]], node: str, attached: set[str]) -> list[Action]:
     """Return Multi-Attach error Events for Pods whose single-node volume is attached to another node."""
     holders = sorted(pod["metadata"]["name"] for other in attached for pod in by_node.get(other, ()))
-    why = "Volume is already exclusively attached to one node and can't be attached to another"
+    reason = "Volume is already exclusively attached to one node and can't be attached to another"
     if holders:
-        why = f"Volume is already used by pod(s) {', '.join(holders)}"
-    message = f'Multi-Attach error for volume "{volume["metadata"]["name"]}" {why}'
+        reason = f"Volume is already used by pod(s) {', '.join(holders)}"
+    message = f'Multi-Attach error for volume "{volume["metadata"]["name"]}" {reason}'
     return [EmitEvent(pod, "Warning", "FailedAttachVolume", message) for pod in by_node[node]]

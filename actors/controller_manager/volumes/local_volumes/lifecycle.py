@@ -68,8 +68,8 @@ def _plan_initial_placement(state: VolumeState) -> Plan:
     if not store_instance_id(node):  # a kubelet of an earlier release creates the directory itself
         return Plan(state.annotate({local.UNUSED: "", local.NODES: name, local.MOUNTED: "false"}))
     if not stores or not is_ready(node):
-        why = "is not ready" if stores else "cannot write to volumes/ in its data directory; see the kubelet's log"
-        return Plan([*reschedule, state.event("Warning", "ProvisioningFailed", f"Node {name} {why}.")])
+        reason = "is not ready" if stores else "cannot write to volumes/ in its data directory; see the kubelet's log"
+        return Plan([*reschedule, state.event("Warning", "ProvisioningFailed", f"Node {name} {reason}.")])
     request = CreateVolumeRequest(state.name, stores[0], state.claim_key)
     return Plan([state.assign_to_store(stores[0], name)], {name: request}, "ProvisioningFailed", reschedule)
 

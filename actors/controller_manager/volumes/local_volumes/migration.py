@@ -89,8 +89,8 @@ def plan(state: VolumeState) -> Plan:
     has_searched_all = not removed and all(report.is_complete for report in state.reports.values())
     if mounted != "true" and has_searched_all and (state.reports or not state.volume["spec"].get("nodeAffinity")):
         return unused
-    why = "it is from an earlier release, and no node has its directory"
-    return Plan([*state.annotate(progress), *state.report_missing_data(why), RequeueAfter(RECHECK_S)])
+    reason = "it is from an earlier release, and no node has its directory"
+    return Plan([*state.annotate(progress), *state.report_missing_data(reason), RequeueAfter(RECHECK_S)])
 
 
 def _pods_on_real_nodes(state: VolumeState) -> list[Object]:

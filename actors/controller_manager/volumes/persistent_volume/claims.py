@@ -200,8 +200,8 @@ def _reconcile_prebound(claim: Object, context: ClaimContext) -> list[Action]:
     if volume["spec"].get("claimRef"):
         message = f'volume "{volume["metadata"]["name"]}" already bound to a different claim.'
         return [*_set_phase(claim, PENDING), EmitEvent(claim, "Warning", "FailedBinding", message)]
-    if why := mismatch_reason(claim, volume):
-        message = f'Cannot bind to requested volume "{volume["metadata"]["name"]}": {why}'
+    if reason := mismatch_reason(claim, volume):
+        message = f'Cannot bind to requested volume "{volume["metadata"]["name"]}": {reason}'
         return [*_set_phase(claim, PENDING), EmitEvent(claim, "Warning", "VolumeMismatch", message)]
     return _bind(claim, volume)
 

@@ -110,12 +110,12 @@ def _start_due_job(cron_job: Object, active: Sequence[Object], due: ScheduleTime
         return []
     events: list[Action] = []
     if due.missed_many:
-        why = "too many missed start times. Set or decrease .spec.startingDeadlineSeconds or check clock skew"
-        events.append(EmitEvent(cron_job, "Warning", "TooManyMissedTimes", why))
+        reason = "too many missed start times. Set or decrease .spec.startingDeadlineSeconds or check clock skew"
+        events.append(EmitEvent(cron_job, "Warning", "TooManyMissedTimes", reason))
     policy = cron_job["spec"].get("concurrencyPolicy")
     if active and policy == "Forbid":
-        why = "Not starting job because prior execution is running and concurrency policy is Forbid"
-        return [*events, EmitEvent(cron_job, "Normal", "JobAlreadyActive", why)]
+        reason = "Not starting job because prior execution is running and concurrency policy is Forbid"
+        return [*events, EmitEvent(cron_job, "Normal", "JobAlreadyActive", reason)]
     if policy == "Replace":
         events += [_delete_job(cron_job, job) for job in active]
     return [*events, _create_job(cron_job, f"{cron_job['metadata']['name']}-{int(due.at) // 60}", due.at, zone)]

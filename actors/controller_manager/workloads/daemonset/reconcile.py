@@ -90,7 +90,7 @@ class _PodPlanner:
         self._set, self._observed, self._now = daemon_set, observed, now
         self._revision = observed.next.revision
         self._eligibility = {node["metadata"]["name"]: node_should_run(daemon_set, node) for node in observed.nodes}
-        self.wanted = {name for name, answer in self._eligibility.items() if answer is NodeShouldRun.YES}
+        self.wanted = {name for name, response in self._eligibility.items() if response is NodeShouldRun.YES}
         self.waits: list[float] = []
         wanted_hash = revision_hash(self._revision)
         labels = {pod["metadata"]["uid"]: pod["metadata"].get("labels") or {} for pod in observed.pods}

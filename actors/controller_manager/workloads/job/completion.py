@@ -91,8 +91,8 @@ def _failed_indexes_outcome(job: Object, counted: FinishedPodCounts, failures: I
         return None
     most = job["spec"].get("maxFailedIndexes")
     if most is not None and len(failures.failed) > most:
-        why = "Job has exceeded the specified maximal number of failed indexes"
-        return Outcome(FAILURE_TARGET, "MaxFailedIndexesExceeded", why)
+        reason = "Job has exceeded the specified maximal number of failed indexes"
+        return Outcome(FAILURE_TARGET, "MaxFailedIndexesExceeded", reason)
     if len(failures.failed) and len(failures.failed) + len(counted.indexes) >= (job["spec"].get("completions") or 0):
         return Outcome(FAILURE_TARGET, "FailedIndexes", "Job has failed indexes")
     return None

@@ -27,9 +27,9 @@ class FailurePolicyMatch(NamedTuple):
 def match_failure_policy(job: Object, pod: Pod) -> FailurePolicyMatch:
     """Return the action and message of the first podFailurePolicy rule that matches a failed Pod."""
     for number, rule in enumerate((job["spec"].get("podFailurePolicy") or {}).get("rules") or ()):
-        if why := _match_exit_codes(rule, pod) or _match_pod_conditions(rule, pod):
+        if reason := _match_exit_codes(rule, pod) or _match_pod_conditions(rule, pod):
             return FailurePolicyMatch(
-                PodFailurePolicyAction(rule["action"]), f"{why} matching {rule['action']} rule at index {number}"
+                PodFailurePolicyAction(rule["action"]), f"{reason} matching {rule['action']} rule at index {number}"
             )
     return FailurePolicyMatch(PodFailurePolicyAction.COUNT)
 

@@ -47,8 +47,8 @@ class ImageRow:
 
 def find_containerd_nodes(data_dir: Path) -> list[ContainerdPaths]:
     """Return the nodes of a data directory that run containerd. Raises ImageCommandError if there are none."""
-    folder = data_dir / "nodes"
-    names = sorted(path.name for path in folder.iterdir() if path.is_dir()) if folder.is_dir() else []
+    directory = data_dir / "nodes"
+    names = sorted(path.name for path in directory.iterdir() if path.is_dir()) if directory.is_dir() else []
     nodes = [places for places in (containerd_paths(data_dir, name) for name in names) if places.socket.is_socket()]
     if not nodes:
         raise ImageCommandError(

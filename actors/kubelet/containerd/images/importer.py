@@ -92,9 +92,9 @@ def _describe_toolbox_image(busybox: Path) -> ImageDescription:
     """Describe the toolbox image, with wrapper scripts for the busybox applets that lack expected features."""
     program, names, scripts = busybox.read_bytes(), list_busybox_applets(busybox), {}
     for applet in (nslookup, wget) if wget.lacks_timeout_option(busybox) else (nslookup,):
-        mended = with_applet_renamed(program, names, applet.APPLET, applet.RENAMED_APPLET)
-        if mended is not None:
-            program = mended
+        repaired = with_applet_renamed(program, names, applet.APPLET, applet.RENAMED_APPLET)
+        if repaired is not None:
+            program = repaired
             scripts[f"bin/{applet.APPLET.decode()}"] = File(applet.WRAPPER_SCRIPT)
     image = toolbox_image(platform.machine(), program, names)
     return replace(image, files={**image.files, **scripts})

@@ -54,10 +54,10 @@ def scratch_directory(data_dir: Path) -> Iterator[Path]:
 def remove_cgroups(parent: str) -> None:
     """Remove the stale build cgroups, and this process's own, under a node's cgroup in all hierarchies."""
     for top in (CGROUP_ROOT, *CGROUP_ROOT.iterdir()):
-        folder = top / parent.lstrip("/")
+        directory = top / parent.lstrip("/")
         for name in (
             current_build_name(),
-            *stale_build_names(path.name for path in folder.glob(f"{BUILD_NAME_PREFIX}*")),
+            *stale_build_names(path.name for path in directory.glob(f"{BUILD_NAME_PREFIX}*")),
         ):
             with contextlib.suppress(OSError):  # it is not there, or its last process is just ending
-                (folder / name).rmdir()
+                (directory / name).rmdir()

@@ -77,8 +77,8 @@ exec 3>&1 4<&0 5>&2
 
 def lacks_timeout_option(busybox: Path) -> bool:
     """Return whether a busybox has a wget without the -T option."""
-    answer = subprocess.run(
+    response = subprocess.run(
         [busybox, "wget", "--help"], capture_output=True, text=True, timeout=HELP_COMMAND_TIMEOUT_S, check=False
     )
-    usage = answer.stdout + answer.stderr
+    usage = response.stdout + response.stderr
     return "Usage: wget" in usage and "-T SEC" not in usage

@@ -116,8 +116,8 @@ def _write_if_changed(path: Path, text: str) -> None:
 def _mtu_of(device: str) -> int:
     """Return a device's MTU by ioctl, because /sys may belong to another network namespace."""
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as probe:
-        answer = fcntl.ioctl(probe, SIOCGIFMTU, struct.pack("16si12x", device.encode()[:15], 0))
-    return int(struct.unpack("16si12x", answer)[1])
+        response = fcntl.ioctl(probe, SIOCGIFMTU, struct.pack("16si12x", device.encode()[:15], 0))
+    return int(struct.unpack("16si12x", response)[1])
 
 
 def uplink_mtu() -> int:

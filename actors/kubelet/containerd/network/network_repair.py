@@ -38,10 +38,10 @@ def delete_empty_ipam_leases(addresses: Path) -> None:
     After a power loss, a lease file can lack its sandbox ID, so its address would never be released. `addresses` holds
     one directory per network, each with the plugin's lock file.
     """
-    for folder in addresses.glob("*/"):
-        with open(folder / "lock", "a") as lock:
+    for directory in addresses.glob("*/"):
+        with open(directory / "lock", "a") as lock:
             fcntl.flock(lock, fcntl.LOCK_EX)
-            for lease in (*folder.glob("*.*.*.*"), *folder.glob("*:*")):
+            for lease in (*directory.glob("*.*.*.*"), *directory.glob("*:*")):
                 if not lease.stat().st_size:
                     lease.unlink()
 

@@ -41,9 +41,9 @@ def apply_cdi_devices(spec: ContainerSpec, folders: Sequence[Path] = CDI_SPEC_DI
     )
 
 
-def _container_edits(names: Iterable[str], folders: Sequence[Path]) -> Iterator[Edits]:
+def _container_edits(names: Iterable[str], directories: Sequence[Path]) -> Iterator[Edits]:
     """Yield each device's container edits, preceded once by the common edits of its spec file."""
-    known = _load_cdi_devices(folders)
+    known = _load_cdi_devices(directories)
     common: dict[int, Edits] = {}
     missing = [name for name in names if name not in known]
     if missing:
@@ -56,13 +56,13 @@ def _container_edits(names: Iterable[str], folders: Sequence[Path]) -> Iterator[
         yield device.get("containerEdits") or {}
 
 
-def _load_cdi_devices(folders: Sequence[Path]) -> dict[str, tuple[Edits, Edits]]:
+def _load_cdi_devices(directories: Sequence[Path]) -> dict[str, tuple[Edits, Edits]]:
     """Return (spec file, device) by name. A name that two files in one directory define is excluded."""
     found: dict[str, tuple[Edits, Edits]] = {}
-    for folder in folders:
+    for directory in directories:
         here: dict[str, tuple[Edits, Edits]] = {}
         twice = set()
-        for file in _load_spec_files(folder):
+        for file in _load_spec_files(directory):
             for device in file.get("devices") or ():
                 name = f"{file['kind']}={device['name']}"
                 twice |= {name} & here.keys()

@@ -314,9 +314,9 @@ def child_cgroup_names(path: Path) -> list[str]:
 
 def _remove_tree(path: Path) -> bool:
     """Remove a cgroup tree bottom-up. Return False if it is still in use."""
-    for folder, _, _ in os.walk(path, topdown=False):
+    for directory, _, _ in os.walk(path, topdown=False):
         try:
-            os.rmdir(folder)
+            os.rmdir(directory)
         except FileNotFoundError:
             continue
         except OSError as error:

@@ -111,8 +111,8 @@ def _run_trial(program: str, busybox: Path, cgroup: str) -> tuple[int, str]:
     """Run the trial container and return (result flags, error message). Raises OSError if mounting fails."""
     with tempfile.TemporaryDirectory(prefix="kubus-crun-") as place:
         bundle, kept = Path(place), Path(place) / "kept"
-        for folder in (bundle / "rootfs" / "etc", bundle / "layer", kept):
-            folder.mkdir(parents=True)
+        for directory in (bundle / "rootfs" / "etc", bundle / "layer", kept):
+            directory.mkdir(parents=True)
         (bundle / "rootfs" / "etc" / "passwd").write_text("root:x:0:0::/root:/bin/sh\n")
         specification = trial_container_spec(
             busybox, kept, cgroup, oci_version(), is_unified=controllers_of(CGROUP_ROOT) != ""
@@ -122,11 +122,11 @@ def _run_trial(program: str, busybox: Path, cgroup: str) -> tuple[int, str]:
         words = [program, "--root", str(bundle / "records")]
         try:
             mounting.mount_layers([str(bundle / "layer")], kept)
-            status, complaint = _run([*words, "run", "--bundle", place, identity])
+            status, problem = _run([*words, "run", "--bundle", place, identity])
             return (
                 (status - EXIT_FLAG_RAN, "")
                 if EXIT_FLAG_RAN <= status <= EXIT_FLAG_RAN + EXIT_FLAG_MOUNT_FLAGS_KEPT + EXIT_FLAG_HAS_HOME
-                else (0, complaint)
+                else (0, problem)
             )
         finally:
             mounting.unmount(kept)
@@ -159,8 +159,8 @@ def oci_version() -> str:
     if program is None:
         return OLDEST_OCI_SPEC_VERSION
     try:
-        answer = subprocess.run([program, "oci", "spec"], capture_output=True, timeout=TRIAL_TIMEOUT_S)
-        return str(json.loads(answer.stdout)["ociVersion"])
+        response = subprocess.run([program, "oci", "spec"], capture_output=True, timeout=TRIAL_TIMEOUT_S)
+        return str(json.loads(response.stdout)["ociVersion"])
     except (subprocess.TimeoutExpired, ValueError, KeyError):
         return OLDEST_OCI_SPEC_VERSION
 

@@ -152,9 +152,9 @@ class OrphanedShimCleaner:
         bundle = self._bundles / identity
         with contextlib.suppress(FileNotFoundError):
             _remove_dead_socket(Path((bundle / "address").read_text().removeprefix(UNIX_SOCKET_SCHEME)))
-        records = [folder / identity for folder in self._records.values()]
-        for folder in (self._places.root / TASK_BUNDLES_SUBDIR / identity, bundle, *records):
-            shutil.rmtree(folder, ignore_errors=True)
+        records = [directory / identity for directory in self._records.values()]
+        for directory in (self._places.root / TASK_BUNDLES_SUBDIR / identity, bundle, *records):
+            shutil.rmtree(directory, ignore_errors=True)
 
 
 def _start_ticks(pid: int) -> float:

@@ -124,26 +124,26 @@ class ContainerdStreams:
         request = cri.AttachRequest(
             container_id=container_id, stdin=stdio.stdin, tty=stdio.tty, stdout=stdio.stdout, stderr=stdio.stderr
         )
-        answer = await self._call("Attach", request, CALL_TIMEOUT_S)
-        return await Attachment.open(answer.url, stdio)
+        response = await self._call("Attach", request, CALL_TIMEOUT_S)
+        return await Attachment.open(response.url, stdio)
 
     async def network_namespace_path(self, sandbox_id: str) -> Path | None:
         request = cri.PodSandboxStatusRequest(pod_sandbox_id=sandbox_id, verbose=True)
-        answer = await self._call("PodSandboxStatus", request, CALL_TIMEOUT_S)
-        path = network_namespace(answer.info["info"])
+        response = await self._call("PodSandboxStatus", request, CALL_TIMEOUT_S)
+        path = network_namespace(response.info["info"])
         return Path(path) if path else None
 
     async def kill_orphaned_execs(self) -> None:
         """Kill the exec processes that a previous kubelet left behind."""
-        for folder in list(self._folder.glob("*.kubus-*")):
-            if folder.name not in self._running:
-                container_id, _, exec_id = folder.name.partition(".")
+        for directory in list(self._folder.glob("*.kubus-*")):
+            if directory.name not in self._running:
+                container_id, _, exec_id = directory.name.partition(".")
                 left = ExecProcess(
                     self._call,
                     self._outliving,
                     container_id,
                     exec_id,
-                    Fifos.from_existing_directory(folder),
+                    Fifos.from_existing_directory(directory),
                     self._start_cleanup,
                 )
                 self._running[left.name] = left
@@ -173,9 +173,9 @@ class ContainerdStreams:
             self._running.pop(command.name, None)
 
     async def _build_process_spec(self, container_id: str, command: Sequence[str], tty: bool) -> AnyMessage:
-        answer = await self._call("Get", containers_pb2.GetContainerRequest(id=container_id), CALL_TIMEOUT_S)
+        response = await self._call("Get", containers_pb2.GetContainerRequest(id=container_id), CALL_TIMEOUT_S)
         try:
-            document = process_spec(answer.container.spec.value, command, tty)
+            document = process_spec(response.container.spec.value, command, tty)
         except ValueError as error:
             raise RuntimeRejectedError(str(error)) from error
         return AnyMessage(type_url=PROCESS_SPEC_TYPE_URL, value=document)

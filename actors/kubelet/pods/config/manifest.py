@@ -334,15 +334,15 @@ def read_manifest(data: bytes, path: str, node: str) -> pods.Pod:
 
 def _validation_errors(shape: Manifest, node: str) -> Iterator[str]:
     """Yield validation errors for quantities and for names, which are used as directory names."""
-    for why in names.dns_subdomain(f"{shape.metadata.name}-{node}"):
-        yield f"metadata.name: {why}"
-    for why in names.dns_label(shape.metadata.namespace or "default"):
-        yield f"metadata.namespace: {why}"
+    for reason in names.dns_subdomain(f"{shape.metadata.name}-{node}"):
+        yield f"metadata.name: {reason}"
+    for reason in names.dns_label(shape.metadata.namespace or "default"):
+        yield f"metadata.namespace: {reason}"
     spec = shape.spec
     containers = [*spec.containers, *(spec.init_containers or ())]
     for item in (*containers, *(spec.volumes or ())):
-        for why in names.dns_label(item.name):
-            yield f"{item.name!r}: {why}"
+        for reason in names.dns_label(item.name):
+            yield f"{item.name!r}: {reason}"
     if len({item.name for item in containers}) < len(containers):
         yield "two containers have the same name"
     asked = [part for owner in (*containers, spec) if (part := owner.resources) is not None]

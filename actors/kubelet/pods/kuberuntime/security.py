@@ -116,8 +116,8 @@ def _default_seccomp(is_confined: bool) -> Seccomp | None:
 
 def _resolve_profile(root: Path, name: str) -> Path:
     """Resolve a seccomp profile path. Raises `ConfigError` if it is outside `root`, where a Pod could write it."""
-    folder = root.resolve()
-    path = (folder / name).resolve()
-    if not path.is_relative_to(folder):
+    directory = root.resolve()
+    path = (directory / name).resolve()
+    if not path.is_relative_to(directory):
         raise ConfigError(f"seccomp profile {name} is outside the node's seccomp profile directory")
     return path

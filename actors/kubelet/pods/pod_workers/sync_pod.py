@@ -103,8 +103,8 @@ class PodSync:
         except ApiError as error:
             self._deps.record_event(self._state.pod, "Warning", "FailedMount", f"MountVolume.SetUp failed: {error}")
         except OSError as error:
-            why = error.strerror or str(error)
-            self._deps.record_event(self._state.pod, "Warning", "FailedMount", f"MountVolume.SetUp failed: {why}")
+            reason = error.strerror or str(error)
+            self._deps.record_event(self._state.pod, "Warning", "FailedMount", f"MountVolume.SetUp failed: {reason}")
         finally:
             self.files_are_stale = self.files_are_stale or not ready
         if ready:

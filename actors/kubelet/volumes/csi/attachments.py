@@ -41,8 +41,8 @@ class Attachments:
                 while not self._is_attached(volume.unique_name):
                     await self._changed.wait()
         except TimeoutError as error:
-            why = f"unattached volumes=[{volume.name}]: timed out waiting for the condition"
-            raise NotAttachedError(why) from error
+            reason = f"unattached volumes=[{volume.name}]: timed out waiting for the condition"
+            raise NotAttachedError(reason) from error
         return await self._publish_context(volume)
 
     def _is_attached(self, name: str) -> bool:

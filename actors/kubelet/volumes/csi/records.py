@@ -51,17 +51,17 @@ def staged_volume_record(places: KubeletPaths, volume: CsiVolume, is_attachable:
 
 
 def write(record: Record) -> None:
-    folder = record.path.parent
-    folder.mkdir(parents=True, exist_ok=True)
+    directory = record.path.parent
+    directory.mkdir(parents=True, exist_ok=True)
     text = {
         "driverName": record.driver,
         "volumeHandle": record.handle,
         "path": record.path.name,
         "attachable": record.is_attachable,
     }
-    new = folder / f".{RECORD_FILE_NAME}"
+    new = directory / f".{RECORD_FILE_NAME}"
     new.write_text(json.dumps(text))
-    new.replace(folder / RECORD_FILE_NAME)
+    new.replace(directory / RECORD_FILE_NAME)
 
 
 def record_exists(record: Record) -> bool:

@@ -139,11 +139,11 @@ def test_schemas_are_compiled_once_there_is_an_object():
                 assert not (await api.must("GET", path))["items"]
                 version = api.server.registry.lookup("group0.example.com", "v1", "things1").custom
                 watch = await api.watch(f"{path}?watch=1")
-                assert not version.shape.is_ready(is_write=False)
+                assert not version.shape.is_compiled(is_write=False)
                 await many.store_objects(state, 1, many.A_TXN)  # as another API server does
                 assert await watch.names(1) == [("ADDED", "o0000000")]
                 assert len((await api.must("GET", path))["items"]) == many.A_TXN
-                assert version.shape.is_ready(is_write=False)
+                assert version.shape.is_compiled(is_write=False)
                 await watch.close()
 
     asyncio.run(main())

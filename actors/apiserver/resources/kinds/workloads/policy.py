@@ -153,10 +153,10 @@ class PriorityClassStrategy(Strategy):
         if name.startswith("system-"):
             wanted = _SYSTEM_PRIORITIES.get(name)
             if wanted != value:
-                why = f"value of {name} PriorityClass must be {wanted}"
+                reason = f"value of {name} PriorityClass must be {wanted}"
                 if wanted is None:
-                    why = f"{name} is not a known system priority class"
-                detail = f"priority class names with 'system-' prefix are reserved for system use only. error: {why}"
+                    reason = f"{name} is not a known system priority class"
+                detail = f"priority class names with 'system-' prefix are reserved for system use only. error: {reason}"
                 causes.append(field.forbidden("metadata.name", detail))
         elif value > HIGHEST_USER_PRIORITY:
             detail = f"maximum allowed value of a user defined priority is {HIGHEST_USER_PRIORITY}"

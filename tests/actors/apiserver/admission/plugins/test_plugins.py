@@ -101,7 +101,7 @@ async def test_claim_gets_the_default_storage_class(api):
         "spec": {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}},
     }
     claims = f"{NAMESPACE}/persistentvolumeclaims"
-    for entry in list(api.cache.at(b"/registry/storage.k8s.io/storageclasses/").entries.values()):
+    for entry in list(api.cache.for_prefix(b"/registry/storage.k8s.io/storageclasses/").entries.values()):
         await api.must("DELETE", f"{STORAGE}/storageclasses/{entry.decode()['metadata']['name']}")
     default = {"storageclass.kubernetes.io/is-default-class": "true"}
     for name, annotations in (("plain", {}), ("marked", default)):
