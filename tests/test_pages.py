@@ -148,7 +148,8 @@ def test_documented_extras_environments_and_paths_exist():
     assert {f"testenv:{name}" for name in re.findall(r"tox .*-e ([\w-]+)", typed)} <= set(tox)
     paths = re.findall(r" +((?:tests|\.ci)/[\w/.]+)", typed)
     text = "".join(page.read_text() for page in PAGES)
-    paths += [f"{module.replace('.', '/')}.py" for module in re.findall(r"`python -m (tests\.[\w.]+)", text)]
+    modules = [module.replace(".", "/") for module in re.findall(r"`python -m (tests\.[\w.]+)", text)]
+    paths += [f"{module}/__main__.py" if (ROOT / module).is_dir() else f"{module}.py" for module in modules]
     assert [path for path in paths if not (ROOT / path).exists()] == []
 
 
