@@ -285,6 +285,18 @@
   summary: The scheduler counts Pod-level requests when it scores Nodes, as it does when it filters them.
   evidence: "`NewFit` in `pkg/scheduler/framework/plugins/noderesources/fit.go` enables them only for the filter"
 
+- id: retry-after-anti-affine-pod
+  suite: scenarios
+  reason: upstream-bug
+  summary: A pending Pod is retried as soon as the Pod whose anti-affinity rejected it is deleted.
+  evidence: "`isSchedulableAfterPodChange` in `pkg/scheduler/framework/plugins/interpodaffinity/plugin.go` checks only the pending Pod's terms"
+
+- id: anti-affinity-of-nominated-pod
+  suite: scenarios
+  reason: upstream-bug
+  summary: The anti-affinity of a nominated Pod also keeps out Pods that have no affinity terms of their own.
+  evidence: "`PreFilter` in `pkg/scheduler/framework/plugins/interpodaffinity/filtering.go` skips the filter for such Pods"
+
 - id: failure-of-a-later-claim
   suite: scenarios
   reason: upstream-bug

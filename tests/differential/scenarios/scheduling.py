@@ -303,27 +303,28 @@ def preemption(rng: Random) -> list[Step]:
     for number, selector in enumerate(rng.choice((by_app, by_app, [{"matchLabels": EXACT_PLACEMENT}], [{}]))):
         budget = {"selector": selector, "minAvailable": rng.randint(0, 2)}
         steps.append(create({"kind": "PodDisruptionBudget", "metadata": {"name": f"b{number}"}, "spec": budget}))
+    topology_keys = {app: rng.choice((HOSTNAME, RACK)) for app in some(rng, APPS, 2)}
+
+    def add_pod(spec: Object) -> Step:
+        """Pods of one app repel each other. One-sided anti-affinity triggers two bugs in `intended.yaml`."""
+        step = story.add_pod(spec)
+        pod = step["object"]
+        if (app := pod["metadata"]["labels"]["app"]) in topology_keys:
+            term = {"labelSelector": {"matchLabels": {"app": app}}, "topologyKey": topology_keys[app]}
+            pod["spec"]["affinity"]["podAntiAffinity"] = {"requiredDuringSchedulingIgnoredDuringExecution": [term]}
+        return step
+
     values = sorted(rng.sample(range(95, 150), rng.randint(3, 6)), key=lambda value: value + rng.randint(0, 30))
     for number, value in enumerate(values):
         policy = maybe(rng, 0.15, "Never")
         of_class = {"metadata": {"name": f"$ID-{number}"}, "value": value, "preemptionPolicy": policy}
         container = story.container("main") | {"ports": maybe(rng, 0.2, [story.host_port()])}
         container["resources"]["requests"] = _units(rng.randint(2, 5))
-        term = {
-            "labelSelector": {"matchLabels": {"app": rng.choice(APPS)}},
-            "topologyKey": rng.choice((HOSTNAME, RACK)),
-        }
-        apart = {"podAntiAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": [term]}}
-        spec = {
-            "priorityClassName": f"$ID-{number}",
-            "containers": [without_none(container)],
-            "affinity": maybe(rng, 0.2, apart) or {},
-        }
-        steps += [create({"kind": "PriorityClass", **without_none(of_class)}), DELETE_PENDING, story.add_pod(spec)]
+        spec = {"priorityClassName": f"$ID-{number}", "containers": [without_none(container)]}
+        steps += [create({"kind": "PriorityClass", **without_none(of_class)}), DELETE_PENDING, add_pod(spec)]
         if number > 1 and rng.random() < 0.3:  # a Pod that must respect the nomination of the previous one
             lowest = {"kind": "PriorityClass", "metadata": {"name": f"$ID-low{number}"}, "value": 90 - number}
-            spec = {"priorityClassName": f"$ID-low{number}", "affinity": maybe(rng, 0.5, apart) or {}}
-            steps += [create(lowest), story.add_pod(spec)]
+            steps += [create(lowest), add_pod({"priorityClassName": f"$ID-low{number}"})]
         elif rng.random() < 0.25:
             steps += rng.choice((story.add_node, story.end_pod, story.cordon_node))()
         if rng.random() < 0.85:
