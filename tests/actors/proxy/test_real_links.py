@@ -16,9 +16,9 @@ MASTER, WORKER = "192.0.2.1", "192.0.2.2"  # which have no addresses of IPv6
 SUBNET, POD = "fd01:0:0:1::/64", "fd01:0:0:1::2"
 LEAD = """
 import asyncio, json, sys
-from kubus.actors.proxy.links import Links
+from kubus.actors.proxy.links import RemotePodRoutes
 from kubus.actors.proxy.nftables.family import IPV6
-asyncio.run(Links("0badcafe", 7, IPV6).ensure(json.loads(sys.argv[1]), *sys.argv[2:]))
+asyncio.run(RemotePodRoutes("0badcafe", 7, IPV6).sync_routes(json.loads(sys.argv[1]), *sys.argv[2:]))
 """
 CONNECT = """
 import socket, sys

@@ -215,7 +215,7 @@ def test_detached_command_runs_to_completion(node, stdio):
         if stdio == ALL:
             for at in range(0, len(data), 40_000):
                 await process.write(data[at : at + 40_000])
-        await process.leave()
+        await process.detach()
         assert await process.read() is None
         await process.close()
 
@@ -236,7 +236,7 @@ def test_detached_command_with_endless_output_is_terminated(node):
     async def scenario(driver, container_id, _):
         process = await driver.streams.exec(container_id, ["yes", marker := f"{910_000 + os.getpid()}"], OUTPUTS)
         await until(lambda: processes(marker))
-        await process.leave()
+        await process.detach()
         await process.close()
         await until(lambda: not processes(marker))
 
@@ -284,7 +284,7 @@ def test_commands_of_a_killed_kubelet_are_killed_after_restart(node):
             process = await earlier.streams.exec(container_id, ["/bin/sleep", "86417"], ALL)
             await until(lambda: processes("86417"))
             earlier.streams._running.clear()
-            await driver.streams.sweep()
+            await driver.streams.kill_orphaned_execs()
             await until(lambda: not processes("86417"))
             assert await process.wait() == 137
 
@@ -350,7 +350,7 @@ def test_connection_reaches_a_port_inside_the_pod(node):
         listener = await driver.streams.exec(
             container_id, ["/bin/sh", "-c", "echo hello from inside | nc -l -p 8099"], OUTPUTS
         )
-        namespace = await driver.streams.namespace(sandbox_id)
+        namespace = await driver.streams.network_namespace_path(sandbox_id)
         connection = await connected(namespace, 8099)
         assert await connection.read() == b"hello from inside\n"
         connection.close_write()

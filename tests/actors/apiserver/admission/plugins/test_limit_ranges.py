@@ -176,7 +176,7 @@ async def test_a_later_limit_range_does_not_keep_a_deleted_claim(api):
 async def test_a_resize_gets_the_defaults_for_what_it_omits(api):
     await with_account(api)
     await api.must("POST", f"{NAMESPACE}/limitranges", of_container(default={"cpu": "900m"}))
-    await api.server.barrier.fresh()
+    await api.server.barrier.wait_until_fresh()
     await api.must("POST", f"{NAMESPACE}/pods", with_resources({"cpu": "500m"}, {"cpu": "800m"}))
     container = {"name": "main", "resources": {"requests": {"cpu": "600m"}}}
     status, resized = await api.patch(f"{NAMESPACE}/pods/p/resize", {"spec": {"containers": [container]}})

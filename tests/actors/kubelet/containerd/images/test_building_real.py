@@ -103,7 +103,7 @@ def test_an_image_is_built_over_one_of_a_registry(tmp_path, monkeypatch):
     with running_node() as node, registry(build_image_archive(described), "library/hello", "1") as address:
         asyncio.run(answers(node))
         (tmp_path / "Dockerfile").write_text(f"FROM {address}/library/hello:1\nCOPY Dockerfile /\n")
-        with pytest.raises(ImageCommandError, match="it can't be pulled: .*; `kubus image import` brings"):
+        with pytest.raises(ImageCommandError, match="it can't be pulled: .*; use `kubus image import`"):
             build_image(node.data_dir, tmp_path, "mine:1")
         known = base64.b64encode(f"{USER}:{PASSWORD}".encode()).decode()
         (tmp_path / "config.json").write_text(json.dumps({"auths": {address: {"auth": known}}}))
