@@ -86,7 +86,8 @@ class Volumes:
     def prepare(self, pod: pods.Pod, sources: PodEnvironment, tokens: Tokens) -> list[VolumeError]:
         """Create or update all volumes of a Pod. Raises `VolumeError` for the first one that cannot be created.
 
-        An existing volume keeps its content if the update fails, and the errors for such volumes are returned.
+        An existing volume keeps its content if the update fails, and the errors for such volumes are returned. As in
+        Kubernetes, a volume that no container uses cannot block the Pod.
         """
         outdated = []
         for volume in pod["spec"].get("volumes") or ():
@@ -98,9 +99,10 @@ class Volumes:
                 status = "success"
             except (ConfigError, OSError, ValueError) as error:
                 failure = VolumeError(volume["name"], str(error))
-                if not self._was_set_up(pod, volume):
+                if self._was_set_up(pod, volume):
+                    outdated.append(failure)
+                elif _is_used_by_container(pod, volume["name"]):
                     raise failure from error
-                outdated.append(failure)
             else:
                 self._made.setdefault(pods.uid(pod), set()).add(volume["name"])
             finally:
@@ -403,3 +405,12 @@ def _check_host_path(path: Path, kind: str) -> None:
         raise ConfigError(f"hostPath type check failed: {path} does not exist")
     if not expected[0](path.stat().st_mode):
         raise ConfigError(f"hostPath type check failed: {path} is not {expected[1]}")
+
+
+def _is_used_by_container(pod: pods.Pod, name: str) -> bool:
+    return any(
+        use["name"] == name
+        for container in pods.all_containers(pod)
+        for field in ("volumeMounts", "volumeDevices")
+        for use in container.get(field) or ()
+    )

@@ -71,7 +71,10 @@ def test_a_volume_of_another_store_is_not_mounted_even_if_its_path_exists(tmp_pa
 def test_no_container_starts_or_restarts_on_a_deleted_directory(tmp_path: Path) -> None:
     store = started(tmp_path)
     location = locate(store, with_data(store.path("pv")), {local.STORE: store.ids()[0]})
-    user = pod(volumes=[{"name": "v", "persistentVolumeClaim": {"claimName": "data"}}])
+    user = pod(
+        container("web", volumeMounts=[{"name": "v", "mountPath": "/v"}]),
+        volumes=[{"name": "v", "persistentVolumeClaim": {"claimName": "data"}}],
+    )
     around = PodEnvironment(lookup=lambda kind, name: None)
     volumes = Volumes(KubeletPaths(tmp_path / "nodes/w1"), lambda uid, name: location, None)
     shutil.rmtree(location.path)

@@ -284,7 +284,8 @@ def test_volume_keeps_its_content_after_its_source_is_deleted(
     """This also holds after a kubelet restart. A Pod that never had the content cannot start."""
     monkeypatch.setattr(mounting, "mount_tmpfs", lambda path, size_bytes: None)
     volume = {"name": "v", **source}
-    having, gone = pod(volumes=[volume]), PodEnvironment(lookup=lambda kind, name: None)
+    having = pod(container("web", volumeMounts=[{"name": "v", "mountPath": "/v"}]), volumes=[volume])
+    gone = PodEnvironment(lookup=lambda kind, name: None)
 
     def volumes() -> Volumes:
         return Volumes(KubeletPaths(tmp_path), lambda uid, name: None, None)
@@ -331,6 +332,15 @@ def test_projected_volume_is_read_only_with_nested_mount_points_and_fs_group(tmp
     root = volumes.path(spec, sources[0])
     modes = [(root / name).stat().st_mode & 0o7777 for name in (".", "..data", "var/cache")]
     assert modes == [0o2777, 0o2755, 0o2755]
+
+
+def test_missing_secret_blocks_a_pod_only_if_a_container_mounts_it(tmp_path: Path) -> None:
+    sources = [{"name": "keys", "secret": {"secretName": "missing"}}]
+    volumes = Volumes(KubeletPaths(tmp_path), lambda uid, name: None, None)
+    assert volumes.prepare(pod(container("web"), volumes=sources), AROUND, str) == []
+    mounting = container("web", volumeMounts=[{"name": "keys", "mountPath": "/keys"}])
+    with pytest.raises(VolumeError, match="missing"):
+        volumes.prepare(pod(mounting, volumes=sources), AROUND, str)
 
 
 def test_annotations_file_includes_the_kubelets_annotations() -> None:
