@@ -311,7 +311,8 @@ LABELS = {
 def test_changed_labels_and_annotations_reach_the_volume(behaviour: str, space: Space):
     field, projected = LABELS[behaviour]
     source = downward(item("f", f"metadata.{field}"), projected=projected)
-    name = space.start(script(WATCH.format("/v/f"), {"/v": source}, **{field: {"builder": "bar"}}))
+    watch = WATCH.format("/v/f").replace("cat ", "grep -v ^kubernetes.io/config ")  # the kubelet adds these annotations
+    name = space.start(script(watch, {"/v": source}, **{field: {"builder": "bar"}}))
     says(space, name, '/v/f=builder="bar"')
     space.patch("pods", name, {"metadata": {field: {"builder": "foo"}}})
     says(space, name, '/v/f=builder="foo"')
