@@ -174,6 +174,9 @@ def _status_patch(entry: _PendingStatus) -> dict[str, Any] | None:
     assert entry.wanted is not None
     metadata = entry.pod["metadata"]
     there = entry.pod.get("status") or {}
+    if there.get("conditions"):  # the API server adds unset times as null, which is no change
+        conditions = [{key: value for key, value in item.items() if value is not None} for item in there["conditions"]]
+        there = there | {"conditions": conditions}
     known = there if entry.written is None else entry.written
     changed = {field: value for field, value in entry.wanted.items() if known.get(field) != value}
     changed |= {field: None for field in known if field not in entry.wanted and field not in EXTERNAL_FIELDS}

@@ -125,3 +125,15 @@ def test_failed_reread_after_a_conflict_backs_off() -> None:
         writer.forget(api.pod["metadata"]["uid"])
 
     asyncio.run(scenario())
+
+
+def test_null_times_from_the_api_server_are_not_a_change() -> None:
+    api = OnePod(READY | {"conditions": [{"type": "Ready", "status": "True", "lastProbeTime": None}]})
+
+    async def scenario() -> None:
+        writer = StatusWriter(api, asyncio.Semaphore(1), structlog.get_logger())  # type: ignore[arg-type]
+        writer.submit(api.pod, READY)
+        await writer.wait_until_written(api.pod["metadata"]["uid"])
+
+    asyncio.run(scenario())
+    assert api.patches == []
