@@ -45,7 +45,7 @@ def test_copied_directory_is_rejected_and_moved_directory_starts(cluster: Cluste
 
     cluster.data_dir = home.with_name(f"moved-{home.name}")
     home.rename(cluster.data_dir)
-    assert f"{cluster.data_dir} was {home} before" in cluster.up()
+    assert f"{cluster.data_dir} was moved from {home}" in cluster.up()
     assert sleepers(home) == []
     assert traces.of_cluster(home) == []
     eventually(lambda: len(sleepers(cluster.data_dir)) == 1, "the pod runs at the new place", 60)
