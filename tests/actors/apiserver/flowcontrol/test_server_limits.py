@@ -162,7 +162,7 @@ async def test_metrics_have_kubernetes_names(api):
 @with_api()
 async def test_metrics_include_server_gauges(api):
     services = {"v1.a.example": {"status": {"conditions": [{"type": "Available", "status": "False"}]}}}
-    for collector in (BuildInfo(), ApiServiceAvailability(lambda: services)):
+    for collector in (BuildInfo(), ApiServiceAvailability(lambda: services, {})):
         api.server.metrics.register(collector)
     assert (await api.get("/api/v1/namespaces/default/endpoints"))[0] == 200
     text = (await api.get("/metrics"))[1].decode()

@@ -254,7 +254,7 @@ async def test_denied_and_anonymous_requests_are_logged(api):
     assert event["responseStatus"]["code"] == 403 and event["responseStatus"]["reason"] == "Forbidden"
     assert event["annotations"]["authorization.k8s.io/decision"] == "forbid"
     assert "requestObject" not in event and "responseObject" not in event
-    answer = api.handler.refuse(ApiCall(JANE, "GET", CMS), errors.unauthorized())
+    answer = api.handler.reject_request(ApiCall(JANE, "GET", CMS), errors.unauthorized())
     assert answer.status == 401 and lines[1]["responseStatus"]["code"] == 401
 
 

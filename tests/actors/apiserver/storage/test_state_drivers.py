@@ -292,7 +292,7 @@ def test_tls_certificates_are_presented_and_verified(tmp_path):
     async def refused_without():
         async with client(EtcdTlsConfig(ca="etcd/ca.crt")) as state:
             with pytest.raises(Unavailable):
-                await asyncio.wait_for(state._peers.ready(), 10)
+                await asyncio.wait_for(state._peers.get_connected_member(), 10)
 
     try:
         group.start("state@m1")

@@ -25,7 +25,7 @@ class State:
 
 async def until(state_health, wanted):
     async with asyncio.timeout(LIMIT_S):
-        while not (state_health.wrong() == wanted or (wanted and state_health.wrong().startswith(wanted))):
+        while not (state_health.last_error() == wanted or (wanted and state_health.last_error().startswith(wanted))):
             await asyncio.sleep(0.005)
 
 

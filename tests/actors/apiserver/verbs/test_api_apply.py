@@ -65,7 +65,7 @@ async def test_apply_checks_preconditions(api):
     status, answer = await apply(api, f"{CMS}/a", config_map("a", resourceVersion="7"))
     assert status == 400 and "resourceVersion should not be set" in answer["message"]
     _, made = await apply(api, f"{CMS}/a", config_map("a"))
-    assert (await apply(api, f"{CMS}/a", config_map("a", uid="u-1")))[0] == 409
+    assert (await apply(api, f"{CMS}/a", config_map("a", uid="u-1")))[0] == 422  # the field is immutable
     assert (await apply(api, f"{CMS}/a", config_map("a", resourceVersion="1", data={"a": "c"})))[0] == 409
     version = made["metadata"]["resourceVersion"]
     assert (await apply(api, f"{CMS}/a", config_map("a", resourceVersion=version, data={"a": "c"})))[0] == 200
