@@ -223,7 +223,7 @@ class Space:
 @contextmanager
 def space_of(api: Api, name: str) -> Iterator[Space]:
     """Provide a temporary namespace, and wait for its deletion at the end."""
-    whole = Space(api, "")
+    whole, name = Space(api, ""), name[:63].rstrip("-")
     whole.create("namespaces", {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": name}})
     space = Space(api, name)
     for resource, made in (("serviceaccounts", "default"), ("configmaps", "kube-root-ca.crt")):

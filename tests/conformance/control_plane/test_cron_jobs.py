@@ -48,6 +48,12 @@ def first_job(space: Space, name: str, policy: str, now: float) -> str:
     return first
 
 
+def make_next_run_due(space: Space, name: str, now: float) -> None:
+    """As in Kubernetes, a schedule change alone starts no past run, but the next change of the object does."""
+    space.patch(CRON_JOBS, name, {"spec": {"schedule": at(now, 1)}})
+    space.patch(CRON_JOBS, name, {"metadata": {"labels": {"due": "true"}}})
+
+
 def test_cron_job_suspend(space: Space):
     """CronJob Suspend"""
     now = time.time()
@@ -64,7 +70,7 @@ def test_cron_job_allow_concurrent(space: Space):
     """CronJob AllowConcurrent"""
     now = time.time()
     first = first_job(space, "allows", "Allow", now)
-    space.patch(CRON_JOBS, "allows", {"spec": {"schedule": at(now, 1)}})
+    make_next_run_due(space, "allows", now)
     eventually(lambda: len(active(space, "allows")) == 2, "both are active", 20)
     assert first in active(space, "allows")
     space.delete(CRON_JOBS, "allows")
@@ -74,7 +80,7 @@ def test_cron_job_forbid_concurrent(space: Space):
     """CronJob ForbidConcurrent"""
     now = time.time()
     first = first_job(space, "forbids", "Forbid", now)
-    space.patch(CRON_JOBS, "forbids", {"spec": {"schedule": at(now, 1)}})
+    make_next_run_due(space, "forbids", now)
 
     def told() -> bool:
         return any(one["reason"] == "JobAlreadyActive" for one in space.list("events"))
@@ -90,7 +96,7 @@ def test_cron_job_replace_concurrent(space: Space):
     """CronJob ReplaceConcurrent"""
     now = time.time()
     first = first_job(space, "replaces", "Replace", now)
-    space.patch(CRON_JOBS, "replaces", {"spec": {"schedule": at(now, 1)}})
+    make_next_run_due(space, "replaces", now)
     eventually(lambda: active(space, "replaces") not in ([], [first]), "another Job is active", 20)
     eventually(lambda: not space.has(JOBS, first), "the first is gone", 20)
     assert len(jobs_of(space, "replaces")) == 1

@@ -13,7 +13,7 @@ from kubus.cluster.keys import pki
 from tests.idle_connections import idle_connections, until_open
 
 
-@pytest.mark.parametrize(("limit", "value", "left"), [("MAX_CONNECTIONS", 5, 5), ("HANDSHAKE_MS", 100, 0)])
+@pytest.mark.parametrize(("limit", "value", "left"), [("MAX_CONNECTIONS", 5, 5), ("HANDSHAKE_TIMEOUT_MS", 100, 0)])
 def test_idle_connections_are_limited_in_number_and_time(tmp_path, monkeypatch, limit, value, left):
     monkeypatch.setattr(grpc_server, limit, value)
     config = ClusterConfig(nodes={"m1": NodeConfig(roles=["state"])}, state=StateConfig(etcd=EtcdConfig()))

@@ -29,7 +29,7 @@ class Fetches(SnapshotManager):
         committer = SimpleNamespace(
             core=SimpleNamespace(node=node),
             storage=SimpleNamespace(snapshot_bytes=0),
-            install=lambda leader, offer, received: self.installed.append((leader, offer.term, received)),
+            install_snapshot=lambda leader, offer, received: self.installed.append((leader, offer.term, received)),
         )
         spawn = lambda work, name: asyncio.get_running_loop().create_task(work)  # noqa: E731
         super().__init__(committer, None, None, every_bytes, spawn=spawn, log=structlog.get_logger(), clock=clock)
