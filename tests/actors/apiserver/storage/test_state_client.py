@@ -127,7 +127,7 @@ def test_a_leader_that_serves_its_peers_and_not_its_clients_is_noticed(play):
                 while reach.last_error() != wanted:
                     await asyncio.sleep(0.01)
 
-        await state.answers()
+        await state.ping_leader()
         group["state@m1"].hangs = True
         begin = loop.time()
         await until(UNRESPONSIVE_MESSAGE)
