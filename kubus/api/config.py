@@ -115,7 +115,7 @@ class ApiServerConfig(msgspec.Struct, forbid_unknown_fields=True, frozen=True):
     event_ttl_s: int = 3600  # Seconds to retain an Event after its last update.
     # Path of the CA file that verifies the serving certificates of Kubernetes' own kubelets, absolute or relative to
     # the data directory. If not set, these certificates are not verified.
-    kubelet_certificate_authority: str = ""
+    kubelet_certificate_authority: str | msgspec.UnsetType = msgspec.UNSET
 
 
 class BalancerConfig(msgspec.Struct, forbid_unknown_fields=True, frozen=True):

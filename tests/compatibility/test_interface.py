@@ -2,8 +2,10 @@
 
 from pathlib import Path
 
+import msgspec
 import pytest
 
+from kubus.api.config import ClusterConfig
 from tests.compatibility import interface
 
 RELEASES = sorted((Path(__file__).parent / "releases").glob("*.txt"))
@@ -41,6 +43,17 @@ def test_released_signatures_are_still_accepted(release, current):
         if reasons:
             broken[name] = reasons
     assert broken == {}
+
+
+def test_new_config_keys_are_not_recorded_unless_they_are_set():
+    """The previous release reads the recorded config after a rollback, and rejects unknown keys."""
+    released = interface.load(RELEASES[-1])
+    config = msgspec.to_builtins(msgspec.convert({"nodes": {"m1": {"roles": []}}}, ClusterConfig))
+    sections = {"config": config, "config.nodes": config["nodes"]["m1"]}
+    nested = {f"config.{name}": keys for name, keys in config.items() if isinstance(keys, dict)}
+    sections = {name: keys for name, keys in nested.items() if name in released} | sections
+    unknown = {name: keys.keys() - {key.rstrip("=") for key in released[name]} for name, keys in sections.items()}
+    assert "config.apiserver" in unknown and {name: keys for name, keys in unknown.items() if keys} == {}
 
 
 @pytest.mark.parametrize(

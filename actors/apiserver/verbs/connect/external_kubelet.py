@@ -141,7 +141,8 @@ class ExternalKubelet:
 
     def _tls_context(self) -> TlsContext:
         """Return the TLS context for the current files, so that a renewed certificate takes effect at once."""
-        data_dir, authority = self._server.data_dir, self._server.config.apiserver.kubelet_certificate_authority
+        data_dir = self._server.data_dir
+        authority = self._server.config.apiserver.kubelet_certificate_authority or ""
         own = data_dir / "pki" / CLIENT_CERTIFICATE
         try:
             bundle = (data_dir / authority).read_bytes() if authority else b""
