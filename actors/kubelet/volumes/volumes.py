@@ -110,11 +110,11 @@ class Volumes:
         return outdated
 
     def are_all_populated(self, pod: pods.Pod) -> bool:
-        """Return whether every configMap, secret, downwardAPI and projected volume has been written at least once."""
+        """Return whether every mounted configMap, secret, downwardAPI and projected volume has been written."""
         filled = (
             item for item in pod["spec"].get("volumes") or () if any(kind in item for kind in PROJECTED_SOURCE_TYPES)
         )
-        return all(self._was_set_up(pod, volume) for volume in filled)
+        return all(self._was_set_up(pod, volume) for volume in filled if _is_used_by_container(pod, volume["name"]))
 
     def _was_set_up(self, pod: pods.Pod, volume: dict[str, Any]) -> bool:
         """Return whether a volume was set up earlier. For volumes with projected files, this survives a restart."""

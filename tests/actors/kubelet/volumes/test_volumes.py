@@ -337,7 +337,9 @@ def test_projected_volume_is_read_only_with_nested_mount_points_and_fs_group(tmp
 def test_missing_secret_blocks_a_pod_only_if_a_container_mounts_it(tmp_path: Path) -> None:
     sources = [{"name": "keys", "secret": {"secretName": "missing"}}]
     volumes = Volumes(KubeletPaths(tmp_path), lambda uid, name: None, None)
-    assert volumes.prepare(pod(container("web"), volumes=sources), AROUND, str) == []
+    not_mounting = pod(container("web"), volumes=sources)
+    assert volumes.prepare(not_mounting, AROUND, str) == []
+    assert volumes.are_all_populated(not_mounting)
     mounting = container("web", volumeMounts=[{"name": "keys", "mountPath": "/keys"}])
     with pytest.raises(VolumeError, match="missing"):
         volumes.prepare(pod(mounting, volumes=sources), AROUND, str)
