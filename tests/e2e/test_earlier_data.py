@@ -21,6 +21,7 @@ from tests.releases import COMMITS
 
 ARCHIVE = Path(__file__).parent / "earlier" / "first.tar.xz"
 SNAPSHOT = "cluster.snapshot"
+WITHOUT_HISTORY = {"55727b9", *(COMMITS[version] for version in ("0.1.0", "0.2.0", "0.3.0"))}
 CONFIG = """
 name: old
 apiserver:
@@ -118,6 +119,9 @@ def test_a_pod_finds_its_volume_and_its_secret(real: Cluster, tmp_path: Path, co
     eventually(lambda: real.kubectl(*logs) == "correct horse start start\n", "the Pod appends to its old data", 120)
     (starts,) = real.data_dir.glob("volumes/pvc-*/starts")
     assert starts.read_text() == "start\nstart\n"
+    if source == "data directory" and commit not in WITHOUT_HISTORY:
+        history = real.kubus("history", "secret/password", "--show-secrets").stdout
+        assert "created by kubernetes-admin" in history and base64.b64encode(b"correct horse").decode() in history
 
 
 @pytest.mark.parametrize("commit", ["55727b9", *COMMITS.values()])
