@@ -52,8 +52,8 @@ Every command that works on a cluster has the options `--name NAME` and `--data-
 [select the cluster](../guides/clusters.md#select-a-cluster). Without them, the command uses `$KUBUS_DATA_DIR`, then
 `$KUBUS_NAME`, and then the default cluster in `/var/lib/kubus` for root or `~/.local/share/kubus` for other users.
 
-`kubus start` is an alias of `kubus up --detach`, `kubus stop` of `kubus down`, and `kubus image load` of
-`kubus image import`.
+`kubus start` is an alias of `kubus up --detach`, `kubus stop` of `kubus down`, `kubus image load` of
+`kubus image import`, and `kubus --version` of `kubus version`.
 """
 METHODS = """\
 # Bus methods

@@ -69,8 +69,19 @@ class LazyCommandGroup(click.Group):
             raise
 
 
+def _print_version(ctx: click.Context, _: click.Parameter, is_requested: bool) -> None:
+    if is_requested and not ctx.resilient_parsing:
+        from kubus.cli.program import version
+
+        ctx.invoke(version.command)
+        ctx.exit()
+
+
 @click.group(
     cls=LazyCommandGroup, context_settings={"help_option_names": ["-h", "--help"]}, epilog=exits.EXIT_STATUS_HELP
+)
+@click.option(
+    "--version", is_flag=True, expose_value=False, callback=_print_version, help="Print the versions and exit."
 )
 def kubus() -> None:
     """Run and manage a Kubus cluster: Kubernetes as a multiprocess actor system."""

@@ -46,6 +46,7 @@ def test_version_prints_the_release():
     own, kubernetes, _ = kubus("version").splitlines()
     assert own.startswith("kubus ") and kubernetes == "kubernetes v1.36"
     assert installed.is_editable() or own == f"kubus {metadata.version('kubus')}"
+    assert kubus("--version") == kubus("version")
 
 
 def test_node_cordon_drain_and_uncordon(cluster: Cluster):
