@@ -72,9 +72,9 @@ def parse_slow_path_query(message: bytes) -> Query | bytes:
         response = dns.message.make_response(query, our_payload=wire.MAX_UDP_BYTES)
         response.set_rcode(dns.rcode.BADVERS)
         return response.to_wire()[MESSAGE_ID_BYTES:]
-    asked = query.question[0]
+    question = query.question[0]
     plain = dns.message.make_query(
-        asked.name, asked.rdtype, asked.rdclass, use_edns=max(query.edns, -1), payload=query.payload,
+        question.name, question.rdtype, question.rdclass, use_edns=max(query.edns, -1), payload=query.payload,
         want_dnssec=bool(query.ednsflags & dns.flags.DO), flags=query.flags,
     )  # fmt: skip
     return wire.parse_query(plain.to_wire()) or _error_response(flags, wire.FORMERR)
@@ -88,9 +88,9 @@ def _error_response(flags: int, rcode: int) -> bytes:
 def _empty_response(query: Query) -> dns.message.Message:
     response = dns.message.QueryMessage(id=0)
     response.flags = dns.flags.QR | dns.flags.RA | (query.flags & (dns.flags.RD | dns.flags.CD))
-    asked, _ = dns.name.from_wire(query.question, 0)
+    qname, _ = dns.name.from_wire(query.question, 0)
     kind, klass = dns.rdatatype.RdataType.make(query.kind), dns.rdataclass.RdataClass.make(query.klass)
-    response.find_rrset(response.question, asked, klass, kind, create=True, force_unique=True)
+    response.find_rrset(response.question, qname, klass, kind, create=True, force_unique=True)
     if query.has_edns:
         response.use_edns(0, dns.flags.DO if query.wants_dnssec else 0, payload=wire.MAX_UDP_BYTES)
     return response
