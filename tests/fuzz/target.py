@@ -103,7 +103,7 @@ class Target:
     def run(self, work: Awaitable[Any]) -> Any:
         return asyncio.run_coroutine_threadsafe(_awaited(work), self._loop).result(ANSWER_S)
 
-    def ask(
+    def send_request(
         self,
         method: str,
         path: str,
@@ -116,21 +116,21 @@ class Target:
     ) -> tuple[int, Any]:
         """Send a request, check the response's invariants, and return (status, body)."""
         raw = body if isinstance(body, bytes) else b"" if body is None else orjson.dumps(body)
-        status, said = self.run(self._ask(method, path, raw, content_type, accept, upgrade, others))
-        check(status, said, f"{method} {path} {content_type} {raw[:2000]!r}")
-        return status, said
+        status, content = self.run(self._send_request(method, path, raw, content_type, accept, upgrade, others))
+        check(status, content, f"{method} {path} {content_type} {raw[:2000]!r}")
+        return status, content
 
     def must(self, method: str, path: str, body: Any = None, **options: Any) -> Any:
-        status, said = self.ask(method, path, body, **options)
-        assert status < 300, said
-        return orjson.loads(said)
+        status, content = self.send_request(method, path, body, **options)
+        assert status < 300, content
+        return orjson.loads(content)
 
     def assert_nothing_is_left(self) -> None:
         """Check that no request is in flight and no new task is running."""
         self.run(self._assert_nothing_is_left())
 
     async def _open(self) -> None:
-        reads.REVISION_WAIT_TIMEOUT_S = 0.02  # fuzzers ask for versions to come all the time, and none comes
+        reads.REVISION_WAIT_TIMEOUT_S = 0.02  # fuzzers often request future versions that never arrive
         self.api = await self._stack.enter_async_context(serving())
         self.api.server.kubelets = DeadKubelets()
         self._tasks_at_start = len(asyncio.all_tasks())
@@ -143,7 +143,7 @@ class Target:
             task.cancel()
         await asyncio.gather(*left, return_exceptions=True)
 
-    async def _ask(
+    async def _send_request(
         self, method: str, path: str, body: bytes, content_type: str, accept: str, upgrade: str, others: tuple
     ) -> tuple[int, bytes]:
         path, _, query = path.partition("?")
@@ -170,37 +170,37 @@ async def _awaited(work: Awaitable[Any]) -> Any:
 
 async def _listen(answer: StreamResponse) -> bytes:
     """Return the first data of a stream."""
-    heard = []
+    received = []
     try:
         async with asyncio.timeout(STREAM_S):
             async for chunk in answer.chunks:
-                heard.append(chunk)
+                received.append(chunk)
     except TimeoutError:
         pass
     finally:
         await answer.close()
-    return b"".join(heard)
+    return b"".join(received)
 
 
-def _decoded(said: bytes) -> Any:
+def _decoded(content: bytes) -> Any:
     """Decode a response in any encoding."""
-    if said.startswith(wire.MAGIC):
-        return wire.decode(said)
-    return orjson.loads(said) if said.startswith(b"{") else yaml.safe_load(said)
+    if content.startswith(wire.MAGIC):
+        return wire.decode(content)
+    return orjson.loads(content) if content.startswith(b"{") else yaml.safe_load(content)
 
 
-def check(status: int, said: bytes, asked: str) -> None:
+def check(status: int, content: bytes, request: str) -> None:
     """Check the invariants of a response."""
-    if status == 500 and NO_REPLICAS in said:
+    if status == 500 and NO_REPLICAS in content:
         return
     assert (status == 101 or 200 <= status < 505) and status not in (500, 501, 502), (
-        f"{status} {said[:500]!r} to {asked}"
+        f"{status} {content[:500]!r} to {request}"
     )
-    if status < 400 or (status, said) == (404, b"404 page not found\n"):
+    if status < 400 or (status, content) == (404, b"404 page not found\n"):
         return
-    told = _decoded(said)
-    assert told["kind"] == "Status" and told["status"] == "Failure", f"{told} to {asked}"
-    assert told["code"] == status and told["message"], f"{told} to {asked}"
-    assert told["reason"] in REASONS[status], f"{told} to {asked}"
-    for cause in (told.get("details") or {}).get("causes") or ():
-        assert cause.get("message"), f"{told} to {asked}"
+    failure = _decoded(content)
+    assert failure["kind"] == "Status" and failure["status"] == "Failure", f"{failure} to {request}"
+    assert failure["code"] == status and failure["message"], f"{failure} to {request}"
+    assert failure["reason"] in REASONS[status], f"{failure} to {request}"
+    for cause in (failure.get("details") or {}).get("causes") or ():
+        assert cause.get("message"), f"{failure} to {request}"

@@ -67,7 +67,7 @@ def patched(target: Target) -> None:
                          ids=["json", "yaml", "patch"])  # fmt: skip
 def test_an_expanding_body_leaves_the_server_alive(target: Target, name: str, how):
     method, path, content_type = how
-    status, _ = target.ask(method, f"{path}?dryRun=All", BOMBS[name], content_type=content_type)
+    status, _ = target.send_request(method, f"{path}?dryRun=All", BOMBS[name], content_type=content_type)
     assert status in (200, 201, 400, 413, 415, 422)
 
 
@@ -75,23 +75,25 @@ def test_an_expanding_body_leaves_the_server_alive(target: Target, name: str, ho
 def test_known_parser_pitfalls_are_handled(target: Target, body: bytes):
     for content_type in (JSON, YAML, PROTOBUF, MERGE, "application/apply-patch+yaml", "application/json-patch+json"):
         method, path = ("POST", CONFIG_MAPS) if content_type in (JSON, YAML, PROTOBUF) else ("PATCH", PATCHED)
-        target.ask(method, f"{path}?dryRun=All&fieldManager=f", body, content_type=content_type)
+        target.send_request(method, f"{path}?dryRun=All&fieldManager=f", body, content_type=content_type)
 
 
 @pytest.mark.parametrize("number", NUMBERS)
 def test_any_number_is_taken_or_refused(target: Target, number: str):
     body = f'{{"kind":"Deployment","apiVersion":"apps/v1","metadata":{{"name":"n"}},"spec":{{"replicas":{number}}}}}'
-    status, _ = target.ask("POST", "/apis/apps/v1/namespaces/default/deployments?dryRun=All", body.encode())
+    status, _ = target.send_request("POST", "/apis/apps/v1/namespaces/default/deployments?dryRun=All", body.encode())
     assert status in (400, 422)
-    target.ask("PATCH", f"{PATCHED}?dryRun=All", f'{{"data":{{"a":{number}}}}}'.encode(), content_type=MERGE)
-    target.ask("POST", CONFIG_MAPS, f"metadata: {{name: {number}}}\ndata: {{a: {number}}}".encode(), content_type=YAML)
+    target.send_request("PATCH", f"{PATCHED}?dryRun=All", f'{{"data":{{"a":{number}}}}}'.encode(), content_type=MERGE)
+    target.send_request(
+        "POST", CONFIG_MAPS, f"metadata: {{name: {number}}}\ndata: {{a: {number}}}".encode(), content_type=YAML
+    )
 
 
 @examples(250)
 @given(st.binary(max_size=200), st.sampled_from(CONTENT_TYPES), st.booleans())
 def test_any_body_leaves_the_server_alive(target: Target, body, content_type, is_patch):
     method, path = ("PATCH", PATCHED) if is_patch else ("POST", CONFIG_MAPS)
-    target.ask(method, path, body, content_type=content_type)
+    target.send_request(method, path, body, content_type=content_type)
 
 
 @examples(200)
@@ -102,7 +104,9 @@ def test_mutated_body_is_accepted_or_rejected(target: Target, data):
     )
     for _ in range(data.draw(st.integers(1, 3))):
         body[data.draw(st.integers(0, len(body) - 1))] = data.draw(st.integers(0, 255))
-    target.ask("POST", f"{CONFIG_MAPS}?dryRun=All", bytes(body), content_type=data.draw(st.sampled_from([JSON, YAML])))
+    target.send_request(
+        "POST", f"{CONFIG_MAPS}?dryRun=All", bytes(body), content_type=data.draw(st.sampled_from([JSON, YAML]))
+    )
 
 
 def test_rejections_do_not_accumulate_memory(target: Target):
@@ -110,7 +114,7 @@ def test_rejections_do_not_accumulate_memory(target: Target):
 
     def round_() -> None:
         for body in bodies:
-            target.ask("POST", CONFIG_MAPS, body, content_type=YAML if body in YAMLS else JSON)
+            target.send_request("POST", CONFIG_MAPS, body, content_type=YAML if body in YAMLS else JSON)
 
     round_()
     tracemalloc.start()

@@ -45,26 +45,26 @@ more_of_a_version = st.fixed_dictionaries(
 @given(schemas(), more_of_a_version, st.data())
 def test_generated_definitions_serve_their_objects(target: Target, schema: dict, more: dict, data):
     number, one, other = next(NUMBERS), data.draw(values(schema)), data.draw(values(schema))
-    status, _ = target.ask("POST", DEFINITIONS, definition(number, schema, **more))
+    status, _ = target.send_request("POST", DEFINITIONS, definition(number, schema, **more))
     if status != 201:
         return
     collection = f"/apis/fuzz.example.com/v1/namespaces/default/things{number}"
     try:
         made = {"kind": f"Thing{number}", "apiVersion": "fuzz.example.com/v1", "metadata": {"name": "t"}}
         body: Any = {**made, "spec": one}
-        status, _ = target.ask("POST", collection, body)
+        status, _ = target.send_request("POST", collection, body)
         again = {**made, "spec": other}
-        target.ask("PATCH", f"{collection}/t", again, content_type="application/merge-patch+json")
+        target.send_request("PATCH", f"{collection}/t", again, content_type="application/merge-patch+json")
         applied = f"{collection}/t?fieldManager=f&force=true"
-        target.ask("PATCH", applied, again, content_type="application/apply-patch+yaml")
-        target.ask(
+        target.send_request("PATCH", applied, again, content_type="application/apply-patch+yaml")
+        target.send_request(
             "PATCH", f"{collection}/t/scale", {"spec": {"replicas": 3}}, content_type="application/merge-patch+json"
         )
         target.must("GET", collection, accept="application/json;as=Table;v=v1;g=meta.k8s.io")
         target.must("GET", "/openapi/v3/apis/fuzz.example.com/v1")
     finally:
-        target.ask("DELETE", f"{collection}/t")
-        target.ask("DELETE", f"{DEFINITIONS}/things{number}.fuzz.example.com")
+        target.send_request("DELETE", f"{collection}/t")
+        target.send_request("DELETE", f"{DEFINITIONS}/things{number}.fuzz.example.com")
 
 
 @examples(70)
@@ -74,12 +74,12 @@ def test_arbitrary_definitions_are_accepted_or_rejected(target: Target, data):
     whole = definition(0, plain, subresources={"status": {}}, additionalPrinterColumns=[
         {"name": "c", "type": "string", "jsonPath": ".spec.a"}])  # fmt: skip
     first, second = data.draw(spoiled(whole)), data.draw(spoiled(whole))  # both, whatever is answered
-    status, _ = target.ask("POST", DEFINITIONS, first)
+    status, _ = target.send_request("POST", DEFINITIONS, first)
     if status == 201:
         target.must("GET", DEFINITIONS, accept="application/json;as=Table;v=v1;g=meta.k8s.io")
         target.must("GET", "/apis")
         merge = "application/merge-patch+json"
-        target.ask("PATCH", f"{DEFINITIONS}/things0.fuzz.example.com", second, content_type=merge)
+        target.send_request("PATCH", f"{DEFINITIONS}/things0.fuzz.example.com", second, content_type=merge)
         target.must("GET", "/openapi/v2")
         for item in target.must("GET", DEFINITIONS)["items"]:
-            target.ask("DELETE", f"{DEFINITIONS}/{item['metadata']['name']}")
+            target.send_request("DELETE", f"{DEFINITIONS}/{item['metadata']['name']}")

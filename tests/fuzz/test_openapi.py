@@ -32,7 +32,7 @@ CONTROL_PLANE = SIMULATED_CONFIG[: SIMULATED_CONFIG.index("  w1:")].replace(", s
 TRIED_ONLY = ("admissionregistration.k8s.io", "flowcontrol.apiserver.k8s.io", "apiregistration.k8s.io")
 EXAMPLES_A_GROUP_VERSION = 8
 GROWTH_BYTES = 300 * 1024 * 1024  # of a process, over all: caches fill, and the fuzzer creates objects
-SKIPPED = ("watch", "follow")  # parameters: what is asked so would go on for as long as it may
+SKIPPED = ("watch", "follow")  # requests with these parameters run until their timeout
 PASSED_ON = re.compile(r"/watch/|/(exec|attach|portforward)$|/proxy\b")  # paths that do, or are somebody else's
 
 
@@ -51,7 +51,7 @@ class Front:
         answer = self.session.get(f"{self.address}/openapi/v3/{group_version}", timeout=ANSWER_S)
         return schemathesis.openapi.from_dict(answer.json())
 
-    def ask(self, case: Any) -> Any:
+    def send_request(self, case: Any) -> Any:
         session = self.session
         return case.call(
             base_url=self.address, session=session, timeout=ANSWER_S, verify=session.verify, cert=session.cert
@@ -86,7 +86,7 @@ def cases(draw: st.DrawFn, operations: list[Any]) -> Any:
 
 
 @pytest.mark.parametrize("group_version", GROUP_VERSIONS)
-def test_every_operation_answers_as_its_schema_says(front: Front, group_version: str):
+def test_every_response_matches_its_schema(front: Front, group_version: str):
     operations = [found.ok() for found in front.schema(group_version).get_all_operations()]
     operations = [found for found in operations if not PASSED_ON.search(found.path)]
 
@@ -97,10 +97,10 @@ def test_every_operation_answers_as_its_schema_says(front: Front, group_version:
         if any(group in group_version for group in TRIED_ONLY) and case.method != "GET":
             query["dryRun"] = "All"
         case.query = query
-        response = front.ask(case)
-        asked = f"{case.method} {response.request.url} {response.request.body!r:.2000}"
+        response = front.send_request(case)
+        request = f"{case.method} {response.request.url} {response.request.body!r:.2000}"
         if response.status_code >= 400 and response.status_code in REASONS:
-            check(response.status_code, response.content, asked)
+            check(response.status_code, response.content, request)
         checks = [not_a_server_error]
         if case.method != "DELETE":  # answers with a Status or with what was deleted, as the kind has it
             checks.append(response_schema_conformance)

@@ -55,7 +55,7 @@ def test_patches_like_the_object(target: Target, existing: dict, place, kind, se
     if kind == APPLY:
         patch = {"kind": obj["kind"], "apiVersion": obj["apiVersion"], **patch}
         patch.get("metadata", {}).pop("managedFields", None)
-    target.ask("PATCH", f"{path}?{setting}", data.draw(spoiled(patch)), content_type=kind)
+    target.send_request("PATCH", f"{path}?{setting}", data.draw(spoiled(patch)), content_type=kind)
     sound(target, collection)
 
 
@@ -63,7 +63,7 @@ def test_patches_like_the_object(target: Target, existing: dict, place, kind, se
 @given(places(), st.sampled_from([MERGE, STRATEGIC, APPLY, JSON]), st.sampled_from(SETTINGS), anything | objects)
 def test_patches_of_any_shape(target: Target, existing: dict, place, kind, setting, patch):
     collection, path = place
-    target.ask("PATCH", f"{path}?{setting}", patch, content_type=kind)
+    target.send_request("PATCH", f"{path}?{setting}", patch, content_type=kind)
     sound(target, collection)
 
 
@@ -80,7 +80,7 @@ def test_any_json_patch_is_applied_or_refused(target: Target, existing: dict, pl
     more = {"value": anything, "from": pointer, "more": anything}
     operation: Any = st.fixed_dictionaries({"op": st.sampled_from(OPERATIONS), "path": pointer}, optional=more)
     patch = data.draw(st.lists(operation | anything, max_size=4))
-    target.ask("PATCH", path, patch, content_type=JSON)
+    target.send_request("PATCH", path, patch, content_type=JSON)
     sound(target, collection)
 
 
@@ -89,10 +89,10 @@ def test_any_json_patch_is_applied_or_refused(target: Target, existing: dict, pl
 def test_bodies_like_the_object(target: Target, existing: dict, place, method, setting, data):
     collection, path = place
     if method == "DELETE":
-        target.ask("DELETE", f"{path}?dryRun=All", data.draw(spoiled(DELETE_OPTIONS)))
+        target.send_request("DELETE", f"{path}?dryRun=All", data.draw(spoiled(DELETE_OPTIONS)))
         return
     body = data.draw(spoiled(existing[collection]))
-    target.ask(method, f"{path if method == 'PUT' else collection}?{setting}", body)
+    target.send_request(method, f"{path if method == 'PUT' else collection}?{setting}", body)
     if isinstance(body, dict) and isinstance(body.get("metadata"), dict) and body["metadata"].get("name") != "f":
-        target.ask("DELETE", f"{collection}/{body['metadata'].get('name')}")
+        target.send_request("DELETE", f"{collection}/{body['metadata'].get('name')}")
     sound(target, collection)

@@ -30,10 +30,10 @@ BODIES = [
     st.sampled_from(ACCEPTS),
 )
 def test_any_request_is_answered(target: Target, method, path, body, content_type, accept):
-    target.ask(method, path, body, content_type=content_type, accept=accept)
+    target.send_request(method, path, body, content_type=content_type, accept=accept)
 
 
 @examples(300)
 @given(targets(), st.sampled_from(ACCEPTS))
 def test_any_read_is_answered(target: Target, path, accept):
-    target.ask("GET", path, accept=accept)
+    target.send_request("GET", path, accept=accept)

@@ -23,7 +23,7 @@ PARAMETERS = ["command", "container", "stdin", "stdout", "stderr", "tty", "ports
 
 @pytest.fixture(scope="module", autouse=True)
 def streamed(target: Target) -> None:
-    target.ask(
+    target.send_request(
         "POST",
         "/api/v1/namespaces/default/serviceaccounts",
         {"kind": "ServiceAccount", "metadata": {"name": "default"}},
@@ -53,5 +53,7 @@ parameters = st.lists(
 def test_any_upgrade_is_answered(target: Target, method, part, upgrade, headers, parameters):
     query = "&".join(f"{name}={value}" for name, value in parameters)
     others = tuple((name, value.encode("latin-1", "replace")) for name, value in headers.items())
-    target.ask(method, f"{POD}/{part}?{query}", upgrade=upgrade, others=others)
-    target.ask(method, f"/api/v1/namespaces/default/services/kubernetes/{part}?{query}", upgrade=upgrade, others=others)
+    target.send_request(method, f"{POD}/{part}?{query}", upgrade=upgrade, others=others)
+    target.send_request(
+        method, f"/api/v1/namespaces/default/services/kubernetes/{part}?{query}", upgrade=upgrade, others=others
+    )

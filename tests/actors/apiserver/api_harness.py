@@ -50,7 +50,7 @@ LIMIT_S = 20.0  # for anything to happen, on a machine that is busy
 
 class FakeKubelets:
     def __init__(self) -> None:
-        self.asked: list[tuple[str, LogsRequest]] = []
+        self.requests: list[tuple[str, LogsRequest]] = []
         self.chunks: list[bytes] = [b"hello\n"]
         self.error: Exception | None = None
 
@@ -58,7 +58,7 @@ class FakeKubelets:
         return True
 
     async def logs(self, node: str, request: LogsRequest):
-        self.asked.append((node, request))
+        self.requests.append((node, request))
         if self.error is not None:
             raise self.error
         for chunk in self.chunks:

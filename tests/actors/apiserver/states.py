@@ -139,7 +139,7 @@ class FaultyState:
         self.down = False
         self.lose_answers = 0  # of txns that are done all the same
         self.repeat_txns = False  # as the bus does after a lost answer, to a state actor that forgot the id
-        self.asked_revision = 0
+        self.revision_requests = 0
         self.hold: asyncio.Event | None = None  # while set to an unset event, watches deliver nothing
         self._watches: list[asyncio.Event] = []
 
@@ -149,7 +149,7 @@ class FaultyState:
 
     async def revision(self) -> RevisionReply:
         self._check()
-        self.asked_revision += 1
+        self.revision_requests += 1
         return await self._driver.revision()
 
     async def lease_grant(self, ttl_s: int) -> int:

@@ -42,10 +42,10 @@ class Context:
     ],
 )
 def test_extension_server_response_is_collected_and_watch_is_rejected(path, query, status):
-    async def ask() -> ApiReply:
+    async def send_request() -> ApiReply:
         front = BusRequestHandler(Answering(), Identities())  # type: ignore[arg-type]
         return await front.handle_request(ApiRequest("GET", path, query, "", "application/json", b""), Context())  # type: ignore[arg-type]
 
-    reply = asyncio.run(ask())
+    reply = asyncio.run(send_request())
     assert reply.status == status
     assert (reply.body == b'{"kind":"MetricValueList"}') == (status == 200)

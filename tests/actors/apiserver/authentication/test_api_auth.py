@@ -43,7 +43,7 @@ async def grant(api, name: str, role_name: str, *subjects: dict, cluster: bool =
 
 
 @pytest.mark.parametrize(
-    ("rule", "asked", "allowed"),
+    ("rule", "attributes", "allowed"),
     [
         ({"verbs": ["get"], "apiGroups": [""], "resources": ["pods"]}, Attributes("get", "", "pods"), True),
         ({"verbs": ["get"], "apiGroups": [""], "resources": ["pods"]}, Attributes("get", "", "pods", "log"), False),
@@ -62,8 +62,8 @@ async def grant(api, name: str, role_name: str, *subjects: dict, cluster: bool =
         ({"verbs": ["get"], "nonResourceURLs": ["/x"]}, Attributes("get", path="/x/y", is_resource=False), False),
     ],
 )
-def test_rbac_rule_matches_requests(rule, asked, allowed):
-    assert Rule(rule).allows(asked) is allowed
+def test_rbac_rule_matches_requests(rule, attributes, allowed):
+    assert Rule(rule).allows(attributes) is allowed
 
 
 def test_rules_cover_narrower_ones():
@@ -154,12 +154,12 @@ async def test_user_cannot_grant_permissions_they_do_not_hold(api):
         {"verbs": ["get"], "apiGroups": [""], "resources": ["pv"]},
     ]
     status, answer = await api.post(f"{RBAC}/namespaces/default/roles", role("r", rules), identity=JANE)
-    told = (
+    expected = (
         'user "jane" (groups=["system:authenticated"]) is attempting to grant RBAC permissions not currently held:',
         '{APIGroups:[""], Resources:["nodes"], Verbs:["watch" "get"]}',
         '{APIGroups:[""], Resources:["pv"], Verbs:["get"]}',
     )
-    assert status == 403 and answer["message"].endswith(" is forbidden: " + "\n".join(told))
+    assert status == 403 and answer["message"].endswith(" is forbidden: " + "\n".join(expected))
     rules = [{"verbs": ["get"], "apiGroups": [""], "resources": ["pods"]}]
     assert (await api.post(f"{RBAC}/namespaces/default/roles", role("r", rules), identity=JANE))[0] == 201
     bindings = f"{RBAC}/namespaces/default/rolebindings"
@@ -185,14 +185,14 @@ async def test_components_have_their_required_permissions(api):
         "kubelet@w1": ("list", "", "secrets", ""),
         "kubelet@sim": ("list", "", "secrets", ""),
     }
-    for name, asked in allowed.items():
+    for name, requests in allowed.items():
         identity = identities.for_sender(name, name.partition("@")[0])
-        for verb, group, resource, subresource in asked:
+        for verb, group, resource, subresource in requests:
             attributes = Attributes(verb, group, resource, subresource, "default")
             assert api.server.authorizer.allows(identity, attributes), (name, attributes)
-    for name, asked in refused.items():
+    for name, requests in refused.items():
         identity = identities.for_sender(name, name.partition("@")[0])
-        assert not api.server.authorizer.allows(identity, Attributes(*asked, "default")), name
+        assert not api.server.authorizer.allows(identity, Attributes(*requests, "default")), name
     assert identities.for_sender("state@m1", "state") is None
 
 
@@ -302,7 +302,7 @@ async def test_access_reviews_include_the_reason(api):
 
 
 @pytest.mark.parametrize(
-    ("spec", "said"),
+    ("spec", "expected"),
     [
         ({"resourceAttributes": {}}, {"spec.user": "at least one of user or group must be specified"}),
         (
@@ -326,9 +326,9 @@ async def test_access_reviews_include_the_reason(api):
         ),
     ],
 )
-def test_invalid_access_reviews_are_rejected(spec, said):
+def test_invalid_access_reviews_are_rejected(spec, expected):
     causes = {one.field: one.message for one in AccessReviewStrategy().validate({"metadata": {}, "spec": spec})}
-    assert causes.keys() == said.keys() and all(said[at] in causes[at] for at in said)
+    assert causes.keys() == expected.keys() and all(expected[at] in causes[at] for at in expected)
 
 
 def test_a_local_access_review_is_about_its_namespace():
@@ -463,11 +463,11 @@ async def test_reviews_return_identity_and_permissions(api):
     await grant(api, "jane", "view", user("jane"))
     group = "/apis/authorization.k8s.io/v1"
     kind = {"apiVersion": "authorization.k8s.io/v1"}
-    asked = {"verb": "list", "resource": "pods", "namespace": "default"}
-    body = {**kind, "kind": "SelfSubjectAccessReview", "spec": {"resourceAttributes": asked}}
+    attributes = {"verb": "list", "resource": "pods", "namespace": "default"}
+    body = {**kind, "kind": "SelfSubjectAccessReview", "spec": {"resourceAttributes": attributes}}
     answer = await api.must("POST", f"{group}/selfsubjectaccessreviews", body, identity=JANE)
     assert answer["status"]["allowed"] is True
-    body = {**kind, "kind": "SubjectAccessReview", "spec": {"user": "joe", "resourceAttributes": asked}}
+    body = {**kind, "kind": "SubjectAccessReview", "spec": {"user": "joe", "resourceAttributes": attributes}}
     assert (await api.must("POST", f"{group}/subjectaccessreviews", body))["status"]["allowed"] is False
     assert (await api.post(f"{group}/subjectaccessreviews", body, identity=JANE))[0] == 403
     body = {**kind, "kind": "SelfSubjectRulesReview", "spec": {"namespace": "default"}}
@@ -491,4 +491,6 @@ async def test_impersonation_is_authorized_by_name(api):
     with pytest.raises(ApiError, match="without a user"):
         impersonate(authorizer, api.identity, [(b"impersonate-group", b"g")])
     nobody = impersonate(authorizer, api.identity, [(b"impersonate-user", b"system:anonymous")])
-    assert (await api.get("/apis", identity=nobody))[0] == 403, "who asks what strangers may has shown who he is"
+    assert (await api.get("/apis", identity=nobody))[0] == 403, (
+        "a client that impersonates the anonymous user has authenticated"
+    )

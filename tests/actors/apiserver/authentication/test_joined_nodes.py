@@ -27,7 +27,7 @@ class Master:
         self.hung_up: list[str] = []
         self.nodes = JoinedNodes(CONFIG, directory, self.cache, structlog.get_logger(), self.hung_up.append)
 
-    def told(self, node: str, known: JoinedNode, revision: int, *, deleted: bool = False) -> None:
+    def apply_record(self, node: str, known: JoinedNode, revision: int, *, deleted: bool = False) -> None:
         """Apply a changed node record, and wait until its keys are on disk."""
         secret = secret_of(node, known)
         secret = {"kind": secret.pop("kind"), "apiVersion": secret.pop("apiVersion"), **secret}
@@ -46,14 +46,14 @@ def new_key() -> str:
 
 def test_joined_node_is_trusted_until_it_is_removed(tmp_path: Path):
     master, key, later = Master(tmp_path), new_key(), new_key()
-    master.told("w1", JoinedNode(WORKER, {"kubelet@w1": key}), 2)
+    master.apply_record("w1", JoinedNode(WORKER, {"kubelet@w1": key}), 2)
     assert master.believed() == {"kubelet@w1": key}
     assert master.nodes.kubelet_endpoint("w1") == "tcp://10.0.0.4:7448/kubelet@w1"
-    master.told("w1", JoinedNode(void_keys=[key], void_before=1000.0), 3)
+    master.apply_record("w1", JoinedNode(void_keys=[key], void_before=1000.0), 3)
     assert (master.believed(), master.nodes.kubelet_endpoint("w1"), master.hung_up) == ({}, "", ["kubelet@w1"])
     assert master.nodes.is_revoked("w1", 999.0) and not master.nodes.is_revoked("w1", 1001.0)
     assert not master.nodes.is_revoked("w2", 999.0)
-    master.told("w1", JoinedNode(WORKER, {"kubelet@w1": later}, [key], 1000.0), 4)
+    master.apply_record("w1", JoinedNode(WORKER, {"kubelet@w1": later}, [key], 1000.0), 4)
     assert master.believed() == {"kubelet@w1": later}
 
 
@@ -62,14 +62,14 @@ def test_restarted_api_server_applies_node_removals_before_serving(tmp_path: Pat
     keys.trust_key(tmp_path, "kubelet@w1", key.encode())
     keys.trust_key(tmp_path, "kubelet@w10", new_key().encode())
     master = Master(tmp_path)
-    master.told("w1", JoinedNode(void_keys=[key]), 2)
+    master.apply_record("w1", JoinedNode(void_keys=[key]), 2)
     assert set(master.believed()) == {"kubelet@w10"}
 
 
 def test_deleting_a_node_record_revokes_its_keys(tmp_path: Path):
     master, known = Master(tmp_path), JoinedNode(WORKER, {"kubelet@w1": new_key()})
-    master.told("w1", known, 2)
-    master.told("w1", known, 3, deleted=True)
+    master.apply_record("w1", known, 2)
+    master.apply_record("w1", known, 3, deleted=True)
     assert (master.believed(), master.nodes.kubelet_endpoint("w1")) == ({}, "")
 
 
@@ -79,6 +79,6 @@ def test_node_record_can_only_add_keys_of_that_node(tmp_path: Path):
     keys.trust_key(tmp_path, "kubelet@m1", own.encode())
     master = Master(tmp_path)
     strange = ["cli@w1", "state@w1", "apiserver@w1", "supervisor@w1", "kubelet@m1", "kubelet@w2", "../x@w1"]
-    master.told("w1", JoinedNode(WORKER, {name: new_key() for name in strange} | {"proxy@w1": "short"}), 2)
-    master.told("m1", JoinedNode(WORKER, {"kubelet@m1": new_key()}, [own]), 3)
+    master.apply_record("w1", JoinedNode(WORKER, {name: new_key() for name in strange} | {"proxy@w1": "short"}), 2)
+    master.apply_record("m1", JoinedNode(WORKER, {"kubelet@m1": new_key()}, [own]), 3)
     assert master.believed() == {"kubelet@m1": own}

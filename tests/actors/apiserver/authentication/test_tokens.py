@@ -196,12 +196,12 @@ class Provider:
     def __init__(self) -> None:
         self.clock = ManualClock()
         self.keys = ["one"]
-        self.asked: list[str] = []
+        self.requests: list[str] = []
         self.is_down = False
         self.tokens = OidcAuthenticator(issuer_from_oidc(CONFIG), self.fetch, self.clock, structlog.get_logger())
 
     async def fetch(self, url: str) -> dict:
-        self.asked.append(url)
+        self.requests.append(url)
         if self.is_down:
             raise ProviderError("down")
         if url.endswith("/.well-known/openid-configuration"):
@@ -254,10 +254,10 @@ def test_unknown_key_triggers_a_rate_limited_refresh():
         provider.keys = ["one", "two"]
         assert provider.tokens.authenticate(token) is None and provider.tokens.has_unknown_signing_key(token)
         await provider.tokens.refresh_signing_keys()
-        assert provider.tokens.authenticate(token) is None and len(provider.asked) == 2
+        assert provider.tokens.authenticate(token) is None and len(provider.requests) == 2
         provider.clock.advance(10)
         await asyncio.gather(*(provider.tokens.refresh_signing_keys() for _ in range(5)))
-        assert provider.tokens.authenticate(token) is not None and len(provider.asked) == 4
+        assert provider.tokens.authenticate(token) is not None and len(provider.requests) == 4
         assert not provider.tokens.has_unknown_signing_key("abcdef.0123456789abcdef")
         # A provider that goes down takes nobody's key away.
         provider.is_down = True

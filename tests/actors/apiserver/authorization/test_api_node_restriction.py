@@ -109,7 +109,7 @@ async def test_kubelet_writes_only_its_own_csinode_and_resource_slices(api):
     for name in ("w1", "w2"):
         await api.must("POST", slices, devices(f"of-{name}", name))
     await api.server.barrier.wait_until_fresh()
-    asked = [
+    statuses = [
         (await api.post(csi_nodes, csi_node("w1"), identity=KUBELET))[0],
         (await api.post(csi_nodes, csi_node("w2"), identity=KUBELET))[0],
         (await api.post(slices, devices("new", "w1"), identity=KUBELET))[0],
@@ -119,7 +119,7 @@ async def test_kubelet_writes_only_its_own_csinode_and_resource_slices(api):
         (await api.delete(f"{slices}/of-w1", identity=KUBELET))[0],
         (await api.delete(f"{slices}/of-w2", identity=KUBELET))[0],
     ]
-    assert asked == [201, 403, 201, 403, 200, 403, 200, 403]
+    assert statuses == [201, 403, 201, 403, 200, 403, 200, 403]
 
 
 @with_api()
@@ -134,7 +134,7 @@ async def test_kubelet_gets_tokens_only_for_its_pods_audiences(api):
     made = await api.must("POST", PODS, pod("a", "w1", volumes=volumes))
     await api.server.barrier.wait_until_fresh()
 
-    async def asked(*audiences: str) -> tuple[int, str]:
+    async def request_token(*audiences: str) -> tuple[int, str]:
         bound = {"apiVersion": "v1", "kind": "Pod", "name": "a", "uid": made["metadata"]["uid"]}
         body = {"kind": "TokenRequest", "apiVersion": "authentication.k8s.io/v1",
                 "spec": {"audiences": list(audiences), "boundObjectRef": bound}}  # fmt: skip
@@ -142,10 +142,10 @@ async def test_kubelet_gets_tokens_only_for_its_pods_audiences(api):
         status, answer = await api.post(path, body, identity=KUBELET)
         return status, answer.get("message", "")
 
-    assert [(await asked(*wanted))[0] for wanted in ((), ("vault",), ("cloud",))] == [201, 201, 201]
-    status, why = await asked("bank")
+    assert [(await request_token(*wanted))[0] for wanted in ((), ("vault",), ("cloud",))] == [201, 201, 201]
+    status, why = await request_token("bank")
     assert status == 403 and 'audience "bank" not found in pod spec volume, system:node:w1 is not authorized' in why
-    assert (await asked("vault", "cloud"))[0] == 403
+    assert (await request_token("vault", "cloud"))[0] == 403
     role = {"kind": "ClusterRole", "apiVersion": "rbac.authorization.k8s.io/v1", "metadata": {"name": "audience"},
             "rules": [{"verbs": ["request-serviceaccounts-token-audience"], "apiGroups": [""],
                        "resources": ["bank"]}]}  # fmt: skip
@@ -156,14 +156,14 @@ async def test_kubelet_gets_tokens_only_for_its_pods_audiences(api):
     await api.must("POST", "/apis/rbac.authorization.k8s.io/v1/clusterroles", role)
     await api.must("POST", "/apis/rbac.authorization.k8s.io/v1/clusterrolebindings", binding)
     await api.server.barrier.wait_until_fresh()
-    assert (await asked("bank"))[0] == 201
+    assert (await request_token("bank"))[0] == 201
 
 
 @with_api()
 async def test_kubelet_csr_must_use_its_own_name(api):
     key = ec.generate_private_key(ec.SECP256R1())
 
-    async def asked(user: str) -> int:
+    async def create_csr(user: str) -> int:
         names = [x509.NameAttribute(NameOID.ORGANIZATION_NAME, "system:nodes")]
         subject = x509.Name([*names, x509.NameAttribute(NameOID.COMMON_NAME, user)])
         made = x509.CertificateSigningRequestBuilder().subject_name(subject).sign(key, hashes.SHA256())
@@ -175,7 +175,7 @@ async def test_kubelet_csr_must_use_its_own_name(api):
         path = "/apis/certificates.k8s.io/v1/certificatesigningrequests"
         return (await api.post(path, body, identity=KUBELET))[0]
 
-    assert [await asked("system:node:w1"), await asked("system:node:w2")] == [201, 403]
+    assert [await create_csr("system:node:w1"), await create_csr("system:node:w2")] == [201, 403]
 
 
 @with_api()
@@ -203,8 +203,8 @@ async def test_kubelet_can_read_csi_secrets_of_its_pods_volumes(api):
     volumes = [{"name": "v", "persistentVolumeClaim": {"claimName": "mine"}}]
     await api.must("POST", PODS, pod("a", "w1", volumes=volumes))
     await api.server.barrier.wait_until_fresh()
-    asked = [(await api.get(f"{SECRETS}/{name}", identity=KUBELET))[0] for name in ("stage", "publish", "attach")]
-    assert asked == [200, 403, 403]
+    statuses = [(await api.get(f"{SECRETS}/{name}", identity=KUBELET))[0] for name in ("stage", "publish", "attach")]
+    assert statuses == [200, 403, 403]
 
 
 @with_api()

@@ -121,19 +121,19 @@ class Hook:
     """A webhook that answers by the user's name."""
 
     def __init__(self) -> None:
-        self.asked: list[dict[str, Any]] = []
+        self.requests: list[dict[str, Any]] = []
         self.is_down = False
 
     async def post(self, body: bytes) -> bytes:
         if self.is_down:
             raise WebhookError("down")
         spec = orjson.loads(body)["spec"]
-        self.asked.append(spec)
-        says = {
+        self.requests.append(spec)
+        statuses = {
             "jane": {"allowed": True, "reason": "she may"},
             "eve": {"allowed": False, "denied": True, "reason": "no"},
         }
-        return orjson.dumps({"status": says.get(spec["user"], {"allowed": False})})
+        return orjson.dumps({"status": statuses.get(spec["user"], {"allowed": False})})
 
 
 def with_hook(api: Any, beside: Path, *, last: bool = False, **more: Any) -> Hook:
@@ -152,7 +152,7 @@ def test_a_webhook_decides_before_roles(beside: Path):
     async def check(api: Any) -> None:
         found = with_hook(api, beside)
         assert (await api.get(f"{PODS}?fieldSelector=spec.nodeName=w1", identity=JANE))[0] == 200
-        assert found.asked[0] == {
+        assert found.requests[0] == {
             "user": "jane", "groups": ["dev", "system:authenticated"],
             "resourceAttributes": {
                 "verb": "list", "version": "v1", "resource": "pods", "namespace": "default",
@@ -165,9 +165,9 @@ def test_a_webhook_decides_before_roles(beside: Path):
         assert (await api.get("/apis", identity=authenticated_identity("bob")))[0] == 200, (
             "RBAC lets everybody discover"
         )
-        assert found.asked[-1]["nonResourceAttributes"] == {"path": "/apis", "verb": "get"}
-        count = len(found.asked)
-        assert (await api.get(PODS))[0] == 200 and len(found.asked) == count, "system:masters are not asked for"
+        assert found.requests[-1]["nonResourceAttributes"] == {"path": "/apis", "verb": "get"}
+        count = len(found.requests)
+        assert (await api.get(PODS))[0] == 200 and len(found.requests) == count, "system:masters bypasses the webhook"
 
     check()
 
@@ -177,14 +177,14 @@ def test_decisions_are_cached_for_their_ttl(beside: Path):
     async def check(api: Any) -> None:
         found = with_hook(api, beside, authorizedTTL="1m", cacheUnauthorizedRequests=False)
         for identity, times in ((JANE, 1), (authenticated_identity("bob"), 2)):
-            found.asked.clear()
+            found.requests.clear()
             await api.get(PODS, identity=identity)
             await api.get(PODS, identity=identity)
-            assert len(found.asked) == times
+            assert len(found.requests) == times
         api.clock.advance(61)
-        found.asked.clear()
+        found.requests.clear()
         await api.get(PODS, identity=JANE)
-        assert len(found.asked) == 1
+        assert len(found.requests) == 1
 
     check()
 
@@ -199,8 +199,10 @@ def test_failed_webhook_call_follows_the_failure_policy(policy: str, status: int
         status_of_pods, answer = await api.get(PODS, identity=authenticated_identity("bob"))
         assert (status_of_pods, answer["message"]) == (500, "Internal error occurred: down")
         review = {"spec": {"user": "bob", "resourceAttributes": {"verb": "get", "resource": "pods"}}}
-        said = (await api.must("POST", "/apis/authorization.k8s.io/v1/subjectaccessreviews", review))["status"]
-        assert said == {"allowed": False, "evaluationError": "down"} | ({"denied": True} if policy == "Deny" else {})
+        review_status = (await api.must("POST", "/apis/authorization.k8s.io/v1/subjectaccessreviews", review))["status"]
+        assert review_status == {"allowed": False, "evaluationError": "down"} | (
+            {"denied": True} if policy == "Deny" else {}
+        )
 
     check()
 
@@ -222,7 +224,7 @@ def test_match_conditions_decide_whether_the_webhook_is_called(beside: Path):
         assert await may("jane", "default") == {"allowed": True, "reason": "she may"}
         assert await may("eve", "default") == {"allowed": False, "denied": True, "reason": "no"}
         assert await may("jane", "other") == {"allowed": False}
-        assert len(found.asked) == 2
+        assert len(found.requests) == 2
         assert (await may(Identity("x").user, "default"))["allowed"] is False
 
     check()
@@ -232,7 +234,7 @@ def test_false_match_condition_overrides_errors_in_others(beside: Path):
     @with_api()
     async def check(api: Any) -> None:
         conditions = [
-            {"expression": "request.resourceAttributes.namespace == 'nowhere'"},  # nothing to ask of for a path
+            {"expression": "request.resourceAttributes.namespace == 'nowhere'"},  # fails for a non-resource request
             {"expression": "request.user == 'jane'"},
         ]
         found = with_hook(
@@ -242,7 +244,7 @@ def test_false_match_condition_overrides_errors_in_others(beside: Path):
         assert (await api.get("/apis", identity=authenticated_identity("bob")))[0] == 200
         assert (await api.get("/api/v1/nodes", identity=JANE))[0] == 403, "an empty namespace is one to compare with"
         assert (await api.get("/apis", identity=JANE))[0] == 500
-        assert found.asked == []
+        assert found.requests == []
 
     check()
 
@@ -254,13 +256,13 @@ def test_create_by_put_or_apply_is_authorized_as_create(beside: Path):
         leases = "/apis/coordination.k8s.io/v1/namespaces/default/leases"
         lease = {"apiVersion": "coordination.k8s.io/v1", "kind": "Lease", "metadata": {"name": "one"}, "spec": {}}
         assert (await api.put(f"{leases}/one", lease, identity=JANE))[0] == 201
-        assert [spec["resourceAttributes"]["verb"] for spec in found.asked] == ["update", "create"]
-        found.asked.clear()
+        assert [spec["resourceAttributes"]["verb"] for spec in found.requests] == ["update", "create"]
+        found.requests.clear()
         status, _ = await api.call(
             "PATCH", f"{leases}/two?fieldManager=x", lease | {"metadata": {"name": "two"}}, identity=JANE,
             content_type="application/apply-patch+yaml",
         )  # fmt: skip
         assert status == 201
-        assert [spec["resourceAttributes"]["verb"] for spec in found.asked] == ["patch", "create"]
+        assert [spec["resourceAttributes"]["verb"] for spec in found.requests] == ["patch", "create"]
 
     check()

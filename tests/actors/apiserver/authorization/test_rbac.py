@@ -47,13 +47,13 @@ def binds(kind: str, role: str, *subjects: dict) -> dict:
     return {"roleRef": {"apiGroup": GROUP, "kind": kind, "name": role}, "subjects": list(subjects)}
 
 
-def asking(namespace: str, resource: str) -> Attributes:
+def get_request(namespace: str, resource: str) -> Attributes:
     return Attributes("get", resource=resource, namespace=namespace)
 
 
 def answers(rbac: RbacAuthorizer) -> list[bool]:
-    asked = [asking(namespace, resource) for namespace in NAMESPACES for resource in ("pods", "secrets")]
-    return [rbac.allow_reason(who, what) is not None for who in PEOPLE for what in asked]
+    requests = [get_request(namespace, resource) for namespace in NAMESPACES for resource in ("pods", "secrets")]
+    return [rbac.allow_reason(who, what) is not None for who in PEOPLE for what in requests]
 
 
 def change(world: World, choose: random.Random) -> None:
@@ -91,8 +91,8 @@ def test_a_change_of_one_binding_reads_no_other(monkeypatch):
     for number in range(100):
         world.put("rolebindings", f"b{number}", "a", **binds("ClusterRole", "view", {"kind": "User", "name": "joe"}))
     rbac, content = RbacAuthorizer(world.cache), Entry.content
-    assert not rbac.allows(PEOPLE[0], asking("a", "pods"))
+    assert not rbac.allows(PEOPLE[0], get_request("a", "pods"))
     monkeypatch.setattr(Entry, "content", lambda entry: read.append(entry.key) or content(entry))
     world.put("rolebindings", "new", "a", **binds("ClusterRole", "view", {"kind": "User", "name": "jane"}))
-    assert rbac.allows(PEOPLE[0], asking("a", "pods"))
+    assert rbac.allows(PEOPLE[0], get_request("a", "pods"))
     assert read == [f"{RBAC_STORAGE_PREFIX}rolebindings/a/new".encode()]

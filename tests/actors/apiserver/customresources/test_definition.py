@@ -73,7 +73,7 @@ def field(**schema: Any) -> dict[str, Any]:
 
 
 @pytest.mark.parametrize(
-    ("spec", "where", "said"),
+    ("spec", "where", "expected"),
     [
         (field(), ".properties[a].type", "must not be empty for specified object fields"),
         ({"type": "array"}, ".items", "must be specified"),
@@ -88,9 +88,9 @@ def field(**schema: Any) -> dict[str, Any]:
         (field(type="integer", maximum=3, default=4), ".properties[a].default", "less than or equal to 3"),
     ],
 )
-def test_non_structural_schema_is_rejected(spec: dict[str, Any], where: str, said: str):
+def test_non_structural_schema_is_rejected(spec: dict[str, Any], where: str, expected: str):
     found = of_schema(spec)
-    assert said in found.get(where, str(found))
+    assert expected in found.get(where, str(found))
     assert where in found, found
 
 
@@ -132,7 +132,7 @@ def test_real_world_schemas_are_accepted(spec: dict[str, Any]):
 
 
 @pytest.mark.parametrize(
-    ("spec", "where", "said"),
+    ("spec", "where", "expected"),
     [
         (field(**INT_OR_STRING, **PRESERVE), f".properties[a].{[*PRESERVE][0]}",
          "Invalid value: true: must be false if x-kubernetes-int-or-string is true"),
@@ -158,9 +158,9 @@ def test_real_world_schemas_are_accepted(spec: dict[str, Any]):
          'Invalid value: "string": must be object if x-kubernetes-map-type is specified'),
     ],
 )  # fmt: skip
-def test_schema_errors_match_kubernetes(spec: dict[str, Any], where: str, said: str):
+def test_schema_errors_match_kubernetes(spec: dict[str, Any], where: str, expected: str):
     found = of_schema(spec)
-    assert said in found.get(where, ""), found
+    assert expected in found.get(where, ""), found
 
 
 def test_root_schema_keywords_are_restricted():
@@ -187,7 +187,7 @@ def test_root_schema_keywords_are_restricted():
 
 
 @pytest.mark.parametrize(
-    ("rule", "where", "said"),
+    ("rule", "where", "expected"),
     [
         ({"rule": "self.nope > 1"}, "[0].rule", "undefined field 'nope'"),
         ({"rule": "self.a"}, "[0].rule", "must evaluate to a bool"),
@@ -205,11 +205,11 @@ def test_root_schema_keywords_are_restricted():
         ({"rule": "self.any == 1"}, "[0].rule", "undefined field 'any'"),
     ],
 )  # fmt: skip
-def test_invalid_cel_rule_is_rejected(rule: dict[str, Any], where: str, said: str):
+def test_invalid_cel_rule_is_rejected(rule: dict[str, Any], where: str, expected: str):
     fields = {"a": {"type": "integer"}, "l": {"type": "array", "items": {"type": "string"}}, "any": PRESERVE}
     fields["open"] = {"type": "object", **PRESERVE}
     found = of_schema({"type": "object", "properties": fields, "x-kubernetes-validations": [rule]})
-    assert said in found[f".x-kubernetes-validations{where}"]
+    assert expected in found[f".x-kubernetes-validations{where}"]
 
 
 def test_a_default_must_obey_the_rules():
@@ -257,8 +257,8 @@ def test_cost_error_reports_the_excess_factor():
     def factor(rule: str) -> str:
         rules = {"x-kubernetes-validations": [{"rule": rule}]}
         found = of_schema({"type": "object", "properties": {"l": {"type": "array", "items": item | rules}}})
-        said = found.get(".properties[l].items.x-kubernetes-validations[0].rule", "")
-        return said.partition("by factor of ")[2].partition(" ")[0]
+        message = found.get(".properties[l].items.x-kubernetes-validations[0].rule", "")
+        return message.partition("by factor of ")[2].partition(" ")[0]
 
     once = "self.n > 0"  # 3 units, on as many items as a request has room for: 1048576
     assert factor(once) == ""
@@ -298,16 +298,16 @@ def test_last_of_several_name_conflicts_is_reported():
 
 
 def test_api_approval_annotation_sets_the_condition():
-    def said(annotation: str) -> tuple[str, str] | None:
+    def approval_condition(annotation: str) -> tuple[str, str] | None:
         made = definition(group="x.k8s.io")
         made["metadata"] |= {"uid": "u", "annotations": {"api-approved.kubernetes.io": annotation}}
         status = conditions.desired_status(made, [], NOW)
         found = [one for one in status["conditions"] if one["type"] == conditions.APPROVAL_CONDITION]
         return (found[0]["status"], found[0]["reason"]) if found else None
 
-    assert said("https://github.com/x/pull/1") == ("True", "ApprovedAnnotation")
-    assert said("unapproved, for now") == ("False", "UnapprovedAnnotation")
-    assert said("why not") == ("False", "InvalidAnnotation")
+    assert approval_condition("https://github.com/x/pull/1") == ("True", "ApprovedAnnotation")
+    assert approval_condition("unapproved, for now") == ("False", "UnapprovedAnnotation")
+    assert approval_condition("why not") == ("False", "InvalidAnnotation")
     made = definition(group="x.k8s.io")
     made["metadata"]["annotations"] = {"api-approved.kubernetes.io": "why not"}
     assert "with either a URL or a reason" in str(causes(made))

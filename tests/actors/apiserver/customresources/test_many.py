@@ -125,7 +125,7 @@ def test_thousand_crds_do_not_block_the_event_loop():
         return found
 
     found = asyncio.run(main())
-    assert {name: said for name, said in found.items() if said[0] > LONGEST_S} == {}, found
+    assert {name: result for name, result in found.items() if result[0] > LONGEST_S} == {}, found
 
 
 def test_schemas_are_compiled_once_there_is_an_object():

@@ -19,16 +19,16 @@ API_SERVICES, SERVICES = "/apis/apiregistration.k8s.io/v1/apiservices", "/api/v1
 AGGREGATED = "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList"
 
 
-def says(body: bytes, *, then: m.Behave | None = None) -> m.Behave:
+def serves_discovery(body: bytes, *, then: m.Behave | None = None) -> m.Behave:
     """Return a server that responds to discovery with a body, and handles other requests with `then`."""
 
     def behave(peer: m.Peer) -> None:
         peer.secure()
-        asked = peer.asked()
-        if then is not None and b"/things" in asked:
+        request = peer.read_request()
+        if then is not None and b"/things" in request:
             return then(peer)
         head = b"HTTP/1.1 200 OK\r\nContent-Type: application/json\r\nContent-Length: %d\r\n\r\n" % len(body)
-        return peer.say(head + body)
+        return peer.send(head + body)
 
     return behave
 
@@ -60,17 +60,17 @@ async def freshness(api: Api) -> dict[str, str]:
     _, listed = await api.get("/apis", accept=AGGREGATED)
     groups = {one["metadata"]["name"]: one["versions"][0]["freshness"] for one in listed["items"]}
     assert groups["apps"] == "Current"
-    return {name.partition(".")[0]: told for name, told in groups.items() if name.endswith(".example.com")}
+    return {name.partition(".")[0]: entry for name, entry in groups.items() if name.endswith(".example.com")}
 
 
 @pytest.mark.parametrize(
-    "said",
+    "body",
     [
         b"<html>", b"[1]", b'"x"', b'{"resources":5}', b'{"resources":[1]}', b'{"resources":[{"name":3}]}',
         b'{"resources":[{"name":"a","kind":"A","verbs":"all"}]}', b'{"resources":[{"name":"a","kind":null}]}',
     ],
 )  # fmt: skip
-def test_invalid_discovery_response_marks_the_group_stale(said):
+def test_invalid_discovery_response_marks_the_group_stale(body):
     """Clients that need all resources can thus detect that the list is incomplete."""
 
     async def check(port: int) -> None:
@@ -84,7 +84,7 @@ def test_invalid_discovery_response_marks_the_group_stale(said):
             assert list(found.failures) == ["odd.example.com/v1"]
             assert "pods" in {one.resource for one in found.types}
 
-    with m.serving(CONTEXT, says(said)) as server:
+    with m.serving(CONTEXT, serves_discovery(body)) as server:
         asyncio.run(check(server.port))
 
 
@@ -108,8 +108,8 @@ LIST = b'{"resources":[{"name":"things","singularName":"","namespaced":true,"kin
 def test_hanging_extension_servers_do_not_affect_others(monkeypatch):
     monkeypatch.setattr(availability, "CHECK_TIMEOUT_S", 0.5)
     servers = {
-        "good": says(LIST), "never": m.never_shakes_hands, "hangs": m.hangs, "drips": m.drips,
-        "reset": m.resets_when_asked, "half": m.answers_half, "headers": m.has_endless_headers,
+        "good": serves_discovery(LIST), "never": m.never_shakes_hands, "hangs": m.hangs, "drips": m.drips,
+        "reset": m.resets_after_request, "half": m.answers_half, "headers": m.has_endless_headers,
     }  # fmt: skip
 
     async def check(ports: dict[str, int]) -> None:
@@ -136,25 +136,25 @@ def test_hanging_extension_servers_do_not_affect_others(monkeypatch):
             server.close()
 
 
-def upgrades_unasked(peer: m.Peer) -> None:
-    peer.say(b"HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\n")
+def upgrades_unexpectedly(peer: m.Peer) -> None:
+    peer.send(b"HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\n")
     time.sleep(1)
 
 
 @pytest.mark.parametrize(
-    ("behave", "said"),
+    ("behave", "expected"),
     [
         (lambda peer: peer.reset(), "error trying to reach service: read: connection reset by peer"),
         (lambda peer: peer.close(), "error trying to reach service: EOF"),
-        (lambda peer: peer.say(b"\0" * 100), "error trying to reach service: malformed HTTP response"),
-        (upgrades_unasked, "error trying to reach service: unexpected status 101"),
+        (lambda peer: peer.send(b"\0" * 100), "error trying to reach service: malformed HTTP response"),
+        (upgrades_unexpectedly, "error trying to reach service: unexpected status 101"),
     ],
 )
-def test_request_without_a_response_fails(behave, said):
+def test_request_without_a_response_fails(behave, expected):
     async def check(api: Api) -> None:
         status, answer = await api.get("/apis/bad.example.com/v1/things")
         assert (status, answer["reason"]) == (503, "ServiceUnavailable")
-        assert answer["message"].startswith(said)
+        assert answer["message"].startswith(expected)
 
     with_bad(behave, check)
 
@@ -164,7 +164,7 @@ def test_watch_is_aborted_when_its_server_dies():
     is_taken = threading.Event()
 
     def dies(peer: m.Peer) -> None:
-        peer.say(b'HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n5\r\n{"a":\r\n')
+        peer.send(b'HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n5\r\n{"a":\r\n')
         is_taken.wait(LIMIT_S)
         peer.reset()
 
@@ -193,5 +193,5 @@ def with_bad(behave, check) -> None:
             await api.server.barrier.wait_until_fresh()
             await check(api)
 
-    with m.serving(CONTEXT, says(LIST, then=behave)) as server:
+    with m.serving(CONTEXT, serves_discovery(LIST, then=behave)) as server:
         asyncio.run(main(server.port))

@@ -20,7 +20,7 @@ def api_service(group: str, of: str, most: int, priority: int) -> dict[str, Any]
     }
 
 
-async def told(api: Api) -> dict[str, list[str]]:
+async def discovered_versions(api: Api) -> dict[str, list[str]]:
     """Return the groups and versions in order, and check that both discovery formats agree."""
     groups = (await api.must("GET", "/apis"))["groups"]
     assert all(group["preferredVersion"] == group["versions"][0] for group in groups)
@@ -40,7 +40,7 @@ async def test_crds_and_extension_servers_are_ordered_by_priority(api: Api):
     ):
         await api.must("POST", API_SERVICES, one)
     await api.server.barrier.wait_until_fresh()
-    found = await told(api)
+    found = await discovered_versions(api)
     assert list(found)[:3] == ["apiregistration.k8s.io", "early.example.com", "apps"]
     assert list(found)[-3:] == ["stable.example.com", "metrics.k8s.io", "late.example.com"]
     assert found["stable.example.com"] == ["v0", "v1", "v1beta1"]

@@ -27,8 +27,8 @@ SQUARE = "self.l.all(x, self.l.all(y, x >= 0))"
 def test_rule_over_the_call_limit_stops_all_rules():
     schema = spec({"l": NUMBERS}, {"rule": SQUARE}, {"rule": "false"})
     assert causes(schema, {"l": [1]}) == {"<nil>": "Invalid value: failed rule: false"}
-    said = causes(schema, {"l": [1] * 1_000})["<nil>"]
-    assert said == (
+    message = causes(schema, {"l": [1] * 1_000})["<nil>"]
+    assert message == (
         "Invalid value: \"object\": 'operation cancelled: actual cost limit exceeded': no further validation rules "
         f"will be run due to call cost exceeds limit for rule: {SQUARE}"
     )
@@ -39,15 +39,17 @@ def test_all_rules_of_an_object_share_a_budget():
     schema = spec({"l": NUMBERS}, *({"rule": SQUARE + " " * i} for i in range(13)))
     value = {"l": [1] * 400}
     assert causes(spec({"l": NUMBERS}, {"rule": SQUARE}), value) == {}
-    said = causes(schema, value)["<nil>"]
+    message = causes(schema, value)["<nil>"]
     out_of_budget = "validation failed due to running out of cost budget, no further validation rules will be run"
-    assert said == f'Invalid value: "object": {out_of_budget}'
+    assert message == f'Invalid value: "object": {out_of_budget}'
 
 
 def test_message_expression_has_a_cost_limit():
     schema = spec({"l": NUMBERS}, {"rule": "false", "messageExpression": f"{SQUARE} ? 'a' : 'b'"}, {"rule": "false"})
-    said = causes(schema, {"l": [1] * 1_000})["<nil>"]
-    assert said.startswith('Invalid value: "object": no further validation rules will be run due to call cost exceeds ')
+    message = causes(schema, {"l": [1] * 1_000})["<nil>"]
+    assert message.startswith(
+        'Invalid value: "object": no further validation rules will be run due to call cost exceeds '
+    )
 
 
 def test_evaluation_errors_name_the_rule():

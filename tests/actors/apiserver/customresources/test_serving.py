@@ -176,7 +176,7 @@ async def test_a_custom_resource_is_patched(api: Api):
         "PATCH", f"{TABS}/applied?fieldManager=me", applied, content_type="application/apply-patch+yaml"
     )
     assert answer.status == 201
-    for spec, code, said in (
+    for spec, code, expected in (
         ({"image": True}, 400, ".spec.image: expected string, got &value.valueUnstructured{Value:true}"),
         ({"a": 1, "b": 2}, 400, ".spec.a: field not declared in schema\n  .spec.b: field not declared in schema"),
         ({"replicas": 11}, 422, "should be less than or equal to 10"),
@@ -185,7 +185,7 @@ async def test_a_custom_resource_is_patched(api: Api):
             "PATCH", f"{TABS}/applied?fieldManager=me", cron_tab("applied", **spec),
             content_type="application/apply-patch+yaml",
         )  # fmt: skip
-        assert (status, said in answer["message"]) == (code, True), answer
+        assert (status, expected in answer["message"]) == (code, True), answer
     status, answer = await api.put(f"{TABS}/one", cron_tab(image="z"))
     assert (status, answer["reason"]) == (422, "Invalid")
     assert "must be specified for an update" in answer["message"]

@@ -54,7 +54,7 @@ def causes(value: dict[str, Any], old: Any = UNSET) -> dict[str, str]:
 
 
 @pytest.mark.parametrize(
-    ("name", "value", "said"),
+    ("name", "value", "expected"),
     [
         ("name", "a", "name in body should be at least 2 chars long"),
         ("name", "abcde", "Too long"),
@@ -74,9 +74,9 @@ def causes(value: dict[str, Any], old: Any = UNSET) -> dict[str, str]:
         ("pod", {"kind": "Pod"}, ""),
     ],
 )
-def test_a_value_that_breaks_its_schema_is_refused(name: str, value: Any, said: str):
+def test_a_value_that_breaks_its_schema_is_refused(name: str, value: Any, expected: str):
     found = causes({name: value})
-    assert said in found.get(name, "") or name == "pod"
+    assert expected in found.get(name, "") or name == "pod"
     assert found
     assert not COMPILED.fits({name: value, "size": 1})
 
@@ -166,7 +166,7 @@ def test_fast_path_agrees_with_slow_path(value: dict[str, Any]):
 
 
 @pytest.mark.parametrize(
-    ("changed", "where", "said"),
+    ("changed", "where", "expected"),
     [
         ({"apiVersion": "a/b/c"}, "pod.apiVersion", "unexpected GroupVersion string: a/b/c"),
         ({"kind": "P_d"}, "pod.kind", "may have mixed case, but should otherwise match"),
@@ -178,10 +178,10 @@ def test_fast_path_agrees_with_slow_path(value: dict[str, Any]):
         ({"metadata": {"labels": 1}}, "pod.metadata", "Invalid value"),
     ],
 )
-def test_an_embedded_object_is_validated(changed: dict, where: str, said: str):
+def test_an_embedded_object_is_validated(changed: dict, where: str, expected: str):
     good = {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "A_b", "labels": {"a": "b"}}}
     assert causes({"pod": good}) == {}
-    assert said in causes({"pod": good | changed})[where]
+    assert expected in causes({"pod": good | changed})[where]
 
 
 def test_list_can_preserve_unknown_fields_of_its_items():

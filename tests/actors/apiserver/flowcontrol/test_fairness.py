@@ -245,7 +245,7 @@ def test_reconfiguration_keeps_waiting_requests():
     running = [fairness.seat_or_enqueue(user("ann"), PODS, 1, 0.0) for _ in range(15)]
     waiting = [fairness.seat_or_enqueue(user("bob"), PODS, 1, 0.0) for _ in range(3)]
     assert not any(turn.seated for turn in waiting)
-    # The level is gone: whoever waited in it is let through.
+    # The priority level was removed, so its queued requests are admitted.
     assert fairness.configure([], []) == waiting
     for turn in [*running, *waiting]:
         fairness.finish_request(turn, 1.0)

@@ -77,15 +77,15 @@ def test_only_overdue_requests_are_cancelled():
 
 @with_api()
 async def test_unresponsive_datastore_returns_504_in_time(api):
-    hold, asked = asyncio.Event(), []
+    hold, requests = asyncio.Event(), []
 
     async def never(wanted):
-        asked.append(wanted)
+        requests.append(wanted)
         await hold.wait()
 
     api.state.txn = never
     call = asyncio.ensure_future(api.post(f"{CMS}?timeout=2s", config_map("a")))
-    while not asked:
+    while not requests:
         await asyncio.sleep(0)
     api.clock.advance(3)
     api.handler.deadlines.cancel_overdue_requests()
@@ -98,7 +98,7 @@ CHECKS = {"ping": "", "informer-sync": "", "state": "down", "shutdown": ""}
 
 
 @pytest.mark.parametrize(
-    ("path", "query", "status", "told"),
+    ("path", "query", "status", "expected"),
     [
         ("/livez", "", 200, "ok"),
         ("/livez", "verbose", 200, "[+]ping ok\n[+]informer-sync ok\nlivez check passed\n"),
@@ -120,9 +120,9 @@ CHECKS = {"ping": "", "informer-sync": "", "state": "down", "shutdown": ""}
         ("/readyz/state", "", 500, "[-]state failed: reason withheld\nreadyz check failed\n"),
     ],
 )
-def test_health_endpoints_report_each_check(path, query, status, told):
+def test_health_endpoints_report_each_check(path, query, status, expected):
     answer = health.health_response(path, query, CHECKS)
-    assert (answer.status, answer.body.decode()) == (status, told)
+    assert (answer.status, answer.body.decode()) == (status, expected)
 
 
 def test_unknown_health_check_is_reported():

@@ -26,7 +26,7 @@ async def filled(api) -> Peer:
     return Peer(api)
 
 
-async def asked(peer: Peer, coding: str, method: str = "GET", end: bytes | None = None) -> tuple[bytes, bytes]:
+async def list_response(peer: Peer, coding: str, method: str = "GET", end: bytes | None = None) -> tuple[bytes, bytes]:
     """Return the head and the body of a list."""
     peer.transport.written = b""
     peer.send(f"{method} {CMS}?limit=500 HTTP/1.1\nAccept-Encoding: {coding}\n\n")
@@ -50,7 +50,7 @@ def unchunked(body: bytes) -> bytes:
 @with_api()
 async def test_large_response_is_compressed_if_accepted(api):
     peer = await filled(api)
-    head, body = await asked(peer, "br, gzip;q=0.5")
+    head, body = await list_response(peer, "br, gzip;q=0.5")
     assert b"content-encoding: gzip" in head and b"vary: accept-encoding" in head
     assert b"content-length: %d" % len(body) in head
     assert names_in(gzip.decompress(body)) == NAMES
@@ -61,7 +61,7 @@ async def test_very_large_response_is_compressed_in_chunks(api):
     peer = await filled(api)
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(representation, "CHUNKED_LIST_BYTES", 1000)
-        head, body = await asked(peer, "gzip", end=b"\r\n0\r\n\r\n")
+        head, body = await list_response(peer, "gzip", end=b"\r\n0\r\n\r\n")
     assert b"content-encoding: gzip" in head and b"transfer-encoding: chunked" in head
     assert names_in(zlib.decompress(unchunked(body), 31)) == NAMES
 
@@ -70,9 +70,9 @@ async def test_very_large_response_is_compressed_in_chunks(api):
 async def test_response_is_not_compressed_unless_eligible(api):
     peer = await filled(api)
     for coding in ("identity", "gzip;q=0", "gzip; q=0.000", "deflate, br"):
-        head, body = await asked(peer, coding)
+        head, body = await list_response(peer, coding)
         assert b"content-encoding" not in head and names_in(body) == NAMES
-    head, _ = await asked(peer, "gzip", "HEAD")
+    head, _ = await list_response(peer, "gzip", "HEAD")
     assert b"content-encoding" not in head
     peer.send(f"GET {CMS}/cm-0 HTTP/1.1\nAccept-Encoding: gzip\n\n")  # small
     assert b"content-encoding" not in (await peer.receive()).lower()

@@ -25,7 +25,7 @@ from tests.idle_connections import idle_connections, until_open
 
 
 class Listener:
-    """A listening socket that fails to accept as often as the test says."""
+    """A listening socket that fails to accept a configurable number of times."""
 
     def __init__(self) -> None:
         self._socket = open_listening_socket("127.0.0.1", 0)

@@ -25,7 +25,7 @@ class Protocol(asyncio.Protocol):
         self.answer = answer
         self.received = b""
         self.lost: asyncio.Future = asyncio.get_running_loop().create_future()
-        self.told: list[str] = []
+        self.calls: list[str] = []
 
     def connection_made(self, transport) -> None:
         self.transport = transport
@@ -38,10 +38,10 @@ class Protocol(asyncio.Protocol):
             self.transport.write(self.answer)
 
     def pause_writing(self) -> None:
-        self.told.append("pause")
+        self.calls.append("pause")
 
     def resume_writing(self) -> None:
-        self.told.append("resume")
+        self.calls.append("resume")
 
     def connection_lost(self, error) -> None:
         self.lost.set_result(error)
@@ -119,12 +119,12 @@ def test_bytes_go_both_ways_and_the_client_certificate_is_known(pki):
     async def test():
         with door(pki, b"pong\n") as opened:
 
-            def ask() -> bytes:
+            def exchange() -> bytes:
                 with opened.client() as connection:
                     connection.sendall(b"ping\n")
                     return connection.recv(100)
 
-            assert await asyncio.to_thread(ask) == b"pong\n"
+            assert await asyncio.to_thread(exchange) == b"pong\n"
             (protocol,) = opened.made
             assert protocol.received == b"ping\n"
             assert (("organizationName", "system:masters"),) in protocol.certificate["subject"]
@@ -141,13 +141,13 @@ def test_no_ticket_follows_the_handshake(pki):
     async def test():
         with door(pki, b"pong\n") as opened:
 
-            def ask() -> bool:
+            def exchange() -> bool:
                 with opened.client() as connection:
                     connection.sendall(b"ping\n")
                     assert connection.recv(100) and connection.version() == "TLSv1.3"
                     return connection.session.has_ticket
 
-            assert await asyncio.to_thread(ask) is False
+            assert await asyncio.to_thread(exchange) is False
 
     run(test())
 
@@ -157,7 +157,7 @@ def test_large_data_arrives_intact_in_both_directions(pki):
         answer = b"".join(b"%07d," % number for number in range(LARGE // 8))
         with door(pki, answer) as opened:
 
-            def ask() -> bytes:
+            def exchange() -> bytes:
                 with opened.client() as connection:
                     connection.sendall(b"q" * LARGE + b"\n")
                     data = b""
@@ -165,7 +165,7 @@ def test_large_data_arrives_intact_in_both_directions(pki):
                         data += connection.recv(1 << 18)
                     return data
 
-            assert await asyncio.to_thread(ask) == answer
+            assert await asyncio.to_thread(exchange) == answer
             assert opened.made[0].received == b"q" * LARGE + b"\n"
 
     run(test())
@@ -216,14 +216,14 @@ def test_protocol_is_paused_while_the_peer_reads_too_slowly(pki):
                 await eventually(lambda: opened.made)
                 (protocol,) = opened.made
                 sent = 0
-                while not protocol.told:
+                while not protocol.calls:
                     protocol.transport.write(b"w" * 100_000)
                     sent += 100_000
                 protocol.transport.write(b"end\n")
                 protocol.transport.close()
                 data = await asyncio.to_thread(read_all, connection)
             assert data == b"w" * sent + b"end\n"  # all that was written before the close
-            assert protocol.told == ["pause", "resume"]
+            assert protocol.calls == ["pause", "resume"]
             await protocol.lost
 
     run(test())

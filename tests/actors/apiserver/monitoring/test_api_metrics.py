@@ -9,7 +9,7 @@ NODES = "/apis/metrics.k8s.io/v1beta1/nodes"
 PODS = "/apis/metrics.k8s.io/v1beta1/namespaces/default/pods"
 
 
-def told(api, *stats: NodeStat) -> None:
+def set_node_stats(api, *stats: NodeStat) -> None:
     async def stats_of_all(nodes: Iterable[str]) -> list[NodeStat]:
         return list(stats)
 
@@ -25,7 +25,9 @@ async def test_pod_and_node_usage_is_reported(api):
     await api.must("POST", "/api/v1/namespaces/default/pods", made)
     containers = [ContainerStat("c", 12_000_000, 5 << 20)]
     seen = [PodStat("default", "p", containers), PodStat("default", "gone", containers)]
-    told(api, NodeStat("w1", 100.0, 15.0, 250_000_000, 1 << 30, seen), NodeStat("new", 100.0, 0.0, None, 5, []))
+    set_node_stats(
+        api, NodeStat("w1", 100.0, 15.0, 250_000_000, 1 << 30, seen), NodeStat("new", 100.0, 0.0, None, 5, [])
+    )
     node = await api.must("GET", f"{NODES}/w1")
     assert node["kind"] == "NodeMetrics"
     assert (node["usage"], node["window"]) == ({"cpu": "250000000n", "memory": "1048576Ki"}, "15.000s")

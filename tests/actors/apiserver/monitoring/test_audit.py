@@ -77,7 +77,7 @@ def test_the_first_rule_that_matches_decides(identity, method, path, level):
 
 
 @pytest.mark.parametrize(
-    ("changed", "told"),
+    ("changed", "expected"),
     [
         ({"kind": "Pod"}, "expected an object of kind Policy"),
         ({"apiVersion": "audit.k8s.io/v2"}, "expected apiVersion"),
@@ -88,10 +88,10 @@ def test_the_first_rule_that_matches_decides(identity, method, path, level):
         ({"omitStages": ["Never"]}, "omitStages"),
     ],
 )
-def test_invalid_policy_error_names_the_field(changed, told):
+def test_invalid_policy_error_names_the_field(changed, expected):
     with pytest.raises(InvalidAuditPolicyError) as caught:
         compile_policy({**POLICY, **changed}, "policy.yaml")
-    assert told in str(caught.value) and "policy.yaml" in str(caught.value)
+    assert expected in str(caught.value) and "policy.yaml" in str(caught.value)
 
 
 def test_a_policy_may_be_a_file_or_be_in_the_config(tmp_path):
@@ -193,9 +193,9 @@ async def test_admission_annotations_are_logged(api):
     await api.must("POST", f"{REGISTRATION}/validatingadmissionpolicybindings", binding)
     await api.server.barrier.wait_until_fresh()
     await api.must("POST", CMS, config_map("a"))
-    told = lines[-1]["annotations"]
-    assert told["p/size"] == "1"
-    [failure] = orjson.loads(told["validation.policy.admission.k8s.io/validation_failure"])
+    annotations = lines[-1]["annotations"]
+    assert annotations["p/size"] == "1"
+    [failure] = orjson.loads(annotations["validation.policy.admission.k8s.io/validation_failure"])
     assert failure == {
         "message": "only 1", "policy": "p", "binding": "b", "expressionIndex": 0, "validationActions": ["Audit"],
     }  # fmt: skip
@@ -217,19 +217,19 @@ async def test_webhook_calls_and_patches_are_logged(api):
     await configure(api, "Validating", "v", webhook("d.b.c"), webhook("e.b.c", failurePolicy="Ignore"))
     lines = audited(api, everything("Request", omitStages=["RequestReceived"]))
     await api.must("POST", CMS, config_map("a"))
-    told = {key: text for key, text in lines[-1]["annotations"].items() if "webhook" in key}
+    annotations = {key: text for key, text in lines[-1]["annotations"].items() if "webhook" in key}
     mutation, by_patch = "mutation.webhook.admission.k8s.io/round_", "patch.webhook.admission.k8s.io/round_0_index_1"
-    assert {key: orjson.loads(text) for key, text in told.items() if key.startswith(mutation)} == {
+    assert {key: orjson.loads(text) for key, text in annotations.items() if key.startswith(mutation)} == {
         f"{mutation}0_index_0": {"configuration": "m", "webhook": "a.b.c", "mutated": False},
         f"{mutation}0_index_1": {"configuration": "m", "webhook": "b.b.c", "mutated": True},
         f"{mutation}0_index_2": {"configuration": "m", "webhook": "c.b.c", "mutated": False},
         f"{mutation}1_index_0": {"configuration": "m", "webhook": "a.b.c", "mutated": False},
     }
-    assert orjson.loads(told[by_patch]) == {
+    assert orjson.loads(annotations[by_patch]) == {
         "configuration": "m", "webhook": "b.b.c", "patch": [add("/data/b", "1")], "patchType": "JSONPatch",
     }  # fmt: skip
-    assert told["failed-open.mutating.webhook.admission.k8s.io/round_0_index_2"] == "c.b.c"
-    assert told["failed-open.validating.webhook.admission.k8s.io/round_0_index_1"] == "e.b.c"
+    assert annotations["failed-open.mutating.webhook.admission.k8s.io/round_0_index_2"] == "c.b.c"
+    assert annotations["failed-open.validating.webhook.admission.k8s.io/round_0_index_1"] == "e.b.c"
     lines = audited(api, everything("Metadata", omitStages=["RequestReceived"]))
     await api.must("POST", CMS, config_map("b"))
     assert by_patch not in lines[-1]["annotations"]
@@ -254,9 +254,9 @@ async def test_enforced_pod_security_level_is_logged(api):
     await api.server.barrier.wait_until_fresh()
     await with_account(api)
     await api.must("POST", "/api/v1/namespaces/default/pods", pod("p", hostNetwork=True))
-    told = lines[-1]["annotations"]
-    assert told["pod-security.kubernetes.io/enforce-policy"] == "privileged:latest"
-    assert "host namespaces" in told["pod-security.kubernetes.io/audit-violations"]
+    annotations = lines[-1]["annotations"]
+    assert annotations["pod-security.kubernetes.io/enforce-policy"] == "privileged:latest"
+    assert "host namespaces" in annotations["pod-security.kubernetes.io/audit-violations"]
 
 
 @with_api()

@@ -31,10 +31,10 @@ def member(leader: str = "state@m1", alarms: tuple[str, ...] = ()) -> StatusRepl
     return StatusReply("state@m1", leader, 1, 0, 0, 0, 2, list(alarms))
 
 
-def asked(api, tmp_path, actors=ACTORS, **answers) -> BusComponentHealthChecker:
-    told = {"state": member(), "scheduler": Health("serving"), "controller_manager": Health("serving")} | answers
+def health_checker(api, tmp_path, actors=ACTORS, **answers) -> BusComponentHealthChecker:
+    responses = {"state": member(), "scheduler": Health("serving"), "controller_manager": Health("serving")} | answers
     return BusComponentHealthChecker(
-        Answers(**told), Directory(tmp_path, actors), "apiserver@m1", api.state, api.cache, api.clock
+        Answers(**responses), Directory(tmp_path, actors), "apiserver@m1", api.state, api.cache, api.clock
     )
 
 
@@ -48,7 +48,7 @@ def test_all_healthy_components_are_reported_so(tmp_path):
     @with_api()
     async def run(api):
         names = ["controller-manager", "etcd-0", "etcd-1", "scheduler"]
-        assert await asked(api, tmp_path).checks() == [(name, "") for name in names]
+        assert await health_checker(api, tmp_path).checks() == [(name, "") for name in names]
 
     run()
 
@@ -57,7 +57,7 @@ def test_unhealthy_components_report_their_errors(tmp_path):
     @with_api()
     async def run(api):
         found = dict(
-            await asked(
+            await health_checker(
                 api, tmp_path,
                 state_m1=member(leader=""), state_m2=member(alarms=("NOSPACE",)),
                 scheduler=Unavailable("gone"), controller_manager=Health("stopping"),
@@ -78,10 +78,10 @@ def test_leader_on_another_node_counts_as_healthy(tmp_path):
     async def run(api):
         await hold_lease(api, "kube-scheduler", age_s=1)
         await hold_lease(api, "kube-controller-manager", age_s=60)
-        found = dict(await asked(api, tmp_path, actors=("state@m1",)).checks())
+        found = dict(await health_checker(api, tmp_path, actors=("state@m1",)).checks())
         assert found["scheduler"] == ""
         assert "expired" in found["controller-manager"]
-        assert dict(await asked(api, tmp_path, scheduler=Unavailable("gone")).checks())["scheduler"] == ""
+        assert dict(await health_checker(api, tmp_path, scheduler=Unavailable("gone")).checks())["scheduler"] == ""
 
     run()
 
@@ -90,7 +90,7 @@ def test_unresponsive_component_is_unhealthy_despite_its_own_lease(tmp_path):
     @with_api()
     async def run(api):
         await hold_lease(api, "kube-scheduler", age_s=1, holder="scheduler@m1")
-        assert dict(await asked(api, tmp_path, scheduler=Unavailable("gone")).checks())["scheduler"] != ""
+        assert dict(await health_checker(api, tmp_path, scheduler=Unavailable("gone")).checks())["scheduler"] != ""
 
     run()
 
@@ -98,6 +98,6 @@ def test_unresponsive_component_is_unhealthy_despite_its_own_lease(tmp_path):
 def test_external_etcd_is_reported_as_one_component(tmp_path):
     @with_api()
     async def run(api):
-        assert ("etcd-0", "") in await asked(api, tmp_path, actors=()).checks()
+        assert ("etcd-0", "") in await health_checker(api, tmp_path, actors=()).checks()
 
     run()

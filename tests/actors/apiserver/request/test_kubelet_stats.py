@@ -16,12 +16,12 @@ from kubus.bus import DeadlineExceeded
 
 class Client:
     def __init__(self) -> None:
-        self.asked: list[str] = []
+        self.requests: list[str] = []
         self.waited_s: list[float] = []
         self.silent = ""
 
     async def request(self, endpoint: str, request: object, timeout_s: float) -> StatsReply:
-        self.asked.append(endpoint)
+        self.requests.append(endpoint)
         await asyncio.sleep(0)
         if endpoint == self.silent:
             self.waited_s.append(timeout_s)
@@ -45,9 +45,9 @@ def test_concurrent_callers_share_one_stats_request(tmp_path: Path) -> None:
         kubelets = BusKubeletClient(client, Directory(), config, AddedNodes(tmp_path))  # type: ignore[arg-type]
         leaving = asyncio.create_task(kubelets.stats(nodes))
         await asyncio.sleep(0)
-        leaving.cancel()  # whoever asked first has gone, and the others get their answer all the same
+        leaving.cancel()  # the first caller is cancelled, and the others still get the response
         assert await asyncio.gather(*(kubelets.stats(nodes) for _ in range(50))) == [[]] * 50
-        assert client.asked == [
+        assert client.requests == [
             "tcp://kubelet@w1",
             "tcp://kubelet@w2",
             "tcp://kubelet@added",

@@ -7,7 +7,7 @@ from tests.actors.apiserver.http.peer import Peer
 APPS = "/openapi/v3/apis/apps/v1"
 
 
-async def ask(api, path: str, tag: str = ""):
+async def get_document(api, path: str, tag: str = ""):
     path, _, query = path.partition("?")
     others = [(b"if-none-match", tag.encode())] if tag else []
     return await api.handler.handle(ApiCall(ADMIN, "GET", path, query, accept="application/json", others=others))
@@ -17,21 +17,21 @@ async def ask(api, path: str, tag: str = ""):
 async def test_openapi_document_is_cacheable_by_its_hash(api):
     index = await api.must("GET", "/openapi/v3")
     url = index["paths"]["apis/apps/v1"]["serverRelativeURL"]
-    answer = await ask(api, url)
+    answer = await get_document(api, url)
     assert answer.status == 200 and answer.headers["Cache-Control"] == "public, immutable"
     assert "Expires" in answer.headers and answer.headers["ETag"] == f'"{url.rpartition("=")[2]}"'
-    old = await ask(api, f"{APPS}?hash=0123")
+    old = await get_document(api, f"{APPS}?hash=0123")
     assert (old.status, old.headers["Location"]) == (301, url)
 
 
 @with_api()
 async def test_cached_openapi_document_is_not_sent_again(api):
     for path in ("/openapi/v2", "/openapi/v3", APPS):
-        first = await ask(api, path)
+        first = await get_document(api, path)
         assert first.status == 200 and "Cache-Control" not in first.headers
-        again = await ask(api, path, first.headers["ETag"])
+        again = await get_document(api, path, first.headers["ETag"])
         assert (again.status, again.body) == (304, b"")
-        assert (await ask(api, path, '"other"')).status == 200
+        assert (await get_document(api, path, '"other"')).status == 200
 
 
 @with_api()

@@ -25,7 +25,7 @@ def metrics_server(**spec) -> dict:
 
 
 @pytest.mark.parametrize(
-    ("text", "said"),
+    ("text", "expected"),
     [
         ("10.0.0.1", ""),
         ("FE80::0001", ""),
@@ -39,13 +39,13 @@ def metrics_server(**spec) -> dict:
         ("", "must be a valid IP address"),
     ],
 )
-def test_only_unambiguous_ip_addresses_are_valid(text, said):
+def test_only_unambiguous_ip_addresses_are_valid(text, expected):
     found = names.ip_address(text)
-    assert [message.startswith(said) for message in found] == ([True] if said else [])
+    assert [message.startswith(expected) for message in found] == ([True] if expected else [])
 
 
 @pytest.mark.parametrize(
-    ("text", "said"),
+    ("text", "expected"),
     [
         ("10.0.0.0/8", ""),
         ("0.0.0.0/0", ""),
@@ -60,9 +60,9 @@ def test_only_unambiguous_ip_addresses_are_valid(text, said):
         ("10.0.0.0", "must be a valid CIDR value"),
     ],
 )
-def test_only_unambiguous_cidrs_are_valid(text, said):
+def test_only_unambiguous_cidrs_are_valid(text, expected):
     found = names.cidr(text)
-    assert [message.startswith(said) for message in found] == ([True] if said else [])
+    assert [message.startswith(expected) for message in found] == ([True] if expected else [])
 
 
 @with_api()

@@ -29,7 +29,7 @@ def test_a_body_without_metadata_gets_an_empty_one():
 
 
 @pytest.mark.parametrize(
-    ("body", "said"),
+    ("body", "expected"),
     [
         (
             b'{"kind":"Pod","apiVersion":"v2"}',
@@ -45,10 +45,10 @@ def test_a_body_without_metadata_gets_an_empty_one():
         (b'{"a":"\xff"}', "json parse error"),
     ],
 )
-def test_body_that_is_not_a_pod_is_rejected(body, said):
+def test_body_that_is_not_a_pod_is_rejected(body, expected):
     error = refusal("Pod", body)
     assert (error.code, error.reason) == (400, "BadRequest")
-    assert said in error.message
+    assert expected in error.message
 
 
 def test_unknown_fields():
@@ -103,7 +103,7 @@ def test_no_false_duplicates(body):
 
 
 @pytest.mark.parametrize(
-    ("spec", "said"),
+    ("spec", "expected"),
     [
         ({"replicas": "3"}, "json: cannot unmarshal string into Go struct field DeploymentSpec.spec.replicas of type int32"),
         ({"replicas": 3.5}, "json: cannot unmarshal number 3.5 into Go struct field DeploymentSpec.spec.replicas of type int32"),
@@ -119,10 +119,10 @@ def test_no_false_duplicates(body):
         ({"template": {"metadata": {"labels": {"a": 1}}}}, "json: cannot unmarshal number into Go struct field ObjectMeta.spec.template.metadata.labels of type string"),
     ],
 )  # fmt: skip
-def test_value_of_wrong_type_is_rejected(spec, said):
+def test_value_of_wrong_type_is_rejected(spec, expected):
     error = refusal("Deployment", orjson.dumps({"spec": spec}), field_validation="Ignore")
     assert (error.code, error.reason) == (400, "BadRequest")
-    assert said in error.message
+    assert expected in error.message
 
 
 def test_null_is_treated_as_absent():
@@ -199,7 +199,7 @@ class TestYaml:
         assert 'line 3: key "name" already set in map' in error.message
 
     @pytest.mark.parametrize(
-        ("text", "said"),
+        ("text", "expected"),
         [
             (b"a: [", "yaml"),
             (b"a: !!python/object/apply:os.system [id]", "yaml"),
@@ -209,8 +209,8 @@ class TestYaml:
             (b"\x00", "yaml"),
         ],
     )
-    def test_refused(self, text, said):
-        assert said in refusal("ConfigMap", text, YAML).message
+    def test_refused(self, text, expected):
+        assert expected in refusal("ConfigMap", text, YAML).message
 
     def test_an_alias_bomb_is_refused_before_it_grows(self):
         lines = [b"a0: &a0 [x,x,x,x,x,x,x,x,x,x]"]
@@ -250,7 +250,7 @@ def test_subresource_kinds():
 
 
 class TestDeleteOptions:
-    def test_an_empty_body_says_nothing(self):
+    def test_an_empty_body_has_no_options(self):
         assert decode_delete_options(b"", JSON) == {}
 
     @pytest.mark.parametrize("api_version", ["v1", "meta.k8s.io/v1", "apps/v1"])

@@ -66,21 +66,21 @@ CLASSES = [
 ]
 
 
-@pytest.mark.parametrize(("text", "field", "said"), CLAIMS)
-def test_invalid_resource_claim_is_rejected(text, field, said):
-    assert said in refused("ResourceClaim", text)[field]
+@pytest.mark.parametrize(("text", "field", "expected"), CLAIMS)
+def test_invalid_resource_claim_is_rejected(text, field, expected):
+    assert expected in refused("ResourceClaim", text)[field]
     template = f"{{metadata: {{name: x}}, spec: {{spec: {loaded(text)['spec']}}}}}"
-    assert said in refused("ResourceClaimTemplate", template)[f"spec.{field}"]
+    assert expected in refused("ResourceClaimTemplate", template)[f"spec.{field}"]
 
 
-@pytest.mark.parametrize(("text", "field", "said"), SLICES)
-def test_invalid_resource_slice_is_rejected(text, field, said):
-    assert said in refused("ResourceSlice", text)[field]
+@pytest.mark.parametrize(("text", "field", "expected"), SLICES)
+def test_invalid_resource_slice_is_rejected(text, field, expected):
+    assert expected in refused("ResourceSlice", text)[field]
 
 
-@pytest.mark.parametrize(("spec", "field", "said"), CLASSES)
-def test_invalid_device_class_is_rejected(spec, field, said):
-    assert said in refused("DeviceClass", f"{{metadata: {{name: x}}, spec: {{{spec}}}}}")[field]
+@pytest.mark.parametrize(("spec", "field", "expected"), CLASSES)
+def test_invalid_device_class_is_rejected(spec, field, expected):
+    assert expected in refused("DeviceClass", f"{{metadata: {{name: x}}, spec: {{{spec}}}}}")[field]
 
 
 def test_valid_device_objects_are_accepted():
@@ -111,7 +111,7 @@ def validate_status(status: dict, before: dict | None = None) -> dict[str, str]:
 
 
 @pytest.mark.parametrize(
-    ("status", "field", "said"),
+    ("status", "field", "expected"),
     [
         ({"reservedFor": [{"resource": "pods", "name": "x", "uid": "u"}]}, "status.reservedFor",
          "may not be specified"),
@@ -129,8 +129,8 @@ def validate_status(status: dict, before: dict | None = None) -> dict[str, str]:
          "status.allocation.devices.config[0].source", 'supported values: "FromClaim", "FromClass"'),
     ],
 )  # fmt: skip
-def test_invalid_resource_claim_status_is_rejected(status, field, said):
-    assert said in validate_status(status).get(field, "")
+def test_invalid_resource_claim_status_is_rejected(status, field, expected):
+    assert expected in validate_status(status).get(field, "")
 
 
 def test_claim_allocation_is_immutable():

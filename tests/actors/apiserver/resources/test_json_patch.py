@@ -74,10 +74,10 @@ def test_json_patch_gives_expected_document(name):
 
 @pytest.mark.parametrize("name", REFUSED)
 def test_invalid_json_patch_is_rejected(name):
-    operation, said = REFUSED[name]
+    operation, expected = REFUSED[name]
     with pytest.raises(JsonPatchError) as caught:
         apply_json_patch(copy_of(DOCUMENT), [operation])
-    assert said in str(caught.value)
+    assert expected in str(caught.value)
 
 
 def test_random_patches_as_the_library_applies_them():

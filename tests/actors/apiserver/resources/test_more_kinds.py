@@ -124,7 +124,7 @@ def test_storage():
 
 
 @pytest.mark.parametrize(
-    ("kind", "text", "field", "said"),
+    ("kind", "text", "field", "expected"),
     [
         ("Job", f"{{metadata: {{name: x}}, spec: {{template: {ALWAYS}}}}}", "spec.template.spec.restartPolicy", 'valid values: "OnFailure", "Never"'),
         ("Job", f"{{metadata: {{name: x}}, spec: {{completionMode: Indexed, parallelism: 1, template: {TEMPLATE}}}}}", "spec.completions", "Required value"),
@@ -156,9 +156,9 @@ def test_storage():
         ("ControllerRevision", "{metadata: {name: x}, revision: 1}", "data", "Required value"),
     ],
 )  # fmt: skip
-def test_invalid_object_reports_expected_causes(kind, text, field, said):
+def test_invalid_object_reports_expected_causes(kind, text, field, expected):
     found = refused(kind, text)
-    assert said in found[field], found
+    assert expected in found[field], found
 
 
 class TestUpdates:

@@ -52,7 +52,7 @@ def strings(value: Any, key: str) -> Iterator[str]:
 
 def operations(document: Object) -> Iterator[tuple[str, str, Object]]:
     for path, item in document["paths"].items():
-        yield from ((path, method, told) for method, told in item.items() if method != "parameters")
+        yield from ((path, method, operation) for method, operation in item.items() if method != "parameters")
 
 
 def test_each_path_of_discovery_has_a_document(documents):
@@ -113,7 +113,7 @@ def test_openapi_v2_document(old):
 
 def test_deprecated_watch_paths_are_published(old):
     """Watches of the old form, which generators drop."""
-    watches = {told["operationId"]: told for path, _, told in operations(old) if "/watch/" in path}
+    watches = {operation["operationId"]: operation for path, _, operation in operations(old) if "/watch/" in path}
     assert {
         "watchCoreV1NamespacedPodList", "watchCoreV1NamespacedPod", "watchCoreV1PodListForAllNamespaces",
         "watchCoreV1NodeList", "watchCoreV1Node", "watchAppsV1NamespacedDeploymentList",
@@ -126,9 +126,9 @@ def test_deprecated_watch_paths_are_published(old):
 
 
 def test_operation_ids_are_unique(documents, old):
-    names = [told["operationId"] for document in documents.values() for _, _, told in operations(document)]
+    names = [operation["operationId"] for document in documents.values() for _, _, operation in operations(document)]
     assert len(names) == len(set(names))
-    assert sorted(names) == sorted(told["operationId"] for _, _, told in operations(old))
+    assert sorted(names) == sorted(operation["operationId"] for _, _, operation in operations(old))
 
 
 def published() -> Iterator[tuple[str, str, str, set[str]]]:
@@ -145,10 +145,10 @@ def published() -> Iterator[tuple[str, str, str, set[str]]]:
                 yield path[1], method[1].lower(), part.partition("_serialize(")[0], query - NEWER
 
 
-def generated_name(told: Object) -> str:
+def generated_name(operation: Object) -> str:
     """Return the name that the generator makes of an operation's id: without the tag, in snake case."""
-    tag = told["tags"][0].replace("_v", "V")
-    name = re.sub(f"{tag[:1].upper()}{tag[1:]}", "", told["operationId"], count=1)
+    tag = operation["tags"][0].replace("_v", "V")
+    name = re.sub(f"{tag[:1].upper()}{tag[1:]}", "", operation["operationId"], count=1)
     return re.sub(r"([a-z0-9])([A-Z])", r"\1_\2", re.sub(r"(.)([A-Z][a-z]+)", r"\1_\2", name)).lower()
 
 
@@ -159,10 +159,10 @@ def test_operations_are_those_of_the_published_client(old):
         item = old["paths"].get(path) or old["paths"].get(f"{path}/")
         if item is None:  # a resource of a newer release, or an alpha
             continue
-        told = item[method]
-        parameters = [*told.get("parameters", ()), *item.get("parameters", ())]
+        operation = item[method]
+        parameters = [*operation.get("parameters", ()), *item.get("parameters", ())]
         known = [old["parameters"][p["$ref"].rpartition("/")[2]] if "$ref" in p else p for p in parameters]
-        assert generated_name(told) == name, (path, method)
+        assert generated_name(operation) == name, (path, method)
         assert {one["name"] for one in known if one["in"] == "query"} == query, (path, method)
         compared += 1
     assert compared > 500

@@ -60,7 +60,7 @@ ZERO, UNORDERED, ELSEWHERE = {**CODES, "values": [0]}, {**CODES, "values": [2, 1
 
 
 @pytest.mark.parametrize(
-    ("kind", "obj", "field", "said"),
+    ("kind", "obj", "field", "expected"),
     [
         ("Pod", pod(ephemeralContainers=[CONTAINER]), "spec.ephemeralContainers", "cannot be set on create"),
         ("Pod", pod(nodeName="n", schedulingGates=[{"name": "g"}]), "spec.nodeName", "until all schedulingGates"),
@@ -163,11 +163,11 @@ ZERO, UNORDERED, ELSEWHERE = {**CODES, "values": [0]}, {**CODES, "values": [2, 1
         ),
     ],
 )
-def test_invalid_object_is_rejected_with_field_and_message(kind, obj, field, said):
+def test_invalid_object_is_rejected_with_field_and_message(kind, obj, field, expected):
     with pytest.raises(ApiError) as caught:
         created(kind, obj)
     found = {cause["field"]: cause["message"] for cause in caught.value.details["causes"]}
-    assert said in found.get(field, ""), found
+    assert expected in found.get(field, ""), found
 
 
 @pytest.mark.parametrize(

@@ -12,7 +12,7 @@ def of_file(path: str, key: str) -> str:
     return f"env: [{{name: a, valueFrom: {{fileKeyRef: {{volumeName: v, path: {path}, key: {key}}}}}}}]"
 
 
-PODS = [  # what is added to the container, to the pod's spec; the field, what is said
+PODS = [  # additions to the container and to the Pod's spec, the field, the expected message
     ("resources: {limits: {hugepages-2Mi: 4Mi}}", "", f"{CONTAINER}.resources", "HugePages require cpu or memory"),
     ("resources: {limits: {hugepages-2Mi: 3Mi, cpu: 1}}", "", f"{CONTAINER}.resources.limits[hugepages-2Mi]",
      "3Mi is not positive integer multiple of hugepages-2Mi"),
@@ -100,7 +100,7 @@ POLICY = (
     "matchConstraints: {resourceRules: [{apiGroups: [''], apiVersions: [v1], resources: [pods], operations: [CREATE]}]}"
 )
 SCALED = "scaleTargetRef: {apiVersion: apps/v1, kind: Deployment, name: a}, maxReplicas: 2"
-SPECS = [  # a kind, its spec; the field, what is said
+SPECS = [  # a kind, its spec, the field, the expected message
     ("DaemonSet", f"{WORKLOAD}, updateStrategy: {{rollingUpdate: {{maxSurge: 1, maxUnavailable: 1}}}}",
      "spec.updateStrategy.rollingUpdate.maxSurge", "may not be set when maxUnavailable is non-zero"),
     ("StatefulSet", f"{WORKLOAD}, ordinals: {{start: -1}}", "spec.ordinals.start", "greater than or equal to 0"),
@@ -191,20 +191,20 @@ SPECS = [  # a kind, its spec; the field, what is said
 ]  # fmt: skip
 
 
-@pytest.mark.parametrize(("container", "spec", "at", "said"), PODS, ids=[case[2] for case in PODS])
-def test_invalid_pod_is_rejected(container, spec, at, said):
+@pytest.mark.parametrize(("container", "spec", "at", "expected"), PODS, ids=[case[2] for case in PODS])
+def test_invalid_pod_is_rejected(container, spec, at, expected):
     obj = loaded("{metadata: {name: x}, spec: {containers: [{name: c, image: i}]}}")
     obj["spec"]["containers"][0] |= loaded(f"{{{container}}}")
     obj["spec"] |= loaded(spec if spec.startswith("{") else f"{{{spec}}}")
-    assert said in refused("Pod", obj).get(at, "")
+    assert expected in refused("Pod", obj).get(at, "")
 
 
-@pytest.mark.parametrize(("kind", "spec", "at", "said"), SPECS, ids=[f"{case[0]} {case[2]}" for case in SPECS])
-def test_invalid_spec_is_rejected(kind, spec, at, said):
+@pytest.mark.parametrize(("kind", "spec", "at", "expected"), SPECS, ids=[f"{case[0]} {case[2]}" for case in SPECS])
+def test_invalid_spec_is_rejected(kind, spec, at, expected):
     version = {"HorizontalPodAutoscaler": "autoscaling/v2"}.get(kind)
     obj = f"{{metadata: {{name: x}}, spec: {{{spec}}}}}"
     found = refused(kind, {**loaded(obj), **({"apiVersion": version} if version else {})}).get(at, "")
-    assert said in found, found
+    assert expected in found, found
 
 
 def test_invalid_storage_class_is_rejected():
@@ -241,7 +241,7 @@ def test_huge_quantities_do_not_crash_validation():
 
 CLAIMED = "capacity: {storage: 1Gi}, accessModes: [ReadWriteOnce], hostPath: {path: /a}"
 HERE = {"required": {"nodeSelectorTerms": [{"matchExpressions": [{"key": "a", "operator": "Exists"}]}]}}
-KEPT = [  # a kind, its spec; what is changed, and the field that says no
+KEPT = [  # a kind, its spec, the change, the field that is rejected
     ("PersistentVolume", CLAIMED, {"spec__volumeMode": "Block"}, "volumeMode"),
     ("PersistentVolume", f"{CLAIMED}, nodeAffinity: {{required: {{nodeSelectorTerms: "
      "[{matchExpressions: [{key: b, operator: Exists}]}]}}", {"spec__nodeAffinity": HERE}, "spec.nodeAffinity"),

@@ -41,7 +41,7 @@ def causes(kind: str, status: dict, before: dict | None = None) -> dict[str, str
 
 
 @pytest.mark.parametrize(
-    ("kind", "status", "field", "said"),
+    ("kind", "status", "field", "expected"),
     [
         ("Deployment", {"replicas": 1, "readyReplicas": 0, "availableReplicas": 1}, "status.availableReplicas",
          "cannot be greater than readyReplicas"),
@@ -63,8 +63,8 @@ def causes(kind: str, status: dict, before: dict | None = None) -> dict[str, str
         ("HorizontalPodAutoscaler", {"currentReplicas": -1}, "status.currentReplicas", "must be greater than"),
     ],
 )  # fmt: skip
-def test_invalid_status_is_rejected(kind, status, field, said):
-    assert said in causes(kind, status).get(field, "")
+def test_invalid_status_is_rejected(kind, status, field, expected):
+    assert expected in causes(kind, status).get(field, "")
 
 
 def test_load_balancer_status_is_validated():

@@ -192,16 +192,16 @@ def test_malformed_strategic_patch_is_rejected(patch):
 
 
 @pytest.mark.parametrize(
-    ("container", "said"),
+    ("container", "expected"),
     [
         ({"image": "b", "args": ["x"]}, "map: map[args:[x] image:b] does not contain declared merge key: name"),
         ({"name": "a", "$patch": "x"}, "unknown patch type: x in map: map[$patch:x name:a]"),
     ],
 )
-def test_merge_errors_match_kubernetes(container, said):
+def test_merge_errors_match_kubernetes(container, expected):
     with pytest.raises(PatchMergeError) as caught:
         merged("v1/Pod", {"spec": {"containers": [{"name": "a"}]}}, {"spec": {"containers": [container]}})
-    assert str(caught.value) == said
+    assert str(caught.value) == expected
 
 
 def test_the_order_of_a_merged_list_keeps_both_orders():

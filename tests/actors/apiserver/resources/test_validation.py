@@ -14,7 +14,7 @@ def pod(spec: str = "", container: str = "", metadata: str = "name: x") -> str:
 
 
 @pytest.mark.parametrize(
-    ("metadata", "field", "said"),
+    ("metadata", "field", "expected"),
     [
         ("generateName: ''", "metadata.name", "Required value: name or generateName is required"),
         ("name: X", "metadata.name", 'Invalid value: "X": a lowercase RFC 1123 subdomain must consist of'),
@@ -33,12 +33,12 @@ def pod(spec: str = "", container: str = "", metadata: str = "name: x") -> str:
          "metadata.ownerReferences", 'Only one reference can have Controller set to true. Found "true" in references for b and d'),
     ],
 )  # fmt: skip
-def test_invalid_metadata_is_rejected(metadata, field, said):
-    assert said in refused("Pod", pod(metadata=metadata))[field]
+def test_invalid_metadata_is_rejected(metadata, field, expected):
+    assert expected in refused("Pod", pod(metadata=metadata))[field]
 
 
 @pytest.mark.parametrize(
-    ("spec", "field", "said"),
+    ("spec", "field", "expected"),
     [
         ("restartPolicy: Sometimes", "spec.restartPolicy", 'Unsupported value: "Sometimes": supported values: "Always", "Never", "OnFailure"'),
         ("dnsPolicy: X", "spec.dnsPolicy", "Unsupported value"),
@@ -79,12 +79,12 @@ def test_invalid_metadata_is_rejected(metadata, field, said):
         ("initContainers: [{name: d, image: i, livenessProbe: {exec: {command: [a]}}}]", "spec.initContainers[0].livenessProbe", "may not be set for init containers"),
     ],
 )  # fmt: skip
-def test_invalid_pod_spec_is_rejected(spec, field, said):
-    assert said in refused("Pod", pod(spec))[field]
+def test_invalid_pod_spec_is_rejected(spec, field, expected):
+    assert expected in refused("Pod", pod(spec))[field]
 
 
 @pytest.mark.parametrize(
-    ("container", "field", "said"),
+    ("container", "field", "expected"),
     [
         ("imagePullPolicy: X", "imagePullPolicy", "Unsupported value"),
         ("volumeMounts: [{name: a, mountPath: /a, recursiveReadOnly: Enabled}]", "volumeMounts[0].recursiveReadOnly", "may only be specified when readOnly is true"),
@@ -124,8 +124,8 @@ def test_invalid_pod_spec_is_rejected(spec, field, said):
         ("terminationMessagePolicy: X", "terminationMessagePolicy", "Unsupported value"),
     ],
 )  # fmt: skip
-def test_invalid_container_is_rejected(container, field, said):
-    assert said in refused("Pod", pod(container=container))[f"spec.containers[0].{field}"]
+def test_invalid_container_is_rejected(container, field, expected):
+    assert expected in refused("Pod", pod(container=container))[f"spec.containers[0].{field}"]
 
 
 def test_all_causes_are_reported_together():
@@ -163,7 +163,7 @@ def deployment(spec: str, labels: str = "{a: b}") -> str:
 
 
 @pytest.mark.parametrize(
-    ("text", "field", "said"),
+    ("text", "field", "expected"),
     [
         (deployment("replicas: -1"), "spec.replicas", "greater than or equal to 0"),
         (deployment("", "{c: d}"), "spec.template.metadata.labels", "`selector` does not match template `labels`"),
@@ -180,12 +180,12 @@ def deployment(spec: str, labels: str = "{a: b}") -> str:
         (deployment("template: {metadata: {labels: {a: b}}, spec: {containers: [{name: c}]}}"), "spec.template.spec.containers[0].image", "Required value"),
     ],
 )  # fmt: skip
-def test_invalid_deployment_is_rejected(text, field, said):
-    assert said in refused("Deployment", text)[field]
+def test_invalid_deployment_is_rejected(text, field, expected):
+    assert expected in refused("Deployment", text)[field]
 
 
 @pytest.mark.parametrize(
-    ("spec", "field", "said"),
+    ("spec", "field", "expected"),
     [
         ("{}", "spec.ports", "Required value"),
         ("{type: X, ports: [{port: 1}]}", "spec.type", "Unsupported value"),
@@ -206,12 +206,12 @@ def test_invalid_deployment_is_rejected(text, field, said):
         ("{selector: {a b: c}, ports: [{port: 1}]}", "spec.selector", "name part"),
     ],
 )  # fmt: skip
-def test_invalid_service_is_rejected(spec, field, said):
-    assert said in refused("Service", f"{{metadata: {{name: x}}, spec: {spec}}}")[field]
+def test_invalid_service_is_rejected(spec, field, expected):
+    assert expected in refused("Service", f"{{metadata: {{name: x}}, spec: {spec}}}")[field]
 
 
 @pytest.mark.parametrize(
-    ("kind", "text", "field", "said"),
+    ("kind", "text", "field", "expected"),
     [
         ("Service", "{metadata: {name: a.b}, spec: {ports: [{port: 1}]}}", "metadata.name", "RFC 1123 label"),
         ("Namespace", "{metadata: {name: a.b}}", "metadata.name", "RFC 1123 label"),
@@ -239,9 +239,9 @@ def test_invalid_service_is_rejected(spec, field, said):
         ("Event", "{metadata: {name: x}, involvedObject: {namespace: other}}", "involvedObject.namespace", "does not match event.namespace"),
     ],
 )  # fmt: skip
-def test_invalid_objects_of_other_kinds_are_rejected(kind, text, field, said):
+def test_invalid_objects_of_other_kinds_are_rejected(kind, text, field, expected):
     found = refused(kind, text)
-    assert said in found[field], found
+    assert expected in found[field], found
 
 
 @pytest.mark.parametrize("name", ["system:node", "admin:x", "a.B_c"])

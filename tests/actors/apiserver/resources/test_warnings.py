@@ -40,13 +40,13 @@ def warned(kind: str, text: str | dict) -> list[str]:
     return resource(kind).strategy.warnings(created(kind, text))
 
 
-@pytest.mark.parametrize(("spec", "container", "said"), PODS)
-def test_pod_and_template_warnings(spec, container, said):
+@pytest.mark.parametrize(("spec", "container", "expected"), PODS)
+def test_pod_and_template_warnings(spec, container, expected):
     both = "{name: c, image: i, " + container + "}], " + spec
-    assert warned("Pod", "{metadata: {name: x}, spec: {containers: [" + both + "}}") == [said]
+    assert warned("Pod", "{metadata: {name: x}, spec: {containers: [" + both + "}}") == [expected]
     template = "template: {metadata: {labels: {app: x}}, spec: {containers: [" + both + "}}"
     deployment = "{metadata: {name: x}, spec: {selector: {matchLabels: {app: x}}, " + template + "}}"
-    in_template = [said.replace("spec.", "spec.template.spec.")]
+    in_template = [expected.replace("spec.", "spec.template.spec.")]
     assert warned("Deployment", deployment) == in_template
     old = created("Deployment", deployment)
     strategy = resource("Deployment").strategy
@@ -60,8 +60,8 @@ def test_self_referencing_env_var_gets_no_warning():
 
 
 def test_names_and_annotations_of_pods():
-    (said,) = warned("Pod", "{metadata: {name: x.y}, spec: {containers: [{name: c, image: i}]}}")
-    assert said.startswith(
+    (message,) = warned("Pod", "{metadata: {name: x.y}, spec: {containers: [{name: c, image: i}]}}")
+    assert message.startswith(
         "metadata.name: this is used in the Pod's hostname, which can result in surprising behavior;"
     )
     key = "container.seccomp.security.alpha.kubernetes.io/c"
@@ -74,7 +74,7 @@ def test_names_and_annotations_of_pods():
 
 
 @pytest.mark.parametrize(
-    ("kind", "text", "said"),
+    ("kind", "text", "expected"),
     [
         ("Service", "{metadata: {name: x}, spec: {ports: [{port: 80}], trafficDistribution: PreferClose}}",
          'spec.trafficDistribution: "PreferClose" is deprecated; use "PreferSameZone"'),
@@ -99,8 +99,8 @@ def test_names_and_annotations_of_pods():
          'spec.jobTemplate.spec.template.spec.hostAliases[1].ip: duplicate ip "1.1.1.1"'),
     ],
 )  # fmt: skip
-def test_warnings_for_other_kinds(kind, text, said):
-    assert warned(kind, text) == [said]
+def test_warnings_for_other_kinds(kind, text, expected):
+    assert warned(kind, text) == [expected]
 
 
 def pair() -> tuple[bytes, bytes]:

@@ -48,7 +48,7 @@ def filled(shape: CompiledSchema, leaves: dict[str, Any], within: tuple[str, ...
         if name not in NO_NUMBER and (name not in TYPES or "kind" not in shape.fields or "spec" not in shape.fields):
             made[name] = filled(field.shape, leaves, (*within, shape.name))
     if shape.go_name == "CustomResourceSubresources":
-        made["status"] = {}  # the schema does not tell that it has no fields
+        made["status"] = {}  # the schema does not show that it has no fields
     return {name: value for name, value in made.items() if value is not None}
 
 

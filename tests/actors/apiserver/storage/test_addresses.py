@@ -214,7 +214,7 @@ def test_ip_families_are_inferred(spec, policy, families):
 
 
 @pytest.mark.parametrize(
-    ("spec", "field", "said"),
+    ("spec", "field", "expected"),
     [
         (
             {"ipFamilyPolicy": "RequireDualStack"},
@@ -237,12 +237,14 @@ def test_ip_families_are_inferred(spec, policy, families):
         ({"clusterIP": "None", "clusterIPs": ["None", "10.96.0.8"]}, "spec.clusterIPs", "must be the first and only"),
     ],
 )
-def test_invalid_ip_families_are_rejected(spec, field, said):
+def test_invalid_ip_families_are_rejected(spec, field, expected):
     @with_api()
     async def run(api):
         status, answer = await api.post(SERVICES, service("a", **spec))
         assert status == 422
-        assert [said in cause["message"] for cause in answer["details"]["causes"] if cause["field"] == field] == [True]
+        assert [expected in cause["message"] for cause in answer["details"]["causes"] if cause["field"] == field] == [
+            True
+        ]
 
     run()
 
@@ -268,8 +270,8 @@ def test_inconsistent_node_port_allocations_are_detected():
     one, two, far = held("a", 30001), held("b", 30001, 30002), held("c", 8080)
     claims = {PORTS.key(30001): claim(30001, one.key)}
     found = list(plan_repairs([one, two, far], claims, PORTS))
-    told = [(one[0]["metadata"]["name"], one[1]) for one in found if not isinstance(one, Txn)]
-    assert told == [("b", "PortAlreadyAllocated"), ("b", "PortNotAllocated"), ("c", "PortOutOfRange")]
+    events = [(one[0]["metadata"]["name"], one[1]) for one in found if not isinstance(one, Txn)]
+    assert events == [("b", "PortAlreadyAllocated"), ("b", "PortNotAllocated"), ("c", "PortOutOfRange")]
     [txn] = [one for one in found if isinstance(one, Txn)]
     assert txn.success == [Put(PORTS.key(30002), two.key)]
     assert [(one.key, one.operand) for one in txn.compare] == [(two.key, 7), (PORTS.key(30002), 0)]

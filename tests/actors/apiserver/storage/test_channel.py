@@ -104,7 +104,7 @@ def test_bookmark_never_overtakes_events_that_wait_for_version_conversion():
     assert watcher.take_buffered() == b"bookmark"
 
 
-MANY = 2 * WATCHERS_PER_ITERATION + 1  # watchers, told in three turns
+MANY = 2 * WATCHERS_PER_ITERATION + 1  # watchers, notified in three iterations
 
 
 def test_delivery_to_many_watchers_yields_to_the_event_loop():
@@ -112,12 +112,12 @@ def test_delivery_to_many_watchers_yields_to_the_event_loop():
         cache = ResourceCache(PREFIX, {})
         channel = cache.channel(PREFIX, MATCH_ALL, "json", None)
         watchers = joined(cache, channel, MANY)
-        told = []
+        notified = []
         channel.push([event(1)])
         for _ in range(3):
-            told.append(sum(seen(watcher) == [1] for watcher in watchers))
+            notified.append(sum(seen(watcher) == [1] for watcher in watchers))
             await asyncio.sleep(0)
-        assert told == [WATCHERS_PER_ITERATION, WATCHERS_PER_ITERATION, 1]
+        assert notified == [WATCHERS_PER_ITERATION, WATCHERS_PER_ITERATION, 1]
 
     virtual_time.run(scenario())
 

@@ -86,7 +86,7 @@ async def test_second_address_follows_the_ip_family_policy(api):
 
 
 @pytest.mark.parametrize(
-    ("spec", "field", "said"),
+    ("spec", "field", "expected"),
     [
         ({"ipFamilies": ["IPv4", "IPv6"]}, "spec.ipFamilyPolicy", "when multiple IP families are specified"),
         (REQUIRE | {"clusterIP": "fd01::1"}, "spec.clusterIPs", "does not match the current range"),
@@ -94,12 +94,14 @@ async def test_second_address_follows_the_ip_family_policy(api):
         (REQUIRE | {"ipFamilies": ["IPv5"]}, "spec.ipFamilies[0]", "Unsupported value"),
     ],
 )
-def test_invalid_dual_stack_services_are_rejected(spec, field, said):
+def test_invalid_dual_stack_services_are_rejected(spec, field, expected):
     @with_api(service_cidr=BOTH, pod_cidr=PODS)
     async def run(api):
         status, answer = await api.post(SERVICES, service("a", **spec))
         assert status == 422
-        assert [said in cause["message"] for cause in answer["details"]["causes"] if cause["field"] == field] == [True]
+        assert [expected in cause["message"] for cause in answer["details"]["causes"] if cause["field"] == field] == [
+            True
+        ]
 
     run()
 

@@ -82,9 +82,9 @@ async def test_missing_key_is_named_and_affects_no_other_object(tmp_path):
         async with serving(EncryptingStateClient(beneath, keys)) as api:
             missing = 'the value was written by the provider aesgcm (v1) with the key "gcm"'
             (example,) = examples("keys.md", "Missing encryption key")
-            said = " ".join(example.replace("/registry/secrets/shop/password", KEY.decode()).split())
-            said = said.replace("20261223-125659-af9590", "gcm")
-            assert await message_of(api.get(f"{SECRETS}/one")) == said
+            expected = " ".join(example.replace("/registry/secrets/shop/password", KEY.decode()).split())
+            expected = expected.replace("20261223-125659-af9590", "gcm")
+            assert await message_of(api.get(f"{SECRETS}/one")) == expected
             for call in (api.get(SECRETS), api.get("/api/v1/secrets"), api.delete(f"{SECRETS}/one")):
                 assert missing in await message_of(call)
             assert (await api.get(f"{SECRETS}?watch=1"))[0] == 500
@@ -95,7 +95,7 @@ async def test_missing_key_is_named_and_affects_no_other_object(tmp_path):
             assert (await api.get("/api/v1/configmaps"))[0] == 200
             write(tmp_path, {"aesgcm": {"keys": [key("other"), key("gcm", 16)]}}, IDENTITY)
             assert keys.reload() == ""
-            await api.must("POST", SECRETS, SECRET | {"metadata": {"name": "three"}})  # the watch has something to say
+            await api.must("POST", SECRETS, SECRET | {"metadata": {"name": "three"}})  # triggers a watch event
             async with asyncio.timeout(10):
                 while (await api.get(SECRETS))[0] != 200:
                     await asyncio.sleep(0.01)

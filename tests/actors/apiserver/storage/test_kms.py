@@ -30,19 +30,19 @@ class Plugin:
     def __init__(self) -> None:
         self.key_id = "first"
         self.healthz = "ok"
-        self.asked: list[str] = []
+        self.calls: list[str] = []
 
     async def status(self, request, context):
         return pb.StatusResponse(version="v2", healthz=self.healthz, key_id=self.key_id)
 
     async def encrypt(self, request, context):
-        self.asked.append("encrypt")
+        self.calls.append("encrypt")
         return pb.EncryptResponse(
             ciphertext=request.plaintext[::-1], key_id=self.key_id, annotations={"v.example.com": b"1"}
         )
 
     async def decrypt(self, request, context):
-        self.asked.append(f"decrypt with {request.key_id}")
+        self.calls.append(f"decrypt with {request.key_id}")
         assert dict(request.annotations) == {"v.example.com": b"1"}
         return pb.DecryptResponse(plaintext=request.ciphertext[::-1])
 
@@ -85,7 +85,7 @@ async def test_plugin_is_called_per_seed_and_not_per_secret(tmp_path):
             for name in ("one", "two", "three"):
                 await api.must("POST", SECRETS, SECRET | {"metadata": {"name": name}})
             assert len((await api.must("GET", SECRETS))["items"]) == 3
-        assert plugin.asked == ["encrypt"]
+        assert plugin.calls == ["encrypt"]
         assert opened_as_documented(await stored(beneath)).startswith(b'{"kind":"Secret"')
         await keys.close()
 
@@ -93,7 +93,7 @@ async def test_plugin_is_called_per_seed_and_not_per_secret(tmp_path):
         await later.check_kms_plugins()
         async with serving(EncryptingStateClient(beneath, later)) as api:
             assert len((await api.must("GET", SECRETS))["items"]) == 3
-        assert plugin.asked == ["encrypt", "encrypt", "decrypt with first"]
+        assert plugin.calls == ["encrypt", "encrypt", "decrypt with first"]
 
         plugin.key_id = "second"
         await later.check_kms_plugins()

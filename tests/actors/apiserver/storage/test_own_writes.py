@@ -21,7 +21,7 @@ def written(data: bytes, revision: int) -> Entry:
     return Entry.from_stored(KEY, VALUE % data, revision)
 
 
-def told(data: bytes, revision: int) -> list[Event]:
+def watch_events(data: bytes, revision: int) -> list[Event]:
     return [Event(KeyValue(KEY, VALUE % data, 1, revision, 1), False)]
 
 
@@ -39,7 +39,7 @@ def test_entry_of_a_local_write_is_reused():
     async def main():
         cache, own = await loaded(), written(b"mine", 11)
         cache.remember_written_object(own)
-        cache.apply(told(b"mine", 11), 11)
+        cache.apply(watch_events(b"mine", 11), 11)
         assert cached(cache) is own
 
     asyncio.run(main())
@@ -49,9 +49,9 @@ def test_other_write_to_the_same_key_is_not_confused_with_a_local_one():
     async def main():
         cache, own = await loaded(), written(b"mine", 12)
         cache.remember_written_object(own)
-        cache.apply(told(b"theirs", 11), 11)
+        cache.apply(watch_events(b"theirs", 11), 11)
         assert cached(cache).body == written(b"theirs", 11).body
-        cache.apply(told(b"mine", 12), 12)
+        cache.apply(watch_events(b"mine", 12), 12)
         assert cached(cache).body == own.body
 
     asyncio.run(main())
@@ -60,11 +60,11 @@ def test_other_write_to_the_same_key_is_not_confused_with_a_local_one():
 def test_write_whose_event_arrived_first_is_not_remembered(monkeypatch):
     async def main():
         cache = await loaded()
-        cache.apply(told(b"mine", 11), 11)
+        cache.apply(watch_events(b"mine", 11), 11)
         cache.remember_written_object(written(b"mine", 11))
         assert not cache._own
         monkeypatch.setattr(watch_cache, "MAX_PENDING_OWN_WRITES", 2)
-        for revision in range(12, 20):  # of which the state never tells
+        for revision in range(12, 20):  # the watch never delivers these revisions
             entry = written(b"lost", revision)
             entry.key += b"%d" % revision
             cache.remember_written_object(entry)

@@ -18,7 +18,7 @@ class Member:
     """A fake state actor that reports the leader, and serves requests if it is the leader."""
 
     def __init__(self, group, name):
-        self.group, self.name, self.hangs, self.asked = group, name, False, 0
+        self.group, self.name, self.hangs, self.request_count = group, name, False, 0
         self.server = Server(name, group.endpoints[name])
         self.server.register(m.RevisionRequest, self.revision)
         self.server.register(m.StatusRequest, self.status)
@@ -27,7 +27,7 @@ class Member:
         self.server.start()
 
     async def revision(self, request, context):
-        self.asked += 1
+        self.request_count += 1
         while self.hangs:
             await asyncio.sleep(0.01)
         if self.group.leader != self.name:
@@ -109,7 +109,7 @@ def test_a_slow_leader_that_still_leads_is_waited_for(play):
         group["state@m1"].hangs = True
         asyncio.get_running_loop().call_later(0.4, setattr, group["state@m1"], "hangs", False)
         assert await took_s(state) < 2.0
-        assert (group["state@m2"].asked, group["state@m3"].asked) == (0, 0)
+        assert (group["state@m2"].request_count, group["state@m3"].request_count) == (0, 0)
 
     play(test)
 
@@ -178,16 +178,16 @@ class Come:
 
 def test_responses_are_delivered_before_the_accompanying_watch_batch():
     async def main():
-        loop, told = asyncio.get_running_loop(), []
+        loop, order = asyncio.get_running_loop(), []
 
         async def follow():
             async for batch in WatchProgress(Come([], [8, 9]), 7).batches():
-                told.append(batch.revision)
+                order.append(batch.revision)
 
         following = loop.create_task(follow())
         await asyncio.sleep(0)
-        loop.call_soon(loop.call_soon, told.append, "answered")  # as an answer goes: to a task, and on to a call's
+        loop.call_soon(loop.call_soon, order.append, "answered")  # as an answer goes: to a task, and on to a call's
         await following
-        assert told == ["answered", 8, 9]
+        assert order == ["answered", 8, 9]
 
     asyncio.run(main())

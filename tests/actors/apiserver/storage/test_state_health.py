@@ -14,10 +14,10 @@ class State:
         self.may_answer = asyncio.Event()
         self.may_answer.set()
         self.error = None
-        self.asked = 0
+        self.request_count = 0
 
     async def ping_leader(self):
-        self.asked += 1
+        self.request_count += 1
         await self.may_answer.wait()
         if self.error is not None:
             raise self.error
@@ -39,9 +39,9 @@ def test_unresponsive_datastore_and_its_recovery_are_detected(monkeypatch):
         state.may_answer.clear()  # before the first question has come to it
         await until(found, UNRESPONSIVE_MESSAGE)
         assert asyncio.get_running_loop().time() - begin >= UNRESPONSIVE_AFTER_S
-        asked = state.asked
+        before = state.request_count
         async with asyncio.timeout(LIMIT_S):
-            while state.asked == asked:  # a question that was lost is asked anew
+            while state.request_count == before:  # a lost request is retried
                 assert found.last_error() == UNRESPONSIVE_MESSAGE
                 await asyncio.sleep(0.005)
         state.may_answer.set()
@@ -61,6 +61,6 @@ def test_no_probe_is_sent_without_readiness_checks(monkeypatch):
         for _ in range(50):
             found.last_error()
             await asyncio.sleep(0)
-        assert state.asked == 1, "one question serves all who ask at a time"
+        assert state.request_count == 1, "concurrent callers share one request"
 
     asyncio.run(main())

@@ -34,11 +34,11 @@ class Carrier:
         return m.TxnsReply(outcomes, len(self.messages))
 
     def now(self, txns, message_id, on_reply):
-        def tell(answer):
+        def forward_reply(answer):
             error = answer.exception()
             on_reply(None, error) if error is not None else on_reply(answer.result(), None)
 
-        asyncio.ensure_future(self.together(txns, message_id)).add_done_callback(tell)
+        asyncio.ensure_future(self.together(txns, message_id)).add_done_callback(forward_reply)
         return True
 
     async def once_more(self, txn, message_id, may_have_happened, known_revision):

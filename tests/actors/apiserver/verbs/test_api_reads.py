@@ -106,7 +106,7 @@ async def test_page_with_a_selector_decodes_no_later_objects(api):
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(Selection, "matches", lambda self, entry: looked_at.append(entry.key) or matches(self, entry))
         assert names(await api.must("GET", f"{CMS}?limit=2&labelSelector=is=here")) == ["a", "b"]
-    assert len(looked_at) == 3, "the third tells that there is more"
+    assert len(looked_at) == 3, "the third match shows that the list continues"
 
 
 @with_api()
@@ -226,10 +226,10 @@ async def test_linearizable_read_waits_for_the_cache(api):
 @with_api()
 async def test_concurrent_readers_share_a_barrier(api):
     await make(api, "a")
-    before = api.state.asked_revision
+    before = api.state.revision_requests
     answers = await asyncio.gather(*(api.get(f"{CMS}/a") for _ in range(50)))
     assert all(status == 200 for status, _ in answers)
-    assert api.state.asked_revision - before <= 2
+    assert api.state.revision_requests - before <= 2
 
 
 @with_api()

@@ -112,18 +112,18 @@ async def test_an_eviction_is_charged_to_the_budget(api):
     await api.patch(f"{BUDGETS}/b/status", {"status": {"currentHealthy": 2}})
     for query in ("", "?dryRun=All"):
         answer = await api.raw("POST", f"{PODS}/q/eviction{query}", bodies[1])
-        said = orjson.loads(answer.body)
-        assert (answer.status, said["reason"], "Retry-After" in answer.headers) == (429, "TooManyRequests", False)
-        assert said["message"] == "Cannot evict pod as it would violate the pod's disruption budget."
+        response = orjson.loads(answer.body)
+        assert (answer.status, response["reason"], "Retry-After" in answer.headers) == (429, "TooManyRequests", False)
+        assert response["message"] == "Cannot evict pod as it would violate the pod's disruption budget."
         why = "The disruption budget b needs 2 healthy pods and has 2 currently"
-        assert said["details"]["causes"] == [{"reason": "DisruptionBudget", "message": why}]
+        assert response["details"]["causes"] == [{"reason": "DisruptionBudget", "message": why}]
     await api.patch(f"{BUDGETS}/b", {"spec": {"minAvailable": 1}})
-    said = (await api.post(f"{PODS}/q/eviction", bodies[1]))[1]["details"]
+    response = (await api.post(f"{PODS}/q/eviction", bodies[1]))[1]["details"]
     why = "The disruption budget b is still being processed by the server."
-    assert (said["causes"][0]["message"], said["retryAfterSeconds"]) == (why, 10)
+    assert (response["causes"][0]["message"], response["retryAfterSeconds"]) == (why, 10)
     await api.must("POST", BUDGETS, {**NO_BUDGET, "spec": {"selector": {}, "maxUnavailable": 1}})
-    status, said = await api.post(f"{PODS}/q/eviction", bodies[1])
-    assert (status, said["message"].split(",")[0]) == (500, "This pod has more than one PodDisruptionBudget")
+    status, response = await api.post(f"{PODS}/q/eviction", bodies[1])
+    assert (status, response["message"].split(",")[0]) == (500, "This pod has more than one PodDisruptionBudget")
 
 
 @with_api()
@@ -173,8 +173,8 @@ async def test_eviction_is_rechecked_if_the_pod_becomes_ready(api):
         (not_ready | {"metadata": {"name": "q"}}, "needs 2 healthy"),
     ):
         api.server.store.read = changed_after_reading
-        status, said = await api.post(f"{PODS}/{body['metadata']['name']}/eviction", body)
-        assert (status, why in said["details"]["causes"][0]["message"]) == (429, True)
+        status, response = await api.post(f"{PODS}/{body['metadata']['name']}/eviction", body)
+        assert (status, why in response["details"]["causes"][0]["message"]) == (429, True)
 
 
 @with_api()
@@ -192,11 +192,11 @@ async def test_subresources_take_bodies_of_their_own_kind_only(api):
     assert (await api.call("PATCH", f"{scale}?fieldManager=m", applied, content_type=media))[0] == 400
     assert (await api.must("GET", scale))["spec"]["replicas"] == 3
     patch = {"kind": "Deployment", "apiVersion": "apps/v1", "spec": {"replicas": 2}}
-    status, patched = await api.patch(scale, patch, "strategic")  # which says what changes, not what it is
+    status, patched = await api.patch(scale, patch, "strategic")  # the patch's kind is ignored
     assert (status, patched["kind"], patched["spec"]["replicas"]) == (200, "Scale", 2)
     for path in (f"{PODS}/p/eviction", f"{PODS}/p/binding", "/api/v1/namespaces/default/serviceaccounts/default/token"):
-        status, said = await api.post(path, other | {"metadata": {}})
-        assert (status, "ConfigMap" in said["message"] or "API version" in said["message"]) == (400, True), path
+        status, response = await api.post(path, other | {"metadata": {}})
+        assert (status, "ConfigMap" in response["message"] or "API version" in response["message"]) == (400, True), path
 
 
 @with_api()
@@ -206,7 +206,7 @@ async def test_logs_are_requested_from_the_pods_kubelet(api):
     answer = await api.raw("GET", f"{PODS}/p/log?tailLines=5&timestamps=true")
     assert [chunk async for chunk in answer.chunks] == [b"hello\n"]
     await answer.close()
-    node, request = api.kubelets.asked[0]
+    node, request = api.kubelets.requests[0]
     assert (node, request.container, request.tail_lines, request.timestamps) == ("sim-1", "main", 5, True)
     api.kubelets.error = errors.bad_request('container "main" is waiting to start')
     assert (await api.get(f"{PODS}/p/log"))[0] == 400
@@ -304,7 +304,7 @@ async def test_lost_response_is_an_unknown_outcome(api):
     api.state.lose_answers = 1
     status, answer = await api.post(CMS, config_map("a"))
     assert status == 504 and "the outcome of the write is unknown" in answer["message"]
-    assert answer["details"] == {}  # clients repeat by themselves whatever they are told to try again later
+    assert answer["details"] == {}  # clients would retry automatically on retryAfterSeconds
     assert (await api.get(f"{CMS}/a"))[0] == 200
 
 

@@ -61,8 +61,8 @@ async def test_unknown_paths_return_404(api):
         answer = await api.raw("GET", path)
         assert (answer.status, answer.body) == (404, b"404 page not found\n"), path
         assert answer.content_type == "text/plain; charset=utf-8"
-    status, said = await api.get("/api/v1/nopes")
-    assert (status, said["reason"], said["details"]) == (404, "NotFound", {})
+    status, response = await api.get("/api/v1/nopes")
+    assert (status, response["reason"], response["details"]) == (404, "NotFound", {})
 
 
 @with_api()

@@ -142,7 +142,7 @@ async def test_one_of_two_identical_updates_of_the_same_version_conflicts(api):
     made = await api.must("POST", CMS, config_map("a"))
     made["data"]["count"] = "2"
     made["metadata"] = (await api.must("GET", f"{CMS}/a"))["metadata"]  # so the cache has it
-    api.state.hold = asyncio.Event()  # nobody has heard of the first when the second comes
+    api.state.hold = asyncio.Event()  # the cache misses the first write until after the second
     assert (await api.put(f"{CMS}/a", made))[0] == 200
     answers = asyncio.ensure_future(api.put(f"{CMS}/a", made))
     await asyncio.sleep(0)

@@ -26,12 +26,12 @@ class Webhooks:
 
     def __init__(self) -> None:
         self.answers: dict[str, Answer | Exception] = {}
-        self.asked: list[tuple[str, dict[str, Any]]] = []
+        self.requests: list[tuple[str, dict[str, Any]]] = []
         self.barrier: asyncio.Barrier | None = None
 
     async def call(self, hook: Webhook, body: bytes, timeout_s: float) -> bytes:
         request = orjson.loads(body)["request"]
-        self.asked.append((hook.name, request))
+        self.requests.append((hook.name, request))
         if self.barrier is not None:
             await self.barrier.wait()
         answer = self.answers[hook.name]
@@ -45,7 +45,7 @@ class Webhooks:
 
     @property
     def names(self) -> list[str]:
-        return [name for name, _ in self.asked]
+        return [name for name, _ in self.requests]
 
 
 def install(api: Api) -> Webhooks:

@@ -59,17 +59,17 @@ async def test_bound_claim_can_expand_if_its_class_allows_it(api):
         made = {"metadata": {"name": name}, "provisioner": "a.b/c", "allowVolumeExpansion": allowed}
         await api.must("POST", CLASSES, made)
     larger = {"spec": {"resources": {"requests": {"storage": "2Gi"}}}}
-    said = {}
+    results = {}
     for name in ("fixed", "growing"):
         await api.must("POST", CLAIMS, claim(name, name))
         bound = {"status": {"phase": "Bound", "capacity": {"storage": "1Gi"}}}
         await api.must("PATCH", f"{CLAIMS}/{name}/status", bound, content_type="application/merge-patch+json")
         await api.server.barrier.wait_until_fresh()
         status, answer = await api.patch(f"{CLAIMS}/{name}", larger)
-        said[name] = status, answer.get("message", "")
-    assert said["growing"][0] == 200
-    assert said["fixed"][0] == 403
-    assert "the storageclass that provisions the pvc must support resize" in said["fixed"][1]
+        results[name] = status, answer.get("message", "")
+    assert results["growing"][0] == 200
+    assert results["fixed"][0] == 403
+    assert "the storageclass that provisions the pvc must support resize" in results["fixed"][1]
 
 
 @with_api()

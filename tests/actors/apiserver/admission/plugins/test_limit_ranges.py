@@ -31,7 +31,7 @@ def with_resources(requests: dict | None = None, limits: dict | None = None, *, 
 
 
 @pytest.mark.parametrize(
-    ("limits", "of", "said"),
+    ("limits", "of", "expected"),
     [
         (
             {"min": {"cpu": "200m"}},
@@ -63,9 +63,9 @@ def with_resources(requests: dict | None = None, limits: dict | None = None, *, 
         ({"min": {"cpu": "100m"}, "max": {"cpu": "1"}}, with_resources({"cpu": "1"}, {"cpu": "1"}), ""),
     ],
 )  # fmt: skip
-def test_container_limits_are_enforced(limits, of, said):
+def test_container_limits_are_enforced(limits, of, expected):
     found = pod_limit_violations(of, of_container(**limits))
-    assert found == ([said] if said else [])
+    assert found == ([expected] if expected else [])
 
 
 def test_pod_limits_are_enforced():
@@ -97,17 +97,17 @@ def test_an_init_container_counts_when_it_needs_more():
 
 
 @pytest.mark.parametrize(
-    ("storage", "said"),
+    ("storage", "expected"),
     [
         ("500Mi", "minimum storage usage per PersistentVolumeClaim is 1Gi, but request is 500Mi"),
         ("5Gi", "maximum storage usage per PersistentVolumeClaim is 2Gi, but request is 5Gi"),
         ("2Gi", ""),
     ],
 )
-def test_claim_limits_are_enforced(storage, said):
+def test_claim_limits_are_enforced(storage, expected):
     bounds = limit_range({"type": "PersistentVolumeClaim", "min": {"storage": "1Gi"}, "max": {"storage": "2Gi"}})
     claim = {"spec": {"resources": {"requests": {"storage": storage}}}}
-    assert pvc_limit_violations(claim, bounds) == ([said] if said else [])
+    assert pvc_limit_violations(claim, bounds) == ([expected] if expected else [])
 
 
 def test_defaults_are_applied_and_annotated():

@@ -167,13 +167,13 @@ async def test_kubelet_may_request_tokens_only_for_its_own_pods(api):
     other = await api.must("POST", PODS, pod("other", node="w2"))
     await api.server.barrier.wait_until_fresh()
 
-    async def ask(bound: dict | None) -> tuple[int, dict]:
+    async def request_token(bound: dict | None) -> tuple[int, dict]:
         body = {"apiVersion": "authentication.k8s.io/v1", "kind": "TokenRequest", "spec": {"audiences": []}}
         if bound is not None:
             reference = {"apiVersion": "v1", "kind": "Pod"} | {key: bound["metadata"][key] for key in ("name", "uid")}
             body["spec"]["boundObjectRef"] = reference
         return await api.post(f"{NAMESPACE}/serviceaccounts/default/token", body, identity=KUBELET)
 
-    assert (await ask(mine))[0] == 201
-    assert (await ask(None))[0] == 403
-    assert (await ask(other))[0] == 403
+    assert (await request_token(mine))[0] == 201
+    assert (await request_token(None))[0] == 403
+    assert (await request_token(other))[0] == 403

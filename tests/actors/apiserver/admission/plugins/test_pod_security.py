@@ -21,7 +21,7 @@ def spec(*contexts: dict, **more) -> dict:
     return {"containers": made, **more}
 
 
-def said(level: LevelVersion, of: dict, metadata: dict | None = None) -> str:
+def violations_text(level: LevelVersion, of: dict, metadata: dict | None = None) -> str:
     return ", ".join(str(one) for one in find_violations(level, metadata or {}, of))
 
 
@@ -78,11 +78,11 @@ def said(level: LevelVersion, of: dict, metadata: dict | None = None) -> str:
     ],
 )
 def test_baseline_level_reports_violations(of, expected):
-    assert said(BASELINE, of) == expected
+    assert violations_text(BASELINE, of) == expected
 
 
 def test_restricted_level_reports_all_violations_of_a_plain_pod():
-    assert said(RESTRICTED, {"containers": [{"name": "nginx"}]}) == (
+    assert violations_text(RESTRICTED, {"containers": [{"name": "nginx"}]}) == (
         'allowPrivilegeEscalation != false (container "nginx" must set '
         "securityContext.allowPrivilegeEscalation=false), "
         'unrestricted capabilities (container "nginx" must set securityContext.capabilities.drop=["ALL"]), '
@@ -115,7 +115,7 @@ def test_restricted_level_reports_all_violations_of_a_plain_pod():
     ],
 )
 def test_restricted_level_reports_violations(of, expected):
-    assert said(RESTRICTED, of) == expected
+    assert violations_text(RESTRICTED, of) == expected
 
 
 @pytest.mark.parametrize(

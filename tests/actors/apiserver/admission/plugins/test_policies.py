@@ -97,7 +97,7 @@ async def test_expressions_refer_to_variables(api):
 
 
 @pytest.mark.parametrize(
-    ("failure_policy", "validation", "status", "said"),
+    ("failure_policy", "validation", "status", "expected"),
     [
         ("Fail", {"expression": "false", "message": "never", "reason": "Forbidden"}, 403, "denied request: never"),
         ("Fail", {"expression": "false", "reason": "RequestEntityTooLarge"}, 413, "failed expression: false"),
@@ -109,13 +109,13 @@ async def test_expressions_refer_to_variables(api):
         ("Fail", {"expression": "false", "message": "m", "messageExpression": "'two\\nlines'"}, 422, "request: m"),
     ],
 )  # fmt: skip
-def test_denial_has_the_configured_reason_and_message(failure_policy, validation, status, said):
+def test_denial_has_the_configured_reason_and_message(failure_policy, validation, status, expected):
     @with_api()
     async def check(api):
         await install(api, policy(failurePolicy=failure_policy, validations=[validation]), binding())
         found, answer = await api.post(CMS, config_map("one"))
         assert found == status, answer
-        assert said in answer.get("message", "")
+        assert expected in answer.get("message", "")
 
     check()
 
@@ -273,7 +273,7 @@ async def test_lists_are_merged_by_their_keys(api):
 
 
 @pytest.mark.parametrize(
-    ("mutation", "said"),
+    ("mutation", "expected"),
     [
         (apply_configuration("Object{spec: Object.spec{nonsense: 1}}"), 'unknown field "spec.nonsense"'),
         (apply_configuration("Object{spec: Object.spec{replicas: 'x'}}"), "failed to convert patch object"),
@@ -284,14 +284,14 @@ async def test_lists_are_merged_by_their_keys(api):
         (json_patch("[JSONPatch{op: object.nothing}]"), "no such key: nothing"),
     ],
 )
-def test_invalid_mutation_results_are_rejected(mutation, said):
+def test_invalid_mutation_results_are_rejected(mutation, expected):
     @with_api()
     async def check(api):
         await mutating(api, mutation)
         status, answer = await api.post(DEPLOYMENTS, deployment("one", 1))
         assert status == 422
         assert "policy 'p.example.com' with binding 'b' denied request: " in answer["message"]
-        assert said in answer["message"]
+        assert expected in answer["message"]
         await api.patch(
             f"{REGISTRATION}/mutatingadmissionpolicies/p.example.com", {"spec": {"failurePolicy": "Ignore"}}
         )
@@ -444,20 +444,20 @@ def dear(checks: int) -> str:
 
 
 @pytest.mark.parametrize(
-    ("validations", "said"),
+    ("validations", "expected"),
     [
         (1, ""),
         (15, "validation failed due to running out of cost budget, no further validation rules will be run"),
     ],
 )
-def test_validations_share_a_cost_budget(validations, said):
+def test_validations_share_a_cost_budget(validations, expected):
     @with_api()
     async def check(api):
         rules = [{"expression": dear(2)} for i in range(validations)]
         await install(api, policy(validations=rules), binding())
         status, answer = await api.post(CMS, config_map("a"))
-        assert status == (422 if said else 201), answer
-        assert not said or answer["message"].endswith(f"denied request: {said}")
+        assert status == (422 if expected else 201), answer
+        assert not expected or answer["message"].endswith(f"denied request: {expected}")
 
     check()
 

@@ -83,7 +83,7 @@ def test_resource_names_of_matching_rules_are_combined():
 
 
 @pytest.mark.parametrize(
-    ("body", "said"),
+    ("body", "expected"),
     [
         (b"<html>", "json parse error"),
         (b"[]", "not an object"),
@@ -105,8 +105,8 @@ def test_resource_names_of_matching_rules_are_combined():
         ),
     ],
 )
-def test_invalid_webhook_response_is_rejected(body, said):
-    with pytest.raises(InvalidReviewError, match=said.replace(".", r"\.").replace("?", r"\?")):
+def test_invalid_webhook_response_is_rejected(body, expected):
+    with pytest.raises(InvalidReviewError, match=expected.replace(".", r"\.").replace("?", r"\?")):
         parse_response(body, "1", mutating=True)
 
 
@@ -145,7 +145,7 @@ async def test_a_webhook_denies_a_write(api):
     status, answer = await api.post(CMS, config_map("one"))
     assert (status, answer["reason"]) == (403, "Forbidden")
     assert answer["message"] == 'admission webhook "a.b.c" denied the request: not today'
-    (_, request) = hooks.asked[0]
+    (_, request) = hooks.requests[0]
     assert request["operation"] == "CREATE"
     assert (request["namespace"], request["name"]) == ("default", "one")
     assert request["kind"] == {"group": "", "version": "v1", "kind": "ConfigMap"}
@@ -257,7 +257,7 @@ async def test_configurations_of_admission_are_exempt(api):
     await configure(api, "Mutating", "m", webhook("a.b.c", ALL))
     for kind in ("validating", "mutating"):
         await api.must("DELETE", f"{REGISTRATION}/{kind}webhookconfigurations/{kind[0]}")
-    assert hooks.asked == []
+    assert hooks.requests == []
 
 
 @with_api()
@@ -271,7 +271,7 @@ async def test_a_webhook_sees_old_and_new_object(api):
     await api.server.barrier.wait_until_fresh()
     status, answer = await api.delete(f"{CMS}/one")
     assert (status, answer["message"]) == (400, 'admission webhook "a.b.c" denied the request without explanation')
-    (_, updated), (_, deleted) = hooks.asked
+    (_, updated), (_, deleted) = hooks.requests
     assert (updated["oldObject"]["data"], updated["object"]["data"]) == ({"k": "v"}, {"k": "w"})
     assert updated["options"]["kind"] == "PatchOptions"
     assert (deleted["oldObject"]["data"], deleted["object"]) == ({"k": "w"}, None)
@@ -286,7 +286,7 @@ async def test_delete_collection_calls_the_webhook_for_each_object(api):
     hooks.answers["a.b.c"] = allow
     await configure(api, "Validating", "v", webhook("a.b.c", ALL))
     await api.must("DELETE", CMS)
-    assert sorted(request["name"] for _, request in hooks.asked) == ["one", "two"]
+    assert sorted(request["name"] for _, request in hooks.requests) == ["one", "two"]
 
 
 @with_api()
@@ -303,7 +303,7 @@ async def test_webhook_receives_and_mutates_a_scale(api):
     )
     _, scaled = await api.patch(f"{path}/d/scale", {"spec": {"replicas": 2}})
     assert scaled["spec"]["replicas"] == 5
-    (_, request) = hooks.asked[0]
+    (_, request) = hooks.requests[0]
     assert request["kind"] == {"group": "autoscaling", "version": "v1", "kind": "Scale"}
     assert request["subResource"] == "scale"
     assert (request["oldObject"]["spec"]["replicas"], request["object"]["spec"]["replicas"]) == (1, 2)
@@ -319,7 +319,7 @@ async def test_webhook_receives_and_can_deny_a_binding(api):
     body = {"apiVersion": "v1", "kind": "Binding", "metadata": {"name": "one"}, "target": {"name": "n"}}
     status, answer = await api.post(f"{PODS}/one/binding", body)
     assert (status, answer["message"]) == (400, 'admission webhook "a.b.c" denied the request: stay')
-    assert hooks.asked[0][1]["object"]["target"]["name"] == "n"
+    assert hooks.requests[0][1]["object"]["target"]["name"] == "n"
 
 
 @with_api()
@@ -338,7 +338,7 @@ async def test_namespace_and_object_selectors_limit_calls(api):
     await api.must("POST", CMS, config_map("marked", labels={"watch": "me"}))
     await api.must("POST", "/api/v1/namespaces/kube-system/configmaps", config_map("there"))
     await api.patch(f"{CMS}/marked", {"metadata": {"labels": {"watch": None}}})
-    assert [(name, request["name"]) for name, request in hooks.asked] == [
+    assert [(name, request["name"]) for name, request in hooks.requests] == [
         ("o.b.c", "marked"),
         ("a.b.c", "there"),
         ("o.b.c", "marked"),
@@ -347,7 +347,7 @@ async def test_namespace_and_object_selectors_limit_calls(api):
 
 @with_api()
 async def test_match_conditions_exclude_requests(api):
-    """AdmissionWebhook: matchConditions exclude by name; an error is what the failurePolicy says."""
+    """AdmissionWebhook: matchConditions exclude by name; the failurePolicy decides the result of an error."""
     hooks = install(api)
     hooks.answers["a.b.c"] = patch(add("/data/seen", "1"))
     conditions = [{"name": "not-skipped", "expression": "object.metadata.name != 'skip-me'"}]
@@ -378,14 +378,14 @@ async def test_a_dry_run_reaches_only_hooks_without_side_effects(api):
     hooks.answers["a.b.c"] = allow
     await configure(api, "Validating", "v", webhook("a.b.c"))
     await api.must("POST", f"{CMS}?dryRun=All", config_map("one"))
-    assert hooks.asked[0][1]["dryRun"] is True
+    assert hooks.requests[0][1]["dryRun"] is True
 
 
 @with_api()
 async def test_validating_webhooks_are_called_concurrently(api):
     hooks = install(api)
     hooks.answers["a.b.c"], hooks.answers["b.b.c"] = deny("first"), deny("second")
-    hooks.barrier = asyncio.Barrier(2)  # nobody is answered before both are asked
+    hooks.barrier = asyncio.Barrier(2)  # no webhook responds until both are called
     await configure(api, "Validating", "v", webhook("a.b.c"), webhook("b.b.c"))
     async with asyncio.timeout(LIMIT_S):
         _, answer = await api.post(CMS, config_map("one"))

@@ -83,9 +83,9 @@ def _general(text: str) -> x509.GeneralName:
 def issue_version_1(name: str) -> Issued:
     """Return a self-signed version 1 certificate, without extensions, as OpenSSL before 3.2 created from a request."""
     later = issue(name, names=())
-    told = _der(0x30, later.certificate.tbs_certificate_bytes.partition(VERSION_3)[2])
-    signature = _der(0x03, b"\0" + later.key.sign(told, ec.ECDSA(hashes.SHA256())))
-    return Issued(x509.load_der_x509_certificate(_der(0x30, told + ECDSA_WITH_SHA256 + signature)), later.key)
+    tbs_bytes = _der(0x30, later.certificate.tbs_certificate_bytes.partition(VERSION_3)[2])
+    signature = _der(0x03, b"\0" + later.key.sign(tbs_bytes, ec.ECDSA(hashes.SHA256())))
+    return Issued(x509.load_der_x509_certificate(_der(0x30, tbs_bytes + ECDSA_WITH_SHA256 + signature)), later.key)
 
 
 def _der(tag: int, content: bytes) -> bytes:

@@ -35,11 +35,11 @@ class Peer:
     def secure(self) -> None:
         self._connection = self._context.wrap_socket(self._connection, server_side=True)
 
-    def asked(self) -> bytes:
+    def read_request(self) -> bytes:
         """Return the beginning of what the client sends."""
         return self._connection.recv(65536)
 
-    def say(self, data: bytes) -> None:
+    def send(self, data: bytes) -> None:
         self._connection.sendall(data)
 
     def close(self) -> None:
@@ -65,7 +65,7 @@ class Server:
             while True:
                 connection, _ = self._listener.accept()
                 self.connections += 1
-                connection.settimeout(60)  # longer than any test asks nothing of a good server
+                connection.settimeout(60)  # longer than any test leaves a working server idle
                 threading.Thread(target=self._treat, args=(Peer(connection, self._context),), daemon=True).start()
 
     def _treat(self, peer: Peer) -> None:
@@ -122,98 +122,98 @@ def resets_at_once(peer: Peer) -> None:
 
 
 def resets_in_the_handshake(peer: Peer) -> None:
-    peer.asked()
+    peer.read_request()
     peer.reset()
 
 
 def speaks_no_tls(peer: Peer) -> None:
-    peer.asked()
-    peer.say(b"HTTP/1.1 400 Bad Request\r\n\r\n")
+    peer.read_request()
+    peer.send(b"HTTP/1.1 400 Bad Request\r\n\r\n")
 
 
-def resets_when_asked(peer: Peer) -> None:
+def resets_after_request(peer: Peer) -> None:
     peer.secure()
-    peer.asked()
+    peer.read_request()
     peer.reset()
 
 
-def closes_when_asked(peer: Peer) -> None:
+def closes_after_request(peer: Peer) -> None:
     peer.secure()
-    peer.asked()
+    peer.read_request()
 
 
 def hangs(peer: Peer) -> None:
     peer.secure()
-    while peer.asked():
+    while peer.read_request():
         pass
 
 
 def never_shakes_hands(peer: Peer) -> None:
-    while peer.asked():
+    while peer.read_request():
         pass
 
 
 def answers_half(peer: Peer) -> None:
     peer.secure()
-    peer.asked()
-    peer.say(OK[:-1])
+    peer.read_request()
+    peer.send(OK[:-1])
 
 
 def answers_half_and_resets(peer: Peer) -> None:
     peer.secure()
-    peer.asked()
-    peer.say(OK[:-1])
+    peer.read_request()
+    peer.send(OK[:-1])
     peer.reset()
 
 
 def answers_garbage(peer: Peer) -> None:
     peer.secure()
-    peer.asked()
-    peer.say(random.Random(1).randbytes(4096))
+    peer.read_request()
+    peer.send(random.Random(1).randbytes(4096))
 
 
 def has_endless_headers(peer: Peer) -> None:
     peer.secure()
-    peer.asked()
-    peer.say(b"HTTP/1.1 200 OK\r\n")
+    peer.read_request()
+    peer.send(b"HTTP/1.1 200 OK\r\n")
     while True:
-        peer.say(b"X-More: " + b"x" * 1000 + b"\r\n")
+        peer.send(b"X-More: " + b"x" * 1000 + b"\r\n")
 
 
 def has_endless_interim_answers(peer: Peer) -> None:
     peer.secure()
-    peer.asked()
+    peer.read_request()
     while True:
-        peer.say(b"HTTP/1.1 103 Early Hints\r\nLink: </a>\r\n\r\n")
+        peer.send(b"HTTP/1.1 103 Early Hints\r\nLink: </a>\r\n\r\n")
 
 
 def has_an_endless_body(peer: Peer) -> None:
     peer.secure()
-    peer.asked()
-    peer.say(b"HTTP/1.1 200 OK\r\n\r\n")
+    peer.read_request()
+    peer.send(b"HTTP/1.1 200 OK\r\n\r\n")
     while True:
-        peer.say(b" " * 65536)
+        peer.send(b" " * 65536)
 
 
 def redirects(peer: Peer) -> None:
     peer.secure()
-    peer.asked()
-    peer.say(b"HTTP/1.1 302 Found\r\nLocation: /elsewhere\r\nContent-Length: 0\r\n\r\n")
+    peer.read_request()
+    peer.send(b"HTTP/1.1 302 Found\r\nLocation: /elsewhere\r\nContent-Length: 0\r\n\r\n")
 
 
 def drips(peer: Peer) -> None:
     peer.secure()
-    peer.asked()
+    peer.read_request()
     for i in range(len(OK)):
-        peer.say(OK[i : i + 1])
+        peer.send(OK[i : i + 1])
         time.sleep(0.2)
 
 
 def behaves(peer: Peer) -> None:
     """Respond to every request on one connection."""
     peer.secure()
-    while peer.asked():
-        peer.say(OK)
+    while peer.read_request():
+        peer.send(OK)
 
 
 def by_chance(seed: int) -> Behave:
@@ -224,15 +224,15 @@ def by_chance(seed: int) -> Behave:
         with lock:
             one = random.Random(chance.random())
         if one.random() < 0.2:
-            return resets_at_once(peer) if one.random() < 0.5 else peer.say(one.randbytes(one.randrange(1, 300)))
+            return resets_at_once(peer) if one.random() < 0.5 else peer.send(one.randbytes(one.randrange(1, 300)))
         peer.secure()
         for _ in range(one.randrange(1, 4)):
-            if not peer.asked():
+            if not peer.read_request():
                 return None
             answer = bytearray(OK * one.choice((1, 1, 2)))
             for _ in range(one.choice((0, 0, 1, 5))):
                 answer[one.randrange(len(answer))] = one.randrange(256)
-            peer.say(bytes(answer[: one.randrange(1, len(answer) + 1)] if one.random() < 0.5 else answer))
+            peer.send(bytes(answer[: one.randrange(1, len(answer) + 1)] if one.random() < 0.5 else answer))
             if one.random() < 0.3:
                 return peer.reset()
         return None

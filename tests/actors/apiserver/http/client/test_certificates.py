@@ -75,7 +75,7 @@ NO_CA = issue("no ca", ca=False)
 
 
 @pytest.mark.parametrize(
-    ("roots", "shown", "host", "said"),
+    ("roots", "shown", "host", "expected"),
     [
         ([SAME], [SERVER], HOST, "certificate signed by unknown authority"),
         ([issue("admission", ca=True)], [SERVER], HOST, "certificate signed by unknown authority"),
@@ -95,8 +95,8 @@ NO_CA = issue("no ca", ca=False)
         ([MUTE], [issue("hook", MUTE)], HOST, "certificate signed by unknown authority"),
     ],
 )  # fmt: skip
-def test_an_invalid_certificate_is_refused(roots, shown, host, said):
-    assert judge(roots, shown, host).startswith(said)
+def test_an_invalid_certificate_is_refused(roots, shown, host, expected):
+    assert judge(roots, shown, host).startswith(expected)
 
 
 def test_version_1_ca_certificate_is_accepted():

@@ -71,9 +71,9 @@ def test_a_malformed_admission_review_raises_its_error(allowed):
             verdict = parse_response(in_json(document), "1", mutating=True)
         except (InvalidReviewError, ApiError):
             continue
-        told = denial_error("hook", verdict.status)
-        assert 400 <= told.code < 600
-        assert orjson.dumps(told.status())
+        error = denial_error("hook", verdict.status)
+        assert 400 <= error.code < 600
+        assert orjson.dumps(error.status())
 
 
 def test_a_malformed_subject_access_review_raises_its_error():

@@ -51,14 +51,14 @@ def connections() -> int:
 
 
 @pytest.mark.parametrize(
-    ("behave", "said"),
+    ("behave", "expected"),
     [
         (m.resets_at_once, "connection reset by peer"),
         (m.resets_in_the_handshake, "read: connection reset by peer"),
         (m.speaks_no_tls, "tls: first record does not look like a TLS handshake"),
         (m.never_shakes_hands, LATE),
-        (m.resets_when_asked, "read: connection reset by peer"),
-        (m.closes_when_asked, "EOF"),
+        (m.resets_after_request, "read: connection reset by peer"),
+        (m.closes_after_request, "EOF"),
         (m.hangs, LATE),
         (m.answers_half, "unexpected EOF"),
         (m.answers_half_and_resets, "connection reset by peer"),
@@ -70,12 +70,12 @@ def connections() -> int:
         (m.drips, LATE),
     ],
 )
-def test_misbehaving_server_produces_the_expected_error(behave, said):
+def test_misbehaving_server_produces_the_expected_error(behave, expected):
     async def check(port: int) -> None:
         client = WebhookClient(lambda service: ("", 0))
-        heard = await outcome(client, port, 0.7 if said == LATE else LIMIT_S)
-        assert said in heard
-        assert heard.startswith(f'Post "https://127.0.0.1:{port}/validate?timeout=5s": ') or "302" in heard
+        result = await outcome(client, port, 0.7 if expected == LATE else LIMIT_S)
+        assert expected in result
+        assert result.startswith(f'Post "https://127.0.0.1:{port}/validate?timeout=5s": ') or "302" in result
         await client.close()
 
     with m.serving(CONTEXT, behave) as server:
@@ -83,7 +83,7 @@ def test_misbehaving_server_produces_the_expected_error(behave, said):
 
 
 @pytest.mark.usefixtures("little_garbage")
-@pytest.mark.parametrize("behave", [m.resets_at_once, m.resets_in_the_handshake, m.resets_when_asked])
+@pytest.mark.parametrize("behave", [m.resets_at_once, m.resets_in_the_handshake, m.resets_after_request])
 def test_connection_reset_does_not_close_an_unrelated_descriptor(behave):
     async def check(port: int) -> None:
         client = WebhookClient(lambda service: ("", 0))
@@ -110,13 +110,13 @@ def test_randomly_misbehaving_servers_leak_no_descriptors(seed):
         assert await outcome(client, good) == "{}"
         before = connections()
 
-        async def ask() -> None:
+        async def send_request() -> None:
             for _ in range(15):
                 async with asyncio.timeout(3):
                     await outcome(client, bad, 0.5, b"x" * 1000)
 
         taking = asyncio.ensure_future(bystanders.take_what_is_free(40))
-        await asyncio.gather(*(ask() for _ in range(10)))
+        await asyncio.gather(*(send_request() for _ in range(10)))
         await taking
         bystanders.leave()
         assert bystanders.lost == 0

@@ -7,7 +7,7 @@ from kubus.actors.apiserver.http.client.urls import normalize_url
 
 
 @pytest.mark.parametrize(
-    ("written", "asked"),
+    ("written", "expected"),
     [
         ("https://hook.example", "https://hook.example/"),
         ("https://hook.example:8443/", "https://hook.example:8443/"),
@@ -17,10 +17,10 @@ from kubus.actors.apiserver.http.client.urls import normalize_url
         ("https://[fd00::1]:8443/a?b=c", "https://[fd00::1]:8443/a"),
     ],
 )
-def test_webhook_url_is_normalized(written: str, asked: str):
-    assert normalize_url(written) == asked
+def test_webhook_url_is_normalized(written: str, expected: str):
+    assert normalize_url(written) == expected
 
 
-@pytest.mark.parametrize(("path", "asked"), [("", "/"), ("validate", "/validate"), ("//validate/../a/", "/a")])
-def test_service_path_is_normalized(path: str, asked: str):
-    assert ServiceReference("shop", "hook", 8443).url(path) == f"https://hook.shop.svc:8443{asked}"
+@pytest.mark.parametrize(("path", "expected"), [("", "/"), ("validate", "/validate"), ("//validate/../a/", "/a")])
+def test_service_path_is_normalized(path: str, expected: str):
+    assert ServiceReference("shop", "hook", 8443).url(path) == f"https://hook.shop.svc:8443{expected}"

@@ -239,7 +239,7 @@ def test_invalid_configuration_is_rejected(body, message):
 
 
 @pytest.mark.parametrize(
-    ("spec", "said"),
+    ("spec", "expected"),
     [
         ("nodeSelector: {gpu: true}", ".nodeSelector.gpu: expected string, got &value.valueUnstructured{Value:true}"),
         (
@@ -255,10 +255,10 @@ def test_invalid_configuration_is_rejected(body, message):
         ("overhead: {cpu: []}", ".overhead.cpu: expected any scalar, got &{[]}"),
     ],
 )
-def test_values_of_wrong_type_are_rejected(spec, said):
+def test_values_of_wrong_type_are_rejected(spec, expected):
     body = f"{{apiVersion: v1, kind: Pod, metadata: {{name: x, namespace: 'n'}}, spec: {{{spec}}}}}".encode()
     message = refused(decode_configuration, "v1", "Pod", body).message
-    assert message == f"failed to create typed patch object (n/x; /v1, Kind=Pod): .spec{said}"
+    assert message == f"failed to create typed patch object (n/x; /v1, Kind=Pod): .spec{expected}"
 
 
 def test_all_type_errors_are_reported_with_truncated_values():

@@ -60,7 +60,7 @@ class Client:
     def send(self, data: bytes) -> None:
         self.connection.data_received(data)
 
-    def ask(self, method: str, path: str, headers: dict[str, str], body: bytes = b"") -> None:
+    def send_request(self, method: str, path: str, headers: dict[str, str], body: bytes = b"") -> None:
         lines = [f"{method} {path} HTTP/1.1", "Host: api", *(f"{name}: {value}" for name, value in headers.items())]
         if body or method == "POST":
             lines.append(f"Content-Length: {len(body)}")
@@ -117,7 +117,9 @@ class WebSocketClient:
 
     @staticmethod
     async def open(client: Client, path: str, *protocols: str) -> "WebSocketClient":
-        client.ask("GET", path, WEBSOCKET | ({"Sec-WebSocket-Protocol": ", ".join(protocols)} if protocols else {}))
+        client.send_request(
+            "GET", path, WEBSOCKET | ({"Sec-WebSocket-Protocol": ", ".join(protocols)} if protocols else {})
+        )
         status, headers, early = await client.head()
         assert status == 101, early
         assert headers["sec-websocket-accept"] == "s3pPLMBiTxaQ9kYGzzhZRbK+xOo="
@@ -172,16 +174,16 @@ WEBSOCKET = {
 
 
 class KubeletStream:
-    """A fake kubelet stream. `say` adds items to it, and `heard` has the items that were sent to it."""
+    """A fake kubelet stream. `feed` adds items to it, and `received` has the items that were sent to it."""
 
     def __init__(self) -> None:
         self._items: asyncio.Queue = asyncio.Queue()
-        self.heard: list = []
-        self.hears = asyncio.Event()
+        self.received: list = []
+        self.has_received = asyncio.Event()
         self.ended = False
         self.closed = asyncio.Event()
 
-    def say(self, *items) -> None:
+    def feed(self, *items) -> None:
         for item in items:
             self._items.put_nowait(item)
 
@@ -197,18 +199,18 @@ class KubeletStream:
         return item
 
     async def send(self, record) -> None:
-        self.heard.append(record)
-        self.hears.set()
+        self.received.append(record)
+        self.has_received.set()
 
     def end(self) -> None:
         self.ended = True
-        self.hears.set()
+        self.has_received.set()
 
     async def until(self, condition) -> None:
         async with asyncio.timeout(LIMIT_S):
             while not condition():
-                self.hears.clear()
-                await self.hears.wait()
+                self.has_received.clear()
+                await self.has_received.wait()
 
 
 class Kubelets:

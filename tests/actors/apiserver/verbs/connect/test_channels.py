@@ -40,44 +40,44 @@ def test_no_common_protocol_returns_none():
     assert choose_protocol(["mqtt"], channels.COMMAND_PROTOCOLS) is None
 
 
-def heard(protocol, *pieces):
+def decoded_items(protocol, *pieces):
     decoder = CommandDecoder(protocol)
     return [item for piece in pieces for item in decoder.feed(piece)]
 
 
 def test_stdin_eof_and_resize_are_decoded():
     messages = b"\x00ls\n", b"\x00", b'\x04{"Width":80,"Height":24}', b"\xff\x00"
-    assert heard(V5, *map(Fragment, messages)) == [Input(b"ls\n"), Resize(80, 24), InputEnd()]
+    assert decoded_items(V5, *map(Fragment, messages)) == [Input(b"ls\n"), Resize(80, 24), InputEnd()]
 
 
 def test_only_v5_supports_closing_stdin():
-    assert heard(V4, Fragment(b"\xff\x00")) == []
-    assert heard(V5, Fragment(b"\xff\x01"), Fragment(b"\xff")) == []
+    assert decoded_items(V4, Fragment(b"\xff\x00")) == []
+    assert decoded_items(V5, Fragment(b"\xff\x01"), Fragment(b"\xff")) == []
 
 
 def test_fragmented_message_stays_on_its_channel():
     pieces = Fragment(b"\x00ab", ends=False), Fragment(b"cd", begins=False, ends=False), Fragment(b"ef", begins=False)
-    assert heard(V5, *pieces, Fragment(b"\x00g")) == [Input(b"ab"), Input(b"cd"), Input(b"ef"), Input(b"g")]
+    assert decoded_items(V5, *pieces, Fragment(b"\x00g")) == [Input(b"ab"), Input(b"cd"), Input(b"ef"), Input(b"g")]
 
 
 def test_channel_is_read_from_the_first_non_empty_fragment():
-    assert heard(V5, Fragment(b"", ends=False), Fragment(b"\x00x", begins=False)) == [Input(b"x")]
+    assert decoded_items(V5, Fragment(b"", ends=False), Fragment(b"\x00x", begins=False)) == [Input(b"x")]
 
 
 def test_channels_that_are_not_the_client_s_are_ignored():
-    assert heard(V5, Fragment(b"\x01x"), Fragment(b"\x03x"), Fragment(b"\x63x"), Fragment(b"")) == []
+    assert decoded_items(V5, Fragment(b"\x01x"), Fragment(b"\x03x"), Fragment(b"\x63x"), Fragment(b"")) == []
 
 
 def test_base64_messages_are_read_when_they_are_whole():
     text = b"0" + base64.b64encode(b"hello")
-    assert heard(B64, Fragment(text[:3], ends=False), Fragment(text[3:], begins=False)) == [Input(b"hello")]
+    assert decoded_items(B64, Fragment(text[:3], ends=False), Fragment(text[3:], begins=False)) == [Input(b"hello")]
     assert encode_message(B64, 1, b"hello") == b"1" + base64.b64encode(b"hello")
 
 
 @pytest.mark.parametrize("text", [b"x" + base64.b64encode(b"a"), b"0a", b"0" + bytes(channels.MAX_TEXT_BYTES + 1)])
 def test_invalid_base64_messages_are_rejected(text):
     with pytest.raises(ChannelError):
-        heard(B64, Fragment(text))
+        decoded_items(B64, Fragment(text))
 
 
 @pytest.mark.parametrize(
@@ -85,7 +85,7 @@ def test_invalid_base64_messages_are_rejected(text):
              b"nonsense", b'{"Width":true,"Height":1}', b"[" * 100_000],
 )  # fmt: skip
 def test_invalid_resize_data_is_ignored(text):
-    assert heard(V5, Fragment(b"\x04" + text)) == []
+    assert decoded_items(V5, Fragment(b"\x04" + text)) == []
 
 
 def test_resize_data_may_be_split_anywhere():

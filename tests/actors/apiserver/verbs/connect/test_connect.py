@@ -40,7 +40,7 @@ def with_pod(scenario, **spec):
         async with asyncio.timeout(LIMIT_S), serving() as api:
             kubelets = Kubelets()
             kubelets.prepare = lambda request, stream: (
-                None if isinstance(request, TunnelRequest) else stream.say(Accepted())
+                None if isinstance(request, TunnelRequest) else stream.feed(Accepted())
             )
             api.server.kubelets = kubelets
             await with_account(api)
@@ -69,9 +69,9 @@ def test_websocket_exec_relays_input_output_and_exit_code():
         assert await socket.receive() == b"\x01"
         for message in (b"\x00ls", b'\x04{"Width":80,"Height":24}', b"\xff\x00"):
             socket.send(message)
-        await kubelet.until(lambda: len(kubelet.heard) == 3)
-        assert kubelet.heard == [Input(b"ls"), Resize(80, 24), InputEnd()]
-        kubelet.say(Output(b"out"), Output(b"err", True), Exited(3))
+        await kubelet.until(lambda: len(kubelet.received) == 3)
+        assert kubelet.received == [Input(b"ls"), Resize(80, 24), InputEnd()]
+        kubelet.feed(Output(b"out"), Output(b"err", True), Exited(3))
         *outputs, end = await socket.everything()
         assert outputs == [b"\x01out", b"\x02err"]
         assert status_in(end)["details"]["causes"] == [{"reason": "ExitCode", "message": "3"}]
@@ -86,7 +86,7 @@ def test_websocket_exec_relays_input_output_and_exit_code():
 def test_successful_command_sends_a_status():
     async def scenario(api, kubelets):
         socket = await WebSocketClient.open(Client(api), EXEC, V4)
-        kubelets.opened[0][2].say(Exited(0))
+        kubelets.opened[0][2].feed(Exited(0))
         assert status_in((await socket.everything())[-1]) == {"metadata": {}, "status": "Success"}
 
     with_pod(scenario)
@@ -94,13 +94,13 @@ def test_successful_command_sends_a_status():
 
 def test_oldest_protocol_sends_a_message_only_on_failure():
     async def scenario(api, kubelets):
-        for code, said in (
+        for code, expected in (
             (0, [b"\x01"]),
             (2, [b"\x01", b"\x03command terminated with non-zero exit code: exit status 2"]),
         ):
             socket = await WebSocketClient.open(Client(api), EXEC)
-            kubelets.opened[-1][2].say(Exited(code))
-            assert await socket.everything() == said
+            kubelets.opened[-1][2].feed(Exited(code))
+            assert await socket.everything() == expected
 
     with_pod(scenario)
 
@@ -110,52 +110,52 @@ def test_the_server_hangs_up_without_waiting_for_the_client():
 
     async def scenario(api, kubelets):
         client = Client(api)
-        client.ask("GET", EXEC, WEBSOCKET | {"Sec-WebSocket-Protocol": V4})
+        client.send_request("GET", EXEC, WEBSOCKET | {"Sec-WebSocket-Protocol": V4})
         await client.head()
-        kubelets.opened[0][2].say(Exited(0))
+        kubelets.opened[0][2].feed(Exited(0))
         while not client.transport.closed:
             client.transport.wrote.clear()
             await client.transport.wrote.wait()
-        assert client.transport.last[-4:-2] == b"\x88\x02", "the end of the WebSocket was said"
+        assert client.transport.last[-4:-2] == b"\x88\x02", "the WebSocket close frame was sent"
 
     with_pod(scenario)
 
 
 @pytest.mark.parametrize("protocol", [V5, V4, "channel.k8s.io", "v4.base64.channel.k8s.io"])
 def test_output_is_split_into_small_messages(protocol):
-    said = bytes(range(256)) * 1000
+    output = bytes(range(256)) * 1000
 
     async def scenario(api, kubelets):
         socket = await WebSocketClient.open(Client(api), EXEC, protocol)
-        kubelets.opened[0][2].say(Output(said), Exited(0))
+        kubelets.opened[0][2].feed(Output(output), Exited(0))
         messages = [message for message in await socket.everything() if message[:1] in (b"\x01", b"1")]
         assert max(len(message) for message in messages) <= 32 * 1024
         parts = [message[1:] if message[:1] == b"\x01" else base64.b64decode(message[1:]) for message in messages]
-        assert b"".join(parts) == said
+        assert b"".join(parts) == output
 
     with_pod(scenario)
 
 
 @pytest.mark.parametrize("protocol", [V5, V4])
-@pytest.mark.parametrize("says_goodbye", [True, False])
-def test_input_is_delivered_and_command_continues_after_client_disconnects(protocol, says_goodbye):
+@pytest.mark.parametrize("sends_close_frame", [True, False])
+def test_input_is_delivered_and_command_continues_after_client_disconnects(protocol, sends_close_frame):
     async def scenario(api, kubelets):
         client = Client(api)
         socket = await WebSocketClient.open(client, EXEC, protocol)
         kubelet = kubelets.opened[0][2]
-        kubelet.say(Output(b"that nobody hears"))
+        kubelet.feed(Output(b"that nobody hears"))
         pieces = [b"%d" % number for number in range(50)]
         for piece in pieces:
             socket.send(b"\x00" + piece)
-        if says_goodbye:
+        if sends_close_frame:
             socket.close()
         else:
             client.lose()
-        await kubelet.until(lambda: HangUp() in kubelet.heard)
-        assert kubelet.heard == [*(Input(piece) for piece in pieces), HangUp()]
-        kubelet.say(*[Output(b"nor this")] * 100)
-        assert not kubelet.closed.is_set(), "the kubelet says when it has taken all"
-        kubelet.say(None)
+        await kubelet.until(lambda: HangUp() in kubelet.received)
+        assert kubelet.received == [*(Input(piece) for piece in pieces), HangUp()]
+        kubelet.feed(*[Output(b"nor this")] * 100)
+        assert not kubelet.closed.is_set(), "the stream stays open until the kubelet ends it"
+        kubelet.feed(None)
         await kubelet.closed.wait()
         assert client.transport.closed
 
@@ -168,7 +168,7 @@ def test_command_is_released_after_too_much_output_without_a_client():
         await WebSocketClient.open(client, EXEC, V5)
         kubelet = kubelets.opened[0][2]
         client.lose()
-        kubelet.say(*[Output(bytes(1 << 20))] * 20)
+        kubelet.feed(*[Output(bytes(1 << 20))] * 20)
         await kubelet.closed.wait()
 
     with_pod(scenario)
@@ -177,7 +177,7 @@ def test_command_is_released_after_too_much_output_without_a_client():
 def test_lost_kubelet_connection_is_reported():
     async def scenario(api, kubelets):
         socket = await WebSocketClient.open(Client(api), EXEC, V5)
-        kubelets.opened[0][2].say(Output(b"so far"), StreamLost("the peer went away"))
+        kubelets.opened[0][2].feed(Output(b"so far"), StreamLost("the peer went away"))
         *_, output, end = await socket.everything()
         assert output == b"\x01so far"
         assert status_in(end)["reason"] == "ServiceUnavailable"
@@ -187,9 +187,9 @@ def test_lost_kubelet_connection_is_reported():
 
 def test_kubelet_error_is_returned_before_the_upgrade():
     async def scenario(api, kubelets):
-        kubelets.prepare = lambda request, stream: stream.say(RemoteError("it is not running", kind=NOT_RUNNING))
+        kubelets.prepare = lambda request, stream: stream.feed(RemoteError("it is not running", kind=NOT_RUNNING))
         client = Client(api)
-        client.ask("GET", EXEC, WEBSOCKET)
+        client.send_request("GET", EXEC, WEBSOCKET)
         status = await client.status()
         assert (status["code"], status["message"]) == (400, "it is not running")
         assert kubelets.opened[0][2].closed.is_set()
@@ -217,7 +217,7 @@ def test_kubelet_error_is_returned_before_the_upgrade():
 def test_rejected_requests_return_a_status(path, headers, code, message):
     async def scenario(api, kubelets):
         client = Client(api)
-        client.ask("GET", path, headers)
+        client.send_request("GET", path, headers)
         status = await client.status()
         assert status["kind"] == "Status"
         assert (status["code"], message in status["message"]) == (code, True), status
@@ -239,7 +239,7 @@ def test_a_websocket_needs_get_and_create(verbs, code):
         await api.must("POST", f"{roles}/rolebindings", binding)
         await api.server.barrier.wait_until_fresh()
         client = Client(api, Identity("jane", (AUTHENTICATED,)))
-        client.ask("GET", EXEC, WEBSOCKET)
+        client.send_request("GET", EXEC, WEBSOCKET)
         assert (await client.head())[0] == code
 
     with_pod(scenario)
@@ -249,7 +249,7 @@ def test_attach_connects_to_the_container():
     async def scenario(api, kubelets):
         socket = await WebSocketClient.open(Client(api), f"{POD}/attach?stdout=true&stderr=true&tty=true", V5)
         assert kubelets.opened[0][1] == AttachRequest("default", "web", "main", False, True, False, kubelets.uid)
-        kubelets.opened[0][2].say(Output(b"hello"), Exited(0))
+        kubelets.opened[0][2].feed(Output(b"hello"), Exited(0))
         assert (await socket.everything())[1] == b"\x01hello"
 
     with_pod(scenario)
@@ -287,7 +287,7 @@ class WebSocketBytes:
 async def spdy(api: Api, path: str, protocol: str) -> tuple[Session, asyncio.Task]:
     client = Client(api)
     headers = {"Connection": "Upgrade", "Upgrade": "SPDY/3.1", "X-Stream-Protocol-Version": f"v9.x, {protocol}"}
-    client.ask("POST", path, headers)
+    client.send_request("POST", path, headers)
     status, answer, early = await client.head()
     assert (status, answer.get("x-stream-protocol-version")) == (101, protocol), (status, early)
     session = Session(Role.CLIENT, Bytes(client, early))
@@ -307,9 +307,9 @@ def test_exec_works_over_spdy():
         streams = {kind: await session.open({"streamtype": kind}) for kind in ("error", "stdin", "stdout", "stderr")}
         kubelet = kubelets.opened[0][2]
         await streams["stdin"].write(b"in", fin=True)
-        await kubelet.until(lambda: len(kubelet.heard) == 2)
-        assert kubelet.heard == [Input(b"in"), InputEnd()]
-        kubelet.say(Output(b"out"), Output(b"err", True), Exited(4))
+        await kubelet.until(lambda: len(kubelet.received) == 2)
+        assert kubelet.received == [Input(b"in"), InputEnd()]
+        kubelet.feed(Output(b"out"), Output(b"err", True), Exited(4))
         assert await all_of(streams["stdout"]) == b"out"
         assert await all_of(streams["stderr"]) == b"err"
         assert json.loads(await all_of(streams["error"]))["details"]["causes"][0]["message"] == "4"
@@ -326,9 +326,9 @@ def test_spdy_input_is_delivered_after_client_disconnects():
         for number in range(50):
             await streams["stdin"].write(b"%d" % number)
         session._transport._client.lose()
-        await kubelet.until(lambda: HangUp() in kubelet.heard)
-        assert kubelet.heard == [*(Input(b"%d" % number) for number in range(50)), InputEnd(), HangUp()]
-        kubelet.say(None)
+        await kubelet.until(lambda: HangUp() in kubelet.received)
+        assert kubelet.received == [*(Input(b"%d" % number) for number in range(50)), InputEnd(), HangUp()]
+        kubelet.feed(None)
         await kubelet.closed.wait()
         await running
 
@@ -339,7 +339,7 @@ def test_an_spdy_client_with_no_protocol_in_common_is_refused():
     async def scenario(api, kubelets):
         client = Client(api)
         headers = {"Connection": "Upgrade", "Upgrade": "SPDY/3.1", "X-Stream-Protocol-Version": "v9.x"}
-        client.ask("POST", EXEC, headers)
+        client.send_request("POST", EXEC, headers)
         assert (await client.status())["code"] == 403
 
     with_pod(scenario)
@@ -382,12 +382,12 @@ def test_connections_are_forwarded_each_with_its_own_tunnel(tunnelled):
             await asyncio.sleep(0)
         for number, ((data, error), (node, request, kubelet)) in enumerate(zip(pairs, kubelets.opened, strict=True)):
             assert (node, request.port, request.inside, request.uid) == ("sim-0", 80, True, kubelets.uid)
-            kubelet.say(TunnelData(b""))
+            kubelet.feed(TunnelData(b""))
             await data.write(b"question %d" % number)
             await data.end()
             await kubelet.until(lambda kubelet=kubelet: kubelet.ended)
-            assert kubelet.heard == [TunnelData(b"question %d" % number)]
-            kubelet.say(TunnelData(b"answer"), TunnelData(b""), None)
+            assert kubelet.received == [TunnelData(b"question %d" % number)]
+            kubelet.feed(TunnelData(b"answer"), TunnelData(b""), None)
             assert await all_of(data) == b"answer"
             assert await all_of(error) == b""
 
@@ -400,25 +400,25 @@ def test_pod_may_half_close_first():
         while not kubelets.opened:
             await asyncio.sleep(0)
         kubelet = kubelets.opened[0][2]
-        kubelet.say(TunnelData(b""), TunnelData(b"bye"), TunnelData(b""))
+        kubelet.feed(TunnelData(b""), TunnelData(b"bye"), TunnelData(b""))
         assert await all_of(data) == b"bye"
         await data.write(b"still here", fin=True)
         await kubelet.until(lambda: kubelet.ended)
-        assert kubelet.heard == [TunnelData(b"still here")]
+        assert kubelet.received == [TunnelData(b"still here")]
 
     forwarding(scenario, True)
 
 
 @pytest.mark.parametrize(
-    ("port", "said"), [("80", "connection refused"), ("0", "is not a valid port"), ("x", "is not a valid port")]
+    ("port", "expected"), [("80", "connection refused"), ("0", "is not a valid port"), ("x", "is not a valid port")]
 )
-def test_failed_connection_is_reported_on_its_error_stream(port, said):
+def test_failed_connection_is_reported_on_its_error_stream(port, expected):
     async def scenario(session, kubelets):
-        kubelets.prepare = lambda request, stream: stream.say(RemoteError("connection refused", kind=UNREACHABLE))
+        kubelets.prepare = lambda request, stream: stream.feed(RemoteError("connection refused", kind=UNREACHABLE))
         data, error = await forwarded(session, 1, port)
         message = (await all_of(error)).decode()
         assert message.startswith(f"error forwarding port {port} to pod web, uid ")
-        assert said in message
+        assert expected in message
         assert await all_of(data) == b""
 
     forwarding(scenario, True)
@@ -429,7 +429,7 @@ def test_a_client_s_reset_ends_the_tunnel():
         data, _ = await forwarded(session, 1)
         while not kubelets.opened:
             await asyncio.sleep(0)
-        kubelets.opened[0][2].say(TunnelData(b""))
+        kubelets.opened[0][2].feed(TunnelData(b""))
         await data.reset()
         await kubelets.opened[0][2].closed.wait()
 
@@ -439,7 +439,7 @@ def test_a_client_s_reset_ends_the_tunnel():
 @pytest.mark.parametrize("way", ["channels", "tunnel", "spdy"])
 def test_forwarded_data_is_delivered_after_client_disconnects(way):
     async def scenario(api, kubelets):
-        kubelets.prepare = lambda request, stream: stream.say(TunnelData(b""))
+        kubelets.prepare = lambda request, stream: stream.feed(TunnelData(b""))
         if way == "channels":
             client = Client(api)
             socket = await WebSocketClient.open(client, f"{POD}/portforward?ports=80", V4)
@@ -457,9 +457,9 @@ def test_forwarded_data_is_delivered_after_client_disconnects(way):
             await asyncio.sleep(0)
         kubelet = kubelets.opened[0][2]
         await kubelet.until(lambda: kubelet.ended)
-        assert kubelet.heard == [TunnelData(b"data")] * 50
+        assert kubelet.received == [TunnelData(b"data")] * 50
         assert not kubelet.closed.is_set(), "the pod may still read"
-        kubelet.say(TunnelData(b"an answer"), TunnelData(b""), None)
+        kubelet.feed(TunnelData(b"an answer"), TunnelData(b""), None)
         await kubelet.closed.wait()
 
     with_pod(scenario)
@@ -478,7 +478,7 @@ def test_a_data_stream_without_its_error_stream_is_reset():
 
 def test_ports_are_forwarded_over_websocket_channels():
     async def scenario(api, kubelets):
-        kubelets.prepare = lambda request, stream: stream.say(
+        kubelets.prepare = lambda request, stream: stream.feed(
             TunnelData(b"") if request.port == 80 else RemoteError("connection refused", kind=UNREACHABLE)
         )
         socket = await WebSocketClient.open(Client(api), f"{POD}/portforward?ports=80&ports=81", V4)
@@ -489,9 +489,9 @@ def test_ports_are_forwarded_over_websocket_channels():
         assert complaint.endswith(b"connection refused")
         socket.send(b"\x00question")
         kubelet = next(stream for _, request, stream in kubelets.opened if request.port == 80)
-        await kubelet.until(lambda: kubelet.heard)
-        assert kubelet.heard == [TunnelData(b"question")]
-        kubelet.say(TunnelData(b"answer"), TunnelData(b""))
+        await kubelet.until(lambda: kubelet.received)
+        assert kubelet.received == [TunnelData(b"question")]
+        kubelet.feed(TunnelData(b"answer"), TunnelData(b""))
         assert await socket.everything() == [b"\x00answer"]
 
     with_pod(scenario)

@@ -40,9 +40,9 @@ def with_server(answer: bytes | list[bytes] | Exception, scenario):
 
     def prepare(request, stream):
         if isinstance(pieces, Exception):
-            stream.say(pieces)
+            stream.feed(pieces)
         else:
-            stream.say(TunnelData(b""), *map(TunnelData, pieces), TunnelData(b""))
+            stream.feed(TunnelData(b""), *map(TunnelData, pieces), TunnelData(b""))
 
     async def main():
         async with asyncio.timeout(LIMIT_S), serving() as api:
@@ -59,9 +59,9 @@ def with_server(answer: bytes | list[bytes] | Exception, scenario):
     asyncio.run(main())
 
 
-def asked(kubelets) -> tuple[str, dict[str, str], bytes]:
+def received_request(kubelets) -> tuple[str, dict[str, str], bytes]:
     """The request that the server got: its first line, its headers, its body."""
-    data = b"".join(item.data for item in kubelets.opened[-1][2].heard)
+    data = b"".join(item.data for item in kubelets.opened[-1][2].received)
     head, _, body = data.partition(b"\r\n\r\n")
     first, *lines = head.decode().split("\r\n")
     return first, dict(line.split(": ", 1) for line in lines), body
@@ -74,10 +74,10 @@ def test_request_and_response_are_forwarded():
     async def scenario(api, kubelets):
         client = Client(api)
         headers = {"X-Mine": "yes", "Authorization": "Basic x", "Accept": "text/plain", "Cookie": "a=b"}
-        client.ask("POST", f"{WEB}/a%2Fb//c?q=1&q=2", headers, b"body")
+        client.send_request("POST", f"{WEB}/a%2Fb//c?q=1&q=2", headers, b"body")
         status, answer, body = await client.head()
         assert (status, answer["content-type"], answer["x-one"], body) == (200, "text/plain", "1", b"hello")
-        first, got, sent = asked(kubelets)
+        first, got, sent = received_request(kubelets)
         assert (first, sent) == ("POST /a%2Fb//c?q=1&q=2 HTTP/1.1", b"body")
         assert got["Host"] == "10.1.2.3:8080"
         assert (got["x-mine"], got["accept"], got["cookie"], got["Content-Length"]) == ("yes", "text/plain", "a=b", "4")
@@ -92,7 +92,7 @@ def test_request_and_response_are_forwarded():
 def test_port_is_selected_by_number_name_or_default(name):
     async def scenario(api, kubelets):
         client = Client(api)
-        client.ask("GET", f"/api/v1/namespaces/default/pods/{name}/proxy/", {})
+        client.send_request("GET", f"/api/v1/namespaces/default/pods/{name}/proxy/", {})
         assert (await client.head())[0] == 200
         assert kubelets.opened[0][1].port == 8080
 
@@ -104,7 +104,7 @@ def test_streaming_body_is_forwarded_as_it_arrives():
 
     async def scenario(api, kubelets):
         client = Client(api)
-        client.ask("GET", f"{WEB}/", {})
+        client.send_request("GET", f"{WEB}/", {})
         status, headers, rest = await client.head()
         while not rest.endswith(b"0\r\n\r\n"):
             rest += await client.receive()
@@ -118,7 +118,7 @@ def test_streaming_body_is_forwarded_as_it_arrives():
 def test_body_delimited_by_connection_close_is_forwarded():
     async def scenario(api, kubelets):
         client = Client(api)
-        client.ask("GET", f"{WEB}/", {})
+        client.send_request("GET", f"{WEB}/", {})
         _, _, rest = await client.head()
         while not rest.endswith(b"0\r\n\r\n"):
             rest += await client.receive()
@@ -130,7 +130,7 @@ def test_body_delimited_by_connection_close_is_forwarded():
 def test_truncated_response_is_truncated_for_the_client():
     async def scenario(api, kubelets):
         client = Client(api)
-        client.ask("GET", f"{WEB}/", {})
+        client.send_request("GET", f"{WEB}/", {})
         await client.head()
         while await client.receive():
             pass
@@ -151,7 +151,7 @@ def test_truncated_response_is_truncated_for_the_client():
 def test_redirects_lead_through_the_proxy_again(location, led):
     async def scenario(api, kubelets):
         client = Client(api)
-        client.ask("GET", f"{WEB}/x", {})
+        client.send_request("GET", f"{WEB}/x", {})
         status, headers, _ = await client.head()
         assert (status, headers["location"]) == (302, led)
 
@@ -161,7 +161,7 @@ def test_redirects_lead_through_the_proxy_again(location, led):
 def test_a_proxy_without_a_path_redirects_to_one():
     async def scenario(api, kubelets):
         client = Client(api)
-        client.ask("GET", f"{WEB}?a=b", {})
+        client.send_request("GET", f"{WEB}?a=b", {})
         status, headers, _ = await client.head()
         assert (status, headers["location"]) == (301, f"{WEB}/?a=b")
 
@@ -171,7 +171,7 @@ def test_a_proxy_without_a_path_redirects_to_one():
 def test_cookies_stay_separate_and_head_has_no_body():
     async def scenario(api, kubelets):
         client = Client(api)
-        client.ask("HEAD", f"{WEB}/", {})
+        client.send_request("HEAD", f"{WEB}/", {})
         data = await client.receive()
         assert data.count(b"set-cookie: ") == 2
         assert data.endswith(b"\r\n\r\n")
@@ -191,10 +191,10 @@ LONG_HEAD = [b"HTTP/1.1 200 OK\r\n", *(b"A: " + b"x" * 8000 + b"\r\n" for _ in r
 def test_invalid_upstream_responses_return_errors(answer):
     async def scenario(api, kubelets):
         client = Client(api)
-        client.ask("GET", f"{WEB}/", {})
+        client.send_request("GET", f"{WEB}/", {})
         status = await client.status()
         assert (status["code"], status["reason"]) == (503, "ServiceUnavailable")
-        assert "details" not in status  # with retryAfterSeconds, client libraries would ask ten times over
+        assert "details" not in status  # with retryAfterSeconds, client libraries would retry ten times
         assert kubelets.opened[0][2].closed.is_set()
 
     with_server(answer, scenario)
@@ -203,7 +203,7 @@ def test_invalid_upstream_responses_return_errors(answer):
 def test_interim_response_is_skipped():
     async def scenario(api, kubelets):
         client = Client(api)
-        client.ask("GET", f"{WEB}/", {})
+        client.send_request("GET", f"{WEB}/", {})
         status, headers, body = await client.head()
         assert (status, body, "x-early" in headers) == (200, b"hello", False)
 
@@ -213,11 +213,11 @@ def test_interim_response_is_skipped():
 def test_protocol_upgrade_is_forwarded():
     async def scenario(api, kubelets):
         client = Client(api)
-        client.ask("GET", f"{WEB}/ws", WEBSOCKET)
+        client.send_request("GET", f"{WEB}/ws", WEBSOCKET)
         status, headers, early = await client.head()
         assert (status, headers["sec-websocket-accept"]) == (101, "x")
         assert (early or await client.receive()) == b"\x81\x02hi"
-        first, got, _ = asked(kubelets)
+        first, got, _ = received_request(kubelets)
         assert (got["Upgrade"], got["Connection"], got["sec-websocket-version"]) == ("websocket", "Upgrade", "13")
 
     switched = b"HTTP/1.1 101 Switching Protocols\r\nUpgrade: websocket\r\nConnection: Upgrade\r\n"
@@ -227,7 +227,7 @@ def test_protocol_upgrade_is_forwarded():
 def test_unknown_status_code_is_forwarded():
     async def scenario(api, kubelets):
         client = Client(api)
-        client.ask("GET", f"{WEB}/", {})
+        client.send_request("GET", f"{WEB}/", {})
         assert (await client.head())[0] == 599
 
     with_server(b"HTTP/1.1 599 Odd\r\nContent-Length: 0\r\n\r\n", scenario)
@@ -267,7 +267,7 @@ def test_services_lead_to_a_ready_endpoint(name, ready, code):
         await api.must("POST", "/apis/discovery.k8s.io/v1/namespaces/default/endpointslices", slices)
         await api.server.barrier.wait_until_fresh()
         client = Client(api)
-        client.ask("GET", f"/api/v1/namespaces/default/services/{name}/proxy/x", {})
+        client.send_request("GET", f"/api/v1/namespaces/default/services/{name}/proxy/x", {})
         assert (await client.head())[0] == code
         assert [request.port for _, request, _ in kubelets.opened] == ([8080] if code == 200 else [])
 
@@ -280,7 +280,7 @@ def test_node_proxy_reaches_the_kubelet_over_the_bus():
         await api.must("POST", "/api/v1/nodes", {"kind": "Node", "apiVersion": "v1", "metadata": {"name": "sim-0"}})
         await api.server.barrier.wait_until_fresh()
         client = Client(api)
-        client.ask("GET", "/api/v1/nodes/sim-0/proxy/healthz?verbose=1", {})
+        client.send_request("GET", "/api/v1/nodes/sim-0/proxy/healthz?verbose=1", {})
         status, _, body = await client.head()
         assert (status, body) == (200, b"ok")
         assert kubelets.opened == [("sim-0", NodeRequest("sim-0", "/healthz", "verbose=1"), None)]

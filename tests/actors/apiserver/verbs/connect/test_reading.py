@@ -59,10 +59,10 @@ async def test_logs_come_as_bytes_or_as_base64(api):
         assert b"".join(map(decode, rest)) == b"\xff\x00 one\ntwo\n"
     await ended(api)
     client = Client(api)
-    client.ask("GET", LOG, WEBSOCKET | {"Sec-WebSocket-Protocol": "v4.channel.k8s.io"})
+    client.send_request("GET", LOG, WEBSOCKET | {"Sec-WebSocket-Protocol": "v4.channel.k8s.io"})
     assert (await client.status())["code"] == 403
     client = Client(api)
-    client.ask("GET", f"{LOG}?container=nope", WEBSOCKET)
+    client.send_request("GET", f"{LOG}?container=nope", WEBSOCKET)
     assert (await client.status())["code"] == 400
     await ended(api)
 
@@ -78,7 +78,7 @@ async def test_a_token_comes_with_the_subprotocols(api):
     token = TOKEN_PROTOCOL_PREFIX + base64.urlsafe_b64encode(made["status"]["token"].encode()).decode().rstrip("=")
     await api.must("POST", CMS, config_map("a"))
     client = Client(api, ANONYMOUS)
-    client.ask("GET", f"{CMS}?watch=true", WEBSOCKET | {"Sec-WebSocket-Protocol": f"{token}, {BASE64}"})
+    client.send_request("GET", f"{CMS}?watch=true", WEBSOCKET | {"Sec-WebSocket-Protocol": f"{token}, {BASE64}"})
     status, headers, _ = await client.head()
     assert (status, headers["sec-websocket-protocol"]) == (101, BASE64)
     client.lose()
@@ -89,7 +89,7 @@ async def test_a_token_comes_with_the_subprotocols(api):
         f"{TOKEN_PROTOCOL_PREFIX}YQ, {BASE64}",
     ):
         client = Client(api, ANONYMOUS)
-        client.ask("GET", f"{CMS}?watch=true", WEBSOCKET | {"Sec-WebSocket-Protocol": protocols})
+        client.send_request("GET", f"{CMS}?watch=true", WEBSOCKET | {"Sec-WebSocket-Protocol": protocols})
         assert (await client.status())["reason"] == "Unauthorized", protocols
 
 
@@ -97,6 +97,8 @@ async def test_a_token_comes_with_the_subprotocols(api):
 async def test_invalid_handshake_is_rejected(api):
     for missing in ("Sec-WebSocket-Key", "Sec-WebSocket-Version"):
         client = Client(api)
-        client.ask("GET", f"{CMS}?watch=true", {name: value for name, value in WEBSOCKET.items() if name != missing})
+        client.send_request(
+            "GET", f"{CMS}?watch=true", {name: value for name, value in WEBSOCKET.items() if name != missing}
+        )
         assert (await client.status())["code"] == 400
     await ended(api)
