@@ -42,13 +42,13 @@ class FakeApi:
         made["metadata"].setdefault("uid", f"uid-{next(self._revision)}")
         made["metadata"]["resourceVersion"] = str(next(self._revision))
         self.objects.setdefault(resource, {})[key_of(made)] = made
-        self._tell(resource, key_of(made), made)
+        self._notify_watches(resource, key_of(made), made)
         return made
 
     def drop(self, resource: str, key: str) -> None:
         """Remove an object as a forced deletion does."""
         if self.objects.get(resource, {}).pop(key, None) is not None:
-            self._tell(resource, key, None)
+            self._notify_watches(resource, key, None)
 
     def request_deletion(self, name: str, grace_s: int) -> None:
         pod = deep_copy(self.objects["pods"][f"default/{name}"])
@@ -111,7 +111,7 @@ class FakeApi:
             raise errors.not_found(resource, name)
         return found
 
-    def _tell(self, resource: str, key: str, obj: Object | None) -> None:
+    def _notify_watches(self, resource: str, key: str, obj: Object | None) -> None:
         for watched, queue in self._watches:
             if watched == resource:
                 queue.put_nowait((key, deep_copy(obj), str(next(self._revision))))

@@ -64,7 +64,7 @@ def test_a_rule_restarts_all_containers(node: Cluster) -> None:
         found = run_in(node, "ruled", "cat /d/starts", "side").split()
         return found if len(found) >= 6 else []
 
-    starts = eventually(all_starts, "each has said twice that it begins", 20)
+    starts = eventually(all_starts, "each container has logged two starts", 20)
     assert starts[0] == starts[3] == "init"
     assert sorted(starts[:3]) == sorted(starts[3:]) == ["init", "side", "source"]
     assert pod(node, "ruled")["status"]["phase"] == "Running"
@@ -147,7 +147,7 @@ def test_containers_restart_after_their_mounted_objects_are_deleted(node: Cluste
         await_ready(node, "bereft")
         assert run_in(node, "bereft", "cat /cm/a /sec/a /all/a") == "MQ==1MQ=="
         if count == 1:
-            eventually(lambda: "FailedMount" in events(node, "bereft"), "it is told", 10)
+            eventually(lambda: "FailedMount" in events(node, "bereft"), "an Event is recorded", 10)
             node.kubus("kill", "kubelet@w1")
             eventually(lambda: not run_in(node, "bereft", "true"), "the next kubelet knows the pod", 20)
     remove(node, "bereft")
@@ -195,7 +195,7 @@ def test_probes_decide_readiness_and_restarts(node: Cluster) -> None:
     run_in(node, "probed", "touch /w/sick")
     eventually(lambda: status(node, "probed")["restartCount"] == 1, "restarted by its liveness probe", 30)
     await_ready(node, "probed")
-    eventually(lambda: {"Unhealthy", "Killing"} <= set(events(node, "probed")), "it is told", 10)
+    eventually(lambda: {"Unhealthy", "Killing"} <= set(events(node, "probed")), "Events are recorded", 10)
     remove(node, "probed")
 
 
@@ -207,7 +207,7 @@ def test_exited_container_reports_exit_code_and_message(node: Cluster) -> None:
         "c", eats, resources={"limits": {"memory": "16Mi"}}, volumeMounts=[{"name": "m", "mountPath": "/m"}]
     )
     run_pod(node, "greedy", greedy, restartPolicy="Never", volumes=[{"name": "m", "emptyDir": {"medium": "Memory"}}])
-    eventually(lambda: pod(node, "told")["status"]["phase"] == "Failed", "told has failed", 30)
+    eventually(lambda: pod(node, "told")["status"]["phase"] == "Failed", "the Pod has failed", 30)
     ended = status(node, "told")["state"]["terminated"]
     assert (ended["exitCode"], ended["reason"], ended["message"].strip()) == (3, "Error", "why")
     eventually(lambda: pod(node, "done")["status"]["phase"] == "Succeeded", "done has succeeded", 30)
@@ -218,7 +218,7 @@ def test_exited_container_reports_exit_code_and_message(node: Cluster) -> None:
     def is_oom_kill() -> bool:
         return status(node, "greedy")["state"]["terminated"]["reason"] == "OOMKilled"
 
-    eventually(is_oom_kill, "the reason is known: the kernel tells of it beside the end", 10)
+    eventually(is_oom_kill, "the reason is known: the kernel reports it separately from the exit", 10)
     remove(node, "told", "done", "greedy")
 
 
@@ -278,8 +278,8 @@ def test_cgroups_follow_the_standard_layout(node: Cluster) -> None:
         uid = pod(node, f"classy-{number}")["metadata"]["uid"]
         identity = status(node, f"classy-{number}")["containerID"].partition("://")[2]
         first, *_ = _processes_of(identity)
-        said = Path(f"/proc/{first}/cgroup").read_text()
-        assert f"/kubepods/{level}pod{uid}/{identity}\n" in said
+        output = Path(f"/proc/{first}/cgroup").read_text()
+        assert f"/kubepods/{level}pod{uid}/{identity}\n" in output
     remove(node, *(f"classy-{number}" for number in range(len(classes))))
 
 

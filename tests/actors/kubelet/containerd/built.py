@@ -68,7 +68,7 @@ class Built:
         self.mounted: list[tuple[str, list[str], dict[str, bytes]]] = []
         self.mounted_times: list[float] = []
         self.mounted_modes: list[int] = []
-        self.said = b""
+        self.output = b""
         self.handed: list[tuple[dict[str, tuple[bytes, int]], dict[str, str]]] = []
         self._base, self._changes, self._secrets = base, changes, secrets or {}
         with tempfile.TemporaryDirectory(dir=folder.parent) as place:
@@ -122,8 +122,8 @@ class Built:
         changed.write_bytes(self._changes)
         return changed, ["/proc", "/etc/hosts", "/cache/a/b"]
 
-    def write_output(self, said: bytes) -> None:
-        self.said += said
+    def write_output(self, data: bytes) -> None:
+        self.output += data
 
 
 def folder_of(place: Path, dockerfile: str | None = None, **files: str) -> Path:

@@ -54,9 +54,9 @@ def begun(listener: socket.socket) -> tuple["subprocess.Popen[bytes]", socket.so
     owner = subprocess.Popen(words, stdin=subprocess.PIPE, cwd=Path(__file__).parents[4])
     connection, _ = listener.accept()
     connection.settimeout(10)
-    said = b""
-    while said != b"onetwo":
-        said += connection.recv(16)
+    received = b""
+    while received != b"onetwo":
+        received += connection.recv(16)
     return owner, connection
 
 

@@ -575,7 +575,7 @@ def test_network_namespace_of_an_interrupted_sandbox_creation_is_deleted(node):
 
 
 def test_a_pause_container_may_do_nothing_that_the_default_profile_forbids(node):
-    """containerd renders its default into the bundle of a sandbox that asks for it; ours is part of that."""
+    """containerd writes its default profile into the bundle of a sandbox that requests it; ours is a subset."""
 
     async def scenario():
         default = ContainerSecurity(seccomp=Seccomp("RuntimeDefault"))
@@ -596,7 +596,7 @@ def test_a_pause_container_may_do_nothing_that_the_default_profile_forbids(node)
 
 @pytest.mark.parametrize("handler", HANDLER_NAMES)
 def test_pod_runs_with_each_runtime_handler(node, handler):
-    """Whichever is the default, a RuntimeClass may name the other one; and containers can't tell which it was."""
+    """A RuntimeClass may select the runtime that is not the default, and containers see no difference."""
 
     async def scenario():
         async with node.driver() as driver:
@@ -612,9 +612,9 @@ def test_pod_runs_with_each_runtime_handler(node, handler):
             look = (
                 "echo $HOME; tr '\\0' '\\n' < /proc/1/environ | grep HOME; grep -E ' /(dev/shm|readonly) ' /proc/mounts"
             )
-            said = (await driver.exec_sync(container_id, ["sh", "-c", look], 10)).stdout.decode().splitlines()
-            assert said[:2] == ["/", "HOME=/"]
-            flags = {line.split()[1]: set(line.split()[3].split(",")) for line in said[2:]}
+            output = (await driver.exec_sync(container_id, ["sh", "-c", look], 10)).stdout.decode().splitlines()
+            assert output[:2] == ["/", "HOME=/"]
+            flags = {line.split()[1]: set(line.split()[3].split(",")) for line in output[2:]}
             assert flags["/dev/shm"] >= {"rw", "nosuid", "nodev", "noexec"}
             assert "ro" in flags["/readonly"], "as it is mounted on the node, though the container may write"
             await driver.stop_container(container_id, 5)

@@ -169,8 +169,8 @@ def test_concurrent_pods_create_shared_slices_once(systemd, tmp_path):
     with ThreadPoolExecutor(len(uids)) as threads:
         list(threads.map(lambda uid: slices.ensure_pod_cgroup(uid, Resources()), uids))
     assert slices.pod_uids() == set(uids)
-    asked = (tmp_path / "asked").read_text().splitlines()
-    assert [line for line in asked if "pod" not in line] == [
+    calls = (tmp_path / "asked").read_text().splitlines()
+    assert [line for line in calls if "pod" not in line] == [
         "StartTransientUnit kubus_x.slice",
         "StartTransientUnit kubus_x-w1.slice",
     ]

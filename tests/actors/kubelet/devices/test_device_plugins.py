@@ -69,16 +69,16 @@ def test_allocation_follows_the_plugins_preference(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize(
-    ("fields", "said"),
+    ("fields", "expected"),
     [
         ({"resource_name": RESOURCE, "version": "v1"}, 'requested API version, "v1", is not supported'),
         ({"resource_name": "dongle"}, 'the ResourceName "dongle" is invalid'),
         ({"resource_name": RESOURCE, "endpoint": "../x.sock"}, "must be a socket name"),
     ],
 )
-def test_invalid_plugin_registration_is_rejected(tmp_path: Path, fields: Object, said: str) -> None:
+def test_invalid_plugin_registration_is_rejected(tmp_path: Path, fields: Object, expected: str) -> None:
     async def scenario(node: Node) -> None:
-        with pytest.raises(PluginCallError, match=said):
+        with pytest.raises(PluginCallError, match=expected):
             await call(node.places.device_plugins, **fields)
 
     run(tmp_path, scenario)

@@ -25,14 +25,14 @@ def made(kind: str, name: str, spec: Object) -> Object:
 def resources_of(cluster: Cluster, namespace: str, name: str) -> Any:
     """Return a Pod's entry from the PodResources API."""
 
-    async def ask() -> Any:
+    async def list_resources() -> Any:
         socket = cluster.data_dir / "nodes" / "w1" / "pod-resources" / "kubelet.sock"
         async with PluginConnection(socket, pod_resources_pb2) as kubelet:
             answer = await kubelet.call("List", pod_resources_pb2.ListPodResourcesRequest(), 10)
         (found,) = [pod for pod in answer.pod_resources if (pod.namespace, pod.name) == (namespace, name)]
         return found
 
-    return asyncio.run(ask())
+    return asyncio.run(list_resources())
 
 
 def test_container_gets_the_device_allocated_to_its_claim(real_cluster: Cluster) -> None:
@@ -60,8 +60,8 @@ def test_container_gets_the_device_allocated_to_its_claim(real_cluster: Cluster)
             free = lambda: not (space.get(f"{GROUP}/resourceclaims", "one").get("status") or {}).get("allocation")  # noqa: E731
             eventually(free, "others may have it", 20)
 
-            asks = {"resources": {"limits": {"example.com/gpu": "1"}}}
-            name = space.start(pod(container("echo $GPU; : > /dev/gpu && echo it is there", **asks)))
+            resources = {"resources": {"limits": {"example.com/gpu": "1"}}}
+            name = space.start(pod(container("echo $GPU; : > /dev/gpu && echo it is there", **resources)))
             space.ended(name)
             assert space.log(name) == "gpu-0\nit is there\n"
             status = space.get("pods", name)["status"]["extendedResourceClaimStatus"]
@@ -78,8 +78,8 @@ def test_container_gets_the_plugin_devices_it_requests(real_cluster: Cluster) ->
     offered = lambda: Space(api, "").get("nodes", "w1")["status"]["allocatable"].get(RESOURCE)  # noqa: E731
     with in_thread(lambda: device_plugin.running(folder, DevicePlugin("a", "b"))), space_of(api, "dongles") as space:
         eventually(lambda: offered() == "2", "the node has two of them", 20)
-        asks = {"resources": {"limits": {RESOURCE: "2"}}}
-        name = space.start(pod(container("echo $DONGLES; : > /dev/dongle && echo it is there", **asks)))
+        resources = {"resources": {"limits": {RESOURCE: "2"}}}
+        name = space.start(pod(container("echo $DONGLES; : > /dev/dongle && echo it is there", **resources)))
         space.ended(name)
         assert space.log(name) == "a,b\nit is there\n"
     eventually(lambda: offered() == "0", "nobody gets any more of them", 20)

@@ -46,8 +46,8 @@ def test_shared_claim_is_prepared_once_and_unprepared_after_the_last_pod(tmp_pat
         node.restart()
         assert set(node.claims.pod_uids_with_devices()) == {"uid-a", "uid-b"}
         for requests, ids in {("",): 2, ("gpu",): 2, ("other",): 2, (): 0}.items():
-            asked = pod("a", *requests)
-            assert len(node.claims.cdi_ids(asked, asked["spec"]["containers"][0])) == ids
+            claiming_pod = pod("a", *requests)
+            assert len(node.claims.cdi_ids(claiming_pod, claiming_pod["spec"]["containers"][0])) == ids
         await node.claims.release("uid-a")
         assert node.prepared == ["gpu"]
         with pytest.raises(PluginCallError, match="is not registered"):
@@ -112,17 +112,17 @@ def test_driver_with_unsupported_version_is_rejected(tmp_path: Path) -> None:
 def test_extended_resource_request_gets_dra_devices(tmp_path: Path) -> None:
     mapping = {"containerName": "c", "resourceName": "e.com/gpu", "requestName": "gpu"}
     status = {"extendedResourceClaimStatus": {"resourceClaimName": "own", "requestMappings": [mapping]}}
-    asks = {**pod("a"), "spec": {"containers": [{"name": "c"}, {"name": "other"}]}, "status": status}
+    claiming_pod = {**pod("a"), "spec": {"containers": [{"name": "c"}, {"name": "other"}]}, "status": status}
 
     async def scenario(node: Node) -> None:
         await node.drivers.register(node.plugin)
         node.stored["own"] = claim("own", "a")
         with pytest.raises(DevicePreparationError, match="was not created for pod default/a"):
-            await node.claims.prepare(asks)
+            await node.claims.prepare(claiming_pod)
         node.stored["own"] = claim("own", "a", ownerReferences=[{"uid": "uid-a", "controller": True}])
-        await node.claims.prepare(asks)
+        await node.claims.prepare(claiming_pod)
         assert node.prepared == ["own"]
-        has, other = (node.claims.cdi_ids(asks, one) for one in asks["spec"]["containers"])
+        has, other = (node.claims.cdi_ids(claiming_pod, one) for one in claiming_pod["spec"]["containers"])
         assert (has, other) == (("e.com/gpu=0", "e.com/net=1"), ())
         await node.claims.release("uid-a")
         assert node.prepared == []

@@ -39,12 +39,12 @@ class Node:
         await self.of_drivers.claims.prepare(pod)
         self.pods[f"default/{pod['metadata']['name']}"] = pod
 
-    async def ask(self, method: str, request: Any) -> Any:
+    async def send_request(self, method: str, request: Any) -> Any:
         return await self.monitor.call(method, request, 10)
 
     async def of(self, name: str) -> Any:
         request = messages.GetPodResourcesRequest(pod_namespace="default", pod_name=name)
-        return (await self.ask("Get", request)).pod_resources
+        return (await self.send_request("Get", request)).pod_resources
 
     @asynccontextmanager
     async def serving(self, plugin: DevicePlugin) -> AsyncIterator[None]:
@@ -83,7 +83,7 @@ def test_pod_resources_api_lists_devices_by_container(tmp_path: Path) -> None:
             await node.begin(pod)
             await node.begin(plugins.pod("without"))
 
-            first, second = (await node.ask("List", messages.ListPodResourcesRequest())).pod_resources
+            first, second = (await node.send_request("List", messages.ListPodResourcesRequest())).pod_resources
             assert (second.namespace, second.name, list(second.containers)) == ("default", "without", [])
             assert await node.of("a") == first
             sidecar, has, claims_one = first.containers
@@ -112,7 +112,7 @@ def test_allocatable_resources_include_allocated_devices(tmp_path: Path) -> None
             await node.of_plugins.devices.prepare(plugins.pod("has", 1))
             plugin.is_now(b=False)
             await node.of_plugins.has(3, 2)
-            found = await node.ask("GetAllocatableResources", messages.AllocatableResourcesRequest())
+            found = await node.send_request("GetAllocatableResources", messages.AllocatableResourcesRequest())
             assert devices(found.devices) == [(RESOURCE, ["a"], []), (RESOURCE, ["c"], [])]
 
     asyncio.run(scenario())
@@ -130,6 +130,6 @@ def test_unknown_pod_and_exceeded_rate_limit_return_errors(tmp_path: Path) -> No
             with pytest.raises(PluginCallError, match="code = ResourceExhausted desc = rejected by rate limit"):
                 await node.of("gone")
             node.clock.advance(0.02)
-            assert not (await node.ask("List", messages.ListPodResourcesRequest())).pod_resources
+            assert not (await node.send_request("List", messages.ListPodResourcesRequest())).pod_resources
 
     asyncio.run(scenario())

@@ -128,8 +128,8 @@ def test_hook_output_is_kept_out_of_events(tmp_path: Path, monkeypatch: pytest.M
         await world.until(lambda: world.api.pod("p") is None)
         world.create(container("web", lifecycle={"postStart": hook}), name="q")
         await world.until(lambda: any(event["reason"] == "FailedPostStartHook" for event in world.api.events))
-        told = {event["reason"]: event["message"] for event in world.api.events if event["reason"].endswith("Hook")}
-        assert told == {"FailedPreStopHook": "PreStopHook failed", "FailedPostStartHook": "PostStartHook failed"}
+        messages = {event["reason"]: event["message"] for event in world.api.events if event["reason"].endswith("Hook")}
+        assert messages == {"FailedPreStopHook": "PreStopHook failed", "FailedPostStartHook": "PostStartHook failed"}
 
     scenario(tmp_path, play)
 
@@ -213,12 +213,12 @@ def test_pod_fails_at_its_active_deadline(tmp_path: Path) -> None:
         await world.until(lambda: world.status()["phase"] == "Failed")
         assert world.status()["reason"] == "DeadlineExceeded"
         assert not (await world.driver.list()).sandboxes[0].ready
-        told = [event for event in world.api.events if event["reason"] == "DeadlineExceeded"]
+        events = [event for event in world.api.events if event["reason"] == "DeadlineExceeded"]
         await world.kill()
         await world.start()
         await asyncio.sleep(5)
         again = [event for event in world.api.events if event["reason"] == "DeadlineExceeded"]
-        assert len(told) == len(again) == 1, "what has ended has not ended again for the next kubelet"
+        assert len(events) == len(again) == 1, "what has ended has not ended again for the next kubelet"
 
     scenario(tmp_path, play)
 
@@ -378,7 +378,7 @@ def test_oversized_pod_is_rejected_and_admitted_pod_stays(tmp_path: Path) -> Non
 
 def test_resize_progress_is_reported_in_events(tmp_path: Path) -> None:
     async def play(world: World) -> None:
-        def told() -> dict[str, str]:
+        def resize_events() -> dict[str, str]:
             return {one["reason"]: one["message"] for one in world.api.events if one["reason"].startswith("Resize")}
 
         async def resized(cpu: str, generation: int, outcome: str) -> dict[str, Any]:
@@ -386,16 +386,16 @@ def test_resize_progress_is_reported_in_events(tmp_path: Path) -> None:
             changed["spec"]["containers"][0]["resources"] = {"requests": {"cpu": cpu}}
             changed["metadata"]["generation"] = generation
             world.api.put("pods", changed)
-            await world.until(lambda: outcome in told())
+            await world.until(lambda: outcome in resize_events())
             return {"containers": [{"name": "web", "resources": {"requests": {"cpu": cpu}}}], "generation": generation}
 
         world.create(container("web", resources={"requests": {"cpu": "1"}}))
         await world.until(world.ready)
-        asked = await resized("2", 2, "ResizeCompleted")
+        requested = await resized("2", 2, "ResizeCompleted")
         for reason, words in (("ResizeStarted", "Pod resize started: "), ("ResizeCompleted", "Pod resize completed: ")):
-            assert json.loads(told()[reason].removeprefix(words)) == asked
+            assert json.loads(resize_events()[reason].removeprefix(words)) == requested
         too_much = await resized("1000", 3, "ResizeInfeasible")
-        refused = json.loads(told()["ResizeInfeasible"].removeprefix("Pod resize Infeasible: "))
+        refused = json.loads(resize_events()["ResizeInfeasible"].removeprefix("Pod resize Infeasible: "))
         assert refused.pop("error").startswith("Node didn't have enough capacity: cpu")
         assert refused == too_much
 
@@ -408,17 +408,17 @@ def _condition(world: World, kind: str) -> str:
 
 
 def test_critical_pod_preempts_other_pods(tmp_path: Path) -> None:
-    def asks(cpu: str, **fields: Any) -> dict[str, Any]:
+    def container_requesting(cpu: str, **fields: Any) -> dict[str, Any]:
         return container(resources={"requests": {"cpu": cpu, "memory": "1Mi"}, **fields})
 
     async def play(world: World) -> None:
-        world.create(asks("20", limits={"cpu": "20", "memory": "1Mi"}), name="sure")
-        world.create(asks("6"), name="small", rules={"stop-seconds": "3"})
-        world.create(asks("5"), name="smaller")
+        world.create(container_requesting("20", limits={"cpu": "20", "memory": "1Mi"}), name="sure")
+        world.create(container_requesting("6"), name="small", rules={"stop-seconds": "3"})
+        world.create(container_requesting("5"), name="smaller")
         await world.until(lambda: all(world.ready(name) for name in ("sure", "small", "smaller")))
-        world.create(asks("7"), name="plain")
+        world.create(container_requesting("7"), name="plain")
         await world.until(lambda: world.status("plain").get("reason") == "OutOfcpu")
-        world.create(asks("7"), name="critical", priority=2_000_000_000)
+        world.create(container_requesting("7"), name="critical", priority=2_000_000_000)
         begin = world.clock.monotonic()
         await world.until(lambda: world.ready("critical"))
         assert world.clock.monotonic() - begin > 3, "the other has its grace"
@@ -427,7 +427,7 @@ def test_critical_pod_preempts_other_pods(tmp_path: Path) -> None:
         assert conditions["DisruptionTarget"]["reason"] == "TerminationByKubelet"
         assert world.ready("smaller")
         assert world.ready("sure")
-        world.create(asks("400"), name="huge", priority=2_000_000_000)
+        world.create(container_requesting("400"), name="huge", priority=2_000_000_000)
         await world.until(lambda: world.status("huge").get("reason") == "OutOfcpu")
         assert world.ready("sure"), "nobody leaves for who can't be taken in all the same"
 

@@ -20,7 +20,7 @@ class World:
         self.is_reachable = True
         self.faults: list[ContainerRuntimeError] = []  # of the next attempts
         self.made: list[Sequence[str]] = []
-        self.told: list[str] = []
+        self.reported_faults: list[str] = []
         self.network = NodeNetwork(
             "w1", self.make, lambda: self.node, lambda: self.is_reachable, self.changed, structlog.get_logger()
         )
@@ -31,7 +31,7 @@ class World:
         self.made.append(cidrs)
 
     def changed(self) -> None:
-        self.told.append(self.network.fault)
+        self.reported_faults.append(self.network.fault)
 
     async def look(self) -> None:
         self.network.schedule_check()
@@ -55,26 +55,27 @@ def test_network_is_set_up_once_and_again_after_a_runtime_outage() -> None:
         world.node = NODE
         await world.look()
         await world.look()
-        assert (world.made, world.told) == ([("10.0.0.0/24",)], [""])
+        assert (world.made, world.reported_faults) == ([("10.0.0.0/24",)], [""])
         world.is_reachable = False
         await world.look()
         world.is_reachable = True
         await world.look()
-        assert (len(world.made), world.told) == (2, [""])
+        assert (len(world.made), world.reported_faults) == (2, [""])
 
     played(play)
 
 
 @pytest.mark.parametrize(
-    ("fault", "told"), [(RuntimeRejectedError("no bridge"), ["no bridge", ""]), (RuntimeUnreachableError("slow"), [""])]
+    ("fault", "expected"),
+    [(RuntimeRejectedError("no bridge"), ["no bridge", ""]), (RuntimeUnreachableError("slow"), [""])],
 )
-def test_failed_network_setup_is_retried(fault: ContainerRuntimeError, told: list[str]) -> None:
+def test_failed_network_setup_is_retried(fault: ContainerRuntimeError, expected: list[str]) -> None:
     """A single timeout causes no reconnect notification, so only the retry can recover from it."""
 
     async def play(world: World) -> None:
         world.node, world.faults = NODE, [fault, fault]
         await world.look()
-        assert (len(world.made), world.told) == (1, told)
+        assert (len(world.made), world.reported_faults) == (1, expected)
 
     played(play)
 
@@ -85,24 +86,27 @@ def test_pod_cidrs_are_read_from_the_node() -> None:
 
 
 def test_deleted_network_rules_are_restored() -> None:
-    asked: list[Sequence[str]] = []
+    calls: list[Sequence[str]] = []
 
     async def play(world: World) -> None:
         faults = [RuntimeRejectedError("no rules"), None]
 
         async def mend(cidrs: Sequence[str]) -> bool:
-            asked.append(cidrs)
+            calls.append(cidrs)
             if fault := faults.pop(0) if faults else None:
                 raise fault
             return True
 
         guarding = asyncio.ensure_future(world.network.run_repair_loop(mend))
         await world.look()
-        assert asked == []  # there is no network yet
+        assert calls == []  # there is no network yet
         world.node = NODE
         await world.look()
-        assert (len(world.made), world.told) == (2, ["", "no rules", ""])  # a failed repair triggers a full setup
-        assert set(asked) == {("10.0.0.0/24",)}
+        assert (len(world.made), world.reported_faults) == (
+            2,
+            ["", "no rules", ""],
+        )  # a failed repair triggers a full setup
+        assert set(calls) == {("10.0.0.0/24",)}
         guarding.cancel()
 
     played(play)

@@ -63,13 +63,13 @@ def test_swap_capacity_is_reported_if_present() -> None:
 
 def test_runtime_features_are_reported() -> None:
     able = RuntimeFeatures(True, {"": HandlerFeatures(True, False), "runc": HandlerFeatures(True, True)})
-    told = node_status("w1", Machine(CAPACITY), NodeObservation(0.0, features=able, port=10350), {})
-    assert told["features"] == {"supplementalGroupsPolicy": True}
-    assert told["runtimeHandlers"] == [
+    reported = node_status("w1", Machine(CAPACITY), NodeObservation(0.0, features=able, port=10350), {})
+    assert reported["features"] == {"supplementalGroupsPolicy": True}
+    assert reported["runtimeHandlers"] == [
         {"features": {"recursiveReadOnlyMounts": True, "userNamespaces": False}},
         {"name": "runc", "features": {"recursiveReadOnlyMounts": True, "userNamespaces": True}},
     ]
-    assert told["daemonEndpoints"] == {"kubeletEndpoint": {"Port": 10350}}
+    assert reported["daemonEndpoints"] == {"kubeletEndpoint": {"Port": 10350}}
     assert "runtimeHandlers" not in node_status("w1", Machine(CAPACITY), NodeObservation(0.0), {})
 
 

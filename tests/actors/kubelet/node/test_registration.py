@@ -29,10 +29,10 @@ class Life:
 
     def __init__(self) -> None:
         self.api, self.seen, self.faults = FakeApi(), Seen(), 0
-        self.told: list[tuple[str, str, str]] = []
+        self.events: list[tuple[str, str, str]] = []
         self.registration = NodeRegistration(
             "w1", MACHINE, KubeletConfig(), {}, [], self._observe, self.seen, self.api,  # type: ignore[arg-type]
-            asyncio.Semaphore(8), lambda *event: self.told.append(event), SystemClock(), structlog.get_logger(),
+            asyncio.Semaphore(8), lambda *event: self.events.append(event), SystemClock(), structlog.get_logger(),
         )  # fmt: skip
         self.registration.settled.set()
         self._status = asyncio.ensure_future(self.registration.run_status_updates())
@@ -41,7 +41,7 @@ class Life:
     async def _observe(self) -> NodeObservation:
         return NodeObservation(self.registration._clock.wall(), (f"fault {self.faults}",))
 
-    async def tell(self) -> None:
+    async def sync_status(self) -> None:
         """Trigger a status update and wait until it is written."""
         self.faults += 1
         before = self.writes("patch", "nodes")
@@ -80,8 +80,8 @@ def live(test):
 
 @live
 async def test_a_node_that_the_informer_has_not_seen_yet_is_not_registered_again(life):
-    await life.tell()
-    await life.tell()
+    await life.sync_status()
+    await life.sync_status()
     assert (life.writes("create", "nodes"), life.writes("create", LEASES)) == (1, 1)
     (made,) = life.api.objects[LEASES].values()
     assert made["metadata"]["ownerReferences"][0]["uid"] == life.api.objects["nodes"]["w1"]["metadata"]["uid"]
@@ -90,28 +90,28 @@ async def test_a_node_that_the_informer_has_not_seen_yet_is_not_registered_again
 @live
 async def test_a_node_that_was_deleted_is_registered_again(life):
     life.seen.nodes["w1"] = life.api.objects["nodes"]["w1"]
-    await life.tell()
+    await life.sync_status()
     life.api.drop("nodes", "w1")
     del life.seen.nodes["w1"]
-    await life.tell()
+    await life.sync_status()
     assert life.writes("create", "nodes") == 2
 
 
 @live
 async def test_a_node_that_was_deleted_before_the_informer_saw_it_is_registered_again(life):
     life.api.drop("nodes", "w1")
-    await life.tell()
+    await life.sync_status()
     await life.until(lambda: life.writes("create", "nodes") == 2)
 
 
 @live
 async def test_condition_change_emits_one_event(life):
-    await life.tell()
-    reasons = [reason for _, reason, _ in life.told]
+    await life.sync_status()
+    reasons = [reason for _, reason, _ in life.events]
     assert reasons == [
         "Starting", "NodeHasSufficientMemory", "NodeHasNoDiskPressure", "NodeHasSufficientPID", "NodeNotReady",
     ]  # fmt: skip
-    assert life.told[-1] == ("Normal", "NodeNotReady", "Node w1 status is now: NodeNotReady")
+    assert life.events[-1] == ("Normal", "NodeNotReady", "Node w1 status is now: NodeNotReady")
 
 
 @live

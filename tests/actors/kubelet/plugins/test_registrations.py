@@ -12,7 +12,7 @@ DISK = Plugin(CSI, "disk.example.com", Path("/p/csi.sock"))
 def test_each_socket_is_registered_once():
     registrations = PluginRegistrationTracker()
     assert registrations.reconcile({A: (1, 1), B: (2, 2)}, 0) == [RegisterAction(A), RegisterAction(B)]
-    assert registrations.reconcile({A: (1, 1), B: (2, 2)}, 100) == [], "both are being asked"
+    assert registrations.reconcile({A: (1, 1), B: (2, 2)}, 100) == [], "both registrations are in progress"
     registrations.mark_registered(A, DISK)
     registrations.mark_registered(B, DISK)
     assert registrations.reconcile({A: (1, 1), B: (2, 2)}, 200) == []

@@ -53,16 +53,16 @@ async def watching(places: KubeletPaths):
 @contextlib.asynccontextmanager
 async def driver(places: KubeletPaths, name: str, kind: str = "CSIPlugin", endpoint: str = ""):
     """Serve a fake plugin, and yield the registration statuses that it receives."""
-    told: asyncio.Queue = asyncio.Queue()
+    statuses: asyncio.Queue = asyncio.Queue()
     info = messages.PluginInfo(type=kind, name=name, endpoint=endpoint, supported_versions=["1.0.0"])
 
     def notified(status):
-        told.put_nowait((status.plugin_registered, status.error))
+        statuses.put_nowait((status.plugin_registered, status.error))
         return messages.RegistrationStatusResponse()
 
     answers = {"GetInfo": lambda request: info, "NotifyRegistrationStatus": notified}
     async with serving(places.plugins_registry / f"{name}-reg.sock", messages, answers):
-        yield told
+        yield statuses
 
 
 async def until(condition) -> None:
@@ -75,14 +75,14 @@ def test_plugins_are_registered_and_deregistered(tmp_path):
     async def scenario():
         places = KubeletPaths(tmp_path / "w1")
         async with watching(places) as handler:
-            async with driver(places, "disk", endpoint="/var/lib/kubelet/plugins/disk/csi.sock") as told:
-                assert await asyncio.wait_for(told.get(), LIMIT_S) == (True, "")
+            async with driver(places, "disk", endpoint="/var/lib/kubelet/plugins/disk/csi.sock") as statuses:
+                assert await asyncio.wait_for(statuses.get(), LIMIT_S) == (True, "")
                 assert handler.there["disk"].endpoint == tmp_path / "w1/plugins/disk/csi.sock"
                 assert handler.there["disk"].is_in_container
             await until(lambda: not handler.there)
             beside = str(tmp_path / "beside.sock")
-            async with driver(places, "disk", endpoint=beside) as told:
-                assert await asyncio.wait_for(told.get(), LIMIT_S) == (True, "")
+            async with driver(places, "disk", endpoint=beside) as statuses:
+                assert await asyncio.wait_for(statuses.get(), LIMIT_S) == (True, "")
                 assert handler.there["disk"].endpoint == Path(beside)
                 assert not handler.there["disk"].is_in_container
 
@@ -139,7 +139,7 @@ def test_files_that_are_not_sockets_are_ignored(tmp_path):
 
 
 @pytest.mark.parametrize(
-    ("told", "found"),
+    ("endpoint", "found"),
     [
         ("/var/lib/kubelet", "/data/nodes/w1"),
         ("/var/lib/kubelet/", "/data/nodes/w1"),
@@ -151,5 +151,5 @@ def test_files_that_are_not_sockets_are_ignored(tmp_path):
         ("/dev", "/dev"),
     ],
 )
-def test_var_lib_kubelet_maps_to_a_directory_per_node(told, found):
-    assert str(KubeletPaths(Path("/data/nodes/w1")).to_node_path(told)) == found
+def test_var_lib_kubelet_maps_to_a_directory_per_node(endpoint, found):
+    assert str(KubeletPaths(Path("/data/nodes/w1")).to_node_path(endpoint)) == found

@@ -17,11 +17,11 @@ def test_ordinary_pod_is_admitted():
 
 
 def test_dra_backed_resources_need_no_node_capacity():
-    asks = pod(container(resources={"requests": {"e.com/gpu": "1"}}))
+    gpu_pod = pod(container(resources={"requests": {"e.com/gpu": "1"}}))
     node_info = NodeInfo(allocatable={"pods": "1"})
-    assert check_admission(asks, node_info).reason == "OutOfe.com/gpu"
+    assert check_admission(gpu_pod, node_info).reason == "OutOfe.com/gpu"
     given = {"requestMappings": [{"resourceName": "e.com/gpu"}]}
-    assert check_admission({**asks, "status": {"extendedResourceClaimStatus": given}}, node_info) is None
+    assert check_admission({**gpu_pod, "status": {"extendedResourceClaimStatus": given}}, node_info) is None
 
 
 @pytest.mark.parametrize("name", ["kernel.shm_rmid_forced", "net.ipv4.tcp_syncookies", "net/ipv4/tcp_syncookies"])

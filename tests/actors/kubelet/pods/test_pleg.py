@@ -29,12 +29,12 @@ class SlowRuntime:
 
     def __init__(self) -> None:
         self.now = RUNNING
-        self.asked = asyncio.Event()
+        self.called = asyncio.Event()
         self.first_may_arrive = asyncio.Event()
 
     async def container_status(self, container_id: str) -> ContainerStatus:
-        status, is_first = self.now, not self.asked.is_set()
-        self.asked.set()
+        status, is_first = self.now, not self.called.is_set()
+        self.called.set()
         if is_first:
             await self.first_may_arrive.wait()
         return status
@@ -50,12 +50,12 @@ async def ended_meanwhile(expected: bool) -> ContainerState:
     pleg = observer_of(runtime)
     if expected:
         pleg.start_accepting_events_for("c1")
-    asking = asyncio.ensure_future(pleg.refresh_container("c1"))
-    await runtime.asked.wait()
+    refresh = asyncio.ensure_future(pleg.refresh_container("c1"))
+    await runtime.called.wait()
     runtime.now = EXITED
     await pleg._poll_until_status_matches(RuntimeEvent(EventKind.EXITED, "c1"))
     runtime.first_may_arrive.set()
-    await asking
+    await refresh
     return pleg.pod("pod1").containers[0].container.state
 
 
@@ -114,13 +114,13 @@ def test_stale_response_does_not_restore_a_removed_container():
         pleg.start_accepting_events_for("c1")
         runtime.first_may_arrive.set()
         await pleg.refresh_container("c1")
-        runtime.asked.clear()
+        runtime.called.clear()
         runtime.first_may_arrive.clear()
-        asking = asyncio.ensure_future(pleg.refresh_container("c1"))
-        await runtime.asked.wait()
+        refresh = asyncio.ensure_future(pleg.refresh_container("c1"))
+        await runtime.called.wait()
         pleg.forget("c1")
         runtime.first_may_arrive.set()
-        await asking
+        await refresh
         return len(pleg.containers()), len(pleg._gone)
 
     assert asyncio.run(scenario()) == (0, 0)

@@ -14,7 +14,7 @@ from kubus.actors.kubelet.status.container_status import TerminationReason
 from tests.actors.kubelet.sample_pods import container, instance, pod, runtime
 
 
-def asking(cpu: str, memory: str = "64Mi", **fields: Any) -> dict[str, Any]:
+def pod_requesting(cpu: str, memory: str = "64Mi", **fields: Any) -> dict[str, Any]:
     amounts = {"cpu": cpu, "memory": memory}
     return pod(container("web", resources={"requests": amounts, "limits": amounts}, **fields))
 
@@ -23,27 +23,27 @@ def of(item: dict[str, Any]) -> dict[str, Any]:
     return item["spec"]["containers"][0]
 
 
-RUNNING = runtime(instance(of(asking("100m"))))
+RUNNING = runtime(instance(of(pod_requesting("100m"))))
 NO_ROOM = TerminationReason("Deferred", "Node didn't have enough resource: cpu")
 
 
 def resizing(status: dict[str, Any] | None = None) -> ResizeState:
     made = ResizeState()
-    made.admit(asking("100m"), status or {})
+    made.admit(pod_requesting("100m"), status or {})
     made.record_resources_of_new_containers(RUNNING)
     return made
 
 
 def test_unchanged_resources_need_no_resize() -> None:
     state = resizing()
-    state.allocate(asking("100m"), lambda pod: NO_ROOM)
-    assert state.pending_container_resizes(asking("100m"), RUNNING) == []
+    state.allocate(pod_requesting("100m"), lambda pod: NO_ROOM)
+    assert state.pending_container_resizes(pod_requesting("100m"), RUNNING) == []
     assert state.conditions == {}
     assert not state.needs_retry
 
 
 def test_resize_is_allocated_applied_and_reported() -> None:
-    state, wanted = resizing(), asking("200m")
+    state, wanted = resizing(), pod_requesting("200m")
     state.allocate(wanted, lambda pod: None)
     (change,) = state.pending_container_resizes(wanted, RUNNING)
     assert (change.resources.cpu_quota_us, change.restarts) == (20_000, False)
@@ -58,17 +58,17 @@ def test_resize_is_allocated_applied_and_reported() -> None:
 
 
 def test_exited_container_reports_its_allocated_resources() -> None:
-    state, exited = resizing(), runtime(instance(of(asking("100m")), "exited"))
-    state.allocate(asking("200m"), lambda pod: None)
+    state, exited = resizing(), runtime(instance(of(pod_requesting("100m")), "exited"))
+    state.allocate(pod_requesting("200m"), lambda pod: None)
     assert state.container_resource_statuses(exited)["web"]["resources"]["requests"]["cpu"] == "200m"
 
 
 def test_resize_that_does_not_fit_is_deferred() -> None:
-    state, wanted = resizing(), asking("900m")
+    state, wanted = resizing(), pod_requesting("900m")
     state.allocate(wanted, lambda pod: NO_ROOM)
     assert state.conditions == {"PodResizePending": ("Deferred", NO_ROOM.message)}
     assert state.needs_retry
-    assert desired_resources(state.pod_with_allocated_resources(wanted)) == desired_resources(asking("100m")), (
+    assert desired_resources(state.pod_with_allocated_resources(wanted)) == desired_resources(pod_requesting("100m")), (
         "it goes on with what it has"
     )
     state.allocate(wanted, lambda pod: None)
@@ -76,7 +76,7 @@ def test_resize_that_does_not_fit_is_deferred() -> None:
 
 
 def test_failed_resize_is_reported_and_retried() -> None:
-    state, wanted = resizing(), asking("100m", "32Mi")
+    state, wanted = resizing(), pod_requesting("100m", "32Mi")
     state.allocate(wanted, lambda pod: None)
     state.pending_container_resizes(wanted, RUNNING)
     state.mark_failed("device or resource busy")
@@ -86,24 +86,24 @@ def test_failed_resize_is_reported_and_retried() -> None:
 
 def test_resize_policy_can_require_a_restart() -> None:
     policy = [{"resourceName": "memory", "restartPolicy": "RestartContainer"}]
-    item = of(asking("100m", resizePolicy=policy))
-    assert needs_restart(item, item["resources"], of(asking("100m", "128Mi"))["resources"])
-    assert not needs_restart(item, item["resources"], of(asking("200m"))["resources"])
+    item = of(pod_requesting("100m", resizePolicy=policy))
+    assert needs_restart(item, item["resources"], of(pod_requesting("100m", "128Mi"))["resources"])
+    assert not needs_restart(item, item["resources"], of(pod_requesting("200m"))["resources"])
 
 
 def test_allocation_is_recovered_from_the_status_after_a_restart() -> None:
-    status = {"containerStatuses": [{"name": "web", "resources": of(asking("300m"))["resources"]}]}
-    assert recover_allocation(asking("100m"), status)["web"]["requests"]["cpu"] == "300m"
+    status = {"containerStatuses": [{"name": "web", "resources": of(pod_requesting("300m"))["resources"]}]}
+    assert recover_allocation(pod_requesting("100m"), status)["web"]["requests"]["cpu"] == "300m"
     state = resizing(status)
-    state.allocate(asking("100m"), lambda pod: None)
-    assert len(state.pending_container_resizes(asking("100m"), RUNNING)) == 1
+    state.allocate(pod_requesting("100m"), lambda pod: None)
+    assert len(state.pending_container_resizes(pod_requesting("100m"), RUNNING)) == 1
 
 
 def test_resource_claims_are_preserved_after_a_restart() -> None:
-    made = asking("100m")
+    made = pod_requesting("100m")
     of(made)["resources"]["claims"] = [{"name": "gpu"}]
     state = ResizeState()
-    state.admit(made, {"containerStatuses": [{"name": "web", "resources": of(asking("100m"))["resources"]}]})
+    state.admit(made, {"containerStatuses": [{"name": "web", "resources": of(pod_requesting("100m"))["resources"]}]})
     state.allocate(made, lambda pod: NO_ROOM)
     assert state.conditions == {}  # nothing of it has changed
     assert of(state.pod_with_allocated_resources(made))["resources"]["claims"] == [{"name": "gpu"}]

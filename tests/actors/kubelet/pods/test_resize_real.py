@@ -70,7 +70,7 @@ def test_running_container_is_resized_in_place(node: Cluster) -> None:
         conditions = {item["type"]: item for item in pod(node, "grows")["status"]["conditions"]}
         return conditions.get("PodResizePending", {}).get("reason")
 
-    eventually(lambda: pending() == "Infeasible", "what the node will never have is told", 20)
+    eventually(lambda: pending() == "Infeasible", "the resize is reported as infeasible", 20)
     resize(node, "grows", "150m", "48Mi")
     eventually(lambda: pending() is None, "and taken back", 20)
     remove(node, "grows")
@@ -98,8 +98,12 @@ def test_pod_level_limits_are_resized(node: Cluster) -> None:
     for cpu, memory in (("400m", "64Mi"), ("300m", "48Mi")):
         patch = {"spec": {"resources": {"limits": {"cpu": cpu, "memory": memory}}}}
         node.kubectl("patch", "pod", "whole", "--subresource", "resize", "--patch", json.dumps(patch))
-        told = {"cpu": cpu, "memory": memory}
-        eventually(lambda told=told: pod(node, "whole")["status"]["resources"]["limits"] == told, "it is told", 20)
+        limits = {"cpu": cpu, "memory": memory}
+        eventually(
+            lambda limits=limits: pod(node, "whole")["status"]["resources"]["limits"] == limits,
+            "the status is updated",
+            20,
+        )
         wanted = {"memory": int(memory[:2]), "pod": int(memory[:2]), "cpu": int(cpu[:3])}
         assert bounds(node, "whole") == wanted
     assert pod(node, "whole")["status"]["allocatedResources"] == whole["requests"]
@@ -116,7 +120,7 @@ def test_infeasible_resize_reserves_no_resources(node: Cluster) -> None:
         conditions = {item["type"]: item for item in pod(node, "greedy")["status"]["conditions"]}
         return conditions.get("PodResizePending", {}).get("reason") == "Infeasible"
 
-    eventually(is_pending, "it is told that it can't be", 20)
+    eventually(is_pending, "the resize is reported as pending", 20)
     run_pod(node, "scheduled", container(resources=amounts("10m", "16Mi")))
     run_pod(node, "bound", container(resources=amounts("10m", "16Mi")), nodeName="w1")
     for name in ("scheduled", "bound"):
@@ -140,6 +144,6 @@ def test_memory_limit_is_not_lowered_below_usage(node: Cluster) -> None:
         found = conditions.get("PodResizeInProgress", {})
         return found.get("message", "") if found.get("reason") == "Error" else ""
 
-    assert "below current usage" in eventually(refused, "the condition says why", 20)
+    assert "below current usage" in eventually(refused, "the condition has the reason", 20)
     assert (bounds(node, "held")["memory"], status(node, "held")["restartCount"]) == (64, 0)
     remove(node, "held")

@@ -43,8 +43,8 @@ def test_disk_error_is_retried_without_crashing_the_kubelet(
         world.api.request_deletion("p", 0)
         await world.until(lambda: world.api.pod("p") is None)
         assert faults == []
-        told = [event["message"] for event in world.api.events if event["reason"] == "FailedMount"]
-        assert told == (["MountVolume.SetUp failed: No space left on device"] if what == "prepare" else [])
+        messages = [event["message"] for event in world.api.events if event["reason"] == "FailedMount"]
+        assert messages == (["MountVolume.SetUp failed: No space left on device"] if what == "prepare" else [])
 
     scenario(tmp_path, play)
 
@@ -55,9 +55,11 @@ def test_pod_with_missing_pull_secrets_starts_with_a_warning(tmp_path: Path, mon
     async def play(world: World) -> None:
         world.create()
         await world.until(world.ready)
-        told = [event["message"] for event in world.api.events if event["reason"] == "FailedToRetrieveImagePullSecret"]
+        messages = [
+            event["message"] for event in world.api.events if event["reason"] == "FailedToRetrieveImagePullSecret"
+        ]
         what = "Unable to retrieve some image pull secrets (regcred, other)"
-        assert told == [f"{what}; attempting to pull the image may not succeed."]
+        assert messages == [f"{what}; attempting to pull the image may not succeed."]
 
     scenario(tmp_path, play)
 
@@ -142,12 +144,12 @@ def test_deadline_that_passes_during_a_sync_is_enforced(tmp_path: Path) -> None:
 def test_huge_grace_period_is_capped_for_the_runtime() -> None:
     """The runtime and gRPC count nanoseconds in 64 bits, so a longer timeout would overflow and expire immediately."""
     longest = 2**63 - 1
-    asked = pods.grace_period_s(pod(terminationGracePeriodSeconds=longest))
-    for seconds in (asked, float(longest), 1e18):
+    grace_s = pods.grace_period_s(pod(terminationGracePeriodSeconds=longest))
+    for seconds in (grace_s, float(longest), 1e18):
         left_s = GracePeriod(seconds, ManualClock()).remaining_s
         request = cri_pb2.StopContainerRequest(container_id="c", timeout=round_up_to_seconds(left_s))
         assert 10**8 < request.timeout < 2**63 / 10**9
-    assert pods.grace_period_s(pod(terminationGracePeriodSeconds=longest)) == asked <= pods.MAX_GRACE_PERIOD_S
+    assert pods.grace_period_s(pod(terminationGracePeriodSeconds=longest)) == grace_s <= pods.MAX_GRACE_PERIOD_S
 
 
 def test_pod_gets_no_sandbox_until_its_volumes_are_ready(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

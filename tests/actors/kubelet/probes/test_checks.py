@@ -11,7 +11,7 @@ from tests.actors.kubelet.sample_pods import container
 
 
 @pytest.mark.parametrize(
-    ("handler", "timeout_s", "said"),
+    ("handler", "timeout_s", "expected"),
     [
         ({"tcpSocket": {}}, 20, "dial tcp 127.0.0.1:{port}: connect: connection refused"),
         (
@@ -26,11 +26,11 @@ from tests.actors.kubelet.sample_pods import container
         ),
     ],
 )
-def test_probe_of_a_closed_port_fails(handler: dict[str, dict[str, Any]], timeout_s: float, said: str) -> None:
+def test_probe_of_a_closed_port_fails(handler: dict[str, dict[str, Any]], timeout_s: float, expected: str) -> None:
     with socket.socket() as silent:  # reserves a port without listening on it
         silent.bind(("127.0.0.1", 0))
         port = silent.getsockname()[1]
-        asked = {kind: {**action, "port": port} for kind, action in handler.items()}
+        probe = {kind: {**action, "port": port} for kind, action in handler.items()}
         target = ProbeTarget("c", container("web"), ["127.0.0.1"])
-        outcome = asyncio.run(run_probe_handler(None, target, asked, timeout_s))  # type: ignore[arg-type]
-    assert outcome == ProbeResult(False, said.format(port=port))
+        outcome = asyncio.run(run_probe_handler(None, target, probe, timeout_s))  # type: ignore[arg-type]
+    assert outcome == ProbeResult(False, expected.format(port=port))

@@ -7,21 +7,21 @@ import pytest
 from kubus.actors.kubelet.probes.http_get import MAX_HEAD_BYTES, HttpProbeError, _insecure_tls_context, http_get
 
 
-def answer_to(*said: bytes) -> tuple[int, bytes]:
+def answer_to(*responses: bytes) -> tuple[int, bytes]:
     """Send a GET to a server that returns the given responses, one per request."""
-    answers = iter(said)
+    answers = iter(responses)
 
     async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         await reader.readuntil(b"\r\n\r\n")
         writer.write(next(answers))
         writer.close()
 
-    async def ask() -> tuple[int, bytes]:
+    async def send_request() -> tuple[int, bytes]:
         server = await asyncio.start_server(serve, "127.0.0.1", 0)
         async with server:
             return await http_get("http", "127.0.0.1", server.sockets[0].getsockname()[1], "/")
 
-    return asyncio.run(ask())
+    return asyncio.run(send_request())
 
 
 def test_http_response_is_parsed():
@@ -38,7 +38,7 @@ def test_a_redirect_is_followed():
 
 
 @pytest.mark.parametrize(
-    ("said", "why"),
+    ("response", "why"),
     [
         (b"", "unexpected EOF"),
         (b"HTTP/1.1 200 OK\r\nX: y", "unexpected EOF"),
@@ -46,9 +46,9 @@ def test_a_redirect_is_followed():
         (b"HTTP/1.1 200 OK\r\n" + b"X: y\r\n" * MAX_HEAD_BYTES, "headers exceed"),
     ],
 )
-def test_invalid_response_raises_an_error(said: bytes, why: str):
+def test_invalid_response_raises_an_error(response: bytes, why: str):
     with pytest.raises(HttpProbeError, match=why):
-        answer_to(said)
+        answer_to(response)
 
 
 def test_tls_context_loads_no_ca_certificates():

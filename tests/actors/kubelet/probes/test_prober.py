@@ -43,37 +43,39 @@ EXEC = {"exec": {"command": ["true"]}, "periodSeconds": 1, "failureThreshold": 2
 
 def probed(outcomes: Sequence[ProbeResult], **probes: Any) -> tuple[ProbeHealth, list[str]]:
     """Return a container's health and the recorded Events after its probes return these outcomes."""
-    told: list[str] = []
+    events: list[str] = []
 
     async def main() -> ProbeHealth:
-        answers, asked = iter(outcomes), asyncio.Event()
+        answers, checked = iter(outcomes), asyncio.Event()
 
-        async def ask(*_: Any) -> ProbeResult:
+        async def check(*_: Any) -> ProbeResult:
             answer = next(answers, None)
             if answer is None:
-                asked.set()
+                checked.set()
                 await asyncio.Event().wait()
             assert answer is not None
             return answer
 
         clock = VirtualClock(asyncio.get_running_loop())
-        prober = Prober(ask, lambda uid: None, lambda pod, name, reason, text: told.append(f"{name}: {text}"), clock)
+        prober = Prober(
+            check, lambda uid: None, lambda pod, name, reason, text: events.append(f"{name}: {text}"), clock
+        )
         web = container("web", **probes)
         made = pod(web)
         prober.sync_pod_probes(made, runtime(instance(web)))
-        await asked.wait()
+        await checked.wait()
         health = prober.health_by_container(made["metadata"]["uid"])["web-0"]
         prober.forget(made["metadata"]["uid"])
         return health
 
-    return run(main()), told
+    return run(main()), events
 
 
 def test_results_are_counted_while_the_pod_exists() -> None:
     async def main() -> None:
         answers, done = iter([PASSED, FAILED, NOBODY, PASSED]), asyncio.Event()
 
-        async def ask(*_: Any) -> ProbeResult:
+        async def check(*_: Any) -> ProbeResult:
             answer = next(answers, None)
             if answer is None:
                 done.set()
@@ -81,7 +83,7 @@ def test_results_are_counted_while_the_pod_exists() -> None:
             assert answer is not None
             return answer
 
-        prober = Prober(ask, lambda uid: None, lambda *_: None, VirtualClock(asyncio.get_running_loop()))
+        prober = Prober(check, lambda uid: None, lambda *_: None, VirtualClock(asyncio.get_running_loop()))
         web = container("web", readinessProbe=EXEC)
         made = pod(web)
         uid, name = made["metadata"]["uid"], made["metadata"]["name"]
@@ -110,21 +112,21 @@ def shown(prober: Prober) -> str:
 
 
 def test_probe_warning_emits_an_event() -> None:
-    health, told = probed([ProbeResult(True, "Probe terminated redirects")], readinessProbe=EXEC)
-    assert (health.ready, told) == (True, ["web: Readiness probe warning: Probe terminated redirects"])
+    health, events = probed([ProbeResult(True, "Probe terminated redirects")], readinessProbe=EXEC)
+    assert (health.ready, events) == (True, ["web: Readiness probe warning: Probe terminated redirects"])
 
 
 def test_each_probe_failure_emits_an_event() -> None:
-    health, told = probed([FAILED, PASSED, FAILED], livenessProbe=EXEC)
-    assert (health.failed, told) == ("", ["web: Liveness probe failed: sick"] * 2)
+    health, events = probed([FAILED, PASSED, FAILED], livenessProbe=EXEC)
+    assert (health.failed, events) == ("", ["web: Liveness probe failed: sick"] * 2)
 
 
 @pytest.mark.parametrize("kind", ["livenessProbe", "readinessProbe"])
 def test_unreachable_runtime_does_not_change_container_health(kind: str) -> None:
-    health, told = probed([PASSED, NOBODY, NOBODY, NOBODY, FAILED, NOBODY], **{kind: EXEC})
+    health, events = probed([PASSED, NOBODY, NOBODY, NOBODY, FAILED, NOBODY], **{kind: EXEC})
     assert (health.failed, health.ready) == ("", True)
     word = kind.removesuffix("Probe").capitalize()
-    assert told.count(f"web: {word} probe errored and resulted in unknown state: containerd is unreachable") == 4
+    assert events.count(f"web: {word} probe errored and resulted in unknown state: containerd is unreachable") == 4
 
 
 @pytest.mark.parametrize(
@@ -145,14 +147,14 @@ def test_exec_probe_maps_runtime_errors_to_results(fault: Exception, is_known: b
     assert (outcome.passed, outcome.is_known) == (False, is_known)
 
 
-class Asked:
+class FakeCheck:
     """A fake check that records its calls, and returns scripted results or hangs."""
 
     def __init__(self, **answers: ProbeResult | None):
         self.answers = answers
         self.targets: list[ProbeTarget] = []
 
-    async def ask(self, target: ProbeTarget, handler: dict[str, Any], timeout_s: float) -> ProbeResult:
+    async def check(self, target: ProbeTarget, handler: dict[str, Any], timeout_s: float) -> ProbeResult:
         self.targets.append(target)
         answer = self.answers[handler["exec"]["command"][0]]
         if answer is None:
@@ -162,7 +164,7 @@ class Asked:
 
     def prober(self, **how: Any) -> Prober:
         clock = VirtualClock(asyncio.get_running_loop())
-        return Prober(self.ask, lambda uid: None, lambda *_: None, clock, **how)
+        return Prober(self.check, lambda uid: None, lambda *_: None, clock, **how)
 
 
 def exec_probe(name: str, **fields: Any) -> dict[str, Any]:
@@ -171,12 +173,12 @@ def exec_probe(name: str, **fields: Any) -> dict[str, Any]:
 
 def test_slow_probe_does_not_overlap_with_its_next_run() -> None:
     async def main() -> None:
-        asked = Asked(hangs=None)
+        fake = FakeCheck(hangs=None)
         web = container("web", livenessProbe=exec_probe("hangs", timeoutSeconds=3600))
-        prober = asked.prober()
+        prober = fake.prober()
         prober.sync_pod_probes(pod(web), runtime(instance(web)))
         await asyncio.sleep(60)
-        assert len(asked.targets) == 1
+        assert len(fake.targets) == 1
         prober.forget("u1")
 
     run(main())
@@ -184,23 +186,23 @@ def test_slow_probe_does_not_overlap_with_its_next_run() -> None:
 
 def test_terminating_pod_runs_readiness_but_not_liveness_probes() -> None:
     async def main() -> None:
-        asked = Asked(lives=PASSED, ready=PASSED)
+        fake = FakeCheck(lives=PASSED, ready=PASSED)
         web = container(
             "web", livenessProbe=exec_probe("lives"), readinessProbe=exec_probe("ready", failureThreshold=1)
         )
-        prober = asked.prober()
+        prober = fake.prober()
         prober.sync_pod_probes(pod(web), runtime(instance(web)))
         await asyncio.sleep(3)
         assert prober.health_by_container("u1")["web-0"].ready
         prober.stop_liveness_and_startup("u1", runtime(instance(web)))
-        asked.answers.update(lives=FAILED, ready=FAILED)
+        fake.answers.update(lives=FAILED, ready=FAILED)
         await asyncio.sleep(60)
         health = prober.health_by_container("u1")["web-0"]
         assert (health.ready, health.failed) == (False, "")
         prober.stop_liveness_and_startup("u1", runtime(instance(web, "exited")))
-        asked.targets.clear()
+        fake.targets.clear()
         await asyncio.sleep(60)
-        assert asked.targets == []
+        assert fake.targets == []
         assert not prober.health_by_container("u1")["web-0"].ready
         prober.forget("u1")
 
@@ -209,12 +211,12 @@ def test_terminating_pod_runs_readiness_but_not_liveness_probes() -> None:
 
 def test_host_network_pod_is_probed_at_the_node_address() -> None:
     async def main() -> None:
-        asked = Asked(ready=PASSED)
+        fake = FakeCheck(ready=PASSED)
         web = container("web", readinessProbe=exec_probe("ready"))
-        prober = asked.prober(host_ips=("192.0.2.1",))
+        prober = fake.prober(host_ips=("192.0.2.1",))
         prober.sync_pod_probes(pod(web, hostNetwork=True), runtime(instance(web), sandboxes=(sandbox(ips=()),)))
         await asyncio.sleep(2)
-        assert {tuple(target.ips) for target in asked.targets} == {("192.0.2.1",)}
+        assert {tuple(target.ips) for target in fake.targets} == {("192.0.2.1",)}
         prober.forget("u1")
 
     run(main())
@@ -246,14 +248,14 @@ def test_grpc_probe_sends_its_service_name_and_ignores_proxies(service: str, mon
 
 
 @pytest.mark.parametrize(
-    ("answer", "said"),
+    ("answer", "expected"),
     [
         (b"\x08\x02", 'service unhealthy (responded with "NOT_SERVING")'),
         (b"", 'service unhealthy (responded with "UNKNOWN")'),
         (None, "error: this server does not implement the grpc health protocol (grpc.health.v1.Health): "),
     ],
 )
-def test_unhealthy_grpc_server_fails_the_probe(answer: bytes | None, said: str) -> None:
+def test_unhealthy_grpc_server_fails_the_probe(answer: bytes | None, expected: str) -> None:
     class ProbeHealth(grpc.GenericRpcHandler):
         def service(self, details: grpc.HandlerCallDetails) -> grpc.RpcMethodHandler | None:
             return None if answer is None else grpc.unary_unary_rpc_method_handler(lambda request, _: answer)
@@ -269,4 +271,4 @@ def test_unhealthy_grpc_server_fails_the_probe(answer: bytes | None, said: str) 
             await server.stop(None)
 
     outcome = asyncio.run(main())
-    assert not outcome.passed and outcome.message.startswith(said)
+    assert not outcome.passed and outcome.message.startswith(expected)

@@ -11,17 +11,17 @@ class Api:
     """A fake API server that accepts the tokens t1, t2 and so on, and allows configured requests."""
 
     def __init__(self, *allowed: str) -> None:
-        self.allowed, self.asked, self.is_away = allowed, list[str](), False
+        self.allowed, self.requests, self.is_away = allowed, list[str](), False
 
     async def create(self, resource: str, review: dict[str, Any]) -> dict[str, Any]:
         if self.is_away:
             raise ApiError(503, "ServiceUnavailable", "away")
         spec = review["spec"]
         if review["kind"] == "TokenReview":
-            self.asked.append(spec["token"])
+            self.requests.append(spec["token"])
             known = spec["token"].startswith("t")
             return {"status": {"authenticated": known, "user": SCRAPER if known else {}}}
-        asked = spec["resourceAttributes"]
-        assert (asked["resource"], asked["name"]) == ("nodes", "w1")
-        self.asked.append(f"{asked['verb']} {asked['subresource']}")
-        return {"status": {"allowed": asked["subresource"] in self.allowed}}
+        attributes = spec["resourceAttributes"]
+        assert (attributes["resource"], attributes["name"]) == ("nodes", "w1")
+        self.requests.append(f"{attributes['verb']} {attributes['subresource']}")
+        return {"status": {"allowed": attributes["subresource"] in self.allowed}}

@@ -62,10 +62,10 @@ def test_token_reviews_are_cached() -> None:
             assert await judge.authenticate(None, "Bearer x") is None
         assert await judge.authenticate(None, "Basic t1") is None
         assert await judge.authenticate(User("admin"), "Bearer x") == User("admin")
-        assert api.asked == ["t1", "x"]
+        assert api.requests == ["t1", "x"]
         clock.advance(121)
         await judge.authenticate(None, "Bearer t1")
-        assert api.asked == ["t1", "x", "t1"]
+        assert api.requests == ["t1", "x", "t1"]
 
     asyncio.run(play())
 
@@ -75,7 +75,7 @@ def test_fine_grained_subresource_is_checked_before_proxy() -> None:
         api = Api(*allowed)
         judge = access(api)
         answers = {await judge.is_authorized(User("u"), "GET", "/pods") for _ in range(2)}
-        return answers.pop(), api.asked
+        return answers.pop(), api.requests
 
     assert asyncio.run(play("pods")) == (True, ["get pods"])
     assert asyncio.run(play("proxy")) == (True, ["get pods", "get proxy"])

@@ -84,7 +84,9 @@ class World:
     async def connected(self, as_admin: bool = True) -> Connection:
         return await asyncio.open_connection("127.0.0.1", self.door.port, ssl=self.tls(as_admin))
 
-    async def ask(self, path: str, *headers: str, method: str = "GET", body: str = "", as_admin: bool = True) -> str:
+    async def send_request(
+        self, path: str, *headers: str, method: str = "GET", body: str = "", as_admin: bool = True
+    ) -> str:
         reader, writer = await self.connected(as_admin)
         lines = [f"{method} {path} HTTP/1.1", "Host: w1", "Connection: close", *headers]
         writer.write("\r\n".join([*lines, "", body]).encode())
@@ -107,18 +109,18 @@ def played(pki: Path, play: Callable[[World], Awaitable[None]]) -> None:
 
 def test_requests_are_authenticated_and_authorized(pki: Path) -> None:
     async def play(world: World) -> None:
-        assert (await world.ask("/healthz", as_admin=False)).startswith("401 ")
-        assert (await world.ask("/healthz", "Authorization: Bearer x", as_admin=False)).startswith("401 ")
-        assert (await world.ask("/healthz", "Authorization: Bearer t1", as_admin=False)).endswith("\r\n\r\nok")
-        assert (await world.ask("/healthz")).startswith("200 ")
-        refused = await world.ask("/stats/summary")
+        assert (await world.send_request("/healthz", as_admin=False)).startswith("401 ")
+        assert (await world.send_request("/healthz", "Authorization: Bearer x", as_admin=False)).startswith("401 ")
+        assert (await world.send_request("/healthz", "Authorization: Bearer t1", as_admin=False)).endswith("\r\n\r\nok")
+        assert (await world.send_request("/healthz")).startswith("200 ")
+        refused = await world.send_request("/stats/summary")
         assert refused.startswith("403 ")
         assert "user=kubernetes-admin, verb=get, resource=nodes, subresource(s)=['stats']" in refused
-        assert (await world.ask("/nothing")).startswith("404 ")
-        assert (await world.ask("/pods", method="DELETE")).startswith("405 ")
-        assert (await world.ask("/healthz", method="HEAD")).endswith("\r\n\r\n")
+        assert (await world.send_request("/nothing")).startswith("404 ")
+        assert (await world.send_request("/pods", method="DELETE")).startswith("405 ")
+        assert (await world.send_request("/healthz", method="HEAD")).endswith("\r\n\r\n")
         world.api.is_away = True
-        assert (await world.ask("/healthz", "Authorization: Bearer t2", as_admin=False)).startswith("500 ")
+        assert (await world.send_request("/healthz", "Authorization: Bearer t2", as_admin=False)).startswith("500 ")
 
     played(pki, play)
 
@@ -143,7 +145,7 @@ def test_idle_unauthenticated_connections_do_not_lock_out_clients(pki: Path, mon
     async def play(world: World) -> None:
         silent = [await world.connected(as_admin=False) for _ in range(6)]
         raw = [socket.create_connection(("127.0.0.1", world.door.port)) for _ in range(6)]  # not even a handshake
-        assert (await world.ask("/healthz")).startswith("200 ")
+        assert (await world.send_request("/healthz")).startswith("200 ")
         for reader, writer in silent:
             assert await reader.read() == b""
             writer.close()
@@ -165,16 +167,16 @@ def test_the_limit_on_idle_connections_holds_in_a_burst(pki: Path, monkeypatch: 
         with idle_connections(port, 1, "127.0.0.1") as (of_other_client,), idle_connections(port, 60) as idle:
             await until_open(idle, 4)
             assert is_open(of_other_client)
-            assert (await world.ask("/healthz")).startswith("200 ")
+            assert (await world.send_request("/healthz")).startswith("200 ")
 
     played(pki, play)
 
 
 def test_log_is_followed_until_the_client_disconnects(pki: Path) -> None:
     async def play(world: World) -> None:
-        whole = await world.ask("/containerLogs/a/b/c?tailLines=5")
+        whole = await world.send_request("/containerLogs/a/b/c?tailLines=5")
         assert whole.partition("\r\n\r\n")[2] == "8\r\na/b/c 5\n\r\n0\r\n\r\n"
-        assert (await world.ask("/containerLogs/a/b/c?tailLines=-5")).startswith("400 ")
+        assert (await world.send_request("/containerLogs/a/b/c?tailLines=-5")).startswith("400 ")
         reader, writer = await world.connected()
         writer.write(b"GET /containerLogs/a/b/c?follow=true HTTP/1.1\r\n\r\n")
         await reader.readuntil(b"a/b/c None\n")
@@ -187,13 +189,13 @@ def test_log_is_followed_until_the_client_disconnects(pki: Path) -> None:
 
 def test_run_endpoint_executes_a_command(pki: Path) -> None:
     async def play(world: World) -> None:
-        assert (await world.ask("/run/a/b/c?cmd=date", method="POST")).endswith("\r\n\r\ndate")
+        assert (await world.send_request("/run/a/b/c?cmd=date", method="POST")).endswith("\r\n\r\ndate")
         form = ("Content-Type: application/x-www-form-urlencoded", "Content-Length: 9")
-        failed = await world.ask("/run/a/b/c", *form, method="POST", body="cmd=ls+-l")
+        failed = await world.send_request("/run/a/b/c", *form, method="POST", body="cmd=ls+-l")
         assert failed.startswith("500 ")
         assert "ls -l" in failed
-        assert (await world.ask("/run/a/b/c?cmd=date")).startswith("405 ")
-        long = await world.ask("/run/a/b/c", "Content-Length: 999999", method="POST")
+        assert (await world.send_request("/run/a/b/c?cmd=date")).startswith("405 ")
+        long = await world.send_request("/run/a/b/c", "Content-Length: 999999", method="POST")
         assert long.startswith("413 ")
 
     played(pki, play)
@@ -212,9 +214,9 @@ def test_exec_works_over_websocket(pki: Path) -> None:
             assert isinstance(last, bytes)
             status = msgspec.json.decode(last[1:])
             assert (last[0], status["details"]["causes"][0]["message"]) == (3, "2")
-        assert (await world.ask("/exec/a/b/c?command=x")).startswith("404 ")
+        assert (await world.send_request("/exec/a/b/c?command=x")).startswith("404 ")
         upgrade = ("Connection: Upgrade", "Upgrade: SPDY/3.1")
-        assert (await world.ask("/exec/a/b/c?command=x", *upgrade, method="POST")).startswith("400 ")
+        assert (await world.send_request("/exec/a/b/c?command=x", *upgrade, method="POST")).startswith("400 ")
 
     played(pki, play)
 

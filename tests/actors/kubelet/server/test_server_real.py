@@ -18,14 +18,14 @@ def test_scraper_can_query_the_kubelet_port_directly(real_cluster: Cluster) -> N
     assert root.endswith(":10250")
     pki = real_cluster.data_dir / "pki"
 
-    def ask(path: str, *words: str) -> tuple[int, str]:
-        said = real_cluster.run(
+    def fetch(path: str, *words: str) -> tuple[int, str]:
+        result = real_cluster.run(
             "curl", "-sS", "--cacert", str(pki / "ca.crt"), "-w", "\n%{http_code}", *words, root + path
         )
-        body, _, code = said.stdout.rpartition("\n")
+        body, _, code = result.stdout.rpartition("\n")
         return int(code), body
 
-    assert ask("/metrics") == (401, "Unauthorized\n")
+    assert fetch("/metrics") == (401, "Unauthorized\n")
     with space_of(Api(real_cluster), "scraping") as space:
         name = space.start(pod(container("echo hello; sleep 1000000")))
         space.ready(name)
@@ -37,15 +37,15 @@ def test_scraper_can_query_the_kubelet_port_directly(real_cluster: Cluster) -> N
         account = f"--serviceaccount={space.name}:scraper"
         real_cluster.kubectl("create", "clusterrolebinding", "scraper", "--clusterrole=scraper", account)
         try:
-            eventually(lambda: ask("/metrics/resource", *bearer)[0] == 200, "the role is known")
+            eventually(lambda: fetch("/metrics/resource", *bearer)[0] == 200, "the role is known")
             own = f'pod_cpu_usage_seconds_total{{namespace="{space.name}"'
-            eventually(lambda: own in ask("/metrics/resource", *bearer)[1], "its pod's usage is told")
-            assert "kubelet_running_pods" in ask("/metrics", *bearer)[1]
-            assert json.loads(ask("/stats/summary", *bearer)[1])["node"]["nodeName"] == "w1"
-            assert name in [item["metadata"]["name"] for item in json.loads(ask("/pods", *bearer)[1])["items"]]
-            assert ask(f"/containerLogs/{space.name}/{name}/c", *bearer)[0] == 403
+            eventually(lambda: own in fetch("/metrics/resource", *bearer)[1], "the Pod's usage is reported")
+            assert "kubelet_running_pods" in fetch("/metrics", *bearer)[1]
+            assert json.loads(fetch("/stats/summary", *bearer)[1])["node"]["nodeName"] == "w1"
+            assert name in [item["metadata"]["name"] for item in json.loads(fetch("/pods", *bearer)[1])["items"]]
+            assert fetch(f"/containerLogs/{space.name}/{name}/c", *bearer)[0] == 403
         finally:
             real_cluster.kubectl("delete", "clusterrolebinding,clusterrole", "scraper")
         admin = ("--cert", str(pki / "admin.crt"), "--key", str(pki / "admin.key"))
-        assert ask(f"/containerLogs/{space.name}/{name}/c", *admin) == (200, "hello\n")
-        assert ask(f"/run/{space.name}/{name}/c", *admin, "-d", "cmd=echo hi") == (200, "hi\n")
+        assert fetch(f"/containerLogs/{space.name}/{name}/c", *admin) == (200, "hello\n")
+        assert fetch(f"/run/{space.name}/{name}/c", *admin, "-d", "cmd=echo hi") == (200, "hi\n")

@@ -92,22 +92,22 @@ def test_metrics_used_by_standard_dashboards_are_exported(real_cluster: Cluster)
     (free,) = (line for line in found if line.startswith("kubelet_volume_stats_available_bytes{"))
     assert 'persistentvolumeclaim="told"' in free
 
-    def all_is_told() -> bool:  # once it has run for a moment, and been throttled
+    def has_all_metrics() -> bool:  # once it has run for a moment, and been throttled
         contained = lines("metrics/cadvisor")
         missing = [name for name in OF_CONTAINERS if not any(line.startswith(name + "{") for line in contained)]
         assert missing == []
         return True
 
-    eventually(all_is_told, "all that dashboards ask of containers")
+    eventually(has_all_metrics, "all container metrics that dashboards use are reported")
 
-    def disk_is_told() -> bool:  # once dd has written, which has 5 ms of a CPU in a tenth of a second
+    def has_disk_usage() -> bool:  # once dd has written, which has 5 ms of a CPU in a tenth of a second
         pods = {pod["podRef"]["name"]: pod for pod in json.loads("".join(lines("stats/summary")))["pods"]}
-        told = {volume["name"]: volume for volume in pods["told"]["volume"]}
-        assert told["c"]["pvcRef"] == {"name": "told", "namespace": "default"}
-        assert told["e"]["usedBytes"] >= 3 << 20
+        volume_stats = {volume["name"]: volume for volume in pods["told"]["volume"]}
+        assert volume_stats["c"]["pvcRef"] == {"name": "told", "namespace": "default"}
+        assert volume_stats["e"]["usedBytes"] >= 3 << 20
         return bool(pods["told"]["ephemeral-storage"]["usedBytes"] >= 3 << 20)
 
-    eventually(disk_is_told, "what it has written is told")
+    eventually(has_disk_usage, "the disk usage is reported")
     brief = json.loads("".join(lines("stats/summary?only_cpu_and_memory=true")))["pods"]
     assert all(pod["volume"] == [] for pod in brief)
     config = json.loads("".join(lines("configz")))["kubeletconfig"]

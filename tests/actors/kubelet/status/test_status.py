@@ -233,13 +233,13 @@ def test_status_reports_volume_mounts_and_user() -> None:
     mounting = container("a", volumeMounts=mounts)
     running = runtime(dataclasses.replace(instance(mounting), user=(1000, 3000, (2000,))))
     for possible, mode in ((True, "Enabled"), (False, "Disabled")):
-        (said,) = status(pod(mounting), running, recursive_readonly=possible)["containerStatuses"]
-        assert said["volumeMounts"] == [
+        (reported,) = status(pod(mounting), running, recursive_readonly=possible)["containerStatuses"]
+        assert reported["volumeMounts"] == [
             {"name": "a", "mountPath": "/a"},
             {"name": "b", "mountPath": "/b", "readOnly": True, "recursiveReadOnly": "Disabled"},
             {"name": "c", "mountPath": "/c", "readOnly": True, "recursiveReadOnly": mode},
         ]
-        assert said["user"] == {"linux": {"uid": 1000, "gid": 3000, "supplementalGroups": [2000]}}
+        assert reported["user"] == {"linux": {"uid": 1000, "gid": 3000, "supplementalGroups": [2000]}}
 
 
 def test_status_time_is_linear_in_the_number_of_init_containers():

@@ -35,14 +35,14 @@ class OnePod:
 
 def test_unexpected_write_error_reaches_the_exception_handler() -> None:
     """Writes are not awaited, so an unexpected error must crash the process through the event loop's handler."""
-    heard: list[BaseException] = []
+    exceptions: list[BaseException] = []
 
     class Broken(OnePod):
         async def patch(self, kind: str, name: str, patch: dict[str, Any], *rest: Any, **more: Any) -> dict[str, Any]:
             raise TypeError("a mistake")
 
     async def scenario() -> None:
-        asyncio.get_running_loop().set_exception_handler(lambda loop, context: heard.append(context["exception"]))
+        asyncio.get_running_loop().set_exception_handler(lambda loop, context: exceptions.append(context["exception"]))
         api = Broken({})
         writer = StatusWriter(api, WriteSlots(1), structlog.get_logger())  # type: ignore[arg-type]
         writer.submit(api.pod, READY)
@@ -50,7 +50,7 @@ def test_unexpected_write_error_reaches_the_exception_handler() -> None:
         await asyncio.sleep(0)
 
     asyncio.run(scenario())
-    assert [str(error) for error in heard] == ["a mistake"]
+    assert [str(error) for error in exceptions] == ["a mistake"]
 
 
 def test_overwritten_status_is_restored_after_a_kubelet_restart() -> None:

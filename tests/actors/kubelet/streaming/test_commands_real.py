@@ -51,7 +51,7 @@ def on(node: Node, scenario) -> None:
     asyncio.run(main())
 
 
-async def said(process: Process) -> tuple[bytes, bytes]:
+async def read_output(process: Process) -> tuple[bytes, bytes]:
     out, err = [], []
     while (piece := await process.read()) is not None:
         (err if piece.is_stderr else out).append(piece.data)
@@ -61,7 +61,7 @@ async def said(process: Process) -> tuple[bytes, bytes]:
 async def ran(driver: ContainerdDriver, container_id: str, *command: str, stdio: Stdio = OUTPUTS):
     process = await driver.streams.exec(container_id, command, stdio)
     try:
-        out, err = await said(process)
+        out, err = await read_output(process)
         return await process.wait(), out, err
     finally:
         await process.close()
@@ -168,7 +168,7 @@ def test_stdin_is_delivered_completely_with_eof(node):
             await process.close_stdin()
 
         feeder = asyncio.ensure_future(feed())
-        out, _ = await said(process)
+        out, _ = await read_output(process)
         await feeder
         assert await process.wait() == 0
         await process.close()
@@ -183,7 +183,7 @@ def test_stdin_eof_right_after_start_is_delivered(node):
             process = await driver.streams.exec(container_id, ["/bin/cat"], ALL)
             await process.write(b"x")
             await process.close_stdin()
-            assert await said(process) == (b"x", b"")
+            assert await read_output(process) == (b"x", b"")
             assert await process.wait() == 0
             await process.close()
 
@@ -223,10 +223,10 @@ def test_detached_command_runs_to_completion(node, stdio):
             return (await ran(driver, container_id, "/bin/sh", "-c", "cat /left; wc -c < /got"))[1]
 
         async with asyncio.timeout(10):
-            while b"end" not in (said := await left()):
+            while b"end" not in (output := await left()):
                 await asyncio.sleep(0.05)
         size = len(data) if stdio == ALL else 0
-        assert said.split() == [*([b"hup"] if stdio == TERMINAL else []), b"end", b"%d" % size]
+        assert output.split() == [*([b"hup"] if stdio == TERMINAL else []), b"end", b"%d" % size]
         await until(lambda: not list((node.data_dir / "nodes/m1/containerd/commands").glob("*")))
 
     on(node, scenario)
@@ -296,7 +296,7 @@ def test_tty_has_size_echo_and_term_variable(node):
         process = await driver.streams.exec(container_id, ["/bin/sh"], TERMINAL)
         await process.resize(123, 45)
         await process.write(b"stty size; echo $TERM; exit 3\n")
-        out, _ = await said(process)
+        out, _ = await read_output(process)
         assert await process.wait() == 3
         await process.close()
         assert b"45 123\r\n" in out
@@ -320,15 +320,15 @@ def test_attach_forwards_stdin_to_the_container(node):
         container_id = await driver.create_container(sandbox_id, spec)
         await driver.start_container(container_id)
         process = await driver.streams.attach(container_id, ALL)
-        said_first = (await process.read()).data
-        assert b"ready\n".startswith(said_first) or said_first.startswith(b"ready\n")
+        first_output = (await process.read()).data
+        assert b"ready\n".startswith(first_output) or first_output.startswith(b"ready\n")
         await process.write(b"one\n")
         echoed = b""
         while not echoed.endswith(b"got one\n"):  # a stream keeps no boundaries: a line may come in pieces
             echoed += (await process.read()).data
         await process.write(b"two\n")
         await process.close_stdin()
-        out, err = await said(process)
+        out, err = await read_output(process)
         assert (out, err) == (b"got two\nend\n", b"")
         assert await process.wait() == 0
         await process.close()

@@ -52,70 +52,70 @@ def container(name: str, state: ContainerState) -> ContainerStatus:
 
 
 class FakeProcess:
-    """A fake process that records its input in `told` and takes its output from `says`."""
+    """A fake process that records its input in `calls` and takes its output from `output`."""
 
     def __init__(self) -> None:
-        self.told: list = []
-        self.says: asyncio.Queue[OutputChunk | None] = asyncio.Queue()
+        self.calls: list = []
+        self.output: asyncio.Queue[OutputChunk | None] = asyncio.Queue()
         self.exit_code = 0
         self.closed = asyncio.Event()
-        self.was_told = asyncio.Event()
+        self.was_called = asyncio.Event()
         self.reads = True
         self.lets_go = asyncio.Event()  # delays a blocked write after it is cancelled
 
     async def read(self):
-        return await self.says.get()
+        return await self.output.get()
 
-    def _tell(self, *what) -> None:
-        self.told.append(what)
-        self.was_told.set()
+    def _record(self, *what) -> None:
+        self.calls.append(what)
+        self.was_called.set()
 
     async def write(self, data):
         if not self.reads:
-            self._tell("write unread")
+            self._record("write unread")
             try:
                 await asyncio.Event().wait()
             finally:
                 await self.lets_go.wait()
-        self._tell("write", data)
+        self._record("write", data)
 
     async def close_stdin(self):
-        self._tell("end")
+        self._record("end")
 
     async def resize(self, width, height):
-        self._tell("resize", width, height)
+        self._record("resize", width, height)
 
     async def wait(self):
         return self.exit_code
 
     async def detach(self):
-        self._tell("leave")
-        self.says.put_nowait(None)
+        self._record("leave")
+        self.output.put_nowait(None)
 
     async def close(self):
         self.closed.set()
 
-    async def until_told(self, count: int) -> None:
+    async def until_calls(self, count: int) -> None:
         async with asyncio.timeout(20):
-            while len(self.told) < count:
-                self.was_told.clear()
-                await self.was_told.wait()
+            while len(self.calls) < count:
+                self.was_called.clear()
+                await self.was_called.wait()
 
 
 class Streams:
     def __init__(self) -> None:
         self.process = FakeProcess()
-        self.asked: list = []
+        self.calls: list = []
         self.refusal: Exception | None = None
 
     async def exec(self, container_id, command, stdio):
-        self.asked.append((container_id, list(command), stdio))
+        self.calls.append((container_id, list(command), stdio))
         if self.refusal is not None:
             raise self.refusal
         return self.process
 
     async def attach(self, container_id, stdio):
-        self.asked.append((container_id, stdio))
+        self.calls.append((container_id, stdio))
         return self.process
 
     async def network_namespace_path(self, sandbox_id):
@@ -152,14 +152,14 @@ def test_exec_forwards_input_output_and_exit_code(tmp_path):
             process = streams.process
             for item in (Input(b"one"), Resize(80, 24), InputEnd(), Resize(81, 25)):
                 await stream.send(item)
-            await process.until_told(4)
-            assert process.told == [("write", b"one"), ("resize", 80, 24), ("end",), ("resize", 81, 25)]
+            await process.until_calls(4)
+            assert process.calls == [("write", b"one"), ("resize", 80, 24), ("end",), ("resize", 81, 25)]
             process.exit_code = 3
             for piece in (OutputChunk(b"out"), OutputChunk(b"err", True), None):
-                process.says.put_nowait(piece)
+                process.output.put_nowait(piece)
             assert [item async for item in items] == [Output(b"out"), Output(b"err", True), Exited(3)]
             assert process.closed.is_set()
-            assert streams.asked == [("id-main", ["sh"], Stdio(stdin=True, stdout=True, stderr=True, tty=False))]
+            assert streams.calls == [("id-main", ["sh"], Stdio(stdin=True, stdout=True, stderr=True, tty=False))]
 
     run(scenario())
 
@@ -168,8 +168,8 @@ def test_closing_the_stream_input_closes_stdin(tmp_path):
     async def scenario():
         async with serving(tmp_path) as (streams, open_stream), open_stream(EXEC) as stream:
             stream.end()
-            await streams.process.until_told(1)
-            assert streams.process.told == [("end",)]
+            await streams.process.until_calls(1)
+            assert streams.process.calls == [("end",)]
 
     run(scenario())
 
@@ -180,7 +180,7 @@ def test_hang_up_detaches_after_all_input_is_delivered(tmp_path):
             for item in (*[Input(b"x")] * 100, HangUp()):
                 await stream.send(item)
             assert [item async for item in stream] == [Accepted()]
-            assert streams.process.told == [*[("write", b"x")] * 100, ("leave",)]
+            assert streams.process.calls == [*[("write", b"x")] * 100, ("leave",)]
             assert streams.process.closed.is_set()
 
     run(scenario())
@@ -194,7 +194,7 @@ def test_cancel_closes_a_process_that_is_not_reading(tmp_path):
             async with open_stream(EXEC) as stream:
                 await anext(aiter(stream))
                 await stream.send(Input(b"x"))
-                await streams.process.until_told(1)
+                await streams.process.until_calls(1)
             async with asyncio.timeout(20):
                 await streams.process.closed.wait()
 
@@ -210,8 +210,8 @@ def test_cancel_during_cleanup_still_closes_the_process(tmp_path):
                 items = aiter(stream)
                 await anext(items)
                 await stream.send(Input(b"x"))
-                await process.until_told(1)
-                process.says.put_nowait(None)
+                await process.until_calls(1)
+                process.output.put_nowait(None)
                 assert await anext(items) == Exited(0)  # the cancelled input task is slow to stop
             async with asyncio.timeout(20):
                 await process.closed.wait()
@@ -225,10 +225,10 @@ def test_slow_reader_applies_backpressure(tmp_path):
         async with serving(tmp_path) as (streams, open_stream), open_stream(EXEC) as stream:
             process = streams.process
             for _ in range(200):
-                process.says.put_nowait(OutputChunk(bytes(100_000)))
-            process.says.put_nowait(None)
+                process.output.put_nowait(OutputChunk(bytes(100_000)))
+            process.output.put_nowait(None)
             await asyncio.sleep(0.1)
-            assert process.says.qsize() > 100  # the window is full, and nothing more was read from the process
+            assert process.output.qsize() > 100  # the window is full, and nothing more was read from the process
             sizes = [len(item.data) async for item in stream if isinstance(item, Output)]
             assert sum(sizes) == 20_000_000
 
@@ -261,7 +261,7 @@ def test_a_stream_that_cannot_be_served_is_refused(tmp_path, request_, kind):
     async def scenario():
         async with serving(tmp_path) as (streams, open_stream):
             assert await refusal(open_stream, request_) == (kind, [])
-            assert streams.asked == []
+            assert streams.calls == []
 
     run(scenario())
 
@@ -300,8 +300,8 @@ def test_attach_uses_the_containers_tty_setting(tmp_path):
             async with open_stream(AttachRequest("default", "web", "shell", stdin=True)) as stream:
                 assert await anext(aiter(stream)) == Accepted()
                 await stream.send(InputEnd())
-                await streams.process.until_told(1)
-            assert streams.asked == [("id-shell", Stdio(stdin=True, stdout=True, stderr=False, tty=True))]
+                await streams.process.until_calls(1)
+            assert streams.calls == [("id-shell", Stdio(stdin=True, stdout=True, stderr=False, tty=True))]
 
     run(scenario())
 
@@ -311,7 +311,7 @@ def test_attach_with_input_works_for_a_container_without_stdin(tmp_path):
         async with serving(tmp_path) as (streams, open_stream):
             async with open_stream(AttachRequest("default", "web", "main", stdin=True)) as stream:
                 assert await anext(aiter(stream)) == Accepted()
-            assert streams.asked == [("id-main", Stdio(stdin=False, stdout=True, stderr=True, tty=False))]
+            assert streams.calls == [("id-main", Stdio(stdin=False, stdout=True, stderr=True, tty=False))]
 
     run(scenario())
 
@@ -320,8 +320,8 @@ def test_attach_with_input_works_for_a_container_without_stdin(tmp_path):
 def test_tunnel_connects_to_a_listening_port(tmp_path, inside):
     async def scenario():
         async def answer(reader, writer):
-            asked = await reader.read()
-            writer.write(b"you said " + asked)
+            request = await reader.read()
+            writer.write(b"you said " + request)
             writer.close()
 
         listener = await asyncio.start_server(answer, "127.0.0.1", 0)
@@ -339,8 +339,8 @@ def test_tunnel_to_a_closed_port_is_unreachable(tmp_path):
     async def scenario():
         with socket.socket() as deaf:
             deaf.bind(("127.0.0.1", 0))  # and does not listen
-            asked = TunnelRequest("default", "web", deaf.getsockname()[1], False)
+            request = TunnelRequest("default", "web", deaf.getsockname()[1], False)
             async with serving(tmp_path) as (_, open_stream):
-                assert await refusal(open_stream, asked) == (UNREACHABLE, [])
+                assert await refusal(open_stream, request) == (UNREACHABLE, [])
 
     run(scenario())

@@ -87,17 +87,19 @@ def test_statically_provisioned_volumes_wait_for_their_claim(node: Cluster) -> N
               "storageClassName": "manual", "local": {"path": str(directory)},
               "nodeAffinity": {"required": {"nodeSelectorTerms": [where]}}}  # fmt: skip
     run_pod(node, "waits", container(volumeMounts=MOUNT), volumes=[uses("late", readOnly=True)], nodeName="w1")
-    told = lambda: [e["message"] for e in node.get("events")["items"] if e["reason"] == "FailedMount"]  # noqa: E731
-    eventually(lambda: any('"late" not found' in text for text in told()), "users learn why the pod waits", 20)
+    event_messages = lambda: [e["message"] for e in node.get("events")["items"] if e["reason"] == "FailedMount"]  # noqa: E731
+    eventually(
+        lambda: any('"late" not found' in text for text in event_messages()), "users learn why the pod waits", 20
+    )
     claim(node, "late", storageClassName="manual", accessModes=["ReadWriteMany"])
-    eventually(lambda: any("PVC is not bound" in text for text in told()), "and now that it is not bound", 20)
+    eventually(lambda: any("PVC is not bound" in text for text in event_messages()), "and now that it is not bound", 20)
     make(node, "PersistentVolume", "by-hand", shared)
     await_ready(node, "waits")
     assert run_in(node, "waits", "cat /data/there") == "before"
     assert "Read-only" in run_in(node, "waits", "touch /data/x 2>&1 || true")
     remove(node, "waits")
     node.kubectl("delete", "pvc", "late")
-    eventually(lambda: phase(node, "pv", "by-hand") == "Released", "kept, as its policy says", 20)
+    eventually(lambda: phase(node, "pv", "by-hand") == "Released", "the reclaim policy retains the volume", 20)
     assert (directory / "there").exists()
     node.kubectl("delete", "pv", "by-hand")
 
@@ -141,8 +143,10 @@ def test_read_write_once_pod_block_volume_is_exclusive(node: Cluster, tmp_path: 
         run_in(node, "first", "echo written | dd of=/dev/data conv=notrunc,fsync")
         assert Path(device).read_bytes()[:8] == b"written\n"
         run_pod(node, "second", container(volumeDevices=inside), volumes=[uses("disk")], nodeName="w1")
-        told = lambda: [e["message"] for e in node.get("events")["items"] if e["reason"] == "FailedMount"]  # noqa: E731
-        eventually(lambda: any("already in use by another pod" in text for text in told()), "the second waits", 20)
+        event_messages = lambda: [e["message"] for e in node.get("events")["items"] if e["reason"] == "FailedMount"]  # noqa: E731
+        eventually(
+            lambda: any("already in use by another pod" in text for text in event_messages()), "the second waits", 20
+        )
         remove(node, "first")
         await_ready(node, "second")
         remove(node, "second")
@@ -178,8 +182,8 @@ def test_recursive_read_only_applies_to_submounts(node: Cluster, tmp_path: Path)
         await_ready(node, "recursive")
         wrote = {name: "yes" in run_in(node, "recursive", "touch /v/inner/x && echo yes; true", name) for name in modes}
         assert wrote == {"plain": True, "whole": False, "possible": False}
-        said = pod(node, "recursive")["status"]["containerStatuses"]
-        assert {item["name"]: item["volumeMounts"][0]["recursiveReadOnly"] for item in said} == {
+        statuses = pod(node, "recursive")["status"]["containerStatuses"]
+        assert {item["name"]: item["volumeMounts"][0]["recursiveReadOnly"] for item in statuses} == {
             "plain": "Disabled", "whole": "Enabled", "possible": "Enabled",
         }  # fmt: skip
         remove(node, "recursive")

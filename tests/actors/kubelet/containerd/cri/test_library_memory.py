@@ -52,6 +52,6 @@ print(before, after)
 
 @pytest.mark.skipif(not sys.platform.startswith("linux"), reason="the table is Linux's")
 def test_grpc_works_after_its_pages_are_unmapped():
-    said = subprocess.run([sys.executable, "-c", PROGRAM], capture_output=True, text=True, check=True, timeout=60)
-    before, after = map(int, said.stdout.split())
+    result = subprocess.run([sys.executable, "-c", PROGRAM], capture_output=True, text=True, check=True, timeout=60)
+    before, after = map(int, result.stdout.split())
     assert after < before / 2

@@ -93,7 +93,7 @@ def test_a_security_context_is_sent_to_the_runtime():
     )  # fmt: skip
     sandbox = requests.sandbox_config(SANDBOX, "", PAUSE)
     made = requests.container_config(container(security=security), sandbox).linux.security_context
-    assert made.HasField("run_as_user")  # 0 is root, and not "as the image says"
+    assert made.HasField("run_as_user")  # 0 means root, not the image's default user
     assert made.run_as_user.value == 0
     assert made.run_as_group.value == 7
     assert list(made.supplemental_groups) == [8, 9]
@@ -278,8 +278,8 @@ def test_exec_timeout_is_recognized():
 
 
 def test_name_conflict_error_yields_the_sandbox_id():
-    said = 'failed to reserve sandbox name "p_ns_u1_0": name "p_ns_u1_0" is reserved for "0cd30135767e"'
-    assert errors.conflicting_sandbox_id(said) == "0cd30135767e"
+    message = 'failed to reserve sandbox name "p_ns_u1_0": name "p_ns_u1_0" is reserved for "0cd30135767e"'
+    assert errors.conflicting_sandbox_id(message) == "0cd30135767e"
     assert errors.conflicting_sandbox_id("failed to set up the sandbox's network") == ""
 
 
@@ -333,11 +333,11 @@ def test_strict_supplemental_groups_policy_is_passed_on():
 
 def test_runtime_features_are_parsed():
     able = cri.RuntimeHandlerFeatures(user_namespaces=True)
-    told = cri.StatusResponse(
+    response = cri.StatusResponse(
         runtime_handlers=[cri.RuntimeHandler(name="runc", features=able), cri.RuntimeHandler(name="old")],
         features=cri.RuntimeFeatures(supplemental_groups_policy=True),
     )
-    found = replies.parse_runtime_features(told)
+    found = replies.parse_runtime_features(response)
     assert found == RuntimeFeatures(True, {"runc": HandlerFeatures(False, True), "old": HandlerFeatures()})
     assert replies.parse_runtime_features(cri.StatusResponse()) == RuntimeFeatures(), "as containerd 1 does"
     assert choose_userns_handler("old", "", found.handlers) == "runc"

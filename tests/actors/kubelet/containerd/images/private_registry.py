@@ -85,19 +85,19 @@ def push(port: int, archive: bytes, repository: str, tag: str) -> str:
     connection = http.client.HTTPConnection("127.0.0.1", port, timeout=10)
     headers = {"Authorization": "Basic " + b64encode(f"{USER}:{PASSWORD}".encode()).decode()}
 
-    def ask(method: str, path: str, body: bytes = b"", **more: str) -> str:
+    def send_request(method: str, path: str, body: bytes = b"", **more: str) -> str:
         connection.request(method, path, body, headers | {name.replace("_", "-"): text for name, text in more.items()})
         answer = connection.getresponse()
-        said = answer.read()
-        assert answer.status in (201, 202), (method, path, answer.status, said)
+        content = answer.read()
+        assert answer.status in (201, 202), (method, path, answer.status, content)
         return answer.headers.get("Location", "")
 
     for name, data in blobs.items():
         if name != digest:
-            place = ask("POST", f"/v2/{repository}/blobs/uploads/")
+            place = send_request("POST", f"/v2/{repository}/blobs/uploads/")
             path = place.partition(f"127.0.0.1:{port}")[2] or place
-            ask("PUT", f"{path}&digest={name}", data, Content_Type="application/octet-stream")
-    ask("PUT", f"/v2/{repository}/manifests/{tag}", blobs[digest], Content_Type=MANIFEST)
+            send_request("PUT", f"{path}&digest={name}", data, Content_Type="application/octet-stream")
+    send_request("PUT", f"/v2/{repository}/manifests/{tag}", blobs[digest], Content_Type=MANIFEST)
     connection.close()
     return digest
 

@@ -152,12 +152,12 @@ def test_chmod_applies_to_created_directories(tmp_path, mode, expected):
     (context / "data/sub/a").chmod(0o640)
     built = Built(context)
     assert [member.mode for member in built.files.values()] == expected
-    assert built.said == b""
+    assert built.output == b""
 
 
 def test_chmod_that_blocks_a_created_directory_is_reported(tmp_path):
     built = Built(folder_of(tmp_path, "FROM scratch\nCOPY --chmod=644 a /\nCOPY --chmod=644 a /new/\n", a="1"))
-    assert built.said.startswith(b"warning: Dockerfile:3: --chmod=644 also applies to the new directory /new,")
+    assert built.output.startswith(b"warning: Dockerfile:3: --chmod=644 also applies to the new directory /new,")
 
 
 @pytest.mark.parametrize(
@@ -235,5 +235,5 @@ def test_wildcards_follow_the_rules_of_go(tmp_path, pattern, matches):
 
 def test_link_flag_through_a_symbolic_link_is_reported(tmp_path):
     built = Built(folder_of(tmp_path, "FROM debian\nCOPY --link a /tmp/\nCOPY --link a /bin/\n", a="1"), DEBIAN)
-    assert built.said.startswith(b"warning: Dockerfile:3: --link follows the symbolic link in /bin;")
+    assert built.output.startswith(b"warning: Dockerfile:3: --link follows the symbolic link in /bin;")
     assert list(built.contents) == ["tmp/a", "usr/bin/a"]

@@ -71,7 +71,7 @@ def test_global_arguments(tmp_path):
 
 def test_undeclared_build_argument_is_reported(tmp_path):
     built = Built(folder_of(tmp_path, LABELED), A="1", TYPO="2", no_proxy="3", SOURCE_DATE_EPOCH="4")
-    assert built.said == b"warning: the build argument TYPO has no effect, because no ARG declares it\n"
+    assert built.output == b"warning: the build argument TYPO has no effect, because no ARG declares it\n"
 
 
 def test_metadata_is_stored_in_the_config(tmp_path):
@@ -136,7 +136,7 @@ def test_unsupported_setting_is_rejected(tmp_path, dockerfile, arguments, messag
 def test_check_directive_can_be_overridden_as_the_error_advises(tmp_path):
     context = folder_of(tmp_path, "# check=error=true\nFROM scratch")
     name, _, value = refused(context).partition("--build-arg ")[2].partition("=")
-    assert Built(context, **{name: value}).said == b""
+    assert Built(context, **{name: value}).output == b""
 
 
 @pytest.mark.parametrize(

@@ -98,7 +98,7 @@ def test_settings_are_the_base_s_with_those_of_the_dockerfile(tmp_path):
 
 
 @pytest.mark.parametrize(
-    ("said", "entrypoint", "command"),
+    ("instructions", "entrypoint", "command"),
     [
         ("CMD echo $HOME", ["/bin/sh"], ["/bin/sh", "-c", "echo $HOME"]),
         ('CMD ["echo", "a b"]', ["/bin/sh"], ["echo", "a b"]),
@@ -107,8 +107,8 @@ def test_settings_are_the_base_s_with_those_of_the_dockerfile(tmp_path):
         ('SHELL ["/bin/bash", "-c"]\nCMD x', ["/bin/sh"], ["/bin/bash", "-c", "x"]),
     ],
 )
-def test_entrypoint_and_command_are_recorded(tmp_path, said, entrypoint, command):
-    settings = Built(folder_of(tmp_path, f"FROM debian\n{said}\n"), DEBIAN).settings
+def test_entrypoint_and_command_are_recorded(tmp_path, instructions, entrypoint, command):
+    settings = Built(folder_of(tmp_path, f"FROM debian\n{instructions}\n"), DEBIAN).settings
     assert (settings["Entrypoint"], settings.get("Cmd")) == (entrypoint, command)
 
 
@@ -219,7 +219,7 @@ def test_ignored_files_are_not_copied(tmp_path):
 
 
 @pytest.mark.parametrize(
-    ("dockerfile", "said"),
+    ("dockerfile", "expected"),
     [
         ("FROM scratch\n\nRUN apt-get update && \\\n  true", "Dockerfile:3: cannot run /bin/sh: the image is empty"),
         ("FROM scratch\nRUN --device=a true", "Dockerfile:2: RUN --device is not supported"),
@@ -269,7 +269,7 @@ def test_ignored_files_are_not_copied(tmp_path):
         ("FROM scratch\nENV A=${B:?is needed}", "Dockerfile:2: "),
     ],
 )
-def test_unsupported_instruction_is_reported_with_its_line(tmp_path, dockerfile, said):
+def test_unsupported_instruction_is_reported_with_its_line(tmp_path, dockerfile, expected):
     folder = folder_of(tmp_path, dockerfile, a="1", b="2")
     (folder / "out").symlink_to("/etc/passwd")
     (folder / "up").symlink_to("/")
@@ -278,14 +278,14 @@ def test_unsupported_instruction_is_reported_with_its_line(tmp_path, dockerfile,
         place = os.open(folder, os.O_RDONLY)  # a short name for the socket
         talk.bind(f"/proc/self/fd/{place}/talk")
         os.close(place)
-        assert said in refused(folder)
+        assert expected in refused(folder)
 
 
 @pytest.mark.parametrize(
-    ("dockerfile", "said"), [("FROM A:b", "invalid reference"), ("FROM --platform=wasi/wasm a", "wasi")]
+    ("dockerfile", "expected"), [("FROM A:b", "invalid reference"), ("FROM --platform=wasi/wasm a", "wasi")]
 )
-def test_a_base_that_cannot_be(tmp_path, dockerfile, said):
-    with pytest.raises(BuildError, match=rf"Dockerfile:1: FROM .*{said}"):
+def test_a_base_that_cannot_be(tmp_path, dockerfile, expected):
+    with pytest.raises(BuildError, match=rf"Dockerfile:1: FROM .*{expected}"):
         load_dockerfile(folder_of(tmp_path, dockerfile))
 
 
@@ -418,7 +418,7 @@ def test_the_same_over_the_same_is_not_run_again(tmp_path):
         folder = folder_of(tmp_path / "folder", dockerfile, **files)  # every file gets a new modification time
         built = Built(folder, DEBIAN, "", changes, kept, SOURCE_DATE_EPOCH="0", **arguments)
         digests.append(built.digest)
-        assert built.said.count(b"\nusing the cached layer\n") == 2 - len(built.ran)
+        assert built.output.count(b"\nusing the cached layer\n") == 2 - len(built.ran)
         return [command.words[-1] for _, command in built.ran]
 
     files, digests = {"a": "1", "b": "1"}, list[str]()

@@ -44,8 +44,8 @@ def test_pod_runs_an_image_built_from_a_directory(real_cluster: Cluster, tmp_pat
     (tmp_path / "second").write_text('FROM first:1\nCOPY hello /bin/\nUSER nobody\nENTRYPOINT ["./hello", "to"]\n')
     (tmp_path / "word").write_text("secret")
     handed = ("--secret", f"id=word,src={tmp_path}/word")
-    said = real_cluster.kubus("image", "build", str(tmp_path), "first:1", "--no-cache", *handed).stderr
-    assert "Dockerfile:5: RUN mv hello run" in said and "\nmoved\nDockerfile:6: RUN" in said
+    stderr = real_cluster.kubus("image", "build", str(tmp_path), "first:1", "--no-cache", *handed).stderr
+    assert "Dockerfile:5: RUN mv hello run" in stderr and "\nmoved\nDockerfile:6: RUN" in stderr
     build = ("image", "build", str(tmp_path), "second:1", "--file", str(tmp_path / "second"))
     assert real_cluster.kubus(*build).stdout.startswith("second:1  sha256:")
     try:
@@ -55,8 +55,8 @@ def test_pod_runs_an_image_built_from_a_directory(real_cluster: Cluster, tmp_pat
     finally:
         real_cluster.kubectl("delete", "pod", "built", "--ignore-not-found")
         real_cluster.kubus("image", "remove", "first:1", "second:1")
-    said = real_cluster.kubus(*build, status=1).stderr
-    assert "second:1: no node has first:1, and it can't be pulled: " in said
+    stderr = real_cluster.kubus(*build, status=1).stderr
+    assert "second:1: no node has first:1, and it can't be pulled: " in stderr
 
 
 def test_a_file_is_added_from_where_the_node_reaches(real_cluster: Cluster, tmp_path):
@@ -86,11 +86,11 @@ def test_a_build_that_fails_or_is_killed_leaves_nothing(real_cluster: Cluster, t
         killed.kill()
     eventually(lambda: not runs("54321"), "its container is gone", 20)
     (tmp_path / "Dockerfile").write_text("FROM kubus.local/toolbox\nUSER nobody\nRUN touch /file\n")
-    said = real_cluster.kubus(*build, status=1).stderr
+    stderr = real_cluster.kubus(*build, status=1).stderr
     reason = (
         'Dockerfile:3: process "/bin/sh -c touch /file" did not complete successfully: exit code: 1\ntouch: /file: '
     )
-    assert reason in said
+    assert reason in stderr
     places = containerd_paths(real_cluster.data_dir, "w1")
     leases = ["ctr", "--address", str(places.socket), "--namespace", "k8s.io", "leases", "list", "--quiet"]
     assert BUILD_NAME_PREFIX not in subprocess.run(leases, capture_output=True, text=True, check=True).stdout

@@ -64,7 +64,7 @@ def test_downloaded_archive_is_extracted_only_with_unpack(tmp_path, address):
 
 
 @pytest.mark.parametrize(
-    ("said", "why"),
+    ("instructions", "why"),
     [
         ("{}/none /", "HTTP Error 404"),
         ("{}/truncated /", "the connection closed 7 bytes before the end"),
@@ -72,9 +72,9 @@ def test_downloaded_archive_is_extracted_only_with_unpack(tmp_path, address):
         (f"--checksum=sha256:{'0' * 64} {{}}/a%20b /", f"digest mismatch {DIGEST}: sha256:000"),
     ],
 )
-def test_invalid_add_sources_are_rejected(tmp_path, address, said, why):
+def test_invalid_add_sources_are_rejected(tmp_path, address, instructions, why):
     with pytest.raises(BuildError, match=f"Dockerfile:2: .*{why}"):
-        Built(folder_of(tmp_path, f"FROM scratch\nADD {said.format(address)}\n"))
+        Built(folder_of(tmp_path, f"FROM scratch\nADD {instructions.format(address)}\n"))
 
 
 def test_a_repository_is_no_file():

@@ -27,13 +27,13 @@ def test_a_run_has_its_secrets_and_nothing_that_stays_does(tmp_path):
     files = {"/run/secrets/a": (SECRET, 0o400), "/k/b": (SECRET + b"\xff", 0o440)}
     assert built.handed == [(files, {"WORD": SECRET.decode()}), ({}, {})]
     assert not [path for path in tmp_path.rglob("*") if path.is_file() and SECRET in path.read_bytes()]
-    assert SECRET not in b"".join(built.blobs.values()) + built.said
+    assert SECRET not in b"".join(built.blobs.values()) + built.output
     again = Built(folder, DEBIAN, changes=changed(), cache=cache, secrets={"a": b"another"})
     assert again.ran == [] and again.digest == built.digest
 
 
 @pytest.mark.parametrize(
-    ("how", "secret", "said"),
+    ("how", "secret", "expected"),
     [
         ("id=b,required=true", SECRET, "Dockerfile:2: secret b: not found; pass it with --secret"),
         ("id=a,env=A", b"\xff", "Dockerfile:2: secret a is not text, so it cannot be an environment variable"),
@@ -41,9 +41,9 @@ def test_a_run_has_its_secrets_and_nothing_that_stays_does(tmp_path):
         ("id=a,mode=rw", SECRET, "Dockerfile:2: --mount: invalid value for mode: rw"),
     ],
 )
-def test_a_run_without_the_secret_that_it_needs(tmp_path, how, secret, said):
+def test_a_run_without_the_secret_that_it_needs(tmp_path, how, secret, expected):
     folder = folder_of(tmp_path, f"FROM debian\nRUN --mount=type=secret,{how},{OWN} use\n")
-    with pytest.raises(BuildError, match=said):
+    with pytest.raises(BuildError, match=expected):
         Built(folder, DEBIAN, changes=changed(), secrets={"a": secret})
 
 
@@ -62,7 +62,7 @@ def test_where_secrets_are_taken_from(tmp_path, monkeypatch):
 
 
 @pytest.mark.parametrize(
-    ("word", "said"),
+    ("word", "expected"),
     [
         ("src=a", "an id is required"),
         ("id=a,of=b", "unexpected key 'of'"),
@@ -72,8 +72,8 @@ def test_where_secrets_are_taken_from(tmp_path, monkeypatch):
         ("id=large", f"the secret is larger than {MAX_SECRET_BYTES} bytes"),
     ],
 )
-def test_a_secret_that_cannot_be_taken(tmp_path, monkeypatch, word, said):
+def test_a_secret_that_cannot_be_taken(tmp_path, monkeypatch, word, expected):
     monkeypatch.chdir(tmp_path)
     (tmp_path / "large").write_bytes(bytes(MAX_SECRET_BYTES + 1))
-    with pytest.raises(BuildError, match=f"--secret {word}: {said}"):
+    with pytest.raises(BuildError, match=f"--secret {word}: {expected}"):
         read_secrets([word])

@@ -74,7 +74,7 @@ def folder(tmp_path_factory: pytest.TempPathFactory) -> Path:
     return folder
 
 
-def said(folder: Path, script: str) -> tuple[int, str, str]:
+def run_script(folder: Path, script: str) -> tuple[int, str, str]:
     done = subprocess.run(
         [folder / "busybox", "sh", "-c", script], capture_output=True, text=True, timeout=20, env={"PATH": str(folder)},
         check=False,
@@ -87,19 +87,19 @@ def said(folder: Path, script: str) -> tuple[int, str, str]:
     ["-T 20 -qO-", "-qO- -T20", "-qT 20 -O -", "-qO - --timeout=20", "--timeout 20 -qO-", "-qO-", "-qO- -T 0"],
 )
 def test_all_forms_of_the_timeout_option_are_accepted(folder: Path, address: str, options: str):
-    assert said(folder, f"wget --header 'X-Said: a b' {options} {address}/") == (0, "a b", "")
-    assert said(folder, f"wget {address}/ {options}") == (0, "-", "")
+    assert run_script(folder, f"wget --header 'X-Said: a b' {options} {address}/") == (0, "a b", "")
+    assert run_script(folder, f"wget {address}/ {options}") == (0, "-", "")
 
 
 @pytest.mark.timing
 def test_slow_server_does_not_time_out(folder: Path, address: str):
-    assert said(folder, f"wget -T 1 -qO- {address}/slow") == (0, SLOWLY.decode(), "")
+    assert run_script(folder, f"wget -T 1 -qO- {address}/slow") == (0, SLOWLY.decode(), "")
 
 
 def test_unresponsive_server_times_out(folder: Path):
     with socket.create_server(("127.0.0.1", 0)) as silent:
         begun = time.monotonic()
-        answer = said(folder, f"wget -T 1 -qO- http://127.0.0.1:{silent.getsockname()[1]}/")
+        answer = run_script(folder, f"wget -T 1 -qO- http://127.0.0.1:{silent.getsockname()[1]}/")
         assert answer == (1, "", "wget: download timed out\n")
         assert time.monotonic() - begun >= 1
 
@@ -108,6 +108,6 @@ def test_wget_failures_are_passed_through(folder: Path):
     with socket.socket() as deaf:
         deaf.bind(("127.0.0.1", 0))  # and does not listen
         url = f"http://127.0.0.1:{deaf.getsockname()[1]}/"
-        code, _, error = said(folder, f"wget -T 5 -qO- {url}")
+        code, _, error = run_script(folder, f"wget -T 5 -qO- {url}")
         assert (code, "refused" in error) == (1, True)
-        assert said(folder, f"wget -T x -qO- {url}") == (1, "", "wget: invalid number 'x'\n")
+        assert run_script(folder, f"wget -T x -qO- {url}") == (1, "", "wget: invalid number 'x'\n")

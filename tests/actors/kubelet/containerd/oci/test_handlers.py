@@ -117,9 +117,9 @@ def program(place: Path, name: str, text: str) -> None:
     (place / name).chmod(0o755)
 
 
-@pytest.mark.parametrize(("says", "version"), [('{"ociVersion": "1.2.1"}', "1.2.1"), ("no spec", "1.0.2")])
-def test_oci_version_matches_the_local_containerd(tmp_path, monkeypatch, says, version):
-    program(tmp_path, "ctr", f"[ \"$*\" = 'oci spec' ] && echo '{says}'")
+@pytest.mark.parametrize(("output", "version"), [('{"ociVersion": "1.2.1"}', "1.2.1"), ("no spec", "1.0.2")])
+def test_oci_version_matches_the_local_containerd(tmp_path, monkeypatch, output, version):
+    program(tmp_path, "ctr", f"[ \"$*\" = 'oci spec' ] && echo '{output}'")
     monkeypatch.setenv("PATH", f"{tmp_path}{os.pathsep}{os.environ['PATH']}")
     assert oci_version() == version
 
@@ -144,12 +144,14 @@ echo unknown version specified >&2; exit 1""",
 
 def test_crun_workarounds_are_described():
     assert describe_crun_workarounds(CrunWorkarounds(), "") == "crun"
-    said = describe_crun_workarounds(CrunWorkarounds(hide_unified=True, keep_flags=True, set_home=True), "hugetlb misc")
-    assert said.startswith(
+    message = describe_crun_workarounds(
+        CrunWorkarounds(hide_unified=True, keep_flags=True, set_home=True), "hugetlb misc"
+    )
+    assert message.startswith(
         "crun, which runs with /sys/fs/cgroup/unified hidden because it has controllers (hugetlb misc); "
     )
-    assert "/dev/shm" in said
-    assert "HOME" in said
+    assert "/dev/shm" in message
+    assert "HOME" in message
 
 
 DROPS = OciRuntime("crun", "/usr/bin/crun", keeps_flags=False)

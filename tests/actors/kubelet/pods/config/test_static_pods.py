@@ -91,7 +91,7 @@ def test_static_pod_takes_only_the_identity_of_its_mirror() -> None:
     seen = with_mirror_uid_and_status(made, mirror)
     assert seen["metadata"]["uid"] == "m1"
     assert pods.uid(seen) == pods.uid(made)
-    assert not pods.is_deleting(seen), "whoever deletes the mirror does not end the pod"
+    assert not pods.is_deleting(seen), "deleting the mirror Pod does not stop the static Pod"
 
 
 def write(world: World, **changes: Any) -> Path:
@@ -199,7 +199,7 @@ def test_manifest_restored_during_termination_runs_again(tmp_path: Path) -> None
 
 
 @pytest.mark.parametrize(
-    ("spec", "said"),
+    ("spec", "expected"),
     [
         ({"containers": [5]}, "spec.containers[0]"),
         ({"containers": [{"name": "c"}]}, "`image`"),
@@ -213,7 +213,7 @@ def test_manifest_restored_during_termination_runs_again(tmp_path: Path) -> None
         ({"containers": [{"name": "c", "image": "i"}], "terminationGracePeriodSeconds": "soon"}, "Grace"),
     ],
 )
-def test_invalid_manifest_is_rejected_with_a_reason(spec: dict[str, Any], said: str) -> None:
+def test_invalid_manifest_is_rejected_with_a_reason(spec: dict[str, Any], expected: str) -> None:
     with pytest.raises(InvalidManifestError, match="web.yaml") as error:
         read({**MANIFEST, "spec": spec})
-    assert said in str(error.value)
+    assert expected in str(error.value)

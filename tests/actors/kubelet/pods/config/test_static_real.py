@@ -76,7 +76,7 @@ def test_pod_gets_a_user_namespace_if_the_runtime_supports_it(node: Cluster) -> 
         assert (first, length) == (0, 1 << 16) and on_the_node >= 1 << 16
         remove(node, "mapped")
     else:
-        eventually(lambda: "FailedCreatePodSandBox" in events(node, "mapped"), "users are told", 20)
+        eventually(lambda: "FailedCreatePodSandBox" in events(node, "mapped"), "an Event reports the failure", 20)
         node.kubectl("delete", "pod", "mapped", "--wait=false")
 
 

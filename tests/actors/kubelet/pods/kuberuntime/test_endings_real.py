@@ -37,7 +37,7 @@ def space(real_cluster: Cluster) -> Iterator[Space]:
         yield made
 
 
-def told(space: Space, name: str, reason: str) -> list[str]:
+def event_messages(space: Space, name: str, reason: str) -> list[str]:
     events = (item for item in space.list("events") if item["involvedObject"]["name"] == name)
     return [item["message"] for item in events if item["reason"] == reason]
 
@@ -48,7 +48,7 @@ def test_terminating_pod_still_reports_readiness(space: Space) -> None:
     ending = f"trap 'rm /ready; {seen_ending}; exit 0' TERM; touch /ready; while :; do sleep 0.1; done"
     probe = {"exec": {"command": ["cat", "/ready"]}, "periodSeconds": 1, "timeoutSeconds": 10, "failureThreshold": 1}
     probes = {"readinessProbe": probe, "livenessProbe": {**probe, "terminationGracePeriodSeconds": 1}}
-    probes["startupProbe"] = {**probe, "failureThreshold": 30}  # it may be asked before the script has begun
+    probes["startupProbe"] = {**probe, "failureThreshold": 30}  # the first probe may run before the script starts
     made, volumes = with_volumes(container(ending, **probes), {"/d": {"emptyDir": {}}})
     name = space.start(pod(made, name="unready", volumes=volumes, terminationGracePeriodSeconds=30))
     space.ready(name)
@@ -66,7 +66,7 @@ def test_terminating_pod_still_reports_readiness(space: Space) -> None:
         return not space.has("pods", name)
 
     eventually(ended, "it has ended by itself", 20)
-    assert all("failed liveness probe" not in text for text in told(space, name, "Killing"))
+    assert all("failed liveness probe" not in text for text in event_messages(space, name, "Killing"))
     assert status_of(seen)["state"].get("terminated", {"exitCode": 0})["exitCode"] == 0
 
 
@@ -75,9 +75,9 @@ def test_sidecar_hooks_run_immediately_and_sidecars_stop_last(space: Space) -> N
     mount = {"volumeMounts": [{"name": "log", "mountPath": "/log"}]}
 
     def one(name: str, **fields: object) -> Object:
-        says = f"trap 'echo {name} ends >> /log/all; exit 0' TERM; while :; do sleep 0.05; done"
+        command = f"trap 'echo {name} ends >> /log/all; exit 0' TERM; while :; do sleep 0.05; done"
         hook = {"preStop": {"exec": {"command": ["sh", "-c", f"echo {name} hook >> /log/all"]}}}
-        return container(says, name, lifecycle=hook, **mount, **fields)
+        return container(command, name, lifecycle=hook, **mount, **fields)
 
     # It ends once both hooks have run, which they do only if they don't wait for its end.
     hooked = "until [ $(wc -l < /log/all) -ge 2 ]; do sleep 0.05; done"
@@ -106,8 +106,10 @@ def ended_by_its_deadline(space: Space, name: str) -> Object:
 
 
 def test_container_is_stopped_with_its_stop_signal(space: Space) -> None:
-    says = "trap 'echo bye > /dev/termination-log; exit 3' USR1; trap '' TERM; echo ready; while :; do sleep 0.05; done"
-    made = pod(container(says, lifecycle={"stopSignal": "SIGUSR1"}), os={"name": "linux"})
+    command = (
+        "trap 'echo bye > /dev/termination-log; exit 3' USR1; trap '' TERM; echo ready; while :; do sleep 0.05; done"
+    )
+    made = pod(container(command, lifecycle={"stopSignal": "SIGUSR1"}), os={"name": "linux"})
     made["spec"]["terminationGracePeriodSeconds"] = 20
     name = space.start(made)
     space.read_until(name, lambda text: text == "ready\n", "it listens")
@@ -133,7 +135,10 @@ def test_probe_that_cannot_run_does_not_kill_the_container(space: Space) -> None
     missing, nameless = {"exec": {"command": ["/no/such"]}, **every}, {"tcpSocket": {"port": "http"}, **every}
     name = space.start(pod(container(SLEEP, livenessProbe=missing), container(SLEEP, "d", livenessProbe=nameless)))
     unknown = "Liveness probe errored and resulted in unknown state: "
-    eventually(lambda: len({text for text in told(space, name, "Unhealthy") if unknown in text}) == 2, "both are told")
+    eventually(
+        lambda: len({text for text in event_messages(space, name, "Unhealthy") if unknown in text}) == 2,
+        "both are reported",
+    )
     found = space.ready(name)
     assert (restarts(found), restarts(found, "d")) == (0, 0)
 
@@ -143,7 +148,9 @@ def test_pod_does_not_start_without_prepared_devices(space: Space) -> None:
     made["spec"] |= {"resourceClaims": [{"name": "g", "resourceClaimName": "none"}], "nodeName": "w1"}
     space.start(made)
     why = "Failed to prepare dynamic resources: fetch ResourceClaim none: "
-    eventually(lambda: why in "".join(told(space, "claims", "FailedPrepareDynamicResources")), "it says so")
+    eventually(
+        lambda: why in "".join(event_messages(space, "claims", "FailedPrepareDynamicResources")), "an Event is recorded"
+    )
     assert space.get("pods", "claims")["status"]["phase"] == "Pending"
     space.remove("claims")
 
@@ -192,7 +199,7 @@ def test_pod_is_recreated_when_its_sandbox_process_is_killed(space: Space, what:
         return again and is_ready(found) and found["status"].get("podIP") != before["status"]["podIP"]
 
     space.when(name, is_another, "it runs again")
-    eventually(lambda: told(space, name, "SandboxChanged"), "it is told", 10)
+    eventually(lambda: event_messages(space, name, "SandboxChanged"), "an Event is recorded", 10)
     assert len(_beneath(space.get("pods", name), "pause")) == 1
     space.remove(name)
     assert _beneath(before, "pause") == []

@@ -128,9 +128,9 @@ def test_a_rule_restarts_all_containers(
 def test_restart_all_sets_a_condition_until_containers_restart(
     there: tuple[ContainerStatus, ...], expected: tuple[str, str]
 ) -> None:
-    said = generate_pod_status(POD, runtime(*there), {"phase": "Running"}, StatusInputs(NOW_S))["conditions"]
-    (told,) = (item for item in said if item["type"] == "AllContainersRestarting")
-    assert (told["status"], told.get("reason", "")) == expected
+    conditions = generate_pod_status(POD, runtime(*there), {"phase": "Running"}, StatusInputs(NOW_S))["conditions"]
+    (condition,) = (item for item in conditions if item["type"] == "AllContainersRestarting")
+    assert (condition["status"], condition.get("reason", "")) == expected
     plain = generate_pod_status(pod(SIDE), runtime(OLD_SIDE), {}, StatusInputs(NOW_S))["conditions"]
     assert "AllContainersRestarting" not in {item["type"] for item in plain}
 

@@ -24,8 +24,8 @@ NODE = NodeSettings(memory_bytes=16 * 2**30, owner="x/w1", seccomp_root=Path("/s
 IMAGE = rt.Image(id="sha256:1", tags=(), digests=(), size_bytes=1)
 
 
-def resources(asked: dict[str, str] | None = None, limits: dict[str, str] | None = None) -> dict[str, Any]:
-    return container("web", resources={"requests": asked or {}, "limits": limits or {}})
+def resources(requested: dict[str, str] | None = None, limits: dict[str, str] | None = None) -> dict[str, Any]:
+    return container("web", resources={"requests": requested or {}, "limits": limits or {}})
 
 
 BOTH = {"cpu": "500m", "memory": "64Mi"}
@@ -87,10 +87,10 @@ def test_container_without_limits_inherits_pod_level_limits() -> None:
     level = {"requests": {"memory": "3Gi"}, "limits": {"cpu": "1", "memory": "4Gi"}}
     claims, plain = resources({"memory": "1Gi"}), container("side")
     made = pod(claims, plain, resources=level)
-    bare, asked = (qos.container_resources(made, item, NODE.memory_bytes) for item in (plain, claims))
+    bare, with_claims = (qos.container_resources(made, item, NODE.memory_bytes) for item in (plain, claims))
     assert (bare.cpu_shares, bare.cpu_quota_us, bare.memory_limit_bytes) == (1024, 100_000, 4 * 2**30)
     assert bare.oom_score_adj == 1000 - 1000 // 16  # a half of the 2 GiB that nobody claims
-    assert asked.oom_score_adj == 1000 - 2000 // 16
+    assert with_claims.oom_score_adj == 1000 - 2000 // 16
 
 
 def test_oom_score_follows_qos_class_and_request() -> None:
@@ -101,12 +101,12 @@ def test_oom_score_follows_qos_class_and_request() -> None:
 
 
 def test_pod_request_accounts_for_init_containers_and_sidecars() -> None:
-    def asks(name: str, cpu: str, **fields: Any) -> dict[str, Any]:
+    def container_requesting(name: str, cpu: str, **fields: Any) -> dict[str, Any]:
         return container(name, resources={"requests": {"cpu": cpu}}, **fields)
 
-    inits = (asks("s", "100m", restartPolicy="Always"), asks("big", "1"))
-    assert qos.pod_request(pod(asks("web", "200m"), inits=inits), "cpu") == 1100
-    assert qos.pod_request(pod(asks("web", "2"), inits=inits), "cpu") == 2100
+    inits = (container_requesting("s", "100m", restartPolicy="Always"), container_requesting("big", "1"))
+    assert qos.pod_request(pod(container_requesting("web", "200m"), inits=inits), "cpu") == 1100
+    assert qos.pod_request(pod(container_requesting("web", "2"), inits=inits), "cpu") == 2100
 
 
 def test_a_containers_security_context_overrides_its_pods() -> None:

@@ -33,7 +33,7 @@ class FolderDriver:
         self.limit = 16
         self.socket = places.plugins / NAME / "csi.sock"
 
-    def asked(self, *methods: str) -> list[str]:
+    def called_methods(self, *methods: str) -> list[str]:
         """Return the methods that were called, except read-only queries."""
         return [name for name, _ in self.calls if (name in methods if methods else "Get" not in name)]
 

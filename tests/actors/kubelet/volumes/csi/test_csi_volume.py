@@ -66,7 +66,7 @@ def test_fs_group_follows_the_drivers_policy(volume: CsiVolume, wishes: Any, giv
 
 def test_attachment_follows_attach_required() -> None:
     inline = csi_volume.from_inline_volume(pod(), {"name": "v", "csi": {"driver": "d"}})
-    assert csi_volume.must_be_attached(DISK, None), "Kubernetes attaches unless it is told not to"
+    assert csi_volume.must_be_attached(DISK, None), "Kubernetes attaches volumes by default"
     assert not csi_volume.must_be_attached(DISK, driver(attachRequired=False))
     assert not csi_volume.must_be_attached(inline, driver(attachRequired=True))
 
@@ -85,9 +85,9 @@ def test_unsupported_lifecycle_mode_is_rejected() -> None:
 
 def test_pod_info_is_passed_if_the_driver_requests_it() -> None:
     assert csi_volume.pod_attributes(pod(), DISK, driver(podInfoOnMount=False)) == {}
-    told = csi_volume.pod_attributes(pod(), DISK, driver(podInfoOnMount=True))
-    assert told["csi.storage.k8s.io/pod.name"] == "p"
-    assert told["csi.storage.k8s.io/ephemeral"] == "false"
+    attributes = csi_volume.pod_attributes(pod(), DISK, driver(podInfoOnMount=True))
+    assert attributes["csi.storage.k8s.io/pod.name"] == "p"
+    assert attributes["csi.storage.k8s.io/ephemeral"] == "false"
 
 
 @pytest.mark.parametrize(

@@ -81,15 +81,15 @@ def test_volume_is_staged_once_published_per_pod_and_cleaned_up(tmp_path: Path) 
         async with driver.running():
             await world.drivers.register(world.plugin)
             await asyncio.gather(*(volumes.mount(named(name), VOLUME) for name in ("a", "b")))
-            assert driver.asked() == ["NodeStageVolume", "NodePublishVolume", "NodePublishVolume"]
+            assert driver.called_methods() == ["NodeStageVolume", "NodePublishVolume", "NodePublishVolume"]
             assert dict(driver.last("NodeStageVolume").secrets) == {"user": "ada"}
             mounted = tmp_path / "pods/uid-a/volumes/kubernetes.io~csi/pv/mount"
             assert (mounted / "file").read_text() == "vol-1"
             await volumes.mount(named("a"), VOLUME)
             await volumes.unmount("uid-a")
-            assert driver.asked()[3:] == ["NodeUnpublishVolume"], "it is there already, and b still has it"
+            assert driver.called_methods()[3:] == ["NodeUnpublishVolume"], "it is there already, and b still has it"
             await volumes.unmount("uid-b")
-            assert driver.asked()[4:] == ["NodeUnpublishVolume", "NodeUnstageVolume"]
+            assert driver.called_methods()[4:] == ["NodeUnpublishVolume", "NodeUnstageVolume"]
             assert [path.name for path in tmp_path.rglob("*") if path.is_file()] == []
 
     asyncio.run(scenario())
@@ -170,8 +170,8 @@ def test_restarted_kubelet_cleans_up_leftover_volumes(tmp_path: Path) -> None:
             world.restart()
             await world.drivers.register(world.plugin)
             await world.volumes.unstage_unused(NAME)
-            assert driver.asked().count("NodeUnpublishVolume") == 1
-            assert driver.asked()[-1] == "NodeUnstageVolume"
+            assert driver.called_methods().count("NodeUnpublishVolume") == 1
+            assert driver.called_methods()[-1] == "NodeUnstageVolume"
             assert [path.name for path in tmp_path.rglob("*") if path.is_file()] == []
 
     asyncio.run(scenario())
@@ -192,7 +192,9 @@ def test_driver_errors_are_retried_with_backoff(tmp_path: Path) -> None:
                 pauses.append(raised.value.retry_after_s)
             assert pauses == [1, 2, 4]
             await world.volumes.unmount("uid-a")
-            assert "NodeUnstageVolume" not in world.driver.asked(), "it has said that it has nothing of it"
+            assert "NodeUnstageVolume" not in world.driver.called_methods(), (
+                "the driver reported that nothing is staged"
+            )
 
     asyncio.run(scenario())
 
@@ -206,7 +208,7 @@ def test_interrupted_mount_is_cleaned_up(tmp_path: Path) -> None:
             with pytest.raises(VolumeError, match="MountVolume.SetUp failed .* code = DeadlineExceeded"):
                 await world.volumes.mount(named("a"), VOLUME)
             await world.volumes.unmount("uid-a")
-            assert world.driver.asked()[-2:] == ["NodeUnpublishVolume", "NodeUnstageVolume"]
+            assert world.driver.called_methods()[-2:] == ["NodeUnpublishVolume", "NodeUnstageVolume"]
 
     asyncio.run(scenario())
 
@@ -227,12 +229,12 @@ def test_a_volume_is_mounted_once_it_is_attached(tmp_path: Path) -> None:
             found = world.node()
             attached = [{"name": VOLUME.unique_name, "devicePath": ""}]
             world.api.put("nodes", found | {"status": found["status"] | {"volumesAttached": attached}})
-            assert world.driver.asked() == []
+            assert world.driver.called_methods() == []
             world.attachments.node_changed()
             await asyncio.wait_for(mounting, 20)
             assert dict(world.driver.last("NodePublishVolume").publish_context) == {"device": "/dev/sdx"}
             world.restart()
-            assert world.volumes.volumes_in_use == [VOLUME.unique_name], "before it is asked for anything"
+            assert world.volumes.volumes_in_use == [VOLUME.unique_name], "the volume is in use right after a restart"
             await world.drivers.register(world.plugin)
             await world.volumes.unmount("uid-a")
             assert world.node()["status"]["volumesInUse"] == []
@@ -250,15 +252,15 @@ def test_inline_volume_is_republished_with_pod_info(tmp_path: Path) -> None:
         async with world.driver.running():
             await world.drivers.register(world.plugin)
             await world.volumes.mount(named("a"), volume)
-            told = dict(world.driver.last("NodePublishVolume").volume_context)
-            assert (told["size"], told["csi.storage.k8s.io/pod.uid"]) == ("1", "uid-a")
+            context = dict(world.driver.last("NodePublishVolume").volume_context)
+            assert (context["size"], context["csi.storage.k8s.io/pod.uid"]) == ("1", "uid-a")
             due_s = world.volumes.next_refresh_time_s("uid-a")
             assert due_s is not None
             await world.volumes.mount(named("a"), volume)
             world.clock.advance(due_s - world.clock.wall())
             await world.volumes.mount(named("a"), volume)
-            assert world.driver.asked() == ["NodePublishVolume"] * 2, "such a volume is not staged"
-            assert world.volumes.is_published("uid-a", volume), "whatever the driver says next"
+            assert world.driver.called_methods() == ["NodePublishVolume"] * 2, "such a volume is not staged"
+            assert world.volumes.is_published("uid-a", volume), "regardless of the driver's next response"
             await world.volumes.unmount("uid-a")
             assert world.volumes.next_refresh_time_s("uid-a") is None
 
@@ -285,12 +287,12 @@ def test_file_system_is_expanded_after_a_volume_resize(tmp_path: Path) -> None:
             world.driver.calls.clear()
             expansions = [world.volumes.expand(uid, VOLUME, claim) for uid in ("uid-a", "uid-b")]
             await asyncio.gather(*expansions, world.volumes.unmount("uid-a"))
-            assert world.driver.asked() == ["NodeExpandVolume", "NodeUnpublishVolume"]
-        asked = world.driver.last("NodeExpandVolume")
-        assert (asked.capacity_range.required_bytes, Path(asked.volume_path).name) == (2**31, "mount")
-        told = world.api.objects["persistentvolumeclaims"]["default/c"]["status"]
-        assert told["capacity"] == {"storage": "2Gi"}
-        assert [item["type"] for item in told["conditions"]] == ["Other"]
+            assert world.driver.called_methods() == ["NodeExpandVolume", "NodeUnpublishVolume"]
+        request = world.driver.last("NodeExpandVolume")
+        assert (request.capacity_range.required_bytes, Path(request.volume_path).name) == (2**31, "mount")
+        claim_status = world.api.objects["persistentvolumeclaims"]["default/c"]["status"]
+        assert claim_status["capacity"] == {"storage": "2Gi"}
+        assert [item["type"] for item in claim_status["conditions"]] == ["Other"]
 
     asyncio.run(scenario())
 
@@ -326,8 +328,8 @@ def test_driver_receives_service_account_tokens(tmp_path: Path) -> None:
             await world.drivers.register(world.plugin)
             world.api.create = create  # type: ignore[method-assign, assignment]
             await world.volumes.mount(named("a"), VOLUME)
-        told = dict(world.driver.last("NodePublishVolume").volume_context)
-        assert {name: json.loads(text) for name, text in told.items()} == {
+        context = dict(world.driver.last("NodePublishVolume").volume_context)
+        assert {name: json.loads(text) for name, text in context.items()} == {
             "csi.storage.k8s.io/serviceAccount.tokens": {"cloud": {"token": "secret", "expirationTimestamp": until}}
         }
 
