@@ -37,9 +37,9 @@ CHILDREN.set_forkserver_preload(sorted({target.partition(":")[0] for target in A
 
 
 def _live(target: str, setup: Setup, log: Path, netns: str) -> None:
-    said = os.open(log, os.O_WRONLY | os.O_CREAT | os.O_APPEND)
-    os.dup2(said, 1)
-    os.dup2(said, 2)
+    log_fd = os.open(log, os.O_WRONLY | os.O_CREAT | os.O_APPEND)
+    os.dup2(log_fd, 1)
+    os.dup2(log_fd, 2)
     if netns:
         with open(f"/var/run/netns/{netns}") as namespace:
             assert ctypes.CDLL(None, use_errno=True).setns(namespace.fileno(), CLONE_NEWNET) == 0

@@ -42,9 +42,9 @@ def cold_starts(*, real: bool) -> None:
         cluster = Cluster(real=real, config=config_of(real=real))
         try:
             begin = time.perf_counter()
-            said = cluster.up()
+            output = cluster.up()
             ready.append(time.perf_counter() - begin)
-            api.append(float(re.search(r"API ready after ([\d.]+) s", said)[1]))  # type: ignore[index]
+            api.append(float(re.search(r"API ready after ([\d.]+) s", output)[1]))  # type: ignore[index]
         finally:
             cluster.purge()
             cluster.forget()

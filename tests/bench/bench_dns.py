@@ -57,14 +57,27 @@ def questions() -> str:
     return "\n".join([*names, *(f"www{number}.example.org.default.svc.cluster.local A" for number in range(160))])
 
 
-def rate(cluster: Cluster, asked: Path, at_once: int, per_second: int = 0) -> None:
+def rate(cluster: Cluster, query_file: Path, at_once: int, per_second: int = 0) -> None:
     process = psutil.Process(cluster.actor("dns@w1")["pid"])
     before = sum(process.cpu_times()[:2])
     most = ("-Q", str(per_second)) if per_second else ()
-    command = ["dnsperf", "-v", "-s", ADDRESS[0], "-d", str(asked), "-l", str(SECONDS), "-c", "4", "-q", str(at_once)]
-    said = cluster.run(*command, *most).stdout.splitlines()
+    command = [
+        "dnsperf",
+        "-v",
+        "-s",
+        ADDRESS[0],
+        "-d",
+        str(query_file),
+        "-l",
+        str(SECONDS),
+        "-c",
+        "4",
+        "-q",
+        str(at_once),
+    ]
+    output = cluster.run(*command, *most).stdout.splitlines()
     spent_s = sum(process.cpu_times()[:2]) - before
-    latencies = sorted(float(line.split()[-1]) for line in said if line.startswith(">"))
+    latencies = sorted(float(line.split()[-1]) for line in output if line.startswith(">"))
     count = len(latencies)
     p50, p99 = (latencies[int(count * share)] * 1000 for share in (0.5, 0.99))
     print(f"{at_once:4} at once: {count / SECONDS:7.0f}/s  p50 {p50:.2f} ms  p99 {p99:.2f} ms  "
@@ -107,11 +120,11 @@ def main() -> None:
         cluster.up()
         print(f"at rest: {psutil.Process(cluster.actor('dns@w1')['pid']).memory_full_info().pss / 1e6:.1f} MB PSS")
         cluster.apply(services())
-        with tempfile.NamedTemporaryFile("w") as asked:
-            asked.write(questions())
-            asked.flush()
+        with tempfile.NamedTemporaryFile("w") as query_file:
+            query_file.write(questions())
+            query_file.flush()
             for at_once, per_second in ((100, 0), (20, 0), (20, 10_000)):
-                rate(cluster, Path(asked.name), at_once, per_second)
+                rate(cluster, Path(query_file.name), at_once, per_second)
         command = [sys.executable, "-m", "tests.bench.bench_dns", str(cluster.data_dir / "kubeconfig")]
         subprocess.run(cluster.inside(command), check=True)
         print(f"then: {psutil.Process(cluster.actor('dns@w1')['pid']).memory_full_info().pss / 1e6:.1f} MB PSS")

@@ -89,7 +89,7 @@ async def measure_watches(cluster: Cluster, scale: float) -> None:
         before = watches.seen
         make = ((CONFIG_MAPS, {"metadata": {"name": f"c{count}-{number}"}}) for number in range(changes))
         await write(target, "POST", make)
-        await watches.told(before + changes * count)
+        await watches.wait_for_events(before + changes * count)
         print(f"watches: one of {count} told of one change:{spent.a_piece(changes * count)}")
         watches.close()
 

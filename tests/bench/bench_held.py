@@ -71,7 +71,7 @@ class Watches:
         for task in self._tasks:
             task.cancel()
 
-    async def told(self, total: int) -> None:
+    async def wait_for_events(self, total: int) -> None:
         async with asyncio.timeout(PATIENCE_S):
             while self.seen < total:
                 await asyncio.sleep(0.02)
@@ -100,7 +100,7 @@ async def measure(cluster: Cluster, options: argparse.Namespace) -> None:
         made = ((path, config_map(f"round-{done}-{number}", PAYLOAD)) for number in range(CHANGES))
         before = watches.seen
         await asyncio.gather(*(write(target, "POST", made) for _ in range(8)))
-        await watches.told(before + CHANGES * options.watches)
+        await watches.wait_for_events(before + CHANGES * options.watches)
         memory(cluster, f"after {done * CHANGES} changes, told to all")
 
 

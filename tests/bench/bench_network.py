@@ -85,9 +85,9 @@ def measure(client: str, server: str, address: str) -> tuple[float, float]:
     assert answering.stdout is not None
     assert answering.stdout.readline() == "listens\n"
     command = ["nsenter", f"--net={client}", *python, CLIENT, address]
-    said = subprocess.run(command, capture_output=True, text=True, check=True).stdout.split()
+    output = subprocess.run(command, capture_output=True, text=True, check=True).stdout.split()
     answering.wait(10)
-    return float(said[0]), float(said[1])
+    return float(output[0]), float(output[1])
 
 
 def network_of(cluster: Cluster, pod: str) -> str:
@@ -118,9 +118,9 @@ def by_hand() -> Iterator[tuple[str, str, str]]:
         bridge("between", "")
         for number, side in enumerate("ab", 1):
             node, pod = f"node-{side}", f"pod-{side}"
-            cable("between", f"node{side}", node, f"192.0.2.{number}/24")
+            add_veth("between", f"node{side}", node, f"192.0.2.{number}/24")
             bridge(node, f"198.51.100.{number * 128 - 127}/25")
-            cable(node, "pod", pod, f"198.51.100.{number * 128 - 126}/25")
+            add_veth(node, "pod", pod, f"198.51.100.{number * 128 - 126}/25")
             ip("route", "add", "default", "via", f"198.51.100.{number * 128 - 127}", inside=pod)
             other = f"198.51.100.{(3 - number) * 128 - 128}/25"
             ip("route", "add", other, "via", f"192.0.2.{3 - number}", inside=node)
@@ -139,7 +139,7 @@ def bridge(inside: str, address: str) -> None:
     ip("link", "set", "bridge", "up", inside=inside)
 
 
-def cable(inside: str, name: str, other: str, address: str) -> None:
+def add_veth(inside: str, name: str, other: str, address: str) -> None:
     """Connect another namespace to a bridge."""
     peer = ["peer", "name", "eth0", "netns", f"{BY_HAND}-{other}"]
     ip("link", "add", name, "type", "veth", *peer, inside=inside)

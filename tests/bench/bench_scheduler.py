@@ -90,9 +90,9 @@ def preempt(nodes: int) -> dict[str, float]:
         placed = pod(number, cpu="320m", nodeName=f"n{number % nodes}", priority=number % 5)
         placed["status"] = {"phase": "Running", "startTime": "2026-01-01T00:00:00Z"}
         core.pod_changed(f"default/p{number}", None, placed, 0.0)
-    asking = {"first of its priority": "4", "next": "4", "first of another kind": "5", "nobody may leave": "5"}
+    cpu_requests = {"first of its priority": "4", "next": "4", "first of another kind": "5", "nobody may leave": "5"}
     found = {}
-    for number, (name, cpu) in enumerate(asking.items(), 100 * nodes):
+    for number, (name, cpu) in enumerate(cpu_requests.items(), 100 * nodes):
         made = pod(number, cpu=cpu, priority=0 if "nobody" in name else 10)
         begin = time.process_time()
         core.pod_changed(f"default/p{number}", None, made, 0.0)

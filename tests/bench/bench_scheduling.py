@@ -136,7 +136,7 @@ async def measure(cluster: Cluster, nodes: int, pods: int) -> None:
     await ready(api)
     await api.create("serviceaccounts", account())
     print(f"  nodes created    {await create_all(api, 'nodes', [node(n) for n in range(nodes)]):10,.0f} /s")
-    for n in range(nodes):  # as the node controller does once a kubelet said that its node is ready
+    for n in range(nodes):  # as the node controller does once a kubelet reports that its node is ready
         await api.patch("nodes", f"n{n}", {"spec": {"taints": None}})
     print(f"  pods created     {await create_all(api, 'pods', [pod(n) for n in range(pods)]):10,.0f} /s")
     cluster.start("scheduler")

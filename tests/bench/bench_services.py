@@ -84,25 +84,25 @@ class Kernel:
     """Receives the kernel's nftables notifications."""
 
     def __init__(self) -> None:
-        self._told = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, NETLINK_NETFILTER)
-        self._told.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, RECEIVE_BYTES)
-        self._told.bind((0, 0))
-        self._told.setsockopt(SOL_NETLINK, ADD_MEMBERSHIP, OF_NFTABLES)
-        self._told.settimeout(10)
+        self._socket = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, NETLINK_NETFILTER)
+        self._socket.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, RECEIVE_BYTES)
+        self._socket.bind((0, 0))
+        self._socket.setsockopt(SOL_NETLINK, ADD_MEMBERSHIP, OF_NFTABLES)
+        self._socket.settimeout(10)
 
     def until(self, ip: str, *, is_gone: bool = False) -> None:
         """Wait until a rule with an address is added or removed, and return the time."""
         wanted = socket.inet_aton(ip)
-        while not any(wanted in said and (kind == DELETED_ELEMENT) == is_gone for kind, said in self._messages()):
+        while not any(wanted in payload and (kind == DELETED_ELEMENT) == is_gone for kind, payload in self._messages()):
             pass
 
     def _messages(self) -> Iterator[tuple[int, bytes]]:
         """Wait for notifications, and yield the type and content of each message."""
-        told = self._told.recv(RECEIVE_BYTES)
-        while told:
-            size, kind = struct.unpack_from("=IH", told)
-            yield kind, told[:size]
-            told = told[size + -size % 4 :]
+        data = self._socket.recv(RECEIVE_BYTES)
+        while data:
+            size, kind = struct.unpack_from("=IH", data)
+            yield kind, data[:size]
+            data = data[size + -size % 4 :]
 
 
 class Change(NamedTuple):
@@ -138,7 +138,7 @@ class Churn:
         ip = ip or json.loads(answer)["spec"]["clusterIP"]
         self._kernel.until(ip, is_gone=is_gone)
         age_s = time.perf_counter() - begun
-        await asyncio.sleep(PAUSE_S)  # the proxy has yet to hear of the end of what it ran
+        await asyncio.sleep(PAUSE_S)  # the proxy has not yet seen its command exit
         self.found[what].append(Change(age_s * 1000, (self._cpu_s() - before_s) * 1000))
         return ip
 

@@ -52,9 +52,9 @@ class Meter:
         spent = {name: now - self._cpu.get(name, 0.0) for name, now in cpu.items()}
         parts = ", ".join(f"{name.partition('@')[0]} {s:.1f}" for name, s in spent.items())
         print(f"  CPU: {sum(spent.values()):.1f} s ({parts}); {sum(spent.values()) / count * 1e3:.2f} ms a {what}")
-        asked = now - self._requests
-        most = ", ".join(f"{kind} {number}" for kind, number in asked.most_common(12))
-        print(f"  requests: {asked.total() / count:.2f} a {what}: {most}")
+        counts = now - self._requests
+        most = ", ".join(f"{kind} {number}" for kind, number in counts.most_common(12))
+        print(f"  requests: {counts.total() / count:.2f} a {what}: {most}")
         self._cpu, self._requests = cpu, now
 
     def _cpu_now(self) -> dict[str, float]:
@@ -162,10 +162,10 @@ def main() -> None:
     cluster = Cluster(real=False, config=CONFIG)
     try:
         begin = time.perf_counter()
-        said = cluster.up("--nodes", str(options.nodes), "--port", "0")
+        output = cluster.up("--nodes", str(options.nodes), "--port", "0")
         ready = time.perf_counter() - begin
-        api = re.search(r"API ready after ([\d.]+) s", said)
-        assert api, said
+        api = re.search(r"API ready after ([\d.]+) s", output)
+        assert api, output
         print(f"{options.nodes} nodes Ready {ready:.1f} s after the command, API ready after {api[1]} s")
         uvloop.run(measure(cluster, options))
     finally:

@@ -109,15 +109,15 @@ def enforces(cluster: Cluster, node: str) -> bool:
 def listening(cluster: Cluster) -> Iterator[Counter[tuple[str, str]]]:
     """Listen in the receiving Pod during the block, and count the senders of each namespace by protocol."""
     command = ["nsenter", f"--net={network_of(cluster, 'listener')}", sys.executable, "-c", LISTENER]
-    heard = Counter[tuple[str, str]]()
-    with tempfile.TemporaryFile("w+") as said:
-        with subprocess.Popen(command, stdout=said) as listener:
+    received = Counter[tuple[str, str]]()
+    with tempfile.TemporaryFile("w+") as output:
+        with subprocess.Popen(command, stdout=output) as listener:
             try:
-                yield heard
+                yield received
             finally:
                 listener.kill()
-        said.seek(0)
-        heard.update((way, pod.partition("-")[0]) for way, pod in {tuple(line.split()) for line in said})
+        output.seek(0)
+        received.update((way, pod.partition("-")[0]) for way, pod in {tuple(line.split()) for line in output})
 
 
 def measure(cluster: Cluster, count: int) -> bool:
@@ -126,15 +126,15 @@ def measure(cluster: Cluster, count: int) -> bool:
     cluster.kubectl("wait", "pod/listener", "--for=condition=Ready", "--timeout=60s")
     eventually(lambda: all(enforces(cluster, node) for node in ("w1", "w2")), "the policy is enforced")
     ip, begin, started = cluster.get("pod", "listener")["status"]["podIP"], time.perf_counter(), Counter[str]()
-    with listening(cluster) as heard:
+    with listening(cluster) as received:
         for first in range(0, count, AT_ONCE):
             numbers = {"denied": range(first, min(first + AT_ONCE, count)), "free": range(first, first + FREE)}
             run_round(cluster, [pod(space, number, ip) for space, found in numbers.items() for number in found])
             started.update({space: len(found) for space, found in numbers.items()})
     for space, pods in started.items():
-        print(f"{pods} pods, {space}: heard by UDP {heard['udp', space]}, by TCP {heard['tcp', space]}")
+        print(f"{pods} pods, {space}: heard by UDP {received['udp', space]}, by TCP {received['tcp', space]}")
     print(f"{started.total() / (time.perf_counter() - begin):.1f} pods/s, their ends included")
-    return heard == {(way, "free"): started["free"] for way in ("udp", "tcp")}
+    return received == {(way, "free"): started["free"] for way in ("udp", "tcp")}
 
 
 def main(count: int) -> int:

@@ -23,7 +23,7 @@ from tests.bench.generator import Lateness, collect_as_actors_do
 
 VALUE = os.urandom(1024)
 WATCHES = 10_000
-WATCHED_PUTS = 4_000  # some seconds: each stream says in that time that it lives, too
+WATCHED_PUTS = 4_000  # takes seconds, so each stream also sends heartbeats
 WATCHES_A_CLIENT = 2_500  # a server bounds the streams of one connection
 
 
@@ -129,7 +129,7 @@ def main() -> None:
             uvloop.run(write(state.endpoint, keys))
             print(f"with {state.inspect()['keys']} keys and all history: {memory(state)}")
             uvloop.run(watch(state.endpoint))
-            state.ask(m.CompactRequest(state.inspect()["revision"]))
+            state.send_request(m.CompactRequest(state.inspect()["revision"]))
             for ending, end in (("kill -9", state.kill), ("orderly stop", state.stop)):
                 end()
                 begin = time.perf_counter()

@@ -24,7 +24,7 @@ from tests.bench.bench_state import show
 from tests.bench.generator import Lateness, collect_as_actors_do
 
 VALUE = os.urandom(1024)
-ROUNDS = 3  # one stall of 100 ms, whoever's it is, is the slowest percent of a round
+ROUNDS = 3  # a single stall of 100 ms in any process decides a round's slowest percent
 SEVERAL = 32  # clients that know nothing of each other, so that few of their puts share a message
 WRITERS = 4  # while leaders are killed
 REST_S = 0.002

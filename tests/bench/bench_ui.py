@@ -116,11 +116,11 @@ async def lateness_s(page: Page, target: Target, changes: int, for_s: float) -> 
     await page.get_by_label("Filter Pods").fill(MARKED)
     await page.locator("#pods-count", has_text="1 of").wait_for()
     await page.evaluate(WATCH)
-    asked: dict[str, float] = {}
+    created_at: dict[str, float] = {}
 
     async def marks() -> AsyncIterator[bytes]:
         async for number in every(MARK_EVERY_S, for_s):
-            asked[f"Mark{number}"] = time.time()
+            created_at[f"Mark{number}"] = time.time()
             yield change(target, MARKED, {"phase": "Pending", "reason": f"Mark{number}"})
 
     async def others() -> AsyncIterator[bytes]:
@@ -128,10 +128,10 @@ async def lateness_s(page: Page, target: Target, changes: int, for_s: float) -> 
             yield change(target, f"web-7c9d8b6f5d-{number % CHANGING:05}", {"reason": f"Change{number}"})
 
     await asyncio.gather(send(target, marks()), send(target, others()))
-    await page.get_by_role("cell", name=list(asked)[-1], exact=True).wait_for()
+    await page.get_by_role("cell", name=list(created_at)[-1], exact=True).wait_for()
     seen = await page.evaluate("window.seen")
     late, seen_at = [], 0.0
-    for mark, at in reversed(asked.items()):  # one that was never shown is as late as the next
+    for mark, at in reversed(created_at.items()):  # one that was never shown is as late as the next
         seen_at = seen.get(mark, seen_at)
         late.append(seen_at - at)
     return sorted(late)

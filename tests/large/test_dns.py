@@ -70,7 +70,7 @@ def long(head: bytes, question: bytes) -> bytes:
     return b"\0\7" + head + b"\0\1" + len(numbers).to_bytes(2, "big") + bytes(4) + question + b"".join(answers)
 
 
-async def ask(server: Address, question: bytes, dnssec: bool, unchecked: bool, within_s: float) -> Reply:
+async def upstream(server: Address, question: bytes, dnssec: bool, unchecked: bool, within_s: float) -> Reply:
     return parse_reply(long(b"\x81\x80", question), question)
 
 
@@ -82,7 +82,7 @@ def test_long_messages_do_not_block_responses(is_reply: bool):
     message = b"\0\7\1\0\0\1" + bytes(6) + question if is_reply else long(b"\1\0", question)
 
     async def main() -> float:
-        own = QueryHandler(some_answers(), Forwarder(lambda: SERVERS, ask, time.monotonic))
+        own = QueryHandler(some_answers(), Forwarder(lambda: SERVERS, upstream, time.monotonic))
         own.has_cluster_synced = True
         with watched() as stalls:
             assert await own.answer(message, by_tcp=True)

@@ -47,19 +47,19 @@ async def admin_with_a_wrong_name(api: Api) -> None:
     await send(api, ADMIN)
 
 
-@pytest.mark.parametrize("ask", [stranger, admin_with_a_wrong_name])
-def test_refused_requests_leave_nothing(ask: Callable[[Api], Awaitable[None]]):
+@pytest.mark.parametrize("send_requests", [stranger, admin_with_a_wrong_name])
+def test_refused_requests_leave_nothing(send_requests: Callable[[Api], Awaitable[None]]):
     async def main() -> int:
         async with serving() as api:
             for _ in range(WARM):
-                await ask(api)
+                await send_requests(api)
             gc.collect()
             gc.disable()
             tracemalloc.start()
             try:
                 before, _ = tracemalloc.get_traced_memory()
                 for _ in range(ROUNDS):
-                    await ask(api)
+                    await send_requests(api)
                 return await stays(before)
             finally:
                 tracemalloc.stop()

@@ -7,7 +7,7 @@ import pytest
 
 from kubus.actors.proxy import actor as proxy
 from tests.large.bounds import PROXY_HELD_S
-from tests.large.told import living, until
+from tests.large.fed_actors import living, until
 from tests.stalls import watched
 
 PARTS = 10_000
@@ -67,16 +67,16 @@ def test_large_objects_do_not_block_the_proxy(large: str, tmp_path, monkeypatch)
     monkeypatch.setattr(proxy, "run", run)
 
     async def main() -> float:
-        async with living(proxy.ProxyActor, "proxy", tmp_path, monkeypatch) as (actor, told):
-            told["pods"].first = {f"default/p{i}": pod(i) for i in range(PODS)}
-            told["namespaces"].first = {"default": {"metadata": {"labels": {"a": "b"}}}}
-            told["endpointslices.discovery.k8s.io"].first = {"default/large": SLICE}
+        async with living(proxy.ProxyActor, "proxy", tmp_path, monkeypatch) as (actor, informers):
+            informers["pods"].first = {f"default/p{i}": pod(i) for i in range(PODS)}
+            informers["namespaces"].first = {"default": {"metadata": {"labels": {"a": "b"}}}}
+            informers["endpointslices.discovery.k8s.io"].first = {"default/large": SLICE}
             await until(lambda: actor.inspect()["synced"])
             actor.simulated = False  # from here on it writes rules
             with watched() as stalls:
                 for change in (found, None):
                     before = actor.inspect()["items"]
-                    told[resource].news.put_nowait(("default/large", change, "1"))
+                    informers[resource].news.put_nowait(("default/large", change, "1"))
                     await until(lambda: actor.inspect()["synced"] and actor.inspect()["items"] != before)  # noqa: B023
             return stalls.longest_s
 

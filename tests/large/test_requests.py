@@ -76,7 +76,7 @@ async def cost_of(api: Api, place: Place, sent: Sent) -> tuple[float, float, int
     with watched() as stalls:
         began = time.process_time()
         status = await answered(api, sent)
-        await api.server.barrier.wait_until_fresh()  # its event has been told
+        await api.server.barrier.wait_until_fresh()  # the request's event has been delivered
         await api.delete(f"{own}?gracePeriodSeconds=0")
         took_s = time.process_time() - began
     await api.patch(own, {"metadata": {"finalizers": None}})  # which kept it, where they were what is large
@@ -99,10 +99,10 @@ def test_large_objects_do_not_block_the_api_server(part: int):
                     if held_s <= API_SERVER_HELD_S:
                         break
                     held_s = min(held_s, (await cost_of(api, place, sent))[0])
-                said = f"{number} {place} by {way}: {status}, held {held_s:.3f} s, took {took_s:.1f} s"
-                print(said)
+                line = f"{number} {place} by {way}: {status}, held {held_s:.3f} s, took {took_s:.1f} s"
+                print(line)
                 if held_s > API_SERVER_HELD_S or took_s > REQUEST_S or status >= 500:
-                    slow.append(said)
+                    slow.append(line)
         return slow
 
     assert asyncio.run(main()) == []

@@ -65,7 +65,7 @@ def test_backend_without_datastore_is_dropped_once_if_another_is_up():
     backends = ready()
     backends.record_probe_response("apiserver@m1", is_ready=False, is_lost=True, now=1.0)
     assert backends.names_by_preference()[-1] == "apiserver@m1"
-    assert not backends.should_fail_over("apiserver@m1", 1.0), "it may hear of a new leader in a moment"
+    assert not backends.should_fail_over("apiserver@m1", 1.0), "the server may find a new leader soon"
     assert backends.should_fail_over("apiserver@m1", 1.0 + FAILOVER_DELAY_S)
     assert not backends.should_fail_over("apiserver@m1", 2.0)
     backends.record_probe_response("apiserver@m1", is_ready=True, now=3.0)

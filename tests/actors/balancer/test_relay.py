@@ -39,7 +39,7 @@ class Relayed:
 
 def test_early_data_and_eof_are_forwarded():
     async def reverse(reader, writer):
-        writer.write((await reader.read())[::-1])  # until the client says that it has ended
+        writer.write((await reader.read())[::-1])  # reads until the client closes its side
         writer.close()
 
     async def go():

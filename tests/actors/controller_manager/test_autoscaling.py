@@ -83,7 +83,7 @@ def status_of(actions: list[Action]) -> Object:
     return update.obj["status"]
 
 
-def told(decision: ReconcileResult, kind: str) -> tuple[str, str]:
+def condition_of(decision: ReconcileResult, kind: str) -> tuple[str, str]:
     found = get_condition(status_of(decision.actions)["conditions"], kind)
     return found["status"], found["reason"]
 
@@ -108,7 +108,7 @@ def test_replicas_follow_load_outside_tolerance(loads, wanted):
     """No smaller at first: a new controller holds the size that it found for five minutes."""
     decision = decide(autoscaler(), [running("a"), running("b")], using(a=loads[0], b=loads[1]))
     assert size(decision) == wanted
-    assert told(decision, "ScalingActive") == ("True", "ValidMetricFound")
+    assert condition_of(decision, "ScalingActive") == ("True", "ValidMetricFound")
     (current,) = status_of(decision.actions)["currentMetrics"]
     assert current["resource"]["current"]["averageUtilization"] == sum(loads) // 2
 
@@ -119,7 +119,7 @@ def test_scale_down_waits_for_stabilization_window():
     )
     pods = [running(name) for name in "abcdef"]
     decision = decide(autoscaler(), pods, using(**dict.fromkeys("abcdef", 5)), history=past)
-    assert (size(decision), told(decision, "AbleToScale")) == (3, ("True", "SucceededRescale"))
+    assert (size(decision), condition_of(decision, "AbleToScale")) == (3, ("True", "SucceededRescale"))
     (event,) = (one.done for one in decision.actions if isinstance(one, Update) and one.subresource == "scale")
     assert (event.reason, event.message) == ("SuccessfulRescale", "New size: 3; reason: All metrics below target")
 
@@ -134,7 +134,7 @@ def test_starting_and_unmeasured_pods_are_estimated_conservatively():
     assert size(decide(autoscaler(), [*old, gone], using(a=100, b=100, gone=0), replicas=2)) == 4
     starting = running("p", phase="Pending", ready=False)
     decision = decide(autoscaler(), [starting], using())
-    assert told(decision, "ScalingActive") == ("False", "FailedGetResourceMetric")
+    assert condition_of(decision, "ScalingActive") == ("False", "FailedGetResourceMetric")
 
 
 def test_highest_proposal_wins_and_missing_metric_blocks_scale_down():
@@ -149,7 +149,7 @@ def test_highest_proposal_wins_and_missing_metric_blocks_scale_down():
     assert size(decide(found, pods, using(a=100, b=100), MetricsUnavailableError("none"))) == 4
     steady = ScalingHistory((TimestampedReplicas(NOW - 400, 2),))
     decision = decide(found, pods, using(a=1, b=1), MetricsUnavailableError("none"), history=steady)
-    assert (size(decision), told(decision, "ScalingActive")) == (None, ("False", "FailedGetExternalMetric"))
+    assert (size(decision), condition_of(decision, "ScalingActive")) == (None, ("False", "FailedGetExternalMetric"))
     events = [one for one in decision.actions if isinstance(one, EmitEvent)]
     first = "failed to get queue external metric value: none"
     assert events[-1].message == f"invalid metrics (1 invalid out of 2), first error is: {first}"
@@ -211,16 +211,19 @@ def test_replica_bounds_apply_and_zero_replicas_disable_scaling():
     assert size(decide(autoscaler(most=1), pods, using())) == 1
     assert size(decide(autoscaler(least=3), pods, using())) == 3
     off = decide(autoscaler(), [], using())
-    assert (size(off), told(off, "ScalingActive")) == (None, ("False", "ScalingDisabled"))
+    assert (size(off), condition_of(off, "ScalingActive")) == (None, ("False", "ScalingDisabled"))
     high = decide(autoscaler(most=3), pods, using(a=500, b=500))
-    assert (size(high), told(high, "ScalingLimited")) == (3, ("True", "TooManyReplicas"))
+    assert (size(high), condition_of(high, "ScalingLimited")) == (3, ("True", "TooManyReplicas"))
 
 
 def test_missing_or_ambiguous_selector_blocks_scaling():
     pods = [running("a")]
-    assert told(decide(autoscaler(), pods, using(a=1), selector=""), "ScalingActive") == ("False", "InvalidSelector")
+    assert condition_of(decide(autoscaler(), pods, using(a=1), selector=""), "ScalingActive") == (
+        "False",
+        "InvalidSelector",
+    )
     conflicting_autoscalers = ["default/other", "default/web"]
-    assert told(
+    assert condition_of(
         decide(autoscaler(), pods, using(a=1), conflicting_autoscalers=conflicting_autoscalers), "ScalingActive"
     ) == (
         "False",
@@ -231,7 +234,7 @@ def test_missing_or_ambiguous_selector_blocks_scaling():
 def test_missing_or_rejecting_target_is_reported():
     refused = Failure("update", REPLICA_SETS, "Forbidden", "no")
     decision = decide(autoscaler(), [running("a")], using(a=500), failure=refused)
-    assert (size(decision), told(decision, "AbleToScale")) == (None, ("False", "FailedUpdateScale"))
+    assert (size(decision), condition_of(decision, "AbleToScale")) == (None, ("False", "FailedUpdateScale"))
     found = autoscaler()
     actions = report_scale_error(found, 'replicasets.apps "web" not found', NOW)
     found["status"] = status_of(actions)
@@ -281,10 +284,10 @@ class Served:
 
     def __init__(self, **answers: Any) -> None:
         self.answers = {name.replace("__", "/"): answer for name, answer in answers.items()}
-        self.asked: list[tuple[str, str]] = []
+        self.requests: list[tuple[str, str]] = []
 
     async def call(self, verb: str, path: str, query: str = "") -> Any:
-        self.asked.append((path, query))
+        self.requests.append((path, query))
         if path == "/api/v1":
             return {"resources": [{"name": "services", "kind": "Service", "namespaced": True}]}
         for end, answer in self.answers.items():
@@ -309,7 +312,7 @@ def test_custom_and_external_metrics_are_parsed():
     wanted["pods"]["metric"]["selector"] = selector
     assert read(api, wanted) == {"a": PodMetricSample(1500, NOW, 30)}
     path = "/apis/custom.metrics.k8s.io/v1beta2/namespaces/default/pods/*/m"
-    assert api.asked[-1] == (path, "labelSelector=app%3Dweb&metricLabelSelector=a%3Db%2Cc+notin+%28d%2Ce%29")
+    assert api.requests[-1] == (path, "labelSelector=app%3Dweb&metricLabelSelector=a%3Db%2Cc+notin+%28d%2Ce%29")
     assert read(api, metric("Object", {}, describedObject={"kind": "Service", "name": "s", "apiVersion": "v1"})) == 1500
     values = {"items": [{"metricName": "m", "value": "2"}, {"metricName": "m", "value": "3500m"}]}
     assert (

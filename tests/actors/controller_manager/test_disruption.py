@@ -55,9 +55,9 @@ def test_status_resolves_counts_and_percentages(spec, ready, others, scale, expe
         allowed,
     )
     assert (status["currentHealthy"], status["observedGeneration"]) == (ready, 1)
-    told = get_condition(status["conditions"], "DisruptionAllowed")
+    condition = get_condition(status["conditions"], "DisruptionAllowed")
     reason = ("True", "SufficientPods") if allowed else ("False", "InsufficientPods")
-    assert (told["status"], told["reason"], told["observedGeneration"]) == (*reason, 1)
+    assert (condition["status"], condition["reason"], condition["observedGeneration"]) == (*reason, 1)
 
 
 def test_unchanged_budget_causes_no_write():
@@ -98,11 +98,11 @@ def test_unknown_expected_count_disallows_disruptions():
     found = budget({"disruptionsAllowed": 2, "expectedPods": 3}, maxUnavailable=1)
     status = status_of(disallow_disruptions(found, "jobs.batch does not implement the scale subresource", NOW))
     assert (status["disruptionsAllowed"], status["expectedPods"]) == (0, 3)
-    told = get_condition(status["conditions"], "DisruptionAllowed")
-    assert (told["reason"], "scale subresource" in told["message"]) == ("SyncFailed", True)
+    condition = get_condition(status["conditions"], "DisruptionAllowed")
+    assert (condition["reason"], "scale subresource" in condition["message"]) == ("SyncFailed", True)
     assert [
         a
-        for a in disallow_disruptions(found | {"status": status}, told["message"], NOW)
+        for a in disallow_disruptions(found | {"status": status}, condition["message"], NOW)
         if not isinstance(a, RequeueAfter)
     ] == []
 
@@ -134,13 +134,13 @@ def test_each_owner_counts_once_and_a_replica_set_as_its_deployment():
 
 
 def test_stale_disruption_target_is_reset():
-    def told(reason: str, **more) -> Object:
+    def disrupted_pod(reason: str, **more) -> Object:
         target = {"type": "DisruptionTarget", "status": "True", "reason": reason, "lastTransitionTime": rfc3339(NOW)}
         found = pod("p", **more)
         found["status"]["conditions"].append(target)
         return found
 
-    found = told("EvictionByEvictionAPI")
+    found = disrupted_pod("EvictionByEvictionAPI")
     assert reset_stale_condition(found, NOW + 20) == [RequeueAfter(100)]
     (patch,) = reset_stale_condition(found, NOW + 120)
     assert isinstance(patch, Patch) and patch.subresource == "status"
@@ -148,9 +148,9 @@ def test_stale_disruption_target_is_reset():
     assert (stays["status"], "reason" in stays) == ("False", False)
     assert reset_stale_condition(merged(found, patch.patch), NOW + 500) == []
     for other in (
-        told("TerminationByKubelet"),
-        told("PreemptionByScheduler", deleting=True),
-        told("x", phase="Failed"),
+        disrupted_pod("TerminationByKubelet"),
+        disrupted_pod("PreemptionByScheduler", deleting=True),
+        disrupted_pod("x", phase="Failed"),
     ):
         assert reset_stale_condition(other, NOW + 500) == []
 

@@ -99,7 +99,8 @@ def test_node_port_is_exclusive_until_released():
     put_service(simulation.world, "b")
     assert addresses(simulation, "b") == []
     assert any(
-        "port 80/TCP of the nodes belongs to Service default/a" in told for _, _, told in simulation.recorder.events
+        "port 80/TCP of the nodes belongs to Service default/a" in message
+        for _, _, message in simulation.recorder.events
     )
     simulation.world.edit("services", "default/a", {"spec": {"ports": [{"port": 81, "protocol": "TCP"}]}})
     assert addresses(simulation, "b") == addresses(simulation, "a") == ["10.0.0.1", "10.0.0.2"]
@@ -206,7 +207,9 @@ def test_externally_managed_service_is_ignored(config: LoadBalancerConfig):
     give(simulation.world, "before", "192.0.2.7")
     assert addresses(simulation, "before") == ["192.0.2.7"]
     assert "finalizers" not in service(simulation.world, "before")["metadata"]
-    simulation.check = lambda: give(simulation.world, "later", "192.0.2.8")  # again and again, whatever we say
+    simulation.check = lambda: give(
+        simulation.world, "later", "192.0.2.8"
+    )  # another controller keeps setting its address
     assert addresses(simulation, "later") == ["192.0.2.8"]
     metadata = service(simulation.world, "later")["metadata"]
     assert not metadata.get("finalizers") and not metadata.get("annotations")
@@ -305,7 +308,7 @@ def test_a_service_that_requires_both_families_gets_both_or_none():
     put_service(simulation.world, "requires", **required)
     put_service(simulation.world, "prefers", **DUAL_STACK)
     assert (addresses(simulation, "requires"), addresses(simulation, "prefers")) == ([], ["10.0.0.200"])
-    assert any("no IPv6 load balancer address is available" in told for _, _, told in simulation.recorder.events)
+    assert any("no IPv6 load balancer address is available" in message for _, _, message in simulation.recorder.events)
 
 
 def test_waiting_dual_stack_service_holds_no_address():

@@ -139,9 +139,9 @@ def test_discovery_takes_two_requests_however_many_groups_there_are():
     class Counting(World):
         calls = 0
 
-        async def call(self, *asked, **how):
+        async def call(self, *args, **how):
             self.calls += 1
-            return await super().call(*asked, **how)
+            return await super().call(*args, **how)
 
     api = Counting(ManualClock(), Faults(random.Random(0)))
     found = asyncio.run(discover_resources(api))

@@ -17,8 +17,8 @@ DEVICES = {"devices": {"requests": [{"name": "gpu", "exactly": {"deviceClassName
 
 
 def pod(name: str = "train", **spec: Any) -> Object:
-    asked = [{"name": "gpu", "resourceClaimTemplateName": "one-gpu"}, {"name": "net", "resourceClaimName": "shared"}]
-    body = {"containers": [{"name": "c", "image": "c:1"}], "resourceClaims": asked, **spec}
+    claims = [{"name": "gpu", "resourceClaimTemplateName": "one-gpu"}, {"name": "net", "resourceClaimName": "shared"}]
+    body = {"containers": [{"name": "c", "image": "c:1"}], "resourceClaims": claims, **spec}
     return {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name, "namespace": "default"}, "spec": body}
 
 

@@ -19,10 +19,10 @@ def message(name: str, kind: str = "A", **edns) -> bytes:
     return dns.message.make_query(name, kind, id=7, **edns).to_wire()
 
 
-def put(answers: ClusterCache, records, asked: bytes) -> dns.message.Message:
-    """Ask as a client does: first for what is known."""
-    answer = answers.get_cached_response(asked[2:]) or answers.answer(parse_query(asked), asked[2:])
-    return dns.message.from_wire(asked[:2] + answer)
+def put(answers: ClusterCache, records, query: bytes) -> dns.message.Message:
+    """Return the response to a query, from the cache if possible."""
+    answer = answers.get_cached_response(query[2:]) or answers.answer(parse_query(query), query[2:])
+    return dns.message.from_wire(query[:2] + answer)
 
 
 def found(answer: dns.message.Message) -> list[str]:
@@ -50,18 +50,18 @@ CHANGES = [
 @pytest.mark.parametrize(("name", "kind", "change", "after"), CHANGES)
 def test_cached_response_is_invalidated_when_its_source_changes(name, kind, change, after):
     records = some_records()
-    answers, asked = ClusterCache(records), message(name, kind)
+    answers, query = ClusterCache(records), message(name, kind)
     other = message("both.shop.svc.cluster.local")
-    before = [found(put(answers, records, each)) for each in (asked, other)]
-    assert answers.get_cached_response(asked[2:]) and answers.get_cached_response(other[2:])
+    before = [found(put(answers, records, each)) for each in (query, other)]
+    assert answers.get_cached_response(query[2:]) and answers.get_cached_response(other[2:])
     answers.invalidate(change(records))
-    assert answers.get_cached_response(asked[2:]) is None and answers.get_cached_response(other[2:])
-    assert found(put(answers, records, asked)) == after != before[0]
+    assert answers.get_cached_response(query[2:]) is None and answers.get_cached_response(other[2:])
+    assert found(put(answers, records, query)) == after != before[0]
 
 
 def test_endpoint_addresses_are_rotated_round_robin():
-    answers, asked = some_answers(), message("db.shop.svc.cluster.local")
-    answered = [put(answers, None, asked) for _ in range(6)]
+    answers, query = some_answers(), message("db.shop.svc.cluster.local")
+    answered = [put(answers, None, query) for _ in range(6)]
     assert {str(each.answer[0][0]) for each in answered} == {"10.244.0.5", "10.244.1.5", "10.244.2.5"}
     assert all(len(each.answer[0]) == 3 for each in answered)
 
@@ -75,13 +75,13 @@ def many(count: int) -> ClusterCache:
 
 @pytest.mark.parametrize(("edns", "kept"), [({}, 29), ({"use_edns": 0, "payload": 4096}, 73)])
 def test_response_is_truncated_to_the_client_size_limit(edns, kept):
-    answers, asked = many(90), message("db.shop.svc.cluster.local", **edns)
-    answer = put(answers, None, asked)
+    answers, query = many(90), message("db.shop.svc.cluster.local", **edns)
+    answer = put(answers, None, query)
     assert answer.flags & dns.flags.TC and len(answer.answer[0]) == kept
-    seen = {str(each) for _ in range(90) for each in put(answers, None, asked).answer[0]}
+    seen = {str(each) for _ in range(90) for each in put(answers, None, query).answer[0]}
     assert len(seen) == 90, "all have their turn"
-    by_tcp = parse_query(asked)._replace(room=MAX_TCP_BYTES)
-    whole = dns.message.from_wire(asked[:2] + answers.answer(by_tcp))
+    by_tcp = parse_query(query)._replace(room=MAX_TCP_BYTES)
+    whole = dns.message.from_wire(query[:2] + answers.answer(by_tcp))
     assert not whole.flags & dns.flags.TC and len(whole.answer[0]) == 90
 
 
@@ -96,8 +96,8 @@ def test_edns_query_gets_edns_response():
 def test_query_with_a_cookie_is_not_cached():
     answers = some_answers()
     option = dns.edns.GenericOption(10, b"12345678")
-    asked = message("web.shop.svc.cluster.local", use_edns=0, options=[option])
-    assert found(put(answers, None, asked)) == ["10.96.0.20"] and len(answers) == 0
+    query = message("web.shop.svc.cluster.local", use_edns=0, options=[option])
+    assert found(put(answers, None, query)) == ["10.96.0.20"] and len(answers) == 0
 
 
 ODD = {

@@ -41,13 +41,13 @@ class World:
     def __init__(self, **answers: bytes | Exception) -> None:
         self.now_s = 1000.0
         self.answers = {name.replace("_", "."): answer for name, answer in answers.items()}
-        self.asked: list[tuple[str, Address]] = []
+        self.queries: list[tuple[str, Address]] = []
         self.servers = UpstreamServers((FIRST, SECOND), {("stub", "test"): (STUB,)})
-        self.forwarder = Forwarder(lambda: self.servers, self.ask, lambda: self.now_s)
+        self.forwarder = Forwarder(lambda: self.servers, self.query, lambda: self.now_s)
 
-    async def ask(self, server: Address, asked: bytes, dnssec: bool, unchecked: bool, within_s: float) -> Reply:
-        name = dns.name.from_wire(asked, 0)[0].to_text().rstrip(".")
-        self.asked.append((name, server))
+    async def query(self, server: Address, question: bytes, dnssec: bool, unchecked: bool, within_s: float) -> Reply:
+        name = dns.name.from_wire(question, 0)[0].to_text().rstrip(".")
+        self.queries.append((name, server))
         await asyncio.sleep(0)
         answer = self.answers.get(
             f"{name} {server.host}", self.answers.get(name, made(f"{name}.", found=(), rcode="NXDOMAIN"))
@@ -55,7 +55,7 @@ class World:
         if isinstance(answer, Exception):
             self.now_s += within_s
             raise answer
-        return parse_reply(answer, asked)
+        return parse_reply(answer, question)
 
     async def get(self, name: str, kind: str = "A") -> dns.message.Message:
         sent = dns.message.make_query(name, kind).to_wire()
@@ -65,7 +65,7 @@ class World:
         return dns.message.from_wire(sent[:2] + reply.encode_for_query(query, age_s))
 
     def names(self) -> list[str]:
-        found, self.asked = [name for name, _ in self.asked], []
+        found, self.queries = [name for name, _ in self.queries], []
         return found
 
 
@@ -121,7 +121,7 @@ async def test_unresponsive_server_is_tried_last_and_stub_domain_uses_its_own_se
     world.answers["a.example.org 10.0.0.1"] = NoReplyError("silence")
     assert (await world.get("a.example.org")).answer and (await world.get("b.example.org")).answer
     await world.get("x.stub.test")
-    assert [server for _, server in world.asked] == [FIRST, SECOND, SECOND, STUB]
+    assert [server for _, server in world.queries] == [FIRST, SECOND, SECOND, STUB]
 
 
 @scenario
@@ -149,7 +149,7 @@ async def test_query_is_refused_without_upstream_servers():
 async def test_forwarding_loop_is_stopped():
     """The upstream server forwards the query back to this server."""
     world = World(a_example_org=made("a.example.org."))
-    outer = world.ask
+    outer = world.query
 
     async def round_and_round(*words) -> Reply:
         with pytest.raises(TimeoutError):
@@ -180,9 +180,9 @@ def test_upstream_servers_come_from_config_or_resolv_conf():
 
 def test_long_response_is_truncated_at_a_record_boundary():
     many = tuple(f"192.0.2.{number}" for number in range(100))
-    asked = Query(0x0100, encode_question(("a", "test"), 1), ("a", "test"), 1, 1)
+    query = Query(0x0100, encode_question(("a", "test"), 1), ("a", "test"), 1, 1)
     cut = dns.message.from_wire(
-        b"\0\0" + parse_reply(made("a.test.", found=many), asked.question).encode_for_query(asked)
+        b"\0\0" + parse_reply(made("a.test.", found=many), query.question).encode_for_query(query)
     )
     assert cut.flags & dns.flags.TC and 20 < len(cut.answer[0]) < 32
 
@@ -190,10 +190,10 @@ def test_long_response_is_truncated_at_a_record_boundary():
 @given(st.binary(max_size=40), st.integers(12, 90))
 def test_arbitrary_upstream_response_does_not_crash_the_parser(noise, start):
     good = made("www.example.org.", found=())
-    asked = encode_question(("www", "example", "org"), 1)
+    question = encode_question(("www", "example", "org"), 1)
     sent = good[:start] + noise + good[start + len(noise) :]
     try:
-        reply = parse_reply(sent, asked)
+        reply = parse_reply(sent, question)
     except MalformedReplyError:
         return
-    assert reply.encode_for_query(Query(0x0100, asked, ("www", "example", "org"), 1, 1), 5)
+    assert reply.encode_for_query(Query(0x0100, question, ("www", "example", "org"), 1, 1), 5)

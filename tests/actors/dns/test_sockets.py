@@ -17,7 +17,7 @@ from kubus.api.addresses import Address
 from tests.actors.kubelet.containerd.node import own_network
 from tests.real_tier import need_real
 
-ASKED = encode_question(("www", "test"), A)
+QUESTION = encode_question(("www", "test"), A)
 
 
 def test_udp_still_binds_when_another_program_listens_on_all_addresses():
@@ -60,7 +60,7 @@ def test_truncated_upstream_response_is_retried_over_tcp(length: int):
         async with await asyncio.start_server(serve_tcp, "127.0.0.9", 0) as tcp:
             server = Address(*tcp.sockets[0].getsockname())
             with bind_socket(*server, socket.SOCK_DGRAM) as udp:
-                return (await asyncio.gather(serve_udp(udp), query_upstream(server, ASKED, False, False, 10.0)))[1]
+                return (await asyncio.gather(serve_udp(udp), query_upstream(server, QUESTION, False, False, 10.0)))[1]
 
     assert asyncio.run(query()).counts[0] == 100
 
@@ -72,18 +72,18 @@ def test_upstream_server_may_have_a_link_local_address():
 
     async def answer(own: socket.socket) -> None:
         message, client = await asyncio.get_running_loop().sock_recvfrom(own, 512)
-        own.sendto(message[:2] + b"\x81\x80" + message[4:6] + bytes(6) + ASKED, client)
+        own.sendto(message[:2] + b"\x81\x80" + message[4:6] + bytes(6) + QUESTION, client)
 
-    async def ask_there() -> Reply:
+    async def query_over_ipv6() -> Reply:
         with socket.socket(socket.AF_INET6, socket.SOCK_DGRAM | socket.SOCK_NONBLOCK) as own:
             own.bind(("fe80::53", 53, 0, socket.if_nametoindex("there")))
             answering = asyncio.create_task(answer(own))
             try:
-                return await query_upstream(Address("fe80::53%there", 53), ASKED, False, False, 5.0)
+                return await query_upstream(Address("fe80::53%there", 53), QUESTION, False, False, 5.0)
             finally:
                 answering.cancel()
 
     with own_network():
         for words in ("link add there type bridge", "link set there up", "address add fe80::53/64 dev there nodad"):
             subprocess.run(["ip", *words.split()], check=True, timeout=10)
-        assert asyncio.run(ask_there()).rcode == NOERROR
+        assert asyncio.run(query_over_ipv6()).rcode == NOERROR

@@ -13,12 +13,12 @@ load_slow_path()
 NODATA, NXDOMAIN = "NODATA", "NXDOMAIN"
 
 
-def asked(answers: ClusterCache, name: str, kind: str) -> dns.message.Message:
+def resolve(answers: ClusterCache, name: str, kind: str) -> dns.message.Message:
     message = dns.message.make_query(name, kind).to_wire()
     query = parse_query(message)
     assert query is not None
     answer = answers.answer(query, message[2:])
-    assert isinstance(answer, bytes), f"{answer} are asked"
+    assert isinstance(answer, bytes), f"{answer} was forwarded"
     return dns.message.from_wire(message[:2] + answer)
 
 
@@ -101,9 +101,9 @@ TABLE = [
 
 
 @pytest.mark.parametrize(("name", "kind", "expected"), TABLE)
-def test_a_name_resolves_as_the_dns_specification_says(name, kind, expected):
+def test_a_name_resolves_as_the_dns_specification_requires(name, kind, expected):
     answers = some_answers()
-    answer = asked(answers, name, kind)
+    answer = resolve(answers, name, kind)
     assert answer.flags & dns.flags.AA
     if expected in (NODATA, NXDOMAIN):
         assert dns.rcode.to_text(answer.rcode()) == ("NXDOMAIN" if expected == NXDOMAIN else "NOERROR")
@@ -119,20 +119,20 @@ def test_a_name_resolves_as_the_dns_specification_says(name, kind, expected):
 
 def test_srv_response_includes_target_addresses():
     answers = some_answers()
-    web = asked(answers, "_http._tcp.web.shop.svc.cluster.local", "SRV")
+    web = resolve(answers, "_http._tcp.web.shop.svc.cluster.local", "SRV")
     assert records(web.additional) == ["web.shop.* A 10.96.0.20"]
-    database = asked(answers, "_sql._tcp.db.shop.svc.cluster.local", "SRV")
+    database = resolve(answers, "_sql._tcp.db.shop.svc.cluster.local", "SRV")
     assert "db-0.db.shop.* AAAA fd00::5" in records(database.additional) and len(records(database.additional)) == 4
     addresses = ["kube-dns.kube-system.* A 10.96.0.10", "kube-dns.kube-system.* AAAA fd00:10:96::a"]
-    assert records(asked(answers, "cluster.local", "NS").additional) == addresses
+    assert records(resolve(answers, "cluster.local", "NS").additional) == addresses
 
 
 def test_dangling_and_circular_external_names():
     answers = some_answers()
-    answer = asked(answers, "nowhere.shop.svc.cluster.local", "A")
+    answer = resolve(answers, "nowhere.shop.svc.cluster.local", "A")
     assert answer.rcode() == dns.rcode.NXDOMAIN
     assert records(answer.answer) == ["nowhere.shop.* CNAME gone.shop.*"]
-    assert asked(answers, "circle.shop.svc.cluster.local", "A").rcode() == dns.rcode.SERVFAIL
+    assert resolve(answers, "circle.shop.svc.cluster.local", "A").rcode() == dns.rcode.SERVFAIL
 
 
 @pytest.mark.parametrize(

@@ -145,7 +145,7 @@ class Net:
         assert server.stdout is not None
         assert server.stdout.readline() == "ready\n"
 
-    def ask(self, where: str, ip: str, port: int = 80, times: int = 1) -> list[str]:
+    def fetch(self, where: str, ip: str, port: int = 80, times: int = 1) -> list[str]:
         return json.loads(self.inside(where, sys.executable, "-c", CLIENT, ip, str(port), str(times)))
 
     @contextmanager

@@ -28,8 +28,8 @@ class Packet(NamedTuple):
 
 def passes(ruleset: Ruleset, packet: Packet) -> bool:
     rules = ruleset.desired_items()
-    asked = ((EGRESS_ISOLATED_MAP, packet.source), (INGRESS_ISOLATED_MAP, packet.target))
-    return all(_verdict(rules, str(rules.get(Element(name, ip), "")), packet) != "drop" for name, ip in asked)
+    lookups = ((EGRESS_ISOLATED_MAP, packet.source), (INGRESS_ISOLATED_MAP, packet.target))
+    return all(_verdict(rules, str(rules.get(Element(name, ip), "")), packet) != "drop" for name, ip in lookups)
 
 
 def _verdict(items: dict[RulesetItem, ItemValue], statement: str, packet: Packet) -> str:

@@ -1,4 +1,4 @@
-"""Reads a rendered fragment as the kernel would, so that tests can say what happens to a packet and not how it is
+"""Reads a rendered fragment as the kernel would, so that tests can check what happens to a packet and not how it is
 written."""
 
 import re

@@ -131,7 +131,7 @@ async def has(read, text: str) -> bool:
 def test_health_checks_report_node_and_local_endpoints(tmp_path, netns):
     inside(netns, "ip", "link", "set", "lo", "up")
 
-    def asked(port: int) -> str:
+    def get_healthz(port: int) -> str:
         url = f"http://127.0.0.1:{port}/healthz"
         command = ("ip", "netns", "exec", netns, "curl", "-s", "-o", "/dev/null", "-w", "%{http_code}", url)
         return subprocess.run(command, capture_output=True, text=True, check=False).stdout
@@ -142,14 +142,14 @@ def test_health_checks_report_node_and_local_endpoints(tmp_path, netns):
             balanced["spec"] |= {"type": "LoadBalancer", "externalTrafficPolicy": "Local"}
             port = (await plane.api.create("services", balanced))["spec"]["healthCheckNodePort"]
             plane.start("proxy@m1", netns)
-            await until(lambda: has(lambda: asked(10256), "503"), "a node that is not there was fine")
-            await until(lambda: has(lambda: asked(port), "503"), "a node without endpoints was fine")
+            await until(lambda: has(lambda: get_healthz(10256), "503"), "a node that is not there was fine")
+            await until(lambda: has(lambda: get_healthz(port), "503"), "a node without endpoints was fine")
             await plane.add_node({"apiVersion": "v1", "kind": "Node", "metadata": {"name": "m1"}})
-            await until(lambda: has(lambda: asked(10256), "200"), "the node was not fine")
+            await until(lambda: has(lambda: get_healthz(10256), "200"), "the node was not fine")
             here = its_slice("web", "10.244.0.5")
             here["endpoints"][0]["nodeName"] = "m1"
             await plane.api.create(SLICES, here)
-            await until(lambda: has(lambda: asked(port), "200"), "a node with an endpoint was not fine")
+            await until(lambda: has(lambda: get_healthz(port), "200"), "a node with an endpoint was not fine")
 
     asyncio.run(scenario())
 

@@ -74,7 +74,7 @@ def test_node_ports_default_to_the_node_addresses():
     assert node_port_networks(["10.0.0.0/9", "10.128.0.0/9", "fd00::/8"], NODE, True) == ("10.0.0.0/8",)
 
 
-async def ask(port: int, request: bytes) -> bytes:
+async def send_request(port: int, request: bytes) -> bytes:
     reader, writer = await asyncio.open_connection("127.0.0.1", port)
     writer.write(request)
     try:
@@ -85,12 +85,12 @@ async def ask(port: int, request: bytes) -> bytes:
         writer.close()
 
 
-async def asked(port: int, request: bytes) -> bytes:
+async def send_when_open(port: int, request: bytes) -> bytes:
     """Send a request once the port is open."""
     async with asyncio.timeout(10):
         while True:
             try:
-                return await ask(port, request)
+                return await send_request(port, request)
             except ConnectionRefusedError:
                 await asyncio.sleep(0.01)
 
@@ -103,18 +103,18 @@ def test_health_ports_open_close_and_reject_invalid_requests():
         servers = HealthServers(structlog.get_logger())
         running = asyncio.create_task(servers.run())
         servers.set_listeners({"web": ("127.0.0.1", port, answers)})
-        found = await asked(port, b"GET /healthz?verbose HTTP/1.1\r\nHost: n1\r\n\r\n")
+        found = await send_when_open(port, b"GET /healthz?verbose HTTP/1.1\r\nHost: n1\r\n\r\n")
         assert found.startswith(b"HTTP/1.1 200 OK\r\n") and found.endswith(b'\r\n\r\n{"healthy":true}')
-        assert (await ask(port, b"HEAD /healthz HTTP/1.0\r\n\r\n")).endswith(b"\r\n\r\n")
-        assert b" 404 " in await ask(port, b"GET / HTTP/1.1\r\n\r\n")
-        assert b" 405 " in await ask(port, b"POST /healthz HTTP/1.1\r\n\r\n")
-        assert b" 400 " in await ask(port, b"GET //[ HTTP/1.1\r\n\r\n")
-        assert b" 400 " in await ask(port, b"\x16\x03\x01\r\n\r\n")
-        assert await ask(port, b"GET /healthz HTTP/1.1\r\nX: " + b"x" * 3 * MAX_HEAD_BYTES) == b""
+        assert (await send_request(port, b"HEAD /healthz HTTP/1.0\r\n\r\n")).endswith(b"\r\n\r\n")
+        assert b" 404 " in await send_request(port, b"GET / HTTP/1.1\r\n\r\n")
+        assert b" 405 " in await send_request(port, b"POST /healthz HTTP/1.1\r\n\r\n")
+        assert b" 400 " in await send_request(port, b"GET //[ HTTP/1.1\r\n\r\n")
+        assert b" 400 " in await send_request(port, b"\x16\x03\x01\r\n\r\n")
+        assert await send_request(port, b"GET /healthz HTTP/1.1\r\nX: " + b"x" * 3 * MAX_HEAD_BYTES) == b""
         servers.set_listeners({"web": ("127.0.0.1", other, answers)})
-        assert b" 200 " in await asked(other, b"GET /healthz HTTP/1.1\r\n\r\n")
+        assert b" 200 " in await send_when_open(other, b"GET /healthz HTTP/1.1\r\n\r\n")
         try:
-            await ask(port, b"")
+            await send_request(port, b"")
         except ConnectionRefusedError:
             pass
         else:
@@ -136,7 +136,7 @@ def test_port_in_use_is_reported_until_it_is_free():
                     await asyncio.sleep(0.01)
             assert f"127.0.0.1:{port}" in servers.bind_errors[0]
         servers.set_listeners({"web": ("127.0.0.1", port, lambda path: Response(200, b"ok"))})
-        assert (await asked(port, b"GET / HTTP/1.1\r\n\r\n")).endswith(b"ok")
+        assert (await send_when_open(port, b"GET / HTTP/1.1\r\n\r\n")).endswith(b"ok")
         assert servers.bind_errors == []
         running.cancel()
 
@@ -150,10 +150,10 @@ def test_idle_connections_do_not_block_health_checks():
         servers = HealthServers(structlog.get_logger())
         running = asyncio.create_task(servers.run())
         servers.set_listeners({"web": ("127.0.0.1", port, lambda path: Response(200, b"ok"))})
-        assert b" 200 " in await asked(port, b"GET /healthz HTTP/1.1\r\n\r\n")
+        assert b" 200 " in await send_when_open(port, b"GET /healthz HTTP/1.1\r\n\r\n")
         with idle_connections(port, MAX_CONNECTIONS + 20) as idle:
             await until_open(idle, MAX_CONNECTIONS)
-            assert b" 200 " in await ask(port, b"GET /healthz HTTP/1.1\r\n\r\n")
+            assert b" 200 " in await send_request(port, b"GET /healthz HTTP/1.1\r\n\r\n")
         running.cancel()
 
     asyncio.run(scenario())

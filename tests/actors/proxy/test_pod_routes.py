@@ -41,21 +41,21 @@ def test_only_subnets_with_pods_on_other_machines_need_a_route():
 
 
 def test_the_vxlan_gets_its_address_when_the_own_node_has_a_subnet(monkeypatch):
-    said: list[str] = []
+    commands: list[str] = []
 
     async def run(*words: str) -> str:
-        said.append(" ".join(words))
+        commands.append(" ".join(words))
         return '[{"gateway": "10.0.0.9"}]' if "get" in words else "[]"
 
     monkeypatch.setattr(links, "run", run)
-    monkeypatch.setattr(links, "ipv4_gateways", lambda: {"10.244.1.0/24": "10.244.1.0"} if said else {})
+    monkeypatch.setattr(links, "ipv4_gateways", lambda: {"10.244.1.0/24": "10.244.1.0"} if commands else {})
     ours, others = RemotePodRoutes("0badcafe", 7), {"10.244.1.0/24": "10.0.0.2"}
     asyncio.run(ours.sync_routes(others, "10.0.0.1", ""))
-    assert any("via 10.244.1.0 dev kvx-0badcafe onlink" in each for each in said)
-    assert not any("ip address" in each for each in said)
+    assert any("via 10.244.1.0 dev kvx-0badcafe onlink" in each for each in commands)
+    assert not any("ip address" in each for each in commands)
     for _ in range(2):
         asyncio.run(ours.sync_routes(others, "10.0.0.1", "10.244.0.0/24"))
-    assert [each for each in said if "ip address" in each] == ["ip address replace 10.244.0.0/32 dev kvx-0badcafe"]
+    assert [each for each in commands if "ip address" in each] == ["ip address replace 10.244.0.0/32 dev kvx-0badcafe"]
 
 
 def test_ipv6_subnets_are_routed_by_machine_address():

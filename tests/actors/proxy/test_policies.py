@@ -1,4 +1,4 @@
-"""NetworkPolicies: every form of a rule, and any of them against what Kubernetes' documentation says they mean."""
+"""NetworkPolicies: every form of a rule, and arbitrary rules against the semantics that Kubernetes documents."""
 
 import asyncio
 from itertools import chain, product
@@ -203,9 +203,13 @@ def test_a_new_pod_costs_a_few_elements_and_other_rules_one_chain():
 
 
 def test_shared_selector_set_survives_deletion_of_one_policy():
-    asked = [{"key": "app", "operator": "Exists"}, {"key": "old", "operator": "DoesNotExist"}]
-    said = [[{"from": [{"podSelector": {"matchExpressions": found}}]}] for found in (asked, asked[::-1])]
-    world = World(*(policy(name=name, app="db", ingress=ingress) for name, ingress in zip("pq", said, strict=True)))
+    expressions = [{"key": "app", "operator": "Exists"}, {"key": "old", "operator": "DoesNotExist"}]
+    ingresses = [
+        [{"from": [{"podSelector": {"matchExpressions": found}}]}] for found in (expressions, expressions[::-1])
+    ]
+    world = World(
+        *(policy(name=name, app="db", ingress=ingress) for name, ingress in zip("pq", ingresses, strict=True))
+    )
     assert world.passes(WEB, DB)
     world.index.put_policy("shop/p", None)
     world.put_pod(PODS[0])
@@ -213,7 +217,7 @@ def test_shared_selector_set_survives_deletion_of_one_policy():
 
 
 def test_a_rule_with_many_selectors_costs_a_pod_one_element():
-    """Whether it says them at once, or in rules of their own for the same ports."""
+    """The selectors may be in one rule, or in separate rules for the same ports."""
     selectors = [{"matchExpressions": [{"key": f"k{n}", "operator": "DoesNotExist"}]} for n in range(5_000)]
     peers = [{"podSelector": found} for found in selectors] + [{"podSelector": app("far"), "namespaceSelector": {}}]
     at_once, in_turn = [{"from": peers}], [{"from": [peer]} for peer in peers]
@@ -352,6 +356,6 @@ def follow_and_compare(at_first, changes):
 
 
 def test_isolate_request_from_a_remote_kubelet_is_rejected():
-    proxy, asking = SimpleNamespace(_local_nodes={"w1"}), SimpleNamespace(sender="kubelet@w2")
+    proxy, context = SimpleNamespace(_local_nodes={"w1"}), SimpleNamespace(sender="kubelet@w2")
     with pytest.raises(Refused, match="kubelet@w2 is not on this machine"):
-        asyncio.run(ProxyActor._handle_isolate_request(proxy, IsolateRequest({}), asking))
+        asyncio.run(ProxyActor._handle_isolate_request(proxy, IsolateRequest({}), context))

@@ -62,6 +62,6 @@ def test_control_plane_node_without_pods_reaches_remote_pods_over_ipv6(machines)
     inside(master, LEAD, f'{{"{SUBNET}": "{WORKER}"}}', MASTER, "")
     for _ in range(2):  # a proxy that starts again finds what it left
         inside(worker, LEAD, f'{{"{vxlan_ipv6_from_ipv4(MASTER)}": "{MASTER}"}}', WORKER, SUBNET)
-    assert inside(master, CONNECT, POD) == "ConnectionRefusedError", "nobody listens there, and says so"
+    assert inside(master, CONNECT, POD) == "ConnectionRefusedError", "the Pod is reachable, but has no listener"
     inside(worker, LEAD, "{}", WORKER, SUBNET)
     assert "via" not in ip("-n", worker, "-6", "route"), "the master is gone"

@@ -66,7 +66,7 @@ class Cluster(core.World):
             self.net.write(transaction)
         self.ruleset.mark_written(difference)
 
-    def asks_udp(self, where: str, ip: str) -> str:
+    def send_udp(self, where: str, ip: str) -> str:
         return json.loads(self.net.inside(where, sys.executable, "-c", UDP_CLIENT, ip))
 
 
@@ -97,39 +97,39 @@ def cluster(namespaces: Net) -> Cluster:
 
 def test_default_deny_allows_only_node_traffic_and_replies(cluster):
     net = cluster.net
-    assert net.ask("a", B, 8080) == ANSWERED and cluster.asks_udp("a", B) == "b"
+    assert net.fetch("a", B, 8080) == ANSWERED and cluster.send_udp("a", B) == "b"
     cluster.apply(core.policy(app="db"))
-    assert net.ask("a", B, 8080) == DENIED and net.ask("outside", B, 8080) == DENIED
-    assert cluster.asks_udp("a", B) == ""
-    assert net.ask("node", B, 8080) == ["b 10.244.0.1"] and cluster.asks_udp("node", B) == "b"
-    assert net.ask("b", A, 8080) == [f"a {B}"]
+    assert net.fetch("a", B, 8080) == DENIED and net.fetch("outside", B, 8080) == DENIED
+    assert cluster.send_udp("a", B) == ""
+    assert net.fetch("node", B, 8080) == ["b 10.244.0.1"] and cluster.send_udp("node", B) == "b"
+    assert net.fetch("b", A, 8080) == [f"a {B}"]
 
 
 def test_egress_policy_applies_to_the_node_but_not_to_replies(cluster):
     net = cluster.net
     net.serve("node", 8082)
     cluster.apply(core.policy(app="db", policyTypes=["Egress"]))
-    assert net.ask("b", NODE_IP, 8082) == DENIED and net.ask("a", NODE_IP, 8082) == [f"node {A}"]
-    assert net.ask("node", B, 8080) == ["b 10.244.0.1"] and cluster.asks_udp("node", B) == "b"
-    assert net.ask("a", B, 8080) == ANSWERED
+    assert net.fetch("b", NODE_IP, 8082) == DENIED and net.fetch("a", NODE_IP, 8082) == [f"node {A}"]
+    assert net.fetch("node", B, 8080) == ["b 10.244.0.1"] and cluster.send_udp("node", B) == "b"
+    assert net.fetch("a", B, 8080) == ANSWERED
     to_node = {"to": [{"ipBlock": {"cidr": f"{NODE_IP}/32"}}], "ports": [{"port": 8082}]}
     cluster.apply(core.policy(app="db", policyTypes=["Egress"], egress=[to_node]))
-    assert net.ask("b", NODE_IP, 8082) == [f"node {B}"]
+    assert net.fetch("b", NODE_IP, 8082) == [f"node {B}"]
 
 
 def test_only_allowed_traffic_passes(cluster):
     net = cluster.net
     from_web = {"from": [{"podSelector": core.app("web")}], "ports": [{"port": "http"}]}
     cluster.apply(core.policy(name="deny"), core.policy(app="db", ingress=[from_web]))
-    assert net.ask("a", B, 8080) == ANSWERED and cluster.asks_udp("a", B) == ""
-    assert net.ask("outside", B, 8080) == DENIED and net.ask("b", A, 8080) == DENIED
+    assert net.fetch("a", B, 8080) == ANSWERED and cluster.send_udp("a", B) == ""
+    assert net.fetch("outside", B, 8080) == DENIED and net.fetch("b", A, 8080) == DENIED
     cluster.apply(core.policy(app="db", ingress=[{"ports": [{"protocol": "UDP", "port": 53}]}]))
-    assert net.ask("a", B, 8080) == DENIED and cluster.asks_udp("a", B) == "b" == cluster.asks_udp("outside", B)
+    assert net.fetch("a", B, 8080) == DENIED and cluster.send_udp("a", B) == "b" == cluster.send_udp("outside", B)
     block = {"cidr": "192.0.2.0/24", "except": [f"{OUTSIDE_IP}/32"]}
     cluster.apply(core.policy(app="db", ingress=[{"from": [{"ipBlock": block}]}]))
-    assert net.ask("outside", B, 8080) == DENIED
+    assert net.fetch("outside", B, 8080) == DENIED
     cluster.apply(core.policy(app="db", ingress=[{"from": [{"ipBlock": block | {"except": []}}]}]))
-    assert net.ask("outside", B, 8080) == [f"b {OUTSIDE_IP}"]
+    assert net.fetch("outside", B, 8080) == [f"b {OUTSIDE_IP}"]
 
 
 def test_service_traffic_is_matched_by_source_and_destination_pod(cluster):
@@ -142,11 +142,11 @@ def test_service_traffic_is_matched_by_source_and_destination_pod(cluster):
     to_db: dict[str, Any] = {"to": [{"podSelector": core.app("db")}], "ports": [{"port": 8080}]}
     serves(B)
     cluster.apply(core.policy(app="web", policyTypes=["Egress"], egress=[to_db]))
-    assert net.ask("a", CLUSTER_IP) == ANSWERED
+    assert net.fetch("a", CLUSTER_IP) == ANSWERED
     cluster.apply(core.policy(app="web", policyTypes=["Ingress", "Egress"]))
-    assert net.ask("a", CLUSTER_IP) == DENIED
+    assert net.fetch("a", CLUSTER_IP) == DENIED
     serves(A)
-    assert net.ask("a", CLUSTER_IP) == ["a 10.244.0.1"]  # a pod reaches itself, whatever a policy says
+    assert net.fetch("a", CLUSTER_IP) == ["a 10.244.0.1"]  # a Pod reaches itself regardless of policies
 
 
 @pytest.mark.parametrize("elements", [1, sync.MAX_TRANSACTION_ELEMENTS])
@@ -167,12 +167,12 @@ def test_kernel_accepts_all_rule_forms_and_removal_leaves_nothing(cluster, eleme
     found = core.policy(name="a" * 250, app="db", **both)
     before = cluster.net.inside("node", "nft", "list", "ruleset")
     cluster.apply(found)
-    assert cluster.net.ask("a", B, 8080) == ANSWERED
+    assert cluster.net.fetch("a", B, 8080) == ANSWERED
     cluster.apply(core.policy(name="deny", app="web"))
     written = cluster.net.inside("node", "nft", "list", "ruleset")
     cluster.net.write_all()  # as a proxy does that starts
     assert len(cluster.net.inside("node", "nft", "list", "ruleset")) == len(written)
-    assert cluster.net.ask("a", B, 8080) == ANSWERED and cluster.net.ask("b", A, 8080) == DENIED
+    assert cluster.net.fetch("a", B, 8080) == ANSWERED and cluster.net.fetch("b", A, 8080) == DENIED
     cluster.index.put_policy("shop/deny", None)
     cluster.index.put_policy(core.key_of(found), None)
     cluster.write()

@@ -84,39 +84,39 @@ def who(answers: list[str]) -> Counter[str]:
 @pytest.mark.parametrize("where", ["node", "a", "outside"])
 def test_a_cluster_ip_is_spread_over_its_endpoints_from_everywhere(net, where):
     net.put(service(), both())
-    answers = who(net.ask(where, CLUSTER_IP, times=40))
+    answers = who(net.fetch(where, CLUSTER_IP, times=40))
     assert set(answers) == {"a", "b"}
 
 
 def test_only_non_pod_clients_are_masqueraded(net):
     net.put(service(), endpoint_slice(endpoint(B)))
-    assert net.ask("a", CLUSTER_IP) == [f"b {A}"]
-    assert net.ask("outside", CLUSTER_IP) == ["b 10.244.0.1"]
+    assert net.fetch("a", CLUSTER_IP) == [f"b {A}"]
+    assert net.fetch("outside", CLUSTER_IP) == ["b 10.244.0.1"]
 
 
 def test_a_pod_reaches_itself_through_its_service(net):
     net.put(service(), endpoint_slice(endpoint(A)))
-    assert net.ask("a", CLUSTER_IP) == ["a 10.244.0.1"]
+    assert net.fetch("a", CLUSTER_IP) == ["a 10.244.0.1"]
 
 
 @pytest.mark.timing
 @pytest.mark.parametrize("where", ["node", "a", "outside"])
 def test_service_without_endpoints_rejects_immediately(net, where):
     net.put(service(), endpoint_slice())
-    assert net.ask(where, CLUSTER_IP) == ["ConnectionRefusedError"]
+    assert net.fetch(where, CLUSTER_IP) == ["ConnectionRefusedError"]
     assert float(net.inside(where, sys.executable, "-c", WAITING_CLIENT, CLUSTER_IP)) < SECOND_TRY_S
 
 
 def test_unknown_port_is_rejected_and_unknown_cluster_ip_is_dropped(net):
     net.put(service(), both())
-    assert net.ask("a", CLUSTER_IP, 81) == ["ConnectionRefusedError"]
-    assert net.ask("a", "10.96.9.9") == ["TimeoutError"]
+    assert net.fetch("a", CLUSTER_IP, 81) == ["ConnectionRefusedError"]
+    assert net.fetch("a", "10.96.9.9") == ["TimeoutError"]
     watching = f"ip daddr {SERVICE_CIDR} counter"
     hook = "{ type filter hook prerouting priority 0 ; }"
     net.inside(
         "outside", "nft", "-f", "-", text=f"add table ip t\nadd chain ip t c {hook}\nadd rule ip t c {watching}\n"
     )
-    assert net.ask("node", "10.96.9.9")[0] in ("TimeoutError", "PermissionError")
+    assert net.fetch("node", "10.96.9.9")[0] in ("TimeoutError", "PermissionError")
     listing = net.inside("outside", "nft", "list", "table", "ip", "t")
     net.inside("outside", "nft", "delete", "table", "ip", "t")
     assert "counter packets 0" in listing  # nothing left the node
@@ -129,19 +129,19 @@ def test_untracked_packets_are_not_forwarded_to_the_service_cidr(net):
 
 def test_a_node_port_is_served_on_the_nodes_addresses_and_needs_a_claim_for_loopback(net):
     net.put(service(type="NodePort", ports=(("", 80, 30080, "TCP"),)), both())
-    assert set(who(net.ask("outside", NODE_IP, 30080, times=30))) == {"a", "b"}
-    assert set(who(net.ask("node", NODE_IP, 30080, times=30))) == {"a", "b"}
-    assert set(who(net.ask("a", NODE_IP, 30080, times=30))) == {"a", "b"}
-    assert net.ask("node", "127.0.0.1", 30080) == ["ConnectionRefusedError"]
+    assert set(who(net.fetch("outside", NODE_IP, 30080, times=30))) == {"a", "b"}
+    assert set(who(net.fetch("node", NODE_IP, 30080, times=30))) == {"a", "b"}
+    assert set(who(net.fetch("a", NODE_IP, 30080, times=30))) == {"a", "b"}
+    assert net.fetch("node", "127.0.0.1", 30080) == ["ConnectionRefusedError"]
 
 
 def test_a_node_port_is_not_served_on_the_nodes_other_addresses_unless_wanted(net):
     net.put(service(type="NodePort", ports=(("", 80, 30080, "TCP"),)), both())
-    assert net.ask("a", "10.244.0.1", 30080) == ["ConnectionRefusedError"]
+    assert net.fetch("a", "10.244.0.1", 30080) == ["ConnectionRefusedError"]
     net.ruleset.put("", render_node_sets(["0.0.0.0/0"]))
     net.write_all()
-    assert set(who(net.ask("a", "10.244.0.1", 30080, times=30))) == {"a", "b"}
-    assert net.ask("node", "127.0.0.1", 30080) == ["ConnectionRefusedError"]
+    assert set(who(net.fetch("a", "10.244.0.1", 30080, times=30))) == {"a", "b"}
+    assert net.fetch("node", "127.0.0.1", 30080) == ["ConnectionRefusedError"]
 
 
 def test_services_that_share_chains_keep_their_own_endpoints(net):
@@ -151,25 +151,25 @@ def test_services_that_share_chains_keep_their_own_endpoints(net):
         ports = (("", 80, 30080 + number, "TCP"),)
         exposed = service(name, f"10.96.0.{number}", type="NodePort", ports=ports, externalIPs=[shared_ip])
         net.put(exposed, endpoints, name=name)
-    assert set(who(net.ask("outside", NODE_IP, 30081, times=30))) == {"a", "b"}
-    assert set(who(net.ask("outside", NODE_IP, 30082, times=20) + net.ask("outside", shared_ip, times=20))) == {"b"}
+    assert set(who(net.fetch("outside", NODE_IP, 30081, times=30))) == {"a", "b"}
+    assert set(who(net.fetch("outside", NODE_IP, 30082, times=20) + net.fetch("outside", shared_ip, times=20))) == {"b"}
     net.put(None, name="x")
-    assert set(who(net.ask("outside", shared_ip, times=30))) == {"a", "b"}
+    assert set(who(net.fetch("outside", shared_ip, times=30))) == {"a", "b"}
 
 
 def test_a_node_port_without_endpoints_is_refused(net):
     net.put(service(type="NodePort", ports=(("", 80, 30080, "TCP"),)))
-    assert net.ask("outside", NODE_IP, 30080) == ["ConnectionRefusedError"]
-    assert net.ask("node", NODE_IP, 30080) == ["ConnectionRefusedError"]
+    assert net.fetch("outside", NODE_IP, 30080) == ["ConnectionRefusedError"]
+    assert net.fetch("node", NODE_IP, 30080) == ["ConnectionRefusedError"]
 
 
 def test_external_policy_local_shows_the_clients_address(net):
     local = service(type="NodePort", ports=(("", 80, 30080, "TCP"),), externalTrafficPolicy="Local")
     net.put(local, endpoint_slice(endpoint(A), endpoint(B, node="n2")))
-    assert set(net.ask("outside", NODE_IP, 30080, times=10)) == {f"a {OUTSIDE_IP}"}
+    assert set(net.fetch("outside", NODE_IP, 30080, times=10)) == {f"a {OUTSIDE_IP}"}
     net.put(local, endpoint_slice(endpoint(B, node="n2")))
-    assert net.ask("outside", NODE_IP, 30080) == ["TimeoutError"]
-    assert net.ask("node", NODE_IP, 30080) == ["b 10.244.0.1"]
+    assert net.fetch("outside", NODE_IP, 30080) == ["TimeoutError"]
+    assert net.fetch("node", NODE_IP, 30080) == ["b 10.244.0.1"]
 
 
 def test_a_load_balancers_address_admits_its_source_ranges_only(net):
@@ -177,9 +177,9 @@ def test_a_load_balancers_address_admits_its_source_ranges_only(net):
         return service(type="LoadBalancer", ingress=("198.51.100.7",), loadBalancerSourceRanges=list(ranges))
 
     net.put(exposed("203.0.113.0/24"), both())
-    assert net.ask("outside", "198.51.100.7") == ["TimeoutError"]
+    assert net.fetch("outside", "198.51.100.7") == ["TimeoutError"]
     net.put(exposed("203.0.113.0/24", f"{OUTSIDE_IP}/32"), both())
-    assert set(who(net.ask("outside", "198.51.100.7", times=20))) == {"a", "b"}
+    assert set(who(net.fetch("outside", "198.51.100.7", times=20))) == {"a", "b"}
 
 
 def test_load_balancer_ip_is_announced_and_serves_only_service_ports(net):
@@ -189,12 +189,12 @@ def test_load_balancer_ip_is_announced_and_serves_only_service_ports(net):
     stale = ("lladdr", "02:00:00:00:00:99", "dev", "eth0", "nud", "reachable")  # who had it before
     net.ip("-n", net.names["outside"], "neighbour", "replace", BALANCER_IP, *stale)
     with net.announcing(balancer):
-        eventually(lambda: set(who(net.ask("outside", BALANCER_IP, times=9))) == {"a", "b"}, "it answers")
+        eventually(lambda: set(who(net.fetch("outside", BALANCER_IP, times=9))) == {"a", "b"}, "it answers")
         for where in ("node", "a"):
-            assert set(who(net.ask(where, BALANCER_IP, times=20))) == {"a", "b"}
+            assert set(who(net.fetch(where, BALANCER_IP, times=20))) == {"a", "b"}
         net.serve("node", 8081)
-        assert net.ask("outside", NODE_IP, 8081) == [f"node {OUTSIDE_IP}"]
-        assert net.ask("outside", BALANCER_IP, 8081) == ["ConnectionRefusedError"]
+        assert net.fetch("outside", NODE_IP, 8081) == [f"node {OUTSIDE_IP}"]
+        assert net.fetch("outside", BALANCER_IP, 8081) == ["ConnectionRefusedError"]
     elsewhere = {**balancer["metadata"], "annotations": {ANNOUNCED_BY: "192.0.2.3"}}
     with net.announcing(balancer | {"metadata": elsewhere}):
         eventually(lambda: not net.has(BALANCER_IP), "another machine has it")
@@ -212,7 +212,7 @@ def test_ipv6_load_balancer_ip_is_announced(net):
     stale = ("lladdr", "02:00:00:00:00:99", "dev", "eth0", "nud", "reachable")  # who had it before
     net.ip("-n", net.names["outside"], "neighbour", "replace", BALANCER_IPV6, *stale)
     with net.announcing(balancer, in_order=True):
-        eventually(lambda: net.ask("outside", BALANCER_IPV6) == ["ConnectionRefusedError"], "it answers", 20)
+        eventually(lambda: net.fetch("outside", BALANCER_IPV6) == ["ConnectionRefusedError"], "it answers", 20)
         known_by = "from kubus.api.machine.own_address import ipv6_beside; print(ipv6_beside(sys.argv[1]))"
         found = net.inside("node", sys.executable, "-c", f"import sys; {known_by}", NODE_IP)
         assert found == "fd00:b::1\n", "the machine itself is known by its own address"
@@ -222,22 +222,22 @@ def test_ipv6_load_balancer_ip_is_announced(net):
 def test_affinity_holds_a_client_through_changes_of_other_endpoints(net):
     sticky = service(sessionAffinity="ClientIP")
     net.put(sticky, both())
-    (first,) = who(net.ask("outside", CLUSTER_IP, times=20))
+    (first,) = who(net.fetch("outside", CLUSTER_IP, times=20))
     away = endpoint_slice(endpoint(A), endpoint(B), endpoint("10.244.0.77"))
     net.put(sticky, away)
-    assert set(who(net.ask("outside", CLUSTER_IP, times=20))) == {first}
+    assert set(who(net.fetch("outside", CLUSTER_IP, times=20))) == {first}
     other = "b" if first == "a" else "a"
     net.put(sticky, endpoint_slice(endpoint(A if other == "a" else B)))
-    assert set(who(net.ask("outside", CLUSTER_IP, times=5))) == {other}
+    assert set(who(net.fetch("outside", CLUSTER_IP, times=5))) == {other}
 
 
 def test_affinity_ends_with_its_timeout(net):
     sticky = service(sessionAffinity="ClientIP", sessionAffinityConfig={"clientIP": {"timeoutSeconds": 1}})
     net.put(sticky, both())
-    answers = set(who(net.ask("outside", CLUSTER_IP)))
+    answers = set(who(net.fetch("outside", CLUSTER_IP)))
     for _ in range(NEW_CLIENTS):
         time.sleep(1.2)  # longer than the timeout: each time a new client
-        answers |= set(who(net.ask("outside", CLUSTER_IP)))
+        answers |= set(who(net.fetch("outside", CLUSTER_IP)))
         if len(answers) == 2:
             break
     assert answers == {"a", "b"}
@@ -248,11 +248,11 @@ def test_incremental_update_keeps_open_connections(net):
     net.put(service(), endpoint_slice(endpoint(A)))
     text = net.put(service(), both())
     assert "10.96.0.11" not in text and "chain" not in text and "delete set" not in text
-    assert set(who(net.ask("a", CLUSTER_IP, times=30))) == {"a", "b"}
+    assert set(who(net.fetch("a", CLUSTER_IP, times=30))) == {"a", "b"}
     moved = service(ip="10.96.0.12")
     net.put(moved, both())
-    assert net.ask("a", CLUSTER_IP) != ["a", "b"] and set(who(net.ask("a", "10.96.0.12", times=30))) == {"a", "b"}
-    assert set(who(net.ask("a", "10.96.0.11", times=30))) == {"a", "b"}
+    assert net.fetch("a", CLUSTER_IP) != ["a", "b"] and set(who(net.fetch("a", "10.96.0.12", times=30))) == {"a", "b"}
+    assert set(who(net.fetch("a", "10.96.0.11", times=30))) == {"a", "b"}
 
 
 def test_a_verdict_changes_in_place(net):
@@ -260,19 +260,19 @@ def test_a_verdict_changes_in_place(net):
     policy = service(type="NodePort", ports=(("", 80, 30080, "TCP"),), internalTrafficPolicy="Local")
     for _ in range(2):
         net.put(policy, endpoint_slice(endpoint(A)))
-        assert net.ask("a", CLUSTER_IP) == ["a 10.244.0.1"]
+        assert net.fetch("a", CLUSTER_IP) == ["a 10.244.0.1"]
         net.put(policy, endpoint_slice(endpoint(A, node="n2")))
-        assert net.ask("b", CLUSTER_IP) == ["TimeoutError"]
+        assert net.fetch("b", CLUSTER_IP) == ["TimeoutError"]
         net.put(policy)
-        assert net.ask("b", CLUSTER_IP) == ["ConnectionRefusedError"]
+        assert net.fetch("b", CLUSTER_IP) == ["ConnectionRefusedError"]
         net.put(policy | {"spec": policy["spec"] | {"internalTrafficPolicy": "Cluster"}}, both())
-        assert set(who(net.ask("b", CLUSTER_IP, times=30))) == {"a", "b"}
+        assert set(who(net.fetch("b", CLUSTER_IP, times=30))) == {"a", "b"}
 
 
 def test_full_rewrite_does_not_affect_clients_and_delete_leaves_nothing(net):
     net.put(service(sessionAffinity="ClientIP", type="NodePort", ports=(("", 80, 30080, "TCP"),)), both())
     net.write_all()
-    assert who(net.ask("a", CLUSTER_IP))
+    assert who(net.fetch("a", CLUSTER_IP))
     net.put(None)
     net.ruleset.put("", {})
     listing = net.inside("node", "nft", "list", "table", "ip", TABLE)
@@ -290,10 +290,10 @@ def test_two_clusters_share_a_kernel(net):
         render_service(service(ip="10.97.0.10"), [endpoint_slice(endpoint(B))], ProxyLocality(NODE, POD_CIDR)),
     )
     net.nft(render_full_sync("kubus-0ther", POD_CIDR, "10.97.0.0/16", other.difference().added))
-    assert who(net.ask("outside", CLUSTER_IP)) == {"a": 1}
-    assert who(net.ask("outside", "10.97.0.10")) == {"b": 1}
+    assert who(net.fetch("outside", CLUSTER_IP)) == {"a": 1}
+    assert who(net.fetch("outside", "10.97.0.10")) == {"b": 1}
     net.inside("node", "nft", "delete", "table", "ip", "kubus-0ther")
-    assert who(net.ask("outside", CLUSTER_IP)) == {"a": 1}
+    assert who(net.fetch("outside", CLUSTER_IP)) == {"a": 1}
 
 
 def cpu_s() -> float:
@@ -312,7 +312,7 @@ def test_many_services_are_written_in_little_time(net):
     begin_s = cpu_s()
     net.put(service("s7", "10.96.1.8"), endpoint_slice(endpoint(A)), name="s7")
     one_s = cpu_s() - begin_s
-    assert net.ask("a", "10.96.1.8") == ["a 10.244.0.1"]
+    assert net.fetch("a", "10.96.1.8") == ["a 10.244.0.1"]
     print(f"1000 services: {whole_s * 1000:.0f} ms of CPU time for all, {one_s * 1000:.0f} ms for one change")
     assert whole_s < 1 and one_s < 0.1
 

@@ -68,7 +68,7 @@ def test_terminating_serving_endpoints_are_used_if_none_is_ready():
     assert render(service(), endpoint_slice(going, ready)).targets("service") == ["10.244.0.7:8080"]
 
 
-def test_an_endpoint_in_two_slices_counts_once_and_as_ready_if_either_says_so():
+def test_an_endpoint_in_two_slices_counts_once_and_as_ready_if_either_is_ready():
     slices = endpoint_slice(endpoint("10.244.0.5", ready=False)), endpoint_slice(endpoint("10.244.0.5"))
     assert render(service(), *slices).targets("service") == ["10.244.0.5:8080"]
 

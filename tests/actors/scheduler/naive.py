@@ -62,8 +62,8 @@ def taints_allow(pod: Object, node: Object) -> bool:
 
 
 def requests(pod: Object) -> tuple[int, int]:
-    asked = pod["spec"]["containers"][0]["resources"]["requests"]
-    return cpu_millis(asked.get("cpu", 0)), bytes_of(asked.get("memory", 0))
+    requested = pod["spec"]["containers"][0]["resources"]["requests"]
+    return cpu_millis(requested.get("cpu", 0)), bytes_of(requested.get("memory", 0))
 
 
 def fits(pod: Object, node: Object, placed: list[Object]) -> bool:

@@ -32,11 +32,11 @@ def test_pods_are_bound_and_events_are_recorded(tmp_path):
             nobody = "preemption: 0/1 nodes are available: 1 No preemption victims found for incoming pod."
             message = f"0/1 nodes are available: 1 Insufficient cpu. {nobody}"
 
-            async def told() -> Object | None:
+            async def scheduled_condition() -> Object | None:
                 pod = await plane.api.get("pods", "waits", "default")
                 return get_condition(pod["status"].get("conditions"), "PodScheduled")
 
-            condition = await until(told, "no condition")
+            condition = await until(scheduled_condition, "no condition")
             assert (condition["status"], condition["reason"]) == ("False", "Unschedulable")
             assert condition["message"] == message
             await until(lambda: events(plane, "FailedScheduling"), "no event")
@@ -78,7 +78,7 @@ def test_preemptor_waits_for_victims_on_nominated_node(tmp_path):
             plane.kill("scheduler@m1")
             plane.start("scheduler@m1")
             await plane.api.create("pods", a_pod("other", "1"))
-            await until(lambda: events(plane, "FailedScheduling", "other"), "nothing was said")
+            await until(lambda: events(plane, "FailedScheduling", "other"), "no Event was recorded")
             await plane.api.delete("pods", "low", "default", grace_period_s=0)
             assert await until(lambda: bound_to(plane, "high"), "not bound") == "n1"
             assert not await nominated_node("high") and not await bound_to(plane, "other")
@@ -114,8 +114,8 @@ def test_a_pod_waits_until_a_volume_is_detached_from_its_node(tmp_path):
             await provide(plane, "first")
             assert await until(lambda: bound_to(plane, "first"), "not bound") == "n1"
             await provide(plane, "second")
-            (said,) = await until(lambda: events(plane, "FailedScheduling", "second"), "nothing was said")
-            assert said.startswith("0/1 nodes are available: 1 node(s) exceed max volume count. preemption: ")
+            (message,) = await until(lambda: events(plane, "FailedScheduling", "second"), "no Event was recorded")
+            assert message.startswith("0/1 nodes are available: 1 node(s) exceed max volume count. preemption: ")
             await plane.api.delete("pods", "first", "default", grace_period_s=0)
             await plane.api.delete(ATTACHMENTS, "n1")
             assert await until(lambda: bound_to(plane, "second"), "not bound") == "n1"

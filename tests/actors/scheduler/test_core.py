@@ -235,8 +235,8 @@ def test_many_nodes_grow_the_arrays():
 def test_infeasible_resize_reserves_no_capacity():
     cluster = Cluster(node("n1", cpu="4"))
     cluster.pod(pod("greedy", cpu="1", on="n1"))
-    told = {"name": "main", "resources": {"requests": {"cpu": "1"}}, "allocatedResources": {"cpu": "1"}}
-    status = {"phase": "Running", "containerStatuses": [told]}
+    container_status = {"name": "main", "resources": {"requests": {"cpu": "1"}}, "allocatedResources": {"cpu": "1"}}
+    status = {"phase": "Running", "containerStatuses": [container_status]}
     cluster.pod(pod("greedy", cpu="99", on="n1", status=status))
     cluster.pod(pod("a", cpu="1"))
     assert "Insufficient cpu" in cluster.schedule()["a"]

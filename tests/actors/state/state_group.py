@@ -48,7 +48,7 @@ class StateGroup:
         return self.members[name]
 
     def status(self, name, timeout_s=1.0):
-        return self.members[name].ask(m.StatusRequest(), timeout_s=timeout_s)
+        return self.members[name].send_request(m.StatusRequest(), timeout_s=timeout_s)
 
     def leader(self, besides=""):
         """Return the member that leads, as one of the others sees it too; None while there is none."""
@@ -67,15 +67,15 @@ class StateGroup:
     def wait_for_leader(self, besides=""):
         return eventually(lambda: self.leader(besides))
 
-    def ask_leader(self, request, timeout_s=10.0):
+    def send_to_leader(self, request, timeout_s=10.0):
         """Send an idempotent request to the current leader, and retry until it responds."""
 
-        def ask():
+        def attempt():
             leader = self.leader()
             with BlockingClient("cli@test") as client:
                 return leader and client.request(leader.endpoint, request, timeout_s=timeout_s)
 
-        return eventually(ask)
+        return eventually(attempt)
 
     def agree(self):
         """Whether all members have applied the same."""

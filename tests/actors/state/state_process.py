@@ -23,7 +23,7 @@ from kubus.runtime.process import python_gc
 NAME = "state@m1"
 TARGET = ACTOR_CLASS_BY_ROLE["state"]
 START_S = 20.0
-ASK_S = 20.0  # for what takes milliseconds where the disk and the processors have nothing else to do
+REQUEST_TIMEOUT_S = 20.0  # for what takes milliseconds where the disk and the processors have nothing else to do
 PATIENCE = 4  # times as long as others do, patient members bear a silent leader
 
 
@@ -78,7 +78,7 @@ class StateProcess:
     def log_path(self):
         return self.path / ("log" if self.name == NAME else f"log-{self.name}")
 
-    def ask(self, request, sender="apiserver@m1", timeout_s=ASK_S):
+    def send_request(self, request, sender="apiserver@m1", timeout_s=REQUEST_TIMEOUT_S):
         with BlockingClient(sender) as client:
             return client.request(self.endpoint, request, timeout_s=timeout_s)
 

@@ -33,12 +33,12 @@ def create(key, value=b"v"):
 
 
 def get(process, key, range_end=b""):
-    return process.ask(m.RangeRequest(m.Range(key, range_end))).result.kvs
+    return process.send_request(m.RangeRequest(m.Range(key, range_end))).result.kvs
 
 
 def refusal(process, request, **fields):
     with pytest.raises(RemoteError) as refused:
-        process.ask(request, **fields)
+        process.send_request(request, **fields)
     return refused.value.kind
 
 
@@ -54,42 +54,44 @@ def has_grown(collection, size):
 
 
 def test_keys_are_written_compared_and_read(state):
-    reply = state.ask(create(b"/a", b"1"))
+    reply = state.send_request(create(b"/a", b"1"))
     assert (reply.revision, reply.result.succeeded) == (2, True)
-    reply = state.ask(create(b"/a", b"2"))
+    reply = state.send_request(create(b"/a", b"2"))
     assert (reply.revision, reply.result.succeeded) == (2, False)
     assert reply.result.responses[0].kvs == [m.KeyValue(b"/a", b"1", 2, 2, 1)]
-    state.ask(put(b"/b"))
-    reply = state.ask(m.RangeRequest(m.Range(b"/", prefix_end(b"/"), limit=1)))
+    state.send_request(put(b"/b"))
+    reply = state.send_request(m.RangeRequest(m.Range(b"/", prefix_end(b"/"), limit=1)))
     assert (reply.revision, reply.result.count, reply.result.more) == (3, 2, True)
-    reply = state.ask(m.TxnRequest(m.Txn([m.Compare(b"/b", "version", "=", 1)], [m.Range(b"/b"), m.Range(b"/c")])))
+    reply = state.send_request(
+        m.TxnRequest(m.Txn([m.Compare(b"/b", "version", "=", 1)], [m.Range(b"/b"), m.Range(b"/c")]))
+    )
     assert (reply.revision, [each.count for each in reply.result.responses]) == (3, [1, 0])
-    status = state.ask(m.StatusRequest(), sender="cli@here")
+    status = state.send_request(m.StatusRequest(), sender="cli@here")
     assert (status.member, status.leader, status.revision, status.keys) == ("state@m1", "state@m1", 3, 2)
     inspected = state.inspect()
     assert (inspected["leader"], inspected["revision"], inspected["keys"]) == (True, 3, 2)
 
 
 def test_refusals_reach_the_caller(state):
-    state.ask(put(b"k"))
+    state.send_request(put(b"k"))
     assert refusal(state, m.RangeRequest(m.Range(b"k", revision=99))) == "future_revision"
     assert refusal(state, m.RangeRequest(m.Range(b""))) == "invalid"
     assert refusal(state, put(b"k", bytes(m.MAX_REQUEST_BYTES))) == "request_too_large"
     assert refusal(state, put(b"k", lease=12)) == "lease_not_found"
     assert refusal(state, m.TxnRequest(m.Txn([], [m.Put(b"k", b""), m.DeleteRange(b"k")]))) == "duplicate_key"
     assert refusal(state, m.CompactRequest(99)) == "future_revision"
-    assert state.ask(m.CompactRequest(2)).compact_revision == 2
+    assert state.send_request(m.CompactRequest(2)).compact_revision == 2
     assert refusal(state, m.CompactRequest(2)) == "compacted"
     assert refusal(state, m.RangeRequest(m.Range(b"k", revision=1))) == "compacted"
     with pytest.raises(Refused):
-        state.ask(put(b"k"), sender="kubelet@w1")
+        state.send_request(put(b"k"), sender="kubelet@w1")
     assert state.inspect()["revision"] == 2
 
 
 def test_txns_in_one_message_stand_each_for_itself_and_are_repeated_alone(state):
     txns = [create(b"/a", b"1").txn, put(b"/lease", lease=12).txn, create(b"/a", b"2").txn, m.Txn([], [m.Range(b"/a")])]
 
-    async def ask():
+    async def send_twice():
         client = Client("apiserver@m1")
         reply = await client.request(state.endpoint, m.TxnsRequest(txns), message_id="turn-1")
         repeat = m.TxnRequest(txns[0], repeats_since=1)
@@ -97,7 +99,7 @@ def test_txns_in_one_message_stand_each_for_itself_and_are_repeated_alone(state)
         client.close()
         return reply, again
 
-    reply, again = asyncio.run(ask())
+    reply, again = asyncio.run(send_twice())
     first, refused, second, read = reply.outcomes
     assert (first.reply.result.succeeded, second.reply.result.succeeded) == (True, False)
     assert second.reply.result.responses[0].kvs == [m.KeyValue(b"/a", b"1", 2, 2, 1)]
@@ -109,9 +111,9 @@ def test_txns_in_one_message_stand_each_for_itself_and_are_repeated_alone(state)
 
 def test_an_answer_too_large_for_the_bus_is_refused_and_pages_are_served(state):
     for number in range(52):
-        state.ask(put(b"/k%02d" % number, bytes(1_000_000)))
+        state.send_request(put(b"/k%02d" % number, bytes(1_000_000)))
     assert refusal(state, m.RangeRequest(m.Range(b"/", prefix_end(b"/")))) == "request_too_large"
-    page = state.ask(m.RangeRequest(m.Range(b"/", prefix_end(b"/"), limit=20))).result
+    page = state.send_request(m.RangeRequest(m.Range(b"/", prefix_end(b"/"), limit=20))).result
     assert (len(page.kvs), page.count, page.more) == (20, 52, True)
 
 
@@ -124,7 +126,7 @@ def test_acknowledged_writes_survive_sigkill(state):
             key, value = b"/%d/%d" % (worker, number), os.urandom(100)
             unknown[key] = value
             try:
-                state.ask(create(key, value), timeout_s=2.0)
+                state.send_request(create(key, value), timeout_s=2.0)
             except DeadlineExceeded:
                 number += 1  # the disk is busy, and nobody knows what became of this key
                 continue
@@ -155,15 +157,15 @@ def test_acknowledged_writes_survive_sigkill(state):
 def test_the_data_survives_an_orderly_stop_and_snapshots(tmp_path):
     state = StateProcess(tmp_path, segment_bytes=65_536, snapshot_every_bytes=200_000).start()
     for number in range(400):
-        state.ask(put(b"/%03d" % (number % 100), os.urandom(1000)))
+        state.send_request(put(b"/%03d" % (number % 100), os.urandom(1000)))
     eventually(lambda: state.inspect()["snapshot_index"] > 0)
-    state.ask(m.CompactRequest(200))
+    state.send_request(m.CompactRequest(200))
     before = get(state, b"/", prefix_end(b"/")), state.inspect()["revision"]
     eventually(lambda: state.inspect()["log_bytes"] < 300_000)
     assert state.stop() == 0
     state.start()
     assert (get(state, b"/", prefix_end(b"/")), state.inspect()["revision"]) == before
-    old = state.ask(m.RangeRequest(m.Range(b"/", prefix_end(b"/"), revision=200))).result
+    old = state.send_request(m.RangeRequest(m.Range(b"/", prefix_end(b"/"), revision=200))).result
     assert max(kv.mod_revision for kv in old.kvs) == 200
     assert '"snapshot taken"' in state.log and "replayed" in state.log
     state.stop()
@@ -242,14 +244,14 @@ def test_commit_events_contain_no_data(state):
 def renewed_for_longer_than_it_lives(state, key):
     """Return a lease of 3 s that has lived for 4 s, with a key; 0 where it ended since the machine stood still."""
     renewed = began = time.monotonic()
-    lease = state.ask(m.LeaseGrantRequest(3)).lease
+    lease = state.send_request(m.LeaseGrantRequest(3)).lease
     try:
-        state.ask(put(key, lease=lease))
+        state.send_request(put(key, lease=lease))
         while renewed < began + 4:
             time.sleep(0.25)
-            asked = time.monotonic()
-            assert state.ask(m.LeaseKeepAliveRequest(lease)).ttl_s == 3
-            renewed = asked
+            requested_at = time.monotonic()
+            assert state.send_request(m.LeaseKeepAliveRequest(lease)).ttl_s == 3
+            renewed = requested_at
         if get(state, key):
             return lease
     except RemoteError as error:
@@ -259,22 +261,22 @@ def renewed_for_longer_than_it_lives(state, key):
 
 
 def test_leases_live_while_they_are_renewed_and_take_their_keys_along(state):
-    granted = state.ask(m.LeaseGrantRequest(50))
+    granted = state.send_request(m.LeaseGrantRequest(50))
     assert granted.lease > 0 and granted.granted_ttl_s == 50
-    state.ask(m.LeaseGrantRequest(100, 7))
+    state.send_request(m.LeaseGrantRequest(100, 7))
     assert refusal(state, m.LeaseGrantRequest(100, 7)) == "lease_exists"
-    state.ask(put(b"long", lease=7))
-    assert state.ask(m.LeaseListRequest()).leases == [granted.lease, 7]  # as they end
+    state.send_request(put(b"long", lease=7))
+    assert state.send_request(m.LeaseListRequest()).leases == [granted.lease, 7]  # as they end
     while not (short := renewed_for_longer_than_it_lives(state, b"short")):
         pass
     eventually(lambda: get(state, b"short") == [])
     assert refusal(state, m.LeaseKeepAliveRequest(short)) == "lease_not_found"
-    assert state.ask(m.LeaseTimeToLiveRequest(short)).ttl_s == -1
+    assert state.send_request(m.LeaseTimeToLiveRequest(short)).ttl_s == -1
     state.kill()
     state.start()
-    left = state.ask(m.LeaseTimeToLiveRequest(7, keys=True))
+    left = state.send_request(m.LeaseTimeToLiveRequest(7, keys=True))
     assert (left.granted_ttl_s, left.keys, left.ttl_s > 90) == (100, [b"long"], True)
-    state.ask(m.LeaseRevokeRequest(7))
+    state.send_request(m.LeaseRevokeRequest(7))
     assert get(state, b"long") == []
     assert refusal(state, m.LeaseRevokeRequest(7)) == "lease_not_found"
 
@@ -282,7 +284,7 @@ def test_leases_live_while_they_are_renewed_and_take_their_keys_along(state):
 def test_history_is_compacted_as_time_goes_by(tmp_path):
     state = StateProcess(tmp_path, compact_every_s=1).start()
     for number in range(20):
-        state.ask(put(b"k", b"%d" % number))
+        state.send_request(put(b"k", b"%d" % number))
     eventually(lambda: state.inspect()["compact_revision"] >= 20 and state.inspect()["history_bytes"] < 5)
     state.stop()
 
@@ -301,21 +303,21 @@ def test_a_full_disk_makes_the_store_read_only_until_there_is_room(tmp_path):
         DirectoryFile.reserve = limited
 
     state = StateProcess(tmp_path, before=limit_disk, segment_bytes=65_536).start()
-    state.ask(put(b"first"))
+    state.send_request(put(b"first"))
     full.touch()
     kinds = set()
     for number in range(100):
         try:
-            state.ask(put(b"/%d" % number, bytes(1000)))
+            state.send_request(put(b"/%d" % number, bytes(1000)))
         except RemoteError as refused:
             kinds.add(refused.kind)
     assert kinds == {"no_space"}
-    assert state.ask(m.StatusRequest()).alarms[0].startswith("NOSPACE")
+    assert state.send_request(m.StatusRequest()).alarms[0].startswith("NOSPACE")
     assert len(get(state, b"first")) == 1
     stored = get(state, b"/", prefix_end(b"/"))
     full.unlink()
-    eventually(lambda: state.ask(m.StatusRequest()).alarms == [])
-    state.ask(put(b"after"))
+    eventually(lambda: state.send_request(m.StatusRequest()).alarms == [])
+    state.send_request(put(b"after"))
     assert state.process.is_alive()
     state.kill()
     state.start()
@@ -325,14 +327,14 @@ def test_a_full_disk_makes_the_store_read_only_until_there_is_room(tmp_path):
 
 def test_a_disk_that_is_full_by_request_takes_writes_again_by_itself(tmp_path):
     state = StateProcess(tmp_path).start()
-    state.ask(put(b"before"))
-    state.ask(m.DiskFullRequest(1000.0), sender="cli@test")
+    state.send_request(put(b"before"))
+    state.send_request(m.DiskFullRequest(1000.0), sender="cli@test")
     assert refusal(state, put(b"refused")) == "no_space"
     assert state.inspect()["alarms"][0].startswith("NOSPACE")
     assert refusal(state, m.DiskFullRequest(-1.0), sender="cli@test") == "invalid"
-    state.ask(m.DiskFullRequest(0.01), sender="cli@test")
+    state.send_request(m.DiskFullRequest(0.01), sender="cli@test")
     eventually(lambda: state.inspect()["alarms"] == [])
-    state.ask(put(b"after"))
+    state.send_request(put(b"after"))
     state.kill()
     state.start()
     assert [len(get(state, key)) for key in (b"before", b"refused", b"after")] == [1, 0, 1]
@@ -342,7 +344,7 @@ def test_a_disk_that_is_full_by_request_takes_writes_again_by_itself(tmp_path):
 def test_a_damaged_or_used_data_directory_stops_the_start_with_a_reason(tmp_path):
     state = StateProcess(tmp_path).start()
     for number in range(10):
-        state.ask(put(b"/%d" % number))
+        state.send_request(put(b"/%d" % number))
     other = StateProcess(tmp_path)
     other.setup = msgspec.structs.replace(other.setup, run_dir=tmp_path / "other")
     (tmp_path / "other").mkdir()
@@ -373,10 +375,10 @@ def test_a_disk_that_fails_ends_the_process_at_once(tmp_path):
         DirectoryFile.sync = failing
 
     state = StateProcess(tmp_path, before=break_disk).start()
-    state.ask(put(b"before"))
+    state.send_request(put(b"before"))
     (tmp_path / "broken").touch()
     with pytest.raises(Unavailable):  # at once, and not at its deadline
-        state.ask(put(b"lost"))
+        state.send_request(put(b"lost"))
     state.process.join(30)
     assert state.process.exitcode == 70 and "Input/output error" in state.log
     (tmp_path / "broken").unlink()

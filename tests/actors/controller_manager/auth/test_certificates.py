@@ -88,10 +88,10 @@ def test_unapproved_or_third_party_requests_are_not_signed(authority):
     assert reconcile(request("kubernetes.io/legacy-unknown", pem, CLIENT, APPROVED), authority, NOW) == []
 
 
-@pytest.mark.parametrize(("asked_s", "lifetime_s"), [(None, 365 * 86400), (3600, 3600), (10**9, 365 * 86400)])
-def test_issued_certificate_matches_request(authority, asked_s, lifetime_s):
+@pytest.mark.parametrize(("requested_s", "lifetime_s"), [(None, 365 * 86400), (3600, 3600), (10**9, 365 * 86400)])
+def test_issued_certificate_matches_request(authority, requested_s, lifetime_s):
     key = new_key()
-    spec = {} if asked_s is None else {"expirationSeconds": asked_s}
+    spec = {} if requested_s is None else {"expirationSeconds": requested_s}
     csr = request(API_CLIENT_SIGNER, request_pem("jane", ("a", "b"), NAMES, key), CLIENT, APPROVED, **spec)
     made = x509.load_pem_x509_certificate(base64.b64decode(authority.issue(csr, NOW)))
     made.verify_directly_issued_by(authority._certificate)
@@ -110,7 +110,7 @@ def test_issued_certificate_matches_request(authority, asked_s, lifetime_s):
 
 
 def test_client_auth_only_certificate_omits_key_usage(authority):
-    """As the documentation's page on certificates for a user asks for one: OpenSSL refuses an empty list."""
+    """The Kubernetes documentation requests a user certificate this way. OpenSSL rejects an empty list."""
     csr = request(API_CLIENT_SIGNER, request_pem("jane"), ("client auth",), APPROVED)
     made = x509.load_pem_x509_certificate(base64.b64decode(authority.issue(csr, NOW)))
     with pytest.raises(x509.ExtensionNotFound):
@@ -177,8 +177,8 @@ def test_kubelet_serving_request_is_approved_for_own_names(authority, user, name
     """A worker machine sends such a request when its certificate is about to expire."""
     nodes = {"m1": "10.0.0.9", "w1": "10.0.0.1", "w2": "10.0.0.1"}
     config = ClusterConfig(nodes={name: NodeConfig(roles=["kubelet"], address=at) for name, at in nodes.items()})
-    asked = build_csr("w1", names, new_key())
-    csr = {**asked, "metadata": {"name": "x"}, "spec": {**asked["spec"], "username": user}, "status": {}}
+    built = build_csr("w1", names, new_key())
+    csr = {**built, "metadata": {"name": "x"}, "spec": {**built["spec"], "username": user}, "status": {}}
     assert is_own_serving_request(csr, config) is known
     if known:
         (approved,) = approve_request(csr, "serving", NOW)

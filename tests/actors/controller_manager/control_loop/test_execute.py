@@ -127,30 +127,30 @@ def test_earliest_requeue_sets_the_timer(bench):
 
 
 def test_slow_start_stops_after_first_rejection(bench):
-    asked = []
+    requests = []
 
     async def refuse(resource, obj, namespace=None):
-        asked.append(obj)
+        requests.append(obj)
         raise errors.forbidden("pods", "", "quota")
 
     bench.world.create = refuse
     outcome = bench.run(Batch(tuple(Create("pods", new_pod()) for _ in range(50)), slow_start=True))
-    assert len(asked) == 1
+    assert len(requests) == 1
     assert outcome.failure.reason == "Forbidden"
 
 
 def test_slow_start_doubles_until_a_group_fails(bench):
-    create, asked = bench.world.create, []
+    create, requests = bench.world.create, []
 
     async def refuse_the_fifth(resource, obj, namespace=None):
-        asked.append(obj)
-        if len(asked) == 5:
+        requests.append(obj)
+        if len(requests) == 5:
             raise errors.forbidden("pods", "", "quota")
         return await create(resource, obj, namespace)
 
     bench.world.create = refuse_the_fifth
     assert bench.run(Batch(tuple(Create("pods", new_pod()) for _ in range(50)), slow_start=True)).retry
-    assert len(asked) == 1 + 2 + 4
+    assert len(requests) == 1 + 2 + 4
 
 
 def test_failed_tolerant_batch_does_not_stop_later_actions(bench):

@@ -215,16 +215,16 @@ def test_node_is_idle_if_its_pods_fit_elsewhere():
 
 
 def test_unevictable_pods_block_scale_down():
-    said = "cluster-autoscaler.kubernetes.io/safe-to-evict"
+    annotation = "cluster-autoscaler.kubernetes.io/safe-to-evict"
     lone, held, data = needing("p", "1", "a", owned=False), needing("p", "1", "a"), needing("p", "1", "a")
     assert idle([lone]) == set()
-    lone["metadata"]["annotations"] = {said: "true"}
+    lone["metadata"]["annotations"] = {annotation: "true"}
     assert idle([lone]) == {"a"}
-    held["metadata"]["annotations"] = {said: "false"}
+    held["metadata"]["annotations"] = {annotation: "false"}
     assert idle([held]) == set()
     data["spec"]["volumes"] = [{"name": "scratch", "emptyDir": {}}]
     assert idle([data]) == set()
-    data["metadata"]["annotations"] = {f"{said}-local-volumes": "scratch"}
+    data["metadata"]["annotations"] = {f"{annotation}-local-volumes": "scratch"}
     assert idle([data]) == {"a"}
     budget = {"metadata": {"namespace": "default"}, "spec": {"selector": {}}, "status": {"disruptionsAllowed": 0}}
     assert idle([data], [budget]) == set()

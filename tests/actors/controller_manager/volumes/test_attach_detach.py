@@ -99,16 +99,16 @@ def test_mounted_volume_is_detached_only_after_unmount_or_node_failure():
 def test_node_status_lists_attached_volumes(seed):
     simulation = started(seed, **FAULTS)
     world = simulation.world
-    said = lambda: world.objects["nodes"]["w0"]["status"].get("volumesAttached")  # noqa: E731
+    volumes_attached = lambda: world.objects["nodes"]["w0"]["status"].get("volumesAttached")  # noqa: E731
     simulation.run()
-    assert not said(), "it was asked for, and is not done yet"
+    assert not volumes_attached(), "the attachment is requested, but not complete"
     name = attachment_name(SOURCE, "w0")
     world.edit(ATTACHMENTS, name, {"status": {"attached": True}}, "status")
     simulation.run()
-    assert said() == [{"name": unique_name(SOURCE), "devicePath": ""}]
+    assert volumes_attached() == [{"name": unique_name(SOURCE), "devicePath": ""}]
     world.edit("nodes", "w0", {"status": {"volumesAttached": None}}, "status")
     simulation.run()
-    assert said(), "its kubelet has made it anew"
+    assert volumes_attached(), "its kubelet has made it anew"
     world.remove("pods", world.objects["pods"]["default/first"], graceful=False)
     simulation.run()
-    assert not said()
+    assert not volumes_attached()

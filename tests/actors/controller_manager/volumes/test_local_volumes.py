@@ -361,7 +361,7 @@ def test_a_volume_that_may_have_had_data_is_missing(cluster: Cluster, cause: str
     assert former.exists() == (cause == "restored")
 
 
-def test_an_unmigrated_volume_is_left_alone_while_no_kubelet_can_be_asked(cluster: Cluster) -> None:
+def test_an_unmigrated_volume_is_left_alone_while_no_kubelet_is_reachable(cluster: Cluster) -> None:
     cluster.provision_as_earlier_release()
     cluster.world.put("nodes", {"metadata": {"name": "of-a-pool"}})
     cluster.run()

@@ -170,12 +170,12 @@ def test_a_claim_of_a_class_gets_a_new_volume():
     waiting = claim(storage_class="standard")
     (mark,) = reconcile_claim(waiting, context(of=storage_class()))
     waiting["metadata"]["annotations"] = mark.patch["metadata"]["annotations"]
-    create, told = reconcile_claim(waiting, context(of=storage_class()))
+    create, event = reconcile_claim(waiting, context(of=storage_class()))
     made = create.obj
     assert made["spec"]["hostPath"] == {"path": f"/data/volumes/pvc-{waiting['metadata']['uid']}",
                                         "type": "Directory"}  # fmt: skip
     assert made["spec"]["claimRef"]["uid"] == waiting["metadata"]["uid"]
-    assert told.reason == "ProvisioningSucceeded"
+    assert event.reason == "ProvisioningSucceeded"
     block = claim(
         storage_class="standard", spec={"volumeMode": "Block"}, annotations=waiting["metadata"]["annotations"]
     )
@@ -373,9 +373,9 @@ def test_unsuitable_selected_node_is_removed_from_claim():
     waiting = claim(storage_class="standard", annotations=marked)
     late = storage_class(mode="WaitForFirstConsumer", made_by="kubernetes.io/no-provisioner")
     for node in ({"metadata": {"name": "w1"}}, None):  # without a free volume, and gone
-        deselect, told = reconcile_claim(waiting, context(of=late, node=node))
+        deselect, event = reconcile_claim(waiting, context(of=late, node=node))
         assert deselect.patch["metadata"]["annotations"] == {"volume.kubernetes.io/selected-node": None}
-        assert told.reason == "FailedBinding"
+        assert event.reason == "FailedBinding"
 
 
 def test_only_the_provisioner_of_a_claim_gives_up_its_deleted_node():

@@ -93,8 +93,8 @@ def test_job_completion_is_reported_once():
     found = cron_job(last=NOON - 300, made=NOON - 900)
     job = made_job(found, NOON - 300, "Complete")
     found["status"]["active"] = [{"name": job["metadata"]["name"], "uid": job["metadata"]["uid"]}]
-    update, told, _ = reconcile(found, [job], NOON - 200)
-    assert told.message == f"Saw completed job: {job['metadata']['name']}, condition: Complete"
+    update, event, _ = reconcile(found, [job], NOON - 200)
+    assert event.message == f"Saw completed job: {job['metadata']['name']}, condition: Complete"
     assert of(EmitEvent, reconcile(update.obj, [job], NOON - 199)) == []
 
 

@@ -31,7 +31,7 @@ def job(completions: int | None = 5, parallelism: int = 3, **spec) -> Object:
 
 
 class World(Simulation):
-    """A simulation of one Job whose Pods run, and then end as `fate` says: an exit code by Pod."""
+    """A simulation of one Job whose Pods run and then exit with the code that `fate` returns for each."""
 
     def __init__(self, seed: int, found: Object, faults: dict[str, float] = FAULTS, fate=lambda pod: 0):
         super().__init__(seed, [JobController, JobOrphanController], **faults)

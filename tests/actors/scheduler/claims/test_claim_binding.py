@@ -98,9 +98,9 @@ def test_binding_fails_if_claim_cannot_get_volume(name):
     async def scenario() -> None:
         claims = Claims()
         task = await claims.begin()
-        do, said = ENDS[name]
+        do, expected = ENDS[name]
         do(claims)
-        with pytest.raises(BindingError, match=said):
+        with pytest.raises(BindingError, match=expected):
             await task
 
     asyncio.run(scenario())
@@ -160,14 +160,14 @@ class Provisioner:
     """An external one, as CSI drivers bring: serves claims whose node was selected, and refuses one node."""
 
     def __init__(self, plane: Any, refused: str) -> None:
-        self.api, self.refused, self.asked_for = plane.api, refused, set()
+        self.api, self.refused, self.requested_nodes = plane.api, refused, set()
 
     async def run(self) -> None:
         while True:
             for claim in (await self.api.list("persistentvolumeclaims", "default"))["items"]:
                 wanted = selected_node(claim)
                 if wanted and not claim["spec"].get("volumeName"):
-                    self.asked_for.add(wanted)
+                    self.requested_nodes.add(wanted)
                     await self._serve(claim["metadata"], wanted)
             await asyncio.sleep(0.05)
 
@@ -226,7 +226,7 @@ def test_an_external_provisioner_serves_a_pod_with_two_claims(tmp_path):
             serving = asyncio.create_task(provisioner.run())
             on = await until(lambda: bound_to(plane, "p"), "not bound")
             serving.cancel()
-            assert on != first and provisioner.asked_for == {first, on}
+            assert on != first and provisioner.requested_nodes == {first, on}
 
             async def both_are_bound() -> bool:  # the phase follows the volume's name, for which the pod has waited
                 claims = (await plane.api.list("persistentvolumeclaims", "default"))["items"]
@@ -234,9 +234,11 @@ def test_an_external_provisioner_serves_a_pod_with_two_claims(tmp_path):
 
             await until(both_are_bound, "a claim has a volume, and is not called bound")
 
-            async def refusal_is_told() -> bool:
-                return any("provisioning failed for PVC" in said for said in await events(plane, "FailedScheduling"))
+            async def refusal_is_reported() -> bool:
+                return any(
+                    "provisioning failed for PVC" in message for message in await events(plane, "FailedScheduling")
+                )
 
-            await until(refusal_is_told, "nobody hears of the first node's refusal")
+            await until(refusal_is_reported, "no Event reports the first node's refusal")
 
     asyncio.run(scenario())

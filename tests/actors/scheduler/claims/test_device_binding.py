@@ -36,10 +36,10 @@ class Claims:
     def claim(self) -> Object:
         return self.store.objects[device_world.CLAIMS, "default/c"]
 
-    def tell(self, **conditions: str) -> None:
+    def set_conditions(self, **conditions: str) -> None:
         """Set a device condition as its driver would."""
-        told = [{"type": name, "status": status, "reason": "Told"} for name, status in conditions.items()]
-        devices = [{**RESULT, "conditions": told}]
+        reported = [{"type": name, "status": status, "reason": "Told"} for name, status in conditions.items()]
+        devices = [{**RESULT, "conditions": reported}]
         self.store.put(device_world.CLAIMS, {**self.claim, "status": {**self.claim["status"], "devices": devices}})
         self.binding.changes.notify(RESOURCE_CLAIMS_RESOURCE, "default/c")
 
@@ -78,27 +78,27 @@ def test_reservation_writes_allocation_and_pod_to_claim() -> None:
 
 def test_a_pod_waits_until_its_devices_are_ready() -> None:
     async def scenario(claims: Claims) -> None:
-        said: list[int] = []
+        calls: list[int] = []
         await claims.reserve(**CONDITIONS)
         waits = asyncio.create_task(
             claims.binding.wait_for_binding_conditions(
-                pod("p"), [ClaimReservation("default/c", None)], lambda: said.append(1)
+                pod("p"), [ClaimReservation("default/c", None)], lambda: calls.append(1)
             )
         )
-        for told in ({"other": "True"}, {"attached": "False"}):
-            claims.tell(**told)
+        for conditions in ({"other": "True"}, {"attached": "False"}):
+            claims.set_conditions(**conditions)
             await asyncio.sleep(0)
             await asyncio.sleep(0)
             assert not waits.done()
-        claims.tell(attached="True")
+        claims.set_conditions(attached="True")
         await waits
-        assert said == [1]
+        assert calls == [1]
 
     run(scenario)
 
 
 ENDS: dict[str, tuple[Callable[[Claims], object], str]] = {
-    "the driver says so": (lambda claims: claims.tell(broken="True"), "claim c binding failed: reason=Told"),
+    "the driver says so": (lambda claims: claims.set_conditions(broken="True"), "claim c binding failed: reason=Told"),
     "the pod is gone": (lambda claims: claims.pods.clear(), "pod default/p is gone"),
     "it takes too long": (lambda claims: claims.clock.advance(BINDING_CONDITIONS_TIMEOUT_S), "device binding timeout"),
 }
@@ -108,9 +108,9 @@ ENDS: dict[str, tuple[Callable[[Claims], object], str]] = {
 def test_binding_fails_if_devices_do_not_become_ready(name: str) -> None:
     async def scenario(claims: Claims) -> None:
         await claims.reserve(**CONDITIONS)
-        do, said = ENDS[name]
+        do, expected = ENDS[name]
         do(claims)
-        with pytest.raises(BindingError, match=said):
+        with pytest.raises(BindingError, match=expected):
             await claims.binding.wait_for_binding_conditions(
                 pod("p"), [ClaimReservation("default/c", None)], lambda: None
             )

@@ -40,8 +40,8 @@ class World:
         self.core.on_resource_claim_changed(f"default/{obj['metadata']['name']}", {**obj}, self.now_s)
 
     def pod(self, name: str, *claims: str, **more: object) -> None:
-        asked = [{"name": one, "resourceClaimName": one} for one in claims]
-        self.core.pod_changed(f"default/{name}", None, pod(name, resourceClaims=asked, **more), self.now_s)
+        pod_claims = [{"name": one, "resourceClaimName": one} for one in claims]
+        self.core.pod_changed(f"default/{name}", None, pod(name, resourceClaims=pod_claims, **more), self.now_s)
 
     def decide(self, after_s: float = 20.0) -> dict[str, object]:
         """Return what becomes of each pod: its node, or why there is none."""
@@ -66,25 +66,27 @@ def test_pod_waits_for_devices_and_is_placed_on_their_node() -> None:
     waits = pod("p", resourceClaims=[{"name": "gpu", "resourceClaimTemplateName": "one"}])
     made = claim(request(), name="p-gpu-x")
 
-    def said(now_s: float) -> str:
+    def outcome(now_s: float) -> str:
         (decision,) = core.schedule(now_s, 10)
         return decision.node if isinstance(decision, BindDecision) else decision.message.partition(AVAILABLE)[2]
 
     core.pod_changed("default/p", None, waits, 0.0)
-    assert said(0.0).startswith('pod "default/p": ResourceClaim not created yet. preemption: ')
+    assert outcome(0.0).startswith('pod "default/p": ResourceClaim not created yet. preemption: ')
     noted = waits | {"status": {"resourceClaimStatuses": [{"name": "gpu", "resourceClaimName": "p-gpu-x"}]}}
     core.pod_changed("default/p", waits, noted, 10.0)
-    assert said(10.0).startswith('resourceclaim.resource.k8s.io "p-gpu-x" not found')
+    assert outcome(10.0).startswith('resourceclaim.resource.k8s.io "p-gpu-x" not found')
     core.on_resource_claim_changed("default/p-gpu-x", made, 30.0)
-    assert said(30.0).startswith("ResourceClaim default/p-gpu-x was not created for pod default/p (pod is not owner)")
+    assert outcome(30.0).startswith(
+        "ResourceClaim default/p-gpu-x was not created for pod default/p (pod is not owner)"
+    )
     made["metadata"]["ownerReferences"] = [{"uid": "uid-p", "controller": True}]
     core.on_resource_claim_changed("default/p-gpu-x", made, 60.0)
-    assert said(60.0).startswith("request gpu: device class gpu does not exist")
+    assert outcome(60.0).startswith("request gpu: device class gpu does not exist")
     core.device_claims.allocator.classes.on_class_changed("gpu", device_class())
     core.on_resource_slices_changed(90.0)
-    assert said(90.0).startswith("3 cannot allocate all claims. preemption: ")
+    assert outcome(90.0).startswith("3 cannot allocate all claims. preemption: ")
     core.on_resource_claim_changed("default/p-gpu-x", made | {"status": {"allocation": on("n2")}}, 120.0)
-    assert said(120.0) == "n2"
+    assert outcome(120.0) == "n2"
 
 
 def test_pods_get_distinct_devices_and_excess_pods_wait() -> None:
@@ -181,16 +183,16 @@ def test_node_with_preferred_alternative_wins() -> None:
 
 
 @pytest.mark.parametrize(
-    ("expression", "said"),
+    ("expression", "expected"),
     [
         ("device.attributes['x'].y == 1", f"claim default/c: selector #0 on device {DRIVER}/n1/a: CEL runtime error"),
         ("device.", "claim default/c: selector #0: CEL compile error"),
     ],
 )
-def test_selector_error_is_reported(expression: str, said: str) -> None:
+def test_selector_error_is_reported(expression: str, expected: str) -> None:
     world = World(a_slice(device("a")))
     world.claim(claim(request(selectors=selectors(expression))))
     world.pod("p", "c")
     world.decide()
     assert world.last["p"].reason == "SchedulerError"
-    assert world.last["p"].message.startswith(f'running "DynamicResources" filter plugin: {said}')
+    assert world.last["p"].message.startswith(f'running "DynamicResources" filter plugin: {expected}')

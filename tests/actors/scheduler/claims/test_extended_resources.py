@@ -31,8 +31,8 @@ class World:
 
     def decide(self, name: str = "", resource: str = GPU, count: str = "1", **more: Any) -> Any:
         if name:
-            asks = pod(name, requests={resource: count}, **more)
-            self.core.pod_changed(f"default/{name}", None, asks, self.now_s)
+            new_pod = pod(name, requests={resource: count}, **more)
+            self.core.pod_changed(f"default/{name}", None, new_pod, self.now_s)
         self.now_s += 60.0
         (decision,) = self.core.schedule(self.now_s, 10)
         return decision
@@ -43,9 +43,9 @@ def test_a_pod_gets_devices_by_the_name_of_a_resource(resource: str) -> None:
     bound = World().decide("p", resource, "2")
     assert bound.node == "driver"
     name = extended_claim_name(bound.pod)
-    asked = {"deviceClassName": "gpu", "allocationMode": "ExactCount", "count": 2}
+    request = {"deviceClassName": "gpu", "allocationMode": "ExactCount", "count": 2}
     assert bound.claim_to_create["spec"] == {
-        "devices": {"requests": [{"name": "container-0-request-0", "exactly": asked}]}
+        "devices": {"requests": [{"name": "container-0-request-0", "exactly": request}]}
     }
     assert bound.claim_to_create["metadata"]["annotations"] == {
         "resource.kubernetes.io/extended-resource-claim": "true"
@@ -85,18 +85,18 @@ def test_preemption_frees_device_plugin_resources() -> None:
 
 def test_documented_example_pod_gets_devices() -> None:
     (example,) = examples("scheduling.md", "Dynamic Resource Allocation (DRA)")
-    stands_for, asks = yaml.safe_load_all(example)
+    stands_for, new_pod = yaml.safe_load_all(example)
     world = World()
     world.core.device_class_changed("gpu", created("DeviceClass", stands_for), 0.0)
-    world.core.pod_changed("default/train", None, created("Pod", asks), 0.0)
+    world.core.pod_changed("default/train", None, created("Pod", new_pod), 0.0)
     bound = world.decide()
     assert (bound.node, len(bound.devices[0].allocation["devices"]["results"])) == ("driver", 2)
 
 
 def test_pod_waits_for_matching_device_class() -> None:
     world = World()
-    said = "0/3 nodes are available: 3 Insufficient example.com/tpu. preemption: "
-    assert world.decide("p", "example.com/tpu").message.startswith(said)
+    expected = "0/3 nodes are available: 3 Insufficient example.com/tpu. preemption: "
+    assert world.decide("p", "example.com/tpu").message.startswith(expected)
     world.core.device_class_changed("tpu", device_class("tpu", extendedResourceName="example.com/tpu"), world.now_s)
     assert world.decide().node == "driver"
 
@@ -104,8 +104,8 @@ def test_pod_waits_for_matching_device_class() -> None:
 def test_claim_created_by_another_client_does_not_fail_scheduling() -> None:
     before = World().decide("p")
     world = World()
-    asked = {"name": "a", "firstAvailable": [{"name": "b", **wanted()}]}
-    made = as_stored({**before.claim_to_create, "spec": {"devices": {"requests": [asked]}}})
+    request = {"name": "a", "firstAvailable": [{"name": "b", **wanted()}]}
+    made = as_stored({**before.claim_to_create, "spec": {"devices": {"requests": [request]}}})
     world.core.on_resource_claim_changed(before.devices[0].key, made, 0.0)
     assert world.decide("p").claims_to_deallocate == (before.devices[0].key,)
 
@@ -146,8 +146,10 @@ def container(name: str, count: int, **more: Any) -> Object:
 def test_init_containers_reuse_devices_of_later_containers() -> None:
     first, second = container("first", 3), container("second", 4)
     stays = container("stays", 1, restartPolicy="Always")
-    asks = pod("p", initContainers=[first, stays, second], containers=[container("main", 2)])
-    requests, mappings = ExtendedResources(asks, {GPU: "gpu"}, None, World().core.arrays).build_device_requests({GPU})
+    new_pod = pod("p", initContainers=[first, stays, second], containers=[container("main", 2)])
+    requests, mappings = ExtendedResources(new_pod, {GPU: "gpu"}, None, World().core.arrays).build_device_requests(
+        {GPU}
+    )
     assert [(one["name"], one["exactly"]["count"]) for one in requests] == [
         ("container-1-request-1", 1),
         ("container-2-request-1", 2),

@@ -17,7 +17,7 @@ def device(name: str, **spec: Any) -> Object:
 def a_slice(
     *devices: Object, pool: str = "n1", name: str = "", generation: int = 1, of: int = 1, **spec: Any
 ) -> Object:
-    """Of one node, which the pool is named after, unless `spec` says where the devices are."""
+    """Return a slice of the node that the pool is named after, unless `spec` selects other nodes."""
     if not spec.keys() & {"nodeName", "nodeSelector", "allNodes", "perDeviceNodeSelection"}:
         spec["nodeName"] = pool
     spec |= {"devices": list(devices)} if devices else {}

@@ -112,12 +112,12 @@ def test_the_first_alternative_that_can_be_met_is_taken() -> None:
     assert [one["request"] for one in best.allocations["c"]["devices"]["results"]] == ["gpu/large"] * 2
     assert [one["request"] for one in second.allocations["d"]["devices"]["results"]] == ["gpu/any"]
     assert (best.preference, second.preference) == (8, 7)
-    told = [
+    config_requests = [
         [one["opaque"]["parameters"]["for"] for one in made["devices"]["config"]]
         for found in (best, second)
         for made in found.allocations.values()
     ]
-    assert told == [["gpu"], ["gpu/any", "gpu"]]
+    assert config_requests == [["gpu"], ["gpu/any", "gpu"]]
 
 
 def test_allocation_includes_config_and_node_selector() -> None:
@@ -125,9 +125,9 @@ def test_allocation_includes_config_and_node_selector() -> None:
     zone = {"key": "zone", "operator": "In", "values": ["a"]}
     place = {"nodeSelector": {"nodeSelectorTerms": [{"matchExpressions": [zone]}]}}
     made = allocator(device_class(config=[opaque]), a_slice(device("a"), device("b"), pool="zone-a", **place))
-    asking = claim(request("x"), request("y"), config=[{**opaque, "requests": ["y"]}])
-    assert allocate(made, asking, on=node(zone="b")) is None
-    found = allocate(made, asking, on=node(zone="a"))
+    pending = claim(request("x"), request("y"), config=[{**opaque, "requests": ["y"]}])
+    assert allocate(made, pending, on=node(zone="b")) is None
+    found = allocate(made, pending, on=node(zone="a"))
     assert found is not None
     result = {"driver": DRIVER, "pool": "zone-a"}
     assert found.allocations["c"] == {
@@ -147,7 +147,7 @@ def test_per_device_node_selection_is_respected() -> None:
 
 
 @pytest.mark.parametrize(
-    ("policy", "asked", "taken"),
+    ("policy", "requested", "taken"),
     [
         (None, "3Gi", ["3Gi", "3Gi", "3Gi"]),
         (None, None, ["10Gi"]),
@@ -159,12 +159,12 @@ def test_per_device_node_selection_is_respected() -> None:
     ],
 )
 def test_claims_share_a_device_as_long_as_it_has_capacity(
-    policy: Object | None, asked: str | None, taken: list[str]
+    policy: Object | None, requested: str | None, taken: list[str]
 ) -> None:
     memory = {"value": "10Gi"} | ({"requestPolicy": policy} if policy else {})
     shared = device("a", allowMultipleAllocations=True, capacity={"memory": memory})
     made = allocator(device_class(), a_slice(shared))
-    capacity = {"capacity": {"requests": {f"{DRIVER}/memory": asked}}} if asked else {}
+    capacity = {"capacity": {"requests": {f"{DRIVER}/memory": requested}}} if requested else {}
     found = [allocate(made, claim(request(**capacity), name=f"c{i}")) for i in range(5)]
     results = [one["devices"]["results"][0] for each in found if each for one in each.allocations.values()]
     assert [result["consumedCapacity"]["memory"] for result in results] == taken
@@ -172,7 +172,7 @@ def test_claims_share_a_device_as_long_as_it_has_capacity(
 
 
 @pytest.mark.parametrize(
-    ("asking", "why"),
+    ("pending", "why"),
     [
         (claim(request(device_class="none")), "request gpu: device class none does not exist"),
         (
@@ -183,9 +183,9 @@ def test_claims_share_a_device_as_long_as_it_has_capacity(
         (claim(request(count=33)), "claim c: number of requested devices 33 exceeds the claim limit of 32"),
     ],
 )
-def test_unsatisfiable_claim_raises_error(asking: Object, why: str) -> None:
+def test_unsatisfiable_claim_raises_error(pending: Object, why: str) -> None:
     with pytest.raises(AllocationError, match=why):
-        allocate(allocator(device_class(), FOUR), asking)
+        allocate(allocator(device_class(), FOUR), pending)
 
 
 def test_allocation_mode_all_fails_while_pool_is_incomplete() -> None:

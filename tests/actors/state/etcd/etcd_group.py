@@ -48,9 +48,9 @@ class EtcdGroup:
             self.url(name)
 
     def status(self, name: str) -> m.StatusReply:
-        return self.ask(name, m.StatusRequest())
+        return self.send_request(name, m.StatusRequest())
 
-    def ask(self, name: str, request, timeout_s: float = 2.0):
+    def send_request(self, name: str, request, timeout_s: float = 2.0):
         with BlockingClient("cli@test") as client:
             return client.request(self.directory.work(name), request, timeout_s=timeout_s)
 

@@ -68,11 +68,11 @@ class Stream:
     def __init__(self, calls, metadata=()):
         self.call = calls.Watch(metadata=metadata)
 
-    async def ask(self, **request):
+    async def send_request(self, **request):
         await self.call.write(WatchRequest(**request))
 
     async def create(self, **request):
-        await self.ask(create_request=WatchCreateRequest(**request))
+        await self.send_request(create_request=WatchCreateRequest(**request))
         response = await self.next()
         assert response.created, response
         return response
@@ -118,7 +118,7 @@ async def test_a_range_is_sorted_filtered_limited_and_counted(calls):
 
 
 @with_calls
-async def test_a_put_keeps_value_or_lease_when_asked(calls):
+async def test_a_put_keeps_value_or_lease_on_request(calls):
     lease = (await calls.LeaseGrant(LeaseGrantRequest(TTL=60))).ID
     await put(calls, b"keep", b"1", lease=lease)
     assert (await put(calls, b"keep", b"2", ignore_lease=True, prev_kv=True)).prev_kv.value == b"1"
@@ -187,13 +187,13 @@ async def test_one_stream_carries_many_watches(calls):
     first = await put(calls, b"w/a", b"1")
     await put(calls, b"w/a", b"2")
     assert await stream.events(2) == [(Event.PUT, b"w/a", b"1"), (Event.PUT, b"w/a", b"2")]
-    await stream.ask(cancel_request=WatchCancelRequest(watch_id=0))
+    await stream.send_request(cancel_request=WatchCancelRequest(watch_id=0))
     ended = await stream.next()
     assert (ended.canceled, ended.watch_id) == (True, 0)
     await calls.DeleteRange(DeleteRangeRequest(key=b"w/a"))
     deleted = await stream.next()
     assert (deleted.watch_id, [event.type for event in deleted.events]) == (7, [Event.DELETE])
-    await stream.ask(create_request=WatchCreateRequest(key=b"x", watch_id=7))
+    await stream.send_request(create_request=WatchCreateRequest(key=b"x", watch_id=7))
     refused = await stream.next()
     assert (refused.created, refused.canceled, refused.watch_id) == (True, True, -1)
     await stream.create(key=b"w/", range_end=b"w0", start_revision=first.header.revision, prev_kv=True, watch_id=9)
@@ -201,7 +201,7 @@ async def test_one_stream_carries_many_watches(calls):
     assert [(event.type, event.prev_kv.value) for event in history] == [
         (Event.PUT, b""), (Event.PUT, b"1"), (Event.DELETE, b"2")
     ]  # fmt: skip
-    await stream.ask(progress_request=WatchProgressRequest())
+    await stream.send_request(progress_request=WatchProgressRequest())
     progress = await stream.next()
     assert (progress.watch_id, len(progress.events)) == (-1, 0)
     assert progress.header.revision >= first.header.revision + 2

@@ -196,15 +196,15 @@ async def watched(calls, start: int, last: bytes, **options: object) -> list[obj
     stream = calls.Watch()
     request = WatchCreateRequest(key=b"w", range_end=b"x", start_revision=start, **options)
     await stream.write(WatchRequest(create_request=request))
-    told = [_without_own(MessageToDict(await stream.read()))]
+    responses = [_without_own(MessageToDict(await stream.read()))]
     await stream.done_writing()
     await calls.Put(PutRequest(key=last))
     while True:
         events = (await stream.read()).events
-        told += [_without_own(MessageToDict(event)) for event in events]
+        responses += [_without_own(MessageToDict(event)) for event in events]
         if events[-1].kv.key == last:
             stream.cancel()
-            return told
+            return responses
 
 
 def test_watches_deliver_the_same_events(both):

@@ -59,7 +59,7 @@ def peers_with(client, received=(), cluster_id=OURS):
 def test_member_of_another_cluster_receives_no_messages(tmp_path, request_):
     state = StateProcess(tmp_path).start()
 
-    async def ask():
+    async def send_request():
         client = Client("state@m2")
         async with client.stream(state.endpoint, request_) as records:
             async for record in records:
@@ -67,7 +67,7 @@ def test_member_of_another_cluster_receives_no_messages(tmp_path, request_):
 
     try:
         with pytest.raises(RemoteError, match="cluster ID mismatch") as refused:
-            asyncio.run(ask())
+            asyncio.run(send_request())
         assert refused.value.kind == m.WRONG_CLUSTER
     finally:
         state.kill()
@@ -86,16 +86,16 @@ def test_messages_of_another_cluster_are_ignored():
 def test_member_that_joins_an_idle_group_is_recognized():
     peers = peers_with(None, cluster_id="")
 
-    async def hear():
+    async def receive():
         feed = peers.stream_messages(RaftFeedRequest(OURS, ""), SimpleNamespace(sender="state@m2"))
         assert (await anext(feed)).cluster_id == ""
         batch = asyncio.ensure_future(anext(feed))
-        await asyncio.sleep(0)  # it waits for something to say
+        await asyncio.sleep(0)  # the stream now waits for a message
         peers.cluster_id = OURS
         peers.send([AddressedMessage("state@m1", "state@m2", TimeoutNow(9))])
         return await batch
 
-    assert asyncio.run(hear()).cluster_id == OURS
+    assert asyncio.run(receive()).cluster_id == OURS
 
 
 @pytest.mark.parametrize("cluster_id, is_ours", [(OURS, True), (THEIRS, False)])
@@ -129,11 +129,11 @@ def test_member_with_data_of_another_cluster_is_excluded_without_harm(tmp_path):
     for each in (other, group):
         each.path.mkdir()
     try:
-        other.start().wait_for_leader().ask(put(b"k", b"theirs"))
+        other.start().wait_for_leader().send_request(put(b"k", b"theirs"))
         eventually(other.agree)
         other.stop()
         leader = group.start().wait_for_leader()
-        leader.ask(put(b"k", b"ours"))
+        leader.send_request(put(b"k", b"ours"))
         follower = next(member for member in group.members.values() if member is not leader)
         follower.kill()
         home = group.path / "actors" / follower.name
@@ -142,10 +142,13 @@ def test_member_with_data_of_another_cluster_is_excluded_without_harm(tmp_path):
         follower.start()
         eventually(lambda: "cluster ID mismatch" in follower.log)
         leader = group.wait_for_leader(besides=follower.name)
-        leader.ask(put(b"k2", b"ours"))
-        assert [kv.value for kv in leader.ask(m.RangeRequest(m.Range(b"k", b"l"))).result.kvs] == [b"ours", b"ours"]
-        assert follower.ask(m.StatusRequest()).cluster_id != leader.ask(m.StatusRequest()).cluster_id
-        seen = follower.ask(m.RangeRequest(m.Range(b"k"), serializable=True)).result.kvs
+        leader.send_request(put(b"k2", b"ours"))
+        assert [kv.value for kv in leader.send_request(m.RangeRequest(m.Range(b"k", b"l"))).result.kvs] == [
+            b"ours",
+            b"ours",
+        ]
+        assert follower.send_request(m.StatusRequest()).cluster_id != leader.send_request(m.StatusRequest()).cluster_id
+        seen = follower.send_request(m.RangeRequest(m.Range(b"k"), serializable=True)).result.kvs
         assert b"ours" not in [kv.value for kv in seen]
     finally:
         other.stop()

@@ -22,7 +22,7 @@ def put(value):
 
 
 def read(member):
-    return member.ask(m.RangeRequest(m.Range(b"k"))).result.kvs[0].value
+    return member.send_request(m.RangeRequest(m.Range(b"k"))).result.kvs[0].value
 
 
 def waits(member):
@@ -39,7 +39,7 @@ def refusal(member):
 
 def test_members_that_come_late_do_not_found_a_second_group(group, tmp_path):
     alone = StateProcess(tmp_path, name="state@m1", names=NAMES[:1]).start()
-    alone.ask(put(b"old"))
+    alone.send_request(put(b"old"))
     alone.kill()
     for member in group.members.values():
         member.launch()

@@ -9,11 +9,11 @@ from kubus.actors.state import messages as m
 from kubus.bus import BlockingClient, BusError, Client, Directory, Keyring, Unavailable, ZmqTransport
 from kubus.cluster.keys import bus_keys
 from tests.actors.state.state_group import eventually
-from tests.actors.state.state_process import ASK_S, StateProcess
+from tests.actors.state.state_process import REQUEST_TIMEOUT_S, StateProcess
 from tests.ports import own_ports
 
 NAMES = ["state@m1", "state@m2", "state@m3"]
-ASKER = "apiserver@m1"
+CLIENT_NAME = "apiserver@m1"
 
 
 class Machines:
@@ -21,7 +21,7 @@ class Machines:
 
     def __init__(self, path):
         founder = path / "founder"
-        bus_keys.generate_missing_keys(founder, [*NAMES, ASKER])
+        bus_keys.generate_missing_keys(founder, [*NAMES, CLIENT_NAME])
         self.addresses = {
             name: {"work": f"tcp://127.0.0.1:{port}"} for name, port in zip(NAMES, own_ports(), strict=False)
         }
@@ -41,8 +41,8 @@ class Machines:
     def endpoints(self):
         return {name: self.directory.work(name) for name in NAMES}
 
-    def ask(self, name, request, sender=ASKER, keyring=None, timeout_s=ASK_S):
-        with BlockingClient(sender, keyring=keyring or Keyring(self.keys, ASKER)) as client:
+    def send_request(self, name, request, sender=CLIENT_NAME, keyring=None, timeout_s=REQUEST_TIMEOUT_S):
+        with BlockingClient(sender, keyring=keyring or Keyring(self.keys, CLIENT_NAME)) as client:
             return client.request(self.directory.work(name), request, timeout_s=timeout_s)
 
 
@@ -58,11 +58,11 @@ def machines(tmp_path):
 
 def test_a_group_of_machines_elects_writes_and_outlives_its_leader(machines, tmp_path):
     def leader():
-        found = {machines.ask(name, m.StatusRequest(), timeout_s=1.0).leader for name in NAMES if name != gone}
+        found = {machines.send_request(name, m.StatusRequest(), timeout_s=1.0).leader for name in NAMES if name != gone}
         return found.pop() if len(found) == 1 and "" not in found and gone not in found else None
 
     async def put(key):
-        client = Client(ASKER, ZmqTransport(Keyring(machines.keys, ASKER)))
+        client = Client(CLIENT_NAME, ZmqTransport(Keyring(machines.keys, CLIENT_NAME)))
         reply = await BusStateClient(client, machines.endpoints).txn(m.Txn([], [m.Put(key, b"v")]))
         client.close()
         return reply.revision
@@ -74,10 +74,12 @@ def test_a_group_of_machines_elects_writes_and_outlives_its_leader(machines, tmp
     machines.members[NAMES.index(first)].kill()
     assert asyncio.run(put(b"b")) == 3
     second = eventually(leader)
-    assert len(machines.ask(second, m.RangeRequest(m.Range(b"\0", b"\0"))).result.kvs) == 2
-    bus_keys.generate_missing_keys(tmp_path / "stranger", [ASKER])
+    assert len(machines.send_request(second, m.RangeRequest(m.Range(b"\0", b"\0"))).result.kvs) == 2
+    bus_keys.generate_missing_keys(tmp_path / "stranger", [CLIENT_NAME])
     bus_keys.import_keys(tmp_path / "stranger", bus_keys.export_public_keys(tmp_path / "founder", NAMES))
     with pytest.raises(Unavailable):
-        machines.ask(second, m.StatusRequest(), keyring=Keyring(tmp_path / "stranger", ASKER), timeout_s=1.0)
+        machines.send_request(
+            second, m.StatusRequest(), keyring=Keyring(tmp_path / "stranger", CLIENT_NAME), timeout_s=1.0
+        )
     with pytest.raises(BusError, match="may not send requests as"):
-        machines.ask(second, m.StatusRequest(), sender="state@m3")
+        machines.send_request(second, m.StatusRequest(), sender="state@m3")

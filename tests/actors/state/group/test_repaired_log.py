@@ -16,7 +16,7 @@ def put(key):
 
 
 def write(group, key):
-    eventually(lambda: group.wait_for_leader().ask(put(key)))
+    eventually(lambda: group.wait_for_leader().send_request(put(key)))
 
 
 def directory_of(member):
@@ -69,7 +69,7 @@ def test_it_does_not_elect_a_member_that_lacks_the_entries_it_lost(group):
     leader, (repaired, lagging) = group.wait_for_leader(), followers(group)
     lagging.kill()
     for key in (b"only-on-two", b"later"):
-        leader.ask(put(key))
+        leader.send_request(put(key))
     leader.kill()
     damage_and_truncate(repaired, b"only-on-two")
     repaired.start()
@@ -77,7 +77,7 @@ def test_it_does_not_elect_a_member_that_lacks_the_entries_it_lost(group):
     eventually(lambda: f"until it has contacted {leader.name};" in "".join(group.status(repaired.name).alarms))
     assert not group.status(repaired.name).can_vote
     leader.start()
-    assert group.ask_leader(m.RangeRequest(m.Range(b"only-on-two"))).result.count == 1
+    assert group.send_to_leader(m.RangeRequest(m.Range(b"only-on-two"))).result.count == 1
     eventually(lambda: group.agree() and group.status(repaired.name).can_vote)
 
 
@@ -95,16 +95,16 @@ def test_a_first_member_does_not_lead_alone_after_losing_the_entries_that_added_
     group = StateGroup(tmp_path, size=2, initial_members=["state@m1"], segment_bytes=1 << 20)
     first, second = group.members.values()
     try:
-        first.start().ask(put(b"while-alone"))
+        first.start().send_request(put(b"while-alone"))
         second.start()
-        first.ask(m.MemberAddRequest(second.name), sender="cli@test")
+        first.send_request(m.MemberAddRequest(second.name), sender="cli@test")
         write(group, b"in-a-group")
         second.kill()
         damage_and_truncate(first, b"while-alone")
         with pytest.raises(RemoteError, match="not the leader"):
-            first.start().ask(put(b"split-brain"))
+            first.start().send_request(put(b"split-brain"))
         second.start()
-        assert group.ask_leader(m.RangeRequest(m.Range(b"in-a-group"))).result.count == 1
+        assert group.send_to_leader(m.RangeRequest(m.Range(b"in-a-group"))).result.count == 1
     finally:
         group.stop()
 
@@ -112,14 +112,14 @@ def test_a_first_member_does_not_lead_alone_after_losing_the_entries_that_added_
 def test_the_only_member_does_not_use_the_lost_revisions_again(tmp_path):
     member = StateProcess(tmp_path, segment_bytes=1 << 20).start()
     try:
-        seen = [member.ask(put(b"key-%d" % number)).revision for number in range(6)][-1]
+        seen = [member.send_request(put(b"key-%d" % number)).revision for number in range(6)][-1]
         damage_and_truncate(member, b"key-3")
-        revision = member.start().ask(put(b"after")).revision
+        revision = member.start().send_request(put(b"after")).revision
         assert revision > seen
         with pytest.raises(RemoteError, match="has been compacted"):
-            member.ask(m.RangeRequest(m.Range(b"key-0", revision=seen)))
+            member.send_request(m.RangeRequest(m.Range(b"key-0", revision=seen)))
         member.kill()
-        found = member.start().ask(m.RangeRequest(m.Range(b"a", b"z")))
+        found = member.start().send_request(m.RangeRequest(m.Range(b"a", b"z")))
         assert [kv.key for kv in found.result.kvs] == [b"after", b"key-0", b"key-1", b"key-2"]
         assert found.revision == revision
     finally:
@@ -130,7 +130,7 @@ def test_a_member_follows_a_leader_that_joined_while_it_was_down(group):
     leader, (absent, _) = group.wait_for_leader(), followers(group)
     absent.kill()
     newcomer = group.start_another("state@m4")
-    leader.ask(m.MemberAddRequest(newcomer.name))
-    leader.ask(m.MoveLeaderRequest(newcomer.name))
+    leader.send_request(m.MemberAddRequest(newcomer.name))
+    leader.send_request(m.MoveLeaderRequest(newcomer.name))
     absent.start()
     eventually(lambda: group.status(absent.name).leader == newcomer.name and group.agree())

@@ -280,10 +280,10 @@ def test_a_put_among_many_watches_looks_at_few(monkeypatch):
     for number in range(10_000):
         world.hub.watch(b"/key/%d" % number)
         world.hub.watch(b"/range/%05d" % number, b"/range/%05d" % (number + 2))
-    asked = []
-    monkeypatch.setattr(watch.Watcher, "push", lambda watcher, revision, events, size: asked.append(watcher.key))
+    pushed = []
+    monkeypatch.setattr(watch.Watcher, "push", lambda watcher, revision, events, size: pushed.append(watcher.key))
     world.hub.publish(2, [KeyValue(b"/key/77", b"", 2, 2, 1), KeyValue(b"/range/00500", b"", 2, 2, 1)])
-    assert sorted(asked) == [b"/key/77", b"/range/00499", b"/range/00500"]
+    assert sorted(pushed) == [b"/key/77", b"/range/00499", b"/range/00500"]
     index = world.hub._index
     assert len(index._tree._greatest) == 10_000
     visited = []

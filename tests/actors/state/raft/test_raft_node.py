@@ -61,7 +61,7 @@ def test_early_vote_request_is_granted_once_the_leader_is_lost():
     request = RequestVote(2, 0, 0, pre=True)
     node = follower()
     node.step("c", request)
-    assert work(node) == [], "it hears its leader"
+    assert work(node) == [], "the node has an active leader"
     node.on_leader_disconnected()
     assert work(node) == [("c", RequestVoteResponse(2, True, pre=True))]
     node = follower()
@@ -114,13 +114,13 @@ def test_entries_of_earlier_terms_are_not_committed_by_counting():
 
 
 def leader():
-    """The node "a", which "b" voted for and which has not heard anything else yet."""
+    """The node "a", which "b" voted for and which has received no other message yet."""
     node = Node("a", dict.fromkeys(NAMES, True), RaftLog(), HardState(0, "", 0), randomness=random.Random(0),
                 timing=TIMING)  # fmt: skip
     node.campaign()
-    for _ in range(2):  # what is asked before the vote, and the vote
-        asked = dict(work(node))
-        node.step("b", RequestVoteResponse(asked["b"].term, True, pre=asked["b"].pre))
+    for _ in range(2):  # the pre-vote and the vote
+        requests = dict(work(node))
+        node.step("b", RequestVoteResponse(requests["b"].term, True, pre=requests["b"].pre))
     assert node.role is RaftRole.LEADER
     return node
 
@@ -160,5 +160,5 @@ def test_leader_without_responses_nominates_a_successor():
     assert node.role is RaftRole.FOLLOWER and sent[-1] == ("c", TimeoutNow(1)), "c is known to have everything"
     heir = follower("c")
     heir.step("a", TimeoutNow(1))
-    asked = [message for _, message in work(heir) if isinstance(message, RequestVote)]
-    assert asked and all(message.transfer for message in asked), "who still hears the old leader may vote all the same"
+    requests = [message for _, message in work(heir) if isinstance(message, RequestVote)]
+    assert requests and all(message.transfer for message in requests), "followers of the old leader may still vote"

@@ -19,23 +19,23 @@ def test_no_file_holds_compacted_history_and_a_restart_finds_the_rest(tmp_path, 
 
     def defragment() -> None:
         for member in group.members.values():
-            member.ask(m.DefragmentRequest(), sender="cli@test")
+            member.send_request(m.DefragmentRequest(), sender="cli@test")
 
     group = StateGroup(tmp_path, size, is_patient=True).start()
     try:
         leader = group.wait_for_leader()
-        leader.ask(put(b"key", OLD))
-        revision = leader.ask(put(b"key", b"new")).revision
+        leader.send_request(put(b"key", OLD))
+        revision = leader.send_request(put(b"key", b"new")).revision
         defragment()
         assert len(files_with_old_value()) == size, "history that is not compacted is in each snapshot"
-        leader.ask(m.CompactRequest(revision))
+        leader.send_request(m.CompactRequest(revision))
         defragment()
         assert files_with_old_value() == []
         defragment()
-        leader.ask(put(b"later", b"value"))
+        leader.send_request(put(b"later", b"value"))
         group.stop()
         group.start()
-        found = group.ask_leader(m.RangeRequest(m.Range(b"\0", b"\0"))).result.kvs
+        found = group.send_to_leader(m.RangeRequest(m.Range(b"\0", b"\0"))).result.kvs
         assert [(kv.key, kv.value) for kv in found] == [(b"key", b"new"), (b"later", b"value")]
     finally:
         group.stop()

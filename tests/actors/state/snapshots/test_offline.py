@@ -69,7 +69,7 @@ def test_the_chunks_equal_those_of_a_live_save(tmp_path):
     directory = tmp_path / "actors" / "state@m1"
     try:
         for number in range(40):
-            state.ask(m.TxnRequest(m.Txn([], [m.Put(b"key-%d" % (number % 7), bytes(5000))])))
+            state.send_request(m.TxnRequest(m.Txn([], [m.Put(b"key-%d" % (number % 7), bytes(5000))])))
         with BlockingClient("cli@test") as client:
             live = [chunk.data for chunk in client.stream(state.endpoint, m.SaveRequest())]
         with pytest.raises(UnreadableStateError, match="in use by another process"):

@@ -33,11 +33,11 @@ class Fetches(SnapshotManager):
         )
         spawn = lambda work, name: asyncio.get_running_loop().create_task(work)  # noqa: E731
         super().__init__(committer, None, None, every_bytes, spawn=spawn, log=structlog.get_logger(), clock=clock)
-        self.asked = []
+        self.requests = []
         self.given = None
 
     async def _download_snapshot(self, leader):
-        self.asked.append(leader)
+        self.requests.append(leader)
         self.given = asyncio.get_running_loop().create_future()
         return await self.given
 
@@ -58,10 +58,10 @@ def test_a_fetch_from_a_leader_that_hangs_is_given_up_for_its_successor():
         hanging = fetches.given
         fetches.offered_by("m1", 1)  # again, as leaders do: it is on its way
         await turns()
-        assert fetches.asked == ["m1"]
+        assert fetches.requests == ["m1"]
         fetches.offered_by("m2", 2)
         await turns()
-        assert (hanging.cancelled(), fetches.asked) == (True, ["m1", "m2"])
+        assert (hanging.cancelled(), fetches.requests) == (True, ["m1", "m2"])
         fetches.given.set_result("state")
         await turns()
         assert fetches.installed == [("m2", 2, "state")]
@@ -80,16 +80,16 @@ def test_a_fetch_that_failed_is_tried_again_after_a_pause_but_at_once_from_a_new
         fetches.offered_by("m1", 1)
         fetches.tick()
         await turns()
-        assert fetches.asked == ["m1"]
+        assert fetches.requests == ["m1"]
         clock.advance(snapshots.FETCH_RETRY_DELAY_S)
         fetches.tick()
         await turns()
-        assert fetches.asked == ["m1", "m1"], "the offer was remembered, though the leader does not repeat it"
+        assert fetches.requests == ["m1", "m1"], "the offer was remembered, though the leader does not repeat it"
         fetches.given.set_exception(Unavailable("gone"))
         await turns()
         fetches.offered_by("m2", 2)
         await turns()
-        assert fetches.asked == ["m1", "m1", "m2"]
+        assert fetches.requests == ["m1", "m1", "m2"]
 
     asyncio.run(scenario())
 

@@ -43,16 +43,16 @@ def group(tmp_path):
 
 def test_leader_with_a_hung_disk_transfers_leadership_and_follows_later(group):
     leader = group.wait_for_leader()
-    leader.ask(put(b"/before"))
+    leader.send_request(put(b"/before"))
     hangs(leader).touch()
     with pytest.raises((DeadlineExceeded, Unavailable)):
-        leader.ask(put(b"/unknown"), timeout_s=20.0)
+        leader.send_request(put(b"/unknown"), timeout_s=20.0)
     successor = group.wait_for_leader(besides=leader.name)
-    successor.ask(put(b"/meanwhile"))
+    successor.send_request(put(b"/meanwhile"))
     assert "a disk write is hanging; transferring leadership" in leader.log
     hangs(leader).unlink()
     eventually(group.agree)
-    keys = [kv.key for kv in leader.ask(m.RangeRequest(m.Range(b"/", prefix_end(b"/")))).result.kvs]
+    keys = [kv.key for kv in leader.send_request(m.RangeRequest(m.Range(b"/", prefix_end(b"/")))).result.kvs]
     assert keys == [b"/before", b"/meanwhile", b"/unknown"], "it was stored by the others, and so it happened"
 
 
@@ -62,7 +62,7 @@ def test_follower_with_a_hung_disk_does_not_block_the_group(group):
     hangs(follower).touch()
     end_s = time.monotonic() + 1.2 * batch_writer.HUNG_WRITE_THRESHOLD_S  # in which a leader would have given up
     while time.monotonic() < end_s:
-        leader.ask(put(b"/k"))
+        leader.send_request(put(b"/k"))
     assert group.wait_for_leader(besides=follower.name) is leader
     hangs(follower).unlink()
     eventually(group.agree)

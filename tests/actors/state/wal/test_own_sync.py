@@ -52,23 +52,23 @@ def test_a_small_write_that_is_alone_is_synced_here_while_the_disk_is_quick(took
     assert after(*took_s).should_sync_inline(sizes_bytes, waiting) is is_worth
 
 
-def told_syncs(path):
+def record_syncs(path):
     """Make a member report the threads in which it syncs, and treat its disk as slow while a marker file exists."""
 
-    def tell():
+    def install():
         sync, took = DirectoryFile.sync, EventLoopFsyncPolicy.record_sync_duration
 
-        def told(file):
+        def recording_sync(file):
             sync(file)
             with (path / "syncs").open("a") as out:
                 out.write(threading.current_thread().name + "\n")
 
-        DirectoryFile.sync = told
+        DirectoryFile.sync = recording_sync
         EventLoopFsyncPolicy.record_sync_duration = lambda own, seconds: took(
             own, FAST_SYNC_LIMIT_S if (path / "slow").exists() else 0.0
         )
 
-    return tell
+    return install
 
 
 def syncs(path):
@@ -80,7 +80,7 @@ def syncs(path):
 
 @pytest.fixture
 def state(tmp_path):
-    process = StateProcess(tmp_path, before=told_syncs(tmp_path))
+    process = StateProcess(tmp_path, before=record_syncs(tmp_path))
     yield process.start()
     process.kill()
 
@@ -90,24 +90,24 @@ def test_a_group_of_one_syncs_lone_writes_in_its_loop_and_others_beside_it(state
         """Write one by one until so many were synced in the loop."""
         end_s, found = time.monotonic() + limit_s, 0
         while found < count and time.monotonic() < end_s:
-            state.ask(put(b"k"))
+            state.send_request(put(b"k"))
             found += syncs(tmp_path).count("MainThread")
         return found
 
     assert own_syncs_of(3) == 3
     (tmp_path / "slow").touch()
-    state.ask(put(b"slow"))
+    state.send_request(put(b"slow"))
     (tmp_path / "slow").unlink()
     syncs(tmp_path)
     for _ in range(REQUIRED_FAST_SYNCS - 1):
-        state.ask(put(b"k"))
+        state.send_request(put(b"k"))
     assert set(syncs(tmp_path)) <= {"disk"}, "not before the disk has been quick for a while"
     assert own_syncs_of(3) == 3
     asyncio.run(write_at_once(state.endpoint, 200))
     assert syncs(tmp_path).count("disk") > 0
     state.kill()
     state.start()
-    assert state.ask(m.RangeRequest(m.Range(b"/", b"0", count_only=True))).result.count == 200
+    assert state.send_request(m.RangeRequest(m.Range(b"/", b"0", count_only=True))).result.count == 200
 
 
 async def write_at_once(endpoint, count):
@@ -119,13 +119,13 @@ async def write_at_once(endpoint, count):
 def test_members_that_owe_others_a_sign_of_life_never_sync_in_their_loops(tmp_path):
     group = StateGroup(tmp_path, is_patient=True)
     for member in group.members.values():
-        member.before = told_syncs(tmp_path)
+        member.before = record_syncs(tmp_path)
     try:
         group.start()
         leader = group.wait_for_leader()
         syncs(tmp_path)
         for number in range(3 * REQUIRED_FAST_SYNCS):
-            leader.ask(put(b"/%d" % number))
+            leader.send_request(put(b"/%d" % number))
         found = syncs(tmp_path)
         assert "disk" in found and "MainThread" not in found
     finally:
@@ -133,17 +133,17 @@ def test_members_that_owe_others_a_sign_of_life_never_sync_in_their_loops(tmp_pa
 
 
 def test_one_txn_in_a_message_is_answered_as_each_of_several_is(state):
-    def ask(*txns):
-        return state.ask(m.TxnsRequest(list(txns))).outcomes
+    def commit(*txns):
+        return state.send_request(m.TxnsRequest(list(txns))).outcomes
 
     absent = m.Compare(b"/a", "mod", "=", 0)
     write, read = m.Txn([absent], [m.Put(b"/a", b"1")], [m.Range(b"/a")]), m.Txn([], [m.Range(b"/a")])
-    (outcome,) = ask(write)
+    (outcome,) = commit(write)
     assert outcome.reply.result.succeeded and outcome.error is None
-    assert ask(write) == ask(write, write)[:1]
-    assert ask(read) == ask(read, read)[:1]
+    assert commit(write) == commit(write, write)[:1]
+    assert commit(read) == commit(read, read)[:1]
     for refused in (m.Txn([], [m.Put(b"", b"")]), m.Txn([], [m.Put(b"/a", b"", 7)])):
-        kind = ask(refused, refused)[0].error[3]
+        kind = commit(refused, refused)[0].error[3]
         with pytest.raises(RemoteError) as error:
-            ask(refused)
+            commit(refused)
         assert error.value.kind == kind
