@@ -54,7 +54,7 @@ async def serving(directory, also=(), at=ANYWHERE):
 
 
 @contextlib.asynccontextmanager
-async def asking(sender, directory=None, name=""):
+async def connected_client(sender, directory=None, name=""):
     keyring = Keyring(directory, name or sender) if directory else None
     client = Client(sender, ZmqTransport(keyring))
     try:
@@ -75,13 +75,13 @@ async def why_unavailable(client, endpoint):
 
 async def serves(server, directory):
     """Return whether the server still serves authorized clients."""
-    async with asking("adder@b", directory) as client:
+    async with connected_client("adder@b", directory) as client:
         return await client.request(server.endpoint, Echo("hi"), timeout_s=LIMIT_S) == Text("adder@b:hi")
 
 
 def test_trusted_key_can_call_and_stream(directory):
     async def scenario():
-        async with serving(directory) as server, asking("adder@b", directory) as client:
+        async with serving(directory) as server, connected_client("adder@b", directory) as client:
             assert server.endpoint.endswith("/test@a")
             assert await client.request(server.endpoint, Echo("hi")) == Text("adder@b:hi")
             async with client.stream(server.endpoint, Count(500, 5_000), window_bytes=20_000) as items:
@@ -93,9 +93,9 @@ def test_trusted_key_can_call_and_stream(directory):
 def test_local_peers_need_no_key_beside_those_on_the_network(directory, tmp_path):
     async def scenario():
         local = ipc_endpoint(tmp_path, "test@a", "work")
-        async with serving(directory, also=[local]) as server, asking("adder@b") as near:
+        async with serving(directory, also=[local]) as server, connected_client("adder@b") as near:
             assert server.also == [local]
-            async with asking("other@c", directory) as far:
+            async with connected_client("other@c", directory) as far:
                 for _ in range(3):
                     assert await near.request(local, Echo("hi")) == Text("adder@b:hi")
                     assert await far.request(server.endpoint, Echo("hi")) == Text("other@c:hi")
@@ -110,7 +110,7 @@ def test_unknown_key_is_rejected_with_a_reason(directory, tmp_path):
         stranger = tmp_path / "stranger"
         keys.ensure_key_pair(stranger, "adder@b")
         keys.trust_key(stranger, "test@a", keys.trusted_keys(directory)["test@a"])
-        async with serving(directory) as server, asking("adder@b", stranger) as client:
+        async with serving(directory) as server, connected_client("adder@b", stranger) as client:
             assert "does not trust this actor's key" in await why_unavailable(client, server.endpoint)
             assert await serves(server, directory)
 
@@ -122,7 +122,7 @@ def test_rejected_client_connects_once_its_key_is_trusted(directory, tmp_path):
         public, own = keys.trusted_keys(directory)["adder@b"], tmp_path / "own"
         shutil.copytree(directory, own)
         keys.revoke_keys(directory, "adder@b")
-        async with serving(directory) as server, asking("adder@b", own) as client:
+        async with serving(directory) as server, connected_client("adder@b", own) as client:
             with pytest.raises(Unavailable):
                 await client.request(server.endpoint, Echo("hi"), timeout_s=TOO_SHORT_S)
             keys.trust_key(directory, "adder@b", public)
@@ -136,7 +136,7 @@ def test_server_with_an_unexpected_key_is_rejected(directory, tmp_path):
         elsewhere = tmp_path / "elsewhere"
         for name in ("test@a", "adder@b"):
             keys.ensure_key_pair(elsewhere, name)
-        async with serving(elsewhere) as impostor, asking("adder@b", directory) as client:
+        async with serving(elsewhere) as impostor, connected_client("adder@b", directory) as client:
             with pytest.raises(Unavailable):
                 await client.request(impostor.endpoint, Echo("hi"), timeout_s=TOO_SHORT_S)
 
@@ -150,7 +150,7 @@ def test_server_with_a_new_key_is_used_once_it_is_trusted(directory, tmp_path):
         elsewhere = tmp_path / "elsewhere"
         public = keys.ensure_key_pair(elsewhere, "test@a")
         keys.trust_key(elsewhere, "adder@b", keys.trusted_keys(directory)["adder@b"])
-        async with serving(elsewhere) as successor, asking("adder@b", directory) as client:
+        async with serving(elsewhere) as successor, connected_client("adder@b", directory) as client:
             with pytest.raises(Unavailable):
                 await client.request(successor.endpoint, Echo("hi"), timeout_s=TOO_SHORT_S)
             keys.replace_trusted_key(directory, "test@a", public)
@@ -161,7 +161,7 @@ def test_server_with_a_new_key_is_used_once_it_is_trusted(directory, tmp_path):
 
 def test_unencrypted_client_is_rejected(directory):
     async def scenario():
-        async with serving(directory) as server, asking("adder@b") as client:
+        async with serving(directory) as server, connected_client("adder@b") as client:
             with pytest.raises(Unavailable):
                 await client.request(server.endpoint, Echo("hi"), timeout_s=TOO_SHORT_S)
             assert await serves(server, directory)
@@ -191,7 +191,7 @@ def test_garbage_and_incomplete_handshakes_are_tolerated(directory):
 
 def test_sender_cannot_impersonate_another_actor(directory):
     async def scenario():
-        async with serving(directory) as server, asking("adder@b", directory, "other@c") as client:
+        async with serving(directory) as server, connected_client("adder@b", directory, "other@c") as client:
             for request in (Echo("hi"), Add(1)):
                 with pytest.raises(Refused, match="other@c may not send requests as adder@b"):
                     await client.request(server.endpoint, request)
@@ -207,7 +207,7 @@ def test_added_or_revoked_key_takes_effect_immediately(directory):
     async def scenario():
         async with serving(directory) as server:
             keys.ensure_key_pair(directory, "adder@new")
-            async with asking("adder@new", directory) as client:
+            async with connected_client("adder@new", directory) as client:
                 assert await client.request(server.endpoint, Echo("hi")) == Text("adder@new:hi")
                 public = keys.trusted_keys(directory)["adder@new"]
                 keys.revoke_keys(directory, "adder@new")
@@ -245,10 +245,10 @@ def test_remote_endpoints_require_keys(directory, tmp_path):
             Publisher("test@a", ANYWHERE).start()
         with pytest.raises(BadKeys):
             Server("test@x", ANYWHERE, transport=ZmqTransport(Keyring(directory, "test@x"))).start()
-        async with asking("adder@b") as client:
+        async with connected_client("adder@b") as client:
             with pytest.raises(BadAddress):
                 await client.request("tcp://10.0.0.1:7001/test@a", Echo("hi"))
-        async with asking("adder@b", directory) as client:
+        async with connected_client("adder@b", directory) as client:
             with pytest.raises(BadAddress):
                 await client.request("tcp://10.0.0.1:7001", Echo("hi"))
             with pytest.raises(BadKeys):
@@ -262,7 +262,7 @@ def test_all_peers_are_rejected_without_a_zap_handler(directory, monkeypatch):
     monkeypatch.setattr("kubus.bus.zeromq.authentication.ZAP_ADDRESS", "inproc://somewhere-else")
 
     async def scenario():
-        async with serving(directory) as server, asking("adder@b", directory) as client:
+        async with serving(directory) as server, connected_client("adder@b", directory) as client:
             with pytest.raises((Unavailable, DeadlineExceeded)):
                 await client.request(server.endpoint, Echo("hi"), timeout_s=TOO_SHORT_S)
 
@@ -310,7 +310,7 @@ def test_connection_established_during_the_retry_delay_is_kept(directory, monkey
 
         passing = await asyncio.start_server(hang_up, "127.0.0.1", 0)
         endpoint = f"tcp://127.0.0.1:{passing.sockets[0].getsockname()[1]}"
-        async with asking("adder@b", directory) as client:
+        async with connected_client("adder@b", directory) as client:
             early = asyncio.create_task(client.request(f"{endpoint}/test@a", Echo("hi"), timeout_s=LIMIT_S))
             await hung_up.wait()
             passing.close()
@@ -332,7 +332,7 @@ def test_a_running_client_stops_using_a_server_whose_key_was_replaced(directory,
     key = keys.trusted_keys(own)["test@a"]
 
     async def scenario():
-        async with serving(directory) as server, asking("adder@b", own) as client:
+        async with serving(directory) as server, connected_client("adder@b", own) as client:
             assert await client.request(server.endpoint, Echo("hi"), timeout_s=LIMIT_S) == Text("adder@b:hi")
             keys.replace_trusted_key(own, "test@a", keys.generate_key_pair()[0])
             with pytest.raises(Unavailable):
@@ -346,7 +346,7 @@ def test_a_running_client_stops_using_a_server_whose_key_was_replaced(directory,
 
 def test_a_server_without_a_known_key_is_unreachable(directory):
     async def scenario():
-        async with asking("adder@b", directory) as client:
+        async with connected_client("adder@b", directory) as client:
             assert "does not exist" in await client.trouble_with("tcp://127.0.0.1:9/revoked@x", TOO_SHORT_S)
 
     run(scenario())

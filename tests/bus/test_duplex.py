@@ -32,7 +32,7 @@ class Talk(Request, frozen=True, array_like=True, gc=False):
 
 class Talker:
     def __init__(self) -> None:
-        self.heard: list[Record] = []
+        self.received: list[Record] = []
         self.ended = False
         self.closed = asyncio.Event()
         self.gate = asyncio.Event()
@@ -44,7 +44,7 @@ class Talker:
             if request.how == "deaf":
                 await self.gate.wait()
             async for item in inputs:
-                self.heard.append(item)
+                self.received.append(item)
                 if request.how == "echo" and isinstance(item, Line):
                     yield item
                 if request.how == "once":
@@ -82,7 +82,7 @@ def test_items_are_ordered_and_each_direction_closes_independently(tmp_path):
                 await stream.send(Size(80))
                 stream.end()
                 assert [item.data async for item in stream] == [b"%d" % number for number in range(100)] + [b"bye"]
-            assert talker.heard[-1] == Size(80)
+            assert talker.received[-1] == Size(80)
             assert talker.ended
 
     run(scenario())
@@ -102,7 +102,7 @@ def test_slow_server_applies_backpressure_to_the_client(tmp_path):
                 talker.gate.set()
                 stream.end()
                 assert [item async for item in stream] == [Line(b"bye")]
-                assert len(talker.heard) == sent
+                assert len(talker.received) == sent
 
     run(scenario())
 

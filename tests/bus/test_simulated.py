@@ -114,10 +114,10 @@ def test_stalled_peer_receives_queued_messages_in_connection_order():
         for client in clients:
             await client.request("inproc://sum", Add(0))
         network.stall("a")
-        asked = [asyncio.ensure_future(client.request("inproc://sum", Add(1))) for client in clients]
+        requests = [asyncio.ensure_future(client.request("inproc://sum", Add(1))) for client in clients]
         await asyncio.sleep(1)
         network.heal()
-        return [answer.number for answer in await asyncio.gather(*asked)]
+        return [answer.number for answer in await asyncio.gather(*requests)]
 
     assert run(scenario()) == list(range(1, 21))
 

@@ -35,9 +35,9 @@ def test_callback_receives_the_reply_or_error(tmp_path):
     async def scenario():
         async with served(tmp_path) as (_, server, client):
             assert await client.reaches(server.endpoint, LIMIT_S)
-            told = ReplyCallback()
-            assert client.tell(server.endpoint, Echo("hi"), told, timeout_s=LIMIT_S)
-            assert await told.once() == (Text("adder@b:hi"), None)
+            callback = ReplyCallback()
+            assert client.tell(server.endpoint, Echo("hi"), callback, timeout_s=LIMIT_S)
+            assert await callback.once() == (Text("adder@b:hi"), None)
             refused, misread = ReplyCallback(), ReplyCallback()
             client.tell(server.endpoint, Echo("refuse"), refused, timeout_s=LIMIT_S)
             client.tell(server.endpoint, Misread("hi"), misread, timeout_s=LIMIT_S)
@@ -53,13 +53,13 @@ def test_callback_receives_the_timeout_but_not_a_late_reply(tmp_path):
     async def scenario():
         async with served(tmp_path) as (service, server, client):
             assert await client.reaches(server.endpoint, LIMIT_S)
-            told, after = ReplyCallback(), ReplyCallback()
-            client.tell(server.endpoint, Add(1), told, timeout_s=0.02)
-            assert isinstance((await told.once())[1], DeadlineExceeded)
+            callback, after = ReplyCallback(), ReplyCallback()
+            client.tell(server.endpoint, Add(1), callback, timeout_s=0.02)
+            assert isinstance((await callback.once())[1], DeadlineExceeded)
             service.gate.set()
             client.tell(server.endpoint, Echo("hi"), after, timeout_s=LIMIT_S)
             await after.once()
-            await told.once()
+            await callback.once()
 
     run(scenario())
 
@@ -68,11 +68,11 @@ def test_callback_receives_a_disconnect_immediately(tmp_path):
     async def scenario():
         async with served(tmp_path) as (_, server, client):
             assert await client.reaches(server.endpoint, LIMIT_S)
-            told = ReplyCallback()
-            client.tell(server.endpoint, Add(1), told, timeout_s=60.0)
+            callback = ReplyCallback()
+            client.tell(server.endpoint, Add(1), callback, timeout_s=60.0)
             await until(lambda: server.load["in_flight"] == 1)
-            server._port.close()  # as one that is killed: nobody is told anything
-            assert isinstance((await told.once())[1], Unavailable)
+            server._port.close()  # like a killed process, it notifies no client
+            assert isinstance((await callback.once())[1], Unavailable)
 
     run(scenario())
 
@@ -80,8 +80,8 @@ def test_callback_receives_a_disconnect_immediately(tmp_path):
 def test_nothing_is_sent_to_a_disconnected_endpoint(tmp_path):
     async def scenario():
         async with served(tmp_path) as (_, server, client):
-            told = ReplyCallback()
-            assert not client.tell(f"ipc://{tmp_path}/nobody", Echo("hi"), told, timeout_s=LIMIT_S)
-            assert told.all == []
+            callback = ReplyCallback()
+            assert not client.tell(f"ipc://{tmp_path}/nobody", Echo("hi"), callback, timeout_s=LIMIT_S)
+            assert callback.all == []
 
     run(scenario())

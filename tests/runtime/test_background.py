@@ -15,7 +15,7 @@ from kubus.runtime.background import LoopExceptionHandler, spawn
 pytestmark = pytest.mark.usefixtures("little_garbage")
 
 
-def heard(happen: Callable[[], Any], new_loop: Callable[[], asyncio.AbstractEventLoop]) -> list[BaseException]:
+def failures_after(happen: Callable[[], Any], new_loop: Callable[[], asyncio.AbstractEventLoop]) -> list[BaseException]:
     """Return the error with which an actor would exit after this happens in its event loop."""
     failures: list[BaseException] = []
 
@@ -63,7 +63,7 @@ def complain_of_connection(error: BaseException) -> None:
     ],
 )
 def test_failed_task_or_callback_is_fatal(happen, error, new_loop):
-    assert heard(lambda: happen(error), new_loop) == [error]
+    assert failures_after(lambda: happen(error), new_loop) == [error]
 
 
 @pytest.mark.parametrize(
@@ -76,11 +76,11 @@ def test_failed_task_or_callback_is_fatal(happen, error, new_loop):
     ],
 )
 def test_connection_errors_and_abandoned_tasks_are_not_fatal(happen, error):
-    assert heard(lambda: happen(error), uvloop.new_event_loop) == []
+    assert failures_after(lambda: happen(error), uvloop.new_event_loop) == []
 
 
 def test_a_task_that_is_cancelled_has_not_failed():
-    assert heard(lambda: spawn(asyncio.sleep(10), "long").cancel(), uvloop.new_event_loop) == []
+    assert failures_after(lambda: spawn(asyncio.sleep(10), "long").cancel(), uvloop.new_event_loop) == []
 
 
 def test_task_is_referenced_until_it_completes():

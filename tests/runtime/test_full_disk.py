@@ -57,8 +57,8 @@ def test_logging_survives_a_full_disk_and_reports_lost_lines(disk):
     disk.errno = 0
     log.write("four\n")
     log.write("five\n")
-    told = out.getvalue().splitlines()
-    assert told[-2:] == ["four", "five"] and json.loads(told[-3])["lines"] == 2
+    lines = out.getvalue().splitlines()
+    assert lines[-2:] == ["four", "five"] and json.loads(lines[-3])["lines"] == 2
 
 
 @pytest.mark.parametrize("what", ["log", "journal", "records"])
@@ -124,12 +124,12 @@ def test_disk_full_error_names_the_path_and_a_remedy(tmp_path):
     place = tmp_path / "not" / "there" / "yet"
     with pytest.raises(
         DiskFullError, match=rf"no space is left on the disk of {place} \(.* MB free\): do this"
-    ) as told:
+    ) as caught:
         with explain_full_disk(place, "do this"):
             with explain_full_disk(tmp_path, "do that"):
                 pass
             raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
-    assert told.value.errno == errno.ENOSPC
+    assert caught.value.errno == errno.ENOSPC
     with pytest.raises(DiskFullError, match="of inner .*: do that"), explain_full_disk(place, "do this"):
         explain_full_disk(Path("inner"), "do that")(Disk.check)(full_of(errno.ENOSPC))
     with pytest.raises(DiskFullError, match="this user's disk quota is used up"), explain_full_disk(place):

@@ -191,10 +191,10 @@ class DeviceWorld:
         self.crashes = 0
         for i in range(8):
             self._store.put(CLAIMS, claim(request(count=1 if i < 6 else 2), name=f"c{i}"))
-            asked = {f"c{i}": None}
+            claim_names = {f"c{i}": None}
             if i < 6 and self._random.random() < 0.4:
-                asked[f"c{self._random.randrange(6)}"] = None
-            claims = [{"name": one, "resourceClaimName": one} for one in asked]
+                claim_names[f"c{self._random.randrange(6)}"] = None
+            claims = [{"name": one, "resourceClaimName": one} for one in claim_names]
             self._store.put(PODS, pod(f"p{i}", resourceClaims=claims))
         for i in range(3):
             self._store.put(PODS, pod(f"by-name-{i}", requests={GPU: str(1 + i // 2)}))

@@ -5,7 +5,7 @@ from tests.sim.seeded_runs import run_seeded
 
 STEPS = 1500
 SEEDS_A_TEST = 50
-# Members die as soon as they have told what they wrote, and are soon back: what they promised must be there.
+# Members crash right after they acknowledge a write, and restart soon. Acknowledged entries must survive.
 CRASHING = Faults(crash_after_write=0.1, revive=0.2, suspect=0.03, cut=0.02, heal=0.05)
 
 

@@ -30,12 +30,12 @@ class Faults:
     cut: float = 0.003
     heal: float = 0.02
     crash: float = 0.003
-    crash_after_write: float = 0.0  # as soon as what was written has been told to the others
+    crash_after_write: float = 0.0  # right after the member has acknowledged a write
     damage: float = 0.0  # that a member comes back with its disk as it was some writes ago
     revive: float = 0.05
     pause: float = 0.003
     transfer: float = 0.003
-    suspect: float = 0.003  # a member is told, rightly or not, that its leader is gone
+    suspect: float = 0.003  # a member suspects, rightly or not, that its leader is gone
     change: float = 0.002
     compact: float = 0.01
 
@@ -83,7 +83,7 @@ class Member:
     writing_state: tuple[bytes, ...] | None = None
     write_done_at: int = 0
     paused_until: int = 0
-    reads: dict[int, int] = field(default_factory=dict)  # context: what was acknowledged when it was asked
+    reads: dict[int, int] = field(default_factory=dict)  # context: the acknowledged index at the request
     waiting: list[tuple[int, int]] = field(default_factory=list)  # (context, index) to be applied first
 
 
@@ -203,9 +203,9 @@ class World:
             if len(member.applied) < index:
                 continue
             member.waiting.remove((context, index))
-            asked_after = member.reads.pop(context, None)
-            if asked_after is not None:
-                assert index >= asked_after, f"stale read at {member.name}: {index} < {asked_after}"
+            acknowledged = member.reads.pop(context, None)
+            if acknowledged is not None:
+                assert index >= acknowledged, f"stale read at {member.name}: {index} < {acknowledged}"
                 self.reads_done += 1
 
     # The network

@@ -137,7 +137,7 @@ class _SimulatedClientPort:
         self.closed = True
         self._timer.cancel()
         if self._link is not None:
-            self._link.sever(tell_client=False)
+            self._link.sever(notify_client=False)
 
     def on_link_lost(self) -> None:
         self._link = None
@@ -175,13 +175,13 @@ class _SimulatedConnection:
         self.to_server.flush()
         self.to_client.flush()
 
-    def sever(self, *, tell_client: bool = True) -> None:
+    def sever(self, *, notify_client: bool = True) -> None:
         """Break the connection and drop the frames in transit."""
         self._network._links.pop(self, None)
         self._listener.links.pop(self.identity, None)
         self.to_server.drop()
         self.to_client.drop()
-        if tell_client:
+        if notify_client:
             self._dialer.on_link_lost()
 
 

@@ -71,7 +71,7 @@ def append_without_looking_at_what_came_before(monkeypatch):
     monkeypatch.setattr(follower, "_on_append_entries", on_append)
 
 
-def read_without_asking_whether_it_still_leads(monkeypatch):
+def read_without_confirming_leadership(monkeypatch):
     monkeypatch.setattr(leader, "queue_read_request", lambda node, who, context: leader.answer(node, who, context))
     answer = lambda node, who, context: (  # noqa: E731
         node.complete_read(context, node.log.commit) if who == node.name else leader._reject_read(node, who, context)
@@ -108,7 +108,7 @@ FAULTS = [
     (acknowledge_a_beat_for_more_than_is_on_disk, CRASHING),
     (commit_without_a_majority, ROUGH),
     (append_without_looking_at_what_came_before, ROUGH),
-    (read_without_asking_whether_it_still_leads, ROUGH),
+    (read_without_confirming_leadership, ROUGH),
     (read_before_an_entry_of_its_own_is_committed, ROUGH),
 ]
 

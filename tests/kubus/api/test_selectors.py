@@ -83,7 +83,7 @@ def test_a_field_selector_compares_named_fields():
 
 
 @pytest.mark.parametrize(
-    ("text", "said"),
+    ("text", "expected"),
     [
         ("a b", "unable to parse requirement: found 'b', expected: in, notin, =, ==, !=, gt, lt"),
         ("a in b", "unable to parse requirement: found 'b' expected: '('"),
@@ -91,10 +91,10 @@ def test_a_field_selector_compares_named_fields():
         ("a=b c", "found 'c', expected: ',' or 'end of string'"),
     ],
 )
-def test_a_label_selector_is_refused_in_the_words_of_kubernetes(text, said):
+def test_a_label_selector_is_refused_in_the_words_of_kubernetes(text, expected):
     with pytest.raises(SelectorError) as caught:
         parse_label_selector(text)
-    assert str(caught.value) == said
+    assert str(caught.value) == expected
 
 
 @given(st.text(max_size=40))

@@ -1,4 +1,4 @@
-"""CEL: the language and Kubernetes' functions, what errors say, limits, types and costs."""
+"""CEL: the language and Kubernetes' functions, error messages, limits, types and costs."""
 
 import pytest
 
@@ -104,14 +104,14 @@ def test_expressions_are_checked_against_declared_types():
         "has(self.name) && self.?name.orValue('') != ''",
     ):
         assert CHECKED.compile(good).result_type() == "BOOL"
-    for bad, said in (
+    for bad, expected in (
         ("self.replicants > 1", "undefined field 'replicants'"),
         ("self.ratio == 0", "found no matching overload"),
         ("self.replicas > 'a'", "found no matching overload"),
         ("self.hosts.all(h, h > 1)", "found no matching overload"),
         ("other > 1", "undeclared reference to 'other'"),
     ):
-        with pytest.raises(CompileError, match=said):
+        with pytest.raises(CompileError, match=expected):
             CHECKED.compile(bad)
 
 

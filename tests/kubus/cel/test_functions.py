@@ -16,7 +16,7 @@ def no_text_of(kind: str) -> EvaluationError:
 
 
 VALUES = {
-    # durations are asked for the whole of them
+    # duration accessors return the total, not a component
     f"{D}.getMilliseconds()": 10_000,
     f"{D}.getSeconds()": 10,
     "duration('1h30m').getHours()": 1,

@@ -179,12 +179,12 @@ def test_an_expression_costs_as_in_kubernetes(given: object, expression: str, co
     assert cost_of(expression, given) == cost
 
 
-def test_an_optional_may_be_named_before_it_is_asked():
+def test_an_optional_may_be_named_before_it_is_used():
     """Releases of the library differ in what they make of `optMap`: some name the optional, which is a step."""
     assert cost_of("optional.of('a').optMap(v, v == 'value').hasValue()", {}) in (8, 9)
 
 
-def test_asking_the_authorizer_is_dear():
+def test_an_authorizer_check_is_expensive():
     program = dynamic_environment("authorizer").compile(
         "authorizer.group('apps').resource('deployments').check('create').allowed()"
     )

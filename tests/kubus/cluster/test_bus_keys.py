@@ -82,12 +82,12 @@ def test_worker_keys_grant_access_only_to_the_api():
                 importlib.import_module(module.name)
     methods = {one.method: one.roles for one in subclasses(Request) if not one.__module__.startswith("tests.")}
     on_control = ("control.", "supervisor.")  # sockets that the network does not reach
-    asked = {name: roles for name, roles in methods.items() if not name.startswith(on_control)}
+    work_methods = {name: roles for name, roles in methods.items() if not name.startswith(on_control)}
     api = {"api.request", "api.stream", "api.wait_for_access"}
-    assert len(asked) > 20 and {name for name, roles in asked.items() if roles == ANYONE} == api
+    assert len(work_methods) > 20 and {name for name, roles in work_methods.items() if roles == ANYONE} == api
     on_its_own_machine = {"kubelet": {"proxy.isolate"}, "proxy": set[str]()}  # which that proxy sees to
     for role, near in on_its_own_machine.items():
-        assert {name for name, roles in asked.items() if role in roles} == near
+        assert {name for name, roles in work_methods.items() if role in roles} == near
 
 
 def subclasses(kind: type) -> list[type]:

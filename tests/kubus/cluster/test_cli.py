@@ -265,7 +265,7 @@ def test_without_a_config_the_cluster_comes_up_as_it_last_did(kubus):
     (kubus.data_dir / "asked.json").write_text(before.replace('"count": 5', '"count": 6'))
     kubus.run("up", "--detach")
     assert json.loads((kubus.data_dir / "cluster.json").read_text())["nodes"]["w1"]["count"] == 6
-    assert not (kubus.data_dir / "asked.json").exists(), "this machine has all that was asked for"
+    assert not (kubus.data_dir / "asked.json").exists(), "this machine has all requested actors"
     kubus.run("down")
     (kubus.data_dir / "cluster.json").write_text('{"nodes": 7}')
     refused = kubus.run("up", "--detach", check=5)
@@ -288,6 +288,6 @@ def test_help_completion_and_usage(kubus):
 
 def test_supervisor_does_not_import_cryptography():
     """The library would permanently add 8 MB to the supervisor."""
-    said = "import sys, kubus.cluster.up.bringup, kubus.cluster.up.supervise; print(*sys.modules)"
-    loaded = subprocess.run([sys.executable, "-c", said], capture_output=True, text=True, check=True, cwd=ROOT).stdout
+    code = "import sys, kubus.cluster.up.bringup, kubus.cluster.up.supervise; print(*sys.modules)"
+    loaded = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True, cwd=ROOT).stdout
     assert "kubus.cluster.keys.kubeconfig" in loaded.split() and "cryptography" not in loaded.split()

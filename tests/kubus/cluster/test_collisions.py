@@ -72,8 +72,10 @@ def test_networks_for_ipv6_collide_too():
     routes = "".join(route_of_ipv6(*each) for each in harmless)
     assert ipv6_overlaps(dual, "kbr-own", routes, keys) == []
     taken = routes + route_of_ipv6("fd01:0:0:7::/64", "tun0")
-    said = "network.pod_cidr fd01::/56 overlaps fd01:0:0:7::/64 on interface tun0; choose another CIDR in the config"
-    assert ipv6_overlaps(dual, "kbr-own", taken, keys) == [said]
+    expected = (
+        "network.pod_cidr fd01::/56 overlaps fd01:0:0:7::/64 on interface tun0; choose another CIDR in the config"
+    )
+    assert ipv6_overlaps(dual, "kbr-own", taken, keys) == [expected]
     assert ipv6_overlaps(config(), "kbr-own", taken, keys) == []
 
 

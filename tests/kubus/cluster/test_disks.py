@@ -67,8 +67,8 @@ def test_cluster_on_a_dedicated_disk_starts_and_is_purged(disk, tmp_path):
     for _ in range(2):
         kubus.run("up", "--config", str(kubus.config), "--detach")
         assert (disk / "pki" / "ca.key").exists()
-        said = kubus.run("down", "--purge").stdout
-        assert f"The disk at {disk} is empty, and still mounted." in said
+        output = kubus.run("down", "--purge").stdout
+        assert f"The disk at {disk} is empty, and still mounted." in output
         assert [path.name for path in disk.iterdir()] == ["lost+found"]
 
 

@@ -59,9 +59,9 @@ def test_disk_that_fills_while_actors_start_is_reported():
     subprocess.run(["mount", "-t", "tmpfs", "-o", "size=1m", "kubus-tests", cluster.data_dir], check=True)
     try:
         words = ("up", "--detach", "--config", str(cluster.config))
-        said = cluster.kubus(*words, status=exits.NOT_READY).stderr
-        assert f"state@m1: no space is left on the disk of {cluster.data_dir}" in said
-        assert "free up space or choose another --data-dir" in said
+        stderr = cluster.kubus(*words, status=exits.NOT_READY).stderr
+        assert f"state@m1: no space is left on the disk of {cluster.data_dir}" in stderr
+        assert "free up space or choose another --data-dir" in stderr
     finally:
         cluster.purge()
         unmount(cluster.data_dir)

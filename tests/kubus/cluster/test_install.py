@@ -18,10 +18,10 @@ def test_available_optional_package_is_installed_if_another_is_unavailable(tmp_p
     def absent(name: str, *, optional: bool = False) -> Prerequisite:
         return Prerequisite(name, "serves a test", name, (tmp_path / name).exists, optional)
 
-    asked = tmp_path / "asked"
+    calls_file = tmp_path / "asked"
     programs = {
         "apt-cache": "[ $3 != unknown ] && echo Package: $3",
-        "apt-get": f"for last; do :; done; echo $last >>{asked}; touch {tmp_path}/$last",
+        "apt-get": f"for last; do :; done; echo $last >>{calls_file}; touch {tmp_path}/$last",
     }
     for name, script in programs.items():
         (tmp_path / name).write_text(f"#!/bin/sh\n{script}\n")
@@ -32,7 +32,7 @@ def test_available_optional_package_is_installed_if_another_is_unavailable(tmp_p
     needs = (absent("needed"), absent("unknown", optional=True), absent("better", optional=True))
     monkeypatch.setattr(install, "PREREQUISITES", needs)
     assert install.install_missing() == ["needed", "better"]
-    assert asked.read_text().split() == ["needed", "better"]
+    assert calls_file.read_text().split() == ["needed", "better"]
 
 
 @pytest.mark.parametrize(("user", "prefix"), [(0, ""), (1000, "sudo ")])

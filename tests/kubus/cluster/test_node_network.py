@@ -36,8 +36,10 @@ def config(nodes: str, network: str = "{}") -> ClusterConfig:
     return loaded.value
 
 
-def settled(new: ClusterConfig, before: ClusterConfig | None = None, there=(), taken=(), said=None) -> ClusterConfig:
-    return assign_node_addresses(before, new, there, taken, [].append if said is None else said.append)
+def settled(
+    new: ClusterConfig, before: ClusterConfig | None = None, there=(), taken=(), messages=None
+) -> ClusterConfig:
+    return assign_node_addresses(before, new, there, taken, [].append if messages is None else messages.append)
 
 
 def test_addresses_stay_and_a_new_node_gets_a_free_one():
@@ -59,14 +61,14 @@ def test_node_network_avoids_routed_networks():
 
 
 def test_a_node_keeps_the_network_that_its_pods_are_in():
-    shared, said = config("w1: {roles: [kubelet, proxy]}"), []
-    mixed = settled(config(f"w1: {{{OWN}}}, w2: {{{OWN}}}"), shared, ["w1"], said=said)
+    shared, messages = config("w1: {roles: [kubelet, proxy]}"), []
+    mixed = settled(config(f"w1: {{{OWN}}}, w2: {{{OWN}}}"), shared, ["w1"], messages=messages)
     assert [mixed.nodes[name].own_network for name in ("w1", "w2")] == [False, True]
     assert nodes_of_role(mixed, "proxy") == ["w1", "w2"], "the machine has one already"
-    assert "w1 stays in the host network" in said[0] and "--only w1" in said[0]
-    assert settled(shared, mixed, ["w1", "w2"], said=said) == shared
+    assert "w1 stays in the host network" in messages[0] and "--only w1" in messages[0]
+    assert settled(shared, mixed, ["w1", "w2"], messages=messages) == shared
     own = settled(config(f"w1: {{{OWN}}}"))
-    assert settled(shared, own, ["w1"], said=said).nodes["w1"].address == own.nodes["w1"].address
+    assert settled(shared, own, ["w1"], messages=messages).nodes["w1"].address == own.nodes["w1"].address
 
 
 def test_actors_of_different_nodes_use_tcp(tmp_path: Path):
@@ -136,7 +138,7 @@ def test_node_added_at_run_time_gets_its_own_network():
     wanted = settled(ClusterConfig({**now.nodes, "w2": new}, network=now.network), now, ["w1"])
     assert wanted.nodes["w2"].address == "10.212.0.3"
     assert with_own_network_if_supported(wanted, "w2", wanted.nodes["w2"]) == wanted.nodes["w2"], (
-        "it may be asked for again"
+        "the call is idempotent"
     )
     assert host_network_proxies(wanted) == ["proxy@m1"]
 

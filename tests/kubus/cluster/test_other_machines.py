@@ -70,11 +70,11 @@ def test_slow_start_reports_unreachable_peers(monkeypatch):
     monkeypatch.setattr(other_machines, "CONNECT_TIMEOUT_S", 0.0)
 
     async def first_words() -> str:
-        said = asyncio.get_running_loop().create_future()
-        telling = asyncio.create_task(other_machines.report_unreachable(Client(), CLUSTER, said.set_result))
+        message = asyncio.get_running_loop().create_future()
+        reporting = asyncio.create_task(other_machines.report_unreachable(Client(), CLUSTER, message.set_result))
         try:
-            return await asyncio.wait_for(said, 20)
+            return await asyncio.wait_for(message, 20)
         finally:
-            telling.cancel()
+            reporting.cancel()
 
     assert "state@m3: no server is listening" in asyncio.run(first_words())

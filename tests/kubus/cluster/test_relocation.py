@@ -20,9 +20,9 @@ def home(tmp_path):
 
 
 def started(data_dir):
-    said = []
-    handle_moved_data_dir(data_dir, CONFIG, said.append)
-    return said
+    messages = []
+    handle_moved_data_dir(data_dir, CONFIG, messages.append)
+    return messages
 
 
 def copied(home, path):

@@ -31,7 +31,7 @@ def machine(tmp_path, monkeypatch):
     return tmp_path
 
 
-def asked(machine: Path) -> list[str]:
+def recorded_calls(machine: Path) -> list[str]:
     return (machine / "asked").read_text().splitlines()
 
 
@@ -74,7 +74,7 @@ def test_service_is_installed_and_removed(machine):
     assert service.uninstall(DATA) == path
     assert not path.exists()
     assert service.uninstall(DATA) is None
-    assert asked(machine) == [
+    assert recorded_calls(machine) == [
         "daemon-reload",
         "enable kubus.service",
         "start kubus.service",

@@ -70,11 +70,11 @@ def test_filter_allows_threads_and_exec_but_denies_namespaces_and_ptrace():
     import threading
 
     def look():
-        heard = []
-        thread = threading.Thread(target=heard.append, args=("thread",))
+        received = []
+        thread = threading.Thread(target=received.append, args=("thread",))
         thread.start()
         thread.join()
-        heard.append(subprocess.run(["echo", "program"], capture_output=True, text=True, check=True).stdout.strip())
+        received.append(subprocess.run(["echo", "program"], capture_output=True, text=True, check=True).stdout.strip())
         libc = ctypes.CDLL(None, use_errno=True)
         zero = ctypes.c_ulong(0)
         for call in ("unshare", "ptrace", "keyctl"):
@@ -83,8 +83,8 @@ def test_filter_allows_threads_and_exec_but_denies_namespaces_and_ptrace():
             if os.uname().machine == "aarch64":
                 number = syscall_filter.DENIED_SYSCALLS[call][1]
             result = libc.syscall(ctypes.c_long(number), ctypes.c_ulong(argument), zero, zero, zero)
-            heard.append([result, ctypes.get_errno()])
-        return heard
+            received.append([result, ctypes.get_errno()])
+        return received
 
     assert restrained(PrivilegeDropSpec(USER), look) == ["thread", "program", *[[-1, errno.EPERM]] * 3]
 

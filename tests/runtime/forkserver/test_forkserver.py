@@ -30,16 +30,16 @@ class World:
 
     def __init__(self, directory: Path, preload: tuple[str, ...]):
         self.directory = directory
-        self.heard: asyncio.Queue = asyncio.Queue()
+        self.events: asyncio.Queue = asyncio.Queue()
         self.lost: asyncio.Future = asyncio.get_running_loop().create_future()
         self.link = ForkServerClient(directory / "warm.log", preload)
 
     async def begin(self) -> None:
-        await self.link.attach(self.heard.put_nowait, lambda link, reason: self.lost.set_result(reason))
+        await self.link.attach(self.events.put_nowait, lambda link, reason: self.lost.set_result(reason))
         assert isinstance(await self.next(), Ready)
 
     async def next(self):
-        return await asyncio.wait_for(self.heard.get(), 20)
+        return await asyncio.wait_for(self.events.get(), 20)
 
     async def command(self, name: str, *argv: str, **env: str) -> Forked:
         log = str(self.directory / f"{name}.log")

@@ -44,7 +44,7 @@ def without_talk(actions):
     return [action for action in actions if not isinstance(action, AnnounceLifecycleChange)]
 
 
-def said(actions, name):
+def announcements(actions, name):
     return [action.what for action in actions if isinstance(action, AnnounceLifecycleChange) and action.name == name]
 
 
@@ -132,12 +132,15 @@ def test_one_crash_too_many_marks_a_child_failed_and_retries_slowly_while_the_re
     script.do(TimerFired(), 0.1)
     script.do(Forked("a", 3, 3000))
     actions = script.do(Exited("a", 3000, 1, 0))
-    assert said(actions, "a") == ["exited", "failed"]
+    assert announcements(actions, "a") == ["exited", "failed"]
     assert script.core.children["a"].health == "failed"
     assert script.core.children["b"].health == "serving"
     assert without_talk(script.do(TimerFired(), POLICY.failed_retry_s)) == [ProbeChild("b", 1), ForkChild("a", 4)]
     script.do(Forked("a", 4, 4000))
-    assert said(script.do(Exited("a", 4000, 1, 0)), "a") == ["exited", "failed"]  # one chance, not another series
+    assert announcements(script.do(Exited("a", 4000, 1, 0)), "a") == [
+        "exited",
+        "failed",
+    ]  # one chance, not another series
 
 
 def test_failed_child_recovers_after_serving_for_a_full_window():
@@ -167,7 +170,7 @@ def test_a_child_that_is_not_serving_in_time_is_killed_and_started_again():
 def test_unresponsive_child_is_unhealthy_and_killed_at_the_threshold():
     script = Script(spec("a"), policy=RestartPolicy(health_failures=3))
     script.up("a")
-    assert said(script.do(ProbeResult("a", 1, "", "no answer")), "a") == ["unhealthy"]
+    assert announcements(script.do(ProbeResult("a", 1, "", "no answer")), "a") == ["unhealthy"]
     assert script.core.children["a"].health == "unhealthy"
     assert without_talk(script.do(ProbeResult("a", 1, "", "no answer"))) == []
     assert without_talk(script.do(ProbeResult("a", 1, "", "no answer"))) == [SignalChild("a", 1000, signal.SIGKILL)]
@@ -186,7 +189,7 @@ def silent(cpu_of, policy=POLICY):
 
 
 def test_hung_child_is_killed_but_cpu_starved_child_is_not():
-    assert silent(lambda _: None) == 20  # the system does not tell
+    assert silent(lambda _: None) == 20  # the CPU time is unavailable
     assert silent(lambda after_s: CpuTime(5.0, 7.0)) == 20  # it waits for what never comes, or was stopped
     assert silent(lambda after_s: CpuTime(5.0 + after_s, 7.0)) == 20  # an endless loop
     assert silent(lambda after_s: CpuTime(5.0 + 0.2 * after_s, 7.0 + 0.8 * after_s)) == 20  # the same at a load of ten
@@ -198,7 +201,7 @@ def test_cpu_starved_child_is_unhealthy_with_a_reason():
     script = Script(spec("a"), policy=RestartPolicy(health_failures=1))
     script.up("a")
     script.do(ProbeResult("a", 1, "serving", cpu=CpuTime(1.0, 1.0)))
-    assert said(script.do(ProbeResult("a", 1, "", "no answer", CpuTime(1.1, 4.9)), 4.0), "a") == ["unhealthy"]
+    assert announcements(script.do(ProbeResult("a", 1, "", "no answer", CpuTime(1.1, 4.9)), 4.0), "a") == ["unhealthy"]
     child = script.core.children["a"]
     assert (child.health, child.reason) == ("unhealthy", "starved of CPU and not responding: no answer")
 
@@ -207,7 +210,7 @@ def test_child_that_responds_again_is_not_killed():
     script = Script(spec("a"), policy=RestartPolicy(health_failures=2))
     script.up("a")
     script.do(ProbeResult("a", 1, "", "no answer"))
-    assert said(script.do(ProbeResult("a", 1, "serving")), "a") == ["serving"]
+    assert announcements(script.do(ProbeResult("a", 1, "serving")), "a") == ["serving"]
     assert without_talk(script.do(ProbeResult("a", 1, "", "no answer"))) == []
 
 
@@ -271,7 +274,7 @@ def test_child_killed_on_request_restarts_without_backoff():
 def test_a_restart_on_request_forgets_the_crashes_before_it():
     script = Script(spec("a"), policy=RestartPolicy(intensity=0))
     script.up("a")
-    assert said(script.do(Exited("a", 1000, 1, 0)), "a") == ["exited", "failed"]
+    assert announcements(script.do(Exited("a", 1000, 1, 0)), "a") == ["exited", "failed"]
     assert without_talk(script.do(RestartRequested("a"))) == [ForkChild("a", 2)]
     child = script.core.children["a"]
     assert (child.gave_up, len(child.crashes)) == (False, 0)
@@ -347,7 +350,7 @@ class World:
         self.order += 1
         self.pending.append((self.now + delay_s, self.order, event))
 
-    def tell(self, event):
+    def handle(self, event):
         for action in self.core.handle(event, self.now):
             self.act(action)
         self.check()
@@ -405,7 +408,7 @@ class World:
             for entry in self.pending
             if not isinstance(entry[2], (Forked, ForkFailed, Exited, ForkServerReady, tuple))
         ]
-        self.tell(ForkServerLost("by the seed"))
+        self.handle(ForkServerLost("by the seed"))
 
     def step(self, until):
         """Let the next thing happen; return False when nothing does before `until`."""
@@ -419,15 +422,15 @@ class World:
         self.now = at
         due = min(self.pending, default=None)
         if due is None or due[0] > at:
-            self.tell(TimerFired())
+            self.handle(TimerFired())
             return True
         self.pending.remove(due)
         if isinstance(due[2], tuple):
             _, pid, number = due[2]
             if pid in self.alive:
-                self.tell(Exited(self.alive.pop(pid), pid, -number, number))
+                self.handle(Exited(self.alive.pop(pid), pid, -number, number))
         else:
-            self.tell(due[2])
+            self.handle(due[2])
         return True
 
     def check(self):
@@ -448,7 +451,7 @@ class World:
 @pytest.mark.parametrize("seed", range(60))
 def test_children_recover_from_arbitrary_crashes_and_all_stop(seed):
     world = World(seed)
-    world.tell(StartRequested())
+    world.handle(StartRequested())
     for _ in range(world.random.randrange(4)):
         world.run(world.random.uniform(1, 40))
         if world.parent_up and world.random.random() < 0.7:
@@ -460,7 +463,7 @@ def test_children_recover_from_arbitrary_crashes_and_all_stop(seed):
     assert {child.health for child in world.core.children.values()} == {"serving"}
     assert sorted(world.alive.values()) == sorted(world.core.children)
     world.deaf = {pid for pid in world.alive if world.random.random() < 0.3}
-    world.tell(StopRequested())
+    world.handle(StopRequested())
     world.run(60)
     assert world.done
     assert not world.alive

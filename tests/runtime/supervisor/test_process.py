@@ -9,7 +9,7 @@ import pytest
 from kubus.runtime.supervisor import process
 
 
-@pytest.mark.skipif(sys.platform != "linux", reason="elsewhere it is not told")
+@pytest.mark.skipif(sys.platform != "linux", reason="only Linux reports it")
 def test_cpu_time_grows_with_work():
     before, began_s = process.cpu_time(os.getpid()), time.process_time()
     while time.process_time() - began_s < 0.05:

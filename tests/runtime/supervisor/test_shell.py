@@ -60,16 +60,16 @@ class Running:
         self.run_dir = prepare_run_dir(data_dir, [spec.name for spec in specs])
         names = [spec.name for spec in specs]
         cluster = ClusterSettings(data_dir, self.run_dir, names, preload=("kubus.runtime.actor",))
-        self.heard = []
-        self.supervisor = Supervisor(cluster, specs, policy=policy, observer=self.heard.append)
+        self.events = []
+        self.supervisor = Supervisor(cluster, specs, policy=policy, observer=self.events.append)
         self.task = asyncio.get_running_loop().create_task(self.supervisor.run())
         self.client = Client("cli@test")
 
-    async def ask(self, request):
+    async def send_request(self, request):
         return await self.client.request(ipc_endpoint(self.run_dir, "supervisor", "control"), request)
 
     async def status(self):
-        answer = await self.ask(StatusRequest())
+        answer = await self.send_request(StatusRequest())
         return {row.name: row for row in answer.actors}
 
     async def until(self, healths, within_s=LIMIT_S):
@@ -115,13 +115,13 @@ def test_kill_is_detected_immediately_and_status_matches_the_system(play):
         assert before["a@n"].leader is None
         assert before["a@n"].pss_mb > 0
         assert Path(f"/proc/{before['a@n'].pid}/cmdline").read_bytes().rstrip(b"\0") == b"kubus: a@n"
-        running.heard.clear()
-        assert (await running.ask(KillRequest("a@n"))).pid == before["a@n"].pid
+        running.events.clear()
+        assert (await running.send_request(KillRequest("a@n"))).pid == before["a@n"].pid
         async with asyncio.timeout(LIMIT_S):
             while running.pid("a@n") in (0, before["a@n"].pid):
                 await asyncio.sleep(0.001)
         await running.until({"a@n": "serving", "b@n": "serving"})
-        seen = [said.what for said in running.heard if said.name == "a@n"]
+        seen = [event.what for event in running.events if event.name == "a@n"]
         assert "exited" in seen and "killed" not in seen, "no health checks had to find it out"
         after = await running.status()
         assert after["a@n"].restarts == 1
@@ -145,7 +145,7 @@ def test_network_listener_added_at_run_time_survives_a_restart(play, tmp_path):
         first = running.pid("a@n")
         await running.supervisor.enable_network_listeners({"a@n": {"work": address}}, tmp_path / "keys")
         assert await answering() == first
-        await running.ask(KillRequest("a@n"))
+        await running.send_request(KillRequest("a@n"))
         async with asyncio.timeout(LIMIT_S):
             while running.pid("a@n") in (0, first):
                 await asyncio.sleep(0.005)
@@ -223,12 +223,12 @@ def test_restart_is_graceful_and_unknown_names_are_rejected(play):
     async def scenario(running):
         await running.until({"a@n": "serving"})
         pid = running.pid("a@n")
-        await running.ask(RestartRequest("a@n"))
+        await running.send_request(RestartRequest("a@n"))
         async with asyncio.timeout(LIMIT_S):
             while running.pid("a@n") in (0, pid):
                 await asyncio.sleep(0.005)
         with pytest.raises(RemoteError, match="no actor z@n on this machine") as refusal:
-            await running.ask(KillRequest("z@n"))
+            await running.send_request(KillRequest("z@n"))
         assert refusal.value.kind == "no_such_child"
 
     play(scenario, actor("a@n"))
@@ -237,9 +237,9 @@ def test_restart_is_graceful_and_unknown_names_are_rejected(play):
 def test_a_stuck_child_is_killed_at_the_deadline_of_the_stop(play):
     async def scenario(running):
         await running.until({"a@n": "serving"})
-        await running.ask(StopRequest())
+        await running.send_request(StopRequest())
         await asyncio.wait_for(asyncio.shield(running.task), LIMIT_S)
-        assert [said.what for said in running.heard if said.name == "a@n"][-3:] == ["stopping", "killed", "stopped"]
+        assert [event.what for event in running.events if event.name == "a@n"][-3:] == ["stopping", "killed", "stopped"]
 
     play(scenario, actor("a@n", "Stuck", stop_deadline_s=0.5))
 

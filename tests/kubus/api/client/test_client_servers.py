@@ -14,7 +14,7 @@ class Imagined:
     """A fake API server that responds with its name by default."""
 
     def __init__(self, path, name):
-        self.name, self.asked, self.hangs, self.stops = name, [], False, False
+        self.name, self.requests, self.hangs, self.stops = name, [], False, False
         self.endpoint = f"ipc://{path}/{name}"
         self.server = Server(f"apiserver@{name}", self.endpoint)
         self.server.register(ApiRequest, self.request)
@@ -22,7 +22,7 @@ class Imagined:
         self.server.start()
 
     async def request(self, request, context):
-        self.asked.append((request.verb, request.path))
+        self.requests.append((request.verb, request.path))
         if self.stops:
             raise Overloaded("stopping", {"retry_after_ms": 1})
         while self.hangs:
@@ -61,7 +61,7 @@ def world(tmp_path, monkeypatch):
     return run
 
 
-async def ask(servers, verb="GET", path="/x"):
+async def send_request(servers, verb="GET", path="/x"):
     return (await servers.request(ApiRequest(verb, path), 5.0, repeat=verb == "GET")).body.decode()
 
 
@@ -69,9 +69,9 @@ async def ask(servers, verb="GET", path="/x"):
 def test_one_that_is_not_there_costs_little_and_once(world):
     async def test(servers, first, second):
         begin = asyncio.get_running_loop().time()
-        assert await ask(servers, "POST") == "m2"
+        assert await send_request(servers, "POST") == "m2"
         assert asyncio.get_running_loop().time() - begin < 1.0
-        assert await ask(servers, "POST") == "m2"
+        assert await send_request(servers, "POST") == "m2"
 
     world(test, dead=True)
 
@@ -79,7 +79,7 @@ def test_one_that_is_not_there_costs_little_and_once(world):
 def test_one_that_stops_has_done_nothing_so_a_write_is_repeated(world):
     async def test(servers, first, second):
         first.stops = True
-        assert await ask(servers, "POST") == "m2"
+        assert await send_request(servers, "POST") == "m2"
 
     world(test)
 
@@ -88,9 +88,9 @@ def test_one_that_hangs_is_left_and_a_write_is_not_repeated(world):
     async def test(servers, first, second):
         first.hangs = True
         with pytest.raises(Unavailable, match="is unresponsive"):
-            await ask(servers, "POST")
-        assert second.asked == []
-        assert await ask(servers, "POST") == "m2"
+            await send_request(servers, "POST")
+        assert second.requests == []
+        assert await send_request(servers, "POST") == "m2"
 
     world(test)
 
@@ -98,7 +98,7 @@ def test_one_that_hangs_is_left_and_a_write_is_not_repeated(world):
 def test_a_read_is_repeated_elsewhere(world):
     async def test(servers, first, second):
         first.hangs = True
-        assert await ask(servers) == "m2"
+        assert await send_request(servers) == "m2"
 
     world(test)
 
@@ -107,8 +107,8 @@ def test_slow_response_is_awaited_while_health_checks_pass(world, monkeypatch):
     monkeypatch.setattr(client_servers, "HEALTH_CHECK_TIMEOUT_S", 5.0)
 
     async def test(servers, first, second):
-        assert await ask(servers, "POST", "/slow") == "m1"
-        assert first.asked.count(("POST", "/slow")) == 1
+        assert await send_request(servers, "POST", "/slow") == "m1"
+        assert first.requests.count(("POST", "/slow")) == 1
 
     world(test)
 
@@ -145,10 +145,10 @@ def test_the_busiest_actors_use_different_processes(tmp_path):
     assert firsts == set(directory.work_of_role("apiserver"))
 
 
-def test_the_own_nodes_processes_share_its_askers(tmp_path):
+def test_the_own_nodes_processes_share_its_clients(tmp_path):
     directory = Directory(tmp_path, ["apiserver@m1", "apiserver@m1.2", "apiserver@m2"])
-    askers = [f"controller-{number}@m1" for number in range(50)]
-    firsts = {endpoints_for(directory, "m1", asker)[0] for asker in askers}
+    clients = [f"controller-{number}@m1" for number in range(50)]
+    firsts = {endpoints_for(directory, "m1", client)[0] for client in clients}
     assert firsts == {directory.work("apiserver@m1"), directory.work("apiserver@m1.2")}
-    assert {endpoints_for(directory, "m2", asker)[0] for asker in askers} == {directory.work("apiserver@m2")}
-    assert set(endpoints_for(directory, "m1", askers[0])) == set(directory.work_of_role("apiserver"))
+    assert {endpoints_for(directory, "m2", client)[0] for client in clients} == {directory.work("apiserver@m2")}
+    assert set(endpoints_for(directory, "m1", clients[0])) == set(directory.work_of_role("apiserver"))

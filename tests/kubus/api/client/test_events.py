@@ -63,8 +63,8 @@ def test_a_few_go_out_at_once_and_a_rush_at_a_steady_pace() -> None:
         await asyncio.sleep(0.001)
         assert len(api.created) == EVENT_BURST
         await asyncio.sleep(50 / EVENT_QPS)
-        told = [event["involvedObject"]["name"] for _, event in api.created]
-        assert told == [f"p{number}" for number in range(EVENT_BURST + 50)]
+        names = [event["involvedObject"]["name"] for _, event in api.created]
+        assert names == [f"p{number}" for number in range(EVENT_BURST + 50)]
 
     scenario(play)
 

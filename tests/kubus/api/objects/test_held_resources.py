@@ -9,27 +9,27 @@ from kubus.api.objects.quota.amounts import to_resource_list
 from kubus.api.objects.quota.usage import usage
 
 GIVEN = {"requests": {"cpu": "1"}, "limits": {"cpu": "2"}}
-ASKED = {"requests": {"cpu": "5"}, "limits": {"cpu": "6"}}
+REQUESTED = {"requests": {"cpu": "5"}, "limits": {"cpu": "6"}}
 
 
-def resized(asked: dict[str, Any], given: dict[str, Any], reason: str = "", of: int = 2) -> dict[str, Any]:
-    told = {"name": "c", "resources": given, "allocatedResources": given["requests"]}
+def resized(requested: dict[str, Any], given: dict[str, Any], reason: str = "", of: int = 2) -> dict[str, Any]:
+    container_status = {"name": "c", "resources": given, "allocatedResources": given["requests"]}
     pending = [{"type": "PodResizePending", "reason": reason, "observedGeneration": of}] if reason else []
     return {
         "metadata": {"name": "p", "generation": 2},
-        "spec": {"containers": [{"name": "c", "resources": asked}, {"name": "new"}]},
-        "status": {"phase": "Running", "conditions": pending, "containerStatuses": [told]},
+        "spec": {"containers": [{"name": "c", "resources": requested}, {"name": "new"}]},
+        "status": {"phase": "Running", "conditions": pending, "containerStatuses": [container_status]},
     }
 
 
 @pytest.mark.parametrize(
     ("pod", "held"),
     [
-        (resized(ASKED, GIVEN, "Infeasible"), GIVEN),
-        (resized(ASKED, GIVEN, "Infeasible", of=1), ASKED),  # what was said of another spec
-        (resized(ASKED, GIVEN, "Deferred"), ASKED),  # it waits for this room, and nobody else gets it
-        (resized(ASKED, GIVEN), ASKED),
-        (resized(GIVEN, ASKED), ASKED),  # not given back yet
+        (resized(REQUESTED, GIVEN, "Infeasible"), GIVEN),
+        (resized(REQUESTED, GIVEN, "Infeasible", of=1), REQUESTED),  # the condition is for an earlier generation
+        (resized(REQUESTED, GIVEN, "Deferred"), REQUESTED),  # it waits for this room, and nobody else gets it
+        (resized(REQUESTED, GIVEN), REQUESTED),
+        (resized(GIVEN, REQUESTED), REQUESTED),  # not given back yet
         (resized(GIVEN, {**GIVEN, "requests": {"cpu": "1000m"}}), GIVEN),
     ],
 )
@@ -47,6 +47,6 @@ def test_pod_without_a_resize_is_not_copied() -> None:
 
 def test_a_pod_as_a_whole() -> None:
     pod = resized(GIVEN, GIVEN, "Infeasible")
-    pod["spec"]["resources"] = ASKED
+    pod["spec"]["resources"] = REQUESTED
     pod["status"] |= {"resources": GIVEN, "allocatedResources": GIVEN["requests"]}
     assert held_spec(pod)["resources"] == GIVEN

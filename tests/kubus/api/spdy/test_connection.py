@@ -57,12 +57,12 @@ def test_a_stream_from_its_opening_to_its_end(piece):
     pair.server.reply(stream, {"a": "b"})
     assert pair.pass_on() == ([], [StreamReplied(1, {"a": "b"}, False)])
     pair.client.send(stream, b"question", fin=True)
-    told, _ = pair.pass_on()
-    assert b"".join(event.data for event in told) == b"question"
-    assert [event.fin for event in told] == [False] * (len(told) - 1) + [True]
+    events, _ = pair.pass_on()
+    assert b"".join(event.data for event in events) == b"question"
+    assert [event.fin for event in events] == [False] * (len(events) - 1) + [True]
     pair.server.send(stream, b"answer", fin=True)
-    _, told = pair.pass_on()
-    assert b"".join(event.data for event in told) == b"answer"
+    _, events = pair.pass_on()
+    assert b"".join(event.data for event in events) == b"answer"
     assert pair.client.streams == pair.server.streams == 0
 
 
@@ -103,7 +103,7 @@ def test_goaway_names_the_last_stream():
     assert pair.pass_on()[1] == [GoneAway(stream)]
 
 
-def test_settings_and_window_updates_are_heard_and_change_nothing():
+def test_settings_and_window_updates_are_accepted_and_change_nothing():
     pair = Pair()
     stream = opened(pair)
     settings = frames.pack_control(Type.SETTINGS, struct.pack("!III", 1, 7, 65536))
@@ -123,8 +123,8 @@ def test_too_many_streams_are_refused_one_by_one(monkeypatch):
     monkeypatch.setattr("kubus.api.spdy.connection.MAX_STREAMS", 2)
     pair = Pair()
     ids = [pair.client.open({}) for _ in range(3)]
-    told, back = pair.pass_on()
-    assert [event.stream_id for event in told] == ids[:2]
+    events, back = pair.pass_on()
+    assert [event.stream_id for event in events] == ids[:2]
     assert back == [StreamReset(ids[2], frames.ResetStatus.REFUSED_STREAM)]
 
 

@@ -223,7 +223,7 @@ def test_the_listing_of_ctr_is_reduced_to_the_images_of_the_user():
     assert image_stores.parse_image_listing(listing) == {"docker.io/library/mine:1": 2 << 20}
 
 
-def test_a_purge_in_a_script_lists_the_volumes_and_does_not_ask(stopped, kubus, tmp_path):
+def test_a_purge_in_a_script_lists_the_volumes_and_does_not_prompt(stopped, kubus, tmp_path):
     data_dir = stopped()
     (tmp_path / "disk").mkdir()
     (data_dir / "volumes" / "pv-linked").symlink_to(tmp_path / "disk")
@@ -243,7 +243,7 @@ def test_a_purge_of_one_node_keeps_the_volumes(stopped, kubus):
 @pytest.mark.parametrize(
     ("options", "typed", "is_deleted"), [((), b"\n", False), ((), b"y\n", True), (("--yes",), b"", True)]
 )
-def test_a_purge_on_a_terminal_asks_first(stopped, options, typed, is_deleted):
+def test_a_purge_on_a_terminal_prompts_first(stopped, options, typed, is_deleted):
     data_dir = stopped()
     keyboard, terminal = pty.openpty()
     with open(keyboard, "r+b", buffering=0) as user, open(terminal, "r+b", buffering=0) as device:
