@@ -11,7 +11,7 @@ OTHER_ADVICE = re.compile(r"\b(truncate this file|Move it away|Restore the data|
 
 
 def commands_in(message: str) -> list[str]:
-    """Return the commands that a message tells the user to run, in order."""
+    """Return the commands that a message recommends, in order."""
     return COMMAND.findall(" ".join(message.split()))
 
 

@@ -23,7 +23,7 @@ from tests.chaos.machines import Machines
 from tests.cluster import eventually
 from tests.releases import Installation
 
-LIMIT_S = 240.0  # for one command; `kubus up` gives up after 120 s and says why
+LIMIT_S = 240.0  # for one command; `kubus up` gives up after 120 s and reports why
 PROMPT = re.compile(r"^(\w+)\$ (.+)$", re.M)
 INFO = re.compile(r'"info"|level=info')
 

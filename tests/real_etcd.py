@@ -78,8 +78,8 @@ class RealEtcd:
         return subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
 
     def version(self) -> str:
-        said = subprocess.run([etcd_programs.need("etcd"), "--version"], capture_output=True, text=True, check=True)
-        return said.stdout.splitlines()[0].rpartition(" ")[2]
+        result = subprocess.run([etcd_programs.need("etcd"), "--version"], capture_output=True, text=True, check=True)
+        return result.stdout.splitlines()[0].rpartition(" ")[2]
 
     def wait_for_port(self, name: str) -> None:
         """Wait until a member accepts connections."""

@@ -30,7 +30,7 @@ def install_missing() -> str:
         fcntl.flock(turn, fcntl.LOCK_EX)
         try:
             install.install_missing(print)
-            if find_program("curl") is None:  # by which the tests ask as users do
+            if find_program("curl") is None:  # the tests send requests with curl, as users do
                 subprocess.run(["apt-get", "-q", "install", "--yes", "curl"], check=True, capture_output=True)
         except (install.InstallError, OSError, subprocess.CalledProcessError) as error:
             return str(error)

@@ -124,10 +124,10 @@ def sections(kind: type[msgspec.Struct], path: str, described: dict[type, str]) 
     if (first := described.setdefault(kind, path)) != path:
         yield f"\n## {path}\n\nThe keys are the same as in [{first}](#{re.sub(r'[^a-z0-9_]', '', first.lower())}).\n"
         return
-    fields, said = msgspec.structs.fields(kind), remarks(kind)
+    fields, descriptions = msgspec.structs.fields(kind), remarks(kind)
     rows = []
     for field in fields:
-        remark = said.get(field.name, "").replace("|", "\\|")
+        remark = descriptions.get(field.name, "").replace("|", "\\|")
         rows.append(f"| `{field.encode_name}` | {type_name(field.type)} | {default_of(field)} | {remark} |")
     about = (
         inspect.cleandoc(kind.__doc__) + "\n\n" if kind.__doc__ and not kind.__doc__.startswith(kind.__name__) else ""

@@ -38,8 +38,8 @@ class Terminal:
     @contextmanager
     def following(self, line: str) -> Iterator[Callable[[], str]]:
         """Run a command until the block ends, then send Ctrl-C. Yield a function that returns the output so far."""
-        said = self.folder / "said"
-        with said.open("w") as output:
+        output_path = self.folder / "said"
+        with output_path.open("w") as output:
             process = subprocess.Popen(
                 self._shell(line),
                 cwd=self.folder,
@@ -49,7 +49,7 @@ class Terminal:
                 start_new_session=True,
             )
         try:
-            yield said.read_text
+            yield output_path.read_text
         finally:
             os.killpg(process.pid, signal.SIGINT)
             process.wait(LIMIT_S)

@@ -1,7 +1,7 @@
-"""Every message that tells the user what to run is listed here, with the test that follows its advice.
+"""Every message that recommends a command is listed here, with the test that follows its advice.
 
 A key is `FILE:FUNCTION`, with FILE relative to actors/ or kubus/. If this test fails for a message that you added,
-write a test that provokes the message and does what it says; `tests.advice.commands_in` extracts the commands.
+write a test that provokes the message and follows the advice; `tests.advice.commands_in` extracts the commands.
 """
 
 import pytest

@@ -23,7 +23,7 @@ class Row(NamedTuple):
 
     @property
     def tests(self) -> list[tuple[str, str]]:
-        """Return the (file, function) of each test that is said to show it."""
+        """Return the (file, function) of each test that the row cites."""
         return re.findall(r"`([\w/]+\.py)::(\w+)`", self.shown)
 
 
@@ -109,8 +109,8 @@ def test_the_counts_add_up():
     total = Counter(row.area for row in ROWS)
     counted = {area: (covered[area], total[area] - covered[area], total[area]) for area in sections()}
     for area, lines in sections().items():
-        (said,) = (found.groups() for found in map(COUNTS.fullmatch, lines) if found)
-        assert tuple(map(int, said)) == counted[area], area
+        (counts,) = (found.groups() for found in map(COUNTS.fullmatch, lines) if found)
+        assert tuple(map(int, counts)) == counted[area], area
     counted[""] = (covered.total(), total.total() - covered.total(), total.total())
     summary = [found for found in map(SUMMARY.fullmatch, PAGE.read_text().splitlines()) if found]
     assert {found["area"] or "": tuple(map(int, found.groups()[1:])) for found in summary} == counted

@@ -70,8 +70,8 @@ def test_user_packages_with_former_names_are_not_shadowed(tmp_path):
     assert python(tmp_path, path, "-c", "import actors, bus, runtime; print(actors.OWN, bus.OWN, runtime.OWN)") == (
         "True True True\n"
     )
-    said = "from kubus.cluster.up.plan import load_cluster; print(load_cluster(None).value.name)"
-    assert python(tmp_path, path, "-c", said) == "kubus\n"
+    code = "from kubus.cluster.up.plan import load_cluster; print(load_cluster(None).value.name)"
+    assert python(tmp_path, path, "-c", code) == "kubus\n"
 
 
 @pytest.mark.parametrize("is_package", [True, False])
@@ -83,11 +83,11 @@ def test_user_modules_in_a_directory_with_a_former_name_are_found(tmp_path, is_p
     (shop / "cart.py").write_text("OWN = True\n")
     if is_package:
         (tmp_path / "actors" / "__init__.py").touch()
-    said = "from actors.greeter import OWN; print(OWN)"
-    assert python(tmp_path, f"{tmp_path}{os.pathsep}{INSTALLED}", "-c", said) == "True\n"
+    code = "from actors.greeter import OWN; print(OWN)"
+    assert python(tmp_path, f"{tmp_path}{os.pathsep}{INSTALLED}", "-c", code) == "True\n"
     site = tmp_path / "site-packages"  # where both are in one place
     site.mkdir()
     for name in ("kubus", "kubus/former_names/actors"):
         (site / Path(name).name).symlink_to(ROOT / name)
-    of_config = f"from kubus.own_actor import _add_to_sys_path; _add_to_sys_path([{str(tmp_path)!r}]); {said}"
+    of_config = f"from kubus.own_actor import _add_to_sys_path; _add_to_sys_path([{str(tmp_path)!r}]); {code}"
     assert python(shop, str(site), "-c", of_config) == "True\n"

@@ -27,10 +27,10 @@ def lasting(found: dict) -> dict:
 
 @pytest.mark.parametrize("words", SAME, ids=" ".join)
 def test_get_matches_kubectl(words: tuple[str, ...], shared_cluster: Cluster):
-    said = json.loads(shared_cluster.kubectl("get", *words, "-o", "json"))
+    expected = json.loads(shared_cluster.kubectl("get", *words, "-o", "json"))
     found = kubectl_get.get(shared_cluster, *words)
-    assert found["kind"] == said["kind"]
-    assert lasting(found) == lasting(said) != {}
+    assert found["kind"] == expected["kind"]
+    assert lasting(found) == lasting(expected) != {}
 
 
 def test_unsupported_options_fall_back_to_kubectl(shared_cluster: Cluster):
@@ -39,5 +39,7 @@ def test_unsupported_options_fall_back_to_kubectl(shared_cluster: Cluster):
 
 
 def test_status_matches_kubus_status(shared_cluster: Cluster):
-    said = json.loads(shared_cluster.kubus("status", "-o", "json").stdout)
-    assert [actor["pid"] for actor in shared_cluster.status()["actors"]] == [actor["pid"] for actor in said["actors"]]
+    expected = json.loads(shared_cluster.kubus("status", "-o", "json").stdout)
+    assert [actor["pid"] for actor in shared_cluster.status()["actors"]] == [
+        actor["pid"] for actor in expected["actors"]
+    ]

@@ -58,10 +58,10 @@ def wrong_with(command: str) -> str:
     if words == ["--help"]:
         return ""
     try:
-        said = taken(words).params
+        params = taken(words).params
     except click.UsageError as error:
         return "" if LEFT_OPEN.search(error.format_message()) else error.format_message()
-    actor, method = said.get("actor"), said.get("method")
+    actor, method = params.get("actor"), params.get("method")
     if words[0] != "call" or not method_calls.is_builtin_role(role := str(actor).partition("@")[0]):
         return ""
     answered = method_calls.control_methods() | method_calls.key_methods() | method_calls.role_methods(role)
@@ -70,7 +70,7 @@ def wrong_with(command: str) -> str:
 
 @pytest.mark.parametrize("page", PAGES, ids=lambda page: page.name)
 def test_documented_commands_are_valid(page: Path):
-    wrong = {command: said for command in commands(page) if (said := wrong_with(command))}
+    wrong = {command: problem for command in commands(page) if (problem := wrong_with(command))}
     assert wrong == {}
 
 
@@ -129,9 +129,9 @@ def test_documented_command_starts_one_actor(tmp_path):
     words = [sys.executable, *shlex.split(command.replace("/tmp/one", str(tmp_path)))[1:]]
     with subprocess.Popen(words, cwd=ROOT, stderr=subprocess.PIPE, text=True) as actor:
         assert actor.stderr is not None
-        said = next((line for line in actor.stderr if '"serving"' in line), "")
+        serving_line = next((line for line in actor.stderr if '"serving"' in line), "")
         actor.terminate()
-    assert "state@m1" in said
+    assert "state@m1" in serving_line
 
 
 def test_documented_extras_environments_and_paths_exist():
@@ -164,8 +164,8 @@ def test_each_example_has_a_test():
     sources = [path.read_text() for path in (ROOT / "tests").rglob("*.py")]
 
     def is_done(example: Example) -> bool:
-        asked = (f'examples("{example.page}")', f'("{example.page}", "{example.heading}")')
-        return any(each in source for each in asked for source in sources)
+        references = (f'examples("{example.page}")', f'("{example.page}", "{example.heading}")')
+        return any(each in source for each in references for source in sources)
 
     assert {each[:2] for each in all_examples() if not config_of(each) and not is_done(each)} == set()
     files = [path.name for path in (ROOT / "examples").iterdir() if path.is_file()]

@@ -33,8 +33,8 @@ def numbers(points: str) -> list[str]:
 
 
 def test_each_cis_recommendation_is_listed_once():
-    told = Counter(number for row in ROWS for number in numbers(row["points"]))
-    assert told == Counter(f"{section}.{each}" for section, many in POINTS.items() for each in range(1, many + 1))
+    covered = Counter(number for row in ROWS for number in numbers(row["points"]))
+    assert covered == Counter(f"{section}.{each}" for section, many in POINTS.items() for each in range(1, many + 1))
 
 
 @pytest.mark.parametrize("row", ROWS, ids=lambda row: row["points"])

@@ -81,17 +81,17 @@ async def calls_during(plane: ControlPlane, act: Callable[[], Awaitable[None]]) 
     """Return the call times of each (file, function) during an action."""
     files = [plane.data_dir / f"{name}.calls" for name in plane.processes]
 
-    async def all_heard(number: int, suffix: str) -> None:
+    async def all_acknowledge(number: int, suffix: str) -> None:
         async def have_answered() -> bool:
             return all(file.with_suffix(suffix).exists() for file in files)
 
         for process in plane.processes.values():
             os.kill(process.pid, number)
-        await until(have_answered, "an actor did not hear the signal")
+        await until(have_answered, "an actor did not receive the signal")
 
-    await all_heard(signal.SIGUSR1, ".begun")
+    await all_acknowledge(signal.SIGUSR1, ".begun")
     await act()
-    await all_heard(signal.SIGUSR2, ".calls")
+    await all_acknowledge(signal.SIGUSR2, ".calls")
     found = {}
     for place, times_ns in (item for file in files for item in json.loads(file.read_text()).items()):
         path, _, name = place.rpartition(":")
@@ -101,12 +101,12 @@ async def calls_during(plane: ControlPlane, act: Callable[[], Awaitable[None]]) 
 
 
 @pytest.fixture(autouse=True)
-def _told_calls(monkeypatch):
-    def run_and_tell(target: str, setup: Any) -> int:
+def _record_calls(monkeypatch):
+    def run_and_record(target: str, setup: Any) -> int:
         Calls(setup.data_dir / f"{setup.name}.calls")
         return run(target, setup)
 
-    monkeypatch.setattr(planes, "run", run_and_tell)
+    monkeypatch.setattr(planes, "run", run_and_record)
 
 
 def check(found: dict[tuple[str, str], list[int]], title: str) -> None:

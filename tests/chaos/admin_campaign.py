@@ -227,8 +227,8 @@ class Campaign:
         ]
         manifest = json.dumps({"apiVersion": "v1", "kind": "List", "items": reviews})
         for name in self.machines:
-            said = self.kubectl(name, "create --validate=false -f - -o jsonpath='{.status.authenticated} '", manifest)
-            assert said.split() == ["true"] * len(tokens), name
+            output = self.kubectl(name, "create --validate=false -f - -o jsonpath='{.status.authenticated} '", manifest)
+            assert output.split() == ["true"] * len(tokens), name
 
     def _start_pods(self) -> None:
         workload = WORKLOAD.replace("HOSTNAME", "NODE" if self._is_spread else "w1")
@@ -245,8 +245,8 @@ class Campaign:
             f"&& sleep {LEASE_DURATION_S + 5} && kill -CONT $!;",
         }[step.fault]
         began = time.monotonic()
-        said = self.hosts[step.machine].run(f'{{ {step.line} 2>&1 & {fault} wait $!; echo "exit $?"; }}')
-        output, _, status = said.rpartition("exit ")
+        printed = self.hosts[step.machine].run(f'{{ {step.line} 2>&1 & {fault} wait $!; echo "exit $?"; }}')
+        output, _, status = printed.rpartition("exit ")
         assert "Traceback" not in output, f"{step.line}: {output}"
         if step.fault == "none" and int(status) == 0 and "Waiting for" not in output:
             self._durations_s[step.command] = time.monotonic() - began

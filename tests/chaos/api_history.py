@@ -77,7 +77,7 @@ class Client:
         self._door = door
         self._connection = door.connect()
 
-    def ask(self, method: str, path: str, body: Any = None) -> tuple[int, dict[str, Any]]:
+    def send_request(self, method: str, path: str, body: Any = None) -> tuple[int, dict[str, Any]]:
         """Return the status code and body. Raises NoAnswer."""
         try:
             text = None if body is None else json.dumps(body)
@@ -163,15 +163,17 @@ class Clients:
 
     def stored(self) -> set[str]:
         """Return the names of all existing objects."""
-        return self._aside(lambda client: {item["metadata"]["name"] for item in client.ask("GET", PATH)[1]["items"]})
+        return self._aside(
+            lambda client: {item["metadata"]["name"] for item in client.send_request("GET", PATH)[1]["items"]}
+        )
 
     def get(self, path: str) -> dict[str, Any]:
-        return self._aside(lambda client: client.ask("GET", path)[1])
+        return self._aside(lambda client: client.send_request("GET", path)[1])
 
     def _prepare(self, client: Client) -> bool:
         """Create the shared objects, unless an earlier attempt has created them."""
         made = (_config_map(self._register(number), "none") for number in range(REGISTERS))
-        return all(client.ask("POST", PATH, each)[0] in (201, 409) for each in made)
+        return all(client.send_request("POST", PATH, each)[0] in (201, 409) for each in made)
 
     def _aside(self, do: Callable[[Client], Any]) -> Any:
         """Run a function in a thread in the clients' network namespace."""
@@ -205,13 +207,13 @@ class Clients:
 
     def _create(self, client: Client, name: str) -> None:
         made = f"{self._tag}-made-{next(self._numbers)}"
-        status, answer = client.ask("POST", PATH, _config_map(made, name))
+        status, answer = client.send_request("POST", PATH, _config_map(made, name))
         assert status == 201, answer
         self.history.acknowledged.append(made)
 
     def _list(self, client: Client, name: str) -> None:
         begin = time.monotonic()
-        _, answer = client.ask("GET", PATH + "?labelSelector=none%3Dof-them")
+        _, answer = client.send_request("GET", PATH + "?labelSelector=none%3Dof-them")
         self.history.answers.append((begin, time.monotonic(), int(answer["metadata"]["resourceVersion"])))
 
     def _write(self, client: Client, name: str) -> None:
@@ -219,7 +221,7 @@ class Clients:
         key, value = self._register(number), f"{name}/{number}"
         begin, end = time.monotonic(), FOREVER
         try:
-            status, answer = client.ask("PUT", f"{PATH}/{key}", _config_map(key, value))
+            status, answer = client.send_request("PUT", f"{PATH}/{key}", _config_map(key, value))
             assert status == 200, answer
             end = time.monotonic()
         finally:
@@ -228,7 +230,7 @@ class Clients:
     def _read(self, client: Client, name: str) -> None:
         key = self._register(next(self._numbers))
         begin = time.monotonic()
-        _, answer = client.ask("GET", f"{PATH}/{key}")
+        _, answer = client.send_request("GET", f"{PATH}/{key}")
         value = answer["data"]["value"]
         found = None if value == "none" else value
         self.history.operations.append(Operation(key, READ, None, found, begin, time.monotonic()))

@@ -27,14 +27,14 @@ class Control:
     def close(self) -> None:
         self._client.close()
 
-    def ask(self, name: str, request: Any, timeout_s: float = 5.0) -> Any:
+    def send_request(self, name: str, request: Any, timeout_s: float = 5.0) -> Any:
         """Send a request to an actor's control socket."""
         return self._client.request(
             ipc_endpoint(self._run_dir, name, "control"), request, timeout_s=timeout_s, retry=True
         )
 
     def actors(self) -> dict[str, ChildStatus]:
-        return {actor.name: actor for actor in self.ask(SUPERVISOR_NAME, StatusRequest(memory=False)).actors}
+        return {actor.name: actor for actor in self.send_request(SUPERVISOR_NAME, StatusRequest(memory=False)).actors}
 
     def actor(self, name: str) -> ChildStatus:
         return self.actors()[name]
@@ -51,7 +51,7 @@ class Control:
     @contextmanager
     def away(self, name: str) -> Iterator[None]:
         """Kill an actor and pause the supervisor during the block, so that no actor is restarted."""
-        supervisor = self.ask(SUPERVISOR_NAME, StatusRequest(memory=False)).supervisor.pid
+        supervisor = self.send_request(SUPERVISOR_NAME, StatusRequest(memory=False)).supervisor.pid
         pid = self.actor(name).pid
         os.kill(supervisor, signal.SIGSTOP)
         try:
@@ -64,7 +64,7 @@ class Control:
     def restart(self, name: str) -> int:
         """Restart an actor gracefully, and return its new PID."""
         before = self.actor(name).pid
-        self.ask(SUPERVISOR_NAME, RestartRequest(name))
+        self.send_request(SUPERVISOR_NAME, RestartRequest(name))
         return self.serving(name, before)
 
 
@@ -81,14 +81,14 @@ class Victim:
             self.control.restart(self.name)
             self._crashes.clear()
         pid = self.control.serving(self.name)
-        self.control.ask(self.name, FailpointRequest(failpoint, "crash", skip))
+        self.control.send_request(self.name, FailpointRequest(failpoint, "crash", skip))
         return pid
 
     def struck(self, pid: int, failpoint: str) -> bool:
         """Return whether the failpoint was triggered, and disarm it otherwise."""
         if self.control.actor(self.name).pid == pid:
             try:
-                self.control.ask(self.name, FailpointRequest(failpoint, "off"))
+                self.control.send_request(self.name, FailpointRequest(failpoint, "off"))
                 return False
             except BusError:  # it has just died
                 eventually(lambda: self.control.actor(self.name).pid != pid, f"{self.name} has died")

@@ -29,7 +29,7 @@ MASTERS = ("m1", "m2", "m3")
 WORKER = "w1"
 COMMAND_LIMIT_S = 60.0
 UP_LIMIT_S = 120.0
-ASK_S = 2.0  # for one actor to answer
+REQUEST_TIMEOUT_S = 2.0  # for one actor to answer
 ROUTER = "10.77.0.254"
 STATE = 7440  # the port of a state actor, where a node gives no other
 CONFIG = """
@@ -75,13 +75,15 @@ class Machine:
         )  # fmt: skip
 
     def wait_up(self, starting: "subprocess.Popen[str]") -> None:
-        said, _ = starting.communicate(timeout=UP_LIMIT_S)
-        assert starting.returncode == 0, f"{self.name} did not come up:\n{said}"
+        output, _ = starting.communicate(timeout=UP_LIMIT_S)
+        assert starting.returncode == 0, f"{self.name} did not come up:\n{output}"
 
-    def ask(self, actor: str, request: Request, socket: str = "work") -> Any:
+    def send_request(self, actor: str, request: Request, socket: str = "work") -> Any:
         """Send a request to one of this machine's actors over its Unix socket."""
         with BlockingClient("cli@test") as client:
-            return client.request(ipc_endpoint(find_run_dir(self.data_dir), actor, socket), request, timeout_s=ASK_S)
+            return client.request(
+                ipc_endpoint(find_run_dir(self.data_dir), actor, socket), request, timeout_s=REQUEST_TIMEOUT_S
+            )
 
     @property
     def actors(self) -> list[str]:
@@ -137,7 +139,7 @@ class Machines:
             name: Machine(name, f"10.77.0.{number}", config, self.home, self.tag)
             for number, name in enumerate(names, start=1)
         }
-        self._lay_cables()
+        self._create_links()
 
     def __getitem__(self, name: str) -> Machine:
         return self.machines[name]
@@ -213,7 +215,9 @@ class Machines:
     def leads(self) -> set[str]:
         """Return the actors that are leaders."""
         health = {
-            actor: self[name].ask(actor, HealthRequest(), "control") for name in MASTERS for actor in self[name].actors
+            actor: self[name].send_request(actor, HealthRequest(), "control")
+            for name in MASTERS
+            for actor in self[name].actors
         }
         return {actor for actor, each in health.items() if each.leader}
 
@@ -225,7 +229,7 @@ class Machines:
         """Return the leader's view of the members. Raises LookupError if there is no leader."""
         for name in MASTERS:
             try:
-                return self[name].ask(f"state@{name}", MemberListRequest())
+                return self[name].send_request(f"state@{name}", MemberListRequest())
             except BusError:
                 continue  # another one may lead
         raise LookupError("nobody leads")
@@ -238,7 +242,7 @@ class Machines:
         _ip("netns", "del", self.switch)
         shutil.rmtree(self.home)
 
-    def _lay_cables(self) -> None:
+    def _create_links(self) -> None:
         _ip("netns", "add", self.switch)
         _ip("-n", self.switch, "link", "add", "br0", "type", "bridge")
         _ip("-n", self.switch, "link", "set", "br0", "up")

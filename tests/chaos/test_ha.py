@@ -117,15 +117,15 @@ def test_balancer_avoids_an_api_server_that_cannot_reach_the_raft_leader(machine
 def test_kubernetes_service_lists_only_live_api_servers(machines: Machines):
     clients = Clients(Door(machines.kubeconfig, machines[WORKER].namespace))
 
-    def told() -> set[str]:
+    def endpoint_ips() -> set[str]:
         found = clients.get("/api/v1/namespaces/default/endpoints/kubernetes")
         return {each["ip"] for subset in found["subsets"] for each in subset["addresses"]}
 
     every = {machines[name].address for name in MASTERS}
-    eventually(lambda: told() == every, "all three are endpoints", 30)
+    eventually(lambda: endpoint_ips() == every, "all three are endpoints", 30)
     machines.cut("m3")
     try:
-        eventually(lambda: told() == every - {machines["m3"].address}, "the one that is cut off is none", 30)
+        eventually(lambda: endpoint_ips() == every - {machines["m3"].address}, "the one that is cut off is none", 30)
     finally:
         machines.mend("m3")
 
@@ -140,7 +140,7 @@ def test_clock_skew_of_an_hour_causes_no_election(machines: Machines):
         begin = time.monotonic()
         for name, shift_s in (("m1", 3600), ("m2", -3600), ("m3", 86400), ("m1", -86400)):
             for actor in machines[name].actors:
-                machines[name].ask(actor, ClockRequest(shift_s), "control")
+                machines[name].send_request(actor, ClockRequest(shift_s), "control")
             time.sleep(0.5)
         time.sleep(3.0)  # Leases are renewed each 2 s
         end = time.monotonic()

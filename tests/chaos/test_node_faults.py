@@ -143,15 +143,17 @@ def test_pods_survive_a_containerd_crash(own_real_cluster: Cluster, space: Space
         space.delete("pods", "leaving")
         space.start(marks.pod("late"))
         assert processes_of(container_id(calm)), "containers outlive containerd"
-        told = lambda: [event["message"] for event in space.list("events") if event["reason"] == "Unhealthy"]  # noqa: E731
-        eventually(lambda: any("probe errored" in text for text in told()), "probes that can't be asked are told of")
+        event_messages = lambda: [event["message"] for event in space.list("events") if event["reason"] == "Unhealthy"]  # noqa: E731
+        eventually(
+            lambda: any("probe errored" in text for text in event_messages()), "an Event reports the probe errors"
+        )
     space.gone("leaving")
     space.ready("late")
     space.when("struck", lambda found: restarts(found) == 1 and is_ready(found), "it was started again")
     assert container_id(space.ready("calm")) == container_id(calm)
     assert {name: marks.starts(name) for name in ("calm", "struck", "late")} == {"calm": 1, "struck": 2, "late": 1}
-    said = len(space.log("calm").splitlines())
-    text = space.read_until("calm", lambda text: len(text.splitlines()) > said + 3, "goes on")
+    line_count = len(space.log("calm").splitlines())
+    text = space.read_until("calm", lambda text: len(text.splitlines()) > line_count + 3, "goes on")
     lines = text.splitlines()
     assert lines == [f"line {number}" for number in range(1, len(lines) + 1)]
     assert space.api.json("GET", "/api/v1/nodes/w1")["metadata"]["name"] == "w1"

@@ -48,7 +48,7 @@ def test_unresponsive_node_is_detected_and_recovers_without_a_restart(own_real_c
         eventually(lambda: condition(cluster, "pod", "calm", "Ready") == "False", "its pod is not ready")
         # Every node of the zone is silent: more likely the fault is ours, so nobody is evicted (full disruption).
         assert "deletionTimestamp" not in cluster.get("pod", "calm")["metadata"]
-        eventually(lambda: "NodeNotReady" in cluster.kubectl("get", "events", "-A"), "an event tells of it")
+        eventually(lambda: "NodeNotReady" in cluster.kubectl("get", "events", "-A"), "an Event is recorded")
     finally:
         for pid in reversed(silent):
             os.kill(pid, signal.SIGCONT)

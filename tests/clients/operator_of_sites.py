@@ -18,7 +18,7 @@ def connect(settings: kopf.OperatorSettings, **_) -> None:
     settings.networking.request_timeout = 10
 
 
-def say(*words: object) -> None:
+def report(*words: object) -> None:
     print("SAID", *words, flush=True)
 
 
@@ -34,27 +34,27 @@ def create(name: str, namespace: str, spec, **_) -> dict:
         except client.ApiException as error:
             if error.status != 409:
                 raise
-    say("created", name)
+    report("created", name)
     return {"replicas": spec["replicas"]}
 
 
 @kopf.on.update(GROUP, VERSION, PLURAL, field="spec.replicas")
 def scale(name: str, namespace: str, old: int, new: int, **_) -> dict:
     client.AppsV1Api().patch_namespaced_deployment_scale(name, namespace, {"spec": {"replicas": new}})
-    say("scaled", name, old, new)
+    report("scaled", name, old, new)
     return {"replicas": new}
 
 
 @kopf.on.resume(GROUP, VERSION, PLURAL)
 def resume(name: str, **_) -> None:
-    say("resumed", name)
+    report("resumed", name)
 
 
 @kopf.on.delete(GROUP, VERSION, PLURAL)
 def delete(name: str, retry: int, **_) -> None:
     if retry == 0:
         raise kopf.TemporaryError("not yet", delay=0.2)
-    say("deleted", name)
+    report("deleted", name)
 
 
 @kopf.on.event("apps", "v1", "deployments", labels={"site": kopf.PRESENT})
@@ -71,7 +71,7 @@ def observe(namespace: str, labels, status, **_) -> None:
 
 @kopf.daemon(GROUP, VERSION, PLURAL, cancellation_timeout=2)
 async def keep(name: str, stopped: kopf.DaemonStopped, **_) -> None:
-    say("kept", name)
+    report("kept", name)
     await stopped.wait()
 
 

@@ -43,16 +43,16 @@ async def with_kubernetes_asyncio() -> None:
     words = {"stdout": True, "stderr": True, "stdin": False, "tty": False}
     async with WsApiClient() as api:
         connect = client.CoreV1Api(api).connect_get_namespaced_pod_exec
-        said = await connect(POD, NAMESPACE, command=["echo", "hello"], **words)
-        assert said == "hello\n", repr(said)
+        output = await connect(POD, NAMESPACE, command=["echo", "hello"], **words)
+        assert output == "hello\n", repr(output)
         opened = await connect(POD, NAMESPACE, command=SCRIPT, **{**words, "stdin": True}, _preload_content=False)
-        heard: dict[int, bytes] = {}
+        received: dict[int, bytes] = {}
         async with opened as socket:
             await socket.send_bytes(b"\x00this\n")
             async for message in socket:
-                heard[message.data[0]] = heard.get(message.data[0], b"") + message.data[1:]
-        assert (heard[STDOUT_CHANNEL], heard[STDERR_CHANNEL]) == (b"out\ngot this\n", b"err\n")
-        assert api.parse_error_data(heard[ERROR_CHANNEL].decode()) == 3
+                received[message.data[0]] = received.get(message.data[0], b"") + message.data[1:]
+        assert (received[STDOUT_CHANNEL], received[STDERR_CHANNEL]) == (b"out\ngot this\n", b"err\n")
+        assert api.parse_error_data(received[ERROR_CHANNEL].decode()) == 3
 
 
 def with_lightkube() -> None:

@@ -42,13 +42,13 @@ class Operator:
         self._process.wait()
         self._process = None
 
-    def said(self) -> list[str]:
+    def reports(self) -> list[str]:
         lines = self._output.read_text().splitlines()
         return [line.removeprefix("SAID ") for line in lines if line.startswith("SAID ")]
 
     def wait(self, line: str, count: int = 1) -> None:
         try:
-            eventually(lambda: self.said().count(line) >= count, f"the operator says {line!r}", 60)
+            eventually(lambda: self.reports().count(line) >= count, f"the operator reports {line!r}", 60)
         except AssertionError as error:
             raise AssertionError(f"{error}\n{self._output.read_text()[-8000:]}") from error
 
@@ -82,7 +82,7 @@ def test_operator_manages_a_resource_across_crashes(cluster: Cluster, namespace:
     cluster.kubectl(*here, "apply", "-f", "-", stdin=site("a", 2))
     operator.wait("created a")
     operator.wait("kept a")
-    eventually(lambda: ready("a", 2), "both replicas are told of")
+    eventually(lambda: ready("a", 2), "two replicas are reported")
     eventually(lambda: cluster.get(*here, "site", "a")["status"]["create"] == {"replicas": 2}, "its result is stored")
     made = cluster.get(*here, "site", "a")
     assert made["metadata"]["finalizers"] == ["clients.example.com/finalizer"]
@@ -91,7 +91,7 @@ def test_operator_manages_a_resource_across_crashes(cluster: Cluster, namespace:
 
     cluster.kubectl(*here, "patch", "site", "a", "--type=merge", "-p", '{"spec": {"replicas": 3}}')
     operator.wait("scaled a 2 3")
-    eventually(lambda: ready("a", 3), "all three replicas are told of")
+    eventually(lambda: ready("a", 3), "three replicas are reported")
     eventually(lambda: remembered("a") == 3, "the operator has stored that, too")
 
     # The API server dies: the operator goes on with the next one.
@@ -114,7 +114,7 @@ def test_operator_manages_a_resource_across_crashes(cluster: Cluster, namespace:
 
     # A deletion waits for the finalizer, whose handler first fails; then the children go too.
     cluster.kubectl(*here, "delete", "site", "a", "--timeout=30s")
-    assert "deleted a" in operator.said()
+    assert "deleted a" in operator.reports()
     eventually(
         lambda: cluster.kubectl(*here, "get", "deploy,rs,pods,services", "-l", "site=a", "-o", "name") == "",
         "what the site owned is gone",
@@ -124,4 +124,4 @@ def test_operator_manages_a_resource_across_crashes(cluster: Cluster, namespace:
     assert cluster.get(*here, "site", "b")["metadata"]["deletionTimestamp"]
     operator.start()
     cluster.kubectl(*here, "wait", "--for=delete", "site/b", "--timeout=30s")
-    assert "deleted b" in operator.said()
+    assert "deleted b" in operator.reports()

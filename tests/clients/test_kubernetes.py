@@ -57,8 +57,8 @@ def test_the_dynamic_client_manages_a_custom_resource(anything, namespace, cront
     with pytest.raises(UnprocessibleEntityError, match="spec.cron"):
         tabs.create(crontab("b", cron="*"), namespace=namespace)
     status = {"status": {"phase": "Going", "replicas": 3}}
-    told = tabs.status.patch(status, "a", namespace, content_type="application/merge-patch+json")
-    assert (told.status.phase, told.metadata.generation) == ("Going", 2)
+    updated = tabs.status.patch(status, "a", namespace, content_type="application/merge-patch+json")
+    assert (updated.status.phase, updated.metadata.generation) == ("Going", 2)
     assert tabs.scale.get("a", namespace).spec.replicas == 3
     listed = tabs.get(namespace=namespace, label_selector="!x", limit=1)
     assert [item.metadata.name for item in listed.items] == ["a"]

@@ -113,8 +113,8 @@ async def custom_resource(api: client.ApiClient, namespace: str, api_version: st
     made = await tabs.server_side_apply(body, namespace=namespace, field_manager="me")
     assert made.spec.replicas == 1
     watching = tabs.watch(namespace=namespace, resource_version=made.metadata.resourceVersion, timeout=30)
-    told = {"status": {"phase": "Done"}}
-    await tabs.status.patch(told, name="t", namespace=namespace, content_type="application/merge-patch+json")
+    patch = {"status": {"phase": "Done"}}
+    await tabs.status.patch(patch, name="t", namespace=namespace, content_type="application/merge-patch+json")
     async for event in watching:
         assert (event["type"], event["object"].status.phase) == ("MODIFIED", "Done")
         break

@@ -107,8 +107,8 @@ def test_a_deployment_from_a_manifest_becomes_available(api):
     scale = api.get(Deployment.Scale, "web")
     scale.spec.replicas = 1
     assert api.replace(scale, "web").spec.replicas == 1
-    told = api.patch(Deployment.Status, "web", {"metadata": {"annotations": {"seen": "yes"}}})
-    assert told.metadata.annotations["seen"] == "yes"
+    patched = api.patch(Deployment.Status, "web", {"metadata": {"annotations": {"seen": "yes"}}})
+    assert patched.metadata.annotations["seen"] == "yes"
     assert api.create(Pod(metadata=ObjectMeta(name="p"), spec=PodSpec(containers=[Container(name="c", image="i")])))
     api.wait(Pod, "p", for_conditions=["Ready"])
 

@@ -67,12 +67,14 @@ class Api:
 
     def request(self, method: str, path: str, body: Any = None, kind: str = "application/json", **query: Any) -> bytes:
         """Send one request. Raises Refused unless it succeeds."""
-        answer = self.ask(method, path, body, {"Content-Type": kind} if body is not None else {}, **query)
+        answer = self.send_request(method, path, body, {"Content-Type": kind} if body is not None else {}, **query)
         if answer.code >= 300:
             raise Refused(f"{method} {path} {query}", _status(answer.code, answer.body))
         return answer.body
 
-    def ask(self, method: str, path: str, body: Any = None, headers: dict | None = None, **query: Any) -> Answer:
+    def send_request(
+        self, method: str, path: str, body: Any = None, headers: dict | None = None, **query: Any
+    ) -> Answer:
         """Send one request with a raw or JSON body, and reconnect if the kept-alive connection was closed."""
         target = f"{path}?{urlencode(query)}" if query else path
         data = body if body is None or isinstance(body, bytes) else json.dumps(body).encode()

@@ -92,7 +92,7 @@ def goes_through(life: Life, space: Space, label: str) -> None:
     with watching(space.api, space.path(life.resource), resourceVersion=before, labelSelector=selector) as watch:
         watch.until("ADDED", one)
         while "patched" not in watch.until("MODIFIED", one)["metadata"].get("annotations", {}):
-            pass  # a controller had something to say before
+            pass  # skip earlier updates by controllers
         watch.until("DELETED", one)
         watch.until("DELETED", names[-1])
 

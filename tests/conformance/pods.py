@@ -13,7 +13,7 @@ from tests.conformance.access import MERGE, Api, Object, Refused
 IMAGE = "kubus.local/toolbox:latest"
 NOBODY_ELSE = 1000  # a uid that is not root's
 ENDED = ("Succeeded", "Failed")
-SLEEP = ["sh", "-c", "trap 'exit 0' TERM; sleep 1000000 & wait"]  # ends at once when asked to
+SLEEP = ["sh", "-c", "trap 'exit 0' TERM; sleep 1000000 & wait"]  # exits immediately on SIGTERM
 
 _numbers = itertools.count(1)
 Condition = Callable[[Object], Any]
@@ -67,7 +67,7 @@ def secret(name: str, data: dict[str, str], **fields: Any) -> Object:
     return {"apiVersion": "v1", "kind": "Secret", "metadata": {"name": name}, "data": encoded, **fields}
 
 
-# -- what a pod's status says -----------------------------------------------------------------------------------------
+# -- Pod status --------------------------------------------------------------------------------------------------------
 
 
 def status_of(found: Object, name: str = "c") -> Object:
@@ -211,13 +211,13 @@ class Space:
     def read_until(self, name: str, wanted: Callable[[str], Any], what: str, of: str = "", limit_s: float = 30) -> str:
         """Wait until a Pod's log has the expected content, and return the log."""
 
-        def says() -> str:
+        def log_text() -> str:
             text = self.log(name, of)
             if not wanted(text):
                 raise LookupError(text[-500:])
             return text or " "
 
-        return eventually(says, f"the log of {name}: {what}", limit_s)
+        return eventually(log_text, f"the log of {name}: {what}", limit_s)
 
 
 @contextmanager

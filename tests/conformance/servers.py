@@ -8,7 +8,7 @@ from tests.conformance.pods import SLEEP, Space, container, pod
 
 HTTP, UDP = 8080, 8081
 
-# Tells its name, or with what it was asked; by UDP its name and what was said. The toolbox cannot do all of that: the
+# Responds with its name or the request; over UDP, with its name and the datagram. The toolbox cannot do all that: the
 # machine's files are mounted, and the test's interpreter runs in them.
 PYTHON = f"chroot /machine {sys.executable} -c"
 METHODS = ("DELETE", "GET", "HEAD", "OPTIONS", "PATCH", "POST", "PUT")
@@ -53,7 +53,7 @@ def server(name: str, label: str = "server") -> Object:
     return pod(serves, name=name, labels={"app": label}, volumes=MACHINE)
 
 
-def asker(name: str, **spec: Any) -> Object:
+def client_pod(name: str, **spec: Any) -> Object:
     env = [{"name": "UDP_CLIENT", "value": UDP_CLIENT}]
     return pod(container(SLEEP, env=env, volumeMounts=MOUNTS), name=name, volumes=MACHINE, **spec)
 

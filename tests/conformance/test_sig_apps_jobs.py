@@ -43,10 +43,10 @@ def test_ensure_pods_of_an_indexed_job_get_a_unique_index(space: Space):
     """Ensure Pods of an Indexed Job get a unique index."""
     status = runs(space, "indexed", 'echo "$JOB_COMPLETION_INDEX $(hostname)"', "Complete")
     assert (status["succeeded"], status["completedIndexes"]) == (4, "0-3")
-    said = {
+    logs = {
         one["metadata"]["annotations"][INDEX]: space.log(one["metadata"]["name"]) for one in pods_of(space, "indexed")
     }
-    assert said == {str(index): f"{index} indexed-{index}\n" for index in range(4)}
+    assert logs == {str(index): f"{index} indexed-{index}\n" for index in range(4)}
     removed(space, "indexed")
 
 

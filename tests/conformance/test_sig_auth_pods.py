@@ -10,7 +10,7 @@ from tests.conformance.pods import Space, container, pod
 pytestmark = [pytest.mark.real, pytest.mark.timeout(60)]
 
 ACCOUNT_DIR = "/var/run/secrets/kubernetes.io/serviceaccount"
-MOUNTS = {  # what the pod says, what its account says: whether the token is mounted
+MOUNTS = {  # the Pod's setting, its ServiceAccount's setting: whether the token is mounted
     (None, None): True,
     (None, True): True,
     (None, False): False,

@@ -24,18 +24,18 @@ def test_kubectl_logs(space: Space):
         return space.api.cluster.kubectl("-n", space.name, "logs", "talks", *options)
 
     every = [f"line {number} of the log" for number in range(1, LINES + 1)]
-    eventually(lambda: logs().splitlines() == every, "all is said", 15)
+    eventually(lambda: logs().splitlines() == every, "all lines are logged", 15)
     assert logs("--tail=1").splitlines() == every[-1:]
     assert logs("--limit-bytes=1") == every[0][0]
     (stamped,) = logs("--tail=1", "--timestamps").splitlines()
     time, _, rest = stamped.partition(" ")
     assert re.fullmatch(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?(Z|[+-]\d\d:\d\d)", time) and rest == every[-1]
     assert datetime.fromisoformat(time)
-    eventually(lambda: logs("--since=1s") == "", "what was said is older than a second", 10)
+    eventually(lambda: logs("--since=1s") == "", "all lines are older than a second", 10)
     assert logs("--since=24h").splitlines() == every
 
 
-# The primary keeps what it is told in a file; replicas fetch it; the front end writes to the one and reads from the
+# The primary stores its input in a file; replicas fetch it; the front end writes to the primary and reads from the
 # others. Each is a web server with one program, and they find each other by the variables of their Services.
 PROGRAMS = {
     "primary": """case "$QUERY_STRING" in cmd=set*) echo "${QUERY_STRING##*value=}" > /data/entry;; esac
@@ -83,10 +83,12 @@ def test_kubectl_guestbook_application(space: Space):
     kubectl("-n", space.name, "wait", "--for=condition=Available", "deployment", "--all", "--timeout=60s", limit_s=70)
     front = space.path("services", "frontend", "proxy/cgi-bin/go")
 
-    def ask(**query: str) -> str:
+    def request_front_end(**query: str) -> str:
         return space.api.request("GET", front, **query).decode().strip()
 
-    eventually(lambda: ask(cmd="set", key="messages", value="TestEntry") == "TestEntry", "the entry is taken", 20)
-    eventually(lambda: ask(cmd="get", key="messages") == "TestEntry", "a replica has the entry", 20)
+    eventually(
+        lambda: request_front_end(cmd="set", key="messages", value="TestEntry") == "TestEntry", "the entry is taken", 20
+    )
+    eventually(lambda: request_front_end(cmd="get", key="messages") == "TestEntry", "a replica has the entry", 20)
     kubectl("-n", space.name, "delete", "--grace-period=0", "--force", "-f", "-", stdin=manifest)
     eventually(lambda: space.list("pods", "app=guestbook") == [], "the application is stopped", 20)

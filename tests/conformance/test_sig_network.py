@@ -8,7 +8,7 @@ import pytest
 from tests.cluster import NODE_ADDRESS, eventually
 from tests.conformance.access import Api, Refused
 from tests.conformance.pods import Space, container, pod, script
-from tests.conformance.servers import HTTP, METHODS, UDP, Client, asker, server, service
+from tests.conformance.servers import HTTP, METHODS, UDP, Client, client_pod, server, service
 
 pytestmark = [pytest.mark.real, pytest.mark.timeout(90)]
 
@@ -19,8 +19,8 @@ SLICES = "discovery.k8s.io/v1/endpointslices"
 def pods(space: Space) -> dict[str, str]:
     """Addresses of two servers, of a client in a pod's network, and of one in the node's."""
     names = [space.start(server(f"server-{number}")) for number in range(2)]
-    names.append(space.start(asker("client")))
-    names.append(space.start(asker("node-client", hostNetwork=True)))
+    names.append(space.start(client_pod("client")))
+    names.append(space.start(client_pod("node-client", hostNetwork=True)))
     return {name: space.ready(name)["status"]["podIP"] for name in names}
 
 
@@ -166,7 +166,7 @@ def test_every_method_goes_through(behaviour: str, tail: str, space: Space, api:
     for path in [*pods, *services]:
         for method in METHODS:
             body = b"body" if method in ("PATCH", "POST", "PUT") else None
-            answer = api.ask(method, path + tail, body, a="b")
+            answer = api.send_request(method, path + tail, body, a="b")
             assert (answer.code, answer.body.decode()) == (200, "" if method == "HEAD" else f"{method} {tail}?a=b")
 
 
@@ -187,6 +187,6 @@ def test_dns_custom_dns_config(space: Space):
         "searches": ["resolv.conf.local"],
         "options": [{"name": "ndots", "value": "2"}],
     }
-    said = space.run(pod(container("cat /etc/resolv.conf"), dnsPolicy="None", dnsConfig=config))
+    output = space.run(pod(container("cat /etc/resolv.conf"), dnsPolicy="None", dnsConfig=config))
     expected = {"search resolv.conf.local", "nameserver 1.1.1.1", "options ndots:2"}
-    assert set(said.splitlines()) == expected
+    assert set(output.splitlines()) == expected

@@ -9,7 +9,7 @@ import pytest
 from tests.cluster import eventually
 from tests.conformance.access import Api, Object
 from tests.conformance.pods import Space, container, pod
-from tests.conformance.servers import HTTP, Client, asker, server, service
+from tests.conformance.servers import HTTP, Client, client_pod, server, service
 
 pytestmark = [pytest.mark.real, pytest.mark.timeout(90)]
 
@@ -20,7 +20,7 @@ SELECTED = {"selector": {"app": "host"}}
 
 @pytest.fixture(scope="module")
 def client(space: Space) -> Client:
-    space.ready(space.start(asker("client")))
+    space.ready(space.start(client_pod("client")))
     return Client(space, "client")
 
 
@@ -55,8 +55,8 @@ def made(space: Space) -> Iterator[Any]:
 
 def addresses(client: Client, name: str) -> list[str]:
     """Return the addresses of a name, as a pod finds them."""
-    said = client.run(f"nslookup -type=a {name}").splitlines()[2:]
-    return sorted(line.split()[1] for line in said if line.startswith("Address:"))
+    output = client.run(f"nslookup -type=a {name}").splitlines()[2:]
+    return sorted(line.split()[1] for line in output if line.startswith("Address:"))
 
 
 def finds(client: Client, name: str, wanted: list[str]) -> None:
@@ -65,8 +65,8 @@ def finds(client: Client, name: str, wanted: list[str]) -> None:
 
 def ports(client: Client, name: str, whole: str) -> list[str]:
     """Return the ports in a Service's SRV records."""
-    said = client.run(f"nslookup -type=srv _http._tcp.{name}")
-    return re.findall(rf"service = \d+ \d+ (\d+) \S*{whole}", said)
+    output = client.run(f"nslookup -type=srv _http._tcp.{name}")
+    return re.findall(rf"service = \d+ \d+ (\d+) \S*{whole}", output)
 
 
 def test_dns_cluster(space: Space):
@@ -96,8 +96,8 @@ def test_cluster_ip_and_headless_services_resolve(behaviour: str, space: Space, 
         finds(client, f"usual{tail}", [ip])
         finds(client, f"headless{tail}", pods)
         for name, wanted in (("usual", ["80"]), ("headless", [str(HTTP)] * 3)):
-            asked = f"{name}{tail}", f"{name}.{space.name}.{DOMAIN}"
-            eventually(lambda asked=asked, wanted=wanted: ports(client, *asked) == wanted, f"{name}'s ports", 20)
+            names = f"{name}{tail}", f"{name}.{space.name}.{DOMAIN}"
+            eventually(lambda names=names, wanted=wanted: ports(client, *names) == wanted, f"{name}'s ports", 20)
     own = f"name = usual.{space.name}.{DOMAIN}"
     eventually(lambda: own in client.run(f"nslookup {ip}"), "the address has its name", 20)
 
@@ -118,8 +118,8 @@ def test_dns_for_external_name_services(space: Space, client: Client, made: Any)
     """DNS, for ExternalName Services"""
 
     def alias() -> str:
-        said = client.run(f"nslookup -type=cname elsewhere.{space.name}.{DOMAIN}")
-        return "".join(re.findall(r"canonical name = (\S+)", said))
+        output = client.run(f"nslookup -type=cname elsewhere.{space.name}.{DOMAIN}")
+        return "".join(re.findall(r"canonical name = (\S+)", output))
 
     made("elsewhere", type="ExternalName", externalName="foo.example.com")
     eventually(lambda: alias() == "foo.example.com", "it stands for the name", 20)
@@ -200,9 +200,9 @@ def test_session_affinity_is_switched_on_and_off(
         place, port = node_address(api), spec["ports"][0]["nodePort"]
 
     def reached() -> int:
-        """Return how many pods answer a client that asks fifteen times."""
-        said = client.run(f"for i in $(seq 15); do timeout 2 wget -qO- http://{place}:{port}/hostname; echo; done")
-        names = said.split()
+        """Return how many Pods respond to fifteen requests from a client."""
+        output = client.run(f"for i in $(seq 15); do timeout 2 wget -qO- http://{place}:{port}/hostname; echo; done")
+        names = output.split()
         assert len(names) == 15 and set(names) <= set(hosts)
         return len(set(names))
 

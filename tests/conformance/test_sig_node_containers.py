@@ -124,7 +124,7 @@ def test_a_failing_init_container_is_restarted_in_a_pod_that_always_restarts(spa
         assert "containerID" not in status_of(found, other)
 
 
-# -- what the kubelet gives, and tells --------------------------------------------------------------------------------
+# -- what the kubelet provides and reports -----------------------------------------------------------------------------
 
 
 def test_kubelet_log_output_default(space: Space):
@@ -175,7 +175,7 @@ def test_deleted_pod_terminates_gracefully(space: Space):
     """The process receives a signal, and the status reports its exit before the Pod is removed."""
     listens = "trap 'exit 0' TERM; echo listens; sleep 1000000 & wait"
     name = space.start(pod(container(listens), terminationGracePeriodSeconds=60))
-    space.read_until(name, lambda text: text == "listens\n", "it would hear that it is asked")
+    space.read_until(name, lambda text: text == "listens\n", "the container listens")
     space.delete("pods", name)
     space.gone(name)
     assert not any(has_ended(item) for item in space.list("pods") if item["metadata"]["name"] == name)

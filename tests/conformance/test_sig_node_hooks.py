@@ -37,8 +37,8 @@ def test_a_hook_is_called(behaviour: str, space: Space, ear: tuple[str, str]):
     made = container(SLEEP, lifecycle={moment: hook(ear[1], kind, path)})
     name = space.start(pod(made, terminationGracePeriodSeconds=15))
     assert restarts(space.ready(name)) == 0
-    asked = f"GET {path} HTTP"
+    request_line = f"GET {path} HTTP"
     if moment == "preStop":
-        assert asked not in space.log(ear[0])
+        assert request_line not in space.log(ear[0])
         space.remove(name)
-    space.read_until(ear[0], lambda text: asked in text, f"{path} was asked for")
+    space.read_until(ear[0], lambda text: request_line in text, f"{path} was requested")

@@ -192,7 +192,7 @@ def guaranteed(cpu: str, memory: str) -> dict:
     return {kind: {"cpu": cpu, "memory": memory} for kind in ("requests", "limits")}
 
 
-# Says what the container's own cgroup holds, v1 or v2: CPU quota and memory limit.
+# Prints the CPU quota and memory limit of the container's own cgroup, v1 or v2.
 WATCH_CGROUP = """
     while sleep 0.2; do
         cd /sys/fs/cgroup
@@ -240,7 +240,7 @@ def test_in_place_pod_resize_read_and_replace_endpoints(space: Space):
     resources = guaranteed("200m", "200Mi")
     space.modify("pods", name, lambda found: found["spec"]["containers"][0].update(resources=resources), "resize")
     resized(space, name, {"c": ("200m", "200Mi")})
-    eventually(lambda: space.get("pods", name) == space.get("pods", name, "resize"), "both endpoints say the same")
+    eventually(lambda: space.get("pods", name) == space.get("pods", name, "resize"), "both endpoints agree")
     space.remove(name)
 
 

@@ -17,11 +17,11 @@ WEB = """
         now=$(grep ^Tcp: /proc/net/snmp | tail -n 1 | cut -d' ' -f7)
         while [ $seen -lt $now ]; do echo probed; seen=$((seen + 1)); done
     done"""
-# Ends when asked to: a container that does not is waited for, two seconds at least.
+# Exits on SIGTERM. Otherwise the kubelet would wait for at least two seconds.
 WEB_THAT_FAILS = """
     trap 'exit 0' TERM
     echo ok > /tmp/healthz; (sleep 1; rm /tmp/healthz) & httpd -f -p 8080 -h /tmp & wait"""
-ECHO = "echo probed > /proc/1/fd/1; "  # into the log of the container that is asked
+ECHO = "echo probed > /proc/1/fd/1; "  # writes to the log of the probed container
 
 # Speaks the health protocol of gRPC: whichever method is called, the answer is SERVING.
 GRPC_SERVER = """

@@ -69,7 +69,7 @@ def two_volumes(source: dict) -> Case:
     return made, [PLAIN, "value-1", PLAIN, "value-1"]
 
 
-def tells(source: dict, line: str, mode: str = PLAIN, **fields: Any) -> Case:
+def file_case(source: dict, line: str, mode: str = PLAIN, **fields: Any) -> Case:
     return script(show("/v/file"), {"/v": source}, name=fields.pop("name", ""), **fields), [mode, line]
 
 
@@ -188,12 +188,12 @@ CASES: dict[str, list[Case]] = {
 
 
 def own_amount(resource: str, value: str, projected: bool) -> Case:
-    return tells(downward(item("file", resource=resource), projected=projected), value, resources=AMOUNTS)
+    return file_case(downward(item("file", resource=resource), projected=projected), value, resources=AMOUNTS)
 
 
 def own_name(name: str, projected: bool, mode: str = PLAIN, of_item: dict | None = None, **fields: Any) -> Case:
     source = downward(item("file", "metadata.name", **(of_item or {})), projected=projected, **fields)
-    return tells(source, name, mode, name=name)
+    return file_case(source, name, mode, name=name)
 
 
 MEMORY, MEMORY_REQUEST = str(64 << 20), str(32 << 20)
@@ -253,7 +253,7 @@ def test_empty_dir_shared_volumes_between_containers(space: Space):
 
 # -- changes ----------------------------------------------------------------------------------------------------------
 
-# Says every 0.2 s what the files hold, as "path=content"; what can't be read is empty. Ends at once when asked to.
+# Prints "path=content" for each file every 0.2 s; unreadable files are empty. Exits immediately on SIGTERM.
 WATCH = 'trap "exit 0" TERM; while sleep 0.2; do for f in {}; do echo -n "$f=$(cat $f 2>/dev/null) "; done; echo; done'
 
 
@@ -261,7 +261,7 @@ def last_line(space: Space, name: str) -> str:
     return (space.log(name).splitlines() or [""])[-1].strip()
 
 
-def says(space: Space, name: str, line: str) -> None:
+def wait_for_last_line(space: Space, name: str, line: str) -> None:
     eventually(lambda: last_line(space, name) == line, f"the last line of {name} is {line!r}", 20)
 
 
@@ -292,11 +292,11 @@ def test_changes_reach_the_volumes_of_a_pod(behaviour: str, space: Space):
         space.create(resource, of(f"{prefix}-{name}", {"f": "value-1"}))
     volumes = {f"/{name}": by_kind(kind, f"{prefix}-{name}") for name in ("create", "update", "delete")}
     name = space.start(script(WATCH.format("/create/f /update/f /delete/f"), volumes))
-    says(space, name, "/create/f= /update/f=value-1 /delete/f=value-1")
+    wait_for_last_line(space, name, "/create/f= /update/f=value-1 /delete/f=value-1")
     space.create(resource, of(f"{prefix}-create", {"f": "value-3"}))
     space.patch(resource, f"{prefix}-update", of("x", {"f": "value-2"}) | {"metadata": {}})
     space.delete(resource, f"{prefix}-delete")
-    says(space, name, "/create/f=value-3 /update/f=value-2 /delete/f=")
+    wait_for_last_line(space, name, "/create/f=value-3 /update/f=value-2 /delete/f=")
     space.remove(name)
 
 
@@ -313,7 +313,7 @@ def test_changed_labels_and_annotations_reach_the_volume(behaviour: str, space: 
     source = downward(item("f", f"metadata.{field}"), projected=projected)
     watch = WATCH.format("/v/f").replace("cat ", "grep -v ^kubernetes.io/config ")  # the kubelet adds these annotations
     name = space.start(script(watch, {"/v": source}, **{field: {"builder": "bar"}}))
-    says(space, name, '/v/f=builder="bar"')
+    wait_for_last_line(space, name, '/v/f=builder="bar"')
     space.patch("pods", name, {"metadata": {field: {"builder": "foo"}}})
-    says(space, name, '/v/f=builder="foo"')
+    wait_for_last_line(space, name, '/v/f=builder="foo"')
     space.remove(name)

@@ -31,7 +31,7 @@ RESOURCES = {
 class _Server(ThreadingHTTPServer):
     daemon_threads = True
     flunders: dict[str, Any]
-    askers: list[dict[str, Any]]
+    callers: list[dict[str, Any]]
     pages: dict[str, Any]
 
 
@@ -89,7 +89,7 @@ class _Handler(BaseHTTPRequestHandler):
     def _remember(self) -> None:
         certificate = self.connection.getpeercert()  # type: ignore[attr-defined]
         subject = dict(pair for part in certificate["subject"] for pair in part)
-        self.server.askers.append(
+        self.server.callers.append(
             {
                 "proxy": subject["commonName"],
                 "user": self.headers.get("X-Remote-User"),
@@ -116,7 +116,7 @@ class ExtensionServer:
         certificate, key = self_signed(name)
         self.certificate = certificate
         self._server = _Server(("127.0.0.1", 0), _Handler)
-        self._server.flunders, self._server.askers, self._server.pages = {}, [], pages or {}
+        self._server.flunders, self._server.callers, self._server.pages = {}, [], pages or {}
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
         with tempfile.TemporaryDirectory() as directory:
             files = Path(directory, "crt"), Path(directory, "key")
@@ -134,8 +134,8 @@ class ExtensionServer:
         return self._server.server_port
 
     @property
-    def askers(self) -> list[dict[str, Any]]:
-        return self._server.askers
+    def callers(self) -> list[dict[str, Any]]:
+        return self._server.callers
 
     def close(self) -> None:
         self._server.shutdown()

@@ -12,9 +12,9 @@ class Kubectl:
 
     def __call__(self, *words: str, **options: Any) -> str:
         """Run a command, and return what it printed."""
-        return self.said(*words, **options).stdout.strip()
+        return self.run(*words, **options).stdout.strip()
 
-    def said(
+    def run(
         self, *words: str, editor: str = "", environment: dict[str, str] | None = None, **options: Any
     ) -> subprocess.CompletedProcess[str]:
         """Run a command, with `editor` as the editor program."""
@@ -27,4 +27,4 @@ class Kubectl:
 
     def refused(self, *words: str, **options: Any) -> str:
         """Run a command that must fail, and return its error output."""
-        return self.said(*words, status=1, **options).stderr
+        return self.run(*words, status=1, **options).stderr

@@ -62,6 +62,6 @@ class Manual:
 
     def refused(self, worker: str, *masters: str) -> bool:
         """Return whether all these control-plane nodes reject a worker that is still running."""
-        ask = 'api.request \'{"verb": "GET", "path": "/livez"}\' --timeout 0.5'
-        said = [self.type(worker, f"kubus call apiserver@{name} {ask}", status=None) for name in masters]
-        return all("does not trust this actor's key" in each for each in said)
+        request = 'api.request \'{"verb": "GET", "path": "/livez"}\' --timeout 0.5'
+        logs = [self.type(worker, f"kubus call apiserver@{name} {request}", status=None) for name in masters]
+        return all("does not trust this actor's key" in each for each in logs)

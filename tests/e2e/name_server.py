@@ -22,12 +22,12 @@ RECORDS = {
 
 def answer(message: bytes, by_tcp: bool) -> bytes:
     query = dns.message.from_wire(message)
-    asked = query.question[0]
-    name, kind = asked.name.to_text().lower(), asked.rdtype.name
+    question = query.question[0]
+    name, kind = question.name.to_text().lower(), question.rdtype.name
     print(name, kind, "tcp" if by_tcp else "udp", flush=True)
     response = dns.message.make_response(query, recursion_available=True)
     if found := RECORDS.get((name, kind)):
-        response.answer.append(dns.rrset.from_text(asked.name, 300, "IN", kind, *found))
+        response.answer.append(dns.rrset.from_text(question.name, 300, "IN", kind, *found))
     else:
         if not any(known.endswith(f".{name}") or known == name for known, _ in RECORDS):
             response.set_rcode(dns.rcode.NXDOMAIN)
@@ -45,8 +45,8 @@ class Udp(asyncio.DatagramProtocol):
 
 async def by_tcp(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
     message = await reader.readexactly(int.from_bytes(await reader.readexactly(2), "big"))
-    said = answer(message, by_tcp=True)
-    writer.write(len(said).to_bytes(2, "big") + said)
+    response = answer(message, by_tcp=True)
+    writer.write(len(response).to_bytes(2, "big") + response)
     writer.close()
 
 

@@ -72,8 +72,8 @@ def test_validating_webhook_denies_requests(simulated_cluster, webhooks, namespa
     rules = [{"apiGroups": ["*"], "apiVersions": ["*"], "resources": ["configmaps"], "operations": ["*"]}]
     config_map(simulated_cluster, namespace, "before", "a=b")
     configure(simulated_cluster, "Validating", "deny", hook(webhooks, "deny.e2e.test", namespace, rules=rules))
-    said = config_map(simulated_cluster, namespace, "one").stderr
-    assert 'admission webhook "deny.e2e.test" denied the request: this webhook denies all requests' in said
+    stderr = config_map(simulated_cluster, namespace, "one").stderr
+    assert 'admission webhook "deny.e2e.test" denied the request: this webhook denies all requests' in stderr
     for words in (("label", "configmap", "before", "x=y"), ("delete", "configmap", "before")):
         done = simulated_cluster.run("kubectl", "-n", namespace, *words, status=1)
         assert "denied the request" in done.stderr
@@ -84,9 +84,9 @@ def test_unreachable_fail_closed_webhook_rejects_requests(simulated_cluster, web
     config = webhooks.client_config("/allow", trusted=False)
     closed = hook(webhooks, "closed.e2e.test", namespace, clientConfig=config, failurePolicy="Fail")
     configure(simulated_cluster, "Validating", "closed", closed)
-    said = config_map(simulated_cluster, namespace, "one").stderr
-    assert 'failed calling webhook "closed.e2e.test": failed to call webhook: Post "https://127.0.0.1:' in said
-    assert "x509: certificate signed by unknown authority" in said
+    stderr = config_map(simulated_cluster, namespace, "one").stderr
+    assert 'failed calling webhook "closed.e2e.test": failed to call webhook: Post "https://127.0.0.1:' in stderr
+    assert "x509: certificate signed by unknown authority" in stderr
 
 
 def test_webhook_connection_is_reused(simulated_cluster, webhooks, namespace):
@@ -106,8 +106,8 @@ def test_webhook_service_without_endpoints_fails_the_request(simulated_cluster, 
     simulated_cluster.kubectl("-n", namespace, "create", "service", "clusterip", "hook", "--tcp=443:8443")
     service = {"service": {"name": "hook", "namespace": namespace, "path": "/x"}}
     configure(simulated_cluster, "Validating", "s", hook(webhooks, "svc.e2e.test", namespace, clientConfig=service))
-    said = config_map(simulated_cluster, namespace, "one").stderr
-    assert f'Post "https://hook.{namespace}.svc:443/x?timeout=10s": no endpoints available for service "hook"' in said
+    stderr = config_map(simulated_cluster, namespace, "one").stderr
+    assert f'Post "https://hook.{namespace}.svc:443/x?timeout=10s": no endpoints available for service "hook"' in stderr
 
 
 def used(cluster: Cluster, namespace: str) -> dict[str, str]:
@@ -131,7 +131,7 @@ def test_concurrent_creates_do_not_exceed_a_quota(simulated_cluster, namespace):
         failure = conditions.get("ReplicaFailure", {})
         return failure.get("reason") == "FailedCreate" and "exceeded quota: q" in failure["message"]
 
-    eventually(refused, "the ReplicaSet tells of the quota")
+    eventually(refused, "the ReplicaSet reports the exceeded quota")
     assert used(simulated_cluster, namespace)["pods"] == "3"
     simulated_cluster.kubectl(*in_namespace, "scale", "deployment", "web", "--replicas=1")
     eventually(lambda: used(simulated_cluster, namespace)["pods"] == "1", "two pods are given back")
@@ -221,8 +221,8 @@ def test_webhook_denies_attach_and_exec(simulated_cluster, webhooks, namespace):
     for words in (("attach", "to-be-attached-pod", "-i"), ("exec", "to-be-attached-pod", "--", "true")):
         done = simulated_cluster.run("kubectl", "-n", namespace, *words, status=1)
         assert "attaching to pod 'to-be-attached-pod' is not allowed" in done.stderr
-    assert {request["operation"] for request in webhooks.asked[-2:]} == {"CONNECT"}
-    assert webhooks.asked[-1]["object"]["command"] == ["true"]
+    assert {request["operation"] for request in webhooks.requests[-2:]} == {"CONNECT"}
+    assert webhooks.requests[-1]["object"]["command"] == ["true"]
 
 
 TOKEN_READER = """

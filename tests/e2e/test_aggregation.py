@@ -39,14 +39,14 @@ def test_requests_are_forwarded_to_an_extension_server(simulated_cluster: Cluste
         assert cluster.get("fl", "one")["metadata"]["name"] == "one"
         watched = cluster.kubectl("get", "--raw", f"/apis/{GROUP}/{VERSION}/namespaces/default/flunders?watch=1")
         assert json.loads(watched)["type"] == "ADDED"
-        asker = {
+        caller = {
             "proxy": "front-proxy-client",
             "user": "kubernetes-admin",
             "groups": ["system:masters", "system:authenticated"],
         }
-        assert asker in server.askers  # as are controllers, at any time
+        assert caller in server.callers  # as are controllers, at any time
         cluster.kubectl("get", "fl", "--as=alice", "--as-group=system:masters")
-        assert "alice" in [asker["user"] for asker in server.askers]
+        assert "alice" in [caller["user"] for caller in server.callers]
         done = cluster.run("kubectl", "get", "fl", "--as=mallory", status=1)
         assert "Forbidden" in done.stderr
         cluster.kubectl("delete", "fl", "one")

@@ -25,7 +25,7 @@ spec:
   containers: [{name: a, image: "kubus.local/toolbox:latest", command: [sleep, "600"]}]
 """
 # Run in the pod's network: there is no Python in its image.
-ASK = """
+CLIENT = """
 import json, ssl, sys, urllib.request
 server, token, authority = json.load(sys.stdin)
 context = ssl.create_default_context(cadata=authority)
@@ -51,19 +51,19 @@ def test_pod_reads_what_its_service_account_allows(default_cluster):
     cluster.kubectl("create", "rolebinding", "see", "--clusterrole=view", "--serviceaccount=default:default")
     cluster.apply(POD)
     cluster.kubectl("wait", "--for=condition=Ready", "pod/operator", "--timeout=30s")
-    said = cluster.kubectl("exec", "operator", "--", "sh", "-c", f"cat {ACCOUNT}/token; echo; cat {ACCOUNT}/ca.crt")
-    token, _, authority = said.partition("\n")
+    output = cluster.kubectl("exec", "operator", "--", "sh", "-c", f"cat {ACCOUNT}/token; echo; cat {ACCOUNT}/ca.crt")
+    token, _, authority = output.partition("\n")
     host = cluster.kubectl("exec", "operator", "--", "sh", "-c", "echo $KUBERNETES_SERVICE_HOST").strip()
     pid = pid_in(cluster, "operator")
 
-    def asked(path: str) -> dict:
-        command = ["nsenter", "-t", str(pid), "-n", sys.executable, "-c", ASK, path]
+    def get_from_pod(path: str) -> dict:
+        command = ["nsenter", "-t", str(pid), "-n", sys.executable, "-c", CLIENT, path]
         given = json.dumps([f"https://{host}", token, authority])
         done = subprocess.run(command, input=given, capture_output=True, text=True, check=False)
         assert done.returncode == 0, done.stderr
         return json.loads(done.stdout)
 
-    pods = eventually(lambda: asked("/api/v1/namespaces/default/pods"), "the API server answers in the pod", 10)
+    pods = eventually(lambda: get_from_pod("/api/v1/namespaces/default/pods"), "the API server answers in the pod", 10)
     assert [pod["metadata"]["name"] for pod in pods["items"]] == ["operator"]
 
 

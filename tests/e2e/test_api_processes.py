@@ -31,7 +31,7 @@ def cluster():
         made.forget()
 
 
-def ask(target: Target, verb: str, path: str, body: object = None) -> int:
+def send_request(target: Target, verb: str, path: str, body: object = None) -> int:
     """Send one request on a new connection, which the kernel assigns to one of the processes."""
     connection = http.client.HTTPSConnection(target.host, target.port, context=target.tls, timeout=20)
     connection.request(verb, path, json.dumps(body) if body else None, {"Content-Type": "application/json"})
@@ -51,12 +51,12 @@ def test_processes_share_the_port_and_the_work_and_survive_each_other(cluster):
     names = [actor["name"] for actor in cluster.status()["actors"]]
     assert [name for name in names if name.startswith("apiserver")] == ["apiserver@m1", "apiserver@m1.2"]
     for number in range(30):
-        assert ask(target, "POST", CONFIG_MAPS, {"metadata": {"name": f"cm-{number}"}}) == 201
-        assert ask(target, "GET", f"{CONFIG_MAPS}/cm-{number}") == 200  # maybe of the other: it is as new
+        assert send_request(target, "POST", CONFIG_MAPS, {"metadata": {"name": f"cm-{number}"}}) == 201
+        assert send_request(target, "GET", f"{CONFIG_MAPS}/cm-{number}") == 200  # maybe of the other: it is as new
     assert all(requests_of(cluster, name) > 0 for name in ("apiserver@m1", "apiserver@m1.2"))
     before = cluster.actor("apiserver@m1")["pid"]
     cluster.kubus("kill", "apiserver@m1", "--signal", "KILL")
-    eventually(lambda: ask(target, "GET", f"{CONFIG_MAPS}/cm-0") == 200, "the API answers", 10)
+    eventually(lambda: send_request(target, "GET", f"{CONFIG_MAPS}/cm-0") == 200, "the API answers", 10)
     eventually(lambda: cluster.actor("apiserver@m1")["health"] == "serving", "the killed one is back", 20)
     assert cluster.actor("apiserver@m1")["pid"] != before
-    assert all(ask(target, "GET", f"{CONFIG_MAPS}/cm-1") == 200 for _ in range(10)), "the same port as before"
+    assert all(send_request(target, "GET", f"{CONFIG_MAPS}/cm-1") == 200 for _ in range(10)), "the same port as before"

@@ -62,9 +62,9 @@ def test_container_receives_input_from_a_client_that_disconnects(cluster: Cluste
             client.stdin.write(word.encode() + b" again\n")
             client.stdin.close()
             client.wait(15)
-        heard = f"got {word} again\n"
+        echoed = f"got {word} again\n"
         logs = (*SPACE, "logs", "talk", "-c", "listener")
-        eventually(lambda heard=heard, logs=logs: heard in cluster.kubectl(*logs), "it is heard")
+        eventually(lambda echoed=echoed, logs=logs: echoed in cluster.kubectl(*logs), "the input is echoed")
 
 
 def test_files_with_unusual_names_are_copied_in_both_directions(cluster: Cluster, tmp_path: Path):

@@ -253,11 +253,11 @@ def test_audit_log_follows_the_policy(cluster: Cluster):
     def about(name: str) -> list[dict]:
         return [one for one in events() if (one.get("objectRef") or {}).get("name") == name]
 
-    created = eventually(lambda: about("audited"), "the ConfigMap's creation is told of")[-1]
+    created = eventually(lambda: about("audited"), "the ConfigMap's creation is audited")[-1]
     assert created["level"] == "RequestResponse" and created["verb"] == "create"
     assert created["user"]["username"] == "kubernetes-admin" and created["sourceIPs"] == ["127.0.0.1"]
     assert created["requestObject"]["data"] == {"a": "b"} and created["responseObject"]["metadata"]["uid"]
-    secret = eventually(lambda: about("hidden"), "the Secret's creation is told of")[-1]
+    secret = eventually(lambda: about("hidden"), "the Secret's creation is audited")[-1]
     assert secret["level"] == "Metadata" and "requestObject" not in secret
     assert "swordfish" not in (cluster.data_dir / "logs" / "audit.log").read_text()
 

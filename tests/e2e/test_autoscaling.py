@@ -87,7 +87,7 @@ def test_autoscaler_uses_custom_and_external_metrics(kubectl: Kubectl):
             assert current[0]["object"]["current"]["averageValue"]
             return [one["type"] for one in current]
 
-        eventually(lambda: shown() == ["Object", "External"], "the status tells of both")
+        eventually(lambda: shown() == ["Object", "External"], "the status reports both metrics")
     finally:
         server.close()
         kubectl("delete", "apiservice", *(f"{version}.{group}" for group, version in groups.items()))

@@ -46,15 +46,15 @@ def test_every_invalid_field_is_named(simulated_cluster):
     manifest = (
         "{apiVersion: v1, kind: Pod, metadata: {name: p}, spec: {restartPolicy: Maybe, containers: [{name: A_b}]}}"
     )
-    said = refused(simulated_cluster, manifest)
-    assert 'The Pod "p" is invalid' in said
+    stderr = refused(simulated_cluster, manifest)
+    assert 'The Pod "p" is invalid' in stderr
     for field in ("spec.containers[0].name", "spec.containers[0].image", "spec.restartPolicy"):
-        assert field in said
+        assert field in stderr
 
 
 def test_unknown_kind_is_rejected(simulated_cluster):
-    said = refused(simulated_cluster, "{apiVersion: v1, kind: Gadget, metadata: {name: g}}")
-    assert 'no matches for kind "Gadget" in version "v1"' in said
+    stderr = refused(simulated_cluster, "{apiVersion: v1, kind: Gadget, metadata: {name: g}}")
+    assert 'no matches for kind "Gadget" in version "v1"' in stderr
 
 
 def test_missing_namespace_is_reported(simulated_cluster):
@@ -64,13 +64,13 @@ def test_missing_namespace_is_reported(simulated_cluster):
 
 def test_stale_resource_version_conflicts(simulated_cluster):
     manifest = json.dumps(CONFIG_MAP | {"metadata": {"name": "kept", "resourceVersion": "1"}, "data": {"a": "2"}})
-    said = refused(simulated_cluster, manifest, "replace", "-f", "-")
-    assert "the object has been modified; please apply your changes to the latest version" in said
+    stderr = refused(simulated_cluster, manifest, "replace", "-f", "-")
+    assert "the object has been modified; please apply your changes to the latest version" in stderr
 
 
 def test_duplicate_create_is_rejected(simulated_cluster):
-    said = refused(simulated_cluster, json.dumps(CONFIG_MAP), "create", "-f", "-")
-    assert 'configmaps "kept" already exists' in said
+    stderr = refused(simulated_cluster, json.dumps(CONFIG_MAP), "create", "-f", "-")
+    assert 'configmaps "kept" already exists' in stderr
 
 
 def test_missing_object_is_not_found(simulated_cluster):
@@ -104,11 +104,11 @@ def test_a_config_with_a_typo_names_file_and_key(simulated_cluster, tmp_path):
     config = tmp_path / "typo.yaml"
     config.write_text("nodes: {m1: {roles: [state]}}\napiserver:\n  prot: 6443\n")
     done = simulated_cluster.kubus("up", "--config", str(config), "--data-dir", str(tmp_path / "d"), status=None)
-    said = done.stderr + done.stdout
+    output = done.stderr + done.stdout
     assert done.returncode != 0
-    assert str(config) in said
-    assert "prot" in said
-    assert "port" in said
+    assert str(config) in output
+    assert "prot" in output
+    assert "port" in output
 
 
 def test_port_in_use_is_reported(simulated_cluster, tmp_path):
@@ -118,9 +118,9 @@ def test_port_in_use_is_reported(simulated_cluster, tmp_path):
     done = simulated_cluster.kubus(
         "up", "--detach", "--config", str(config), "--data-dir", str(tmp_path / "d"), status=None
     )
-    said = done.stderr + done.stdout
+    output = done.stderr + done.stdout
     assert done.returncode != 0
-    assert re.search(rf"{port}.*(taken|in use)|(taken|in use).*{port}", said), said
+    assert re.search(rf"{port}.*(taken|in use)|(taken|in use).*{port}", output), output
 
 
 def test_a_deployment_goes_through_its_phases_on_simulated_nodes(simulated_cluster):

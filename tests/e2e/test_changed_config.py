@@ -44,10 +44,10 @@ def refusal(cluster: Cluster, config: str) -> str:
 def test_renamed_control_plane_node_keeps_its_objects(simulated: Cluster, tmp_path):
     simulated.kubectl("create", "configmap", "kept")
     simulated.kubus("down")
-    said = refusal(simulated, SIMULATED_CONFIG.replace("m1:", "m0:"))
-    assert "state@m1, which is not in this config. The cluster would start empty" in said
+    message = refusal(simulated, SIMULATED_CONFIG.replace("m1:", "m0:"))
+    assert "state@m1, which is not in this config. The cluster would start empty" in message
     file = str(tmp_path / "file")
-    assert "`kubus snapshot save FILE --volumes --images`" in said
+    assert "`kubus snapshot save FILE --volumes --images`" in message
     simulated.kubus("snapshot", "save", file, "--volumes", "--images")
     simulated.kubus("down", "--purge")
     simulated.kubus("snapshot", "restore", file, "--config", str(simulated.config))
@@ -58,8 +58,8 @@ def test_renamed_control_plane_node_keeps_its_objects(simulated: Cluster, tmp_pa
 
 def test_existing_services_keep_their_network(simulated: Cluster):
     simulated.kubus("down")
-    said = refusal(simulated, SIMULATED_CONFIG + "network: {service_cidr: 10.97.0.0/16}\n")
-    assert "network.service_cidr is 10.96.0.0/16 in this cluster" in said
+    message = refusal(simulated, SIMULATED_CONFIG + "network: {service_cidr: 10.97.0.0/16}\n")
+    assert "network.service_cidr is 10.96.0.0/16 in this cluster" in message
 
 
 @pytest.mark.real
@@ -67,8 +67,8 @@ def test_containers_of_a_removed_node_are_stopped(real: Cluster):
     real.apply(POD)
     real.kubectl("wait", "--for=condition=Ready", "pod/stays", "--timeout=60s")
     real.kubus("down")
-    said = refusal(real, REAL_CONFIG.replace("w1:", "w2:"))
-    assert "w1 is not in this config, but its containers run here" in said
+    message = refusal(real, REAL_CONFIG.replace("w1:", "w2:"))
+    assert "w1 is not in this config, but its containers run here" in message
     assert len(sleepers(real.data_dir)) == 1
     assert "kubectl delete node w1" in real.kubus("down", "--purge", "--only", "w1").stdout
     assert sleepers(real.data_dir) == []

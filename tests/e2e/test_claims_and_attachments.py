@@ -19,18 +19,20 @@ def test_a_pod_waits_for_its_devices_and_runs_with_them(shared_cluster: Cluster)
     template = {**group, "kind": "ResourceClaimTemplate", "metadata": {"name": "one-gpu"}}
     selectors = [{"cel": {"expression": "device.attributes['gpu.example.com'].model == 'a'"}}]
     device_class = {**group, "kind": "DeviceClass", "metadata": {"name": "gpu"}, "spec": {"selectors": selectors}}
-    asked = [{"name": "gpu", "resourceClaimTemplateName": "one-gpu"}]
+    pod_claims = [{"name": "gpu", "resourceClaimTemplateName": "one-gpu"}]
     pods = [
-        {**POD, "metadata": {"name": name}, "spec": {"containers": [CONTAINER], "resourceClaims": asked}}
+        {**POD, "metadata": {"name": name}, "spec": {"containers": [CONTAINER], "resourceClaims": pod_claims}}
         for name in ("train", "wait")
     ]
     apply(shared_cluster, {**template, "spec": {"spec": {"devices": devices}}}, device_class, *pods)
 
-    def told(name: str) -> Any:
+    def reports_unallocated_claims(name: str) -> Any:
         conditions = shared_cluster.get("pod", name)["status"].get("conditions") or [{}]
         return "cannot allocate all claims" in conditions[0].get("message", "")
 
-    eventually(lambda: told("train") and told("wait"), "both wait for devices")
+    eventually(
+        lambda: reports_unallocated_claims("train") and reports_unallocated_claims("wait"), "both wait for devices"
+    )
     (node, *_) = (one["metadata"]["name"] for one in shared_cluster.get("nodes")["items"])
     pool = {"name": node, "resourceSliceCount": 1}
     gpu = {"name": "gpu-0", "attributes": {"model": {"string": "a"}}}

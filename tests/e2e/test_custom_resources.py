@@ -143,7 +143,7 @@ def test_owner_deletion_deletes_custom_objects(cron_tabs: Cluster):
     made["metadata"]["ownerReferences"] = [owner]
     cron_tabs.kubectl("create", "-f", "-", stdin=json.dumps(made))
     cron_tabs.kubectl("delete", "configmap", "owner")
-    # The garbage collector hears of new definitions; should it miss that, it looks every 30 s, as Kubernetes' does.
+    # The garbage collector is notified of new definitions, and also polls every 30 s, as in Kubernetes.
     eventually(lambda: not cron_tabs.get("ct")["items"], "the object went with its owner", limit_s=60)
 
 

@@ -49,10 +49,10 @@ def test_damage_in_the_middle_is_refused_and_nothing_is_lost(stopped: Cluster):
     at = data.index(NAMES[2].encode())  # not between two records, where nothing is stored
     path.write_bytes(data[:at] + bytes([data[at] ^ 0xFF]) + data[at + 1 :])
     done = stopped.kubus("up", "--detach", "--config", str(stopped.config), status=None)
-    said = done.stderr + done.stdout
+    output = done.stderr + done.stdout
     assert done.returncode != 0
-    assert str(path) in said
-    assert "Restore the data directory from a backup" in said
+    assert str(path) in output
+    assert "Restore the data directory from a backup" in output
     stopped.kubus("down")
     path.write_bytes(data)
     stopped.up()

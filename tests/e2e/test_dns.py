@@ -58,7 +58,7 @@ spec:
 """
 
 
-# Run in a pod's network: asks for a name all the time, as a resolver does, and prints how many tries each took.
+# Runs in a Pod's network: queries a name continuously like a resolver, and prints the attempts for each query.
 CLIENT = """
 import socket, sys, time
 name = b"".join(bytes([len(each)]) + each for each in b"web.default.svc.cluster.local".split(b"."))
@@ -88,9 +88,9 @@ class Upstream:
         with notes.open("w") as written:
             self._process = subprocess.Popen(command, stdout=written)
         self._notes = notes.open()
-        eventually(lambda: "listening" in self.asked(), "the name server listens")
+        eventually(lambda: "listening" in self.queries(), "the name server listens")
 
-    def asked(self) -> list[str]:
+    def queries(self) -> list[str]:
         """Return the queries since the previous call."""
         return self._notes.read().splitlines()
 
@@ -142,8 +142,8 @@ def test_a_pod_finds_services_by_every_form_of_their_names(cluster):
     assert set(lookup(cluster, "db")) == pods
     assert in_pod(cluster, "wget", "-qO-", "http://web.default/").strip() in ("db-0", "db-1")
     assert in_pod(cluster, "wget", "-qO-", "http://db-1.db/").strip() == "db-1"
-    said = in_pod(cluster, "nslookup", "-type=srv", "_http._tcp.db")
-    assert "service = 0 100 80 db-0.db.default.svc.cluster.local" in said
+    output = in_pod(cluster, "nslookup", "-type=srv", "_http._tcp.db")
+    assert "service = 0 100 80 db-0.db.default.svc.cluster.local" in output
 
 
 def test_dns_service_has_the_standard_name_and_labels(cluster):
@@ -174,11 +174,11 @@ def test_change_is_visible_in_the_next_dns_response(cluster):
 
 def test_external_name_is_forwarded_under_each_search_domain_and_cached(cluster, upstream):
     assert lookup(cluster, "www.example.org", "-type=a") == ["198.51.100.7"]
-    assert upstream.asked() == [f"www.example.org.{search} A udp" for search in ("corp.test.", "lan.test.", "")]
+    assert upstream.queries() == [f"www.example.org.{search} A udp" for search in ("corp.test.", "lan.test.", "")]
     assert lookup(cluster, "www.example.org", "-type=a") == ["198.51.100.7"]
-    assert upstream.asked() == []
+    assert upstream.queries() == []
     in_pod(cluster, "nslookup", "-type=a", "many.example.org.", status=None)
-    assert upstream.asked() == ["many.example.org. A udp", "many.example.org. A tcp"]
+    assert upstream.queries() == ["many.example.org. A udp", "many.example.org. A tcp"]
 
 
 def test_search_domains_of_the_node_work(cluster, upstream):
@@ -199,9 +199,9 @@ def test_killed_dns_actor_costs_a_client_at_most_one_retry(cluster):
             before = cluster.actor("dns@w1")
             cluster.kubus("kill", "dns@w1", "--signal", "KILL")
             eventually(lambda before=before: is_back(cluster, before), "it serves again", 10)
-        said, complaint = client.communicate()
+        output, complaint = client.communicate()
     assert client.returncode == 0, complaint
-    tries = [int(line) for line in said.splitlines()]
+    tries = [int(line) for line in output.splitlines()]
     assert max(tries) <= 2 and tries.count(2) <= 4 < 100 < len(tries), "all others were answered at once"
 
 
@@ -267,9 +267,11 @@ def test_other_machines_cannot_query_cluster_dns(cluster):
         for words in (["address", "add", "198.51.100.2/24", "dev", "eth0"], ["link", "set", "eth0", "up"],
                       ["route", "add", "default", "via", "198.51.100.1"]):  # fmt: skip
             subprocess.run(["ip", "-n", other, *words], check=True)
-        ask = "import dns.message as m, dns.query as q; print(q.{}(m.make_query('web.default.svc.cluster.local', 'A'),"
+        template = (
+            "import dns.message as m, dns.query as q; print(q.{}(m.make_query('web.default.svc.cluster.local', 'A'),"
+        )
         for how in ("udp", "tcp"):
-            code = ask.format(how) + "'10.96.0.10', timeout={}))"
+            code = template.format(how) + "'10.96.0.10', timeout={}))"
             here = cluster.run(sys.executable, "-c", code.format(20))
             assert "10.96." in here.stdout
             there = ["ip", "netns", "exec", other, sys.executable, "-c", code.format(1)]

@@ -95,9 +95,9 @@ def test_keys_are_rotated_concurrently_while_clients_write(cluster: Cluster):
     assert WORD.encode() not in content
     assert b"Y29ycmVjdGhvcnNlYmF0dGVyeXN0YXBsZQ" not in content, "the same in base64"
     assert len(encryption_keys((cluster.data_dir / "pki" / "encryption.yaml").read_text())) == 2
-    said = cluster.kubus("encryption", "status").stdout
-    assert said.count("written as k8s:enc:aesgcm:v1:") == 3
-    assert "cannot be decrypted" not in said
+    output = cluster.kubus("encryption", "status").stdout
+    assert output.count("written as k8s:enc:aesgcm:v1:") == 3
+    assert "cannot be decrypted" not in output
     cluster.kubus("kill", "apiserver@m2", "--signal", "KILL")
     cluster.kubus("encryption", "disable", status=None)  # all have to take part, so it may be refused now
     cluster.kubus("encryption", "enable", status=None)

@@ -141,8 +141,8 @@ def test_all_members_have_the_same_hash(group):
     revision = json.loads(group.etcdctl("put", "h", "1", "-w=json"))["header"]["revision"]
 
     def hashes():
-        said = tried(group, "endpoint", "hashkv", f"--rev={revision}", "-w=json")
-        return said and [each["HashKV"]["hash"] for each in json.loads(said)]
+        output = tried(group, "endpoint", "hashkv", f"--rev={revision}", "-w=json")
+        return output and [each["HashKV"]["hash"] for each in json.loads(output)]
 
     found = eventually(hashes)  # a member may be a little behind, and refuses the revision as a future one
     assert len(found) == 3 and len(set(found)) == 1

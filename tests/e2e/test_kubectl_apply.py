@@ -68,11 +68,11 @@ def test_edit_by_a_script(kubectl):
     kubectl("apply", *FROM_STDIN, stdin=deployment("e"))
     assert kubectl("edit", "deployment/e", editor="sed -i 's/replicas: 1$/replicas: 4/'").endswith("edited")
     assert replicas(kubectl, "e") == 4
-    assert "Edit cancelled" in kubectl.said("edit", "deployment/e", editor="true").stderr
+    assert "Edit cancelled" in kubectl.run("edit", "deployment/e", editor="true").stderr
     wrong = kubectl.refused("edit", "deployment/e", editor="sed -i 's/replicas: 4$/replicas: many/'")
     assert 'deployments.apps "e" is invalid' in wrong
     with open(wrong.partition('stored to "')[2].partition('"')[0]) as copy:
-        assert "spec.replicas" in copy.read(), "what is wrong is told in the file, above the changes"
+        assert "spec.replicas" in copy.read(), "the file shows the error above the changes"
     more = "sed -i 's/^status:$/status:\\n  collisionCount: 7/; s/replicas: 4$/replicas: 5/'"
     kubectl("edit", "deployment/e", "--subresource=status", editor=more)
     edited = kubectl.get("deployment", "e")
@@ -141,8 +141,8 @@ def test_prune_deletes_objects_that_are_no_longer_applied(kubectl, by):
     both = {"apiVersion": "v1", "kind": "List", "items": [config_map("one"), config_map("two")]}
     environment = {"KUBECTL_APPLYSET": "true"}
     kubectl("apply", *prune, *FROM_STDIN, stdin=json.dumps(both), environment=environment)
-    said = kubectl("apply", *prune, *FROM_STDIN, stdin=json.dumps(config_map("one")), environment=environment)
-    assert f"configmap/{by}-two pruned" in said
+    output = kubectl("apply", *prune, *FROM_STDIN, stdin=json.dumps(config_map("one")), environment=environment)
+    assert f"configmap/{by}-two pruned" in output
     assert kubectl("get", "configmaps", "-l", f"by={by}", "-o", "name") == f"configmap/{by}-one"
 
 

@@ -113,7 +113,7 @@ def test_debug(kubectl):
         {"other", "tools"},
         True,
     )
-    said = kubectl("debug", f"node/{NODE}", "--image=tools", "--profile=sysadmin")
-    name = said.split("Creating debugging pod ")[1].split()[0]
+    output = kubectl("debug", f"node/{NODE}", "--image=tools", "--profile=sysadmin")
+    name = output.split("Creating debugging pod ")[1].split()[0]
     assert kubectl.get("pod", name)["spec"]["hostPID"]
     kubectl("delete", "pod", name, "copied", "subject", "--now", "--wait=false")

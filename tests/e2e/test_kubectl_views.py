@@ -51,8 +51,8 @@ GETS = {
 
 @pytest.mark.parametrize("words", GETS)
 def test_get(kubectl, words):
-    said = kubectl("get", "pods", *_words(words)).split()
-    assert " ".join("AGE" if re.fullmatch(r"(\d+[smh])+", word) else word for word in said) == GETS[words]
+    output = kubectl("get", "pods", *_words(words)).split()
+    assert " ".join("AGE" if re.fullmatch(r"(\d+[smh])+", word) else word for word in output) == GETS[words]
 
 
 def _words(words: str) -> list[str]:
@@ -71,7 +71,7 @@ def test_get_wide_sorted_and_of_many_kinds(kubectl):
     assert kubectl("get", "pod/v0", "cm/v1", "-o", "name").split() == ["pod/v0", "configmap/v1"]
     assert kubectl("get", "pods.v1.", "v0", "-o", "name") == "pod/v0"
     assert kubectl("get", "pods", "--server-print=false", "--no-headers").count("v") == 3
-    missing = kubectl.said("get", "pods", "v0", "nobody", status=1)
+    missing = kubectl.run("get", "pods", "v0", "nobody", status=1)
     assert "v0" in missing.stdout
     assert 'pods "nobody" not found' in missing.stderr
     for form in ("yaml", "json", "kyaml"):

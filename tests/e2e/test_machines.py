@@ -101,8 +101,8 @@ def test_pods_of_two_machines_reach_each_other(machines):
     kubectl(machines, "apply", "-f", "-", text=POLICIES)
 
     def is_closed() -> bool:
-        ask = "wget -T 2 -qO- http://at-m1 || echo nothing"
-        return kubectl(machines, "exec", "on-w1", "--", "sh", "-c", ask).strip() == "nothing"
+        command = "wget -T 2 -qO- http://at-m1 || echo nothing"
+        return kubectl(machines, "exec", "on-w1", "--", "sh", "-c", command).strip() == "nothing"
 
     eventually(is_closed, "nobody reaches m1", 20)
     assert fetched("m1", "http://at-w1") == "w1"

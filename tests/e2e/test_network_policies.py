@@ -60,8 +60,8 @@ def cluster() -> Iterator[Cluster]:
 
 
 def reaches(cluster: Cluster, name: str) -> bool:
-    ask = ("wget", "-q", "-T", "1", "-O", "-", "http://web/index.html")
-    return "reached" in cluster.run("kubectl", "exec", name, "--", *ask, status=None).stdout
+    command = ("wget", "-q", "-T", "1", "-O", "-", "http://web/index.html")
+    return "reached" in cluster.run("kubectl", "exec", name, "--", *command, status=None).stdout
 
 
 def inspected(cluster: Cluster) -> dict[str, Any]:
@@ -88,10 +88,10 @@ def test_a_pod_is_isolated_before_its_first_packet(cluster):
     cluster.apply(POLICIES)
     eventually(lambda: inspected(cluster)["network_policies"] == 2, "the proxy knows the policies")
     ip = cluster.get("pod", "open")["status"]["podIP"]
-    ask = f"for i in 1 2 3; do wget -q -T 1 -O - http://{ip}:8080/index.html; done; echo end"
-    patient = ask.replace("-T 1", "-T 20")
+    command = f"for i in 1 2 3; do wget -q -T 1 -O - http://{ip}:8080/index.html; done; echo end"
+    patient = command.replace("-T 1", "-T 20")
     names = [f"prisoner-{number}" for number in range(5)]
-    cluster.apply("---".join([*(pod(name, "prisoner", ask) for name in names), pod("free", "free", patient)]))
+    cluster.apply("---".join([*(pod(name, "prisoner", command) for name in names), pod("free", "free", patient)]))
     for name in (*names, "free"):
         cluster.kubectl("wait", "--for=jsonpath={.status.phase}=Succeeded", f"pod/{name}", "--timeout=60s")
     assert {cluster.kubectl("logs", name).count("reached") for name in names} == {0}

@@ -109,8 +109,8 @@ def test_pods_are_reached_by_ipv6(workers: Cluster):
     doors = [str(Address(*place)) for place in (*places, (node, HOST_PORT))]
     assert from_pod(workers, "w2", doors[-1]) == "w2", "a pod reaches itself by its host port"
     at_w2 = ("ip", "netns", "exec", namespace_path(workers.data_dir, "w2").name)
-    asked = workers.run(*at_w2, "timeout", "3", "busybox", "wget", "-qO-", f"http://[::1]:{HOST_PORT}", status=1)
-    assert "refused" in asked.stderr, "who asks there goes on to 127.0.0.1 at once"
+    result = workers.run(*at_w2, "timeout", "3", "busybox", "wget", "-qO-", f"http://[::1]:{HOST_PORT}", status=1)
+    assert "refused" in result.stderr, "a client falls back to 127.0.0.1 immediately"
     for door in [*doors, "by-ipv6-at-w2"]:
         eventually(lambda door=door: from_pod(workers, "w1", door) == "w2", f"w1 reaches {door}", 20)
     for door in doors:
@@ -122,8 +122,8 @@ def test_dns_is_served_over_ipv6(workers: Cluster):
     assert (own["ipFamilyPolicy"], own["clusterIPs"]) == ("PreferDualStack", ["10.96.0.10", "fd00:10:96::a"])
     wanted = workers.get("service", "at-w1")["spec"]["clusterIP"]
     for node in ("w1", "w2"):
-        ask = ("exec", f"on-{node}", "--", "nslookup", "at-w1.default.svc.cluster.local", "fd00:10:96::a")
-        eventually(lambda ask=ask: wanted in workers.kubectl(*ask), f"a pod of {node} is answered", 20)
+        lookup = ("exec", f"on-{node}", "--", "nslookup", "at-w1.default.svc.cluster.local", "fd00:10:96::a")
+        eventually(lambda lookup=lookup: wanted in workers.kubectl(*lookup), f"a pod of {node} is answered", 20)
 
 
 def test_pod_reaches_the_metrics_of_every_node_and_of_the_control_plane(workers: Cluster):
@@ -172,7 +172,7 @@ def test_added_node_gets_a_network_that_is_removed_with_it(workers: Cluster):
 def test_link_loss_isolates_a_node_and_deleted_links_are_restored(workers: Cluster):
     door = doors_of(workers, "w2")[0]
     links = workers.run("ip", "-brief", "link", "show", "type", "veth").stdout.split()
-    cable = next(
+    veth = next(
         word.partition("@")[0] for word in links if word.startswith("kbc-") and word.partition("@")[0][-1] == "3"
     )
 
@@ -181,24 +181,24 @@ def test_link_loss_isolates_a_node_and_deleted_links_are_restored(workers: Clust
         return next(each["status"] for each in conditions if each["type"] == "Ready") == status
 
     (typed,) = examples("networking.md", "Several workers on one machine")
-    pull, look = typed.replace("ID", cable[4:12]).splitlines()
+    pull, look = typed.replace("ID", veth[4:12]).splitlines()
     workers.run("sh", "-ec", pull)
     eventually(lambda: is_ready("Unknown"), "w2 is silent", 20)
     assert address_of(workers, "w2") in workers.run("sh", "-ec", look).stdout
-    workers.run("ip", "link", "set", cable, "up")
+    workers.run("ip", "link", "set", veth, "up")
     eventually(lambda: is_ready("True"), "w2 is back", 30)
 
-    bridge = f"kbn-{cable[4:12]}"
-    workers.run("ip", "link", "delete", cable)
+    bridge = f"kbn-{veth[4:12]}"
+    workers.run("ip", "link", "delete", veth)
     workers.run("ip", "link", "delete", bridge)
-    namespace = f"kubus-{cable[4:12]}-w1"  # which may be without a name just now: what hung on the bridge is mended
+    namespace = f"kubus-{veth[4:12]}-w1"  # which may be without a name just now: what hung on the bridge is mended
     eventually(
         lambda: workers.run("ip", "netns", "delete", namespace, status=None).returncode == 0, "it is unnamed", 20
     )
     eventually(lambda: from_pod(workers, "w1", door) == "w2", "w1 reaches w2 again", 20)
 
-    # A cable that somebody began to lay, and did not end. Who mends may be quicker: then it is begun again.
-    begun = f"ip link add {cable} type veth peer name eth0 netns kubus-{cable[4:12]}-w2"
-    laid = f"ip link delete {cable}; {begun}; ip link delete {bridge}"
+    # Leave a half-configured veth pair. If the repair is faster than this setup, the setup is repeated.
+    begun = f"ip link add {veth} type veth peer name eth0 netns kubus-{veth[4:12]}-w2"
+    laid = f"ip link delete {veth}; {begun}; ip link delete {bridge}"
     eventually(lambda: workers.run("sh", "-ec", laid), "it is begun", 20)
     eventually(lambda: from_pod(workers, "w1", door) == "w2", "w1 reaches w2 once more", 20)

@@ -119,7 +119,7 @@ def test_a_lost_node_of_a_pool_is_replaced(cluster: Cluster):
     eventually(lambda: len(pool(cluster) - {lost}) == 2, "another node has taken its place")
     eventually(lambda: kept in pool(cluster), "the other one has stayed")
     eventually(lambda: lost not in cluster.kubectl("get", "nodes"), "it is gone")
-    eventually(lambda: "NodeLost" in cluster.kubectl("get", "events", "-A"), "an event tells of it")
+    eventually(lambda: "NodeLost" in cluster.kubectl("get", "events", "-A"), "an Event is recorded")
     eventually(lambda: f"kubelet@{lost}" not in str(cluster.status()), "nothing of it runs any more")
 
 

@@ -164,24 +164,24 @@ class Table:
         return set(filter(is_allowed, WAYS))
 
     def reached(self) -> set[Way]:
-        while self.heard():
+        while self.received():
             pass  # of the round before
-        asking = [made for key in PODS for made in self.within(key, lambda key=key: self.ask(key))]
+        probes = [made for key in PODS for made in self.within(key, lambda key=key: self.send_probes(key))]
         found: set[Way] = set()
-        while news := self.heard():
+        while news := self.received():
             found |= news
-        for made in asking:
+        for made in probes:
             made.close()
         return found
 
-    def ask(self, source: str) -> list[socket.socket]:
+    def send_probes(self, source: str) -> list[socket.socket]:
         made = []
         for way in WAYS:
             if way.source == source:
-                made.append(ask(self.addresses[way.target][way.family], way.protocol, way.port))
+                made.append(send_probe(self.addresses[way.target][way.family], way.protocol, way.port))
         return made
 
-    def heard(self) -> set[Way]:
+    def received(self) -> set[Way]:
         """Return the messages that arrive until the sockets have been idle for a moment."""
         found = set()
         for number, _ in self.poll.poll(QUIET_S * 1000):
@@ -199,8 +199,8 @@ def networks_of(mark: str) -> dict[str, int]:
     found = {}
     for process in psutil.process_iter():
         with contextlib.suppress(psutil.Error):
-            if (said := process.environ().get("POLICY_TABLE", "")).startswith(mark):
-                found[said[len(mark) + 1 :]] = process.pid
+            if (value := process.environ().get("POLICY_TABLE", "")).startswith(mark):
+                found[value[len(mark) + 1 :]] = process.pid
     return found
 
 
@@ -220,7 +220,7 @@ def accept(listening: socket.socket) -> Any:
     return peer
 
 
-def ask(address: str, protocol: str, port: int) -> socket.socket:
+def send_probe(address: str, protocol: str, port: int) -> socket.socket:
     family = socket.AF_INET6 if ":" in address else socket.AF_INET
     made = socket.socket(family, socket.SOCK_STREAM if protocol == "tcp" else socket.SOCK_DGRAM)
     made.setblocking(False)

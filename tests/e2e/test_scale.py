@@ -33,7 +33,7 @@ def target_of(cluster: Cluster) -> Target:
     return Target(cluster.data_dir / "kubeconfig")
 
 
-def asked(cluster: Cluster) -> Counter[str]:
+def request_counts(cluster: Cluster) -> Counter[str]:
     return asyncio.run(requests(target_of(cluster)))
 
 
@@ -43,15 +43,15 @@ def pods_of(cluster: Cluster) -> list[dict[str, Any]]:
 
 
 def test_a_node_is_registered_with_a_handful_of_requests(crowd: Cluster) -> None:
-    eventually(lambda: asked(crowd)["POST leases"] >= NODES + 2, "each node has its Lease")
-    done = asked(crowd)
+    eventually(lambda: request_counts(crowd)["POST leases"] >= NODES + 2, "each node has its Lease")
+    done = request_counts(crowd)
     assert NODES == done["POST nodes"] == done["POST leases"] - 2  # those of the two leaders
     assert done["PATCH nodes"] <= 4 * NODES  # its subnet and its taints, now and then twice
     assert done["PATCH nodes/status"] <= 2 * NODES
 
 
 def test_pod_takes_one_create_one_binding_and_one_status_update(crowd: Cluster) -> None:
-    before = asked(crowd)
+    before = request_counts(crowd)
 
     async def play() -> None:
         target = target_of(crowd)
@@ -61,11 +61,11 @@ def test_pod_takes_one_create_one_binding_and_one_status_update(crowd: Cluster) 
             await following
 
     asyncio.run(play())
-    eventually(lambda: (asked(crowd) - before)["PATCH pods/status"] >= PODS, "what was answered is counted")
-    done = asked(crowd) - before
+    eventually(lambda: (request_counts(crowd) - before)["PATCH pods/status"] >= PODS, "what was answered is counted")
+    done = request_counts(crowd) - before
     assert PODS <= done["POST pods"] <= 1.1 * PODS
     assert PODS <= done["POST pods/binding"] <= 1.1 * PODS
-    assert PODS <= done["PATCH pods/status"] <= 2.1 * PODS  # where it takes a second, that it starts is told, too
+    assert PODS <= done["PATCH pods/status"] <= 2.1 * PODS  # a slow start causes a second status update
     assert done["GET pods"] <= 0.1 * PODS
     assert done["PUT replicasets/status"] <= 0.5 * PODS
 
@@ -73,7 +73,7 @@ def test_pod_takes_one_create_one_binding_and_one_status_update(crowd: Cluster) 
 def test_restarted_kubelet_adopts_its_pods_without_status_updates(crowd: Cluster) -> None:
     uids = {pod["metadata"]["uid"] for pod in pods_of(crowd)}
     assert len(uids) == PODS
-    before, pid = asked(crowd), crowd.actor("kubelet@w1")["pid"]
+    before, pid = request_counts(crowd), crowd.actor("kubelet@w1")["pid"]
     crowd.kubus("kill", "kubelet@w1", "--signal", "KILL")
 
     def is_back() -> bool:
@@ -86,4 +86,4 @@ def test_restarted_kubelet_adopts_its_pods_without_status_updates(crowd: Cluster
     assert {(pod["status"]["phase"], pod["status"]["containerStatuses"][0]["restartCount"]) for pod in found} == {
         ("Running", 0)
     }
-    assert (asked(crowd) - before)["PATCH pods/status"] <= 0.1 * PODS
+    assert (request_counts(crowd) - before)["PATCH pods/status"] <= 0.1 * PODS

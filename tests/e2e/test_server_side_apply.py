@@ -59,8 +59,8 @@ def refused(cluster: Cluster, *words: str, stdin: str) -> str:
 
 def test_apply_creates_and_then_changes_nothing(simulated_cluster):
     cluster = simulated_cluster
-    said = cluster.kubectl(*SERVER_SIDE, stdin=config_map("plain", a="1"))
-    assert said == "configmap/plain serverside-applied\n"
+    output = cluster.kubectl(*SERVER_SIDE, stdin=config_map("plain", a="1"))
+    assert output == "configmap/plain serverside-applied\n"
     first = shown(cluster, "configmap", "plain")
     cluster.kubectl(*SERVER_SIDE, stdin=config_map("plain", a="1"))
     assert shown(cluster, "configmap", "plain") == first
@@ -86,9 +86,9 @@ def test_a_conflict_names_manager_and_field_until_forced(simulated_cluster):
     owned = entries(cluster, "deployment", "contested")
     assert owned["kubectl", "Update", "scale"] == {"f:spec": {"f:replicas": {}}}
     assert "f:replicas" not in owned["kubectl", "Apply", ""]["f:spec"]
-    said = refused(cluster, *SERVER_SIDE, stdin=deployment("contested", replicas=1))
-    assert 'Apply failed with 1 conflict: conflict with "kubectl" with subresource "scale" using apps/v1' in said
-    assert ".spec.replicas" in said and "--force-conflicts" in said
+    stderr = refused(cluster, *SERVER_SIDE, stdin=deployment("contested", replicas=1))
+    assert 'Apply failed with 1 conflict: conflict with "kubectl" with subresource "scale" using apps/v1' in stderr
+    assert ".spec.replicas" in stderr and "--force-conflicts" in stderr
     cluster.kubectl(*SERVER_SIDE, "--force-conflicts", stdin=deployment("contested", replicas=1))
     assert cluster.get("deployment", "contested")["spec"]["replicas"] == 1
     assert ("kubectl", "Update", "scale") not in entries(cluster, "deployment", "contested")
@@ -109,8 +109,8 @@ def test_components_own_what_they_write(simulated_cluster):
 
 def test_unknown_fields_are_refused(simulated_cluster):
     text = deployment("typo").replace("replicas:", "replicsa:")
-    said = refused(simulated_cluster, *SERVER_SIDE, stdin=text)
-    assert ".spec.replicsa: field not declared in schema" in said
+    stderr = refused(simulated_cluster, *SERVER_SIDE, stdin=text)
+    assert ".spec.replicsa: field not declared in schema" in stderr
 
 
 def test_diff_shows_what_would_change_and_changes_nothing(simulated_cluster):
@@ -120,8 +120,8 @@ def test_diff_shows_what_would_change_and_changes_nothing(simulated_cluster):
     same = ("diff", "--server-side", "-f", "-")
     eventually(lambda: cluster.kubectl(*same, stdin=deployment("diffed")) == "", "no controller writes in between")
     other = deployment("diffed", image="nginx:1.28")
-    said = cluster.run("kubectl", "diff", "--server-side", "-f", "-", stdin=other, status=1).stdout
-    assert "-      - image: nginx:1.27" in said and "+      - image: nginx:1.28" in said
+    output = cluster.run("kubectl", "diff", "--server-side", "-f", "-", stdin=other, status=1).stdout
+    assert "-      - image: nginx:1.27" in output and "+      - image: nginx:1.28" in output
     new = cluster.run("kubectl", "diff", "--server-side", "-f", "-", stdin=deployment("not-yet"), status=1).stdout
     assert "+  name: not-yet" in new
     assert shown(cluster, "deployment", "diffed")["metadata"]["generation"] == before
@@ -129,8 +129,8 @@ def test_diff_shows_what_would_change_and_changes_nothing(simulated_cluster):
 
 def test_dry_run_changes_nothing(simulated_cluster):
     cluster = simulated_cluster
-    said = cluster.kubectl(*SERVER_SIDE, "--dry-run=server", stdin=config_map("dry", a="1"))
-    assert said == "configmap/dry serverside-applied (server dry run)\n"
+    output = cluster.kubectl(*SERVER_SIDE, "--dry-run=server", stdin=config_map("dry", a="1"))
+    assert output == "configmap/dry serverside-applied (server dry run)\n"
     assert "NotFound" in cluster.run("kubectl", "get", "configmap", "dry", status=1).stderr
 
 
@@ -185,8 +185,8 @@ def test_edit_takes_ownership_of_the_changed_field(simulated_cluster):
     cluster = simulated_cluster
     cluster.kubectl(*SERVER_SIDE, stdin=config_map("edited", a="1"))
     cluster.kubectl("patch", "configmap", "edited", "--type=merge", "-p", '{"data": {"a": "2"}}')
-    said = refused(cluster, *SERVER_SIDE, stdin=config_map("edited", a="1"))
-    assert 'conflict with "kubectl-patch" using v1: .data.a' in said
+    stderr = refused(cluster, *SERVER_SIDE, stdin=config_map("edited", a="1"))
+    assert 'conflict with "kubectl-patch" using v1: .data.a' in stderr
     cluster.kubectl("label", "configmap", "edited", "x=y")
     assert entries(cluster, "configmap", "edited")["kubectl-label", "Update", ""] == {
         "f:metadata": {"f:labels": {".": {}, "f:x": {}}}

@@ -38,8 +38,8 @@ def _fill_and_save(cluster, file):
     token = cluster.kubectl("create", "token", "default").strip()
     seen = objects(cluster)
     by_etcdctl(cluster, "snapshot", "save", str(file.with_name("of-etcdctl")))
-    said = cluster.kubus("snapshot", "save", str(file)).stdout
-    revision = int(re.search(r"revision (\d+)", said)[1])
+    output = cluster.kubus("snapshot", "save", str(file)).stdout
+    revision = int(re.search(r"revision (\d+)", output)[1])
     kubeconfig = (cluster.data_dir / "kubeconfig").read_text()
     cluster.kubectl("create", "configmap", "too-late")
     cluster.kubus("down", "--purge", limit_s=90)
@@ -81,8 +81,8 @@ def objects(cluster):
 def test_restore_brings_back_the_saved_objects(saved):
     cluster, file, seen, revision, token, kubeconfig = saved
     assert file.stat().st_mode & 0o077 == 0
-    said = cluster.kubus("snapshot", "restore", str(file)).stdout
-    assert f"revision {revision}" in said
+    output = cluster.kubus("snapshot", "restore", str(file)).stdout
+    assert f"revision {revision}" in output
     again = cluster.kubus("snapshot", "restore", str(file), status=1).stderr
     assert "already contains a cluster" in again
     cluster.up()
@@ -108,8 +108,8 @@ def authority_in(kubeconfig):
 def test_snapshot_of_one_member_restores_several(saved):
     cluster, file, seen, *_ = saved
     cluster.config.write_text(THREE)
-    said = cluster.kubus("snapshot", "restore", str(file), "--config", str(cluster.config)).stdout
-    assert "state@m1, state@m2, state@m3 (of 3 in total)" in said
+    output = cluster.kubus("snapshot", "restore", str(file), "--config", str(cluster.config)).stdout
+    assert "state@m1, state@m2, state@m3 (of 3 in total)" in output
     cluster.up()
     assert objects(cluster) == seen
     members = json.loads(cluster.kubus("member", "list", "-o", "json").stdout)

@@ -127,11 +127,11 @@ def test_spdy_clients_are_supported(talk):
 
 
 def test_refusals_name_the_reason(talk):
-    for words, said in (
+    for words, expected in (
         (["exec", "gone", "--", "true"], 'pods "gone" not found'),
         (["exec", "talk", "-c", "nope", "--", "true"], "container nope is not valid for pod talk"),
     ):
-        assert said in talk.run("kubectl", *SPACE, *words, status=1).stderr
+        assert expected in talk.run("kubectl", *SPACE, *words, status=1).stderr
 
 
 @pytest.mark.timing
@@ -194,8 +194,8 @@ def test_command_continues_after_its_client_disconnects(talk, environment):
 def test_upload_completes_after_the_client_disconnects(talk, protocol, farewell):
     talk.kubectl(*in_talk("rm", "-rf", "/tmp/copied"))
     digest = talk.run("python3", LEAVING_CLIENT, protocol, farewell).stdout.strip()
-    said = lambda: talk.kubectl(*in_talk("sh", "-c", "cd /tmp/copied; cat $(seq 0 499) | sha256sum"))  # noqa: E731
-    eventually(lambda: said().split()[0] == digest, "all files are there")
+    checksum = lambda: talk.kubectl(*in_talk("sh", "-c", "cd /tmp/copied; cat $(seq 0 499) | sha256sum"))  # noqa: E731
+    eventually(lambda: checksum().split()[0] == digest, "all files are there")
 
 
 def test_terminal_supports_resizing_and_ctrl_c(talk):
@@ -371,5 +371,5 @@ def test_following_a_log_until_the_pod_ends(talk):
         "for i in $(seq 1 200); do echo $i; done; sleep 1; echo last",
     )  # fmt: skip
     eventually(lambda: talk.get(*SPACE, "pod", "count")["status"]["phase"] != "Pending", "it runs")
-    said = talk.kubectl(*SPACE, "logs", "-f", "count", limit_s=30)
-    assert said.split() == [*map(str, range(1, 201)), "last"]
+    output = talk.kubectl(*SPACE, "logs", "-f", "count", limit_s=30)
+    assert output.split() == [*map(str, range(1, 201)), "last"]

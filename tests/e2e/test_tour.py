@@ -59,16 +59,16 @@ def pages(cluster: Cluster, address: str, fetch: list[str], tries: int = 30) -> 
 
 
 def test_commands_of_the_readme_and_the_example_work(terminal: Terminal):
-    show, ask, ask_from_a_pod = TOUR[4:]
+    show, fetch, fetch_from_a_pod = TOUR[4:]
     assert terminal.type(show).count(" 2/2 ") == 3
-    first = eventually(lambda: terminal.type(ask), "a pod answers")
+    first = eventually(lambda: terminal.type(fetch), "a pod answers")
     assert first.startswith("Hello from web-")
-    eventually(lambda: terminal.type(ask) != first, "another pod answers")
-    assert terminal.type(ask_from_a_pod).startswith("Hello from web-")
-    apply, look, ask = re.findall(r"^#   (.+)$", EXAMPLE.read_text(), re.M)
+    eventually(lambda: terminal.type(fetch) != first, "another pod answers")
+    assert terminal.type(fetch_from_a_pod).startswith("Hello from web-")
+    apply, look, fetch = re.findall(r"^#   (.+)$", EXAMPLE.read_text(), re.M)
     assert "configured" not in terminal.type(apply)
     assert "service/web" in terminal.type(look)
-    assert terminal.type(ask).startswith("Hello from web-")
+    assert terminal.type(fetch).startswith("Hello from web-")
 
 
 def test_three_pods_of_two_containers_run_and_are_ready(web):
@@ -197,8 +197,8 @@ def test_kubectl_shows_the_application(web):
     ]  # fmt: skip
     assert " 2/2 " in table
     describe = (*WEB, "describe", "pod", pods(web)[0]["metadata"]["name"])
-    for told in (r"Scheduled\s.*Successfully assigned web/", r"Started\s"):  # events come later than what they tell of
-        eventually(lambda told=told: re.search(told, web.kubectl(*describe)), "the event is shown")
+    for pattern in (r"Scheduled\s.*Successfully assigned web/", r"Started\s"):  # Events arrive late
+        eventually(lambda pattern=pattern: re.search(pattern, web.kubectl(*describe)), "the event is shown")
     assert "ScalingReplicaSet" in web.kubectl(*WEB, "get", "events")
     assert web.kubectl(*WEB, "events", "--types=Normal")
     assert "ContainerPort" in web.kubectl("explain", "pod.spec.containers.ports")
@@ -258,7 +258,7 @@ def test_missing_image_causes_a_reported_back_off(web):
 
     eventually(lambda: waits_for() == "ImagePullBackOff", "the pull backs off", 60)
     events = (*WEB, "events", "--for", "pod/nobody")
-    eventually(lambda: "Failed to pull image" in web.kubectl(*events), "an event tells of it")
+    eventually(lambda: "Failed to pull image" in web.kubectl(*events), "an Event is recorded")
     web.kubectl(*WEB, "delete", "pod", "nobody", "--grace-period=0", "--force")
 
 

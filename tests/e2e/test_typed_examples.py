@@ -31,21 +31,21 @@ def terminal(shared_cluster: Cluster, tmp_path_factory: pytest.TempPathFactory) 
 
 def test_readme_fault_commands_work(terminal: Terminal):
     ui, status, state, kubelet, tap, chaos, logs, call, delete, scale = FAULTS.splitlines()
-    with terminal.following(ui) as said:
-        eventually(lambda: "http://127.0.0.1:" in said(), "the page has an address")
+    with terminal.following(ui) as output:
+        eventually(lambda: "http://127.0.0.1:" in output(), "the page has an address")
     assert "state@m1" in terminal.type(status)
     terminal.type(state)
-    with terminal.following(tap) as said:
+    with terminal.following(tap) as output:
 
-        def is_told() -> bool:
+        def is_shown() -> bool:
             """`kubus tap` does not report when it has subscribed, so repeat the action until its event appears."""
             terminal.type(kubelet)
-            return eventually(lambda: "kubelet@w1" in said(), "a hint is shown", 3)
+            return eventually(lambda: "kubelet@w1" in output(), "a hint is shown", 3)
 
-        eventually(is_told, "the supervisor's hints are shown")
+        eventually(is_shown, "the supervisor's hints are shown")
     assert chaos.split("  ")[0] == examples("chaos.md", "Chaos testing")[0], "which a test of that page does"
-    with terminal.following(logs) as said:
-        eventually(lambda: '"serving"' in said(), "the log is shown")
+    with terminal.following(logs) as output:
+        eventually(lambda: '"serving"' in output(), "the log is shown")
     assert json.loads(terminal.type(call))["revision"] > 0
     terminal.type(delete)
     terminal.type(scale)
@@ -124,8 +124,8 @@ def test_documented_cluster_lifecycle_works(not_yet: Cluster, tmp_path: Path):
     assert "Ready in" in machine.type(up)
     assert "kubelet@w1" in machine.type(status)
     assert json.loads(machine.type(call))["state"]
-    with machine.following(logs) as said:
-        eventually(lambda: '"serving"' in said(), "the log is shown")
+    with machine.following(logs) as output:
+        eventually(lambda: '"serving"' in output(), "the log is shown")
 
     as_etcd, _ = examples("README.md", "etcd")
     place = json.loads(machine.type("kubus call state@m1 state.status"))["etcd_url"].removeprefix("https://")
@@ -145,6 +145,6 @@ def test_documented_cluster_lifecycle_works(not_yet: Cluster, tmp_path: Path):
     save, purge, restore, up = fire.splitlines()
     for line in (save, purge, restore):
         machine.type(line)
-    with machine.following(up) as said:
-        eventually(lambda: "Ready in" in said(), "it is up")
+    with machine.following(up) as output:
+        eventually(lambda: "Ready in" in output(), "it is up")
         assert "kept" in machine.type("kubectl get configmaps")

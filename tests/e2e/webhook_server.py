@@ -22,11 +22,11 @@ Answer = Callable[[Object], Object]
 
 
 class WebhookServer:
-    """The webhook server. `answers` maps each path to its handler, and `asked` records all requests in order."""
+    """The webhook server. `answers` maps each path to its handler, and `requests` records all requests in order."""
 
     def __init__(self, folder: Path):
         self.answers: dict[str, Answer] = {}
-        self.asked: list[Object] = []
+        self.requests: list[Object] = []
         self.connections = 0
         self._certificate, self._key, self.ca = _certificates(folder)
         self._server = ThreadingHTTPServer(("127.0.0.1", 0), self._handler())
@@ -62,7 +62,7 @@ class WebhookServer:
             def do_POST(self) -> None:
                 review = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
                 request = review["request"]
-                outer.asked.append(request)
+                outer.requests.append(request)
                 answer = outer.answers[self.path.partition("?")[0]](request)
                 review = {"apiVersion": review["apiVersion"], "kind": review["kind"]}
                 data = json.dumps(review | {"response": {"uid": request["uid"], **answer}}).encode()

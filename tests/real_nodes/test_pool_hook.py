@@ -183,6 +183,6 @@ def test_a_machine_with_volumes_is_removed_only_with_consent(cloud):
     eventually(lambda: sum(members(cloud).values()) == 3, "another node has come", WAIT_S)
     assert log.exists() and holder in ready_pods(cloud, "data")
 
-    said = cloud.run(*installed.command("node", "remove", holder)).stderr
-    assert volume in said and "deletes their data" in said
+    stderr = cloud.run(*installed.command("node", "remove", holder)).stderr
+    assert volume in stderr and "deletes their data" in stderr
     assert holder not in members(cloud) and not log.exists()

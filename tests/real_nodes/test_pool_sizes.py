@@ -62,8 +62,8 @@ def test_images_and_volumes_outlive_the_last_node(cluster: Cluster):
     (first,) = eventually(lambda: writers_of(cluster, "data"), "the first Pod has written", WAIT_S)
     cluster.kubectl("scale", "deployment/data", "--replicas=0")
 
-    said = cluster.kubus("node", "remove", "w1", limit_s=WAIT_S).stderr
-    assert "claim default/data" in said and "Their data stays on this machine" in said
+    stderr = cluster.kubus("node", "remove", "w1", limit_s=WAIT_S).stderr
+    assert "claim default/data" in stderr and "Their data stays on this machine" in stderr
     assert cluster.get("nodes")["items"] == []
 
     cluster.kubectl("scale", "deployment/data", "deployment/web", "--replicas=1")

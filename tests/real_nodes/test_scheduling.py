@@ -141,10 +141,10 @@ def test_a_daemon_set_rolls_out_and_a_cron_job_runs(cluster: Cluster):
 
 
 def test_kubectl_debug_runs_in_the_network_of_a_node(cluster: Cluster):
-    said = cluster.kubectl(
+    output = cluster.kubectl(
         "debug", "node/w2", "--image=kubus.local/toolbox", "--profile=general", "--", "ip", "address"
     )
-    pod = said.split("Creating debugging pod ")[1].split()[0]
+    pod = output.split("Creating debugging pod ")[1].split()[0]
     address = cluster.get("node", "w2")["status"]["addresses"][0]["address"]
     eventually(lambda: f"inet {address}/" in cluster.kubectl("logs", pod), "it shows the node's address", WAIT_S)
 

@@ -82,10 +82,10 @@ def test_cron_job_forbid_concurrent(space: Space):
     first = first_job(space, "forbids", "Forbid", now)
     make_next_run_due(space, "forbids", now)
 
-    def told() -> bool:
+    def has_event() -> bool:
         return any(one["reason"] == "JobAlreadyActive" for one in space.list("events"))
 
-    eventually(told, "it says why nothing starts", 20)
+    eventually(has_event, "an Event explains why no Job starts", 20)
     assert active(space, "forbids") == [one["metadata"]["name"] for one in jobs_of(space, "forbids")] == [first]
     space.api.json("DELETE", space.path(JOBS, first), {"propagationPolicy": "Background"})
     eventually(lambda: active(space, "forbids") not in ([], [first]), "the next has its turn", 20)

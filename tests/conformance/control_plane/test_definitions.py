@@ -43,8 +43,8 @@ def test_custom_resource_definition_status_sub_resource(whole: Space):
     """Custom Resource Definition, status sub-resource"""
     with established(whole, definition()) as custom:
         assert is_established(whole.get(DEFINITIONS, custom.name, "status"))
-        told = {"type": "StatusUpdate", "status": "True", "reason": "E2E", "message": "Set from an e2e test"}
-        added = {**told, "lastTransitionTime": "2026-01-01T00:00:00Z"}
+        condition = {"type": "StatusUpdate", "status": "True", "reason": "E2E", "message": "Set from an e2e test"}
+        added = {**condition, "lastTransitionTime": "2026-01-01T00:00:00Z"}
         whole.modify(DEFINITIONS, custom.name, lambda found: found["status"]["conditions"].append(added), "status")
         assert added in whole.get(DEFINITIONS, custom.name)["status"]["conditions"]
         conditions = whole.get(DEFINITIONS, custom.name)["status"]["conditions"]

@@ -55,7 +55,7 @@ def aggregated(api: Api, accept: str = V2) -> dict[str, dict[str, Object]]:
     """Return the resources of the aggregated documents, by group version and name."""
     found: dict[str, dict[str, Object]] = {}
     for path in ("/api", "/apis"):
-        answer = api.ask("GET", path, headers={"Accept": accept})
+        answer = api.send_request("GET", path, headers={"Accept": accept})
         assert answer.headers["content-type"] == V2
         listed = json.loads(answer.body)
         assert (listed["kind"], listed["apiVersion"]) == ("APIGroupDiscoveryList", "apidiscovery.k8s.io/v2")
@@ -81,8 +81,8 @@ def test_aggregated_discovery_interface(api: Api):
     assert {"status", "scale"} <= {sub["subresource"] for sub in deployments["subresources"]}
 
     def is_unchanged() -> bool:
-        tag = api.ask("GET", "/apis", headers={"Accept": V2}).headers["etag"]
-        return api.ask("GET", "/apis", headers={"Accept": V2, "If-None-Match": tag}).code == 304
+        tag = api.send_request("GET", "/apis", headers={"Accept": V2}).headers["etag"]
+        return api.send_request("GET", "/apis", headers={"Accept": V2, "If-None-Match": tag}).code == 304
 
     eventually(is_unchanged, "what nobody has changed is not sent again", 10)  # somebody else's group may go meanwhile
 
@@ -93,9 +93,9 @@ def test_aggregated_discovery_endpoint_accept_headers(api: Api):
         all_are_in(aggregated(api, accept))
     for path, kind in (("/api", "APIVersions"), ("/apis", "APIGroupList")):
         for accept in ("application/json", "*/*", ""):
-            answer = api.ask("GET", path, headers={"Accept": accept} if accept else {})
+            answer = api.send_request("GET", path, headers={"Accept": accept} if accept else {})
             assert (answer.headers["content-type"], json.loads(answer.body)["kind"]) == ("application/json", kind)
-    assert api.ask("GET", "/apis", headers={"Accept": "application/nothing"}).code == 406
+    assert api.send_request("GET", "/apis", headers={"Accept": "application/nothing"}).code == 406
 
 
 def test_aggregated_discovery_interface_crds(api: Api, whole: Space):
@@ -142,7 +142,7 @@ def test_api_metadata_http_return(api: Api):
     kind = "SelfSubjectAccessReview"
     review = {"apiVersion": "authorization.k8s.io/v1", "kind": kind, "spec": spec}
     path = f"/apis/authorization.k8s.io/v1/{kind.lower()}s"
-    answer = api.ask("POST", path, review, {"Accept": TABLE, "Content-Type": "application/json"})
+    answer = api.send_request("POST", path, review, {"Accept": TABLE, "Content-Type": "application/json"})
     status = json.loads(answer.body)
     assert (answer.code, status["code"], status["reason"]) == (406, 406, "NotAcceptable")
 
@@ -190,7 +190,7 @@ def test_aggregator_supports_the_sample_apiserver(api: Api, whole: Space, extens
         assert [item["metadata"]["name"] for item in default.list(flunders)] == ["one"]
         with watching(api, default.path(flunders)) as watch:
             assert watch.next_of("one", 1) == ["ADDED"]
-        assert "kubernetes-admin" in [asker["user"] for asker in extension.askers]
+        assert "kubernetes-admin" in [caller["user"] for caller in extension.callers]
         default.delete(flunders, "one")
         assert not default.has(flunders, "one")
         assert whole.patch(services, name, {"metadata": {"labels": {"p": "q"}}})["metadata"]["labels"]["p"] == "q"

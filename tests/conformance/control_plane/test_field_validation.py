@@ -38,7 +38,7 @@ SCHEMA = {
 
 def refused(space: Space, method: str, resource: str, name: str, body: str, kind: str, **query: str) -> str:
     """Send a raw body, expect status 400, and return the error message."""
-    answer = space.api.ask(
+    answer = space.api.send_request(
         method, space.path(resource, name), body.encode(), {"Content-Type": kind}, fieldValidation="Strict", **query
     )
     assert answer.code == 400, answer.body
@@ -54,10 +54,10 @@ def test_server_side_field_validation_typed_object(space: Space):
     """Server side field validation, typed object"""
     resource = "apps/v1/deployments"
     odd = {**DEPLOYMENT, "spec": {**DEPLOYMENT["spec"], "unknownField": "foo"}}
-    said = refused(space, "POST", resource, "", twice(odd), "application/json")
-    assert 'unknown field "spec.unknownField"' in said and 'duplicate field "spec.replicas"' in said
-    said = refused(space, "PATCH", resource, "web", json.dumps(odd), APPLY, fieldManager="me")
-    assert ".spec.unknownField: field not declared in schema" in said
+    message = refused(space, "POST", resource, "", twice(odd), "application/json")
+    assert 'unknown field "spec.unknownField"' in message and 'duplicate field "spec.replicas"' in message
+    message = refused(space, "PATCH", resource, "web", json.dumps(odd), APPLY, fieldManager="me")
+    assert ".spec.unknownField: field not declared in schema" in message
     assert not space.has(resource, "web")
 
 
@@ -66,11 +66,11 @@ def test_server_side_field_validation_typed_unknown_metadata(space: Space):
     template = {**TEMPLATE, "metadata": {**TEMPLATE["metadata"], "unknownInner": "foo"}}
     metadata = {"name": "web", "unknownMeta": "foo"}
     odd = {**DEPLOYMENT, "metadata": metadata, "spec": {**DEPLOYMENT["spec"], "template": template}}
-    said = refused(space, "POST", "apps/v1/deployments", "", json.dumps(odd), "application/json")
-    assert 'unknown field "metadata.unknownMeta"' in said
-    assert 'unknown field "spec.template.metadata.unknownInner"' in said
-    said = refused(space, "PATCH", "apps/v1/deployments", "web", json.dumps(odd), APPLY, fieldManager="me")
-    assert ".metadata.unknownMeta: field not declared in schema" in said
+    message = refused(space, "POST", "apps/v1/deployments", "", json.dumps(odd), "application/json")
+    assert 'unknown field "metadata.unknownMeta"' in message
+    assert 'unknown field "spec.template.metadata.unknownInner"' in message
+    message = refused(space, "PATCH", "apps/v1/deployments", "web", json.dumps(odd), APPLY, fieldManager="me")
+    assert ".metadata.unknownMeta: field not declared in schema" in message
 
 
 @pytest.fixture(scope="module")
@@ -90,17 +90,17 @@ def test_server_side_field_validation_valid_cr_with_validation_schema(space: Spa
     assert made["spec"] == known(custom)["spec"]
     applied = json.dumps({**known(custom), "metadata": {"name": "applied"}}).encode()
     path, query = space.path(resource, "applied"), {"fieldValidation": "Strict", "fieldManager": "me"}
-    assert space.api.ask("PATCH", path, applied, {"Content-Type": APPLY}, **query).code == 201
+    assert space.api.send_request("PATCH", path, applied, {"Content-Type": APPLY}, **query).code == 201
 
 
 def test_server_side_field_validation_unknown_fields_cr_fails_validation(space: Space, custom: Custom):
     """Server side field validation, unknown fields CR fails validation"""
     resource, odd = custom.resource(), json.dumps(known(custom, unknown="foo"))
     doubled = odd.replace('"knownField1": "val1"', '"knownField1": "val1", "knownField1": "val2"')
-    said = refused(space, "POST", resource, "", doubled, "application/json")
-    assert 'unknown field "spec.unknown"' in said and 'duplicate field "spec.knownField1"' in said
-    said = refused(space, "PATCH", resource, "odd", doubled.replace('"mine"', '"odd"'), APPLY, fieldManager="me")
-    assert "spec.unknown" in said or "knownField1" in said
+    message = refused(space, "POST", resource, "", doubled, "application/json")
+    assert 'unknown field "spec.unknown"' in message and 'duplicate field "spec.knownField1"' in message
+    message = refused(space, "PATCH", resource, "odd", doubled.replace('"mine"', '"odd"'), APPLY, fieldManager="me")
+    assert "spec.unknown" in message or "knownField1" in message
     assert not space.has(resource, "odd")
     with pytest.raises(Refused) as error:
         space.create(resource, {**known(custom), "extra": 1}, fieldValidation="Strict")
@@ -112,17 +112,17 @@ def test_server_side_field_validation_unknown_metadata(space: Space, custom: Cus
     inner = {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "inner", "unknownSubMeta": "foo"}, "spec": {}}
     odd = known(custom, template=inner)
     odd["metadata"]["unknownMeta"] = "foo"
-    said = refused(space, "POST", custom.resource(), "", json.dumps(odd), "application/json")
-    assert 'unknown field "metadata.unknownMeta"' in said
-    assert 'unknown field "spec.template.metadata.unknownSubMeta"' in said
+    message = refused(space, "POST", custom.resource(), "", json.dumps(odd), "application/json")
+    assert 'unknown field "metadata.unknownMeta"' in message
+    assert 'unknown field "spec.template.metadata.unknownSubMeta"' in message
     odd["metadata"]["name"] = "odd"
-    said = refused(space, "PATCH", custom.resource(), "odd", json.dumps(odd), APPLY, fieldManager="me")
-    assert "unknownMeta" in said or "unknownSubMeta" in said
+    message = refused(space, "PATCH", custom.resource(), "odd", json.dumps(odd), APPLY, fieldManager="me")
+    assert "unknownMeta" in message or "unknownSubMeta" in message
     assert not space.has(custom.resource(), "odd")
 
 
 def test_unknown_field_is_dropped_with_a_warning_by_default(api: Api, space: Space):
     """Server side field validation, typed object: by default a warning, and the field is dropped"""
     odd = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "warned"}, "what": "ever"}
-    answer = api.ask("POST", space.path("configmaps"), odd, {"Content-Type": "application/json"})
+    answer = api.send_request("POST", space.path("configmaps"), odd, {"Content-Type": "application/json"})
     assert (answer.code, answer.headers["warning"]) == (201, '299 - "unknown field \\"what\\""')

@@ -57,15 +57,15 @@ def test_jobs_active_pods_graceful_termination(job: str, space: Space):
 
 def test_jobs_apply_changes_to_status(job: str, space: Space):
     """Jobs, apply changes to status"""
-    told = {"type": "StatusPatched", "status": "True", "reason": "Tested", "message": "by a test"}
-    patch = {"metadata": {"annotations": {"patched": "yes"}}, "status": {"conditions": [told]}}
+    condition = {"type": "StatusPatched", "status": "True", "reason": "Tested", "message": "by a test"}
+    patch = {"metadata": {"annotations": {"patched": "yes"}}, "status": {"conditions": [condition]}}
     patched = space.patch(JOBS, job, patch, "status", kind=STRATEGIC)
     assert patched["metadata"]["annotations"]["patched"] == "yes"
     assert condition_of(patched, "StatusPatched") == "True"
 
-    def tell(found: Object) -> None:
-        found["status"]["conditions"].append({**told, "type": "StatusUpdate"})
+    def add_condition(found: Object) -> None:
+        found["status"]["conditions"].append({**condition, "type": "StatusUpdate"})
 
-    assert condition_of(space.modify(JOBS, job, tell, "status"), "StatusUpdate") == "True"
+    assert condition_of(space.modify(JOBS, job, add_condition, "status"), "StatusUpdate") == "True"
     found = space.get(JOBS, job, "status")
     assert found["status"]["active"] == 2 and condition_of(found, "StatusUpdate") == "True"

@@ -53,8 +53,8 @@ def test_conformance_tests_minimum_number_of_nodes(whole: Space):
 
 def test_kubectl_cluster_info(kubectl: Kubectl):
     """Kubectl, cluster info"""
-    said = kubectl("cluster-info")
-    assert re.search(r"Kubernetes control plane is running at https://\S+:\d+", said)
+    output = kubectl("cluster-info")
+    assert re.search(r"Kubernetes control plane is running at https://\S+:\d+", output)
 
 
 def test_kubectl_version(kubectl: Kubectl):
@@ -136,17 +136,17 @@ def test_kubectl_describe_pod_or_rc(kubectl: Kubectl, space: Space):
     name, node = one["metadata"]["name"], one["spec"]["nodeName"]
     kubectl("expose", "rc", "described", "--port=80", "--target-port=8080")
 
-    def says(words: tuple[str, ...], *expected: str) -> None:
+    def assert_described(words: tuple[str, ...], *expected: str) -> None:
         """Check the output. The caller retries, because Events and status arrive later."""
 
-        def all_is_said() -> bool:
-            said = kubectl("describe", *words)
-            assert [line for line in expected if not re.search(line, said, re.M)] == [], said
+        def has_all_lines() -> bool:
+            output = kubectl("describe", *words)
+            assert [line for line in expected if not re.search(line, output, re.M)] == [], output
             return True
 
-        eventually(all_is_said, f"{words} is described", 20)
+        eventually(has_all_lines, f"{words} is described", 20)
 
-    says(
+    assert_described(
         ("pod", name),
         rf"^Name: +{name}$",
         rf"^Namespace: +{space.name}$",
@@ -160,7 +160,7 @@ def test_kubectl_describe_pod_or_rc(kubectl: Kubectl, space: Space):
         "Ready: +True",
         "QoS Class: +BestEffort",
     )
-    says(
+    assert_described(
         ("rc", "described"),
         "^Name: +described$",
         "^Selector: +of=described$",
@@ -170,7 +170,7 @@ def test_kubectl_describe_pod_or_rc(kubectl: Kubectl, space: Space):
         f"Created pod: {name}",
     )
     address = re.escape(f"{one['status']['podIP']}:8080")
-    says(
+    assert_described(
         ("service", "described"),
         "^Name: +described$",
         "^Selector: +of=described$",
@@ -180,7 +180,7 @@ def test_kubectl_describe_pod_or_rc(kubectl: Kubectl, space: Space):
         f"^Endpoints: +{address}$",
         "^Session Affinity: +None$",
     )
-    says(
+    assert_described(
         ("node", node),
         f"^Name: +{node}$",
         "^Labels: ",
@@ -191,7 +191,7 @@ def test_kubectl_describe_pod_or_rc(kubectl: Kubectl, space: Space):
         rf"{space.name} +{name}",
         r"^Allocated resources:$",
     )
-    says(
+    assert_described(
         ("namespace", space.name), f"^Name: +{space.name}$", "^Status: +Active$", "^No resource quota", "^No LimitRange"
     )
     space.delete("replicationcontrollers", "described")
@@ -221,17 +221,17 @@ def versions_from(connection: http.client.HTTPConnection) -> list[str]:
 
 def test_kubectl_proxy_port_zero(space: Space):
     """Kubectl, proxy port zero"""
-    with proxy(space.api.cluster, "--port=0", "--disable-filter=true") as said:
-        port = re.fullmatch(r"Starting to serve on 127.0.0.1:(\d+)\n", said)
-        assert port, said
+    with proxy(space.api.cluster, "--port=0", "--disable-filter=true") as banner:
+        port = re.fullmatch(r"Starting to serve on 127.0.0.1:(\d+)\n", banner)
+        assert port, banner
         assert versions_from(http.client.HTTPConnection("127.0.0.1", int(port[1]), timeout=10)) == ["v1"]
 
 
 def test_kubectl_proxy_socket(space: Space, tmp_path: Path):
     """Kubectl, proxy socket"""
     path = tmp_path / "proxy"
-    with proxy(space.api.cluster, f"--unix-socket={path}") as said:
-        assert str(path) in said
+    with proxy(space.api.cluster, f"--unix-socket={path}") as banner:
+        assert str(path) in banner
         connection = http.client.HTTPConnection("localhost", timeout=10)
         connection.sock = socket.socket(socket.AF_UNIX)
         connection.sock.connect(str(path))

@@ -36,15 +36,18 @@ def test_namespace_apply_changes_to_a_namespace_status(whole: Space):
     name = "status-of-one"
     whole.create(NAMESPACES, namespace(name))
     assert whole.get(NAMESPACES, name, "status")["status"]["phase"] == "Active"
-    told = {"type": "StatusPatch", "status": "True", "reason": "E2E", "message": "Patched by an e2e test"}
+    condition = {"type": "StatusPatch", "status": "True", "reason": "E2E", "message": "Patched by an e2e test"}
     whole.patch(
-        NAMESPACES, name, {"metadata": {"annotations": {"patched": "yes"}}, "status": {"conditions": [told]}}, "status"
+        NAMESPACES,
+        name,
+        {"metadata": {"annotations": {"patched": "yes"}}, "status": {"conditions": [condition]}},
+        "status",
     )
     assert condition_of(whole.get(NAMESPACES, name), "StatusPatch") == "True"
-    more = {**told, "type": "StatusUpdate", "message": "Updated by an e2e test"}
+    more = {**condition, "type": "StatusUpdate", "message": "Updated by an e2e test"}
     whole.modify(NAMESPACES, name, lambda found: found["status"]["conditions"].append(more), "status")
     found = whole.get(NAMESPACES, name)["status"]
-    assert [one["message"] for one in found["conditions"]] == [told["message"], more["message"]]
+    assert [one["message"] for one in found["conditions"]] == [condition["message"], more["message"]]
     assert found["phase"] == "Active"
     whole.delete(NAMESPACES, name)
 
@@ -68,10 +71,10 @@ def test_ordered_namespace_deletion(api: Api, whole: Space):
         whole.delete(NAMESPACES, "ordered")
         eventually(lambda: "deletionTimestamp" in space.get("pods", name)["metadata"], "the pod is to go", 15)
 
-        def told() -> bool:
+        def has_condition() -> bool:
             return condition_of(whole.get(NAMESPACES, "ordered"), "NamespaceContentRemaining") == "True"
 
-        eventually(told, "the namespace says what remains", 15)
+        eventually(has_condition, "the Namespace reports the remaining content", 15)
         assert "deletionTimestamp" not in space.get("configmaps", "needed")["metadata"]
         space.patch("pods", name, {"metadata": {"finalizers": None}})
         eventually(lambda: not space.has("configmaps", "needed"), "the ConfigMap goes too", 15)

@@ -51,7 +51,7 @@ def descriptions(api: Api, custom: Custom, of_version: str) -> tuple[str, str]:
 
 def is_published(api: Api, custom: Custom, of_version: str, text: str) -> None:
     found = eventually(
-        lambda: (said := descriptions(api, custom, of_version)) == (text, text) and said, "published", 15
+        lambda: (published := descriptions(api, custom, of_version)) == (text, text) and published, "published", 15
     )
     assert found == (text, text)
 
@@ -95,12 +95,12 @@ def test_custom_resource_openapi_publish_with_validation_schema(space: Space, ap
         kubectl.accepts(foo({"name": "test-bar"}), foo({"name": "test-bar", "age": "10"}))
         kubectl.refuses(foo({"name": "test-bar", "unknown": "yes"}), 'unknown field "spec.bars[0].unknown"')
         kubectl.refuses(foo({"age": "10"}), "spec.bars[0].name: Required value")
-        said = kubectl.explain()
-        assert "Foo CRD for Testing" in said and f"KIND:       {custom.kind}" in said
-        assert "Specification of Foo" in said
-        said = kubectl.explain(".spec.bars")
-        assert "List of Bars and their specs." in said
-        assert all(line in said for line in ("name\t<string> -required-", "age\t<string>", "bazs\t<[]string>"))
+        output = kubectl.explain()
+        assert "Foo CRD for Testing" in output and f"KIND:       {custom.kind}" in output
+        assert "Specification of Foo" in output
+        output = kubectl.explain(".spec.bars")
+        assert "List of Bars and their specs." in output
+        assert all(line in output for line in ("name\t<string> -required-", "age\t<string>", "bazs\t<[]string>"))
         assert "List of Bazs." in kubectl.explain(".spec.bars.bazs")
         assert (
             "does not exist" in api.cluster.run("kubectl", "explain", f"{custom.plural}.spec.nothing", status=1).stderr
@@ -133,8 +133,8 @@ def test_custom_resource_openapi_publish_with_preserve_unknown_fields_at_root(sp
 
 def test_anything_in_a_nested_object(space: Space, api: Api, whole: Space):
     """Custom Resource OpenAPI Publish, with x-kubernetes-preserve-unknown-fields in embedded object"""
-    said = "preserve-unknown-properties in nested field for Testing"
-    nested = {"type": "object", "description": said, "x-kubernetes-preserve-unknown-fields": True}
+    description = "preserve-unknown-properties in nested field for Testing"
+    nested = {"type": "object", "description": description, "x-kubernetes-preserve-unknown-fields": True}
     embedded = nested | {"x-kubernetes-embedded-resource": True}
     properties = {"spec": nested, "status": nested, "template": embedded}
     with established(whole, definition(version(schema={"type": "object", "properties": properties}))) as custom:
@@ -144,7 +144,7 @@ def test_anything_in_a_nested_object(space: Space, api: Api, whole: Space):
             custom.object("any", spec={"b": [{"c": "d"}]}, template=inner),
             custom.object("any", spec={"b": [{"c": "e"}]}, template=inner | {"what": 1}),
         )
-        assert said in kubectl.explain(".spec")
+        assert description in kubectl.explain(".spec")
 
 
 def test_custom_resource_openapi_publish_varying_groups(api: Api, whole: Space):

@@ -82,19 +82,19 @@ def test_resource_quota_object_count_quota_pod(own: Space):
     own.create(QUOTAS, quota("q", hard))
     eventually(lambda: used(own) == nothing, "the quota is calculated", 15)
 
-    def asking(name: str, cpu: str, memory: str, dongles: str) -> Object:
-        asked = {"cpu": cpu, "memory": memory, "ephemeral-storage": "30Gi", "example.com/dongle": dongles}
+    def pod_requesting(name: str, cpu: str, memory: str, dongles: str) -> Object:
+        requests = {"cpu": cpu, "memory": memory, "ephemeral-storage": "30Gi", "example.com/dongle": dongles}
         limits = {"example.com/dongle": dongles}
-        made = pod(container(None, resources={"requests": asked, "limits": limits}), name=name)
-        made["spec"]["nodeSelector"] = {"nowhere": "yes"}  # what it asks for, no node has
+        made = pod(container(None, resources={"requests": requests, "limits": limits}), name=name)
+        made["spec"]["nodeSelector"] = {"nowhere": "yes"}  # no node has the requested resources
         return made
 
-    own.start(asking("fits", "500m", "252Mi", "2"))
+    own.start(pod_requesting("fits", "500m", "252Mi", "2"))
     taken = {"pods": "1", "requests.cpu": "500m", "requests.memory": "252Mi", "requests.ephemeral-storage": "30Gi"}
     eventually(lambda: used(own) == taken | {EXTENDED: "2"}, "the pod is counted", 15)
     for name, cpu, dongles in (("too-much", "600m", "0"), ("too-many", "100m", "2")):
         with pytest.raises(Refused) as refused:
-            own.start(asking(name, cpu, "100Mi", dongles))
+            own.start(pod_requesting(name, cpu, "100Mi", dongles))
         assert (refused.value.code, "exceeded quota: q" in str(refused.value)) == (403, True)
     more = {"spec": {"containers": [{"name": "c", "resources": {"requests": {"cpu": "100m"}}}]}}
     with pytest.raises(Refused) as refused:
@@ -121,19 +121,19 @@ def test_resource_quota_apply_changes_to_a_resource_quota_status(own: Space):
     """ResourceQuota, apply changes to a ResourceQuota status"""
     own.create(QUOTAS, quota("q", {"cpu": "500m", "memory": "500Mi"}))
 
-    def says(part: str, **hard: str) -> None:
-        eventually(lambda: own.get(QUOTAS, "q").get(part, {}).get("hard") == hard, f"{part} says {hard}", 15)
+    def wait_for_hard(part: str, **hard: str) -> None:
+        eventually(lambda: own.get(QUOTAS, "q").get(part, {}).get("hard") == hard, f"{part} has {hard}", 15)
 
-    says("status", cpu="500m", memory="500Mi")
+    wait_for_hard("status", cpu="500m", memory="500Mi")
     more = {"cpu": "1", "memory": "1Gi"}
-    told = own.modify(QUOTAS, "q", lambda found: found["status"].update(hard=more), "status")
-    assert told["status"]["hard"] == more
-    says("status", cpu="500m", memory="500Mi")  # the controller puts it right again
+    patched = own.modify(QUOTAS, "q", lambda found: found["status"].update(hard=more), "status")
+    assert patched["status"]["hard"] == more
+    wait_for_hard("status", cpu="500m", memory="500Mi")  # the controller puts it right again
     own.patch(QUOTAS, "q", {"spec": {"hard": more}})
-    says("spec", cpu="1", memory="1Gi")
-    says("status", cpu="1", memory="1Gi")
+    wait_for_hard("spec", cpu="1", memory="1Gi")
+    wait_for_hard("status", cpu="1", memory="1Gi")
     assert own.patch(QUOTAS, "q", {"status": {"hard": {"cpu": "2"}}}, "status")["status"]["hard"]["cpu"] == "2"
-    says("spec", cpu="1", memory="1Gi")
-    says("status", cpu="1", memory="1Gi")
+    wait_for_hard("spec", cpu="1", memory="1Gi")
+    wait_for_hard("status", cpu="1", memory="1Gi")
     assert own.get(QUOTAS, "q", "status")["status"]["hard"] == more
     own.create("configmaps", config_map("unbothered"))

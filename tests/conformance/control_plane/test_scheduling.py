@@ -98,15 +98,15 @@ def test_a_port_of_all_addresses_is_taken(space: Space, whole: Space):
     free = [one for one in whole.list("nodes") if is_ready(one) and not one["spec"].get("taints")]
     node = free[0]["metadata"]["name"]
 
-    def asking(name: str, address: str) -> str:
+    def start_with_host_port(name: str, address: str) -> str:
         ports = [
             {"containerPort": 8080, "hostPort": 54322, "protocol": "TCP", **({"hostIP": address} if address else {})}
         ]
         select = {"kubernetes.io/hostname": node}
         return space.start(pod(container(None, ports=ports), name=name, nodeSelector=select))
 
-    space.ready(asking("everywhere", ""))
-    asking("at-one", "127.0.0.1")
+    space.ready(start_with_host_port("everywhere", ""))
+    start_with_host_port("at-one", "127.0.0.1")
     found = space.when("at-one", lambda one: condition_of(one, "PodScheduled") == "False", "it was looked at", 15)
     assert "didn't have free ports" in str(found["status"]["conditions"])
     space.delete("pods", "everywhere", grace_s=0)

@@ -91,7 +91,7 @@ def test_subject_review_api_operations(space: Space, api: Api, whole: Space):
         return found
 
     assert reviews("list") == [False, False]
-    assert as_it.ask("GET", space.path("configmaps")).code == 403
+    assert as_it.send_request("GET", space.path("configmaps")).code == 403
     rules = [{"apiGroups": [""], "resources": ["configmaps"], "verbs": ["list"]}]
     metadata = {"metadata": {"name": "lists"}}
     space.create(f"{RBAC}/roles", {"apiVersion": RBAC, "kind": "Role", **metadata, "rules": rules})
@@ -100,17 +100,17 @@ def test_subject_review_api_operations(space: Space, api: Api, whole: Space):
     binding = {"apiVersion": RBAC, "kind": "RoleBinding", **metadata, "roleRef": reference, "subjects": subjects}
     space.create(f"{RBAC}/rolebindings", binding)
     assert reviews("list") == [True, True]
-    assert as_it.ask("GET", space.path("configmaps")).code == 200
+    assert as_it.send_request("GET", space.path("configmaps")).code == 200
     assert reviews("delete") == [False, False]
-    assert as_it.ask("DELETE", space.path("configmaps", ROOT_CA)).code == 403
+    assert as_it.send_request("DELETE", space.path("configmaps", ROOT_CA)).code == 403
 
 
 def test_oidc_discovery_is_served_to_service_accounts(space: Space, api: Api):
     """OIDC Discovery (ServiceAccountIssuerDiscovery): the documents are served to every service account"""
     request = {"apiVersion": "authentication.k8s.io/v1", "kind": "TokenRequest", "spec": {}}
     token = api.json("POST", space.path(ACCOUNTS, "default", "token"), request)["status"]["token"]
-    asker = Api(api.cluster, token=token)
-    found = asker.json("GET", "/.well-known/openid-configuration")
+    client = Api(api.cluster, token=token)
+    found = client.json("GET", "/.well-known/openid-configuration")
     claims = base64.urlsafe_b64decode(token.split(".")[1] + "==")
     assert f'"iss":"{found["issuer"]}"'.encode() in claims.replace(b": ", b":")
-    assert asker.json("GET", "/openid/v1/jwks")["keys"]
+    assert client.json("GET", "/openid/v1/jwks")["keys"]

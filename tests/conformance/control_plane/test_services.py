@@ -166,9 +166,9 @@ def test_service_complete_service_status_lifecycle(space: Space, api: Api):
         found = watch.until("MODIFIED", "status")
         assert found["status"]["loadBalancer"]["ingress"][0]["ip"] == "203.0.113.1"
         assert found["metadata"]["annotations"] == {"patched": "yes"}
-        told = {"type": "StatusUpdate", "status": "True", "reason": "E2E", "message": "Set from an e2e test"}
-        told["lastTransitionTime"] = "2026-01-01T00:00:00Z"
-        space.modify("services", "status", lambda one: one["status"].update(conditions=[told]), "status")
+        condition = {"type": "StatusUpdate", "status": "True", "reason": "E2E", "message": "Set from an e2e test"}
+        condition["lastTransitionTime"] = "2026-01-01T00:00:00Z"
+        space.modify("services", "status", lambda one: one["status"].update(conditions=[condition]), "status")
         assert condition_of(watch.until("MODIFIED", "status"), "StatusUpdate") == "True"
         space.patch("services", "status", {"metadata": {"labels": {"patched": "yes"}}})
         assert watch.until("MODIFIED", "status")["metadata"]["labels"]["patched"] == "yes"

@@ -49,7 +49,7 @@ def has_ready(own: Space, count: int) -> dict[str, Object]:
     return pods_of(own)
 
 
-def tell(own: Space, name: str, to_be_ready: bool) -> None:
+def set_ready(own: Space, name: str, to_be_ready: bool) -> None:
     own.patch("pods", name, {"metadata": {"annotations": {READY: str(to_be_ready).lower()}}})
 
 
@@ -57,8 +57,8 @@ def make_ready(own: Space, are_ready: bool) -> None:
     """Set the readiness of all Pods, and wait until the controller has observed it."""
     pods = pods_of(own)
     for name in pods:
-        tell(own, name, are_ready)
-        own.when(name, lambda one: is_ready(one) is are_ready, "its readiness is as told", 20)
+        set_ready(own, name, are_ready)
+        own.when(name, lambda one: is_ready(one) is are_ready, "its readiness has changed", 20)
 
     def is_known() -> bool:
         count = own.get(STATEFUL_SETS, "s")["status"].get("readyReplicas", 0)
@@ -88,7 +88,7 @@ def test_stateful_set_scaling(own: Space):
         scale(own, 0)
         assert list(pods_of(own)) == ["s-0", "s-1", "s-2"], "it waits for those that are unwell"
         for name in ("s-2", "s-1", "s-0"):
-            tell(own, name, True)
+            set_ready(own, name, True)
         assert watch.order("DELETED", 3) == ["s-2", "s-1", "s-0"]
 
 

@@ -21,7 +21,7 @@ KINDS = {
     f"{GROUP}/validatingwebhookconfigurations": "ValidatingWebhookConfiguration",
 }
 MUTATING, VALIDATING = KINDS
-LONGEST_WAIT_S = 30.0  # of a webhook that waits to be told
+LONGEST_WAIT_S = 30.0  # for a webhook that waits until the test releases it
 ADDS = patch({"op": "add", "path": "/data/mutated", "value": "yes"})
 
 Register = Callable[..., Object]
@@ -291,13 +291,13 @@ def test_configurations_are_out_of_reach(whole: Space, webhooks: WebhookServer, 
     adds = patch({"op": "add", "path": "/metadata/labels/mutated", "value": "yes"})
     register(VALIDATING, "guard", hook("guard", deny("never"), *of_configurations, **everywhere))
     register(MUTATING, "changer", hook("changer", adds, *of_configurations, **everywhere))
-    asked = len(webhooks.asked)
+    before = len(webhooks.requests)
     for resource in (VALIDATING, MUTATING):
         made = register(resource, "dummy", hook("dummy", allow), labels={"of": "dummy"})
         assert made["metadata"]["labels"] == {"of": "dummy"}
         whole.delete(resource, "dummy")
         assert not whole.has(resource, "dummy")
-    assert len(webhooks.asked) == asked
+    assert len(webhooks.requests) == before
 
 
 def test_admission_webhook_fail_closed(space: Space, webhooks: WebhookServer, register: Register, hook):

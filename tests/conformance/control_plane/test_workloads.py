@@ -24,7 +24,7 @@ from tests.conformance.watching import watching
 
 pytestmark = pytest.mark.timeout(90)
 
-TOLD = {"type": "StatusUpdate", "status": "True", "reason": "E2E", "message": "Set from an e2e test"}
+UPDATED = {"type": "StatusUpdate", "status": "True", "reason": "E2E", "message": "Set from an e2e test"}
 PATCHED = {"type": "StatusPatched", "status": "True", "reason": "E2E", "message": "Patched by an e2e test"}
 
 
@@ -78,7 +78,7 @@ def test_status_subresource_is_read_patched_and_updated(
     behaviour: str, resource: str, kind: str, more: Object, space: Space
 ):
     life = Life(resource, kind, selected("status", **more), namespaced=True)
-    status_of_one(life, space, f"{kind.lower()}-status", {"conditions": [PATCHED]}, {"conditions": [TOLD]})
+    status_of_one(life, space, f"{kind.lower()}-status", {"conditions": [PATCHED]}, {"conditions": [UPDATED]})
 
 
 @pytest.fixture
@@ -156,8 +156,8 @@ def test_deployment_completes_the_lifecycle_of_a_deployment(space: Space, api: A
         space.modify(DEPLOYMENTS, "life", lambda found: found["spec"].update(replicas=1), "scale")
         rolled_out(space, "life", 1)
         assert space.get(DEPLOYMENTS, "life", "status")["status"]["readyReplicas"] == 1
-        told = {"status": {"conditions": [PATCHED]}}
-        patched = space.patch(DEPLOYMENTS, "life", told, "status", kind=STRATEGIC)
+        status_patch = {"status": {"conditions": [PATCHED]}}
+        patched = space.patch(DEPLOYMENTS, "life", status_patch, "status", kind=STRATEGIC)
         assert condition_of(patched, "StatusPatched") == "True"
         space.delete(DEPLOYMENTS, "life")
         watch.until("DELETED", "life")
@@ -176,11 +176,11 @@ def test_status_is_writable_while_a_controller_updates_it(behaviour: str, resour
     space.create(resource, (deployment if resource == DEPLOYMENTS else replica_set)(name, 1))
     eventually(lambda: space.get(resource, name, "status")["status"].get("readyReplicas") == 1, "its pod is ready", 20)
 
-    def tell(found: Object) -> None:
-        found["status"]["conditions"] = [*found["status"].get("conditions", []), TOLD]
+    def add_condition(found: Object) -> None:
+        found["status"]["conditions"] = [*found["status"].get("conditions", []), UPDATED]
 
-    space.modify(resource, name, tell, "status")
-    assert conditions_of(space, resource, name)["StatusUpdate"]["message"] == TOLD["message"]
+    space.modify(resource, name, add_condition, "status")
+    assert conditions_of(space, resource, name)["StatusUpdate"]["message"] == UPDATED["message"]
     space.patch(resource, name, {"status": {"conditions": [PATCHED]}}, "status", kind=STRATEGIC)
     found = conditions_of(space, resource, name)
     assert found["StatusPatched"]["message"] == PATCHED["message"] and "StatusUpdate" in found
@@ -239,7 +239,7 @@ def test_replication_controller_check_for_issues_like_exceeding_allocated_quota(
     def fails() -> bool:
         return condition_of(own.get(CONTROLLERS, "too-many"), "ReplicaFailure") == "True"
 
-    eventually(fails, "the controller says that it fails", 20)
+    eventually(fails, "the controller reports the failure", 20)
     assert len(own.list("pods")) == 2
     own.patch(CONTROLLERS, "too-many", {"spec": {"replicas": 2}})
     eventually(lambda: not fails(), "it no longer fails", 20)

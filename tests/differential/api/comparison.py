@@ -73,7 +73,7 @@ def content(response: Response, case: Case, name: str) -> Json:
 def compare(responses: list[Response], contents: list[Json], sent: str) -> list[Difference]:
     """Return the differences between Kubus' response and the reference's, the most severe first.
 
-    `sent` is the text of the seed and its change, by which a requested value can be told from a generated one.
+    `sent` is the text of the seed and its change, which distinguishes a requested value from a generated one.
     """
     (actual, expected), messages = responses, [each.get("message", "") for each in contents]
     if actual.status >= 500 and actual.status != expected.status:

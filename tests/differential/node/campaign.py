@@ -50,7 +50,7 @@ class Side:
         self._host_directory = nodes.directory / "host"
         self._host_directory.mkdir(exist_ok=True)
         self.api.json("POST", "/api/v1/namespaces", {"metadata": {"name": f"pods-{name}"}})
-        self.api.ask("POST", f"{self.path}/serviceaccounts", {"metadata": {"name": "default"}})
+        self.api.send_request("POST", f"{self.path}/serviceaccounts", {"metadata": {"name": "default"}})
         made = {kind: self.api.json("POST", f"{self.path}/{kind}", obj) for kind, obj in SHARED_OBJECTS.items()}
         allocatable = self.api.json("GET", f"/api/v1/nodes/node-{name}")["status"]["allocatable"]
         self._values = {made["services"]["spec"]["clusterIP"]: "<Service IP>"}
@@ -96,7 +96,7 @@ class Side:
     def _log(self, pod: str, container: Object) -> str:
         identity = container.get("containerID")
         if identity and identity not in self._logs:
-            response = self.api.ask("GET", f"{self.path}/pods/{pod}/log", container=container["name"])
+            response = self.api.send_request("GET", f"{self.path}/pods/{pod}/log", container=container["name"])
             log = response.body.decode(errors="replace") if response.code == 200 else ""
             if END_OF_REPORT not in log:
                 return log

@@ -213,7 +213,7 @@ def stateful_sets(rng: Random) -> list[Step]:
 
 
 def daemon_sets(rng: Random) -> list[Step]:
-    """Roll out to interchangeable Nodes within limits, or without limits to Nodes that taints tell apart."""
+    """Roll out to interchangeable Nodes within limits, or without limits to Nodes that differ in taints."""
     is_limited = rng.random() < 0.6
     labels = {"daemon": "yes"} | ({INTERCHANGEABLE: "yes"} if is_limited else {})
     limits = [(0, 1), (0, 1), (0, 2), (0, "50%"), (1, 0), (2, 0)] if is_limited else [(0, 9), (9, 0)]
