@@ -20,6 +20,7 @@ NODE_TYPES = ("auto", "real", "simulated")
 REPORT_ATTRIBUTE = "kubus_nodes"  # of a test report, which pytest-xdist sends to the process that prints the summary
 _ANNOUNCED_NODES = pytest.StashKey[str]()
 _STARTED_NODES = pytest.StashKey[str]()
+_CLUSTERS = pytest.StashKey["_ClusterManager"]()  # of a test that has received a cluster
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
@@ -41,26 +42,26 @@ class _ClusterManager:
 
     def __init__(self, config: pytest.Config) -> None:
         self._config = config
-        self._cluster: Cluster | None = None
+        self.cluster: Cluster | None = None
 
     def get_clean_cluster(self) -> "Cluster":
         from kubus.bus.errors import BusError
         from kubus.testing.clean_state import ResetTimeoutError
 
-        if self._cluster is not None:
+        if self.cluster is not None:
             try:
-                self._cluster.clean()
+                self.cluster.clean()
             except (ResetTimeoutError, BusError) as error:
                 self.stop_cluster()
                 warnings.warn(pytest.PytestWarning(f"recreating the cluster: {error}"), stacklevel=1)
-        if self._cluster is None:
-            self._cluster = self._start_cluster()
-        return self._cluster
+        if self.cluster is None:
+            self.cluster = self._start_cluster()
+        return self.cluster
 
     def stop_cluster(self) -> None:
-        if self._cluster is not None:
-            self._cluster.end()
-            self._cluster = None
+        if self.cluster is not None:
+            self.cluster.end()
+            self.cluster = None
 
     def _start_cluster(self) -> "Cluster":
         """Start the test cluster. Invalid options or missing prerequisites fail the test without a traceback."""
@@ -164,9 +165,12 @@ def _kubus_clusters(request: pytest.FixtureRequest) -> Iterator[_ClusterManager]
 
 
 @pytest.fixture
-def kubus_cluster(_kubus_clusters: _ClusterManager) -> "Cluster":
+def kubus_cluster(_kubus_clusters: _ClusterManager, request: pytest.FixtureRequest) -> "Cluster":
     """Provide a Kubernetes cluster without any objects from other tests."""
-    return _kubus_clusters.get_clean_cluster()
+    cluster = _kubus_clusters.get_clean_cluster()
+    # The test's `funcargs` lack this fixture if another fixture requests it and then fails.
+    request.node.stash[_CLUSTERS] = _kubus_clusters
+    return cluster
 
 
 @pytest.hookimpl(wrapper=True)
@@ -175,11 +179,12 @@ def pytest_runtest_makereport(
 ) -> Generator[None, pytest.TestReport, pytest.TestReport]:
     """Add the cluster's diagnostics to the report of a failed test."""
     report = yield
-    cluster = getattr(item, "funcargs", {}).get(FIXTURE_NAME)
-    if cluster is not None and (nodes := item.config.stash.get(_STARTED_NODES, "")):
+    clusters = item.stash.get(_CLUSTERS, None)
+    if clusters is None:
+        return report
+    if nodes := item.config.stash.get(_STARTED_NODES, ""):
         setattr(report, REPORT_ATTRIBUTE, nodes)
-    if report.failed and cluster is not None:
-        nodes = item.config.stash.get(_STARTED_NODES, "")
-        parts = (nodes and f"The cluster has {nodes}.", cluster.picture())
+    if report.failed and clusters.cluster is not None:  # the teardown of the last test stops the cluster
+        parts = (nodes and f"The cluster has {nodes}.", clusters.cluster.picture())
         report.sections.append(("the cluster", "\n\n".join(filter(None, parts))))
     return report

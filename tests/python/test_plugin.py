@@ -1,11 +1,13 @@
-"""The header and the errors that the pytest plugin prints before a cluster starts."""
+"""The header, errors and report sections that the pytest plugin prints. These tests start no cluster."""
 
 from typing import Any
+from unittest import mock
 
 import pytest
 
 from kubus.cluster.client.manifests import parse_manifest
 from kubus.cluster.machine import runtime_choice
+from kubus.testing import plugin
 
 pytest_plugins = ["pytester"]
 CONFIG = "nodes: {m1: {roles: [state]}, w1: {roles: [kubelt]}}"
@@ -67,3 +69,34 @@ def test_header_names_the_type_of_nodes(
         result.stdout.fnmatch_lines([header])
     else:
         result.stdout.no_fnmatch_line("kubus:*")
+
+
+FAILING_FIXTURES = """
+import pytest
+
+@pytest.fixture
+def operator(kubus_cluster):
+    raise TimeoutError
+
+@pytest.fixture
+def leaky(kubus_cluster):
+    yield
+    raise TimeoutError
+
+def test_setup(operator): pass
+def test_without_cluster(): assert False
+def test_last_teardown(leaky): pass
+"""
+
+
+def test_report_describes_a_running_cluster_after_a_fixture_fails(
+    pytester: pytest.Pytester, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    cluster = mock.Mock(**{"picture.return_value": "diagnostics"})
+    monkeypatch.setenv("PYTEST_DISABLE_PLUGIN_AUTOLOAD", "1")
+    monkeypatch.setattr(plugin._ClusterManager, "_start_cluster", lambda self: cluster)
+    pytester.makepyfile(FAILING_FIXTURES)
+    result = pytester.runpytest_inprocess("-p", "kubus.testing.plugin", "--kubus-nodes=simulated")
+    result.assert_outcomes(passed=1, failed=1, errors=2)
+    result.stdout.fnmatch_lines(["*setup of test_setup*", "diagnostics", "*teardown of test_last_teardown*"])
+    assert [call[0] for call in cluster.method_calls] == ["picture", "clean", "end"]
