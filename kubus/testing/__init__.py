@@ -3,6 +3,7 @@
 plugin            the `kubus_cluster` fixture and its options
 cluster           the object that the fixture returns
 waiting           the conditions of `wait`
+resource_names    resolves names such as `deploy` through API discovery
 pod_access        logs, exec and port forwarding
 failure_report    describes the cluster in the report of a failed test
 redaction         keeps Secret values out of test output

@@ -4,7 +4,7 @@ import asyncio
 import datetime
 import os
 import time
-from collections.abc import Callable, Coroutine, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Coroutine, Mapping, Sequence
 from contextlib import AbstractContextManager
 from functools import partial
 from http import HTTPStatus
@@ -32,6 +32,7 @@ from kubus.testing import failure_report, network, pod_access, waiting
 from kubus.testing.clean_state import CleanState
 from kubus.testing.launched_cluster import POLL_S, CommandFailedError, LaunchedCluster
 from kubus.testing.redaction import format_object
+from kubus.testing.resource_names import request_resource
 
 if TYPE_CHECKING:
     from kubus.explore.report import Report
@@ -116,20 +117,22 @@ class Cluster(connection.Cluster):
         return [self._with_api(partial(apply_object, obj=obj)) for obj in parse_manifest(manifest)]
 
     def get(self, resource: str, name: str, namespace: str | None = "default") -> Object:
-        """Return an object of a resource such as "pods" or "deployments.apps". Raises ApiError.
+        """Return an object of a resource such as "pods", "deploy" or "deployments.apps". Raises ApiError.
 
-        Pass `namespace=None` for a cluster-scoped resource.
+        `namespace` is ignored for a cluster-scoped resource.
         """
-        return self._with_api(lambda api: api.get(resource, name, namespace))
+        return self._with_resource(resource, namespace, lambda api, found, scope: api.get(found, name, scope))
 
     def objects(self, resource: str, namespace: str | None = None, *, label_selector: str = "") -> list[Object]:
         """List the objects of a resource, in one namespace or in all. Raises ApiError."""
-        found = self._with_api(lambda api: api.list(resource, namespace, label_selector=label_selector))
-        return [*found["items"]]
+        listed = self._with_resource(
+            resource, namespace, lambda api, found, scope: api.list(found, scope, label_selector=label_selector)
+        )
+        return [*listed["items"]]
 
     def delete(self, resource: str, name: str, namespace: str | None = "default") -> None:
         """Delete an object. Raises ApiError."""
-        self._with_api(lambda api: api.delete(resource, name, namespace))
+        self._with_resource(resource, namespace, lambda api, found, scope: api.delete(found, name, scope))
 
     def wait(
         self,
@@ -316,6 +319,11 @@ class Cluster(connection.Cluster):
             return await work(self._api)
 
         return self._actor_client.run(run_with_client)
+
+    def _with_resource(
+        self, resource: str, namespace: str | None, send: Callable[[ApiClient, str, str | None], Awaitable[Result]]
+    ) -> Result:
+        return self._with_api(lambda api: request_resource(api, resource, namespace, partial(send, api)))
 
     def _get_clean_state(self, client: Client) -> CleanState:
         if self._clean is None:

@@ -14,6 +14,7 @@ from kubus.api.client import ApiClient, path_of
 from kubus.api.meta import Object, key_of
 from kubus.bus import BusError, Client, Duplex
 from kubus.cluster.client.connection import create_blocking_client
+from kubus.testing.resource_names import find_resource
 from kubus.testing.waiting import check_pod
 
 CHUNK_BYTES = 64 * 1024
@@ -46,7 +47,9 @@ async def find_pod(api: ApiClient, target: PodTarget, namespace: str) -> tuple[O
         kind, name = target.get("kind", ""), target["metadata"]["name"]
         namespace = target["metadata"].get("namespace") or namespace
     resource = RESOURCE_BY_TYPE.get(kind.lower().removesuffix("s") or "pod")
-    if resource is None or not name:
+    if resource is None and (served := await find_resource(api, kind)):
+        resource = served.name
+    if resource is None or resource not in RESOURCE_BY_TYPE.values() or not name:
         raise ValueError(f"{kind}/{name}: expected a Pod's name, or TYPE/NAME for one of {', '.join(RESOURCE_BY_TYPE)}")
     found = await api.get(resource, name, namespace)
     if resource == "pods":

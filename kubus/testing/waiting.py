@@ -11,10 +11,7 @@ WORKLOAD_RESOURCES = ("deployments.apps", "statefulsets.apps", "daemonsets.apps"
 WORKLOAD_KINDS = ("Deployment", "StatefulSet", "DaemonSet")
 # A predicate raises these if it reads a field that is not set yet, or if it uses `assert`.
 PREDICATE_ERRORS = (LookupError, TypeError, AttributeError, AssertionError)
-UNKNOWN_RESOURCE_MESSAGE = (
-    "the API server does not serve this resource. Check the name PLURAL.GROUP/VERSION, and pass namespace=None if the "
-    "resource is cluster-scoped"
-)
+UNKNOWN_RESOURCE_MESSAGE = "the API server does not serve this resource. Check its name, group and version"
 
 Condition = str | Callable[[Object], Any] | None
 

@@ -155,6 +155,32 @@ def test_wait_for_conditions_predicates_and_deletion(cluster: Cluster) -> None:
         cluster.port_forward("web", "http")
 
 
+def test_resources_are_named_as_in_kubectl(cluster: Cluster) -> None:
+    names = {"kind": "Gadget", "plural": "gadgets", "shortNames": ["gd", "node"]}
+    versions = [CRD["spec"]["versions"][0] | {"name": "v1alpha1"}]
+    spec = CRD["spec"] | {"names": names, "versions": versions}
+    gadget = {"apiVersion": "example.com/v1alpha1", "kind": "Gadget", "metadata": {"name": "a"}}
+    namespace = {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "shop"}}
+    _, made, *_ = cluster.apply(
+        [CRD | {"metadata": {"name": "gadgets.example.com"}, "spec": spec}, gadget, namespace, pod("web")]
+    )
+    for resource in ("gadgets.example.com", "gadgets", "Gadget", "gd", "gadget.example.com/v1alpha1"):
+        assert cluster.wait(resource, "a") == cluster.get(resource, "a") == made
+        assert cluster.objects(resource) == [made]
+    for resource in ("gadgets.example.com/v1", "gadgets.example.org"):
+        with pytest.raises(AssertionError, match="does not serve this resource"):
+            cluster.wait(resource, "a", deleted=True, limit_s=0)
+    assert cluster.wait("node", "w1", "Ready")["kind"] == "Node"
+    for resource in ("namespaces", "ns"):
+        with pytest.raises(AssertionError, match="the object still exists"):
+            cluster.wait(resource, "shop", deleted=True, limit_s=0)
+    cluster.delete("gd", "a")
+    assert cluster.wait("gd", "a", deleted=True) is None
+    assert cluster.wait("po", "web") and cluster.logs("po/web") == ""
+    with pytest.raises(ValueError, match="expected a Pod's name"):
+        cluster.logs("gd/a")
+
+
 def test_wait_rejects_invalid_arguments(started: Cluster) -> None:
     for arguments, options in (
         (("pods",), {}),
