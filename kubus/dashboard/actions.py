@@ -47,7 +47,8 @@ class ActionHandler:
         if not isinstance(name, str):
             return {"fault": "the request does not specify an actor, node or Pod"}
         if what == "describe":
-            return await self._describe(request.get("resource"), name)
+            resource = request.get("resource")
+            return await self._describe(resource, name) | {"resource": resource, "of": name}
         if what == "changes":
             return {"changes": await self._details.recent_changes()}
         if what == "way":
@@ -73,7 +74,7 @@ class ActionHandler:
         details = await self._details.describe(resource, key)
         if resource == "pods":
             details["lifecycle"] = {"items": self._collector.pod_lifecycle(key)}
-        return {"details": details, "resource": resource, "of": key}
+        return {"details": details}
 
 
 def _supervisor_request(what: str, name: str) -> messages.KillRequest | messages.RestartRequest:

@@ -75,6 +75,8 @@ async def _section(reader: Awaitable[list[Object]]) -> Object:
             return {"items": await reader}
     except (ApiError, BusError) as error:
         return {"error": error.message}
+    except (KeyError, IndexError):  # these subclasses of LookupError are bugs
+        raise
     except LookupError as error:  # an unknown resource
         return {"error": str(error)}
     except TimeoutError:

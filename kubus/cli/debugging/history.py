@@ -53,6 +53,8 @@ def command(
                 history = cluster.recent_history(limit, show_secrets=show_secrets)
         except ValueError as error:
             fail(str(error), exits.USAGE)
+        except (KeyError, IndexError):  # these subclasses of LookupError are bugs
+            raise
         except LookupError as error:
             fail(str(error))
     for warning in history.warnings:

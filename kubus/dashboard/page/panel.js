@@ -55,15 +55,15 @@ function request() {
 }
 
 export function handleAnswer(answer) {
-  if (!answer.details && !answer.changes) return showStatus(answer.said ?? answer.fault);
+  if (!("resource" in answer) && !answer.changes) return showStatus(answer.said ?? answer.fault);
   isRequestPending = false;
   schedule(POLL_INTERVAL_MS);
   if (answer.changes) sections.set("latest", answer.changes);
   else if (answer.resource === selection.resource && answer.of === selection.key) {
-    const latest = answer.details.history.items?.find((each) => each.resource);
+    const latest = answer.details?.history.items?.find((each) => each.resource);
     // The user may have typed a short name, such as deploy.
     if (latest && (latest.resource !== selection.resource || latest.key !== selection.key)) return select(latest.resource, latest.key);
-    details = answer.details;
+    details = answer.details ?? { error: answer.fault };
   }
   hooks.markStale("details");
 }
@@ -102,7 +102,7 @@ function section(name, data, build) {
 
 // Returns a section for one part of the server's response.
 function listSection(name, title, emptyText, buildItems) {
-  return section(name, details?.[name] ?? {}, ({ items, error }) => [
+  return section(name, details?.[name] ?? { error: details?.error }, ({ items, error }) => [
     make("h3", title),
     items?.length ? buildItems(items) : note(error ? `Not available: ${error}` : items ? emptyText : "Loading …"),
   ]);
@@ -227,7 +227,7 @@ function podSections(key) {
     box("div", "", note(`Container ${container}${previous ? ", previous run" : ""}${text ? "" : ": no output."}`), text && make("pre", text));
   return [
     section("facts", pairs, () => [facts(pairs)]),
-    details?.findings.items?.length &&
+    details?.findings?.items?.length &&
       section("findings", [details.findings.items, podTone(pod)], ([items, tone]) => [box("div", `finding ${tone}`, ...items.map(finding))]),
     pod.node && listSection("log", "Last log lines", "No container has started.", log),
   ];

@@ -151,6 +151,15 @@ def test_unknown_resource_is_reported(page):
     page.locator("#history", has_text="Not available").get_by_text("gadget").wait_for()
 
 
+def test_rejected_name_is_reported(page):
+    page.keyboard.press("Escape")
+    page.get_by_label("Show the history of an object").fill("pods/a\N{ZERO WIDTH SPACE}")
+    page.keyboard.press("Enter")
+    page.locator("#history", has_text="is not the name of an object").wait_for()
+    assert page.locator("#details").get_by_text("Loading").count() == 0
+    page.keyboard.press("Escape")
+
+
 def test_user_input_is_escaped(page, cluster):
     cluster.apply(json.dumps(unscheduled("odd")))
     patch = json.dumps({"status": {"reason": ODD, "message": ODD}})
