@@ -22,7 +22,7 @@ from kubus.dashboard.state import DashboardState, EventLog
 from kubus.dashboard.traffic import TrafficMeter
 from kubus.runtime.cluster_time import read_offset_s
 from kubus.runtime.informer import Informer
-from kubus.runtime.messages import Inspection, InspectRequest, Traffic, TrafficRequest
+from kubus.runtime.messages import Health, HealthRequest, Inspection, InspectRequest, Traffic, TrafficRequest
 from kubus.runtime.own_methods import ListCustomMethodsReply, ListCustomMethodsRequest
 from kubus.runtime.supervisor import messages
 
@@ -55,6 +55,7 @@ class DashboardCollector:
         self._memory_mb: dict[str, float] = {}
         self._meters: dict[str, TrafficMeter] = {}
         self._descriptions: dict[str, str] = {}
+        self._problems: dict[str, str] = {}  # of custom actors, such as requests that RBAC denies
         self._unresponsive: dict[str, int] = {}  # the process IDs of the actors whose last poll failed
         self._lifecycles: OrderedDict[str, list[dict[str, Any]]] = OrderedDict()
 
@@ -97,7 +98,7 @@ class DashboardCollector:
         for gone in self._actors - names:
             self._state.set_row("actor", gone, None)
             self._state.set_row("traffic", gone, None)
-            for by_actor in (self._memory_mb, self._meters, self._descriptions, self._unresponsive):
+            for by_actor in (self._memory_mb, self._meters, self._descriptions, self._problems, self._unresponsive):
                 by_actor.pop(gone, None)
         if names != self._actors:
             self._partitions.update_rows()
@@ -112,6 +113,7 @@ class DashboardCollector:
             self._memory_mb.get(actor.name, 0),
             responding=self._unresponsive.get(actor.name) != actor.pid,
             description=self._descriptions.get(actor.name, ""),
+            problems=self._problems.get(actor.name, ""),
         )
         self._state.set_row("actor", actor.name, row)
 
@@ -123,6 +125,8 @@ class DashboardCollector:
                     self._descriptions[actor.name] = await self._read_description(actor.name)
                 meter = self._meters[actor.name] = TrafficMeter(actor.pid)
             counts = await self._read_message_counts(actor)
+            if actor.role not in ACTOR_CLASS_BY_ROLE:
+                self._problems[actor.name] = await self._read_problems(actor.name)
         except BusError:
             self._unresponsive[actor.name] = actor.pid
         else:
@@ -143,6 +147,12 @@ class DashboardCollector:
             self._socket_endpoint(name, "work"), ListCustomMethodsRequest(), timeout_s=TIMEOUT_S
         )
         return response.description
+
+    async def _read_problems(self, name: str) -> str:
+        response: Health = await self._client.request(
+            self._socket_endpoint(name, "control"), HealthRequest(), timeout_s=TIMEOUT_S
+        )
+        return response.detail
 
     async def _inspect(self, name: str) -> dict[str, Any]:
         response: Inspection = await self._client.request(

@@ -76,7 +76,9 @@ class PodRow(NamedTuple):
     stepped: float  # time of the last observed lifecycle step, or 0
 
 
-def actor_row(status: ChildStatus, memory_mb: float, *, responding: bool = True, description: str = "") -> Row:
+def actor_row(
+    status: ChildStatus, memory_mb: float, *, responding: bool = True, description: str = "", problems: str = ""
+) -> Row:
     return {
         "node": status.node,
         "role": status.role,
@@ -88,6 +90,7 @@ def actor_row(status: ChildStatus, memory_mb: float, *, responding: bool = True,
         "reason": status.reason,
         "responding": responding,
         "description": description,
+        "problems": problems.splitlines() if status.health == "serving" else [],
     }
 
 

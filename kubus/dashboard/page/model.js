@@ -112,6 +112,7 @@ export function describeActor(actor) {
 }
 
 export const isServing = (actor) => actor.health === "serving" && actor.responding;
+export const isDegraded = (actor) => actor.problems?.length > 0;
 
 export function actorStatus(actor) {
   if (actor.health === "remote") return actor.leader ? { text: "Leader", tone: "leader" } : { text: "Remote", tone: "remote" };
@@ -120,6 +121,7 @@ export function actorStatus(actor) {
     return { text: actor.health[0].toUpperCase() + actor.health.slice(1), tone };
   }
   if (!actor.responding) return { text: "No response", tone: "bad" };
+  if (isDegraded(actor)) return { text: "Degraded", tone: "busy" };
   if (actor.leader) return { text: "Leader", tone: "leader" };
   return { text: actor.leader === false ? (actor.role === "state" ? "Follower" : "Standby") : "Serving", tone: "good" };
 }

@@ -2,7 +2,7 @@
 
 import { drawDiagram } from "./diagram.js";
 import { find, pluralize, setAttribute, setText } from "./elements.js";
-import { connect, hooks, isSelected, isServing, rows } from "./model.js";
+import { connect, hooks, isDegraded, isSelected, isServing, rows } from "./model.js";
 import { drawPanel, handleAnswer, openSelection, refreshPanel } from "./panel.js";
 import { drawMessages, drawTables, tables } from "./tables.js";
 
@@ -31,10 +31,11 @@ function draw() {
 function drawSummary() {
   const fault = rows.cluster.get("")?.fault;
   const down = [...rows.actor.values()].filter((actor) => !isServing(actor)).length;
+  const degraded = [...rows.actor.values()].filter(isDegraded).length;
   const all = `${rows.actor.size} ${rows.remote.size ? "local actors" : "actors"}`;
-  const actors = down ? `${down} of ${all} not serving` : `All ${all} serving`;
+  const actors = down ? `${down} of ${all} not serving` : degraded ? `${degraded} of ${all} degraded` : `All ${all} serving`;
   setText(find("summary"), fault || `${actors}, ${pluralize(rows.node.size, "node")}, ${pluralize(rows.pod.size, "Pod")}`);
-  setAttribute(find("summary"), "class", `status ${fault || down ? "bad" : "good"}`);
+  setAttribute(find("summary"), "class", `status ${fault || down ? "bad" : degraded ? "busy" : "good"}`);
 }
 
 function showView() {

@@ -175,6 +175,7 @@ function actorSections() {
     isLocal && section("actions", name, () => ACTOR_ACTIONS.map(([label, action]) => actionButton(label, action, name))),
     isLocal && section("process", process, (pairs) => [facts(pairs)]),
     actor.reason && section("findings", actor.reason, (reason) => [box("div", "finding bad", reason)]),
+    actor.problems?.length && section("problems", actor.problems, (problems) => problems.map((text) => box("div", "finding busy", text))),
     trafficSection("Requests to", "to", (pair) => pair.from === name),
     trafficSection("Requests from", "from", (pair) => pair.to === name),
     events.length && section("restarts", events, () => [make("h3", "Events"), entries(events.map(([key, each]) => eventEntry(each, key)))]),

@@ -23,6 +23,10 @@ class Backup(kubus.Actor):
 
     The dashboard omits this paragraph.
     '''
+
+    @kubus.method
+    def watch(self) -> None:
+        self.informer("configmaps")
 """
 POD = {
     "apiVersion": "v1",
@@ -170,6 +174,17 @@ def test_user_input_is_escaped(page, cluster):
     page.get_by_role("link", name="Nodes and Pods").click()
     page.get_by_role("cell", name=ODD).wait_for()
     assert page.locator("img").count() == 0
+
+
+def test_actor_without_permissions_is_degraded(page, cluster):
+    cluster.kubus("call", "backup", "watch")
+    page.get_by_role("link", name="Diagram").click()
+    page.get_by_role("button", name="backup@m1: Degraded").press("Enter")
+    page.get_by_text("1 of 6 actors degraded").wait_for()
+    page.locator("#details .finding", has_text="kubus:backup cannot list configmaps").wait_for()
+    cluster.kubectl("create", "clusterrolebinding", "backup", "--clusterrole=view", "--user=kubus:backup")
+    page.get_by_text("All 6 actors serving").wait_for()
+    page.locator("#details .finding").wait_for(state="detached")
 
 
 def test_chaos_report_is_accessible(page, tmp_path):
