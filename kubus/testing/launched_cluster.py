@@ -66,7 +66,19 @@ class LaunchedCluster:
 
     def purge(self) -> None:
         """Stop the cluster and remove everything that it created, whatever its state."""
-        self.kubus("down", "--purge", limit_s=PURGE_TIMEOUT_S)
+        done = subprocess.run(
+            self.inside(self.command("down", "--purge")),
+            input="",
+            capture_output=True,
+            text=True,
+            timeout=PURGE_TIMEOUT_S,
+            env=self.environment(),
+            cwd=self.working_directory,
+            check=False,
+            start_new_session=True,  # Ctrl-C in the terminal must not leave the cluster half removed
+        )
+        if done.returncode:
+            raise CommandFailedError(f"{' '.join(done.args)}: exit {done.returncode}\n{done.stdout}\n{done.stderr}")
 
     def forget(self) -> None:
         """Remove the data directory, the config file and the network namespace."""
