@@ -31,6 +31,10 @@ from kubus.testing.cluster import Cluster
 FIRST_PATIENCE_FACTOR = 3.0  # times the quiet period; only the replay of a difference waits for the full patience
 REPLAYS = 2  # a bug may need a race that the fault does not always provoke
 PAUSE_MARGIN = 1.5  # the quiet period, relative to the operator's longest pause
+NO_WRITES_WARNING = (
+    "Warning: the operator changed nothing. If it acts on a timer, set --quiet above the timer's interval. "
+    "Otherwise check that the steps create objects that the operator handles."
+)
 
 
 @dataclass(frozen=True)
@@ -164,6 +168,8 @@ class Exploration:
         self._report.planned = len(queue)
         writes = sum(len(step.writes) for step in runs[0].steps)
         self._on_progress(f"Writes of the operator without faults: {writes}. Faults to try: {len(queue)}.")
+        if not writes:
+            self._on_progress(NO_WRITES_WARNING)
         self._in_parallel(lambda worker: self._work(worker, queue), min(len(self._workers), len(queue) + 1))
         *earlier, last = self._reference.runs
         self._report_conduct(last, [*earlier, *self._faulted])
@@ -293,6 +299,7 @@ def explore_in_test(
     setup: Sequence[Function | Mapping[str, Any]] = (),
     steps: Sequence[Function | Mapping[str, Any]] = (),
     checks: Sequence[Function | Mapping[str, Any]] = (),
+    ignore: Sequence[Mapping[str, str]] = (),
     service_account: str = "",
     own_rbac: bool = False,
     disable_controllers: Sequence[str] = (),
@@ -303,11 +310,14 @@ def explore_in_test(
     __tracebackhide__ = True
     if isinstance(command, str | os.PathLike):
         raise TypeError('pass the command as a list, as in explore(["python", "my_operator.py"])')
-    actions = build_scenario(Path.cwd(), setup=setup, steps=steps, checks=checks)
+    actions = build_scenario(Path.cwd(), setup=setup, steps=steps, checks=checks, ignore=ignore)
     if scenario is not None:
         loaded = load_scenario(Path(scenario))
         actions = Scenario(
-            [*loaded.setup, *actions.setup], [*loaded.steps, *actions.steps], [*loaded.checks, *actions.checks]
+            [*loaded.setup, *actions.setup],
+            [*loaded.steps, *actions.steps],
+            [*loaded.checks, *actions.checks],
+            [*loaded.ignore, *actions.ignore],
         )
     operator = OperatorSpec([os.fspath(word) for word in command], actor, deployment, service_account, own_rbac)
     options.setdefault("replay", os.environ.get("KUBUS_EXPLORE_REPLAY", ""))

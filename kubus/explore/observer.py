@@ -32,6 +32,9 @@ POLL_RANGE_S = (0.025, 0.2)  # the interval grows while the cluster is quiet
 BUSY_TIME_WEIGHT = 0.1  # not 0, so that an operator in a hot loop becomes quiet too
 REPEATS_OF_POLLING = 3  # a request that recurs more often within one wait is no sign of progress
 PERIODIC_CHANGES, PERIODIC_AFTER_S = 5, 4.0  # a field that changes this often in such a long step is a heartbeat
+# An operator without watches sees a change only in its next poll. Requests that closely follow a change belong to the
+# poll that caused it, and an operator that stays silent for longer than the upper limit has probably finished.
+OPERATOR_POLL_RANGE_S = (0.5, 15.0)
 MAX_ANNOUNCED_DELAY_S = 90.0  # covers kopf's default retry delay and the default grace period of a Pod
 CRD_RESOURCE = "customresourcedefinitions.apiextensions.k8s.io"
 _UNOBSERVED_RESOURCES = DERIVED_RESOURCES | {
@@ -53,6 +56,7 @@ class Observer:
         self.requests_since_fault = 0
         self.has_operator_started = False
         self._unchanged_s = 0.0  # unlike quiet_s, a request does not reset it
+        self._unpolled_s: float | None = 0.0  # since the last change or fault, or None after the operator's next poll
         self._testbed = testbed
         self._normalizer = normalizer
         self._repeats: Counter[tuple[object, ...]] = Counter()
@@ -63,7 +67,7 @@ class Observer:
             self._apply(change)
 
     def begin_wait(self) -> None:
-        self.quiet_s = self.waited_s = self._unchanged_s = 0.0
+        self.quiet_s = self.waited_s = self._unchanged_s = self._unpolled_s = 0.0
         self._repeats.clear()
         self.field_changes.clear()
 
@@ -81,10 +85,16 @@ class Observer:
         has_new_request = any([self._note_request(each) for each in self.reply.requests])
         if self._has_state_changed():
             self.longest_pause_s = max(self.longest_pause_s, self._unchanged_s)
-            self.quiet_s = self._unchanged_s = 0.0
+            self.quiet_s = self._unchanged_s = self._unpolled_s = 0.0
         else:
+            if self._unpolled_s is not None and self.has_operator_started:
+                self._unpolled_s += passed_s
             self._unchanged_s += passed_s if self.has_operator_started else 0.0
             self.quiet_s = 0.0 if has_new_request or not self.has_operator_started else self.quiet_s + passed_s
+
+    def is_poll_due(self) -> bool:
+        """Return whether the operator has no watches, and has yet to read the current state."""
+        return not self.reply.watched and self._unpolled_s is not None and self._unpolled_s < OPERATOR_POLL_RANGE_S[1]
 
     def announced_delay_s(self) -> float:
         """Return the time until a retry or deletion that an object announces in its metadata, as kopf does."""
@@ -109,6 +119,11 @@ class Observer:
         self.requests_since_fault = 0 if request.fault else self.requests_since_fault + 1
         kind = (request.verb, request.resource, request.subresource, request.name, request.path, request.code)
         self._repeats[kind] += 1
+        if request.fault:
+            self._unpolled_s = 0.0
+        elif self.is_poll_due() and (self._unpolled_s or 0.0) >= OPERATOR_POLL_RANGE_S[0]:
+            self._unpolled_s = None
+            return True
         return self._repeats[kind] <= REPEATS_OF_POLLING or bool(request.fault)
 
     def _apply(self, change: ObjectChange) -> None:

@@ -20,6 +20,7 @@ from kubus.api.errors import ApiError
 from kubus.api.meta import Object
 from kubus.bus import BusError, RemoteError
 from kubus.cluster.client.method_calls import find_actor
+from kubus.explore.guardian import Guardian, guard_process_group
 from kubus.explore.scenario import ExplorationError
 from kubus.testing.clean_state import kill_pod_processes
 from kubus.testing.cluster import Cluster
@@ -108,6 +109,7 @@ class _Command(Operator):
     def __init__(self, spec: OperatorSpec, cluster: Cluster) -> None:
         super().__init__(spec, cluster)
         self._process: subprocess.Popen[bytes] | None = None
+        self._guardian: Guardian | None = None
         self._kubeconfig = cluster.data_dir / "admin" / "operator.kubeconfig"
         self._log = cluster.data_dir / "admin" / "operator.log"
         self._exits = 0
@@ -145,6 +147,7 @@ class _Command(Operator):
                 )
         except OSError as error:
             raise ExplorationError(f"cannot start the operator {command[0]}: {error.strerror}") from error
+        self._guardian = guard_process_group(self._process.pid)
         self._exited_at, self._children = None, (time.monotonic() - CHILDREN_REFRESH_S / 2, [])
 
     def kill(self) -> None:
@@ -152,6 +155,8 @@ class _Command(Operator):
         if process is not None:
             with contextlib.suppress(ProcessLookupError, PermissionError):  # the whole group has exited
                 os.killpg(process.pid, signal.SIGKILL)
+            if self._guardian is not None:
+                self._guardian.close()
             process.wait()
             self._expire_leases()
 
@@ -210,6 +215,8 @@ class _Actor(Operator):
     def kill(self) -> None:
         self._pid = 0
         self._signal(signal.SIGSTOP)
+        if not self._is_built_in:  # a built-in actor keeps its identity, and so renews its own Lease
+            self._expire_leases()
 
     def release(self) -> None:
         if self._is_built_in:  # the reset needs it

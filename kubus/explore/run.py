@@ -7,12 +7,13 @@ concludes that the state differs, because the operator may be in a back-off.
 import threading
 import time
 from collections.abc import Sequence
+from concurrent.futures import ThreadPoolExecutor, wait
 from dataclasses import dataclass, field
 
 from kubus.actors.apiserver.fault_injection.messages import ALL_RESOURCES, InjectRequest, RecordedRequest, WatchFault
 from kubus.explore.faults import AFTER_WRITE, WRITE_FAULT_TYPES, Fault, StepTrace
 from kubus.explore.observer import Observer
-from kubus.explore.scenario import ActionError, CancelledError, ExplorationError
+from kubus.explore.scenario import Action, ActionError, CancelledError, ExplorationError
 from kubus.explore.states import Difference, Expectations, Identity, Normalizer, Snapshot
 from kubus.explore.testbed import Testbed
 
@@ -23,7 +24,9 @@ MAX_DELAY_FACTOR = 3.0  # times the quiet period; a longer delay would drive the
 STARTUP_TIMEOUT_S = 90.0  # until the operator's first request; allows for `go run` and an image pull
 MAX_EXITS_AT_STARTUP = 3
 MAX_ACTIVE_S = 30.0  # in addition to the quiet periods, for which one step may keep changing objects
+MAX_POLLING_ACTIVE_S = 120.0  # the same for an operator without watches, which may make one change in each poll
 CHECK_INTERVAL_S = 1.0
+WAITING_STEP_S = 1.0  # a step that takes longer may be waiting for the operator
 
 
 @dataclass
@@ -97,11 +100,12 @@ class Run:
             raise ExplorationError(f"step {step} failed without any fault: {error}") from error
         observer, deadline = self._observer, None
         observer.begin_wait()
-        while observer.quiet_s < self._quiet_s or (deadline is not None and self._is_delayed(deadline)):
+        while observer.quiet_s < self._quiet_s or observer.is_poll_due() or self._is_delayed(deadline):
             self._poll()
             if deadline is None and observer.announced_delay_s():
                 deadline = time.monotonic() + observer.announced_delay_s()
-            if observer.waited_s > MAX_ACTIVE_S + self._quiet_s and not observer.quiet_s and observer.field_changes:
+            active_s = MAX_ACTIVE_S if observer.reply.watched else MAX_POLLING_ACTIVE_S
+            if observer.waited_s > active_s + self._quiet_s and not observer.quiet_s and observer.field_changes:
                 (resource, name), _ = observer.field_changes.most_common(1)[0][0]
                 where = self._scenario.describe_step(step)
                 raise ExplorationError(
@@ -109,16 +113,19 @@ class Run:
                 )
         return True
 
-    def _is_delayed(self, deadline: float) -> bool:
-        return time.monotonic() < deadline and self._observer.announced_delay_s() > 0
+    def _is_delayed(self, deadline: float | None) -> bool:
+        return deadline is not None and time.monotonic() < deadline and self._observer.announced_delay_s() > 0
 
     def _perform(self, step: int, faults: InjectRequest | None = None) -> None:
         if step:
             if faults is not None:
                 self._testbed.request(faults)
-            self._scenario.steps[step - 1].perform(self._testbed.cluster, self._cancelled)
+            self._perform_action(self._scenario.steps[step - 1])
         else:
             self._start_operator(faults)
+
+    def _perform_action(self, action: Action) -> None:
+        action.perform(self._testbed.cluster, self._cancelled)
 
     def _start_operator(self, faults: InjectRequest | None = None) -> None:
         self._observer.poll()  # the last requests of the previous process
@@ -188,10 +195,14 @@ class FaultRun(Run):
         self._observer.has_operator_started = True  # the comparison shows what the operator has left undone
 
     def _run_step(self, step: int) -> bool:
-        fault = self._fault
+        fault, started_at = self._fault, self._started_at
         try:
             self._perform_with_fault(step)
         except ActionError as error:
+            has_hit_restart = self._started_at != started_at and "failed calling webhook" in str(error)
+            if self._is_active or has_hit_restart:  # the step needs a running operator, for example for its webhook
+                self._result.fired = False
+                return False
             self._result.differences = [Difference("", "", "step failed", str(error))]
             self._result.fired = self._result.fired or self._observer.reply.fired
             return False
@@ -226,6 +237,19 @@ class FaultRun(Run):
             self._end_fault()  # the step needs what the operator has not done yet, so a user would wait
             self._settle(step - 1)
             self._perform(step)
+
+    def _perform_action(self, action: Action) -> None:
+        """Perform a step. If it waits, as `kubectl wait` does, restart a killed operator and end a lasting fault."""
+        with ThreadPoolExecutor(1, "kubus-explore-step") as thread:
+            performed = thread.submit(super()._perform_action, action)
+            if wait([performed], WAITING_STEP_S).not_done:
+                with self._testbed.separate_connection():
+                    self._observer.begin_wait()
+                    while not performed.done():
+                        self._poll()
+                        if self._is_active and self._observer.waited_s >= MAX_DELAY_FACTOR * self._quiet_s:
+                            self._end_fault()
+            performed.result()
 
     def _take_operator_down(self) -> None:
         self._testbed.request(InjectRequest(blocked=True))
@@ -269,15 +293,18 @@ class FaultRun(Run):
         observer, result = self._observer, self._result
         observer.begin_wait()
         version, differences, deadline = -1, list[Difference](), None
+        active_s = MAX_ACTIVE_S if self._reference.watched(step) else MAX_POLLING_ACTIVE_S
         while True:
             self._poll()
             result.fired = result.fired or observer.reply.fired
-            is_overdue = observer.waited_s > MAX_ACTIVE_S + 2 * self._patience_s
+            is_overdue = observer.waited_s > active_s + 2 * self._patience_s
             if observer.quiet_s < BRIEF_QUIET_S and not is_overdue:
                 continue
             if version != observer.version:
                 version = observer.version
                 differences = self._compare(step)
+            if self._awaits_poll(step, differences) and not is_overdue:
+                continue
             if not differences:
                 if observer.quiet_s >= self._needed_quiet_s(step) or is_overdue:
                     self._settled = step, dict(observer.objects)
@@ -289,11 +316,18 @@ class FaultRun(Run):
                     result.differences = differences
                     return False
 
+    def _awaits_poll(self, step: int, differences: Sequence[Difference]) -> bool:
+        """Return whether the next poll of an operator without watches may still repair or damage the state."""
+        may_change = bool(differences) or self._fault.step <= step <= self._fault.last
+        return may_change and not self._reference.watched(step) and self._observer.is_poll_due()
+
     def _compare(self, step: int) -> list[Difference]:
         expectations, fault = self._reference.expectations, self._fault
         differences = expectations.compare(step, self._observer.objects, self._settled)
         has_skipped_step = fault.step < fault.last <= step and fault.type != "stale-restart"
-        return expectations.without_retained_claims(step, differences) if has_skipped_step else differences
+        if has_skipped_step:
+            differences = expectations.without_retained_claims(step, differences)
+        return [each for each in differences if not any(rule.matches(each) for rule in self._scenario.ignore)]
 
     def _needed_quiet_s(self, step: int) -> float:
         """Return for how long the expected state must last, which depends on what the operator may still do."""

@@ -2,6 +2,7 @@
 
 import contextlib
 import os
+import re
 import signal
 import subprocess
 import threading
@@ -18,12 +19,14 @@ import yaml
 from kubus.api.errors import ApiError
 from kubus.api.meta import Object
 from kubus.cluster.client.manifests import parse_manifest
+from kubus.explore.guardian import guard_process_group
+from kubus.explore.states import Difference
 from kubus.testing.cluster import Cluster
 
 COMMAND_TIMEOUT_S = 600.0  # allows for an image build in the setup
 CANCELLATION_POLL_S = 0.2
 MAX_OUTPUT_CHARS = 2000  # of a failed command
-SECTIONS = ("setup", "steps", "checks")
+SECTIONS = ("setup", "steps", "checks", "ignore")
 
 Function = Callable[[Cluster], object]
 
@@ -65,11 +68,28 @@ class Action:
             raise ActionError(f"{self.description}: {type(error).__name__}: {error}") from error
 
 
+class IgnoreRule(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """Selects differences that the user accepts. `*` matches any text, and a path includes the fields below it."""
+
+    resource: str
+    name: str = "*"
+    path: str = "*"
+
+    def matches(self, difference: Difference) -> bool:
+        resource, name, path = (re.escape(each).replace(r"\*", ".*") for each in (self.resource, self.name, self.path))
+        return bool(
+            re.fullmatch(resource, difference.resource)
+            and re.fullmatch(name, difference.name)
+            and re.fullmatch(rf"{path}([.\[].*)?", difference.path)
+        )
+
+
 @dataclass(frozen=True)
 class Scenario:
     setup: Sequence[Action]
     steps: Sequence[Action]
     checks: Sequence[Action]
+    ignore: Sequence[IgnoreRule] = ()
 
     def describe_step(self, step: int) -> str:
         return f"step {step} ({self.steps[step - 1].description})" if step else "the start of the operator"
@@ -99,14 +119,17 @@ def load_scenario(path: Path) -> Scenario:
 
 def build_scenario(directory: Path, **sections: Sequence[Function | Mapping[str, Any]]) -> Scenario:
     """Build a scenario from functions and from entries as in a scenario file. Raises ExplorationError."""
-    actions: dict[str, list[Action]] = {section: [] for section in SECTIONS}
+    parsed: dict[str, list[Any]] = {section: [] for section in SECTIONS}
     for section, entries in sections.items():
         for number, entry in enumerate(entries, 1):
             try:
-                actions[section].append(_parse_entry(entry, directory))
+                is_rule = section == "ignore"
+                parsed[section].append(
+                    msgspec.convert(entry, IgnoreRule) if is_rule else _parse_entry(entry, directory)
+                )
             except (OSError, ValueError, yaml.YAMLError) as error:
                 raise ExplorationError(f"entry {number} of {section}: {error}") from error
-    return Scenario(**actions)
+    return Scenario(**parsed)
 
 
 def _parse_entry(entry: Function | Mapping[str, Any], directory: Path) -> Action:
@@ -150,7 +173,8 @@ def _run_command(command: _ShellCommand, cluster: Cluster, cancelled: threading.
         start_new_session=True,
     ) as process:
         try:
-            output = _wait_for_output(process, cancelled)
+            with contextlib.closing(guard_process_group(process.pid)):
+                output = _wait_for_output(process, cancelled)
         except (AssertionError, CancelledError):
             with contextlib.suppress(ProcessLookupError):  # the whole group has just exited
                 os.killpg(process.pid, signal.SIGKILL)

@@ -8,6 +8,7 @@ names and fields differ between fault-free runs.
 import base64
 import hashlib
 import json
+import os
 import re
 from collections import defaultdict
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
@@ -64,7 +65,8 @@ class Normalizer:
     """`patterns` are names in which `*` stands for a part that the operator generates."""
 
     def __init__(self, patterns: Collection[str] = (), stable_names: Collection[str] = ()) -> None:
-        self._patterns = {each: re.compile(re.escape(each).replace(r"\*", "[a-z0-9*]+")) for each in sorted(patterns)}
+        specific_first = sorted(patterns, key=lambda each: (each.count("*"), each))
+        self._patterns = {each: re.compile(re.escape(each).replace(r"\*", "[a-z0-9*]+")) for each in specific_first}
         self._stable_names = stable_names
 
     def name(self, name: str, generate_name: str = "") -> str:
@@ -251,7 +253,7 @@ class Expectations:
         for fields in group:
             closest = min(allowed, key=lambda other: len(differing(fields, other)))
             for path in differing(fields, closest):
-                yield Difference(*identity, path, f"is {_show(fields.get(path))}, expected {_show(closest.get(path))}")
+                yield Difference(*identity, path, _describe_values(fields.get(path), closest.get(path)))
 
     def _broken_copies(self, step: int, state: State) -> Iterator[Difference]:
         """Yield the random values that equal another field in all fault-free runs, but not in this state."""
@@ -321,6 +323,12 @@ def _describe_count(count: int, expected: int) -> str:
         if (count, expected) == (1, 0)
         else f"{count} object{'s' * (count != 1)}, expected {expected}"
     )
+
+
+def _describe_values(value: str | None, expected: str | None) -> str:
+    if value and expected and (common := len(os.path.commonprefix([value, expected]))) >= MAX_SHOWN_CHARS:
+        value, expected = (f"...{each[common - MAX_SHOWN_CHARS // 2 :]}" for each in (value, expected))
+    return f"is {_show(value)}, expected {_show(expected)}"
 
 
 def _show(value: str | None) -> str:

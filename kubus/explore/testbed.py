@@ -1,8 +1,10 @@
 """A cluster that is prepared for many runs of a scenario, and is reset between them."""
 
+import contextlib
+import copy
 import tempfile
 import threading
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 from typing import Any
 
@@ -11,6 +13,8 @@ import msgspec
 from kubus.actors.apiserver.fault_injection.messages import RecordRequest
 from kubus.api.config import ClusterConfig
 from kubus.bus import Client, Request
+from kubus.cluster.client import connection
+from kubus.explore.guardian import Guardian
 from kubus.explore.operators import CLASS_ROLE, OperatorSpec
 from kubus.explore.scenario import ActionError, ExplorationError, Scenario
 from kubus.testing.clean_state import CleanState
@@ -35,13 +39,32 @@ def adapt_config(config: ClusterConfig, operator: OperatorSpec, disabled_control
     return config
 
 
+class _GuardedCluster(Cluster):
+    """A cluster that is also removed if this process is killed."""
+
+    def __init__(self, *, real: bool, config: Path) -> None:
+        super().__init__(real=real, config=config)
+        launched = self._launched
+        commands = [
+            launched.inside(launched.command("down", "--purge")),
+            ["rm", "-rf", str(launched.data_dir), str(launched.config)],
+        ]
+        if launched.namespace:
+            commands.append(["ip", "netns", "del", launched.namespace])
+        self._guardian = Guardian(*commands, environment=launched.environment())
+
+    def end(self) -> None:
+        with contextlib.closing(self._guardian):
+            super().end()
+
+
 def start_cluster(config: ClusterConfig, *, real: bool) -> Cluster:
     """Start a temporary cluster. Raises ExplorationError."""
     with tempfile.NamedTemporaryFile(suffix=".yaml") as file:
         file.write(msgspec.json.encode(config))
         file.flush()
         try:
-            return Cluster(real=real, config=Path(file.name))
+            return _GuardedCluster(real=real, config=Path(file.name))
         except CommandFailedError as error:
             raise ExplorationError(f"cannot start a cluster: {error}") from error
 
@@ -62,7 +85,19 @@ class Testbed:
         self._is_used = False
 
     def request(self, request: Request) -> Any:
-        return self.cluster._actor_client.request(self._server, request, timeout_s=REQUEST_TIMEOUT_S)
+        return self.operator.cluster._actor_client.request(self._server, request, timeout_s=REQUEST_TIMEOUT_S)
+
+    @contextlib.contextmanager
+    def separate_connection(self) -> Iterator[None]:
+        """Use other clients for the recording and the operator, while a step uses `cluster` in another thread."""
+        second = copy.copy(self.cluster)
+        connection.Cluster.__init__(second, second.data_dir)
+        second._api, self.operator.cluster = None, second
+        try:
+            yield
+        finally:
+            self.operator.cluster = self.cluster
+            second.close()
 
     def is_busy(self, is_runnable: Callable[[int], bool]) -> bool:
         return any(map(is_runnable, (*self.operator.pids(), *self._pids)))

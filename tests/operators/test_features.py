@@ -15,6 +15,7 @@ import psutil
 import pytest
 import yaml
 
+from kubus.testing.cluster import Cluster
 from tests import installed
 from tests.cluster import eventually
 
@@ -124,6 +125,29 @@ def test_a_restart_with_an_older_state_is_found_replayed_and_fixed(tmp_path):
     explore(tmp_path, scenario, f"--replay {fault}")
 
 
+def test_a_step_may_wait_for_the_operator(tmp_path):
+    wait = "kubectl apply -f database.json && kubectl wait --for=create configmap/data --timeout=120s"
+    (tmp_path / "database.json").write_text(json.dumps(DATABASE))
+    output = explore(tmp_path, {"setup": [CRD], "steps": [{"run": wait}]}, "--faults down")
+    assert verdicts(tmp_path) == {"passed": 1}, output
+
+
+def test_a_function_may_wait_for_the_operator(tmp_path, monkeypatch):
+    def create_and_wait(cluster):
+        cluster.apply(DATABASE)
+        cluster.wait("configmaps", "data", limit_s=120)
+
+    (tmp_path / "databases.py").write_text(OPERATOR)
+    monkeypatch.setenv("PYTHONPATH", str(PLANTED))
+    cluster = Cluster(real=False)
+    try:
+        command = [sys.executable, tmp_path / "databases.py", "fixed"]
+        report = cluster.explore(command, setup=[CRD], steps=[create_and_wait], faults=["down"])
+    finally:
+        cluster.end()
+    assert [each.verdict for each in report.outcomes] == ["passed"]
+
+
 def processes_in(directory: Path) -> list[list[str]]:
     """Return the processes that run in a directory, or have opened a file in it."""
     return [
@@ -159,4 +183,13 @@ def test_signals_leave_no_process_or_cluster(directory, number, reached):
     eventually(has_exited, "the command has exited", 300)
     assert (process.returncode, process.communicate()[0].strip()) == (130, "kubus: interrupted")
     eventually(lambda: not processes_in(directory), "all processes have exited")
+    assert list(directory.glob("kubus-*")) == []
+
+
+def test_sigkill_leaves_no_process_or_cluster(directory):
+    process = start(directory, {"setup": [CRD], "steps": [{"run": "touch began-$$; sleep 3600"}]}, "")
+    eventually(lambda: len(list(directory.glob("began-*"))) == 2, "both jobs are in the step", 300)
+    os.killpg(process.pid, signal.SIGKILL)
+    process.communicate()
+    eventually(lambda: not processes_in(directory), "all processes have exited", 300)
     assert list(directory.glob("kubus-*")) == []

@@ -1,6 +1,8 @@
 """Whole explorations of scripted operators, on a fake cluster with a virtual clock."""
 
+import contextlib
 import itertools
+import threading
 from collections.abc import Callable, Iterator
 from datetime import UTC, datetime, timedelta
 from types import SimpleNamespace
@@ -15,10 +17,10 @@ from kubus.actors.apiserver.fault_injection.messages import (
     RecordingReply,
 )
 from kubus.explore import exploration, observer, run
-from kubus.explore.exploration import Exploration, Options
+from kubus.explore.exploration import NO_WRITES_WARNING, Exploration, Options
 from kubus.explore.operators import Operator, OperatorSpec
 from kubus.explore.report import Report
-from kubus.explore.scenario import Action, ExplorationError, Scenario
+from kubus.explore.scenario import Action, ExplorationError, IgnoreRule, Scenario
 
 SPEC = OperatorSpec(["operator"])
 VIRTUAL_TIMEOUT_S = 1000.0
@@ -30,11 +32,13 @@ class FakeTestbed(Operator):
     def __init__(self, script: Callable[["FakeTestbed"], Iterator[float]], scenario: Scenario) -> None:
         super().__init__(SPEC, None)
         self.operator, self.scenario, self._script = self, scenario, script
-        self.now = 0.0
+        self.now, self.watched = 0.0, ["configmaps"]
+        self.cluster, self._is_in_step = self, False
 
     def begin_run(self, cancelled) -> None:
         self._running, self._wakes_at, self._revision = iter(()), 0.0, 1
-        self._requests, self._changes, self._has_fault, self._has_fired = [], [], False, False
+        self._requests, self._changes, self._has_fault, self._has_fired = [], [], "", False
+        self.is_blocked, self.is_requested, self.written = False, False, threading.Event()
 
     def end_run(self) -> None:
         self._running = iter(())
@@ -45,10 +49,21 @@ class FakeTestbed(Operator):
     def start(self) -> None:
         self._running, self._wakes_at = self._script(self), self.now
 
+    def kill(self) -> None:
+        self._running = iter(())
+
     def is_busy(self, is_runnable) -> bool:
         return False
 
+    @contextlib.contextmanager
+    def separate_connection(self) -> Iterator[None]:
+        self._is_in_step = True
+        yield
+        self._is_in_step = False
+
     def sleep(self, seconds: float) -> None:
+        if self._is_in_step and (self.written.is_set() or not self.is_requested):
+            return  # virtual time must not run out while the step's thread waits for a CPU
         self.now += seconds
         assert self.now < VIRTUAL_TIMEOUT_S, "the exploration does not end"
         if self.now >= self._wakes_at:
@@ -56,18 +71,18 @@ class FakeTestbed(Operator):
 
     def request(self, request) -> RecordingReply | None:
         if isinstance(request, InjectRequest):
-            self._has_fault = request.write is not None
+            self._has_fault, self.is_blocked = request.write.type if request.write else "", request.blocked
             return None
         requests, changes, self._requests, self._changes = self._requests, self._changes, [], []
-        return RecordingReply(self._revision, requests, changes, [], 0, False, self._has_fired)
+        return RecordingReply(self._revision, requests, changes, self.watched, 0, self.is_blocked, self._has_fired)
 
     def send(self, verb: str, **outcome) -> None:
         self._requests.append(RecordedRequest(self.now, verb, "", "configmaps", "", "default", "a", **outcome))
 
     def write(self, annotations: dict[str, str]) -> bool:
         if self._has_fault:
-            self._has_fault, self._has_fired = False, True
-            self.send("patch", code=500, fault="500")
+            self.send("patch", code=500, fault=self._has_fault)
+            self.is_blocked, self._has_fault, self._has_fired = self._has_fault == "kill", "", True
             return False
         self._revision += 1
         metadata = {"name": "a", "namespace": "default", "uid": "1", "annotations": annotations}
@@ -75,18 +90,21 @@ class FakeTestbed(Operator):
             ObjectChange("configmaps", "default/a", self._revision, orjson.dumps({"metadata": metadata}))
         )
         self.send("patch", changed=True)
+        self.written.set()
         return True
 
 
 @pytest.fixture
 def explore(monkeypatch) -> Callable[..., Report]:
-    def explore(script, checks=()) -> Report:
-        scenario = Scenario([], [], checks)
+    def explore(script, checks=(), *, step=None, ignore=(), fault="500", watches=True, on_progress=str) -> Report:
+        scenario = Scenario([], [Action("step", step)] if step else [], checks, ignore)
         testbed = FakeTestbed(script, scenario)
+        testbed.watched *= watches
         monkeypatch.setattr(exploration, "Testbed", lambda *arguments: testbed)
         for module in (observer, run):
             monkeypatch.setattr(module, "time", SimpleNamespace(sleep=testbed.sleep, monotonic=lambda: testbed.now))
-        return Exploration(scenario, SPEC, lambda: SimpleNamespace(end=list), Options(faults=["500"]), str).run()
+        options = Options(faults=[fault])
+        return Exploration(scenario, SPEC, lambda: SimpleNamespace(end=list), options, str, on_progress).run()
 
     return explore
 
@@ -122,6 +140,85 @@ def test_denied_requests_are_reported_if_a_check_fails_without_any_fault(explore
     report = explore(script, checks=[Action("is_done", lambda cluster: False)])
     assert [each.fault for each in report.findings] == [""]
     assert report.conduct.denied == {"patch configmaps default/a": 1}
+
+
+def request_work(api):
+    api.is_requested = True
+
+
+def worker(interval_s: float, *, retries: bool = True):
+    def script(api):
+        while True:
+            api.send("list")
+            if api.is_requested and not api.written.is_set() and not api.write({"state": "done"}):
+                api.is_requested = retries
+            yield interval_s
+
+    return script
+
+
+@pytest.mark.parametrize("interval_s", [0.2, 5.0, 14.0])
+@pytest.mark.parametrize(("retries", "verdict"), [(True, "passed"), (False, "finding")])
+def test_a_step_lasts_until_an_operator_without_watches_has_polled(explore, interval_s, retries, verdict):
+    report = explore(worker(interval_s, retries=retries), step=request_work, watches=False)
+    assert [each.verdict for each in report.outcomes] == [verdict]
+
+
+def test_an_operator_that_changes_nothing_gets_a_warning(explore):
+    progress = []
+    assert explore(worker(5.0), step=request_work, on_progress=progress.append).planned == 0
+    assert NO_WRITES_WARNING in progress
+
+
+def test_a_step_that_needs_the_stopped_operator_is_no_finding(explore):
+    def call_webhook(api):
+        assert not api.is_blocked, "failed calling webhook"
+        request_work(api)
+
+    report = explore(worker(0.2), step=call_webhook, fault="down")
+    assert [each.verdict for each in report.outcomes] == ["not triggered"]
+
+
+@pytest.mark.parametrize(
+    ("fault", "error", "verdict"),
+    [
+        ("kill", "", "passed"),
+        ("down", "", "passed"),
+        ("kill", "failed calling webhook", "not triggered"),
+        ("kill", "timed out", "finding"),
+    ],
+)
+def test_the_operator_restarts_during_a_step_that_waits_for_it(explore, monkeypatch, fault, error, verdict):
+    monkeypatch.setattr(run, "WAITING_STEP_S", 0.0)
+
+    def request_and_wait(api):
+        request_work(api)
+        if threading.current_thread().name.startswith("kubus-explore-step"):  # the fake operator runs only in polls
+            assert api.written.wait(60)
+            assert not error, error
+
+    report = explore(worker(0.2), step=request_and_wait, fault=fault)
+    assert [each.verdict for each in report.outcomes] == [verdict]
+
+
+@pytest.mark.parametrize(
+    ("rule", "verdict"),
+    [
+        (IgnoreRule("configmaps"), "passed"),
+        (IgnoreRule("configmaps", "default/*", "metadata.annotations"), "passed"),
+        (IgnoreRule("configmaps", path="metadata.annotations.attempt"), "finding"),
+        (IgnoreRule("configmaps", "default/b"), "finding"),
+        (IgnoreRule("secrets"), "finding"),
+    ],
+)
+def test_a_scenario_can_ignore_differences(explore, rule, verdict):
+    def script(api):
+        for number in itertools.count():
+            if api.write({"attempts": str(number)}):
+                return
+            yield 0.1
+
+    assert [each.verdict for each in explore(script, ignore=[rule]).outcomes] == [verdict]
 
 
 def test_each_started_cluster_is_removed_if_it_is_unsuitable():

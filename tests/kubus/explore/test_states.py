@@ -122,3 +122,17 @@ def test_faults_cover_only_the_first_writes_of_a_heartbeat():
     runs = [[StepTrace([RecordedRequest(0, "patch", "", "configmaps", "", "a", "beat", 200, True)] * 9)]] * 2
     assert len(plan_faults(runs, Normalizer(), ["kill"])) == 9
     assert len(plan_faults(runs, Normalizer(), ["kill"], {("configmaps", "a/beat")})) == 3
+
+
+def test_a_name_gets_the_most_specific_pattern():
+    normalizer = Normalizer(["db-*-*", "db-config-*"])
+    assert [normalizer.name(each) for each in ("db-config-x1", "db-x1-y2")] == ["db-config-*", "db-*-*"]
+
+
+def test_long_values_are_shown_where_they_differ():
+    def run(phase="Running"):
+        return [snapshot(config_map("db", state=f"{'x' * 300}{phase}"))]
+
+    shown = f"...{'x' * 50}"
+    expected = f'configmaps db: data.state: is "{shown}Pending", expected "{shown}Running"'
+    assert differences(run, run("Pending")) == [expected]

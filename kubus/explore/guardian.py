@@ -1,0 +1,31 @@
+"""Cleans up after an exploration that was killed with SIGKILL.
+
+A guardian is a shell that reads from a pipe of this process. The kernel closes the pipe when this process exits for any
+reason, and the shell then runs its commands.
+"""
+
+import shlex
+import subprocess
+from collections.abc import Mapping, Sequence
+
+
+class Guardian:
+    """Runs commands if this process exits before it calls `close`."""
+
+    def __init__(self, *commands: Sequence[str], environment: Mapping[str, str] | None = None) -> None:
+        self._shell = subprocess.Popen(
+            ["sh", "-c", "; ".join(["read -r line", *map(shlex.join, commands)])],
+            env=environment,
+            stdin=subprocess.PIPE,
+            stdout=subprocess.DEVNULL,
+            stderr=subprocess.DEVNULL,
+            start_new_session=True,  # a signal to our process group must not reach it
+        )
+
+    def close(self) -> None:
+        with self._shell as shell:
+            shell.kill()
+
+
+def guard_process_group(leader: int) -> Guardian:
+    return Guardian(["kill", "-s", "KILL", "--", f"-{leader}"])
