@@ -205,15 +205,15 @@ def offset_of_tail(file: BinaryIO, lines: int, end: int) -> int:
     if lines <= 0:
         return end
     found = 0
-    heard: set[bytes] = set()  # streams for which a later entry has been seen
+    seen_streams: set[bytes] = set()  # streams for which a later entry has been seen
     for offset, raw in _read_lines_backwards(file, end):
         line = _LogEntry.parse(raw)
-        if line is None or line.whole or line.stream not in heard:
+        if line is None or line.whole or line.stream not in seen_streams:
             if found == lines:
                 return offset + len(raw)
             found += 1
         if line is not None:
-            heard.add(line.stream)
+            seen_streams.add(line.stream)
     return 0
 
 
