@@ -29,6 +29,7 @@ from kubus.actors.apiserver.verbs.deletion import (
     check_preconditions,
     mark_for_deletion,
     parse_delete_options,
+    propagation_warnings,
 )
 from kubus.actors.apiserver.verbs.list import find_page, parse_list_options
 from kubus.actors.apiserver.verbs.write_requests import success_response, write_response
@@ -41,6 +42,7 @@ async def handle_delete(server: Server, call: ApiCall, info: RequestInfo, resour
     options = await offload_if_large(len(call.body), read_delete_options, call, info)
     attrs = delete_admission_attributes(server, call, resource, info.namespace, info.name, options)
     entry, stays = await delete_object(server, attrs, options, call=call)
+    attrs.warnings.extend(propagation_warnings(resource, options))
     if stays and resource.group_resource == "namespaces":
         # so that a create sent after this response sees the namespace as terminating
         await server.cache.wait_for(entry.revision)
@@ -80,9 +82,8 @@ async def handle_delete_collection(server: Server, call: ApiCall, info: RequestI
 
     await asyncio.gather(*(delete_listed_objects() for _ in range(min(COLLECTION_WORKERS, len(page.entries)))))
     representation = Representation(resource, DEFAULT_FORMAT, info.query, server.clock, typed_items=call.over_bus)
-    return ApiResponse(
-        200, representation.render_list([e.body for e in page.entries], {"resourceVersion": str(page.revision)})
-    )
+    body = representation.render_list([e.body for e in page.entries], {"resourceVersion": str(page.revision)})
+    return ApiResponse(200, body, warnings=propagation_warnings(resource, options))
 
 
 def delete_admission_attributes(

@@ -19,6 +19,10 @@ MAX_DELETION_TIMESTAMP_S = 253_402_300_799  # 9999-12-31T23:59:59Z, the latest r
 _FINALIZER_BY_POLICY = {"Foreground": FOREGROUND, "Orphan": ORPHAN, "Background": ""}
 # resources that orphan their dependents by default, for backward compatibility
 ORPHAN_BY_DEFAULT_RESOURCES = frozenset({"replicationcontrollers", "jobs.batch"})
+ORPHANED_PODS_WARNING = (
+    "child pods are preserved by default when jobs are deleted; set propagationPolicy=Background to remove them or "
+    "set propagationPolicy=Orphan to suppress this warning"
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -86,13 +90,27 @@ def can_be_removed(resource: Resource, obj: Object) -> bool:
 def check_preconditions(resource: Resource, obj: Object, options: DeleteOptions) -> None:
     """Raise ApiError (Conflict) if the UID or resourceVersion precondition does not match the object."""
     metadata = obj["metadata"]
-    for wanted, has, word in (
-        (options.uid, metadata.get("uid", ""), "UID"),
-        (options.resource_version, metadata.get("resourceVersion", ""), "ResourceVersion"),
+    for wanted, actual, label, cause in (
+        (options.uid, metadata.get("uid", ""), "UID", "deleted and then recreated"),
+        (options.resource_version, metadata.get("resourceVersion", ""), "ResourceVersion", "modified"),
     ):
-        if wanted and wanted != has:
-            reason = f"Precondition failed: {word} in precondition: {wanted}, {word} in object meta: {has}"
-            raise errors.conflict(resource.group_resource, metadata["name"], reason)
+        if not wanted or wanted == actual:
+            continue
+        if resource.group_resource in ("namespaces", CRD_RESOURCE):  # Kubernetes has another message for these
+            subject = resource.group_resource
+            reason = f"Precondition failed: {label} in precondition: {wanted}, {label} in object meta: {actual}"
+        else:
+            subject = f"{resource.kind}.{resource.group}" if resource.group else resource.kind
+            reason = (
+                f"the {label} in the precondition ({wanted}) does not match the {label} in record ({actual}). "
+                f"The object might have been {cause}"
+            )
+        raise errors.conflict(subject, metadata["name"], reason)
+
+
+def propagation_warnings(resource: Resource, options: DeleteOptions) -> list[str]:
+    """Return the warnings for a delete whose default propagation policy leaves dependents behind."""
+    return [ORPHANED_PODS_WARNING] if resource.group_resource == "jobs.batch" and not options.propagation else []
 
 
 def mark_for_deletion(resource: Resource, obj: Object, options: DeleteOptions, now_s: float) -> Object | None:

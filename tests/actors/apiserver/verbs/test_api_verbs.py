@@ -127,6 +127,27 @@ async def test_field_validation_warns_or_refuses(api):
 
 
 @with_api()
+async def test_failed_delete_precondition_has_the_message_of_kubernetes(api):
+    async def message(path: str, **preconditions: str) -> str:
+        options = {"kind": "DeleteOptions", "apiVersion": "v1", "preconditions": preconditions}
+        return (await api.delete(path, options))[1]["message"].removeprefix("Operation cannot be fulfilled on ")
+
+    metadata = (await api.must("POST", CMS, config_map("a")))["metadata"]
+    assert await message(f"{CMS}/a", uid="x") == (
+        f'ConfigMap "a": the UID in the precondition (x) does not match the UID in record ({metadata["uid"]}). '
+        "The object might have been deleted and then recreated"
+    )
+    assert await message(f"{CMS}/a", resourceVersion="1") == (
+        'ConfigMap "a": the ResourceVersion in the precondition (1) does not match the ResourceVersion in record '
+        f"({metadata['resourceVersion']}). The object might have been modified"
+    )
+    uid = (await api.must("POST", NAMESPACES, namespace("n")))["metadata"]["uid"]
+    assert await message(f"{NAMESPACES}/n", uid="x") == (
+        f'namespaces "n": Precondition failed: UID in precondition: x, UID in object meta: {uid}'
+    )
+
+
+@with_api()
 async def test_delete_with_preconditions(api):
     made = await api.must("POST", CMS, config_map("a"))
     options = {"kind": "DeleteOptions", "apiVersion": "v1"}

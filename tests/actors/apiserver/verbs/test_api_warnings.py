@@ -77,3 +77,17 @@ async def test_create_by_put_requires_create_permission(api):
     await api.server.barrier.wait_until_fresh()
     lease = {"metadata": {"name": "l"}, "spec": {}}
     assert (await api.put(f"{LEASES}/l", lease, identity=Identity("jane", ("system:authenticated",))))[0] == 403
+
+
+@with_api()
+async def test_deleting_jobs_without_a_propagation_policy_produces_a_warning(api):
+    jobs = "/apis/batch/v1/namespaces/default/jobs"
+    template = {"spec": {"restartPolicy": "Never", "containers": [{"name": "c", "image": "i"}]}}
+    job = {"apiVersion": "batch/v1", "kind": "Job", "metadata": {"name": "j"}, "spec": {"template": template}}
+    await api.must("POST", jobs, job)
+    for path in (f"{jobs}/j?dryRun=All", f"{jobs}?dryRun=All"):
+        (warning,) = (await api.raw("DELETE", path)).warnings
+        assert warning.startswith("child pods are preserved by default when jobs are deleted")
+        for option in ("propagationPolicy=Orphan", "propagationPolicy=Background", "orphanDependents=true"):
+            response = await api.raw("DELETE", f"{path}&{option}")
+            assert response.status == 200 and not response.warnings
