@@ -10,7 +10,7 @@ from kubus.api.client import ApiClient
 from kubus.api.client.api_client import path_of
 from kubus.api.errors import ApiError
 from kubus.bus import BusError, Client, Directory
-from kubus.cluster.history.reader import object_history, recent_history
+from kubus.cluster.history.reader import UnknownResourceError, object_history, recent_history
 from kubus.cluster.history.revisions import History, Revision
 from kubus.cluster.history.text import describe_cause
 from kubus.dashboard.diagnosis import diagnose_pod, log_source
@@ -75,9 +75,7 @@ async def _section(reader: Awaitable[list[Object]]) -> Object:
             return {"items": await reader}
     except (ApiError, BusError) as error:
         return {"error": error.message}
-    except (KeyError, IndexError):  # these subclasses of LookupError are bugs
-        raise
-    except LookupError as error:  # an unknown resource
+    except UnknownResourceError as error:
         return {"error": str(error)}
     except TimeoutError:
         return {"error": f"the API server did not respond within {TIMEOUT_S:.0f} s"}

@@ -43,6 +43,7 @@ def command(
     if namespace is not None and not target:
         fail("--namespace requires an object; the list of latest changes covers all namespaces", exits.USAGE)
     from kubus.cli.running_cluster import connect_to_cluster
+    from kubus.cluster.history.reader import UnknownResourceError
 
     namespace = "default" if namespace is None else namespace
     with connect_to_cluster(data_dir) as cluster:
@@ -53,9 +54,7 @@ def command(
                 history = cluster.recent_history(limit, show_secrets=show_secrets)
         except ValueError as error:
             fail(str(error), exits.USAGE)
-        except (KeyError, IndexError):  # these subclasses of LookupError are bugs
-            raise
-        except LookupError as error:
+        except UnknownResourceError as error:
             fail(str(error))
     for warning in history.warnings:
         click.echo(f"Warning: {warning}", err=True)

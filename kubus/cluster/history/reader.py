@@ -29,6 +29,10 @@ REQUEST_TIMEOUT_S = 10.0
 DEFAULT_LIMIT = 1000  # revisions; an object that changes continuously can have tens of thousands
 
 
+class UnknownResourceError(LookupError):
+    """The API server knows no resource with the requested name."""
+
+
 async def object_history(
     client: Client,
     directory: Directory,
@@ -102,7 +106,7 @@ class _ApiServers:
                 reply: HistoryObjectReply = await self._request(name, request)
             except BusError as error:
                 if isinstance(error, RemoteError) and error.kind == UNKNOWN_RESOURCE:
-                    raise LookupError(error.message) from None
+                    raise UnknownResourceError(error.message) from None
                 self._exclude(name, error)
             else:
                 return reply

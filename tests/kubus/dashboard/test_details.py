@@ -5,6 +5,7 @@ from unittest import mock
 
 import pytest
 
+from kubus.cluster.history.reader import UnknownResourceError
 from kubus.dashboard import details
 
 
@@ -14,7 +15,7 @@ def read_changes(monkeypatch, error):
 
 
 def test_unknown_resource_becomes_the_error_of_a_section(monkeypatch):
-    assert read_changes(monkeypatch, LookupError("no such type")) == {"error": "no such type"}
+    assert read_changes(monkeypatch, UnknownResourceError("no such type")) == {"error": "no such type"}
 
 
 @pytest.mark.parametrize("bug", [KeyError, IndexError])
