@@ -55,7 +55,7 @@ def taken(words: list[str]) -> click.Context:
 def wrong_with(command: str) -> str:
     """Return why a command is invalid, or an empty string. Missing arguments are allowed."""
     words = shlex.split(command.partition(" && ")[0], comments=True)[1:]
-    if words == ["--help"]:
+    if words in (["--help"], ["--version"]):
         return ""
     try:
         params = taken(words).params
