@@ -1,7 +1,6 @@
 """A cluster that is prepared for many runs of a scenario, and is reset between them."""
 
 import contextlib
-import copy
 import tempfile
 import threading
 from collections.abc import Callable, Iterator, Sequence
@@ -13,7 +12,6 @@ import msgspec
 from kubus.actors.apiserver.fault_injection.messages import RecordRequest
 from kubus.api.config import ClusterConfig
 from kubus.bus import Client, Request
-from kubus.cluster.client import connection
 from kubus.explore.guardian import Guardian
 from kubus.explore.operators import CLASS_ROLE, OperatorSpec
 from kubus.explore.scenario import ActionError, ExplorationError, Scenario
@@ -90,9 +88,7 @@ class Testbed:
     @contextlib.contextmanager
     def separate_connection(self) -> Iterator[None]:
         """Use other clients for the recording and the operator, while a step uses `cluster` in another thread."""
-        second = copy.copy(self.cluster)
-        connection.Cluster.__init__(second, second.data_dir)
-        second._api, self.operator.cluster = None, second
+        second = self.operator.cluster = self.cluster._connect_again()
         try:
             yield
         finally:

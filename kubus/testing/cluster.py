@@ -1,6 +1,7 @@
 """The cluster object that tests use: a running cluster, its Kubernetes API, and the reset between tests."""
 
 import asyncio
+import copy
 import datetime
 import os
 import time
@@ -311,6 +312,13 @@ class Cluster(connection.Cluster):
             self._launched.purge()
         finally:
             self._launched.forget()
+
+    def _connect_again(self) -> "Cluster":
+        """Return this cluster with new clients, because a blocking client serves one thread. The caller closes it."""
+        second = copy.copy(self)
+        connection.Cluster.__init__(second, self.data_dir)
+        second._api = None
+        return second
 
     def _with_api(self, work: Callable[[ApiClient], Coroutine[Any, Any, Result]]) -> Result:
         async def run_with_client(client: Client) -> Result:
