@@ -67,8 +67,8 @@ class SystemLogs:
         own = self._own / folder
         namespace, _, rest = folder.partition("_")
         kept = own.resolve()
-        for link in self._containers.glob(f"{rest.partition('_')[0]}_{namespace}_*.log"):
-            if link.is_symlink() and Path(os.readlink(link)).is_relative_to(kept):
+        for link, target in _read_links(self._containers, f"{rest.partition('_')[0]}_{namespace}_").items():
+            if target.is_relative_to(kept):
                 link.unlink(missing_ok=True)
         shutil.rmtree(kept, ignore_errors=True)
         own.unlink(missing_ok=True) if own.is_symlink() else shutil.rmtree(own, ignore_errors=True)
@@ -80,16 +80,26 @@ def container_log_link_name(pod: str, namespace: str, container: str, identity: 
 
 def find_system_logs(own: Iterable[Path], system: Path = SYSTEM_LOG_DIR) -> tuple[Sequence[Path], Sequence[Path]]:
     """Return the symlinks and Pod log directories in /var/log of the nodes whose log directories are in `own`."""
-    directories = []
-    for root in own:
-        links = [path for path in root.iterdir() if path.is_symlink()] if root.is_dir() else []
-        directories += [Path(os.readlink(path)) for path in links]
+    directories = [target for root in own for target in _read_links(root).values()]
     claimed = {
         directory for directory in directories if directory.parent == system / "pods" and os.path.lexists(directory)
     }
-    containers = system / "containers"
-    links = [path for path in containers.iterdir() if path.is_symlink()] if claimed and containers.is_dir() else []
-    return [link for link in links if Path(os.readlink(link)).parent.parent in claimed], sorted(claimed)
+    links = _read_links(system / "containers") if claimed else {}
+    return [link for link, target in links.items() if target.parent.parent in claimed], sorted(claimed)
+
+
+def _read_links(directory: Path, prefix: str = "") -> dict[Path, Path]:
+    """Return the targets of a directory's symlinks. Another cluster may remove a link or the directory at any time."""
+    try:
+        names = os.listdir(directory)
+    except (FileNotFoundError, NotADirectoryError):
+        return {}
+    targets = {}
+    for link in (directory / name for name in names if name.startswith(prefix)):
+        with contextlib.suppress(FileNotFoundError):
+            if link.is_symlink():
+                targets[link] = Path(os.readlink(link))
+    return targets
 
 
 def remove_empty_log_dirs(system: Path = SYSTEM_LOG_DIR) -> None:

@@ -90,3 +90,26 @@ def test_leftover_logs_of_a_cluster_are_found(tmp_path: Path) -> None:
     (own / "ns_x_u9").symlink_to("/etc")  # a symlink to another location must be ignored
     links, folders = find_system_logs([own, tmp_path / "none"], system)
     assert (links, folders) == ([system / "containers" / LINK], [system / "pods" / POD])
+
+
+@pytest.mark.parametrize("action", ["find", "remove"])
+def test_another_cluster_may_remove_its_link_during_a_scan(tmp_path: Path, monkeypatch, action: str) -> None:
+    own, system = tmp_path / "data", tmp_path / "log"
+    logs = SystemLogs(own, system)
+    written(logs, own)
+    foreign = system / "containers" / container_log_link_name("web", "ns", "c", "other")
+    foreign.symlink_to(tmp_path / "elsewhere")
+    readlink = os.readlink
+
+    def remove_and_read(path):
+        if Path(path) == foreign:
+            foreign.unlink()
+        return readlink(path)
+
+    monkeypatch.setattr(os, "readlink", remove_and_read)
+    if action == "find":
+        assert find_system_logs([own], system) == ([system / "containers" / LINK], [system / "pods" / POD])
+    else:
+        logs.remove(POD)
+        assert list((system / "containers").iterdir()) == []
+    assert not foreign.is_symlink()
