@@ -41,6 +41,7 @@ from kubus.runtime.own_methods import (
     request_type_for_method,
 )
 from kubus.runtime.workqueue import QueueShutDownError, WorkQueue
+from kubus.thread_safety import prepared
 
 # The function attribute with the roles that may call a method. Empty means users and custom actors.
 ROLES_ATTRIBUTE = "__kubus_roles__"
@@ -279,7 +280,7 @@ class _MethodParameters:
 
     def validate_arguments(self, arguments: dict[str, Any]) -> dict[str, Any]:
         try:
-            given = msgspec.convert(arguments, self._kind)
+            given = msgspec.convert(arguments, prepared(self._kind))
         except msgspec.ValidationError as error:
             raise RemoteError(f"{self._name}{self.signature}: {error}", kind="invalid") from error
         return {name: getattr(given, name) for name in self._names}

@@ -16,6 +16,8 @@ from typing import Any, Generic, NoReturn, TypeVar
 import msgspec
 import yaml
 
+from kubus.thread_safety import prepared
+
 MAX_FILE_BYTES = 1024 * 1024  # far larger than any real config file
 MAX_VALUES = 100_000  # per file after alias expansion, which could otherwise exhaust memory
 MAX_DEPTH = 32  # YAML nesting limit, so that a hostile file cannot exhaust the stack
@@ -128,7 +130,7 @@ def _convert_to_type(value: Any, kind: Any, place: KeyPath, source: str, lines: 
     if isinstance(value, float) and not math.isfinite(value):
         raise _build_config_error(source, lines, place, f"expected {_describe_type(kind)}, got {value}")
     try:
-        return msgspec.convert(value, kind)
+        return msgspec.convert(value, prepared(kind))
     except msgspec.ValidationError:
         _raise_type_error(value, kind, place, source, lines)
 

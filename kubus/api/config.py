@@ -9,6 +9,8 @@ from typing import Any, Literal
 
 import msgspec
 
+from kubus.thread_safety import prepared
+
 
 class NetworkConfig(msgspec.Struct, forbid_unknown_fields=True, frozen=True):
     # CIDR for Pod IPs. For dual-stack, add an IPv6 CIDR after a comma, such as fd00:10:244::/56.
@@ -448,12 +450,12 @@ class ClusterConfig(msgspec.Struct, forbid_unknown_fields=True, frozen=True):
 
 def cluster_config_from_settings(settings: dict[str, Any]) -> ClusterConfig:
     """Return the cluster config from an actor's settings."""
-    return msgspec.convert(settings["cluster"], ClusterConfig)
+    return msgspec.convert(settings["cluster"], prepared(ClusterConfig))
 
 
 def node_config_from_settings(settings: dict[str, Any]) -> NodeConfig:
     """Return the config of an actor's node from its settings."""
-    return msgspec.convert(settings["node"], NodeConfig)
+    return msgspec.convert(settings["node"], prepared(NodeConfig))
 
 
 # Former names, kept for compatibility.

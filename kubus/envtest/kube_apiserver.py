@@ -14,6 +14,7 @@ from kubus.envtest import controllers, credentials, options, process
 from kubus.envtest.assets import CACHE_VARIABLE
 from kubus.envtest.etcd import parse_client_url
 from kubus.envtest.flags import ETCD, KUBE_APISERVER, StartError, Values
+from kubus.thread_safety import prepared
 
 ETCD_TIMEOUT_S = 20.0  # as long as envtest waits for a program
 ETCD_RETRY_S = 0.05
@@ -22,7 +23,7 @@ ETCD_RETRY_S = 0.05
 def run(values: Values, parent: int, *, has_controllers: bool) -> int:
     """Run the API server until SIGTERM, and return the exit status. Raises StartError."""
     own = options.build_options(values, has_controllers=has_controllers)
-    config = msgspec.convert(options.build_config(values, has_controllers=has_controllers), ClusterConfig)
+    config = msgspec.convert(options.build_config(values, has_controllers=has_controllers), prepared(ClusterConfig))
     for warning in options.find_warnings(values):
         print(f"{KUBE_APISERVER} (Kubus): warning: {warning}", file=sys.stderr)
     cert_dir = Path(values.text("cert-dir")).absolute()

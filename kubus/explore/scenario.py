@@ -22,6 +22,7 @@ from kubus.cluster.client.manifests import parse_manifest
 from kubus.explore.guardian import guard_process_group
 from kubus.explore.states import Difference
 from kubus.testing.cluster import Cluster
+from kubus.thread_safety import prepared
 
 COMMAND_TIMEOUT_S = 600.0  # allows for an image build in the setup
 CANCELLATION_POLL_S = 0.2
@@ -125,7 +126,7 @@ def build_scenario(directory: Path, **sections: Sequence[Function | Mapping[str,
             try:
                 is_rule = section == "ignore"
                 parsed[section].append(
-                    msgspec.convert(entry, IgnoreRule) if is_rule else _parse_entry(entry, directory)
+                    msgspec.convert(entry, prepared(IgnoreRule)) if is_rule else _parse_entry(entry, directory)
                 )
             except (OSError, ValueError, yaml.YAMLError) as error:
                 raise ExplorationError(f"entry {number} of {section}: {error}") from error
@@ -141,10 +142,10 @@ def _parse_entry(entry: Function | Mapping[str, Any], directory: Path) -> Action
         names = ", ".join(f"{each['kind']} {each['metadata']['name']}" for each in objects)
         return Action(f"apply {names}", lambda cluster: cluster.apply(objects), objects)
     if kind == "patch":
-        patch = msgspec.convert(value, _Patch)
+        patch = msgspec.convert(value, prepared(_Patch))
         return Action(f"patch {patch.resource} {patch.name}", partial(_patch, patch))
     if kind == "delete":
-        target = msgspec.convert(value, _Target)
+        target = msgspec.convert(value, prepared(_Target))
         return Action(f"delete {target.resource} {target.name}", partial(_delete, target))
     if kind == "run" and isinstance(value, str):
         return Action(f"run {value.strip()}", _ShellCommand(value, directory))

@@ -24,6 +24,7 @@ from kubus.runtime.forkserver.messages import StartActor, StartCommand
 from kubus.runtime.process import python_gc
 from kubus.runtime.process.exits import EXIT_CRASHED
 from kubus.runtime.system import network_namespace
+from kubus.thread_safety import prepared
 
 # Enough for the connection limits of every server. Most shells start programs with a soft limit of 1,024, and a server
 # would run out of file descriptors before it reached its own limits.
@@ -92,7 +93,7 @@ def _run_actor(message: StartActor, parent: int, lifeline: int) -> int:
 
     from kubus.runtime.actor import Setup, run
 
-    setup = msgspec.convert(message.setup, Setup, dec_hook=lambda kind, value: kind(value))  # Path(str)
+    setup = msgspec.convert(message.setup, prepared(Setup), dec_hook=lambda kind, value: kind(value))  # Path(str)
     if message.sandbox is not None:
         from kubus.runtime.sandbox.child_setup import enter_sandbox
 

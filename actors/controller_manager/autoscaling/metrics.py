@@ -18,6 +18,7 @@ from kubus.api.meta import Object
 from kubus.api.quantity import BadQuantity
 from kubus.api.quantity import cpu_millis as milli
 from kubus.bus import BusError
+from kubus.thread_safety import prepared
 
 RESOURCE_METRICS_GROUP = "metrics.k8s.io"
 CUSTOM, EXTERNAL = "custom.metrics.k8s.io", "external.metrics.k8s.io"
@@ -183,7 +184,7 @@ class MetricsReader:
             response = await self._api.call(
                 "GET", path, urlencode({name: text for name, text in query.items() if text})
             )
-            return msgspec.convert(response, shape)
+            return msgspec.convert(response, prepared(shape))
         except (ApiError, BusError, msgspec.ValidationError) as error:
             raise MetricsUnavailableError(f"unable to fetch metrics from {api} metrics API: {error}") from error
 

@@ -19,6 +19,7 @@ from kubus.actors.kubelet.pods import pod as pods
 from kubus.actors.kubelet.runtime.runtime import Device, Mount
 from kubus.api.quantity import to_integer
 from kubus.runtime.system.files import atomic_write, make_directory
+from kubus.thread_safety import prepared
 
 
 class DeviceAllocation(msgspec.Struct, frozen=True):
@@ -36,7 +37,7 @@ class PluginDevices:
         self._lock = asyncio.Lock()  # makes choosing and recording devices atomic
         files = folder.glob("*.json") if folder.is_dir() else ()
         self._allocations = {
-            file.stem: msgspec.json.decode(file.read_bytes(), type=list[DeviceAllocation]) for file in files
+            file.stem: msgspec.json.decode(file.read_bytes(), type=prepared(list[DeviceAllocation])) for file in files
         }
 
     async def prepare(self, pod: pods.Pod) -> None:

@@ -19,6 +19,7 @@ from kubus.api.errors import ApiError
 from kubus.api.meta import is_controlled_by
 from kubus.runtime.failpoint import trigger_if_armed
 from kubus.runtime.system.files import atomic_write, make_directory
+from kubus.thread_safety import prepared
 
 
 class PreparedDevice(msgspec.Struct, frozen=True):
@@ -57,7 +58,7 @@ class PreparedClaims:
     def __init__(self, folder: Path):
         self._folder = folder
         files = sorted(folder.glob("*.json")) if folder.is_dir() else []
-        found = [msgspec.json.decode(file.read_bytes(), type=PreparedClaim) for file in files]
+        found = [msgspec.json.decode(file.read_bytes(), type=prepared(PreparedClaim)) for file in files]
         self._claims = {claim.uid: claim for claim in found}
 
     def get(self, uid: str) -> PreparedClaim | None:

@@ -31,6 +31,7 @@ from kubus.actors.kubelet.runtime.runtime import (
     RuntimeRejectedError,
 )
 from kubus.runtime.system.files import atomic_write
+from kubus.thread_safety import prepared
 
 BUILT_IN_ARCHIVE_BUILDERS = {PAUSE_IMAGE: importer.build_pause_archive, TOOLBOX_IMAGE: importer.build_toolbox_archive}
 
@@ -224,7 +225,7 @@ class DockerImages:
         records = []
         for path in self._records_dir.glob("*.json"):
             with contextlib.suppress(FileNotFoundError, msgspec.DecodeError):  # without a record, the image is kept
-                records.append(msgspec.json.decode(path.read_bytes(), type=KubusImageTagRecord))
+                records.append(msgspec.json.decode(path.read_bytes(), type=prepared(KubusImageTagRecord)))
         return records
 
 

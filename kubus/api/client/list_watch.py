@@ -11,6 +11,7 @@ from kubus.api.client.shared_values import RawObject, SharingDecoder
 from kubus.api.errors import ApiError
 from kubus.api.meta import Object, key_of
 from kubus.runtime.informer import ListedPage, ListWatchError, Lookup, VersionExpiredError
+from kubus.thread_safety import prepared
 
 if TYPE_CHECKING:
     from kubus.api.client.api_client import ApiClient
@@ -68,10 +69,12 @@ class ListWatch:
         self._selectors = {"labelSelector": label_selector, "fieldSelector": field_selector}
         self._unhurried = unhurried
         self._shape = shape
-        self._decode: Decode = orjson.loads if shape is None else msgspec.json.Decoder(_ListPage[shape]).decode
+        self._decode: Decode = (
+            orjson.loads if shape is None else msgspec.json.Decoder(prepared(_ListPage[shape])).decode
+        )
         self._decode_shaped: Callable[[msgspec.Raw], Any] | None = None
         if shape is not None:
-            self._decode_shaped = msgspec.json.Decoder(shape).decode
+            self._decode_shaped = msgspec.json.Decoder(prepared(shape)).decode
         self._size = 0  # approximate number of objects in the collection
         self._sharing: SharingDecoder | None = None
 
@@ -163,7 +166,7 @@ class ListWatch:
             self._count_objects(1 if kind == "ADDED" else -1)
         found["metadata"].pop(MANAGED_FIELDS, None)
         if self._shape is not None:
-            found = msgspec.convert(found, self._shape)
+            found = msgspec.convert(found, prepared(self._shape))
         return key_of(found), None if kind == "DELETED" else found, version
 
     def _parse_shaped_watch_event(

@@ -11,6 +11,7 @@ import msgspec
 from kubus.api.config import ClusterConfig, NodeConfig
 from kubus.runtime.config import ConfigError
 from kubus.runtime.system.files import make_directory, write_if_changed
+from kubus.thread_safety import prepared
 
 RECORD = "nodes/added.json"  # relative to the data directory
 
@@ -39,7 +40,7 @@ class AddedNodes:
 def read(data_dir: Path) -> dict[str, NodeConfig]:
     """Return the added nodes by name. Raises ConfigError if the file is corrupt."""
     try:
-        return msgspec.json.decode((data_dir / RECORD).read_bytes(), type=dict[str, NodeConfig])
+        return msgspec.json.decode((data_dir / RECORD).read_bytes(), type=prepared(dict[str, NodeConfig]))
     except FileNotFoundError:
         return {}
     except msgspec.MsgspecError as error:

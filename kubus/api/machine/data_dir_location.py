@@ -13,6 +13,7 @@ from pathlib import Path
 import msgspec
 
 from kubus.api.machine.network import instance_id
+from kubus.thread_safety import prepared
 
 RECORD = "place.json"
 MACHINE_ID = Path("/etc/machine-id")  # see machine-id(5); may be missing in a container or a rescue system
@@ -37,7 +38,7 @@ def current_location(data_dir: Path, before: DataDirLocation | None = None) -> D
 def recorded_location(data_dir: Path) -> DataDirLocation | None:
     """Return the location at which a data directory was last used, or None if it is new or has no record."""
     try:
-        return msgspec.json.decode((data_dir / RECORD).read_bytes(), type=DataDirLocation)
+        return msgspec.json.decode((data_dir / RECORD).read_bytes(), type=prepared(DataDirLocation))
     except (FileNotFoundError, msgspec.DecodeError):
         return _location_from_containerd_config(data_dir)
 

@@ -11,6 +11,8 @@ from typing import Any
 
 import msgspec
 
+from kubus.thread_safety import prepared
+
 RESOURCE = "ingresses.networking.k8s.io"
 CLASS_NAME = "kubus"
 CLASS_ANNOTATION = "kubernetes.io/ingress.class"  # the deprecated predecessor of spec.ingressClassName
@@ -61,6 +63,6 @@ def decode_routing_table(secret: Object | None) -> RoutingTable | None:
     try:
         compressed = base64.b64decode(((secret or {}).get("data") or {}).get(ROUTING_TABLE_KEY) or "")
         text = zlib.decompressobj().decompress(compressed, MAX_ROUTING_TABLE_BYTES)
-        return msgspec.json.decode(text, type=RoutingTable)
+        return msgspec.json.decode(text, type=prepared(RoutingTable))
     except (ValueError, zlib.error, msgspec.DecodeError):
         return None

@@ -6,6 +6,8 @@ from typing import Any
 
 import msgspec
 
+from kubus.thread_safety import prepared
+
 
 class Row(msgspec.Struct, rename="camel"):
     """One entry of an APIResourceList: a resource, or a subresource named `RESOURCE/SUBRESOURCE`."""
@@ -27,12 +29,12 @@ class _ResourceList(msgspec.Struct):
 
 def parse_resource_list(document: Any) -> list[Row]:
     """Return the entries of a decoded APIResourceList. Raises ValueError if it is invalid."""
-    return msgspec.convert(document, _ResourceList).resources or []
+    return msgspec.convert(document, prepared(_ResourceList)).resources or []
 
 
 def decode_resource_list(body: bytes) -> list[Row]:
     """Return the entries of a JSON-encoded APIResourceList. Raises ValueError if it is invalid."""
-    return msgspec.json.decode(body, type=_ResourceList).resources or []
+    return msgspec.json.decode(body, type=prepared(_ResourceList)).resources or []
 
 
 # Former names, kept for compatibility.

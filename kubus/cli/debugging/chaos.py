@@ -10,6 +10,7 @@ import click
 from kubus.cli.shared_options import check_output_path, data_dir_option, fail, in_cluster_namespaces, print_or_write
 from kubus.cluster import exits
 from kubus.runtime.system.output_files import own_file_predicate_by_content
+from kubus.thread_safety import prepared
 
 MAX_SEED = 2**32 - 1
 MAX_DURATION_S = 3600.0
@@ -167,7 +168,7 @@ def _read_fault_plan(path: Path) -> dict[str, Any]:
     from kubus.chaos.timeline import Timeline
 
     try:
-        read = msgspec.json.decode(path.read_bytes(), type=Timeline)
+        read = msgspec.json.decode(path.read_bytes(), type=prepared(Timeline))
     except (OSError, msgspec.MsgspecError) as error:
         fail(f"{path} is not a valid timeline: {error}", exits.USAGE)
     return {"seed": read.seed, "duration_s": read.duration_s, "steps": read.steps}
@@ -183,7 +184,7 @@ def _is_timeline(content: bytes) -> bool:
     from kubus.chaos.timeline import Timeline
 
     try:
-        msgspec.json.decode(content, type=Timeline)
+        msgspec.json.decode(content, type=prepared(Timeline))
     except (msgspec.MsgspecError, UnicodeError):
         return False
     return True

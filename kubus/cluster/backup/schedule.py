@@ -24,6 +24,7 @@ from kubus.api.meta import rfc3339
 from kubus.runtime.system.files import atomic_write
 from kubus.runtime.system.output_files import PARTIAL_SUFFIX
 from kubus.runtime.system.user_namespace import check_not_in_memory
+from kubus.thread_safety import prepared
 
 STATUS_FILE = "snapshots.json"  # in the data directory
 RETRY_DELAY_S = 600.0  # after a failed save, unless the interval is shorter
@@ -131,7 +132,7 @@ def seconds_until_next_snapshot(record: ScheduleStatus, interval_s: float, now_s
 
 def read_schedule_status(data_dir: Path) -> ScheduleStatus:
     with contextlib.suppress(FileNotFoundError, msgspec.DecodeError):  # the next snapshot writes it again
-        return msgspec.json.decode((data_dir / STATUS_FILE).read_bytes(), type=ScheduleStatus)
+        return msgspec.json.decode((data_dir / STATUS_FILE).read_bytes(), type=prepared(ScheduleStatus))
     return ScheduleStatus()
 
 

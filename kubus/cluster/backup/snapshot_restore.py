@@ -39,6 +39,7 @@ from kubus.cluster.up.records import CONFIG_RECORD, LOCAL_NODES_RECORD, REQUESTE
 from kubus.runtime.config import KeyPath
 from kubus.runtime.supervisor.datadir import NEW_FILESYSTEM_ENTRIES, DataDir, has_no_files
 from kubus.runtime.system.files import atomic_write, make_directory, sync_directory, sync_trees
+from kubus.thread_safety import prepared
 
 # These files must not exist where a cluster is restored.
 STAGED_FILE_NAMES = (PKI_DIR, "actors", CONFIG_RECORD, REQUESTED_CONFIG_RECORD, LOCAL_NODES_RECORD)
@@ -221,7 +222,7 @@ def _read_saved_config(found: Archive) -> ClusterConfig:
     if not (content := _archived_file_content(found, CONFIG_RECORD)):
         raise RestoreError(f"there is no config in {found.path}; specify one with --config")
     try:
-        return msgspec.json.decode(content, type=ClusterConfig)
+        return msgspec.json.decode(content, type=prepared(ClusterConfig))
     except msgspec.DecodeError as error:
         raise RestoreError(
             f"the config in {found.path} cannot be read by this release ({error}); specify one with --config"

@@ -13,6 +13,7 @@ from typing import Any
 import msgspec
 
 from kubus.bus.record import Record
+from kubus.thread_safety import prepared
 
 
 class InvalidArgumentError(ValueError):
@@ -33,7 +34,7 @@ def to_record(value: Any, kind: Any, place: str = "") -> Any:
     if origin in (typing.Union, types.UnionType):
         return _decode_union(value, arguments, place)
     try:
-        return msgspec.convert(value, kind)
+        return msgspec.convert(value, prepared(kind))
     except msgspec.ValidationError as error:
         raise InvalidArgumentError(f"{place or 'argument'}: {error}") from error
 

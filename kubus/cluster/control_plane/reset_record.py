@@ -5,6 +5,7 @@ from pathlib import Path
 import msgspec
 
 from kubus.runtime.system.files import atomic_write
+from kubus.thread_safety import prepared
 
 FILE_NAME = "reset.json"
 # In the data directory: what a reset or a rejoin has replaced, one subdirectory each time.
@@ -23,7 +24,7 @@ class ResetRecord(msgspec.Struct, frozen=True):
 def read(data_dir: Path) -> ResetRecord | None:
     """Return the content of `reset.json`, or None if no datastore reset is in progress."""
     try:
-        return msgspec.json.decode((data_dir / FILE_NAME).read_bytes(), type=ResetRecord)
+        return msgspec.json.decode((data_dir / FILE_NAME).read_bytes(), type=prepared(ResetRecord))
     except FileNotFoundError:
         return None
 

@@ -20,6 +20,7 @@ from kubus.cluster.machine.simulate import has_real_nodes
 from kubus.cluster.up import free_settings
 from kubus.cluster.up.control_plane_user import files_referenced_by_config
 from kubus.cluster.up.free_settings import PortAndCidrReservations
+from kubus.thread_safety import prepared
 
 CIDR_KEYS = (("network", "pod_cidr"), ("network", "service_cidr"))
 
@@ -76,7 +77,7 @@ def config_for_copy(
 
 def with_addresses(config: ClusterConfig, moved: AddressMap) -> ClusterConfig:
     """Return the config with the copy's networks, node ports and load balancer addresses."""
-    copy = msgspec.convert(moved.translate(msgspec.json.decode(msgspec.json.encode(config))), ClusterConfig)
+    copy = msgspec.convert(moved.translate(msgspec.json.decode(msgspec.json.encode(config))), prepared(ClusterConfig))
     ports = addresses.node_port_range(config)
     network = replace(
         copy.network,
@@ -92,7 +93,7 @@ def with_addresses(config: ClusterConfig, moved: AddressMap) -> ClusterConfig:
 def _with_own_files(config: ClusterConfig, source: Path, target: Path) -> ApiServerConfig:
     files = files_referenced_by_config(config, source)
     apiserver = msgspec.convert(
-        _relocate(msgspec.to_builtins(config.apiserver), files, source, target), ApiServerConfig
+        _relocate(msgspec.to_builtins(config.apiserver), files, source, target), prepared(ApiServerConfig)
     )
     return replace(apiserver, audit=replace(apiserver.audit, log_file="")) if apiserver.audit else apiserver
 

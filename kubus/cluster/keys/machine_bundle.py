@@ -25,6 +25,7 @@ from kubus.cluster.keys import bus_keys, encryption
 from kubus.cluster.keys.pki import CERTIFICATE_MODE, KEY_MODE, PkiPaths, issue_kubelet_certificate
 from kubus.runtime.system.files import atomic_write
 from kubus.runtime.system.output_files import own_file_predicate_by_content
+from kubus.thread_safety import prepared
 
 BUNDLE_FORMAT_VERSION = 1
 CA_CERT_FILE = "ca.crt"  # every machine needs it to verify API servers
@@ -61,7 +62,7 @@ def create_bundle(data_dir: Path, config: ClusterConfig, nodes: Sequence[str], *
     for node in nodes if replace else ():
         bus_keys.revoke_node_keys(directory, node)
     bus_keys.generate_missing_keys(directory, _actor_names(config, nodes))
-    keys = msgspec.json.decode(bus_keys.export_key_bundle(directory, *nodes), type=bus_keys.Bundle)
+    keys = msgspec.json.decode(bus_keys.export_key_bundle(directory, *nodes), type=prepared(bus_keys.Bundle))
     is_master = any(is_control_plane_node(config, node) for node in nodes)
     if not is_master:
         keys.secret = {name: key for name, key in keys.secret.items() if not name.startswith("cli@")}
@@ -131,7 +132,7 @@ def _encode_bundle(bundle: MachineBundle) -> bytes:
 def parse_bundle(text: bytes) -> MachineBundle:
     """Parse the content of a join bundle file. Raises BundleError."""
     try:
-        bundle = msgspec.json.decode(text, type=MachineBundle)
+        bundle = msgspec.json.decode(text, type=prepared(MachineBundle))
     except (msgspec.DecodeError, UnicodeError) as error:
         raise BundleError(f"the file is not a valid bundle: {error}") from error
     if bundle.format != BUNDLE_FORMAT_VERSION:

@@ -38,6 +38,7 @@ from kubus.cluster.up.records import update_recorded_nodes
 from kubus.runtime.config import ConfigError, LoadedConfig
 from kubus.runtime.forkserver.messages import PrivilegeDropSpec
 from kubus.runtime.supervisor.shell import Supervisor
+from kubus.thread_safety import prepared
 
 
 def is_node_config_allowed(config: ClusterConfig, node: NodeConfig) -> bool:
@@ -91,7 +92,7 @@ class LocalNodeManager:
 
     async def _handle_add_request(self, request: supervisor_messages.AddNodeRequest, context: Context) -> Empty:
         try:
-            node = msgspec.convert(request.config, NodeConfig)
+            node = msgspec.convert(request.config, prepared(NodeConfig))
         except msgspec.ValidationError as error:
             raise _invalid_node_error(str(error)) from error
         return await self._run_shielded_node_change(request.name, partial(self.add, request.name, node))

@@ -8,6 +8,7 @@ import msgspec
 from kubus.api.config import ClusterConfig
 from kubus.runtime.config import ConfigError
 from kubus.runtime.system.files import write_if_changed
+from kubus.thread_safety import prepared
 
 CONFIG_RECORD = "cluster.json"  # the config that the cluster last ran with
 RESTORE_IN_PROGRESS_DIR = "restoring"  # a directory that exists while a snapshot is being restored
@@ -32,7 +33,7 @@ def update_recorded_nodes(data_dir: Path, config: ClusterConfig, here: Collectio
     """Record the cluster's current nodes, and which of them run on this machine."""
     requested, before = None, recorded_config_if_readable(data_dir)
     if before is not None and (data_dir / REQUESTED_CONFIG_RECORD).exists():
-        requested = msgspec.json.decode((data_dir / REQUESTED_CONFIG_RECORD).read_bytes(), type=ClusterConfig)
+        requested = msgspec.json.decode((data_dir / REQUESTED_CONFIG_RECORD).read_bytes(), type=prepared(ClusterConfig))
         gone = before.nodes.keys() - config.nodes.keys()  # one simulated node may replace several requested nodes
         kept = {name: node for name, node in requested.nodes.items() if name not in gone}
         requested = msgspec.structs.replace(requested, nodes=kept)
@@ -60,7 +61,7 @@ def recorded_local_nodes(data_dir: Path) -> tuple[str, ...]:
 def recorded_config(data_dir: Path) -> ClusterConfig | None:
     """Return the config that the cluster on `data_dir` last ran with, or None if it never ran."""
     try:
-        return msgspec.json.decode((data_dir / CONFIG_RECORD).read_bytes(), type=ClusterConfig)
+        return msgspec.json.decode((data_dir / CONFIG_RECORD).read_bytes(), type=prepared(ClusterConfig))
     except FileNotFoundError:
         return None
 
@@ -84,6 +85,6 @@ def requested_config_if_readable(data_dir: Path) -> ClusterConfig | None:
     """Return the config that was last requested for `data_dir`, or None if there is none or it cannot be read."""
     try:
         path = last_config_path(data_dir)
-        return msgspec.json.decode(path.read_bytes(), type=ClusterConfig) if path is not None else None
+        return msgspec.json.decode(path.read_bytes(), type=prepared(ClusterConfig)) if path is not None else None
     except (PermissionError, msgspec.MsgspecError):
         return None

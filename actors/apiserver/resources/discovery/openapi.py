@@ -48,6 +48,7 @@ from kubus.actors.apiserver.resources.discovery.openapi_schemas import (
 from kubus.actors.apiserver.resources.resource import Registry, Resource
 from kubus.actors.apiserver.resources.schema.definitions import SCHEMA_VERSION, SOURCE_VERSION, write_atomically
 from kubus.actors.apiserver.serializer.protobuf import openapi_v2 as protobuf
+from kubus.thread_safety import prepared
 
 CACHE_FORMAT_VERSION = 11  # increment whenever the content of the documents changes, to invalidate caches
 HASH_CHARS = 32
@@ -292,7 +293,7 @@ def _read_cached_document_parts(name: str) -> list[DocumentPart] | None:
     if schema.SCHEMAS.cache_dir is None:
         return None
     try:
-        return msgspec.msgpack.decode((schema.SCHEMAS.cache_dir / name).read_bytes(), type=list[DocumentPart])
+        return msgspec.msgpack.decode((schema.SCHEMAS.cache_dir / name).read_bytes(), type=prepared(list[DocumentPart]))
     except (OSError, msgspec.DecodeError):
         return None
 

@@ -22,6 +22,7 @@ import structlog
 
 from kubus.actors.apiserver.resources.schema.omitempty import omitempty_fields, zero_values
 from kubus.runtime.system.files import atomic_write
+from kubus.thread_safety import prepared
 
 # After changing one of these versions, regenerate SOURCE with `python -m tests.vendor_schemas`.
 SCHEMA_VERSION = "v1.36.0"
@@ -149,7 +150,7 @@ def read_compact_definitions(cache_dir: Path | None) -> CompactDefinitions:
         return to_compact_definitions(read_full_definitions())
     path = cache_dir / f"schemas-{SCHEMA_VERSION}-{SOURCE_VERSION}-{CACHE_FORMAT_VERSION}.json"
     try:
-        return msgspec.json.decode(path.read_bytes(), type=CompactDefinitions)
+        return msgspec.json.decode(path.read_bytes(), type=prepared(CompactDefinitions))
     except FileNotFoundError:
         LOG.info("compiling schemas", path=str(path))
     except (OSError, msgspec.DecodeError) as error:

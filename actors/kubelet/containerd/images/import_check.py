@@ -26,6 +26,7 @@ from kubus.actors.kubelet.containerd.images.tar_reader import (
 )
 from kubus.actors.kubelet.images.image_names import full_name_of, is_valid_reference, with_default_tag
 from kubus.runtime.system.command import find_program
+from kubus.thread_safety import prepared
 
 MAX_DOCUMENT_BYTES = 4 * 1024 * 1024  # limit for an index or manifest, as in registries
 BLOB_PATH_PREFIX = "blobs/sha256/"
@@ -207,6 +208,6 @@ class _ArchiveContents:
     def decode(self, name: str, schema: type[T]) -> T:
         self.require_files(name)
         try:
-            return msgspec.json.decode(self.files[name], type=schema)
+            return msgspec.json.decode(self.files[name], type=prepared(schema))
         except (ValueError, RecursionError) as error:
             raise ArchiveError(f"{self._label} has an invalid {name}: {error}") from error

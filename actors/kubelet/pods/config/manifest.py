@@ -18,6 +18,7 @@ from kubus.actors.kubelet.pods.pod import CONFIG_HASH, CONFIG_SOURCE, FILE_CONFI
 from kubus.api import names
 from kubus.api.manifest_yaml import load_document
 from kubus.api.quantity import parse_quantity
+from kubus.thread_safety import prepared
 
 MAX_MANIFEST_BYTES = 1024 * 1024
 
@@ -311,7 +312,7 @@ def read_manifest(data: bytes, path: str, node: str) -> pods.Pod:
         raise InvalidManifestError(f"{path} has more than {MAX_MANIFEST_BYTES} bytes")
     try:
         pod = load_document(data)
-        shape = msgspec.convert(pod, Manifest)
+        shape = msgspec.convert(pod, prepared(Manifest))
     except msgspec.ValidationError as error:
         raise InvalidManifestError(f"{path} is not a valid v1 Pod: {error}") from error
     except (yaml.YAMLError, RecursionError) as error:

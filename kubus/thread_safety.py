@@ -1,0 +1,21 @@
+"""Makes the first use of a msgspec type safe for threads.
+
+msgspec analyzes a struct type when it first decodes one, and publishes the result before it is complete. A second
+thread that decodes the same type during that time crashes the process (msgspec 0.22).
+"""
+
+import threading
+from typing import TypeVar
+
+import msgspec
+
+Kind = TypeVar("Kind")
+
+_lock = threading.RLock()
+
+
+def prepared(kind: Kind) -> Kind:
+    """Return a type after msgspec has analyzed it. Wrap each struct type that a function passes to msgspec."""
+    with _lock:
+        msgspec.msgpack.Decoder(kind)
+    return kind
