@@ -177,10 +177,11 @@ def test_slow_client_causes_backpressure_without_memory_growth(talk):
 
 @pytest.mark.parametrize("environment", ["A=b", "KUBECTL_REMOTE_COMMAND_WEBSOCKETS=false"], ids=["websocket", "spdy"])
 def test_command_continues_after_its_client_disconnects(talk, environment):
-    script = "until test -e /tmp/go-on; do sleep 0.1; done; seq 1 50000; echo done > /tmp/went-on"
+    script = "echo ready; until test -e /tmp/go-on; do sleep 0.1; done; seq 1 50000; echo done > /tmp/went-on"
     talk.kubectl(*in_talk("rm", "-f", "/tmp/go-on", "/tmp/went-on"))
-    with background(talk, "env", environment, "kubectl", *in_talk("sh", "-c", script, "86419")) as client:
-        eventually(lambda: processes("86419"), "the command runs")
+    command = ("env", environment, "kubectl", *in_talk("sh", "-c", script, "86419"))
+    with background(talk, *command, stdout=subprocess.PIPE) as client:
+        assert client.stdout.readline() == b"ready\n"  # the command starts before the client has opened its streams
         client.kill()
         client.wait()
         assert processes("86419")
