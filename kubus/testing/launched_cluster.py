@@ -66,19 +66,8 @@ class LaunchedCluster:
 
     def purge(self) -> None:
         """Stop the cluster and remove everything that it created, whatever its state."""
-        done = subprocess.run(
-            self.inside(self.command("down", "--purge")),
-            input="",
-            capture_output=True,
-            text=True,
-            timeout=PURGE_TIMEOUT_S,
-            env=self.environment(),
-            cwd=self.working_directory,
-            check=False,
-            start_new_session=True,  # Ctrl-C in the terminal must not leave the cluster half removed
-        )
-        if done.returncode:
-            raise CommandFailedError(f"{' '.join(done.args)}: exit {done.returncode}\n{done.stdout}\n{done.stderr}")
+        # Ctrl-C in the terminal must not leave the cluster half removed.
+        self.run(*self.command("down", "--purge"), limit_s=PURGE_TIMEOUT_S, new_session=True)
 
     def forget(self) -> None:
         """Remove the data directory, the config file and the network namespace."""
@@ -92,7 +81,12 @@ class LaunchedCluster:
         return command if self.network is None else self.network.inside(command)
 
     def run(
-        self, *command: str, stdin: str = "", status: int | None = 0, limit_s: float = COMMAND_TIMEOUT_S
+        self,
+        *command: str,
+        stdin: str = "",
+        status: int | None = 0,
+        limit_s: float = COMMAND_TIMEOUT_S,
+        new_session: bool = False,
     ) -> subprocess.CompletedProcess[str]:
         """Run a command in the cluster's namespace. Raises CommandFailedError unless `status` matches or is None."""
         done = subprocess.run(
@@ -104,6 +98,7 @@ class LaunchedCluster:
             env=self.environment(),
             cwd=self.working_directory,
             check=False,
+            start_new_session=new_session,
         )
         if status is not None and done.returncode != status:
             raise CommandFailedError(f"{' '.join(command)}: exit {done.returncode}\n{done.stdout}\n{done.stderr}")

@@ -2,6 +2,7 @@
 
 import asyncio
 from collections.abc import AsyncIterator, Callable, Iterator
+from functools import partial
 from typing import TYPE_CHECKING, Any, Generic, TypedDict, TypeVar
 
 import msgspec
@@ -74,6 +75,7 @@ class ListWatch:
         )
         self._decode_shaped: Callable[[msgspec.Raw], Any] | None = None
         if shape is not None:
+            self._convert_to_shape = partial(msgspec.convert, type=prepared(shape))
             self._decode_shaped = msgspec.json.Decoder(prepared(shape)).decode
         self._size = 0  # approximate number of objects in the collection
         self._sharing: SharingDecoder | None = None
@@ -166,7 +168,7 @@ class ListWatch:
             self._count_objects(1 if kind == "ADDED" else -1)
         found["metadata"].pop(MANAGED_FIELDS, None)
         if self._shape is not None:
-            found = msgspec.convert(found, prepared(self._shape))
+            found = self._convert_to_shape(found)
         return key_of(found), None if kind == "DELETED" else found, version
 
     def _parse_shaped_watch_event(
