@@ -1,7 +1,7 @@
 """Maintains the default API Priority and Fairness objects and the Dangling condition of each FlowSchema.
 
-Mandatory objects are recreated and their spec is restored. Suggested objects are created only if no non-mandatory
-object exists, and are updated while their annotation allows it. Every API server runs this controller.
+Missing objects are created. The spec of a mandatory object is always restored, and that of a suggested object while
+its annotation allows it. Every API server runs this controller.
 """
 
 import asyncio
@@ -29,13 +29,11 @@ COLLECTION_PATHS = {
 def writes_to_restore_defaults(present: dict[tuple[str, str], Object]) -> list[tuple[str, str, Object]]:
     """Return (method, path, body) for each request that creates or restores a default FlowSchema or priority level."""
     writes = []
-    is_new = not any(not defaults.is_mandatory(obj) for obj in present.values())
     for obj in defaults.default_objects():
         name = obj["metadata"]["name"]
         found = present.get((obj["kind"], name))
         if found is None:
-            if is_new or defaults.is_mandatory(obj):
-                writes.append(("POST", COLLECTION_PATHS[obj["kind"]], obj))
+            writes.append(("POST", COLLECTION_PATHS[obj["kind"]], obj))
         elif _is_auto_update_enabled(found, obj) and _has_different_spec(found["spec"], obj["spec"]):
             writes.append(("PUT", f"{COLLECTION_PATHS[obj['kind']]}/{name}", {**found, "spec": obj["spec"]}))
     return writes

@@ -12,6 +12,7 @@ from typing import Any
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metric
 from prometheus_client.registry import Collector
 
+from kubus.actors.apiserver.flowcontrol import defaults
 from kubus.actors.apiserver.flowcontrol.fairness import FairnessDispatcher, RequestRejectedError
 from kubus.actors.apiserver.flowcontrol.pacing import HEARTBEAT_LEVELS
 from kubus.actors.apiserver.flowcontrol.queues import QueuedRequest
@@ -105,10 +106,11 @@ class FlowControlGate:
 
     def _reload_configuration(self) -> None:
         self._configured = (self._schemas.changed_revision, self._levels.changed_revision)
-        schemas = [entry.content() for entry in self._schemas.entries.values()]
-        self._wake_seated_requests(
-            self.fairness.configure(schemas, [entry.content() for entry in self._levels.entries.values()])
-        )
+        # A suggested object applies until its stored version replaces it. Otherwise the first requests of a new cluster
+        # would all go to the priority level catch-all, which rejects a burst instead of queuing it.
+        schemas = [*defaults.SUGGESTED_SCHEMAS, *(entry.content() for entry in self._schemas.entries.values())]
+        levels = [*defaults.SUGGESTED_LEVELS, *(entry.content() for entry in self._levels.entries.values())]
+        self._wake_seated_requests(self.fairness.configure(schemas, levels))
         classifier = self.fairness.classifier
         self._heads = {
             schema.name: self._response_headers(schema) for schema in (*classifier.schemas, classifier.fallback)
@@ -118,7 +120,7 @@ class FlowControlGate:
         """Return the response headers that identify the request's FlowSchema and priority level."""
         level = self.fairness.seats.levels[schema.level].uid
         if not schema.uid or not level:
-            return b""  # a mandatory object that is currently missing
+            return b""  # a default object that is not stored yet
         return (
             f"x-kubernetes-pf-flowschema-uid: {schema.uid}\r\nx-kubernetes-pf-prioritylevel-uid: {level}\r\n"
         ).encode("latin-1")

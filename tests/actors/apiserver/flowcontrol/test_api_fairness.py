@@ -63,7 +63,7 @@ async def test_default_objects_are_created_with_a_dangling_condition(api):
 
 
 @with_api()
-async def test_deleted_mandatory_objects_are_recreated_but_suggested_ones_are_not(api):
+async def test_deleted_default_objects_are_recreated_and_changed_ones_follow_their_annotation(api):
     """API priority and fairness should support PriorityLevelConfiguration API operations [Conformance]"""
     await create_default_objects(api)
     for name in ("catch-all", "probes"):
@@ -79,7 +79,23 @@ async def test_deleted_mandatory_objects_are_recreated_but_suggested_ones_are_no
     await create_default_objects(api)
     assert (await api.must("GET", path))["spec"]["limited"]["nominalConcurrencyShares"] == 77
     assert (await api.get(f"{GROUP}/flowschemas/catch-all"))[0] == 200
-    assert (await api.get(f"{GROUP}/flowschemas/probes"))[0] == 404
+    assert (await api.get(f"{GROUP}/flowschemas/probes"))[0] == 200
+
+
+def test_defaults_are_completed_after_an_interrupted_first_start():
+    objects = defaults.default_objects()
+    present = {(obj["kind"], obj["metadata"]["name"]): obj for obj in objects[:4]}
+    assert [body for _, _, body in writes_to_restore_defaults(present)] == objects[4:]
+
+
+@with_api()
+async def test_a_burst_is_queued_before_the_default_objects_are_stored(api):
+    assert (await api.must("GET", f"{GROUP}/flowschemas"))["items"] == []
+    scheduler = Identity("system:kube-scheduler", (AUTHENTICATED,))
+    answers = await asyncio.gather(*(api.raw("GET", "/api/v1/nodes", identity=scheduler) for _ in range(250)))
+    assert {answer.status for answer in answers} == {200}
+    dispatched = {one.name: one.dispatched for one in api.handler.gate.fairness.classifier.schemas}
+    assert (dispatched["kube-scheduler"], dispatched["catch-all"]) == (250, 0)
 
 
 def test_ensurer_writes_nothing_if_objects_are_correct():
