@@ -89,7 +89,9 @@ def test_defaults_are_completed_after_an_interrupted_first_start():
 
 
 @with_api()
-async def test_a_burst_is_queued_before_the_default_objects_are_stored(api):
+async def test_a_burst_is_queued_before_the_default_flow_schemas_are_stored(api):
+    for obj in defaults.SUGGESTED_LEVELS:  # they are stored first, and leave few seats to catch-all
+        await api.must("POST", f"{GROUP}/prioritylevelconfigurations", obj)
     assert (await api.must("GET", f"{GROUP}/flowschemas"))["items"] == []
     scheduler = Identity("system:kube-scheduler", (AUTHENTICATED,))
     answers = await asyncio.gather(*(api.raw("GET", "/api/v1/nodes", identity=scheduler) for _ in range(250)))
