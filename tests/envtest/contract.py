@@ -17,6 +17,7 @@ import yaml
 
 from kubus.testing.launched_cluster import eventually
 from tests.envtest.control_plane import ADVERTISED, TIMEOUT_S, Client, ControlPlane, TinyCa
+from tests.envtest.custom_resources import record_validation
 
 EXPECTED_FILE = Path(__file__).with_name("expected.yaml")
 DEFAULT = "/api/v1/namespaces/default"
@@ -392,4 +393,8 @@ def _owner_references(admin: Client, robot: Client) -> Record:
     return record | {"with permissions": [create("blocking", blocking), patch({"ownerReferences": [blocking]})]}
 
 
-RECORDERS = {"default flags": record_default_flags, "appended flags": record_appended_flags}
+RECORDERS = {
+    "default flags": record_default_flags,
+    "appended flags": record_appended_flags,
+    "custom resource validation": record_validation,
+}

@@ -49,6 +49,70 @@ appended flags:
     - robots
     - system:authenticated
     username: robot
+custom resource validation:
+  create:
+    '{"color": "pink", "pool": {"replicas": -1}}':
+    - 'spec.color: Unsupported value: "pink": supported values: "red", "green", "blue"'
+    - '.spec.pool.replicas: Invalid value: -1: should be a non-negative integer'
+    '{"color": "pink"}':
+    - 'spec.color: Unsupported value: "pink": supported values: "red", "green", "blue"'
+    '{"count": 3}':
+    - 'spec.count: Invalid value: 3: spec.count in body should be a multiple of 5'
+    - 'spec.count: Invalid value: 3: spec.count in body should be greater than or equal to 10'
+    '{"id": "long"}':
+    - 'spec.id: Too long: may not be more than 3 bytes'
+    - 'spec.id: Invalid value: "long": spec.id in body must be of type uuid: "long"'
+    - 'spec.id: Unsupported value: "long": supported values: "a"'
+    '{"name": "A"}':
+    - 'spec.name: Invalid value: "A": spec.name in body should be at least 2 chars long'
+    '{"name": "AB"}':
+    - 'spec.name: Invalid value: "AB": spec.name in body should match ''^[a-z]+$'''
+    '{"name": "TOO LONG"}':
+    - 'spec.name: Too long: may not be more than 5 bytes'
+    '{"name": "ab"}': 201
+    '{"pool": "text"}':
+    - '.spec.pool.replicas: Invalid value: 0: .spec.pool.replicas accessor error: text is of the type string, expected
+      map[string]interface{}'
+    '{"pool": null}': 201
+    '{"pool": {"replicas": "two"}}':
+    - '.spec.pool.replicas: Invalid value: 0: .spec.pool.replicas accessor error: two is of the type string, expected
+      int64'
+    '{"pool": {"replicas": -1}}':
+    - '.spec.pool.replicas: Invalid value: -1: should be a non-negative integer'
+    '{"pool": {"replicas": 0}}': 201
+    '{"pool": {"replicas": 1.5}}':
+    - '.spec.pool.replicas: Invalid value: 0: .spec.pool.replicas accessor error: 1.5 is of the type float64, expected
+      int64'
+    '{"pool": {"replicas": 2147483647}}': 201
+    '{"pool": {"replicas": 2147483648}}':
+    - '.spec.pool.replicas: Invalid value: 2147483648: should be less than or equal to 2147483647'
+    '{"pool": {"replicas": [1]}}':
+    - '.spec.pool.replicas: Invalid value: 0: .spec.pool.replicas accessor error: [1] is of the type []interface
+      {}, expected int64'
+    '{"pool": {"replicas": null}}':
+    - '.spec.pool.replicas: Invalid value: 0: .spec.pool.replicas accessor error: <nil> is of the type <nil>, expected
+      int64'
+    '{"pool": {"replicas": true}}':
+    - '.spec.pool.replicas: Invalid value: 0: .spec.pool.replicas accessor error: true is of the type bool, expected
+      int64'
+    '{"pool": {"replicas": {"a": 1}}}':
+    - '.spec.pool.replicas: Invalid value: 0: .spec.pool.replicas accessor error: map[a:1] is of the type map[string]interface
+      {}, expected int64'
+    '{"pool": {}}': 201
+    '{"size": 5}':
+    - 'spec.size: Unsupported value: 5: supported values: "8", "16", "4"'
+  update:
+  - '.spec.pool.replicas: Invalid value: -1: should be a non-negative integer'
+  update status:
+    '{"replicas": "two"}':
+    - '.status.replicas: Invalid value: 0: .status.replicas accessor error: two is of the type string, expected
+      int64'
+    '{"replicas": -1}':
+    - '.status.replicas: Invalid value: -1: should be a non-negative integer'
+    '{"replicas": 2, "selector": "app=web"}': 200
+    '{"selector": {"app": "web"}}':
+    - '.status.selector: Invalid value: "": .status.selector accessor error: map[app:web] is of the type map[string]interface
+      {}, expected string'
 default flags:
   admission webhooks:
     denied: '403 admission webhook "validating.example.com" denied the request: not this name'

@@ -100,7 +100,7 @@ def _build_resource(
         categories=tuple(accepted.get("categories") or ()),
         verbs=_supported_verbs(definition),
         subresources={part.name: part for part in subresources},
-        strategy=CustomResourceStrategy(shape, "status" in given),
+        strategy=CustomResourceStrategy(shape, "status" in given, scale),
         columns=printer_columns(version),
         selectable_fields=fields,
         custom=ServedVersion(api_version, shape, conversion, stored, fields, scale),

@@ -5,7 +5,18 @@ from typing import Any
 from kubus.actors.apiserver.customresources.jsonpath import get_nested_field, parse_simple_path
 from kubus.actors.apiserver.resources.validation import field
 from kubus.api import errors
+from kubus.api.errors import Cause
 
+MAX_REPLICAS = 2**31 - 1
+_ABSENT = object()
+_GO_TYPES = {
+    str: "string",
+    bool: "bool",
+    int: "int64",
+    float: "float64",
+    list: "[]interface {}",
+    dict: "map[string]interface {}",
+}
 _SCALE_METADATA = ("name", "namespace", "uid", "resourceVersion", "creationTimestamp")
 
 
@@ -14,6 +25,15 @@ class CustomScale:
         self._spec = parse_simple_path(source["specReplicasPath"])
         self._status = parse_simple_path(source["statusReplicasPath"])
         self._selector = parse_simple_path(source["labelSelectorPath"]) if source.get("labelSelectorPath") else []
+
+    def validate(self, obj: dict[str, Any], old: dict[str, Any] | None) -> list[Cause]:
+        """Validate the fields that form the Scale. An update may keep an invalid value that is already stored."""
+        stored = self._field_errors(old) if old is not None else []
+        return [cause for cause in self._field_errors(obj) if cause not in stored]
+
+    def _field_errors(self, obj: dict[str, Any]) -> list[Cause]:
+        causes = _check_field(obj, self._spec, int) + _check_field(obj, self._status, int)
+        return causes + _check_field(obj, self._selector, str) if self._selector else causes
 
     def to_scale(self, obj: dict[str, Any]) -> dict[str, Any]:
         """Return the autoscaling/v1 Scale of an object. Raises ApiError if the spec replicas field is missing."""
@@ -50,6 +70,32 @@ class CustomScale:
             if metadata.get(given):
                 obj["metadata"][given] = metadata[given]
         return obj
+
+
+def _check_field(obj: dict[str, Any], steps: list[str], kind: type[int] | type[str]) -> list[Cause]:
+    """Check an optional replica count (int) or label selector (str)."""
+    path = "." + ".".join(steps)
+    value: Any = obj
+    for number, step in enumerate(steps, 1):
+        if value is None:
+            return []
+        if type(value) is not dict:
+            return [_wrong_type(path, "." + ".".join(steps[:number]), value, "map[string]interface{}", kind())]
+        value = value.get(step, _ABSENT)
+        if value is _ABSENT:
+            return []
+    if type(value) is not kind:
+        return [_wrong_type(path, path, value, _GO_TYPES[kind], kind())]
+    if type(value) is int and value < 0:
+        return [field.invalid(path, value, "should be a non-negative integer")]
+    if type(value) is int and value > MAX_REPLICAS:
+        return [field.invalid(path, value, f"should be less than or equal to {MAX_REPLICAS}")]
+    return []
+
+
+def _wrong_type(path: str, accessed: str, value: Any, expected: str, zero: int | str) -> Cause:
+    text, found = field.format_truncated(field.go_format, value), _GO_TYPES.get(type(value), "<nil>")
+    return field.invalid(path, zero, f"{accessed} accessor error: {text} is of the type {found}, expected {expected}")
 
 
 def _int_or_zero(value: Any) -> int:

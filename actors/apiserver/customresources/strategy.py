@@ -2,6 +2,7 @@
 
 from typing import Any
 
+from kubus.actors.apiserver.customresources.scale import CustomScale
 from kubus.actors.apiserver.customresources.schema.shape import CustomResourceSchema
 from kubus.actors.apiserver.customresources.schema.structural_schema import UNSET
 from kubus.actors.apiserver.resources.kinds.status_strategy import StatusSubresourceStrategy
@@ -23,9 +24,10 @@ class CustomResourceStrategy(StatusSubresourceStrategy):
     allow_create_on_update = False
     allow_unconditional_update = False
 
-    def __init__(self, shape: CustomResourceSchema, has_status: bool) -> None:
+    def __init__(self, shape: CustomResourceSchema, has_status: bool, scale: CustomScale | None = None) -> None:
         self._shape = shape
         self._has_status = has_status
+        self._scale = scale
 
     def default(self, obj: dict[str, Any]) -> None:
         if not self._shape.schema.fits(obj):
@@ -71,11 +73,13 @@ class CustomResourceStrategy(StatusSubresourceStrategy):
         return finalizer_warnings(obj["metadata"], old["metadata"]) + untyped
 
     def _validate_schema_and_rules(self, obj: dict[str, Any], old: Any) -> list[Cause]:
-        """Validate an object against the schema. CEL rules run only if the schema validation passes."""
+        """Validate an object against the schema and the scale paths. CEL rules run only if both checks pass."""
         shape = self._shape
         causes: list[Cause] = []
         if not shape.schema.fits(obj):
             shape.schema.validate(obj, "", causes, old)
+        if self._scale is not None:
+            causes += self._scale.validate(obj, None if old is UNSET else old)
         if not causes and shape.rules is not None:
             causes = shape.rules.validate_object(obj, old)
         return causes

@@ -17,6 +17,7 @@ from kubus.api.patterns import compile_pattern
 ValueCheck = Callable[[Any, str], Cause | None]
 
 _SCALARS = (str, int, float, bool)
+_STRING_KEYWORDS = ("maxLength", "minLength", "pattern")  # Kubernetes reports only the first of these that fails
 _TYPE_NAMES = {str: "string", bool: "boolean", int: "integer", float: "number", dict: "object", list: "array"}
 _INTEGER_RANGES = {"int32": (-(2**31), 2**31 - 1), "int64": (-(2**63), 2**63 - 1)}
 
@@ -38,7 +39,21 @@ def invalid_value_cause(value: Any, path: str, detail: str) -> Cause:
 
 def compile_value_checks(schema: dict[str, Any]) -> tuple[ValueCheck, ...]:
     """Return the checks for the keywords of a schema, excluding nested schemas."""
-    return tuple(make(schema) for keyword, make in _CHECK_FACTORIES.items() if schema.get(keyword) is not None)
+    checks = {keyword: make(schema) for keyword, make in _CHECK_FACTORIES.items() if schema.get(keyword) is not None}
+    of_strings = [keyword for keyword in _STRING_KEYWORDS if keyword in checks]
+    if len(of_strings) > 1:
+        checks[of_strings[0]] = _first_failure([checks[keyword] for keyword in of_strings])
+    return tuple(check for keyword, check in checks.items() if keyword not in of_strings[1:])
+
+
+def _first_failure(checks: list[ValueCheck]) -> ValueCheck:
+    def check_in_order(value: Any, path: str) -> Cause | None:
+        for check in checks:
+            if (cause := check(value, path)) is not None:
+                return cause
+        return None
+
+    return check_in_order
 
 
 def _format_number(value: float) -> str:
@@ -155,7 +170,7 @@ def _compile_enum(schema: dict[str, Any]) -> ValueCheck:
                 return None
         elif value is not None and value in allowed:  # in Kubernetes, null matches no enum
             return None
-        return field.not_supported(path, value, texts)
+        return field.not_supported(path, value, texts, keep_order=True)
 
     return check_enum
 
@@ -177,9 +192,9 @@ def _compile_min_count(limit: int, kind: type[list] | type[dict], noun: str) -> 
 
 
 _CHECK_FACTORIES: dict[str, Callable[[dict[str, Any]], ValueCheck]] = {
-    "maximum": _compile_maximum,
-    "minimum": _compile_minimum,
     "multipleOf": _compile_multiple_of,
+    "minimum": _compile_minimum,
+    "maximum": _compile_maximum,
     "maxLength": _compile_max_length,
     "minLength": _compile_min_length,
     "pattern": _compile_pattern_check,

@@ -22,9 +22,9 @@ def invalid(path: str, value: Any, detail: str) -> Cause:
     return Cause("FieldValueInvalid", f"Invalid value: {format_value(value)}: {detail}", path)
 
 
-def not_supported(path: str, value: Any, supported: Iterable[str]) -> Cause:
+def not_supported(path: str, value: Any, supported: Iterable[str], *, keep_order: bool = False) -> Cause:
     """Return the error for a value that is not one of the supported values."""
-    names = ", ".join(f'"{name}"' for name in sorted(supported))
+    names = ", ".join(f'"{name}"' for name in (supported if keep_order else sorted(supported)))
     return Cause("FieldValueNotSupported", f"Unsupported value: {format_value(value)}: supported values: {names}", path)
 
 

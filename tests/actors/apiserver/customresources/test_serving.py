@@ -206,6 +206,19 @@ async def test_update_ratchets_existing_errors(api: Api):
 
 
 @with_api()
+async def test_an_update_may_keep_a_stored_replica_count_that_is_invalid_for_the_scale(api: Api):
+    spec = {"type": "object", "x-kubernetes-preserve-unknown-fields": True}
+    made = await established(api, definition(versions=[version(spec=spec)]))
+    await api.must("POST", TABS, cron_tab(replicas=-1))
+    scale = {"specReplicasPath": ".spec.replicas", "statusReplicasPath": ".status.replicas"}
+    made["spec"]["versions"][0]["subresources"] = {"scale": scale}
+    await api.must("PUT", f"{DEFINITIONS}/{made['metadata']['name']}", made)
+    assert (await api.patch(f"{TABS}/one", {"spec": {"image": "y"}}))[0] == 200
+    status, answer = await api.patch(f"{TABS}/one", {"spec": {"replicas": -2}})
+    assert (status, answer["details"]["causes"][0]["field"]) == (422, ".spec.replicas")
+
+
+@with_api()
 async def test_validation_rules_refuse_a_custom_resource(api: Api):
     spec = {
         "type": "object",
