@@ -31,6 +31,10 @@ from kubus.testing.cluster import Cluster
 FIRST_PATIENCE_FACTOR = 3.0  # times the quiet period; only the replay of a difference waits for the full patience
 REPLAYS = 2  # a bug may need a race that the fault does not always provoke
 PAUSE_MARGIN = 1.5  # the quiet period, relative to the operator's longest pause
+UNSTABLE_COUNT_WARNING = (
+    "Warning: the number of {} differs between fault-free runs, so Kubus can miss duplicates that a fault causes. "
+    "Check whether the operator creates such an object again because its cache is stale."
+)
 NO_WRITES_WARNING = (
     "Warning: the operator changed nothing. If it acts on a timer, set --quiet above the timer's interval. "
     "Otherwise check that the steps create objects that the operator handles."
@@ -159,8 +163,9 @@ class Exploration:
             self._report_conduct(failed, [])  # a denied request may be the cause
             return
         self._reference = _build_reference(runs)
-        for identity in self._reference.expectations.unstable_counts():
-            self._on_progress(f"Warning: the number of {' '.join(identity)} differs between fault-free runs.")
+        self._report.unstable_counts = [" ".join(each) for each in self._reference.expectations.unstable_counts()]
+        for objects in self._report.unstable_counts:
+            self._on_progress(UNSTABLE_COUNT_WARNING.format(objects))
         normalizer = self._reference.expectations.normalizer
         heartbeats = {identity for identity, _ in self._reference.expectations.periodic}
         faults = plan_faults([run.steps for run in runs], normalizer, self._options.faults, heartbeats)

@@ -53,6 +53,7 @@ class Report:
     outcomes: list[Outcome] = field(default_factory=list)
     planned: int = 0
     conduct: ConductReport | None = None
+    unstable_counts: list[str] = field(default_factory=list)  # objects whose number differs between fault-free runs
 
     @property
     def findings(self) -> list[Outcome]:
@@ -64,14 +65,17 @@ class Report:
         parts += [f"{count} {verdict}" for verdict, count in counts.most_common()]
         if self.planned > len(self.outcomes):
             parts.append(f"{self.planned - len(self.outcomes)} not tried")
-        return f"{self.planned} fault{'s' * (self.planned != 1)}: {', '.join(parts)}"
+        result = f"{self.planned} fault{'s' * (self.planned != 1)}: {', '.join(parts)}"
+        if self.unstable_counts:
+            result += f" (warning: the number of {', '.join(self.unstable_counts)} varies even without a fault)"
+        return result
 
     def as_json(self) -> dict[str, Any]:
         outcomes = [
             {"fault": each.fault, "verdict": each.verdict, "differences": [str(one) for one in each.differences]}
             for each in self.outcomes
         ]
-        return {"planned": self.planned, "outcomes": outcomes}
+        return {"planned": self.planned, "outcomes": outcomes, "unstable_counts": self.unstable_counts}
 
     def __str__(self) -> str:
         return "\n".join([*(str(each) for each in self.outcomes if each.verdict != "passed"), self.summary()])

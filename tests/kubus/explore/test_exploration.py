@@ -170,6 +170,20 @@ def test_an_operator_that_changes_nothing_gets_a_warning(explore):
     assert NO_WRITES_WARNING in progress
 
 
+def test_the_summary_warns_of_a_number_of_objects_that_varies_without_a_fault(explore):
+    starts = itertools.count()
+
+    def script(api):
+        api.send("list")
+        if next(starts) % 2:
+            api.write({"state": "done"})
+        yield 1.0
+
+    report = explore(script)
+    assert report.as_json()["unstable_counts"] == ["configmaps default/a"]
+    assert report.summary().endswith("(warning: the number of configmaps default/a varies even without a fault)")
+
+
 def test_a_step_that_needs_the_stopped_operator_is_no_finding(explore):
     def call_webhook(api):
         assert not api.is_blocked, "failed calling webhook"
