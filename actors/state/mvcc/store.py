@@ -260,7 +260,11 @@ class Store:
             self._live[kv.key] = kv
             self.live_bytes += len(kv.key) + len(kv.value)
         self._keys.update(self._live)
-        self.history.load(compact_revision, [kv for kv in changes if kv.mod_revision == compact_revision])
+        at_compaction = [kv for kv in changes if kv.mod_revision == compact_revision]
+        for key, last in {kv.key: kv for kv in at_compaction}.items():
+            if self._live.get(key) != (last if last.version else None):
+                raise InconsistentSnapshotError(f"the snapshot's first version of {key!r} contradicts its change")
+        self.history.load(compact_revision, at_compaction)
         for kv in changes:
             if kv.mod_revision > compact_revision:
                 self._replay_change(kv)
