@@ -27,6 +27,7 @@ POLL_S = 1.0
 AGREEMENT_S = 4.0
 DISAGREEMENT_S = 60.0  # without any change on either side; a busy machine delays the reference by tens of seconds
 STAGE_TIMEOUT_S = 240.0
+SPAM_FILTER_BURST = 25  # Events of one type that client-go sends about an object before it drops them
 STATUS_LISTS = ("initContainerStatuses", "containerStatuses", "ephemeralContainerStatuses")
 STARTING_REASONS = ("ContainerCreating", "PodInitializing")
 RANDOM_TEXT = (
@@ -69,6 +70,15 @@ class Side:
         self.api.json("DELETE", f"{self.path}/pods/{name}")
         self.api.json("PATCH", f"{self.path}/pods/{name}", {"metadata": {"finalizers": None}}, MERGE)
         self.api.json("DELETE", f"{self.path}/events", fieldSelector=f"involvedObject.name={name}")
+
+    def missing(self, name: str, lines: set[str]) -> list[str]:
+        """Return the other side's `lines`, except for Killing Events that this kubelet's spam filter has dropped.
+
+        A container that keeps restarting exhausts the filter, and the sides restart it at slightly different times.
+        """
+        events = [e for e in self._events if e["involvedObject"]["name"] == name and e["type"] == "Normal"]
+        is_exhausted = sum(event.get("count", 1) for event in events) >= SPAM_FILTER_BURST
+        return sorted(line for line in lines if not (is_exhausted and line.startswith("event Normal Killing ")))
 
     def describe(self, name: str, *, is_deleted: bool) -> tuple[set[str], bool]:
         """Return the facts about a Pod as lines, and whether it has settled."""
@@ -174,8 +184,8 @@ def _compare(sides: list[Side], name: str, stage: str) -> Generator[None, None, 
         yield
         described = [side.describe(name, is_deleted=stage == "deleted") for side in sides]
         (ours, is_ours_settled), (theirs, is_theirs_settled) = described
-        found = [f"{stage}: only in kubus: {line}" for line in sorted(ours - theirs)]
-        found += [f"{stage}: only in reference: {line}" for line in sorted(theirs - ours)]
+        found = [f"{stage}: only in kubus: {line}" for line in sides[1].missing(name, ours - theirs)]
+        found += [f"{stage}: only in reference: {line}" for line in sides[0].missing(name, theirs - ours)]
         found = [line for line in found if not intended.match("node", line)]
         now_s = time.monotonic()
         if described != previous:
