@@ -54,7 +54,9 @@ def pages(namespace: str) -> dict:
             "value": "25",
             "describedObject": described,
         },
-        f"{EXTERNAL}/v1beta1/namespaces/{namespace}/queue": {"value": "31", "metricName": "queue"},
+        # If this API becomes available last, the Object metric first scales the Deployment to three replicas. The queue
+        # must then exceed their target of 30 by more than the autoscaler's tolerance of 10 %.
+        f"{EXTERNAL}/v1beta1/namespaces/{namespace}/queue": {"value": "38", "metricName": "queue"},
     }
     lists = {f"/apis/{path}": {"kind": "MetricValueList", "items": [value]} for path, value in found.items()}
     for version in (f"{CUSTOM}/v1beta2", f"{EXTERNAL}/v1beta1"):
@@ -80,7 +82,7 @@ def test_autoscaler_uses_custom_and_external_metrics(kubectl: Kubectl):
     made += [json.loads(deployment("0")), autoscaler()]
     try:
         kubectl("apply", "-f", "-", stdin=json.dumps({"apiVersion": "v1", "kind": "List", "items": made}))
-        eventually(lambda: kubectl.get("deployment", "busy")["spec"]["replicas"] == 4, "a queue of 31, 10 for each", 90)
+        eventually(lambda: kubectl.get("deployment", "busy")["spec"]["replicas"] == 4, "a queue of 38, 10 for each", 90)
 
         def shown() -> list[str]:
             current = kubectl.get("hpa", "busy")["status"]["currentMetrics"]

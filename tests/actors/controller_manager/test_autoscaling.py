@@ -179,6 +179,8 @@ def metric(kind: str, target: Object, **more: Any) -> Object:
         (metric("Object", {"averageValue": "10"}, describedObject={"kind": "Service", "name": "s"}), 25_000, 3),
         (metric("External", {"value": "10"}), 21_000, 5),
         (metric("External", {"value": "10"}), 10_500, None),
+        (metric("External", {"averageValue": "10"}), 21_000, None),
+        (metric("External", {"averageValue": "10"}), 23_000, 3),
         (
             {"type": "Resource", "resource": {"name": "memory", "target": {"averageValue": "50Mi"}}},
             using(a=10**11, b=10**11),
