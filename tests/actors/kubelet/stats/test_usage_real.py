@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from tests.actors.kubelet.real_pods import await_ready, container, remove, run_pod, script
+from tests.actors.kubelet.real_pods import await_ready, container, default, remove, run_pod, script
 from tests.cluster import Cluster, eventually
 
 pytestmark = [pytest.mark.real, pytest.mark.timeout(300)]
@@ -73,6 +73,10 @@ spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Mi}}}
 
 def test_metrics_used_by_standard_dashboards_are_exported(real_cluster: Cluster) -> None:
     node = real_cluster
+    # As in Kubernetes, kubelet_runtime_operations_errors_total has no series until a runtime operation fails.
+    run_pod(node, "unstartable", container("c", ["/no/such"]), restartPolicy="Never")
+    default(node).ended("unstartable")
+    remove(node, "unstartable")
     node.apply(CLAIM)
     mounts = [{"name": "e", "mountPath": "/e"}, {"name": "c", "mountPath": "/c"}]
     volumes = [{"name": "e", "emptyDir": {}}, {"name": "c", "persistentVolumeClaim": {"claimName": "told"}}]
