@@ -109,7 +109,7 @@ def test_a_port_of_all_addresses_is_taken(space: Space, whole: Space):
     start_with_host_port("at-one", "127.0.0.1")
     found = space.when("at-one", lambda one: condition_of(one, "PodScheduled") == "False", "it was looked at", 15)
     assert "didn't have free ports" in str(found["status"]["conditions"])
-    space.delete("pods", "everywhere", grace_s=0)
+    space.remove("everywhere")  # a forced deletion frees the port for the scheduler before the kubelet frees it
     space.ready("at-one")
     space.delete("pods", "at-one", grace_s=0)
 
@@ -180,7 +180,7 @@ def test_a_more_important_pod_takes_the_place_of_the_least(own: Space, seats: st
     assert not own.has("pods", "low") and is_ready(own.get("pods", "middle"))
     assert "nominatedNodeName" not in own.get("pods", "high")["status"]
     for name in ("middle", "high"):
-        own.delete("pods", name, grace_s=0)
+        own.remove(name)
 
 
 def test_scheduler_preemption_for_critical_pod(own: Space, api: Api, seats: str, levels: list[str]):
@@ -190,8 +190,8 @@ def test_scheduler_preemption_for_critical_pod(own: Space, api: Api, seats: str,
     system = Space(api, "kube-system")
     system.ready(system.start(taking(5, "system-cluster-critical", "critical-pod")))
     assert not own.has("pods", "low") and is_ready(own.get("pods", "high"))
-    system.delete("pods", "critical-pod", grace_s=0)
-    own.delete("pods", "high", grace_s=0)
+    system.remove("critical-pod")
+    own.remove("high")
 
 
 def test_verify_the_disruption_target_condition_is_added_to_the_preempted_pod(
@@ -207,7 +207,7 @@ def test_verify_the_disruption_target_condition_is_added_to_the_preempted_pod(
     assert (target["status"], target["reason"]) == ("True", "PreemptionByScheduler")
     own.patch("pods", "victim", {"metadata": {"finalizers": None}})
     own.ready("preemptor")
-    own.delete("pods", "preemptor", grace_s=0)
+    own.remove("preemptor")
 
 
 def test_pod_preemption_verification(own: Space, seats: str, levels: list[str]):
@@ -230,6 +230,6 @@ def test_pod_preemption_verification(own: Space, seats: str, levels: list[str]):
     eventually(lambda: replaced("first") and replaced("second"), "the first two were replaced, and wait", 20)
     (third,) = own.list("pods", "of=third")
     assert (third["metadata"]["uid"], is_ready(third)) == (before["third"], True)
-    own.delete("pods", "fourth", grace_s=0)
+    own.remove("fourth")
     eventually(lambda: all(is_ready(one) for name in names for one in own.list("pods", f"of={name}")), "all run", 30)
     own.delete_all("apps/v1/replicasets", "")
