@@ -87,7 +87,7 @@ def test_stateful_set_scaling(own: Space):
         make_ready(own, False)
         scale(own, 0)
         assert list(pods_of(own)) == ["s-0", "s-1", "s-2"], "it waits for those that are unwell"
-        for name in ("s-2", "s-1", "s-0"):
+        for name in ("s-2", "s-1"):  # the lowest unready Pod, s-0, is deleted without becoming ready
             set_ready(own, name, True)
         assert watch.order("DELETED", 3) == ["s-2", "s-1", "s-0"]
 
