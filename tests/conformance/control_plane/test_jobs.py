@@ -57,6 +57,7 @@ def test_jobs_active_pods_graceful_termination(job: str, space: Space):
 
 def test_jobs_apply_changes_to_status(job: str, space: Space):
     """Jobs, apply changes to status"""
+    eventually(lambda: space.get(JOBS, job)["status"]["active"] == 2, "the status counts both Pods", 20)
     condition = {"type": "StatusPatched", "status": "True", "reason": "Tested", "message": "by a test"}
     patch = {"metadata": {"annotations": {"patched": "yes"}}, "status": {"conditions": [condition]}}
     patched = space.patch(JOBS, job, patch, "status", kind=STRATEGIC)

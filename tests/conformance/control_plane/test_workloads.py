@@ -254,7 +254,7 @@ def test_replication_controller_lifecycle(space: Space, api: Api):
         watch.until("ADDED", "rc-life")
         eventually(lambda: is_ready(has_pods(space, "rc-life", 1)[0]), "its pod is ready", 20)
         space.patch(CONTROLLERS, "rc-life", {"metadata": {"labels": {"patched": "yes"}}})
-        assert space.get(CONTROLLERS, "rc-life", "status")["status"]["replicas"] == 1
+        eventually(lambda: space.get(CONTROLLERS, "rc-life", "status")["status"]["replicas"] == 1, "1 replica", 20)
         patched = space.patch(CONTROLLERS, "rc-life", {"status": {"conditions": [PATCHED]}}, "status", kind=STRATEGIC)
         assert condition_of(patched, "StatusPatched") == "True"
         assert space.get(CONTROLLERS, "rc-life", "scale")["spec"]["replicas"] == 1
