@@ -225,6 +225,7 @@ def test_exited_container_reports_exit_code_and_message(node: Cluster) -> None:
 def test_a_killed_process_is_restarted_and_its_log_kept(node: Cluster) -> None:
     run_pod(node, "killed", container("c", script("echo alive; exec sleep 1000000")))
     default(node).read_until("killed", lambda text: text == "alive\n", "it is alive")
+    await_ready(node, "killed")  # the log can be read before the status has the container ID
     kill(node, "killed")
     eventually(lambda: status(node, "killed")["restartCount"] == 1, "restarted", 30)
     await_ready(node, "killed")
