@@ -82,7 +82,7 @@ def test_a_build_that_fails_or_is_killed_leaves_nothing(real_cluster: Cluster, t
     with subprocess.Popen(inside, stderr=subprocess.PIPE, env=real_cluster.environment(), text=True) as killed:
         assert killed.stderr is not None
         assert "begun\n" in iter(killed.stderr.readline, "")
-        assert runs("54321")
+        eventually(lambda: runs("54321"), "the shell has started sleep", 20)
         killed.kill()
     eventually(lambda: not runs("54321"), "its container is gone", 20)
     (tmp_path / "Dockerfile").write_text("FROM kubus.local/toolbox\nUSER nobody\nRUN touch /file\n")
