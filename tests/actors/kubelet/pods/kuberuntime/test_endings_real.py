@@ -27,6 +27,7 @@ from tests.conformance.pods import (
     status_of,
     with_volumes,
 )
+from tests.conformance.watching import watching
 
 pytestmark = [pytest.mark.real, pytest.mark.timeout(300)]
 
@@ -57,15 +58,9 @@ def test_terminating_pod_still_reports_readiness(space: Space) -> None:
     found = space.when(name, lambda found: condition_of(found, "Ready") == "False", "it no longer serves", 20)
     assert found["metadata"]["deletionTimestamp"]
     assert "running" in status_of(found)["state"]
-    (folder / "seen").touch()
-    seen: Object = {}
-
-    def ended() -> bool:
-        if space.has("pods", name):
-            seen.update(space.get("pods", name))
-        return not space.has("pods", name)
-
-    eventually(ended, "it has ended by itself", 20)
+    with watching(space.api, space.path("pods")) as watch:
+        (folder / "seen").touch()
+        seen = watch.until("DELETED", name)
     assert all("failed liveness probe" not in text for text in event_messages(space, name, "Killing"))
     assert status_of(seen)["state"].get("terminated", {"exitCode": 0})["exitCode"] == 0
 
@@ -131,7 +126,7 @@ def test_container_gets_two_seconds_after_a_hook_uses_up_the_grace_period(space:
 
 def test_probe_that_cannot_run_does_not_kill_the_container(space: Space) -> None:
     """A missing command or an unknown port name gives no information about a container's health."""
-    every = {"periodSeconds": 1, "failureThreshold": 1}
+    every = {"periodSeconds": 1, "timeoutSeconds": 10, "failureThreshold": 1}  # a timeout would count as a failure
     missing, nameless = {"exec": {"command": ["/no/such"]}, **every}, {"tcpSocket": {"port": "http"}, **every}
     name = space.start(pod(container(SLEEP, livenessProbe=missing), container(SLEEP, "d", livenessProbe=nameless)))
     unknown = "Liveness probe errored and resulted in unknown state: "
