@@ -95,7 +95,7 @@ def test_node_is_added_and_removed_without_a_control_plane_restart(cluster: Clus
     cluster.kubectl("logs", "deployment/web")  # the API server finds a kubelet that is younger
     cluster.kubectl("uncordon", *there)
     cluster.kubus(*drain)
-    assert "w2" not in places(cluster)
+    assert cluster.get("pods", "--field-selector=spec.nodeName=w2")["items"] == []
     assert "w2  " in cluster.kubus(*show).stdout
     cluster.kubectl("run", "lone", "--image=x", '--overrides={"spec": {"nodeName": "w2"}}')
     refused = cluster.kubus(*remove, status=1).stderr
