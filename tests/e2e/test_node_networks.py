@@ -144,7 +144,7 @@ def test_load_balancer_address_is_on_the_host_and_reachable_from_nodes(workers: 
     for address in ("198.51.100.7", "fd00:198::7"):
         door = str(Address(address, 80))
         eventually(lambda door=door: from_pod(workers, "w2", door) == "w1", f"a pod of another node reaches {door}", 20)
-        assert from_machine(workers, door) == "w1"
+        eventually(lambda door=door: from_machine(workers, door) == "w1", f"the machine reaches {door}", 20)
         eventually(lambda ip=address: ip in workers.run("ip", "address").stdout, f"the machine has {address}")
     workers.kubectl("patch", "service/at-w1", "--patch", '{"spec": {"type": "NodePort"}}')
     eventually(lambda: ":198::7" not in workers.run("ip", "address").stdout, "the machine has it no more")

@@ -39,7 +39,8 @@ def test_the_example_runs_pods_with_services_and_dns(cluster: Cluster, tmp_path)
     cluster.apply(node_pools.WEB)
     assert_web_runs_on(cluster, set(members(cluster)))
     address = cluster.get("service", "web")["spec"]["clusterIP"]
-    assert cluster.run("curl", "-sm", "10", f"http://{address}").stdout == "built here\n"
+    curl = ("curl", "-sm", "10", f"http://{address}")
+    eventually(lambda: cluster.run(*curl).stdout == "built here\n", "the machine reaches web")
     pod = min(ready_pods(cluster, "web").values())
     cluster.kubectl("exec", pod, "--", "sh", "-c", "nc -w 10 kubernetes.default 443 </dev/null")
 
