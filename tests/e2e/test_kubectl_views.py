@@ -21,6 +21,7 @@ def kubectl(shared_cluster: Cluster) -> Kubectl:
     """A namespace with three running Pods on different nodes, and three ConfigMaps."""
     shared_cluster.kubectl("create", "namespace", "kubectl-views")
     kubectl = Kubectl(shared_cluster, "kubectl-views")
+    eventually(lambda: kubectl.get("serviceaccount", "default"), "the default ServiceAccount exists")
     items: list[dict] = []
     for number, name in enumerate(NAMES):
         metadata = {"name": name, "labels": {"app": "v", "number": str(number)}}

@@ -10,6 +10,7 @@ import select
 import socket
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 from itertools import permutations
 from typing import Any, NamedTuple
 
@@ -244,7 +245,11 @@ def table() -> Iterator[Table]:
             POD.format(namespace=key[0], name=key[2:], node=f"w{number % 2 + 1}", mark=mark)
             for number, key in enumerate(PODS)
         )
-        cluster.apply(spaces + "".join(pods))
+        cluster.apply(spaces)
+        for name in NAMESPACES:
+            account = partial(cluster.get, "serviceaccount", "default", "-n", name)
+            eventually(account, f"the default ServiceAccount of {name} exists")
+        cluster.apply("".join(pods))
         cluster.kubectl("wait", "pod", "--all", "-A", "--for=condition=Ready", "--timeout=55s")
         made = Table(cluster)
         yield made
