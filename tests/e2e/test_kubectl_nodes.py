@@ -38,6 +38,7 @@ def is_ready(found: dict) -> bool:
 
 
 def test_label_and_taint(kubectl):
+    eventually(lambda: "taints" not in kubectl.get("node", NODE)["spec"], "the not-ready taint is removed")
     kubectl("label", "node", NODE, "node-role.kubernetes.io/worker=")
     assert kubectl("get", "node", NODE, "--no-headers").split()[2] == "worker"
     kubectl("label", "node", NODE, "node-role.kubernetes.io/worker-")
