@@ -1,9 +1,10 @@
 """The commands of the tutorial print the output that the page shows."""
 
 import re
+from functools import partial
 from pathlib import Path
 
-from tests.cluster import Cluster
+from tests.cluster import Cluster, eventually
 from tests.pages import examples
 from tests.ports import own_ports
 from tests.terminal import Terminal
@@ -19,6 +20,12 @@ def output_pattern(shown: str) -> str:
     )
 
 
+def check_output(terminal: Terminal, command: str, shown: str) -> bool:
+    output = terminal.type(command).strip()
+    assert re.fullmatch(output_pattern(shown), output, re.S), f"$ {command}\n{output}"
+    return True
+
+
 def test_commands_print_the_output_on_the_page(tmp_path: Path):
     steps = [step.partition("\n") for block in examples("tutorial.md") for step in re.split(r"(?m)^\$ ", block)[1:]]
     cluster = Cluster(real=False)
@@ -26,8 +33,11 @@ def test_commands_print_the_output_on_the_page(tmp_path: Path):
         terminal = Terminal(cluster, tmp_path)
         for command, _, shown in steps:
             port = f" --port {own_ports()[0]}" if "--config" in command else ""  # the default port may be in use
-            output = terminal.type(command + port).strip()
-            assert re.fullmatch(output_pattern(shown), output, re.S), f"$ {command}\n{output}"
+            check = partial(check_output, terminal, command + port, shown)
+            if command == "kubus status":  # the LEADER column shows "-" for an actor that responds late
+                eventually(check, "the status shows the leaders")
+            else:
+                check()
     finally:
         cluster.purge()
         cluster.forget()
