@@ -58,12 +58,12 @@ spec:
 """
 
 
-# Runs in a Pod's network: queries a name continuously like a resolver, and prints the attempts for each query.
+# Runs in a Pod's network until its input is closed: queries a name continuously like a resolver, and prints the
+# attempts for each query.
 CLIENT = """
-import socket, sys, time
+import select, socket, sys
 name = b"".join(bytes([len(each)]) + each for each in b"web.default.svc.cluster.local".split(b"."))
-end = time.monotonic() + float(sys.argv[1])
-while time.monotonic() < end:
+while not select.select([sys.stdin], [], [], 0.002)[0]:
     client = socket.socket(type=socket.SOCK_DGRAM)
     client.connect(("10.96.0.10", 53))
     client.settimeout(5)  # as glibc waits
@@ -75,8 +75,7 @@ while time.monotonic() < end:
         except TimeoutError:
             continue
     assert answer[6:8] == b"\\0\\1", answer
-    print(tries)
-    time.sleep(0.002)
+    print(tries, flush=True)
 """
 
 
@@ -135,13 +134,14 @@ def lookup(cluster: Cluster, name: str, *options: str) -> list[str]:
 
 
 def test_a_pod_finds_services_by_every_form_of_their_names(cluster):
+    # The rollout can complete before the EndpointSlice has the last Pod, and before that Pod listens.
+    assert eventually(lambda: in_pod(cluster, "wget", "-qO-", "http://db-1.db/"), "db-1 responds").strip() == "db-1"
     address = cluster.get("service", "web")["spec"]["clusterIP"]
     for name in ("web", "web.default", "web.default.svc", "web.default.svc.cluster.local"):
         assert lookup(cluster, name) == [address]
     pods = {pod["status"]["podIP"] for pod in cluster.get("pods", "-l", "app=db")["items"]}
     assert set(lookup(cluster, "db")) == pods
     assert in_pod(cluster, "wget", "-qO-", "http://web.default/").strip() in ("db-0", "db-1")
-    assert in_pod(cluster, "wget", "-qO-", "http://db-1.db/").strip() == "db-1"
     output = in_pod(cluster, "nslookup", "-type=srv", "_http._tcp.db")
     assert "service = 0 100 80 db-0.db.default.svc.cluster.local" in output
 
@@ -191,17 +191,32 @@ def test_external_name_service_resolves(cluster, upstream):
 
 
 @pytest.mark.chaos
-def test_killed_dns_actor_costs_a_client_at_most_one_retry(cluster):
+def test_killed_dns_actor_costs_a_client_at_most_one_retry(cluster, tmp_path):
     pod = cluster.get("pod", "box")["status"]["containerStatuses"][0]["containerID"].removeprefix("containerd://")
-    command = ["nsenter", "-t", str(processes_of(pod)[0]), "-n", sys.executable, "-c", CLIENT, "15"]
-    with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as client:
+    command = ["nsenter", "-t", str(processes_of(pod)[0]), "-n", sys.executable, "-c", CLIENT]
+    attempts = tmp_path / "attempts"
+
+    def read_tries() -> list[int]:
+        return [int(line) for line in attempts.read_text().split()]
+
+    def wait_for_responses() -> None:
+        """Wait until the client has no retry pending, because the next kill could drop that retry too."""
+        wanted = len(read_tries()) + 25
+        eventually(lambda: len(read_tries()) >= wanted or client.poll() is not None, "the client gets responses")
+
+    with (
+        attempts.open("w") as output,
+        subprocess.Popen(command, stdin=subprocess.PIPE, stdout=output, stderr=subprocess.PIPE, text=True) as client,
+    ):
+        wait_for_responses()
         for _ in range(4):
             before = cluster.actor("dns@w1")
             cluster.kubus("kill", "dns@w1", "--signal", "KILL")
             eventually(lambda before=before: is_back(cluster, before), "it serves again", 10)
-        output, complaint = client.communicate()
+            wait_for_responses()
+        _, complaint = client.communicate()
     assert client.returncode == 0, complaint
-    tries = [int(line) for line in output.splitlines()]
+    tries = read_tries()
     assert max(tries) <= 2 and tries.count(2) <= 4 < 100 < len(tries), "all others were answered at once"
 
 
