@@ -1,6 +1,7 @@
 """A default cluster on a laptop: localhost ports, Ingress, host names, and changes to the network and the clock."""
 
 import base64
+import contextlib
 import json
 import subprocess
 import sys
@@ -16,6 +17,7 @@ from tests.cluster import NODE_ADDRESS, Cluster, eventually
 from tests.conftest import brought_up
 from tests.ingress import fetch_through_ingress, ingress_port
 from tests.pages import ROOT, examples
+from tests.processes import kill
 from tests.real_tier import need_real
 
 pytestmark = [pytest.mark.real, pytest.mark.timeout(180)]
@@ -76,9 +78,13 @@ def resolves(cluster: Cluster, name: str, address: str) -> bool:
     return f"Address: {address}" in in_pod(cluster, "timeout", "2", "nslookup", "-type=a", name).splitlines()
 
 
-def haproxies(cluster: Cluster) -> list[psutil.Process]:
-    children = psutil.Process(cluster.actor("proxy@w1")["pid"]).children()
-    return [child for child in children if child.name() == "haproxy" and child.status() != psutil.STATUS_ZOMBIE]
+def haproxies(cluster: Cluster) -> list[dict]:
+    """Return the `pid` and `uids` of each running HAProxy process."""
+    found = []
+    for child in psutil.Process(cluster.actor("proxy@w1")["pid"]).children():
+        with contextlib.suppress(psutil.NoSuchProcess):  # the proxy may reap a child at any time
+            found.append(child.as_dict(["pid", "uids", "name", "status"]))
+    return [each for each in found if each["name"] == "haproxy" and each["status"] != psutil.STATUS_ZOMBIE]
 
 
 def test_host_network_pod_listens_on_port_53_beside_the_dns_server(cluster: Cluster):
@@ -146,7 +152,7 @@ def test_ingress_runs_only_while_it_is_needed(cluster: Cluster, tmp_path: Path):
     (create,), (verify,) = examples("ingress.md", "Create an Ingress"), examples("ingress.md", "TLS")
     assert cluster.run("sh", "-ec", f"cd {tmp_path}\n{create}\n{verify}").stdout.endswith("hello\nhello\n")
     assert fetch_through_ingress(runner(cluster), "web", PORT) == "web\n"
-    assert {process.uids().real for process in haproxies(cluster)} == {60642}
+    assert {process["uids"].real for process in haproxies(cluster)} == {60642}
     cluster.kubectl("wait", "ingress/web", f"--for=jsonpath={{.status.loadBalancer.ingress[0].ip}}={NODE_ADDRESS}")
     assert fetch(cluster, f"http://{NODE_ADDRESS}/", "-H", "Host: web.localhost") == "web\n"
     assert in_pod(cluster, "wget", "-qO-", "--header", "Host: web.localhost", f"http://{NODE_ADDRESS}/") == "web\n"
@@ -206,8 +212,7 @@ def test_ingress_routes_by_host_and_path_and_isolates_bad_input(cluster: Cluster
     assert "cannot use the certificate in Secret default/weak.test" in cluster.kubus("status").stderr
     assert "Service default/missing does not exist" in cluster.kubectl("describe", "ingress", "paths")
 
-    for process in haproxies(cluster):
-        process.kill()
+    kill(process["pid"] for process in haproxies(cluster))
     eventually(lambda: fetch(cluster, "https://own.test/api/", *options) == "web\n", "HAProxy is restarted")
     cluster.kubectl("delete", "ingress/paths")
     cluster.kubectl("wait", "--for=delete", "service/kubus-ingress", "-n", "kube-system")
