@@ -29,6 +29,7 @@ def namespace(simulated_cluster: Cluster, request) -> Iterator[str]:
     """A namespace that is deleted after the test, together with the test's webhooks."""
     name = request.node.name.removeprefix("test_").replace("_", "-")[:50]
     simulated_cluster.kubectl("create", "namespace", name)
+    eventually(lambda: simulated_cluster.get("-n", name, "serviceaccount", "default"), "the ServiceAccount exists")
     yield name
     for kind in ("mutating", "validating"):
         simulated_cluster.kubectl("delete", f"{kind}webhookconfigurations", "--all", "--wait=false")

@@ -68,7 +68,7 @@ def test_tokens_stay_valid_after_key_rotation(cluster: Cluster):
         words = ["--kubeconfig=/dev/null", f"--server={server}", authority, f"--token={token}"]
         return cluster.kubectl("auth", "whoami", *words)
 
-    old = cluster.kubectl("create", "token", "default").strip()
+    old = eventually(lambda: cluster.kubectl("create", "token", "default").strip(), "the ServiceAccount exists")
     long_ago = time.time() - 400 * 24 * 3600
     os.utime(cluster.data_dir / "pki" / "sa.key", (long_ago, long_ago))
     assert "token signing key has not been rotated since" in cluster.kubus("status").stderr
