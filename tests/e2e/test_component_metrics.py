@@ -19,8 +19,9 @@ def test_components_are_scraped_at_their_endpoints(real_cluster: Cluster) -> Non
         ("kube-controller-manager", "workqueue_depth{"),
     ):
         url = f"https://{eventually(lambda service=service: endpoint(service), f'an endpoint of {service}')}"
+        # The proxy assigns the endpoint's address after its first rule sync, for which `kubus up` does not wait.
+        assert eventually(lambda url=url: fetch(f"{url}/livez"), f"a response from {service}") == "ok"
         assert fetch(f"{url}/metrics") == "Unauthorized"
-        assert fetch(f"{url}/livez") == "ok"
         assert metric in fetch(f"{url}/metrics", *as_admin)
         assert 'kubernetes_healthcheck{name="ping",type="healthz"} 1' in fetch(f"{url}/metrics/slis", *as_admin)
     dns = eventually(lambda: endpoint("kube-dns"), "an endpoint of kube-dns")
