@@ -77,6 +77,15 @@ class Marks:
         path = self.folder / name
         return len(path.read_text().splitlines()) if path.exists() else 0
 
+    def wait_for_starts(self, **expected: int) -> None:
+        """Wait for exactly these counts. A Pod can be ready before its container has recorded the start."""
+
+        def recorded() -> bool:
+            assert {name: self.starts(name) for name in expected} == expected
+            return True
+
+        eventually(recorded, "the containers have recorded their starts")
+
 
 @pytest.fixture(scope="module")
 def own_real_cluster() -> Iterator[Cluster]:
@@ -109,8 +118,7 @@ def marks(tmp_path: Path) -> Marks:
 def nothing_left(own_real_cluster: Cluster, space: Space, control: Control):
     """After each test, delete its Pods and check for leaks."""
     yield
-    for left in space.list("pods"):
-        space.delete("pods", left["metadata"]["name"])
+    space.delete_all("pods", "")
     eventually(lambda: not space.list("pods"), "the pods are gone", 40)
 
     def clean() -> bool:
@@ -128,7 +136,7 @@ def container_id(found: Object) -> str:
 def test_pods_survive_a_containerd_crash(own_real_cluster: Cluster, space: Space, control: Control, marks: Marks):
     count = "; i=0; while :; do i=$((i + 1)); echo line $i; sleep 0.1; done"
     calm_pod = marks.pod("calm", count, restartPolicy="Always")
-    probe = {"exec": {"command": ["true"]}, "periodSeconds": 1, "failureThreshold": 1}
+    probe = {"exec": {"command": ["true"]}, "periodSeconds": 1, "failureThreshold": 1, "timeoutSeconds": 10}
     calm_pod["spec"]["containers"][0] |= {"livenessProbe": probe, "readinessProbe": probe}
     for made in (
         calm_pod,
@@ -138,6 +146,7 @@ def test_pods_survive_a_containerd_crash(own_real_cluster: Cluster, space: Space
         space.start(made)
     calm, struck = space.ready("calm"), space.ready("struck")
     space.ready("leaving")
+    marks.wait_for_starts(calm=1, struck=1)
     with control.away(CONTAINERD):
         kill_container(container_id(struck))
         space.delete("pods", "leaving")
@@ -151,7 +160,7 @@ def test_pods_survive_a_containerd_crash(own_real_cluster: Cluster, space: Space
     space.ready("late")
     space.when("struck", lambda found: restarts(found) == 1 and is_ready(found), "it was started again")
     assert container_id(space.ready("calm")) == container_id(calm)
-    assert {name: marks.starts(name) for name in ("calm", "struck", "late")} == {"calm": 1, "struck": 2, "late": 1}
+    marks.wait_for_starts(calm=1, struck=2, late=1)
     line_count = len(space.log("calm").splitlines())
     text = space.read_until("calm", lambda text: len(text.splitlines()) > line_count + 3, "goes on")
     lines = text.splitlines()
@@ -168,6 +177,7 @@ def test_pods_survive_an_api_server_outage(own_real_cluster: Cluster, space: Spa
     ):
         space.start(made)
     calm, struck = space.ready("calm"), space.ready("struck")
+    marks.wait_for_starts(calm=1, struck=1)
     kubelet = control.actor(KUBELET).pid
     begun = time.monotonic()
     with control.away(API):
@@ -215,6 +225,7 @@ def test_pods_restart_after_a_reboot(own_real_cluster: Cluster, space: Space, ma
         space.start(made)
     before = {name: space.ready(name) for name in ("always", "onfailure", "never")}
     assert space.ended("once")["status"]["phase"] == "Succeeded"
+    marks.wait_for_starts(always=1, onfailure=1, never=1, once=1)
     stop_machine(own_real_cluster)
     own_real_cluster.up()
     for name in ("always", "onfailure"):
@@ -223,8 +234,7 @@ def test_pods_restart_after_a_reboot(own_real_cluster: Cluster, space: Space, ma
         assert container_id(again) != container_id(before[name])
     assert space.when("never", has_ended, "it stays ended")["status"]["phase"] == "Failed"
     assert space.get("pods", "once")["status"]["phase"] == "Succeeded"
-    found = {name: marks.starts(name) for name in ("always", "onfailure", "never", "once")}
-    assert found == {"always": 2, "onfailure": 2, "never": 1, "once": 1}
+    marks.wait_for_starts(always=2, onfailure=2, never=1, once=1)
 
 
 def test_orphaned_pod_cgroup_is_removed(own_real_cluster: Cluster):
