@@ -104,6 +104,7 @@ def test_no_member_runs_twice_under_faults(own_real_cluster: Cluster, control: C
         eventually(lambda: len(db.ready()) < 3, "the update has begun", 30)
         strike(control, "kubelet@w1", "controller-manager@m1")
         eventually(db.is_whole, "the update is done", 120)
+        eventually(lambda: all("2" in seen for seen in db.starts()), "each new member has recorded its start")
         assert [seen[0] + seen[-1] for seen in db.starts()] == ["12"] * 3, "each has kept its claim"
 
         before = set(db.ready())

@@ -145,6 +145,7 @@ def pods_live_and_go(
     for name in pods:
         place.when(name, has_ended if name.startswith("once") else is_ready, f"it is as it shall be (seed {seed})", 40)
     died = kubelet.struck(pid, first)
+    eventually(lambda: all(starts(tmp_path, seed).values()), "each container has recorded its start")
     assert starts(tmp_path, seed) == {"init": 1, "server": 1, "once": 1, "memory": 1}
     assert place.get("pods", f"once-{seed}")["status"]["phase"] == "Succeeded"
     assert {"file", "address", "mount", "cgroup", "shim"} <= {line.split()[0] for line in left_behind(own_real_cluster)}
