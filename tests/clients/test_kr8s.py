@@ -5,7 +5,9 @@ import asyncio
 import kr8s
 import kr8s.asyncio
 import pytest
-from kr8s.objects import ConfigMap, Deployment, Namespace, Pod, Service, new_class
+from kr8s.objects import ConfigMap, Deployment, Namespace, Pod, Service, ServiceAccount, new_class
+
+from tests.cluster import eventually
 
 pytestmark = pytest.mark.timeout(120)
 
@@ -69,6 +71,8 @@ def test_a_deployment_its_pods_and_its_service(api, namespace):
 
 
 def test_a_watch_of_pods_by_name_of_a_generated_object(api, namespace):
+    account = ServiceAccount(config_map("default", namespace), api=api)
+    eventually(account.exists, "the new namespace has its default ServiceAccount")
     pod = Pod.gen(name="g", image="any:1", namespace=namespace)
     pod.api = api
     pod.create()
