@@ -9,6 +9,8 @@ import os
 import random
 from typing import Any
 
+import pytest
+
 from kubus.actors.scheduler.core import SchedulerCore
 from tests.actors.scheduler.objects import node, pod
 from tests.large.accepted import accepted
@@ -19,6 +21,7 @@ from tests.stalls import measured
 SEED, ATTEMPTS = 11, 5
 FIRST, LAST = (int(number) for number in os.environ.get("KUBUS_LARGE", "0:16").split(":"))
 NODES, PODS = 300, 50
+PARTS = 4  # tests, because validating all Pods in one would exceed its time limit on a loaded machine
 NEVER_LOOKED_AT = ("metadata", "status")
 
 Object = dict[str, Any]
@@ -69,13 +72,14 @@ def held_at_least_s(core: SchedulerCore, obj: Object, now_s: float) -> float:
     return least_s
 
 
-def test_large_pods_do_not_block_the_scheduler():
+@pytest.mark.parametrize("part", range(PARTS))
+def test_large_pods_do_not_block_the_scheduler(part: int):
     core, slow, tried = filled(), [], 0
-    for number, place in list(enumerate(in_order()))[FIRST:LAST]:
+    for number, place in list(enumerate(in_order()))[FIRST:LAST][part::PARTS]:
         if (obj := wanted(place)) is None:
             continue
         tried += 1
         took_s = held_at_least_s(core, obj, 1_000.0 * number)
         if took_s > SCHEDULER_HELD_S:
             slow.append(f"{number} {place} took {took_s:.3f} s")
-    assert slow == [] and tried
+    assert slow == [] and (tried or "KUBUS_LARGE" in os.environ)
