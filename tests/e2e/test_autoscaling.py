@@ -86,6 +86,7 @@ def test_autoscaler_uses_custom_and_external_metrics(kubectl: Kubectl):
 
         def shown() -> list[str]:
             current = kubectl.get("hpa", "busy")["status"]["currentMetrics"]
+            assert current, "the autoscaler writes its status after it has scaled the Deployment"
             assert current[0]["object"]["current"]["averageValue"]
             return [one["type"] for one in current]
 
