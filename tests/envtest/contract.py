@@ -18,6 +18,7 @@ import yaml
 from kubus.testing.launched_cluster import eventually
 from tests.envtest.control_plane import ADVERTISED, TIMEOUT_S, Client, ControlPlane, TinyCa
 from tests.envtest.custom_resources import record_validation
+from tests.envtest.validation_rules import record_rules
 
 EXPECTED_FILE = Path(__file__).with_name("expected.yaml")
 DEFAULT = "/api/v1/namespaces/default"
@@ -397,4 +398,5 @@ RECORDERS = {
     "default flags": record_default_flags,
     "appended flags": record_appended_flags,
     "custom resource validation": record_validation,
+    "validation rules": record_rules,
 }

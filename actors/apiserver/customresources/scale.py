@@ -9,14 +9,6 @@ from kubus.api.errors import Cause
 
 MAX_REPLICAS = 2**31 - 1
 _ABSENT = object()
-_GO_TYPES = {
-    str: "string",
-    bool: "bool",
-    int: "int64",
-    float: "float64",
-    list: "[]interface {}",
-    dict: "map[string]interface {}",
-}
 _SCALE_METADATA = ("name", "namespace", "uid", "resourceVersion", "creationTimestamp")
 
 
@@ -85,7 +77,7 @@ def _check_field(obj: dict[str, Any], steps: list[str], kind: type[int] | type[s
         if value is _ABSENT:
             return []
     if type(value) is not kind:
-        return [_wrong_type(path, path, value, _GO_TYPES[kind], kind())]
+        return [_wrong_type(path, path, value, field.GO_TYPES[kind], kind())]
     if type(value) is int and value < 0:
         return [field.invalid(path, value, "should be a non-negative integer")]
     if type(value) is int and value > MAX_REPLICAS:
@@ -94,7 +86,7 @@ def _check_field(obj: dict[str, Any], steps: list[str], kind: type[int] | type[s
 
 
 def _wrong_type(path: str, accessed: str, value: Any, expected: str, zero: int | str) -> Cause:
-    text, found = field.format_truncated(field.go_format, value), _GO_TYPES.get(type(value), "<nil>")
+    text, found = field.format_truncated(field.go_format, value), field.GO_TYPES.get(type(value), "<nil>")
     return field.invalid(path, zero, f"{accessed} accessor error: {text} is of the type {found}, expected {expected}")
 
 

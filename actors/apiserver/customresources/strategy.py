@@ -1,15 +1,27 @@
 """The strategy for custom resources: schema defaulting and validation, status handling and metadata.generation."""
 
+from dataclasses import replace
 from typing import Any
 
 from kubus.actors.apiserver.customresources.scale import CustomScale
 from kubus.actors.apiserver.customresources.schema.shape import CustomResourceSchema
-from kubus.actors.apiserver.customresources.schema.structural_schema import UNSET
+from kubus.actors.apiserver.customresources.schema.structural_schema import MAX_CAUSES, UNSET
 from kubus.actors.apiserver.resources.kinds.status_strategy import StatusSubresourceStrategy
+from kubus.actors.apiserver.resources.validation import field
 from kubus.actors.apiserver.resources.validation.metadata import finalizer_warnings
 from kubus.api.errors import Cause
 
 _NON_SPEC_FIELDS = frozenset({"metadata", "apiVersion", "kind"})
+# CEL rules, and the estimates of their cost, rely on the types, required fields, enums and size limits of the schema.
+_REASONS_TO_SKIP_RULES = frozenset(
+    {"FieldValueTypeInvalid", "FieldValueRequired", "FieldValueNotSupported", "FieldValueTooLong", "FieldValueTooMany"}
+)
+_RULES_SKIPPED = field.invalid(
+    "<nil>",
+    None,
+    "some validation rules were not checked because the object was invalid; "
+    "correct the existing errors to complete validation",
+)
 
 
 class CustomResourceStrategy(StatusSubresourceStrategy):
@@ -56,13 +68,18 @@ class CustomResourceStrategy(StatusSubresourceStrategy):
             obj.pop("status", None)
 
     def validate(self, obj: dict[str, Any]) -> list[Cause]:
-        return self._validate_schema_and_rules(obj, UNSET)
+        return self._validate_object(obj, UNSET)
 
     def validate_update(self, obj: dict[str, Any], old: dict[str, Any]) -> list[Cause]:
-        return self._validate_schema_and_rules(obj, old)
+        return self._validate_object(obj, old)
 
     def validate_status_update(self, obj: dict[str, Any], old: dict[str, Any]) -> list[Cause]:
-        return self._validate_schema_and_rules(obj, old)
+        """Validate a new status. As in Kubernetes, paths within the messages are relative to the status."""
+        causes: list[Cause] = []
+        schema = self._shape.schema.properties.get("status")
+        if schema is not None and "status" in obj and not schema.fits(obj["status"]):
+            schema.validate(obj["status"], "", causes, old.get("status", UNSET))
+        return self._with_scale_and_rule_errors([_below_status(cause) for cause in causes], obj, old)
 
     def warnings(self, obj: dict[str, Any]) -> list[str]:
         return finalizer_warnings(obj["metadata"])
@@ -72,14 +89,22 @@ class CustomResourceStrategy(StatusSubresourceStrategy):
         untyped = [f"{path}: {detail}" for path in self._shape.objects_without_schema(obj)]
         return finalizer_warnings(obj["metadata"], old["metadata"]) + untyped
 
-    def _validate_schema_and_rules(self, obj: dict[str, Any], old: Any) -> list[Cause]:
-        """Validate an object against the schema and the scale paths. CEL rules run only if both checks pass."""
-        shape = self._shape
+    def _validate_object(self, obj: dict[str, Any], old: Any) -> list[Cause]:
         causes: list[Cause] = []
-        if not shape.schema.fits(obj):
-            shape.schema.validate(obj, "", causes, old)
+        if not self._shape.schema.fits(obj):
+            self._shape.schema.validate(obj, "", causes, old)
+        return self._with_scale_and_rule_errors(causes, obj, old)
+
+    def _with_scale_and_rule_errors(self, causes: list[Cause], obj: dict[str, Any], old: Any) -> list[Cause]:
+        """Return the schema errors `causes`, followed by the errors of the scale paths and of the CEL rules."""
         if self._scale is not None:
-            causes += self._scale.validate(obj, None if old is UNSET else old)
-        if not causes and shape.rules is not None:
-            causes = shape.rules.validate_object(obj, old)
-        return causes
+            causes = causes + self._scale.validate(obj, None if old is UNSET else old)
+        if (rules := self._shape.rules) is None:
+            return causes
+        if len(causes) > MAX_CAUSES or any(cause.reason in _REASONS_TO_SKIP_RULES for cause in causes):
+            return [*causes, _RULES_SKIPPED]
+        return causes + rules.validate_object(obj, old)
+
+
+def _below_status(cause: Cause) -> Cause:
+    return replace(cause, field="status" if cause.field in ("", "<nil>") else f"status.{cause.field}")

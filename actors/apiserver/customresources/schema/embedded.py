@@ -40,7 +40,7 @@ def validate_embedded(value: Object, prefix: str, causes: list[Cause]) -> None:
         if given is not None and type(given) is not str:
             causes.append(wrong_type_cause(given, "string", prefix + name))
         elif not given:
-            causes.append(field.required(prefix + name, "must not be empty"))
+            causes.append(field.required(prefix + name))
         else:
             causes += field.to_causes(prefix + name, given, check(given))
     metadata = value.get("metadata") or {}

@@ -9,6 +9,7 @@ by property name, map key, or the keys of a list of type map. Items of other lis
 """
 
 from collections.abc import Callable, Iterator, Mapping
+from itertools import chain, takewhile
 from typing import Any
 
 import orjson
@@ -352,27 +353,34 @@ class _LogicalSubschemas:
         return not causes
 
     def validate(self, value: Any, path: str, causes: list[Cause]) -> None:
-        for schema in self.all_of:
-            schema.validate(value, path, causes)
-        if self.any_of and not any(_is_valid(schema, value) for schema in self.any_of):
+        """Append the errors. If no alternative is valid, they include those of the alternative with the fewest."""
+        results = list(takewhile(bool, (_errors_of(schema, value, path) for schema in self.any_of)))
+        if self.any_of and len(results) == len(self.any_of):
             causes.append(_logical_subschema_error(path, "must validate at least one schema (anyOf)"))
+            causes += min(results, key=len)
         if self.one_of:
-            count = sum(_is_valid(schema, value) for schema in self.one_of)
-            if count != 1:
+            results = [_errors_of(schema, value, path) for schema in self.one_of]
+            if (count := results.count([])) != 1:
                 found = "Found none valid" if not count else f"Found {count} valid alternatives"
                 causes.append(_logical_subschema_error(path, f"must validate one and only one schema (oneOf). {found}"))
-        if self.not_ is not None and _is_valid(self.not_, value):
+                causes += min(results, key=len)
+        results = [_errors_of(schema, value, path) for schema in self.all_of]
+        if any(results):
+            causes += chain.from_iterable(results)
+            found = ". None validated" if all(results) else ""
+            causes.append(_logical_subschema_error(path, f"must validate all the schemas (allOf){found}"))
+        if self.not_ is not None and not _errors_of(self.not_, value, path):
             causes.append(_logical_subschema_error(path, "must not validate the schema (not)"))
 
 
-def _is_valid(schema: StructuralSchema, value: Any) -> bool:
+def _errors_of(schema: StructuralSchema, value: Any, path: str) -> list[Cause]:
     causes: list[Cause] = []
-    schema.validate(value, "", causes)
-    return not causes
+    schema.validate(value, path, causes)
+    return causes
 
 
 def _logical_subschema_error(path: str, detail: str) -> Cause:
-    return field.invalid(path or "<nil>", "", f'"{path}" {detail}')
+    return field.invalid("<nil>", "", f'"{path}" {detail}')
 
 
 def _decode_default(schema: StructuralSchema | None) -> Any:

@@ -19,7 +19,7 @@ from kubus.actors.apiserver.resources.schema.shapes import (
     ObjectSchema,
     ScalarSchema,
 )
-from kubus.actors.apiserver.resources.validation.field import format_truncated, go_format
+from kubus.actors.apiserver.resources.validation.field import GO_TYPES, format_truncated, go_format
 
 _STRING_TYPES, _NUMBER_TYPES, _BOOLEAN_TYPES = (str,), (int, float), (bool,)
 _SCALAR_PYTHON_TYPES: dict[str, tuple[type, ...]] = {
@@ -28,9 +28,6 @@ _SCALAR_PYTHON_TYPES: dict[str, tuple[type, ...]] = {
     "bool": _BOOLEAN_TYPES,
     **dict.fromkeys(("intstr", "quantity"), _STRING_TYPES + _NUMBER_TYPES + _BOOLEAN_TYPES),
 }
-_GO_TYPES = {str: "string", bool: "bool", list: "[]interface {}", dict: "map[string]interface {}"}
-
-
 _CUSTOM_SCHEMA_NAME = ""  # the schema name for custom objects; built-in schemas have real names
 _SCALAR_TYPE_NAMES = {"string": "string", "boolean": "bool", "integer": "int64", "number": "double"}
 
@@ -104,7 +101,7 @@ def _scalar_mismatch_message(wanted: tuple[type, ...], value: Any) -> str:
     if wanted is _STRING_TYPES:
         return f"expected string, got &value.valueUnstructured{{Value:{format_truncated(_format_go_literal, value)}}}"
     if wanted is _NUMBER_TYPES:
-        return f"expected numeric (int or float), got {_GO_TYPES[type(value)]}"
+        return f"expected numeric (int or float), got {GO_TYPES[type(value)]}"
     return f"expected {'boolean' if wanted is _BOOLEAN_TYPES else 'any scalar'}, got {_format_actual_value(value)}"
 
 

@@ -12,6 +12,14 @@ from kubus.api.errors import Cause
 
 MAX_VALUE_CHARS = 1024  # longer values are truncated in error messages
 ValidationRule = Callable[[Any, str], list[Cause]]  # returns the errors of the value at a path
+GO_TYPES = {
+    str: "string",
+    bool: "bool",
+    int: "int64",
+    float: "float64",
+    list: "[]interface {}",
+    dict: "map[string]interface {}",
+}
 
 
 def required(path: str, detail: str = "") -> Cause:
@@ -41,11 +49,15 @@ def not_found(path: str, value: Any) -> Cause:
 
 
 def too_long(path: str, limit_bytes: int) -> Cause:
-    return Cause("FieldValueTooLong", f"Too long: may not be more than {limit_bytes} bytes", path)
+    return Cause("FieldValueTooLong", f"Too long: may not be more than {_count(limit_bytes, 'byte')}", path)
 
 
 def too_many(path: str, actual: int, limit: int) -> Cause:
-    return Cause("FieldValueTooMany", f"Too many: {actual}: must have at most {limit} items", path)
+    return Cause("FieldValueTooMany", f"Too many: {actual}: must have at most {_count(limit, 'item')}", path)
+
+
+def _count(number: int, noun: str) -> str:
+    return f"{number} {noun}" if number == 1 else f"{number} {noun}s"
 
 
 def immutable(path: str, value: Any) -> Cause:

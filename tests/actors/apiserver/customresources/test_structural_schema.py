@@ -68,9 +68,6 @@ def causes(value: dict[str, Any], old: Any = UNSET) -> dict[str, str]:
         ("tags", ["a", "b", "c", "d"], "Too many: 4: must have at most 3 items"),
         ("labels", {"a": "1", "b": "2", "c": "3"}, "Too many: 3"),
         ("maybe", 1, 'must be of type string: "integer"'),
-        ("either", {}, "must validate one and only one schema (oneOf). Found none valid"),
-        ("either", {"x": "1", "y": "2"}, "Found 2 valid alternatives"),
-        ("either", {"x": "1", "z": "2"}, "must not validate the schema (not)"),
         ("pod", {"kind": "Pod"}, ""),
     ],
 )
@@ -81,6 +78,19 @@ def test_a_value_that_breaks_its_schema_is_refused(name: str, value: Any, expect
     assert not COMPILED.fits({name: value, "size": 1})
 
 
+@pytest.mark.parametrize(
+    ("value", "detail", "nested"),
+    [
+        ({}, "must validate one and only one schema (oneOf). Found none valid", {"either.x": "Required value"}),
+        ({"x": "1", "y": "2"}, "must validate one and only one schema (oneOf). Found 2 valid alternatives", {}),
+        ({"x": "1", "z": "2"}, "must not validate the schema (not)", {}),
+    ],
+)
+def test_the_error_of_a_logical_junctor_has_the_path_in_its_message(value: Any, detail: str, nested: dict[str, str]):
+    assert causes({"either": value}) == {"<nil>": f'Invalid value: "": "either" {detail}', **nested}
+    assert not COMPILED.fits({"either": value, "size": 1})
+
+
 def test_errors_have_the_field_path():
     ports = [{"name": "a"}, {"name": "a", "protocol": "TCP"}, {"port": 1.5}]
     assert causes({"ports": ports, "tags": ["x", "x"], "pod": {"kind": "Pod"}}) == {
@@ -88,7 +98,7 @@ def test_errors_have_the_field_path():
         "ports[2].name": "Required value",
         "ports[2].port": 'Invalid value: "number": ports[2].port in body must be of type integer,string: "number"',
         "tags[1]": 'Duplicate value: "x"',
-        "pod.apiVersion": "Required value: must not be empty",
+        "pod.apiVersion": "Required value",
     }
 
 
