@@ -19,6 +19,7 @@ from kubus.api.meta import Object
 SERVICE_ACCOUNTS_PREFIX = b"/registry/serviceaccounts/"
 DEFAULT_ACCOUNT_NAME = "default"
 ACCOUNT_WAIT_TIMEOUT_S = 1.0  # how long to wait for a ServiceAccount that does not exist yet
+DEFAULT_ACCOUNT_WAIT_TIMEOUT_S = 5.0  # longer, because a controller is about to create it and may be waiting for a CPU
 
 TOKEN_PATH = "/var/run/secrets/kubernetes.io/serviceaccount"
 VOLUME_PREFIX = "kube-api-access-"
@@ -44,8 +45,9 @@ async def _wait_for_service_account(attrs: AdmissionAttributes, name: str) -> Ob
     key = SERVICE_ACCOUNTS_PREFIX + f"{attrs.namespace}/{name}".encode()
     entry = accounts.entries.get(key)
     if entry is None:
+        timeout_s = DEFAULT_ACCOUNT_WAIT_TIMEOUT_S if name == DEFAULT_ACCOUNT_NAME else ACCOUNT_WAIT_TIMEOUT_S
         try:
-            async with asyncio.timeout(ACCOUNT_WAIT_TIMEOUT_S):
+            async with asyncio.timeout(timeout_s):
                 entry = await accounts.wait_for_key(key)
         except TimeoutError:
             reason = f'error looking up service account {attrs.namespace}/{name}: serviceaccount "{name}" not found'

@@ -234,10 +234,10 @@ async def test_pod_is_given_account_priority_and_tolerations(api):
 
 
 @with_api()
-async def test_pod_waits_a_moment_for_its_account(api):
-    with patch.object(service_account, "ACCOUNT_WAIT_TIMEOUT_S", LIMIT_S):
+async def test_pod_waits_longer_for_the_default_account_than_for_another(api):
+    with patch.object(service_account, "DEFAULT_ACCOUNT_WAIT_TIMEOUT_S", LIMIT_S):
         creating = asyncio.ensure_future(api.post(PODS, pod("p")))
-        await asyncio.sleep(0.01)
+        assert (await api.post(PODS, pod("q", serviceAccountName="nobody")))[0] == 403
         assert not creating.done()
         await with_account(api)
         assert (await creating)[0] == 201
