@@ -20,7 +20,8 @@ from kubus.api.etcd.proto import rpc_pb2
 from kubus.bus.errors import BusError
 
 PEER_PORT = 2380  # etcd's default, used only for display in peer URLs
-STATUS_TIMEOUT_S = 0.5  # timeout for a member's status; a learner that does not respond is listed as unstarted
+STATUS_TIMEOUT_S = 2.0  # timeout for a member's status; etcdctl waits five seconds for the whole command
+LEARNER_STATUS_TIMEOUT_S = 0.5  # a learner often has not started yet, and is then listed as unstarted
 TaskSpawner = Callable[[Coroutine[Any, Any, None], str], Any]
 
 
@@ -83,8 +84,9 @@ class ClusterService:
         described = rpc_pb2.Member(
             ID=member_id(member.name), peerURLs=[peer_url(member.name)], isLearner=not member.votes, name=member.name
         )
+        timeout_s = STATUS_TIMEOUT_S if member.votes else LEARNER_STATUS_TIMEOUT_S
         try:
-            status = await self._forwarding.request_from_member(member.name, m.StatusRequest(), STATUS_TIMEOUT_S)
+            status = await self._forwarding.request_from_member(member.name, m.StatusRequest(), timeout_s)
         except BusError:
             if described.isLearner:
                 described.name = ""  # etcd lists an unstarted member without a name

@@ -43,6 +43,7 @@ class EtcdGroup:
             setup = Setup(name, "state", node, settings, self.path, self.path, self.names)
             with (self.path / f"log-{name}").open("ab") as log:
                 command = [sys.executable, "-m", "tests.actors.state.etcd.etcd_process", _plain(setup)]
+                command += ["patient"] if len(self.names) > 1 else []
                 self.processes[name] = subprocess.Popen(command, cwd=ROOT, stdout=log, stderr=log)
         for name in names:
             self.url(name)
