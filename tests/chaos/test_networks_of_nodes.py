@@ -156,7 +156,8 @@ def test_chaos_node_faults_are_applied_and_reverted(torn: Cluster, marks: Path):
         ThrottleFault("w1", 64, 0.5),
         ContainerdDownFault("w1", 0.5),
     ]
-    faults += [DiskFullFault("state@m1", 0.5), NodeDownFault("w2", 0.5)]
+    # A full disk has an effect only if a write of the workload arrives meanwhile.
+    faults += [DiskFullFault("state@m1", 3.0), NodeDownFault("w2", 0.5)]
     with kubus.connect(torn.data_dir) as cluster:
         run = cluster.chaos(steps=[ScheduledFault(0.1, fault) for fault in faults], duration_s=0.5)
     assert run.held, run.verdict
