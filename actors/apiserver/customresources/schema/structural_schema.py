@@ -357,13 +357,13 @@ class _LogicalSubschemas:
         results = list(takewhile(bool, (_errors_of(schema, value, path) for schema in self.any_of)))
         if self.any_of and len(results) == len(self.any_of):
             causes.append(_logical_subschema_error(path, "must validate at least one schema (anyOf)"))
-            causes += min(results, key=len)
+            causes += _shortest(results)
         if self.one_of:
             results = [_errors_of(schema, value, path) for schema in self.one_of]
             if (count := results.count([])) != 1:
                 found = "Found none valid" if not count else f"Found {count} valid alternatives"
                 causes.append(_logical_subschema_error(path, f"must validate one and only one schema (oneOf). {found}"))
-                causes += min(results, key=len)
+                causes += _shortest(results)
         results = [_errors_of(schema, value, path) for schema in self.all_of]
         if any(results):
             causes += chain.from_iterable(results)
@@ -377,6 +377,10 @@ def _errors_of(schema: StructuralSchema, value: Any, path: str) -> list[Cause]:
     causes: list[Cause] = []
     schema.validate(value, path, causes)
     return causes
+
+
+def _shortest(results: list[list[Cause]]) -> list[Cause]:
+    return min(results, key=len)
 
 
 def _logical_subschema_error(path: str, detail: str) -> Cause:
