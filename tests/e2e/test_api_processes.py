@@ -57,5 +57,10 @@ def test_processes_share_the_port_and_the_work_and_survive_each_other(cluster):
     before = cluster.actor("apiserver@m1")["pid"]
     cluster.kubus("kill", "apiserver@m1", "--signal", "KILL")
     eventually(lambda: send_request(target, "GET", f"{CONFIG_MAPS}/cm-0") == 200, "the API answers", 10)
-    eventually(lambda: cluster.actor("apiserver@m1")["pid"] != before, "a new process is serving", 20)
+
+    def is_replaced() -> bool:
+        actor = cluster.actor("apiserver@m1")
+        return actor["pid"] != before and actor["health"] == "serving"
+
+    eventually(is_replaced, "a new process is serving", 20)
     assert all(send_request(target, "GET", f"{CONFIG_MAPS}/cm-1") == 200 for _ in range(10)), "the same port as before"
