@@ -3,6 +3,9 @@
 `earlier/COMMIT.tar.xz` is the data directory of a real cluster with a snapshot in it, written by that release through
 the script `earlier/create`. `earlier/first.tar.xz` is a simulated cluster with more kinds of objects, written by commit
 55727b9: `kubus up` with CONFIG, some objects, `kubus snapshot save`, `kubus down`.
+
+Every fixture has a snapshot of format 2. From release 0.5.0 on, it also has a built image, and a snapshot of format 3
+with the volume and that image.
 """
 
 import base64
@@ -14,14 +17,17 @@ from pathlib import Path
 
 import pytest
 
+from kubus.actors.state.snapshots.archive import read_archive
 from tests import installed
 from tests.cluster import STARTUP_TIMEOUT_S, Cluster, eventually
 from tests.real_tier import need_real
 from tests.releases import COMMITS
 
 ARCHIVE = Path(__file__).parent / "earlier" / "first.tar.xz"
-SNAPSHOT = "cluster.snapshot"
+SNAPSHOT, FULL_SNAPSHOT = "cluster.snapshot", "full.snapshot"
+BUILT_IMAGE = "docker.io/library/built:1"
 WITHOUT_HISTORY = {"55727b9", *(COMMITS[version] for version in ("0.1.0", "0.2.0", "0.3.0"))}
+WITHOUT_IMAGES = {*WITHOUT_HISTORY, COMMITS["0.4.0"]}
 CONFIG = """
 name: old
 apiserver:
@@ -98,18 +104,30 @@ def real() -> Iterator[Cluster]:
         cluster.forget()
 
 
+def sources() -> Iterator[object]:
+    for commit in ("55727b9", *COMMITS.values()):
+        yield commit, "data directory"
+        if commit in WITHOUT_IMAGES:
+            yield commit, SNAPSHOT
+        else:
+            yield commit, FULL_SNAPSHOT
+            yield pytest.param(commit, SNAPSHOT, marks=pytest.mark.long)
+
+
 @pytest.mark.real
 @pytest.mark.timeout(300)
-@pytest.mark.parametrize("source", ["data directory", "snapshot"])
-@pytest.mark.parametrize(("commit", "is_encrypted"), [("55727b9", False), *((each, True) for each in COMMITS.values())])
-def test_a_pod_finds_its_volume_and_its_secret(real: Cluster, tmp_path: Path, commit, is_encrypted, source):
+@pytest.mark.parametrize(("commit", "source"), list(sources()))
+def test_a_pod_finds_its_volume_and_its_secret(real: Cluster, tmp_path: Path, commit, source):
     archive = ARCHIVE.with_name(f"{commit}.tar.xz")
     unpacked(real.data_dir, archive=archive)
-    assert (b"k8s:enc:aesgcm" in (real.data_dir / SNAPSHOT).read_bytes()) == is_encrypted
-    if source == "snapshot":
-        file = shutil.move(real.data_dir / SNAPSHOT, tmp_path)
+    assert (b"k8s:enc:aesgcm" in (real.data_dir / SNAPSHOT).read_bytes()) == (commit != "55727b9")
+    if source != "data directory":
+        file = shutil.move(real.data_dir / source, tmp_path)
+        assert read_archive(Path(file)).manifest.format == {SNAPSHOT: 2, FULL_SNAPSHOT: 3}[source]
         real.purge()
+        assert not real.data_dir.exists(), "a directory that this release never started can be purged"
         printed = real.kubus("snapshot", "restore", file).stdout
+    if source == SNAPSHOT:
         assert "Not restored: the data of these volumes" in printed and "(claim default/data)" in printed
         unpacked(real.data_dir, "./volumes", archive=archive)  # as docs/guides/backup.md advises for such a snapshot
 
@@ -122,6 +140,10 @@ def test_a_pod_finds_its_volume_and_its_secret(real: Cluster, tmp_path: Path, co
     if source == "data directory" and commit not in WITHOUT_HISTORY:
         history = real.kubus("history", "secret/password", "--show-secrets").stdout
         assert "created by kubernetes-admin" in history and base64.b64encode(b"correct horse").decode() in history
+    if source != SNAPSHOT and commit not in WITHOUT_IMAGES:
+        check = f"FROM kubus.local/toolbox\nCOPY --from={BUILT_IMAGE} /greeting /\nRUN grep -x hello /greeting\n"
+        (tmp_path / "Dockerfile").write_text(check)
+        real.kubus("image", "build", str(tmp_path), "check:1")
 
 
 @pytest.mark.parametrize("commit", ["55727b9", *COMMITS.values()])
