@@ -5,7 +5,7 @@ messages, own_methods      the bus methods of every actor, and those of custom a
 supervisor/, forkserver/   starting, monitoring and restarting actors; forking them quickly
 sandbox/                   confinement of custom actors to a dedicated user
 process/                   exit codes, logging, garbage collection and limits of one process
-system/                    atomic file writes, full disks, subprocesses, network namespaces
+system/                    atomic file writes, guarded deletion, full disks, subprocesses, network namespaces
 informer, workqueue        building blocks for controllers
 clock                      injectable clocks
 cluster_time, quiescence   timers that follow an advance of time; reporting whether an actor is idle
@@ -14,6 +14,7 @@ task_throttle              throttling of tasks that become ready together
 fair_share                 limits that one client cannot use up
 round_robin                a queue that serves its flows in turn
 config                     loading YAML into typed configuration
+names                      validated names of nodes, clusters, actors, volumes and snapshots
 release                    the version number, and which releases can open a data directory
 tls                        server TLS settings and certificate reloading
 http_server, http_client   HTTP for health checks, metrics, probes and the kubelet

@@ -5,11 +5,11 @@ other record of it, so a name cannot outlive its data.
 """
 
 import contextlib
-import os
 import re
 from pathlib import Path
 
-from kubus.runtime.supervisor.datadir import LOCK_FILE, default_data_dir
+from kubus.runtime.supervisor.datadir import default_data_dir
+from kubus.runtime.system.ownership import is_data_dir
 
 CLUSTERS_DIRECTORY = "kubus-clusters"
 DEFAULT_NAME = "default"  # the name of the cluster in the default data directory
@@ -50,7 +50,7 @@ def find_clusters() -> dict[str, Path]:
     """Return the data directories of the default cluster and the named clusters that exist, by name."""
     named = sorted(clusters_directory().glob("*"))
     candidates = {DEFAULT_NAME: default_data_dir()} | {path.name: path for path in named if path.name != DEFAULT_NAME}
-    return {name: path for name, path in candidates.items() if os.path.exists(path / LOCK_FILE)}
+    return {name: path for name, path in candidates.items() if is_data_dir(path)}
 
 
 def create_clusters_directory(data_dir: Path) -> None:

@@ -6,12 +6,13 @@ The lock is an flock, so the kernel releases it however its holder dies. The loc
 import errno
 import fcntl
 import os
+import shlex
 from pathlib import Path
 
 from kubus.runtime.system.full_disk import explain_full_disk
+from kubus.runtime.system.ownership import LOCK_FILE, MARKER_FILE, MAX_LOCK_BYTES, is_being_purged, is_data_dir
 from kubus.runtime.system.user_namespace import is_root
 
-LOCK_FILE = "lock"
 ROOTLESS_DIR = "rootless"  # exists in the data directory of a cluster that runs in a user namespace
 LOCK_ATTEMPTS = 10
 DIRECTORY_MODE = 0o700  # it holds private keys and Secrets
@@ -54,7 +55,8 @@ class DataDir:
         try:
             with explain_full_disk(self.path, DISK_FULL_REMEDY):
                 self._create()
-                self._lock = os.open(self.path / LOCK_FILE, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
+                flags = os.O_RDWR | os.O_CREAT | os.O_NOFOLLOW | os.O_CLOEXEC
+                self._lock = os.open(self.path / LOCK_FILE, flags, 0o600)
         except OSError as error:
             raise DataDirError(f"data directory {self.path}: {error.strerror}") from error
         try:
@@ -95,8 +97,21 @@ class DataDir:
 
     def _create(self) -> None:
         self.path.mkdir(mode=DIRECTORY_MODE, parents=True, exist_ok=True)
-        if not (self.path / LOCK_FILE).exists() and not is_empty_data_dir(self.path):
+        check_not_being_purged(self.path)
+        # In this order, because a concurrent command may create the marker between the two checks.
+        if not is_empty_data_dir(self.path) and not is_data_dir(self.path):
             raise DataDirError(f"{self.path} is neither empty nor a data directory of Kubus; choose another directory")
+        if not os.path.lexists(self.path / MARKER_FILE):
+            (self.path / MARKER_FILE).touch(0o600)
+
+
+def check_not_being_purged(path: Path) -> None:
+    """Raise DataDirError if a purge has begun to delete the files of a data directory."""
+    if is_being_purged(path):
+        raise DataDirError(
+            f"a purge of {path} has not finished; complete it with "
+            f"`kubus down --purge --data-dir {shlex.quote(str(path))}`"
+        )
 
 
 def is_empty_data_dir(path: Path) -> bool:
@@ -117,13 +132,13 @@ def has_no_files(path: Path) -> bool:
 def lock_holder_pid(path: Path) -> int:
     """Return the PID of the supervisor that has locked a data directory, or 0 if it is not locked."""
     try:
-        descriptor = os.open(path / LOCK_FILE, os.O_RDONLY | os.O_CLOEXEC)
+        descriptor = os.open(path / LOCK_FILE, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC)
     except OSError:
         return 0
     try:
         fcntl.flock(descriptor, fcntl.LOCK_SH | fcntl.LOCK_NB)
     except OSError:
-        content = os.pread(descriptor, 32, 0).strip()
+        content = os.pread(descriptor, MAX_LOCK_BYTES, 0).strip()
         return int(content) if content.isdigit() else 0
     else:
         return 0

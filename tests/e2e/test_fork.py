@@ -53,7 +53,7 @@ CURL = "curl --fail --silent --show-error --max-time 3 --noproxy '*'"
 def simulated() -> Iterator[ForkedCluster]:
     policy = "audit: {policy_file: policy.yaml}"
     with forked_cluster(real=False, config=SIMULATED_CONFIG.replace("port: 0", f"port: 0\n  {policy}")) as cluster:
-        (cluster.data_dir / "lock").touch()
+        (cluster.data_dir / "kubus-data-dir").touch()
         (cluster.data_dir / "policy.yaml").write_text(
             "{apiVersion: audit.k8s.io/v1, kind: Policy, rules: [{level: Metadata}]}"
         )

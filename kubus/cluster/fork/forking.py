@@ -29,6 +29,7 @@ from kubus.runtime.config import ConfigError
 from kubus.runtime.supervisor.datadir import LOCK_FILE, DataDir, DataDirError, has_no_files, lock_holder_pid
 from kubus.runtime.system.command import python_subprocess_env
 from kubus.runtime.system.files import sync_directory
+from kubus.runtime.system.ownership import MARKER_FILE
 
 SNAPSHOT_FILE = Path(FORK_IN_PROGRESS_DIR, "snapshot")  # in the copy's data directory
 BUS_KEYS_DIR = "pki/bus/"  # not copied, so that the actors of one cluster reject those of the other
@@ -112,7 +113,9 @@ def _unfinished_copy(target: Path, report: Callable[[str], None]) -> Iterator[No
 
 
 def _check_name_is_free(target: Path, own_pid: int) -> None:
-    entries = [each for each in target.iterdir() if each.name != LOCK_FILE] if target.exists() else []
+    entries = (
+        [each for each in target.iterdir() if each.name not in (LOCK_FILE, MARKER_FILE)] if target.exists() else []
+    )
     is_forking = (target / FORK_IN_PROGRESS_DIR).exists()
     if is_forking or lock_holder_pid(target) not in (0, own_pid) or not all(map(has_no_files, entries)):
         raise ForkError(

@@ -232,11 +232,11 @@ def _check_can_purge(path: Path) -> None:
     if not path.exists():
         return
     if not (
-        (path / datadir.LOCK_FILE).exists()
+        datadir.is_data_dir(path)
         or datadir.is_empty_data_dir(path)
         or is_deleted_except_container_mounts(path, mount_points())
     ):
-        raise PurgeError(f"{path} is not a Kubus data directory: it has no file named {datadir.LOCK_FILE}")
+        raise PurgeError(f"{path} is not a Kubus data directory: it has no file named {datadir.MARKER_FILE}")
     pid = datadir.lock_holder_pid(path)
     if pid:
         raise PurgeError(f"{path} is in use by a running cluster (pid {pid}); stop it first with `kubus down`")

@@ -144,7 +144,7 @@ def machine(home: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Machine]:
 def record(name: str, config: ClusterConfig) -> Path:
     data_dir = data_dir_for(name)
     data_dir.mkdir(parents=True)
-    (data_dir / "lock").touch()
+    (data_dir / "kubus-data-dir").touch()
     write_config_records(data_dir, config, (), None)
     return data_dir
 

@@ -190,7 +190,7 @@ def test_unreadable_directory_is_skipped_for_an_ordinary_user(tmp_path, monkeypa
 def test_a_purge_of_a_cluster_that_never_came_up(tmp_path):
     data = tmp_path / "data"
     (data / "nodes" / "m1" / "containerd").mkdir(parents=True)
-    (data / "lock").touch()
+    (data / "kubus-data-dir").touch()
     scope = build_purge_scope(data, "kbr-none", "ffffffff")
     assert purge(scope) == []
     assert not data.exists()

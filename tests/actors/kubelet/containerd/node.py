@@ -69,7 +69,7 @@ def _inside(libc: ctypes.CDLL) -> Iterator[None]:
 class Node:
     def __init__(self) -> None:
         self.data_dir = Path(tempfile.mkdtemp(prefix="kubus-", dir="/var/tmp"))
-        (self.data_dir / "lock").touch()
+        (self.data_dir / "kubus-data-dir").touch()
         self.process: subprocess.Popen[bytes] | None = None
         self.log = self.data_dir / "containerd.log"
 

@@ -167,7 +167,7 @@ def restore(tmp_path):
 
 
 def what_is_in(data_dir):
-    return sorted(path.name for path in data_dir.iterdir() if path.name not in ("lock", "logs"))
+    return sorted(path.name for path in data_dir.iterdir() if path.name not in ("kubus-data-dir", "lock", "logs"))
 
 
 @pytest.mark.parametrize("is_there", [False, True])

@@ -52,7 +52,7 @@ def test_volumes_are_restored_with_their_bookkeeping_and_are_never_whole_in_memo
     assert peak_bytes < len(content) / 2
     assert Path("new/volumes/pv-m1/large").read_bytes() == content
     assert Path("new/volumes/.claims/pv-m1").read_text() == "shop/of-pv-m1\n"
-    assert sorted(os.listdir("new")) == ["actors", "cluster.json", "lock", "logs", "pki", "volumes"]
+    assert sorted(os.listdir("new")) == ["actors", "cluster.json", "kubus-data-dir", "lock", "logs", "pki", "volumes"]
 
 
 @pytest.mark.real
@@ -202,7 +202,7 @@ def test_volumes_only_leaves_a_directory_that_can_join_a_cluster(stopped, kubus)
     kubus(f"snapshot save file --volumes --data-dir {stopped('m2')}")
     assert "has no effect" in kubus("snapshot restore file --volumes-only --state-from file --data-dir new", status=2)
     assert "kubus up --bundle FILE --join" in kubus("snapshot restore file --volumes-only --data-dir new")
-    assert sorted(os.listdir("new")) == ["lock", "logs", "volumes"]
+    assert sorted(os.listdir("new")) == ["kubus-data-dir", "lock", "logs", "volumes"]
 
 
 def test_images_that_wait_for_the_next_node_of_a_pool_are_included(stopped, kubus):

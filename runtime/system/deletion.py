@@ -1,0 +1,155 @@
+"""The only module that deletes directory trees, unmounts, and kills the processes of a cgroup.
+
+Each function takes its target and `inside`, the directory or cgroup that the cluster owns. Build `inside` from fixed
+names, so that every name from outside is in the rest of the target. A target is refused if it is not below `inside`,
+if a symbolic link leads out of `inside`, or if it belongs to another cluster. All functions are idempotent, and raise
+OSError. tests/test_code_rules.py forbids the underlying calls elsewhere.
+"""
+
+import contextlib
+import errno
+import os
+import re
+import shutil
+import signal
+from collections.abc import Iterable
+from pathlib import Path
+
+from kubus.runtime.system.mountinfo import parse_mountinfo
+from kubus.runtime.system.ownership import enclosing_data_dir
+
+MNT_DETACH = 2  # lazy unmount: detach now, and release the mount when it is no longer in use
+UMOUNT_NOFOLLOW = 8
+MOUNT_TABLE = Path("/proc/thread-self/mountinfo")  # a thread of the image builder has its own mount namespace
+
+_CLUSTER_CGROUP_PATTERN = re.compile(r"kubus[-_]\w.*")  # kubus-ID, or systemd's kubus_ID.slice
+
+
+class NotOwnedError(PermissionError):
+    """The target is not the cluster's to remove. Nothing was changed."""
+
+    def __init__(self, path: Path, reason: str) -> None:
+        super().__init__(errno.EPERM, f"refusing to remove {path}: {reason}")
+
+
+def check_owned(path: Path, *, inside: Path) -> Path:
+    """Return `path` with the links in its parents resolved. Raises NotOwnedError."""
+    if path == inside or not path.is_relative_to(inside) or ".." in path.relative_to(inside).parts:
+        raise NotOwnedError(path, f"it is not inside {inside}")
+    boundary, parent = Path(os.path.realpath(inside)), Path(os.path.realpath(path.parent))
+    if boundary == boundary.parent:
+        raise NotOwnedError(path, "no cluster owns the root directory")
+    if not parent.is_relative_to(boundary):
+        raise NotOwnedError(path, f"a symbolic link leads out of {inside}")
+    # The target itself is not inspected: it can be an unresponsive mount, or a volume with any content.
+    owner = enclosing_data_dir(parent)
+    if owner is not None and owner != enclosing_data_dir(inside):
+        raise NotOwnedError(path, f"it belongs to the cluster in {owner}")
+    return parent / path.name
+
+
+def remove_tree(path: Path, *, inside: Path) -> None:
+    """Delete a directory tree, a file or a symbolic link, if it exists. Links are never followed.
+
+    A tree that contains a mount is refused, because the mount's files are not the cluster's.
+    """
+    if not os.path.lexists(path):
+        return
+    target = check_owned(path, inside=inside)
+    if target.is_symlink() or not target.is_dir():
+        target.unlink(missing_ok=True)
+        return
+    if mounts := mounts_below(target):
+        raise NotOwnedError(path, f"{mounts[0]} is still mounted")
+    try:
+        shutil.rmtree(target)
+    except (RecursionError, FileNotFoundError):
+        # Before Python 3.13, rmtree fails on a very deep tree, and on an entry that another process has just deleted.
+        import subprocess
+
+        result = subprocess.run(["rm", "-rf", "--", target], capture_output=True, text=True, errors="replace")
+        if result.returncode:
+            raise OSError(errno.EIO, result.stderr.partition("\n")[0]) from None
+
+
+# -- mounts
+
+
+def mounts_below(path: Path) -> list[Path]:
+    """Return the mount points at or below a path, in mount order. Without /proc, the list is empty."""
+    try:
+        table = MOUNT_TABLE.read_text("utf-8", "surrogateescape")
+    except FileNotFoundError:
+        return []
+    prefix = os.path.join(os.path.realpath(path), "")
+    return [Path(mount.point) for mount in parse_mountinfo(table) if (mount.point + "/").startswith(prefix)]
+
+
+def unmount(path: Path, *, inside: Path) -> None:
+    """Unmount a path if it is mounted. A busy mount is detached lazily."""
+    import ctypes  # most processes never unmount
+
+    target = os.fsencode(check_owned(path, inside=inside))
+    libc = ctypes.CDLL(None, use_errno=True)
+    for flags in (UMOUNT_NOFOLLOW, UMOUNT_NOFOLLOW | MNT_DETACH):
+        if libc.umount2(target, flags) == 0 or ctypes.get_errno() in (errno.EINVAL, errno.ENOENT):
+            return
+    code = ctypes.get_errno()
+    raise OSError(code, f"unmount {path}: {os.strerror(code)}")
+
+
+def unmount_tree(path: Path, *, inside: Path) -> None:
+    """Unmount everything at and below a path."""
+    target = check_owned(path, inside=inside)
+    if not target.is_symlink():
+        for point in reversed(mounts_below(target)):
+            unmount(point, inside=point.parent)
+
+
+def detach_in_own_namespace(mount_points: Iterable[Path]) -> None:
+    """Detach mounts from a mount namespace that this process has just created, and from which nothing propagates.
+
+    A mount that the kernel does not release stays in place.
+    """
+    import ctypes
+
+    if " shared:" in MOUNT_TABLE.read_text("utf-8", "surrogateescape"):
+        raise NotOwnedError(Path("/"), "its mounts are shared with another mount namespace")
+    libc = ctypes.CDLL(None)
+    for point in mount_points:
+        libc.umount2(os.fsencode(point), MNT_DETACH)
+
+
+# -- cgroups
+
+
+def cgroup_tree(cgroup: Path, *, inside: Path) -> list[Path]:
+    """Return a cgroup and its descendants, deepest first. `inside` is a cgroup of the cluster, and may be `cgroup`."""
+    if ".." in cgroup.parts or not cgroup.is_relative_to(inside):
+        raise NotOwnedError(cgroup, f"it is not inside {inside}")
+    if not any(map(_CLUSTER_CGROUP_PATTERN.fullmatch, inside.parts)):
+        raise NotOwnedError(cgroup, f"{inside} is not the cgroup of a cluster")
+    return [Path(directory) for directory, _, _ in os.walk(cgroup, topdown=False)]
+
+
+def cgroup_pids(cgroup: Path, *, inside: Path) -> set[int]:
+    """Return the processes that `kill_cgroup` would kill."""
+    pids: set[int] = set()
+    for directory in cgroup_tree(cgroup, inside=inside):
+        with contextlib.suppress(OSError):  # removed meanwhile, or a threaded cgroup whose members its parent lists
+            pids.update(map(int, (directory / "cgroup.procs").read_text().split()))
+    return pids - {0, 1, os.getpid()}  # 0 stands for the processes of other PID namespaces
+
+
+def kill_cgroup(cgroup: Path, *, inside: Path) -> None:
+    """Send SIGKILL to the processes of a cgroup and its descendants."""
+    for pid in cgroup_pids(cgroup, inside=inside):
+        with contextlib.suppress(ProcessLookupError):
+            os.kill(pid, signal.SIGKILL)
+
+
+def remove_cgroup(cgroup: Path, *, inside: Path) -> None:
+    """Remove a cgroup and its descendants. Raises OSError with EBUSY while one of them has a process."""
+    for directory in cgroup_tree(cgroup, inside=inside):
+        with contextlib.suppress(FileNotFoundError):
+            os.rmdir(directory)

@@ -1,0 +1,68 @@
+"""Decides whether a directory is a cluster's data directory, which Kubus may change and delete.
+
+The ownership marker is the first file that Kubus creates in a data directory, and the last that a purge deletes. It is
+empty, so it cannot be torn and needs no free block. A purge renames it before it deletes any other file, which keeps a
+half-deleted cluster from starting.
+"""
+
+import os
+import re
+from pathlib import Path
+
+MARKER_FILE = "kubus-data-dir"
+PURGE_MARKER_FILE = "kubus-data-dir.purging"
+LOCK_FILE = "lock"
+MAX_LOCK_BYTES = 32  # the lock file contains one process ID
+
+# Releases up to 0.5.0 wrote no marker. Each of these paths is specific to Kubus; `lock`, `logs` and `pki` are not.
+_EARLIER_RELEASE_PATHS = (
+    "actors/state@*",
+    "logs/apiserver@*.log",
+    "logs/kubelet@*.log",
+    "logs/warm-parent.log",
+    "nodes/*/containerd",
+    "pki/bus/*@*",
+    "rootless/log",
+    "volumes/.stores",
+)
+# What those releases could leave when a first start, a restore or a fork did not finish.
+_UNFINISHED_ENTRIES = frozenset(
+    {LOCK_FILE, "logs", "pki", "admin", "kubeconfig", "run", "run.path", "restoring", "forking", "lost+found"}
+    | {"cluster.json", "asked.json", "here.json", "place.json", "release.json"}
+)
+_UNFINISHED_EVIDENCE = ("place.json", "here.json", "restoring", "forking", "pki/front-proxy-ca.key")
+
+
+def is_data_dir(path: Path) -> bool:
+    """Return whether a directory is the data directory of a cluster of this or an earlier release."""
+    return _is_regular_file(path / MARKER_FILE) or is_being_purged(path) or _is_of_earlier_release(path)
+
+
+def is_being_purged(path: Path) -> bool:
+    return _is_regular_file(path / PURGE_MARKER_FILE)
+
+
+def enclosing_data_dir(path: Path) -> Path | None:
+    """Return the real path of the nearest data directory at or above `path`, as `path` is written."""
+    path = Path(os.path.abspath(path))
+    return next((Path(os.path.realpath(level)) for level in (path, *path.parents) if is_data_dir(level)), None)
+
+
+def _is_of_earlier_release(path: Path) -> bool:
+    if not _is_regular_file(path / LOCK_FILE):
+        return False
+    try:
+        with open(path / LOCK_FILE, "rb") as lock:
+            if not re.fullmatch(rb"(\d+\n)?\0*", lock.read(MAX_LOCK_BYTES)):  # a power loss can leave zeros
+                return False
+        if any(any(path.glob(pattern)) for pattern in _EARLIER_RELEASE_PATHS):
+            return True
+        entries = {entry.name for entry in path.iterdir() if not entry.is_dir() or any(entry.iterdir())}
+        has_evidence = entries == {LOCK_FILE} or any((path / name).exists() for name in _UNFINISHED_EVIDENCE)
+        return has_evidence and entries <= _UNFINISHED_ENTRIES and (path / "logs").is_dir()
+    except (PermissionError, FileNotFoundError):  # another user's directory, or one that is being deleted
+        return False
+
+
+def _is_regular_file(path: Path) -> bool:
+    return os.path.isfile(path) and not os.path.islink(path)
