@@ -116,17 +116,11 @@ def no_pod_leaves_anything(request: pytest.FixtureRequest) -> Iterator[None]:
             leaks.check(value)
 
 
-def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
-    """If only `timing` tests are selected, import only the files that can contain them."""
-    if config.option.markexpr != "timing" or not collection_path.match("test_*.py"):
-        return None
-    return "pytest.mark.timing" not in collection_path.read_text() or None
-
-
-def pytest_sessionfinish(session: pytest.Session, exitstatus: int) -> None:
-    """Do not fail if `tox -- PATH` selects a path without `timing` tests."""
-    if session.config.option.markexpr == "timing" and exitstatus == pytest.ExitCode.NO_TESTS_COLLECTED:
-        session.exitstatus = pytest.ExitCode.OK
+@pytest.hookimpl(optionalhook=True)
+def pytest_xdist_auto_num_workers() -> int:
+    """Use one more worker than there are cores, because cluster tests often wait."""
+    cores = len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count() or 1
+    return int(os.environ.get("PYTEST_XDIST_AUTO_NUM_WORKERS") or cores + 1)
 
 
 def pytest_collection(session: pytest.Session) -> None:

@@ -32,7 +32,6 @@ from tests.linearizability import FOREVER, READ, WRITE, Operation, check, check_
 PATIENCE_S = 5.0  # for one answer; then the client hangs up
 REST_S = 0.01  # between two requests of one client: enough of them to see a gap, not so many that they are the load
 REGISTERS = 3
-TICK_S = 0.02  # of the metronome, which knows when the machine itself stands still
 CLONE_NEWNET = 0x40000000  # <sched.h>
 PATH = "/api/v1/namespaces/default/configmaps"
 
@@ -102,12 +101,11 @@ class History:
     answers: list[tuple[float, float, int]] = field(default_factory=list)  # (begin, end, revision) of lists
     successes: list[tuple[float, str]] = field(default_factory=list)  # when, and which client
     failures: list[tuple[float, str, str]] = field(default_factory=list)
-    ticks: list[float] = field(default_factory=list)  # of a thread that only sleeps
+    served_since: dict[str, float] = field(default_factory=dict)  # when each client's last successful request began
 
-    def stall_s(self, begin: float, end: float) -> float:
-        """Return the longest scheduling stall between `begin` and `end`, which is a lower bound for any gap."""
-        times = [begin, *(when for when in self.ticks if begin < when < end), end]
-        return max(0.0, max(after - before for before, after in itertools.pairwise(times)) - 2 * TICK_S)
+    def has_served_all(self, started_after_s: float) -> bool:
+        """Return whether every client, writers included, has completed a request that began after the given time."""
+        return min(self.served_since.values()) > started_after_s
 
     def gap_s(self, begin: float, end: float) -> float:
         """Return the longest time between `begin` and `end` in which no client got a response."""
@@ -147,11 +145,11 @@ class Clients:
         eventually(lambda: self._aside(self._prepare), "the shared objects are there")
         roles: list[Callable[[Client, str], None]] = [self._create, self._create, self._list]
         roles += [self._write, self._write, self._read, self._read]
+        named_roles = {f"{role.__name__}-{number}": role for number, role in enumerate(roles)}
+        self.history.served_since = dict.fromkeys(named_roles, 0.0)
         threads = [
-            threading.Thread(target=self._work, args=(role, f"{role.__name__}-{number}"), daemon=True)
-            for number, role in enumerate(roles)
+            threading.Thread(target=self._work, args=(role, name), daemon=True) for name, role in named_roles.items()
         ]
-        threads.append(threading.Thread(target=self._tick, daemon=True))
         for thread in threads:
             thread.start()
         try:
@@ -185,21 +183,18 @@ class Clients:
         with concurrent.futures.ThreadPoolExecutor(1) as aside:
             return aside.submit(go).result()
 
-    def _tick(self) -> None:
-        while not self._stop.is_set():
-            self.history.ticks.append(time.monotonic())
-            time.sleep(TICK_S)
-
     def _work(self, role: Callable[[Client, str], None], name: str) -> None:
         self._door.enter()
         client = Client(self._door)
         while not self._stop.is_set():
+            started_s = time.monotonic()
             try:
                 role(client, name)
             except NoAnswer as error:
                 self.history.failures.append((time.monotonic(), name, str(error)))
             else:
                 self.history.successes.append((time.monotonic(), name))
+                self.history.served_since[name] = started_s
             time.sleep(REST_S)
 
     def _register(self, number: int) -> str:

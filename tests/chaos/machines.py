@@ -188,7 +188,8 @@ class Machines:
         )
         lines = [line.split() for line in sockets.stdout.splitlines() if f"pid={server.pid}," in line]
         ports = [local.rpartition(":")[2] for _, _, _, local, *_ in lines]
-        self._drop(name, "output", f"tcp sport {{ {', '.join(ports)} }}")
+        if ports:  # there are none while the API server reconnects
+            self._drop(name, "output", f"tcp sport {{ {', '.join(ports)} }}")
 
     def ungag(self, name: str) -> None:
         self._nft(name, "delete table inet torment")
@@ -201,11 +202,6 @@ class Machines:
         subprocess.run(
             self[name].inside(["nft", "-f", "-"]), input=words, text=True, check=True, capture_output=True, timeout=20
         )
-
-    def waited_s(self) -> float:
-        """Return the balancer's total wait time for a CPU, which delays every response."""
-        pid = self[WORKER].process_of(f"balancer@{WORKER}").pid
-        return int(Path(f"/proc/{pid}/schedstat").read_text().split()[1]) / 1e9
 
     def is_whole(self) -> bool:
         """Return whether all datastore members are reachable and nearly up to date."""

@@ -1,29 +1,31 @@
 """Each of three control-plane machines is killed, paused and partitioned in turn, under continuous load.
 
-No acknowledged object is lost, no read is stale, and the API is unavailable for at most a second. Clients use the
-balancer on their own machine, over encrypted links.
+No acknowledged object is lost, no read is stale, and every client is served again while the fault lasts. The benchmark
+also checks that the API is unavailable for at most a second. Clients use the balancer on their own machine, over
+encrypted links.
 """
 
 import signal
 import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
+from functools import partial
 
 import pytest
 
-from kubus.runtime.messages import ClockRequest
+from kubus.runtime.messages import ClockRequest, InspectRequest
 from tests.chaos.api_history import Clients, Door, History
 from tests.chaos.machines import MASTERS, WORKER, Machines
 from tests.cluster import eventually
 from tests.pages import examples, words_of
 from tests.real_tier import need_real
+from tests.speed import IS_BENCHMARK, check_in_benchmark
 
 pytestmark = [pytest.mark.real, pytest.mark.chaos, pytest.mark.timeout(300)]
 
 UNAVAILABLE_S = 1.0  # at most, whatever happens to one master
 PASSED_OVER_S = 1.5  # for one client of an API server that is of no use, on a machine that is busy with other things
-LONG_LOOK_S = 2.5  # longer than that, and less than the 3 s after which a connection is given up and made anew
-LOOK_S = 1.6  # after a fault, while it lasts: longer than clients need to get over it
+LOOK_S, LONG_LOOK_S = 1.6, 2.5  # how long the benchmark observes a fault; longer than each of these limits
 
 
 @pytest.fixture(scope="module")
@@ -42,31 +44,38 @@ def clients_of(machines: Machines) -> Iterator[History]:
     """Run clients during the block, and check their history afterwards."""
     clients = Clients(Door(machines.kubeconfig, machines[WORKER].namespace))
     with clients.working() as history:
+        wait_until_served(history)
         yield history
+        eventually(lambda: len(history.acknowledged) > 50 and len(history.operations) > 100, "the history is long")
     assert history.wrong(eventually(clients.stored, "the API answers")) == []
-    assert len(history.acknowledged) > 50 and len(history.operations) > 100, "nobody got anything done"
+
+
+def wait_until_served(history: History, benchmark_window_s: float = 0.0) -> None:
+    """Wait until a new request of each client has succeeded. The benchmark keeps measuring for a fixed time."""
+    now_s = time.monotonic()
+    if IS_BENCHMARK:
+        time.sleep(benchmark_window_s)
+    eventually(lambda: history.has_served_all(started_after_s=now_s), "every client is served")
 
 
 def torment(
     machines: Machines, fault: Callable[[str], None], cure: Callable[[str], None], what: str, masters: int = 3
 ) -> None:
-    """Inject a fault into several control-plane machines, the Raft leader first, and check how long clients wait."""
+    """Inject a fault into several control-plane machines, the Raft leader first, and check that clients fail over."""
     leader = eventually(machines.leader, "somebody leads")
     with clients_of(machines) as history:
         for name in sorted(MASTERS, key=lambda name: name != leader)[:masters]:
             eventually(machines.is_whole, f"the group is whole before {name} is {what}", 60)
-            time.sleep(0.3)
-            waited_s = machines.waited_s()
+            wait_until_served(history)
             begin = time.monotonic()
             fault(name)
-            time.sleep(LOOK_S)
-            end = time.monotonic()
-            busy_s = machines.waited_s() - waited_s + history.stall_s(begin, end)
-            gap_s, each_s = history.gap_s(begin, end), history.worst_gap_s(begin, end)
-            print(f"{what} {name}: {gap_s:.2f} s without an answer, {each_s:.2f} s for one client, "
-                  f"held up by other work for up to {busy_s:.2f} s")  # fmt: skip
-            cure(name)
-            assert gap_s <= UNAVAILABLE_S + busy_s, history.failures[-20:]
+            try:
+                wait_until_served(history, LOOK_S)
+                end = time.monotonic()
+            finally:
+                cure(name)
+            print(f"{what} {name}: one client waited for {history.worst_gap_s(begin, end):.2f} s")
+            check_in_benchmark(history.gap_s(begin, end), UNAVAILABLE_S, "seconds without a response")
 
 
 def test_api_survives_a_kill_of_each_machine(machines: Machines):
@@ -97,21 +106,24 @@ def test_api_survives_one_way_partitions(machines: Machines):
 
 def test_balancer_avoids_an_api_server_that_cannot_reach_the_raft_leader(machines: Machines):
     """The API server is healthy and reaches its local member, so only its writes are affected."""
-    leader = eventually(machines.leader, "somebody leads")
-    others = sorted(set(MASTERS) - {leader})
+
+    def is_avoided(name: str) -> bool:
+        machines.gag_api_server(name)  # again, because the API server replaces its connections
+        balancer = machines[WORKER].send_request(f"balancer@{WORKER}", InspectRequest(), "control").state
+        return (balancer["servers"][f"apiserver@{name}"], balancer["connections"][f"apiserver@{name}"]) == ("lost", 0)
+
     with clients_of(machines) as history:
         eventually(machines.is_whole, "the group is whole", 60)
-        for name in others:
-            waited_s = machines.waited_s()
+        for follower in range(2):
+            name = sorted(set(MASTERS) - {eventually(machines.leader, "somebody leads")})[follower]
             begin = time.monotonic()
-            machines.gag_api_server(name)
-            time.sleep(LONG_LOOK_S)
-            end = time.monotonic()
-            machines.ungag(name)
-            busy_s = machines.waited_s() - waited_s + history.stall_s(begin, end)
-            each_s = history.worst_gap_s(begin, end)
-            print(f"{name} without the leader: {each_s:.2f} s for one client, held up for up to {busy_s:.2f} s")
-            assert each_s <= PASSED_OVER_S + busy_s, history.failures[-20:]
+            try:
+                eventually(partial(is_avoided, name), f"the balancer moves all clients away from {name}")
+                wait_until_served(history, LONG_LOOK_S)
+                end = time.monotonic()
+            finally:
+                machines.ungag(name)
+            check_in_benchmark(history.worst_gap_s(begin, end), PASSED_OVER_S, "seconds that one client waited")
 
 
 def test_kubernetes_service_lists_only_live_api_servers(machines: Machines):
@@ -143,10 +155,8 @@ def test_clock_skew_of_an_hour_causes_no_election(machines: Machines):
                 machines[name].send_request(actor, ClockRequest(shift_s), "control")
             time.sleep(0.5)
         time.sleep(3.0)  # Leases are renewed each 2 s
-        end = time.monotonic()
-        stall_s = history.stall_s(begin, end)
-        print(f"clocks shifted: {history.gap_s(begin, end):.2f} s without an answer, stalls of {stall_s:.2f} s")
-        assert history.gap_s(begin, end) <= UNAVAILABLE_S + stall_s
+        wait_until_served(history)
+        check_in_benchmark(history.gap_s(begin, time.monotonic()), UNAVAILABLE_S, "seconds without a response")
     assert machines.leads() == leads
 
 
@@ -155,7 +165,6 @@ def test_rolling_restart_fails_no_request(machines: Machines):
     _, members, restart = map(words_of, examples("README.md", "High availability")[0].splitlines())
     eventually(machines.is_whole, "the group is whole", 60)
     with clients_of(machines) as history:
-        time.sleep(0.3)
         begin = time.monotonic()
         for name in MASTERS:
             machines[name].kubus(*restart)

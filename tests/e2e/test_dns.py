@@ -7,11 +7,13 @@ from pathlib import Path
 
 import pytest
 
+import kubus
 from kubus.runtime.system.command import find_program
 from tests.cluster import NODE_ADDRESS, Cluster, eventually
 from tests.conftest import brought_up
 from tests.processes import processes_of
 from tests.real_tier import need_real
+from tests.speed import IS_BENCHMARK, check_in_benchmark
 
 pytestmark = pytest.mark.real
 
@@ -154,22 +156,30 @@ def test_dns_service_has_the_standard_name_and_labels(cluster):
     assert "dns_questions_total" in in_pod(cluster, "wget", "-qO-", "http://kube-dns.kube-system:9153/metrics")
 
 
-@pytest.mark.timing
 def test_change_is_visible_in_the_next_dns_response(cluster):
-    """The API server sends the response to a write and its watch event at the same time."""
+    """No cached response outlives a change. On an idle machine, the change arrives as fast as kubectl's response."""
     looks: list[str] = []
 
     def found() -> bool:
         looks.append(name)
         return bool(lookup(cluster, f"{name}.default.svc.cluster.local."))
 
-    for number in range(10):
-        name = f"new-{number}"
+    def has_all_services() -> bool:
+        with kubus.connect(cluster.data_dir) as running:
+            count = running.call("dns@w1", "control.inspect")["state"]["services"]
+        return count == len(cluster.get("services", "-A")["items"])
+
+    names = [f"new-{number}" for number in range(10 if IS_BENCHMARK else 2)]
+    for name in names:
         assert "NXDOMAIN" in in_pod(cluster, "nslookup", f"{name}.default.svc.cluster.local.", status=1)
         cluster.kubectl("create", "service", "clusterip", name, "--tcp=80")
-        eventually(found, "the name is there", 5)
-    cluster.kubectl("delete", "service", *(f"new-{number}" for number in range(10)))
-    assert max(map(looks.count, looks)) <= 2, "at the second look at the latest, which follows at once"
+        if IS_BENCHMARK:
+            eventually(found, "the name is there", 5)
+        else:
+            eventually(has_all_services, "the DNS server has received the Service")
+            assert found()
+    cluster.kubectl("delete", "service", *names)
+    check_in_benchmark(max(map(looks.count, looks)), 2, "queries until a new name resolves")
 
 
 def test_external_name_is_forwarded_under_each_search_domain_and_cached(cluster, upstream):

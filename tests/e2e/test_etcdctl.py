@@ -9,6 +9,7 @@ import pytest
 
 from tests.actors.state.etcd.etcd_group import EtcdGroup
 from tests.actors.state.state_group import eventually
+from tests.speed import check_in_benchmark
 
 PERF_LIMIT_S = 100.0  # `check perf` takes a minute, whatever its load
 PERF_S = 60
@@ -224,4 +225,5 @@ def test_check_perf_completes(check_perf):
     print(verdict, f"{spent_s:.1f} s of CPU time")
     assert "errors" not in verdict
     puts = PERF_S * int(re.search(r"Throughput (?:is|too low:) (\d+) writes/s", verdict)[1])
-    assert puts >= PERF_PUTS * spent_s
+    assert puts > 0
+    check_in_benchmark(spent_s, puts / PERF_PUTS, "CPU seconds of the state actor")

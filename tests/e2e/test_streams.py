@@ -16,6 +16,7 @@ import pytest
 
 from tests.cluster import Cluster, eventually
 from tests.e2e.streams import TOOLBOX, Terminal, background
+from tests.speed import check_in_benchmark
 
 pytestmark = [pytest.mark.real, pytest.mark.timeout(240)]
 
@@ -134,7 +135,6 @@ def test_refusals_name_the_reason(talk):
         assert expected in talk.run("kubectl", *SPACE, *words, status=1).stderr
 
 
-@pytest.mark.timing
 def test_exec_of_true_succeeds(talk):
     script = """
 import kubernetes, time
@@ -142,16 +142,17 @@ from kubernetes.stream import stream
 kubernetes.config.load_kube_config()
 api = kubernetes.client.CoreV1Api()
 times = []
-while len(times) < 12 or min(times) >= 0.1 and len(times) < 100:  # in a quiet moment, if there is one
+for _ in range(12):
     begun = time.monotonic()
-    stream(api.connect_get_namespaced_pod_exec, "talk", "streams", container="main", command=["true"], stderr=True,
-           stdin=False, stdout=True, tty=False)
+    output = stream(api.connect_get_namespaced_pod_exec, "talk", "streams", container="main", command=["true"],
+                    stderr=True, stdin=False, stdout=True, tty=False)
+    assert output == "", output
     times.append(time.monotonic() - begun)
 print(*sorted(times))
 """
     times = [float(text) for text in talk.run("python3", "-c", script).stdout.split()]
     print(f"exec of true, connection and TLS included: best {1000 * times[0]:.0f} ms, median {1000 * times[6]:.0f} ms")
-    assert times[0] < 0.1
+    check_in_benchmark(times[0], 0.1, "seconds for an exec")
 
 
 def test_large_output_is_complete_and_in_order(talk):

@@ -59,7 +59,10 @@ def large(place: Place, choose: random.Random, size_bytes: int = SIZE_BYTES) -> 
     """Return an object of about the given size, with nearly all of it in one field."""
 
     def grow(found: Any, compact: Any) -> Any:
-        return _grown(found, compact, choose, size_bytes)
+        grown = _grown(found, compact, choose, size_bytes)
+        if place.path == ("spec", "overhead"):  # only qualified resource names are valid
+            return {f"a.b/{name}": quantity for name, quantity in grown.items()}
+        return grown
 
     return _changed(document(place.api_version, place.kind), _type_of(place.api_version, place.kind), place.path, grow)
 

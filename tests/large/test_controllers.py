@@ -20,9 +20,9 @@ from tests.actors.controller_manager.world import KINDS
 from tests.large.accepted import accepted
 from tests.large.bounds import CONTROLLERS_HELD_S
 from tests.large.objects import Place, places
-from tests.stalls import measured
+from tests.speed import Trial, trials
 
-SEED, ATTEMPTS, ROUNDS = 11, 3, 3
+SEED, ROUNDS = 11, 3
 MANY = 500  # nodes, and Pods of one workload
 SIZE_BYTES = 500_000  # with its defaults it is twice as large
 WITH_KEYS = (RootCaPublisher, ServiceAccountTokenController, CsrSigningController)  # which read files of a data dir
@@ -48,22 +48,19 @@ def chosen() -> list[tuple[str, Place]]:
     return [(resource, place) for resource, place in in_order() if str(place) in DEAREST]
 
 
-def timed(controller: Controller, took: dict[str, float]) -> None:
-    """Record the CPU time of the controller's longest reconciliation."""
+def measure_reconciles(controller: Controller, trial: Trial) -> None:
     decide = controller.compute_actions
 
     async def measure(key, failure):
-        with measured() as work:
-            actions = await decide(key, failure)
-        took[controller.name] = max(took.get(controller.name, 0.0), work.cpu_s)
-        return actions
+        with trial.step(controller.name):
+            return await decide(key, failure)
 
     controller.compute_actions = measure  # type: ignore[method-assign]
 
 
-async def first_decided_s(resource: str, obj: dict) -> dict[str, float]:
-    """Return the CPU time of a reconciliation that decides to create hundreds of Pods."""
-    simulation, took = Simulation(SEED, [one for one in CONTROLLERS if one not in WITH_KEYS]), dict[str, float]()
+async def reconcile_once(resource: str, obj: dict, trial: Trial) -> None:
+    """Measure a reconciliation that decides to create hundreds of Pods."""
+    simulation = Simulation(SEED, [one for one in CONTROLLERS if one not in WITH_KEYS])
     await simulation.begin()
     for number in range(MANY):
         simulation.world.put("nodes", node(f"n{number}"))
@@ -71,53 +68,45 @@ async def first_decided_s(resource: str, obj: dict) -> dict[str, float]:
     for informer in simulation.caches.found.values():
         informer.relist()
     for controller in simulation.controllers:
-        timed(controller, took)
+        measure_reconciles(controller, trial)
         for key in list(controller.queue.ready):  # type: ignore[attr-defined]
             if key == "default/many":
                 await controller.compute_actions(key, None)
-    return took
 
 
-async def decided_s(resource: str, obj: dict) -> dict[str, float]:
-    """Return the CPU time that an object costs each controller, and the informers' handlers."""
-    simulation, took = Simulation(SEED, [one for one in CONTROLLERS if one not in WITH_KEYS]), dict[str, float]()
+async def run_controllers(resource: str, obj: dict, trial: Trial) -> None:
+    """Measure what an object costs each controller, and the informers' handlers."""
+    simulation = Simulation(SEED, [one for one in CONTROLLERS if one not in WITH_KEYS])
     await simulation.begin()
     for controller in simulation.controllers:
-        timed(controller, took)
+        measure_reconciles(controller, trial)
     simulation.world.put(resource, obj)
     for _ in range(ROUNDS):
         for informer in simulation.caches.found.values():
             while informer.behind:
-                with measured() as work:
+                with trial.step(f"handlers of {informer.name}"):
                     informer.learn()
-                took[f"news of {informer.name}"] = max(took.get(f"news of {informer.name}", 0.0), work.cpu_s)
         for controller in simulation.controllers:
             for key in list(controller.queue.ready):  # type: ignore[attr-defined]
                 await simulation._work(controller, key)
-    return took
 
 
 @pytest.mark.parametrize(("resource", "place"), chosen(), ids=str)
 def test_large_objects_do_not_block_controllers(resource: str, place: Place):
-    if (obj := accepted(place, SIZE_BYTES)) is None:
-        pytest.skip("it would be refused")
-    for _ in range(ATTEMPTS):
-        took = asyncio.run(decided_s(resource, obj))
-        if max(took.values(), default=0.0) <= CONTROLLERS_HELD_S:
-            return
-    raise AssertionError(took)
+    for trial in trials(SIZE_BYTES, CONTROLLERS_HELD_S):
+        if (obj := accepted(place, trial.size)) is None:
+            assert str(place) not in DEAREST
+            pytest.skip("the API server rejects the object")
+        asyncio.run(run_controllers(resource, obj, trial))
 
 
 @pytest.mark.parametrize("kind", ["ReplicaSet", "ReplicationController", "StatefulSet", "DaemonSet", "Job"])
 def test_large_template_with_many_replicas_does_not_block_controllers(kind: str):
     ((resource, api_version),) = [(name, found) for name, (found, one, _) in KINDS.items() if one == kind]
     place = Place(api_version, kind, ("spec", "template", "spec", "tolerations"), False)
-    obj = accepted(place, SIZE_BYTES)
-    assert obj is not None
-    obj["metadata"]["name"] = "many"
-    obj["spec"] |= {"replicas": MANY, "parallelism": MANY, "completions": MANY, "podManagementPolicy": "Parallel"}
-    for _ in range(ATTEMPTS):
-        took = asyncio.run(first_decided_s(resource, obj))
-        if max(took.values()) <= CONTROLLERS_HELD_S:
-            return
-    raise AssertionError(took)
+    for trial in trials(SIZE_BYTES, CONTROLLERS_HELD_S):
+        obj = accepted(place, trial.size)
+        assert obj is not None
+        obj["metadata"]["name"] = "many"
+        obj["spec"] |= {"replicas": MANY, "parallelism": MANY, "completions": MANY, "podManagementPolicy": "Parallel"}
+        asyncio.run(reconcile_once(resource, obj, trial))

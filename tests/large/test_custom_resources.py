@@ -6,11 +6,10 @@ from typing import Any
 from tests.actors.apiserver.api_harness import Api, serving
 from tests.actors.apiserver.customresources.definitions import TABS, cron_tab, definition, established, version
 from tests.large.bounds import API_SERVER_HELD_S
-from tests.stalls import watched
+from tests.speed import trials
 
 SECOND = "/apis/stable.example.com/v2/namespaces/default/crontabs"
-ATTEMPTS = 3
-STEPS: list[Any] = [{}] * 100_000
+STEPS = 100_000
 
 Object = dict[str, Any]
 
@@ -20,10 +19,10 @@ def spec(**fields: Object) -> Object:
     return {"type": "object", "properties": {"steps": {"type": "array", "items": step}}}
 
 
-async def read_and_watched(api: Api) -> None:
+async def read_and_watched(api: Api, steps: int) -> None:
     """Create, update and read an object while its other version is watched."""
     watch = await api.watch(f"{SECOND}?watch=1&resourceVersion=0")
-    await api.raw("POST", TABS, cron_tab(steps=STEPS))
+    await api.raw("POST", TABS, cron_tab(steps=[{}] * steps))
     kind, seen = await watch.next()
     assert (kind, seen["apiVersion"], seen["spec"]["steps"][-1]["times"]) == ("ADDED", "stable.example.com/v2", 1)
     await api.raw(
@@ -37,8 +36,7 @@ async def read_and_watched(api: Api) -> None:
 
 
 def test_large_custom_objects_do_not_block_the_api_server():
-    async def main() -> list[float]:
-        held_s: list[float] = []
+    async def main() -> None:
         async with serving() as api:
             await established(
                 api,
@@ -49,11 +47,8 @@ def test_large_custom_objects_do_not_block_the_api_server():
                     ]
                 ),
             )
-            while len(held_s) < ATTEMPTS and (not held_s or held_s[-1] > API_SERVER_HELD_S):
-                with watched() as stalls:
-                    await asyncio.ensure_future(read_and_watched(api))
-                held_s.append(stalls.longest_s)
-        return held_s
+            for trial in trials(STEPS, API_SERVER_HELD_S):
+                async with trial.loop_steps():
+                    await read_and_watched(api, trial.size)
 
-    held_s = asyncio.run(main())
-    assert held_s[-1] <= API_SERVER_HELD_S, held_s
+    asyncio.run(main())

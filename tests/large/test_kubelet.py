@@ -23,9 +23,9 @@ from tests.actors.kubelet.node.world import World
 from tests.large.accepted import accepted
 from tests.large.bounds import KUBELET_HELD_S
 from tests.large.objects import Place, places
-from tests.stalls import watched
+from tests.speed import Trial, trials
 
-SEED, ATTEMPTS = 11, 3
+SEED = 11
 SIZE_BYTES = 500_000  # with its defaults it is twice as large
 LIVES_S = 0.5  # as long as a pod may take to begin, before it is deleted
 DEAREST = {"Pod.spec.overhead", "Pod.spec.containers"}
@@ -86,14 +86,14 @@ def has_begun(world: World) -> bool:
     return world.ready("large") or world.status("large").get("phase") == "Failed"
 
 
-async def held(folder: Path, obj: Object) -> tuple[float, str]:
-    """Return the longest event loop iteration during a Pod's lifetime, and its description."""
+async def run_pod(folder: Path, obj: Object, trial: Trial) -> None:
+    """Measure the event loop during a Pod's lifetime."""
     world = World(folder)
     world.api = Api()
     try:
         await world.start()
         await world.settle()
-        with watched() as stalls:
+        async with trial.loop_steps():
             world.api.put("pods", obj)
             began_s = world.clock.monotonic()
             while not has_begun(world) and world.clock.monotonic() - began_s < LIVES_S:
@@ -102,14 +102,13 @@ async def held(folder: Path, obj: Object) -> tuple[float, str]:
             await asyncio.sleep(0.1)
             world.api.drop("pods", "default/large")
             await asyncio.sleep(0.1)
-        return stalls.longest_s, stalls.what
     finally:
         await world.stop()
 
 
-def on_node(place: Place) -> Object | None:
+def on_node(place: Place, size_bytes: int) -> Object | None:
     """Return a large Pod that fits on the node, or None if the API server would reject it."""
-    obj = accepted(place, SIZE_BYTES)
+    obj = accepted(place, size_bytes)
     if obj is not None:
         obj["metadata"] |= {"name": "large", "uid": "large"}
         obj["spec"]["nodeName"] = "w1"
@@ -118,15 +117,10 @@ def on_node(place: Place) -> Object | None:
     return obj
 
 
-def test_large_pods_do_not_block_the_kubelet(tmp_path: Path, real_files: None):
-    slow, tried = [], 0
-    for number, place in enumerate(chosen()):
-        if (obj := on_node(place)) is None:
-            continue
-        tried += 1
-        found = [asyncio.run(held(tmp_path / f"{number}.0", obj))]
-        while found[-1][0] > KUBELET_HELD_S and len(found) < ATTEMPTS:
-            found.append(asyncio.run(held(tmp_path / f"{number}.{len(found)}", obj)))
-        if found[-1][0] > KUBELET_HELD_S:
-            slow.append((str(place), found))
-    assert slow == [] and tried
+@pytest.mark.parametrize("place", chosen(), ids=str)
+def test_large_pods_do_not_block_the_kubelet(place: Place, tmp_path: Path, real_files: None):
+    for number, trial in enumerate(trials(SIZE_BYTES, KUBELET_HELD_S)):
+        if (obj := on_node(place, trial.size)) is None:
+            assert str(place) not in DEAREST
+            pytest.skip("the API server rejects the Pod")
+        asyncio.run(run_pod(tmp_path / str(number), obj, trial))

@@ -19,7 +19,7 @@ from tests.large.bounds import STAYS_BYTES
 
 ROUNDS, WARM = 20, 3
 LET_GO_S = 10.0
-LARGE = orjson.dumps({"data": dict.fromkeys(map(str, range(50_000)), "v" * 10), "metadata": {"name": "No"}})
+LARGE = orjson.dumps({"data": dict.fromkeys(map(str, range(5_000)), "v" * 200), "metadata": {"name": "No"}})
 
 
 async def send(api: Api, identity: Identity | None) -> None:

@@ -8,11 +8,10 @@ import pytest
 from kubus.actors.proxy import actor as proxy
 from tests.large.bounds import PROXY_HELD_S
 from tests.large.fed_actors import living, until
-from tests.stalls import watched
+from tests.speed import Trial, trials
 
 PARTS = 10_000
 PODS = 100
-ATTEMPTS = 3
 
 Object = dict[str, Any]
 METADATA = {"namespace": "default", "name": "large"}
@@ -21,7 +20,6 @@ SLICE = {
     "metadata": METADATA | {"labels": {"kubernetes.io/service-name": "large"}},
     "addressType": "IPv4",
     "endpoints": [{"addresses": ["10.244.0.1"]}, {"addresses": ["10.244.0.2"]}],
-    "ports": PORTS,
 }
 
 
@@ -29,8 +27,8 @@ def service(**spec: Any) -> Object:
     return {"metadata": METADATA, "spec": {"clusterIP": "10.96.0.9", "ports": PORTS[:1]} | spec}
 
 
-def policy(peer: Any) -> Object:
-    rule = {"from": [peer(i) for i in range(PARTS)]}
+def policy(peer: Any, parts: int) -> Object:
+    rule = {"from": [peer(i) for i in range(parts)]}
     return {"metadata": METADATA, "spec": {"podSelector": {}, "policyTypes": ["Ingress"], "ingress": [rule]}}
 
 
@@ -44,20 +42,28 @@ def pod(number: int) -> Object:
 
 
 POLICIES = "networkpolicies.networking.k8s.io"
-LARGE = {  # each with what is written for the last of its parts, or for the last pod that it selects
-    "ports": ("services", service(ports=PORTS), f"10.96.0.9 . tcp . {PARTS}"),
-    "selectors": (
-        POLICIES,
-        policy(lambda i: {"podSelector": {"matchLabels": {"app": f"a{i}"}}}),
-        f"10.244.1.{PODS - 1}",
-    ),
-    "blocks": (POLICIES, policy(lambda i: {"ipBlock": {"cidr": f"10.{i >> 8}.{i & 255}.0/24"}}), "10.39.15.0/24"),
-}
 
 
-@pytest.mark.parametrize("large", LARGE)
-def test_large_objects_do_not_block_the_proxy(large: str, tmp_path, monkeypatch):
-    resource, found, last = LARGE[large]
+def block(number: int) -> str:
+    return f"10.{number >> 8}.{number & 255}.0/24"
+
+
+def many_ports(parts: int) -> tuple[str, Object, str]:
+    """Return a resource, a large object, and text that the rules for the object's last part contain."""
+    return "services", service(ports=PORTS[:parts]), f"10.96.0.9 . tcp . {parts}"
+
+
+def many_selectors(parts: int) -> tuple[str, Object, str]:
+    obj = policy(lambda i: {"podSelector": {"matchLabels": {"app": f"a{i}"}}}, parts)
+    return POLICIES, obj, f"10.244.1.{PODS - 1}"
+
+
+def many_blocks(parts: int) -> tuple[str, Object, str]:
+    return POLICIES, policy(lambda i: {"ipBlock": {"cidr": block(i)}}, parts), block(parts - 1)
+
+
+@pytest.mark.parametrize("make_large", [many_ports, many_selectors, many_blocks])
+def test_large_objects_do_not_block_the_proxy(make_large, tmp_path, monkeypatch):
     written: list[str] = []
 
     async def run(*_: str, text: str) -> str:
@@ -66,22 +72,22 @@ def test_large_objects_do_not_block_the_proxy(large: str, tmp_path, monkeypatch)
 
     monkeypatch.setattr(proxy, "run", run)
 
-    async def main() -> float:
+    async def main(trial: Trial) -> None:
+        resource, obj, last_rule = make_large(trial.size)
+        endpoint_slice = SLICE | {"ports": PORTS[: trial.size]}
+        written.clear()
         async with living(proxy.ProxyActor, "proxy", tmp_path, monkeypatch) as (actor, informers):
             informers["pods"].first = {f"default/p{i}": pod(i) for i in range(PODS)}
             informers["namespaces"].first = {"default": {"metadata": {"labels": {"a": "b"}}}}
-            informers["endpointslices.discovery.k8s.io"].first = {"default/large": SLICE}
+            informers["endpointslices.discovery.k8s.io"].first = {"default/large": endpoint_slice}
             await until(lambda: actor.inspect()["synced"])
             actor.simulated = False  # from here on it writes rules
-            with watched() as stalls:
-                for change in (found, None):
+            async with trial.loop_steps():
+                for change in (obj, None):
                     before = actor.inspect()["items"]
                     informers[resource].news.put_nowait(("default/large", change, "1"))
                     await until(lambda: actor.inspect()["synced"] and actor.inspect()["items"] != before)  # noqa: B023
-            return stalls.longest_s
+        assert any(last_rule in text for text in written)
 
-    held_s = [asyncio.run(main())]
-    while held_s[-1] > PROXY_HELD_S and len(held_s) < ATTEMPTS:
-        held_s.append(asyncio.run(main()))
-    assert held_s[-1] <= PROXY_HELD_S, held_s
-    assert any(last in text for text in written)
+    for trial in trials(PARTS, PROXY_HELD_S):
+        asyncio.run(main(trial))

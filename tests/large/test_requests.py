@@ -6,7 +6,6 @@ KUBUS_LARGE=FIRST:LAST selects fields by number. The default is the first fields
 import asyncio
 import os
 import random
-import time
 from collections.abc import Iterator
 from typing import Any
 
@@ -18,13 +17,11 @@ from tests.actors.apiserver.api_harness import Api, serving, with_account
 from tests.large.bounds import API_SERVER_HELD_S, REQUEST_S
 from tests.large.objects import SIZE_BYTES, Place, all_places, large
 from tests.large.requests_of import NAMESPACE, WAYS, Sent, small
-from tests.stalls import watched
+from tests.speed import Trial, trials
 
 SEED = 11
 FIRST, LAST = (int(number) for number in os.environ.get("KUBUS_LARGE", "0:96").split(":"))
-ATTEMPTS = 2  # more, where a turn takes too long: a machine that does much else counts its own pauses as CPU time
 TOO_LARGE = 413
-STORED_BYTES = SIZE_BYTES // 3  # of small parts, whose managed fields are stored too
 PARTS = 4  # tests, each with an API server of its own
 
 
@@ -54,7 +51,7 @@ async def answered(api: Api, sent: Sent) -> int:
     return answer.status
 
 
-def request_of(number: int, place: Place, way: str, size_bytes: int = SIZE_BYTES) -> Sent:
+def request_of(number: int, place: Place, way: str, size_bytes: int) -> Sent:
     obj: dict[str, Any] = large(place, random.Random(number), size_bytes)
     if isinstance(obj["metadata"], dict):
         obj["metadata"]["namespace"] = NAMESPACE
@@ -64,45 +61,31 @@ def request_of(number: int, place: Place, way: str, size_bytes: int = SIZE_BYTES
         return WAYS["JSON"](place, obj)
 
 
-async def cost_of(api: Api, place: Place, sent: Sent) -> tuple[float, float, int]:
-    """Return the longest event loop iteration, the CPU time of all threads, and the status code.
-
-    The measurement includes the deletion of the object.
-    """
+async def measure(api: Api, place: Place, sent: Sent, trial: Trial) -> int:
+    """Measure a request and the deletion of its object, and return the request's status code."""
     collection = sent.path.partition("?")[0].rpartition("/")[0] if sent.is_change else sent.path
     own = f"{collection}/{small(place)['metadata']['name']}"
     if sent.is_change:
         await api.post(collection, small(place))
-    with watched() as stalls:
-        began = time.process_time()
+    async with trial.loop_steps():
         status = await answered(api, sent)
         await api.server.barrier.wait_until_fresh()  # the request's event has been delivered
         await api.delete(f"{own}?gracePeriodSeconds=0")
-        took_s = time.process_time() - began
     await api.patch(own, {"metadata": {"finalizers": None}})  # which kept it, where they were what is large
-    return stalls.longest_s, took_s, status
+    return status
 
 
 @pytest.mark.parametrize("part", range(PARTS))
 def test_large_objects_do_not_block_the_api_server(part: int):
-    async def main() -> list[str]:
-        slow = []
+    async def main() -> None:
         async with serving() as api:
             await with_account(api)
             for number, place, way in chosen(part):
-                sent = request_of(number, place, way)
-                held_s, took_s, status = await cost_of(api, place, sent)
-                if status == TOO_LARGE:
-                    sent = request_of(number, place, way, STORED_BYTES)
-                    held_s, took_s, status = await cost_of(api, place, sent)
-                for _ in range(ATTEMPTS):
-                    if held_s <= API_SERVER_HELD_S:
-                        break
-                    held_s = min(held_s, (await cost_of(api, place, sent))[0])
-                line = f"{number} {place} by {way}: {status}, held {held_s:.3f} s, took {took_s:.1f} s"
-                print(line)
-                if held_s > API_SERVER_HELD_S or took_s > REQUEST_S or status >= 500:
-                    slow.append(line)
-        return slow
+                what = f"{number} {place} by {way}"
+                for trial in trials(SIZE_BYTES, API_SERVER_HELD_S, total_limit_s=REQUEST_S, what=what):
+                    status = await measure(api, place, request_of(number, place, way, trial.size), trial)
+                    if status == TOO_LARGE:  # the managed fields of many small items are stored too
+                        status = await measure(api, place, request_of(number, place, way, trial.size // 3), trial)
+                    assert status < 500, what
 
-    assert asyncio.run(main()) == []
+    asyncio.run(main())

@@ -3,8 +3,7 @@
 KUBUS_LARGE=FIRST:LAST selects other fields to enlarge.
 """
 
-import copy
-import math
+import itertools
 import os
 import random
 from typing import Any
@@ -15,13 +14,12 @@ from kubus.actors.scheduler.core import SchedulerCore
 from tests.actors.scheduler.objects import node, pod
 from tests.large.accepted import accepted
 from tests.large.bounds import SCHEDULER_HELD_S
-from tests.large.objects import Place, places
-from tests.stalls import measured
+from tests.large.objects import SIZE_BYTES, Place, places
+from tests.speed import Trial, trials
 
-SEED, ATTEMPTS = 11, 5
+SEED = 11
 FIRST, LAST = (int(number) for number in os.environ.get("KUBUS_LARGE", "0:16").split(":"))
 NODES, PODS = 300, 50
-PARTS = 4  # tests, because validating all Pods in one would exceed its time limit on a loaded machine
 NEVER_LOOKED_AT = ("metadata", "status")
 
 Object = dict[str, Any]
@@ -34,9 +32,9 @@ def in_order() -> list[Place]:
     return found
 
 
-def wanted(place: Place) -> Object | None:
+def wanted(place: Place, size_bytes: int) -> Object | None:
     """Return a pending Pod, or None if the API server would reject it."""
-    obj = accepted(place)
+    obj = accepted(place, size_bytes)
     if obj is not None:
         obj["spec"].pop("nodeName", None)
     return obj
@@ -52,34 +50,24 @@ def filled() -> SchedulerCore:
     return core
 
 
-def held_s(core: SchedulerCore, obj: Object, now_s: float) -> float:
-    """Return the event loop time of a Pod from creation to deletion. The Pod matches no cached Pod."""
+def schedule(core: SchedulerCore, obj: Object, now_s: float, trial: Trial) -> None:
+    """Measure a Pod from creation to deletion. The Pod matches no cached Pod."""
     obj["spec"].setdefault("tolerations", []).append({"key": f"at{now_s}", "operator": "Exists"})
-    with measured() as work:
+    with trial.step():
         core.pod_changed("default/large", None, obj, now_s)
-        core.schedule(now_s, 1)
+        decisions = core.schedule(now_s, 1)
         core.pod_changed("default/large", obj, None, now_s)
-    return work.cpu_s
+    assert [decision.key for decision in decisions] == ([] if obj["spec"].get("schedulingGates") else ["default/large"])
 
 
-def held_at_least_s(core: SchedulerCore, obj: Object, now_s: float) -> float:
-    """Return the minimum of several measurements if the first seems too long, because load can inflate any one."""
-    least_s = math.inf
-    for attempt in range(ATTEMPTS):
-        least_s = min(least_s, held_s(core, copy.deepcopy(obj), now_s + attempt))
-        if least_s <= SCHEDULER_HELD_S:
-            break
-    return least_s
-
-
-@pytest.mark.parametrize("part", range(PARTS))
-def test_large_pods_do_not_block_the_scheduler(part: int):
-    core, slow, tried = filled(), [], 0
-    for number, place in list(enumerate(in_order()))[FIRST:LAST][part::PARTS]:
-        if (obj := wanted(place)) is None:
-            continue
-        tried += 1
-        took_s = held_at_least_s(core, obj, 1_000.0 * number)
-        if took_s > SCHEDULER_HELD_S:
-            slow.append(f"{number} {place} took {took_s:.3f} s")
-    assert slow == [] and (tried or "KUBUS_LARGE" in os.environ)
+@pytest.mark.timeout(600)
+def test_large_pods_do_not_block_the_scheduler():
+    core, times_s, checked = filled(), itertools.count(1_000.0, 1_000.0), []
+    for place in in_order()[FIRST:LAST]:
+        for trial in trials(SIZE_BYTES, SCHEDULER_HELD_S, what=place):
+            if (obj := wanted(place, trial.size)) is None:
+                break
+            schedule(core, obj, next(times_s), trial)
+        else:
+            checked.append(place)
+    assert checked, "the API server rejects all selected Pods"

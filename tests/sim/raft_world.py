@@ -18,6 +18,9 @@ from kubus.actors.state.raft.ready import NotLeaderError, RaftRole, Ready, Uncom
 from kubus.actors.state.raft.records import AddressedMessage, Entry, HardState, InstallSnapshot
 from kubus.actors.state.raft.recovery import LogLossRecovery
 
+STEPS_PER_TICK = 3
+SHORT_TIMING = RaftTiming(election=10, heartbeat=2)
+
 
 @dataclass
 class Faults:
@@ -88,7 +91,8 @@ class Member:
 
 
 class World:
-    def __init__(self, seed: int, size: int = 3, faults: Faults | None = None):
+    def __init__(self, seed: int, size: int = 3, faults: Faults | None = None, timing: RaftTiming = SHORT_TIMING):
+        self.timing = timing
         self.random = random.Random(seed)
         self.faults = faults or Faults()
         self.step_count = 0
@@ -128,7 +132,7 @@ class World:
 
     def live(self, member: Member) -> None:
         node = self.up(member)
-        if self.step_count % 3 == 0:
+        if self.step_count % STEPS_PER_TICK == 0:
             node.tick()
         if node.role is RaftRole.LEADER and self.random.random() < (0.02 if self.calm else 0.3):
             self.propose(node)
@@ -316,7 +320,7 @@ class World:
             entries,
             disk.hard,
             randomness=random.Random(self.random.random()),
-            timing=RaftTiming(election=10, heartbeat=2),
+            timing=self.timing,
         )
         if member.is_damaged:
             member.node.recovery = LogLossRecovery(member.contacts)

@@ -2,8 +2,10 @@
 
 import pytest
 
+from kubus.actors.state.actor import RAFT_TIMING
+from kubus.actors.state.committer import TICK_S
 from tests.sim.raft_runs import SEEDS_A_TEST, lived_through
-from tests.sim.raft_world import Faults, World
+from tests.sim.raft_world import STEPS_PER_TICK, Faults, World
 from tests.sim.seeded_runs import seeds
 
 
@@ -36,3 +38,19 @@ def test_slow_messages_and_disks_cause_no_election(slow):
         for _ in range(500):
             world.step()
         assert len(world.leaders) == 1, f"seed {seed}: {world.leaders}"
+
+
+def test_successor_of_a_paused_leader_commits_within_a_second():
+    """A split vote costs another election timeout, so the limit applies to nine out of ten failovers."""
+    quiet = Faults(loss=0, double=0, cut=0, crash=0, pause=0, transfer=0, suspect=0, change=0, slow=0, delay=(1, 1))
+    steps_per_s, recovered = round(STEPS_PER_TICK / TICK_S), 0
+    for seed in range(20):
+        world = World(seed, 3, quiet, RAFT_TIMING)
+        while len(world.committed) < 10:
+            world.step()
+        term, leader = max(world.leaders.items())
+        world.members[leader].paused_until = world.step_count + 2 * steps_per_s
+        for _ in range(steps_per_s):
+            world.step()
+        recovered += world.committed[-1].term > term
+    assert recovered >= 18

@@ -6,6 +6,7 @@ outside 192.0.2.2 ── 192.0.2.1 node 10.244.0.1 ─ bridge ─┬─ pod a 10
 
 import asyncio
 import os
+import re
 import socket
 import struct
 import sys
@@ -26,6 +27,7 @@ from kubus.api.machine.conntrack import delete_stale_flows
 from tests.actors.proxy.network import CLUSTER_IP, NODE_IP, OUTSIDE_IP, POD_CIDR, SERVICE_CIDR, TABLE, A, B, Net
 from tests.actors.proxy.objects import NODE, Object, endpoint, endpoint_slice, service
 from tests.cluster import eventually
+from tests.speed import check_in_benchmark
 
 pytestmark = pytest.mark.real
 
@@ -34,13 +36,17 @@ NEW_CLIENTS = 30  # of which all find the same of two endpoints once in half a b
 
 
 # Connects without a limit, for which the kernel has the socket for itself, and prints how long it took to be refused.
+# Prints how often the SYN was sent again before the connection was refused, and how long that took.
 WAITING_CLIENT = """
 import socket, sys, time
-begin = time.monotonic()
+def retransmissions():
+    names, values = (line.split() for line in open("/proc/net/netstat") if line.startswith("TcpExt:"))
+    return int(values[names.index("TCPSynRetrans")])
+before, begin = retransmissions(), time.monotonic()
 try:
     socket.socket().connect((sys.argv[1], 80))
 except ConnectionRefusedError:
-    print(time.monotonic() - begin)
+    print(retransmissions() - before, time.monotonic() - begin)
 """
 # Sends the end of a connection that never began.
 STRAY = """
@@ -99,12 +105,13 @@ def test_a_pod_reaches_itself_through_its_service(net):
     assert net.fetch("a", CLUSTER_IP) == ["a 10.244.0.1"]
 
 
-@pytest.mark.timing
 @pytest.mark.parametrize("where", ["node", "a", "outside"])
 def test_service_without_endpoints_rejects_immediately(net, where):
     net.put(service(), endpoint_slice())
     assert net.fetch(where, CLUSTER_IP) == ["ConnectionRefusedError"]
-    assert float(net.inside(where, sys.executable, "-c", WAITING_CLIENT, CLUSTER_IP)) < SECOND_TRY_S
+    retransmissions, elapsed_s = net.inside(where, sys.executable, "-c", WAITING_CLIENT, CLUSTER_IP).split()
+    assert retransmissions == "0"
+    check_in_benchmark(float(elapsed_s), SECOND_TRY_S, "seconds until the refusal")
 
 
 def test_unknown_port_is_rejected_and_unknown_cluster_ip_is_dropped(net):
@@ -301,7 +308,7 @@ def cpu_s() -> float:
     return sum(os.times()[:4])
 
 
-def test_many_services_are_written_in_little_time(net):
+def test_change_among_many_services_writes_only_that_service(net):
     for number in range(1000):
         ip = f"10.96.{number // 200 + 1}.{number % 200 + 1}"
         obj = service(f"s{number}", ip)
@@ -310,11 +317,12 @@ def test_many_services_are_written_in_little_time(net):
     net.write_all()
     whole_s = cpu_s() - begin_s
     begin_s = cpu_s()
-    net.put(service("s7", "10.96.1.8"), endpoint_slice(endpoint(A)), name="s7")
+    written = net.put(service("s7", "10.96.1.8"), endpoint_slice(endpoint(A)), name="s7")
     one_s = cpu_s() - begin_s
     assert net.fetch("a", "10.96.1.8") == ["a 10.244.0.1"]
-    print(f"1000 services: {whole_s * 1000:.0f} ms of CPU time for all, {one_s * 1000:.0f} ms for one change")
-    assert whole_s < 1 and one_s < 0.1
+    assert set(re.findall(r"10\.96\.\d+\.\d+", written)) == {"10.96.1.8"}
+    check_in_benchmark(whole_s, 1, "CPU seconds for 1,000 Services")
+    check_in_benchmark(one_s, 0.1, "CPU seconds for one change")
 
 
 @pytest.mark.parametrize(("pod", "ip", "port"), [("b", B, 5353), ("a", A, 5354)], ids=["address", "port"])

@@ -1,6 +1,7 @@
 """Tests for very large Pods, which must not delay the scheduling of other Pods."""
 
 import time
+from typing import Any
 
 import pytest
 
@@ -10,7 +11,7 @@ from kubus.actors.scheduler.core import SCHEDULER_ERROR, BindDecision, NotSchedu
 from kubus.actors.scheduler.pod_info.requirements import compile_requirements
 from tests.actors.scheduler.core_cluster import validate_arrays, validate_queue
 from tests.actors.scheduler.objects import Object, node, pod
-from tests.stalls import measured
+from tests.speed import trials
 
 PARTS, NODES = 2000, 300
 LIMIT_S = 2.0  # of CPU, on a slow machine; what grew with the square took a minute
@@ -61,17 +62,24 @@ KEYS_OF_NO_NODE = {
 }
 
 
+def shortened(value: Any, parts: int) -> Any:
+    """Return a part of a spec in which the outermost lists have `parts` items instead of PARTS."""
+    if isinstance(value, list):
+        return value[: len(value) * parts // PARTS]
+    return {name: shortened(field, parts) for name, field in value.items()}
+
+
 @pytest.mark.parametrize("spec", LARGE.values(), ids=LARGE)
 def test_large_pod_is_scheduled_quickly(spec):
-    core = SchedulerCore(1)
-    for number in range(NODES):
-        core.node_changed(None, node(f"n{number}"), 0.0)
-    large = pod("large")
-    large["spec"] |= spec
-    with measured() as work:
-        core.pod_changed("default/large", None, large, 1.0)
-        assert len(core.schedule(1.0, 5)) == 1
-    assert work.cpu_s < LIMIT_S
+    for trial in trials(PARTS, LIMIT_S):
+        core = SchedulerCore(1)
+        for number in range(NODES):
+            core.node_changed(None, node(f"n{number}"), 0.0)
+        large = pod("large")
+        large["spec"] |= shortened(spec, trial.size)
+        with trial.step():
+            core.pod_changed("default/large", None, large, 1.0)
+            assert len(core.schedule(1.0, 5)) == 1
 
 
 @pytest.mark.parametrize("spec", KEYS_OF_NO_NODE.values(), ids=KEYS_OF_NO_NODE)

@@ -1,7 +1,7 @@
 """Tests that large CRDs and expensive CEL rules do not block the event loop."""
 
+import math
 import threading
-from collections.abc import Awaitable
 from typing import Any
 from unittest.mock import patch
 
@@ -11,9 +11,9 @@ from kubus.actors.apiserver.customresources import version_checks
 from kubus.actors.apiserver.customresources.definition import CustomResourceDefinitionStrategy
 from kubus.actors.apiserver.customresources.versions import ServedVersion
 from kubus.actors.apiserver.request.offload import LARGE_OBJECT_BYTES
-from tests.actors.apiserver.api_harness import with_api
+from tests.actors.apiserver.api_harness import Api, with_api
 from tests.actors.apiserver.customresources.definitions import DEFINITIONS, cron_tab, definition, established, version
-from tests.stalls import watched
+from tests.speed import Trial, trials
 
 HELD_S = 0.25  # CPU time that the loop may be held for: a tenth of a second, and as much again on slow machines
 
@@ -23,34 +23,33 @@ def fields(count: int, levels: int) -> dict[str, Any]:
     return {"type": "object", "properties": {f"field{i}": inner for i in range(count)}}
 
 
-def ruled(count: int) -> dict[str, Any]:
+def ruled(count: int, first: int) -> dict[str, Any]:
     def one(i: int) -> dict[str, Any]:
         rules = [{"rule": f"self.a > {i}"}]
         return {"type": "object", "properties": {"a": {"type": "integer"}}, "x-kubernetes-validations": rules}
 
-    return {"type": "object", "properties": {f"p{i}": one(i) for i in range(count)}}
+    return {"type": "object", "properties": {f"p{i}": one(first + i) for i in range(count)}}
 
 
-async def longest_hold(work: Awaitable[Any]) -> tuple[float, Any]:
-    """Return the longest CPU time for which the work blocked the event loop, and its result."""
-    with watched() as stalls:
-        answer = await work
-    return stalls.longest_s, answer
+async def create(api: Api, path: str, obj: dict[str, Any], trial: Trial) -> None:
+    async with trial.loop_steps():
+        status, response = await api.call("POST", path, obj)
+    assert status == 201, response
 
 
 @with_api()
 async def test_validating_a_large_schema_does_not_block_the_event_loop(api):
     await api.must("POST", DEFINITIONS, definition())
-    held, (status, _) = await longest_hold(api.call("POST", DEFINITIONS, definition(
-        "larges", "Large", versions=[version(spec=fields(10, 3))])))  # fmt: skip
-    assert status == 201 and held < HELD_S, held
+    for number, trial in enumerate(trials(10_000, HELD_S)):
+        versions = [version(spec=fields(round(trial.size**0.25), 3))]
+        await create(api, DEFINITIONS, definition(f"larges{number}", f"Large{number}", versions=versions), trial)
 
 
 @with_api()
 async def test_validating_many_rules_does_not_block_the_event_loop(api):
-    held, (status, _) = await longest_hold(api.call("POST", DEFINITIONS, definition(
-        "ruleds", "Ruled", versions=[version(spec=ruled(1_000))])))  # fmt: skip
-    assert status == 201 and held < HELD_S, held
+    for number, trial in enumerate(trials(1_000, HELD_S)):
+        versions = [version(spec=ruled(trial.size, first=1_000 * number))]  # no rule has been compiled before
+        await create(api, DEFINITIONS, definition(f"ruleds{number}", f"Ruled{number}", versions=versions), trial)
 
 
 @with_api()
@@ -59,10 +58,10 @@ async def test_expensive_rules_do_not_block_the_event_loop(api):
     spec = {"type": "object", "properties": {"l": {"type": "array", "maxItems": 700, "items": {"type": "integer"}}}}
     spec["x-kubernetes-validations"] = [{"rule": square}]
     await established(api, definition("dears", "Dear", versions=[version(spec=spec)]))
-    made = {"apiVersion": "stable.example.com/v1", "kind": "Dear", "metadata": {"name": "a"}, "spec": {"l": [1] * 400}}
     path = "/apis/stable.example.com/v1/namespaces/default/dears"
-    held, (status, answer) = await longest_hold(api.call("POST", path, made))
-    assert status == 201 and held < HELD_S, (held, answer)
+    obj = {"apiVersion": "stable.example.com/v1", "kind": "Dear", "metadata": {"generateName": "a"}}
+    for trial in trials(400 * 400, HELD_S):
+        await create(api, path, obj | {"spec": {"l": [1] * math.isqrt(trial.size)}}, trial)
 
 
 @with_api()

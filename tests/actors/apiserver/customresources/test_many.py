@@ -4,7 +4,6 @@ A blocked event loop delays all clients, and the supervisor terminates an API se
 """
 
 import asyncio
-from collections.abc import Awaitable, Callable
 from unittest.mock import patch
 
 import orjson
@@ -17,10 +16,10 @@ from tests.actors.apiserver import states
 from tests.actors.apiserver.api_harness import ADMIN, Api, serving
 from tests.actors.apiserver.customresources import many
 from tests.actors.apiserver.customresources.definitions import DEFINITIONS, is_established
-from tests.stalls import watched
+from tests.speed import SIZE_DIVISOR, Trial, trials
 
 COUNT = 1_000
-OBJECTS = 5_000  # of one definition
+OBJECTS_PER_CRD = 5  # all of them belong to one CRD
 LONGEST_S = 0.1
 GROWTH_BYTES = 60 << 20  # by documents of twice that size: they are kept compressed, and never lie in memory whole
 AGGREGATED = "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList"
@@ -45,48 +44,52 @@ async def read(api: Api, path: str, accept: str = "application/json", tag: str =
     return answer, size
 
 
-async def documents(api: Api) -> None:
+def last_group(count: int) -> str:
+    return f"group{(count - 1) // many.A_GROUP}.example.com"
+
+
+async def documents(api: Api, count: int) -> None:
     before = psutil.Process().memory_info().rss
     for accept in ("application/json", PROTOBUF):
         answer, size = await read(api, "/openapi/v2", accept)
-        assert answer.status == 200 and size > COUNT * 20_000
+        assert answer.status == 200 and size > count * 20_000
         again, _ = await read(api, "/openapi/v2", accept, answer.headers["ETag"])
         assert again.status == 304
-    assert psutil.Process().memory_info().rss - before < GROWTH_BYTES
+    assert psutil.Process().memory_info().rss - before < GROWTH_BYTES * max(count / COUNT, 1 / SIZE_DIVISOR)
 
 
-async def groups(api: Api) -> None:
+async def groups(api: Api, count: int) -> None:
     index, _ = await read(api, "/openapi/v3")
-    assert len(orjson.loads(index.body)["paths"]) > COUNT // many.A_GROUP
-    assert (await read(api, "/openapi/v3/apis/group7.example.com/v1"))[0].status == 200
+    assert len(orjson.loads(index.body)["paths"]) > count // many.A_GROUP
+    assert (await read(api, "/openapi/v3/apis/group3.example.com/v1"))[0].status == 200
 
 
-async def discovery(api: Api) -> None:
+async def discovery(api: Api, count: int) -> None:
     for accept in ("application/json", AGGREGATED):
         answer, _ = await read(api, "/apis", accept)
-        assert b"group199.example.com" in answer.body
-    assert (await read(api, "/apis/group7.example.com/v1"))[0].status == 200
+        assert last_group(count).encode() in answer.body
+    assert (await read(api, "/apis/group3.example.com/v1"))[0].status == 200
 
 
-async def api_services(api: Api) -> None:
+async def api_services(api: Api, count: int) -> None:
     await asyncio.ensure_future(api.extensions.availability.reconcile_once())
-    await api.must("GET", "/apis/apiregistration.k8s.io/v1/apiservices/v1.group199.example.com")
+    await api.must("GET", f"/apis/apiregistration.k8s.io/v1/apiservices/v1.{last_group(count)}")
 
 
-async def one_more(api: Api) -> None:
-    await api.must("POST", DEFINITIONS, many.made(COUNT))
-    await is_established(api, f"things{COUNT}.group200.example.com")
-    await documents(api)
+async def one_more(api: Api, count: int) -> None:
+    await api.must("POST", DEFINITIONS, many.made(count))
+    await is_established(api, f"things{count}.{last_group(count + 1)}")
+    await documents(api, count)
 
 
-async def objects(api: Api) -> None:
+async def objects(api: Api, count: int) -> None:
     """The first reader of a custom resource finds many objects."""
     path = "/apis/group1.example.com/v1/namespaces/default/things7"
     answer, _ = await read(api, path)
-    assert len(orjson.loads(answer.body)["items"]) == OBJECTS
+    assert len(orjson.loads(answer.body)["items"]) == OBJECTS_PER_CRD * count
 
 
-WORK: tuple[Callable[[Api], Awaitable[None]], ...] = (documents, groups, discovery, api_services, one_more, objects)
+WORK = (documents, groups, discovery, api_services, one_more, objects)
 
 
 @pytest.mark.parametrize("query", ["", "?limit=1", "?watch=1"])
@@ -110,22 +113,16 @@ def test_first_read_converts_objects_in_batches(query: str):
 
 
 def test_thousand_crds_do_not_block_the_event_loop():
-    async def main() -> dict[str, tuple[float, str]]:
-        found = {}
+    async def main(trial: Trial) -> None:
         async with states.in_memory() as state:
-            await many.store(state, COUNT)
-            await many.store_objects(state, 7, OBJECTS)
-            with watched() as stalls:
-                async with serving(state) as api:
-                    found["start"] = stalls.longest_s, stalls.what
-                    for work in WORK:
-                        with watched() as stalls:
-                            await asyncio.ensure_future(work(api))
-                        found[work.__name__] = stalls.longest_s, stalls.what
-        return found
+            await many.store(state, trial.size)
+            await many.store_objects(state, 7, OBJECTS_PER_CRD * trial.size)
+            async with trial.loop_steps(), serving(state) as api:
+                for work in WORK:
+                    await asyncio.ensure_future(work(api, trial.size))
 
-    found = asyncio.run(main())
-    assert {name: result for name, result in found.items() if result[0] > LONGEST_S} == {}, found
+    for trial in trials(COUNT, LONGEST_S):
+        asyncio.run(main(trial))
 
 
 def test_schemas_are_compiled_once_there_is_an_object():

@@ -13,6 +13,7 @@ from kubus.api.errors import ApiError
 from tests.actors.apiserver.api_harness import LIMIT_S, Api, serving
 from tests.actors.apiserver.http.client import misbehaving as m
 from tests.actors.apiserver.http.client.issued import issue
+from tests.speed import IS_BENCHMARK, check_in_benchmark
 
 CONTEXT = issue("metrics").serving()
 API_SERVICES, SERVICES = "/apis/apiregistration.k8s.io/v1/apiservices", "/api/v1/namespaces/default/services"
@@ -104,9 +105,15 @@ class Caller:
 LIST = b'{"resources":[{"name":"things","singularName":"","namespaced":true,"kind":"Thing","verbs":["get","watch"]}]}'
 
 
-@pytest.mark.timing
 def test_hanging_extension_servers_do_not_affect_others(monkeypatch):
-    monkeypatch.setattr(availability, "CHECK_TIMEOUT_S", 0.5)
+    check_availability, events = availability.AvailabilityController._check_availability, []
+
+    async def record_check(controller, service) -> None:
+        events.append("start")
+        await check_availability(controller, service)
+        events.append("end")
+
+    monkeypatch.setattr(availability.AvailabilityController, "_check_availability", record_check)
     servers = {
         "good": serves_discovery(LIST), "never": m.never_shakes_hands, "hangs": m.hangs, "drips": m.drips,
         "reset": m.resets_after_request, "half": m.answers_half, "headers": m.has_endless_headers,
@@ -116,9 +123,12 @@ def test_hanging_extension_servers_do_not_affect_others(monkeypatch):
         async with asyncio.timeout(60), serving() as api:
             for name, port in ports.items():
                 await behind(api, name, port)
+            if IS_BENCHMARK:  # a busy machine may need longer for the healthy server
+                monkeypatch.setattr(availability, "CHECK_TIMEOUT_S", 0.5)
             began = time.monotonic()
             await api.extensions.availability.reconcile_once()
-            assert time.monotonic() - began < 6 * 0.5, "all at once"
+            check_in_benchmark(time.monotonic() - began, 6 * 0.5, "seconds for all checks")
+            assert events == ["start"] * len(ports) + ["end"] * len(ports), "the checks run concurrently"
             await api.server.barrier.wait_until_fresh()
             assert await freshness(api) == {name: "Current" if name == "good" else "Stale" for name in ports}
             refused = ("False", "FailedDiscoveryCheck")

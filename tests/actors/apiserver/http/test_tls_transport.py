@@ -14,6 +14,7 @@ from kubus.actors.apiserver.http.server import create_server_tls_context, open_l
 from kubus.actors.apiserver.http.tls_transport import TlsTransport
 from kubus.api.config import ClusterConfig
 from kubus.cluster.keys.pki import ensure_pki
+from tests.speed import check_in_benchmark
 
 LARGE = 3_000_000
 
@@ -189,7 +190,7 @@ def test_several_records_are_corked_and_then_flushed(pki):
                     took_s.append(loop.time() - began)
                 is_corked = transport.get_extra_info("socket").getsockopt(socket.IPPROTO_TCP, socket.TCP_CORK)
             assert not is_corked
-            assert min(took_s) < 0.2  # what the kernel keeps back it keeps for so long, each time
+            check_in_benchmark(min(took_s), 0.2, "seconds for a write")  # the kernel holds corked data for that long
 
     run(test())
 

@@ -4,7 +4,7 @@ import orjson
 import pytest
 
 from kubus.actors.apiserver.resources.validation.field import MAX_VALUE_CHARS, format_value
-from tests.stalls import measured
+from tests.speed import trials
 
 LONG = 100_000
 
@@ -20,8 +20,8 @@ def test_long_value_is_truncated(value):
 
 
 def test_a_long_list_may_be_quoted_for_each_of_its_entries():
-    value = [["x"] * 100] * 1000
-    with measured() as work:
-        for _ in value:
-            format_value(value)
-    assert work.cpu_s < 2.0
+    for trial in trials(1000, 2.0):
+        value = [["x"] * 100] * trial.size
+        with trial.step():
+            for _ in value:
+                format_value(value)

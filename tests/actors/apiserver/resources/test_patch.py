@@ -15,7 +15,7 @@ from kubus.actors.apiserver.resources.patch.patch import (
 )
 from kubus.api.errors import ApiError
 from tests.actors.apiserver.resources.objects import created, loaded, resource
-from tests.stalls import measured
+from tests.speed import Trial, trials
 
 
 def patched(kind: str, current: dict, patch: object, media: str) -> dict:
@@ -209,23 +209,23 @@ class TestSize:
     LENGTH = 30_000
     LIMIT_S = 5.0  # a quadratic merge of this many items would take minutes
 
-    def timed(self, original: dict, patch: dict) -> dict:
-        with measured() as work:
-            merged = strategic.strategic_merge(original, patch, schema.schema_for_kind("v1", "Pod"))
-        assert work.cpu_s < self.LIMIT_S
-        return merged
+    def merge(self, trial: Trial, original: dict, patch: dict) -> dict:
+        with trial.step():
+            return strategic.strategic_merge(original, patch, schema.schema_for_kind("v1", "Pod"))
 
     def test_lists_of_objects(self):
-        names = [f"c{i}" for i in range(self.LENGTH)]
-        original = {"spec": {"containers": [{"name": name} for name in names]}}
-        changes = [{"name": name, "image": "i"} for name in reversed(names)]
-        order = [{"name": name} for name in reversed(names)]
-        patch = {"spec": {"containers": changes, "$setElementOrder/containers": order}}
-        merged = self.timed(original, patch)
-        assert [c["name"] for c in merged["spec"]["containers"]] == names[::-1]
+        for trial in trials(self.LENGTH, self.LIMIT_S):
+            names = [f"c{i}" for i in range(trial.size)]
+            original = {"spec": {"containers": [{"name": name} for name in names]}}
+            changes = [{"name": name, "image": "i"} for name in reversed(names)]
+            order = [{"name": name} for name in reversed(names)]
+            patch = {"spec": {"containers": changes, "$setElementOrder/containers": order}}
+            merged = self.merge(trial, original, patch)
+            assert [c["name"] for c in merged["spec"]["containers"]] == names[::-1]
 
     def test_lists_of_values(self):
-        values = [f"a/{i}" for i in range(self.LENGTH)]
-        patch = {"metadata": {"finalizers": values[::-1], "$deleteFromPrimitiveList/finalizers": values[::2]}}
-        merged = self.timed({"metadata": {"finalizers": values}}, patch)
-        assert len(merged["metadata"]["finalizers"]) == self.LENGTH // 2
+        for trial in trials(self.LENGTH, self.LIMIT_S):
+            values = [f"a/{i}" for i in range(trial.size)]
+            patch = {"metadata": {"finalizers": values[::-1], "$deleteFromPrimitiveList/finalizers": values[::2]}}
+            merged = self.merge(trial, {"metadata": {"finalizers": values}}, patch)
+            assert len(merged["metadata"]["finalizers"]) == trial.size // 2

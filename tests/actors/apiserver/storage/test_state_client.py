@@ -1,15 +1,16 @@
-"""Tests for failover of the datastore client from dead or hung leaders and lagging watches."""
+"""Tests for failover of the datastore client from dead or hung leaders and lagging watches, in virtual time."""
 
 import asyncio
 
 import pytest
 
-from kubus.actors.apiserver.storage import client as storage_client
 from kubus.actors.apiserver.storage.backend import UNRESPONSIVE_MESSAGE, DatastoreHealthCheck
 from kubus.actors.apiserver.storage.client import BusStateClient, WatchProgress
 from kubus.actors.state import errors
 from kubus.actors.state import messages as m
 from kubus.bus import Client, Server, StreamLost
+from tests.sim import virtual_time
+from tests.sim.simulated_network import SimulatedNetwork
 
 NAMES = ("state@m1", "state@m2", "state@m3")
 
@@ -19,7 +20,7 @@ class Member:
 
     def __init__(self, group, name):
         self.group, self.name, self.hangs, self.request_count = group, name, False, 0
-        self.server = Server(name, group.endpoints[name])
+        self.server = Server(name, group.endpoints[name], transport=group.network.transport(name))
         self.server.register(m.RevisionRequest, self.revision)
         self.server.register(m.StatusRequest, self.status)
         self.server.register(m.LeaseTimeToLiveRequest, self.lease)
@@ -49,8 +50,9 @@ class Member:
 
 
 class Group:
-    def __init__(self, path):
-        self.endpoints = {name: f"ipc://{path}/{name}" for name in NAMES}
+    def __init__(self):
+        self.network = SimulatedNetwork(seed=1)
+        self.endpoints = {name: f"inproc://{name}" for name in NAMES}
         self.leader, self.term, self.revision = NAMES[0], 1, 7
         self.members = {name: Member(self, name) for name in NAMES}
 
@@ -59,10 +61,11 @@ class Group:
 
 
 @pytest.fixture
-def play(tmp_path):
+def play():
     def run(test):
         async def go():
-            group, client = Group(tmp_path), Client("apiserver@m1")
+            group = Group()
+            client = Client("apiserver@m1", group.network.transport("client"))
             try:
                 await test(group, BusStateClient(client, group.endpoints))
             finally:
@@ -70,7 +73,7 @@ def play(tmp_path):
                 for member in group.members.values():
                     member.server.close()
 
-        asyncio.run(go())
+        virtual_time.run(go())
 
     return run
 
@@ -81,7 +84,6 @@ async def took_s(state):
     return asyncio.get_running_loop().time() - begin
 
 
-@pytest.mark.timing
 def test_a_dead_leader_that_others_still_name_is_not_waited_for(play):
     async def test(group, state):
         await state.revision()
@@ -92,7 +94,6 @@ def test_a_dead_leader_that_others_still_name_is_not_waited_for(play):
     play(test)
 
 
-@pytest.mark.timing
 def test_client_leaves_a_hung_leader_once_it_has_a_successor(play):
     async def test(group, state):
         await state.revision()
@@ -103,7 +104,6 @@ def test_client_leaves_a_hung_leader_once_it_has_a_successor(play):
     play(test)
 
 
-@pytest.mark.timing
 def test_a_slow_leader_that_still_leads_is_waited_for(play):
     async def test(group, state):
         group["state@m1"].hangs = True
@@ -114,7 +114,6 @@ def test_a_slow_leader_that_still_leads_is_waited_for(play):
     play(test)
 
 
-@pytest.mark.timing
 def test_a_leader_that_serves_its_peers_and_not_its_clients_is_noticed(play):
     """The other members elect no successor, so the API server must report that it is not ready."""
 
@@ -138,9 +137,7 @@ def test_a_leader_that_serves_its_peers_and_not_its_clients_is_noticed(play):
     play(test)
 
 
-def test_lagging_watch_is_closed_and_moves_to_another_member(play, monkeypatch):
-    monkeypatch.setattr(storage_client, "CONNECT_TIMEOUT_S", 5.0)
-
+def test_lagging_watch_is_closed_and_moves_to_another_member(play):
     async def test(group, state):
         group.leader = "state@m2"
         group["state@m1"].hangs = True  # it leads nobody, and its watch stands still

@@ -50,6 +50,7 @@ from kubus.api.machine.conntrack import parse_flows
 from kubus.cluster.purge.leftovers import find_machine_resources
 from tests.actors.kubelet.containerd.node import POD_CIDR, TOOLBOX, Node, container, running_node, sandbox, until_up
 from tests.actors.kubelet.containerd.registry import PASSWORD, USER, registry
+from tests.speed import check_in_benchmark
 
 pytestmark = pytest.mark.real
 
@@ -124,8 +125,7 @@ def test_two_containers_share_volume_and_network(node):
     asyncio.run(scenario())
 
 
-@pytest.mark.timing
-def test_container_exit_is_reported_immediately(node):
+def test_container_exit_is_reported_by_an_event(node):
     async def scenario():
         async with node.driver() as driver:
             sandbox_id = await driver.run_sandbox(sandbox(node, "brief"))
@@ -148,7 +148,7 @@ def test_container_exit_is_reported_immediately(node):
             await until(ended)
             status = await driver.container_status(container_id)
             assert (status.exit_code, status.reason) == (3, "Error")
-            assert (seen_ns - status.finished_ns) / 1e9 < EVENT_LIMIT_S
+            check_in_benchmark((seen_ns - status.finished_ns) / 1e9, EVENT_LIMIT_S, "seconds until the event")
             log = Path(status.log_path)
             assert log == node.data_dir / "nodes/m1/logs/brief/c/0.log"
 

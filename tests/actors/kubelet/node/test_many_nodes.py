@@ -23,7 +23,7 @@ from tests.actors.kubelet.node.world import RULE, World
 from tests.actors.kubelet.sample_pods import pod
 from tests.large.bounds import KUBELET_HELD_S
 from tests.sim.virtual_time import run
-from tests.stalls import Stalls, rounds_watched
+from tests.speed import Trial, trials
 
 NODES, PODS = 10, 60
 
@@ -32,6 +32,7 @@ class ManyNodes(World):
     """A `World` with many nodes, whose runtimes do not survive a kubelet restart."""
 
     has_sync_queue = True
+    pod_count = NODES * PODS
 
     async def start(self) -> None:
         shared, machine = self.shared(), simulated_machine(110, {}, "192.0.2.1")
@@ -49,39 +50,38 @@ class ManyNodes(World):
             await kubelet.start()
 
     def create_all(self) -> None:
-        for number in range(NODES * PODS):
+        for number in range(self.pod_count):
             made = pod(nodeName=f"w{number % NODES}")
             self.api.put("pods", made | {"metadata": {"name": f"p{number}", "namespace": "default"}})
 
     def all_ready(self) -> bool:
-        return all(self.ready(f"p{number}") for number in range(NODES * PODS))
+        return all(self.ready(f"p{number}") for number in range(self.pod_count))
 
 
-async def longest_rounds(folder: Path) -> tuple[Stalls, Stalls]:
-    """Return the longest event loop stalls while all Pods start, and while a restarted kubelet adopts them."""
+async def start_and_adopt(folder: Path, trial: Trial) -> None:
+    """Measure the event loop while all Pods start, and while a restarted kubelet adopts them."""
     world = ManyNodes(folder)
+    world.pod_count = trial.size
     try:
         await world.start()
         await world.settle()
-        with rounds_watched() as beginning:
-            world.create_all()
+        world.create_all()
+        async with trial.loop_steps(whole_iterations=True):
             await asyncio.sleep(2)
-            assert world.all_ready()
+        assert world.all_ready()
         await world.kill()
         writes = len(world.api.writes)
-        with rounds_watched() as taking_over:
+        async with trial.loop_steps(whole_iterations=True):
             await world.start()
             await asyncio.sleep(2)
         assert ("patch", "pods") not in world.api.writes[writes:], "they go on as they were"
-        return beginning, taking_over
     finally:
         await world.stop()
 
 
 def test_event_loop_stays_responsive_while_many_pods_start_or_are_adopted(tmp_path: Path) -> None:
-    beginning, taking_over = run(longest_rounds(tmp_path))
-    print(f"rounds of up to {beginning.longest_s:.3f} s and {taking_over.longest_s:.3f} s")
-    assert max(beginning.longest_s, taking_over.longest_s) < KUBELET_HELD_S
+    for number, trial in enumerate(trials(NODES * PODS, KUBELET_HELD_S)):
+        run(start_and_adopt(tmp_path / str(number), trial))
 
 
 def with_many_nodes(folder: Path, play: Callable[[ManyNodes], Awaitable[None]]) -> None:

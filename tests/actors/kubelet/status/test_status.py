@@ -9,7 +9,7 @@ from kubus.actors.kubelet.pods.kuberuntime.compute import ProbeHealth
 from kubus.actors.kubelet.status.container_status import StatusInputs, TerminationReason, WaitingReason
 from kubus.actors.kubelet.status.pod_status import generate_pod_status
 from tests.actors.kubelet.sample_pods import NOW_S, container, instance, pod, runtime, sandbox
-from tests.stalls import measured
+from tests.speed import trials
 
 WEB, SIDE, INIT = container("web"), container("side"), container("init")
 PROXY = container("proxy", restartPolicy="Always")
@@ -243,11 +243,11 @@ def test_status_reports_volume_mounts_and_user() -> None:
 
 
 def test_status_time_is_linear_in_the_number_of_init_containers():
-    many = pod(initContainers=[container(f"i{number}") for number in range(10_000)])
-    with measured() as work:
-        status = generate_pod_status(many, runtime(), {}, StatusInputs(NOW_S))
-    assert status["phase"] == "Pending" and len(status["initContainerStatuses"]) == 10_000
-    assert work.cpu_s < 1  # a quadratic search takes three seconds
+    for trial in trials(10_000, 1.0):
+        many = pod(initContainers=[container(f"i{number}") for number in range(trial.size)])
+        with trial.step():
+            status = generate_pod_status(many, runtime(), {}, StatusInputs(NOW_S))
+        assert status["phase"] == "Pending" and len(status["initContainerStatuses"]) == trial.size
 
 
 def test_container_that_will_not_restart_stays_terminated_when_the_runtime_loses_it() -> None:

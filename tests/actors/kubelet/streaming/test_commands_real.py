@@ -16,6 +16,7 @@ from kubus.actors.kubelet.runtime.runtime import RuntimeRejectedError
 from kubus.actors.kubelet.streaming.namespace import SocketConnection, connect
 from kubus.actors.kubelet.streaming.process import Process, Stdio, UnreachableError
 from tests.actors.kubelet.containerd.node import POD_CIDR, Node, container, running_node, sandbox
+from tests.speed import check_in_benchmark
 
 pytestmark = pytest.mark.real
 
@@ -143,16 +144,14 @@ def test_unrequested_output_does_not_block_the_command(node, stdin, stdout, stde
     on(node, scenario)
 
 
-@pytest.mark.timing
-def test_a_round_trip_of_true_takes_less_than_a_tenth_of_a_second(node):
+def test_repeated_exec_succeeds(node):
     async def scenario(driver, container_id, _):
         times = []
         for _ in range(7):
             begun = time.monotonic()
             assert (await ran(driver, container_id, "/bin/true"))[0] == 0
             times.append(time.monotonic() - begun)
-        print("exec of true:", [f"{1000 * one:.0f} ms" for one in times])
-        assert min(times) < 0.1
+        check_in_benchmark(min(times), 0.1, "seconds for an exec")
 
     on(node, scenario)
 

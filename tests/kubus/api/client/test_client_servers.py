@@ -8,15 +8,17 @@ from kubus.actors.apiserver.messages import ApiChunk, ApiReply, ApiRequest, ApiS
 from kubus.api.client import client_servers
 from kubus.api.client.client_servers import Servers, endpoints_for
 from kubus.bus import Client, Directory, Overloaded, Server, StreamLost, Unavailable
+from tests.sim import virtual_time
+from tests.sim.simulated_network import SimulatedNetwork
 
 
 class Imagined:
     """A fake API server that responds with its name by default."""
 
-    def __init__(self, path, name):
+    def __init__(self, network, name):
         self.name, self.requests, self.hangs, self.stops = name, [], False, False
-        self.endpoint = f"ipc://{path}/{name}"
-        self.server = Server(f"apiserver@{name}", self.endpoint)
+        self.endpoint = f"inproc://{name}"
+        self.server = Server(f"apiserver@{name}", self.endpoint, transport=network.transport(name))
         self.server.register(ApiRequest, self.request)
         self.server.register(ApiStreamRequest, self.stream)
         self.server.start()
@@ -37,18 +39,17 @@ class Imagined:
 
 
 @pytest.fixture
-def world(tmp_path, monkeypatch):
-    """Run a test with two API servers and a Servers over them, with short patience for those that are to fail."""
+def world(monkeypatch):
+    """Run a test in virtual time, with two API servers and a client that has short timeouts."""
     monkeypatch.setattr(client_servers, "ANSWER_TIMEOUT_S", 0.1)
     monkeypatch.setattr(client_servers, "HEALTH_CHECK_TIMEOUT_S", 0.5)
 
     def run(test, dead=False):
-        monkeypatch.setattr(client_servers, "CONNECT_S", 0.2 if dead else 5.0)
-
         async def go():
-            first, second = Imagined(tmp_path, "m1"), Imagined(tmp_path, "m2")
-            client = Client("scheduler@m1")
-            endpoints = [f"ipc://{tmp_path}/nobody" if dead else first.endpoint, second.endpoint]
+            network = SimulatedNetwork(seed=1)
+            first, second = Imagined(network, "m1"), Imagined(network, "m2")
+            client = Client("scheduler@m1", network.transport("client"))
+            endpoints = ["inproc://nobody" if dead else first.endpoint, second.endpoint]
             try:
                 await test(Servers(client, endpoints), first, second)
             finally:
@@ -56,7 +57,7 @@ def world(tmp_path, monkeypatch):
                 first.server.close()
                 second.server.close()
 
-        asyncio.run(go())
+        virtual_time.run(go())
 
     return run
 
@@ -65,7 +66,6 @@ async def send_request(servers, verb="GET", path="/x"):
     return (await servers.request(ApiRequest(verb, path), 5.0, repeat=verb == "GET")).body.decode()
 
 
-@pytest.mark.timing
 def test_one_that_is_not_there_costs_little_and_once(world):
     async def test(servers, first, second):
         begin = asyncio.get_running_loop().time()

@@ -25,11 +25,11 @@ def test_applet_rename_changes_only_the_name_table():
     assert importer.rename_busybox_applet(program, ["wc", "which"], *names) is None
 
 
-SLOWLY = b"abcdef"
+SLOWLY = b"abcdef" * 8
 
 
 class Slow(BaseHTTPRequestHandler):
-    """Answers /slow in pieces, a quarter of a second apart."""
+    """Answers /slow in pieces, which together take longer than the client's timeout."""
 
     def do_GET(self) -> None:
         self.send_response(200)
@@ -41,7 +41,7 @@ class Slow(BaseHTTPRequestHandler):
         ):
             self.wfile.write(piece)
             self.wfile.flush()
-            time.sleep(0.25 if self.path == "/slow" else 0)
+            time.sleep(0.05 if self.path == "/slow" else 0)
 
     def log_message(self, *_: object) -> None:
         """Suppress the request log."""
@@ -91,9 +91,8 @@ def test_all_forms_of_the_timeout_option_are_accepted(folder: Path, address: str
     assert run_script(folder, f"wget {address}/ {options}") == (0, "-", "")
 
 
-@pytest.mark.timing
 def test_slow_server_does_not_time_out(folder: Path, address: str):
-    assert run_script(folder, f"wget -T 1 -qO- {address}/slow") == (0, SLOWLY.decode(), "")
+    assert run_script(folder, f"wget -T 2 -qO- {address}/slow") == (0, SLOWLY.decode(), "")
 
 
 def test_unresponsive_server_times_out(folder: Path):
