@@ -98,6 +98,7 @@ from kubus.bus import BusError
 from kubus.runtime.actor import Actor
 from kubus.runtime.clock import ClusterClock
 from kubus.runtime.histograms import DurationHistograms
+from kubus.runtime.system.files import write_if_changed
 from kubus.runtime.tls import ReloadingContext
 
 EVENTS_STORAGE_PREFIX = b"/registry/events/"  # shared by the core and events.k8s.io groups
@@ -197,7 +198,7 @@ class ApiServerActor(Actor):
             self._https_for_pods.start()
             self.spawn(self._https_for_pods.close_idle_connections(), "Pod connection sweep")
         host, port = self._https.address
-        self._write_endpoint_file(str(Address(host, port)))
+        write_if_changed(self.dir / "endpoint", f"{Address(host, port)}\n")
         self.spawn(self._https.close_idle_connections(), "connection sweep")
         self.spawn(self._handler.deadlines.run_sweep_loop(), "request timeouts")
         self.spawn(self._send_bookmarks(), "bookmarks")
@@ -435,11 +436,6 @@ class ApiServerActor(Actor):
                 self.log.warning("waiting for the datastore", error=str(error))
             else:
                 return
-
-    def _write_endpoint_file(self, text: str) -> None:
-        beside = self.dir / "endpoint.new"
-        beside.write_text(text + "\n")
-        beside.replace(self.dir / "endpoint")
 
     async def _send_bookmarks(self) -> None:
         while True:

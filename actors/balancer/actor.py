@@ -22,6 +22,7 @@ from kubus.api.machine.free_port import free_port
 from kubus.bus import BusError, DeadlineExceeded
 from kubus.runtime.actor import Actor, CannotServe, Setup
 from kubus.runtime.fair_share import FairShareLimit, peer_ip
+from kubus.runtime.system.files import write_if_changed
 
 LISTEN_BACKLOG = 4096  # connections that wait to be accepted
 MAX_CONNECTIONS = 16_384  # concurrent connections; further ones are aborted
@@ -56,7 +57,7 @@ class BalancerActor(Actor):
         self._server = await asyncio.get_running_loop().create_server(
             self._create_client_protocol, sock=listener, backlog=LISTEN_BACKLOG
         )
-        self._write_endpoint_file(self._address)
+        write_if_changed(self.dir / "endpoint", f"{self._address}\n")
         self.log.info("listening", address=str(self._address), servers=list(self._nodes))
 
     async def stop(self) -> None:
@@ -209,11 +210,6 @@ class BalancerActor(Actor):
             except CannotServe as error:
                 self.log.warning("the balancer's previous port is in use; choosing another", error=str(error))
         return _bind_listener(wanted._replace(port=wanted.port or free_port(wanted.host)))
-
-    def _write_endpoint_file(self, address: Address) -> None:
-        temporary = self.dir / "endpoint.new"
-        temporary.write_text(f"{address}\n")
-        temporary.replace(self.dir / "endpoint")
 
     def _register_metrics(self) -> None:
         health = Gauge("balancer_server_up", "Whether the API server is ready.", ["server"], registry=self.metrics)

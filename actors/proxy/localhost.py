@@ -188,7 +188,7 @@ class LocalhostPorts:
         self._table, self._instance = f"{proxy_table(data_dir)}-localhost", instance_id(data_dir)
         self._log, self._on_change = log, on_change
         self._fallbacks_file = directory / "localhost-ports.json"
-        self._fallbacks = _read_fallback_ports(self._fallbacks_file)
+        self._fallbacks = self._saved_fallbacks = _read_fallback_ports(self._fallbacks_file)
         self._source, self._reserved = proxy_address(config.network.service_cidrs[0]), reserved_ports(config)
         networks = [ip_network(each, strict=False) for each in config.network.node_port_addresses]
         self._serves_node_ports = not networks or any(ip_address(LOCALHOST) in network for network in networks)
@@ -290,9 +290,14 @@ class LocalhostPorts:
     def _save_fallback_ports(self) -> None:
         """Save the ports that Services got because their own were in use, so that their URLs survive a restart."""
         fallbacks = {request.identity: number for request, number in self._assigned.items() if number != request.port}
-        if fallbacks != self._fallbacks:
-            self._fallbacks = fallbacks
-            write_if_changed(self._fallbacks_file, json.dumps(fallbacks))
+        self._fallbacks = fallbacks
+        if fallbacks != self._saved_fallbacks:
+            try:
+                write_if_changed(self._fallbacks_file, json.dumps(fallbacks))
+            except OSError as error:  # the ports work without the file, and the next sync retries
+                self._log.warning("could not save the fallback ports", error=str(error))
+            else:
+                self._saved_fallbacks = fallbacks
 
     async def _try_assign_port(self, request: LocalhostPortRequest, number: int) -> bool:
         owner = self._owners.get((request.protocol, number), request)

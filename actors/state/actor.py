@@ -70,6 +70,7 @@ class StateActor(Actor):
             birth=storage.group.birth,
             replaced_ids=storage.group.replaced_ids,
             incarnations=storage.incarnations,
+            space_waiter=storage.space_waiter,
             endpoint_of=self.setup.directory.work,
             spawn=self.spawn,
             join=storage.record_cluster_id,

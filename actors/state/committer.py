@@ -28,6 +28,7 @@ from kubus.actors.state.state_machine.machine import CommandOutcome
 from kubus.actors.state.wal.batch_writer import BatchWriter
 from kubus.actors.state.wal.damage import NoSpaceError
 from kubus.actors.state.wal.data_dir import Storage
+from kubus.actors.state.wal.disk_space import DISK_SPACE_POLL_S
 from kubus.bus.errors import BusError, RemoteError, Unavailable
 from kubus.bus.record import Record
 from kubus.runtime import failpoint
@@ -84,7 +85,6 @@ TICK_S = 0.02  # length of a Raft tick
 # A single-member group needs no heartbeats and only checks for new members and timeouts. At the normal rate, ticks
 # would be four fifths of an idle state actor's work.
 SINGLE_MEMBER_TICK_S = 0.2
-DISK_SPACE_POLL_S = 1.0  # while the disk is full; an operator has to free the space, so this is often enough
 LEADERSHIP_TRANSFER_TIMEOUT_S = 1.0  # timeout for the leadership transfer before shutdown
 MAX_PROPOSALS_PER_ITERATION = 32  # then an iteration runs early, so that replication overlaps with reading more
 MAX_READY_BATCHES_PER_ITERATION = 4  # Ready batches handled per iteration before yielding to the event loop
@@ -224,7 +224,10 @@ class Committer:
         """Stop this member and mark its data as obsolete, because the datastore was re-formed without this member."""
         if not self._is_broken:
             self._on_fatal_error(CannotServe(cluster_reset_message(self.core.node.name, peer)))
-            self.storage.mark_obsolete_after_reset(peer)
+            try:
+                self.storage.mark_obsolete_after_reset(peer)
+            except NoSpaceError as error:  # the peers report the reset again at the next start
+                self._log.warning("no disk space to mark the data as obsolete", reason=str(error))
 
     def install_snapshot(self, sender: str, offer: InstallSnapshot, received: ReceivedSnapshot) -> None:
         """Pass a fully received snapshot to Raft, which ignores it if it is no longer needed."""

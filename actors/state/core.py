@@ -139,6 +139,11 @@ class MemberCore:
         assert term is not None, f"entry {index} was applied but is missing from the Raft log"
         return image.capture_state(self.machine, term, self.node.history.members_at(index).votes, cluster_id)
 
+    @property
+    def is_installing_snapshot(self) -> bool:
+        """Whether Raft has accepted a snapshot that is not persisted yet."""
+        return self.machine.applied < self.node.log.offset
+
     def install_snapshot(self, restored: RestoredState) -> None:
         """Replace the state machine's content with a snapshot that has been persisted."""
         self.machine.replace_content(restored.machine)

@@ -84,7 +84,8 @@ class DatastoreService:
 
     @property
     def alarms(self) -> list[str]:
-        found = [] if self.committer.alarm is None else [f"NOSPACE: {self.committer.alarm}"]
+        no_space = self.committer.alarm or self.committer.storage.space_waiter.alarm
+        found = [] if no_space is None else [f"NOSPACE: {no_space}"]
         found += [f"LOSTDATA: {reason}" for reason in list(self.committer.data_loss_reports.values())[:1]]
         found += [f"RECOVERING: {reason}" for reason in (self.committer.recovery_alarm,) if reason]
         return [*found, f"NOSPACE: {QUOTA_ALARM}"] if self.store.live_bytes > STORAGE_QUOTA_BYTES else found

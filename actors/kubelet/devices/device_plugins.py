@@ -135,7 +135,10 @@ class DevicePlugins:
             endpoint, known, numa_nodes, options.get_preferred_allocation_available, options.pre_start_required
         )
         self._resources[resource] = provided
-        write_if_changed(self._file, msgspec.json.encode(sorted(self._resources)))
+        try:
+            write_if_changed(self._file, msgspec.json.encode(sorted(self._resources)))
+        except OSError as error:  # the file matters only between a restart and the plugin's next registration
+            self._log.warning("could not record the device plugins", file=str(self._file), error=str(error))
         provided.watch_task = self._spawn(self._watch_devices(resource, provided), f"devices {resource}")
 
     async def _watch_devices(self, resource: str, provided: PluginResource) -> None:

@@ -52,7 +52,11 @@ async def rotate_container_logs(
         path = Path(status.log_path)
         if not status.log_path or not is_running(status) or not needs_rotation(path):
             continue
-        rotate_file(path, wall_s)
+        try:
+            rotate_file(path, wall_s)
+        except OSError as error:  # on a full disk, even a rename can fail
+            log.warning("could not rotate a container's log", path=str(path), error=str(error))
+            continue
         try:
             await driver.reopen_log(status.container.id)
         except ContainerRuntimeError as error:

@@ -56,8 +56,11 @@ async def ensure_pod_network(
     await _ensure_bridge(network)
     await _enable_forwarding(instance, network)
     await run_network_command("nft", "-f", "-", text=render_nftables_tables(tables, network, host_ports))
-    conf_dir.mkdir(parents=True, exist_ok=True)
-    write_if_changed(conf_dir / CONFLIST_NAME, render_cni_conflist(network))  # each write makes the runtime reload it
+    try:
+        conf_dir.mkdir(parents=True, exist_ok=True)
+        write_if_changed(conf_dir / CONFLIST_NAME, render_cni_conflist(network))  # a write makes the runtime reload it
+    except OSError as error:
+        raise NetworkSetupError(f"cannot write the CNI configuration in {conf_dir}: {error.strerror}") from error
 
 
 async def _ensure_bridge(network: PodNetwork) -> None:

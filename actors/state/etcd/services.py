@@ -30,6 +30,7 @@ from kubus.api.etcd import faults
 from kubus.api.etcd.proto import rpc_pb2
 from kubus.bus.errors import RemoteError
 from kubus.runtime.actor import Actor, CannotServe
+from kubus.runtime.system.files import write_if_changed
 
 
 class LeaseService:
@@ -163,9 +164,7 @@ async def _start_listening(server: GrpcServer, bound: Address, endpoint: Path, t
     if bound.port:
         return await server.start(bound, tls)
     port = await _listen_on_previous_port(server, bound, endpoint, tls) or await server.start(bound, tls)
-    temporary = endpoint.with_name(f"{ENDPOINT_FILE}.new")
-    temporary.write_text(f"{port}\n")
-    temporary.replace(endpoint)
+    write_if_changed(endpoint, f"{port}\n")
     return port
 
 

@@ -62,7 +62,9 @@ class BootstrapHandshake:
                     requests.create_task(self._confirm_cluster_id(name))
         except ExceptionGroup as failures:
             raise failures.exceptions[0] from None  # the first error is enough
-        self._storage.mark_bootstrapped()
+        await self._storage.space_waiter.retry_while_full(
+            "record the bootstrap", lambda: asyncio.to_thread(self._storage.mark_bootstrapped)
+        )
         self._log.info("the Raft group is bootstrapped", members=list(self._storage.group.founders))
 
     async def _confirm_cluster_id(self, other: str) -> None:

@@ -9,6 +9,7 @@ old cluster ID or bus key, and its rejection makes them stop.
 """
 
 import asyncio
+import functools
 from collections.abc import AsyncIterator, Callable, Collection, Iterable
 from typing import Any, Protocol
 
@@ -19,12 +20,12 @@ from kubus.actors.state.group.peer_messages import RaftBatch, RaftFeedRequest
 from kubus.actors.state.messages import LOST_DATA, SUPERSEDED
 from kubus.actors.state.raft.entries import size_bytes
 from kubus.actors.state.raft.records import AddressedMessage, AppendEntries, Message
+from kubus.actors.state.wal.disk_space import DiskSpaceWaiter
 from kubus.bus.address import role_of
 from kubus.bus.client import Client
-from kubus.bus.errors import BusError, Refused, RemoteError, Unavailable
+from kubus.bus.errors import BusError, Refused, RemoteError
 from kubus.bus.record import Record
 from kubus.bus.server import Context, Server
-from kubus.runtime.system.full_disk import is_disk_full_error
 
 MAX_OUTBOX_BYTES = 32 << 20  # entry data queued per peer; larger than Raft's own window
 MAX_OUTBOX_MESSAGES = 4_096  # messages queued per peer
@@ -109,6 +110,7 @@ class PeerTransport:
         birth: str,
         replaced_ids: Collection[str] = (),
         incarnations: PeerIncarnationIds,
+        space_waiter: DiskSpaceWaiter,
         spawn: Callable[[Any, str], "asyncio.Task[None]"],
         join: Callable[[str], None],
         log: Any,
@@ -118,6 +120,7 @@ class PeerTransport:
         self._birth = birth
         self._replaced_ids = replaced_ids
         self._incarnations = incarnations
+        self._space_waiter = space_waiter
         self._writing_incarnations = asyncio.Lock()
         self.client = client
         self.endpoint_of = endpoint_of
@@ -217,6 +220,9 @@ class PeerTransport:
             endpoint, request, timeout_s=CONNECT_TIMEOUT_S, window_bytes=WINDOW_BYTES
         ) as batches:
             async for batch in batches:
+                if not self.cluster_id and batch.cluster_id and batch.messages:
+                    adopt = functools.partial(self._adopt_cluster_id, batch.cluster_id)
+                    await self._space_waiter.retry_while_full("record the cluster ID", adopt)
                 if not self._is_from_this_cluster(batch):
                     raise errors.wrong_cluster(batch.cluster_id, self.cluster_id)
                 if batch.birth:
@@ -234,32 +240,27 @@ class PeerTransport:
             raise _PeerLostDataError(error) from error
 
     async def _record_incarnation(self, name: str, birth: str) -> None:
-        """Record a peer's data directory ID. Raises LOST_DATA if it changed, or Unavailable if the disk is full."""
-        if self._incarnations.is_known(name, birth):
-            return
-        try:
+        """Record a peer's data directory ID. Raises LOST_DATA if it changed."""
+        if not self._incarnations.is_known(name, birth):
             await self._update_incarnations(self._incarnations.record, name, birth)
-        except OSError as error:
-            if not is_disk_full_error(error):
-                raise
-            raise Unavailable(f"no disk space to record the incarnation ID of {name}: {error}") from error
 
     async def _update_incarnations(self, change: Callable[..., None], *arguments: Any) -> None:
         async with self._writing_incarnations:
-            await asyncio.to_thread(change, *arguments)
+            await self._space_waiter.retry_while_full(
+                "record the members' incarnation IDs", lambda: asyncio.to_thread(change, *arguments)
+            )
+
+    async def _adopt_cluster_id(self, cluster_id: str) -> None:
+        """Give a joining member the first ID that it sees. It does not yield, so two peers cannot both set the ID."""
+        if not self.cluster_id:
+            self._join(cluster_id)
+            self.cluster_id = cluster_id
 
     def _is_from_this_cluster(self, batch: RaftBatch) -> bool:
-        """Return whether Raft messages carry this cluster's ID. A joining member adopts the first ID it sees."""
+        """Return whether Raft messages carry this cluster's ID. An empty batch from or to a joining member passes."""
         if batch.cluster_id == self.cluster_id:
             return True
-        if not batch.cluster_id:
-            return not batch.messages  # the peer is also joining
-        if self.cluster_id:
-            return False
-        if batch.messages:
-            self._join(batch.cluster_id)
-            self.cluster_id = batch.cluster_id
-        return True
+        return not batch.messages and not (batch.cluster_id and self.cluster_id)
 
     def _report_unreachable_soon(self, names: set[str]) -> None:
         """Report unreachable peers to Raft in the next event loop iteration, after Raft has emitted its messages."""

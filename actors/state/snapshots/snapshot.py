@@ -14,6 +14,7 @@ from kubus.actors.state.wal.damage import (
     NoSpaceError,
     RepairableError,
     UnusableDataError,
+    translate_disk_full_error,
 )
 from kubus.actors.state.wal.disk import Disk, File
 from kubus.runtime.system.full_disk import is_disk_full_error
@@ -45,7 +46,8 @@ def list_snapshot_indexes(disk: Disk) -> list[int]:
 
 def write_snapshot(disk: Disk, index: int, chunks: Iterable[bytes]) -> int:
     """Write the snapshot for a log index and return its size. Raises NoSpaceError if the disk is full."""
-    writer = SnapshotWriter(disk, TEMP_FILE_NAME)
+    with translate_disk_full_error():
+        writer = SnapshotWriter(disk, TEMP_FILE_NAME)
     try:
         for chunk in chunks:
             writer.write(chunk)
@@ -69,7 +71,11 @@ class SnapshotWriter:
         self._head = frames.FileHeader(MAGIC, secrets.randbits(32), 1)
         self._sequence = self._head.first_sequence
         self._file: File | None = disk.create(name)
-        self._file.write_at(0, self._head.pack())
+        try:
+            self._file.write_at(0, self._head.pack())
+        except OSError:
+            self.discard()
+            raise
         self._offset = self._synced = frames.HEADER_BYTES
 
     def write(self, chunk: bytes) -> None:

@@ -29,7 +29,6 @@ from kubus.bus.record import Empty, Record
 from kubus.bus.server import Context, Server
 from kubus.runtime.clock import Clock
 from kubus.runtime.offload import run_in_thread
-from kubus.runtime.system.full_disk import is_disk_full_error
 
 SLEEP_TO_WORK_RATIO = 4  # sleep time as a multiple of work time, so the thread works a fifth of the time
 MAX_THROTTLE_SLEEP_S = 0.05  # a long step may have been waiting for the disk
@@ -299,6 +298,8 @@ class SnapshotManager:
     def _start_pending_fetch(self) -> None:
         if self._offer is None or self._fetching is not None or self._clock.monotonic() < self._fetch_after_s:
             return
+        if self._committer.core.is_installing_snapshot:
+            return  # a download would replace the snapshot that waits for the disk
         (leader, offer), self._offer = self._offer, None
         if self._is_offered_snapshot_needed(offer):
             self._fetching_from = leader
@@ -311,8 +312,10 @@ class SnapshotManager:
 
     async def _fetch_and_install(self, leader: str, offer: InstallSnapshot) -> None:
         try:
-            received = await self._download_snapshot(leader)
-        except (BusError, NoSpaceError, UnusableDataError, image.InvalidImageError) as error:
+            received = await self._committer.storage.space_waiter.retry_while_full(
+                "store the leader's snapshot", lambda: self._download_snapshot(leader)
+            )
+        except (BusError, UnusableDataError, image.InvalidImageError) as error:
             self._fetch_after_s = self._clock.monotonic() + FETCH_RETRY_DELAY_S
             self._log.warning("could not fetch a snapshot from the leader", leader=leader, reason=str(error))
             return
@@ -336,10 +339,6 @@ class SnapshotManager:
             )
             self._peers.check_cluster_id(restored.cluster_id)
             is_complete = True
-        except OSError as error:
-            if not is_disk_full_error(error):
-                raise
-            raise NoSpaceError(str(error)) from error
         finally:
             if not is_complete:
                 writer.discard()

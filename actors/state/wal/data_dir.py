@@ -31,6 +31,7 @@ from kubus.actors.state.wal.damage import (
     translate_disk_full_error,
 )
 from kubus.actors.state.wal.disk import Disk, replace_file
+from kubus.actors.state.wal.disk_space import DiskSpaceWaiter
 from kubus.actors.state.wal.frames import FORMAT_VERSION
 from kubus.actors.state.wal.log import WriteAheadLog
 from kubus.actors.state.wal.recovery import EMPTY_HARD_STATE, LogGapError, LogReplay, SnapshotConflictError
@@ -79,6 +80,7 @@ class Storage:
                 disk.remove(temporary)
         self.disk = disk
         self.name = name
+        self.space_waiter = DiskSpaceWaiter()
         self.group = self._read_or_create_group(founding if is_new else None)
         self.incarnations = PeerIncarnationIds(disk)
         self._removing = threading.Lock()
@@ -131,9 +133,14 @@ class Storage:
         self.log.append(entries, hard)
 
     def install_received_snapshot(self, index: int, size_bytes: int) -> None:
-        """Replace the local snapshot and log with the snapshot received from the leader. Raises NoSpaceError."""
-        self.disk.rename(snapshot.INCOMING_FILE_NAME, snapshot.file_name_for_index(index))
-        self.disk.sync_directory()
+        """Replace the local snapshot and log with the snapshot received from the leader.
+
+        Raises NoSpaceError, after which the call can be repeated.
+        """
+        with translate_disk_full_error():
+            if snapshot.file_name_for_index(index) not in self.disk.names():
+                self.disk.rename(snapshot.INCOMING_FILE_NAME, snapshot.file_name_for_index(index))
+            self.disk.sync_directory()
         self.snapshot_index, self.snapshot_bytes = index, size_bytes
         self.log.restart_after(index)
         with self._removing:
@@ -177,7 +184,8 @@ class Storage:
         self._save_group(msgspec.structs.replace(self.group, superseded_by=reported_by))
 
     def _save_group(self, changed: Group) -> None:
-        group.write_group_file(self.disk, changed)
+        with translate_disk_full_error(self.disk.describe(group.FILE_NAME)):
+            group.write_group_file(self.disk, changed)
         self.group = changed
 
     def close(self) -> None:

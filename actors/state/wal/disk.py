@@ -14,6 +14,8 @@ import os
 from pathlib import Path
 from typing import Protocol
 
+from kubus.runtime.system.full_disk import is_disk_full_error
+
 LOCK_FILE_NAME = "lock"
 ZERO_FILL_AHEAD_BYTES = 256 << 10  # zeros written ahead in a preallocated file; adds about 0.3 ms to an occasional sync
 SMALL_WRITE_LIMIT_BYTES = 32 << 10  # for larger writes, the cost of the journal commit is negligible
@@ -166,7 +168,11 @@ def _lock_exclusive(path: Path) -> int:
     descriptor = os.open(path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
     _acquire_file_lock(descriptor, path, fcntl.LOCK_EX)
     os.ftruncate(descriptor, 0)
-    os.pwrite(descriptor, f"{os.getpid()}\n".encode("ascii"), 0)
+    try:
+        os.pwrite(descriptor, f"{os.getpid()}\n".encode("ascii"), 0)
+    except OSError as error:
+        if not is_disk_full_error(error):  # the PID is only for messages, and a member on a full disk serves reads
+            raise
     return descriptor
 
 

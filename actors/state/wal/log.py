@@ -211,8 +211,10 @@ class WriteAheadLog:
             file.sync()
             self._disk.rename(TEMP_FILE_NAME, segment.name)
             self._disk.sync_directory()
-        except OSError:
+        except OSError as error:
             file.close()
+            if is_disk_full_error(error) and TEMP_FILE_NAME in self._disk.names():
+                self._disk.remove(TEMP_FILE_NAME)  # a partial allocation would hold the disk's last free blocks
             raise
         self.close()
         self._file, self._reserved_bytes = file, size_bytes

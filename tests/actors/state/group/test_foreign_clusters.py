@@ -16,6 +16,7 @@ from kubus.actors.state.raft.records import AddressedMessage, TimeoutNow
 from kubus.actors.state.snapshots import image, snapshot
 from kubus.actors.state.snapshots.snapshots import SnapshotManager
 from kubus.actors.state.state_machine.machine import StateMachine
+from kubus.actors.state.wal.disk_space import DiskSpaceWaiter
 from kubus.bus import Client, RemoteError
 from kubus.runtime.clock import ManualClock
 from tests.actors.state.state_group import StateGroup, eventually
@@ -50,7 +51,7 @@ def peers_with(client, received=(), cluster_id=OURS):
     )
     incarnations = PeerIncarnationIds(SimulatedDisk(0))
     made = PeerTransport("state@m1", cluster_id, client=client, endpoint_of=str, birth="b", incarnations=incarnations,
-                 spawn=None, join=None, log=structlog.get_logger())  # fmt: skip
+                 space_waiter=DiskSpaceWaiter(), spawn=None, join=None, log=structlog.get_logger())  # fmt: skip
     made._receiver = receiver
     return made
 

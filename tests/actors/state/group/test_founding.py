@@ -59,6 +59,8 @@ def test_no_leader_is_elected_before_all_initial_members_meet_despite_crashes(gr
     assert group.leader() is None
     third.launch()
     eventually(group.leader)
+    # Two members can elect a leader while the other one has yet to confirm the cluster ID.
+    eventually(lambda: all("the Raft group is bootstrapped" in member.log for member in (first, second)))
     for member in group.members.values():
         member.kill()
     first.launch()

@@ -8,6 +8,7 @@ import structlog
 from kubus.actors.state.raft.records import InstallSnapshot
 from kubus.actors.state.snapshots import snapshots
 from kubus.actors.state.snapshots.snapshots import SnapshotManager
+from kubus.actors.state.wal.disk_space import DiskSpaceWaiter
 from kubus.bus import Unavailable
 from kubus.runtime.clock import ManualClock
 
@@ -27,8 +28,8 @@ class Fetches(SnapshotManager):
         )
         self.installed = []
         committer = SimpleNamespace(
-            core=SimpleNamespace(node=node),
-            storage=SimpleNamespace(snapshot_bytes=0),
+            core=SimpleNamespace(node=node, is_installing_snapshot=False),
+            storage=SimpleNamespace(snapshot_bytes=0, space_waiter=DiskSpaceWaiter()),
             install_snapshot=lambda leader, offer, received: self.installed.append((leader, offer.term, received)),
         )
         spawn = lambda work, name: asyncio.get_running_loop().create_task(work)  # noqa: E731
@@ -99,3 +100,18 @@ def test_members_take_theirs_at_different_lengths_of_the_log():
         return [Fetches(ManualClock(), name, 1_200)._due_bytes for name in ("m1", "m2", "m3")]
 
     assert asyncio.run(scenario()) == [1_200, 1_400, 1_600]
+
+
+def test_no_download_replaces_a_snapshot_that_waits_for_the_disk():
+    async def scenario():
+        fetches = Fetches(ManualClock())
+        fetches._committer.core.is_installing_snapshot = True
+        fetches.offered_by("m1", 1)
+        await asyncio.sleep(0)
+        assert fetches.requests == []
+        fetches._committer.core.is_installing_snapshot = False
+        fetches.tick()
+        await asyncio.sleep(0)
+        assert fetches.requests == ["m1"]
+
+    asyncio.run(scenario())
