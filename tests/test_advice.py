@@ -20,6 +20,9 @@ FOLLOWED = {
     "e2e/test_fork.py::test_a_killed_fork_stops_its_copy_and_can_be_run_again": [
         "cluster/fork/marker.py:abandoned_message"
     ],
+    "real_nodes/test_node_pressure.py::test_a_built_image_outlives_disk_pressure_until_the_user_removes_it": [
+        "kubelet/eviction/garbage_collection.py:kept_images_message"
+    ],
     f"{ONE_MACHINE}::test_the_only_log_is_truncated": ["state/wal/damage.py:__init__", "state/actor.py:_open_data_dir"],
     f"{ONE_MACHINE}::test_a_stray_file_is_moved_away": ["state/snapshots/snapshot.py:list_snapshot_indexes"],
     "e2e/long_docker.py::test_a_purge_needs_the_daemon_and_a_node_keeps_its_daemon": [

@@ -5,12 +5,14 @@ An image is exported from a local node. If no node has it, it is first pulled wi
 
 import base64
 import os
+import time
 from collections.abc import Callable
 from pathlib import Path
 
 from kubus.actors.kubelet.containerd.images import importer
 from kubus.actors.kubelet.containerd.images.archive import TOOLBOX_IMAGE
 from kubus.actors.kubelet.containerd.images.image_commands import connect_to_containerd, find_containerd_nodes
+from kubus.actors.kubelet.containerd.images.image_sharing import pull_records_of_node
 from kubus.actors.kubelet.containerd.images.image_store import ImageStore
 from kubus.actors.kubelet.containerd.paths import ContainerdPaths
 from kubus.actors.kubelet.images.image_names import full_name_of
@@ -53,6 +55,8 @@ async def _pull_image(reference: str, node: ContainerdPaths) -> Image:
                     raise BuildError(f"no node has {reference}, and it can't be pulled: {error}; {other}") from error
         image = await store.status(reference)
     assert image is not None, reference
+    if auth is None:  # the node cannot repeat a pull with the user's credentials, so it must keep such an image
+        pull_records_of_node(node).record_pull(reference, image.id, None, time.time())
     return image
 
 

@@ -6,6 +6,7 @@ from collections.abc import Iterator
 import pytest
 
 from kubus.api.meta import get_condition
+from tests.advice import commands_in
 from tests.cluster import Cluster, eventually
 from tests.e2e.node_pools import WAIT_S, is_ready
 from tests.real_nodes.workloads import IDLE, clear, nodes_of, pod_spec, run_pod, run_workload, until_failed, until_ready
@@ -69,6 +70,25 @@ def test_pods_that_exceed_their_local_storage_are_evicted(cluster: Cluster):
     run_pod(cluster, "layer", pod_spec(filling(3, "/file"), limit, nodeName="disk"))
     assert 'EmptyDir volume "scratch" exceeds the limit' in until_failed(cluster, "volume")["message"]
     assert "ephemeral" in until_failed(cluster, "layer")["message"]
+
+
+def test_a_built_image_outlives_disk_pressure_until_the_user_removes_it(cluster: Cluster, tmp_path):
+    (tmp_path / "Dockerfile").write_text("FROM scratch\nCOPY Dockerfile /\n")
+    cluster.kubus("image", "build", str(tmp_path), "built:1")
+    filler = cluster.data_dir / "nodes" / "filler"
+    subprocess.run(["fallocate", "-l", "110M", filler], check=True)
+    try:
+        selector = "--field-selector=reason=ImagesKept,involvedObject.name=disk"
+        (event,) = eventually(lambda: cluster.get("events", "-A", selector)["items"], "the Event", WAIT_S)
+    finally:
+        filler.unlink()
+    assert "docker.io/library/built:1" in event["message"]
+    assert cluster.kubus("image", "list").stdout.count("built:1") == 2
+    (advice,) = commands_in(event["message"])
+    cluster.kubus(*advice.replace("NAME", "built:1").split()[1:])
+    assert "built:1" not in cluster.kubus("image", "list").stdout
+    eventually(lambda: condition(cluster, "disk", "DiskPressure") == "False", "the pressure ends", WAIT_S)
+    eventually(lambda: not cluster.get("node", "disk")["spec"].get("taints"), "the taint is removed", WAIT_S)
 
 
 def test_the_pod_that_fills_the_disk_is_evicted_and_the_node_recovers(cluster: Cluster):

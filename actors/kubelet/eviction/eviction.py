@@ -9,7 +9,13 @@ from collections import Counter
 from collections.abc import Callable, Iterable
 from typing import Any, NamedTuple
 
-from kubus.actors.kubelet.eviction.garbage_collection import ImageGC, ImageGCThresholds, dead_containers, dead_sandboxes
+from kubus.actors.kubelet.eviction.garbage_collection import (
+    ImageGC,
+    ImageGCThresholds,
+    RecordNodeEvent,
+    dead_containers,
+    dead_sandboxes,
+)
 from kubus.actors.kubelet.eviction.ranking import eviction_message, rank_for_eviction
 from kubus.actors.kubelet.eviction.thresholds import (
     NODE_CONDITION_BY_SIGNAL,
@@ -94,7 +100,6 @@ HARD_EVICTION_GRACE_S = 1.0  # the grace period for a hard eviction
 CLEANUP_TIMEOUT_S = 30.0  # how long to wait for an evicted Pod to free its resources, as in Kubernetes
 
 PodWorkerLister = Callable[[], Iterable[PodWorker]]
-RecordNodeEvent = Callable[[str, str, str], None]  # (kind, reason, message)
 
 
 class EvictionManager:
@@ -117,7 +122,7 @@ class EvictionManager:
         self._pressure = PressureTracker(parse_thresholds(config), config.eviction_pressure_transition_period_s)
         self._max_grace_s = config.eviction_max_pod_grace_period_s
         limits = ImageGCThresholds(config.image_gc_high_threshold_percent, config.image_gc_low_threshold_percent)
-        self._images = ImageGC(driver, limits, self._image_volumes, log, records)
+        self._images = ImageGC(driver, limits, self._image_volumes, record_node_event, log, records)
         self._evicted: PodWorker | None = None  # the last evicted Pod, until its volumes are removed
         self._deadline_s = 0.0  # when to stop waiting for that Pod
         self.conditions: frozenset[str] = frozenset()
@@ -201,7 +206,7 @@ class EvictionManager:
     # -- reclaiming
 
     async def _reclaim_disk(self) -> None:
-        """Remove the containers of terminated Pods and all unused images."""
+        """Remove the containers of terminated Pods and all unused images that can be pulled again."""
         for worker in [item for item in self._workers() if item.is_terminated]:
             for identity in dead_containers(self._pleg.pod(worker.uid)):
                 await self._driver.remove_container(identity)

@@ -1,22 +1,29 @@
 """Garbage collection of unused images, containers and sandboxes.
 
 When disk usage reaches the high threshold, the least recently used images are removed until it falls to the low
-threshold. Pinned images, `kubus.local` images, and images that any container or image volume uses are never removed.
+threshold. Pinned images, built-in images, and images that any container or image volume uses are never removed.
+Unlike in Kubernetes, neither are images that cannot be pulled again, because the node may have the only copy.
 Last-use times are not persisted across kubelet restarts.
 """
 
 import asyncio
+import shlex
 from collections.abc import Callable, Collection, Iterable, Sequence
 from dataclasses import dataclass
+from pathlib import Path
 from typing import Any
 
-from kubus.actors.kubelet.images.image_names import LOCAL_REGISTRY, with_default_tag
+from kubus.actors.kubelet.images.image_names import BUILT_IN_IMAGES, with_default_tag
 from kubus.actors.kubelet.images.pull_records import PullRecords
 from kubus.actors.kubelet.pods.kuberuntime.observed import PodRuntime, has_exited
 from kubus.actors.kubelet.runtime.runtime import Container, ContainerRuntimeError, Image, ImagePullError, RuntimeDriver
 from kubus.actors.kubelet.stats.usage import DiskUsage
 
 MIN_IMAGE_AGE_S = 120.0  # Kubernetes' imageMinimumGCAge: an image may have been pulled for a pod that is about to start
+KEPT_IMAGES_REPORT_INTERVAL_S = 300.0  # more frequent Events would use up the Node's rate limit for Events
+MAX_IMAGES_IN_EVENT = 5  # enough to choose what to remove, and short enough for `kubectl get events`
+
+RecordNodeEvent = Callable[[str, str, str], None]  # (kind, reason, message)
 
 
 @dataclass(frozen=True, slots=True)
@@ -38,7 +45,18 @@ def bytes_to_free(disk: DiskUsage, limits: ImageGCThresholds) -> int:
 def is_image_removable(image: Image, in_use: Collection[str]) -> bool:
     if image.pinned or image.id in in_use:
         return False
-    return not any(name.startswith(LOCAL_REGISTRY) for name in (*image.tags, *image.digests))
+    return not any(name in BUILT_IN_IMAGES for name in image.tags)
+
+
+def kept_images_message(images: Sequence[Image], data_dir: Path) -> str:
+    """Return the message of the Event about unused images that only the user may remove, with the largest first."""
+    largest = sorted(images, key=lambda image: (-image.size_bytes, image.id))[:MAX_IMAGES_IN_EVENT]
+    names = ", ".join(f"{min(image.tags or image.digests)} ({image.size_bytes / 1e6:,.1f} MB)" for image in largest)
+    rest = f" and {len(images) - len(largest)} more" if len(images) > len(largest) else ""
+    return (
+        f"Disk space is low, but these unused images were kept because they cannot be pulled again: {names}{rest}. "
+        f"To delete one, run `kubus image remove NAME --data-dir {shlex.quote(str(data_dir))}` on the node's machine."
+    )
 
 
 def dead_sandboxes(runtime: PodRuntime) -> list[str]:
@@ -59,11 +77,14 @@ class ImageGC:
         driver: RuntimeDriver,
         limits: ImageGCThresholds,
         volumes: Callable[[], Iterable[str]],
+        record_node_event: RecordNodeEvent,
         log: Any,
         records: PullRecords | None = None,
     ):
         """Create the image garbage collector. `volumes` returns the images that image volumes use."""
-        self._records = records
+        self._records = records  # None on simulated nodes, which store no images
+        self._record_node_event = record_node_event
+        self._next_report_s = 0.0
         self._driver, self._limits, self._volumes, self._log = driver, limits, volumes, log
         self._last_used: dict[str, float] = {}  # image ID -> time of last use, or of first detection
         self._lock = asyncio.Lock()
@@ -83,10 +104,13 @@ class ImageGC:
     async def free_space(self, wanted_bytes: int, now_s: float, min_age_s: float = MIN_IMAGE_AGE_S) -> int:
         """Remove least recently used images until `wanted_bytes` are freed. Return the number of bytes freed."""
         async with self._lock:
-            freed = 0
+            freed, kept = 0, []
             for image in await self._scan_images(now_s):
                 if freed >= wanted_bytes:
                     break
+                if self._records is not None and self._records.is_irreplaceable(image):
+                    kept.append(image)
+                    continue
                 if now_s - self._last_used[image.id] < min_age_s:
                     continue
                 self._log.info(
@@ -98,10 +122,13 @@ class ImageGC:
                     self._log.warning("could not remove an image", image=image.id, error=str(error))
                 else:
                     freed += image.size_bytes
+            if self._records is not None and kept and freed < wanted_bytes and now_s >= self._next_report_s:
+                self._next_report_s = now_s + KEPT_IMAGES_REPORT_INTERVAL_S
+                self._record_node_event("Warning", "ImagesKept", kept_images_message(kept, self._records.data_dir))
             return freed
 
     async def _scan_images(self, now_s: float) -> Sequence[Image]:
-        """Update last-use times and return the removable images, least recently used first."""
+        """Update last-use times and return the unused images, least recently used first."""
         state = await self._driver.list()
         images = await self._driver.images()
         if self._records is not None:

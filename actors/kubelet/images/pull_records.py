@@ -5,7 +5,8 @@ Pods with that Secret or identical credentials, and other Pods must pull it agai
 `kubus image import`, are available to all Pods unless the policy requires verification.
 
 As in the upstream kubelet, each record is a file. `pulling/` marks pulls in progress, so that a crash cannot expose a
-private image. `pulled/` stores credential hashes, and `loaded/` lists imported images.
+private image. `pulled/` stores credential hashes, and `loaded/` lists imported images. Together
+they also show which images can be pulled again.
 """
 
 import contextlib
@@ -17,8 +18,9 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Literal
 
-from kubus.actors.kubelet.images.image_names import full_name_of, full_repository_of, matches_allowlist
-from kubus.actors.kubelet.runtime.runtime import ImageAuth, ImagePullError
+from kubus.actors.kubelet.images.image_names import BUILT_IN_IMAGES, full_name_of, full_repository_of, matches_allowlist
+from kubus.actors.kubelet.runtime.runtime import Image, ImageAuth, ImagePullError
+from kubus.api.machine.state_inventory import ImageOrigin
 from kubus.api.meta import rfc3339
 from kubus.runtime.system.files import atomic_write
 
@@ -52,6 +54,10 @@ class PullRecords:
         self._verification = verification
         self._in_flight: Counter[str] = Counter()  # pulls by reference
 
+    @property
+    def data_dir(self) -> Path:
+        return self._pulled.parents[3]
+
     def can_use_cached_image(self, reference: str, image_id: str, auths: Iterable[ImageAuth]) -> bool:
         """Return whether a Pod with these credentials can use a cached image without pulling it."""
         record = _read_record(_record_path(self._pulled, image_id))
@@ -75,8 +81,8 @@ class PullRecords:
     def record_pull_intent(self, reference: str) -> Iterator[None]:
         """Record on disk that an image pull has begun, so that after a crash the image is not treated as preloaded."""
         intent = _record_path(self._pulling, reference)
-        self._in_flight[reference] += 1
         _write_record(intent, {"kind": "ImagePullIntent", "image": reference})
+        self._in_flight[reference] += 1
         is_known = False
         try:
             yield
@@ -105,6 +111,27 @@ class PullRecords:
         """Return the full names of the images that were imported. Some may have been removed since."""
         records = (_read_record(path) or {} for path in self._loaded.glob("sha256-" + "?" * 64))
         return {full_name_of(record["image"]) for record in records if record.get("image")}
+
+    def was_imported_after(self, reference: str, time_ns: int) -> bool:
+        record = _record_path(self._loaded, full_name_of(reference))
+        return record.exists() and record.stat().st_mtime_ns > time_ns
+
+    def origin_of(self, name: str, image_id: str) -> ImageOrigin:
+        """Return how the image with this tag or digest got onto the node.
+
+        Only the record of a pull proves that a registry has an image. An import has no record while it runs, or if
+        another tool or an early release made it.
+        """
+        if name in BUILT_IN_IMAGES:
+            return ImageOrigin.BUILT_IN
+        repositories = (_read_record(_record_path(self._pulled, image_id)) or {}).get("credentialMapping", {})
+        was_imported = _record_path(self._loaded, full_name_of(name)).exists()
+        was_pulled = full_repository_of(name) in repositories and not was_imported
+        return ImageOrigin.PULLED if was_pulled else ImageOrigin.LOADED
+
+    def is_irreplaceable(self, image: Image) -> bool:
+        """Return whether an image has a name that cannot be recreated. One that was replaced has no name left."""
+        return not all(self.origin_of(name, image.id).is_recreatable for name in (*image.tags, *image.digests))
 
     def delete_imported_image_records(self) -> None:
         for path in self._loaded.glob("*"):

@@ -41,9 +41,12 @@ class NodeImages:
 
     async def remove_possibly_corrupt_images(self) -> None:
         """Remove the images that were not yet flushed to disk at the last reboot. No container has used them."""
+        records = image_sharing.pull_records_of_node(self._paths)
         for path, marker in self._flushes.images_unflushed_before_reboot().items():
             image = await self._store.status(marker.reference)
-            if image is not None and image.id != marker.before:
+            # A cancelled pull leaves its marker. An image that was imported since then was flushed by that command.
+            is_flushed = records.was_imported_after(marker.reference, path.stat().st_mtime_ns)
+            if image is not None and image.id != marker.before and not is_flushed:
                 await self._store.remove(image.id)
             path.unlink()
 
