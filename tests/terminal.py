@@ -1,6 +1,7 @@
 """A shell in which tests run the commands of the documentation."""
 
 import os
+import shlex
 import signal
 import subprocess
 from collections.abc import Callable, Iterator
@@ -10,29 +11,41 @@ from pathlib import Path
 from tests.cluster import Cluster
 
 LIMIT_S = 60.0
-KEEP = "status=$?; env -0 >environment; exit $status"
+KEEP = "status=$?; env -0 >{path}; exit $status"
+
+
+class Machine(Cluster):
+    """A network namespace and a home directory in which no cluster is selected."""
+
+    def environment(self) -> dict[str, str]:
+        inherited = super().environment()
+        home = {"HOME": str(self.data_dir), "KUBUS_DATA_HOME": str(self.data_dir)}
+        return {key: inherited[key] for key in inherited.keys() - {"KUBUS_DATA_DIR", "KUBECONFIG", "KUBUS_NAME"}} | home
 
 
 class Terminal:
     """A shell with the installed `kubus` on its PATH, in a directory with the installed examples.
 
-    Variables that a line exports are kept for the next line.
+    Variables that a line exports, and its working directory, are kept for the next line.
     """
 
     def __init__(self, cluster: Cluster, folder: Path) -> None:
         self.cluster, self.folder = cluster, folder
+        self._environment_file = folder / "environment"
         self._environment = cluster.environment()
         self.type("kubus examples")
 
-    def type(self, line: str) -> str:
+    def type(self, line: str, limit_s: float = LIMIT_S) -> str:
         """Run a command line and return its output. Fail if its exit status is not 0."""
-        command, environment = self._shell(f"{line}\n{KEEP}"), self._environment
+        keep = KEEP.format(path=shlex.quote(str(self._environment_file)))
+        command, environment = self._shell(f"{line}\n{keep}"), self._environment
         done = subprocess.run(
-            command, cwd=self.folder, env=environment, capture_output=True, text=True, timeout=LIMIT_S, check=False
+            command, cwd=self.folder, env=environment, capture_output=True, text=True, timeout=limit_s, check=False
         )
         assert done.returncode == 0, f"$ {line}\nexit {done.returncode}\n{done.stdout}{done.stderr}"
-        kept = (self.folder / "environment").read_text().split("\0")
+        kept = self._environment_file.read_text().split("\0")
         self._environment = dict(each.split("=", 1) for each in kept if each)
+        self.folder = Path(self._environment["PWD"])
         return done.stdout
 
     @contextmanager

@@ -6,6 +6,7 @@ Other tests run the examples through `tests.pages`, mostly on clusters.
 import base64
 import re
 import shlex
+import shutil
 import subprocess
 import sys
 from configparser import ConfigParser
@@ -153,10 +154,14 @@ def test_documented_extras_environments_and_paths_exist():
     assert [path for path in paths if not (ROOT / path).exists()] == []
 
 
-def test_readme_and_guide_add_a_worker_with_the_same_commands():
-    (manual,) = examples("machines.md", "Add a worker node")
-    _, readme = examples("README.md", "High availability")
-    assert [line for line in readme.splitlines() if line.partition("  ")[0] not in manual] == []
+def test_machine_script_finds_the_readme_commands_or_fails(tmp_path: Path):
+    expected = "\n".join(examples("README.md", "Start")).replace(" && kubus up", "\nkubus up")
+    assert subprocess.check_output([ROOT / ".ci/machine", "print"], text=True).strip() == expected
+    shutil.copytree(ROOT / ".ci", tmp_path / ".ci")
+    for phrase in ("## Start", "&& kubus up", "To run the tests:"):
+        (tmp_path / "README.md").write_text((ROOT / "README.md").read_text().replace(phrase, "reworded"))
+        result = subprocess.run([tmp_path / ".ci/machine", "print"], capture_output=True, text=True)
+        assert result.returncode != 0 and "README.md has no" in result.stderr
 
 
 def test_each_example_has_a_test():

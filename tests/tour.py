@@ -8,7 +8,7 @@ from tests.cluster import eventually
 from tests.ingress import fetch_through_ingress
 from tests.pages import examples
 
-DEPLOYMENT, FAULTS = (example.splitlines() for example in examples("README.md", "Tour")[:2])
+DEPLOYMENT, FAULTS = (example.splitlines() for example in examples("README.md", "Tour")[1:3])
 
 
 class Shell(Protocol):
@@ -19,10 +19,7 @@ class Shell(Protocol):
 
 
 def run_tour(shell: Shell) -> None:
-    """Run the tour and check its results. The example application keeps running in the namespace `web`.
-
-    The commands that run until Ctrl-C or for a minute are left out; tests/e2e/test_typed_examples.py covers them.
-    """
+    """Run the tour and check its results. The example application keeps running in the namespace `web`."""
     *deploy, list_pods, request_from_host, request_from_pod = DEPLOYMENT
     for line in deploy:
         shell.type(line)
@@ -32,7 +29,7 @@ def run_tour(shell: Shell) -> None:
     eventually(lambda: shell.type(request_from_host) != first, "another Pod responds")
     assert shell.type(request_from_pod).startswith("Hello from web-")
 
-    _, status, kill_state, kill_kubelet, _, _, _, call, delete_pods, scale = FAULTS
+    status, _, call, kill_state, kill_kubelet, delete_pods, scale = FAULTS
     assert "kubelet@w1" in shell.type(status)
     containers = _container_ids(shell)
     shell.type(kill_state)

@@ -17,7 +17,6 @@ from kubus.runtime.messages import ClockRequest, InspectRequest
 from tests.chaos.api_history import Clients, Door, History
 from tests.chaos.machines import MASTERS, WORKER, Machines
 from tests.cluster import eventually
-from tests.pages import examples, words_of
 from tests.real_tier import need_real
 from tests.speed import IS_BENCHMARK, check_in_benchmark
 
@@ -161,15 +160,13 @@ def test_clock_skew_of_an_hour_causes_no_election(machines: Machines):
 
 
 def test_rolling_restart_fails_no_request(machines: Machines):
-    """The test runs the README's commands on each machine."""
-    _, members, restart = map(words_of, examples("README.md", "High availability")[0].splitlines())
     eventually(machines.is_whole, "the group is whole", 60)
     with clients_of(machines) as history:
         begin = time.monotonic()
         for name in MASTERS:
-            machines[name].kubus(*restart)
+            machines[name].kubus("restart", "--masters")
         end = time.monotonic()
         print(f"restarted in {end - begin:.1f} s: {len(history.successes)} answers, {history.failures} failed, "
               f"{history.gap_s(begin, end):.2f} s without an answer")  # fmt: skip
         assert history.failures == []
-    assert machines["m1"].kubus(*members).count("voter") == 2
+    assert machines["m1"].kubus("member", "list").count("voter") == 2

@@ -7,9 +7,8 @@ import pytest
 import yaml
 
 from tests.cluster import Cluster, eventually
-from tests.pages import ROOT, examples, words_of
+from tests.pages import ROOT
 
-UP = examples("README.md", "High availability")[0].splitlines()[0]
 ONE = """
 name: growing
 apiserver: {port: 0}
@@ -20,8 +19,8 @@ nodes:
 
 
 def three_masters() -> str:
-    """Return the README's high-availability config with free ports and a simulated worker."""
-    config = yaml.safe_load((ROOT / "configs" / f"{words_of(UP)[-1]}.yaml").read_text())
+    """Return the built-in high-availability config with free ports and a simulated worker."""
+    config = yaml.safe_load((ROOT / "configs" / "ha.yaml").read_text())
     config["apiserver"]["port"] = config["balancer"]["port"] = 0
     workers = {"w1": {"roles": ["kubelet", "balancer"], "runtime": "simulated"}, "w2": None}
     nodes = {name: node for name, node in (config["nodes"] | workers).items() if node}

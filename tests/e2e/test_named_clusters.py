@@ -9,25 +9,15 @@ import pytest
 import yaml
 
 from tests import traces
-from tests.cluster import Cluster
 from tests.ingress import Run, fetch_through_ingress, ingress_port
 from tests.pages import examples
-from tests.terminal import Terminal
+from tests.terminal import Machine, Terminal
 from tests.tour import DEPLOYMENT, run_tour
 
 pytestmark = [pytest.mark.real, pytest.mark.timeout(600)]
 
 NAMES = ("dev", "staging")
 REQUEST_FROM_HOST, REQUEST_FROM_POD = DEPLOYMENT[-2:]
-
-
-class Machine(Cluster):
-    """A network namespace and a home directory in which no cluster is selected."""
-
-    def environment(self) -> dict[str, str]:
-        inherited = super().environment()
-        home = {"HOME": str(self.data_dir), "KUBUS_DATA_HOME": str(self.data_dir)}
-        return {key: inherited[key] for key in inherited.keys() - {"KUBUS_DATA_DIR", "KUBECONFIG", "KUBUS_NAME"}} | home
 
 
 @pytest.fixture

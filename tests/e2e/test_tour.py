@@ -1,4 +1,4 @@
-"""Runs the README's tour with kubectl on real containerd."""
+"""Tests the README's example application with kubectl on real containerd."""
 
 import json
 import re
@@ -6,22 +6,22 @@ import re
 import pytest
 
 from tests.cluster import Cluster, eventually
-from tests.pages import ROOT, examples
+from tests.pages import ROOT
 from tests.processes import kill_container, processes_of
 from tests.terminal import Terminal
+from tests.tour import DEPLOYMENT
 
 pytestmark = [pytest.mark.real, pytest.mark.timeout(300)]
 
 EXAMPLE = ROOT / "examples" / "web.yaml"
 WEB = ("-n", "web")
-TOUR = examples("README.md", "Tour")[0].splitlines()
 
 
 @pytest.fixture(scope="module")
 def terminal(real_cluster: Cluster, tmp_path_factory: pytest.TempPathFactory) -> Terminal:
     """A terminal in which the tour's example application has been deployed and is ready."""
     made = Terminal(real_cluster, tmp_path_factory.mktemp("tour"))
-    for line in TOUR[:4]:
+    for line in DEPLOYMENT[:4]:
         made.type(line)
     return made
 
@@ -58,17 +58,11 @@ def pages(cluster: Cluster, address: str, fetch: list[str], tries: int = 30) -> 
     return {answer.removeprefix("Hello from ") for answer in answers}
 
 
-def test_commands_of_the_readme_and_the_example_work(terminal: Terminal):
-    show, fetch, fetch_from_a_pod = TOUR[4:]
-    assert terminal.type(show).count(" 2/2 ") == 3
-    first = eventually(lambda: terminal.type(fetch), "a pod answers")
-    assert first.startswith("Hello from web-")
-    eventually(lambda: terminal.type(fetch) != first, "another pod answers")
-    assert terminal.type(fetch_from_a_pod).startswith("Hello from web-")
+def test_commands_in_the_example_work(terminal: Terminal):
     apply, look, fetch = re.findall(r"^#   (.+)$", EXAMPLE.read_text(), re.M)
     assert "configured" not in terminal.type(apply)
     assert "service/web" in terminal.type(look)
-    assert terminal.type(fetch).startswith("Hello from web-")
+    assert eventually(lambda: terminal.type(fetch), "a Pod responds").startswith("Hello from web-")
 
 
 def test_three_pods_of_two_containers_run_and_are_ready(web):

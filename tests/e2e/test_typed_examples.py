@@ -1,6 +1,6 @@
 """Runs the commands of the documentation line by line.
 
-`test_tour.py` runs the README's first steps with containers.
+`test_readme.py` runs those of the README.
 """
 
 import json
@@ -13,66 +13,18 @@ import pytest
 from tests import etcd_programs
 from tests.cluster import Cluster, eventually
 from tests.pages import PAGES, ROOT, examples
-from tests.real_tier import need_real
 from tests.terminal import Terminal
-
-TOUR, FAULTS, THREE_NODES, HUNDRED_NODES = examples("README.md", "Tour")
+from tests.tour import DEPLOYMENT
 
 
 @pytest.fixture(scope="module")
 def terminal(shared_cluster: Cluster, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Terminal]:
     """A terminal with the README's example application, to which other pages refer too."""
     made = Terminal(shared_cluster, tmp_path_factory.mktemp("typed"))
-    for line in TOUR.splitlines()[:4]:
+    for line in DEPLOYMENT[:4]:
         made.type(line)
     yield made
     made.type("kubectl delete namespace web")
-
-
-def test_readme_fault_commands_work(terminal: Terminal):
-    ui, status, state, kubelet, tap, chaos, logs, call, delete, scale = FAULTS.splitlines()
-    with terminal.following(ui) as output:
-        eventually(lambda: "http://127.0.0.1:" in output(), "the page has an address")
-    assert "state@m1" in terminal.type(status)
-    terminal.type(state)
-    with terminal.following(tap) as output:
-
-        def is_shown() -> bool:
-            """`kubus tap` does not report when it has subscribed, so repeat the action until its event appears."""
-            terminal.type(kubelet)
-            return eventually(lambda: "kubelet@w1" in output(), "a hint is shown", 3)
-
-        eventually(is_shown, "the supervisor's hints are shown")
-    assert chaos.split("  ")[0] == examples("chaos.md", "Chaos testing")[0], "which a test of that page does"
-    with terminal.following(logs) as output:
-        eventually(lambda: '"serving"' in output(), "the log is shown")
-    assert json.loads(terminal.type(call))["revision"] > 0
-    terminal.type(delete)
-    terminal.type(scale)
-    terminal.type("kubectl -n web rollout status deployment/web --timeout=30s")
-    assert terminal.cluster.get("-n", "web", "deployment", "web")["status"]["readyReplicas"] == 5
-
-
-@pytest.mark.parametrize(
-    ("line", "count", "real"),
-    [pytest.param(THREE_NODES, 3, True, marks=pytest.mark.real), (HUNDRED_NODES, 100, False)],
-    ids=["real", "simulated"],
-)
-def test_readme_larger_clusters_start(line: str, count: int, real: bool, tmp_path: Path):
-    def ready_nodes() -> list[str]:
-        return [row for row in machine.type("kubectl get nodes -o wide").splitlines() if " Ready " in row]
-
-    if real:
-        need_real()
-    cluster = Cluster(real=real)
-    try:
-        machine = Terminal(cluster, tmp_path)
-        machine.type(f"{line} --detach" + ("" if real else " --port 0"))  # only a real cluster has its own network
-        eventually(lambda: len(ready_nodes()) == count, "all nodes are Ready")
-        assert {"containerd://" in row for row in ready_nodes()} == {real}
-    finally:
-        cluster.purge()
-        cluster.forget()
 
 
 def test_inline_kubectl_commands_work(terminal: Terminal):
@@ -113,7 +65,7 @@ def not_yet() -> Iterator[Cluster]:
 
 
 def test_documented_cluster_lifecycle_works(not_yet: Cluster, tmp_path: Path):
-    """The cluster is inspected, queried through the etcd API, upgraded, deleted and restored."""
+    """The cluster is inspected, queried through the etcd API and upgraded."""
     machine = Terminal(not_yet, tmp_path)
     config = (ROOT / "configs" / "simulated.yaml").read_text().replace("port: 6443", "port: 0")  # which may be taken
     (tmp_path / "simulated.yaml").write_text(f"{config}state: {{etcd: {{port: 0}}}}\n")
@@ -127,7 +79,7 @@ def test_documented_cluster_lifecycle_works(not_yet: Cluster, tmp_path: Path):
     with machine.following(logs) as output:
         eventually(lambda: '"serving"' in output(), "the log is shown")
 
-    as_etcd, _ = examples("README.md", "etcd")
+    (as_etcd,) = examples("etcd.md", "Use etcdctl with the built-in datastore")
     place = json.loads(machine.type("kubus call state@m1 state.status"))["etcd_url"].removeprefix("https://")
     machine.type(f"export ETCDCTL_ENDPOINTS={place} PATH={Path(etcd_programs.need('etcdctl')).parent}:$PATH")
     keys, get = as_etcd.replace("/var/lib/kubus", home).splitlines()
@@ -139,12 +91,4 @@ def test_documented_cluster_lifecycle_works(not_yet: Cluster, tmp_path: Path):
     assert install.startswith("pip install ")
     for line in (save, down, again):
         machine.type(line)
-    machine.type("kubectl create configmap kept")
-
-    (fire,) = examples("README.md", "Snapshots")
-    save, purge, restore, up = fire.splitlines()
-    for line in (save, purge, restore):
-        machine.type(line)
-    with machine.following(up) as output:
-        eventually(lambda: "Ready in" in output(), "it is up")
-        assert "kept" in machine.type("kubectl get configmaps")
+    assert "kube-system" in machine.type("kubectl get namespaces")

@@ -17,7 +17,6 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-import yaml
 
 from tests import installed
 from tests.ordinary_user import become
@@ -67,11 +66,11 @@ def test_a_failure_shows_the_cluster_that_was_clean(kubus_cluster):
 
 
 README_TEST = """
-import os, shlex
+import os
 
 def test_the_greeter_answers(kubus_cluster):
     assert kubus_cluster.real == (os.geteuid() == 0)
-    assert kubus_cluster.run(*shlex.split({command!r})) == '"hello Ada"\\n'
+    assert kubus_cluster.run("kubus", "call", "greeter", "greet", '{"name": "Ada"}') == '"hello Ada"\\n'
 """
 PYTHONS = os.environ.get("KUBUS_PYTHONS", "").split()
 BOTH = [False, True] if PYTHONS and os.geteuid() == 0 else []  # root, who runs this, and an ordinary user
@@ -88,17 +87,12 @@ def blocks() -> dict[str, str]:
 
 def readme_project() -> dict[str, str]:
     """Return the files that the README describes under "Custom actors and tests"."""
-    text = (ROOT / "README.md").read_text().partition("\n## Custom actors and tests\n")[2].partition("\n## ")[0]
-    actor, test = examples("README.md", "Custom actors and tests")
-    nodes, command = re.findall(r"`((?:nodes:|kubus call).+?)`", text, re.S)
-    config = yaml.safe_load(nodes)
-    config["nodes"]["w1"]["roles"] = ["kubelet", "proxy"]
-    config["nodes"]["m1"] = {"roles": ["state", "apiserver", "scheduler", "controller-manager"]}
+    actor, config, _, test, _ = examples("README.md", "Custom actors and tests")
     return {
-        "greeter.py": f"import kubus\n\n\n{actor}",
-        "cluster.yaml": yaml.safe_dump(config),
-        "tests/test_app.py": test + README_TEST.format(command=command),
-        "app.yaml": blocks()["app.yaml"],
+        "greeter.py": actor,
+        "cluster.yaml": config,
+        "tests/test_web.py": test + README_TEST,
+        "examples/web.yaml": (ROOT / "examples" / "web.yaml").read_text(),
         "pytest.ini": blocks()["pytest.ini"],
     }
 

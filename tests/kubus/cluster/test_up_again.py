@@ -12,9 +12,6 @@ from kubus.cluster.machine import runtime_choice
 from kubus.cluster.rootless import namespaces
 from kubus.cluster.up import bringup, records
 from kubus.cluster.up.pool_nodes import node_names
-from tests.pages import examples, words_of
-
-THREE, HUNDRED = (words_of(line)[1:] for line in examples("README.md", "Tour")[2:])
 
 
 class Machine:
@@ -47,7 +44,7 @@ def machine(tmp_path, monkeypatch) -> Machine:
 
 
 def test_the_same_nodes_come_up_again(machine: Machine):
-    first = machine.up(*THREE)
+    first = machine.up("--nodes", "3")
     assert node_names(first) == ["w1-0", "w1-1", "w1-2"]
     assert machine.up() == first
     assert node_names(machine.up("--nodes", "2")) == ["w1-0", "w1-1"]
@@ -56,7 +53,7 @@ def test_the_same_nodes_come_up_again(machine: Machine):
 
 
 def test_a_hundred_nodes(machine: Machine):
-    assert len(node_names(machine.up(*HUNDRED))) == 100
+    assert len(node_names(machine.up("--config", "simulated", "--nodes", "100"))) == 100
 
 
 def test_a_change_of_one_node_leaves_the_others(machine: Machine, tmp_path):
