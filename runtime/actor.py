@@ -377,7 +377,7 @@ def run(target: str, setup: Setup, lifeline: int | None = None) -> int:
 
     `lifeline` is the read end of a pipe that stays open as long as the supervisor is running.
     """
-    logging.configure_logging(setup.log_level)
+    logging.configure_logging(setup.log_level, data_dir=setup.data_dir)
     log = logging.actor_logger(setup.name)
     module, _, name = target.partition(":")
 

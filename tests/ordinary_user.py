@@ -19,6 +19,7 @@ import psutil
 from kubus.actors.kubelet.volumes import mounting
 from kubus.cluster.machine.install import ROOTLESS_PREREQUISITES
 from kubus.runtime.forkserver.path_access import expose_paths
+from kubus.runtime.system import deletion
 from kubus.testing import network
 from tests import installed
 from tests.pages import ROOT
@@ -143,7 +144,7 @@ def _isolate_mounts(needed: list[str], namespace: network.Namespace) -> None:
     """Enter a mount namespace in which the user can read the installation, and which keeps no other test's mounts."""
     mounting.enter_private_mount_namespace()
     for top in ("/tmp", "/var/tmp", "/run/netns"):
-        for point in reversed(mounting.mount_points(Path(top))):
+        for point in reversed(deletion.mounts_below(Path(top))):
             if str(point) != top and point.name != namespace.name:
-                mounting.unmount(point)
+                deletion.unmount(point, inside=point.parent)
     expose_paths(needed, pwd.getpwnam("nobody").pw_uid, keeps_disks=True)

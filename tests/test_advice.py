@@ -14,6 +14,9 @@ ONE_MACHINE = "e2e/long_following_advice.py"
 MACHINES = "e2e/long_following_advice_on_machines.py"
 
 FOLLOWED = {
+    "kubus/cluster/test_purge_command.py::test_a_purge_that_is_killed_at_any_step_can_be_repeated": [
+        "runtime/supervisor/datadir.py:check_not_being_purged"
+    ],
     "e2e/test_fork.py::test_a_simulated_copy_is_independent_of_the_original": [
         "cluster/fork/forking.py:_check_name_is_free"
     ],
@@ -103,6 +106,7 @@ FOLLOWED = {
     "e2e/test_changed_config.py::test_containers_of_a_removed_node_are_stopped": [
         "cluster/up/changes.py:_check_no_orphaned_nodes",
         "cli/lifecycle/down.py:_purge_node",
+        "cli/lifecycle/down.py:command",
     ],
     "e2e/long_rootless.py::test_containers_do_not_run_twice_after_rootlesskit_was_killed": [
         "cluster/up/supervise.py:_maintain_rootless_network"
@@ -118,7 +122,7 @@ FOLLOWED = {
     ],
     "e2e/test_backup_page.py::test_backup_and_restore_on_one_machine": [
         "cli/lifecycle/snapshot.py:_print_volumes_and_images",
-        "cli/lifecycle/down.py:confirm_volume_deletion",
+        "cli/lifecycle/down.py:confirm_deletion",
     ],
     "actors/state/snapshots/test_archive.py::test_killed_restore_does_not_start_and_can_be_repeated": [
         "cluster/up/bringup.py:_prepare_startup"
@@ -187,7 +191,7 @@ NOT_FOLLOWED = [
     "cluster/client/connection.py:__init__",
     "cli/keys/kubeconfig.py:_without_user_added_entries",
     "cli/nodes/bundle.py:introduce",
-    "cluster/purge/purge.py:_check_can_purge",
+    "cluster/purge/purge.py:_check_is_stopped",
     "cluster/up/supervise.py:_on_readiness_done",
 ]
 

@@ -151,6 +151,36 @@ def test_nothing_banned_is_used(trees):
     assert broken == []
 
 
+def destructive_uses(tree: ast.AST) -> list[str]:
+    """Return a file's ways to delete a tree, unmount, or kill by cgroup."""
+    names = {getattr(node, key, None) for node in nodes(tree) for key in ("attr", "id", "name")}
+    texts = [node.value for node in nodes(tree) if isinstance(node, ast.Constant) and isinstance(node.value, str)]
+    uses = sorted(names & {"rmtree", "removedirs", "umount", "umount2"})
+    uses += [text for text in texts if re.fullmatch(r"(rm )?-(rf|fr)\b.*|rm -r.*|umount( .*)?|.*cgroup\.kill", text)]
+    if "rm" in texts and "-r" in texts:
+        uses.append("rm -r")
+    if "cgroup.procs" in texts and names & {"kill", "killpg"}:
+        uses.append("cgroup.procs with kill")
+    return uses
+
+
+def test_only_one_module_deletes_trees_unmounts_and_kills_by_cgroup(trees):
+    uses = {str(path): calls for path, tree in trees.items() if (calls := destructive_uses(tree))}
+    assert uses == {"runtime/system/deletion.py": ["rmtree", "umount2", "-rf", "cgroup.procs with kill"]}
+
+
+def test_commands_use_the_shared_output_and_path_type(trees):
+    """`echo` selects the cluster in suggested commands, and `PathType` refuses an empty path."""
+    users = {
+        path.name
+        for path, tree in trees.items()
+        if "cli" in path.parts
+        for node in nodes(tree)
+        if isinstance(node, ast.Attribute) and ast.unparse(node) in ("click.echo", "click.secho", "click.Path")
+    }
+    assert users == {"shared_options.py", "parameter_types.py"}
+
+
 def test_every_failpoint_is_listed_by_its_actor(trees):
     """An actor rejects failpoint names that are not in its list."""
     texts = [node.value for tree in trees.values() for node in nodes(tree) if isinstance(node, ast.Constant)]

@@ -6,7 +6,8 @@ debugging/        inspect a cluster and inject faults
 nodes/            manage nodes, datastore members, bundles and images
 keys/             manage certificates, kubeconfigs and encryption at rest
 program/          examples, version and shell completion
-shared_options    shared options and error exits
+shared_options    shared options, output and error exits
+parameter_types   validated names and paths
 admin_lock        the lock that administrative commands take
 running_cluster   connections to the running cluster
 """

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, NoReturn
 
 import click
 
-from kubus.cli.shared_options import exit_on_error
+from kubus.cli.shared_options import echo, exit_on_error
 from kubus.cluster import exits
 from kubus.cluster.locking.machine_lock import LockError, machine_lock
 from kubus.runtime.supervisor.datadir import lock_holder_pid
@@ -107,7 +107,7 @@ def _connect_to_api(data_dir: Path) -> "tuple[Client, ApiClient]":
 
 
 def _print_to_stderr(message: str) -> None:
-    click.echo(message, err=True)
+    echo(message, err=True)
 
 
 def _exit_on_lock_lost() -> NoReturn:

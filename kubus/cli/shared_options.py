@@ -10,8 +10,10 @@ from typing import TYPE_CHECKING, Any, NoReturn, TypeVar, cast
 import click
 from click.core import ParameterSource
 
+from kubus.cli.parameter_types import PathType
 from kubus.cluster import exits, named_clusters
 from kubus.runtime import release
+from kubus.runtime.names import InvalidNameError
 from kubus.runtime.supervisor.datadir import ROOTLESS_DIR, DataDirError, default_data_dir, lock_holder_pid
 from kubus.runtime.system.output_files import OwnFilePredicate, check_can_overwrite, write_output_file
 from kubus.runtime.system.user_namespace import is_rootless
@@ -22,6 +24,7 @@ if TYPE_CHECKING:
 Function = TypeVar("Function", bound=Callable[..., Any])
 
 NAME_KEY = "cluster_name"  # the parameter of --name, and the key of the selected name in click's `Context.meta`
+DATA_DIR_KEY = "selected_data_dir"  # in `Context.meta`
 
 
 def data_dir_option(function: Function) -> Function:
@@ -39,7 +42,7 @@ def data_dir_option(function: Function) -> Function:
     )(function)
     return click.option(
         "--data-dir",
-        type=click.Path(file_okay=False, path_type=Path),
+        type=PathType(file_okay=False),
         default=default_data_dir,
         envvar="KUBUS_DATA_DIR",
         show_envvar=True,
@@ -67,9 +70,13 @@ def _select_data_dir(context: click.Context, _: click.Parameter, data_dir: Path)
     try:
         if name is not None and (has_name_option or source is ParameterSource.DEFAULT):
             data_dir = named_clusters.data_dir_for(name)
-        context.meta[NAME_KEY] = named_clusters.cluster_name(data_dir)
+        if ".." in data_dir.parts:  # after a symbolic link, it has different meanings for Python and for the kernel
+            data_dir = Path(os.path.realpath(data_dir))
+        if blocking := next(filter(os.path.isfile, (data_dir, *data_dir.parents)), None):
+            fail(f"data directory {data_dir}: {blocking} is not a directory")
+        context.meta[DATA_DIR_KEY] = data_dir.absolute()
         release.check_data_dir(data_dir)
-    except named_clusters.ClusterNameError as error:
+    except InvalidNameError as error:
         raise click.UsageError(str(error), context) from error
     except release.IncompatibleDataError as error:
         fail(str(error))
@@ -102,7 +109,7 @@ def join_cluster_namespaces(data_dir: Path, *, files_only: bool = False) -> None
         fail(f"{data_dir} contains a rootless cluster of user {owner}; run this command as that user")
     with exit_on_error(namespaces.RootlessError, DataDirError):
         join = namespaces.join_user_namespace if files_only else namespaces.join
-        join(data_dir.absolute(), lambda message: click.echo(message, err=True))
+        join(data_dir.absolute(), lambda message: echo(message, err=True))
 
 
 def choose_runtime(
@@ -137,7 +144,7 @@ def output_option(function: Function) -> Function:
     """Add the --output option to a command whose output contains private keys."""
     return click.option(
         "--output", "-o",
-        type=click.Path(dir_okay=False, path_type=Path),
+        type=PathType(dir_okay=False),
         help="Write the output to this file with mode 0600. A file that Kubus did not create is never overwritten.",
     )(function)  # fmt: skip
 
@@ -178,7 +185,7 @@ def print_or_write(text: str | bytes, output: Path | None, is_own: OwnFilePredic
 
 def fail(message: str, status: int = exits.FAILURE) -> NoReturn:
     """Print an error message and exit."""
-    click.echo(f"kubus: {with_selected_name(message)}", err=True)
+    echo(f"kubus: {message}", err=True)
     raise SystemExit(status)
 
 
@@ -191,10 +198,20 @@ def exit_on_error(*error_types: type[Exception], status: int = exits.FAILURE) ->
         fail(str(error), status)
 
 
-def with_selected_name(message: str) -> str:
-    """Add `--name` to the commands that a message recommends, if the running command works on a named cluster."""
+def echo(message: object = "", **options: Any) -> None:
+    """Print a message, in which the suggested commands select the cluster of the running command.
+
+    The options are those of `click.secho`.
+    """
     context = click.get_current_context(silent=True)
-    return named_clusters.with_name_option(message, (context.meta.get(NAME_KEY) or "") if context else "")
+    data_dir = context.meta.get(DATA_DIR_KEY) if context else None
+    text = str(message) if data_dir is None else named_clusters.address_cluster(str(message), data_dir)
+    echo_data(text, **options)
+
+
+def echo_data(data: str | bytes, **options: Any) -> None:
+    """Print a document or a user's text unchanged."""
+    (click.secho if options.keys() - {"err", "nl"} else click.echo)(data, **options)
 
 
 def require_running_cluster(data_dir: Path) -> tuple[Path, int]:

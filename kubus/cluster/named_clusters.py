@@ -5,23 +5,17 @@ other record of it, so a name cannot outlive its data.
 """
 
 import contextlib
-import re
+import os
 from pathlib import Path
 
+from kubus.runtime.advice import address_commands, data_dir_selection
+from kubus.runtime.names import InvalidNameError, parse_cluster_name
 from kubus.runtime.supervisor.datadir import default_data_dir
 from kubus.runtime.system.ownership import is_data_dir
 
 CLUSTERS_DIRECTORY = "kubus-clusters"
 DEFAULT_NAME = "default"  # the name of the cluster in the default data directory
-MAX_NAME_LENGTH = 32  # the name is part of socket paths and kubeconfig contexts
-RESERVED_SUFFIX = "-snapshots"  # scheduled snapshots are stored beside a data directory, under its name and this suffix
-
-_NAME_PATTERN = re.compile(r"[a-z0-9]([-a-z0-9]*[a-z0-9])?")
-_QUOTED_COMMAND_PATTERN = re.compile(r"`(kubus (?!list|examples|version|completion|--help)[^`]+)`")
-
-
-class ClusterNameError(ValueError):
-    """A cluster name is invalid. The message is for the user."""
+SELECTING_VARIABLES = ("KUBUS_DATA_DIR", "KUBUS_NAME")
 
 
 def clusters_directory() -> Path:
@@ -30,15 +24,8 @@ def clusters_directory() -> Path:
 
 
 def data_dir_for(name: str) -> Path:
-    """Return the data directory of the cluster with this name. Raises ClusterNameError."""
-    if not _NAME_PATTERN.fullmatch(name) or len(name) > MAX_NAME_LENGTH:
-        raise ClusterNameError(
-            f"{name!r} is not a valid cluster name; use at most {MAX_NAME_LENGTH} lower-case letters, digits and '-', "
-            "and begin and end with a letter or digit"
-        )
-    if name.endswith(RESERVED_SUFFIX):
-        raise ClusterNameError(f"names that end in {RESERVED_SUFFIX} are reserved; choose another cluster name")
-    return default_data_dir() if name == DEFAULT_NAME else clusters_directory() / name
+    """Return the data directory of the cluster with this name. Raises InvalidNameError."""
+    return default_data_dir() if name == DEFAULT_NAME else clusters_directory() / parse_cluster_name(name)
 
 
 def cluster_name(data_dir: Path) -> str:
@@ -70,11 +57,20 @@ def remove_clusters_directory_if_empty(data_dir: Path) -> None:
             data_dir.parent.rmdir()
 
 
-def with_name_option(message: str, name: str) -> str:
-    """Add `--name` to the `kubus` commands that a message suggests, so that they act on the same named cluster."""
+def address_cluster(message: str, data_dir: Path) -> str:
+    """Make the commands that a message suggests act on the cluster in `data_dir`, if this user types them."""
+    if "`kub" not in message:
+        return message
+    data_dir = Path(os.path.abspath(data_dir))
+    kubeconfig = data_dir / "kubeconfig"
+    return address_commands(message, _selection(data_dir), kubeconfig if os.path.exists(kubeconfig) else None)
 
-    def add_option(found: re.Match[str]) -> str:
-        selects_cluster = "--name" in found[1] or "--data-dir" in found[1]
-        return found[0] if selects_cluster else f"`{found[1]} --name {name}`"
 
-    return _QUOTED_COMMAND_PATTERN.sub(add_option, message) if name else message
+def _selection(data_dir: Path) -> str:
+    """Return the shortest options that select a cluster, even if a variable was set for the current command only."""
+    if data_dir == default_data_dir():
+        return f"--name {DEFAULT_NAME}" if any(map(os.environ.get, SELECTING_VARIABLES)) else ""
+    with contextlib.suppress(InvalidNameError):
+        if data_dir_for(data_dir.name) == data_dir:
+            return f"--name {data_dir.name}"
+    return data_dir_selection(data_dir)

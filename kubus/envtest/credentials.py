@@ -1,7 +1,6 @@
 """Provides the certificates and keys from the flags of `kube-apiserver` under the names that the actors expect."""
 
 import re
-import shutil
 import ssl
 from pathlib import Path
 
@@ -13,6 +12,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from kubus.actors.apiserver.authentication.tokens import StaticTokenAuthenticator
 from kubus.api.config import ClusterConfig
 from kubus.envtest.flags import StartError, Values
+from kubus.runtime.system import deletion
 
 CONTROLLERS_DIR = "controllers"  # the data directory of the controllers, whose root CA is not the client CA
 _PEM_BLOCK = re.compile(rb"-----BEGIN ([A-Z ]*(?:CERTIFICATE|KEY))-----.+?-----END \1-----\n?", re.S)
@@ -21,8 +21,7 @@ _PEM_BLOCK = re.compile(rb"-----BEGIN ([A-Z ]*(?:CERTIFICATE|KEY))-----.+?-----E
 def install(values: Values, data_dir: Path, config: ClusterConfig, *, has_controllers: bool) -> None:
     """Replace the directory DATA/pki. Raises StartError if a file is missing or invalid."""
     pki = data_dir / "pki"
-    if pki.exists():
-        shutil.rmtree(pki)
+    deletion.remove_tree(pki, inside=data_dir)
     pki.mkdir(mode=0o700)
     _link_serving_certificate(values, pki)
     token_keys = _token_keys(values)

@@ -4,12 +4,10 @@ Each process works in the data directory and uses relative socket paths, because
 for the path of a Unix socket. The programs therefore create no file outside that directory.
 """
 
-import contextlib
 import fcntl
 import gc
 import importlib
 import os
-import shutil
 import signal
 import sys
 import threading
@@ -18,6 +16,7 @@ from pathlib import Path
 from typing import Any
 
 from kubus.envtest.flags import StartError
+from kubus.runtime.system import deletion
 
 NODE = "m1"
 STATE, APISERVER = f"state@{NODE}", f"apiserver@{NODE}"
@@ -87,5 +86,4 @@ def is_abandoned(directory: Path, parent: int) -> bool:
 
 
 def remove_directory(directory: Path) -> None:
-    with contextlib.suppress(FileNotFoundError):
-        shutil.rmtree(directory)
+    deletion.remove_tree(directory, inside=directory.parent)

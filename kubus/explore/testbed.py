@@ -45,7 +45,7 @@ class _GuardedCluster(Cluster):
         launched = self._launched
         commands = [
             launched.inside(launched.command("down", "--purge")),
-            ["rm", "-rf", str(launched.data_dir), str(launched.config)],
+            ["rm", "-f", str(launched.config)],
         ]
         if launched.namespace:
             commands.append(["ip", "netns", "del", launched.namespace])

@@ -30,7 +30,7 @@ from kubus.images.container import RunCommand
 from kubus.images.errors import BuildError
 from kubus.images.layers import Layer
 from kubus.images.runtime_mounts import prepare_mounts
-from kubus.runtime.system import command, network_namespace
+from kubus.runtime.system import command, deletion, network_namespace
 from kubus.runtime.system.command import find_program
 
 LEASE_LIFETIME = timedelta(days=1)  # lease lifetime, which bounds how long a killed build's resources remain
@@ -115,7 +115,7 @@ class CommandRunner:
             try:
                 await self._run_process(self._runtime_command(node, bundle), step)
             finally:
-                mounting.unmount(root)
+                deletion.unmount(root, inside=root.parent)
             await self._snapshots.write_diff(snapshot, changes)
         return changes, [mount["destination"] for mount in specification["mounts"]]
 
@@ -173,7 +173,7 @@ def _tmpfs_directory(scratch_dir: Path) -> Iterator[Path]:
     try:
         yield directory
     finally:
-        mounting.unmount(directory)
+        deletion.unmount(directory, inside=directory.parent)
 
 
 def _mount_snapshot(mounts: Sequence[Any], root: Path) -> None:

@@ -4,10 +4,10 @@ Bind mount sources are extracted for each command, so files that `.dockerignore`
 discarded. A cache mount is a persistent directory, identified by its ID.
 """
 
+import contextlib
 import fcntl
 import hashlib
 import os
-import shutil
 import tarfile
 import tempfile
 import time
@@ -18,6 +18,7 @@ from typing import Any
 
 from kubus.images.layers import Layer
 from kubus.images.mounts import CACHE, LOCKED, SECRET, SHARED, TMPFS, Mount, int_mount_option, tmpfs_size_bytes
+from kubus.runtime.system import deletion
 
 BIND_SOURCE_NAME = "bound"  # name of the bind mount's source inside its temporary layer
 CACHE_MODE = 0o755
@@ -107,4 +108,5 @@ def _acquire_cache_directory(mount: Mount, folder: Path, scratch_dir: Path, lock
 def _delete_expired_caches(caches: Path) -> None:
     for directory in caches.iterdir():
         if directory.is_dir() and directory.stat().st_mtime < time.time() - CACHE_MOUNT_TTL_S:
-            shutil.rmtree(directory, ignore_errors=True)
+            with contextlib.suppress(OSError):  # the next build tries again
+                deletion.remove_tree(directory, inside=caches)

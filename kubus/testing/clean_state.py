@@ -34,6 +34,7 @@ from kubus.bus.client import Client
 from kubus.bus.errors import BusError
 from kubus.cluster.client.method_calls import MethodCaller
 from kubus.runtime.supervisor.datadir import ROOTLESS_DIR
+from kubus.runtime.system import deletion
 
 CGROUP_ROOT = Path("/sys/fs/cgroup")
 
@@ -50,27 +51,16 @@ def kill_pod_processes(data_dir: Path, uids: Collection[str]) -> None:
                 with contextlib.suppress(ProcessLookupError):
                     os.kill(pid, signal.SIGKILL)
             continue
-        cgroup = paths.cgroup.lstrip("/")
-        for directory, names, _ in os.walk(_cgroup_directory(cgroup)):
+        cgroup = _cgroup_directory(paths.cgroup.lstrip("/"))
+        for directory, names, _ in os.walk(cgroup):
             for name in wanted.intersection(names):
-                _kill_cgroup(Path(directory) / name)
+                deletion.kill_cgroup(Path(directory) / name, inside=cgroup)
 
 
 def _cgroup_directory(cgroup: str) -> Path:
     """Return a cgroup's directory. With cgroup v1, any hierarchy is used, because all list the same processes."""
     places = (CGROUP_ROOT / cgroup, *(hierarchy / cgroup for hierarchy in sorted(CGROUP_ROOT.glob("*"))))
     return next((place for place in places if place.is_dir()), CGROUP_ROOT / cgroup)
-
-
-def _kill_cgroup(group: Path) -> None:
-    for directory, _, _ in os.walk(group):
-        try:
-            pids = (Path(directory) / "cgroup.procs").read_text().split()
-        except OSError:
-            continue  # the cgroup has been removed
-        for pid in pids:
-            with contextlib.suppress(ProcessLookupError):
-                os.kill(int(pid), signal.SIGKILL)
 
 
 OBJECT_KEY_RANGE = (b"/registry/", b"/registry0")

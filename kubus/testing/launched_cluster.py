@@ -4,9 +4,9 @@ A cluster that runs containers gets its own network namespace, so that several c
 that namespace. A simulated cluster needs neither a namespace nor privileges.
 """
 
+import contextlib
 import json
 import os
-import shutil
 import subprocess
 import sys
 import tempfile
@@ -17,6 +17,7 @@ from pathlib import Path
 from typing import Any
 
 from kubus.bus.errors import BusError
+from kubus.runtime.system import deletion
 from kubus.testing.network import Namespace
 
 STARTUP_TIMEOUT_S = 180.0  # includes a possible installation with apt
@@ -71,7 +72,8 @@ class LaunchedCluster:
 
     def forget(self) -> None:
         """Remove the data directory, the config file and the network namespace."""
-        shutil.rmtree(self.data_dir, ignore_errors=True)
+        with contextlib.suppress(OSError):  # only a failed purge, which is reported, leaves what cannot be removed
+            deletion.remove_tree(self.data_dir, inside=self.data_dir.parent)
         self.config.unlink(missing_ok=True)
         if self.network is not None:
             self.network.remove()

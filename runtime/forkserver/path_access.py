@@ -11,10 +11,10 @@ import stat
 from collections.abc import Iterable
 from pathlib import Path
 
+from kubus.runtime.system import deletion
 from kubus.runtime.system.mountinfo import unescape_octal
 
 CLONE_NEWNS = 0x00020000  # <linux/sched.h>
-MNT_DETACH = 2
 MS_RDONLY, MS_NOSUID, MS_NODEV, MS_REMOUNT, MS_BIND, MS_REC, MS_SLAVE = 1, 2, 4, 32, 4096, 16384, 1 << 19
 
 
@@ -36,8 +36,7 @@ def expose_paths(places: Iterable[str], user: int, *, keeps_disks: bool = False)
     _check_libc_result(libc.unshare(CLONE_NEWNS), "a mount namespace")
     _mount(libc, "", "/", MS_REC | MS_SLAVE)
     mounts = "" if keeps_disks else Path("/proc/self/mountinfo").read_text(errors="surrogateescape")
-    for disk in unneeded_mount_points(mounts, needed):
-        libc.umount2(os.fsencode(disk), MNT_DETACH)  # otherwise this namespace would keep the disk busy
+    deletion.detach_in_own_namespace(unneeded_mount_points(mounts, needed))  # this namespace would keep the disks busy
     umask = os.umask(0o022)
     for private, inside in found.items():
         kept = {place: os.open(place, os.O_PATH) for place in inside}

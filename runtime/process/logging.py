@@ -2,8 +2,12 @@
 
 import logging
 import sys
+from collections.abc import MutableMapping
+from functools import partial
+from pathlib import Path
 from typing import Any, TextIO, cast
 
+from kubus.runtime.advice import address_commands, data_dir_selection
 from kubus.runtime.system.full_disk import FullDiskTolerantLog
 
 # Keep structlog from importing rich, which costs 3.5 MB per process and only colours tracebacks.
@@ -16,8 +20,13 @@ if _imported is None:
 LEVELS = {"debug": logging.DEBUG, "info": logging.INFO, "warning": logging.WARNING, "error": logging.ERROR}
 
 
-def configure_logging(level: str = "info", stream: TextIO | None = None, *, console: bool = False) -> None:
-    """Send log lines to `stream` (stderr by default), as JSON or, with `console`, in a human-readable format."""
+def configure_logging(
+    level: str = "info", stream: TextIO | None = None, *, console: bool = False, data_dir: Path | None = None
+) -> None:
+    """Send log lines to `stream` (stderr by default), as JSON or, with `console`, in a human-readable format.
+
+    The commands that log lines suggest select the cluster in `data_dir`.
+    """
     out = stream or sys.stderr
     renderer: Any = structlog.dev.ConsoleRenderer(colors=False) if console else structlog.processors.JSONRenderer()
     structlog.configure(
@@ -26,6 +35,7 @@ def configure_logging(level: str = "info", stream: TextIO | None = None, *, cons
             structlog.processors.add_log_level,
             structlog.processors.TimeStamper(fmt="iso", utc=True),
             structlog.processors.format_exc_info,
+            partial(_address_commands, data_dir_selection(data_dir) if data_dir else ""),
             renderer,
         ],
         wrapper_class=structlog.make_filtering_bound_logger(LEVELS[level]),
@@ -33,6 +43,13 @@ def configure_logging(level: str = "info", stream: TextIO | None = None, *, cons
         cache_logger_on_first_use=False,
     )
     logging.basicConfig(stream=out, level=logging.WARNING, format="%(levelname)s %(name)s %(message)s", force=True)
+
+
+def _address_commands(selection: str, logger: Any, method: str, event: MutableMapping[str, Any]) -> Any:
+    for key, value in event.items():
+        if isinstance(value, str) and "`kubus " in value:
+            event[key] = address_commands(value, selection)
+    return event
 
 
 def actor_logger(actor: str) -> Any:

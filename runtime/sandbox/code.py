@@ -16,6 +16,8 @@ from collections.abc import Collection, Iterator, Sequence
 from importlib.machinery import all_suffixes
 from pathlib import Path
 
+from kubus.runtime.system import deletion
+
 MODULE_SUFFIXES = (".py", ".so")
 WORLD_TRAVERSABLE_BITS = stat.S_IROTH | stat.S_IXOTH
 
@@ -27,7 +29,7 @@ def make_python_path_readable(
 
     Nothing in the `hidden` directories is copied or returned.
     """
-    shutil.rmtree(copies, ignore_errors=True)
+    deletion.remove_tree(copies, inside=copies.parent)
     roots = [Path(each) for each in python_path if os.path.isdir(each) and not _is_inside(Path(each), hidden)]
     needed = _find_imported_files(roots, module.partition(".")[0], hidden)
     found = []

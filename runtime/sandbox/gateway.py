@@ -8,13 +8,13 @@ Root owns all of it, and the control plane's user may add sockets. The role's us
 """
 
 import os
-import shutil
 from collections.abc import Iterable, Mapping
 from pathlib import Path
 
 from kubus.bus import BadKeys, Keyring, Server, keys
 from kubus.bus.address import ipc_endpoint, role_of
 from kubus.bus.transport import ZMQ
+from kubus.runtime.system import deletion
 
 LONGEST_DIRECTORY_NAME = f"u{2**32 - 1}/"  # the most that a gateway adds to a socket path
 DIRECTORY_MODE = 0o1775
@@ -33,7 +33,7 @@ def create_sandbox_socket_dirs(run_dir: Path, users: Iterable[int]) -> None:
     """Create an empty socket directory for each sandbox user, replacing any existing one. Raises OSError."""
     for stale in run_dir.glob("u[0-9]*"):
         if stale.is_dir() and not stale.is_symlink():
-            shutil.rmtree(stale)
+            deletion.remove_tree(stale, inside=run_dir)
     for user in users:
         directory = sandbox_socket_dir(run_dir, user)
         for each in (directory, sandbox_keys_dir(run_dir, user), directory / "code"):

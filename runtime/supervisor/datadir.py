@@ -6,9 +6,9 @@ The lock is an flock, so the kernel releases it however its holder dies. The loc
 import errno
 import fcntl
 import os
-import shlex
 from pathlib import Path
 
+from kubus.runtime.advice import data_dir_selection
 from kubus.runtime.system.full_disk import explain_full_disk
 from kubus.runtime.system.ownership import LOCK_FILE, MARKER_FILE, MAX_LOCK_BYTES, is_being_purged, is_data_dir
 from kubus.runtime.system.user_namespace import is_root
@@ -62,6 +62,7 @@ class DataDir:
         try:
             self._acquire_lock()
             self._initialize()
+            check_not_being_purged(self.path)  # a purge that begins after this point sees the lock
         except (OSError, DataDirError):
             os.close(self._lock)
             raise
@@ -109,8 +110,7 @@ def check_not_being_purged(path: Path) -> None:
     """Raise DataDirError if a purge has begun to delete the files of a data directory."""
     if is_being_purged(path):
         raise DataDirError(
-            f"a purge of {path} has not finished; complete it with "
-            f"`kubus down --purge --data-dir {shlex.quote(str(path))}`"
+            f"a purge of {path} has not finished; complete it with `kubus down --purge {data_dir_selection(path)}`"
         )
 
 
@@ -139,7 +139,7 @@ def lock_holder_pid(path: Path) -> int:
         fcntl.flock(descriptor, fcntl.LOCK_SH | fcntl.LOCK_NB)
     except OSError:
         content = os.pread(descriptor, MAX_LOCK_BYTES, 0).strip()
-        return int(content) if content.isdigit() else 0
+        return int(content) if content.isdigit() and is_data_dir(path) else 0  # other programs have lock files too
     else:
         return 0
     finally:

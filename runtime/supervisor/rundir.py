@@ -61,8 +61,17 @@ def grant_group_access(run_dir: Path, endpoint: str) -> None:
         os.chmod(path, 0o770)
 
 
+def is_named_after(run_dir: Path, data_dir: Path) -> bool:
+    """Return whether a run directory outside a data directory was created for that data directory."""
+    return run_dir.name.startswith("kubus-") and run_dir.name.endswith(f"-{_path_tag(data_dir)}")
+
+
+def _path_tag(data_dir: Path) -> str:
+    return hashlib.sha256(os.fsencode(os.path.realpath(data_dir))).hexdigest()[:12]
+
+
 def _short_run_dir_path(data_dir: Path) -> Path:
-    tag = hashlib.sha256(os.fsencode(os.path.realpath(data_dir))).hexdigest()[:12]
+    tag = _path_tag(data_dir)
     if is_root() and sys.platform == "linux" and os.path.isdir("/run"):
         return Path("/run") / f"kubus-{tag}"
     return Path(os.environ.get("XDG_RUNTIME_DIR") or tempfile.gettempdir()) / f"kubus-{os.geteuid()}-{tag}"

@@ -42,8 +42,8 @@ def check_owned(path: Path, *, inside: Path) -> Path:
     if not parent.is_relative_to(boundary):
         raise NotOwnedError(path, f"a symbolic link leads out of {inside}")
     # The target itself is not inspected: it can be an unresponsive mount, or a volume with any content.
-    owner = enclosing_data_dir(parent)
-    if owner is not None and owner != enclosing_data_dir(inside):
+    owner, own = enclosing_data_dir(parent), enclosing_data_dir(inside)
+    if owner is not None and (own is None or not owner.is_relative_to(own)):
         raise NotOwnedError(path, f"it belongs to the cluster in {owner}")
     return parent / path.name
 

@@ -5,6 +5,7 @@ empty, so it cannot be torn and needs no free block. A purge renames it before i
 half-deleted cluster from starting.
 """
 
+import contextlib
 import os
 import re
 from pathlib import Path
@@ -13,6 +14,7 @@ MARKER_FILE = "kubus-data-dir"
 PURGE_MARKER_FILE = "kubus-data-dir.purging"
 LOCK_FILE = "lock"
 MAX_LOCK_BYTES = 32  # the lock file contains one process ID
+MAX_SEARCH_DEPTH = 8  # for nested data directories; a container can create a tree that is deeper than any path
 
 # Releases up to 0.5.0 wrote no marker. Each of these paths is specific to Kubus; `lock`, `logs` and `pki` are not.
 _EARLIER_RELEASE_PATHS = (
@@ -46,6 +48,20 @@ def enclosing_data_dir(path: Path) -> Path | None:
     """Return the real path of the nearest data directory at or above `path`, as `path` is written."""
     path = Path(os.path.abspath(path))
     return next((Path(os.path.realpath(level)) for level in (path, *path.parents) if is_data_dir(level)), None)
+
+
+def find_data_dir_below(path: Path) -> Path | None:
+    """Return a data directory at or below `path`, without following links, or None."""
+    pending = [(path, 0)] if path.is_dir() and not path.is_symlink() else []
+    while pending:
+        directory, depth = pending.pop()
+        if is_data_dir(directory):
+            return directory
+        if depth < MAX_SEARCH_DEPTH:
+            # What cannot be listed cannot be deleted either.
+            with contextlib.suppress(PermissionError, FileNotFoundError), os.scandir(directory) as entries:
+                pending += [(Path(entry), depth + 1) for entry in entries if entry.is_dir(follow_symlinks=False)]
+    return None
 
 
 def _is_of_earlier_release(path: Path) -> bool:

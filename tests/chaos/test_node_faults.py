@@ -207,7 +207,7 @@ def stop_machine(cluster: Cluster) -> None:
     def end() -> list[str]:
         enter(cluster.namespace)
         actions = purge.plan_purge(scope, find_machine_resources(places.instance, [places]))
-        lost = [action for action in actions if action.verb is not ActionKind.REMOVE_TREE]
+        lost = [action for action in actions if action.verb not in (ActionKind.REMOVE_TREE, ActionKind.REMOVE_DATA_DIR)]
         return execute_actions([action for action in lost if not action.target.startswith(ON_DISK)])
 
     with ThreadPoolExecutor(1) as aside:

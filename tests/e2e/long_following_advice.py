@@ -157,7 +157,7 @@ def test_a_cluster_is_purged_before_a_restore(one: Cluster, tmp_path: Path):
     one.kubus("snapshot", "save", file)
     run(one, *commands_in(error_of(one, "snapshot", "restore", file)))
     for words in (("kubeconfig",), ("certs", "check-expiration")):
-        assert commands_in(error_of(one, *words)) == ["kubus up"]
+        assert commands_in(error_of(one, *words)) == [f"kubus up --data-dir {one.data_dir}"]
     output = one.kubus("snapshot", "restore", file).stdout
     run(one, *commands_in(output.partition("Start it with")[2]))
     check_healthy(one)
@@ -286,10 +286,10 @@ def test_a_config_without_the_lost_members_starts_after_a_reset(three: Cluster):
 @pytest.mark.real
 def test_time_is_advanced_on_a_simulated_cluster_instead_of_a_real_one(real_cluster: Cluster):
     error = error_of(real_cluster, "time", "advance", "1h")
-    assert "it has real nodes" in error
+    assert "it has real nodes" in error and "--name simulated" in error
     simulated = Cluster(real=False)
     try:
-        run(simulated, *(f"{command} --port 0" for command in commands_in(error)))
+        run(simulated, *(command.replace("--name simulated", "--port 0") for command in commands_in(error)))
         simulated.kubus("time", "advance", "1h")
     finally:
         simulated.purge()

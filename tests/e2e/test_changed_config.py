@@ -47,7 +47,7 @@ def test_renamed_control_plane_node_keeps_its_objects(simulated: Cluster, tmp_pa
     message = refusal(simulated, SIMULATED_CONFIG.replace("m1:", "m0:"))
     assert "state@m1, which is not in this config. The cluster would start empty" in message
     file = str(tmp_path / "file")
-    assert "`kubus snapshot save FILE --volumes --images`" in message
+    assert f"`kubus snapshot save FILE --volumes --images --data-dir {simulated.data_dir}`" in message
     simulated.kubus("snapshot", "save", file, "--volumes", "--images")
     simulated.kubus("down", "--purge")
     simulated.kubus("snapshot", "restore", file, "--config", str(simulated.config))

@@ -46,7 +46,7 @@ def set_link(host: Host, state: str) -> None:
 def lose_quorum(hosts: Hosts) -> str:
     """Lose m1 and m3 after writes that m2 missed. Return a resourceVersion that m2 never had."""
     m1, m2 = hosts["m1"], hosts["m2"]
-    assert "Stop it with `kubus down` first" in m2.run("kubus member reset", status=4)
+    assert f"Stop it with `kubus down --data-dir {m2.data_dir}` first" in m2.run("kubus member reset", status=4)
     m2.run("kubus down")
     assert "form a quorum, so no reset is needed" in m2.run("kubus member reset", status=1)
     assert "state@m2: unreachable" in m1.run("kubus status", status=1)

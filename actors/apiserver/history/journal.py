@@ -10,7 +10,6 @@ changes continuously can displace the history of the other objects.
 import contextlib
 import functools
 import os
-import shutil
 import struct
 from bisect import bisect_left, bisect_right
 from collections.abc import Callable, Iterator, Sequence
@@ -23,6 +22,7 @@ import msgspec
 
 from kubus.actors.apiserver.messages import HistoryRecord, HistoryRequest
 from kubus.actors.apiserver.storage.cache.entry import PODS_PREFIX
+from kubus.runtime.system import deletion
 
 SEGMENTS_PER_PARTITION = 8  # a full partition loses an eighth of its records at a time
 MAX_SEGMENT_BYTES = 4 << 20  # a search holds one segment in memory
@@ -182,8 +182,7 @@ def rewrite(directory: Path, change: Callable[[HistoryRecord], HistoryRecord]) -
 
 
 def remove(directory: Path) -> None:
-    if directory.exists():
-        shutil.rmtree(directory)
+    deletion.remove_tree(directory, inside=directory.parent)
 
 
 def _open_private(path: str, flags: int) -> int:

@@ -10,6 +10,7 @@ from pathlib import Path
 
 from kubus.actors.kubelet.containerd.paths import ContainerdPaths
 from kubus.actors.kubelet.volumes import mounting
+from kubus.runtime.system import deletion
 from kubus.runtime.system.files import write_if_changed
 
 OVERLAYFS, NATIVE = "overlayfs", "native"
@@ -29,7 +30,7 @@ def can_mount_overlay_in(directory: Path) -> bool:
             except OSError:
                 continue
             is_writable = not mounting.is_readonly(merged)
-            mounting.unmount(merged)
+            deletion.unmount(merged, inside=Path(trial))
             return is_writable
     return False
 

@@ -10,7 +10,6 @@ Docker writes and rotates the logs in its own directory. The standard log path o
 import asyncio
 import contextlib
 import math
-import shutil
 import time
 from collections.abc import AsyncGenerator, Sequence
 from pathlib import Path
@@ -65,6 +64,7 @@ from kubus.actors.kubelet.runtime.runtime import (
 from kubus.actors.kubelet.stats.cgroups import CgroupReader
 from kubus.runtime.actor import Setup
 from kubus.runtime.failpoint import trigger_if_armed
+from kubus.runtime.system import deletion
 
 LOG = structlog.get_logger("kubelet.docker")
 NODE_RESOLV_CONF = Path("/etc/resolv.conf")
@@ -287,8 +287,7 @@ class DockerDriver(LinuxDriver):
 
     async def _delete_sandbox_files(self, sandbox_id: str) -> None:
         await self._release_network(sandbox_id, None)
-        with contextlib.suppress(FileNotFoundError):
-            shutil.rmtree(self._paths.sandboxes_dir / sandbox_id)
+        deletion.remove_tree(self._paths.sandboxes_dir / sandbox_id, inside=self._paths.sandboxes_dir)
 
     # -- containers
 

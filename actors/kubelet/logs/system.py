@@ -10,9 +10,10 @@ Pod predates this layout.
 
 import contextlib
 import os
-import shutil
 from collections.abc import Iterable, Sequence
 from pathlib import Path
+
+from kubus.runtime.system import deletion
 
 SYSTEM_LOG_DIR = Path("/var/log")
 MAX_CREATE_ATTEMPTS = 3
@@ -70,8 +71,10 @@ class SystemLogs:
         for link, target in _read_links(self._containers, f"{rest.partition('_')[0]}_{namespace}_").items():
             if target.is_relative_to(kept):
                 link.unlink(missing_ok=True)
-        shutil.rmtree(kept, ignore_errors=True)
-        own.unlink(missing_ok=True) if own.is_symlink() else shutil.rmtree(own, ignore_errors=True)
+        with contextlib.suppress(OSError):  # logs must not block a Pod's deletion; the link remains for a purge
+            if own.is_symlink() and kept == (self._pods / folder).resolve():
+                deletion.remove_tree(self._pods / folder, inside=self._pods)
+            deletion.remove_tree(own, inside=self._own)
 
 
 def container_log_link_name(pod: str, namespace: str, container: str, identity: str) -> str:

@@ -5,7 +5,6 @@ br_netfilter, raise `NetworkSetupError` with a message for the Node's condition.
 """
 
 import fcntl
-import hashlib
 import socket
 import struct
 from collections.abc import Sequence
@@ -23,13 +22,13 @@ from kubus.actors.kubelet.network.podnetwork import (
 )
 from kubus.actors.kubelet.runtime.runtime import RuntimeRejectedError
 from kubus.api.machine import ipv6
+from kubus.api.machine.network import bridge_mac
 from kubus.runtime.system import command
 from kubus.runtime.system.command import find_program
 from kubus.runtime.system.files import write_if_changed
 
 PROGRAM_TIMEOUT_S = 20.0  # other programs can hold the kernel's rule lock for seconds
 ETHERNET_MTU = 1500
-LOCAL_UNICAST_MAC_PREFIX = b"\x02"
 SIOCGIFMTU = 0x8921  # linux/sockios.h
 BRIDGE_NETFILTER_SYSCTL = Path("/proc/sys/net/bridge/bridge-nf-call-iptables")
 BRIDGE_NETFILTER_IPV6_SYSCTL = Path("/proc/sys/net/bridge/bridge-nf-call-ip6tables")
@@ -68,7 +67,7 @@ async def _ensure_bridge(network: PodNetwork) -> None:
     if network.bridge not in (name for _, name in socket.if_nameindex()):
         # Without its own MAC address, a bridge takes the lowest one of its ports. That changes when a Pod is deleted,
         # and the other Pods then cannot reach their gateway until their ARP entries expire.
-        mac = (LOCAL_UNICAST_MAC_PREFIX + hashlib.sha256(network.bridge.encode()).digest()[:5]).hex(":")
+        mac = bridge_mac(network.bridge)
         await run_network_command("ip", "link", "add", "name", network.bridge, "address", mac, "type", "bridge")
     for subnet in network.subnets:
         options = ("nodad",) if ":" in subnet else ()  # otherwise the address is unusable until a Pod is attached

@@ -8,11 +8,9 @@ A cgroup that still has processes cannot be removed, so `remove_pod_cgroup_or_ki
 called again.
 """
 
-import contextlib
 import errno
 import math
 import os
-import signal
 import threading
 from dataclasses import replace
 from pathlib import Path
@@ -25,6 +23,7 @@ from kubus.actors.kubelet.stats.cgroups import CgroupReader
 from kubus.api.config import NodeConfig
 from kubus.api.quantity import bytes_of
 from kubus.runtime.histograms import DurationHistograms
+from kubus.runtime.system import deletion
 
 POD_CGROUP_PREFIX = "pod"
 MIN_SHARES, MAX_SHARES = 2, 262_144  # the kernel's range for cpu.shares
@@ -247,9 +246,7 @@ class Cgroups:
     def remove_pod(self, uid: str) -> bool:
         """Remove a Pod's cgroup and its empty children. Return False if it still has processes."""
         with self.durations.timed("destroy"):
-            gone = all(
-                [_remove_cgroup_tree(top / self.pod_cgroup_path(uid).lstrip("/")) for top in self._hierarchies()]
-            )
+            gone = all([_remove_cgroup_tree(pod, node) for pod, node in self._pod_directories(uid)])
         if gone:
             self._update_qos_cpu_weights(self._levels.pop(uid, ()))
         return gone
@@ -270,16 +267,14 @@ class Cgroups:
         """
         if self.remove_pod(uid):
             return True
-        # 0 stands for processes in other PID namespaces
-        for pid in self._pids_in_cgroup(self.pod_cgroup_path(uid)) - {0}:
-            with contextlib.suppress(ProcessLookupError):  # already exited
-                os.kill(pid, signal.SIGKILL)
+        for pod, node in self._pod_directories(uid):
+            deletion.kill_cgroup(pod, inside=node)
         return False
 
-    def _pids_in_cgroup(self, cgroup: str) -> set[int]:
-        """Return the PIDs in a cgroup and its descendants."""
-        walks = (step for top in self._hierarchies() for step in os.walk(top / cgroup.lstrip("/")))
-        return {int(pid) for path, _, _ in walks for pid in read_text_or_empty(Path(path, "cgroup.procs")).split()}
+    def _pod_directories(self, uid: str) -> list[tuple[Path, Path]]:
+        """Return the directories of a Pod's cgroup and of the node's cgroup, for each hierarchy."""
+        pod, node = self.pod_cgroup_path(uid).lstrip("/"), self._cgroup_path().lstrip("/")
+        return [(top / pod, top / node) for top in self._hierarchies()]
 
 
 def _enable_controller(level: Path, controller: str) -> None:
@@ -303,15 +298,12 @@ def child_cgroup_names(path: Path) -> list[str]:
         return []
 
 
-def _remove_cgroup_tree(path: Path) -> bool:
-    """Remove a cgroup tree bottom-up. Return False if it is still in use."""
-    for directory, _, _ in os.walk(path, topdown=False):
-        try:
-            os.rmdir(directory)
-        except FileNotFoundError:
-            continue
-        except OSError as error:
-            if error.errno in (errno.EBUSY, errno.ENOTEMPTY):
-                return False
-            raise
+def _remove_cgroup_tree(path: Path, node: Path) -> bool:
+    """Remove a cgroup tree of a node. Return False if it is still in use."""
+    try:
+        deletion.remove_cgroup(path, inside=node)
+    except OSError as error:
+        if error.errno in (errno.EBUSY, errno.ENOTEMPTY):
+            return False
+        raise
     return True

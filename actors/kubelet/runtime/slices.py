@@ -24,6 +24,7 @@ from kubus.actors.kubelet.runtime.cgroups import (
 from kubus.actors.kubelet.runtime.machine import CGROUP_ROOT
 from kubus.actors.kubelet.runtime.paths import SLICE_SUFFIX, slice_path
 from kubus.actors.kubelet.runtime.runtime import Resources
+from kubus.runtime.system import deletion
 from kubus.runtime.system.command import find_program
 
 SYSTEMD_DBUS_TARGET = ("org.freedesktop.systemd1", "/org/freedesktop/systemd1", "org.freedesktop.systemd1.Manager")
@@ -117,7 +118,7 @@ class SystemdCgroups(Cgroups):
         with self.durations.timed("destroy"):
             cgroup = self.pod_cgroup_path(uid)
             if self._cgroup_exists(cgroup):
-                if self._pids_in_cgroup(cgroup):
+                if any(deletion.cgroup_pids(pod, inside=node) for pod, node in self._pod_directories(uid)):
                     return False
                 _call_systemd("StopUnit", "ss", _unit_name(cgroup), "replace")
             self._update_qos_cpu_weights(self._levels.pop(uid, ()))

@@ -7,11 +7,11 @@ unused directory, which the next update removes.
 
 import os
 import secrets
-import shutil
 import time
 from pathlib import Path
 
 from kubus.actors.kubelet.volumes.content import VolumeFile, VolumePayload
+from kubus.runtime.system import deletion
 
 DATA_LINK_NAME = "..data"
 TEMPORARY_DATA_LINK_NAME = "..data_tmp"
@@ -91,4 +91,4 @@ def _update_top_level_symlinks(root: Path, payload: VolumePayload) -> None:
 def _remove_old_directories(root: Path, current_name: str) -> None:
     for entry in root.iterdir():
         if entry.name.startswith("..") and entry.is_dir() and not entry.is_symlink() and entry.name != current_name:
-            shutil.rmtree(entry)
+            deletion.remove_tree(entry, inside=root)

@@ -14,6 +14,7 @@ from kubus.actors.kubelet.pods import pod as pods
 from kubus.actors.kubelet.runtime.runtime import RuntimeDriver
 from kubus.actors.kubelet.volumes import mounting
 from kubus.runtime.failpoint import trigger_if_armed
+from kubus.runtime.system import deletion
 
 IMAGE_VOLUME_PLUGIN_NAME = "image"
 
@@ -50,7 +51,7 @@ class ImageVolumes:
         """Unmount a Pod's image volumes and release their layers."""
         directory = self._path(uid, "")
         for path in sorted(directory.iterdir()) if directory.is_dir() else ():
-            mounting.unmount(path)
+            deletion.unmount(path, inside=directory)
             await self._driver.release_image_layers(_image_layers_lease_key(uid, path.name))
 
     def _path(self, uid: str, name: str) -> Path:

@@ -15,14 +15,13 @@ import threading
 from collections.abc import Sequence
 from pathlib import Path
 
-from kubus.runtime.system.mountinfo import parse_mountinfo
+from kubus.runtime.system import deletion
 from kubus.runtime.system.user_namespace import is_in_user_namespace
 
 MS_RDONLY, MS_NOSUID, MS_NODEV, MS_NOEXEC, MS_REMOUNT, MS_BIND, MS_REC = 1, 2, 4, 8, 32, 4096, 16384
 MS_SLAVE, MS_SHARED = 1 << 19, 1 << 20
 CLONE_FS, CLONE_NEWNS = 0x200, 0x20000
 MOUNT_SETATTR, AT_RECURSIVE, MOUNT_ATTR_RDONLY = 442, 0x8000, 1  # the syscall number is the same on all architectures
-MNT_DETACH, UMOUNT_NOFOLLOW = 2, 8
 AT_FDCWD = -100
 
 
@@ -36,13 +35,6 @@ def _raise_on_errno(status: int, what: str) -> None:
     if status:
         code = ctypes.get_errno()
         raise OSError(code, f"{what}: {os.strerror(code)}")
-
-
-def mount_points(below: Path) -> list[Path]:
-    """Return every mount at or below a path, deepest last."""
-    prefix = str(below.resolve())
-    table = parse_mountinfo(Path("/proc/self/mountinfo").read_text("utf-8", "surrogateescape"))
-    return [Path(mount.point) for mount in table if mount.point == prefix or mount.point.startswith(prefix + "/")]
 
 
 def has_restrictive_mount_flags(path: Path) -> bool:
@@ -116,7 +108,7 @@ def _bind_with_flags(source: Path | str, target: Path, flags: int) -> None:
     status = _load_libc().mount(None, where, None, MS_REMOUNT | MS_BIND | flags, None)
     if status:
         code = ctypes.get_errno()
-        unmount(target)  # do not leave it mounted without the restrictions
+        deletion.unmount(target, inside=target.parent)  # do not leave it mounted without the restrictions
         raise OSError(code, f"remount {target}: {os.strerror(code)}")
 
 
@@ -188,27 +180,12 @@ def _mount_overlay(layers: Sequence[str], target: Path, flags: int, extra_option
         raise failures[0]
 
 
-def unmount(path: Path) -> None:
-    """Unmount a path if it is mounted. A busy mount is detached lazily."""
-    if _load_libc().umount2(os.fsencode(path), UMOUNT_NOFOLLOW) == 0:
-        return
-    code = ctypes.get_errno()
-    if code in (errno.EINVAL, errno.ENOENT):
-        return
-    _raise_on_errno(_load_libc().umount2(os.fsencode(path), UMOUNT_NOFOLLOW | MNT_DETACH), f"unmount {path}")
-
-
-def unmount_below(path: Path) -> None:
-    for point in reversed(mount_points(path)):
-        unmount(point)
-
-
 def bind_subpath(volume: Path, subpath: str, target: Path) -> None:
     """Bind-mount `subpath` of a volume onto `target`.
 
     A missing directory is created with its parent's mode. Raises `OSError` if a symlink leads outside the volume.
     """
-    unmount(target)
+    deletion.unmount(target, inside=target.parent)
     handle = _open_path_in_volume(volume, subpath)
     try:
         _create_mount_target(target, is_directory=stat.S_ISDIR(os.fstat(handle).st_mode))

@@ -15,7 +15,6 @@ import fcntl
 import hashlib
 import os
 import secrets
-import shutil
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -24,7 +23,10 @@ from kubus.actors.kubelet.node.paths import KubeletPaths
 from kubus.api.machine.data_dir_location import MACHINE_ID
 from kubus.api.machine.volume_store import CLAIMS, STORES, VOLUMES, is_volume_name, store_ids
 from kubus.api.objects.local_volumes import INSTANCE_LABEL, STORE_LABEL
+from kubus.runtime.names import InvalidNameError, parse_volume_name
+from kubus.runtime.system import deletion
 from kubus.runtime.system.files import atomic_write, make_directory, sync_directory
+from kubus.runtime.system.ownership import enclosing_data_dir
 
 BOOT_ID_PATH = Path("/proc/sys/kernel/random/boot_id")
 VOLUME_MODE = 0o777  # a Pod can run as any user
@@ -43,9 +45,10 @@ class VolumeStore:
         self.root = self._data_dir / VOLUMES
 
     def path(self, name: str) -> Path:
-        if not is_volume_name(name):
-            raise OSError(errno.EINVAL, f"{name!r} is not a valid volume name")
-        return self.root / name
+        try:
+            return self.root / parse_volume_name(name)
+        except InvalidNameError as error:
+            raise OSError(errno.EINVAL, str(error)) from error
 
     def ids(self) -> list[str]:
         return store_ids(self._data_dir)
@@ -134,11 +137,17 @@ class VolumeStore:
         outside = [each for each in found if each != path]
         for each in (*outside, path):
             target = each.resolve()
-            if target.name == name and target.is_dir():  # a link to anything else was not created by Kubus
-                shutil.rmtree(target)
+            # A link to a directory with another name was not created by Kubus.
+            if target.name == name and target.is_dir() and not self._is_volume_of_another_cluster(target):
+                deletion.remove_tree(target, inside=target.parent)
             each.unlink(missing_ok=True)
         (self.root / CLAIMS / name).unlink(missing_ok=True)
         sync_directory(self.root)
+
+    def _is_volume_of_another_cluster(self, directory: Path) -> bool:
+        """A fork and a restored cluster have the same volume names as their original."""
+        owner = enclosing_data_dir(directory.parent)
+        return owner is not None and owner != self._data_dir.resolve() and any(owner.glob("nodes/*/"))
 
     def _possible_data_directories(self, name: str, legacy_path: Path) -> list[Path]:
         path = self.path(name)

@@ -5,7 +5,6 @@ list or change PersistentVolumes, and the controller manager is unprivileged and
 """
 
 import asyncio
-import shutil
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any, TypeVar
@@ -22,8 +21,10 @@ from kubus.actors.kubelet.messages import (
     VolumeCopies,
 )
 from kubus.actors.kubelet.volumes.store import VolumeStore
-from kubus.api.machine.volume_store import STORES
+from kubus.api.machine.volume_store import STORES, is_volume_name
 from kubus.bus import Context, Empty, RemoteError, Server
+from kubus.runtime.system.deletion import NotOwnedError, remove_tree
+from kubus.runtime.system.ownership import find_data_dir_below
 
 REMOVABLE_VOLUME_ROOT = Path("/tmp")
 
@@ -47,20 +48,20 @@ class HostPathRemovalHandler:
         directory = path.parent.resolve()  # so that a symlink cannot escape the allowed directories
         # A restored cluster's PersistentVolumes have the paths of the original, whose data directory can be in /tmp.
         is_temporary = directory.is_relative_to(REMOVABLE_VOLUME_ROOT.resolve()) and not (directory / STORES).is_dir()
-        if (directory != self._volumes.resolve() and not is_temporary) or path.name == "..":
+        is_own = directory == self._volumes.resolve() and is_volume_name(path.name)
+        if not (is_own or is_temporary) or path.name == "..":
             raise RemoteError(f"{path} cannot be removed: it is not a volume under /tmp", kind=BAD_REQUEST)
         try:
-            await asyncio.to_thread(_remove_directory, path)
+            await asyncio.to_thread(_remove_volume, directory / path.name, is_own)
         except OSError as error:
             raise RemoteError(f"{path}: {error.strerror}", kind=FAILED) from error
         return Empty()
 
 
-def _remove_directory(directory: Path) -> None:
-    if directory.is_symlink():
-        directory.unlink()
-    elif directory.exists():
-        shutil.rmtree(directory)
+def _remove_volume(path: Path, is_own: bool) -> None:
+    if not is_own and (data_dir := find_data_dir_below(path)):
+        raise NotOwnedError(path, f"{data_dir} is the data directory of a cluster")
+    remove_tree(path, inside=path.parent if is_own else REMOVABLE_VOLUME_ROOT.resolve())
 
 
 T = TypeVar("T")

@@ -7,7 +7,6 @@ emptyDirs each get a tmpfs. Without CAP_SYS_ADMIN they are plain directories, an
 import asyncio
 import errno
 import os
-import shutil
 import stat
 import time
 from collections.abc import Callable, Iterator, Mapping
@@ -28,6 +27,7 @@ from kubus.actors.kubelet.volumes.content import Tokens
 from kubus.api.quantity import bytes_of
 from kubus.runtime.failpoint import trigger_if_armed
 from kubus.runtime.histograms import DurationHistograms
+from kubus.runtime.system import deletion
 from kubus.runtime.system.user_namespace import check_not_in_memory
 
 # Network plugins, device plugins and log collectors mount these paths, whose content need not outlive the containers.
@@ -229,9 +229,9 @@ class Volumes:
     def _remove(self, root: Path) -> None:
         if not root.exists():
             return
-        mounting.unmount_below(root)
+        deletion.unmount_tree(root, inside=self._paths.pods)
         trigger_if_armed("kubelet.unmounted")
-        shutil.rmtree(root)
+        deletion.remove_tree(root, inside=self._paths.pods)
 
     def _prepare(self, pod: pods.Pod, volume: dict[str, Any], sources: PodEnvironment, tokens: Tokens) -> None:
         path = self.path(pod, volume)

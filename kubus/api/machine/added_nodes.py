@@ -10,6 +10,7 @@ import msgspec
 
 from kubus.api.config import ClusterConfig, NodeConfig
 from kubus.runtime.config import ConfigError
+from kubus.runtime.names import InvalidNameError, parse_node_name
 from kubus.runtime.system.files import make_directory, write_if_changed
 from kubus.thread_safety import prepared
 
@@ -40,10 +41,11 @@ class AddedNodes:
 def read(data_dir: Path) -> dict[str, NodeConfig]:
     """Return the added nodes by name. Raises ConfigError if the file is corrupt."""
     try:
-        return msgspec.json.decode((data_dir / RECORD).read_bytes(), type=prepared(dict[str, NodeConfig]))
+        nodes = msgspec.json.decode((data_dir / RECORD).read_bytes(), type=prepared(dict[str, NodeConfig]))
+        return {parse_node_name(name): node for name, node in nodes.items()}
     except FileNotFoundError:
         return {}
-    except msgspec.MsgspecError as error:
+    except (msgspec.MsgspecError, InvalidNameError) as error:
         raise ConfigError(f"the list of added nodes in {data_dir / RECORD} is corrupt: {error}") from error
 
 

@@ -88,6 +88,11 @@ def bridge_name(data_dir: Path | str, config: ClusterConfig, node: str = "") -> 
     return (config.network.bridge or BRIDGE_PREFIX + instance_id(data_dir)) + node_suffix(data_dir, config, node)
 
 
+def bridge_mac(bridge: str) -> str:
+    """Return the MAC address of a Pod bridge that Kubus creates: locally administered, unicast, and from its name."""
+    return (b"\x02" + hashlib.sha256(bridge.encode()).digest()[:5]).hex(":")
+
+
 def node_suffix(data_dir: Path | str, config: ClusterConfig, node: str) -> str:
     """Return the suffix that makes a node's bridge and nftables table names unique on its machine.
 

@@ -98,7 +98,7 @@ DATA_DIRECTORY = (
     *_recreatable("logs", "logs"),
     *_recreatable("cached schemas, layers and built-in images", "cache"),
     *_recreatable("sockets and records of running processes", "run", "run.path", "children.json", "lock", "rootless"),
-    *_recreatable("the marker of a data directory", "kubus-data-dir"),
+    *_recreatable("the marker of a data directory", "kubus-data-dir", "kubus-data-dir.purging"),
     *_recreatable("where and with which release the cluster last ran", "place.json", "release.json"),
     *_recreatable("the result of the last scheduled snapshot", "snapshots.json"),
     SNAPSHOT_SERIES,

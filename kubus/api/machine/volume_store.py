@@ -12,6 +12,8 @@ import os
 from dataclasses import dataclass
 from pathlib import Path
 
+from kubus.runtime.names import InvalidNameError, parse_volume_name
+
 VOLUMES, STORES, CLAIMS = "volumes", ".stores", ".claims"
 LOST_AND_FOUND = "lost+found"  # in the root of a dedicated file system
 
@@ -40,7 +42,11 @@ def store_ids(data_dir: Path) -> list[str]:
 
 
 def is_volume_name(name: str) -> bool:
-    return bool(name) and not name.startswith(".") and "/" not in name and name != LOST_AND_FOUND
+    try:
+        parse_volume_name(name)
+    except InvalidNameError:
+        return False
+    return True
 
 
 def size_of(directory: Path) -> int:

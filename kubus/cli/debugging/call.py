@@ -5,12 +5,13 @@ from pathlib import Path
 
 import click
 
-from kubus.cli.shared_options import data_dir_option, fail
+from kubus.cli.parameter_types import ACTOR_NAME
+from kubus.cli.shared_options import data_dir_option, echo_data, fail
 from kubus.cluster import exits
 
 
 @click.command("call")
-@click.argument("actor")
+@click.argument("actor", type=ACTOR_NAME)
 @click.argument("method")
 @click.argument("argument", default="{}", metavar="[JSON]")
 @data_dir_option
@@ -42,6 +43,6 @@ def command(actor: str, method: str, argument: str, data_dir: Path, timeout: flo
         indent = None if cluster.is_stream(actor, method) else 2
         try:
             for item in cluster.stream(actor, method, arguments, timeout_s=timeout):
-                click.echo(json.dumps(item, indent=indent, ensure_ascii=False))
+                echo_data(json.dumps(item, indent=indent, ensure_ascii=False))
         except KeyboardInterrupt:
             return

@@ -7,7 +7,15 @@ from typing import Any
 
 import click
 
-from kubus.cli.shared_options import check_output_path, data_dir_option, fail, in_cluster_namespaces, print_or_write
+from kubus.cli.parameter_types import PathType
+from kubus.cli.shared_options import (
+    check_output_path,
+    data_dir_option,
+    echo,
+    fail,
+    in_cluster_namespaces,
+    print_or_write,
+)
 from kubus.cluster import exits
 from kubus.runtime.system.output_files import own_file_predicate_by_content
 from kubus.thread_safety import prepared
@@ -62,16 +70,12 @@ EXIT_STATUS_BY_OUTCOME = {"held": exits.OK, "broken": exits.FAILURE, "unproved":
 )
 @click.option(
     "--replay",
-    type=click.Path(exists=True, dir_okay=False, path_type=Path),
+    type=PathType(exists=True, dir_okay=False),
     help="Replay the faults from a file written by --timeline.",
 )
 @click.option("--shrink", is_flag=True, help="If the run fails, find the fewest faults that reproduce the failure.")
-@click.option(
-    "--timeline", type=click.Path(dir_okay=False, path_type=Path), help="Write the events of the run to this JSON file."
-)
-@click.option(
-    "--page", type=click.Path(dir_okay=False, path_type=Path), help="Write an HTML report of the run to this file."
-)
+@click.option("--timeline", type=PathType(dir_okay=False), help="Write the events of the run to this JSON file.")
+@click.option("--page", type=PathType(dir_okay=False), help="Write an HTML report of the run to this file.")
 @in_cluster_namespaces
 def command(
     data_dir: Path,
@@ -124,7 +128,7 @@ def command(
         kinds = None if faults is None else [word.strip() for word in faults.split(",")]
         options |= {"seed": chosen, "duration_s": duration, "faults": kinds}
     _install_signal_handlers()
-    click.echo(f"seed {options['seed']}")
+    echo(f"seed {options['seed']}")
     try:
         with connect_to_cluster(data_dir) as cluster:
             found = cluster.chaos(**options)
@@ -153,11 +157,11 @@ def _report_result(found: Any, timeline: Path | None, page: Path | None, *, shri
         print_or_write(found.html(), page, own_file_predicate_by_content(_is_html_report), REPORT_FILE_MODE)
     assert found.verdict is not None, "the chaos run finished without a verdict"
     if shrink and not found.held:
-        click.echo(
+        echo(
             "fewest faults: "
             + (", ".join(str(step.fault) for step in found.steps) or "none; the test also fails without faults")
         )
-    click.echo(str(found.verdict))
+    echo(str(found.verdict))
     raise SystemExit(EXIT_STATUS_BY_OUTCOME[found.verdict.outcome.value])
 
 
@@ -175,7 +179,7 @@ def _read_fault_plan(path: Path) -> dict[str, Any]:
 
 
 def _print_event(event: Any) -> None:
-    click.echo(f"{event.at_s:7.2f} s  {event.what:<9} {event.text}")
+    echo(f"{event.at_s:7.2f} s  {event.what:<9} {event.text}")
 
 
 def _is_timeline(content: bytes) -> bool:

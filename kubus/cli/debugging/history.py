@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 import click
 
-from kubus.cli.shared_options import data_dir_option, fail
+from kubus.cli.shared_options import data_dir_option, echo, echo_data, fail
 from kubus.cluster import exits
 
 if TYPE_CHECKING:
@@ -57,7 +57,7 @@ def command(
         except UnknownResourceError as error:
             fail(str(error))
     for warning in history.warnings:
-        click.echo(f"Warning: {warning}", err=True)
+        echo(f"Warning: {warning}", err=True)
     if target and not history:
         fail(f"{'/'.join(parts)} does not exist and has no recorded revisions; check the name and --namespace")
     _print_history(history, output, has_diffs=bool(target))
@@ -66,9 +66,9 @@ def command(
 def _print_history(history: "History", output: str, *, has_diffs: bool) -> None:
     if output == "json":
         document = {"revisions": [revision.to_dict() for revision in history], "warnings": history.warnings}
-        click.echo(json.dumps(document, indent=2))
+        echo_data(json.dumps(document, indent=2))
         return
     from kubus.cluster.history.text import diff_lines, summary_line
 
     for line in diff_lines(history) if has_diffs else map(summary_line, history):
-        click.secho(line, fg=_COLORS.get(line[:4]), bold=line.startswith("Revision") or None)
+        echo_data(line, fg=_COLORS.get(line[:4]), bold=line.startswith("Revision") or None)

@@ -5,11 +5,12 @@ from pathlib import Path
 
 import click
 
-from kubus.cli.shared_options import data_dir_option
+from kubus.cli.parameter_types import ACTOR_NAME
+from kubus.cli.shared_options import data_dir_option, echo
 
 
 @click.command("kill")
-@click.argument("actor")
+@click.argument("actor", type=ACTOR_NAME)
 @data_dir_option
 @click.option(
     "--signal", "-s", "number", default="KILL", show_default=True, help="Name or number of the signal to send."
@@ -28,4 +29,4 @@ def command(actor: str, data_dir: Path, number: str) -> None:
         raise click.BadParameter(str(error)) from None
     with connect_to_cluster(data_dir) as cluster:
         pid = cluster.kill(actor, wanted)
-    click.echo(f"Sent {signal.Signals(wanted).name} to {actor} (pid {pid})")
+    echo(f"Sent {signal.Signals(wanted).name} to {actor} (pid {pid})")

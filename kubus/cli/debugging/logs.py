@@ -9,13 +9,14 @@ from pathlib import Path
 
 import click
 
+from kubus.cli.parameter_types import ACTOR_NAME
 from kubus.cli.shared_options import data_dir_option, fail
 
 POLL_INTERVAL_S = 0.1  # interval for polling a followed file
 
 
 @click.command("logs")
-@click.argument("actor")
+@click.argument("actor", type=ACTOR_NAME)
 @data_dir_option
 @click.option("-f", "--follow", is_flag=True, help="Keep printing new lines as they are written.")
 @click.option("--tail", type=click.IntRange(0), help="Print only this many of the most recent lines.")

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import click
 
-from kubus.cli.shared_options import data_dir_option
+from kubus.cli.shared_options import data_dir_option, echo_data
 
 
 @click.command("tap")
@@ -24,4 +24,4 @@ def command(topic: str, data_dir: Path) -> None:
     with contextlib.suppress(KeyboardInterrupt), connect_to_cluster(data_dir) as cluster:
         for hint in cluster.tap(topic):
             line = {"topic": hint.topic, "sender": hint.sender, "sequence": hint.sequence, "gap": hint.gap}
-            click.echo(json.dumps({**line, "body": hint.body}, default=repr))
+            echo_data(json.dumps({**line, "body": hint.body}, default=repr))

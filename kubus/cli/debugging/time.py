@@ -6,7 +6,7 @@ from pathlib import Path
 
 import click
 
-from kubus.cli.shared_options import data_dir_option, exit_on_error, require_running_cluster
+from kubus.cli.shared_options import data_dir_option, echo, exit_on_error, require_running_cluster
 
 SECONDS_PER_UNIT = {"ms": 0.001, "s": 1, "m": 60, "h": 3600, "d": 86400}
 DURATION_PART = re.compile(r"([0-9]{1,12}(?:\.[0-9]+)?)(ms|s|m|h|d)")
@@ -65,4 +65,4 @@ def _print_time(data_dir: Path) -> None:
         offset_s = read_offset_s(data_dir)
     now = datetime.datetime.now(datetime.UTC) + datetime.timedelta(seconds=offset_s)
     ahead = datetime.timedelta(seconds=round(offset_s))
-    click.echo(f"The cluster's time is {now:%Y-%m-%dT%H:%M:%SZ} ({ahead} ahead of this machine)")
+    echo(f"The cluster's time is {now:%Y-%m-%dT%H:%M:%SZ} ({ahead} ahead of this machine)")

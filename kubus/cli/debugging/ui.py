@@ -8,7 +8,7 @@ from pathlib import Path
 
 import click
 
-from kubus.cli.shared_options import data_dir_option, fail, require_running_cluster
+from kubus.cli.shared_options import data_dir_option, echo, fail, require_running_cluster
 
 
 @click.command("ui")
@@ -64,7 +64,7 @@ async def _serve_dashboard(data_dir: Path, run_dir: Path, port: int, opens: bool
     details = DetailReader(api, client, directory)
     actions = ActionHandler(client, run_dir, collector, partitions, details)
     page = DashboardServer(state, actions.perform_action, port)
-    click.echo(page.address)
+    echo(page.address)
     if opens:
         webbrowser.open(page.address)
     try:

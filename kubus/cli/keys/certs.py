@@ -8,7 +8,14 @@ from typing import TYPE_CHECKING
 import click
 
 from kubus.cli.admin_lock import Scope, admin_lock
-from kubus.cli.shared_options import data_dir_option, exit_on_error, fail, format_table, require_running_cluster
+from kubus.cli.shared_options import (
+    data_dir_option,
+    echo,
+    exit_on_error,
+    fail,
+    format_table,
+    require_running_cluster,
+)
 
 if TYPE_CHECKING:
     from kubus.cluster.keys.expiry import CertificateExpiry
@@ -32,7 +39,7 @@ def check_expiration(data_dir: Path) -> None:
     for each in _read_expiries(data_dir):
         left = f"{(each.end - now).days}d" if each.end > now else "ended"
         rows.append((each.name, f"{each.end:%b %d, %Y %H:%M} UTC", left, "" if each.is_ca else each.authority))
-    click.echo("\n".join(format_table(rows)))
+    echo("\n".join(format_table(rows)))
 
 
 @command.command("renew")
@@ -72,7 +79,7 @@ def _renew_certificates(names: tuple[str, ...], due: bool, data_dir: Path) -> No
     after = {each.name: each.end for each in _read_expiries(data_dir)}
     for each in before:
         if after[each.name] != each.end:
-            click.echo(f"{each.name}: valid until {after[each.name]:%Y-%m-%d}")
+            echo(f"{each.name}: valid until {after[each.name]:%Y-%m-%d}")
 
 
 def _renew_token_key(data_dir: Path) -> None:
@@ -101,7 +108,7 @@ def _rotate_token_signing_key(data_dir: Path) -> None:
     from kubus.cluster.keys import token_keys
 
     run_with_key_client(data_dir, token_keys.rotate_signing_key)
-    click.echo("ServiceAccount tokens are now signed with a new key.")
+    echo("ServiceAccount tokens are now signed with a new key.")
 
 
 def _renew_kubelet_certificate(data_dir: Path, due: bool) -> None:

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 import click
 
 from kubus.cli.admin_lock import admin_lock
-from kubus.cli.shared_options import data_dir_option, exit_on_error, fail
+from kubus.cli.shared_options import data_dir_option, echo, exit_on_error, fail
 
 if TYPE_CHECKING:
     from kubus.cluster.keys.masters import KeyChangeClient
@@ -33,10 +33,10 @@ def status(data_dir: Path) -> None:
     async def print_key_status(key_client: "KeyChangeClient") -> None:
         for name, reply in (await key_client.status()).items():
             others = ", ".join(one or "plain text" for one in reply.reads[1:])
-            click.echo(f"{name} (configured by {reply.file}):")
-            click.echo(f"  Secrets are written as {reply.writes or 'plain text'}; also readable: {others or 'none'}")
+            echo(f"{name} (configured by {reply.file}):")
+            echo(f"  Secrets are written as {reply.writes or 'plain text'}; also readable: {others or 'none'}")
             if reply.unreadable:
-                click.echo(f"  {reply.unreadable} stored objects cannot be decrypted; see this API server's log")
+                echo(f"  {reply.unreadable} stored objects cannot be decrypted; see this API server's log")
 
     run_with_key_client(data_dir, print_key_status)
 
@@ -123,10 +123,10 @@ async def _switch_to_new_key(key_client: "KeyChangeClient") -> None:
 
 async def _reencrypt_objects(key_client: "KeyChangeClient") -> None:
     await key_client.wait_for_pending_writes()
-    done, unreadable = await key_client.rewrite_objects(lambda so_far: click.echo(f"{so_far} rewritten ...", err=True))
-    click.echo(f"{done} objects rewritten.")
+    done, unreadable = await key_client.rewrite_objects(lambda so_far: echo(f"{so_far} rewritten ...", err=True))
+    echo(f"{done} objects rewritten.")
     if unreadable:
-        click.echo(
+        echo(
             f"{unreadable} objects cannot be decrypted and were not rewritten; see `kubus encryption status`", err=True
         )
 
@@ -135,19 +135,17 @@ async def _compact_history(key_client: "KeyChangeClient") -> bool:
     """Compact the datastore's history. Print a warning and return False if an API server's release is too old."""
     if await key_client.compact():
         return True
-    click.echo(
-        "Warning: old keys and earlier versions of objects are kept until all API servers are upgraded.", err=True
-    )
+    echo("Warning: old keys and earlier versions of objects are kept until all API servers are upgraded.", err=True)
     return False
 
 
 async def _defragment_members(key_client: "KeyChangeClient") -> bool:
     """Erase compacted history from the datastore members' disks. Print a warning and return False if a member fails."""
     if not key_client.uses_state_actors:
-        click.echo("Earlier versions stay in etcd's files until etcd replaces them; see `etcdctl defrag`.", err=True)
+        echo("Earlier versions stay in etcd's files until etcd replaces them; see `etcdctl defrag`.", err=True)
     failures = await key_client.defragment()
     for name, reason in failures.items():
-        click.echo(f"Warning: {name} still has earlier versions of objects on disk: {reason}", err=True)
+        echo(f"Warning: {name} still has earlier versions of objects on disk: {reason}", err=True)
     return not failures
 
 

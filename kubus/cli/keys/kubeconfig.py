@@ -5,7 +5,15 @@ from pathlib import Path
 
 import click
 
-from kubus.cli.shared_options import data_dir_option, exit_on_error, fail, output_option, require_recorded_config
+from kubus.cli.shared_options import (
+    data_dir_option,
+    echo,
+    echo_data,
+    exit_on_error,
+    fail,
+    output_option,
+    require_recorded_config,
+)
 from kubus.cluster import exits
 from kubus.runtime.system.output_files import ForeignFileError, own_file_predicate_by_content, write_output_file
 
@@ -43,7 +51,7 @@ def command(
     if merge:
         _merge_into_kubeconfig(data_dir.absolute(), text, output, user)
     elif output is None:
-        click.echo(text, nl=False)
+        echo_data(text, nl=False)
     else:
         _write_kubeconfig(text, output)
 
@@ -84,7 +92,7 @@ def _merge_into_kubeconfig(data_dir: Path, text: str, output: Path | None, user:
 
     text = with_user_prefixed_contexts(text, user) if user else text
     with exit_on_error(KubeconfigUpdateError):
-        merge_context(data_dir, text, output or default_kubeconfig(), partial(click.echo, err=True))
+        merge_context(data_dir, text, output or default_kubeconfig(), partial(echo, err=True))
 
 
 def _create_user_kubeconfig(

@@ -8,7 +8,8 @@ from typing import TYPE_CHECKING
 
 import click
 
-from kubus.cli.shared_options import data_dir_option, fail, require_running_cluster
+from kubus.cli.parameter_types import PathType
+from kubus.cli.shared_options import data_dir_option, echo, echo_data, fail, require_running_cluster
 from kubus.cluster import exits
 
 if TYPE_CHECKING:
@@ -22,7 +23,7 @@ COLOR_BY_VERDICT = {"ok": "green", "degraded": "yellow", "missing": "red"}
 @click.command("doctor")
 @click.option(
     "--config",
-    type=click.Path(path_type=Path),
+    type=PathType(),
     help="Check the ports, `resolvConf` and Docker daemon of this cluster config.",
 )
 @data_dir_option
@@ -64,7 +65,7 @@ def command(config: Path | None, data_dir: Path, output: str) -> None:
     if is_up:
         checks += [doctor.Check("firewall", doctor.Verdict.DEGRADED, each) for each in _firewall_problems(data_dir)]
     if output == "json":
-        click.echo(json.dumps([check.to_json() for check in checks], indent=2))
+        echo_data(json.dumps([check.to_json() for check in checks], indent=2))
     else:
         _print_check_results(doctor.table_rows(checks))
     if not doctor.can_run_containers(checks):
@@ -114,4 +115,4 @@ def _print_check_results(rows: list[tuple[str, str, str, str]]) -> None:
     width = max(len(name) for name, *_ in rows)
     for name, verdict, reason, cure in rows:
         shown = click.style(verdict.ljust(8), fg=COLOR_BY_VERDICT.get(verdict))
-        click.echo(f"{name.ljust(width)}  {shown}  {reason}" + (f": {cure}" if cure else ""))
+        echo(f"{name.ljust(width)}  {shown}  {reason}" + (f": {cure}" if cure else ""))

@@ -8,56 +8,79 @@ import time
 from pathlib import Path
 
 import click
+from click.core import ParameterSource
 
 from kubus.cli.admin_lock import Scope, admin_lock
+from kubus.cli.parameter_types import NODE_NAME
 from kubus.cli.shared_options import (
+    NAME_KEY,
     data_dir_option,
+    echo,
+    echo_data,
     exit_on_error,
     fail,
+    format_table,
+    is_rootless_data_dir,
     join_cluster_namespaces,
-    with_selected_name,
 )
 from kubus.cluster import exits
-from kubus.cluster.named_clusters import cluster_name, remove_clusters_directory_if_empty
-from kubus.runtime.supervisor.datadir import LOCK_FILE, lock_holder_pid
+from kubus.cluster.named_clusters import SELECTING_VARIABLES, cluster_name, remove_clusters_directory_if_empty
+from kubus.runtime.names import NodeName
+from kubus.runtime.supervisor.datadir import lock_holder_pid
+from kubus.runtime.system.ownership import is_being_purged, is_data_dir
 from kubus.runtime.system.user_namespace import is_root
 
+POLL_INTERVAL_S = 0.02
 
-def confirm_volume_deletion(data_dir: Path, *, yes: bool) -> None:
-    """List the local volumes that will be deleted. On a terminal, exit unless the user confirms or `yes` is set."""
-    from kubus.api.machine.volume_store import VOLUMES
-    from kubus.cluster.backup import inventory
 
-    directory = data_dir / VOLUMES
+def confirm_deletion(data_dir: Path, *, yes: bool) -> None:
+    """List the user's data that a purge deletes. On a terminal, exit unless the user confirms or `yes` is set."""
+    if not is_data_dir(data_dir):
+        return
     try:
-        if not (data_dir / LOCK_FILE).exists():
-            return
-        sizes = inventory.volume_sizes(data_dir)
-        claims = inventory.claims_by_volume(data_dir)
+        has_volumes, has_files = _print_volumes(data_dir), _print_users_files(data_dir)
     except OSError as error:
-        fail(f"cannot list the volumes in {directory}: {error.strerror}")
-    for name in [name for name in sizes if (directory / name).resolve().parent != data_dir.resolve() / VOLUMES]:
-        click.echo(f"The data of volume {name} stays in {(directory / name).resolve()}.", err=True)
-        del sizes[name]
-    if not sizes:
+        fail(f"cannot list the data in {error.filename or data_dir}: {error.strerror}")
+    if yes or not (has_volumes or has_files) or not (sys.stdin and sys.stdin.isatty() and sys.stderr.isatty()):
         return
-    count = f"{len(sizes)} volume{'' if len(sizes) == 1 else 's'}"
-    click.echo(f"This deletes the data of {count} in {directory}:", err=True)
-    click.echo("\n".join(inventory.format_size_lines(sizes, claims)), err=True)
-    if yes or not (sys.stdin and sys.stdin.isatty() and sys.stderr.isatty()):
-        return
-    click.echo(with_selected_name("`kubus snapshot save FILE --volumes` saves this data."), err=True)
+    if has_volumes:
+        echo("`kubus snapshot save FILE --volumes` saves the volumes.", err=True)
     if not click.confirm("Delete it?", err=True):
         fail("canceled; nothing was stopped or deleted")
 
 
-POLL_INTERVAL_S = 0.02
+def _print_volumes(data_dir: Path) -> bool:
+    """List the local volumes, and return whether a purge deletes any."""
+    from kubus.api.machine.volume_store import VOLUMES
+    from kubus.cluster.backup import inventory
+
+    directory, sizes = data_dir / VOLUMES, inventory.volume_sizes(data_dir)
+    for name in [name for name in sizes if (directory / name).resolve().parent != data_dir.resolve() / VOLUMES]:
+        echo(f"The data of volume {name} stays in {(directory / name).resolve()}.", err=True)
+        del sizes[name]
+    if sizes:
+        echo(f"This deletes the data of {len(sizes)} volume{'' if len(sizes) == 1 else 's'} in {directory}:", err=True)
+        echo("\n".join(inventory.format_size_lines(sizes, inventory.claims_by_volume(data_dir))), err=True)
+    return bool(sizes)
+
+
+def _print_users_files(data_dir: Path) -> bool:
+    """List the files that the user put into the data directory, and return whether there are any."""
+    from kubus.api.machine.state_inventory import UNDECLARED, scan
+
+    paths = [path for path, entry in scan(data_dir) if entry is UNDECLARED]
+    if paths:
+        echo(f"This deletes files in {data_dir} that Kubus did not create:", err=True)
+        echo_data("\n".join(f"  {path}" for path in paths), err=True)
+    return bool(paths)
 
 
 @click.command("down")
 @data_dir_option
 @click.option("--purge", is_flag=True, help="Also remove containers, networks, rules, and the data directory.")
-@click.option("--only", metavar="NODE", help="With --purge, remove only this node's containers and data.")
+@click.option(
+    "--only", type=NODE_NAME, metavar="NODE", help="With --purge, remove only this node's containers and data."
+)
 @click.option(
     "--timeout",
     type=click.FloatRange(0),
@@ -65,46 +88,100 @@ POLL_INTERVAL_S = 0.02
     show_default=True,
     help="Seconds to wait for the cluster to stop.",
 )
-@click.option("--yes", "-y", is_flag=True, help="Do not prompt before deleting volume data.")
-def command(data_dir: Path, purge: bool, only: str | None, timeout: float, yes: bool) -> None:
+@click.option("--dry-run", is_flag=True, help="With --purge, print what would be removed, and change nothing.")
+@click.option("--yes", "-y", is_flag=True, help="Do not prompt before deleting volume data or your own files.")
+def command(data_dir: Path, purge: bool, only: NodeName | None, timeout: float, dry_run: bool, yes: bool) -> None:
     """Stop the cluster.
 
     Without --purge, containers keep running and the next `kubus up` resumes the cluster. With --purge, volumes are
     deleted too. The command first lists the volumes, and in a terminal it prompts for confirmation before it stops the
-    cluster.
+    cluster. An interrupted purge can be run again.
     """
     data_dir = data_dir.absolute()
-    is_ordinary_user = not is_root()  # joining a user namespace changes the user ID to 0
-    if purge:
-        join_cluster_namespaces(data_dir, files_only=only is None)
-    if only is not None:
-        with admin_lock(data_dir, Scope.MACHINE):
-            _purge_node(data_dir, only, purge)
-        return
-    if purge:
-        confirm_volume_deletion(data_dir, yes=yes)
-        _remove_systemd_service(data_dir)
-    pid = lock_holder_pid(data_dir)
-    if pid:
+    if not purge:
+        if only is not None:
+            fail("--only requires --purge; to run only some nodes, use `kubus up --only NODE`", exits.USAGE)
+        if dry_run:
+            fail("--dry-run requires --purge", exits.USAGE)
+        if not (pid := lock_holder_pid(data_dir)):
+            fail(f"no Kubus cluster is running in {data_dir}", exits.NOT_RUNNING)
         _stop_supervisor(data_dir, pid, timeout)
-    elif not purge:
-        fail(f"no Kubus cluster is running in {data_dir}", exits.NOT_RUNNING)
-    if purge:
+        return
+    _check_purge_target(data_dir, only)
+    if dry_run:
+        _print_plan(data_dir, only)
+    elif only is not None:
+        join_cluster_namespaces(data_dir)
         with admin_lock(data_dir, Scope.MACHINE):
-            kept = _retained_snapshots_notice(data_dir)
+            _purge_node(data_dir, only)
+    else:
+        _purge_cluster(data_dir, timeout, yes=yes)
+
+
+def _check_purge_target(data_dir: Path, node: NodeName | None) -> None:
+    """Exit unless the user has named a cluster or one of its nodes. This precedes every change."""
+    from kubus.cluster.purge import purge
+
+    context = click.get_current_context()
+    if all(context.get_parameter_source(key) is ParameterSource.DEFAULT for key in ("data_dir", NAME_KEY)):
+        for variable in SELECTING_VARIABLES:
+            if os.environ.get(variable) == "":
+                fail(f"${variable} is empty; to purge the default cluster, unset it or use --name default", exits.USAGE)
+    if node is None:
+        with exit_on_error(purge.PurgeError):
+            purge.check_can_purge(data_dir)
+    elif not is_data_dir(data_dir) or not (data_dir / "nodes" / node).is_dir():
+        fail(f"{data_dir} has no data for node {node}")
+
+
+def _print_plan(data_dir: Path, node: NodeName | None) -> None:
+    from kubus.cluster.machine import service
+    from kubus.cluster.purge import purge
+    from kubus.cluster.purge.data_files import irreplaceable_paths
+
+    steps = []
+    if node is None and service.unit_path(data_dir).exists():
+        steps.append(f"remove the service {service.unit_path(data_dir)}")
+    if node is None and (pid := lock_holder_pid(data_dir)):
+        steps.append(f"stop the supervisor (pid {pid}) and its actors")
+    if node is None and cluster_name(data_dir) and is_data_dir(data_dir):
+        steps.append("remove the cluster's context from your kubeconfig")
+    if not is_rootless_data_dir(data_dir):
+        join_cluster_namespaces(data_dir)
+    else:  # joining the namespaces would create them
+        steps.append(f"remove the processes, mounts and networks of {node or 'the cluster'} in its user namespace")
+    with exit_on_error(purge.PurgeError, OSError):
+        steps += purge.describe_plan([purge.node_scope(data_dir, node)] if node else purge.cluster_scopes(data_dir))
+        lost = irreplaceable_paths(data_dir, node)
+    echo_data("\n  ".join(["A purge would:", *steps]) if steps else f"Nothing to purge: {data_dir} does not exist.")
+    if lost:
+        echo_data("\n  ".join(["These files cannot be recreated:", *format_table(lost)]))
+    echo("Nothing was changed.")
+
+
+def _purge_cluster(data_dir: Path, timeout_s: float, *, yes: bool) -> None:
+    is_ordinary_user = not is_root()  # joining a user namespace changes the user ID to 0
+    join_cluster_namespaces(data_dir, files_only=True)
+    confirm_deletion(data_dir, yes=yes)
+    _remove_systemd_service(data_dir)
+    if pid := lock_holder_pid(data_dir):
+        _stop_supervisor(data_dir, pid, timeout_s)
+    with admin_lock(data_dir, Scope.MACHINE):
+        kept = _retained_snapshots_notice(data_dir)
+        if not is_being_purged(data_dir):
             _remove_kubeconfig_context(data_dir)
-            had_namespaces = is_ordinary_user and _stop_rootless_namespaces(data_dir)
-            _purge_data_dir(data_dir, had_namespaces=had_namespaces)
-        remove_clusters_directory_if_empty(data_dir)
-        if kept:
-            click.echo(kept)
+        had_namespaces = is_ordinary_user and _stop_rootless_namespaces(data_dir)
+        _purge_data_dir(data_dir, had_namespaces=had_namespaces)
+    remove_clusters_directory_if_empty(data_dir)
+    if kept:
+        echo(kept)
 
 
 def _remove_kubeconfig_context(data_dir: Path) -> None:
     if cluster_name(data_dir):
         from kubus.cluster.keys.user_kubeconfig import remove_named_cluster_context
 
-        remove_named_cluster_context(data_dir, lambda message: click.echo(message, err=True))
+        remove_named_cluster_context(data_dir, lambda message: echo(message, err=True))
 
 
 def _retained_snapshots_notice(data_dir: Path) -> str:
@@ -127,21 +204,17 @@ def _retained_snapshots_notice(data_dir: Path) -> str:
     )
 
 
-def _purge_node(data_dir: Path, node: str, purge_too: bool) -> None:
+def _purge_node(data_dir: Path, node: NodeName) -> None:
     from kubus.cluster.backup.inventory import volume_names
     from kubus.cluster.purge import purge
 
-    if not purge_too:
-        fail("--only requires --purge; to run only some nodes, use `kubus up --only`", exits.USAGE)
-    if not (data_dir / "nodes" / node).is_dir():
-        fail(f"{data_dir} has no data for node {node}")
     with exit_on_error(purge.PurgeError):
         failures = purge.purge_node(data_dir, node)
     if failures:
         fail("could not remove everything:\n  " + "\n  ".join(failures))
-    click.echo(f"Removed the local data of {node}. If its Node object remains, run `kubectl delete node {node}`.")
+    echo(f"Removed the local data of {node}. If its Node object remains, run `kubectl delete node {node}`.")
     if volume_names(data_dir):
-        click.echo(f"The volumes in {data_dir / 'volumes'} were kept: they belong to the machine, not to one node.")
+        echo(f"The volumes in {data_dir / 'volumes'} were kept: they belong to the machine, not to one node.")
 
 
 def _remove_systemd_service(data_dir: Path) -> None:
@@ -151,12 +224,12 @@ def _remove_systemd_service(data_dir: Path) -> None:
     try:
         path = service.uninstall(data_dir)
     except service.ForeignUnitError as error:
-        click.echo(f"Warning: {error}", err=True)
+        echo(f"Warning: {error}", err=True)
         return
     except service.ServiceError as error:
         fail(str(error))
     if path is not None:
-        click.echo(f"Removed {path}.")
+        echo(f"Removed {path}.")
 
 
 def _stop_supervisor(data_dir: Path, pid: int, timeout_s: float) -> None:
@@ -176,7 +249,7 @@ def _stop_supervisor(data_dir: Path, pid: int, timeout_s: float) -> None:
         if time.monotonic() - begun > timeout_s:
             fail(f"the supervisor (pid {pid}) is still stopping after {timeout_s:g} s")
         time.sleep(POLL_INTERVAL_S)  # another process's lock can only be polled
-    click.echo(f"Stopped in {time.monotonic() - begun:.2f} s.")
+    echo(f"Stopped in {time.monotonic() - begun:.2f} s.")
 
 
 def _stop_rootless_namespaces(data_dir: Path) -> bool:
@@ -193,13 +266,13 @@ def _purge_data_dir(data_dir: Path, *, had_namespaces: bool) -> None:
     from kubus.cluster.machine.disks import mount_points, user_disk_mounts
     from kubus.cluster.purge import purge
 
-    if not had_namespaces and not os.path.lexists(data_dir) and purge.is_fully_purged(data_dir):
-        click.echo(f"Nothing to purge: {data_dir} does not exist.")
+    if not had_namespaces and not os.path.lexists(data_dir) and not purge.describe_plan(purge.cluster_scopes(data_dir)):
+        echo(f"Nothing to purge: {data_dir} does not exist.")
         return
     with exit_on_error(purge.PurgeError):
         failures = purge.purge_data_dir(data_dir)
     if failures:
         fail("could not remove everything:\n  " + "\n  ".join(failures))
-    click.echo(f"Removed {data_dir} and all resources that the cluster created.")
+    echo(f"Removed {data_dir} and all resources that the cluster created.")
     for disk in sorted(user_disk_mounts(os.path.realpath(data_dir), mount_points())):
-        click.echo(f"The disk at {disk} is empty, and still mounted.")
+        echo(f"The disk at {disk} is empty, and still mounted.")

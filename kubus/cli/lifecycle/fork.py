@@ -11,12 +11,14 @@ import click
 
 from kubus.cli.shared_options import (
     data_dir_option,
+    echo,
     fail,
     is_rootless_data_dir,
     join_cluster_namespaces,
     require_recorded_config,
 )
 from kubus.cluster import named_clusters
+from kubus.runtime.names import InvalidNameError
 from kubus.runtime.system.user_namespace import is_rootless
 
 if TYPE_CHECKING:
@@ -61,7 +63,7 @@ def _data_dir_of_copy(name: str) -> Path:
         raise click.UsageError(f"the name {name} belongs to the default cluster; choose another name for the copy")
     try:
         return named_clusters.data_dir_for(name)
-    except named_clusters.ClusterNameError as error:
+    except InvalidNameError as error:
         raise click.UsageError(str(error)) from error
 
 
@@ -84,7 +86,7 @@ def _load_original_config(source: Path) -> "ClusterConfig":
 
 
 def _print_to_stderr(message: str) -> None:
-    click.echo(message, err=True)
+    echo(message, err=True)
 
 
 def _print_summary(plan: "RestorePlan", original: "ClusterConfig", seconds: float) -> None:
@@ -93,11 +95,11 @@ def _print_summary(plan: "RestorePlan", original: "ClusterConfig", seconds: floa
 
     target, config, contents = plan.data_dir, plan.config, plan.archive.manifest.inventory
     server = kubeconfig.server_url(target, config, plan.nodes)
-    click.echo(f"Forked in {seconds:.2f} s: {target.name} is ready at {server}.")
+    echo(f"Forked in {seconds:.2f} s: {target.name} is ready at {server}.")
     if has_real_nodes(config):
         volumes, images = len(contents.volumes), sum("@" not in name for name in contents.images)
         copied = f"{volumes} volume{'' if volumes == 1 else 's'} and {images} image{'' if images == 1 else 's'}"
-        click.echo(f"Copied {copied}. The Pods are starting.")
+        echo(f"Copied {copied}. The Pods are starting.")
     for title, old, new in (
         ("Pod IPs", original.network.pod_cidr, config.network.pod_cidr),
         ("Service IPs", original.network.service_cidr, config.network.service_cidr),
@@ -105,9 +107,9 @@ def _print_summary(plan: "RestorePlan", original: "ClusterConfig", seconds: floa
         ("Load balancer IPs", ",".join(original.load_balancer.addresses), ",".join(config.load_balancer.addresses)),
     ):
         if new != old.replace(" ", ""):
-            click.echo(f"  {title + ':':<19}{new}" + (f" instead of {old}" if old else ""))
+            echo(f"  {title + ':':<19}{new}" + (f" instead of {old}" if old else ""))
     selection = f"--kubeconfig {shlex.quote(str(kubeconfig.path(target)))}"
     if (target / user_kubeconfig.MERGE_RECORD).exists():
         selection = f"--context {kubeconfig.context_name(target, config)}"
-    click.echo(f"\n    kubectl {selection} get pods --all-namespaces")
-    click.echo(f"    kubus status --name {target.name}\n    kubus down --purge --name {target.name}\n")
+    echo(f"\n    kubectl {selection} get pods --all-namespaces")
+    echo(f"    kubus status --name {target.name}\n    kubus down --purge --name {target.name}\n")

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import click
 
-from kubus.cli.shared_options import format_table, output_format_option
+from kubus.cli.shared_options import echo, echo_data, format_table, output_format_option
 from kubus.cluster.named_clusters import find_clusters
 from kubus.runtime.supervisor.datadir import lock_holder_pid
 
@@ -29,12 +29,12 @@ def command(output: str) -> None:
     """
     clusters = [_describe_cluster(name, data_dir) for name, data_dir in find_clusters().items()]
     if output == "json":
-        click.echo(json.dumps(clusters, indent=2))
+        echo_data(json.dumps(clusters, indent=2))
     elif not clusters:
-        click.echo("No clusters found. Create one with `kubus up` or `kubus up --name NAME`.", err=True)
+        echo("No clusters found. Create one with `kubus up` or `kubus up --name NAME`.", err=True)
     else:
         rows = [[*COLUMNS.values()], *([cluster[key] or "-" for key in COLUMNS] for cluster in clusters)]
-        click.echo("\n".join(format_table(rows, separator="   ")))
+        echo("\n".join(format_table(rows, separator="   ")))
 
 
 def _describe_cluster(name: str, data_dir: Path) -> dict[str, str]:
@@ -52,5 +52,5 @@ def _describe_cluster(name: str, data_dir: Path) -> dict[str, str]:
             row["context"] = kubeconfig.context_name(data_dir, config)
             row["server"] = kubeconfig.server_url(data_dir, config, recorded_local_nodes(data_dir))
     except (ConfigError, OSError, kubeconfig.EndpointUnknownError) as error:
-        click.echo(f"Warning: cannot read all details of the cluster {name}: {error}", err=True)
+        echo(f"Warning: cannot read all details of the cluster {name}: {error}", err=True)
     return row

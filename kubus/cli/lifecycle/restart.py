@@ -5,11 +5,12 @@ from typing import Any
 
 import click
 
-from kubus.cli.shared_options import data_dir_option, exit_on_error, require_running_cluster
+from kubus.cli.parameter_types import ACTOR_NAME
+from kubus.cli.shared_options import data_dir_option, echo, exit_on_error, require_running_cluster
 
 
 @click.command("restart")
-@click.argument("names", nargs=-1)
+@click.argument("names", type=ACTOR_NAME, nargs=-1)
 @click.option("--masters", is_flag=True, help="Restart all control-plane nodes on this machine.")
 @data_dir_option
 def command(names: tuple[str, ...], masters: bool, data_dir: Path) -> None:
@@ -42,7 +43,7 @@ def command(names: tuple[str, ...], masters: bool, data_dir: Path) -> None:
             lambda name: blocking.request(supervisor_endpoint(run_dir), RestartRequest(name)),
             fetch_actor_statuses,
             create_datastore_member_lister(data_dir),
-            click.echo,
+            echo,
         )
         with exit_on_error(RestartTimeoutError):
             rolling.restart(actors_in_restart_order(rows, wanted))

@@ -5,7 +5,8 @@ from pathlib import Path
 
 import click
 
-from kubus.cli.shared_options import data_dir_option, exit_on_error, fail, is_rootless_data_dir
+from kubus.cli.parameter_types import NODE_NAME, PathType
+from kubus.cli.shared_options import data_dir_option, echo, echo_data, exit_on_error, fail, is_rootless_data_dir
 from kubus.cluster import exits
 
 PROXY_VARIABLES = ("HTTP_PROXY", "HTTPS_PROXY", "http_proxy", "https_proxy")
@@ -17,12 +18,14 @@ def command() -> None:
 
 
 @command.command("install")
-@click.option(
-    "--config", type=click.Path(path_type=Path), help="Cluster config file that the service reads at each start."
-)
+@click.option("--config", type=PathType(), help="Cluster config file that the service reads at each start.")
 @data_dir_option
 @click.option(
-    "--only", multiple=True, metavar="NODE", help="Run only this node of the config on this machine. Repeatable."
+    "--only",
+    multiple=True,
+    type=NODE_NAME,
+    metavar="NODE",
+    help="Run only this node of the config on this machine. Repeatable.",
 )
 @click.option("--start", is_flag=True, help="Also start the service, and wait until the cluster is ready.")
 @click.option("--print", "only_print", is_flag=True, help="Print the unit instead of installing it.")
@@ -47,13 +50,13 @@ def install(config: Path | None, data_dir: Path, only: tuple[str, ...], start: b
     options = ["--config", str(file.absolute() if file.exists() else file)] if file is not None else []
     text = service.render_unit(data_dir, cluster, [*options, *(word for node in only for word in ("--only", node))])
     if not cluster.registry_proxy and any(os.environ.get(name) for name in PROXY_VARIABLES):
-        click.echo(
+        echo(
             "Warning: the service does not inherit the proxy variables of this shell. To pull images through the "
             "proxy, set `registry_proxy` in the config.",
             err=True,
         )
     if only_print:
-        click.echo(text, nl=False)
+        echo_data(text, nl=False)
         return
     if is_rootless_data_dir(data_dir):
         fail(
@@ -62,14 +65,14 @@ def install(config: Path | None, data_dir: Path, only: tuple[str, ...], start: b
         )
     with exit_on_error(service.ServiceError):
         path = service.install(data_dir, text, start=start)
-    click.echo(f"Installed {path}. The cluster will start at boot.")
+    echo(f"Installed {path}. The cluster will start at boot.")
     if cluster.takes_snapshots(is_service=True):
-        click.echo(
+        echo(
             f"The service saves scheduled snapshots in "
             f"{schedule.snapshot_directory(data_dir, schedule.snapshot_settings(cluster))}."
         )
     if not start:
-        click.echo(f"To start it now, run: systemctl start {path.stem}")
+        echo(f"To start it now, run: systemctl start {path.stem}")
 
 
 @command.command("uninstall")
@@ -85,4 +88,4 @@ def uninstall(data_dir: Path) -> None:
         path = service.uninstall(data_dir.absolute())
     if path is None:
         fail(f"no systemd service is installed for {data_dir.absolute()}")
-    click.echo(f"Removed {path}.")
+    echo(f"Removed {path}.")

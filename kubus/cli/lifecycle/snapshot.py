@@ -10,10 +10,12 @@ from typing import TYPE_CHECKING
 import click
 
 from kubus.cli.admin_lock import Scope, admin_lock
+from kubus.cli.parameter_types import NODE_NAME, PathType
 from kubus.cli.shared_options import (
     choose_runtime,
     data_dir_option,
     default_data_dir,
+    echo,
     exit_on_error,
     fail,
     in_cluster_namespaces,
@@ -27,7 +29,7 @@ if TYPE_CHECKING:
     from kubus.cluster.backup.inventory import PersistentVolume
     from kubus.cluster.backup.snapshot_restore import RestorePlan
 
-SNAPSHOT_FILE = click.Path(exists=True, dir_okay=False, path_type=Path)
+SNAPSHOT_FILE = PathType(exists=True, dir_okay=False)
 
 
 @click.group("snapshot")
@@ -41,7 +43,7 @@ def command() -> None:
 
 
 @command.command("save")
-@click.argument("file", type=click.Path(dir_okay=False, path_type=Path))
+@click.argument("file", type=PathType(dir_okay=False))
 @data_dir_option
 @click.option("--volumes", is_flag=True, help="Include this machine's volumes. Their Pods are paused during the copy.")
 @click.option("--images", is_flag=True, help="Include the container images of this machine's nodes.")
@@ -82,7 +84,7 @@ def trigger(data_dir: Path) -> None:
             _save_snapshot(file, data_dir, volumes=settings.volumes, images=settings.images)
         schedule.update_schedule_status(data_dir, saved_at=time.time())
         for expired in schedule.prune_snapshots(file, settings.retention):
-            click.echo(f"Removed {expired}.")
+            echo(f"Removed {expired}.")
         if settings.hook:
             schedule.run_hook(settings, file)
         schedule.update_schedule_status(data_dir, error="", failed_at=0.0)
@@ -90,7 +92,7 @@ def trigger(data_dir: Path) -> None:
         try:
             schedule.update_schedule_status(data_dir, error=str(error), failed_at=time.time())
         except OSError as second_error:
-            click.echo(f"Warning: `kubus status` will not show this failure: {second_error}", err=True)
+            echo(f"Warning: `kubus status` will not show this failure: {second_error}", err=True)
         fail(str(error))
 
 
@@ -117,7 +119,7 @@ def list_snapshots(data_dir: Path) -> None:
         )
     except OSError as error:
         fail(f"cannot list the snapshots: {error}")
-    click.echo("\n".join(lines) or f"No scheduled snapshots in {directory}.", err=not lines)
+    echo("\n".join(lines) or f"No scheduled snapshots in {directory}.", err=not lines)
     if warning:
         fail(warning)
 
@@ -162,19 +164,21 @@ def _save_snapshot(file: Path, data_dir: Path, *, volumes: bool, images: bool) -
         raise snapshot_writer.SaveError(f"{file} was not written: {error}") from error
     contents = saved.manifest.inventory
     state = f"revision {saved.manifest.revision}" if contents.has_state else "keys and config of this machine"
-    click.echo(f"Saved {file}: {state}, {format_size(file.stat().st_size)}.")
+    echo(f"Saved {file}: {state}, {format_size(file.stat().st_size)}.")
     _print_volumes_and_images(contents, saved.persistent_volumes, "Included", "Not included", contents.has_images)
     if file.resolve().is_relative_to(data_dir.resolve()):
         saved.warnings.append(f"{file} is inside the data directory, so `kubus down --purge` deletes it")
     for warning in saved.warnings:
-        click.echo(f"Warning: {warning}.", err=True)
+        echo(f"Warning: {warning}.", err=True)
 
 
 @command.command("restore")
 @click.argument("file", type=SNAPSHOT_FILE)
 @data_dir_option
-@click.option("--config", type=click.Path(path_type=Path), help="Config to restore with. Default: the snapshot's.")
-@click.option("--only", multiple=True, metavar="NODE", help="Restore only this node. Default: the saved nodes.")
+@click.option("--config", type=PathType(), help="Config to restore with. Default: the snapshot's.")
+@click.option(
+    "--only", multiple=True, type=NODE_NAME, metavar="NODE", help="Restore only this node. Default: the saved nodes."
+)
 @click.option("--state-from", type=SNAPSHOT_FILE, help="Take the API objects from this snapshot instead of FILE.")
 @click.option("--no-images", is_flag=True, help="Do not restore the container images.")
 @click.option("--volumes-only", is_flag=True, help="Restore only volumes and images, before joining a running cluster.")
@@ -226,7 +230,7 @@ def restore(
 def _print_runtime_notice(message: str) -> None:
     from kubus.cluster.machine.runtime_choice import FALLBACK_NOTICE
 
-    click.echo(message.replace(FALLBACK_NOTICE, "The restored cluster will start with simulated nodes."), err=True)
+    echo(message.replace(FALLBACK_NOTICE, "The restored cluster will start with simulated nodes."), err=True)
 
 
 def _print_restore_summary(plan: "RestorePlan") -> None:
@@ -238,19 +242,19 @@ def _print_restore_summary(plan: "RestorePlan") -> None:
     data_dir = plan.data_dir
     manifest = (plan.state if plan.here else plan.archive).manifest
     revision = f", revision {manifest.revision}" if plan.here else ""
-    click.echo(f"Restored {manifest.cluster} as of {manifest.saved_at}{revision}, to {data_dir}:")
+    echo(f"Restored {manifest.cluster} as of {manifest.saved_at}{revision}, to {data_dir}:")
     if plan.here:
-        click.echo(f"  state actors: {', '.join(plan.here)} (of {len(plan.members)} in total)")
+        echo(f"  state actors: {', '.join(plan.here)} (of {len(plan.members)} in total)")
     if plan.here and plan.here != plan.members:
-        click.echo(f"  the other state actors must be restored from the same objects: --state-from {plan.state.path}")
+        echo(f"  the other state actors must be restored from the same objects: --state-from {plan.state.path}")
     if not plan.has_keys:
-        click.echo("  etcd snapshots contain no keys, so old kubeconfigs and tokens are invalid,")
-        click.echo(f"  and Secrets can't be read unless the old pki/encryption.yaml is put into {data_dir / 'pki'} now")
+        echo("  etcd snapshots contain no keys, so old kubeconfigs and tokens are invalid,")
+        echo(f"  and Secrets can't be read unless the old pki/encryption.yaml is put into {data_dir / 'pki'} now")
     contents, known = plan.archive.manifest.inventory, plan.persistent_volumes()
     kept = {} if contents.has_volumes else inventory.volume_sizes(data_dir)
     if kept:
         lines = inventory.format_size_lines(kept, inventory.claims_by_volume(data_dir))
-        click.echo("\n".join([f"Kept the volumes that were already in {data_dir / 'volumes'}:", *lines]))
+        echo("\n".join([f"Kept the volumes that were already in {data_dir / 'volumes'}:", *lines]))
         known = {name: volume for name, volume in known.items() if name not in kept}
         contents = replace(
             contents, volumes={name: size for name, size in contents.volumes.items() if name not in kept}
@@ -259,12 +263,12 @@ def _print_restore_summary(plan: "RestorePlan") -> None:
     if not contents.has_volumes and (
         contents.volumes or any(volume.is_provisioned_by_kubus for volume in known.values())
     ):
-        click.echo("A Pod does not start while the data of its volume is missing. To continue with an empty volume:")
-        click.echo(f"  kubectl annotate pvc NAME {ACCEPT_DATA_LOSS}=true")
+        echo("A Pod does not start while the data of its volume is missing. To continue with an empty volume:")
+        echo(f"  kubectl annotate pvc NAME {ACCEPT_DATA_LOSS}=true")
     where = "" if data_dir == default_data_dir() else f" --data-dir {data_dir}"
     is_member = any(f"state@{node}" in plan.members for node in plan.nodes)
     joining = f" --bundle FILE{' --join' if is_member else ''}" if plan.volumes_only else ""
-    click.echo(f"Start it with `kubus up{joining}{where}`.")
+    echo(f"Start it with `kubus up{joining}{where}`.")
 
 
 def _print_volumes_and_images(
@@ -295,4 +299,4 @@ def _print_volumes_and_images(
     ]
     for heading, lines in sections:
         if lines:
-            click.echo("\n".join([f"{heading}:", *lines]))
+            echo("\n".join([f"{heading}:", *lines]))

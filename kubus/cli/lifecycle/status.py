@@ -10,11 +10,11 @@ import click
 
 from kubus.cli.shared_options import (
     data_dir_option,
+    echo,
     fail,
     format_table,
     output_format_option,
     require_running_cluster,
-    with_selected_name,
 )
 from kubus.cluster import exits
 from kubus.runtime.supervisor.datadir import lock_holder_pid
@@ -61,10 +61,10 @@ def command(data_dir: Path, output: str) -> None:
     for row in document["actors"]:
         row["problems"] = problems[row["name"]]
     document["datastore"] = datastore = _fetch_datastore_health(data_dir, run_dir, document["actors"])
-    click.echo(json.dumps(document, indent=2) if output == "json" else _format_status(document))
+    echo(json.dumps(document, indent=2) if output == "json" else _format_status(document))
     if output == "table":
         for problem in (*network["firewall_problems"], *network["access_problems"]):
-            click.secho(problem, fg="yellow", err=True)
+            echo(problem, fg="yellow", err=True)
         _print_maintenance_warnings(data_dir)
     if any(row["health"] != "serving" for row in document["actors"]):
         raise SystemExit(exits.FAILURE)
@@ -116,13 +116,13 @@ def _print_maintenance_warnings(data_dir: Path) -> None:
 
     now = datetime.datetime.now(datetime.UTC)
     for warning in expiry.expiry_warnings(data_dir.absolute(), now):
-        click.secho(with_selected_name(f"{warning}; see `kubus certs check-expiration`"), fg="yellow", err=True)
+        echo(f"{warning}; see `kubus certs check-expiration`", fg="yellow", err=True)
     if warning := token_keys.overdue_rotation_warning(data_dir / "pki", now):
-        click.secho(with_selected_name(f"{warning}; run `kubus certs rotate-token-key`"), fg="yellow", err=True)
+        echo(f"{warning}; run `kubus certs rotate-token-key`", fg="yellow", err=True)
     if warning := schedule.schedule_warning(
         schedule.read_schedule_status(data_dir), lock_holder_pid(data_dir), now.timestamp()
     ):
-        click.secho(with_selected_name(f"{warning}. Run `kubus snapshot trigger` to retry."), fg="yellow", err=True)
+        echo(f"{warning}. Run `kubus snapshot trigger` to retry.", fg="yellow", err=True)
 
 
 def build_status_document(response: Any) -> dict[str, Any]:

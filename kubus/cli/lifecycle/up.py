@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 
 import click
 
+from kubus.cli.parameter_types import NODE_NAME, PathType
 from kubus.cli.shared_options import choose_runtime, data_dir_option, fail, join_cluster_namespaces
 from kubus.cluster import exits
 from kubus.runtime.system.user_namespace import is_rootless
@@ -19,7 +20,7 @@ if TYPE_CHECKING:
 @click.command("up")
 @click.option(
     "--config",
-    type=click.Path(path_type=Path),
+    type=PathType(),
     help="Cluster config: a YAML file, or the built-in single, docker, ha or simulated.",
 )
 @data_dir_option
@@ -36,11 +37,15 @@ if TYPE_CHECKING:
     "--port", type=click.IntRange(0, 65535), help="Port of the API server or its load balancer. 0 selects a free port."
 )
 @click.option(
-    "--only", multiple=True, metavar="NODE", help="Run only this node of the config on this machine. Repeatable."
+    "--only",
+    multiple=True,
+    type=NODE_NAME,
+    metavar="NODE",
+    help="Run only this node of the config on this machine. Repeatable.",
 )
 @click.option(
     "--bundle",
-    type=click.Path(path_type=Path),
+    type=PathType(),
     help="This machine's join bundle, from `kubus bundle create` or `kubus node add`.",
 )
 @click.option(
@@ -80,6 +85,7 @@ def command(
 
     report = create_console_report()
     data_dir = data_dir.absolute()
+    report.data_dir = data_dir
     _add_named_context_after_startup(data_dir, report)
     from_bundle = _read_bundle(bundle) if config is None and bundle is not None else None
     recorded_path = last_config_path(data_dir) if config is None and from_bundle is None else None
@@ -121,8 +127,7 @@ def _add_named_context_after_startup(data_dir: Path, report: "ConsoleReport") ->
     from kubus.cluster.named_clusters import cluster_name
     from kubus.cluster.up.notify import SystemdNotifyReport
 
-    report.cluster_name = cluster_name(data_dir)
-    if report.cluster_name and not isinstance(report, SystemdNotifyReport):
+    if cluster_name(data_dir) and not isinstance(report, SystemdNotifyReport):
         from kubus.cluster.keys.user_kubeconfig import add_named_cluster_context
 
         report.on_running = lambda: add_named_cluster_context(data_dir, report.note)

@@ -9,9 +9,12 @@ from typing import IO, Any
 import click
 
 from kubus.cli.admin_lock import Scope, admin_lock
+from kubus.cli.parameter_types import NODE_NAME, PathType
 from kubus.cli.shared_options import (
     check_output_path,
     data_dir_option,
+    echo,
+    echo_data,
     exit_on_error,
     fail,
     output_option,
@@ -32,11 +35,9 @@ def command() -> None:
 
 
 @command.command("create")
-@click.argument("nodes", nargs=-1, required=True)
+@click.argument("nodes", type=NODE_NAME, nargs=-1, required=True)
 @data_dir_option
-@click.option(
-    "--config", type=click.Path(path_type=Path), help="Cluster config to use if NODES are not in the current one."
-)
+@click.option("--config", type=PathType(), help="Cluster config to use if NODES are not in the current one.")
 @click.option("--replace", is_flag=True, help="Replace a lost machine and revoke its old keys.")
 @output_option
 def create(nodes: tuple[str, ...], data_dir: Path, config: Path | None, replace: bool, output: Path | None) -> None:
@@ -91,7 +92,7 @@ def _create_bundle(data_dir: Path, config: Any, nodes: Sequence[str], output: Pa
 
 
 @command.command("revoke")
-@click.argument("nodes", nargs=-1, required=True)
+@click.argument("nodes", type=NODE_NAME, nargs=-1, required=True)
 @data_dir_option
 def revoke(nodes: tuple[str, ...], data_dir: Path) -> None:
     """Revoke the keys of NODES on all machines.
@@ -121,11 +122,11 @@ def _revoke_keys(data_dir: Path, nodes: Sequence[str]) -> None:
     _announce_keys(data_dir, config, nodes, TrustKeysRequest(void=void))
     for node in nodes:
         bus_keys.revoke_node_keys(directory, node)
-    click.echo(f"{', '.join(void)} are no longer trusted")
+    echo(f"{', '.join(void)} are no longer trusted")
 
 
 @command.command("introduce")
-@click.argument("nodes", nargs=-1, required=True)
+@click.argument("nodes", type=NODE_NAME, nargs=-1, required=True)
 @data_dir_option
 def introduce(nodes: tuple[str, ...], data_dir: Path) -> None:
     """Print the public keys of NODES.
@@ -142,7 +143,7 @@ def introduce(nodes: tuple[str, ...], data_dir: Path) -> None:
         if unknown := sorted(set(nodes) - {node_of(name) for name in names}):
             fail(f"no keys found for {', '.join(unknown)}; run `kubus bundle create` to generate them")
         text = bus_keys.export_public_keys(directory, names)
-    click.echo(text, nl=False)
+    echo_data(text, nl=False)
 
 
 @command.command("accept")
@@ -161,7 +162,7 @@ def accept(file: IO[bytes], data_dir: Path) -> None:
         text = file.read()  # before the lock, which the command that writes to the pipe may need
         with admin_lock(data_dir, Scope.MACHINE), explain_full_disk(data_dir.absolute()):
             names = bus_keys.import_keys(bus_keys.key_directory(data_dir.absolute()), text)
-    click.echo(f"{', '.join(names)} are now trusted")
+    echo(f"{', '.join(names)} are now trusted")
 
 
 def _announce_keys(data_dir: Path, config: Any, about: Collection[str], request: Any) -> None:
@@ -206,4 +207,4 @@ def _announce_keys(data_dir: Path, config: Any, about: Collection[str], request:
     except (ApiError, BusError) as error:
         fail(f"could not notify the other machines: {error}")
     for name, fault in missed.items():
-        click.echo(f"{name.partition('@')[2]} was not notified of the key change: {fault}", err=True)
+        echo(f"{name.partition('@')[2]} was not notified of the key change: {fault}", err=True)

@@ -7,7 +7,8 @@ from pathlib import Path
 
 import click
 
-from kubus.cli.shared_options import data_dir_option, exit_on_error, fail, in_cluster_namespaces
+from kubus.cli.parameter_types import PathType
+from kubus.cli.shared_options import data_dir_option, echo, echo_data, exit_on_error, fail, in_cluster_namespaces
 from kubus.cluster import exits
 from kubus.runtime.supervisor.datadir import lock_holder_pid
 
@@ -27,13 +28,13 @@ def command() -> None:
 
 
 @command.command("build")
-@click.argument("folder", type=click.Path(file_okay=False, exists=True, path_type=Path))
+@click.argument("folder", type=PathType(file_okay=False, exists=True))
 @click.argument("name")
 @data_dir_option
 @click.option(
     "--file",
     "-f",
-    type=click.Path(dir_okay=False, path_type=Path),
+    type=PathType(dir_okay=False),
     help="Path of the Dockerfile. Default: FOLDER/Dockerfile.",
 )
 @click.option(
@@ -55,7 +56,7 @@ def command() -> None:
 @click.option(
     "--output",
     "-o",
-    type=click.Path(dir_okay=False, path_type=Path),
+    type=PathType(dir_okay=False),
     help="Write an archive instead of importing the image.",
 )
 @click.option(
@@ -97,9 +98,9 @@ def build(
             output=output,
             use_cache=not no_cache,
             secrets=secrets,
-            write_output=lambda chunk: click.echo(chunk, nl=False, err=True),
+            write_output=lambda chunk: echo_data(chunk, nl=False, err=True),
         )
-    click.echo(f"{name}  {image_id}")
+    echo(f"{name}  {image_id}")
     if output is None:
         _warn_about_latest_tag(name)
         _restart_outdated_workloads(data_dir, name, image_id, restart)
@@ -109,7 +110,7 @@ def _warn_about_latest_tag(name: str) -> None:
     from kubus.images.workloads import latest_tag_warning
 
     if warning := latest_tag_warning(name):
-        click.echo(warning, err=True)
+        echo(warning, err=True)
 
 
 def _restart_outdated_workloads(data_dir: Path, name: str, image_id: str, restart: bool | None) -> None:
@@ -128,20 +129,20 @@ def _restart_outdated_workloads(data_dir: Path, name: str, image_id: str, restar
         except (ApiError, BusError) as error:  # a worker machine may not list Pods
             if restart:
                 raise
-            click.echo(f"Warning: cannot check which workloads use {name}: {error.message}", err=True)
+            echo(f"Warning: cannot check which workloads use {name}: {error.message}", err=True)
             return
         for workload in pulling:
-            click.echo(f"Warning: {workload} has imagePullPolicy Always, so it does not use this build.", err=True)
+            echo(f"Warning: {workload} has imagePullPolicy Always, so it does not use this build.", err=True)
         for workload in found:
             if workload.kind in workloads.RESOURCE_BY_KIND:
                 outdated.append(workload)
             else:
-                click.echo(f"{workload} does not run this build yet. To update it, delete and recreate it.", err=True)
+                echo(f"{workload} does not run this build yet. To update it, delete and recreate it.", err=True)
 
     async def restart_outdated(api: ApiClient) -> None:
         for workload in outdated:
             await workloads.restart_workload(api, workload)
-            click.echo(f"Restarted {workload}.", err=True)
+            echo(f"Restarted {workload}.", err=True)
 
     if restart is False or (restart is None and not lock_holder_pid(data_dir)):  # Docker runs without the cluster
         return
@@ -151,10 +152,10 @@ def _restart_outdated_workloads(data_dir: Path, name: str, image_id: str, restar
 
 
 def _confirm_restart(workloads: str) -> bool:
-    click.echo(f"These workloads do not run this build yet: {workloads}.", err=True)
+    echo(f"These workloads do not run this build yet: {workloads}.", err=True)
     if sys.stdin and sys.stdin.isatty() and sys.stderr.isatty():
         return click.confirm("Restart them?", err=True)
-    click.echo("To restart them, repeat the build with --restart.", err=True)
+    echo("To restart them, repeat the build with --restart.", err=True)
     return False
 
 
@@ -171,7 +172,7 @@ def _parse_build_args(options: tuple[str, ...]) -> dict[str, str]:
 
 
 @command.command("import")
-@click.argument("archive", metavar="SOURCE", type=click.Path(allow_dash=True, readable=False))
+@click.argument("archive", metavar="SOURCE", type=PathType(allow_dash=True, readable=False, path_type=str))
 @data_dir_option
 @in_cluster_namespaces
 def import_archive(archive: str, data_dir: Path) -> None:
@@ -185,7 +186,7 @@ def import_archive(archive: str, data_dir: Path) -> None:
     with exit_on_error(image_commands.ImageCommandError):
         names = image_commands.import_archive_sync(data_dir.absolute(), archive)
     for name in names:
-        click.echo(name)
+        echo(name)
         _warn_about_latest_tag(name)
 
 
@@ -200,7 +201,7 @@ def list_images(data_dir: Path) -> None:
         rows = image_commands.list_images_sync(data_dir.absolute())
     width = max((len(row.name) for row in rows), default=0)
     for row in rows:
-        click.echo(f"{row.node}  {row.name.ljust(width)}  {row.size_bytes / MIB:8.1f} MiB  {row.id[:19]}")
+        echo(f"{row.node}  {row.name.ljust(width)}  {row.size_bytes / MIB:8.1f} MiB  {row.id[:19]}")
 
 
 @command.command("remove")
@@ -219,4 +220,4 @@ def remove_images(names: tuple[str, ...], data_dir: Path, force: bool) -> None:
     with exit_on_error(image_commands.ImageCommandError):
         rows = image_commands.remove_images_sync(data_dir.absolute(), names, force=force)
     for row in rows:
-        click.echo(f"{row.node}  {row.name}")
+        echo(f"{row.node}  {row.name}")

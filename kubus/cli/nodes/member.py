@@ -10,7 +10,16 @@ import click
 
 from kubus.cli.admin_lock import Scope, admin_lock
 from kubus.cli.nodes import member_reset
-from kubus.cli.shared_options import data_dir_option, fail, format_table, output_format_option, require_running_cluster
+from kubus.cli.parameter_types import ACTOR_NAME
+from kubus.cli.shared_options import (
+    data_dir_option,
+    echo,
+    echo_data,
+    fail,
+    format_table,
+    output_format_option,
+    require_running_cluster,
+)
 from kubus.cluster import exits
 
 LEADER_TIMEOUT_S = 10.0  # time allowed to find the leader and commit a change
@@ -38,7 +47,7 @@ def list_(data_dir: Path, output: str) -> None:
 
 
 @command.command("add")
-@click.argument("name")
+@click.argument("name", type=ACTOR_NAME)
 @data_dir_option
 @click.option(
     "--timeout",
@@ -67,7 +76,7 @@ def add(name: str, data_dir: Path, timeout: float) -> None:
 
 
 @command.command("remove")
-@click.argument("name")
+@click.argument("name", type=ACTOR_NAME)
 @data_dir_option
 def remove(name: str, data_dir: Path) -> None:
     """Remove the member NAME from the datastore.
@@ -141,10 +150,10 @@ def _print_members(reply: Any, output: str) -> None:
     import msgspec
 
     if output == "json":
-        click.echo(json.dumps(msgspec.to_builtins([msgspec.structs.asdict(each) for each in reply.members]), indent=2))
+        echo_data(json.dumps(msgspec.to_builtins([msgspec.structs.asdict(each) for each in reply.members]), indent=2))
         return
     rows = [("NAME", "ROLE", "ACTIVE", "BEHIND")]
     for each in reply.members:
         role = "leader" if each.name == reply.leader else "voter" if each.votes else "learner"
         rows.append((each.name, role, "yes" if each.is_active else "no", str(each.behind)))
-    click.echo("\n".join(format_table(rows)))
+    echo("\n".join(format_table(rows)))

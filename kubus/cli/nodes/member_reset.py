@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 import click
 
 from kubus.cli.admin_lock import Scope, admin_lock
-from kubus.cli.shared_options import data_dir_option, fail, require_recorded_config, with_selected_name
+from kubus.cli.shared_options import data_dir_option, echo, fail, require_recorded_config
 from kubus.cluster import exits
 from kubus.runtime.supervisor.datadir import DataDir, DataDirError, DataDirInUseError
 
@@ -53,10 +53,10 @@ def _reset_to_single_member(data_dir: Path, config: "ClusterConfig", here: tuple
     if record is None or record.is_finished:
         plan = reset.plan_reset(data_dir, config, here)
         if not plan.lost:
-            click.echo(f"{plan.survivor} is already the only member. Nothing was changed.")
+            echo(f"{plan.survivor} is already the only member. Nothing was changed.")
             return
-        click.echo(f"{plan.survivor} continues alone, with its data at revision {plan.revision}.")
-        click.echo(f"{', '.join(plan.lost)} will be removed. Writes that {plan.survivor} did not receive are lost.")
+        echo(f"{plan.survivor} continues alone, with its data at revision {plan.revision}.")
+        echo(f"{', '.join(plan.lost)} will be removed. Writes that {plan.survivor} did not receive are lost.")
         if not yes and sys.stdin.isatty() and not click.confirm("Reset the cluster?"):
             fail("nothing was changed")
         record = reset.begin_reset(data_dir, plan)
@@ -67,10 +67,10 @@ def _reset_to_single_member(data_dir: Path, config: "ClusterConfig", here: tuple
 def _print_next_steps(data_dir: Path, record: "ResetRecord", config: "ClusterConfig") -> None:
     nodes = [name.partition("@")[2] for name in record.lost]
     has_local_members = any(node in config.nodes and node not in record.fenced_nodes for node in nodes)
-    click.echo(f"The reset is complete. The previous data is in {data_dir / record.copy}.")
-    click.echo(with_selected_name(f"Start the cluster with `kubus up{' --join' if has_local_members else ''}`."))
+    echo(f"The reset is complete. The previous data is in {data_dir / record.copy}.")
+    echo(f"Start the cluster with `kubus up{' --join' if has_local_members else ''}`.")
     if elsewhere := [node for node in record.fenced_nodes if node in config.nodes]:
-        click.echo(
+        echo(
             f"To replace {', '.join(elsewhere)}, run `kubus bundle create NODE --replace -o FILE` here, "
             "then `kubus up --bundle FILE --join` on that machine."
         )

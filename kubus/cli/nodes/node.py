@@ -11,9 +11,12 @@ import click
 
 from kubus.api.objects.node_pools import POOL_LABEL
 from kubus.cli.admin_lock import admin_lock
+from kubus.cli.parameter_types import NODE_NAME
 from kubus.cli.shared_options import (
     check_output_path,
     data_dir_option,
+    echo,
+    echo_data,
     exit_on_error,
     fail,
     format_table,
@@ -62,16 +65,18 @@ def list_(data_dir: Path, output: str) -> None:
 
     rows = _run_with_api_client(data_dir, fetch_rows)
     if output == "json":
-        click.echo(json.dumps(rows, indent=2))
+        echo_data(json.dumps(rows, indent=2))
         return
     table = [("NAME", "STATUS", "POOL", "PODS"), *(tuple(str(cell) for cell in row.values()) for row in rows)]
-    click.echo("\n".join(format_table(table)))
+    echo("\n".join(format_table(table)))
 
 
 @command.command("add")
-@click.argument("name")
+@click.argument("name", type=NODE_NAME)
 @data_dir_option
-@click.option("--like", metavar="NODE", help="The worker whose config is copied. Default: the first worker.")
+@click.option(
+    "--like", type=NODE_NAME, metavar="NODE", help="The worker whose config is copied. Default: the first worker."
+)
 @click.option("--address", metavar="IP", default="", help="IP address of the other machine that will run the node.")
 @output_option
 def add(name: str, data_dir: Path, like: str | None, address: str, output: Path | None) -> None:
@@ -100,11 +105,11 @@ def add(name: str, data_dir: Path, like: str | None, address: str, output: Path 
 
     with exit_on_error(NotReadyError):
         _run_with_api_client(data_dir, lambda api: wait_until_node_ready(api, name, NODE_READY_TIMEOUT_S))
-    click.echo(f"{name} is Ready")
+    echo(f"{name} is Ready")
 
 
 @command.command("remove")
-@click.argument("name")
+@click.argument("name", type=NODE_NAME)
 @data_dir_option
 @timeout_option
 @force_option
@@ -139,7 +144,7 @@ def remove(name: str, data_dir: Path, timeout: float, force: bool, yes: bool) ->
         _run_with_api_client(
             data_dir,
             lambda api: removal.drain_for_removal(
-                api, name, is_fenced=is_fenced, force=force, within_s=timeout, report=click.echo
+                api, name, is_fenced=is_fenced, force=force, within_s=timeout, report=echo
             ),
         )
     with admin_lock(data_dir):
@@ -151,11 +156,11 @@ def remove(name: str, data_dir: Path, timeout: float, force: bool, yes: bool) ->
             _remove_remote_node(data_dir, name)
     if is_for_pool:
         _run_with_api_client(data_dir, lambda api: removal.wait_until_removed(api, name, timeout))
-    click.echo(f"{name} is removed")
+    echo(f"{name} is removed")
 
 
 @command.command("drain")
-@click.argument("name")
+@click.argument("name", type=NODE_NAME)
 @data_dir_option
 @timeout_option
 @force_option
@@ -167,28 +172,26 @@ def drain(name: str, data_dir: Path, timeout: float, force: bool) -> None:
     """
     from kubus.cluster.nodes import node_drain
 
-    _run_with_api_client(
-        data_dir, lambda api: node_drain.drain(api, name, force=force, within_s=timeout, report=click.echo)
-    )
-    click.echo(f"{name} is drained")
+    _run_with_api_client(data_dir, lambda api: node_drain.drain(api, name, force=force, within_s=timeout, report=echo))
+    echo(f"{name} is drained")
 
 
 @command.command("cordon")
-@click.argument("name")
+@click.argument("name", type=NODE_NAME)
 @data_dir_option
 def cordon(name: str, data_dir: Path) -> None:
     """Mark the node NAME as unschedulable."""
     _set_unschedulable(data_dir, name, unschedulable=True)
-    click.echo(f"{name} is cordoned")
+    echo(f"{name} is cordoned")
 
 
 @command.command("uncordon")
-@click.argument("name")
+@click.argument("name", type=NODE_NAME)
 @data_dir_option
 def uncordon(name: str, data_dir: Path) -> None:
     """Mark the node NAME as schedulable."""
     _set_unschedulable(data_dir, name, unschedulable=False)
-    click.echo(f"{name} is uncordoned")
+    echo(f"{name} is uncordoned")
 
 
 def _set_unschedulable(data_dir: Path, name: str, *, unschedulable: bool) -> None:
@@ -241,8 +244,8 @@ def _warn_about_local_volumes(data_dir: Path, target: "NodeToRemove", *, is_loca
     elif target.is_managed_by_hook:
         lines.append(f"The hook of pool {target.pool} removes the machine, which deletes their data.")
     else:
-        lines.append("Their data stays on that machine until you run `kubus down --purge` there.")
-    click.echo("\n".join(lines), err=True)
+        lines.append("Their data stays on that machine until you run `kubus down --purge --data-dir DIR` there.")
+    echo("\n".join(lines), err=True)
     asks = target.is_managed_by_hook and not is_local and not yes and sys.stdin.isatty() and sys.stderr.isatty()
     if asks and not click.confirm("Delete it?", err=True):
         fail("canceled; nothing was stopped or deleted")

@@ -2,6 +2,8 @@
 
 import click
 
+from kubus.cli.shared_options import echo
+
 
 @click.command("completion")
 @click.argument("shell", type=click.Choice(["bash", "zsh", "fish"]))
@@ -16,4 +18,4 @@ def command(shell: str) -> None:
 
     kind = get_completion_class(shell)
     assert kind is not None, "click has no completion script for this shell"
-    click.echo(kind(kubus, {}, "kubus", "_KUBUS_COMPLETE").source())
+    echo(kind(kubus, {}, "kubus", "_KUBUS_COMPLETE").source())

@@ -4,7 +4,8 @@ from pathlib import Path
 
 import click
 
-from kubus.cli.shared_options import fail
+from kubus.cli.parameter_types import PathType
+from kubus.cli.shared_options import echo, fail
 
 
 @click.command("envtest")
@@ -14,7 +15,7 @@ from kubus.cli.shared_options import fail
 @click.option(
     "--dir",
     "directory",
-    type=click.Path(file_okay=False, path_type=Path),
+    type=PathType(file_okay=False),
     help="Directory for the programs. By default, a directory in ~/.cache/kubus/envtest.",
 )
 def command(controllers: bool, directory: Path | None) -> None:
@@ -33,5 +34,5 @@ def command(controllers: bool, directory: Path | None) -> None:
     except OSError as error:
         fail(f"cannot create the programs in {directory}: {error.strerror}; name another directory with --dir")
     if assets.find_real_kubectl() is None:
-        click.echo(f"kubus: warning: tests that use kubectl will fail, because {assets.NO_KUBECTL}", err=True)
-    click.echo(directory)
+        echo(f"kubus: warning: tests that use kubectl will fail, because {assets.NO_KUBECTL}", err=True)
+    echo(directory)

@@ -5,13 +5,14 @@ from pathlib import Path
 import click
 
 import kubus
-from kubus.cli.shared_options import fail
+from kubus.cli.parameter_types import PathType
+from kubus.cli.shared_options import echo, fail
 
 INSTALLED_EXAMPLES_DIR = Path(kubus.__file__).parent / "examples"
 
 
 @click.command("examples")
-@click.argument("directory", type=click.Path(file_okay=False, path_type=Path), default="examples")
+@click.argument("directory", type=PathType(file_okay=False), default="examples")
 def command(directory: Path) -> None:
     """Copy the examples into DIRECTORY (default: ./examples).
 
@@ -30,7 +31,7 @@ def command(directory: Path) -> None:
         for target, source in copies.items():
             if not target.exists():
                 _copy_new_file(source, target)
-            click.echo(target)
+            echo(target)
     except BrokenPipeError:
         raise
     except OSError as error:

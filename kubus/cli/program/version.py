@@ -4,10 +4,11 @@ import platform
 
 import click
 
+from kubus.cli.shared_options import echo
 from kubus.runtime.release import VERSION
 
 
 @click.command("version")
 def command() -> None:
     """Print the versions of Kubus, its Kubernetes API, and Python."""
-    click.echo(f"kubus {VERSION}\nkubernetes v1.36\npython {platform.python_version()}")
+    echo(f"kubus {VERSION}\nkubernetes v1.36\npython {platform.python_version()}")

@@ -18,7 +18,7 @@ from kubus.bus.blocking import BlockingClient
 from kubus.bus.client import Client
 from kubus.bus.pubsub import Hint
 from kubus.cluster.client.method_calls import CALL_TIMEOUT_S, NON_ACTOR_ROLE, MethodCaller, NotRunning, find_actor
-from kubus.cluster.named_clusters import DEFAULT_NAME, data_dir_for
+from kubus.cluster.named_clusters import DEFAULT_NAME, address_cluster, data_dir_for
 from kubus.runtime.supervisor import messages
 from kubus.runtime.supervisor.datadir import lock_holder_pid
 from kubus.runtime.supervisor.messages import ChildStatus, KillRequest, Status, StatusRequest
@@ -37,7 +37,8 @@ class Cluster:
     def __init__(self, data_dir: Path) -> None:
         self.data_dir = Path(os.path.abspath(data_dir))
         if not lock_holder_pid(self.data_dir):
-            raise NotRunning(f"no cluster is running in {self.data_dir}; start one with `kubus up`")
+            message = f"no cluster is running in {self.data_dir}; start one with `kubus up`"
+            raise NotRunning(address_cluster(message, self.data_dir))
         self._run_dir = find_run_dir(self.data_dir)
         self._client = BlockingClient(default_sender_name())  # for the local supervisor
         self._cached_actor_client: BlockingClient | None = None  # for all actors, with keys for those on other machines

@@ -6,7 +6,6 @@ and serve an empty cluster, so they are rejected without --join. If this machine
 actors query each other before bootstrapping (`kubus.actors.state.group.bootstrap`).
 """
 
-import shutil
 from collections.abc import Collection
 from pathlib import Path
 
@@ -15,6 +14,7 @@ import msgspec
 from kubus.actors.state.group import group
 from kubus.api.addresses import nodes_of_role
 from kubus.api.config import ClusterConfig
+from kubus.runtime.system import deletion
 from kubus.thread_safety import prepared
 
 
@@ -31,7 +31,7 @@ def delete_members_waiting_to_bootstrap(config: ClusterConfig, data_dir: Path, h
     """Delete the directories of members that still wait to create a datastore, so that they can join one instead."""
     for name in _local_state_actors(config, here):
         if _has_data(data_dir, name) and _is_waiting_to_bootstrap(data_dir, name):
-            shutil.rmtree(data_dir / "actors" / name)
+            deletion.remove_tree(data_dir / "actors" / name, inside=data_dir / "actors")
 
 
 def _local_state_actors(config: ClusterConfig, here: Collection[str]) -> list[str]:

@@ -79,7 +79,7 @@ def check_quorum_is_lost(
         if status.commit_index > survivor.machine.applied:
             raise ResetError(
                 f"{name} is running and has writes that {survivor.name} lacks. "
-                f"Run `kubus down` and `kubus member reset` on {node_of(name)} instead"
+                f"Run `kubus down` there, then `kubus member reset` on {node_of(name)} instead"
             )
 
 

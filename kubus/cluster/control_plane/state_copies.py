@@ -8,7 +8,9 @@ from pathlib import Path
 from kubus.actors.state.group import group
 from kubus.cluster.control_plane.reset_record import REPLACED_DATA_DIR
 from kubus.cluster.keys import bus_keys
+from kubus.runtime.names import parse_actor_name
 from kubus.runtime.supervisor.datadir import NEW_FILESYSTEM_ENTRIES
+from kubus.runtime.system import deletion
 from kubus.runtime.system.files import make_directory, sync_directory, sync_trees
 
 PARTIAL_COPY_NAME = "partial"  # the name of a copy until it is complete
@@ -19,8 +21,7 @@ def create_backup_copy(data_dir: Path, members: Iterable[str]) -> Path:
     copies = data_dir / REPLACED_DATA_DIR
     make_directory(copies, 0o700)
     partial = copies / PARTIAL_COPY_NAME
-    if partial.exists():
-        shutil.rmtree(partial)
+    deletion.remove_tree(partial, inside=copies)
     partial.mkdir(mode=0o700)
     try:
         for source in (*(data_dir / "actors" / name for name in members), bus_keys.key_directory(data_dir)):
@@ -28,7 +29,7 @@ def create_backup_copy(data_dir: Path, members: Iterable[str]) -> Path:
                 shutil.copytree(source, partial / source.relative_to(data_dir))
         sync_trees([partial])
     except OSError:
-        shutil.rmtree(partial)  # on a full disk, the remains would keep the cluster from starting
+        deletion.remove_tree(partial, inside=copies)  # on a full disk, it would keep the cluster from starting
         raise
     copy = partial.rename(copies / datetime.datetime.now(datetime.UTC).strftime("%Y%m%dT%H%M%S.%fZ"))
     sync_directory(copies)
@@ -41,12 +42,12 @@ def empty_state_directory(data_dir: Path, member: str) -> None:
     The `group` file is deleted last, so that after an interruption it still identifies the Raft group of the other
     files.
     """
-    directory = data_dir / "actors" / member
+    directory = data_dir / "actors" / parse_actor_name(member)
     if not directory.is_dir():
         return
     for path in directory.iterdir():
         if path.name not in (group.FILE_NAME, *NEW_FILESYSTEM_ENTRIES):
-            shutil.rmtree(path) if path.is_dir() else path.unlink()
+            deletion.remove_tree(path, inside=directory)
     sync_directory(directory)
     (directory / group.FILE_NAME).unlink(missing_ok=True)
     sync_directory(directory)

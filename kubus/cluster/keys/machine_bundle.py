@@ -23,6 +23,7 @@ from kubus.api.shared_keys import (
 )
 from kubus.cluster.keys import bus_keys, encryption
 from kubus.cluster.keys.pki import CERTIFICATE_MODE, KEY_MODE, PkiPaths, issue_kubelet_certificate
+from kubus.runtime.names import InvalidNameError, parse_node_name
 from kubus.runtime.system.files import atomic_write
 from kubus.runtime.system.output_files import own_file_predicate_by_content
 from kubus.thread_safety import prepared
@@ -133,7 +134,9 @@ def parse_bundle(text: bytes) -> MachineBundle:
     """Parse the content of a join bundle file. Raises BundleError."""
     try:
         bundle = msgspec.json.decode(text, type=prepared(MachineBundle))
-    except (msgspec.DecodeError, UnicodeError) as error:
+        for node in (*bundle.nodes, *(bundle.config.nodes if bundle.config else ())):
+            parse_node_name(node)
+    except (msgspec.DecodeError, UnicodeError, InvalidNameError) as error:
         raise BundleError(f"the file is not a valid bundle: {error}") from error
     if bundle.format != BUNDLE_FORMAT_VERSION:
         raise BundleError(

@@ -11,7 +11,7 @@ from collections.abc import Collection, Iterable
 from pathlib import Path
 
 from kubus.runtime.supervisor.datadir import NEW_FILESYSTEM_ENTRIES
-from kubus.runtime.system.mountinfo import parse_mountinfo
+from kubus.runtime.system.deletion import mounts_below
 
 _NODE_DIR_PATTERN = r"nodes(/[^/]+(/(pods|logs|containerd|containerd/root))?)?"
 _USER_DISK_PATTERN = re.compile(rf"actors(/[^/]+)?|pki|logs|cache|volumes|{_NODE_DIR_PATTERN}")  # in a data directory
@@ -20,8 +20,7 @@ _CONTAINER_MOUNT_PATTERN = re.compile(r"nodes/[^/]+/(containerd/state|pods|plugi
 
 def mount_points() -> list[str]:
     """Return the machine's mount points in mount order, or an empty list without /proc."""
-    path = Path("/proc/self/mountinfo")
-    return [mount.point for mount in parse_mountinfo(path.read_text())] if path.exists() else []
+    return [str(point) for point in mounts_below(Path("/"))]
 
 
 def user_disk_mounts(data_dir: str, mounted: Iterable[str]) -> set[str]:

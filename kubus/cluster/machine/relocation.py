@@ -5,7 +5,6 @@ rename, a new mount point and a copy to another machine count as moves. Processe
 then killed, as after a reboot, and the nodes recreate their Pods.
 """
 
-import shutil
 from collections.abc import Callable
 from pathlib import Path
 
@@ -13,6 +12,8 @@ import msgspec
 
 from kubus.api.config import ClusterConfig
 from kubus.api.machine import data_dir_location
+from kubus.runtime.advice import data_dir_selection
+from kubus.runtime.system import deletion
 from kubus.runtime.system.files import write_if_changed
 
 # a node's runtime state, which refers to the old path
@@ -49,7 +50,7 @@ def _reject_copied_data_dir(data_dir: Path, old: Path) -> None:
     raise CopiedDataDirError(
         f"{data_dir} is a copy of {old}, which still exists; the two clusters would kill each other's processes. "
         f"Move {old} away to use this copy instead; for a second cluster use `kubus snapshot save FILE --volumes "
-        "--images` and `kubus snapshot restore`"
+        f"--images {data_dir_selection(old)}` and `kubus snapshot restore FILE --name NAME`"
     )
 
 
@@ -64,9 +65,8 @@ def _clean_up_old_path(data_dir: Path, old: Path, config: ClusterConfig, report:
         if service.unit_path(old).exists():
             report(
                 f"systemd would still start a cluster in {old}; remove that service with `kubus service uninstall "
-                f"--data-dir {old}`."
+                f"{data_dir_selection(old)}`."
             )
     for node in data_dir.glob("nodes/*"):
         for name in RUNTIME_STATE_PATHS:
-            if (node / name).exists():
-                shutil.rmtree(node / name)
+            deletion.remove_tree(node / name, inside=node)

@@ -1,7 +1,6 @@
 """Falls back to simulated nodes, with an explanation, if this machine cannot run containers."""
 
 import os
-import shutil
 import sys
 from collections.abc import Callable
 from pathlib import Path
@@ -56,7 +55,7 @@ def _start_rootless(config: ClusterConfig, data_dir: Path, install_missing: bool
         except namespaces.RootlessError as error:
             obstacle = f"real nodes cannot run without root: {error}"
             if not is_existing:
-                shutil.rmtree(data_dir / ROOTLESS_DIR, ignore_errors=True)
+                namespaces.remove_state(data_dir)
     if obstacle and is_existing:
         raise RealNodesUnavailableError(obstacle)
     return obstacle

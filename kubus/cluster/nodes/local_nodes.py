@@ -7,7 +7,6 @@ record is deleted. If the supervisor dies in between, the next one starts the re
 import asyncio
 import contextlib
 import os
-import shutil
 import signal
 from collections.abc import Awaitable, Callable, Collection
 from functools import partial
@@ -37,7 +36,9 @@ from kubus.cluster.up.pool_nodes import without_pool_nodes
 from kubus.cluster.up.records import update_recorded_nodes
 from kubus.runtime.config import ConfigError, LoadedConfig
 from kubus.runtime.forkserver.messages import PrivilegeDropSpec
+from kubus.runtime.names import InvalidNameError, parse_node_name
 from kubus.runtime.supervisor.shell import Supervisor
+from kubus.runtime.system import deletion
 from kubus.thread_safety import prepared
 
 
@@ -102,6 +103,10 @@ class LocalNodeManager:
 
     async def _run_shielded_node_change(self, name: str, work: Callable[[], Awaitable[None]]) -> Empty:
         """Add or remove a node in a task that continues if the client disconnects. A retry waits for that task."""
+        try:
+            parse_node_name(name)
+        except InvalidNameError as error:
+            raise _invalid_node_error(str(error)) from error
 
         async def run_with_node_lock() -> None:
             async with self._changing.setdefault(name, asyncio.Lock()):
@@ -267,7 +272,10 @@ class LocalNodeManager:
         added_nodes.write(data_dir, added)
         bus_keys.revoke_node_keys(bus_keys.key_directory(data_dir), name)
         for actor in (f"{role}@{name}" for role in (*roles_of(node), CONTAINERD)):
-            shutil.rmtree(data_dir / "actors" / actor, ignore_errors=True)
+            try:
+                deletion.remove_tree(data_dir / "actors" / actor, inside=data_dir / "actors")
+            except OSError as error:
+                self._supervisor.log_event("nodes", f"the files of {actor} remain: {error}")
             for log in (data_dir / "logs").glob(f"{actor}.log*"):
                 log.unlink(missing_ok=True)
 

@@ -9,6 +9,7 @@ import subprocess
 import sys
 from pathlib import Path
 
+from kubus.runtime.names import NodeName, parse_node_name
 from kubus.runtime.system.command import python_subprocess_env
 
 PREPARE, SAVE_IMAGES, CLEAN = "prepare", "save-images", "clean"
@@ -32,7 +33,7 @@ async def run(task: str, data_dir: Path, node: str, within_s: float) -> None:
         raise NodeTaskError((done.stderr or done.stdout).strip() or f"exit status {done.returncode}")
 
 
-def _prepare_node(data_dir: Path, node: str) -> None:
+def _prepare_node(data_dir: Path, node: NodeName) -> None:
     from kubus.cluster.compose import setup_steps
     from kubus.cluster.keys.generation import prepare_keys
     from kubus.cluster.up.records import recorded_local_nodes, running_config
@@ -43,14 +44,14 @@ def _prepare_node(data_dir: Path, node: str) -> None:
         work()
 
 
-def _save_images(data_dir: Path, node: str) -> None:
+def _save_images(data_dir: Path, node: NodeName) -> None:
     from kubus.actors.kubelet.containerd.images.image_sharing import export_images_no_other_node_has
     from kubus.actors.kubelet.containerd.paths import containerd_paths
 
     asyncio.run(export_images_no_other_node_has(containerd_paths(data_dir, node)))
 
 
-def _clean_up_node(data_dir: Path, node: str) -> None:
+def _clean_up_node(data_dir: Path, node: NodeName) -> None:
     from kubus.cluster.node_network import desired_state, kernel
     from kubus.cluster.purge.purge import purge_node
     from kubus.cluster.up.records import running_config
@@ -66,6 +67,7 @@ def _clean_up_node(data_dir: Path, node: str) -> None:
 if __name__ == "__main__":
     _task, _data_dir, _node = sys.argv[1:]
     try:
-        {PREPARE: _prepare_node, SAVE_IMAGES: _save_images, CLEAN: _clean_up_node}[_task](Path(_data_dir), _node)
+        _tasks = {PREPARE: _prepare_node, SAVE_IMAGES: _save_images, CLEAN: _clean_up_node}
+        _tasks[_task](Path(_data_dir), parse_node_name(_node))
     except Exception as error:  # noqa: BLE001 - the last frame of this process; its parent raises the message
         sys.exit(f"{type(error).__name__}: {error}")

@@ -15,9 +15,11 @@ from kubus.actors.kubelet.containerd.container_processes import container_pids
 from kubus.actors.kubelet.containerd.paths import ContainerdPaths, containerd_paths, shim_socket
 from kubus.actors.kubelet.logs.system import find_system_logs
 from kubus.actors.kubelet.runtime.machine import CGROUP_ROOT, uses_cgroups
-from kubus.actors.kubelet.runtime.paths import slice_path
+from kubus.actors.kubelet.runtime.paths import SLICE_SUFFIX, slice_path
 from kubus.cluster.machine.disks import mount_points
 from kubus.cluster.node_network.desired_state import NETNS_DIRECTORY
+from kubus.runtime.names import NodeName, parse_node_name
+from kubus.runtime.system import deletion
 from kubus.runtime.system.command import find_program
 
 CNI_RESULTS_DIR = Path("/var/lib/cni/results")  # libcni's cache, shared by all containerd instances on a machine
@@ -34,6 +36,7 @@ class Process:
 class Link:
     name: str
     master: str = ""
+    mac: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -59,10 +62,11 @@ class MachineResources:
     container_pids: Sequence[int] = ()  # of this instance's containers, if they have no cgroups
 
 
-def find_machine_resources(instance: str, nodes: Sequence[ContainerdPaths], node: str = "") -> MachineResources:
+def find_machine_resources(
+    instance: str, nodes: Sequence[ContainerdPaths], node: NodeName | None = None
+) -> MachineResources:
     """List this machine's processes, mounts, links and rules, and the cgroups of cluster `instance` or one `node`."""
-    own_slice = _systemd_slice_path(instance, node)
-    cgroups = [*_list_cgroups(f"kubus-{instance}/{node}"), *(in_slices := _list_cgroups(own_slice))]
+    cgroups = _existing_cgroups(instance, node)
     log_links, pod_logs = find_system_logs(places.data_dir / "nodes" / places.node / "logs/pods" for places in nodes)
     return MachineResources(
         processes=_list_processes(),
@@ -75,8 +79,8 @@ def find_machine_resources(instance: str, nodes: Sequence[ContainerdPaths], node
         routes=_list_routes(),
         tables=_list_nftables_tables(),
         iptables_rules=_iptables_rules(),
-        cgroups=cgroups,
-        slices=[Path(own_slice).name] if in_slices else [],
+        cgroups=[str(path) for top, inside in cgroups for path in deletion.cgroup_tree(top, inside=inside)],
+        slices=sorted({top.name for top, inside in cgroups if inside.name.endswith(SLICE_SUFFIX)}),
         shim_sockets=_shim_sockets(nodes),
         cni_results=[path.name for path in _list_directory(CNI_RESULTS_DIR)],
         sandbox_ids=_sandbox_ids(nodes),
@@ -85,20 +89,11 @@ def find_machine_resources(instance: str, nodes: Sequence[ContainerdPaths], node
     )
 
 
-def node_pod_pids(instance: str, node: str) -> list[int]:
-    """Return the PIDs of the processes in a node's Pods."""
-    return _pids_in_cgroups(
-        [*_list_cgroups(f"kubus-{instance}/{node}"), *_list_cgroups(_systemd_slice_path(instance, node))]
-    )
-
-
 def has_running_containers(data_dir: Path, node: str) -> bool:
     paths = containerd_paths(data_dir, node)
-    return bool(node_pod_pids(paths.instance, node) if uses_cgroups() else container_pids(paths))
-
-
-def _systemd_slice_path(instance: str, node: str) -> str:
-    return slice_path([f"kubus-{instance}", *([node] if node else [])]).strip("/")
+    if not uses_cgroups():
+        return bool(container_pids(paths))
+    return bool(_pids_in_cgroups(_existing_cgroups(paths.instance, parse_node_name(node))))
 
 
 def _list_directory(folder: Path) -> list[Path]:
@@ -121,28 +116,23 @@ def _list_processes() -> list[Process]:
     return found
 
 
-def _list_cgroups(name: str) -> list[str]:
-    """Return a cgroup and its descendants in every hierarchy, deepest first."""
+def _existing_cgroups(instance: str, node: NodeName | None) -> list[tuple[Path, Path]]:
+    """Return the cgroups of a cluster or one node in every hierarchy, each with the cluster's cgroup."""
+    parts = [f"kubus-{instance}", *([] if node is None else [node])]
+    names = [("/".join(parts), parts[0]), (slice_path(parts).strip("/"), slice_path(parts[:1]).strip("/"))]
     tops = [CGROUP_ROOT, *(path for path in _list_directory(CGROUP_ROOT) if path.is_dir() and not path.is_symlink())]
-    found: list[str] = []
-    for top in tops:
-        found += [directory for directory, _, _ in os.walk(top / name, topdown=False)]
-    return found
+    return [(top / name, top / cluster) for name, cluster in names for top in tops if os.path.isdir(top / name)]
 
 
-def _pids_in_cgroups(cgroups: Iterable[str]) -> list[int]:
-    pids: set[int] = set()
-    for cgroup in cgroups:
-        try:
-            pids |= {int(pid) for pid in (Path(cgroup) / "cgroup.procs").read_text().split()}
-        except OSError:
-            continue  # removed meanwhile, or a threaded cgroup whose members its parent lists
-    return sorted(pids - {0, 1, os.getpid()})
+def _pids_in_cgroups(cgroups: Iterable[tuple[Path, Path]]) -> list[int]:
+    return sorted({pid for cgroup, inside in cgroups for pid in deletion.cgroup_pids(cgroup, inside=inside)})
 
 
 def _list_links() -> list[Link]:
     printed = _command_output("ip", "-j", "link", "show")
-    return [Link(item["ifname"], item.get("master", "")) for item in json.loads(printed)] if printed else []
+    return [
+        Link(item["ifname"], item.get("master", ""), item.get("address", "")) for item in json.loads(printed or "[]")
+    ]
 
 
 def _list_addresses() -> list[tuple[str, str]]:

@@ -27,7 +27,9 @@ from kubus.actors.kubelet.logs.system import remove_empty_log_dirs
 from kubus.api.config import ClusterConfig
 from kubus.api.machine import data_dir_location
 from kubus.api.machine.network import (
+    bridge_mac,
     bridge_name,
+    default_node_numbers,
     instance_id,
     load_balancer_label,
     loopback_label,
@@ -35,21 +37,22 @@ from kubus.api.machine.network import (
     namespace_name,
     node_suffix,
     nodes_bridge,
+    read_node_numbers,
     route_protocol,
     veth_name,
     vxlan_name,
 )
 from kubus.cluster.backup.freezer import thaw_all_pods
 from kubus.cluster.machine.disks import (
-    entries_left_to_purge,
-    is_deleted_except_container_mounts,
-    mount_points,
     user_disk_mounts,
 )
+from kubus.cluster.purge.data_files import files_left, why_not_purgeable
 from kubus.cluster.purge.leftovers import CNI_RESULTS_DIR, Link, MachineResources, find_machine_resources
 from kubus.cluster.purge.removal import ActionKind, PurgeAction, execute_actions
 from kubus.cluster.up.records import recorded_config_if_readable
+from kubus.runtime.names import NodeName, parse_node_name
 from kubus.runtime.supervisor import datadir, rundir
+from kubus.runtime.system.ownership import enclosing_data_dir, is_data_dir
 
 MAX_PURGE_PASSES = 3  # one pass normally suffices; the others catch resources that were created concurrently
 
@@ -64,46 +67,48 @@ class PurgeScope:
 
     data_dir: Path
     instance: str
-    bridge: str
+    bridge: str  # empty for a node without a Pod network
     nodes: Sequence[ContainerdPaths] = ()
     run_dirs: Sequence[Path] = ()  # outside the data directory
     moved_to: Path | None = None  # the new path of a moved data directory, whose files are kept
-    node: str = ""  # if set, only this node is purged
+    node: NodeName | None = None  # if set, only this node is purged
     number: str = ""  # that node's number on this machine
     pod_cidr: str = "0.0.0.0/0"  # limits the routes, because another cluster may use the same route protocol
+
+    def __post_init__(self) -> None:
+        if self.node is not None:
+            parse_node_name(self.node)
 
     @property
     def containerd_directories(self) -> tuple[Path, Path]:
         """The directories that hold the containerd instances and their sockets."""
-        return self.data_dir / "nodes" / self.node, fallback_socket_dir(self.instance) / self.node
+        node = self.node or ""
+        return self.data_dir / "nodes" / node, fallback_socket_dir(self.instance) / node
 
 
 def plan_purge(scope: PurgeScope, found: MachineResources) -> list[PurgeAction]:
-    """Return the ordered actions that remove a cluster's resources from this machine, or [] if there are none."""
-    targets = _runtime_resources(scope, found)
-    if scope.moved_to is not None:
-        targets[ActionKind.REMOVE_TREE] = scope.run_dirs
-    else:
-        directories = scope.containerd_directories if scope.node else _cluster_directories(scope)
-        targets[ActionKind.REMOVE_FILE] = [*targets[ActionKind.REMOVE_FILE], *found.log_links]
-        # The Pod logs are found through the data directory, so they are removed first.
-        targets[ActionKind.REMOVE_TREE] = [*found.pod_logs, *directories]
-    return [PurgeAction(kind, str(target)) for kind in targets for target in targets[kind]]
-
-
-def _cluster_directories(scope: PurgeScope) -> list[Path]:
-    return [*scope.run_dirs, scope.data_dir]
+    """Return the ordered actions that remove a cluster's resources from this machine."""
+    actions = [PurgeAction(ActionKind.KILL, str(pid)) for pid in _pids_to_kill(scope, found)]
+    actions += _unmount_actions(scope, found.mounts)
+    for kind, targets in _runtime_resources(scope, found).items():
+        actions += [PurgeAction(kind, str(target)) for target in targets]
+    trees = list(scope.containerd_directories if scope.node else scope.run_dirs)
+    if scope.moved_to is None:
+        actions += [PurgeAction(ActionKind.REMOVE_FILE, link) for link in found.log_links]
+        trees = [*map(Path, found.pod_logs), *trees]  # the Pod logs are found through the data directory
+    actions += [PurgeAction(ActionKind.REMOVE_TREE, str(tree), tree.parent) for tree in trees]
+    if scope.moved_to is None and scope.node is None:
+        actions.append(PurgeAction(ActionKind.REMOVE_DATA_DIR, str(scope.data_dir)))
+    return actions
 
 
 def _runtime_resources(scope: PurgeScope, found: MachineResources) -> dict[ActionKind, Sequence[object]]:
-    """Return the cluster's processes, mounts, networking and cgroups by the action that removes them, in order."""
+    """Return the cluster's networking, cgroups and sockets by the action that removes them, in order."""
     cni_results = [CNI_RESULTS_DIR / name for name in _cluster_cni_results(scope, found)]
     tables = [f"{family} {name}" for family, name in found.tables if _is_cluster_table(scope, name)]
     return {
-        ActionKind.KILL: _pids_to_kill(scope, found),
-        ActionKind.UNMOUNT: _cluster_mounts(scope, found.mounts),
         ActionKind.DELETE_NAMESPACE: _cluster_namespaces(scope, found.namespaces),
-        ActionKind.DELETE_LINK: _cluster_links(scope, found.links),
+        ActionKind.DELETE_LINK: _cluster_links(scope, found),
         ActionKind.DELETE_ADDRESS: _cluster_addresses(scope, found),
         ActionKind.DELETE_ROUTE: _cluster_routes(scope, found),
         ActionKind.DELETE_TABLE: tables,
@@ -145,25 +150,29 @@ def _shim_sockets(scope: PurgeScope, found: MachineResources) -> list[str]:
     return list(dict.fromkeys([*found.shim_sockets, *map(str, named)]))
 
 
-def _cluster_mounts(scope: PurgeScope, mounts: Sequence[str]) -> list[str]:
-    """Return the mounts under the cluster's directories, deepest and newest first, except the user's disks."""
-    directories = (
-        scope.containerd_directories if scope.node else (scope.moved_to or scope.data_dir, *_cluster_directories(scope))
-    )
-    roots = [str(path) for path in directories]
-    inside = [path for path in mounts if any(path == root or path.startswith(root + "/") for root in roots)]
-    disks = {disk for root in roots for disk in user_disk_mounts(root, mounts)}
-    return sorted((path for path in reversed(inside) if path not in disks), key=lambda path: -path.count("/"))
+def _unmount_actions(scope: PurgeScope, mounts: Sequence[str]) -> list[PurgeAction]:
+    """Unmount what is below the cluster's directories, deepest and newest first, except the user's disks."""
+    data_dirs = {scope.data_dir, scope.moved_to or scope.data_dir}
+    roots = scope.containerd_directories if scope.node else (*data_dirs, *scope.run_dirs)
+    disks = {disk for data_dir in data_dirs for disk in user_disk_mounts(str(data_dir), mounts)}
+    actions = [
+        PurgeAction(ActionKind.UNMOUNT, point, root)
+        for point in reversed(mounts)
+        for root in roots
+        if point.startswith(f"{root}/") and point not in disks
+    ]
+    return sorted(actions, key=lambda action: -action.target.count("/"))
 
 
 def _cluster_namespaces(scope: PurgeScope, namespaces: Iterable[str]) -> list[str]:
     """Return the nodes' network namespaces. Deleting one also deletes its veth pair."""
-    own = namespace_name(scope.instance, scope.node)
+    own = namespace_name(scope.instance, scope.node or "")
     return [name for name in namespaces if name == own or (not scope.node and name.startswith(own))]
 
 
-def _cluster_links(scope: PurgeScope, links: Iterable[Link]) -> list[str]:
-    bridges = [link.name for link in links if _is_bridge(scope, link.name)]
+def _cluster_links(scope: PurgeScope, found: MachineResources) -> list[str]:
+    links = found.links
+    bridges = [link.name for link in links if _is_bridge(scope, link.name) and _has_created(scope, link, found)]
     shared = (vxlan_name(scope.instance), nodes_bridge(scope.instance))
     beyond = [link.name for link in links if link.name in shared and not scope.node]
     beyond += [link.name for link in links if link.name.startswith(veth_name(scope.instance)) and not scope.node]
@@ -179,6 +188,9 @@ def _cluster_addresses(scope: PurgeScope, found: MachineResources) -> list[str]:
 
 def _cluster_routes(scope: PurgeScope, found: MachineResources) -> list[str]:
     """Return the routes to Pod subnets on other machines."""
+    names = [*(link.name for link in found.links), *(name for _, name in found.tables)]
+    if not any(scope.instance in name for name in names):
+        return []  # the cluster has no network here, and another cluster can have the same route protocol
     own, pods = route_protocol(scope.instance), IPv4Network(scope.pod_cidr)
     marked = [network for network, protocol in found.routes if protocol == own and not scope.node]
     return [network for network in marked if network != "default" and IPv4Network(network).subnet_of(pods)]
@@ -190,10 +202,25 @@ def _is_bridge(scope: PurgeScope, name: str) -> bool:
     return name == scope.bridge or (not scope.node and name.startswith(scope.bridge) and number.isdigit())
 
 
+def _has_created(scope: PurgeScope, bridge: Link, found: MachineResources) -> bool:
+    """Return whether the cluster created a bridge.
+
+    A name from `network.bridge` proves nothing: the bridge can be the user's, or belong to a copy of the cluster.
+    """
+    if scope.instance in bridge.name:
+        return True
+    table = _pod_network_table(scope, scope.number or bridge.name.removeprefix(scope.bridge))
+    return bridge.mac == bridge_mac(bridge.name) and any(name == table for _, name in found.tables)
+
+
+def _pod_network_table(scope: PurgeScope, number: str) -> str:
+    return "-".join(filter(None, (f"kubus-{scope.instance}", number, "cni")))
+
+
 def _is_cluster_table(scope: PurgeScope, name: str) -> bool:
     own = f"kubus-{scope.instance}"
     if scope.node:
-        return name == "-".join(filter(None, (own, scope.number, "cni")))
+        return bool(scope.bridge) and name == _pod_network_table(scope, scope.number)
     return name == own or name.startswith(own + "-")
 
 
@@ -203,53 +230,65 @@ def _is_cluster_rule(scope: PurgeScope, rule: str) -> bool:
 
 
 def _cluster_cni_results(scope: PurgeScope, found: MachineResources) -> list[str]:
-    networks = ("cni-loopback-", f"kubus-{scope.instance}-{scope.node}-")
+    networks = ("cni-loopback-", f"kubus-{scope.instance}-{scope.node or ''}-")
     ids = tuple(f"{network}{sandbox}-" for sandbox in found.sandbox_ids for network in networks)
     every = () if scope.node else (f"kubus-{scope.instance}-",)
     return [name for name in found.cni_results if name.startswith((*every, *ids))]
 
 
 def build_purge_scope(data_dir: Path, bridge: str, instance: str) -> PurgeScope:
-    """Return the scope of the cluster in `data_dir`. Raises PurgeError if that is not a data directory or is in use.
-
-    For a copy of a data directory, only the copy's files are in scope. The containers belong to the original.
-    """
+    """Return the scope of the cluster in `data_dir`. Raises PurgeError if that is not a data directory."""
     path = Path(os.path.realpath(data_dir))
-    _check_can_purge(path)
-    old = data_dir_location.previous_path(path)
-    if old is not None and data_dir_location.is_original(old, path):
-        return PurgeScope(path, instance, bridge)
-    nodes = node_containerd_paths(path)
-    outside = {paths.fallback_socket_dir for paths in nodes if paths.fallback_socket_dir.exists()}
-    run_dir = rundir.find_run_dir(path)
-    if run_dir.exists() and not run_dir.is_relative_to(path) and run_dir.name.startswith("kubus-"):
-        outside.add(run_dir)
-    return PurgeScope(path, instance, bridge, nodes, sorted(outside))
+    check_can_purge(path)
+    return PurgeScope(path, instance, bridge, node_containerd_paths(path), _run_dirs(path, path))
 
 
-def _check_can_purge(path: Path) -> None:
-    """Raise PurgeError if `path` is not a data directory or is in use."""
-    if not path.exists():
-        return
-    if not (
-        datadir.is_data_dir(path)
-        or datadir.is_empty_data_dir(path)
-        or is_deleted_except_container_mounts(path, mount_points())
-    ):
-        raise PurgeError(f"{path} is not a Kubus data directory: it has no file named {datadir.MARKER_FILE}")
-    pid = datadir.lock_holder_pid(path)
-    if pid:
+def _run_dirs(used_at: Path, data_dir: Path) -> list[Path]:
+    """Return the socket directories outside `data_dir` that are named after the path `used_at`.
+
+    The recorded path alone proves nothing, because a copy of a data directory has the record of its original.
+    """
+    recorded = rundir.find_run_dir(data_dir)
+    paths = [
+        fallback_socket_dir(instance_id(used_at)),
+        *([recorded] if rundir.is_named_after(recorded, used_at) else []),
+    ]
+    return [path for path in paths if path.exists()]
+
+
+def check_can_purge(data_dir: Path) -> None:
+    """Raise PurgeError unless a purge may delete this directory."""
+    path = Path(os.path.realpath(data_dir))
+    try:
+        if reason := why_not_purgeable(path):
+            raise PurgeError(reason)
+        old = data_dir_location.previous_path(path)
+        if old is not None and old.exists() and old.samefile(path):
+            raise PurgeError(f"{path} is another path to {old}, which the cluster uses; use --data-dir {old}")
+    except OSError as error:
+        raise PurgeError(f"cannot read {error.filename or path}: {error.strerror}") from error
+
+
+def _check_is_stopped(path: Path) -> None:
+    if pid := datadir.lock_holder_pid(path):
         raise PurgeError(f"{path} is in use by a running cluster (pid {pid}); stop it first with `kubus down`")
 
 
 def node_containerd_paths(data_dir: Path) -> tuple[ContainerdPaths, ...]:
-    directory = data_dir / "nodes"
-    names = sorted(item.name for item in directory.iterdir() if item.is_dir()) if directory.is_dir() else []
-    return tuple(containerd_paths(data_dir, name) for name in names)
+    """Return the nodes whose files name this cluster's containers and logs.
+
+    The files of a copied data directory, and those behind a link into another one, name another cluster's.
+    """
+    old = data_dir_location.previous_path(data_dir)
+    if old is not None and is_data_dir(old):
+        return ()
+    own = (None, data_dir.resolve())
+    nodes = [path for path in sorted(data_dir.glob("nodes/*")) if path.is_dir()]
+    return tuple(containerd_paths(data_dir, path.name) for path in nodes if enclosing_data_dir(path.resolve()) in own)
 
 
-def purge_data_dir(data_dir: Path) -> list[str]:
-    """Remove all resources of a cluster, and return the failures. Raises PurgeError if the purge is not allowed."""
+def cluster_scopes(data_dir: Path) -> list[PurgeScope]:
+    """Return what a purge of a cluster covers, in order. Raises PurgeError."""
     path = Path(os.path.realpath(data_dir))
     config = _recorded_or_default_config(path)
     scope = build_purge_scope(path, bridge_name(path, config), instance_id(path))
@@ -257,37 +296,67 @@ def purge_data_dir(data_dir: Path) -> list[str]:
         scope = replace(scope, pod_cidr=config.network.pod_cidrs[0])
     old = data_dir_location.previous_path(path)
     if old is not None and not old.exists():  # moved, and not started since
-        return purge_old_path(old, path, config) + purge(scope)
-    return purge(scope)
+        return [_old_path_scope(old, path, config), scope]
+    return [scope]
+
+
+def _old_path_scope(old: Path, data_dir: Path, config: ClusterConfig) -> PurgeScope:
+    nodes, run_dirs = node_containerd_paths(data_dir), _run_dirs(old, data_dir)
+    return PurgeScope(old, instance_id(old), bridge_name(old, config), nodes, run_dirs, moved_to=data_dir)
+
+
+def node_scope(data_dir: Path, node: NodeName) -> PurgeScope:
+    """Return what a purge of one node covers. Raises PurgeError."""
+    path = Path(os.path.realpath(data_dir))
+    if not is_data_dir(path):
+        raise PurgeError(f"{path} is not a Kubus data directory")
+    if (directory := path / "nodes" / node).is_symlink():
+        raise PurgeError(f"{directory} is a symbolic link, which a purge does not follow")
+    if (owner := enclosing_data_dir(directory.resolve())) not in (None, path):
+        raise PurgeError(f"{directory} belongs to the cluster in {owner}")
+    config = _recorded_or_default_config(path)
+    nodes = [paths for paths in node_containerd_paths(path) if paths.node == node]
+    bridge, number = bridge_name(path, config, node), node_suffix(path, config, node)
+    numbers = default_node_numbers(config) | read_node_numbers(path)
+    if numbers and node not in numbers:  # the name without a number is that of the first node's bridge
+        bridge = ""
+    return PurgeScope(path, instance_id(path), bridge, nodes, node=node, number=number)
+
+
+def purge_data_dir(data_dir: Path) -> list[str]:
+    """Remove all resources of a cluster, and return the failures. Raises PurgeError if the purge is not allowed."""
+    scopes = cluster_scopes(data_dir)
+    _check_is_stopped(data_dir)
+    return [failure for scope in scopes for failure in purge(scope)]
 
 
 def purge_old_path(old: Path, data_dir: Path, config: ClusterConfig) -> list[str]:
     """Remove the processes and resources that belong to a moved data directory's old path. Return the failures."""
-    instance = instance_id(old)
-    outside = [path for path in (fallback_socket_dir(instance),) if path.exists()]
-    return purge(
-        PurgeScope(old, instance, bridge_name(old, config), node_containerd_paths(data_dir), outside, moved_to=data_dir)
-    )
+    return purge(_old_path_scope(old, data_dir, config))
 
 
-def purge_node(data_dir: Path, node: str, *, is_supervisor_running: bool = False) -> list[str]:
+def purge_node(data_dir: Path, node: NodeName, *, is_supervisor_running: bool = False) -> list[str]:
     """Remove a stopped node's containers, network and files, and return the failures. Raises PurgeError.
 
     `is_supervisor_running` means that the supervisor is running and has already stopped this node's actors.
     """
-    path = Path(os.path.realpath(data_dir))
+    scope = node_scope(data_dir, node)
     if not is_supervisor_running:
-        _check_can_purge(path)
-    config, paths = _recorded_or_default_config(path), containerd_paths(path, node)
-    bridge, number = bridge_name(path, config, node), node_suffix(path, config, node)
-    return purge(PurgeScope(path, paths.instance, bridge, (paths,), node=node, number=number))
+        _check_is_stopped(data_dir)
+    return purge(scope)
 
 
-def is_fully_purged(data_dir: Path) -> bool:
-    """Return whether nothing remains of a cluster whose data directory was deleted."""
-    path = Path(os.path.realpath(data_dir))
-    scope = build_purge_scope(path, bridge_name(path, ClusterConfig(nodes={})), instance_id(path))
-    return not _pending_actions(scope)
+def describe_plan(scopes: Iterable[PurgeScope]) -> list[str]:
+    """Return a line for each step that `purge` would take now. Nothing is changed."""
+    lines = []
+    for scope in scopes:
+        lines += [f"remove what node {paths.node} created in Docker" for paths in _docker_nodes(scope)]
+        lines += map(str, _pending_actions(scope))
+    return lines
+
+
+def _docker_nodes(scope: PurgeScope) -> list[ContainerdPaths]:
+    return [paths for paths in scope.nodes if (paths.data_dir / "nodes" / paths.node / "docker").is_dir()]
 
 
 def _recorded_or_default_config(data_dir: Path) -> ClusterConfig:
@@ -321,7 +390,7 @@ def purge(scope: PurgeScope) -> list[str]:
 
 def _remove_docker_resources(scope: PurgeScope) -> list[str]:
     """Remove the containers and images that nodes created in Docker. A moved cluster keeps its images."""
-    nodes = [paths for paths in scope.nodes if (paths.data_dir / "nodes" / paths.node / "docker").is_dir()]
+    nodes = _docker_nodes(scope)
     if not nodes:
         return []
     from kubus.actors.kubelet.docker.daemon import remove_node_resources
@@ -347,6 +416,4 @@ def _is_already_removed(action: PurgeAction) -> bool:
     path = Path(action.target)
     if action.verb is ActionKind.REMOVE_FILE:
         return not os.path.lexists(path)
-    return action.verb is ActionKind.REMOVE_TREE and not entries_left_to_purge(
-        path, user_disk_mounts(action.target, mount_points())
-    )
+    return action.verb in (ActionKind.REMOVE_TREE, ActionKind.REMOVE_DATA_DIR) and not files_left(path)

@@ -4,26 +4,23 @@ Every action is idempotent, so an interrupted purge can be repeated.
 """
 
 import contextlib
-import ctypes
 import errno
 import os
-import shutil
 import signal
 import subprocess
 import time
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from enum import Enum
 from pathlib import Path
 
-from kubus.cluster.machine.disks import entries_left_to_purge, mount_points, user_disk_mounts
+from kubus.cluster.purge.data_files import remove_data_dir, remove_except_disks
 from kubus.cluster.purge.leftovers import PROGRAM_TIMEOUT_S
+from kubus.runtime.system import deletion
 from kubus.runtime.system.command import find_program
 
 EXIT_TIMEOUT_S = 10.0  # from SIGKILL until a process is gone; only one stuck in the kernel takes longer
 EXIT_POLL_INTERVAL_S = 0.01
-MNT_DETACH = 2  # lazy unmount: detach now, and release the mount when it is no longer in use
-UMOUNT_NOFOLLOW = 8
 
 
 class RemovalError(Exception):
@@ -43,12 +40,14 @@ class ActionKind(Enum):
     REMOVE_CGROUP = "remove cgroup"
     REMOVE_FILE = "remove"
     REMOVE_TREE = "remove tree"
+    REMOVE_DATA_DIR = "remove data directory"
 
 
 @dataclass(frozen=True, slots=True)
 class PurgeAction:
     verb: ActionKind
     target: str
+    inside: Path | None = None  # for a mount or a tree: the directory that the target must be in
 
     def __str__(self) -> str:
         return f"{self.verb.value} {self.target}"
@@ -60,7 +59,9 @@ def execute_actions(actions: Sequence[PurgeAction]) -> list[str]:
     for action in actions:
         if action.verb is not ActionKind.KILL:
             try:
-                _HANDLER_BY_KIND[action.verb](action.target)
+                _execute(action)
+            except deletion.NotOwnedError as error:
+                failures.append(str(error.strerror))
             except (OSError, RemovalError, subprocess.SubprocessError) as error:
                 failures.append(f"{action}: {error}")
     return failures
@@ -88,17 +89,13 @@ def _is_running(pid: int) -> bool:
         return False
 
 
-def _unmount(path: str) -> None:
-    """Unmount `path`, lazily if it is busy."""
-    libc = ctypes.CDLL(None, use_errno=True)
-    for flags in (UMOUNT_NOFOLLOW, UMOUNT_NOFOLLOW | MNT_DETACH):
-        if libc.umount2(os.fsencode(path), flags) == 0:
-            return
-        code = ctypes.get_errno()
-        if code in (errno.EINVAL, errno.ENOENT):
-            return  # already unmounted together with another mount
-        if code != errno.EBUSY:
-            raise OSError(code, os.strerror(code))
+def _execute(action: PurgeAction) -> None:
+    if action.verb is ActionKind.UNMOUNT or action.verb is ActionKind.REMOVE_TREE:
+        assert action.inside is not None, "the plan bounds every mount and tree"
+        remove = deletion.unmount if action.verb is ActionKind.UNMOUNT else remove_except_disks
+        remove(Path(action.target), inside=action.inside)
+    else:
+        _HANDLER_BY_KIND[action.verb](action.target)
 
 
 def _run_command(*command: str) -> None:
@@ -123,9 +120,7 @@ def _remove_cgroup(path: str) -> None:
     deadline = time.monotonic() + EXIT_TIMEOUT_S
     while True:
         try:
-            os.rmdir(path)
-        except FileNotFoundError:
-            return
+            deletion.remove_cgroup(Path(path), inside=Path(path))
         except OSError as error:
             if error.errno != errno.EBUSY or time.monotonic() > deadline:
                 raise
@@ -134,27 +129,7 @@ def _remove_cgroup(path: str) -> None:
             return
 
 
-def remove_tree(path: str) -> None:
-    """Remove a directory tree. Raises RemovalError if it contains a mount, whose content is not the cluster's.
-
-    Disks that were mounted for the data directory are emptied and stay mounted.
-    """
-    root, mounted = Path(path), mount_points()
-    disks = user_disk_mounts(path, mounted)
-    strange = [point for point in mounted if Path(point).is_relative_to(root) and point not in disks]
-    if strange:
-        raise RemovalError(f"{strange[0]} is still mounted")
-    if root.is_symlink() or len(root.parts) < 3:
-        raise RemovalError("refusing to delete a symbolic link or a top-level directory")
-    for item in entries_left_to_purge(root, disks):
-        if item.is_dir() and not item.is_symlink():
-            shutil.rmtree(item)
-        else:
-            item.unlink()
-
-
-_HANDLER_BY_KIND = {
-    ActionKind.UNMOUNT: _unmount,
+_HANDLER_BY_KIND: dict[ActionKind, Callable[[str], None]] = {
     ActionKind.DELETE_NAMESPACE: lambda name: _run_command("ip", "netns", "delete", name),
     ActionKind.DELETE_LINK: lambda name: _run_command("ip", "link", "delete", name),
     ActionKind.DELETE_ADDRESS: lambda address: _run_command("ip", "address", "delete", *address.split()),
@@ -164,5 +139,5 @@ _HANDLER_BY_KIND = {
     ActionKind.STOP_SLICE: lambda name: _run_command("systemctl", "stop", name),
     ActionKind.REMOVE_CGROUP: _remove_cgroup,
     ActionKind.REMOVE_FILE: lambda path: Path(path).unlink(missing_ok=True),
-    ActionKind.REMOVE_TREE: remove_tree,
+    ActionKind.REMOVE_DATA_DIR: lambda path: remove_data_dir(Path(path)),
 }

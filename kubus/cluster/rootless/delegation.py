@@ -12,6 +12,7 @@ import time
 from pathlib import Path
 
 from kubus.actors.kubelet.runtime.machine import CGROUP_ROOT
+from kubus.runtime.system import deletion
 from kubus.runtime.system.command import find_program
 
 REQUIRED_CONTROLLERS = ("cpu", "memory", "pids")  # OCI runtimes fail if a Pod's limit has no controller
@@ -114,5 +115,4 @@ def remove(instance: str) -> None:
     subtree = _delegated_subtree() if (CGROUP_ROOT / "cgroup.controllers").exists() else None
     if subtree is None:
         return
-    for directory, _, _ in os.walk(subtree / name, topdown=False):
-        os.rmdir(directory)
+    deletion.remove_cgroup(subtree / name, inside=subtree / name)

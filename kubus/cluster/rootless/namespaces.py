@@ -10,7 +10,6 @@ process IDs are the same inside and outside. The directory DATA/rootless marks a
 import contextlib
 import ctypes
 import os
-import shutil
 import signal
 import subprocess
 from collections.abc import Callable, Iterable, Iterator, Sequence
@@ -29,8 +28,10 @@ from kubus.cluster.rootless import delegation, host_loopback
 from kubus.cluster.up.records import CONFIG_RECORD
 from kubus.runtime.supervisor import datadir, process
 from kubus.runtime.supervisor.datadir import ROOTLESS_DIR
+from kubus.runtime.system import deletion
 from kubus.runtime.system.command import SYSTEM_DIRS, find_program
 from kubus.runtime.system.files import atomic_write
+from kubus.runtime.system.ownership import is_data_dir
 from kubus.runtime.system.user_namespace import IN_MEMORY_DIRECTORIES, ROOTLESS_LINK
 from kubus.thread_safety import prepared
 
@@ -124,7 +125,7 @@ def ensure_started(data_dir: Path, say: Callable[[str], None]) -> Namespaces:
     if (found := find_running(data_dir)) is not None:
         return found
     data_dir = data_dir.resolve()
-    if not (data_dir / datadir.LOCK_FILE).exists():
+    if not is_data_dir(data_dir):
         with contextlib.suppress(datadir.DataDirInUseError):  # another command is creating it
             datadir.DataDir(data_dir).close()
     try:
@@ -140,7 +141,7 @@ def _start_namespaces(data_dir: Path, say: Callable[[str], None]) -> Namespaces:
     stop(data_dir)  # containers in earlier namespaces could not be reached, and would run twice
     directory = data_dir / ROOTLESS_DIR
     (directory / "log").mkdir(parents=True, exist_ok=True)
-    shutil.rmtree(directory / ROOTLESSKIT_STATE_DIR, ignore_errors=True)
+    deletion.remove_tree(directory / ROOTLESSKIT_STATE_DIR, inside=directory)
     try:
         ChildProcess([lambda: _create_namespaces(data_dir, say)]).wait()  # this process stays outside
     except ForkedTaskError as error:
@@ -302,11 +303,17 @@ def stop(data_dir: Path) -> bool:
 
 def discard_if_unused(data_dir: Path) -> None:
     """Remove the rootless namespaces if the command failed before it created a cluster. Raises RootlessError."""
-    is_data_dir = (data_dir / datadir.LOCK_FILE).exists()
-    if is_data_dir and not datadir.lock_holder_pid(data_dir) and not (data_dir / CONFIG_RECORD).exists():
+    if is_data_dir(data_dir) and not datadir.lock_holder_pid(data_dir) and not (data_dir / CONFIG_RECORD).exists():
         stop(data_dir)
         if not any(data_dir.glob("volumes/*")):  # otherwise a purge needs the user namespace to delete them
-            shutil.rmtree(data_dir / ROOTLESS_DIR, ignore_errors=True)
+            remove_state(data_dir)
+
+
+def remove_state(data_dir: Path) -> None:
+    """Delete the files of namespaces in which no cluster was created."""
+    if is_data_dir(data_dir):
+        with contextlib.suppress(OSError):  # the caller is reporting why it failed; a purge removes what remains
+            deletion.remove_tree(data_dir / ROOTLESS_DIR, inside=data_dir)
 
 
 def _kill_processes(start_time_by_pid: dict[int, int]) -> None:

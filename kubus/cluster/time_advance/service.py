@@ -34,7 +34,10 @@ def serve_time_advances(supervisor: Supervisor, config: ClusterConfig) -> None:
 
     async def advance(request: AdvanceTimeRequest, context: Context) -> AsyncIterator[TimeProgress]:
         if reason := refusal_reason(config):
-            remedy = "use a simulated cluster (`kubus up --config simulated` or `pytest --kubus-nodes simulated`)"
+            remedy = (
+                "use a simulated cluster (`kubus up --config simulated --name simulated` or "
+                "`pytest --kubus-nodes simulated`)"
+            )
             raise RemoteError(f"cannot advance the time of this cluster: {reason}; {remedy}", kind=BAD_ADVANCE)
         if not 0 <= request.seconds < math.inf:
             raise RemoteError(f"time can only move forward by a finite amount, not {request.seconds}", kind=BAD_ADVANCE)

@@ -25,6 +25,7 @@ from kubus.cluster.up.pool_checks import check_pools
 from kubus.cluster.up.pool_nodes import node_names, pod_subnet_count, too_few_subnets_message, without_pool_nodes
 from kubus.cluster.up.registries import check_registries
 from kubus.runtime.config import LoadedConfig, suggest_key
+from kubus.runtime.names import InvalidNameError, parse_node_name
 
 ROLES = ("state", "apiserver", "scheduler", "controller-manager", "kubelet", "proxy", "balancer", "dns")
 MAX_STATE_MEMBERS = 5  # more members only slow down writes
@@ -85,11 +86,10 @@ def _check_cluster_and_node_names(loaded: LoadedConfig[ClusterConfig]) -> None:
         problem = f"expected lower-case letters, digits and '-', got {loaded.value.name!r}"
         raise loaded.error(["name"], f"{problem}; at most {names.DNS_LABEL_MAX}")
     for name in loaded.value.nodes:
-        if names.dns_subdomain(name) or len(name) > MAX_NODE_NAME_LENGTH:
-            raise loaded.error(
-                ["nodes", name],
-                f"a node name must consist of at most {MAX_NODE_NAME_LENGTH} lower-case letters, digits, '-' and '.'",
-            )
+        try:
+            parse_node_name(name, MAX_NODE_NAME_LENGTH)
+        except InvalidNameError as error:
+            raise loaded.error(["nodes", name], str(error)) from error
 
 
 def _check_roles(loaded: LoadedConfig[ClusterConfig]) -> None:

@@ -8,12 +8,14 @@ terminal, and never with NO_COLOR (https://no-color.org).
 
 import json
 import os
+import shlex
 import sys
 from collections.abc import Callable
+from pathlib import Path
 from typing import IO, Any, Protocol
 
 from kubus.cluster import exits
-from kubus.cluster.named_clusters import with_name_option
+from kubus.cluster.named_clusters import address_cluster
 from kubus.runtime.system.full_disk import is_disk_full_error
 
 UNPRINTED_STATES = frozenset({"starting", "stopping", "stopped"})  # states that are not printed
@@ -45,11 +47,11 @@ class ConsoleReport:
         self._unicode = "utf" in (getattr(self._out, "encoding", "") or "").lower()
         self.status = 0
         self.is_ready = False
-        self.cluster_name = ""  # added as --name to the commands that messages recommend
+        self.data_dir: Path | None = None  # the cluster that the commands in messages select
         self.on_running: Callable[[], None] = lambda: None  # called when startup ends with a running cluster
 
     def note(self, text: str) -> None:
-        self._print(with_name_option(text, self.cluster_name))
+        self._print(text)
 
     def actor(self, name: str, what: str, detail: str) -> None:
         if what in UNPRINTED_STATES:
@@ -66,13 +68,13 @@ class ConsoleReport:
         self.on_running()
         self._print(f"\nReady in {facts['seconds']} s: {facts['server']}, {facts['nodes']}.")
         if facts["kubeconfig"]:
-            self._print(f"\n    export KUBECONFIG={facts['kubeconfig']}\n    kubectl get nodes\n")
+            self._print(f"\n    export KUBECONFIG={shlex.quote(facts['kubeconfig'])}\n    kubectl get nodes\n")
 
     def failed(self, message: str, status: int) -> None:
         self.status = status
         if status == exits.NOT_READY:
             self.on_running()
-        self._write_line(f"kubus: {with_name_option(message, self.cluster_name)}", sys.stderr)
+        self._write_line(f"kubus: {message}", sys.stderr)
 
     def _print(self, line: str) -> None:
         try:
@@ -80,10 +82,9 @@ class ConsoleReport:
         except BrokenPipeError:  # the cluster keeps running if the reader exits, as in `kubus up | head`
             self._out = open(os.devnull, "w")  # noqa: SIM115 - lives as long as the report
 
-    @staticmethod
-    def _write_line(line: str, out: IO[str]) -> None:
+    def _write_line(self, line: str, out: IO[str]) -> None:
         try:
-            print(line, file=out, flush=True)
+            print(line if self.data_dir is None else address_cluster(line, self.data_dir), file=out, flush=True)
         except OSError as error:
             if not is_disk_full_error(error):  # if the output's disk is full, drop the line and keep running
                 raise

@@ -5,9 +5,11 @@ import subprocess
 import pytest
 
 from kubus.cluster.machine.disks import entries_left_to_purge, is_deleted_except_container_mounts, user_disk_mounts
+from kubus.cluster.purge.data_files import remove_data_dir
 from kubus.cluster.purge.leftovers import MachineResources
 from kubus.cluster.purge.purge import PurgeScope, plan_purge
-from kubus.cluster.purge.removal import ActionKind, RemovalError, remove_tree
+from kubus.cluster.purge.removal import ActionKind
+from kubus.runtime.system.deletion import NotOwnedError, remove_tree
 from tests.kubus.cluster.command_runner import Kubus, unmount
 
 DATA = "/var/lib/kubus"
@@ -75,6 +77,9 @@ def test_cluster_on_a_dedicated_disk_starts_and_is_purged(disk, tmp_path):
 @pytest.mark.real
 def test_unrelated_mount_in_the_data_dir_is_not_deleted(disk):
     (disk / "precious").write_text("thesis")
-    with pytest.raises(RemovalError, match="still mounted"):
-        remove_tree(str(disk.parent))
+    (disk.parent / "kubus-data-dir").touch()
+    with pytest.raises(NotOwnedError, match="still mounted"):
+        remove_data_dir(disk.parent)
+    with pytest.raises(NotOwnedError, match="still mounted"):
+        remove_tree(disk, inside=disk.parent)
     assert (disk / "precious").exists()

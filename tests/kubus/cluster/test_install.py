@@ -122,7 +122,7 @@ def test_the_cluster_starts_if_the_distribution_has_no_kubectl(distribution: Dis
 
 def test_kubectl_is_not_installed_without_the_option(distribution: Distribution):
     distribution.offer("kubectl", 36)
-    assert "kubectl is not installed: `kubus up --install-missing`" in distribution.up()
+    assert "kubectl is not installed: `kubus up --install-missing --data-dir " in distribution.up()
     assert distribution.installed() == []
 
 

@@ -146,7 +146,7 @@ def test_introduce_requires_existing_keys(founder):
     done = CliRunner().invoke(main.kubus, ["bundle", "introduce", "w1", "m9", "--data-dir", str(founder)])
     assert (done.exit_code, done.output) == (
         1,
-        "kubus: no keys found for m9; run `kubus bundle create` to generate them\n",
+        f"kubus: no keys found for m9; run `kubus bundle create --data-dir {founder}` to generate them\n",
     )
     done = CliRunner().invoke(main.kubus, ["bundle", "introduce", "w1", "--data-dir", str(founder)])
     assert set(json.loads(done.output)["public"]) == {"kubelet@w1", "cli@w1"}

@@ -7,11 +7,13 @@ from pathlib import Path
 import pytest
 
 from kubus.actors.kubelet.containerd.paths import ContainerdPaths
-from kubus.api.machine.network import metric_of, route_protocol, vxlan_name
+from kubus.api.machine.network import bridge_mac, metric_of, route_protocol, vxlan_name
 from kubus.cluster.purge import leftovers
 from kubus.cluster.purge.leftovers import Link, MachineResources, Process
 from kubus.cluster.purge.purge import PurgeError, PurgeScope, build_purge_scope, is_cluster_process, plan_purge, purge
-from kubus.cluster.purge.removal import ActionKind, PurgeAction, RemovalError, execute_actions, remove_tree
+from kubus.cluster.purge.removal import ActionKind, PurgeAction, execute_actions
+from kubus.runtime.names import InvalidNameError
+from kubus.runtime.system.deletion import NotOwnedError
 from kubus.runtime.system.mountinfo import parse_mountinfo
 
 NOBODY = 65534
@@ -30,8 +32,8 @@ def targets(found: MachineResources, verb: ActionKind) -> list[str]:
 
 def test_a_clean_machine_has_only_folders_to_remove():
     assert plan_purge(SCOPE, MachineResources()) == [
-        PurgeAction(ActionKind.REMOVE_TREE, "/run/kubus-" + ID),
-        PurgeAction(ActionKind.REMOVE_TREE, "/var/lib/kubus"),
+        PurgeAction(ActionKind.REMOVE_TREE, "/run/kubus-" + ID, Path("/run")),
+        PurgeAction(ActionKind.REMOVE_DATA_DIR, "/var/lib/kubus"),
     ]
 
 
@@ -133,12 +135,30 @@ def test_a_folder_that_is_not_a_data_dir_is_left_alone(tmp_path):
         build_purge_scope(tmp_path, "kbr-x", "x")
 
 
-def test_trees_at_the_top_and_links_are_refused(tmp_path):
-    (tmp_path / "real").mkdir()
-    (tmp_path / "link").symlink_to("real")
-    for path in ("/nonexistent", str(tmp_path / "link")):
-        with pytest.raises(RemovalError, match="refusing"):
-            remove_tree(path)
+@pytest.mark.parametrize("node", ["", "..", ".", "/", "/home", "w1/../.."])
+def test_no_plan_is_made_for_a_node_whose_name_is_a_path(node):
+    """With `..`, the plan would kill the processes of the root cgroup. Never execute a plan in this test."""
+    with pytest.raises(InvalidNameError):
+        plan_purge(PurgeScope(DATA, ID, OURS, node=node), MachineResources())
+
+
+def test_the_survey_refuses_a_cgroup_outside_the_cluster(tmp_path, monkeypatch):
+    monkeypatch.setattr(leftovers, "CGROUP_ROOT", tmp_path)
+    (tmp_path / f"kubus-{ID}").mkdir()
+    with pytest.raises(NotOwnedError):
+        leftovers.find_machine_resources(ID, (), "..")
+
+
+def test_a_bridge_from_the_config_is_deleted_only_if_this_cluster_created_it():
+    links = [Link("br", mac=bridge_mac("br")), Link("br1", mac="52:54:00:00:00:01"), Link("vnet0", "br1")]
+    for instance, deleted in ((ID, ["br"]), ("ffffffff", [])):
+        found = MachineResources(links=links, tables=[("ip", f"kubus-{ID}-cni"), ("ip", f"kubus-{ID}-1-cni")])
+        plan = plan_purge(PurgeScope(DATA, instance, "br"), found)
+        assert [action.target for action in plan if action.verb is ActionKind.DELETE_LINK] == deleted
+
+
+def test_a_cluster_without_a_network_has_no_routes():
+    assert targets(MachineResources(routes=[("10.244.1.0/24", route_protocol(ID))]), ActionKind.DELETE_ROUTE) == []
 
 
 def test_failure_is_reported_and_other_actions_continue(tmp_path):

@@ -6,7 +6,6 @@ container and mounts disappear with its process.
 
 import contextlib
 import os
-import shutil
 import tempfile
 from collections.abc import Iterable, Iterator
 from pathlib import Path
@@ -14,6 +13,7 @@ from pathlib import Path
 from kubus.actors.kubelet.containerd.paths import containerd_paths
 from kubus.actors.kubelet.runtime.machine import CGROUP_ROOT
 from kubus.runtime.supervisor.process import start_time
+from kubus.runtime.system import deletion
 
 BUILD_NAME_PREFIX = "kubus-build-"
 
@@ -46,7 +46,8 @@ def scratch_directory(data_dir: Path) -> Iterator[Path]:
         if top.stat().st_uid != os.geteuid():  # its content goes into images
             raise PermissionError(f"the build directory {top} belongs to another user")
         for name in stale_build_names(path.name for path in top.glob(f"{BUILD_NAME_PREFIX}*")):
-            shutil.rmtree(top / name, ignore_errors=True)
+            with contextlib.suppress(OSError):  # the next build tries again
+                deletion.remove_tree(top / name, inside=top)
     with tempfile.TemporaryDirectory(prefix=f"{current_build_name()}-", dir=top) as directory:
         yield Path(directory)
 

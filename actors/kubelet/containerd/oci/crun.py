@@ -27,6 +27,7 @@ from kubus.actors.kubelet.runtime import pause_profile
 from kubus.actors.kubelet.runtime.cgroups import V2_SETTINGS
 from kubus.actors.kubelet.runtime.machine import CGROUP_ROOT, find_busybox, uses_cgroups
 from kubus.actors.kubelet.volumes import mounting
+from kubus.runtime.system import deletion
 from kubus.runtime.system.command import find_program
 
 TRIAL_TIMEOUT_S = 10.0  # a trial takes 0.02 s; on a failing disk, fall back to runc
@@ -134,7 +135,7 @@ def _run_test_container(program: str, busybox: Path, cgroup: str) -> tuple[int, 
                 else (0, problem)
             )
         finally:
-            mounting.unmount(readonly_dir)
+            deletion.unmount(readonly_dir, inside=bundle)
             _run_program([*command, "delete", "--force", identity])  # only needed after a failure
             _remove_cgroup(cgroup)
 

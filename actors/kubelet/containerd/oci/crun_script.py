@@ -27,6 +27,7 @@ from pathlib import Path
 from kubus.actors.kubelet.containerd.paths import ContainerdPaths
 from kubus.actors.kubelet.runtime.machine import CGROUP_ROOT
 from kubus.actors.kubelet.volumes import mounting
+from kubus.runtime.system import deletion
 from kubus.runtime.system.files import write_if_changed
 
 UNIFIED_CGROUP_MOUNT = CGROUP_ROOT / "unified"
@@ -153,4 +154,4 @@ class ReadOnlyCrunMount:
 
     def unmount(self) -> None:
         """Remove the read-only bind mount of the crun binary. Running crun processes are not affected."""
-        mounting.unmount(self._mount_point)
+        deletion.unmount(self._mount_point, inside=self._mount_point.parent)

@@ -6,13 +6,13 @@ the config names an unavailable handler, the cluster does not start.
 """
 
 import json
-import shutil
 from collections.abc import Callable, Mapping
 from dataclasses import asdict, dataclass
 from pathlib import Path
 
 from kubus.actors.kubelet.containerd.paths import ContainerdPaths
 from kubus.actors.kubelet.runtime.runtime import HandlerFeatures, RuntimeRejectedError
+from kubus.runtime.system import deletion
 from kubus.runtime.system.files import write_if_changed
 
 CRUN, RUNC = "crun", "runc"
@@ -107,7 +107,7 @@ def delete_seccomp_cache(paths: ContainerdPaths) -> None:
     crun does not sync these files. After a power loss they can be empty, and then no container starts.
     """
     for saved in paths.runtime_state_dir(CRUN).glob("*/.cache/seccomp"):
-        shutil.rmtree(saved)
+        deletion.remove_tree(saved, inside=paths.state_dir)
 
 
 def save_handlers(path: Path, handlers: OciRuntimes) -> None:

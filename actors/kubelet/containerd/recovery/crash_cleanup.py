@@ -12,7 +12,6 @@ import asyncio
 import contextlib
 import math
 import os
-import shutil
 import signal
 import socket
 import struct
@@ -27,8 +26,7 @@ from kubus.actors.kubelet.containerd.paths import SHIM_PROGRAM, ContainerdPaths,
 from kubus.actors.kubelet.containerd.proto import containers_pb2
 from kubus.actors.kubelet.containerd.proto import leases_pb2 as leases
 from kubus.actors.kubelet.runtime.runtime import NotInRuntimeError, RuntimeRejectedError, RuntimeUnreachableError
-from kubus.actors.kubelet.volumes.mounting import unmount
-from kubus.runtime.system import command
+from kubus.runtime.system import command, deletion
 
 LEASE_DELETION_TIMEOUT_S = 60.0  # the last deletion waits for garbage collection
 
@@ -71,7 +69,7 @@ async def delete_unused_network_namespaces(call: Call, paths: ContainerdPaths, s
             unused = {path for path in unused if path.name.encode() not in found.container.spec.value}
     for path in unused:
         try:
-            await asyncio.to_thread(unmount, path)
+            await asyncio.to_thread(deletion.unmount, path, inside=path.parent)
             path.unlink(missing_ok=True)
         except OSError as error:
             raise RuntimeRejectedError(f"cannot delete the unused network namespace {path}: {error}") from error
@@ -175,9 +173,10 @@ class OrphanedShimCleaner:
         bundle = self._bundles / owner_id
         with contextlib.suppress(FileNotFoundError):
             _remove_dead_socket(Path((bundle / "address").read_text().removeprefix(UNIX_SOCKET_SCHEME)))
-        records = [directory / owner_id for directory in self._records.values()]
-        for directory in (self._paths.root / TASK_BUNDLES_SUBDIR / owner_id, bundle, *records):
-            shutil.rmtree(directory, ignore_errors=True)
+        for parent in (self._paths.root / TASK_BUNDLES_SUBDIR, self._bundles, *self._records.values()):
+            with contextlib.suppress(OSError):  # the next cleanup finds what remains
+                deletion.unmount_tree(parent / owner_id, inside=parent)
+                deletion.remove_tree(parent / owner_id, inside=parent)
 
 
 def _process_start_ticks(pid: int) -> float:

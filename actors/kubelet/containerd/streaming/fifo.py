@@ -9,10 +9,10 @@ import asyncio
 import contextlib
 import fcntl
 import os
-import shutil
 from pathlib import Path
 
 from kubus.actors.kubelet.streaming.process import OutputChunk, Stdio
+from kubus.runtime.system import deletion
 
 PIPE_BUFFER_BYTES = 256 * 1024  # FIFO buffer size if permitted; the default of 64 KiB causes more wake-ups
 READ_BYTES = 128 * 1024  # per read
@@ -173,7 +173,8 @@ class ExecFifos:
         for descriptor in self._outputs:
             os.close(descriptor)
         self._outputs.clear()
-        shutil.rmtree(self._folder, ignore_errors=True)
+        with contextlib.suppress(OSError):  # leftover FIFOs must not fail a command that has run
+            deletion.remove_tree(self._folder, inside=self._folder.parent)
 
 
 def _resolve_future(future: "asyncio.Future[None]") -> None:

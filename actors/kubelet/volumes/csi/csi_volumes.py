@@ -20,7 +20,7 @@ from kubus.actors.kubelet.node.paths import KubeletPaths
 from kubus.actors.kubelet.plugins.plugin import PluginCallError, PluginRejectedError
 from kubus.actors.kubelet.plugins.proto import csi_pb2 as csi
 from kubus.actors.kubelet.pods import pod as pods
-from kubus.actors.kubelet.volumes import mounting, ownership
+from kubus.actors.kubelet.volumes import ownership
 from kubus.actors.kubelet.volumes.csi import csi_volume, records, requests
 from kubus.actors.kubelet.volumes.csi.attachments import NotAttachedError, VolumeAttachmentWaiter
 from kubus.actors.kubelet.volumes.csi.csi_volume import CsiVolume, InvalidVolumeError, Secret
@@ -35,6 +35,7 @@ from kubus.bus import BusError
 from kubus.runtime.clock import Clock
 from kubus.runtime.failpoint import trigger_if_armed
 from kubus.runtime.offload import run_in_thread
+from kubus.runtime.system import deletion
 from kubus.runtime.workqueue import RetryLimiter
 
 CSI_DRIVERS = "csidrivers.storage.k8s.io"
@@ -221,7 +222,7 @@ class CsiVolumes:
         """Unpublish a Pod's volumes and unstage unused ones. Can be retried after `PluginCallError` or `OSError`."""
         found = records.published_for_pod(self._paths, uid)
         if found:
-            mounting.unmount_below(self._paths.subpaths(uid))  # otherwise the volumes would be busy
+            deletion.unmount_tree(self._paths.subpaths(uid), inside=self._paths.pods)  # they keep the volumes busy
         for record in found:
             state = self._volumes.setdefault(record.unique_name, _VolumeState())
             state.users.add(uid)

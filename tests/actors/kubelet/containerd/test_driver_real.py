@@ -45,9 +45,10 @@ from kubus.actors.kubelet.runtime.runtime import (
     RuntimeUnreachableError,
     Seccomp,
 )
-from kubus.actors.kubelet.volumes.mounting import mount_layers, unmount
+from kubus.actors.kubelet.volumes.mounting import mount_layers
 from kubus.api.machine.conntrack import parse_flows
 from kubus.cluster.purge.leftovers import find_machine_resources
+from kubus.runtime.system import deletion
 from tests.actors.kubelet.containerd.node import POD_CIDR, TOOLBOX, Node, container, running_node, sandbox, until_up
 from tests.actors.kubelet.containerd.registry import PASSWORD, USER, registry
 from tests.speed import check_in_benchmark
@@ -567,7 +568,7 @@ def test_network_namespace_of_an_interrupted_sandbox_creation_is_deleted(node):
             await driver.ensure_network([POD_CIDR])
             assert in_use and set(directory.iterdir()) == in_use | {in_creation}
             assert (await driver.sandbox_status(sandbox_id)).ips
-            unmount(in_creation)
+            deletion.unmount(in_creation, inside=in_creation.parent)
             in_creation.unlink()
             await gone(driver, sandbox_id)
 
@@ -636,7 +637,7 @@ def mounted_noexec(folder: Path) -> Iterator[None]:
     try:
         yield
     finally:
-        unmount(folder)
+        deletion.unmount(folder, inside=folder.parent)
 
 
 def test_volume_mount_flags_apply_inside_the_container(node):

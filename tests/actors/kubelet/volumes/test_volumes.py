@@ -15,6 +15,7 @@ from kubus.actors.kubelet.pods.pod import without_unused_volumes
 from kubus.actors.kubelet.volumes import atomic, content, mounting
 from kubus.actors.kubelet.volumes.content import VolumeFile
 from kubus.actors.kubelet.volumes.volumes import VolumeError, Volumes, huge_page_bytes, memory_size_limit
+from kubus.runtime.system import deletion
 from tests.actors.kubelet.sample_pods import container, pod
 from tests.real_tier import need_real
 
@@ -242,9 +243,9 @@ def test_huge_pages_are_mounted(tmp_path: Path) -> None:
         mounting.mount_huge_pages(tmp_path, 2 << 20, 4 << 20)
     try:
         assert os.statvfs(tmp_path).f_bsize == 2 << 20
-        assert mounting.mount_points(tmp_path) == [tmp_path]
+        assert deletion.mounts_below(tmp_path) == [tmp_path]
     finally:
-        mounting.unmount(tmp_path)
+        deletion.unmount(tmp_path, inside=tmp_path.parent)
 
 
 @pytest.mark.real
@@ -266,7 +267,7 @@ def test_image_layers_are_mounted_in_order_and_read_only(tmp_path: Path) -> None
             with pytest.raises(OSError, match="Read-only"):
                 (target / "more").touch()
         finally:
-            mounting.unmount(target)
+            deletion.unmount(target, inside=target.parent)
     assert Path.cwd() == BEFORE, "the working directory is the process's own"
 
 

@@ -24,7 +24,7 @@ VOLUME_LINE = "  pv-m1  2.5 kB  (claim shop/of-pv-m1)\n"
 def test_without_flags_both_commands_list_what_is_left_out(stopped, kubus):
     stopped()
     for output in (kubus("snapshot save file"), kubus("snapshot restore file --data-dir new")):
-        assert f"(`kubus snapshot save --volumes` includes it):\n{VOLUME_LINE}" in output
+        assert "(`kubus snapshot save --volumes --data-dir " in output and f"` includes it):\n{VOLUME_LINE}" in output
         assert "which Kubus does not manage:\n  pv-csi  capacity 1Gi  (claim shop/of-pv-csi)\n" in output
     assert "accept-data-loss" in output
     assert not Path("new/volumes").exists()
@@ -107,7 +107,7 @@ def test_save_replaces_only_snapshots_and_empty_files(stopped, kubus):
 def test_a_snapshot_inside_the_data_directory_is_refused_or_warned_about(stopped, kubus):
     stopped()
     assert "inside the volumes" in kubus("snapshot save data/volumes/pv-m1/file --volumes", status=1)
-    assert "`kubus down --purge` deletes it" in kubus("snapshot save data/file")
+    assert f"`kubus down --purge --data-dir {os.getcwd()}/data` deletes it" in kubus("snapshot save data/file")
 
 
 def test_a_volume_on_a_missing_disk_fails_the_save(stopped, kubus, tmp_path):

@@ -18,7 +18,7 @@ import grpc
 from kubus.actors.kubelet.node.paths import KubeletPaths
 from kubus.actors.kubelet.plugins.proto import csi_pb2 as csi
 from kubus.actors.kubelet.plugins.proto import registration_pb2 as registration
-from kubus.actors.kubelet.volumes.mounting import mount_points
+from kubus.runtime.system import deletion
 from tests.actors.kubelet.plugins.grpc_server import Refusal, serving
 
 NAME = "disk.example.com"
@@ -123,14 +123,14 @@ class MountingDriver(FolderDriver):
     def NodePublishVolume(self, request: Any) -> Any:
         target = Path(request.target_path)
         target.mkdir(exist_ok=True)
-        if not mount_points(target):
+        if not deletion.mounts_below(target):
             (self.disk / request.volume_id).mkdir(exist_ok=True)
             subprocess.run(["mount", "--bind", str(self.disk / request.volume_id), str(target)], check=True)
         return csi.NodePublishVolumeResponse()
 
     def NodeUnpublishVolume(self, request: Any) -> Any:
         target = Path(request.target_path)
-        if mount_points(target):
+        if deletion.mounts_below(target):
             subprocess.run(["umount", str(target)], check=True)
         if target.exists():
             target.rmdir()

@@ -1,0 +1,38 @@
+"""The types of the names and paths that commands take. An invalid value is a usage error."""
+
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any
+
+import click
+
+from kubus.runtime import names
+
+
+class NameType(click.ParamType):
+    name = "text"
+
+    def __init__(self, parse: Callable[[str], str]) -> None:
+        self._parse = parse
+
+    def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> str:
+        try:
+            return self._parse(value)
+        except names.InvalidNameError as error:
+            self.fail(str(error), param, ctx)
+
+
+class PathType(click.Path):
+    """A path that is not empty. Python would read an unset shell variable as the working directory."""
+
+    def __init__(self, **options: Any) -> None:
+        super().__init__(**{"path_type": Path, **options})
+
+    def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> Any:
+        if value == "":
+            self.fail("the path is empty", param, ctx)
+        return super().convert(value, param, ctx)
+
+
+NODE_NAME = NameType(names.parse_node_name)
+ACTOR_NAME = NameType(names.parse_actor_name)
