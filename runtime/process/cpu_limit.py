@@ -6,6 +6,7 @@ call into C finishes first. Limited work must have no important side effects, ex
 """
 
 import _weakrefset
+import asyncio
 import ctypes
 import signal
 import threading
@@ -13,6 +14,7 @@ import time
 import types
 import weakref
 from collections.abc import Callable, Coroutine, Generator, Iterator
+from concurrent.futures import Executor
 from contextlib import contextmanager
 from typing import Any, Generic, TypeVar
 
@@ -178,3 +180,26 @@ class InterruptibleCall(Generic[T]):
                 ctypes.pythonapi.PyThreadState_SetAsyncExc(
                     ctypes.c_ulong(self._thread), ctypes.py_object(CpuLimitExceededError)
                 )
+
+
+async def run_in_thread_with_cpu_limit(pool: Executor, limit_s: float, function: Callable[[], T]) -> T:
+    """Call a function in a thread. Raises CpuLimitExceededError after `limit_s`. Cancellation frees the thread."""
+    loop, call = asyncio.get_running_loop(), InterruptibleCall(function)
+    watchdog = loop.create_task(_interrupt_after(call, limit_s))
+    try:
+        return await loop.run_in_executor(pool, call)
+    except CpuLimitExceededError as error:  # an exception from another thread cannot carry a message
+        raise CpuLimitExceededError(f"processing took more than {limit_s:g} s of CPU time") from error
+    except asyncio.CancelledError:
+        call.interrupt()
+        raise
+    finally:
+        watchdog.cancel()
+
+
+async def _interrupt_after(call: InterruptibleCall[Any], limit_s: float) -> None:
+    left_s = limit_s
+    while left_s > 0:
+        await asyncio.sleep(left_s)
+        left_s = limit_s - call.cpu_s
+    call.interrupt()

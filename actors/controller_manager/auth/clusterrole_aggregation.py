@@ -51,7 +51,7 @@ class ClusterRoleAggregationController(Controller):
         role = self.roles.get(key)
         if role is None or not role.get("aggregationRule") or is_terminating(role):
             return []
-        return reconcile(role, self.roles.list())
+        return await self.decide(key, reconcile, role, list(self.roles.list()))
 
     def _aggregated_role_keys(self, key: str, old: Object | None, new: Object | None) -> set[str]:
         """Return all aggregated ClusterRoles, because a change to any ClusterRole can affect them."""

@@ -74,7 +74,9 @@ class HorizontalPodAutoscalerController(Controller):
         pods = self._select_pods(key, namespace, text)
         target = reconcile.ScaleTarget(resource, scale, pods, self._conflicting_autoscalers(key, pods))
         history = self._histories.get(key, behavior.ScalingHistory())
-        decided = reconcile.reconcile(autoscaler, target, found, history, self.clock.wall(), failure)
+        decided = await self.decide(
+            key, reconcile.reconcile, autoscaler, target, found, history, self.clock.wall(), failure
+        )
         if self.autoscalers.get(key) is not None:
             self._histories[key] = decided.history
         now = self.clock.wall()

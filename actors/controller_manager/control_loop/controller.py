@@ -5,7 +5,10 @@ A key waits until the caches reflect its own writes, and is requeued with backof
 sees consistent caches as long as it does not await between reads.
 
 One malformed object must not stop all controllers. If `compute_actions` raises one of `DATA_ERRORS` or exceeds its CPU
-limit, the error is logged and the key is retried. Other unexpected exceptions terminate the process.
+limit, the object gets a Warning Event and the key is retried. Other unexpected exceptions terminate the process.
+
+The work of a reconcile must not grow with a number in a spec, such as `replicas`. Work that grows with the number of
+existing objects belongs in a call of `decide`.
 """
 
 import asyncio
@@ -13,14 +16,16 @@ import random
 import time
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
-from typing import Any
+from typing import Any, ParamSpec, TypeVar
 
 from kubus.actors.controller_manager.control_loop.actions import Action, Batch, Failure, Object
 from kubus.actors.controller_manager.control_loop.caches import SharedInformers
 from kubus.actors.controller_manager.control_loop.execute import ActionExecutor, ExecutionOutcome, Recorder
 from kubus.actors.controller_manager.control_loop.expectations import Expectations
 from kubus.actors.controller_manager.control_loop.metrics import ControllerMetrics
+from kubus.actors.controller_manager.control_loop.slow_keys import SlowKeys
 from kubus.actors.controller_manager.control_loop.triggers import Triggers, describe_change
 from kubus.actors.controller_manager.control_loop.turns import Turns
 from kubus.actors.controller_manager.nodes.node_pools.machines import MachineProvisioner
@@ -50,10 +55,12 @@ MAX_THROTTLE_DELAY_S = 1.0
 LARGE_BATCH_WRITES = 100
 MAX_LARGE_BATCHES = DEFAULT_WORKER_COUNT // 2
 
-# CPU time limit for a decision between two awaits. A decision that exceeds it is retried with backoff, so that it does
-# not block other keys or Lease renewal.
+# CPU time limit for a decision between two awaits, so that it does not block other keys or Lease renewal. A decision
+# that exceeds it is retried in a thread (see `slow_keys`).
 DECISION_CPU_LIMIT_S = 1.0
 
+P = ParamSpec("P")
+T = TypeVar("T")
 ChangeToKeysMapper = Callable[[str, Object | None, Object | None], Iterable[str]]
 
 
@@ -121,6 +128,7 @@ class Controller:
             context.rng,
         )
         self._limit = CpuLimit(DECISION_CPU_LIMIT_S)
+        self.slow_keys = SlowKeys(DECISION_CPU_LIMIT_S)
         self.register_watches()
         self._replay_cached_objects()
         self._is_replaying = False
@@ -132,6 +140,19 @@ class Controller:
     async def compute_actions(self, key: str, failure: Failure | None) -> list[Action]:
         """Return the actions for a key. `failure` is the error from the previous attempt, if any."""
         raise NotImplementedError
+
+    async def decide(self, key: str, function: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
+        """Call a pure function, in a thread if the key has proved too slow for the event loop.
+
+        The caches can change meanwhile. The function may look up single objects in them, but must not iterate.
+        """
+        if key in self.slow_keys:
+            return await self.slow_keys.run_in_thread(key, partial(function, *args, **kwargs))
+        return function(*args, **kwargs)
+
+    def object_of_key(self, key: str) -> Object | None:
+        """Return the object that gets the Event for a failed reconcile. By default, search the caches in order."""
+        return next(filter(None, (informer.get(key) for informer in self._informers)), None)
 
     def cache(self, resource: str, *, field_selector: str = "") -> Informer:
         """Return the shared informer for a resource whose changes do not trigger a reconcile."""
@@ -225,6 +246,7 @@ class Controller:
         try:
             actions = await limit_cpu_per_step(self._limit, self.compute_actions(key, self._failures.get(key)))
             decided_s = time.thread_time() - cpu_s  # CPU time, because elapsed time varies with machine load
+            self.slow_keys.finish_decision(key)
             if self.defers_large_batches and any(map(_is_large_batch, actions)):
                 has_turn = self._turns.request(key)
                 is_deferred = not has_turn
@@ -238,8 +260,14 @@ class Controller:
         except (ApiError, BusError) as error:  # a read in `compute_actions` failed
             self.log.info("API read failed during reconcile", key=key, error=str(error))
             outcome = ExecutionOutcome(retry=True)
-        except (CpuLimitExceededError, *DATA_ERRORS) as error:
+        except CpuLimitExceededError as error:
+            self.log.warning("reconcile interrupted", key=key, error=str(error), exc_info=error)
+            self._emit_warning(key, "ReconcileTooSlow", str(error))
+            self.slow_keys.add(key)
+            outcome = ExecutionOutcome(retry=True)
+        except DATA_ERRORS as error:
             self.log.error("reconcile failed", key=key, error=repr(error), exc_info=error)
+            self._emit_warning(key, "ReconcileFailed", repr(error))
             outcome = ExecutionOutcome(retry=True)
         finally:
             if has_turn:
@@ -253,6 +281,11 @@ class Controller:
         delay_s = throttle_delay_s(decided_s, others, self.throttle_threshold_s, self.reconcile_time_fraction)
         return max(delay_s - (elapsed_s - decided_s), 0.0)  # the time spent on writes counts as part of the delay
 
+    def _emit_warning(self, key: str, reason: str, cause: str) -> None:
+        if (obj := self.object_of_key(key)) is not None:
+            message = f"The {self.name} controller could not reconcile this object and will retry: {cause}"
+            self.recorder.event(obj, "Warning", reason, message)
+
     def _end_throttle(self, key: str) -> None:
         del self._throttled[key]
         self.queue.done(key)
@@ -260,6 +293,8 @@ class Controller:
     def _handle_reconcile_outcome(self, key: str, outcome: ExecutionOutcome, is_deferred: bool) -> None:
         """Record the outcome. A key whose batch was deferred keeps its last failure and its backoff."""
         if outcome.failure is not None:
+            if outcome.unreported_error and key in self._failures:  # a single rejection can come from a stale cache
+                self._emit_warning(key, "ReconcileFailed", outcome.unreported_error)
             self._failures[key] = outcome.failure
         elif not outcome.retry and not is_deferred:
             self._failures.pop(key, None)

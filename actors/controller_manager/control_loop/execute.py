@@ -12,6 +12,7 @@ import asyncio
 import random
 from collections.abc import Callable, Collection, Sequence
 from dataclasses import dataclass
+from itertools import islice
 from typing import Any, Protocol
 
 from kubus.actors.controller_manager.control_loop.actions import (
@@ -54,6 +55,7 @@ _SUFFIX_ALPHABET = "bcdfghjklmnpqrstvwxz2456789"  # same as the API server: no v
 CONCURRENT_WRITES = 32
 
 _STALE_CACHE_REASONS = frozenset({"Conflict", "AlreadyExists", "NotFound"})
+_INVALID_DATA_CODES = frozenset({400, 413, 422})  # a retry with the same data is rejected again
 
 
 class Recorder(Protocol):
@@ -70,6 +72,7 @@ class ExecutionOutcome:
     failure: Failure | None = None
     requeue_after_s: float | None = None
     requeue_pace: Pace = Pace.DEADLINE
+    unreported_error: str = ""  # why a write that has no failure Event was rejected as invalid
 
     def merge_action_outcome(self, failed: "ExecutionOutcome | None") -> bool:
         """Merge the outcome of one action into this one and return whether the action succeeded."""
@@ -77,6 +80,7 @@ class ExecutionOutcome:
             return True
         self.retry = self.retry or failed.retry
         self.failure = self.failure or failed.failure
+        self.unreported_error = self.unreported_error or failed.unreported_error
         return False
 
 
@@ -130,10 +134,9 @@ class ActionExecutor:
 
     async def _run_batch(self, key: str, batch: Batch) -> ExecutionOutcome | None:
         outcome, failed = ExecutionOutcome(), False
-        waiting = list(batch.writes)
+        waiting = iter(batch.writes)
         size = 1 if batch.slow_start else CONCURRENT_WRITES
-        while waiting:
-            group, waiting = waiting[:size], waiting[size:]
+        while group := list(islice(waiting, size)):
             results = await asyncio.gather(*(self._execute_write(key, write) for write in group))
             if not all([outcome.merge_action_outcome(result) for result in results]):
                 failed = True
@@ -237,9 +240,12 @@ class ActionExecutor:
             return ExecutionOutcome(retry=True)
         verb = type(write).__name__.lower()
         self.log.warning("write rejected", key=key, verb=verb, resource=write.resource, error=error.message)
+        outcome = ExecutionOutcome(True, Failure(verb, write.resource, error.reason, error.message, error.details))
         if write.failed is not None:
             self._emit_event(write.failed, name=name.rpartition("/")[2], error=error.message)
-        return ExecutionOutcome(True, Failure(verb, write.resource, error.reason, error.message, error.details))
+        elif error.code in _INVALID_DATA_CODES:
+            outcome.unreported_error = f"cannot {verb} {write.resource} {name}: {error.message}"
+        return outcome
 
     def _handle_no_response(self, key: str, write: Write, name: str, error: BusError) -> ExecutionOutcome:
         """Handle an API write that got no response. After a create, wait for the object to appear; otherwise retry."""

@@ -54,7 +54,7 @@ class DisruptionController(Controller):
                 )
             except ScaleUnavailableError as error:
                 return reconcile.disallow_disruptions(budget, str(error), self.clock.wall())
-        return reconcile.reconcile(budget, pods, size, self.clock.wall())
+        return await self.decide(key, reconcile.reconcile, budget, pods, size, self.clock.wall())
 
     def _pods_selected_by(self, budget: Object) -> list[Pod]:
         return select_by_labels(self.pods, namespace_of(budget), from_label_selector(budget["spec"].get("selector")))

@@ -89,7 +89,9 @@ class EndpointSliceController(_ServiceEndpointsController):
         if service is None or not _has_managed_endpoints(service) or is_terminating(service):
             return []  # the garbage collector deletes the slices of a deleted Service
         existing = sorted(self.slices.by_index(_BY_SERVICE, key), key=lambda found: found["metadata"]["name"])
-        return slices.reconcile(service, self.selected_pods(service), existing, self.nodes.get, self.clock.wall())
+        return await self.decide(
+            key, slices.reconcile, service, self.selected_pods(service), existing, self.nodes.get, self.clock.wall()
+        )
 
 
 class EndpointsController(_ServiceEndpointsController):
@@ -116,7 +118,7 @@ class EndpointsController(_ServiceEndpointsController):
         self._left_behind.pop(key, None)
         if service is None or not _has_managed_endpoints(service) or is_terminating(service):
             return []
-        return legacy.reconcile(service, self.selected_pods(service), current)
+        return await self.decide(key, legacy.reconcile, service, self.selected_pods(service), current)
 
 
 class EndpointSliceMirroringController(Controller):

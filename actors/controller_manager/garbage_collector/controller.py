@@ -72,13 +72,19 @@ class GarbageCollector(Controller):
             group.create_task(super().run(), name="garbage collection")
             group.create_task(self._run_discovery_loop(), name="rediscovery")
 
+    def object_of_key(self, key: str) -> Object | None:
+        if (item := self.graph.get(key)) is None:
+            return None
+        metadata = {"namespace": item.namespace, "name": item.name, "uid": item.uid}
+        return {"apiVersion": item.api_version, "kind": item.kind, "metadata": metadata}
+
     async def compute_actions(self, key: str, failure: Failure | None) -> list[Action]:
         item = self.graph.get(key)
         if item is None:
             return []
         dependents = self.graph.dependents(key)
         if item.is_deleting:
-            return collect_object(item, {}, dependents)
+            return await self.decide(key, collect_object, item, {}, dependents)
         owners: dict[str, OwnerState] = {}
         needs_polling = False
         for reference in item.owners:

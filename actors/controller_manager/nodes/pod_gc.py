@@ -91,8 +91,11 @@ class PodGcController(Controller):
     async def compute_actions(self, key: str, failure: Failure | None) -> list[Action]:
         if key == TERMINATED_PODS_KEY:
             found = [pod for name in self._finished if (pod := self.pods.get(name)) is not None]
-            return delete_excess_terminated_pods(
-                [pod for pod in found if not is_terminating(pod)], TERMINATED_THRESHOLD
+            return await self.decide(
+                key,
+                delete_excess_terminated_pods,
+                [pod for pod in found if not is_terminating(pod)],
+                TERMINATED_THRESHOLD,
             )
         pod = self.pods.get(key)
         if pod is None:

@@ -31,6 +31,9 @@ class ResourceClaimController(Controller):
         self.caches.index(self.pods, BY_CLAIM, lambda pod: _namespaced_keys(pod, claim_names(pod).values()))
         self.caches.index(self.pods, BY_TEMPLATE, lambda pod: _namespaced_keys(pod, _claim_template_names(pod)))
 
+    def object_of_key(self, key: str) -> Object | None:
+        return self.claims.get(key.removeprefix(CLAIM)) or self.pods.get(key.removeprefix(POD))
+
     async def compute_actions(self, key: str, failure: Failure | None) -> list[Action]:
         if key.startswith(CLAIM):
             claim = self.claims.get(key.removeprefix(CLAIM))

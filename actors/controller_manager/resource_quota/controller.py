@@ -136,10 +136,8 @@ class ResourceQuotaController(Controller):
         )
         content = {name: objs for name, objs in zip(served, lists, strict=True) if objs is not None}
         classes = await self._list_objects(DEVICE_CLASSES, None) if content.get(RESOURCE_CLAIMS) else None
-        return [
-            *reconcile(quota, content, self.clock.wall(), classes or (), counted),
-            RequeueAfter(RESYNC_S, Pace.POLL),
-        ]
+        actions = await self.decide(key, reconcile, quota, content, self.clock.wall(), classes or (), counted)
+        return [*actions, RequeueAfter(RESYNC_S, Pace.POLL)]
 
     async def _count_pods(self, quota: Object) -> Amounts:
         """Return the usage of a namespace's Pods. They are counted page by page, because there can be very many."""

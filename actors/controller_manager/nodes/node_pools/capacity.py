@@ -67,6 +67,13 @@ class NodeCapacity:
         return matches_pod(pod["spec"], self._node) and all(is_tolerated(taint, tolerations) for taint in taints)
 
 
+def placement_signature(pod: Pod) -> str:
+    """Return a string that is equal only for Pods that `NodeCapacity` treats alike, such as a ReplicaSet's Pods."""
+    metadata, spec = pod["metadata"], pod["spec"]
+    constraints = [spec.get(name) for name in ("nodeName", "nodeSelector", "affinity", "tolerations")]
+    return repr((metadata["namespace"], metadata.get("labels"), constraints, _host_ports(pod), requests_of(pod)))
+
+
 def has_supported_affinity(pod: Pod) -> bool:
     """Return whether the capacity estimate covers all of the Pod's required inter-Pod affinity rules."""
     is_per_node = _required_affinity_terms(pod, "podAntiAffinity") == _node_anti_affinity(pod)

@@ -92,7 +92,7 @@ class NodePoolController(Controller):
 
     async def compute_actions(self, key: str, failure: Failure | None) -> list[Action]:
         if key == POOL_SIZES_KEY:
-            return self._resize_all_pools()
+            return await self._resize_all_pools()
         node = self.nodes.get(key)
         if node is None or pool_of(node) is None:
             return []
@@ -120,7 +120,7 @@ class NodePoolController(Controller):
             return ""
         return reason_to_keep_machine(node, self.nodes.list(), self._volumes.list())
 
-    def _resize_all_pools(self) -> list[Action]:
+    async def _resize_all_pools(self) -> list[Action]:
         now = self.clock.monotonic()
         nodes = [node for node in self.nodes.list() if not is_terminating(node)]
         self._not_ready_timers.update({node["metadata"]["name"]: ready_status(node) == "True" for node in nodes}, now)
@@ -129,35 +129,42 @@ class NodePoolController(Controller):
             if (pool := pool_of(node)) in members:
                 members[pool].append(self._build_pool_node(node, now))
         placed = claims_with_local_data(self._volumes.list())
+        scanned_nodes = self.nodes.keys() if self._has_autoscaled_pool else ()
+        pods_by_node = {name: self.pods.by_index(BY_NODE, name) for name in scanned_nodes}
         demand = PoolDemand(
             self.pods.by_index(PENDING_PODS_INDEX, PENDING_PODS_INDEX),
-            lambda node: self.pods.by_index(BY_NODE, node),
+            lambda node: pods_by_node.get(node, ()),
             placed,
         )
         found = [
             action
             for name, pool in self._pools.items()
-            for action in self._resize_pool(name, pool, members[name], demand)
+            for action in await self._resize_pool(name, pool, members[name], demand)
         ]
         if self._has_autoscaled_pool:
             has_idle_node = any(self.nodes.get(name) is not None for name in self._idle_since)
             found.append(RequeueAfter(IDLE_SCAN_INTERVAL_S, Pace.DEADLINE if has_idle_node else Pace.POLL))
         return merge_requeues(found)
 
-    def _resize_pool(self, name: str, pool: PoolConfig, members: list[PoolNode], demand: PoolDemand) -> list[Action]:
+    async def _resize_pool(
+        self, name: str, pool: PoolConfig, members: list[PoolNode], demand: PoolDemand
+    ) -> list[Action]:
         majority_ready = self._not_ready_timers.majority_ready
         if pool.count is not None:
             return sizes.reconcile(name, pool, members, majority_ready)
         nodes = [member.node for member in members]
         kept = {member.name for member in members if member.holds_volumes}
-        more = demand.nodes_to_add(name, pool, nodes)
-        idle = self._select_idle_node(pool, nodes, demand, {member.name for member in members} if more else kept)
+        more = await self.decide(POOL_SIZES_KEY, demand.nodes_to_add, name, pool, nodes)
+        idle = await self._select_idle_node(pool, nodes, demand, {member.name for member in members} if more else kept)
         return sizes.reconcile(name, pool, members, majority_ready, more, idle)
 
-    def _select_idle_node(self, pool: PoolConfig, nodes: list[Object], demand: PoolDemand, kept: set[str]) -> str:
+    async def _select_idle_node(self, pool: PoolConfig, nodes: list[Object], demand: PoolDemand, kept: set[str]) -> str:
         """Return the name of one idle Node to remove from a pool, or "". Nodes in `kept` never count as idle."""
         now, all_nodes = self.clock.monotonic(), {node["metadata"]["name"]: node for node in self.nodes.list()}
-        idle = demand.idle_node_names(nodes, all_nodes, self._budgets.list()) - kept if len(nodes) > pool.min else set()
+        idle: set[str] = set()
+        if len(nodes) > pool.min:
+            budgets = list(self._budgets.list())
+            idle = await self.decide(POOL_SIZES_KEY, demand.idle_node_names, nodes, all_nodes, budgets) - kept
         for node in nodes:
             name = node["metadata"]["name"]
             if name in idle:

@@ -8,7 +8,7 @@ a new one either.
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 
 from kubus.actors.controller_manager.nodes.node_lifecycle.health import ready_status
-from kubus.actors.controller_manager.nodes.node_pools.capacity import NodeCapacity
+from kubus.actors.controller_manager.nodes.node_pools.capacity import NodeCapacity, placement_signature
 from kubus.actors.controller_manager.nodes.node_pools.scale_down import is_idle
 from kubus.actors.controller_manager.nodes.node_pools.sizes import new_node
 from kubus.actors.controller_manager.objects.pods import Pod, condition, is_terminating
@@ -46,8 +46,16 @@ def nodes_needed(
     `capacities` has the free capacity of the existing Nodes, which is used first.
     """
     capacities, count, left = list(capacities), 0, []
+    first_candidate: dict[
+        str, int
+    ] = {}  # free capacity only shrinks, so a Node that rejects a Pod rejects its replicas
     for pod in pending:
-        if any(capacity.try_add_pod(pod) for capacity in capacities):
+        signature = placement_signature(pod)
+        index = first_candidate.get(signature, 0)
+        while index < len(capacities) and not capacities[index].try_add_pod(pod):
+            index += 1
+        first_candidate[signature] = index
+        if index < len(capacities):
             continue
         if count < at_most and (capacity := new_capacity()).try_add_pod(pod):
             capacities.append(capacity)

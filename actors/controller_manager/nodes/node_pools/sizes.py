@@ -14,6 +14,7 @@ from kubus.api.objects.node_pools import MACHINE_FINALIZER, POOL_LABEL
 
 NODES = "nodes"
 
+BURST_NODES = 500  # maximum Node creations per pool and reconcile; the new Nodes trigger the next reconcile
 MIN_REQUEUE_S = 0.1  # minimum requeue delay for a Node that is close to its deadline
 
 
@@ -63,7 +64,7 @@ def reconcile(
             if each.name in lost
         ),
         *(_delete_node_action(each, "PoolTooLarge", f"pool {name} has more than {wanted} Nodes") for each in surplus),
-        *(Create(NODES, new_node(name, pool)) for _ in range(wanted - len(kept))),
+        *(Create(NODES, new_node(name, pool)) for _ in range(min(wanted - len(kept), BURST_NODES))),
         *_requeue_at_deadline(left_s, lost),
     ]
 

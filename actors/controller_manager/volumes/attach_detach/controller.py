@@ -35,6 +35,11 @@ class AttachDetachController(Controller):
         self.caches.index(self.attachments, BY_VOLUME, _attachment_volume_names)
         self.caches.index(self.attachments, BY_ATTACHED_NODE, lambda found: (found["spec"]["nodeName"],))
 
+    def object_of_key(self, key: str) -> Object | None:
+        if key.startswith(NODE_KEY_PREFIX):
+            return self.nodes.get(key.removeprefix(NODE_KEY_PREFIX))
+        return self.volumes.get(key)
+
     async def compute_actions(self, key: str, failure: Failure | None) -> list[Action]:
         if key.startswith(NODE_KEY_PREFIX):
             return self._actions_for_node(key.removeprefix(NODE_KEY_PREFIX))

@@ -76,6 +76,9 @@ class PersistentVolumeBinder(Controller):
     async def on_caches_synced(self) -> None:
         self.queue.add(CLASS)
 
+    def object_of_key(self, key: str) -> Object | None:
+        return self.claims.get(key.removeprefix(CLAIM)) or self.volumes.get(key.removeprefix(VOLUME))
+
     async def compute_actions(self, key: str, failure: Failure | None) -> list[Action]:
         if key == CLASS:
             return [] if len(self.classes) else [provisioner.create_default_class()]

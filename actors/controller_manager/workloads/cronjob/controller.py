@@ -44,7 +44,7 @@ class CronJobController(Controller):
         seen = self._seen.get(key, 0.0)
         if seen <= to_epoch_seconds((cron_job.get("status") or {}).get("lastScheduleTime")):
             self._seen.pop(key, None)
-        return reconcile(cron_job, dependents(self.jobs, cron_job), self.clock.wall(), seen)
+        return await self.decide(key, reconcile, cron_job, dependents(self.jobs, cron_job), self.clock.wall(), seen)
 
     def _keys_affected_by_cron_job(self, key: str, old: Object | None, new: Object | None) -> Iterable[str]:
         """Return a changed CronJob's key. If its schedule changed, requeue it for the next scheduled time instead.

@@ -168,12 +168,13 @@ def _status_actions(cron_job: Object, jobs: Sequence[Object], status: Object, pr
     by_uid = {job["metadata"]["uid"]: job for job in jobs}
     has_started = status.get("lastScheduleTime") != before.get("lastScheduleTime")
     has_replaced = has_started and cron_job["spec"].get("concurrencyPolicy") == "Replace"
+    pruned_uids = {deletion.uid for deletion in pruned}
     for reference in before.get("active") or ():
         job = by_uid.get(reference.get("uid"))
         if job is None and not has_replaced:
             message = f"Active job went missing: {reference.get('name')}"
             actions.append(EmitEvent(cron_job, "Normal", "MissingJob", message))
-        elif job is not None and is_finished(job) and all(each.uid != reference["uid"] for each in pruned):
+        elif job is not None and is_finished(job) and reference["uid"] not in pruned_uids:
             actions.append(_job_completed_event(cron_job, job))
     return actions
 

@@ -24,7 +24,7 @@ from kubus.actors.controller_manager.workloads.daemonset.reconcile import (
 )
 from kubus.actors.controller_manager.workloads.history import CONTROLLER_REVISIONS, next_revision, revision_name
 from kubus.api.meta import Object, key_of
-from kubus.runtime.offload import is_large_data, run_in_thread_if
+from kubus.runtime.offload import is_large_data
 
 INITIAL_BACKOFF_S, MAX_BACKOFF_S = 1.0, 900.0  # backoff for replacing a failed Pod, as in Kubernetes
 
@@ -61,7 +61,9 @@ class DaemonSetController(Controller):
         observed = ObservedState(
             nodes, pods.owned, revisions.owned, update_revision, self._failed_pod_backoff_lookup(key)
         )
-        decided = await run_in_thread_if(is_large_data(found), reconcile, found, observed, self.clock.wall())
+        if is_large_data(found):
+            self.slow_keys.add(key)
+        decided = await self.decide(key, reconcile, found, observed, self.clock.wall())
         return pods.actions + revisions.actions + decided
 
     def _failed_pod_backoff_lookup(self, key: str) -> Callable[[str], float]:

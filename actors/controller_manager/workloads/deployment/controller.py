@@ -52,7 +52,7 @@ class DeploymentController(Controller):
             )
         old_pods = () if is_rolling(deployment) else self._old_pods(claimed.owned, new)
         observed = ObservedState(claimed.owned, name_conflict, old_pods, failure)
-        return claimed.actions + reconcile(deployment, observed, self.clock.wall())
+        return claimed.actions + await self.decide(key, reconcile, deployment, observed, self.clock.wall())
 
     def _old_pods(self, replica_sets: list[Object], new: Object | None) -> list[Pod]:
         """Return the Pods of the old ReplicaSets. Only the Recreate strategy waits for them."""

@@ -46,9 +46,12 @@ class JobController(Controller):
         job = self.jobs.get(key)
         if job is None or not is_managed_by_builtin_controller(job):
             return []
-        pods = claim_objects(JOBS, job, "pods", owned_and_orphaned(self.pods, job), selector_predicate(job))
         results = None if is_finished(job) else self._results.setdefault(job["metadata"]["uid"], JobBackoffTracker())
-        return pods.actions + reconcile(job, pods.owned, self.clock.wall(), failure is not None, results)
+        candidates, was_rejected = owned_and_orphaned(self.pods, job), failure is not None
+        pods = await self.decide(key, claim_objects, JOBS, job, "pods", candidates, selector_predicate(job))
+        return pods.actions + await self.decide(
+            key, reconcile, job, pods.owned, self.clock.wall(), was_rejected, results
+        )
 
     def _keys_affected_by_job(self, key: str, old: Object | None, new: Object | None) -> Iterable[str]:
         if old is not None and (new is None or new["metadata"]["uid"] != old["metadata"]["uid"] or is_finished(new)):
@@ -77,6 +80,9 @@ class JobOrphanController(Controller):
             "pods", lambda key, old, new: (key,) if new is not None and has_tracking_finalizer(new) else ()
         )
         index_by_controller(self.caches, self.pods)
+
+    def object_of_key(self, key: str) -> Object | None:
+        return self.pods.get(key)
 
     async def compute_actions(self, key: str, failure: Failure | None) -> list[Action]:
         pod = self.pods.get(key)

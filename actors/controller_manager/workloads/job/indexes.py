@@ -56,6 +56,9 @@ class IndexSet:
     def intervals(self) -> Iterator[tuple[int, int]]:
         return zip(self._firsts, self._lasts, strict=True)
 
+    def intersection_size(self, other: "IndexSet") -> int:
+        return len(self) + len(other) - len(IndexSet([*self.intervals(), *other.intervals()]))
+
     def first_missing(self, count: int, limit: int) -> list[int]:
         """Return the `count` lowest completion indexes below `limit` that are not in this set."""
         return list(islice(self._iter_missing(limit), count))

@@ -1,7 +1,6 @@
 """Evaluates a Job's podFailurePolicy and successPolicy."""
 
 import enum
-from collections.abc import Iterable
 from typing import NamedTuple
 
 from kubus.actors.controller_manager.objects.pods import Pod, condition, container_statuses
@@ -61,14 +60,6 @@ def match_success_policy(job: Object, succeeded: IndexSet, completions: int) -> 
         wanted = rule.get("succeededIndexes")
         indexes = IndexSet.parse(wanted, completions) if wanted is not None else IndexSet([(0, completions - 1)])
         count = rule.get("succeededCount")
-        if _intersection_size(indexes.intervals(), succeeded.intervals()) >= (len(indexes) if count is None else count):
+        if indexes.intersection_size(succeeded) >= (len(indexes) if count is None else count):
             return f"Matched rules at index {number}"
     return ""
-
-
-def _intersection_size(left: Iterable[tuple[int, int]], right: Iterable[tuple[int, int]]) -> int:
-    """Return the size of the intersection of two interval lists."""
-    count, others = 0, list(right)
-    for first, last in left:
-        count += sum(max(0, min(last, end) - max(first, begin) + 1) for begin, end in others)
-    return count

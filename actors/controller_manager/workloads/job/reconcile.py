@@ -44,7 +44,12 @@ from kubus.actors.controller_manager.workloads.job.job_pod import (
     remove_tracking_finalizer,
 )
 from kubus.actors.controller_manager.workloads.job.pod_counts import FinishedPodCounts, count_finished_pods
-from kubus.actors.controller_manager.workloads.job.scaling import JobBackoffTracker, is_suspended, scale_job_pods
+from kubus.actors.controller_manager.workloads.job.scaling import (
+    MAX_POD_WRITES_PER_RECONCILE,
+    JobBackoffTracker,
+    is_suspended,
+    scale_job_pods,
+)
 from kubus.api.meta import Object, deep_copy, rfc3339
 
 JOBS = "jobs.batch"
@@ -80,17 +85,27 @@ def reconcile(
     if counted.release:  # a Pod that is deleted while it has the finalizer would count as failed
         actions.append(Batch(tuple(map(remove_tracking_finalizer, counted.release)), tolerant=outcome is None))
     if outcome is not None:
-        running = tuple(delete_pod(job, pod) for pod in pods if is_active(pod))
-        return [*actions, Batch(running, tolerant=True)] if running else actions
+        return actions + _delete_released_pods(job, pods, counted)
     actions += scaled
     left_s = seconds_until_deadline({**job, "status": status}, now)
     return merge_requeues(actions if left_s is None else [*actions, RequeueAfter(max(0.0, left_s))])
 
 
+def _delete_released_pods(job: Object, pods: Sequence[Pod], counted: FinishedPodCounts) -> list[Action]:
+    """Delete active Pods of a Job whose outcome is decided. Pods that keep their finalizer are deleted later."""
+    released = {pod["metadata"]["uid"] for pod in counted.release}
+    running = [
+        pod for pod in filter(is_active, pods) if pod["metadata"]["uid"] in released or not has_tracking_finalizer(pod)
+    ]
+    deletions = tuple(delete_pod(job, pod) for pod in running[:MAX_POD_WRITES_PER_RECONCILE])
+    return [Batch(deletions, tolerant=True)] if deletions else []
+
+
 def _remove_pod_finalizers(job: Object, pods: Sequence[Pod]) -> list[Action]:
     """Remove the finalizers from the Pods of a Job that is finished or terminating."""
     tracked = [pod for pod in pods if has_tracking_finalizer(pod) and (is_terminating(job) or not is_active(pod))]
-    return [Batch(tuple(map(remove_tracking_finalizer, tracked)), tolerant=True)] if tracked else []
+    releases = tuple(map(remove_tracking_finalizer, tracked[:MAX_POD_WRITES_PER_RECONCILE]))
+    return [Batch(releases, tolerant=True)] if releases else []
 
 
 def _set_job_condition(status: Object, type_: str, value: str, reason: str, message: str, now: float) -> None:

@@ -16,6 +16,7 @@ from kubus.actors.controller_manager.objects.pods import (
 )
 from kubus.actors.controller_manager.objects.timestamps import to_epoch_seconds
 from kubus.actors.controller_manager.workloads.job.failures import IndexFailures, has_per_index_limit
+from kubus.actors.controller_manager.workloads.job.indexes import IndexSet
 from kubus.actors.controller_manager.workloads.job.job_pod import (
     completion_index,
     finished_at,
@@ -151,7 +152,7 @@ def _unused_completion_indexes(
     job: Object, busy: Sequence[Pod], counted: FinishedPodCounts, failures: IndexFailures, count: int
 ) -> list[int]:
     taken = counted.indexes | [completion_index(pod) for pod in busy if completion_index(pod) >= 0]
-    taken |= [index for first, last in failures.failed.intervals() for index in range(first, last + 1)]
+    taken = IndexSet([*taken.intervals(), *failures.failed.intervals()])
     return taken.first_missing(count, job["spec"].get("completions") or 0)
 
 

@@ -56,14 +56,17 @@ class ReplicaSetController(Controller):
             return selector.matches(pod["metadata"].get("labels"))
 
         # Finished and terminating Pods are neither adopted nor released.
-        candidates = [
+        candidates = (
             pod
             for pod in owned_and_orphaned(self.pods, owner)
             if is_active(pod) or (controller_of(pod) and matches(pod))
-        ]
-        claimed = claim_objects(self.resource, owner, "pods", candidates, matches)
+        )
+        claimed = await self.decide(key, claim_objects, self.resource, owner, "pods", candidates, matches)
         related = self._pods_of_sibling_sets(owner, claimed.owned)
-        return claimed.actions + reconcile(self.resource, owner, claimed.owned, related, failure, self.clock.wall())
+        actions = await self.decide(
+            key, reconcile, self.resource, owner, claimed.owned, related, failure, self.clock.wall()
+        )
+        return claimed.actions + actions
 
     def selector_of(self, owner: Object) -> Selector:
         return from_label_selector(owner["spec"].get("selector"))

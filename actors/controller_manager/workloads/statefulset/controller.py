@@ -49,18 +49,19 @@ class StatefulSetController(Controller):
         def can_adopt_pod(pod: Pod) -> bool:
             return ordinal_of(found, pod["metadata"]["name"]) is not None and matches(pod)
 
-        pods = claim_objects(STATEFUL_SETS, found, "pods", owned_and_orphaned(self.pods, found), can_adopt_pod)
         candidates = owned_and_orphaned(self.revisions, found)
         revisions = claim_objects(STATEFUL_SETS, found, CONTROLLER_REVISIONS, candidates, matches)
         namespace = namespace_of(found)
         named = self.revisions.get(f"{namespace}/{revision_name(found)}")
         update_revision = next_revision(found, revisions.owned, named)
+        candidates = owned_and_orphaned(self.pods, found)
+        pods = await self.decide(key, claim_objects, STATEFUL_SETS, found, "pods", candidates, can_adopt_pod)
 
         def claim_of(name: str) -> Object | None:
             return self.claims.get(f"{namespace}/{name}")
 
         observed = ObservedState(pods.owned, revisions.owned, update_revision, claim_of)
-        return pods.actions + revisions.actions + reconcile(found, observed, self.clock.wall())
+        return pods.actions + revisions.actions + await self.decide(key, reconcile, found, observed, self.clock.wall())
 
     def _keys_affected_by_pod(self, key: str, old: Pod | None, new: Pod | None) -> Iterable[str]:
         if not self._pod_owner_resolver.may_affect_owners(old, new):

@@ -7,6 +7,7 @@ from kubus.api.meta import Object
 
 POD_NAME_LABEL = "statefulset.kubernetes.io/pod-name"
 POD_INDEX_LABEL = "apps.kubernetes.io/pod-index"
+ORDINAL_LIMIT = 2**32  # `ordinals.start` and `replicas` are each below 2**31
 
 
 def ordinals(stateful_set: Object) -> range:
@@ -18,7 +19,11 @@ def ordinal_of(stateful_set: Object, name: str) -> int | None:
     """Return the ordinal in a Pod name, or None if the name does not belong to this StatefulSet."""
     parent, _, number = name.rpartition("-")
     is_number = number.isascii() and number.isdigit() and (number == "0" or number[0] != "0")
-    return int(number) if parent == stateful_set["metadata"]["name"] and is_number and len(number) < 10 else None
+    return (
+        int(number)
+        if parent == stateful_set["metadata"]["name"] and is_number and int(number) < ORDINAL_LIMIT
+        else None
+    )
 
 
 def pod_name(stateful_set: Object, ordinal: int) -> str:

@@ -6,10 +6,13 @@ never has two Pods, because a terminating Pod keeps its name until the kubelet c
 
 A rolling update replaces the highest ordinals first, and stops when maxUnavailable of them are not available. Ordinals
 below the partition stay at the current revision.
+
+`replicas` can be 2**31 - 1, so nothing here visits all desired ordinals.
 """
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass
+from itertools import chain, groupby
 from typing import Any
 
 from kubus.actors.controller_manager.control_loop.actions import (
@@ -59,6 +62,9 @@ from kubus.api.meta import Object
 
 STATEFUL_SETS = "statefulsets.apps"
 PARALLEL = "Parallel"
+# Writes after which a reconcile stops scaling up, scaling down or updating, as for a ReplicaSet. Their watch events
+# trigger the next reconcile.
+BURST_WRITES = 500
 
 
 @dataclass(frozen=True, slots=True)
@@ -100,32 +106,42 @@ class _PodPlanner:
         self._current, self._update = current, update
         self._now = now
         self._in_order = stateful_set["spec"].get("podManagementPolicy") != PARALLEL
-        own = {ordinal_of(stateful_set, pod["metadata"]["name"]): pod for pod in observed.pods}
-        own.pop(None, None)
-        wanted = ordinals(stateful_set)
-        self._slots: dict[int, Pod | None] = {ordinal: own.get(ordinal) for ordinal in wanted}
-        self._leaving = {o: own[o] for o in sorted((o for o in own if o is not None), reverse=True) if o not in wanted}
+        self._ordinals = ordinals(stateful_set)
+        owned = {ordinal_of(stateful_set, pod["metadata"]["name"]): pod for pod in observed.pods}
+        descending = sorted((ordinal for ordinal in owned if ordinal is not None), reverse=True)
+        self._staying = {ordinal: owned[ordinal] for ordinal in descending if ordinal in self._ordinals}
+        self._leaving = {ordinal: owned[ordinal] for ordinal in descending if ordinal not in self._ordinals}
 
     def plan(self) -> tuple[list[Action], list[Delete]]:
-        """Return two lists: the actions that scale the StatefulSet, and the deletions for its rolling update."""
+        """Return two lists: the actions that scale the StatefulSet, and the deletions for its rolling update.
+
+        The update waits until a burst reaches the last ordinal. A Pod beyond the burst may still own its PVCs from an
+        earlier scale-down, and deleting it would delete them.
+        """
+        return self._plan_in_order() if self._in_order else self._plan_in_parallel()
+
+    def _plan_in_order(self) -> tuple[list[Action], list[Delete]]:
         steps: list[Action] = []
-        if not self._in_order:
-            # Groups of 1, 2, 4 and so on. A rejection, for example by a quota, keeps later groups from being tried.
-            slots = list(self._slots.items())
-            for size in (2**power for power in range(len(slots).bit_length())):
-                group = slots[size - 1 : 2 * size - 1]
-                steps += _group_into_batches([step for slot in group for step in self._ensure_pod(*slot)])
-            return steps + _group_into_batches(self._scale_down()), self._delete_outdated_pods()
-        for ordinal, pod in self._slots.items():
-            steps += self._ensure_pod(ordinal, pod)
-            if not self._is_healthy(pod):
+        for ordinal in self._ordinals:
+            steps += self._ensure_pod(ordinal)
+            if not self._is_healthy(self._staying.get(ordinal)) or len(steps) >= BURST_WRITES:
                 return steps, []
-        return steps + self._scale_down(), [] if self._leaving else self._delete_outdated_pods()
+        return (steps + self._scale_down_in_order(), []) if self._leaving else (steps, self._delete_outdated_pods())
+
+    def _plan_in_parallel(self) -> tuple[list[Action], list[Delete]]:
+        burst = _take_burst(self._ordinals, self._ensure_pod)
+        steps: list[Action] = []
+        # Groups of 1, 2, 4 and so on. A rejection, for example by a quota, keeps later groups from being tried.
+        for _, group in groupby(burst, key=lambda ordinal: (ordinal - self._ordinals.start + 1).bit_length()):
+            steps += _group_into_batches(burst[ordinal] for ordinal in group)
+        steps += _group_into_batches(_take_burst(self._leaving, self._remove_pod).values())
+        return steps, self._delete_outdated_pods() if sum(map(len, burst.values())) < BURST_WRITES else []
 
     def _is_healthy(self, pod: Pod | None) -> bool:
         return pod is not None and not is_terminal(pod) and is_running_and_available(self._set, pod, self._now)
 
-    def _ensure_pod(self, ordinal: int, pod: Pod | None) -> Iterator[Action]:
+    def _ensure_pod(self, ordinal: int) -> Iterator[Action]:
+        pod = self._staying.get(ordinal)
         if pod is None:
             if not claims.has_stale_claims(self._set, ordinal, self._claim_of):
                 yield from claims.create_missing_claims(self._set, ordinal, self._claim_of)
@@ -143,24 +159,23 @@ class _PodPlanner:
         if not waits and (labels := missing_labels(pod, ordinal)):
             yield uid_patch("pods", pod, {"metadata": {"labels": labels}}, **self._pod_events("update"))
 
-    def _scale_down(self) -> list[Action]:
-        """Delete the surplus Pod with the highest ordinal, or all surplus Pods with the Parallel policy."""
-        steps: list[Action] = []
-        for ordinal, pod in self._leaving.items():
-            steps += claims.update_claim_owners(self._set, ordinal, pod, True, self._claim_of)
-        unavailable = [
-            pod for pod in reversed(self._leaving.values()) if not is_running_and_available(self._set, pod, self._now)
-        ]
-        for pod in self._leaving.values():
-            if is_terminating(pod):
-                if self._in_order:
-                    break
-                continue
-            if self._in_order and not is_running_and_available(self._set, pod, self._now) and pod is not unavailable[0]:
-                break  # the lowest unavailable Pod is deleted first; the others may need it to shut down cleanly
-            steps.append(self._delete_pod(pod))
-            if self._in_order:
-                break
+    def _update_surplus_claims(self, ordinal: int) -> list[Action]:
+        return claims.update_claim_owners(self._set, ordinal, self._leaving[ordinal], True, self._claim_of)
+
+    def _remove_pod(self, ordinal: int) -> Iterator[Action]:
+        yield from self._update_surplus_claims(ordinal)
+        if not is_terminating(pod := self._leaving[ordinal]):
+            yield self._delete_pod(pod)
+
+    def _scale_down_in_order(self) -> list[Action]:
+        """Delete the surplus Pod with the highest ordinal.
+
+        An unavailable Pod waits until the other surplus Pods are available, because it may need them to shut down.
+        """
+        steps = list(chain.from_iterable(_take_burst(self._leaving, self._update_surplus_claims).values()))
+        highest, *others = self._leaving.values()
+        if not is_terminating(highest) and (self._is_healthy(highest) or all(map(self._is_healthy, others))):
+            steps.append(self._delete_pod(highest))
         return steps
 
     def _delete_outdated_pods(self) -> list[Delete]:
@@ -175,18 +190,21 @@ class _PodPlanner:
         rolling = strategy.get("rollingUpdate") or {}
         given = rolling.get("maxUnavailable")
         budget = resolve_int_or_percent(given or 1, replicas_of(self._set), round_up=False) or 1
-        spare = budget - sum(not self._is_healthy(pod) for pod in self._slots.values()) if given else budget
-        deletions = []
-        for pod in reversed(list(self._slots.values())[rolling.get("partition") or 0 :]):
+        spare = budget - len(self._ordinals) + sum(map(self._is_healthy, self._staying.values())) if given else budget
+        lowest, previous = self._ordinals.start + (rolling.get("partition") or 0), self._ordinals.stop
+        deletions: list[Delete] = []
+        for ordinal, pod in self._staying.items():
+            budget -= previous - ordinal - 1  # the ordinals in between have no Pod
+            previous = ordinal
+            if ordinal < lowest or budget <= 0 or len(deletions) >= BURST_WRITES:
+                break
             is_available = self._is_healthy(pod)
-            if pod is not None and self._is_outdated(pod) and (spare > 0 or not is_available):
+            if self._is_outdated(pod) and (spare > 0 or not is_available):
                 deletions.append(self._delete_pod(pod))
                 spare -= is_available
             elif is_available:
                 continue
             budget -= 1
-            if not budget:
-                break
         return deletions
 
     def _is_outdated(self, pod: Pod) -> bool:
@@ -203,7 +221,7 @@ class _PodPlanner:
         partition = (strategy.get("rollingUpdate") or {}).get("partition")
         if partition is None:
             partition = (self._set.get("status") or {}).get("currentReplicas") or 0
-        return strategy.get("type") != ON_DELETE and ordinal < ordinals(self._set).start + partition
+        return strategy.get("type") != ON_DELETE and ordinal < self._ordinals.start + partition
 
     def _delete_pod(self, pod: Pod) -> Delete:
         return Delete.of("pods", pod, **self._pod_events("delete"))
@@ -218,11 +236,24 @@ class _PodPlanner:
         }
 
 
-def _group_into_batches(steps: list[Action]) -> list[Action]:
+def _take_burst(candidates: Iterable[int], steps_of: Callable[[int], Iterable[Action]]) -> dict[int, list[Action]]:
+    """Return the steps of the first ordinals that have any, until there are BURST_WRITES. An ordinal is never split."""
+    burst: dict[int, list[Action]] = {}
+    writes = 0
+    for ordinal in candidates:
+        if steps := list(steps_of(ordinal)):
+            burst[ordinal] = steps
+            writes += len(steps)
+            if writes >= BURST_WRITES:
+                break
+    return burst
+
+
+def _group_into_batches(steps_by_ordinal: Iterable[list[Action]]) -> list[Action]:
     """Group a StatefulSet's writes into concurrent batches, so that PVCs are written before their Pods."""
     first: list[Create | Delete | Patch] = []
     rest: list[Create | Delete | Patch] = []
-    for step in steps:
+    for step in chain.from_iterable(steps_by_ordinal):
         if isinstance(step, Create | Delete | Patch):
             (first if step.resource == claims.CLAIMS else rest).append(step)
     return [Batch(tuple(writes)) for writes in (first, rest) if writes]

@@ -297,6 +297,8 @@ def test_controller_reconciles_cached_objects():
 
 def test_malformed_object_does_not_crash_controller():
     _, echo = asyncio.run(shell([KeyError("spec"), TypeError("int")], labelled))
+    assert [event[:2] for event in echo.recorder.events] == [("a", "ReconcileFailed")] * 2
+    assert "KeyError('spec')" in echo.recorder.events[1][2]
     assert len(echo.decided) >= 3
 
 
@@ -308,6 +310,7 @@ def test_slow_key_is_retried_without_blocking_others(monkeypatch):
             time.thread_time()
 
     _, echo = asyncio.run(shell([endless, endless], labelled))
+    assert [event[:2] for event in echo.recorder.events] == [("a", "ReconcileTooSlow")] * 2
     assert len(echo.decided) >= 3
 
 
