@@ -23,6 +23,7 @@ from kubus.actors.apiserver.fault_injection.messages import (
     WriteFault,
 )
 from kubus.actors.apiserver.fault_injection.watches import Dispatch, WatchFaults
+from kubus.actors.apiserver.flowcontrol.disconnects import hold_unless_client_leaves
 from kubus.actors.apiserver.request.call import ApiCall, ApiResponse, StreamResponse
 from kubus.actors.apiserver.request.request_info import RequestInfo, is_true
 from kubus.actors.apiserver.request.server import Server
@@ -77,7 +78,8 @@ class FaultInjector:
 
     async def handle(self, call: ApiCall, info: RequestInfo, dispatch: Dispatch) -> Response:
         if self._fault is not None and _is_foreground_write(info):
-            async with self._one_write:  # no other write may slip in between the chosen write and a kill
+            # No other write may slip in between the chosen write and a kill.
+            async with hold_unless_client_leaves(self._one_write):
                 response = await self._record(call, info, dispatch)
         else:
             response = await self._record(call, info, dispatch)

@@ -15,7 +15,7 @@ from kubus.actors.apiserver.flowcontrol.seats import PriorityLevel, SeatPool
 from kubus.actors.apiserver.request.call import Identity
 from kubus.actors.apiserver.request.request_info import RequestInfo
 
-CONCURRENCY_LIMIT, QUEUE_FULL, TIME_OUT = "concurrency-limit", "queue-full", "time-out"
+CONCURRENCY_LIMIT, QUEUE_FULL, TIME_OUT, CANCELLED = "concurrency-limit", "queue-full", "time-out", "cancelled"
 FALLBACK_LEVEL = "catch-all"
 _NO_REQUESTS: tuple[QueuedRequest, ...] = ()
 
@@ -84,12 +84,12 @@ class FairnessDispatcher:
             request.queue.correct_virtual_finish_time(request, now - request.started)
         return self._dispatch_waiting_requests(now) if self.waiting else _NO_REQUESTS
 
-    def cancel_waiting(self, request: QueuedRequest) -> None:
+    def cancel_waiting(self, request: QueuedRequest, reason: str = TIME_OUT) -> None:
         """Remove a waiting request that timed out or whose client disconnected."""
         self._queues[request.level.name].remove_waiting(request)
         request.level.waiting -= 1
         self.waiting -= 1
-        self._record_rejection(request.schema, TIME_OUT)
+        self._record_rejection(request.schema, reason)
 
     def _compile_flow_schemas(self, objects: Iterable[Mapping[str, Any]]) -> None:
         """Compile the FlowSchemas, ignoring those whose priority level does not exist."""

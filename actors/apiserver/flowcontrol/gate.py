@@ -13,7 +13,8 @@ from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metri
 from prometheus_client.registry import Collector
 
 from kubus.actors.apiserver.flowcontrol import defaults
-from kubus.actors.apiserver.flowcontrol.fairness import FairnessDispatcher, RequestRejectedError
+from kubus.actors.apiserver.flowcontrol.disconnects import cancel_if_client_leaves
+from kubus.actors.apiserver.flowcontrol.fairness import CANCELLED, FairnessDispatcher, RequestRejectedError
 from kubus.actors.apiserver.flowcontrol.pacing import HEARTBEAT_LEVELS
 from kubus.actors.apiserver.flowcontrol.queues import QueuedRequest
 from kubus.actors.apiserver.flowcontrol.schemas import FlowSchema
@@ -75,7 +76,8 @@ class FlowControlGate:
         self._waiting[request] = seat
         try:
             async with asyncio.timeout(MAX_WAIT_S):
-                await seat
+                with cancel_if_client_leaves():
+                    await seat
         except TimeoutError:
             if not request.seated:
                 self.fairness.cancel_waiting(request)
@@ -84,7 +86,7 @@ class FlowControlGate:
             if request.seated:
                 self.release(request)
             else:
-                self.fairness.cancel_waiting(request)
+                self.fairness.cancel_waiting(request, CANCELLED)
             raise
         finally:
             self._waiting.pop(request, None)

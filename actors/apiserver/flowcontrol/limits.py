@@ -18,6 +18,7 @@ from typing import TypeVar
 
 import msgspec
 
+from kubus.actors.apiserver.flowcontrol.disconnects import cancel_if_client_leaves
 from kubus.api import errors
 
 MAX_REQUESTS = 8_000  # applies to reads and to writes separately; each takes about 20 KB plus its body
@@ -132,7 +133,8 @@ class MemoryBudget:
         self._waiting.setdefault(user, deque()).append((size_bytes, granted))
         self._grant_waiting_reservations()
         try:
-            await granted
+            with cancel_if_client_leaves():
+                await granted
         except asyncio.CancelledError:
             if granted.cancelled():
                 self._grant_waiting_reservations()

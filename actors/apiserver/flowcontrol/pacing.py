@@ -11,6 +11,7 @@ import time
 from collections import deque
 from collections.abc import Callable, Hashable
 
+from kubus.actors.apiserver.flowcontrol.disconnects import cancel_if_client_leaves
 from kubus.actors.apiserver.monitoring.health import is_health_path
 from kubus.actors.apiserver.request.call import ANONYMOUS, ApiCall
 from kubus.actors.apiserver.request.request_info import RequestInfo
@@ -78,7 +79,8 @@ class RequestPacer:
             while True:
                 waiter.woken = loop.create_future()
                 self._schedule_reset()
-                await waiter.woken
+                with cancel_if_client_leaves():
+                    await waiter.woken
                 if self._try_count_request():
                     return
                 self._postponed.append(waiter)

@@ -5,8 +5,8 @@ write. Pipelined requests are handled in order while reading is paused. The clie
 connection. Only the start of a long body is read until the headers are authorized and memory is reserved.
 
 Malformed HTTP gets 400 and closes the connection. A client that sends or reads too slowly is disconnected silently. A
-disconnect cancels watches. Other requests run to completion, because a write may have started, and upgraded protocols
-can still read the data that has arrived.
+disconnect cancels watches and queued requests (`flowcontrol.disconnects`). Other requests run to completion, because a
+write may have started, and upgraded protocols can still read the data that has arrived.
 """
 
 import asyncio
@@ -17,6 +17,10 @@ from typing import Protocol
 import httptools
 
 from kubus.actors.apiserver.authentication import x509
+from kubus.actors.apiserver.flowcontrol.disconnects import (
+    ClientPresence,
+    current_client,
+)
 from kubus.actors.apiserver.flowcontrol.limits import ReleaseFunction
 from kubus.actors.apiserver.http.request import Request
 from kubus.actors.apiserver.http.response_writer import (
@@ -76,6 +80,7 @@ class Connection(ResponseWriter):
         self._current: Request | None = None
         self._worker: asyncio.Task[None] | None = None  # handles requests; created for the first one
         self._wake: asyncio.Future[None] | None = None  # set while the worker is idle
+        self._client = ClientPresence()
         self._head_bytes = 0
         self._unparsed_bytes = 0  # received since the parser last reported a header or a part of the body
         self._body: list[bytes] = []
@@ -120,6 +125,11 @@ class Connection(ResponseWriter):
         self.is_authenticated = True
         self._on_authenticated(self._transport)
 
+    def eof_received(self) -> None:
+        """Treat a half-close as a disconnect. `connection_lost` follows only after all output is sent."""
+        if not self.is_streaming:
+            self._client.disconnect()
+
     def connection_lost(self, exc: Exception | None) -> None:
         self._connections.discard(self)
         self._waiting.clear()
@@ -134,6 +144,8 @@ class Connection(ResponseWriter):
             return  # the upgraded protocol reads the remaining data and then EOF
         if self._worker is not None and (self.is_streaming or self._current is None):
             self._worker.cancel()
+        else:
+            self._client.disconnect()
         self._request, self._body = None, []
         del self._parser  # break the reference cycle, so that buffered data is freed immediately
 
@@ -170,7 +182,7 @@ class Connection(ResponseWriter):
         self._early = early
         if early and not self._paused:
             self._paused = True
-            self._transport.pause_reading()
+            self._pause_reading()
         if len(early) > MAX_HEAD_BYTES:
             self.abort()
 
@@ -277,7 +289,7 @@ class Connection(ResponseWriter):
             self._waiting.append(request)
             if len(self._waiting) >= PIPELINE_PAUSE_THRESHOLD and not self._paused:
                 self._paused = True
-                self._transport.pause_reading()
+                self._pause_reading()
             if len(self._waiting) > MAX_PIPELINED:
                 self.abort()
 
@@ -285,7 +297,7 @@ class Connection(ResponseWriter):
         """Pause reading until the request is authorized based on its headers."""
         if self._authorizing is None:
             request.method = self._parser.get_method().decode("ascii")
-            self._transport.pause_reading()
+            self._pause_reading()
             self._authorizing = self._loop.create_task(self._read_body_if_authorized(request))
 
     async def _read_body_if_authorized(self, request: Request) -> None:
@@ -331,6 +343,11 @@ class Connection(ResponseWriter):
         if self._current in self._reserved:
             self._reserved.pop(self._current)()
 
+    def _pause_reading(self) -> None:
+        self._transport.pause_reading()
+        if isinstance(self._transport, TlsTransport):
+            self._transport.watch_for_hangup()
+
     def _resume_reading(self) -> None:
         if not self._paused and self._authorizing is None:
             self._transport.resume_reading()
@@ -364,8 +381,11 @@ class Connection(ResponseWriter):
         """Handle requests in order until the connection closes."""
         worker = self._worker
         assert worker is not None, "this coroutine runs in the worker task"
+        self._client.task = worker
+        current_client.set(self._client)
         try:
             while self._current is not None:
+                self._client.begin_request()
                 await self._dispatcher.serve(self, self._current)
                 if self._reserved:
                     self._release_body_memory()
@@ -379,13 +399,14 @@ class Connection(ResponseWriter):
             self._dispatcher.report_error(error)
         finally:
             self._release_body_memory()
-            self._current = None
+            self._client.leave_queue()
+            self._current = self._client.task = None  # the task's context refers to the client
             self._tasks.discard(worker)
 
     def _advance_to_next_request(self) -> bool:
         """After a response, close the connection or go on to the next request. Return False if none has arrived yet."""
         self.since = self._loop.time()
-        if self.closing:
+        if self.closing or (self._waiting and self.is_disconnected):
             self._transport.close()
             return True
         if self._waiting:

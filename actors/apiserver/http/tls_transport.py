@@ -9,6 +9,7 @@ the connection while the client may still be reading the last response.
 """
 
 import asyncio
+import select
 import socket
 import ssl
 from collections import deque
@@ -34,6 +35,7 @@ class TlsTransport(asyncio.Transport):
 
     __slots__ = (
         "_descriptor",
+        "_hangup_poll",
         "_is_closed",
         "_is_closing",
         "_is_paused",
@@ -73,6 +75,7 @@ class TlsTransport(asyncio.Transport):
         self._is_waiting = False  # for the socket to become writable
         self._is_write_paused = False  # the protocol's pause_writing() was called
         self._is_paused = False  # reading
+        self._hangup_poll: select.epoll | None = None
         self._is_closing = False
         self._is_closed = False
         self.delivers_input_after_write_error = False  # deliver pending input to the protocol even after a write fails
@@ -104,6 +107,7 @@ class TlsTransport(asyncio.Transport):
         """Close the connection after sending the buffered data."""
         if not self._is_closing:
             self._is_closing = True
+            self._stop_watching_for_hangup()
             self._timer = self._loop.call_later(CLOSE_TIMEOUT_S, self.abort)
             self._loop.remove_reader(self._descriptor)
             if not self._unsent:
@@ -120,6 +124,7 @@ class TlsTransport(asyncio.Transport):
     def resume_reading(self) -> None:
         if self._is_paused and not self._is_closing:
             self._is_paused = False
+            self._stop_watching_for_hangup()
             self._loop.add_reader(self._descriptor, self._on_readable)
 
     def get_extra_info(self, name: str, default: Any = None) -> Any:
@@ -128,6 +133,28 @@ class TlsTransport(asyncio.Transport):
         return self._socket if name in ("socket", "ssl_object") and not self._is_closed else default
 
     # Reading
+
+    def watch_for_hangup(self) -> None:
+        """Until reading resumes, report EOF as soon as the client closes its side, and discard the unread input.
+
+        The event loop can only wait for readability, which unread input signals too. A nested epoll instance becomes
+        readable only for a hangup.
+        """
+        if self._hangup_poll is not None or self._is_closing:
+            return
+        try:
+            self._hangup_poll = select.epoll()
+            self._hangup_poll.register(self._descriptor, select.EPOLLRDHUP)
+        except OSError:  # no descriptor is left; EOF is reported after reading resumes
+            self._stop_watching_for_hangup()
+        else:
+            self._loop.add_reader(self._hangup_poll.fileno(), self._on_eof)
+
+    def _stop_watching_for_hangup(self) -> None:
+        if self._hangup_poll is not None:
+            self._loop.remove_reader(self._hangup_poll.fileno())
+            self._hangup_poll.close()
+            self._hangup_poll = None
 
     def _continue_handshake(self) -> None:
         try:
@@ -169,6 +196,7 @@ class TlsTransport(asyncio.Transport):
         assert self._protocol is not None, "the TLS handshake must be complete"
         self._loop.remove_reader(self._descriptor)
         self._is_paused = True
+        self._stop_watching_for_hangup()
         if not self._protocol.eof_received():
             self.close()
 
@@ -273,6 +301,7 @@ class TlsTransport(asyncio.Transport):
         self._timer.cancel()
         self._loop.remove_reader(self._descriptor)
         self._loop.remove_writer(self._descriptor)
+        self._stop_watching_for_hangup()
         self._unsent.clear()
         self._socket.close()
         self._on_end(self)

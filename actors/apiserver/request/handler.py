@@ -13,6 +13,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from kubus.actors.apiserver.authorization.authorizer import authorization_attributes
+from kubus.actors.apiserver.flowcontrol.disconnects import hold_unless_client_leaves, was_cancelled_by_disconnect
 from kubus.actors.apiserver.flowcontrol.gate import FlowControlGate
 from kubus.actors.apiserver.flowcontrol.limits import HeartbeatLimiter, InFlightLimiter, estimate_write_memory
 from kubus.actors.apiserver.flowcontrol.pacing import CPU_PER_ITERATION_S, RequestPacer, may_be_heartbeat
@@ -105,6 +106,11 @@ class RequestHandler:
             if self.auditor is not None:
                 trail = self.auditor.begin(call, info)
             response = await self._begin_request(call, info)
+        except asyncio.CancelledError:
+            if not was_cancelled_by_disconnect():
+                raise
+            # The response only reaches the audit log and the metrics.
+            response = error_response(errors.timeout("the client disconnected while the request was queued"))
         except errors.ApiError as error:
             response = error_response(error)
         except BusError as error:
@@ -128,7 +134,7 @@ class RequestHandler:
     ) -> ApiResponse | StreamResponse:
         if not encoding.needs_thread(response):
             return encoding.encode_response(response)
-        async with self._encoding_threads:
+        async with hold_unless_client_leaves(self._encoding_threads):
             return await asyncio.to_thread(encoding.encode_response, response)
 
     async def wait_until_drained(self) -> None:

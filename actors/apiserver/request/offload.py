@@ -3,7 +3,7 @@
 Every processing stage of a large object runs in a thread, because a megabyte of small fields takes about a second. Work
 on a small object starts on the event loop and is restarted in a thread if it turns out to be slow. For example, a CEL
 rule usually takes microseconds but may take seconds. Work in a thread is interrupted after MAX_CPU_S of CPU time or
-when its request is cancelled.
+when its request is cancelled or abandoned by its client.
 
 Work that grows with the number of CRDs is written as a generator (`Steps`), so that the event loop can serve requests
 between steps. A step covers one CRD or one group version, which has a bounded size.
@@ -18,9 +18,10 @@ from functools import partial
 from traceback import clear_frames
 from typing import Any, TypeVar
 
+from kubus.actors.apiserver.flowcontrol.disconnects import cancel_if_client_leaves
 from kubus.api import errors
 from kubus.api.loop_budget import LoopBudgetExceededError, run_with_loop_budget
-from kubus.runtime.process.cpu_limit import CpuLimitExceededError, InterruptibleCall
+from kubus.runtime.process.cpu_limit import CpuLimitExceededError, run_in_thread_with_cpu_limit
 
 ResultT = TypeVar("ResultT")
 Steps = Generator[None, None, ResultT]
@@ -63,26 +64,12 @@ async def offload_if_large_or_slow(size_bytes: int, do: Callable[..., T], *args:
 
 async def run_in_thread(do: Callable[..., T], *args: Any) -> T:
     """Call a function in a thread. Raises ApiError (Timeout) if it uses more than MAX_CPU_S of CPU time."""
-    loop = asyncio.get_running_loop()
-    work = InterruptibleCall(partial(copy_context().run, _call_and_clear_frames, do, *args))
-    watch = loop.create_task(_enforce_cpu_limit(work))
+    function = partial(copy_context().run, _call_and_clear_frames, do, *args)
     try:
-        return await loop.run_in_executor(_thread_pool, work)
+        with cancel_if_client_leaves():
+            return await run_in_thread_with_cpu_limit(_thread_pool, MAX_CPU_S, function)
     except CpuLimitExceededError:
         raise errors.timeout("request did not complete within the allotted timeout") from None
-    except asyncio.CancelledError:
-        work.interrupt()  # free the thread for other requests
-        raise
-    finally:
-        watch.cancel()
-
-
-async def _enforce_cpu_limit(work: InterruptibleCall[Any]) -> None:
-    left_s = MAX_CPU_S
-    while left_s > 0:
-        await asyncio.sleep(left_s)
-        left_s = MAX_CPU_S - work.cpu_s
-    work.interrupt()
 
 
 def _call_and_clear_frames(do: Callable[..., T], *args: Any) -> T:

@@ -14,6 +14,7 @@ import functools
 from collections import deque
 from collections.abc import Awaitable, Callable
 
+from kubus.actors.apiserver.flowcontrol.disconnects import ClientPresence, current_client
 from kubus.actors.state.messages import NOT_LEADER, Put, Txn, TxnReply, TxnsReply, batch_item_message_id
 from kubus.bus import BusError, DeadlineExceeded, Overloaded, ProtocolViolation, RemoteError, Unavailable
 from kubus.bus.errors import from_wire
@@ -56,7 +57,7 @@ class TxnBatcher:
         self._bytes = 0
         self._known_revision = 0
         self._replied_revision = 0  # the latest revision in a response to a batch
-        self._held: deque[tuple[Txn, int, asyncio.Future[TxnReply]]] = deque()
+        self._held: deque[tuple[Txn, int, asyncio.Future[TxnReply], ClientPresence | None]] = deque()
         self._txns_in_flight = 0  # batched, sent or being retried
         self._bytes_in_flight = 0
 
@@ -66,17 +67,24 @@ class TxnBatcher:
         Cancelling the future aborts the transaction only if it is still waiting for the limit.
         """
         waiter: asyncio.Future[TxnReply] = asyncio.get_running_loop().create_future()
+        client = current_client.get()
         if (self._held or self._is_at_limit) and not _is_heartbeat(txn):
-            self._held.append((txn, known_revision, waiter))
+            self._held.append((txn, known_revision, waiter, client))
+            if client is not None:
+                client.enter_queue()
         else:
-            self._add_to_batch(txn, known_revision, waiter)
+            self._add_to_batch(txn, known_revision, waiter, client)
         return waiter
 
     @property
     def _is_at_limit(self) -> bool:
         return self._txns_in_flight >= MAX_TXNS_IN_FLIGHT or self._bytes_in_flight >= MAX_BYTES_IN_FLIGHT
 
-    def _add_to_batch(self, txn: Txn, known_revision: int, waiter: "asyncio.Future[TxnReply]") -> None:
+    def _add_to_batch(
+        self, txn: Txn, known_revision: int, waiter: "asyncio.Future[TxnReply]", client: ClientPresence | None
+    ) -> None:
+        if client is not None:
+            client.has_written = True
         if not self._txns:
             self._known_revision = known_revision
             asyncio.get_running_loop().call_soon(self._send_pending_batch)
@@ -94,9 +102,9 @@ class TxnBatcher:
         self._txns_in_flight -= count
         self._bytes_in_flight -= size_bytes
         while self._held and not self._is_at_limit:
-            txn, known_revision, waiter = self._held.popleft()
+            txn, known_revision, waiter, client = self._held.popleft()
             if not waiter.cancelled():
-                self._add_to_batch(txn, max(known_revision, self._replied_revision), waiter)
+                self._add_to_batch(txn, max(known_revision, self._replied_revision), waiter, client)
 
     def _send_pending_batch(self) -> None:
         if not self._txns:  # already sent because the batch was full

@@ -11,6 +11,7 @@ from kubus.actors.apiserver.admission.attributes import UPDATE, AdmissionAttribu
 from kubus.actors.apiserver.admission.chain import admit_update, run_validating_admission
 from kubus.actors.apiserver.admission.plugins import resource_quota
 from kubus.actors.apiserver.authorization.rules import Attributes
+from kubus.actors.apiserver.flowcontrol.disconnects import hold_unless_client_leaves
 from kubus.actors.apiserver.request.call import ApiCall, ApiResponse
 from kubus.actors.apiserver.request.offload import offload_if_large, offload_if_large_or_slow
 from kubus.actors.apiserver.request.request_info import RequestInfo
@@ -170,7 +171,7 @@ class ObjectUpdate:
         quotas = self._server.quotas
         if not quotas.applies_to(self._attrs):
             return await self._update_with_retries(make)
-        async with quotas.lock(self._info.namespace):
+        async with hold_unless_client_leaves(quotas.lock(self._info.namespace)):
             return await self._update_with_retries(make)
 
     async def _update_with_retries(self, make: Any) -> Entry:

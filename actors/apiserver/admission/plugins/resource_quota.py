@@ -13,6 +13,7 @@ from collections.abc import Awaitable, Callable, Iterable, Mapping
 from typing import Any
 
 from kubus.actors.apiserver.admission.attributes import CREATE, UPDATE, AdmissionAttributes
+from kubus.actors.apiserver.flowcontrol.disconnects import hold_unless_client_leaves
 from kubus.actors.apiserver.request.dependencies import Dependencies
 from kubus.actors.apiserver.storage.cache.entry import Entry
 from kubus.actors.apiserver.storage.extra_writes import QuotaChangedError, QuotaCharge
@@ -163,7 +164,7 @@ async def write_and_charge_quota(
     """Write an object and update quota usage in one transaction. Raises ApiError if a quota would be exceeded."""
     if not accessor.applies_to(attrs):
         return await write([])
-    async with accessor.lock(attrs.namespace):
+    async with hold_unless_client_leaves(accessor.lock(attrs.namespace)):
         for _ in range(MAX_ATTEMPTS):
             charges = await compute_quota_charges(accessor, attrs, obj, old)
             try:
