@@ -28,6 +28,7 @@ from kubus.runtime.supervisor import messages
 
 STATUS_POLL_INTERVAL_S = 1.0
 POLLS_PER_MEMORY_SAMPLE = 5  # measure memory on every fifth poll, because it takes milliseconds per process
+MAX_POLLS_PER_MEMORY_SAMPLE = 80  # the interval doubles after a failed sample, which delays the status by TIMEOUT_S
 TIMEOUT_S = 2.0
 HTTPS_CLIENTS = "HTTPS clients"  # the caller to which an API server's HTTPS requests are attributed
 MAX_TRACKED_PODS = 500  # number of Pods whose lifecycle is retained
@@ -75,13 +76,20 @@ class DashboardCollector:
         return self._lifecycles.get(pod, [])
 
     async def _poll_status_loop(self) -> None:
-        poll_count = 0
+        polls_per_sample, polls_until_sample = POLLS_PER_MEMORY_SAMPLE, 0
         while True:
+            memory = polls_until_sample <= 0
             try:
-                await self._poll_status(memory=poll_count % POLLS_PER_MEMORY_SAMPLE == 0)
-                poll_count += 1
+                await self._poll_status(memory=memory)
             except BusError as error:
+                if memory:  # only a poll without a sample shows whether the supervisor is at fault
+                    polls_until_sample = polls_per_sample = min(2 * polls_per_sample, MAX_POLLS_PER_MEMORY_SAMPLE)
+                    continue
                 self._state.set_row("cluster", "", {"fault": f"the supervisor is not responding: {error.message}"})
+            else:
+                if memory:
+                    polls_until_sample = polls_per_sample = POLLS_PER_MEMORY_SAMPLE
+                polls_until_sample -= 1
             await asyncio.sleep(STATUS_POLL_INTERVAL_S)
 
     async def _poll_status(self, *, memory: bool) -> None:
