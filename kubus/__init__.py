@@ -1,9 +1,15 @@
-"""Kubus from Python. What `__all__` names is promised (docs/guides/python.md); whatever else is below `kubus` may move.
+"""The public Python API of Kubus.
 
-Nothing is loaded until it is used; `__init__.pyi` tells types. Beside this module are links to `bus/`, `runtime/`,
-`actors/`, `configs/` and `examples/`.
+Use `connect` to control a running cluster, and subclass `Actor` to add a component to one. An actor reaches the
+Kubernetes API through `ApiClient`, `Informer` and `WorkQueue`.
+
+A request that the Kubernetes API rejects raises `ApiError`. A failed call on the message bus raises a subclass of
+`BusError`, of which `Unavailable`, `Overloaded` and `DeadlineExceeded` are transient.
+
+The names in `__all__` are stable across releases. All submodules are internal. See docs/guides/python.md for examples.
 """
 
+# Each name is imported on first use, which keeps `import kubus` fast. `__init__.pyi` lists them for type checkers.
 _PLACES = {
     "Actor": "kubus.own_actor",
     "ApiClient": "kubus.api.client",
@@ -15,6 +21,7 @@ _PLACES = {
     "Informer": "kubus.runtime.informer",
     "NotRunning": "kubus.cluster.client.method_calls",
     "NotSteady": "kubus.chaos.steady_state",
+    "Overloaded": "kubus.bus.errors",
     "RemoteError": "kubus.bus.errors",
     "Unavailable": "kubus.bus.errors",
     "WorkQueue": "kubus.runtime.workqueue",

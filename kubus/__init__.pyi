@@ -2,6 +2,7 @@ from kubus.api.client import ApiClient as ApiClient
 from kubus.api.errors import ApiError as ApiError
 from kubus.bus.errors import BusError as BusError
 from kubus.bus.errors import DeadlineExceeded as DeadlineExceeded
+from kubus.bus.errors import Overloaded as Overloaded
 from kubus.bus.errors import RemoteError as RemoteError
 from kubus.bus.errors import Unavailable as Unavailable
 from kubus.bus.pubsub import Hint as Hint

@@ -1,0 +1,43 @@
+"""Tests that the Python names in the documentation exist, and that the public names are documented."""
+
+import builtins
+import pkgutil
+import re
+
+import kubus
+from tests.pages import PAGES, ROOT
+
+GUIDE = ROOT / "docs/guides/python.md"
+DOTTED_NAME = re.compile(r"(?<![\w./-])(?:kubus|bus(?=\.[A-Z]))(?:\.[A-Za-z_]\w*)+")
+NOT_PYTHON = {"conf", "dev", "internal", "io", "local", "node"}  # domains, labels and files, such as kubus.local
+RAISED = re.compile(r"\b(?:[Rr]aises?|catch(?:es)?)\s+(?:an?\s+)?\[?`([A-Z][a-z]\w+)`")
+
+
+def exists(name: str) -> bool:
+    try:
+        pkgutil.resolve_name(name if name.startswith("kubus.") else f"kubus.{name}")
+    except (ImportError, AttributeError):
+        return False
+    return True
+
+
+def is_exception(value: object) -> bool:
+    return isinstance(value, type) and issubclass(value, BaseException)
+
+
+def test_dotted_names_exist():
+    names = {name for page in PAGES for name in DOTTED_NAME.findall(page.read_text())}
+    assert {"kubus.connect", "bus.Overloaded"} <= names
+    assert [name for name in names if name.split(".")[1] not in NOT_PYTHON and not exists(name)] == []
+
+
+def test_raised_exceptions_are_public_or_built_in():
+    names = {name for page in PAGES for name in RAISED.findall(page.read_text())}
+    assert "Overloaded" in names
+    assert [name for name in names if not is_exception(getattr(kubus, name, getattr(builtins, name, None)))] == []
+
+
+def test_guide_lists_exactly_the_public_exceptions():
+    table = GUIDE.read_text().partition("### Exceptions")[2].partition("\n#")[0]
+    public = {name for name in kubus.__all__ if is_exception(getattr(kubus, name))}
+    assert set(re.findall(r"^\| `(\w+)", table, re.M)) == public
