@@ -10,6 +10,7 @@ informer, workqueue        building blocks for controllers
 clock                      injectable clocks
 cluster_time, quiescence   timers that follow an advance of time; reporting whether an actor is idle
 background, offload        background tasks; running slow work in a thread
+retry_log                  warnings for a step that keeps failing
 task_throttle              throttling of tasks that become ready together
 fair_share                 limits that one client cannot use up
 round_robin                a queue that serves its flows in turn

@@ -19,6 +19,7 @@ from kubus.bus import BusError
 from kubus.runtime import cluster_time
 from kubus.runtime.clock import Clock
 from kubus.runtime.offload import is_large_data, run_in_thread_if
+from kubus.runtime.retry_log import RetryLog
 
 INITIAL_BACKOFF_S = 0.05  # initial retry backoff; doubles each time
 MAX_BACKOFF_S = 10.0
@@ -178,6 +179,7 @@ class Informer:
         """Keep the cache current until cancelled."""
         pause_s = INITIAL_BACKOFF_S
         loop = asyncio.get_running_loop()
+        retries = RetryLog(self._log, "list or watch failed; retrying")
         while True:
             begin = loop.time()
             failure: Exception | None = None
@@ -190,9 +192,12 @@ class Informer:
                 self._log.info("watch expired; relisting", informer=self.name)
             except (ListWatchError, BusError) as error:
                 failure = error
-                self._log.debug("list or watch failed; retrying", informer=self.name, error=str(error))
             if loop.time() - begin > HEALTHY_AFTER_S:
                 pause_s = INITIAL_BACKOFF_S  # the watch was healthy, so reset the backoff
+                if self._version:  # otherwise the time went into a list that failed
+                    retries.record_success()
+            if failure is not None:
+                retries.record_failure(failure, informer=self.name)
             pause_s = await self._wait_before_retry(failure, pause_s)
 
     async def _wait_before_retry(self, failure: Exception | None, pause_s: float) -> float:

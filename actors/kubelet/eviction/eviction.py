@@ -42,6 +42,7 @@ from kubus.api.config import KubeletConfig
 from kubus.api.quantity import bytes_of
 from kubus.runtime import cluster_time
 from kubus.runtime.clock import Clock
+from kubus.runtime.retry_log import RetryLog
 
 EPHEMERAL_STORAGE = "ephemeral-storage"
 # The signal names under which these evictions are counted in metrics.
@@ -127,6 +128,7 @@ class EvictionManager:
         self._deadline_s = 0.0  # when to stop waiting for that Pod
         self.conditions: frozenset[str] = frozenset()
         self.evictions: Counter[str] = Counter()  # by signal
+        self._check_retries = RetryLog(log, "eviction check failed")
 
     def _image_volumes(self) -> list[str]:
         return [name for worker in self._workers() for name in image_volumes.image_references(worker.pod)]
@@ -147,23 +149,29 @@ class EvictionManager:
     async def _check_and_pause(self) -> None:
         try:
             acted = await self.synchronize()
+            self._check_retries.record_success()
         except ContainerRuntimeError as error:
-            self._log.debug("eviction check failed", error=str(error))
+            self._check_retries.record_failure(error)
             acted = False
         # The jitter spreads out the checks of simulated nodes that start together.
         await cluster_time.sleep(1.0 if acted else MONITORING_INTERVAL_S * random.uniform(0.9, 1.1))
 
     async def run_garbage_collection(self) -> None:
         due_s = self._clock.monotonic() + IMAGE_GC_INTERVAL_S
+        retries = RetryLog(self._log, "sandbox garbage collection failed")
         while True:
             await asyncio.sleep(SANDBOX_GC_INTERVAL_S)
             try:
                 await self._remove_sandboxes()
-                if self._clock.monotonic() >= due_s:
-                    due_s = self._clock.monotonic() + IMAGE_GC_INTERVAL_S
+                retries.record_success()
+            except ContainerRuntimeError as error:  # a sandbox that cannot be removed must not let images fill the disk
+                retries.record_failure(error)
+            if self._clock.monotonic() >= due_s:
+                due_s = self._clock.monotonic() + IMAGE_GC_INTERVAL_S
+                try:
                     await self._garbage_collect_images()
-            except ContainerRuntimeError as error:
-                self._log.debug("garbage collection failed", error=str(error))
+                except ContainerRuntimeError as error:
+                    self._log.warning("image garbage collection failed", error=str(error))
 
     async def synchronize(self) -> bool:
         """Run one eviction check. Return whether a Pod was evicted or is still terminating."""

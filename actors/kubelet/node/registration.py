@@ -31,6 +31,7 @@ from kubus.bus import BusError
 from kubus.runtime import cluster_time
 from kubus.runtime.clock import Clock, with_real_durations
 from kubus.runtime.informer import Informer
+from kubus.runtime.retry_log import RetryLog
 from kubus.runtime.workqueue import RetryLimiter
 
 STATUS_REPORT_INTERVAL_S = 300.0  # interval for rewriting an unchanged status
@@ -125,15 +126,17 @@ class NodeRegistration:
         The first update waits briefly for the runtime and the network. Otherwise a kubelet restart would mark a healthy
         node NotReady and remove its Pods from Service endpoints.
         """
+        retries = RetryLog(self._log, "could not write a node's status")
         while True:
             try:
                 await self._write_status()
+                retries.record_success()
                 self._limiter.forget("status")
                 pause_s = self._config.status_period_s * random.uniform(0.9, 1.1)
                 if self._simulated_runtime_synced is not None:
                     pause_s = max(pause_s, self._time_until_report_s())
             except (ApiError, BusError) as error:
-                self._log.debug("could not write a node's status", node=self.name, error=str(error))
+                retries.record_failure(error, node=self.name)
                 pause_s = self._limiter.delay_s("status")
                 self._changed.clear()
             try:
@@ -146,14 +149,16 @@ class NodeRegistration:
     async def run_lease_renewal(self) -> None:
         """Renew the Lease periodically until cancelled."""
         await self.registered.wait()
+        retries = RetryLog(self._log, "could not renew the node lease")
         while True:
             try:
                 await self._renew_lease()
+                retries.record_success()
                 self._limiter.forget("lease")
                 pause_s = self._config.lease_renew_s * random.uniform(0.96, 1.04)
                 pause_s += -(self._clock.monotonic() + pause_s) % min(RENEWAL_TICK_S, self._config.lease_renew_s / 10)
             except (ApiError, BusError) as error:
-                self._log.debug("could not renew the node lease", node=self.name, error=str(error))
+                retries.record_failure(error, node=self.name)
                 pause_s = self._limiter.delay_s("lease")
             await cluster_time.sleep(pause_s, cluster_time.Pace.HEARTBEAT)
 

@@ -23,6 +23,7 @@ from kubus.api.meta import Object, rfc3339_micro
 from kubus.bus import BusError
 from kubus.runtime import cluster_time
 from kubus.runtime.clock import Clock, with_real_durations
+from kubus.runtime.retry_log import RetryLog
 
 LEASES = "leases.coordination.k8s.io"
 RELEASE_S = 2.0  # timeout for releasing the Lease at shutdown; if that fails, the Lease expires
@@ -87,6 +88,7 @@ class LeaderElector:
         self._identity = identity
         self._clock = with_real_durations(clock)  # a leader keeps its Lease when cluster time is advanced
         self._log = log
+        self._retries = RetryLog(log, "could not renew or acquire the leader Lease")
         self._duration_s = lease_duration_s
         self._deadline_s = renew_deadline_s
         self._retry_s = retry_period_s
@@ -170,11 +172,13 @@ class LeaderElector:
         began = self._clock.monotonic()
         try:
             async with asyncio.timeout(self._attempt_timeout_s(began)):
-                if await self._update_lease():
+                is_holder = await self._update_lease()
+                self._retries.record_success()
+                if is_holder:
                     self._renewed_at = began  # the time before the write, so the local deadline errs on the early side
                     return True
         except (ApiError, BusError, TimeoutError) as error:
-            self._log.debug("could not renew or acquire the leader Lease", lease=self._name, error=str(error))
+            self._retries.record_failure(error, lease=self._name)
         return False
 
     def _attempt_timeout_s(self, now: float) -> float:

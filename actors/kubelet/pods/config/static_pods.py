@@ -18,6 +18,7 @@ from kubus.api.client import ApiClient
 from kubus.api.errors import ApiError
 from kubus.api.meta import deep_copy, key_of, split_key
 from kubus.bus import BusError
+from kubus.runtime.retry_log import RetryLog
 
 POLL_INTERVAL_S = 1.0  # the polling interval for the manifest directory
 MANIFEST_SUFFIXES = (".yaml", ".yml", ".json")
@@ -72,12 +73,15 @@ class StaticPods:
 
     async def run(self) -> None:
         """Poll the manifest directory and reconcile mirror Pods until cancelled."""
+        retries = RetryLog(self._log, "could not sync a mirror pod")
         while True:
             self._scan_directory()
             try:
                 await self._sync_mirrors()
             except (ApiError, BusError) as error:
-                self._log.debug("could not sync a mirror pod", error=str(error))
+                retries.record_failure(error)
+            else:
+                retries.record_success()
             self._wake.clear()
             try:
                 async with asyncio.timeout(POLL_INTERVAL_S):

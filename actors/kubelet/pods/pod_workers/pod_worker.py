@@ -28,6 +28,7 @@ from kubus.api.errors import DATA_ERRORS, ApiError
 from kubus.api.meta import parse_time
 from kubus.bus import BusError
 from kubus.runtime import cluster_time
+from kubus.runtime.retry_log import RetryLog
 
 MAX_RETRY_DELAY_S = 10.0
 
@@ -35,7 +36,7 @@ MAX_RETRY_DELAY_S = 10.0
 class PodWorker:
     __slots__ = (
         *("is_admitted", "_is_new", "_deps", "_on_removed", "_is_scheduled", "_dirty", "_seen_s", "_timer", "_state"),
-        *("_resizing", "_resizer", "_pod_sync", "_termination"),
+        *("_resizing", "_resizer", "_pod_sync", "_termination", "_retries"),
     )
 
     def __init__(self, deps: WorkerDependencies, pod: pods.Pod, on_removed: Callable[["PodWorker"], None]):
@@ -43,6 +44,7 @@ class PodWorker:
         self._is_new = True
         self._deps = deps
         self._on_removed = on_removed
+        self._retries: RetryLog | None = None  # exists only while syncs fail
         self._is_scheduled = False  # a task is running, or the worker is in the sync queue
         self._dirty = False
         # The time at which the Pod was first seen. Cleared when it leaves the Pending phase.
@@ -184,8 +186,10 @@ class PodWorker:
                     await self._sync()
                     self._record_sync_metrics(begun_s)
                     limiter.forget(self.uid)
+                    self._retries = None
                 except (ContainerRuntimeError, ApiError, BusError) as error:
-                    self._deps.log.debug("pod sync failed; will retry", pod=pods.key(self.pod), error=str(error))
+                    self._retries = self._retries or RetryLog(self._deps.log, "pod sync failed; will retry")
+                    self._retries.record_failure(error, pod=pods.key(self.pod))
                     self._schedule_retry()
                 except PluginCallError as error:  # log it, or a Pod could be stuck terminating with no visible cause
                     self._deps.log.warning(

@@ -4,6 +4,7 @@ import asyncio
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 import structlog
@@ -32,7 +33,7 @@ from kubus.actors.kubelet.eviction.thresholds import (
     parse_thresholds,
 )
 from kubus.actors.kubelet.pods.admission import NodeInfo, check_admission
-from kubus.actors.kubelet.runtime.runtime import Image
+from kubus.actors.kubelet.runtime.runtime import ContainerRuntimeError, Image
 from kubus.actors.kubelet.stats.usage import ContainerUsage, DiskUsage, NodeUsage, PodUsage, Usage, UsageSample
 from kubus.actors.kubelet.status.container_status import StatusInputs, TerminationReason
 from kubus.actors.kubelet.status.pod_status import generate_pod_status
@@ -352,3 +353,13 @@ def test_apparmor_pod_is_rejected_without_apparmor() -> None:
     confined = pod(securityContext={"appArmorProfile": {"type": "RuntimeDefault"}})
     assert reason(confined, has_apparmor=False) == "AppArmor"
     assert reason(confined) == ""
+
+
+def test_images_are_collected_although_a_sandbox_cannot_be_removed(monkeypatch):
+    for interval in ("SANDBOX_GC_INTERVAL_S", "IMAGE_GC_INTERVAL_S"):
+        monkeypatch.setattr(f"{EvictionManager.__module__}.{interval}", 0)
+    remove_sandboxes = AsyncMock(side_effect=[ContainerRuntimeError("busy"), asyncio.CancelledError])
+    manager = Mock(_clock=ManualClock(), _remove_sandboxes=remove_sandboxes, _garbage_collect_images=AsyncMock())
+    with pytest.raises(asyncio.CancelledError):
+        asyncio.run(EvictionManager.run_garbage_collection(manager))
+    manager._garbage_collect_images.assert_awaited_once()
