@@ -157,3 +157,33 @@ def plain(obj):
         name: obj["metadata"][name] for name in ("name", "namespace", "labels", "finalizers") if name in obj["metadata"]
     }
     return {**obj, "metadata": kept, "status": {}}
+
+
+def stateful_set(replicas: int = 3, **spec) -> Object:
+    claim = {"metadata": {"name": "data"}, "spec": {"accessModes": ["ReadWriteOnce"]}}
+    body = {
+        "replicas": replicas,
+        "serviceName": "db",
+        "selector": {"matchLabels": {"app": "web"}},
+        "template": template("db:1"),
+        "volumeClaimTemplates": [claim],
+        "updateStrategy": {"type": "RollingUpdate", "rollingUpdate": {"partition": 0}},
+        "podManagementPolicy": "OrderedReady",
+        "revisionHistoryLimit": 10,
+    }
+    found = {"name": "db", "namespace": "default"}
+    return {"apiVersion": "apps/v1", "kind": "StatefulSet", "metadata": found, "spec": {**body, **spec}, "status": {}}
+
+
+def job(completions: int | None = 5, parallelism: int = 3, **spec) -> Object:
+    made = template("work:1", app="web")
+    made["spec"]["restartPolicy"] = "Never"
+    body = {
+        "parallelism": parallelism,
+        "backoffLimit": 6,
+        "selector": {"matchLabels": {"app": "web"}},
+        "template": made,
+    }
+    body |= {"completions": completions} if completions is not None else {}
+    metadata = {"name": "work", "namespace": "default"}
+    return {"apiVersion": "batch/v1", "kind": "Job", "metadata": metadata, "spec": body | spec, "status": {}}

@@ -19,20 +19,27 @@ from kubus.actors.controller_manager.workloads.job.indexes import IndexSet
 from kubus.actors.controller_manager.workloads.job.job_pod import TRACKING_FINALIZER
 from kubus.actors.controller_manager.workloads.job.policies import match_success_policy
 from kubus.actors.controller_manager.workloads.replicaset.controller import ReplicaSetController
-from kubus.actors.controller_manager.workloads.statefulset import reconcile as stateful_sets
 from kubus.actors.controller_manager.workloads.statefulset.controller import StatefulSetController
 from kubus.api import errors
 from kubus.api.config import NodeConfig, PoolConfig
 from kubus.api.objects.cron import Schedule
 from kubus.runtime.process.cpu_limit import CpuLimitExceededError
-from tests.actors.controller_manager.objects import NOW, deployment, metadata, node, plain, pod, replica_set, template
+from tests.actors.controller_manager.objects import (
+    NOW,
+    deployment,
+    job,
+    metadata,
+    node,
+    plain,
+    pod,
+    replica_set,
+    stateful_set,
+)
 from tests.actors.controller_manager.simulation import Simulation
-from tests.actors.controller_manager.workloads.test_job import JOBS, job
-from tests.actors.controller_manager.workloads.test_statefulset import SETS, World, stateful_set
 
 MAX_INT32 = 2**31 - 1
 MAX_LINES = 1_000_000  # stops an unbounded loop before it fills the memory
-POLICIES = ["OrderedReady", "Parallel"]
+JOBS, SETS = "jobs.batch", "statefulsets.apps"
 ALL_AT_ONCE = {"type": "RollingUpdate", "rollingUpdate": {"partition": 0, "maxUnavailable": "100%"}}
 
 
@@ -137,25 +144,6 @@ def test_job_past_its_deadline_deletes_only_the_burst_of_pods_that_it_releases()
     releases, deletions = (action.writes for action in jobs.reconcile(overdue, pods, NOW) if isinstance(action, Batch))
     assert len(deletions) == 500 and isinstance(deletions[0], Delete)
     assert [write.name for write in deletions] == [write.name for write in releases]
-
-
-@pytest.mark.parametrize("start", [0, MAX_INT32])
-@pytest.mark.parametrize("policy", POLICIES)
-def test_stateful_set_converges_over_several_bursts(monkeypatch, policy, start):
-    monkeypatch.setattr(stateful_sets, "BURST_WRITES", 3)
-    world = World(
-        0,
-        stateful_set(8, podManagementPolicy=policy, ordinals={"start": start}, updateStrategy=ALL_AT_ONCE),
-        {},
-        collects=True,
-    )
-    world.run()
-    assert list(world.pods) == list(range(start, start + 8)) and len(world.claims) == 8
-    retention = {"whenDeleted": "Delete", "whenScaled": "Delete"}
-    world.change(template=template("db:2"), persistentVolumeClaimRetentionPolicy=retention)
-    assert world.images == ["db:2"] * 8
-    world.change(replicas=1)
-    assert (list(world.pods), world.claims) == ([start], [f"data-db-{start}"])
 
 
 @pytest.mark.parametrize("workload", ["ordered", "parallel", "replicaset", "job"])

@@ -15,7 +15,7 @@ from kubus.actors.apiserver.flowcontrol.disconnects import ClientPresence, cance
 from kubus.actors.apiserver.http.dispatch import HttpDispatcher
 from kubus.actors.apiserver.http.server import HttpsServer, create_server_tls_context, open_listening_socket
 from kubus.actors.apiserver.request import offload
-from kubus.actors.apiserver.request.call import ApiCall
+from kubus.actors.apiserver.request.call import AUTHENTICATED, ApiCall, Identity
 from kubus.actors.apiserver.request.request_info import parse_request_info
 from kubus.actors.apiserver.storage import txn_batcher
 from kubus.actors.balancer.relay import RelayConnection
@@ -24,8 +24,11 @@ from kubus.api.config import ClusterConfig
 from kubus.cluster.keys.pki import ensure_pki
 from tests.actors.apiserver.api_harness import LIMIT_S, config_map, serving
 from tests.actors.apiserver.flowcontrol.objects import flow_schema, level, priority_level, schema
-from tests.actors.apiserver.flowcontrol.test_api_fairness import ANN, CMS, GROUP
-from tests.actors.apiserver.storage.test_txn_batcher import Carrier
+from tests.actors.apiserver.http.peer import CMS
+from tests.actors.apiserver.storage.carrier import Carrier
+
+ANN = Identity("ann", (AUTHENTICATED,))
+GROUP = "/apis/flowcontrol.apiserver.k8s.io/v1"
 
 
 @pytest.fixture(scope="module")

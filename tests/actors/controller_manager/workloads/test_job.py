@@ -8,26 +8,12 @@ from kubus.actors.controller_manager.workloads.job.indexes import IndexSet
 from kubus.actors.controller_manager.workloads.job.job_pod import TRACKING_FINALIZER, completion_index, new_pod
 from kubus.actors.controller_manager.workloads.job.reconcile import reconcile
 from kubus.api.meta import rfc3339
-from tests.actors.controller_manager.objects import Object, template
+from tests.actors.controller_manager.objects import Object, job
 from tests.actors.controller_manager.simulation import Simulation
 
 SEEDS = range(10)
 FAULTS = {"conflict": 0.05, "lost_request": 0.05, "lost_answer": 0.05, "crash": 0.01}
 JOBS = "jobs.batch"
-
-
-def job(completions: int | None = 5, parallelism: int = 3, **spec) -> Object:
-    made = template("work:1", app="web")
-    made["spec"]["restartPolicy"] = "Never"
-    body = {
-        "parallelism": parallelism,
-        "backoffLimit": 6,
-        "selector": {"matchLabels": {"app": "web"}},
-        "template": made,
-    }
-    body |= {"completions": completions} if completions is not None else {}
-    metadata = {"name": "work", "namespace": "default"}
-    return {"apiVersion": "batch/v1", "kind": "Job", "metadata": metadata, "spec": body | spec, "status": {}}
 
 
 class World(Simulation):

@@ -5,32 +5,17 @@ import pytest
 from kubus.actors.controller_manager.garbage_collector.controller import GarbageCollector
 from kubus.actors.controller_manager.objects.pods import is_ready, is_terminating
 from kubus.actors.controller_manager.workloads.history import template_of
+from kubus.actors.controller_manager.workloads.statefulset import reconcile as stateful_sets
 from kubus.actors.controller_manager.workloads.statefulset.controller import StatefulSetController
 from kubus.actors.controller_manager.workloads.statefulset.identity import ordinal_of, revision_of
 from kubus.api import errors
 from kubus.api.meta import deep_copy
-from tests.actors.controller_manager.objects import Object, metadata, template
+from tests.actors.controller_manager.objects import Object, metadata, stateful_set, template
 from tests.actors.controller_manager.simulation import Simulation
 
 SEEDS = range(10)
 FAULTS = {"conflict": 0.05, "lost_request": 0.05, "lost_answer": 0.05, "crash": 0.01}
 SETS = "statefulsets.apps"
-
-
-def stateful_set(replicas: int = 3, **spec) -> Object:
-    claim = {"metadata": {"name": "data"}, "spec": {"accessModes": ["ReadWriteOnce"]}}
-    body = {
-        "replicas": replicas,
-        "serviceName": "db",
-        "selector": {"matchLabels": {"app": "web"}},
-        "template": template("db:1"),
-        "volumeClaimTemplates": [claim],
-        "updateStrategy": {"type": "RollingUpdate", "rollingUpdate": {"partition": 0}},
-        "podManagementPolicy": "OrderedReady",
-        "revisionHistoryLimit": 10,
-    }
-    found = {"name": "db", "namespace": "default"}
-    return {"apiVersion": "apps/v1", "kind": "StatefulSet", "metadata": found, "spec": {**body, **spec}, "status": {}}
 
 
 class World(Simulation):
@@ -300,3 +285,23 @@ def test_status_is_written_although_pods_are_rejected():
     world.world.create = reject_pods
     world.run_long(50)
     assert world.pods == {} and world.set["status"]["observedGeneration"] == 1
+
+
+@pytest.mark.parametrize("start", [0, 2**31 - 1])
+@pytest.mark.parametrize("policy", ["OrderedReady", "Parallel"])
+def test_stateful_set_converges_over_several_bursts(monkeypatch, policy, start):
+    monkeypatch.setattr(stateful_sets, "BURST_WRITES", 3)
+    strategy = {"type": "RollingUpdate", "rollingUpdate": {"partition": 0, "maxUnavailable": "100%"}}
+    world = World(
+        0,
+        stateful_set(8, podManagementPolicy=policy, ordinals={"start": start}, updateStrategy=strategy),
+        {},
+        collects=True,
+    )
+    world.run()
+    assert list(world.pods) == list(range(start, start + 8)) and len(world.claims) == 8
+    retention = {"whenDeleted": "Delete", "whenScaled": "Delete"}
+    world.change(template=template("db:2"), persistentVolumeClaimRetentionPolicy=retention)
+    assert world.images == ["db:2"] * 8
+    world.change(replicas=1)
+    assert (list(world.pods), world.claims) == ([start], [f"data-db-{start}"])
