@@ -14,8 +14,8 @@ retry_log                  warnings for a step that keeps failing
 task_throttle              throttling of tasks that become ready together
 fair_share                 limits that one client cannot use up
 round_robin                a queue that serves its flows in turn
-config                     loading YAML into typed configuration
 advice                     selects the cluster in the commands that messages suggest
+user_files/, config        reading the YAML and JSON files that users write; converting them to typed configuration
 names                      validated names of nodes, clusters, actors, volumes and snapshots
 release                    the version number, and which releases can open a data directory
 tls                        server TLS settings and certificate reloading

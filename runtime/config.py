@@ -6,6 +6,7 @@ such as conflicting ports, in the same format.
 
 import difflib
 import math
+import re
 import types
 import typing
 from collections.abc import Iterable, Sequence
@@ -14,17 +15,15 @@ from pathlib import Path
 from typing import Any, Generic, NoReturn, TypeVar
 
 import msgspec
-import yaml
 
+from kubus.runtime.user_files.documents import SETTINGS, Document, Key, KeyPath, format_key_path, parse_document
+from kubus.runtime.user_files.files import MAX_SETTINGS_BYTES, UserFileError, read_bytes, shorten
+from kubus.runtime.user_files.scalars import parse_scalar
 from kubus.thread_safety import prepared
 
-MAX_FILE_BYTES = 1024 * 1024  # far larger than any real config file
-MAX_VALUES = 100_000  # per file after alias expansion, which could otherwise exhaust memory
-MAX_DEPTH = 32  # YAML nesting limit, so that a hostile file cannot exhaust the stack
+_CLOCK_DURATION = re.compile(r"[0-9]{1,9}(?::[0-5]?[0-9]){1,2}(?:\.[0-9]*)?")  # such as 1:30 or 6:00:00
 
 T = TypeVar("T")
-Key = str | int
-KeyPath = tuple[Key, ...]
 
 
 class ConfigError(Exception):
@@ -41,13 +40,15 @@ class LoadedConfig(Generic[T]):
 
     def error(self, place: Sequence[Key], problem: str) -> ConfigError:
         """Return a ConfigError with the file and line of a config value that has the right type but is invalid."""
-        return _build_config_error(self.source, self.lines, tuple(place), problem)
+        return _build_config_error(Document(self.source, lines=self.lines), tuple(place), problem)
 
 
 def load(path: Path, kind: type[T]) -> LoadedConfig[T]:
     """Load a YAML file as the msgspec.Struct type `kind`. Raises ConfigError."""
     try:
-        content = path.read_bytes()
+        content = read_bytes(path, MAX_SETTINGS_BYTES, allow_pipe=True)
+    except UserFileError as error:
+        raise ConfigError(str(error)) from error
     except OSError as error:
         raise ConfigError(f"{path}: {error.strerror}") from error
     return parse(content, str(path), kind)
@@ -55,84 +56,40 @@ def load(path: Path, kind: type[T]) -> LoadedConfig[T]:
 
 def parse(content: bytes, source: str, kind: type[T]) -> LoadedConfig[T]:
     """Parse YAML as the type `kind`. `source` is the file name for error messages. Raises ConfigError."""
-    if len(content) > MAX_FILE_BYTES:
-        raise ConfigError(f"{source}: {len(content)} bytes exceed the config size limit of {MAX_FILE_BYTES}")
-    lines: dict[KeyPath, int] = {}
-    plain = _YamlReader(source, lines).read(content)
-    value = _convert_to_type(plain, kind, (), source, lines)
-    return LoadedConfig(value, source, lines)
+    try:
+        document = parse_document(content, source, SETTINGS)
+        if document.duplicates:
+            raise document.duplicates[0].error(source)
+    except UserFileError as error:
+        raise ConfigError(str(error)) from error
+    return LoadedConfig(_convert_to_type(document.value, kind, (), document), source, document.lines)
 
 
-class _YamlReader:
-    """A YAML reader that records the line of each key and rejects ambiguous input such as duplicate keys."""
-
-    def __init__(self, source: str, lines: dict[KeyPath, int]):
-        self._source = source
-        self._lines = lines
-        self._values = 0
-
-    def read(self, content: bytes) -> Any:
-        try:
-            loader = yaml.SafeLoader(content)
-            node = loader.get_single_node()
-            return {} if node is None else self._node_to_python(loader, node, ())
-        except yaml.MarkedYAMLError as error:
-            mark = error.problem_mark or error.context_mark
-            line = f":{mark.line + 1}" if mark is not None else ""
-            raise ConfigError(f"{self._source}{line}: not YAML: {error.problem or error.context}") from error
-        except (yaml.YAMLError, UnicodeDecodeError) as error:
-            raise ConfigError(f"{self._source}: not YAML: {error}") from error
-        except RecursionError as error:
-            raise ConfigError(f"{self._source}: nested more than {MAX_DEPTH} deep") from error
-
-    def _node_to_python(self, loader: yaml.SafeLoader, node: yaml.Node, place: KeyPath) -> Any:
-        if len(place) > MAX_DEPTH:
-            raise _build_config_error(self._source, self._lines, place[:3], f"nested more than {MAX_DEPTH} deep")
-        self._values += 1
-        if self._values > MAX_VALUES:
-            raise ConfigError(f"{self._source}: more than {MAX_VALUES} values after expanding YAML aliases")
-        self._lines.setdefault(place, node.start_mark.line + 1)
-        if isinstance(node, yaml.MappingNode):
-            return self._mapping_to_dict(loader, node, place)
-        if isinstance(node, yaml.SequenceNode):
-            return [self._node_to_python(loader, item, (*place, index)) for index, item in enumerate(node.value)]
-        return loader.construct_object(node)
-
-    def _mapping_to_dict(self, loader: yaml.SafeLoader, node: yaml.MappingNode, place: KeyPath) -> dict[str, Any]:
-        plain: dict[str, Any] = {}
-        for key_node, value_node in node.value:
-            key = key_node.value if isinstance(key_node, yaml.ScalarNode) else None
-            line = key_node.start_mark.line + 1
-            if key is None:
-                raise ConfigError(f"{self._source}:{line}: a key must be a string")
-            inner = (*place, key)
-            if key in plain:
-                raise ConfigError(
-                    f"{self._source}:{line}: {_format_key_path(inner)}: given twice (also in line {self._lines[inner]})"
-                )
-            self._lines[inner] = line
-            plain[key] = self._node_to_python(loader, value_node, inner)
-        return plain
-
-
-def _convert_to_type(value: Any, kind: Any, place: KeyPath, source: str, lines: dict[KeyPath, int]) -> Any:
+def _convert_to_type(value: Any, kind: Any, place: KeyPath, document: Document) -> Any:
     """Convert `value` to `kind` recursively, tracking the key path for error messages."""
     kind = _unwrap_optional(kind, value)
     if _is_struct(kind):
-        return _convert_struct(value, kind, place, source, lines)
+        return _convert_struct(value, kind, place, document)
     origin, arguments = typing.get_origin(kind), typing.get_args(kind)
     if origin is dict and isinstance(value, dict):
-        return {key: _convert_to_type(item, arguments[1], (*place, key), source, lines) for key, item in value.items()}
+        return {key: _convert_to_type(item, arguments[1], (*place, key), document) for key, item in value.items()}
     if origin is list and isinstance(value, list):
-        return [
-            _convert_to_type(item, arguments[0], (*place, index), source, lines) for index, item in enumerate(value)
-        ]
+        return [_convert_to_type(item, arguments[0], (*place, index), document) for index, item in enumerate(value)]
+    if kind in (bool, int, float) and isinstance(value, str) and place in document.spellings:
+        value = _parse_unquoted(value, place)
     if isinstance(value, float) and not math.isfinite(value):
-        raise _build_config_error(source, lines, place, f"expected {_describe_type(kind)}, got {value}")
+        raise _build_config_error(document, place, f"expected {_describe_type(kind)}, got {value}")
     try:
         return msgspec.convert(value, prepared(kind))
     except msgspec.ValidationError:
-        _raise_type_error(value, kind, place, source, lines)
+        _raise_type_error(value, kind, place, document)
+
+
+def _parse_unquoted(text: str, place: KeyPath) -> Any:
+    """Return the value of unquoted text, such as `y` or `1e3`, for a key that does not take a string."""
+    if any(str(key).endswith("_s") for key in place[-2:]) and _CLOCK_DURATION.fullmatch(text):
+        text = str(sum(float(part) * 60**power for power, part in enumerate(reversed(text.split(":")))))
+    return parse_scalar(text)
 
 
 def _unwrap_optional(kind: Any, value: Any) -> Any:
@@ -144,40 +101,38 @@ def _unwrap_optional(kind: Any, value: Any) -> Any:
     return choices[0] if optional and value is not None and len(choices) == 1 else kind
 
 
-def _convert_struct(value: Any, kind: Any, place: KeyPath, source: str, lines: dict[KeyPath, int]) -> Any:
+def _convert_struct(value: Any, kind: Any, place: KeyPath, document: Document) -> Any:
     if value is None:  # an empty section such as "apiserver:" means all defaults
         value = {}
     if not isinstance(value, dict):
-        _raise_type_error(value, kind, place, source, lines)
+        _raise_type_error(value, kind, place, document)
     fields = {info.encode_name: info for info in msgspec.structs.fields(kind)}
     for key in value:
         if key not in fields:
-            raise _build_config_error(source, lines, (*place, key), f"unknown key; {suggest_key(key, fields)}")
+            raise _build_config_error(document, (*place, key), f"unknown key; {suggest_key(key, fields)}")
     for name, info in fields.items():
         if info.required and name not in value:
             example = f"; expected {_example_for_type(info.type)}" if place else ""
-            raise _build_config_error(source, lines, place, f"key {name} is missing{example}")
+            raise _build_config_error(document, place, f"key {name} is missing{example}")
     converted = {
-        fields[key].name: _convert_to_type(item, fields[key].type, (*place, key), source, lines)
+        fields[key].name: _convert_to_type(item, fields[key].type, (*place, key), document)
         for key, item in value.items()
     }
     return kind(**converted)
 
 
-def _raise_type_error(value: Any, kind: Any, place: KeyPath, source: str, lines: dict[KeyPath, int]) -> NoReturn:
+def _raise_type_error(value: Any, kind: Any, place: KeyPath, document: Document) -> NoReturn:
     hint = ""
     if typing.get_origin(kind) is typing.Literal and isinstance(value, str):
         close = difflib.get_close_matches(value, typing.get_args(kind), 1)
         hint = f"; did you mean {close[0]}?" if close else ""
     elif kind is str and isinstance(value, bool | int | float):
-        hint = f'; write it in quotes: "{_describe_value(value)}"'
+        hint = f'; write it in quotes: "{shorten(document.spellings.get(place) or _describe_value(value))}"'
     elif kind in (int, float) and isinstance(value, str) and _is_number(value):
         hint = "; write it without quotes"
     elif typing.get_origin(kind) is list and not isinstance(value, dict | list | None):
-        hint = f"; write one value as a list: [{value}]"
-    raise _build_config_error(
-        source, lines, place, f"expected {_describe_type(kind)}, got {_describe_value(value)}{hint}"
-    )
+        hint = f"; write one value as a list: [{shorten(str(value))}]"
+    raise _build_config_error(document, place, f"expected {_describe_type(kind)}, got {_describe_value(value)}{hint}")
 
 
 def suggest_key(key: str, known: Iterable[str]) -> str:
@@ -243,17 +198,5 @@ def _is_struct(kind: Any) -> bool:
     return isinstance(kind, type) and issubclass(kind, msgspec.Struct)
 
 
-def _build_config_error(source: str, lines: dict[KeyPath, int], place: KeyPath, problem: str) -> ConfigError:
-    known = place
-    while known and known not in lines:
-        known = known[:-1]
-    line = f":{lines[known]}" if known in lines else ""
-    where = f" {_format_key_path(place)}:" if place else ""
-    return ConfigError(f"{source}{line}:{where} {problem}")
-
-
-def _format_key_path(place: KeyPath) -> str:
-    path = ""
-    for key in place:
-        path += f"[{key}]" if isinstance(key, int) else f".{key}" if path else key
-    return path
+def _build_config_error(document: Document, place: KeyPath, problem: str) -> ConfigError:
+    return ConfigError(str(document.error(place, f"{format_key_path(place)}: {problem}" if place else problem)))

@@ -3,7 +3,7 @@
 client/                            API client over the bus, leader election, Event recording
 errors                             API errors and their `Status` objects
 meta, names, selectors, quantity   object metadata, name validation, label and field selectors, quantities
-manifest_yaml                      YAML, parsed by the rules of kubectl
+manifest_yaml                      the released interface to the YAML reader in `runtime.user_files`
 monitoring/                        the metrics endpoints of components, and their addresses
 objects/                           rules for specific kinds: QoS, quota, cron schedules, node selectors
 config, addresses, cluster_dns     the cluster config and the listen addresses of its servers

@@ -7,7 +7,9 @@ creation time, so they sort by age. A merge never drops a key.
 import hashlib
 from typing import Any
 
-import yaml
+from kubus.runtime.user_files.documents import ENCRYPTION_SETTINGS, parse_document
+from kubus.runtime.user_files.files import UserFileError
+from kubus.runtime.user_files.writing import dump_yaml
 
 ENCRYPTION_FILE, TOKEN_KEY_FILE, TOKEN_PUBLIC_FILE = "encryption.yaml", "sa.key", "sa.pub"  # in DATA/pki
 RESOURCES = ["secrets"]
@@ -57,7 +59,7 @@ def render_encryption_file(text: str, keys: Keys, *, writes: bool) -> str:
         "kind": "EncryptionConfiguration",
         "resources": [{"resources": resources, "providers": providers}],
     }
-    return FILE_HEADER + yaml.safe_dump(document, sort_keys=False)
+    return FILE_HEADER + dump_yaml(document)
 
 
 def merge_encryption(own: str, other: str) -> str:
@@ -97,12 +99,16 @@ def _exclude_keys(keys: Keys, others: Keys) -> Keys:
 def _parse_encryption_file(text: str) -> dict[str, Any]:
     """Parse an encryption file. Raises KeyFileError unless it holds only the cluster's own keys."""
     try:
-        document: dict[str, Any] = yaml.safe_load(text) or {}
+        document: dict[str, Any] = parse_document(text, ENCRYPTION_FILE, ENCRYPTION_SETTINGS).value or {}
         kinds = {name for each in _encryption_providers(document) for name in each}
         keys = [key for each in _encryption_providers(document) if PROVIDER in each for key in each[PROVIDER]["keys"]]
         is_valid = all(isinstance(key["name"], str) for key in keys)
-    except (yaml.YAMLError, LookupError, TypeError):
-        is_valid = False  # the parser's message is not shown, because it may quote a key
+    except UserFileError as error:
+        raise KeyFileError(
+            f"{error}; the file is not a valid EncryptionConfiguration: correct it, or restore a copy"
+        ) from error
+    except (LookupError, TypeError):
+        is_valid = False
     if not is_valid:
         raise KeyFileError(f"{ENCRYPTION_FILE} is not a valid EncryptionConfiguration: correct it, or restore a copy")
     if kinds - {PROVIDER, "identity"} or len(document.get("resources", [])) > 1:

@@ -13,6 +13,7 @@ from kubus.actors.apiserver.authentication.tokens import StaticTokenAuthenticato
 from kubus.api.config import ClusterConfig
 from kubus.envtest.flags import StartError, Values
 from kubus.runtime.system import deletion
+from kubus.runtime.user_files.files import UserFileError, read_bytes
 
 CONTROLLERS_DIR = "controllers"  # the data directory of the controllers, whose root CA is not the client CA
 _PEM_BLOCK = re.compile(rb"-----BEGIN ([A-Z ]*(?:CERTIFICATE|KEY))-----.+?-----END \1-----\n?", re.S)
@@ -120,6 +121,8 @@ def _prepare_controllers(data_dir: Path, config: ClusterConfig, token_keys: dict
 
 def _read(flag: str, path: str) -> bytes:
     try:
-        return Path(path).read_bytes()
+        return read_bytes(Path(path), allow_pipe=True)
+    except UserFileError as error:
+        raise StartError(f"--{flag}: {error}") from error
     except OSError as error:
         raise StartError(f"--{flag}: cannot read {path}: {error.strerror}") from error

@@ -11,7 +11,6 @@ from functools import partial
 from pathlib import Path
 
 import psutil
-import yaml
 
 from kubus.actors.kubelet.containerd.container_processes import container_pids
 from kubus.actors.kubelet.containerd.paths import containerd_paths
@@ -22,6 +21,8 @@ from kubus.bus import BusError, RemoteError
 from kubus.cluster.client.method_calls import find_actor
 from kubus.explore.guardian import Guardian, guard_process_group
 from kubus.explore.scenario import ExplorationError
+from kubus.runtime.user_files.documents import LARGE_SETTINGS, read_settings
+from kubus.runtime.user_files.writing import dump_yaml
 from kubus.testing.clean_state import kill_pod_processes
 from kubus.testing.cluster import Cluster
 from kubus.testing.launched_cluster import eventually
@@ -129,10 +130,10 @@ class _Command(Operator):
             )
         except ApiError as error:
             raise ExplorationError(f"{error.message}; create the ServiceAccount in the scenario's setup") from error
-        config = yaml.load(self.cluster.kubeconfig.read_text(), getattr(yaml, "CSafeLoader", yaml.SafeLoader))
+        config = read_settings(self.cluster.kubeconfig, LARGE_SETTINGS).value
         config["users"][0]["user"] = {"token": issued["status"]["token"]}
         config["contexts"][0]["context"]["namespace"] = namespace
-        self._kubeconfig.write_text(yaml.safe_dump(config))
+        self._kubeconfig.write_text(dump_yaml(config))
         self._log.write_text("")
 
     def start(self) -> None:

@@ -14,13 +14,14 @@ from pathlib import Path
 from typing import Any
 
 import msgspec
-import yaml
 
 from kubus.api.errors import ApiError
 from kubus.api.meta import Object
 from kubus.cluster.client.manifests import parse_manifest
 from kubus.explore.guardian import guard_process_group
 from kubus.explore.states import Difference
+from kubus.runtime.user_files.documents import MANIFESTS, Document, KeyPath, Rules, parse_document
+from kubus.runtime.user_files.files import UserFileError, base_directory, log_warning, read_bytes, shorten
 from kubus.testing.cluster import Cluster
 from kubus.thread_safety import prepared
 
@@ -34,6 +35,12 @@ Function = Callable[[Cluster], object]
 
 class ExplorationError(Exception):
     """The exploration cannot run. The message is for the user."""
+
+
+class _InvalidEntryError(ExplorationError):
+    def __init__(self, section: str, index: int, problem: str) -> None:
+        super().__init__(f"entry {index + 1} of {section}: {problem}")
+        self.place = (section, index)
 
 
 class ActionError(Exception):
@@ -110,26 +117,49 @@ class _Patch(_Target, forbid_unknown_fields=True, kw_only=True):
 def load_scenario(path: Path) -> Scenario:
     """Read a scenario file. Raises ExplorationError."""
     try:
-        sections = msgspec.convert(yaml.safe_load(path.read_text()), dict[str, list[dict[str, Any]]])
-        if unknown := sorted(sections.keys() - SECTIONS):
-            raise ValueError(f"unknown key {unknown[0]}; expected {', '.join(SECTIONS)}")
-        return build_scenario(path.absolute().parent, **sections)
-    except (OSError, ValueError, yaml.YAMLError, ExplorationError) as error:
-        raise ExplorationError(f"{path}: {error}") from error
+        rules = Rules(MANIFESTS.limits, line_depth=4, is_setting=_is_setting)  # down to steps[0].patch.merge
+        document = parse_document(read_bytes(path, allow_pipe=True), str(path), rules)
+        return build_scenario(base_directory(path), **_validate_sections(document))
+    except OSError as error:
+        raise ExplorationError(f"{path}: {error.strerror}") from error
+    except UserFileError as error:
+        raise ExplorationError(str(error)) from error
+    except _InvalidEntryError as error:
+        raise ExplorationError(str(document.error(error.place, str(error)))) from error
+
+
+def _is_setting(place: KeyPath) -> bool:
+    """Return whether a place in a scenario is outside its manifests and patches."""
+    return place[2:3] != ("apply",) and place[2:4] != ("patch", "merge")
+
+
+def _validate_sections(document: Document) -> dict[str, list[Any]]:
+    for duplicate in document.duplicates:
+        if _is_setting(duplicate.place):
+            raise duplicate.error(document.source)
+    document.warn_about_duplicates(log_warning)
+    if not isinstance(document.value, dict):
+        raise document.error((), f"expected a map with the keys {', '.join(SECTIONS)}")
+    for section, entries in document.value.items():
+        if section not in SECTIONS:
+            raise document.error((section,), f"unknown key {shorten(section)}; expected {', '.join(SECTIONS)}")
+        if not isinstance(entries, list | None):
+            raise document.error((section,), f"{section}: expected a list")
+    return {section: entries or [] for section, entries in document.value.items()}
 
 
 def build_scenario(directory: Path, **sections: Sequence[Function | Mapping[str, Any]]) -> Scenario:
     """Build a scenario from functions and from entries as in a scenario file. Raises ExplorationError."""
     parsed: dict[str, list[Any]] = {section: [] for section in SECTIONS}
     for section, entries in sections.items():
-        for number, entry in enumerate(entries, 1):
+        for index, entry in enumerate(entries):
             try:
                 is_rule = section == "ignore"
                 parsed[section].append(
                     msgspec.convert(entry, prepared(IgnoreRule)) if is_rule else _parse_entry(entry, directory)
                 )
-            except (OSError, ValueError, yaml.YAMLError) as error:
-                raise ExplorationError(f"entry {number} of {section}: {error}") from error
+            except (OSError, ValueError) as error:
+                raise _InvalidEntryError(section, index, str(error)) from error
     return Scenario(**parsed)
 
 
@@ -137,7 +167,7 @@ def _parse_entry(entry: Function | Mapping[str, Any], directory: Path) -> Action
     if callable(entry):
         return Action(getattr(entry, "__name__", "function"), entry)
     kind, value = next(iter(entry.items())) if isinstance(entry, Mapping) and len(entry) == 1 else ("", None)
-    if kind == "apply" and isinstance(value, str | os.PathLike | Mapping | list):
+    if kind == "apply" and value != "" and isinstance(value, str | os.PathLike | Mapping | list):
         objects = parse_manifest(value if isinstance(value, Mapping | list) else directory / value)
         names = ", ".join(f"{each['kind']} {each['metadata']['name']}" for each in objects)
         return Action(f"apply {names}", lambda cluster: cluster.apply(objects), objects)

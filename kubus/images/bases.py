@@ -4,6 +4,7 @@ An image is exported from a local node. If no node has it, it is first pulled wi
 """
 
 import base64
+import json
 import os
 import time
 from collections.abc import Callable
@@ -21,6 +22,8 @@ from kubus.actors.kubelet.runtime.runtime import Image, ImageAuth, ImagePullErro
 from kubus.images.cache import add_to_cache, link_from_cache
 from kubus.images.errors import BuildError
 from kubus.runtime.supervisor.process import boot_id
+from kubus.runtime.user_files.documents import read_settings
+from kubus.runtime.user_files.files import UserFileError, log_warning
 
 DOCKER_CONFIG = "DOCKER_CONFIG"  # environment variable for Docker's config directory
 
@@ -65,9 +68,12 @@ def docker_credentials(reference: str) -> list[ImageAuth]:
     path = Path(os.environ.get(DOCKER_CONFIG) or Path.home() / ".docker") / "config.json"
     if not path.is_file():
         return []
-    return credentials_for_image(
-        reference, [{"data": {".dockerconfigjson": base64.b64encode(path.read_bytes()).decode()}}]
-    )
+    try:
+        content = json.dumps(read_settings(path).value).encode()
+    except (OSError, UserFileError) as error:
+        log_warning(f"Pulling without Docker's credentials: {error}")
+        return []
+    return credentials_for_image(reference, [{"data": {".dockerconfigjson": base64.b64encode(content).decode()}}])
 
 
 async def _export_image(image: Image, node: ContainerdPaths, scratch_dir: Path) -> Path:

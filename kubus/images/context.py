@@ -18,6 +18,7 @@ from kubus.images.errors import BuildError
 from kubus.images.files import MAX_DEPTH, Entry
 from kubus.images.layers import XATTR_HEADER_PREFIX
 from kubus.images.sources import expand_wildcards, has_wildcards
+from kubus.runtime.user_files.files import UserFileError, read_bytes
 
 IGNORE_FILE = ".dockerignore"
 PODMAN_IGNORE_FILE = ".containerignore"
@@ -122,7 +123,9 @@ class BuildContext:
 def read_text(path: Path) -> str:
     """Return a Dockerfile or an ignore file, without a byte order mark and with Unix line endings."""
     try:
-        text = path.read_bytes().decode("utf-8-sig")
+        text = read_bytes(path, allow_pipe=True).decode("utf-8-sig")
+    except UserFileError as error:
+        raise BuildError(str(error)) from error
     except OSError as error:
         raise BuildError(f"{path}: {error.strerror}") from error
     except UnicodeDecodeError:

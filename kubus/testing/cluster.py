@@ -5,6 +5,7 @@ import copy
 import datetime
 import os
 import time
+import warnings
 from collections.abc import Awaitable, Callable, Coroutine, Mapping, Sequence
 from contextlib import AbstractContextManager
 from functools import partial
@@ -111,11 +112,11 @@ class Cluster(connection.Cluster):
             raise
 
     def apply(self, manifest: Manifest) -> list[Object]:
-        """Apply the objects from a file path, a multi-line YAML string or mappings, and return them.
+        """Apply the objects from a file, a directory, a multi-line YAML string or mappings, and return them.
 
         Conflicting fields are taken over, as with `kubectl apply --server-side --force-conflicts`.
         """
-        return [self._with_api(partial(apply_object, obj=obj)) for obj in parse_manifest(manifest)]
+        return [self._with_api(partial(apply_object, obj=obj)) for obj in parse_manifest(manifest, warnings.warn)]
 
     def get(self, resource: str, name: str, namespace: str | None = "default") -> Object:
         """Return an object of a resource such as "pods", "deploy" or "deployments.apps". Raises ApiError.

@@ -5,9 +5,8 @@ import json
 import re
 from collections.abc import Iterable
 
-import yaml
-
 from kubus.api.meta import Object
+from kubus.runtime.user_files.writing import dump_yaml
 
 REDACTED = "<redacted>"
 MIN_SECRET_LENGTH = 6  # shorter values, such as "true" or a port, would match unrelated text
@@ -28,7 +27,7 @@ def format_object(found: Object) -> str:
     shown = head | found | {"metadata": metadata | ({"annotations": annotations} if annotations else {})}
     if is_secret and found.get("data"):
         shown["data"] = dict.fromkeys(found["data"], REDACTED)
-    return str(yaml.safe_dump(shown, sort_keys=False, allow_unicode=True, width=2**30)).rstrip()
+    return dump_yaml(shown).rstrip()
 
 
 class Redactor:

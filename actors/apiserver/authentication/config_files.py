@@ -2,36 +2,37 @@
 file.
 """
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
-from typing import Any
-
-import yaml
+from typing import Any, TypeVar
 
 from kubus.api.config import AccessConfig
+from kubus.runtime.user_files.documents import read_settings
+from kubus.runtime.user_files.files import UserFileError
+from kubus.runtime.user_files.scalars import BOOLEANS
 
-MAX_BYTES = 1 << 20  # maximum size of a configuration file
+T = TypeVar("T")
 
 
 class InvalidConfigurationError(Exception):
     """A configuration is invalid. The message gives the location and the expected value."""
 
 
-def load_config_source(config: AccessConfig, data_dir: Path, key: str) -> tuple[Any, str]:
-    """Return a parsed configuration and its name for error messages. Raises InvalidConfigurationError."""
+def load_configuration(config: AccessConfig, data_dir: Path, key: str, parse: Callable[[Any, str], T]) -> T:
+    """Call `parse` with a configuration and its name for error messages. Raises InvalidConfigurationError."""
     if config.config and config.config_file:
         raise InvalidConfigurationError(f"apiserver.{key}: config and config_file are mutually exclusive")
     if config.config:
-        return config.config, f"apiserver.{key}.config"
+        return parse(config.config, f"apiserver.{key}.config")
     path = data_dir / config.config_file
     try:
-        if path.stat().st_size > MAX_BYTES:
-            raise InvalidConfigurationError(f"{path}: the configuration file exceeds {MAX_BYTES} bytes")
-        return yaml.safe_load(path.read_bytes()), str(path)
+        document = read_settings(path)
     except OSError as error:
         raise InvalidConfigurationError(f"the configuration {path} cannot be read: {error.strerror}") from error
-    except yaml.YAMLError as error:
-        raise InvalidConfigurationError(f"{path}: not YAML: {error}") from error
+    except UserFileError as error:
+        raise InvalidConfigurationError(str(error)) from error
+    with document.locate_errors(InvalidConfigurationError):
+        return parse(document.value, document.source)
 
 
 def check_kind(source: Any, name: str, kind: str, versions: Sequence[str], known: Sequence[str]) -> Mapping[str, Any]:
@@ -58,3 +59,11 @@ def expect_list(source: Any, at: str) -> list[Any]:
     if not isinstance(source, list | None):
         raise InvalidConfigurationError(f"{at}: expected a list")
     return source or []
+
+
+def expect_bool(source: Any, at: str) -> bool:
+    """Return a boolean configuration value, which is false if absent. Raises InvalidConfigurationError."""
+    value = BOOLEANS.get(source, source) if isinstance(source, str) else source  # `y` and `n` arrive as strings
+    if value not in (True, False, None):
+        raise InvalidConfigurationError(f"{at}: expected true or false")
+    return bool(value)

@@ -15,8 +15,9 @@ from urllib.parse import urlsplit
 from kubus.actors.apiserver.authentication.config_files import (
     InvalidConfigurationError,
     check_kind,
+    expect_bool,
     expect_fields,
-    load_config_source,
+    load_configuration,
 )
 from kubus.actors.apiserver.authentication.identities import authenticated_identity
 from kubus.actors.apiserver.request.call import Identity
@@ -176,7 +177,7 @@ def load_authentication(config: ApiServerConfig, data_dir: Path) -> Authenticati
         return AuthenticationSettings(() if config.oidc is None else (issuer_from_oidc(config.oidc),))
     if config.oidc is not None:
         raise InvalidConfigurationError("the keys apiserver.oidc and apiserver.authentication are mutually exclusive")
-    return compile_authentication(*load_config_source(config.authentication, data_dir, "authentication"))
+    return load_configuration(config.authentication, data_dir, "authentication", compile_authentication)
 
 
 def compile_authentication(source: Any, name: str) -> AuthenticationSettings:
@@ -198,7 +199,7 @@ def _parse_anonymous_paths(source: Any, name: str) -> frozenset[str] | None:
         return frozenset()
     found = expect_fields(source, f"{name}: anonymous", ("enabled", "conditions"))
     conditions = found.get("conditions") or []
-    if not found.get("enabled"):
+    if not expect_bool(found.get("enabled"), f"{name}: anonymous.enabled"):
         if conditions:
             raise InvalidConfigurationError(
                 f"{name}: anonymous.conditions: must not be set unless anonymous.enabled is true"

@@ -20,6 +20,7 @@ from kubus.actors.apiserver.http.client.trust import TlsSettings, tls_context
 from kubus.actors.apiserver.request.call import Identity
 from kubus.runtime import cluster_time
 from kubus.runtime.clock import Clock
+from kubus.runtime.user_files.files import read_bytes
 
 FETCH_TIMEOUT_S = 10.0
 MAX_DOCUMENT_BYTES = 1 << 20  # for a discovery document or a key set
@@ -169,9 +170,9 @@ def create_https_fetcher(ca_file: str, authority: str = "") -> FetchJsonFunction
 
     The function trusts the CAs in `ca_file` or in the PEM text `authority`, or else the system CAs.
 
-    Raises OSError if the file is unreadable, and InvalidCaBundleError if it contains no certificate.
+    Raises OSError or UserFileError if the file is unreadable, and InvalidCaBundleError if it contains no certificate.
     """
-    trust, client = TlsSettings(Path(ca_file).read_bytes() if ca_file else authority.encode()), Client()
+    trust, client = TlsSettings(read_bytes(Path(ca_file)) if ca_file else authority.encode()), Client()
     tls_context(trust)
 
     async def fetch_json(url: str) -> dict[str, Any]:

@@ -7,6 +7,7 @@ deleting them invalidates the token.
 
 import csv
 import hmac
+import io
 import math
 import uuid
 from collections import OrderedDict
@@ -24,6 +25,7 @@ from kubus.api.meta import Object, parse_time
 from kubus.api.token_keys import ALGORITHM, TokenKeys
 from kubus.runtime import cluster_time
 from kubus.runtime.clock import Clock
+from kubus.runtime.user_files.files import log_warning, read_text
 
 MIN_LIFETIME_S = 600  # Kubernetes' minimum
 MAX_LIFETIME_S = 1 << 32
@@ -210,14 +212,23 @@ class StaticTokenAuthenticator:
         self._identities: dict[str, Identity] = {}
         if path is None or not path.exists():
             return
-        with path.open(newline="") as file:
-            for number, row in enumerate(csv.reader(file), 1):
-                if not row or row[0].startswith("#"):
-                    continue
-                if len(row) < 3 or not row[0] or not row[1]:
-                    raise ValueError(f"{path}, line {number}: expected token,user,uid[,groups]")
-                groups = tuple(g for g in (row[3].split(",") if len(row) > 3 else ()) if g)
-                self._identities[row[0]] = authenticated_identity(row[1], groups, row[2])
+        rows = csv.reader(io.StringIO(read_text(path)))
+        try:
+            for row in rows:
+                if any(column.strip() for column in row) and not row[0].startswith("#"):
+                    self._add_token(row, f"{path}, line {rows.line_num}")
+        except csv.Error as error:
+            raise ValueError(f"{path}, line {rows.line_num}: {error}") from error
+
+    def _add_token(self, row: list[str], location: str) -> None:
+        if len(row) < 3 or not row[0] or not row[1]:
+            raise ValueError(f"{location}: expected token,user,uid[,groups]")
+        if row[0] in self._identities:
+            log_warning(f"{location}: the token is given twice; its earlier line is ignored")
+        if any(row[4:]):
+            log_warning(f'{location}: columns after the fourth are ignored; write several groups as "group1,group2"')
+        groups = tuple(g for g in (row[3].split(",") if len(row) > 3 else ()) if g)
+        self._identities[row[0]] = authenticated_identity(row[1], groups, row[2])
 
     def authenticate(self, token: str) -> Identity | None:
         found = None

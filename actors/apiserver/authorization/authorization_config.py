@@ -9,20 +9,22 @@ import binascii
 import re
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 from typing import Any
 from urllib.parse import urlsplit
 
-import yaml
-
 from kubus.actors.apiserver.authentication.config_files import (
     InvalidConfigurationError,
     check_kind,
+    expect_bool,
     expect_fields,
-    load_config_source,
+    load_configuration,
 )
 from kubus.actors.apiserver.request.deadlines import parse_duration_s
 from kubus.api.config import ApiServerConfig
+from kubus.runtime.user_files.documents import LARGE_SETTINGS, read_settings
+from kubus.runtime.user_files.files import UserFileError, read_text
 
 API_VERSIONS = ("apiserver.config.k8s.io/v1", "apiserver.config.k8s.io/v1beta1", "apiserver.config.k8s.io/v1alpha1")
 KIND = "AuthorizationConfiguration"
@@ -72,7 +74,8 @@ def load_authorizers(config: ApiServerConfig, data_dir: Path) -> tuple[Authorize
     """Return the authorizers of a cluster config. Raises InvalidConfigurationError if the configuration is invalid."""
     if config.authorization is None:
         return DEFAULT_AUTHORIZERS
-    return compile_authorizers(*load_config_source(config.authorization, data_dir, "authorization"), data_dir)
+    parse = partial(compile_authorizers, data_dir=data_dir)
+    return load_configuration(config.authorization, data_dir, "authorization", parse)
 
 
 def compile_authorizers(source: Any, name: str, data_dir: Path) -> tuple[AuthorizerStep, ...]:
@@ -176,11 +179,13 @@ def _load_endpoint(source: Any, at: str, data_dir: Path) -> WebhookEndpoint:
         raise InvalidConfigurationError(f"{at}.type: expected KubeConfigFile")
     path = data_dir / (found.get("kubeConfigFile") or "")
     try:
-        return _kubeconfig_endpoint(yaml.safe_load(path.read_bytes()), str(path), path.parent)
+        document = read_settings(path, LARGE_SETTINGS)
     except OSError as error:
         raise InvalidConfigurationError(f"{at}.kubeConfigFile: {path} cannot be read: {error.strerror}") from error
-    except yaml.YAMLError as error:
-        raise InvalidConfigurationError(f"{at}.kubeConfigFile: {path}: not YAML: {error}") from error
+    except UserFileError as error:
+        raise InvalidConfigurationError(f"{at}.kubeConfigFile: {error}") from error
+    with document.locate_errors(InvalidConfigurationError):
+        return _kubeconfig_endpoint(document.value, document.source, path.parent)
 
 
 def _kubeconfig_endpoint(source: Any, name: str, beside: Path) -> WebhookEndpoint:
@@ -198,7 +203,7 @@ def _kubeconfig_endpoint(source: Any, name: str, beside: Path) -> WebhookEndpoin
         try:
             if data := of.get(f"{key}-data"):
                 return base64.b64decode(data, validate=True).decode()
-            return (beside / of[key]).read_text() if of.get(key) else ""
+            return read_text(beside / of[key]) if of.get(key) else ""
         except (OSError, ValueError, binascii.Error) as error:
             raise InvalidConfigurationError(f"{name}: {key}: {error}") from error
 
@@ -212,7 +217,7 @@ def _kubeconfig_endpoint(source: Any, name: str, beside: Path) -> WebhookEndpoin
         key=read_pem(user, "client-key"),
         token=token,
         server_name=cluster.get("tls-server-name") or "",
-        is_insecure=bool(cluster.get("insecure-skip-tls-verify")),
+        is_insecure=expect_bool(cluster.get("insecure-skip-tls-verify"), f"{name}: clusters: insecure-skip-tls-verify"),
     )
 
 

@@ -4,23 +4,22 @@ orjson silently keeps the last of two equal keys. `parse_json` therefore re-enco
 count equals that of the body, no key was lost. Otherwise, or if the body may contain an escaped colon, a slower parser
 looks for duplicates.
 
-YAML is parsed with libyaml's safe loader, restricted to JSON types and with a limit on alias expansion. Both parsers
-raise `MalformedBodyError` for invalid input.
+YAML is parsed as users' manifests are, with lower limits. Both parsers raise `MalformedBodyError` for invalid input.
 """
 
 import json
 from typing import Any
 
 import orjson
-import yaml
 
-from kubus.api.manifest_yaml import ManifestLoader
+from kubus.runtime.user_files.documents import MAX_DEPTH, Rules, parse_document
+from kubus.runtime.user_files.files import UserFileError
+from kubus.runtime.user_files.syntax import Limits
 
-MAX_DEPTH = 200  # orjson encodes at most 254 levels, and real objects are far shallower
 MAX_YAML_NODES = 200_000  # after alias expansion; stops alias bombs
 MAX_YAML_BYTES = 3 * 1024 * 1024  # Kubernetes' limit of a request body
-MAX_YAML_TEXT_CHARS = 2 * MAX_YAML_BYTES  # of all scalars after alias expansion; larger objects cannot be stored
 
+_YAML_RULES = Rules(Limits(MAX_YAML_BYTES, MAX_DEPTH, MAX_YAML_NODES), line_depth=0)
 _ESCAPED_COLON = b"\\u003"  # prefix of the JSON escape for a colon and adjacent characters
 
 
@@ -98,48 +97,9 @@ def _join_path(path: str, name: str) -> str:
 
 def parse_yaml(body: bytes) -> tuple[Any, list[str]]:
     """Parse a single YAML document and return (data, messages about duplicate keys)."""
-    if len(body) > MAX_YAML_BYTES:
-        raise MalformedBodyError(f"yaml: the document is larger than {MAX_YAML_BYTES} bytes")
     try:
-        _check_alias_expansion(body)
-        loader = ManifestLoader(body)
-        try:
-            data = loader.get_single_data()
-        finally:
-            loader.dispose()
-        return _to_json_types(data), loader.repeated
-    except MalformedBodyError:
-        raise
-    except (yaml.YAMLError, ValueError, TypeError, RecursionError) as error:
-        raise MalformedBodyError(f"yaml: {' '.join(str(error).split())}") from error
-
-
-def _to_json_types(data: Any) -> Any:
-    """Return a copy of parsed YAML in which aliases are expanded and all keys are strings."""
-    check_depth(data)
-    return orjson.loads(orjson.dumps(data, option=orjson.OPT_NON_STR_KEYS))
-
-
-def _check_alias_expansion(body: bytes) -> None:
-    """Raise MalformedBodyError when aliases would expand the document beyond its limits, or its nesting is too deep."""
-    sizes: dict[str | None, tuple[int, int]] = {}  # (nodes, characters) by anchor
-    open_nodes: list[tuple[str | None, int, int]] = []  # (anchor, nodes before it, characters before it)
-    nodes = chars = 0
-    for event in yaml.parse(body, Loader=yaml.CSafeLoader):
-        if isinstance(event, yaml.AliasEvent):
-            # An alias to a node that is still open would expand infinitely.
-            more_nodes, more_chars = sizes.get(event.anchor or "", (MAX_YAML_NODES + 1, 0))
-            nodes, chars = nodes + more_nodes, chars + more_chars
-        elif isinstance(event, yaml.ScalarEvent):
-            nodes, chars = nodes + 1, chars + len(event.value)
-            sizes[event.anchor] = 1, len(event.value)
-        elif isinstance(event, yaml.MappingStartEvent | yaml.SequenceStartEvent):
-            open_nodes.append((event.anchor, nodes, chars))
-            nodes += 1
-            if len(open_nodes) > MAX_DEPTH:
-                raise MalformedBodyError(f"exceeded max depth: the document nests deeper than {MAX_DEPTH} levels")
-        elif isinstance(event, yaml.MappingEndEvent | yaml.SequenceEndEvent):
-            anchor, nodes_before, chars_before = open_nodes.pop()
-            sizes[anchor] = nodes - nodes_before, chars - chars_before
-        if nodes > MAX_YAML_NODES or chars > MAX_YAML_TEXT_CHARS:
-            raise MalformedBodyError("yaml: document contains excessive aliasing")
+        document = parse_document(body, "yaml", _YAML_RULES)
+    except UserFileError as error:
+        line = f"line {error.line}: " if error.line else ""
+        raise MalformedBodyError(f"yaml: {line}{error.problem.removeprefix('not YAML: ')}") from error
+    return document.value, [duplicate.strict_error() for duplicate in document.duplicates]

@@ -10,10 +10,8 @@ encoded in a thread, because YAML for 1,000 Pods takes half a second.
 
 from collections.abc import AsyncGenerator, Callable
 from functools import lru_cache, partial
-from typing import Any
 
 import orjson
-import yaml
 
 from kubus.actors.apiserver.request.call import (
     JSON,
@@ -41,7 +39,7 @@ from kubus.actors.apiserver.serializer.protobuf.catalog import package_for_api_v
 from kubus.actors.apiserver.serializer.protobuf.wire import MEDIA_TYPE as PROTOBUF
 from kubus.actors.apiserver.storage.cache.entry import encode_error_event
 from kubus.api import errors
-from kubus.api.manifest_yaml import needs_quotes
+from kubus.runtime.user_files.writing import dump_yaml
 
 YAML = "application/yaml"
 NOT_ACCEPTABLE = 406  # these errors are always sent as JSON
@@ -207,21 +205,7 @@ def _to_indented_json(body: bytes) -> bytes:
 
 
 def _to_yaml(body: bytes) -> bytes:
-    text: str = yaml.dump(orjson.loads(body), Dumper=_YamlDumper, allow_unicode=True, default_flow_style=False)
-    return text.encode()
-
-
-class _YamlDumper(yaml.CSafeDumper):
-    """A YAML dumper that never writes anchors or aliases, and quotes strings that Kubernetes reads as other types."""
-
-    def ignore_aliases(self, data: Any) -> bool:
-        return True
-
-    def represent_str(self, data: str) -> Any:
-        return self.represent_scalar("tag:yaml.org,2002:str", data, '"' if needs_quotes(data) else None)
-
-
-_YamlDumper.add_representer(str, _YamlDumper.represent_str)
+    return dump_yaml(orjson.loads(body), sort_keys=True, width=80).encode()
 
 
 def _to_protobuf_stream(response: StreamResponse) -> StreamResponse:

@@ -9,12 +9,12 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-import orjson
-import yaml
-
 from kubus.actors.kubelet.runtime.runtime import ContainerSpec, Device, Mount, Propagation, RuntimeRejectedError
+from kubus.runtime.user_files.documents import LARGE_SETTINGS, read_settings
+from kubus.runtime.user_files.files import UserFileError, find_files, log_warning
 
 CDI_SPEC_DIRS = (Path("/etc/cdi"), Path("/var/run/cdi"))  # later directories take precedence
+CDI_SUFFIXES = (".json", ".yaml")
 _PROPAGATION_BY_MOUNT_OPTION = {"rshared": Propagation.BIDIRECTIONAL, "rslave": Propagation.HOST_TO_CONTAINER}
 
 Edits = Mapping[str, Any]
@@ -74,18 +74,23 @@ def _load_cdi_devices(directories: Sequence[Path]) -> dict[str, tuple[Edits, Edi
 
 
 def _load_spec_files(folder: Path) -> Iterator[Edits]:
-    """Yield the parsed CDI spec files in a directory, skipping invalid ones."""
-    paths = sorted(folder.iterdir()) if folder.is_dir() else []
-    for path in paths:
-        if path.suffix not in (".json", ".yaml"):
-            continue
+    """Yield the parsed CDI spec files in a directory. An invalid one is logged, and does not affect other devices."""
+    for path in find_files(folder, log_warning, CDI_SUFFIXES, recursive=False) if folder.is_dir() else ():
         try:
-            read = orjson.loads if path.suffix == ".json" else yaml.safe_load
-            file = read(path.read_text())
-        except (OSError, ValueError, yaml.YAMLError):
-            continue
-        if isinstance(file, dict) and isinstance(file.get("kind"), str):
-            yield file
+            yield _read_spec_file(path)
+        except (OSError, UserFileError) as error:
+            log_warning(f"ignoring an invalid CDI spec file: {error}")
+
+
+def _read_spec_file(path: Path) -> Edits:
+    document = read_settings(path, LARGE_SETTINGS)
+    spec = document.value
+    if not isinstance(spec, dict) or not isinstance(spec.get("kind"), str):
+        raise document.error((), "kind is missing")
+    devices = spec.get("devices") or []
+    if not isinstance(devices, list) or not all(isinstance(device, dict) and "name" in device for device in devices):
+        raise document.error(("devices",), "devices: expected a list of devices with names")
+    return spec
 
 
 def _parse_mount(mount: Edits) -> Mount:

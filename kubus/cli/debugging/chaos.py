@@ -170,10 +170,13 @@ def _read_fault_plan(path: Path) -> dict[str, Any]:
     import msgspec
 
     from kubus.chaos.timeline import Timeline
+    from kubus.runtime.user_files.files import UserFileError, read_text
 
     try:
-        read = msgspec.json.decode(path.read_bytes(), type=prepared(Timeline))
-    except (OSError, msgspec.MsgspecError) as error:
+        read = msgspec.json.decode(read_text(path, allow_pipe=True), type=prepared(Timeline))
+    except UserFileError as error:
+        fail(str(error), exits.USAGE)
+    except (OSError, RecursionError, msgspec.MsgspecError) as error:
         fail(f"{path} is not a valid timeline: {error}", exits.USAGE)
     return {"seed": read.seed, "duration_s": read.duration_s, "steps": read.steps}
 

@@ -170,9 +170,12 @@ def _enter_node_namespaces_and_cgroup(config: "ClusterConfig", data_dir: Path, r
 def _read_bundle(bundle: Path) -> "tuple[ClusterConfig, tuple[str, ...]] | None":
     """Return the cluster config and node names in a join bundle, or None if the bundle contains no config."""
     from kubus.cluster.keys.machine_bundle import BundleError, parse_bundle
+    from kubus.runtime.user_files.files import UserFileError, read_bytes
 
     try:
-        found = parse_bundle(bundle.read_bytes())
+        found = parse_bundle(read_bytes(bundle))  # not a pipe, because the start reads it again
+    except UserFileError as error:
+        fail(str(error), exits.BAD_CONFIG)
     except (BundleError, OSError) as error:
         fail(f"{bundle}: {error}", exits.BAD_CONFIG)
     return (found.config, tuple(found.nodes)) if found.config is not None else None

@@ -4,14 +4,12 @@ import difflib
 import re
 from collections.abc import Iterator, Sequence
 
-import yaml
-
 from kubus.cluster.history.changes import Object
 from kubus.cluster.history.revisions import RECREATED, Cause, Revision
+from kubus.runtime.user_files.writing import dump_yaml
 
 CONTEXT_LINES = 2
 MAX_LISTED_FIELDS = 4
-_DUMPER = getattr(yaml, "CSafeDumper", yaml.SafeDumper)
 _CONTROL_CHARACTERS = re.compile(r"[\x00-\x1f\x7f-\x9f]")
 
 
@@ -92,19 +90,10 @@ def _printable(text: str) -> str:
     return _CONTROL_CHARACTERS.sub(lambda match: f"\\x{ord(match[0]):02x}", text)
 
 
-class _Dumper(_DUMPER):  # type: ignore[misc,valid-type]
-    def represent_text(self, text: str) -> yaml.Node:
-        """Write a multi-line string as a block, so that a diff shows only the lines that changed."""
-        node: yaml.Node = self.represent_scalar("tag:yaml.org,2002:str", text, style="|" if "\n" in text else None)
-        return node
-
-
-_Dumper.add_representer(str, _Dumper.represent_text)
-
-
 def _yaml_lines(obj: Object) -> list[str]:
     metadata = {name: value for name, value in obj["metadata"].items() if name != "resourceVersion"}
-    return yaml.dump(obj | {"metadata": metadata}, Dumper=_Dumper, allow_unicode=True, width=1 << 30).splitlines()
+    # With text blocks, a diff shows only the lines of a string that changed.
+    return dump_yaml(obj | {"metadata": metadata}, sort_keys=True, text_blocks=True).splitlines()
 
 
 def _diff(old: list[str], new: list[str]) -> Iterator[str]:

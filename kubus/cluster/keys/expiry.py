@@ -9,10 +9,10 @@ import datetime
 from dataclasses import dataclass
 from pathlib import Path
 
-import yaml
 from cryptography import x509
 
 from kubus.cluster.keys import kubeconfig
+from kubus.runtime.user_files.documents import LARGE_SETTINGS, read_settings
 
 EXPIRY_WARNING_DAYS = 90  # less than RENEW_BEFORE_DAYS, so that automatic renewal comes first
 CA_EXPIRY_WARNING_DAYS = 365  # replacing a CA requires new kubeconfigs for all users, which takes planning
@@ -44,7 +44,7 @@ def read_expiries(data_dir: Path) -> list[CertificateExpiry]:
     files = [*pki.glob("*.crt"), *pki.glob("etcd/*.crt"), *pki.glob("kubelet.pem")]
     found = [_parse_expiry(str(path.relative_to(pki).with_suffix("")), path.read_bytes(), path) for path in files]
     if (path := kubeconfig.path(data_dir)).exists():
-        user = yaml.safe_load(path.read_text())["users"][0]["user"]
+        user = read_settings(path, LARGE_SETTINGS).value["users"][0]["user"]
         found.append(_parse_expiry(KUBECONFIG, base64.b64decode(user["client-certificate-data"]), path))
     return sorted(found, key=lambda each: (each.is_ca, each.name))
 

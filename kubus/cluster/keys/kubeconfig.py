@@ -12,8 +12,6 @@ import zlib
 from collections.abc import Collection, Mapping
 from pathlib import Path
 
-import yaml
-
 from kubus.api.addresses import (
     Address,
     apiserver_address,
@@ -27,6 +25,8 @@ from kubus.cluster.keys import kubeconfig_merge
 from kubus.cluster.keys.pki_files import PkiPaths
 from kubus.cluster.named_clusters import cluster_name
 from kubus.runtime.system.files import make_directory, write_if_changed
+from kubus.runtime.user_files.files import UserFileError, decode_text
+from kubus.runtime.user_files.writing import dump_yaml
 
 ADMIN_DIRECTORY = "admin"  # in the data dir
 FILE_MODE = 0o600  # it holds the administrator's private key
@@ -94,19 +94,19 @@ def build_kubeconfig(
         "contexts": [{"name": name, "context": {"cluster": name, "user": login}} for name in urls],
         "current-context": cluster,
     }
-    return yaml.safe_dump(document, sort_keys=False)
+    return dump_yaml(document)
 
 
 def with_user_credentials(administrators: str, user: str, certificate: bytes, key: bytes) -> str:
     """Return the administrator's kubeconfig with another user's credentials."""
-    document = yaml.safe_load(administrators)
+    document = kubeconfig_merge.parse_kubeconfig(administrators)
     login = f"{document['current-context']}-{user}"
     credentials = {"client-certificate-data": certificate, "client-key-data": key}
     encoded = {name: base64.b64encode(content).decode() for name, content in credentials.items()}
     document["users"] = [{"name": login, "user": encoded}]
     for context in document["contexts"]:
         context["context"]["user"] = login
-    return yaml.safe_dump(document, sort_keys=False)
+    return dump_yaml(document)
 
 
 def render(data_dir: Path, config: ClusterConfig, here: Collection[str] = ()) -> str:
@@ -149,9 +149,9 @@ def _merge_user_additions(target: Path, content: str) -> str:
     if not existing or existing == content.encode():
         return content
     try:
-        before = existing.decode()
+        before = decode_text(existing, target)
         return content if kubeconfig_merge.is_generated_by_kubus(before) else kubeconfig_merge.merge(before, content)
-    except (kubeconfig_merge.MergeError, UnicodeError):
+    except (kubeconfig_merge.MergeError, UserFileError):
         write_if_changed(
             target.with_name(ADMIN_DIRECTORY) / f"kubeconfig.saved-{zlib.crc32(existing):08x}", existing, FILE_MODE
         )

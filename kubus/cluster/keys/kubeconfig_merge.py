@@ -5,10 +5,12 @@ files that kubectl has rewritten. The merge edits YAML nodes, so that every othe
 """
 
 import base64
-from collections.abc import Iterator
 from typing import Any
 
-import yaml
+from kubus.runtime.user_files.documents import LARGE_SETTINGS, parse_document, parse_root
+from kubus.runtime.user_files.files import UserFileError
+from kubus.runtime.user_files.syntax import find_comments
+from kubus.runtime.user_files.writing import dump_nodes, dump_yaml, string_node
 
 # The common name kubus-ca in DER. The supervisor uses this module, and must not load the cryptography library.
 ISSUER = b"\x06\x03\x55\x04\x03\x0c\x08kubus-ca"
@@ -19,7 +21,6 @@ MANAGED_FIELDS = {
     "context": {"cluster", "user"},
 }
 CERTIFICATE_FIELDS = {"cluster": "certificate-authority-data", "user": "client-certificate-data"}
-LINE_WIDTH = 1 << 30  # long values stay on one line
 
 
 class MergeError(Exception):
@@ -29,11 +30,11 @@ class MergeError(Exception):
 def is_generated_by_kubus(text: str) -> bool:
     """Return whether a kubeconfig contains only the entries that one run of `kubus kubeconfig` writes."""
     try:
-        document = _parse_kubeconfig(text)
+        document = parse_kubeconfig(text)
     except MergeError:
         return False
     extras = {key for key, value in document.items() if value} - {"apiVersion", "kind", "current-context", *SECTIONS}
-    if extras or len(document.get("users") or ()) != 1 or any(_yaml_comments(text)):
+    if extras or len(document.get("users") or ()) != 1 or any(find_comments(text)):
         return False
     clusters = {entry["name"] for entry in document.get("clusters") or ()}
     return all(
@@ -47,15 +48,15 @@ def is_generated_by_kubus(text: str) -> bool:
 
 def with_user_prefixed_contexts(text: str, user: str) -> str:
     """Return a kubeconfig with contexts named USER@CLUSTER, which do not conflict with the administrator's contexts."""
-    document = yaml.safe_load(text)
+    document = parse_kubeconfig(text)
     for context in document["contexts"]:
         context["name"] = f"{user}@{context['name']}"
     document["current-context"] = f"{user}@{document['current-context']}"
-    return yaml.safe_dump(document, sort_keys=False)
+    return dump_yaml(document)
 
 
 def current_context(text: str) -> str:
-    return str(_parse_kubeconfig(text).get("current-context") or "")
+    return str(parse_kubeconfig(text).get("current-context") or "")
 
 
 def merge(existing: str, own: str) -> str:
@@ -64,13 +65,13 @@ def merge(existing: str, own: str) -> str:
     Entries that Kubus wrote earlier are updated and keep the fields that the user added. The current context changes
     only if there is none. Comments move to the top of the file.
     """
-    before = _parse_kubeconfig(existing)
-    comments = "".join(f"{comment}\n" for comment in _yaml_comments(existing))
+    before = parse_kubeconfig(existing)
+    comments = "".join(f"{comment}\n" for comment in find_comments(existing))
     if not before:
         return comments + own
-    _check_name_conflicts(before, _parse_kubeconfig(own))
-    root: Any = yaml.compose(existing, yaml.SafeLoader)
-    own_root = yaml.compose(own, yaml.SafeLoader)
+    _check_name_conflicts(before, parse_kubeconfig(own))
+    root = _parse_nodes(existing)
+    own_root = _parse_nodes(own)
     for section, field in SECTIONS.items():
         if not before.get(section):
             _set_yaml_value(root, section, _get_yaml_value(own_root, section))
@@ -86,7 +87,7 @@ def merge(existing: str, own: str) -> str:
     for name in ("apiVersion", "kind", "current-context"):
         if not before.get(name):
             _set_yaml_value(root, name, _get_yaml_value(own_root, name))
-    return comments + str(yaml.serialize(root, Dumper=yaml.SafeDumper, width=LINE_WIDTH, allow_unicode=True))
+    return comments + dump_nodes(root)
 
 
 def remove_cluster(existing: str, own: str) -> str:
@@ -94,7 +95,7 @@ def remove_cluster(existing: str, own: str) -> str:
 
     Nothing is removed unless the cluster entry has the CA of `own`, because the name may belong to a newer cluster.
     """
-    before, removed = _parse_kubeconfig(existing), _parse_kubeconfig(own)
+    before, removed = parse_kubeconfig(existing), parse_kubeconfig(own)
     field = CERTIFICATE_FIELDS["cluster"]
     authorities = {entry["name"]: entry["cluster"].get(field) for entry in before.get("clusters") or ()}
     own_clusters = {
@@ -108,14 +109,14 @@ def remove_cluster(existing: str, own: str) -> str:
         if entry["name"] in own_clusters and entry["context"].get("cluster") == entry["name"]
     }
     names = {"clusters": own_clusters, "contexts": contexts, "users": {entry["name"] for entry in removed["users"]}}
-    root: Any = yaml.compose(existing, yaml.SafeLoader)
+    root = _parse_nodes(existing)
     for section in filter(before.get, SECTIONS):
         entries = _get_yaml_value(root, section)
         entries.value = [entry for entry in entries.value if _get_yaml_value(entry, "name").value not in names[section]]
     if before.get("current-context") in contexts:
-        _set_yaml_value(root, "current-context", yaml.ScalarNode("tag:yaml.org,2002:str", ""))
-    comments = "".join(f"{comment}\n" for comment in _yaml_comments(existing))
-    return comments + str(yaml.serialize(root, Dumper=yaml.SafeDumper, width=LINE_WIDTH, allow_unicode=True))
+        _set_yaml_value(root, "current-context", string_node(""))
+    comments = "".join(f"{comment}\n" for comment in find_comments(existing))
+    return comments + dump_nodes(root)
 
 
 def _check_name_conflicts(before: dict[str, Any], own: dict[str, Any]) -> None:
@@ -136,12 +137,13 @@ def _check_name_conflicts(before: dict[str, Any], own: dict[str, Any]) -> None:
                 )
 
 
-def _parse_kubeconfig(text: str) -> dict[str, Any]:
+def parse_kubeconfig(text: str) -> dict[str, Any]:
+    """Return the content of a kubeconfig, which may be empty. Raises MergeError."""
     try:
-        document = yaml.safe_load(text)
-    except (yaml.YAMLError, ValueError, RecursionError) as error:
-        mark = getattr(error, "problem_mark", None)  # the parser's message may quote a credential
-        raise MergeError(f"the file is not valid YAML{f' (line {mark.line + 1})' if mark else ''}") from error
+        document = parse_document(text, "kubeconfig", LARGE_SETTINGS).value
+    except UserFileError as error:
+        line = f" (line {error.line})" if error.line else ""
+        raise MergeError(f"the file is not valid YAML{line}: {error.problem.removeprefix('not YAML: ')}") from error
     if document is None:
         return {}
     if not isinstance(document, dict) or not (document.get("kind") == "Config" or document.keys() & SECTIONS.keys()):
@@ -171,14 +173,8 @@ def _has_kubus_certificate(field: str, entry: dict[str, Any]) -> bool:
         return False
 
 
-def _yaml_comments(text: str) -> Iterator[str]:
-    """Yield the comments of a valid YAML document, found as the text between its tokens."""
-    position = 0
-    for token in yaml.scan(text, yaml.SafeLoader):
-        for line in text[position : token.start_mark.index].splitlines():
-            if "#" in line:
-                yield line[line.index("#") :]
-        position = max(position, token.end_mark.index)
+def _parse_nodes(text: str) -> Any:
+    return parse_root(text, "kubeconfig", LARGE_SETTINGS)
 
 
 def _get_yaml_value(mapping: Any, name: str) -> Any:
@@ -192,4 +188,4 @@ def _set_yaml_value(mapping: Any, name: str, node: Any) -> None:
     if any(key.value == name for key, _ in mapping.value):
         mapping.value = [(key, node if key.value == name else value) for key, value in mapping.value]
     else:
-        mapping.value.append((yaml.ScalarNode("tag:yaml.org,2002:str", name), node))
+        mapping.value.append((string_node(name), node))

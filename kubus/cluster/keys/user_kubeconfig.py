@@ -12,6 +12,7 @@ from kubus.cluster.named_clusters import cluster_name
 from kubus.cluster.up.records import recorded_config, recorded_local_nodes
 from kubus.runtime.system.files import write_if_changed
 from kubus.runtime.system.output_files import ForeignFileError, write_output_file
+from kubus.runtime.user_files.files import UserFileError, decode_text, read_bytes
 
 MERGE_RECORD = Path(kubeconfig.ADMIN_DIRECTORY, "merged.json")  # the files that a named cluster was merged into
 
@@ -92,16 +93,16 @@ def _update_file(output: Path, edit: Callable[[str], str], report: Reporter) -> 
     try:
         output.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
         with machine_lock(output.resolve().parent, report):  # other clusters may update the file too
-            existing = output.read_bytes() if output.is_file() else b""
-            edited = edit(existing.decode())
-            if edited.encode() != existing:
+            existing = read_bytes(output) if output.is_file() else b""
+            text = decode_text(existing, output)
+            if (edited := edit(text)) != text:
                 write_output_file(output, edited, lambda path: path.read_bytes() == existing)
     except ForeignFileError as error:
         raise KubeconfigUpdateError(
             f"{output} was changed by another program during the merge; run the command again"
         ) from error
-    except UnicodeError as error:
-        raise KubeconfigUpdateError(f"{output} was not changed: it is not UTF-8 text") from error
+    except UserFileError as error:
+        raise KubeconfigUpdateError(f"{error}; the file was not changed") from error
     except (MergeError, LockError) as error:
         raise KubeconfigUpdateError(f"{output} was not changed: {error}") from error
     except OSError as error:

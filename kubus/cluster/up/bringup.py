@@ -76,6 +76,7 @@ from kubus.runtime.supervisor.datadir import DISK_FULL_REMEDY, DataDir, DataDirE
 from kubus.runtime.supervisor.records import ChildRecorder, LeftoverProcessError
 from kubus.runtime.system.full_disk import DiskFullError, explain_full_disk
 from kubus.runtime.system.user_namespace import is_rootless
+from kubus.runtime.user_files.files import UserFileError, read_bytes
 
 
 class StartupError(Exception):
@@ -281,7 +282,7 @@ def _check_manifests(paths: list[str]) -> None:
     from kubus.cluster.up.manifests import ManifestError, read_manifests
 
     try:
-        read_manifests(paths)
+        read_manifests(paths, lambda warning: None)  # the supervisor reports warnings when it applies the manifests
     except ManifestError as error:
         raise StartupError(str(error), exits.BAD_CONFIG) from error
 
@@ -353,7 +354,9 @@ def install_bundle(data_dir: Path, up_options: UpOptions) -> None:
         from kubus.cluster.keys.machine_bundle import BundleError, unpack_bundle
 
         try:
-            unpack_bundle(data_dir, config, here or tuple(config.nodes), up_options.bundle.read_bytes())
+            unpack_bundle(data_dir, config, here or tuple(config.nodes), read_bytes(up_options.bundle, allow_pipe=True))
+        except UserFileError as error:
+            raise StartupError(str(error), exits.BAD_CONFIG) from error
         except (BundleError, BadKeys) as error:
             raise StartupError(f"{up_options.bundle}: {error}", exits.BAD_CONFIG) from error
         return

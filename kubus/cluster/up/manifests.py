@@ -4,17 +4,14 @@ import asyncio
 import time
 from collections.abc import Sequence
 from pathlib import Path
-from typing import NamedTuple
-
-import yaml
 
 from kubus.api.client import ApiClient
 from kubus.api.errors import ApiError
 from kubus.bus.errors import BusError
-from kubus.cluster.client.manifests import Object, apply_object, parse_manifest
+from kubus.cluster.client.manifests import ManifestObject, Object, apply_object, read_objects
+from kubus.runtime.user_files.files import Warn, log_warning
 
 FIELD_MANAGER = "kubus-manifests"
-SUFFIXES = (".yaml", ".yml", ".json")
 FIRST_KINDS = ("Namespace", "CustomResourceDefinition")  # other objects depend on these
 UNAVAILABLE_TIMEOUT_S = 60.0  # without progress; enough for the webhook of an earlier manifest to start
 MISSING_DEPENDENCY_TIMEOUT_S = 5.0  # without progress; enough for a new kind or ServiceAccount to appear
@@ -25,33 +22,17 @@ class ManifestError(Exception):
     """Manifests could not be read or applied. The message is for the user."""
 
 
-class ManifestObject(NamedTuple):
-    """An object and the file that defines it."""
-
-    file: Path
-    content: Object
-
-
-def read_manifests(paths: Sequence[str]) -> list[ManifestObject]:
+def read_manifests(paths: Sequence[str], warn: Warn = log_warning) -> list[ManifestObject]:
     """Return the objects in these files and directories, in the order of application. Raises ManifestError."""
     objects = []
-    for file in (file for path in paths for file in _manifest_files(Path(path))):
+    for path in paths:
         try:
-            objects += [ManifestObject(file, content) for content in parse_manifest(file)]
+            objects += read_objects(Path(path), warn)
         except OSError as error:
-            raise ManifestError(f"manifests: cannot read {file}: {error.strerror}") from error
-        except (ValueError, RecursionError, yaml.YAMLError) as error:
-            reason = str(error).partition(" in '")[0]  # the rest quotes the object, which may be a Secret
-            raise ManifestError(f"manifests: {file} is not a valid manifest: {reason}") from error
+            raise ManifestError(f"manifests: cannot read {error.filename or path}: {error.strerror}") from error
+        except ValueError as error:
+            raise ManifestError(f"manifests: {error}") from error
     return sorted(objects, key=lambda each: each.content["kind"] not in FIRST_KINDS)
-
-
-def _manifest_files(path: Path) -> list[Path]:
-    """Return the path itself if it is a file, or else the manifest files below it, except hidden ones."""
-    if not path.is_dir():
-        return [path]
-    found = (file for file in path.rglob("*") if file.suffix in SUFFIXES and not file.is_dir())
-    return sorted(file for file in found if not any(part.startswith(".") for part in file.relative_to(path).parts))
 
 
 async def apply_manifests(api: ApiClient, objects: Sequence[ManifestObject]) -> None:
@@ -68,7 +49,7 @@ async def apply_manifests(api: ApiClient, objects: Sequence[ManifestObject]) -> 
             progress_s = time.monotonic()
         elif time.monotonic() - progress_s >= max(_retry_timeout_s(error) for _, error in failures):
             lines = (
-                f"{each.file}: {each.content['kind']} {each.content['metadata']['name']}: {error}"
+                f"{each.file}: {each.content['kind']} {each.content['metadata']['name']}: {error} (line {each.line})"
                 for each, error in failures
             )
             raise ManifestError(

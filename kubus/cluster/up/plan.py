@@ -24,6 +24,7 @@ from kubus.cluster.up.pool_nodes import (
 )
 from kubus.cluster.up.registries import with_absolute_registry_files
 from kubus.runtime.config import ConfigError, LoadedConfig, load, parse, suggest_key
+from kubus.runtime.user_files.files import base_directory
 
 DEFAULT_CONFIG = "single.yaml"
 
@@ -44,7 +45,7 @@ def load_cluster(path: Path | None) -> LoadedConfig[ClusterConfig]:
     if packaged is not None:
         loaded = replace(loaded, lines={})  # the user has set no key, so `kubus up` may choose other ports
     elif path is not None:
-        loaded = replace(loaded, value=_resolve_config_relative_paths(loaded.value, path.absolute().parent))
+        loaded = replace(loaded, value=_resolve_config_relative_paths(loaded.value, base_directory(path)))
     return replace(
         loaded, value=with_dns_role(with_pool_network_settings(_disable_own_network_if_multi_machine(loaded.value)))
     )

@@ -10,7 +10,8 @@ import msgspec
 
 from kubus.api import registries
 from kubus.api.config import ClusterConfig, RegistryConfig, RegistryProxyConfig
-from kubus.runtime.config import MAX_FILE_BYTES, ConfigError, Key, LoadedConfig
+from kubus.runtime.config import ConfigError, Key, LoadedConfig
+from kubus.runtime.user_files.files import MAX_SETTINGS_BYTES, UserFileError, read_text
 
 _HOST_PATTERN = re.compile(r"[a-z0-9](?:[-a-z0-9.]{0,200}[a-z0-9])?(?::(?P<port>[1-9][0-9]{0,4}))?")
 _NO_PROXY_PATTERN = re.compile(r"[-\w.:/*\[\]]+", re.ASCII)
@@ -105,8 +106,7 @@ def store_registry_files(config: ClusterConfig, data_dir: Path, report: Callable
 
 def _read_file(key: str, path: str, data_dir: Path, report: Callable[[str], None]) -> str:
     try:
-        with open(path, encoding="utf-8") as file:
-            content = file.read(MAX_FILE_BYTES + 1)
+        content = read_text(Path(path), MAX_SETTINGS_BYTES, allow_pipe=True)
     except FileNotFoundError as error:
         try:
             content = registries.read_stored_files(data_dir)[path]
@@ -115,10 +115,10 @@ def _read_file(key: str, path: str, data_dir: Path, report: Callable[[str], None
         report(f"{path} does not exist on this machine; using the copy in the data directory.")
     except OSError as error:
         raise ConfigError(f"{key}: cannot read {path}: {error.strerror}") from error
-    except UnicodeError as error:
-        raise ConfigError(f"{key}: {path} is not UTF-8 text") from error
-    if not content.strip() or len(content) > MAX_FILE_BYTES:
-        raise ConfigError(f"{key}: {path} is empty or larger than {MAX_FILE_BYTES} bytes")
+    except UserFileError as error:
+        raise ConfigError(f"{key}: {error}") from error
+    if not content.strip():
+        raise ConfigError(f"{key}: {path} is empty")
     if not key.endswith(".password_file") and "-----BEGIN " not in content:
         raise ConfigError(f"{key}: {path} is not a PEM file")
     return content

@@ -303,7 +303,7 @@ async def _run_readiness_checks(
         count = len(names) + await _wait_for_pools(up_options, readiness, nodes, report)
         _write_kubeconfig(up_options, cluster)  # every API server's port is known by now
         if observer.has_pending_manifests:
-            report.note(await _apply_manifests(config.manifests or [], readiness, observer))
+            report.note(await _apply_manifests(config.manifests or [], readiness, observer, report))
         facts = {
             "seconds": f"{time.monotonic() - up_options.begun:.2f}",
             "api_seconds": f"{api_after_s:.2f}",
@@ -314,13 +314,18 @@ async def _run_readiness_checks(
         report.ready(facts)
 
 
-async def _apply_manifests(paths: list[str], readiness: ReadinessWaiter, observer: _StartupObserver) -> str:
+async def _apply_manifests(
+    paths: list[str], readiness: ReadinessWaiter, observer: _StartupObserver, report: ProgressReport
+) -> str:
     """Apply the config's manifests, and return a summary. Raises NotReadyError, which leaves the cluster running."""
     from kubus.api.client import ApiClient
     from kubus.cluster.up import manifests
 
+    warnings: list[str] = []
     try:
-        objects = await asyncio.to_thread(manifests.read_manifests, paths)
+        objects = await asyncio.to_thread(manifests.read_manifests, paths, warnings.append)
+        for warning in warnings:
+            report.note(f"Warning: {warning}")
         await manifests.apply_manifests(ApiClient(readiness.client, readiness.endpoints), objects)
     except manifests.ManifestError as error:
         observer.has_pending_manifests = False
@@ -343,7 +348,7 @@ async def _apply_late_manifests(
         return
     await api.wait_for_api(LATE_API_POLL_INTERVAL_S)
     try:
-        result = await _apply_manifests(paths, api, observer)
+        result = await _apply_manifests(paths, api, observer, report)
     except NotReadyError as error:
         result = str(error)
     supervisor.log_event("manifests", result)

@@ -5,6 +5,7 @@ Only the PodSecurity section of an AdmissionConfiguration (defaults and exemptio
 
 from collections.abc import Callable
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -20,7 +21,7 @@ from kubus.actors.apiserver.authentication.config_files import (
     check_kind,
     expect_fields,
     expect_list,
-    load_config_source,
+    load_configuration,
 )
 from kubus.api import names
 from kubus.api.config import AccessConfig, ApiServerConfig
@@ -55,9 +56,8 @@ def load_admission_settings(config: ApiServerConfig, data_dir: Path) -> Admissio
     plugins = frozenset(config.enable_admission_plugins)
     if config.admission is None:
         return AdmissionSettings(plugins)
-    return AdmissionSettings(
-        plugins, parse_admission_config(*load_config_source(config.admission, data_dir, "admission"), data_dir)
-    )
+    parse = partial(parse_admission_config, data_dir=data_dir)
+    return AdmissionSettings(plugins, load_configuration(config.admission, data_dir, "admission", parse))
 
 
 def parse_admission_config(source: Any, name: str, data_dir: Path) -> PodSecurityConfig:
@@ -71,10 +71,11 @@ def parse_admission_config(source: Any, name: str, data_dir: Path) -> PodSecurit
             raise InvalidConfigurationError(
                 f"{at}.name: {fields.get('name')!r} cannot be configured; only {POD_SECURITY} can"
             )
-        own = fields.get("configuration")
         if path := fields.get("path"):
-            own, at = load_config_source(AccessConfig(config_file=str(path)), data_dir, "admission")
-        pod_security = _parse_pod_security_config(own, at)
+            file = AccessConfig(config_file=str(path))
+            pod_security = load_configuration(file, data_dir, "admission", _parse_pod_security_config)
+        else:
+            pod_security = _parse_pod_security_config(fields.get("configuration"), at)
     return pod_security
 
 

@@ -8,14 +8,14 @@ from enum import IntEnum
 from pathlib import Path
 from typing import Any
 
-import yaml
-
 from kubus.actors.apiserver.request.call import Identity
 from kubus.actors.apiserver.request.request_info import RequestInfo
 from kubus.api.config import AuditConfig
 from kubus.runtime.actor import CannotServe
+from kubus.runtime.user_files.documents import read_settings
+from kubus.runtime.user_files.files import UserFileError
+from kubus.runtime.user_files.scalars import BOOLEANS
 
-MAX_POLICY_BYTES = 1 << 20
 STAGES = ("RequestReceived", "ResponseStarted", "ResponseComplete", "Panic")
 RECEIVED, STARTED, COMPLETE = STAGES[:3]  # Panic is never emitted, but Kubernetes policies can name it
 
@@ -88,7 +88,7 @@ class Rule:
         self.level = LEVELS[source["level"]]
         self.omitted = frozenset(omitted) | frozenset(source.get("omitStages") or ())
         own = source.get("omitManagedFields")
-        self.omits_managed_fields = omits_managed_fields if own is None else bool(own)
+        self.omits_managed_fields = omits_managed_fields if own is None else _is_true(own)
         self._users = frozenset(source.get("users") or ())
         self._groups = frozenset(source.get("userGroups") or ())
         self._verbs = frozenset(source.get("verbs") or ())
@@ -141,7 +141,7 @@ def compile_policy(source: Any, name: str) -> Policy:
     _check_stages(source, name, "omitStages")
     for i, rule in enumerate(rules):
         _check_rule(rule, name, f"rules[{i}]")
-    omitted, managed = source.get("omitStages") or (), bool(source.get("omitManagedFields"))
+    omitted, managed = source.get("omitStages") or (), _is_true(source.get("omitManagedFields"))
     return Policy([Rule(rule, omitted, managed) for rule in rules])
 
 
@@ -151,13 +151,17 @@ def load_policy(config: AuditConfig, data_dir: Path) -> Policy:
         return compile_policy(config.policy, "apiserver.audit.policy")
     path = data_dir / config.policy_file
     try:
-        if path.stat().st_size > MAX_POLICY_BYTES:
-            raise InvalidAuditPolicyError(f"{path}: the audit policy exceeds {MAX_POLICY_BYTES} bytes")
-        return compile_policy(yaml.safe_load(path.read_bytes()), str(path))
+        document = read_settings(path)
     except OSError as error:
         raise InvalidAuditPolicyError(f"the audit policy {path} cannot be read: {error.strerror}") from error
-    except yaml.YAMLError as error:
-        raise InvalidAuditPolicyError(f"{path}: not YAML: {error}") from error
+    except UserFileError as error:
+        raise InvalidAuditPolicyError(str(error)) from error
+    with document.locate_errors(InvalidAuditPolicyError):
+        return compile_policy(document.value, document.source)
+
+
+def _is_true(value: Any) -> bool:
+    return BOOLEANS.get(str(value), bool(value))  # `y` and `n` arrive as strings
 
 
 def _check_rule(rule: Any, name: str, at: str) -> None:

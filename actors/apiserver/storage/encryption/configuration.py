@@ -8,8 +8,6 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import urlsplit
 
-import yaml
-
 from kubus.actors.apiserver.authentication.config_files import (
     InvalidConfigurationError,
     check_kind,
@@ -19,6 +17,8 @@ from kubus.actors.apiserver.authentication.config_files import (
 from kubus.actors.apiserver.request.deadlines import parse_duration_s
 from kubus.actors.apiserver.resources.validation.field import invalid, required
 from kubus.api.errors import Cause
+from kubus.runtime.user_files.documents import ENCRYPTION_SETTINGS, read_settings
+from kubus.runtime.user_files.files import UserFileError
 
 API_VERSIONS = ("apiserver.config.k8s.io/v1",)
 KIND = "EncryptionConfiguration"
@@ -61,20 +61,18 @@ class Rule:
 def read_encryption_rules(path: Path) -> tuple[Rule, ...]:
     """Read an EncryptionConfiguration file and return its rules. Raises InvalidConfigurationError."""
     try:
-        content = path.read_bytes()
+        document = read_settings(path, ENCRYPTION_SETTINGS)
     except OSError as error:
         raise InvalidConfigurationError(
             f"error opening encryption provider configuration file {str(path)!r}: {error.strerror}"
         ) from error
-    if not content.strip():
+    except UserFileError as error:
+        where = f", line {error.line}" if error.line else ""
+        raise InvalidConfigurationError(f"{path}{where}: {error.problem.partition(':')[0]}") from error
+    if document.value is None:
         raise InvalidConfigurationError(f"encryption provider configuration file {str(path)!r} is empty")
-    try:
-        source = yaml.safe_load(content)
-    except yaml.YAMLError as error:  # the error text quotes the input, which may contain a key
-        mark = getattr(error, "problem_mark", None)
-        where = f", line {mark.line + 1}" if mark is not None else ""
-        raise InvalidConfigurationError(f"{path}{where}: not YAML") from None
-    return parse_rules(source, str(path))
+    with document.locate_errors(InvalidConfigurationError):
+        return parse_rules(document.value, document.source)
 
 
 def parse_rules(source: Any, name: str) -> tuple[Rule, ...]:

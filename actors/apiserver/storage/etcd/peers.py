@@ -18,6 +18,7 @@ from kubus.api.config import EtcdTlsConfig
 from kubus.api.etcd.rpc import SERVICES, methods_of
 from kubus.bus import Unavailable
 from kubus.runtime.system.files import Fingerprint, file_fingerprint
+from kubus.runtime.user_files.files import UserFileError, read_bytes
 
 CONNECT_TIMEOUT_S = 1.0  # connection timeout per member
 KEEPALIVE_MS = 10_000  # ping interval on an idle connection
@@ -146,8 +147,8 @@ class MemberConnections:
 
 def _load_credentials(tls: EtcdTlsConfig, directory: Path) -> grpc.ChannelCredentials:
     try:
-        authority = (directory / tls.ca).read_bytes() if tls.ca else None
-        pair = [(directory / name).read_bytes() if name else None for name in (tls.key, tls.cert)]
-    except OSError as error:
+        authority = read_bytes(directory / tls.ca) if tls.ca else None
+        pair = [read_bytes(directory / name) if name else None for name in (tls.key, tls.cert)]
+    except (OSError, UserFileError) as error:
         raise InvalidEndpointError(f"state.tls: {error}") from error
     return grpc.ssl_channel_credentials(authority, *pair)

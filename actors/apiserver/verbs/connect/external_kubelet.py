@@ -52,6 +52,7 @@ from kubus.actors.kubelet.messages import Input, InputEnd, LogsRequest, Resize
 from kubus.api import errors
 from kubus.api.spdy.connection import Role
 from kubus.api.spdy.session import Session, SessionEnded, SpdyStream
+from kubus.runtime.user_files.files import UserFileError, read_bytes
 
 CLIENT_CERTIFICATE = "apiserver-kubelet-client"  # in DATA/pki
 RESPONSE_TIMEOUT_S = 600.0  # for the response headers; a kubelet may delay them until a container logs something
@@ -160,12 +161,12 @@ class ExternalKubelet:
         authority = self._server.config.apiserver.kubelet_certificate_authority or ""
         own = data_dir / "pki" / CLIENT_CERTIFICATE
         try:
-            bundle = (data_dir / authority).read_bytes() if authority else b""
+            bundle = read_bytes(data_dir / authority) if authority else b""
             if authority and not bundle:  # an empty bundle would select the system's CAs
                 raise InvalidCaBundleError(f"{data_dir / authority} is empty")
             certificate, key = own.with_suffix(".crt").read_bytes(), own.with_suffix(".key").read_bytes()
             return tls_context(TlsSettings(bundle, certificate, key, is_insecure=not authority))
-        except (OSError, InvalidCaBundleError) as error:
+        except (OSError, UserFileError, InvalidCaBundleError) as error:
             raise errors.internal(f"cannot load the certificates for connections to kubelets: {error}") from error
 
 

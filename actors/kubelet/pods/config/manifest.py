@@ -11,16 +11,17 @@ from itertools import chain
 from typing import Annotated, Any, Literal
 
 import msgspec
-import yaml
 
 from kubus.actors.kubelet.pods import pod as pods
 from kubus.actors.kubelet.pods.pod import CONFIG_HASH, CONFIG_SOURCE, FILE_CONFIG_SOURCE
 from kubus.api import names
-from kubus.api.manifest_yaml import load_document
 from kubus.api.quantity import parse_quantity
+from kubus.runtime.user_files.documents import SETTINGS, Document, Rules, parse_document, parse_key_path
+from kubus.runtime.user_files.files import UserFileError, Warn, log_warning
 from kubus.thread_safety import prepared
 
-MAX_MANIFEST_BYTES = 1024 * 1024
+_RULES = Rules(SETTINGS.limits, SETTINGS.line_depth)  # the lower limits, because the kubelet's event loop parses
+MAX_MANIFEST_BYTES = _RULES.limits.max_bytes
 
 NonEmptyString = Annotated[str, msgspec.Meta(min_length=1)]
 Port = Annotated[int, msgspec.Meta(ge=1, le=65535)]
@@ -306,21 +307,15 @@ class Manifest(msgspec.Struct, rename="camel"):
     spec: PodSpec
 
 
-def read_manifest(data: bytes, path: str, node: str) -> pods.Pod:
+def read_manifest(data: bytes, path: str, node: str, warn: Warn = log_warning) -> pods.Pod:
     """Parse a static Pod manifest. The node name is appended to the Pod name, and the UID is a hash of the file."""
-    if len(data) > MAX_MANIFEST_BYTES:
-        raise InvalidManifestError(f"{path} has more than {MAX_MANIFEST_BYTES} bytes")
     try:
-        pod = load_document(data)
-        shape = msgspec.convert(pod, prepared(Manifest))
-    except msgspec.ValidationError as error:
-        raise InvalidManifestError(f"{path} is not a valid v1 Pod: {error}") from error
-    except (yaml.YAMLError, RecursionError) as error:
-        raise InvalidManifestError(f"{path} is neither YAML nor JSON: {error}") from error
-    if (shape.api_version, shape.kind) != ("v1", "Pod"):
-        raise InvalidManifestError(f"{path} must contain a v1 Pod, not {shape.api_version} {shape.kind}")
-    if wrong := next(chain(_validation_errors(shape, node), _reference_errors(pod)), None):
-        raise InvalidManifestError(f"{path} is not a valid static Pod: {wrong}")
+        document = parse_document(data, path, _RULES)
+        _validate_pod(document, node)
+    except UserFileError as error:
+        raise InvalidManifestError(str(error)) from error
+    document.warn_about_duplicates(warn)
+    pod = document.value
     metadata, spec = dict(pod["metadata"]), dict(pod["spec"])
     digest = hashlib.md5(f"{node}\0{path}\0".encode() + data, usedforsecurity=False).hexdigest()
     metadata |= {
@@ -331,6 +326,17 @@ def read_manifest(data: bytes, path: str, node: str) -> pods.Pod:
     }
     _apply_defaults(spec, node)
     return {"kind": "Pod", "apiVersion": "v1", "metadata": metadata, "spec": spec, "status": {}}
+
+
+def _validate_pod(document: Document, node: str) -> None:
+    try:
+        shape = msgspec.convert(document.value, prepared(Manifest))
+    except msgspec.ValidationError as error:
+        raise document.error(parse_key_path(str(error).partition("`$")[2]), f"not a valid v1 Pod: {error}") from error
+    if (shape.api_version, shape.kind) != ("v1", "Pod"):
+        raise document.error(("kind",), f"must contain a v1 Pod, not {shape.api_version} {shape.kind}")
+    if wrong := next(chain(_validation_errors(shape, node), _reference_errors(document.value)), None):
+        raise document.error(parse_key_path(wrong.partition(":")[0]), f"not a valid static Pod: {wrong}")
 
 
 def _validation_errors(shape: Manifest, node: str) -> Iterator[str]:

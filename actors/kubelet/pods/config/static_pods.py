@@ -6,7 +6,6 @@ the Kubernetes documentation.
 """
 
 import asyncio
-import stat
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
@@ -19,9 +18,9 @@ from kubus.api.errors import ApiError
 from kubus.api.meta import deep_copy, key_of, split_key
 from kubus.bus import BusError
 from kubus.runtime.retry_log import RetryLog
+from kubus.runtime.user_files.files import UserFileError, find_files, read_bytes
 
 POLL_INTERVAL_S = 1.0  # the polling interval for the manifest directory
-MANIFEST_SUFFIXES = (".yaml", ".yml", ".json")
 MIRRORED_METADATA = ("uid", "resourceVersion", "generation")
 
 PodChanged = Callable[[str, pods.Pod | None, pods.Pod | None], None]
@@ -69,6 +68,7 @@ class StaticPods:
         self._mirrors, self._node_object, self._changed, self._log = mirrors, node_object, changed, log
         self._pods: dict[str, pods.Pod] = {}  # static Pods by key, not merged with their mirror Pods
         self._logged_errors: dict[str, str] = {}  # path -> last logged error
+        self._logged_warnings: set[str] = set()  # of the last scan
         self._wake = asyncio.Event()
 
     async def run(self) -> None:
@@ -112,18 +112,27 @@ class StaticPods:
 
     def _read_manifests(self) -> dict[str, pods.Pod]:
         found: dict[str, pods.Pod] = {}
-        files = sorted(self._directory.iterdir()) if self._directory.is_dir() else []
-        for path in files:
-            if path.suffix not in MANIFEST_SUFFIXES or path.name.startswith("."):
-                continue
+        warnings: list[str] = []
+        for path in self._find_manifests(warnings):
             try:
-                pod = read_manifest(_read_manifest_file(path), str(path), self._node)
+                pod = read_manifest(_read_manifest_file(path), str(path), self._node, warnings.append)
             except (OSError, InvalidManifestError) as error:
                 self._log_once(path, str(error))
                 continue
             self._logged_errors.pop(str(path), None)
-            found.setdefault(key_of(pod), pod)
+            if found.setdefault(key_of(pod), pod) is not pod:
+                warnings.append(f"{path}: skipped, because an earlier file defines the Pod {key_of(pod)}")
+        for warning in sorted(set(warnings) - self._logged_warnings):
+            self._log.warning("ignoring part of the static pod manifests", reason=warning)
+        self._logged_warnings = set(warnings)
         return found
+
+    def _find_manifests(self, warnings: list[str]) -> list[Path]:
+        try:
+            return find_files(self._directory, warnings.append, recursive=False)
+        except (FileNotFoundError, NotADirectoryError) as error:  # other errors must not terminate the Pods
+            warnings.append(f"{self._directory}: {error.strerror}")
+            return []
 
     def _log_once(self, path: Path, error: str) -> None:
         if self._logged_errors.get(str(path)) != error:
@@ -171,8 +180,7 @@ class StaticPods:
 
 
 def _read_manifest_file(path: Path) -> bytes:
-    """Read at most `MAX_MANIFEST_BYTES` + 1 bytes. Raises `InvalidManifestError` for a special file, such as a pipe."""
-    if not stat.S_ISREG(path.stat().st_mode):
-        raise InvalidManifestError(f"{path} is not a file")
-    with open(path, "rb") as file:
-        return file.read(MAX_MANIFEST_BYTES + 1)
+    try:
+        return read_bytes(path, MAX_MANIFEST_BYTES)
+    except UserFileError as error:
+        raise InvalidManifestError(str(error)) from error
