@@ -7,6 +7,7 @@ JSON has a separate scanner, as in kubectl, because YAML parsers reject valid JS
 characters, long keys, and several objects in a row.
 """
 
+import contextlib
 import json
 import re
 from collections.abc import Generator, Iterator
@@ -76,13 +77,17 @@ def parse_nodes(content: bytes | str, source: str, limits: Limits, *, end_line: 
 
 
 def find_comments(text: str) -> Iterator[str]:
-    """Yield the comments of a document that `parse_nodes` accepts, found as the text between its tokens."""
+    """Yield the comments of a file that `parse_nodes` accepts, found as the text between its tokens."""
     if "#" not in text:
         return
-    text, position = text.replace("\ufeff", ""), 0
-    # Masking what only JSON allows changes neither the tokens nor their positions.
-    masked = re.sub("[\x7f-\x9f\ufffe\uffff]", "x", text).replace("\\u", "\\n")
-    for token in yaml.scan(masked, yaml.CSafeLoader):
+    text, position = text.removeprefix("\ufeff").replace("\n\ufeff", "\n"), 0
+    scanner = _JsonScanner(text, "")
+    if scanner.skip_to_object():  # JSON has no comments, and the YAML scanner may reject it
+        start = scanner.position
+        with contextlib.suppress(_NotJsonError):
+            list(scanner.scan_object())
+            text = text[:start] + "{}" + text[scanner.position :]
+    for token in yaml.scan(text, yaml.CSafeLoader):
         for line in text[position : token.start_mark.index].splitlines():
             if "#" in line:
                 yield line[line.index("#") :]
@@ -111,7 +116,10 @@ def _parse_yaml(text: str, source: str, composer: "_Composer") -> Iterator[yaml.
         yield from composer.compose(iter(yaml.CSafeLoader(text).get_event, None))
     except yaml.MarkedYAMLError as error:
         assert error.problem_mark is not None, "libyaml gives the position of every syntax error"
-        line = min(error.problem_mark.line, len(text.splitlines()) - 1) + 1  # libyaml counts a line after the last
+        last_line = max(text.count("\n", 0, -1), text.count("\r", 0, -2))
+        line = min(error.problem_mark.line, last_line) + 1  # libyaml counts a line after the last
+        if error.problem == "exceeded maximum nesting depth":  # some builds of libyaml check this as they look ahead
+            raise UserFileError(source, composer.depth_problem, line) from None
         start = error.context_mark.line + 1 if error.context_mark else line
         context = f" {error.context} that begins in line {start}" if start < line else ""
         is_tab = text.startswith("\t", error.problem_mark.index)
@@ -191,6 +199,7 @@ class _Composer:
     def __init__(self, source: str, limits: Limits, has_invalid_bytes: bool) -> None:
         self._source, self._limits, self._has_invalid_bytes = source, limits, has_invalid_bytes
         self.values = self.chars = 0
+        self.depth_problem = f"exceeded max depth: nested more than {limits.max_depth} deep"
 
     def compose(self, events: Iterator[Any]) -> Iterator[yaml.Node]:
         stack: list[_OpenCollection] = []
@@ -246,7 +255,7 @@ class _Composer:
         self.chars += chars
         max_bytes, max_depth, max_values = self._limits
         if depth > max_depth:
-            raise self._error(event, f"exceeded max depth: nested more than {max_depth} deep")
+            raise self._error(event, self.depth_problem)
         if self.values > max_values:
             cause = "document contains excessive aliasing: " if isinstance(event, yaml.AliasEvent) else ""
             raise self._error(event, f"{cause}more than {max_values} values")
