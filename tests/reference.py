@@ -42,6 +42,7 @@ Kubus validates the config before it starts anything, and reports errors with th
 cluster does not allow a change, the error message explains what to do instead.
 
 Keys for durations end in `_s` (seconds) or `_ms`. Keys for sizes end in `_bytes` or `_mb`.
+[Input files](input-files.md) describes the YAML rules and the limits of the file.
 """
 COMMANDS = """\
 # Commands

@@ -24,7 +24,8 @@ STRING_TAG, MAP_TAG, LIST_TAG = (f"{TAG_PREFIX}{name}" for name in ("str", "map"
 PLAIN_TAG = "!plain"  # a scalar without quotes or a tag, whose type depends on its text
 MAX_TEXT_EXPANSION = 2  # aliases may expand the text to this multiple of the size limit
 
-_BETWEEN_DOCUMENTS = re.compile(r"(?:[ \t\r\n]++|#[^\r\n]*+|^(?:---|\.\.\.)(?=\s|\Z))*+", re.MULTILINE)
+# The repetition is bounded, because the regex engine needs memory for each one.
+_BETWEEN_DOCUMENTS = re.compile(r"(?:[ \t\r\n]++|#[^\r\n]*+|^(?:---|\.\.\.)(?=\s|\Z)){1,1000}", re.MULTILINE)
 _JSON_TOKEN = re.compile(
     r'[ \t\r\n]*+([,:]?)[ \t\r\n]*+([][{}"]|true|false|null|-?(?:0|[1-9][0-9]*+)(?:\.[0-9]++)?(?:[eE][-+]?[0-9]++)?)'
 )
@@ -142,7 +143,7 @@ class _JsonScanner:
 
     def skip_to_object(self) -> bool:
         """Move to the next document, and return whether it begins with a brace."""
-        if gap := _BETWEEN_DOCUMENTS.match(self._text, self.position):
+        while gap := _BETWEEN_DOCUMENTS.match(self._text, self.position):
             self._advance(gap.end())
         self.is_finished = self.position == len(self._text)
         return self._text.startswith("{", self.position)
