@@ -8,7 +8,7 @@ from typing import Any
 
 from kubus.actors.apiserver.actor import ApiServerActor
 from kubus.actors.apiserver.aggregator import authentication_info
-from kubus.actors.apiserver.authentication.config_files import InvalidConfigurationError, load_config_source
+from kubus.actors.apiserver.authentication.config_files import InvalidConfigurationError, load_configuration
 from kubus.actors.apiserver.monitoring.audit.policy import InvalidAuditPolicyError
 from kubus.actors.apiserver.resources.bootstrap import kubernetes_service
 from kubus.actors.apiserver.resources.registry import METRICS_GROUP
@@ -86,7 +86,9 @@ class EnvtestApiServer(ApiServerActor):
 
     def _configures_anonymous_access(self) -> bool:
         source = self._config.authentication
-        return source is not None and "anonymous" in load_config_source(source, Path(), "authentication")[0]
+        return source is not None and load_configuration(
+            source, Path(), "authentication", lambda fields, name: "anonymous" in fields
+        )
 
     def _client_ca_config_map(self) -> Object:
         return {
