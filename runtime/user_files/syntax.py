@@ -23,11 +23,18 @@ TAG_PREFIX = "tag:yaml.org,2002:"
 STRING_TAG, MAP_TAG, LIST_TAG = (f"{TAG_PREFIX}{name}" for name in ("str", "map", "seq"))
 PLAIN_TAG = "!plain"  # a scalar without quotes or a tag, whose type depends on its text
 MAX_TEXT_EXPANSION = 2  # aliases may expand the text to this multiple of the size limit
+HINT_DISTANCE_CHARS = 200  # the parser often fails a line or two after the mistake
 
 # The repetition is bounded, because the regex engine needs memory for each one.
 _BETWEEN_DOCUMENTS = re.compile(r"(?:[ \t\r\n]++|#[^\r\n]*+|^(?:---|\.\.\.)(?=\s|\Z)){1,1000}", re.MULTILINE)
 _JSON_TOKEN = re.compile(
     r'[ \t\r\n]*+([,:]?)[ \t\r\n]*+([][{}"]|true|false|null|-?(?:0|[1-9][0-9]*+)(?:\.[0-9]++)?(?:[eE][-+]?[0-9]++)?)'
+)
+_HINTS = (
+    (r"^ *\t.{0,2}\Z", "indent with spaces instead of tabs"),
+    (r"```\Z", "remove the Markdown fence"),
+    (r"(^ *|[-:])\xa0", "replace no-break spaces with ordinary spaces"),
+    (r"^ *// ", "comments begin with #, not with //"),
 )
 _SURROGATE = re.compile("[\ud800-\udfff]")
 _decode_json = json.JSONDecoder().raw_decode
@@ -123,14 +130,18 @@ def _parse_yaml(text: str, source: str, composer: "_Composer") -> Iterator[yaml.
             raise UserFileError(source, composer.depth_problem, line) from None
         start = error.context_mark.line + 1 if error.context_mark else line
         context = f" {error.context} that begins in line {start}" if start < line else ""
-        is_tab = text.startswith("\t", error.problem_mark.index)
-        hint = "; indent with spaces instead of tabs" if is_tab else ""
+        hint = _syntax_hint(text, error.problem_mark.index)
         raise UserFileError(source, f"not YAML: {error.problem}{context}{hint}", line) from None
     except yaml.reader.ReaderError as error:
         line = text.encode().count(b"\n", 0, error.position) + 1
         raise UserFileError(source, f"not YAML: {error.reason}", line) from None
     except UnicodeDecodeError:
         raise UserFileError(source, "not YAML: a tag contains an invalid escape") from None
+
+
+def _syntax_hint(text: str, position: int) -> str:
+    nearby = text[max(0, position - HINT_DISTANCE_CHARS) : position + len("```")]
+    return next((f"; {hint}" for pattern, hint in _HINTS if re.search(pattern, nearby, re.MULTILINE)), "")
 
 
 class _JsonScanner:

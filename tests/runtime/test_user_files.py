@@ -150,6 +150,9 @@ def test_an_invalid_file_gets_a_short_error_with_its_line_and_without_its_values
     ("reader", "text", "message"),
     [
         ("apply", JSON % 1 + "\n\n---\na:\n\tb: 1", ":5: not YAML: .* instead of tabs"),
+        ("apply", "```yaml\na: 1\n```", ":1: not YAML: .* Markdown fence"),
+        ("apply", "a:\xa01\nb: 2", ":2: not YAML: .* no-break spaces"),
+        ("apply", '// note\n{\n"a": 1}', ":3: not YAML: .* not with //"),
         ("start-up manifests", f"kind: List\nitems:\n- {JSON % 1}\n- {{}}", r"'Kind' is missing \(line 4\)"),
         ("start-up manifests", HEAD.replace("a}", "a, namespace: no}"), r"namespace must be a string.*\(line 3\)"),
         ("config", '{"nodes": {},\n"name": 1.10}', ':2: name: .* in quotes: "1.10"'),

@@ -25,7 +25,7 @@ from kubus.api.meta import Object, parse_time
 from kubus.api.token_keys import ALGORITHM, TokenKeys
 from kubus.runtime import cluster_time
 from kubus.runtime.clock import Clock
-from kubus.runtime.user_files.files import log_warning, read_text
+from kubus.runtime.user_files.files import UserFileError, log_warning, read_text
 
 MIN_LIFETIME_S = 600  # Kubernetes' minimum
 MAX_LIFETIME_S = 1 << 32
@@ -218,11 +218,11 @@ class StaticTokenAuthenticator:
                 if any(column.strip() for column in row) and not row[0].startswith("#"):
                     self._add_token(row, f"{path}, line {rows.line_num}")
         except csv.Error as error:
-            raise ValueError(f"{path}, line {rows.line_num}: {error}") from error
+            raise UserFileError(f"{path}, line {rows.line_num}", str(error)) from error
 
     def _add_token(self, row: list[str], location: str) -> None:
         if len(row) < 3 or not row[0] or not row[1]:
-            raise ValueError(f"{location}: expected token,user,uid[,groups]")
+            raise UserFileError(location, "expected token,user,uid[,groups]")
         if row[0] in self._identities:
             log_warning(f"{location}: the token is given twice; its earlier line is ignored")
         if any(row[4:]):
