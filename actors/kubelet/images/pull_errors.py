@@ -67,7 +67,10 @@ def classify_pull_error(reference: str, error: ContainerRuntimeError) -> Contain
         InvalidImageNameError: f'"{reference}" is not a valid image reference',
     }
     if reference.startswith(LOCAL_REGISTRY) and kind is not InvalidImageNameError:
-        return ImageNotFoundError(f'image "{reference}" is not on this node: load it with `kubus image import FILE`')
+        return ImageNotFoundError(
+            f'image "{reference}" is not on this node: load it with `kubus image import FILE`, '
+            "with this cluster's --name or --data-dir"
+        )
     if kind is None:
         return ImagePullError(f'failed to pull image "{reference}": {details}')
     return kind(f"{messages[kind]}: {details}")

@@ -53,7 +53,7 @@ def _check_encryption_at_rest(data_dir: Path) -> list[Check]:
         return [Check(name, Verdict.OK, f"configured by {data_dir / 'pki' / ENCRYPTION_FILE}")]
     if is_on:
         return [Check(name, Verdict.OK, "encrypted with the cluster's own key")]
-    return [Check(name, Verdict.DEGRADED, "stored as plain text", "kubus encryption enable")]
+    return [Check(name, Verdict.DEGRADED, "stored as plain text", "run `kubus encryption enable`")]
 
 
 def _check_control_plane_user(data_dir: Path) -> list[Check]:

@@ -50,7 +50,7 @@ def evaluate_machine(facts: MachineFacts) -> list[Check]:
                 "system",
                 Verdict.MISSING,
                 f"containers need Linux, but this machine runs {facts.system}",
-                "use simulated nodes: kubus up --config simulated",
+                "use simulated nodes: `kubus up --config simulated`",
             )
         ]
     return [
