@@ -5,7 +5,6 @@ KUBUS_TEST_DOCKER names a directory in which they are already unpacked. Tests ne
 """
 
 import contextlib
-import fcntl
 import functools
 import json
 import os
@@ -18,7 +17,7 @@ from pathlib import Path
 from kubus.cluster.machine.disks import mount_points
 from kubus.testing.network import Namespace
 from tests.cluster import RESTARTING_CONFIG, Cluster, eventually
-from tests.real_tier import TURN, need_program, need_real
+from tests.real_tier import installing, need_program, need_real
 
 PACKAGES = ("docker.io", "tini")
 UNPACKED_DIR = Path("/var/tmp/kubus-tests-docker")
@@ -39,8 +38,7 @@ def docker_search_path() -> str:
     need_program("iptables")
     need_program("dmsetup")  # its package depends on libdevmapper, which dockerd is linked with
     root = Path(os.environ.get("KUBUS_TEST_DOCKER") or UNPACKED_DIR)
-    with TURN.open("w") as lock:
-        fcntl.flock(lock, fcntl.LOCK_EX)
+    with installing():
         if not root.exists():
             with tempfile.TemporaryDirectory(dir=root.parent) as downloads:
                 subprocess.run(["apt-get", "-qq", "download", *PACKAGES], cwd=downloads, check=True)

@@ -3,9 +3,10 @@
 import contextlib
 import functools
 import os
-import subprocess
+import signal
 import sys
 import tempfile
+from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
@@ -14,6 +15,18 @@ with contextlib.suppress(ImportError):  # not everywhere
     import fcntl
 
 TURN = Path(tempfile.gettempdir()) / "kubus-tests-install.lock"
+
+
+@contextlib.contextmanager
+def installing() -> Iterator[None]:
+    """Hold the installation lock. The test's timeout is paused, because a download can take minutes."""
+    remaining_s, _ = signal.setitimer(signal.ITIMER_REAL, 0)
+    try:
+        with TURN.open("w") as lock:
+            fcntl.flock(lock, fcntl.LOCK_EX)
+            yield
+    finally:
+        signal.setitimer(signal.ITIMER_REAL, remaining_s)
 
 
 @functools.cache
@@ -26,13 +39,12 @@ def install_missing() -> str:
     from kubus.cluster.machine import install
     from kubus.runtime.system.command import find_program
 
-    with TURN.open("w") as turn:
-        fcntl.flock(turn, fcntl.LOCK_EX)
+    with installing():
         try:
             install.install_missing(print)
             if find_program("curl") is None:  # the tests send requests with curl, as users do
-                subprocess.run(["apt-get", "-q", "install", "--yes", "curl"], check=True, capture_output=True)
-        except (install.InstallError, OSError, subprocess.CalledProcessError) as error:
+                install.install_first_available(["curl"], print)
+        except (install.InstallError, OSError) as error:
             return str(error)
     return ""
 
@@ -56,13 +68,11 @@ def need_real() -> None:
 
 def need_program(name: str, package: str = "") -> str:
     """Return the path of an additional program, and install its package first if necessary."""
+    from kubus.cluster.machine import install
     from kubus.runtime.system.command import find_program
 
     need_real()
-    with TURN.open("w") as turn:
-        fcntl.flock(turn, fcntl.LOCK_EX)
+    with installing():
         if find_program(name) is None:
-            subprocess.run(
-                ["apt-get", "-q", "install", "--yes", "--no-install-recommends", package or name], check=True
-            )
+            install.install_first_available([package or name], print)
     return str(find_program(name))

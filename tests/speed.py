@@ -37,8 +37,9 @@ def check_in_benchmark(measured: float, limit: float, what: str) -> None:
 class Trial:
     """One run with an input of `size`. It measures *steps*, during which an event loop could serve nobody else."""
 
-    def __init__(self, size: int) -> None:
+    def __init__(self, size: int, *, counts_calls: bool) -> None:
         self.size = size
+        self._counts_calls = counts_calls
         self.longest_s = 0.0  # the CPU time of the longest step
         self.most_calls = 0  # in one step
         self.total_s = 0.0  # the CPU time of all threads during `loop_steps`
@@ -62,7 +63,7 @@ class Trial:
 
         with _garbage_collection_paused():
             start_s, profiler = time.thread_time(), sys.getprofile()
-            sys.setprofile(profiler if IS_BENCHMARK else count)  # counting distorts the seconds
+            sys.setprofile(count if self._counts_calls else profiler)
             try:
                 yield
             finally:
@@ -104,19 +105,32 @@ def _garbage_collection_paused() -> Iterator[None]:
             gc.enable()
 
 
+def growth_trials(size: int, limit_s: float) -> Iterator[Trial]:
+    """Like `trials`, for an algorithm that must be linear. Full size and no counting make the check more sensitive."""
+    return trials(size, limit_s, divisor=1, max_calls=math.inf)
+
+
 def trials(
-    size: int, step_limit_s: float, *, total_limit_s: float = math.inf, divisor: int = SIZE_DIVISOR, what: object = ""
+    size: int,
+    step_limit_s: float,
+    *,
+    total_limit_s: float = math.inf,
+    divisor: int = SIZE_DIVISOR,
+    max_calls: float | None = None,
+    what: object = "",
 ) -> Iterator[Trial]:
     """Yield trials, which the caller runs and measures. Raises AssertionError if their work is too expensive.
 
-    The benchmark uses `size` and enforces the limits. A regular run uses two smaller sizes, N and 10 N. It fails if the
-    CPU time grows much faster than the input, or if a step makes too many calls. The count detects linear work that
-    belongs in a thread or in several steps. `divisor` reduces both the size and the number of allowed calls.
+    The benchmark uses `size` and enforces the limits. A regular run uses `size / divisor` and a tenth of that. It fails
+    if the CPU time grows much faster than the input, or if a step makes more than `max_calls` calls, which by default
+    follows from the limit. The count detects linear work that belongs in a thread or in several steps.
     """
-    max_calls, failures = int(step_limit_s * CALLS_PER_S / divisor), []
+    max_calls = max_calls or int(step_limit_s * CALLS_PER_S / divisor)
+    counts_calls = max_calls < math.inf and not IS_BENCHMARK  # counting distorts the seconds
+    failures = []
     for _ in range(ATTEMPTS):
         # The larger trial is first, because warming up in the smaller one would hide growth.
-        yield (large := Trial(size if IS_BENCHMARK else size // divisor))
+        yield (large := Trial(size if IS_BENCHMARK else size // divisor, counts_calls=counts_calls))
         print(what, large)
         assert large.longest_s > 0, "the trial measured nothing"
         if IS_BENCHMARK:
@@ -126,7 +140,7 @@ def trials(
         elif large.most_calls > max_calls:
             failures.append(f"more than {max_calls} calls in a step: {large}")
         else:
-            yield (small := Trial(large.size // 10))
+            yield (small := Trial(large.size // 10, counts_calls=counts_calls))
             growth = large.longest_s / small.longest_s
             if total_limit_s < math.inf:
                 growth = max(growth, large.total_s / small.total_s)

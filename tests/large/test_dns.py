@@ -3,7 +3,7 @@
 import asyncio
 import time
 from collections.abc import Callable, Iterator
-from itertools import product
+from itertools import product, takewhile
 from typing import Any
 
 import dns.message
@@ -17,12 +17,13 @@ from kubus.actors.dns.upstream_response import Reply, parse_reply
 from kubus.api.addresses import Address
 from tests.actors.dns.objects import SERVERS, endpoint, endpoint_slice, external, service, some_answers, some_records
 from tests.large.bounds import NAMES_HELD_S
-from tests.speed import Trial, trials
+from tests.speed import Trial, growth_trials, trials
 
 PORTS = tuple((f"p{i}", i + 1, "TCP") for i in range(20_000))  # as many as an EndpointSlice can have
 ENDPOINTS = [endpoint(f"10.244.{i >> 8}.{i & 255}", f"h{i}") for i in range(1_000)]
 NAMES = ("one", "headless", "alias", "_tcp.headless", "_p7._tcp.headless", "h7.headless")
 KINDS = ("A", "AAAA", "SRV", "CNAME", "ANY")
+UPDATES = ("Service", "EndpointSlice")
 LONG_BYTES = 60_000
 
 Object = dict[str, Any]
@@ -45,6 +46,13 @@ def works(ports: tuple[tuple[str, int, str], ...]) -> Iterator[tuple[str, Callab
         assert query is not None
         answers = ClusterCache(records)
         yield f"{name} {kind} {room}", lambda: answers.answer(query._replace(room=room))  # noqa: B023
+
+
+def test_updates_take_linear_time():
+    for trial in growth_trials(len(PORTS), NAMES_HELD_S):
+        for what, work in takewhile(lambda step: step[0].startswith(UPDATES), works(PORTS[: trial.size])):
+            with trial.step(what):
+                work()
 
 
 def test_large_services_do_not_block_responses():

@@ -11,7 +11,7 @@ from kubus.actors.scheduler.core import SCHEDULER_ERROR, BindDecision, NotSchedu
 from kubus.actors.scheduler.pod_info.requirements import compile_requirements
 from tests.actors.scheduler.core_cluster import validate_arrays, validate_queue
 from tests.actors.scheduler.objects import Object, node, pod
-from tests.speed import trials
+from tests.speed import growth_trials
 
 PARTS, NODES = 2000, 300
 LIMIT_S = 2.0  # of CPU, on a slow machine; what grew with the square took a minute
@@ -71,7 +71,7 @@ def shortened(value: Any, parts: int) -> Any:
 
 @pytest.mark.parametrize("spec", LARGE.values(), ids=LARGE)
 def test_large_pod_is_scheduled_quickly(spec):
-    for trial in trials(PARTS, LIMIT_S):
+    for trial in growth_trials(PARTS, LIMIT_S):
         core = SchedulerCore(1)
         for number in range(NODES):
             core.node_changed(None, node(f"n{number}"), 0.0)

@@ -8,7 +8,7 @@ from kubus.actors.apiserver.request.call import AUTHENTICATED, Identity
 from kubus.actors.apiserver.resources.kinds.access.certificates import parse_csr
 from tests.actors.apiserver.api_harness import with_api
 from tests.actors.apiserver.certificates_of import request_pem, signing_request
-from tests.speed import trials
+from tests.speed import growth_trials
 
 CSRS = "/apis/certificates.k8s.io/v1/certificatesigningrequests"
 CLIENT_SIGNER = "kubernetes.io/kube-apiserver-client"
@@ -138,7 +138,7 @@ async def test_csr_for_system_masters_is_denied(api):
 
 def test_csr_with_many_pem_headers_is_parsed_once():
     """Searching for the end of each header separately took 18 s for 0.9 MB."""
-    for trial in trials(50_000, 1.0):
+    for trial in growth_trials(50_000, 1.0):
         text = b"-----BEGIN A-----\n" * trial.size + PEM
         with trial.step():
             assert parse_csr(base64.b64encode(text).decode()).subject

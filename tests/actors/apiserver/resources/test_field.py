@@ -4,7 +4,7 @@ import orjson
 import pytest
 
 from kubus.actors.apiserver.resources.validation.field import MAX_VALUE_CHARS, format_value
-from tests.speed import trials
+from tests.speed import growth_trials
 
 LONG = 100_000
 
@@ -20,7 +20,7 @@ def test_long_value_is_truncated(value):
 
 
 def test_a_long_list_may_be_quoted_for_each_of_its_entries():
-    for trial in trials(1000, 2.0):
+    for trial in growth_trials(1000, 2.0):
         value = [["x"] * 100] * trial.size
         with trial.step():
             for _ in value:

@@ -15,7 +15,7 @@ from kubus.actors.apiserver.resources.patch.patch import (
 )
 from kubus.api.errors import ApiError
 from tests.actors.apiserver.resources.objects import created, loaded, resource
-from tests.speed import Trial, trials
+from tests.speed import Trial, growth_trials
 
 
 def patched(kind: str, current: dict, patch: object, media: str) -> dict:
@@ -214,7 +214,7 @@ class TestSize:
             return strategic.strategic_merge(original, patch, schema.schema_for_kind("v1", "Pod"))
 
     def test_lists_of_objects(self):
-        for trial in trials(self.LENGTH, self.LIMIT_S):
+        for trial in growth_trials(self.LENGTH, self.LIMIT_S):
             names = [f"c{i}" for i in range(trial.size)]
             original = {"spec": {"containers": [{"name": name} for name in names]}}
             changes = [{"name": name, "image": "i"} for name in reversed(names)]
@@ -224,7 +224,7 @@ class TestSize:
             assert [c["name"] for c in merged["spec"]["containers"]] == names[::-1]
 
     def test_lists_of_values(self):
-        for trial in trials(self.LENGTH, self.LIMIT_S):
+        for trial in growth_trials(self.LENGTH, self.LIMIT_S):
             values = [f"a/{i}" for i in range(trial.size)]
             patch = {"metadata": {"finalizers": values[::-1], "$deleteFromPrimitiveList/finalizers": values[::2]}}
             merged = self.merge(trial, {"metadata": {"finalizers": values}}, patch)

@@ -26,6 +26,7 @@ from tests.sim.virtual_time import run
 from tests.speed import Trial, trials
 
 NODES, PODS = 10, 60
+MAX_CALLS = 50_000  # in one loop iteration; about three times as many as 300 Pods need
 
 
 class ManyNodes(World):
@@ -80,7 +81,7 @@ async def start_and_adopt(folder: Path, trial: Trial) -> None:
 
 
 def test_event_loop_stays_responsive_while_many_pods_start_or_are_adopted(tmp_path: Path) -> None:
-    for number, trial in enumerate(trials(NODES * PODS, KUBELET_HELD_S)):
+    for number, trial in enumerate(trials(NODES * PODS, KUBELET_HELD_S, divisor=2, max_calls=MAX_CALLS)):
         run(start_and_adopt(tmp_path / str(number), trial))
 
 

@@ -9,7 +9,7 @@ from kubus.actors.kubelet.pods.kuberuntime.compute import ProbeHealth
 from kubus.actors.kubelet.status.container_status import StatusInputs, TerminationReason, WaitingReason
 from kubus.actors.kubelet.status.pod_status import generate_pod_status
 from tests.actors.kubelet.sample_pods import NOW_S, container, instance, pod, runtime, sandbox
-from tests.speed import trials
+from tests.speed import growth_trials
 
 WEB, SIDE, INIT = container("web"), container("side"), container("init")
 PROXY = container("proxy", restartPolicy="Always")
@@ -243,7 +243,7 @@ def test_status_reports_volume_mounts_and_user() -> None:
 
 
 def test_status_time_is_linear_in_the_number_of_init_containers():
-    for trial in trials(10_000, 1.0):
+    for trial in growth_trials(10_000, 1.0):
         many = pod(initContainers=[container(f"i{number}") for number in range(trial.size)])
         with trial.step():
             status = generate_pod_status(many, runtime(), {}, StatusInputs(NOW_S))
