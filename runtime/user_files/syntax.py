@@ -279,7 +279,7 @@ class _Composer:
 
 
 def _empty_collection(event: Any) -> yaml.Node:
-    tag = None if event.tag == "!" else event.tag
+    tag, mark = None if event.tag == "!" else event.tag, event.start_mark
     if isinstance(event, yaml.MappingStartEvent):
-        return yaml.MappingNode(tag or MAP_TAG, [], event.start_mark, None, event.flow_style)
-    return yaml.SequenceNode(tag or LIST_TAG, [], event.start_mark, None, event.flow_style)
+        return yaml.MappingNode(tag or MAP_TAG, [], mark, None, event.flow_style)
+    return yaml.SequenceNode(tag or LIST_TAG, [], mark, None, event.flow_style)
