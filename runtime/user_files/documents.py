@@ -7,6 +7,7 @@ change the meaning of existing files: keys keep their spelling, `y`, `n`, `1e3` 
 
 import base64
 import contextlib
+import itertools
 import math
 import re
 from collections.abc import Callable, Iterator
@@ -134,7 +135,9 @@ def read_settings(path: Path, rules: Rules = SETTINGS, warn: Warn = log_warning)
 
 def parse_documents(content: bytes | str, source: str, rules: Rules) -> Iterator[Document]:
     """Yield the documents of a stream, as `kubectl apply -f` reads it. Raises UserFileError."""
-    return (build_document(root, source, rules) for root in parse_nodes(content, source, rules.limits, end_line=True))
+    roots: Iterator[Any] = parse_nodes(content, source, rules.limits, end_line=True)
+    # A syntax error can end a document early. Parsing one document ahead reports that error instead of the fragment.
+    return (build_document(root, source, rules) for root, _ in itertools.pairwise(itertools.chain(roots, [None])))
 
 
 def parse_document(content: bytes | str, source: str, rules: Rules) -> Document:

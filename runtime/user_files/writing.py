@@ -10,10 +10,15 @@ from kubus.runtime.user_files.syntax import PLAIN_TAG, STRING_TAG
 LINE_WIDTH = 1 << 30  # long values stay on one line
 
 
-def dump_yaml(value: Any, *, sort_keys: bool = False, text_blocks: bool = False, width: int = LINE_WIDTH) -> str:
+def dump_yaml(value: Any, *, sort_keys: bool = False, text_blocks: bool = False) -> str:
     """Return a JSON value as YAML without aliases. With `text_blocks`, a multi-line string keeps its lines."""
     dumper = _BlockDumper if text_blocks else _ValueDumper
-    return str(yaml.dump(value, Dumper=dumper, sort_keys=sort_keys, allow_unicode=True, width=width))
+    return str(yaml.dump(value, Dumper=dumper, sort_keys=sort_keys, allow_unicode=True, width=LINE_WIDTH))
+
+
+def dump_api_yaml(value: Any) -> str:
+    """Return a JSON value as YAML in the style of API responses: sorted keys, double quotes and folded lines."""
+    return str(yaml.dump(value, Dumper=_ApiDumper, allow_unicode=True))
 
 
 def dump_nodes(root: yaml.Node) -> str:
@@ -21,16 +26,22 @@ def dump_nodes(root: yaml.Node) -> str:
     return str(yaml.serialize(root, Dumper=_NodeDumper, width=LINE_WIDTH, allow_unicode=True))
 
 
-def string_node(text: str) -> yaml.ScalarNode:
-    return yaml.ScalarNode(STRING_TAG, text, style='"' if needs_quotes(text) else None)
+def string_node(text: str, quote: str = "'") -> yaml.ScalarNode:
+    return yaml.ScalarNode(STRING_TAG, text, style=quote if needs_quotes(text) else None)
 
 
 class _ValueDumper(yaml.CSafeDumper):
+    quote = "'"
+
     def represent_data(self, data: Any) -> yaml.Node:
-        return string_node(str(data)) if isinstance(data, str) else super().represent_data(data)
+        return string_node(str(data), self.quote) if isinstance(data, str) else super().represent_data(data)
 
     def ignore_aliases(self, data: Any) -> bool:
         return True
+
+
+class _ApiDumper(_ValueDumper):
+    quote = '"'
 
 
 class _BlockDumper(_ValueDumper):

@@ -39,7 +39,7 @@ from kubus.actors.apiserver.serializer.protobuf.catalog import package_for_api_v
 from kubus.actors.apiserver.serializer.protobuf.wire import MEDIA_TYPE as PROTOBUF
 from kubus.actors.apiserver.storage.cache.entry import encode_error_event
 from kubus.api import errors
-from kubus.runtime.user_files.writing import dump_yaml
+from kubus.runtime.user_files.writing import dump_api_yaml
 
 YAML = "application/yaml"
 NOT_ACCEPTABLE = 406  # these errors are always sent as JSON
@@ -205,7 +205,7 @@ def _to_indented_json(body: bytes) -> bytes:
 
 
 def _to_yaml(body: bytes) -> bytes:
-    return dump_yaml(orjson.loads(body), sort_keys=True, width=80).encode()
+    return dump_api_yaml(orjson.loads(body)).encode()
 
 
 def _to_protobuf_stream(response: StreamResponse) -> StreamResponse:
