@@ -1,8 +1,10 @@
 """A cluster of real processes for Kubus' own tests, which extends `kubus.testing` with queries for tests."""
 
+from pathlib import Path
 from typing import Any
 
 import kubus
+from kubus.api.machine import state_inventory
 from kubus.cli.lifecycle.status import build_status_document
 from kubus.testing import network
 from kubus.testing.launched_cluster import STARTUP_TIMEOUT_S, CommandFailedError, LaunchedCluster, eventually
@@ -102,3 +104,8 @@ controllers:
   node_monitor_grace_period_s: 8
   horizontal_pod_autoscaler_sync_period_s: 1
 """
+
+
+def undeclared_paths(data_dir: Path) -> list[str]:
+    """Return the paths in a data directory that `state_inventory` does not declare."""
+    return [path for path, entry in state_inventory.scan(data_dir) if entry is state_inventory.UNDECLARED]

@@ -23,6 +23,7 @@ from typing import Any
 from kubus.actors.apiserver.admission.plugins.settings import load_admission_settings
 from kubus.actors.apiserver.admission.policies.status_controller import PolicyStatusController
 from kubus.actors.apiserver.authentication.bus_identity import BusIdentities
+from kubus.actors.apiserver.authentication.config_files import InvalidConfigurationError
 from kubus.actors.apiserver.authentication.joined_nodes import JoinedNodes
 from kubus.actors.apiserver.authentication.jwt_issuers import Issuer, load_authentication
 from kubus.actors.apiserver.authentication.oidc import OidcAuthenticator, create_https_fetcher
@@ -53,7 +54,7 @@ from kubus.actors.apiserver.messages import (
 )
 from kubus.actors.apiserver.monitoring.audit.auditor import AuditCollector, Auditor
 from kubus.actors.apiserver.monitoring.audit.file import BufferedLineWriter, RotatingFile
-from kubus.actors.apiserver.monitoring.audit.policy import load_policy
+from kubus.actors.apiserver.monitoring.audit.policy import InvalidAuditPolicyError, load_policy
 from kubus.actors.apiserver.monitoring.component_metrics import (
     ApiServiceCollector,
     BuildInfoCollector,
@@ -95,7 +96,7 @@ from kubus.api.machine.added_nodes import AddedNodes
 from kubus.api.machine.free_port import free_port
 from kubus.api.monitoring.collectors import ProcessMetrics, RestClientMetrics, WorkQueueMetrics
 from kubus.bus import BusError
-from kubus.runtime.actor import Actor
+from kubus.runtime.actor import Actor, CannotServe
 from kubus.runtime.clock import ClusterClock
 from kubus.runtime.histograms import DurationHistograms
 from kubus.runtime.system.files import write_if_changed
@@ -111,6 +112,12 @@ class ApiServerActor(Actor):
     _endpoints: EndpointReconciler | None = None  # None where Pods cannot reach this API server
 
     async def start(self) -> None:
+        try:
+            await self._start()
+        except (InvalidConfigurationError, InvalidAuditPolicyError, FileNotFoundError) as error:
+            raise CannotServe(f"{error}. Restore or correct the file, or change the config") from error
+
+    async def _start(self) -> None:
         config = cluster_config_from_settings(self.setup.settings)
         self._config = config.apiserver
         data_dir, pki = Path(self.setup.data_dir), Path(self.setup.data_dir) / "pki"

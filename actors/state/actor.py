@@ -27,6 +27,7 @@ from kubus.actors.state.raft.members import Members
 from kubus.actors.state.raft.node import Node, RaftTiming
 from kubus.actors.state.raft.recovery import LogLossRecovery
 from kubus.actors.state.service import DatastoreService
+from kubus.actors.state.snapshots.revisions import skip_after_restore
 from kubus.actors.state.wal import damage_marker
 from kubus.actors.state.wal.damage import NoSpaceError, RepairableError, UnusableDataError, member_repair_message
 from kubus.actors.state.wal.data_dir import RecoveredState, Storage
@@ -77,7 +78,7 @@ class StateActor(Actor):
             log=self.log,
         )
         committer = Committer(
-            MemberCore(recovered.machine, node),
+            MemberCore(recovered.machine, node, skip_after_restore(storage.group, self.clock.wall())),
             storage,
             peers,
             known=self.setup.directory.of_role("state"),

@@ -10,6 +10,7 @@ Only one write is in progress at a time. Commands proposed meanwhile share the n
 A single-member group runs the same code.
 """
 
+import contextlib
 from collections.abc import Iterable, Iterator
 
 import msgspec
@@ -22,7 +23,7 @@ from kubus.actors.state.raft.records import AddressedMessage, Entry, Message
 from kubus.actors.state.snapshots import image
 from kubus.actors.state.snapshots.image import RestoredState
 from kubus.actors.state.state_machine import commands
-from kubus.actors.state.state_machine.commands import Command
+from kubus.actors.state.state_machine.commands import Command, SkipRevisionsCommand
 from kubus.actors.state.state_machine.machine import CommandOutcome, StateMachine
 from kubus.bus.errors import Overloaded
 
@@ -44,7 +45,10 @@ class AppliedCommand(msgspec.Struct, frozen=True):
 class MemberCore:
     """The Raft node and state machine of one member."""
 
-    def __init__(self, machine: StateMachine, node: Node):
+    def __init__(self, machine: StateMachine, node: Node, skip: SkipRevisionsCommand | None = None):
+        """`skip` is proposed before any other command, for as long as the store is at its restored revision."""
+        self._skip = skip
+        self._skip_term = 0  # in which this member last proposed it
         self.machine = machine
         self.node = node
         self.pinned: dict[object, int] = {}  # entries after these indexes stay in memory during a snapshot transfer
@@ -82,6 +86,8 @@ class MemberCore:
         if len(data) > MAX_REQUEST_BYTES:
             raise errors.request_too_large(len(data))
         try:
+            if self._skip is not None:
+                self._propose_skip(self._skip)
             entry = self.node.propose(data)
         except NotLeaderError as error:
             raise errors.not_leader(error.leader) from error
@@ -91,6 +97,12 @@ class MemberCore:
             ) from error
         self._commands[entry.index] = entry.term, command
         return entry.index, entry.term
+
+    def _propose_skip(self, skip: SkipRevisionsCommand) -> None:
+        if self.machine.store.revision != skip.restored_revision:
+            self._skip = None
+        elif self._skip_term != self.node.term:
+            self._skip_term = self.node.propose(commands.encode_command(skip)).term
 
     def read(self, context: int) -> None:
         self.node.read(context)
@@ -102,6 +114,9 @@ class MemberCore:
         self.node.tick()
 
     def ready(self) -> Ready | None:
+        if self._skip is not None and self.is_leader:
+            with contextlib.suppress(NotLeaderError, UncommittedLimitError):  # the next call or leader tries again
+                self._propose_skip(self._skip)
         return self.node.ready()
 
     def mark_persisted(self, ready: Ready) -> list[AddressedMessage]:
@@ -112,6 +127,7 @@ class MemberCore:
         """Discard the log entries that a single-member group could not write because its disk is full."""
         self.node.discard_unpersisted(ready)
         self._commands.clear()
+        self._skip_term = 0
 
     def drop_pending_commands(self) -> None:
         """Stop tracking the proposed commands after losing leadership. The next leader may still commit them."""

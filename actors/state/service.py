@@ -16,7 +16,13 @@ from kubus.actors.state.core import AppliedCommand
 from kubus.actors.state.mvcc import lease, txn
 from kubus.actors.state.mvcc.store import Store
 from kubus.actors.state.mvcc.watch import WatchHub, event_bytes
-from kubus.actors.state.state_machine.commands import CompactCommand, GrantCommand, RevokeCommand, TxnCommand
+from kubus.actors.state.state_machine.commands import (
+    CompactCommand,
+    GrantCommand,
+    RevokeCommand,
+    SkipRevisionsCommand,
+    TxnCommand,
+)
 from kubus.actors.state.state_machine.machine import CommandOutcome
 from kubus.actors.state.wal.frames import FORMAT_VERSION
 from kubus.bus.errors import BusError, Unavailable, to_wire
@@ -81,6 +87,9 @@ class DatastoreService:
                 self.lessor.renew(applied.command.lease, applied.command.ttl_s, self._clock.monotonic())
             elif isinstance(applied.command, RevokeCommand):
                 self.lessor.forget(applied.command.lease)
+            elif isinstance(applied.command, SkipRevisionsCommand) and outcome.revision == applied.command.revision:
+                # Watch caches must relist, or they would accept the skipped revisions as their own.
+                self.hub.resume(applied.command.restored_revision)
 
     @property
     def alarms(self) -> list[str]:

@@ -1,5 +1,6 @@
 """The commands of docs/guides/backup.md, on real containers."""
 
+import json
 import os
 import socket
 import subprocess
@@ -10,7 +11,7 @@ import pytest
 
 from kubus.cluster.backup import schedule
 from tests import installed, releases
-from tests.cluster import SIMULATED_CONFIG, Cluster, eventually
+from tests.cluster import SIMULATED_CONFIG, Cluster, eventually, undeclared_paths
 from tests.hosts import PROMPT, booted
 from tests.pages import examples
 from tests.real_tier import need_real
@@ -99,6 +100,9 @@ def test_backup_and_restore_on_one_machine(cluster: Cluster, tmp_path: Path):
     assert cluster.kubectl("exec", "w1", "--", "echo", "resumed") == "resumed\n"
     terminal.type("kubus down")  # the Pod keeps writing
     terminal.type(save)
+    (verify,) = examples("backup.md", "Verify a snapshot")
+    assert "Verified images:\n  docker.io/library/app:1" in terminal.type(verify)
+    assert undeclared_paths(cluster.data_dir) == []
 
     assert "This deletes the data of 2 volumes" in terminal.type(f"{{\n{restore}\n}} 2>&1")
     eventually(lambda: cluster.kubectl("logs", "w1") in recovered("w1"), "the Pod has consistent volumes", 90)
@@ -134,12 +138,16 @@ def test_backup_and_restore_on_several_machines():
         assert of_m1.partition("on other machines")[2].count("(claim default/") == 4
         assert "(claim default/m2-data)" in of_m2.partition("on other machines")[0]
         assert "(claim default/w1-data)" in of_w1
+        lost = m1.run("kubectl create configmap lost -o jsonpath={.metadata.resourceVersion}")
+        hosts.on_each(("m1", "m2", "w1"), lambda host: host.run(f"kubus snapshot verify {host.name}.snapshot"))
         for example in (purge, restore, start):
             concurrently(example)
 
         for name in writers:
             eventually(lambda name=name: m1.run(f"kubectl logs {name}") in recovered(name), f"{name} recovers", 120)
         assert m1.run("kubus member list -o json").count('"votes": true') == 3
+        watch = f"/api/v1/configmaps?watch=1&timeoutSeconds=10&resourceVersion={lost}"
+        assert '"code":410' in m1.run(f"kubectl get --raw '{watch}'")
 
 
 @pytest.mark.parametrize("cluster", ["simulated"], indirect=True)
@@ -157,6 +165,7 @@ def test_a_service_takes_scheduled_snapshots_and_reports_failures(cluster: Clust
             try:
                 eventually(lambda: "The scheduled snapshot failed" in journal.read_text(), "the hook fails", 90)
                 assert "but the hook sh exited with status 1" in cluster.kubus("status").stderr
+                assert "the hook sh" in json.loads(cluster.kubus("status", "-o", "json").stdout)["snapshot_problem"]
                 copies.mkdir()
                 eventually(
                     lambda: not schedule.read_schedule_status(cluster.data_dir).error, "the next one succeeds", 90

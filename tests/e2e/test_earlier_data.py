@@ -18,8 +18,9 @@ from pathlib import Path
 import pytest
 
 from kubus.actors.state.snapshots.archive import read_archive
+from kubus.cluster.backup import verification
 from tests import installed
-from tests.cluster import STARTUP_TIMEOUT_S, Cluster, eventually
+from tests.cluster import STARTUP_TIMEOUT_S, Cluster, eventually, undeclared_paths
 from tests.real_tier import need_real
 from tests.releases import COMMITS
 
@@ -124,6 +125,8 @@ def test_a_pod_finds_its_volume_and_its_secret(real: Cluster, tmp_path: Path, co
     if source != "data directory":
         file = shutil.move(real.data_dir / source, tmp_path)
         assert read_archive(Path(file)).manifest.format == {SNAPSHOT: 2, FULL_SNAPSHOT: 3}[source]
+        assert verification.verify(Path(file)).problems == []
+        assert set(undeclared_paths(real.data_dir)) <= {SNAPSHOT, FULL_SNAPSHOT}
         real.purge()
         assert not real.data_dir.exists(), "a directory that this release never started can be purged"
         printed = real.kubus("snapshot", "restore", file).stdout

@@ -12,10 +12,11 @@ import pytest
 
 import kubus
 from kubus.cluster.up.records import FORK_IN_PROGRESS_DIR
+from kubus.runtime.cluster_time import read_offset_s
 from kubus.runtime.supervisor.datadir import lock_holder_pid
 from tests import traces
 from tests.advice import commands_in
-from tests.cluster import REAL_CONFIG, SIMULATED_CONFIG, STARTUP_TIMEOUT_S, eventually
+from tests.cluster import REAL_CONFIG, SIMULATED_CONFIG, STARTUP_TIMEOUT_S, eventually, undeclared_paths
 from tests.forks import APP, BUILD, ForkedCluster, forked_cluster
 from tests.ordinary_user import user_session
 from tests.pages import examples
@@ -71,8 +72,12 @@ def test_a_simulated_copy_is_independent_of_the_original(simulated: ForkedCluste
     simulated.apply(HOST_PATH_VOLUME)
     histories = simulated.data_dir / "actors/apiserver@m1/history"
     eventually(lambda: any(b"/default/before" in each.read_bytes() for each in histories.iterdir()), "a saved history")
-    output = simulated.kubus("fork", "experiment", limit_s=STARTUP_TIMEOUT_S).stdout
-    assert "kubectl --context kubus-experiment get pods" in output
+    (simulated.data_dir / "notes").write_text("mine")
+    simulated.kubus("time", "advance", "1s")
+    forked = simulated.kubus("fork", "experiment", limit_s=STARTUP_TIMEOUT_S)
+    assert "kubectl --context kubus-experiment get pods" in forked.stdout
+    assert forked.stderr.count("the copy does not have") == 1 and "/notes (not created by Kubus)" in forked.stderr
+    assert read_offset_s(simulated.copy) == read_offset_s(simulated.data_dir) > 0
     in_copy = ("--kubeconfig", str(simulated.copy / "kubeconfig"))
 
     simulated.kubectl("--context", "kubus-experiment", "create", "configmap", "in-copy")
@@ -173,6 +178,7 @@ def test_a_copy_with_containers_outlives_the_original(tmp_path: Path):
         cluster.up()
         shell = Terminal(cluster, tmp_path)
         deploy_and_fork(shell, has_routes=True)
+        assert undeclared_paths(cluster.data_dir) == undeclared_paths(cluster.copy) == []
         kubeconfig = cluster.copy / "kubeconfig"
         cluster.purge()
         assert traces.of_cluster(cluster.data_dir) == []

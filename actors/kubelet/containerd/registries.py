@@ -32,6 +32,13 @@ def _relayed_urls(url: str, relays: dict[int, int]) -> list[str]:
     return [parts._replace(netloc=f"{parts.hostname}:{relay}").geturl(), url] if relay else [url]
 
 
+def is_generated_directory(directory: Path) -> bool:
+    """Return whether a registry's directory has only files that are generated from the config."""
+    hosts = directory / HOSTS_FILE
+    is_generated = hosts.is_file() and _is_generated(hosts)
+    return is_generated and {hosts, *directory.glob("*_file.pem")} == set(directory.iterdir())
+
+
 def _remove_generated_files(directory: Path, *, is_outdated: bool) -> None:
     """Remove the generated certificates. For an outdated registry, also remove hosts.toml and the empty directory."""
     text = (directory / HOSTS_FILE).read_text()

@@ -25,7 +25,8 @@ class Group(msgspec.Struct, frozen=True, forbid_unknown_fields=False):
     `founders` maps each initial member to whether it votes, and is empty for a member that joined later. `birth` is the
     incarnation ID (see `incarnations`). `begun` is False until the bootstrap completes, and None if no bootstrap is
     required. `replaced_ids` lists the cluster IDs before each reset. `superseded_by` names the member that reported a
-    reset without this one, after which the directory is never served again.
+    reset without this one, after which the directory is never served again. `restored_revision` is set if the
+    members were restored separately, and have to agree on the revision at which they continue.
     """
 
     cluster_id: str
@@ -34,6 +35,7 @@ class Group(msgspec.Struct, frozen=True, forbid_unknown_fields=False):
     begun: bool | None = None
     replaced_ids: list[str] = []
     superseded_by: str = ""
+    restored_revision: int | None = None
 
     @classmethod
     def with_initial_members(cls, cluster: str, names: Sequence[str]) -> "Group":

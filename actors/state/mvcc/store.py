@@ -229,8 +229,13 @@ class Store:
 
     def bump_revision_and_compact(self) -> None:
         """Skip to a revision that no lost write can have used, and compact the history so that watchers relist."""
-        self.revision += REVISION_BUMP
-        self.history.compact(self.revision)
+        self.skip_to_revision(self.revision + REVISION_BUMP)
+
+    def skip_to_revision(self, revision: int) -> None:
+        """Continue at a later revision, and compact the history so that watchers relist."""
+        assert revision > self.revision, f"revision {revision} does not follow {self.revision}"
+        self.revision = revision
+        self.history.compact(revision)
 
     # Snapshots
 

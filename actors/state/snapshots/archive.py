@@ -49,6 +49,11 @@ class BackupInventory(msgspec.Struct, frozen=True):
     has_volumes: bool = False
     has_images: bool = False
     claims: dict[str, str] = {}  # NAMESPACE/NAME, by volume
+    # Releases up to 0.5.0 recorded none of the following.
+    data_dir: str = ""  # the absolute path that was saved
+    config_files: list[str] = []  # the stored files that the config names, relative to `data_dir`
+    left_out: dict[str, str] = {}  # descriptions of other state that cannot be recreated, by path
+    volume_stores: list[str] | None = None  # the IDs of DATA/volumes; None if no kubelet has initialized it
 
 
 class ArchiveManifest(msgspec.Struct, frozen=True, tag="manifest"):
@@ -82,7 +87,7 @@ def manifest_from_header(head: image.SnapshotHeader, cluster: str, member: str, 
 
 
 class StoredFile(msgspec.Struct, frozen=True, tag="file"):
-    """A file from the cluster's data directory, with its relative path."""
+    """A file from the cluster's data directory, with its relative path. Only a directory has a type in `mode`."""
 
     path: str
     mode: int
@@ -224,6 +229,10 @@ class Archive:
             )
         return self._state
 
+    def file_content(self, path: str) -> bytes:
+        """Return the content of a stored file, which is empty if the snapshot does not have the file."""
+        return next((file.content for file in self.files if file.path == path), b"")
+
     def volume_and_image_parts(self) -> Iterator[VolumeOrImagePart]:
         """Yield the volume and image data, one frame at a time. Raises InvalidArchiveError and OSError."""
         with _open_archive_parts(self.path) as parts:
@@ -237,9 +246,7 @@ def read_archive(path: Path) -> Archive:
     digest = _check_digest(path)
     files: list[StoredFile] = []
     with _open_archive_parts(path) as parts:
-        manifest = next(parts, None)
-        if not isinstance(manifest, ArchiveManifest):
-            raise InvalidArchiveError(f"{path}: the file does not begin with a manifest")
+        manifest = _expect_manifest(path, parts)
         chunks = _read_state_chunks(path, parts, files)
         if not manifest.inventory.has_state:
             if next(chunks, None) is not None:
@@ -251,6 +258,19 @@ def read_archive(path: Path) -> Archive:
             return Archive(path, manifest, files, image.restore_state(chunks), digest)
         except image.InvalidImageError as error:
             raise InvalidArchiveError(f"{path}: the datastore content cannot be read: {error}") from error
+
+
+def read_manifest(path: Path) -> ArchiveManifest:
+    """Return a snapshot's manifest without verifying the rest of the file. Raises InvalidArchiveError and OSError."""
+    with _open_archive_parts(path) as parts:
+        return _expect_manifest(path, parts)
+
+
+def _expect_manifest(path: Path, parts: Iterator[ArchivePart]) -> ArchiveManifest:
+    manifest = next(parts, None)
+    if not isinstance(manifest, ArchiveManifest):
+        raise InvalidArchiveError(f"{path}: the file does not begin with a manifest")
+    return manifest
 
 
 def _read_state_chunks(path: Path, parts: Iterator[ArchivePart], files: list[StoredFile]) -> Iterator[bytes]:

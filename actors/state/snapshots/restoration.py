@@ -14,7 +14,7 @@ from pathlib import Path
 
 from kubus.actors.state.group import group
 from kubus.actors.state.group.group import Group
-from kubus.actors.state.snapshots import image, snapshot
+from kubus.actors.state.snapshots import image, revisions, snapshot
 from kubus.actors.state.snapshots.archive import Archive
 from kubus.actors.state.snapshots.offline import StoppedMemberState
 from kubus.actors.state.wal.damage import NoSpaceError
@@ -50,9 +50,23 @@ class DiskFullError(Exception):
 
 
 def group_for_restored_cluster(archive: Archive, members: Sequence[str]) -> Group:
-    """Return the Raft group that the datastore `members` form when they restore a snapshot."""
+    """Return the Raft group that the datastore `members` form when they restore a snapshot.
+
+    Unless `skip_used_revisions` was called, the group's first leader skips them.
+    """
+    revision = archive.restored_state.machine.store.revision
     words = "\n".join([archive.digest, *sorted(members)])
-    return Group(hashlib.sha256(words.encode()).hexdigest()[:16], dict.fromkeys(members, True))
+    return Group(
+        hashlib.sha256(words.encode()).hexdigest()[:16],
+        dict.fromkeys(members, True),
+        restored_revision=revision if revision == archive.manifest.revision else None,
+    )
+
+
+def skip_used_revisions(archive: Archive, now_s: float) -> None:
+    """Move the objects that were read from a snapshot to a new revision. All members must be created from them."""
+    store = archive.restored_state.machine.store
+    store.skip_to_revision(revisions.first_unused_revision(store.revision, now_s))
 
 
 def restore_member(directory: Path, archive: Archive, begun: Group) -> None:

@@ -38,7 +38,17 @@ class RevokeCommand(Record, frozen=True, array_like=True, gc=False, tag="revoke"
     lease: int
 
 
-Command = TxnCommand | CompactCommand | GrantCommand | RevokeCommand
+class SkipRevisionsCommand(Record, frozen=True, array_like=True, gc=False, tag="skip"):
+    """The first command of a group that was restored on several machines: a jump to a revision that was never used.
+
+    It has an effect only at `restored_revision`, so only the first counts if several leaders propose one.
+    """
+
+    restored_revision: int
+    revision: int
+
+
+Command = TxnCommand | CompactCommand | GrantCommand | RevokeCommand | SkipRevisionsCommand
 
 _encoder = msgspec.msgpack.Encoder()
 _decoder: msgspec.msgpack.Decoder[Command] = msgspec.msgpack.Decoder(Command)

@@ -10,7 +10,14 @@ from kubus.actors.state import errors
 from kubus.actors.state.messages import KeyValue, TxnResult
 from kubus.actors.state.mvcc import txn
 from kubus.actors.state.mvcc.store import Store
-from kubus.actors.state.state_machine.commands import Command, CompactCommand, GrantCommand, RevokeCommand, TxnCommand
+from kubus.actors.state.state_machine.commands import (
+    Command,
+    CompactCommand,
+    GrantCommand,
+    RevokeCommand,
+    SkipRevisionsCommand,
+    TxnCommand,
+)
 from kubus.actors.state.state_machine.response_cache import ResponseCache
 from kubus.bus.errors import RemoteError
 
@@ -69,6 +76,8 @@ class StateMachine:
                 self.store.leases.grant(command.lease, command.ttl_s)
             case RevokeCommand():
                 self._revoke_lease(command.lease)
+            case SkipRevisionsCommand() if self.store.revision == command.restored_revision:
+                self.store.skip_to_revision(command.revision)
         return None
 
     def _revoke_lease(self, lease: int) -> None:

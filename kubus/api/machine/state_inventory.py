@@ -53,6 +53,7 @@ _STATELESS_ROLES = ("apiserver", "balancer", "controller-manager", "dns", "kubel
 KEYS = StatePath("pki", "keys and certificates", saved=Saved.AS_FILES)
 PENDING_IMAGES = StatePath("nodes/image-*.tar", "images of removed nodes", saved=Saved.WITH_IMAGES)
 IMAGE_RECORDS = StatePath("nodes/*/image_manager", "the origin of each image", saved=Saved.WITH_IMAGES)
+REGISTRY_HOSTS = StatePath("nodes/*/containerd/certs.d/*", "settings of an image registry")
 SNAPSHOT_SERIES = StatePath("snapshot-series", "the ID of a restored cluster's snapshots", is_recreatable=True)
 UNDECLARED = StatePath("", "not created by Kubus")
 
@@ -70,7 +71,7 @@ DATA_DIRECTORY = (
     StatePath("actors", "API objects and files of actors", is_parent=True),
     StatePath("actors/state@*", "API objects", saved=Saved.AS_DATASTORE),
     *(StatePath(f"actors/{role}@*", "files of a component", is_parent=True) for role in _STATELESS_ROLES),
-    StatePath("actors/apiserver@*/history", "the records of `kubus history`", forked=Forked.COPIED),
+    StatePath("actors/apiserver@*/history", "the object history", forked=Forked.COPIED),
     *_recreatable("chosen ports", "actors/apiserver@*/endpoint", "actors/balancer@*/endpoint"),
     *_recreatable("chosen ports", "actors/proxy@*/localhost-ports.json"),
     StatePath("actors/*@*", "files of a custom actor"),
@@ -81,7 +82,7 @@ DATA_DIRECTORY = (
     StatePath("nodes/*", "images and files of a node", is_parent=True),
     IMAGE_RECORDS,
     StatePath("nodes/*/containerd/root", "container images", saved=Saved.WITH_IMAGES),
-    StatePath("nodes/*/containerd/certs.d", "registry settings that were added by hand"),
+    REGISTRY_HOSTS,
     StatePath("nodes/*/seccomp", "seccomp profiles", saved=Saved.AS_FILES),
     StatePath("nodes/*/plugins", "files of storage and device drivers"),
     *_recreatable("state of the container runtime", "nodes/*/containerd", "nodes/*/docker", "nodes/*/cni"),
@@ -93,7 +94,7 @@ DATA_DIRECTORY = (
     StatePath("admin/kubeconfig.saved-*", "a kubeconfig that was edited by hand"),
     *_recreatable("the administrator's kubeconfig", "kubeconfig", "admin/kubeconfig", "admin/link"),
     *_recreatable("the kubeconfigs that have a context of this cluster", "admin/merged.json"),
-    *_recreatable("files of `kubus explore`", "admin/operator.kubeconfig", "admin/operator.log"),
+    *_recreatable("files of a fault exploration", "admin/operator.kubeconfig", "admin/operator.log"),
     StatePath("logs/audit*.log", "an audit log", forked=Forked.OMITTED),
     *_recreatable("logs", "logs"),
     *_recreatable("cached schemas, layers and built-in images", "cache"),

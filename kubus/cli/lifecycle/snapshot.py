@@ -28,6 +28,7 @@ if TYPE_CHECKING:
     from kubus.api.config import ClusterConfig
     from kubus.cluster.backup.inventory import PersistentVolume
     from kubus.cluster.backup.snapshot_restore import RestorePlan
+    from kubus.cluster.backup.snapshot_writer import SaveResult
 
 SNAPSHOT_FILE = PathType(exists=True, dir_okay=False)
 
@@ -36,9 +37,9 @@ SNAPSHOT_FILE = PathType(exists=True, dir_okay=False)
 def command() -> None:
     """Save the cluster, and restore it.
 
-    A snapshot contains all API objects with their history, the cluster's keys and certificates, and its config. It can
-    also contain this machine's volumes and images. Because a snapshot contains private keys and Secrets, restrict
-    access to it.
+    A snapshot contains all API objects, the cluster's keys and certificates, its config, and the files in the data
+    directory that the config names. It can also contain this machine's volumes and images. Because a snapshot contains
+    private keys and Secrets, restrict access to it.
     """
 
 
@@ -51,13 +52,39 @@ def command() -> None:
 def save(file: Path, data_dir: Path, volumes: bool, images: bool) -> None:
     """Save a running or stopped cluster to FILE.
 
-    The output lists the volumes and images that the snapshot does not include. If the cluster spans several machines,
-    run this command on each of them.
+    The output lists the volumes, images and files that the snapshot does not include. If the cluster spans several
+    machines, run this command on each of them.
     """
     from kubus.cluster.backup.snapshot_writer import SaveError
 
     with exit_on_error(SaveError):
-        _save_snapshot(file, data_dir.absolute(), volumes=volumes, images=images)
+        saved = _save_snapshot(file, data_dir.absolute(), volumes=volumes, images=images)
+    _print_save_summary(file, data_dir, saved)
+
+
+@command.command("verify")
+@click.argument("file", type=SNAPSHOT_FILE)
+def verify(file: Path) -> None:
+    """Check that FILE is complete and can be restored.
+
+    The command decrypts every API object, and reads every volume and image. It needs no cluster and changes nothing.
+    The exit status is 1 if anything cannot be read, or if a snapshot with volumes lacks one of its machine's volumes.
+    """
+    from kubus.cluster.backup import inventory, verification
+    from kubus.cluster.backup.snapshot_restore import RestoreError
+
+    with exit_on_error(RestoreError, OSError):
+        result = verification.verify(file)
+    if result.problems:
+        fail("\n  ".join([f"{file} is incomplete:", *result.problems]))
+    manifest, contents = result.archive.manifest, result.archive.manifest.inventory
+    echo(f"Verified {file}: {manifest.cluster} as of {manifest.saved_at}, {len(result.objects)} API objects.")
+    known = inventory.persistent_volumes_in_datastore(
+        {key: value for key, value in result.objects.items() if key.startswith(inventory.PV_PREFIX)}
+    )
+    _print_contents(contents, known, "Verified", "Not included", contents.has_images)
+    for source in result.external_keys:
+        echo(f"Warning: the objects were decrypted with {source}, which is not in the snapshot.", err=True)
 
 
 @command.command("trigger")
@@ -66,13 +93,12 @@ def save(file: Path, data_dir: Path, volumes: bool, images: bool) -> None:
 def trigger(data_dir: Path) -> None:
     """Take a scheduled snapshot now.
 
-    The command saves a snapshot with the settings in the config's `snapshots` section, removes the oldest snapshots,
-    and runs the command in `snapshots.hook`. The cluster runs this command on schedule; run it yourself to test the
-    hook.
+    The command saves a snapshot with the settings in the config's `snapshots` section, verifies it, removes the oldest
+    snapshots, and runs the command in `snapshots.hook`. An incomplete snapshot counts as a failure, and displaces no
+    complete one. The cluster runs this command on schedule; run it yourself to test the hook.
     """
     from kubus.cluster.backup import schedule
     from kubus.cluster.backup.snapshot_writer import SaveError
-    from kubus.cluster.up.records import recorded_local_nodes
     from kubus.runtime.config import ConfigError
 
     data_dir = data_dir.absolute()
@@ -80,11 +106,7 @@ def trigger(data_dir: Path) -> None:
     settings = schedule.snapshot_settings(config)
     try:
         with admin_lock(data_dir, Scope.MACHINE):
-            file = schedule.next_snapshot_path(data_dir, config, recorded_local_nodes(data_dir), time.time())
-            _save_snapshot(file, data_dir, volumes=settings.volumes, images=settings.images)
-        schedule.update_schedule_status(data_dir, saved_at=time.time())
-        for expired in schedule.prune_snapshots(file, settings.retention):
-            echo(f"Removed {expired}.")
+            file = _save_scheduled_snapshot(data_dir, config)
         if settings.hook:
             schedule.run_hook(settings, file)
         schedule.update_schedule_status(data_dir, error="", failed_at=0.0)
@@ -94,6 +116,33 @@ def trigger(data_dir: Path) -> None:
         except OSError as second_error:
             echo(f"Warning: `kubus status` will not show this failure: {second_error}", err=True)
         fail(str(error))
+
+
+def _save_scheduled_snapshot(data_dir: Path, config: "ClusterConfig") -> Path:
+    """Save and verify a snapshot, and apply the retention. Raises SaveError, ScheduleError, ConfigError and OSError."""
+    from kubus.cluster.backup import schedule, verification
+    from kubus.cluster.backup.snapshot_restore import RestoreError
+    from kubus.cluster.up.records import recorded_local_nodes
+
+    settings = schedule.snapshot_settings(config)
+    file = schedule.next_snapshot_path(data_dir, config, recorded_local_nodes(data_dir), time.time())
+    expired = schedule.prune_snapshots(file, settings.retention + 1)  # finds any only if verifications were killed
+    saved = _save_snapshot(file, data_dir, volumes=settings.volumes, images=settings.images)
+    try:
+        problems = verification.verify(file).problems
+    except RestoreError as error:
+        file.unlink()
+        raise schedule.ScheduleError(f"the new snapshot could not be read back, and was removed: {error}") from error
+    if not problems:
+        file = schedule.mark_complete(file)
+    # Also for an incomplete snapshot: an early retry would lack the same data, and pause the Pods again.
+    schedule.update_schedule_status(data_dir, saved_at=time.time())
+    _print_save_summary(file, data_dir, saved)
+    for path in (*expired, *schedule.prune_snapshots(file, settings.retention)):
+        echo(f"Removed {path}.")
+    if problems:
+        raise schedule.ScheduleError(f"{file} did not pass verification: {'; '.join(problems)}")
+    return file
 
 
 @command.command("list")
@@ -113,7 +162,10 @@ def list_snapshots(data_dir: Path) -> None:
         directory = schedule.snapshot_directory(
             data_dir, schedule.snapshot_settings(recorded_config_if_readable(data_dir))
         )
-        lines = [f"{path}  {format_size(path.stat().st_size)}" for path in schedule.list_snapshots(directory)]
+        lines = [
+            f"{path}  {format_size(path.stat().st_size)}" + ("  incomplete" if schedule.is_incomplete(path) else "")
+            for path in schedule.list_snapshots(directory)
+        ]
         warning = schedule.schedule_warning(
             schedule.read_schedule_status(data_dir), lock_holder_pid(data_dir), time.time()
         )
@@ -140,12 +192,11 @@ def _load_recorded_config(data_dir: Path) -> "ClusterConfig":
     return config
 
 
-def _save_snapshot(file: Path, data_dir: Path, *, volumes: bool, images: bool) -> None:
-    """Save a snapshot and print what it contains. Raises SaveError."""
+def _save_snapshot(file: Path, data_dir: Path, *, volumes: bool, images: bool) -> "SaveResult":
+    """Save a snapshot. Raises SaveError."""
     from kubus.cluster.backup import snapshot_writer
     from kubus.cluster.backup.freezer import FreezeError
     from kubus.cluster.backup.image_stores import ImageStoreError
-    from kubus.cluster.backup.inventory import format_size
     from kubus.runtime.config import ConfigError
     from kubus.runtime.system.full_disk import explain_full_disk
     from kubus.runtime.system.output_files import ForeignFileError
@@ -154,7 +205,7 @@ def _save_snapshot(file: Path, data_dir: Path, *, volumes: bool, images: bool) -
     try:
         with admin_lock(data_dir, Scope.MACHINE), explain_full_disk(file.absolute()):
             config, cluster_lock = _load_recorded_config(data_dir), admin_lock(data_dir, Scope.REPAIR)
-            saved = snapshot_writer.save(
+            return snapshot_writer.save(
                 file, data_dir, config, volumes=volumes, images=images, cluster_lock=cluster_lock
             )
     except ForeignFileError as error:
@@ -162,10 +213,15 @@ def _save_snapshot(file: Path, data_dir: Path, *, volumes: bool, images: bool) -
         raise snapshot_writer.SaveError(message) from error
     except (snapshot_writer.SaveError, FreezeError, ImageStoreError, ConfigError, OSError) as error:
         raise snapshot_writer.SaveError(f"{file} was not written: {error}") from error
+
+
+def _print_save_summary(file: Path, data_dir: Path, saved: "SaveResult") -> None:
+    from kubus.cluster.backup.inventory import format_size
+
     contents = saved.manifest.inventory
     state = f"revision {saved.manifest.revision}" if contents.has_state else "keys and config of this machine"
     echo(f"Saved {file}: {state}, {format_size(file.stat().st_size)}.")
-    _print_volumes_and_images(contents, saved.persistent_volumes, "Included", "Not included", contents.has_images)
+    _print_contents(contents, saved.persistent_volumes, "Included", "Not included", contents.has_images)
     if file.resolve().is_relative_to(data_dir.resolve()):
         saved.warnings.append(f"{file} is inside the data directory, so `kubus down --purge` deletes it")
     for warning in saved.warnings:
@@ -225,6 +281,17 @@ def restore(
     except (snapshot_restore.RestoreError, ImageStoreError, DataDirError, OSError) as error:
         fail(str(error))
     _print_restore_summary(plan)
+    if not volumes_only:
+        _warn_about_missing_keys_and_files(plan)
+
+
+def _warn_about_missing_keys_and_files(plan: "RestorePlan") -> None:
+    from kubus.cluster.backup import verification
+
+    for path, key in plan.missing_config_files().items():
+        echo(f"Warning: {key} needs {path}, which does not exist; put it there before the first start.", err=True)
+    for problem in verification.find_unreadable_objects(plan) if plan.here else ():
+        echo(f"Warning: {problem}.", err=True)
 
 
 def _print_runtime_notice(message: str) -> None:
@@ -238,6 +305,7 @@ def _print_restore_summary(plan: "RestorePlan") -> None:
 
     from kubus.api.objects.local_volumes import ACCEPT_DATA_LOSS
     from kubus.cluster.backup import inventory
+    from kubus.runtime.cluster_time import OFFSET_FILE
 
     data_dir = plan.data_dir
     manifest = (plan.state if plan.here else plan.archive).manifest
@@ -247,6 +315,8 @@ def _print_restore_summary(plan: "RestorePlan") -> None:
         echo(f"  state actors: {', '.join(plan.here)} (of {len(plan.members)} in total)")
     if plan.here and plan.here != plan.members:
         echo(f"  the other state actors must be restored from the same objects: --state-from {plan.state.path}")
+    if not plan.volumes_only and (data_dir / OFFSET_FILE).exists():
+        echo("  the cluster's time is as far ahead as when it was saved")
     if not plan.has_keys:
         echo("  etcd snapshots contain no keys, so old kubeconfigs and tokens are invalid,")
         echo(f"  and Secrets can't be read unless the old pki/encryption.yaml is put into {data_dir / 'pki'} now")
@@ -259,7 +329,7 @@ def _print_restore_summary(plan: "RestorePlan") -> None:
         contents = replace(
             contents, volumes={name: size for name, size in contents.volumes.items() if name not in kept}
         )
-    _print_volumes_and_images(contents, known, "Restored", "Not restored", plan.has_images)
+    _print_contents(contents, known, "Restored", "Not restored", plan.has_images)
     if not contents.has_volumes and (
         contents.volumes or any(volume.is_provisioned_by_kubus for volume in known.values())
     ):
@@ -271,14 +341,14 @@ def _print_restore_summary(plan: "RestorePlan") -> None:
     echo(f"Start it with `kubus up{joining}{where}`.")
 
 
-def _print_volumes_and_images(
+def _print_contents(
     contents: "BackupInventory",
     known: "Mapping[str, PersistentVolume]",
     done: str,
     omitted: str,
     has_images: bool,
 ) -> None:
-    """Print the volumes and images that a save or restore included, and those that it omitted."""
+    """Print the volumes and images that a save or restore included, and everything that it omitted."""
     from kubus.cluster.backup.inventory import format_capacity_lines, format_size_lines
 
     claims = contents.claims | {name: volume.claim for name, volume in known.items()}
@@ -295,6 +365,10 @@ def _print_volumes_and_images(
         (
             f"{done} images" if has_images else f"{omitted}: these images{images_hint}",
             format_size_lines(contents.images, {}),
+        ),
+        (
+            f"{omitted}: these files, which cannot be recreated",
+            [f"  {path}  ({description})" for path, description in contents.left_out.items()],
         ),
     ]
     for heading, lines in sections:

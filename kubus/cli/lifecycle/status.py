@@ -3,6 +3,7 @@
 import contextlib
 import json
 import pwd
+import time
 from pathlib import Path
 from typing import Any
 
@@ -61,6 +62,8 @@ def command(data_dir: Path, output: str) -> None:
     for row in document["actors"]:
         row["problems"] = problems[row["name"]]
     document["datastore"] = datastore = _fetch_datastore_health(data_dir, run_dir, document["actors"])
+    if output == "json":
+        document["snapshot_problem"] = _snapshot_warning(data_dir)
     echo(json.dumps(document, indent=2) if output == "json" else _format_status(document))
     if output == "table":
         for problem in (*network["firewall_problems"], *network["access_problems"]):
@@ -104,6 +107,12 @@ def _fetch_datastore_health(data_dir: Path, run_dir: Path, actors: list[dict[str
     return document
 
 
+def _snapshot_warning(data_dir: Path) -> str:
+    from kubus.cluster.backup import schedule
+
+    return schedule.schedule_warning(schedule.read_schedule_status(data_dir), lock_holder_pid(data_dir), time.time())
+
+
 def _print_maintenance_warnings(data_dir: Path) -> None:
     """Warn about expiring certificates, an old token key and failed snapshots.
 
@@ -111,7 +120,6 @@ def _print_maintenance_warnings(data_dir: Path) -> None:
     """
     import datetime
 
-    from kubus.cluster.backup import schedule
     from kubus.cluster.keys import expiry, token_keys
 
     now = datetime.datetime.now(datetime.UTC)
@@ -119,9 +127,7 @@ def _print_maintenance_warnings(data_dir: Path) -> None:
         echo(f"{warning}; see `kubus certs check-expiration`", fg="yellow", err=True)
     if warning := token_keys.overdue_rotation_warning(data_dir / "pki", now):
         echo(f"{warning}; run `kubus certs rotate-token-key`", fg="yellow", err=True)
-    if warning := schedule.schedule_warning(
-        schedule.read_schedule_status(data_dir), lock_holder_pid(data_dir), now.timestamp()
-    ):
+    if warning := _snapshot_warning(data_dir):
         echo(f"{warning}. Run `kubus snapshot trigger` to retry.", fg="yellow", err=True)
 
 

@@ -10,7 +10,7 @@ import errno
 import hashlib
 import os
 import stat
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -270,6 +270,29 @@ class TreeWriter:
         written = 0
         while written < len(extent.data):
             written += os.pwrite(self._file, extent.data[written:], extent.offset + written)
+
+
+def check_tree(parts: Iterable[VolumeFileEntry | FileExtent]) -> Iterator[tuple[tuple[bytes, ...], VolumeFileEntry]]:
+    """Yield each entry with its path, without writing it. Raises InvalidArchiveError if the parts form no tree."""
+    directories: list[bytes] = []
+    seen: set[int] = set()  # hashes of paths, which need much less memory than the paths
+    size_bytes = -1  # of the file that extents belong to
+    for part in parts:
+        if isinstance(part, FileExtent):
+            if part.offset + len(part.data) > size_bytes:
+                raise InvalidArchiveError("the snapshot has volume data that belongs to no file entry")
+            continue
+        if part.depth > min(len(directories), MAX_DEPTH):
+            raise InvalidArchiveError(f"the volume entry {part.name!r} has no parent directory")
+        del directories[part.depth :]
+        path = (*directories, _check_file_name(part.name))
+        if hash(path) in seen or (part.hard_link_to and hash(tuple(part.hard_link_to)) not in seen):
+            raise InvalidArchiveError(f"the volume entry {_format_path(path)} is repeated, or links to no entry")
+        seen.add(hash(path))
+        size_bytes = part.size_bytes if stat.S_ISREG(part.mode) and not part.hard_link_to else -1
+        if stat.S_ISDIR(part.mode) and not part.hard_link_to:
+            directories.append(part.name)
+        yield path, part
 
 
 def _check_file_name(name: bytes) -> bytes:

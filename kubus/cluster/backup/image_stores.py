@@ -19,6 +19,7 @@ from typing import IO
 
 from kubus.actors.kubelet.containerd import snapshotter
 from kubus.actors.kubelet.containerd.paths import CONTAINERD_NAMESPACE, ContainerdPaths
+from kubus.api.machine.state_inventory import PENDING_IMAGES
 from kubus.runtime.system.command import find_program
 
 CHUNK_BYTES = 1 << 20
@@ -27,7 +28,7 @@ LIST_TIMEOUT_S = 30.0
 POLL_INTERVAL_S = 0.02
 BUILT_IN_IMAGES = ("kubus.local/pause:1", "kubus.local/toolbox:latest")  # every node creates these itself
 # In the data directory: images that a removed node left for the next new one.
-PENDING_IMAGE_ARCHIVES_GLOB = "nodes/image-*.tar"
+PENDING_IMAGE_ARCHIVES_GLOB = PENDING_IMAGES.pattern
 _METADATA_DB_PATH = "io.containerd.metadata.v1.bolt/meta.db"
 _CONTENT_STORE_PATH = "io.containerd.content.v1.content"
 _BYTES_PER_UNIT = {"B": 1, "KiB": 2**10, "MiB": 2**20, "GiB": 2**30, "TiB": 2**40}

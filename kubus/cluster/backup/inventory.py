@@ -7,7 +7,7 @@ from pathlib import Path
 
 import msgspec
 
-from kubus.api.machine.volume_store import CLAIMS, VOLUMES, is_volume_name
+from kubus.api.machine.volume_store import CLAIMS, VOLUMES, is_volume_name, store_ids
 from kubus.api.objects.local_volumes import PROVISIONED_BY, PROVISIONER, is_unused
 from kubus.cluster.backup.file_trees import disk_usage
 from kubus.runtime.supervisor.datadir import NEW_FILESYSTEM_ENTRIES
@@ -45,6 +45,18 @@ def volume_sizes(data_dir: Path) -> dict[str, int]:
         except OSError:
             sizes[name] = -1
     return sizes
+
+
+def volumes_without_data(data_dir: Path) -> list[str]:
+    """Return the volumes that this machine has a record of, but no directory."""
+    records = (data_dir / VOLUMES / CLAIMS).glob("*")
+    return sorted(record.name for record in records if not (data_dir / VOLUMES / record.name).is_dir())
+
+
+def volume_stores(data_dir: Path) -> list[str] | None:
+    """Return the IDs of DATA/volumes, or None if it has none because no kubelet has run containers here."""
+    ids = store_ids(data_dir)
+    return ids if ids or any(data_dir.glob("nodes/*/volume-history")) else None
 
 
 def claims_by_volume(data_dir: Path) -> dict[str, str]:

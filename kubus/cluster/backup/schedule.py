@@ -2,11 +2,15 @@
 
 The snapshots are kept outside the data directory, so they survive `kubus down --purge` and the loss of its disk. A file
 name identifies the cluster and the machine, and retention removes only files with the same identity. A new cluster in
-the same data directory therefore never removes the snapshots of the previous one.
+the same data directory therefore never removes the snapshots of the previous one, and neither does a restored copy.
+
+A snapshot is saved under a name that marks it as incomplete, and renamed once it has been verified. Retention counts
+the two kinds separately, so an incomplete snapshot never displaces a complete one.
 """
 
 import contextlib
 import fcntl
+import glob
 import hashlib
 import os
 import re
@@ -20,16 +24,19 @@ from pathlib import Path
 import msgspec
 
 from kubus.api.config import ClusterConfig, SnapshotsConfig
+from kubus.api.machine.state_inventory import SNAPSHOT_SERIES
 from kubus.api.meta import rfc3339
-from kubus.runtime.system.files import atomic_write
-from kubus.runtime.system.output_files import PARTIAL_SUFFIX
+from kubus.runtime.names import InvalidNameError, parse_snapshot_name
+from kubus.runtime.system.files import atomic_write, sync_directory
+from kubus.runtime.system.output_files import MAX_NAME_CHARS, PARTIAL_SUFFIX
 from kubus.runtime.system.user_namespace import check_not_in_memory
 from kubus.thread_safety import prepared
 
 STATUS_FILE = "snapshots.json"  # in the data directory
 RETRY_DELAY_S = 600.0  # after a failed save, unless the interval is shorter
 MAX_HOOK_OUTPUT_BYTES = 1000  # of the end of a failed hook's output
-_SNAPSHOT_NAME_PATTERN = re.compile(r".+-[0-9a-f]{8}-(\d{8}T\d{6}Z)\.snapshot")
+INCOMPLETE_SUFFIX = ".incomplete"
+_SNAPSHOT_NAME_PATTERN = re.compile(r"[^.].*-[0-9a-f]{8}-(\d{8}T\d{6}Z)\.snapshot(\.incomplete)?")
 
 
 class ScheduleError(Exception):
@@ -55,7 +62,10 @@ def snapshot_directory(data_dir: Path, settings: SnapshotsConfig) -> Path:
 
 
 def next_snapshot_path(data_dir: Path, config: ClusterConfig, here: Sequence[str], now_s: float) -> Path:
-    """Return the path of the next snapshot, and create its directory. Raises ScheduleError and OSError."""
+    """Return the path of the next snapshot until it is verified, and create its directory.
+
+    Raises ScheduleError and OSError.
+    """
     directory = snapshot_directory(data_dir, snapshot_settings(config))
     if directory.resolve().is_relative_to(data_dir.resolve()):
         raise ScheduleError(f"snapshots.directory must be outside {data_dir}, which `kubus down --purge` deletes")
@@ -64,18 +74,36 @@ def next_snapshot_path(data_dir: Path, config: ClusterConfig, here: Sequence[str
     except PermissionError as error:
         raise ScheduleError(f"snapshots.directory cannot be {directory}: {error.strerror}") from error
     directory.mkdir(mode=0o700, parents=True, exist_ok=True)
-    _remove_abandoned_temp_files(directory)
-    identity = hashlib.sha256((data_dir / "pki" / "ca.crt").read_bytes() + bytes(data_dir.resolve())).hexdigest()[:8]
+    identity = hashlib.sha256((data_dir / "pki" / "ca.crt").read_bytes() + bytes(data_dir.resolve()))
+    with contextlib.suppress(FileNotFoundError):  # only a restored cluster has one
+        identity.update((data_dir / SNAPSHOT_SERIES.pattern).read_bytes())
+    series = "-".join([config.name, *here[:1], identity.hexdigest()[:8]])
     stamp = time.strftime("%Y%m%dT%H%M%SZ", time.gmtime(now_s))
-    return directory / f"{'-'.join([config.name, *here[:1], identity, stamp])}.snapshot"
+    try:
+        name = parse_snapshot_name(f"{series}-{stamp}.snapshot{INCOMPLETE_SUFFIX}")
+    except InvalidNameError as error:
+        raise ScheduleError(f"the config's `name` cannot be part of a file name: {error}") from error
+    _remove_abandoned_temp_files(directory, series)
+    return directory / name
 
 
-def _remove_abandoned_temp_files(directory: Path) -> None:
+def is_incomplete(snapshot: Path) -> bool:
+    return snapshot.suffix == INCOMPLETE_SUFFIX
+
+
+def mark_complete(snapshot: Path) -> Path:
+    """Give a verified snapshot its final name, and return it. Raises OSError."""
+    complete = snapshot.replace(snapshot.with_suffix(""))
+    sync_directory(snapshot.parent)  # before retention deletes its predecessor
+    return complete
+
+
+def _remove_abandoned_temp_files(directory: Path, series: str) -> None:
     """Remove the temporary files of killed saves.
 
     A save cleans up only after earlier saves with the same file name, and scheduled snapshots never reuse a name.
     """
-    for partial in directory.glob(f".*.{PARTIAL_SUFFIX}-*"):
+    for partial in directory.glob(f".{glob.escape(series[:MAX_NAME_CHARS])}*.{PARTIAL_SUFFIX}-*"):
         with contextlib.suppress(BlockingIOError, FileNotFoundError), partial.open("rb") as file:
             fcntl.flock(file, fcntl.LOCK_SH | fcntl.LOCK_NB)  # a running save holds an exclusive lock
             partial.unlink()
@@ -94,10 +122,40 @@ def prune_snapshots(newest: Path, retention: int) -> list[Path]:
     others = [
         path for path in list_snapshots(newest.parent) if path.name.rpartition("-")[0] == series and path != newest
     ]
-    expired = others[: max(0, len(others) - (retention - 1))]
+    alike = [path for path in others if is_incomplete(path) == is_incomplete(newest)]
+    surplus = max(0, len(alike) - (retention - 1))
+    expired, kept = alike[:surplus], [*alike[surplus:], newest]
+    if expired and not is_incomplete(newest):
+        expired = _without_last_copies(expired, kept)
+        expired += [path for path in others if is_incomplete(path) and path < kept[0]]
     for path in expired:
         path.unlink(missing_ok=True)
     return expired
+
+
+def _without_last_copies(expired: list[Path], kept: list[Path]) -> list[Path]:
+    """Spare the newest snapshot of each volume store that no kept snapshot has.
+
+    A worker that starts without its disk creates a new store, and cannot tell from its own files that data is missing.
+    """
+    stores = {store for path in kept for store in _saved_volume_stores(path)}
+    deletable: list[Path] = []
+    for path in reversed(expired):
+        saved = _saved_volume_stores(path)
+        if saved <= stores:
+            deletable.insert(0, path)
+        stores |= saved
+    return deletable
+
+
+def _saved_volume_stores(snapshot: Path) -> set[str]:
+    from kubus.actors.state.snapshots import archive  # not loaded in the supervisor
+
+    try:
+        contents = archive.read_manifest(snapshot).inventory
+    except archive.InvalidArchiveError:  # nothing can be restored from it
+        return set()
+    return set(contents.volume_stores or ()) if contents.has_volumes else set()
 
 
 def run_hook(settings: SnapshotsConfig, file: Path) -> None:

@@ -1,21 +1,21 @@
 """Creates a data directory from a snapshot.
 
-Nothing is written before the checksum of the whole file has been verified, and nothing that exists is replaced. The
-directory DATA/restoring marks a restore in progress, and no cluster starts while it exists. A failed restore removes
-what it has created. If a restore is killed, the next restore removes those files.
-
-Keys, config and state are staged in DATA/restoring and then moved. Volumes and images are written in place, because
-they may be on a separate disk.
+Nothing is written before the checksum of the whole file has been verified, and nothing that exists is replaced. No file
+is written outside the data directory, even if the config names it.
 """
 
 import contextlib
 import errno
 import os
+import re
+import secrets
 import shutil
-from collections.abc import Iterable, Iterator
+import stat
+import time
+from collections.abc import Iterator
 from dataclasses import dataclass
 from fnmatch import fnmatch
-from pathlib import Path, PurePosixPath
+from pathlib import Path
 
 import msgspec
 
@@ -25,25 +25,26 @@ from kubus.actors.state.snapshots.archive import Archive, ImageData, InvalidArch
 from kubus.api import shared_keys
 from kubus.api.addresses import nodes_of_role
 from kubus.api.config import ClusterConfig
-from kubus.api.machine import added_nodes
+from kubus.api.machine import added_nodes, config_files, state_inventory
+from kubus.api.machine.state_inventory import SNAPSHOT_SERIES, Saved, Use
 from kubus.api.machine.volume_store import VOLUMES
 from kubus.cluster.backup import image_stores, inventory
 from kubus.cluster.backup.file_trees import TreeWriter
 from kubus.cluster.backup.inventory import PersistentVolume
-from kubus.cluster.backup.snapshot_writer import IMAGE_PULL_RECORDS, PKI_DIR
+from kubus.cluster.backup.restore_transaction import STAGED_NAMES, RestoreTransaction
+from kubus.cluster.backup.saved_files import IMAGE_RECORDS_DIR, may_store_config_file
+from kubus.cluster.backup.snapshot_writer import PKI_DIR
 from kubus.cluster.compose import local_nodes, needs_containerd
 from kubus.cluster.up.changes import ConfigChangeError, check_networks
 from kubus.cluster.up.free_settings import with_saved_ports_and_cidrs
 from kubus.cluster.up.pool_nodes import with_saved_pool_nodes
-from kubus.cluster.up.records import CONFIG_RECORD, LOCAL_NODES_RECORD, REQUESTED_CONFIG_RECORD, RESTORE_IN_PROGRESS_DIR
+from kubus.cluster.up.records import CONFIG_RECORD, LOCAL_NODES_RECORD, RESTORE_IN_PROGRESS_DIR
+from kubus.runtime import cluster_time, names
 from kubus.runtime.config import KeyPath
-from kubus.runtime.supervisor.datadir import NEW_FILESYSTEM_ENTRIES, DataDir, has_no_files
+from kubus.runtime.supervisor.datadir import DataDir, has_no_files
 from kubus.runtime.system.files import atomic_write, make_directory, sync_directory, sync_trees
 from kubus.thread_safety import prepared
 
-# These files must not exist where a cluster is restored.
-STAGED_FILE_NAMES = (PKI_DIR, "actors", CONFIG_RECORD, REQUESTED_CONFIG_RECORD, LOCAL_NODES_RECORD)
-OWNS_VOLUMES_MARKER = "owns-volumes"  # in DATA/restoring: DATA/volumes was empty, so its content is from this restore
 CA_CERT_PATH = f"{PKI_DIR}/ca.crt"
 ENCRYPTION_CONFIG_PATH = f"{PKI_DIR}/{shared_keys.ENCRYPTION_FILE}"
 TOKEN_KEYS = (f"{PKI_DIR}/{shared_keys.TOKEN_KEY_FILE}", f"{PKI_DIR}/{shared_keys.TOKEN_PUBLIC_FILE}")
@@ -82,6 +83,17 @@ class RestorePlan:
     def has_keys(self) -> bool:
         return any(file.path.startswith(f"{PKI_DIR}/") for file in self.archive.files)
 
+    def missing_config_files(self) -> dict[Path, str]:
+        """Return the files that the restored config needs on this machine and that do not exist, with their keys."""
+        roles = {"", *(role for node in local_nodes(self.config, self.nodes).values() for role in node.roles)}
+        return {
+            file.path: file.key
+            for file in config_files.named_files(self.config, self.data_dir, self.nodes)
+            if file.declaration.use in (Use.INPUT, Use.PROGRAM)
+            and file.declaration.role in roles
+            and not os.path.exists(file.path)
+        }
+
     def persistent_volumes(self) -> dict[str, PersistentVolume]:
         if not self.state.manifest.inventory.has_state:
             return {}
@@ -94,11 +106,13 @@ class RestorePlan:
 def plan_restore(file: Path, data_dir: Path, options: RestoreOptions) -> RestorePlan:
     """Validate a snapshot and return the restore plan, without changing anything. Raises RestoreError and OSError."""
     _check_data_dir_unused(data_dir)
-    found = _read_archive(file)
+    found = read_snapshot(file)
     contents = found.manifest.inventory
     state = found if options.state_from is None else _read_api_objects_archive(options.state_from, found)
     if options.config is None:
-        config = _read_saved_config(found)
+        config = read_saved_config(found)
+        if contents.data_dir not in ("", os.path.abspath(data_dir)):
+            config = config_files.relocate(config, Path(contents.data_dir), Path(os.path.abspath(data_dir)))
     else:
         config = _merge_saved_config(options.config, options.set_keys, found)
     nodes = options.only or (tuple(contents.nodes) if options.config is None else ())
@@ -118,40 +132,59 @@ def plan_restore(file: Path, data_dir: Path, options: RestoreOptions) -> Restore
     _check_snapshot_fits_machine(plan)
     if not options.volumes_only:
         _check_source_of_api_objects(plan, options)
+    if here and here == members:
+        restoration.skip_used_revisions(state, time.time())
     return plan
 
 
 def _check_data_dir_unused(data_dir: Path) -> None:
-    used = [name for name in STAGED_FILE_NAMES if (data_dir / name).exists() and not has_no_files(data_dir / name)]
+    used = [name for name in STAGED_NAMES if (data_dir / name).exists() and not has_no_files(data_dir / name)]
     if used and not (data_dir / RESTORE_IN_PROGRESS_DIR).exists():
         raise RestoreError(
             f"{data_dir} already contains a cluster; delete it with `kubus down --purge`, or use another --data-dir"
         )
 
 
-def _read_archive(file: Path) -> Archive:
+def read_snapshot(file: Path) -> Archive:
+    """Read a snapshot, and check its checksum and the paths and names in it. Raises RestoreError and OSError."""
     try:
-        found = archive.read_archive(file)
+        snapshot = archive.read_archive(file)
+        contents = snapshot.manifest.inventory
+        for node in (*contents.nodes, *_added_node_names(snapshot)):
+            names.parse_node_name(node)
+        for volume in contents.volumes:
+            names.parse_volume_name(volume)
     except InvalidArchiveError as error:
         raise RestoreError(str(error)) from error
-    for each in found.files:
-        path = PurePosixPath(each.path)
-        is_inside = len(path.parts) > 1 and path.parts[0] in (PKI_DIR, IMAGE_PULL_RECORDS) and ".." not in path.parts
-        if "\0" in each.path or not (is_inside or each.path == CONFIG_RECORD):
-            raise RestoreError(f"{file} is not a valid snapshot: it contains the unexpected path {each.path!r}")
-    return found
+    except (names.InvalidNameError, msgspec.MsgspecError) as error:
+        raise RestoreError(f"{file} is not a valid snapshot: {error}") from error
+    named = set(contents.config_files)
+    unexpected = [stored.path for stored in snapshot.files if not _may_be_stored(stored.path, stored.path in named)]
+    if unexpected or "\0" in contents.data_dir:
+        path = unexpected[0] if unexpected else contents.data_dir
+        raise RestoreError(f"{file} is not a valid snapshot: it contains the unexpected path {path!r}")
+    return snapshot
+
+
+def _added_node_names(snapshot: Archive) -> list[str]:
+    return list(msgspec.json.decode(snapshot.manifest.inventory.added_nodes or b"{}", type=dict))
+
+
+def _may_be_stored(path: str, is_config_file: bool) -> bool:
+    if "\0" in path or not {"", ".", ".."}.isdisjoint(path.split("/")):
+        return False
+    if is_config_file:
+        return may_store_config_file(path)
+    is_record = path == CONFIG_RECORD or path.startswith(f"{IMAGE_RECORDS_DIR}/")
+    return is_record or (path != PKI_DIR and state_inventory.classify(path).saved is Saved.AS_FILES)
 
 
 def _read_api_objects_archive(file: Path, machine: Archive) -> Archive:
-    state = machine if file.samefile(machine.path) else _read_archive(file)
-    authorities = [_archived_file_content(each, CA_CERT_PATH) for each in (state, machine)]
+    state = machine if file.samefile(machine.path) else read_snapshot(file)
+    authorities = [each.file_content(CA_CERT_PATH) for each in (state, machine)]
     if all(authorities) and authorities[0] != authorities[1]:
         raise RestoreError(f"{file} and {machine.path} are snapshots of different clusters: their CAs differ")
     return state
-
-
-def _archived_file_content(found: Archive, path: str) -> bytes:
-    return next((file.content for file in found.files if file.path == path), b"")
 
 
 def _check_snapshot_fits_machine(plan: RestorePlan) -> None:
@@ -168,7 +201,7 @@ def _check_snapshot_fits_machine(plan: RestorePlan) -> None:
     if (
         contents.has_volumes
         and inventory.list_volumes_directory(data_dir)
-        and not (data_dir / RESTORE_IN_PROGRESS_DIR / OWNS_VOLUMES_MARKER).exists()
+        and not RestoreTransaction(data_dir).owns_volumes
     ):
         raise RestoreError(f"{data_dir / VOLUMES} is not empty; move its content away, or use another --data-dir")
     if plan.image_nodes and not image_stores.is_containerd_installed():
@@ -207,7 +240,7 @@ def _check_source_of_api_objects(plan: RestorePlan, options: RestoreOptions) -> 
 def _merge_saved_config(config: ClusterConfig, set_keys: tuple[KeyPath, ...], found: Archive) -> ClusterConfig:
     """Add the snapshot's ports, CIDRs and node pool members to `config`. Raises RestoreError if the CIDRs conflict."""
     try:
-        saved = _read_saved_config(found)
+        saved = read_saved_config(found)
     except RestoreError:  # saved by an etcd client or another release, so there is nothing to compare
         return config
     config = with_saved_ports_and_cidrs(config, set_keys, saved)
@@ -218,38 +251,42 @@ def _merge_saved_config(config: ClusterConfig, set_keys: tuple[KeyPath, ...], fo
     return with_saved_pool_nodes(config, saved)
 
 
-def _read_saved_config(found: Archive) -> ClusterConfig:
-    if not (content := _archived_file_content(found, CONFIG_RECORD)):
+def read_saved_config(found: Archive) -> ClusterConfig:
+    if not (content := found.file_content(CONFIG_RECORD)):
         raise RestoreError(f"there is no config in {found.path}; specify one with --config")
     try:
-        return msgspec.json.decode(content, type=prepared(ClusterConfig))
-    except msgspec.DecodeError as error:
+        config = msgspec.json.decode(content, type=prepared(ClusterConfig))
+        for name, node in (*config.nodes.items(), *((name, pool.node) for name, pool in config.pools.items())):
+            names.parse_node_name(name)
+            for role in (*node.roles, *node.actors):
+                names.parse_actor_name(f"{role}@{name}")
+    except (msgspec.DecodeError, names.InvalidNameError) as error:
         raise RestoreError(
             f"the config in {found.path} cannot be read by this release ({error}); specify one with --config"
         ) from error
+    return config
 
 
 def execute_restore(plan: RestorePlan) -> None:
     """Create the data directory from a restore plan. Raises RestoreError, ImageStoreError, DataDirError or OSError."""
-    data_dir, staging = plan.data_dir, plan.data_dir / RESTORE_IN_PROGRESS_DIR
+    data_dir, transaction = plan.data_dir, RestoreTransaction(plan.data_dir)
     is_new = not data_dir.exists()
     with contextlib.closing(DataDir(data_dir)):
         _check_data_dir_unused(data_dir)  # again, now that no other command can create one
         _check_snapshot_fits_machine(plan)
         try:
-            _remove_partial_restore(data_dir)
-            make_directory(staging, 0o700)
+            transaction.begin()
             if not plan.volumes_only:
-                _stage_files(plan, staging)
+                _write_state_and_files(plan, transaction)
             if plan.archive.manifest.inventory.has_volumes:
-                _write_volumes(plan, staging)
+                _write_volumes(plan, transaction.claim_volumes())
             if plan.has_images:
-                _write_images(plan, staging)
-            _move_staged_files(data_dir)
+                _write_images(plan, transaction)
+            transaction.commit()
         except BaseException as error:
-            _remove_partial_restore(data_dir)
+            transaction.roll_back()
             if is_new:
-                shutil.rmtree(data_dir)
+                transaction.remove_data_dir_if_unused()
             if isinstance(error, restoration.DiskFullError):
                 raise OSError(errno.ENOSPC, str(error)) from error
             if isinstance(error, InvalidArchiveError):
@@ -257,68 +294,51 @@ def execute_restore(plan: RestorePlan) -> None:
             raise
 
 
-def _remove_partial_restore(data_dir: Path) -> None:
-    """Remove the files of an unfinished restore. The directory that marks the restore is removed last."""
-    staging = data_dir / RESTORE_IN_PROGRESS_DIR
-    if not staging.exists():
-        return
-    for name in (*STAGED_FILE_NAMES, *([VOLUMES] if (staging / OWNS_VOLUMES_MARKER).exists() else [])):
-        path = data_dir / name
-        is_disk = path.is_dir() and (path.is_symlink() or path.is_mount())
-        for each in [item for item in path.iterdir() if item.name not in NEW_FILESYSTEM_ENTRIES] if is_disk else [path]:
-            if each.is_dir() and not each.is_symlink():
-                shutil.rmtree(each)
-            else:
-                each.unlink(missing_ok=True)
-    shutil.rmtree(staging)
-
-
-def _move_staged_files(data_dir: Path) -> None:
-    staging = data_dir / RESTORE_IN_PROGRESS_DIR
-    for name in STAGED_FILE_NAMES:
-        if (staging / name).is_dir() and (data_dir / name).exists():  # an empty disk is mounted there
-            shutil.copytree(staging / name, data_dir / name, dirs_exist_ok=True)
-            sync_trees([data_dir / name])
-            shutil.rmtree(staging / name)
-        elif (staging / name).exists():
-            (staging / name).rename(data_dir / name)
-    sync_directory(data_dir)
-    if (staging / OWNS_VOLUMES_MARKER).exists():  # both markers must disappear in one step
-        staging = staging.rename(data_dir / f"{RESTORE_IN_PROGRESS_DIR}.done")
-        (staging / OWNS_VOLUMES_MARKER).unlink()
-    staging.rmdir()
-    sync_directory(data_dir)
-
-
-def _stage_files(plan: RestorePlan, staging: Path) -> None:
-    files = {file.path: file for file in plan.archive.files if file.path.startswith(f"{PKI_DIR}/")}
+def _write_state_and_files(plan: RestorePlan, transaction: RestoreTransaction) -> None:
+    files = {file.path: file for file in _relocated_files(plan)}
     if plan.here:
-        files |= {file.path: file for file in _key_files_for_restored_objects(plan)}
+        files |= {file.path: file for file in _files_for_restored_objects(plan)}
         begun = restoration.group_for_restored_cluster(plan.state, plan.members)
         for name in plan.here:
-            restoration.restore_member(staging / "actors" / name, plan.state, begun)
+            restoration.restore_member(transaction.claim(f"actors/{name}"), plan.state, begun)
     records: dict[str, object] = {
         CONFIG_RECORD: plan.config,
         **({LOCAL_NODES_RECORD: plan.nodes} if plan.nodes else {}),
     }
+    added = _added_node_names(plan.archive)
+    if added and set(plan.nodes) == set(plan.archive.manifest.inventory.nodes):
+        records[added_nodes.RECORD] = {name: node for name, node in plan.config.nodes.items() if name in added}
     for name, record in records.items():
         files[name] = StoredFile(name, 0o644, msgspec.json.format(msgspec.json.encode(record), indent=2))
-    _write_files(staging, files.values())
+    for file in files.values():
+        _write_file(transaction.claim(file.path), file)
+    atomic_write(transaction.claim(SNAPSHOT_SERIES.pattern), secrets.token_hex(8))
+
+
+def _relocated_files(plan: RestorePlan) -> Iterator[StoredFile]:
+    """Yield the stored files. Where one that the config names has the absolute path of another, that path is moved."""
     contents = plan.archive.manifest.inventory
-    if contents.added_nodes and set(plan.nodes) == set(contents.nodes):
-        added = msgspec.json.decode(contents.added_nodes)
-        added_nodes.write(plan.data_dir, {name: node for name, node in plan.config.nodes.items() if name in added})
+    source, target = (os.fsencode(os.path.abspath(path)) + b"/" for path in (contents.data_dir, plan.data_dir))
+    named = set(contents.config_files)
+    reference = re.escape(source) + b"(?=%b)" % b"|".join(re.escape(path.encode()) for path in named)
+    for file in plan.archive.files:
+        if file.path in named and source in file.content:
+            yield msgspec.structs.replace(file, content=re.sub(reference, lambda _: target, file.content))
+        elif file.path in named or not file.path.startswith(f"{IMAGE_RECORDS_DIR}/"):
+            yield file
 
 
-def _key_files_for_restored_objects(plan: RestorePlan) -> Iterator[StoredFile]:
-    """Yield the encryption and token signing key files that the restored API objects depend on.
+def _files_for_restored_objects(plan: RestorePlan) -> Iterator[StoredFile]:
+    """Yield the encryption keys, token signing keys and time offset that the restored API objects depend on.
 
     The keys may have been rotated between the snapshots of two machines. With these files, every machine encrypts and
     signs with the same keys. This machine's other encryption keys are kept too.
     """
-    yield from (file for file in plan.state.files if file.path in TOKEN_KEYS)
-    of_state, own = (_archived_file_content(each, ENCRYPTION_CONFIG_PATH) for each in (plan.state, plan.archive))
-    if own and own != of_state and _archived_file_content(plan.state, CA_CERT_PATH):
+    named = os.path.abspath(plan.data_dir / plan.config.apiserver.encryption_provider_config)
+    shared = (*TOKEN_KEYS, cluster_time.OFFSET_FILE, config_files.path_in_data_dir(Path(named), plan.data_dir))
+    yield from (file for file in plan.state.files if file.path in shared)
+    of_state, own = (each.file_content(ENCRYPTION_CONFIG_PATH) for each in (plan.state, plan.archive))
+    if own and own != of_state and plan.state.file_content(CA_CERT_PATH):
         with contextlib.suppress(shared_keys.KeyFileError, UnicodeDecodeError):  # a custom file is taken as it is
             text, own_text = of_state.decode(), own.decode()
             keys = {
@@ -331,10 +351,7 @@ def _key_files_for_restored_objects(plan: RestorePlan) -> Iterator[StoredFile]:
         yield StoredFile(ENCRYPTION_CONFIG_PATH, 0o600, of_state)
 
 
-def _write_volumes(plan: RestorePlan, staging: Path) -> None:
-    volumes = plan.data_dir / VOLUMES
-    atomic_write(staging / OWNS_VOLUMES_MARKER, b"")
-    make_directory(volumes)
+def _write_volumes(plan: RestorePlan, volumes: Path) -> None:
     with contextlib.closing(TreeWriter(volumes)) as writer:
         for part in plan.archive.volume_and_image_parts():
             if isinstance(part, ImageData):  # the images follow the volumes
@@ -344,34 +361,50 @@ def _write_volumes(plan: RestorePlan, staging: Path) -> None:
     sync_trees([volumes])
 
 
-def _write_images(plan: RestorePlan, staging: Path) -> None:
+def _write_images(plan: RestorePlan, transaction: RestoreTransaction) -> None:
     archives: dict[Path, bool] = {}  # whether each waits for a new node
     for part in plan.archive.volume_and_image_parts():
         if isinstance(part, ImageData):
-            path = staging / f"image-{plan.archive.digest[:16]}-{part.number}.tar"
+            path = transaction.staging / f"image-{plan.archive.digest[:16]}-{part.number}.tar"
             archives[path] = part.is_waiting
             with path.open("ab") as file:
                 file.write(part.data)
-    nodes = plan.data_dir / "nodes"
-    pull_records = [file for file in plan.archive.files if file.path.startswith(f"{IMAGE_PULL_RECORDS}/")]
+    pull_records = [file for file in plan.archive.files if file.path.startswith(f"{IMAGE_RECORDS_DIR}/")]
     for node in plan.image_nodes:
         paths = containerd_paths(plan.data_dir, node)
-        _write_files(nodes / node, pull_records)  # first, so that no private image is ever available to all Pods
+        for record in pull_records:  # first, so that no private image is ever available to all Pods
+            if not (path := transaction.claim(f"nodes/{node}/{record.path}")).exists():
+                _write_file(path, record)
+        transaction.claim(paths.root.relative_to(paths.data_dir))
         image_stores.import_images(paths, [path for path, is_waiting in archives.items() if not is_waiting])
         sync_trees([paths.root])
     for path, is_waiting in archives.items():
-        if is_waiting:
-            make_directory(nodes)
-            with path.open("rb") as source, (nodes / path.name).open("wb") as target:  # it may be on another disk
+        if is_waiting and not (pending := transaction.claim(f"nodes/{path.name}")).exists():
+            make_directory(pending.parent)
+            with path.open("rb") as source, pending.open("xb") as target:  # it may be on another disk
                 shutil.copyfileobj(source, target)
                 target.flush()
                 os.fsync(target.fileno())
         path.unlink()
 
 
-def _write_files(directory: Path, files: Iterable[StoredFile]) -> None:
-    for file in files:
-        path = directory / file.path
-        make_directory(path.parent, 0o755)
-        atomic_write(path, file.content, 0o600)
-        os.chmod(path, file.mode & 0o777)
+def _write_file(path: Path, file: StoredFile) -> None:
+    for directory in reversed(path.parents):
+        if not directory.is_dir():
+            make_directory(directory)
+            directory.chmod(0o755)  # whatever the umask, because the control plane's user must reach its files
+    if path.exists():
+        if path.is_dir() != stat.S_ISDIR(file.mode) or (path.is_file() and path.read_bytes() != file.content):
+            raise RestoreError(f"{path} exists, and differs from the one in the snapshot; move it away")
+        return
+    if stat.S_ISDIR(file.mode):
+        make_directory(path)
+        path.chmod(file.mode & 0o777 | stat.S_IRWXU)
+        return
+    # No temporary name is needed, because an unfinished restore is removed. It could be that of another stored file.
+    with open(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600), "wb") as output:
+        output.write(file.content)
+        output.flush()
+        os.fchmod(output.fileno(), file.mode & 0o777)
+        os.fsync(output.fileno())
+    sync_directory(path.parent)

@@ -7,8 +7,7 @@ name only when it is complete.
 import asyncio
 import contextlib
 import os
-import stat
-from collections.abc import AsyncIterator, Callable, Iterable, Iterator
+from collections.abc import AsyncIterator, Callable, Iterable
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -25,7 +24,6 @@ from kubus.actors.state.snapshots.archive import (
     BackupInventory,
     ImageData,
     StateChunk,
-    StoredFile,
 )
 from kubus.actors.state.snapshots.offline import UnreadableStateError, read_stopped_member
 from kubus.api.addresses import MASTER_ROLES
@@ -33,13 +31,14 @@ from kubus.api.config import ClusterConfig
 from kubus.api.machine import added_nodes
 from kubus.api.machine.data_dir_location import previous_path
 from kubus.api.machine.network import instance_id
+from kubus.api.machine.state_inventory import KEYS
 from kubus.api.machine.volume_store import VOLUMES
 from kubus.api.meta import now_rfc3339
 from kubus.api.shared_keys import KeyFileError
 from kubus.bus import Client, Directory
 from kubus.bus.address import node_of
 from kubus.bus.errors import BusError
-from kubus.cluster.backup import file_trees, freezer, image_stores, inventory
+from kubus.cluster.backup import file_trees, freezer, image_stores, inventory, saved_files
 from kubus.cluster.backup.inventory import PersistentVolume
 from kubus.cluster.client.connection import default_sender_name, load_actor_directory
 from kubus.cluster.client.identity import create_bus_client
@@ -47,7 +46,7 @@ from kubus.cluster.compose import local_nodes, needs_containerd, uses_docker
 from kubus.cluster.control_plane.founders import members_with_data
 from kubus.cluster.keys import encryption
 from kubus.cluster.keys.masters import KeyChangeClient, KeyChangeError
-from kubus.cluster.up.records import CONFIG_RECORD, RESTORE_IN_PROGRESS_DIR, recorded_local_nodes
+from kubus.cluster.up.records import RESTORE_IN_PROGRESS_DIR, recorded_local_nodes
 from kubus.runtime.clock import SystemClock
 from kubus.runtime.supervisor import datadir, rundir
 from kubus.runtime.system.output_files import check_can_overwrite, open_output_file, own_file_predicate_by_prefix
@@ -79,8 +78,7 @@ async def ensure_encryption_keys_unchanged(
         raise KeyChangeError("the encryption keys changed while the datastore was being read; run the command again")
 
 
-PKI_DIR = "pki"
-IMAGE_PULL_RECORDS = "image_manager"  # in a node's directory: which credentials a Pod needs for each private image
+PKI_DIR = KEYS.pattern
 RESPONSE_TIMEOUT_S = 10.0  # for a state actor to begin its response
 COPY_ATTEMPTS = 3  # of a volume that changes although the Pods that were using it are frozen
 
@@ -162,6 +160,8 @@ def save(
             has_volumes=volumes,
             has_images=images,
             claims=inventory.claims_by_volume(data_dir),
+            data_dir=os.path.abspath(data_dir).encode(errors="replace").decode(),
+            volume_stores=inventory.volume_stores(data_dir),
         )
         with freezer.freeze_pods(_pods_with_volumes(data_dir) if pause_together else ()):
             with cluster_lock:
@@ -234,11 +234,14 @@ class _SaveJob:
             if "apiserver" not in roles:
                 self.warnings.append(NO_API_SERVER_WARNING)
             return self._write_stopped_state(contents)
-        manifest = ArchiveManifest(
-            self._config.name, "", "", 0, 0, now_rfc3339(SystemClock()), replace(contents, has_state=False)
+        missing = inventory.volumes_without_data(self._data_dir)
+        left_out = {f"{VOLUMES}/{name}": "the data of this volume is missing" for name in missing}
+        if is_control_plane:
+            left_out |= dict.fromkeys(self._config.state.endpoints[:1], "the API objects in the external etcd")
+        contents = replace(contents, has_state=False, left_out=left_out)
+        return self._write_manifest_and_files(
+            ArchiveManifest(self._config.name, "", "", 0, 0, now_rfc3339(SystemClock()), contents)
         )
-        self._write_manifest_and_files(manifest)
-        return manifest
 
     def _write_stopped_state(self, contents: BackupInventory) -> ArchiveManifest:
         members, errors = [], []
@@ -296,32 +299,22 @@ class _SaveJob:
     ) -> ArchiveManifest:
         if manifest is None:
             manifest = archive.manifest_from_first_chunk(chunk, self._config.name, member, now_rfc3339(SystemClock()))
-            manifest = replace(manifest, inventory=contents)
-            self._write_manifest_and_files(manifest)
+            manifest = self._write_manifest_and_files(replace(manifest, inventory=contents))
         self.volume_objects.add(chunk)
         self.output.add([StateChunk(chunk)])
         return manifest
 
-    def _write_manifest_and_files(self, manifest: ArchiveManifest) -> None:
+    def _write_manifest_and_files(self, manifest: ArchiveManifest) -> ArchiveManifest:
+        """Begin the snapshot, and return the manifest with the files that are included and left out."""
+        contents = manifest.inventory
+        saved = saved_files.collect_files(self._data_dir, self._config, self.here, images=contents.has_images)
+        left_out = dict(sorted((contents.left_out | saved.left_out).items()))
+        contents = replace(contents, config_files=sorted(saved.config_files), left_out=left_out)
+        manifest = replace(manifest, inventory=contents)
         self.volume_objects.values.clear()
         self.output.begin(manifest)
-        paths = [*sorted((self._data_dir / PKI_DIR).rglob("*")), self._data_dir / CONFIG_RECORD]
-        self.output.add(_read_stored_files(self._data_dir, paths))
-        if manifest.inventory.has_images:
-            records = (self._data_dir / "nodes" / node for node in self._nodes)
-            merged = {
-                file.path: file
-                for node in records
-                for file in _read_stored_files(node, node.glob(f"{IMAGE_PULL_RECORDS}/*/*"))
-            }
-            self.output.add(merged.values())
-
-
-def _read_stored_files(base: Path, paths: Iterable[Path]) -> Iterator[StoredFile]:
-    for path in paths:
-        with contextlib.suppress(FileNotFoundError):  # the temporary name of a file that was being replaced
-            if stat.S_ISREG(mode := path.lstat().st_mode):
-                yield StoredFile(str(path.relative_to(base)), stat.S_IMODE(mode), path.read_bytes())
+        self.output.add(saved.files.values())
+        return manifest
 
 
 def _pods_with_volumes(data_dir: Path) -> frozenset[Path]:

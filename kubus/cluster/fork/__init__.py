@@ -7,6 +7,6 @@ marker        marks a copy as unfinished
 fork_config   derives the copy's config from the original's
 addresses     chooses the copy's networks and node ports, and translates the original's
 objects       rewrites the stored objects that contain addresses, ports or paths of the original
-local_state   copies the object history and the time offset, which a snapshot omits
+local_state   copies the state that a snapshot omits, such as the object history
 sharing       finds the resources that both clusters would use
 """

@@ -1,24 +1,21 @@
-"""Derives the config of a copy from the original's, and copies the files that the config names."""
+"""Derives the config of a copy from the original's."""
 
-import os
-import shutil
-from collections.abc import Collection
 from dataclasses import replace as replace_fields
 from pathlib import Path
-from typing import Any
 
 import msgspec
 from msgspec.structs import replace
 
-from kubus.api.config import ApiServerConfig, ClusterConfig
+from kubus.api.config import ClusterConfig
+from kubus.api.machine.config_files import named_files, path_in_data_dir
 from kubus.api.machine.network import instance_id
+from kubus.api.machine.state_inventory import Use
 from kubus.cluster.compose import is_multi_machine, uses_docker
 from kubus.cluster.fork import addresses
 from kubus.cluster.fork.addresses import AddressMap
 from kubus.cluster.machine.collisions import networks_in_use
 from kubus.cluster.machine.simulate import has_real_nodes
 from kubus.cluster.up import free_settings
-from kubus.cluster.up.control_plane_user import files_referenced_by_config
 from kubus.cluster.up.free_settings import PortAndCidrReservations
 from kubus.thread_safety import prepared
 
@@ -38,8 +35,8 @@ def why_unsupported(config: ClusterConfig, source: Path) -> str:
         return "it has a Docker node, so both clusters would use and delete the same images"
     if any(node.containerd_socket for node in nodes):
         return "a node uses an external containerd, in which both clusters would manage the same Pods"
-    for path in files_referenced_by_config(config, source):
-        if path.is_relative_to(source) and not path.is_file():
+    for path, _, declaration in named_files(config, source):
+        if declaration.use is Use.SOCKET and path_in_data_dir(path, source):
             return f"its config names the socket {path}, which is deleted with the original; move the socket"
     return ""
 
@@ -64,12 +61,14 @@ def choose_address_map(
 
 
 def config_for_copy(
-    config: ClusterConfig, moved: AddressMap, source: Path, target: Path, reservations: PortAndCidrReservations
+    config: ClusterConfig, moved: AddressMap, target: Path, reservations: PortAndCidrReservations
 ) -> ClusterConfig:
-    """Return the copy's config, which has free ports and writes to no file of the original."""
+    """Return the copy's config, which has free ports and writes to no file of the original.
+
+    The restore has already moved the paths in `config` to the copy's data directory.
+    """
     copy = with_addresses(config, moved)
-    copy = replace(copy, snapshots=msgspec.UNSET, manifests=msgspec.UNSET)
-    copy = replace(copy, apiserver=_with_own_files(copy, source, target))
+    copy = _without_unforked_settings(copy)
     return free_settings.with_free_ports_and_cidrs(
         copy, CIDR_KEYS, target, reservations, lambda message: None, beside=config
     )
@@ -90,42 +89,19 @@ def with_addresses(config: ClusterConfig, moved: AddressMap) -> ClusterConfig:
     return replace(copy, network=network, load_balancer=replace(copy.load_balancer, addresses=pool))
 
 
-def _with_own_files(config: ClusterConfig, source: Path, target: Path) -> ApiServerConfig:
-    files = files_referenced_by_config(config, source)
-    apiserver = msgspec.convert(
-        _relocate(msgspec.to_builtins(config.apiserver), files, source, target), prepared(ApiServerConfig)
-    )
-    return replace(apiserver, audit=replace(apiserver.audit, log_file="")) if apiserver.audit else apiserver
+def _without_unforked_settings(config: ClusterConfig) -> ClusterConfig:
+    audit = config.apiserver.audit
+    apiserver = replace(config.apiserver, audit=replace(audit, log_file="") if audit else None)
+    return replace(config, apiserver=apiserver, snapshots=msgspec.UNSET, manifests=msgspec.UNSET)
 
 
-def _relocate(value: Any, files: Collection[Path], source: Path, target: Path) -> Any:
-    """Return a config value in which each path of one of `files` is valid in the copy."""
-    if isinstance(value, dict):
-        return {key: _relocate(each, files, source, target) for key, each in value.items()}
-    if isinstance(value, list):
-        return [_relocate(each, files, source, target) for each in value]
-    if not isinstance(value, str) or (path := Path(os.path.normpath(source / value))) not in files:
-        return value
-    if not path.is_relative_to(source):
-        return str(path)
-    return str(target / path.relative_to(source)) if os.path.isabs(value) else value
-
-
-def copy_referenced_files(config: ClusterConfig, source: Path, target: Path) -> None:
-    """Copy the files in the original's data directory that its config names. Raises OSError."""
-    for path in files_referenced_by_config(config, source):
-        if path.is_relative_to(source):
-            copy = target / path.relative_to(source)
-            copy.parent.mkdir(parents=True, exist_ok=True)
-            copy.touch(mode=0o600)
-            copy.write_bytes(path.read_bytes().replace(bytes(source) + b"/", bytes(target) + b"/"))
-            shutil.copymode(path, copy)
-
-
-def config_warnings(config: ClusterConfig, source: Path) -> list[str]:
+def config_warnings(config: ClusterConfig, data_dir: Path) -> list[str]:
     """Return the settings that the copy omits, and the files that both clusters read."""
-    files = {str(path) for path in files_referenced_by_config(config, source) if not path.is_relative_to(source)}
-    files |= {node.kubelet.pod_manifests for node in config.nodes.values() if node.kubelet.pod_manifests}
+    files = {
+        file.path
+        for file in named_files(_without_unforked_settings(config), data_dir)
+        if file.declaration.role and not path_in_data_dir(file.path, data_dir)
+    }
     warnings = [f"both clusters use {path}, which the config names" for path in sorted(files)]
     if config.snapshots and config.snapshots.enabled:
         warnings.append("the copy takes no scheduled snapshots")

@@ -13,6 +13,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 
 from kubus.api.config import ClusterConfig
+from kubus.api.machine.state_inventory import Forked, classify
 from kubus.cluster.backup import snapshot_restore, snapshot_writer
 from kubus.cluster.backup.freezer import FreezeError
 from kubus.cluster.backup.image_stores import ImageStoreError
@@ -32,7 +33,6 @@ from kubus.runtime.system.files import sync_directory
 from kubus.runtime.system.ownership import MARKER_FILE
 
 SNAPSHOT_FILE = Path(FORK_IN_PROGRESS_DIR, "snapshot")  # in the copy's data directory
-BUS_KEYS_DIR = "pki/bus/"  # not copied, so that the actors of one cluster reject those of the other
 _STEP_ERRORS = (
     snapshot_writer.SaveError,
     RestoreError,
@@ -151,7 +151,7 @@ def _run_in_namespaces(options: ForkOptions, data_dir: Path, step: Callable[[], 
 
 
 def _save_snapshot(options: ForkOptions) -> None:
-    local_state.stage_history(options.source, options.target / FORK_IN_PROGRESS_DIR)
+    local_state.stage(options.source, options.target / FORK_IN_PROGRESS_DIR)
     saved = snapshot_writer.save(
         options.target / SNAPSHOT_FILE,
         options.source,
@@ -161,7 +161,9 @@ def _save_snapshot(options: ForkOptions) -> None:
         cluster_lock=contextlib.nullcontext(),  # a cluster on one machine has no cluster-wide lock
         pause_together=True,
     )
-    local_state.copy_time_offset(options.source, options.target)
+    for path, description in saved.manifest.inventory.left_out.items():
+        if not os.path.isabs(path) and classify(path).forked is Forked.AS_SAVED:
+            saved.warnings.append(f"the copy does not have {options.source / path} ({description})")
     for warning in saved.warnings:
         options.report(f"Warning: {warning}.")
 
@@ -169,19 +171,18 @@ def _save_snapshot(options: ForkOptions) -> None:
 def _restore_copy(options: ForkOptions, plan: RestorePlan) -> None:
     snapshot_restore.execute_restore(plan)
     (options.target / SNAPSHOT_FILE).unlink()
-    local_state.install_history(options.target / FORK_IN_PROGRESS_DIR, options.target)
-    fork_config.copy_referenced_files(options.config, options.source, options.target)
+    local_state.install(options.target / FORK_IN_PROGRESS_DIR, options.target)
 
 
 def _plan_copy(options: ForkOptions, reservations: PortAndCidrReservations) -> RestorePlan:
     """Return the plan that restores the snapshot with the copy's config and objects."""
     plan = snapshot_restore.plan_restore(options.target / SNAPSHOT_FILE, options.target, RestoreOptions())
-    plan.archive.files[:] = [file for file in plan.archive.files if not file.path.startswith(BUS_KEYS_DIR)]
+    plan.archive.files[:] = [file for file in plan.archive.files if classify(file.path).forked is not Forked.OMITTED]
     moved = fork_config.choose_address_map(plan.config, options.target, reservations, is_rootless=options.is_rootless)
-    warnings = [*fork_config.config_warnings(plan.config, options.source), *_adapt_objects(plan, moved, options)]
+    warnings = [*fork_config.config_warnings(options.config, options.source), *_adapt_objects(plan, moved, options)]
     for warning in warnings:
         options.report(f"Warning: {warning}.")
-    config = fork_config.config_for_copy(plan.config, moved, options.source, options.target, reservations)
+    config = fork_config.config_for_copy(plan.config, moved, options.target, reservations)
     return replace(plan, config=config)
 
 

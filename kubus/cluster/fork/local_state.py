@@ -1,35 +1,37 @@
-"""Copies the state that a snapshot omits: the object history, and the offset of a cluster whose time was advanced."""
+"""Copies the state that the inventory declares for forks although no snapshot contains it."""
 
 import contextlib
 from pathlib import Path
 
+from kubus.api.machine import state_inventory
 from kubus.cluster.backup import file_trees
-from kubus.runtime import cluster_time
-from kubus.runtime.system.files import atomic_write
+from kubus.runtime.system.deletion import remove_tree
 
-HISTORY_DIR = "history"  # in the directory of each API server process
+STAGED_DIR = "state"  # in the directory that marks the fork, with the layout of a data directory
 
 
-def stage_history(source: Path, staging: Path) -> None:
-    """Copy each API server's history to `staging/ACTOR`. Raises OSError.
+def stage(source: Path, marker: Path) -> None:
+    """Copy the state from the original. Raises OSError.
 
     Call this before the objects are read, because an API server discards a history that is newer than its datastore.
     """
-    for history in source.glob(f"actors/apiserver@*/{HISTORY_DIR}"):
-        (staging / history.parent.name).mkdir(mode=0o700)
-        with contextlib.closing(file_trees.TreeWriter(staging / history.parent.name)) as writer:
-            for part in file_trees.read_tree(history.parent, HISTORY_DIR):
+    for path in _copied_paths(source):
+        parent = marker / STAGED_DIR / path.parent
+        parent.mkdir(parents=True, exist_ok=True)
+        with contextlib.closing(file_trees.TreeWriter(parent)) as writer:
+            for part in file_trees.read_tree(source / path.parent, path.name):
                 writer.add(part)
             writer.finish()
 
 
-def install_history(staging: Path, target: Path) -> None:
-    """Move the staged histories into a restored data directory. Raises OSError."""
-    for staged in list(staging.glob("apiserver@*")):
-        staged.rename(target / "actors" / staged.name)
+def install(marker: Path, target: Path) -> None:
+    """Move the staged state into the restored copy. Raises OSError."""
+    for path in _copied_paths(marker / STAGED_DIR):
+        (target / path.parent).mkdir(mode=0o700, parents=True, exist_ok=True)
+        (marker / STAGED_DIR / path).rename(target / path)
+    remove_tree(marker / STAGED_DIR, inside=target)
 
 
-def copy_time_offset(source: Path, target: Path) -> None:
-    """Give the copy the original's time, so that none of its timestamps lies in the future. Raises OSError."""
-    if (source / cluster_time.OFFSET_FILE).exists():
-        atomic_write(target / cluster_time.OFFSET_FILE, (source / cluster_time.OFFSET_FILE).read_bytes(), 0o644)
+def _copied_paths(data_dir: Path) -> list[Path]:
+    entries = state_inventory.scan(data_dir)
+    return [Path(path) for path, entry in entries if entry.forked is state_inventory.Forked.COPIED]

@@ -241,6 +241,7 @@ def _prepare_data_dir(data_dir: Path, up_options: UpOptions, report: Callable[[s
     names = (*actor_names(config, here), *possible_kubelet_processes(config), *pooled, "supervisor")
     run_dir = rundir.prepare_run_dir(data_dir, [prefix + name for name in names])
     making.wait()
+    _check_encryption_keys_exist(data_dir, config, here)
     _prepare_time_offset(data_dir)
     return replace(up_options, config=config, joining=joining), run_dir
 
@@ -252,6 +253,16 @@ def _thaw_pods(data_dir: Path) -> None:
         from kubus.cluster.backup.freezer import thaw_all_pods
 
         thaw_all_pods(instance_id(data_dir))
+
+
+def _check_encryption_keys_exist(data_dir: Path, config: ClusterConfig, here: Collection[str]) -> None:
+    named = config.apiserver.encryption_provider_config
+    has_api_server = any("apiserver" in node.roles for node in local_nodes(config, here).values())
+    if named and has_api_server and not (data_dir / named).exists():
+        raise ConfigError(
+            f"apiserver.encryption_provider_config: {data_dir / named} does not exist. Restore this file from your "
+            "backup, because objects that were encrypted with its keys cannot be read with new ones"
+        )
 
 
 def _prepare_time_offset(data_dir: Path) -> None:

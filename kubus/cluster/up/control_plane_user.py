@@ -11,14 +11,15 @@ import contextlib
 import os
 import stat
 import sys
-from collections.abc import Callable, Collection, Iterator
+from collections.abc import Callable, Collection
 from functools import partial
 from pathlib import Path
-from typing import Any
 
 import msgspec
 
 from kubus.api.config import ClusterConfig
+from kubus.api.machine.config_files import named_files
+from kubus.api.machine.state_inventory import Use
 from kubus.bus.address import role_of
 from kubus.cluster.compose import UNPRIVILEGED_ROLES, actor_names
 from kubus.cluster.keys.child_process import ChildProcess, ForkedTaskError
@@ -28,52 +29,6 @@ from kubus.runtime.forkserver.messages import PrivilegeDropSpec
 from kubus.runtime.supervisor.datadir import LOCK_FILE
 from kubus.runtime.system.user_namespace import is_root
 
-MAX_CONFIG_BYTES = 1 << 18  # larger files are not searched for further paths
-NON_CONFIG_SUFFIXES = (".pem", ".crt", ".key", ".csv")
-
-
-def files_referenced_by_config(config: ClusterConfig, data_dir: Path) -> set[Path]:
-    """Return the existing files and sockets that the config references, directly or through other files.
-
-    Relative paths are resolved against `data_dir`.
-    """
-    found: set[Path] = set()
-    audit = config.apiserver.audit
-    policy = [audit.policy, audit.policy_file] if audit is not None else []
-    others = msgspec.structs.replace(config.apiserver, audit=None)
-    _collect_referenced_files(msgspec.to_builtins([others, config.state.tls, policy]), data_dir, found)
-    resolvers = (Path(node.kubelet.resolv_conf or "") for node in config.nodes.values() if "dns" in node.roles)
-    return found | {path for path in resolvers if path.is_file()}
-
-
-def _collect_referenced_files(value: Any, data_dir: Path, found: set[Path]) -> None:
-    for text in _nested_strings(value):
-        path = Path(os.path.normpath(data_dir / text.removeprefix("unix://")))
-        if path not in found and os.path.exists(path) and not os.path.isdir(path):
-            found.add(path)
-            _collect_referenced_files(_load_config_file(path), data_dir, found)
-
-
-def _nested_strings(value: Any) -> Iterator[str]:
-    if isinstance(value, dict | list):
-        for each in value.values() if isinstance(value, dict) else value:
-            yield from _nested_strings(each)
-    elif isinstance(value, str) and value:
-        yield value
-
-
-def _load_config_file(path: Path) -> Any:
-    """Return a file's parsed YAML, or None if it is not a configuration file."""
-    import yaml  # most configs name no files
-
-    if path.suffix in NON_CONFIG_SUFFIXES or not path.is_file() or path.stat().st_size > MAX_CONFIG_BYTES:
-        return None
-    try:
-        return yaml.load(path.read_bytes(), Loader=getattr(yaml, "CSafeLoader", yaml.SafeLoader))
-    except yaml.YAMLError:
-        return None  # the component that loads the file reports the error
-
-
 DEFAULT_USER_ID = 60643  # neither distributions nor systemd allocate this ID; it needs no entry in /etc/passwd
 SHARED_SUBDIRECTORIES = ("logs", "cache")  # subdirectories that other users also write to, like the run directory
 POLL_INTERVAL_S = 2.0  # interval for checking the ownership of the keys
@@ -82,6 +37,17 @@ ENTER, SHARE = 0o710, 0o1770  # modes that let the group traverse a directory, o
 
 class UserAccessError(Exception):
     """The control-plane user cannot access a required file. The message is shown to the administrator."""
+
+
+def files_referenced_by_config(config: ClusterConfig, data_dir: Path) -> set[Path]:
+    """Return the existing files and sockets that the config names for the API server and the DNS server."""
+    paths = {
+        file.path
+        for file in named_files(config, data_dir)
+        if file.declaration.role == "apiserver" and file.declaration.use is not Use.OUTPUT
+    }
+    paths |= {Path(node.kubelet.resolv_conf or "") for node in config.nodes.values() if "dns" in node.roles}
+    return {path for path in paths if os.path.exists(path) and not os.path.isdir(path)}
 
 
 def privilege_drop_for(config: ClusterConfig, data_dir: Path, run_dir: Path) -> PrivilegeDropSpec | None:

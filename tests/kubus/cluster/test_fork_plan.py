@@ -9,13 +9,13 @@ import pytest
 
 from kubus.api.config import ClusterConfig
 from kubus.api.load_balancer import CONDITION
+from kubus.api.machine.config_files import relocate
 from kubus.api.objects.local_volumes import PROVISIONED_BY, PROVISIONER
-from kubus.cluster.fork import addresses, fork_config, forking, local_state, marker, objects, sharing
+from kubus.cluster.fork import addresses, fork_config, forking, marker, objects, sharing
 from kubus.cluster.fork.addresses import AddressMap, NoFreeRangeError
 from kubus.cluster.up.free_settings import PortAndCidrReservations
 from kubus.cluster.up.plan import load_cluster
 from kubus.cluster.up.records import write_config_records
-from kubus.runtime import cluster_time
 
 MASTER = {"roles": ["state", "apiserver", "scheduler", "controller-manager"]}
 WORKER = {"roles": ["kubelet", "proxy"]}
@@ -129,10 +129,6 @@ def test_a_cluster_that_cannot_be_separated_is_refused(config: ClusterConfig, re
 
 def test_the_copy_uses_no_file_in_the_original_and_writes_to_none(tmp_path: Path):
     source, target = tmp_path / "source", tmp_path / "deeper" / "target"
-    (source / "auth").mkdir(parents=True)
-    (source / "auth/webhook.yaml").write_text("{}")
-    (source / "authorization.yaml").write_text(f"kubeConfigFile: {source}/auth/webhook.yaml")
-    (tmp_path / "policy.yaml").write_text("{}")
     apiserver = {
         "port": 0,
         "authorization": {"config_file": f"{source}/authorization.yaml"},
@@ -141,21 +137,11 @@ def test_the_copy_uses_no_file_in_the_original_and_writes_to_none(tmp_path: Path
     snapshots = {"enabled": True, "directory": "/backups"}
     config = config_with({"runtime": "simulated"}, apiserver=apiserver, snapshots=snapshots, manifests=["/addons"])
     with PortAndCidrReservations() as reservations:
-        copy = fork_config.config_for_copy(config, AddressMap(), source, target, reservations)
-    fork_config.copy_referenced_files(config, source, target)
+        copy = fork_config.config_for_copy(relocate(config, source, target), AddressMap(), target, reservations)
     assert copy.apiserver.authorization.config_file == f"{target}/authorization.yaml"
-    assert (target / "authorization.yaml").read_text() == f"kubeConfigFile: {target}/auth/webhook.yaml"
-    assert (target / "auth/webhook.yaml").exists()
     assert (copy.apiserver.audit.policy_file, copy.apiserver.audit.log_file) == (f"{tmp_path}/policy.yaml", "")
     assert not copy.snapshots and not copy.manifests
     assert len(fork_config.config_warnings(config, source)) == 3
-
-
-def test_the_copy_has_the_time_of_the_original(tmp_path: Path):
-    (tmp_path / "copy").mkdir()
-    (tmp_path / cluster_time.OFFSET_FILE).write_text("3600.0")
-    local_state.copy_time_offset(tmp_path, tmp_path / "copy")
-    assert cluster_time.read_offset_s(tmp_path / "copy") == 3600
 
 
 def test_a_service_gets_the_addresses_and_ports_of_the_copy():

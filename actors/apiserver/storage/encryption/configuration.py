@@ -17,7 +17,7 @@ from kubus.actors.apiserver.authentication.config_files import (
 from kubus.actors.apiserver.request.deadlines import parse_duration_s
 from kubus.actors.apiserver.resources.validation.field import invalid, required
 from kubus.api.errors import Cause
-from kubus.runtime.user_files.documents import ENCRYPTION_SETTINGS, read_settings
+from kubus.runtime.user_files.documents import ENCRYPTION_SETTINGS, parse_document, read_settings
 from kubus.runtime.user_files.files import UserFileError
 
 API_VERSIONS = ("apiserver.config.k8s.io/v1",)
@@ -58,10 +58,13 @@ class Rule:
     providers: tuple[Provider, ...]
 
 
-def read_encryption_rules(path: Path) -> tuple[Rule, ...]:
-    """Read an EncryptionConfiguration file and return its rules. Raises InvalidConfigurationError."""
+def read_encryption_rules(path: Path, content: bytes | None = None) -> tuple[Rule, ...]:
+    """Return the rules of an EncryptionConfiguration file, or of its `content`. Raises InvalidConfigurationError."""
     try:
-        document = read_settings(path, ENCRYPTION_SETTINGS)
+        if content is None:
+            document = read_settings(path, ENCRYPTION_SETTINGS)
+        else:
+            document = parse_document(content, str(path), ENCRYPTION_SETTINGS)
     except OSError as error:
         raise InvalidConfigurationError(
             f"error opening encryption provider configuration file {str(path)!r}: {error.strerror}"

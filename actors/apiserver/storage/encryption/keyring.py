@@ -24,6 +24,22 @@ POLL_INTERVAL_S = 2.0  # interval between checks for changed files; Kubernetes u
 HEALTHY_POLL_S, UNHEALTHY_POLL_S = 60.0, 5.0  # intervals between status checks of healthy and unhealthy KMS plugins
 
 
+def select_ciphers(
+    own: Sequence[Rule],
+    named: Sequence[Rule] | None,
+    registry: Iterable[Resource],
+    ciphers_of: Callable[[Provider], Sequence[Cipher]],
+) -> CipherSelector:
+    """Combine the rules of the cluster's own key file and of the file that its config names."""
+    if named is None:
+        return CipherSelector(own, registry, ciphers_of)
+    providers = {provider: None for rule in own for provider in rule.providers}
+    ciphers = [cipher for provider in providers for cipher in ciphers_of(provider)]
+    return CipherSelector(
+        named, registry, ciphers_of, [cipher for cipher in ciphers if not isinstance(cipher, IdentityCipher)]
+    )
+
+
 class Keyring:
     def __init__(self, pki: Path, named: Path | None, registry: Iterable[Resource], clock: Clock, log: Any) -> None:
         """Load the keys. `named` is the path of the encryption_provider_config. Raises InvalidConfigurationError."""
@@ -92,15 +108,9 @@ class Keyring:
         return [file_fingerprint(path) for path in (self._own_file, self._named) if path is not None]
 
     def _load_ciphers(self) -> CipherSelector:
-        rules: tuple[Rule, ...] = configuration.read_encryption_rules(self._own_file) if self._own_file.exists() else ()
-        own: list[Cipher] = []
-        if self._named is not None:
-            providers = {provider: None for rule in rules for provider in rule.providers}
-            own = [cipher for provider in providers for cipher in self._ciphers_for_provider(provider)]
-            rules = configuration.read_encryption_rules(self._named)
-        return CipherSelector(
-            rules, self._core, self._ciphers_for_provider, [one for one in own if not isinstance(one, IdentityCipher)]
-        )
+        own = configuration.read_encryption_rules(self._own_file) if self._own_file.exists() else ()
+        named = None if self._named is None else configuration.read_encryption_rules(self._named)
+        return select_ciphers(own, named, self._core, self._ciphers_for_provider)
 
     def _ciphers_for_provider(self, provider: Provider) -> Sequence[Cipher]:
         if provider.kind != configuration.KMS:

@@ -14,6 +14,7 @@ from kubus.actors.apiserver.resources.registry import REGISTRY
 from kubus.actors.apiserver.storage.encryption.client import EncryptingStateClient
 from kubus.actors.apiserver.storage.encryption.keyring import MANAGED_CONFIG_FILE, Keyring
 from kubus.actors.apiserver.storage.encryption.kms import HEALTHY_STATUS_TTL_S
+from kubus.actors.apiserver.storage.encryption.offline import KeyFile, decrypt_objects
 from kubus.actors.apiserver.storage.encryption.proto import kms_pb2 as pb
 from kubus.actors.apiserver.storage.encryption.reencryption import reencrypt_page
 from kubus.runtime.clock import ManualClock
@@ -101,6 +102,10 @@ async def test_plugin_is_called_per_seed_and_not_per_secret(tmp_path):
         assert (await reencrypt_page(beneath, later.selection, b"")).rewritten == 0
         assert pb.EncryptedObject.FromString((await stored(beneath))[len(PREFIX) :]).keyID == "second"
         await later.close()
+
+        snapshot = {KEY: await stored(beneath)}, KeyFile(tmp_path / MANAGED_CONFIG_FILE), None
+        assert list((await asyncio.to_thread(decrypt_objects, *snapshot)).objects) == [KEY]
+    assert "failed to decrypt DEK" in (await asyncio.to_thread(decrypt_objects, *snapshot)).problems[0]
 
 
 @in_loop

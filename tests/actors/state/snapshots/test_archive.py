@@ -10,10 +10,10 @@ import msgspec
 import pytest
 from click.testing import CliRunner
 
-from kubus.actors.state.messages import DeleteRange, Put, Txn
+from kubus.actors.state.messages import Put, Txn
 from kubus.actors.state.snapshots import archive, restoration
 from kubus.actors.state.snapshots.archive import InvalidArchiveError, StoredFile
-from kubus.actors.state.state_machine.commands import GrantCommand, TxnCommand
+from kubus.actors.state.state_machine.commands import TxnCommand
 from kubus.actors.state.wal import frames
 from kubus.actors.state.wal.data_dir import Storage
 from kubus.actors.state.wal.disk import DirectoryDisk
@@ -25,26 +25,8 @@ from kubus.cluster.up import bringup
 from kubus.cluster.up.options import UpOptions
 from kubus.cluster.up.plan import load_cluster
 from kubus.cluster.up.report import ConsoleReport
-from tests.actors.state.alone import core_of, new_core, work
-
-
-def a_core():
-    core = new_core()
-    for command in (
-        GrantCommand(7, 60),
-        *(TxnCommand(Txn([], [Put(b"/%d" % n, b"%d" % n * 100, lease=7 * (n % 2))]), f"id-{n}") for n in range(20)),
-        TxnCommand(Txn([], [DeleteRange(b"/3")])),
-    ):
-        core.propose(command)
-    work(core)
-    return core
-
-
-def save(path, core, files=()):
-    taken = core.capture_snapshot("0123456789abcdef")
-    manifest = archive.manifest_from_header(taken.head, "c", "alone", "2026-01-01T00:00:00Z")
-    path.write_bytes(b"".join(archive.encode_archive(manifest, files, taken.chunks())))
-    return path
+from tests.actors.state.alone import core_of, work
+from tests.actors.state.snapshots.archives import a_core, save
 
 
 def shown(store):
@@ -188,7 +170,7 @@ def test_a_restoration_that_fails_leaves_nothing_and_may_be_repeated(tmp_path, m
     assert what_is_in(tmp_path / "data") == [] if is_there else not (tmp_path / "data").exists()
     monkeypatch.undo()
     restore(tmp_path)
-    assert what_is_in(tmp_path / "data") == ["actors", "cluster.json", "pki"]
+    assert what_is_in(tmp_path / "data") == ["actors", "cluster.json", "pki", "snapshot-series"]
     assert what_is_in(tmp_path / "data" / "actors") == ["state@m1", "state@m2"]
 
 
@@ -214,7 +196,7 @@ def test_killed_restore_does_not_start_and_can_be_repeated(tmp_path, monkeypatch
     with pytest.raises(bringup.StartupError, match="was interrupted"):
         bringup._prepare_startup(tmp_path / "data", UpOptions(TWO, tmp_path / "data", 0.0), ConsoleReport())
     restore(tmp_path)
-    assert what_is_in(tmp_path / "data") == ["actors", "cluster.json", "pki"]
+    assert what_is_in(tmp_path / "data") == ["actors", "cluster.json", "pki", "snapshot-series"]
     with pytest.raises(snapshots.RestoreError, match="already contains a cluster"):
         restore(tmp_path)
 

@@ -1,6 +1,7 @@
 """Stopped data directories, and a way to run commands on them in this process."""
 
 import signal
+from collections.abc import Sequence
 from pathlib import Path
 
 import msgspec
@@ -27,6 +28,8 @@ SEVERAL = ClusterConfig(
 
 def _volume(name: str, provisioner: str) -> Put:
     volume = {
+        "apiVersion": "v1",
+        "kind": "PersistentVolume",
         "metadata": {"name": name, "annotations": {"pv.kubernetes.io/provisioned-by": provisioner}},
         "spec": {"capacity": {"storage": "1Gi"}, "claimRef": {"namespace": "shop", "name": f"of-{name}"}},
     }
@@ -57,18 +60,18 @@ def stopped(tmp_path, kubus):
     the volume that is named after it.
     """
 
-    def create(node: str = "") -> Path:
+    def create(node: str = "", objects: Sequence[Put] = ()) -> Path:
         machine = StateMachine()
         volumes = [
             *(_volume(f"pv-{name}", "kubus.dev/hostpath") for name in ("m1", "m2", "w1")),
             _volume("pv-csi", "csi"),
         ]
-        machine.apply(1, TxnCommand(Txn([], volumes)))
+        machine.apply(1, TxnCommand(Txn([], [*volumes, *objects])))
         taken = image.capture_state(machine, 1)
         manifest = archive.manifest_from_header(taken.head, "kubus", "state@m1", "2026-01-01T00:00:00Z")
         manifest = msgspec.structs.replace(manifest, inventory=archive.BackupInventory([node] if node else []))
         encryption = shared_keys.render_encryption_file(
-            "", [{"name": f"key-of-{node}", "secret": "c2VjcmV0"}], writes=True
+            "", [{"name": f"key-of-{node}", "secret": "c2VjcmV0" * 4}], writes=True
         )
         files = [
             archive.StoredFile("cluster.json", 0o644, msgspec.json.encode(SEVERAL if node else ONE)),

@@ -1,7 +1,7 @@
 """Scheduled snapshots: when they are due, which are kept, the hook, and how failures become visible."""
 
-import json
 import os
+import re
 import time
 from pathlib import Path
 
@@ -14,13 +14,13 @@ from kubus.cluster.backup.schedule import ScheduleStatus
 from kubus.cluster.up.checks import check
 from kubus.runtime.config import ConfigError, parse
 from kubus.runtime.system.output_files import open_output_file
+from tests.kubus.cluster.backup import snapshots
 
 NODES = "nodes: {m1: {roles: [state, apiserver]}}\n"
 
 
 def configure(data_dir: Path, **settings) -> None:
-    record = data_dir / "cluster.json"
-    record.write_text(json.dumps(json.loads(record.read_text()) | {"snapshots": settings}))
+    snapshots.configure(data_dir, snapshots=settings)
 
 
 def config_of(text: str) -> ClusterConfig:
@@ -95,12 +95,17 @@ def test_retention_removes_only_the_oldest_of_this_cluster_and_a_purge_keeps_all
 
 def test_the_temporary_file_of_a_killed_save_is_removed_and_that_of_a_running_one_is_not(stopped, kubus):
     stopped()
-    Path("data-snapshots").mkdir()
-    with open_output_file(Path("data-snapshots/running"), lambda path: True):
+    kubus("snapshot trigger")
+    (first,) = Path("data-snapshots").iterdir()
+    first.unlink()
+    series = first.name.rpartition("-")[0]
+    with open_output_file(Path(f"data-snapshots/{series}-running"), lambda path: True):
         (running,) = os.listdir("data-snapshots")
         Path("data-snapshots", running.replace("running", "killed")).touch()
+        foreign = running.replace(series, "another-cluster")
+        Path("data-snapshots", foreign).touch()
         kubus("snapshot trigger")
-        assert [name for name in os.listdir("data-snapshots") if name.startswith(".")] == [running]
+        assert {name for name in os.listdir("data-snapshots") if name.startswith(".")} == {running, foreign}
 
 
 @pytest.mark.parametrize(
@@ -124,3 +129,56 @@ def test_a_failure_is_reported_until_the_next_success(stopped, kubus, settings, 
     kubus("snapshot trigger")
     newest = kubus("snapshot list").splitlines()[-1].split()[0]
     assert os.path.getsize(newest) > 0 and Path("copy").read_bytes() == Path(newest).read_bytes()
+
+
+@pytest.fixture
+def trigger(kubus, monkeypatch):
+    """Take a scheduled snapshot on a day of January 1970. Return the days of all, with `!` for an incomplete one."""
+
+    def run(day: int, status: int = 0, data_dir: str = "data") -> list[str]:
+        monkeypatch.setattr(time, "time", lambda: (day - 1) * 86400.0)
+        kubus(f"snapshot trigger --data-dir {data_dir}", status)
+        listing = kubus(f"snapshot list --data-dir {data_dir}", status)
+        rows = re.findall(r"^/\S+-1970010(\d)T.*?(  incomplete)?$", listing, re.MULTILINE)
+        return [day + "!" * bool(mark) for day, mark in rows]
+
+    return run
+
+
+def test_incomplete_snapshots_fail_and_displace_only_each_other(stopped, trigger):
+    data_dir = stopped(objects=[snapshots.placed_volume("db")])
+    configure(data_dir, retention=2, volumes=True, hook=["sh", "-c", "echo >>hooked"])
+    (data_dir / "volumes/db").mkdir()
+    trigger(1), trigger(2)
+    (data_dir / "volumes/db").rmdir()
+    assert [trigger(day, status=1) for day in (3, 4, 5)][-1] == ["1", "2", "4!", "5!"]
+    assert "lacks the data of volume db" in schedule.read_schedule_status(data_dir).error
+    assert Path("hooked").read_text() == "\n" * 2
+    (data_dir / "volumes/db").mkdir()
+    assert trigger(6) == ["2", "4!", "5!", "6"]
+    assert trigger(7) == ["6", "7"]
+
+
+def test_the_last_snapshot_of_a_volume_store_outlives_the_retention(stopped, trigger):
+    data_dir = stopped("w1")
+    configure(data_dir, retention=1, volumes=True)
+    stores = data_dir / "volumes/.stores"
+    stores.mkdir()
+    (stores / "disk").touch()
+    trigger(1, data_dir="w1"), trigger(2, data_dir="w1")
+    (stores / "disk").rename(stores / "empty")
+    assert [trigger(day, data_dir="w1") for day in (3, 4)] == [["2", "3"], ["2", "4"]]
+
+
+def test_a_restored_cluster_deletes_no_snapshot_of_the_original(stopped, kubus, trigger):
+    """The original can still run on another machine, with the same keys, paths and snapshot directory."""
+    configure(stopped(), retention=1)
+    trigger(1)
+    Path("data").rename("original")
+    kubus(f"snapshot restore {next(Path('data-snapshots').iterdir())}")
+    assert [trigger(day) for day in (2, 3)] == [["1", "2"], ["1", "3"]]
+
+
+def test_the_cluster_name_cannot_lead_out_of_the_snapshot_directory(stopped, kubus):
+    snapshots.configure(stopped(), name="../shop")
+    assert "cannot be part of a file name" in kubus("snapshot trigger", status=1)

@@ -12,9 +12,11 @@ from pathlib import Path
 import pytest
 
 from kubus.actors.state.snapshots import archive
+from kubus.actors.state.snapshots.offline import read_stopped_member
 from kubus.actors.state.wal import frames
 from kubus.api import shared_keys
 from kubus.cluster.backup import file_trees, image_stores, snapshot_restore
+from kubus.cluster.backup.restore_transaction import RestoreTransaction
 from tests import installed
 from tests.real_tier import need_real
 
@@ -52,7 +54,16 @@ def test_volumes_are_restored_with_their_bookkeeping_and_are_never_whole_in_memo
     assert peak_bytes < len(content) / 2
     assert Path("new/volumes/pv-m1/large").read_bytes() == content
     assert Path("new/volumes/.claims/pv-m1").read_text() == "shop/of-pv-m1\n"
-    assert sorted(os.listdir("new")) == ["actors", "cluster.json", "kubus-data-dir", "lock", "logs", "pki", "volumes"]
+    assert sorted(os.listdir("new")) == [
+        "actors",
+        "cluster.json",
+        "kubus-data-dir",
+        "lock",
+        "logs",
+        "pki",
+        "snapshot-series",
+        "volumes",
+    ]
 
 
 @pytest.mark.real
@@ -72,6 +83,16 @@ def test_disks_in_the_data_directory_are_filled_by_a_restore_and_emptied_by_a_pu
             assert VOLUME_LINE in kubus("snapshot save again --volumes --data-dir new")
             assert VOLUME_LINE in kubus("down --purge --data-dir new")
             assert [(disk.is_mount(), os.listdir(disk)) for disk in disks] == [(True, ["lost+found"])] * 2
+
+
+def test_each_restore_of_a_snapshot_continues_at_a_new_revision(stopped, kubus):
+    stopped()
+    kubus("snapshot save file")
+    kubus("snapshot restore file --data-dir first"), kubus("snapshot restore file --data-dir second")
+    saved, first, second = (
+        read_stopped_member(Path(name, "actors/state@m1")).machine.store for name in ("data", "first", "second")
+    )
+    assert saved.revision < first.compact_revision == first.revision < second.compact_revision
 
 
 def test_a_damaged_volume_in_the_file_is_detected_before_anything_is_written(stopped, kubus):
@@ -154,7 +175,7 @@ def test_a_restore_that_was_killed_while_writing_volumes_can_be_repeated(stopped
     kubus("snapshot save file --volumes")
     Path("new").mkdir()
     with monkeypatch.context() as killed:
-        killed.setattr(snapshot_restore, "_move_staged_files", lambda data_dir: None)
+        killed.setattr(RestoreTransaction, "commit", lambda self: None)
         kubus("snapshot restore file --data-dir new")
     Path("new/volumes/pv-m1/rows").write_text("half")
     kubus("snapshot restore file --data-dir new")
