@@ -101,6 +101,7 @@ from kubus.runtime.clock import ClusterClock
 from kubus.runtime.histograms import DurationHistograms
 from kubus.runtime.system.files import write_if_changed
 from kubus.runtime.tls import ReloadingContext
+from kubus.runtime.user_files.files import UserFileError
 
 EVENTS_STORAGE_PREFIX = b"/registry/events/"  # shared by the core and events.k8s.io groups
 LEASES_STORAGE_PREFIX = b"/registry/coordination.k8s.io/leases/"
@@ -114,7 +115,7 @@ class ApiServerActor(Actor):
     async def start(self) -> None:
         try:
             await self._start()
-        except (InvalidConfigurationError, InvalidAuditPolicyError, FileNotFoundError) as error:
+        except (InvalidConfigurationError, InvalidAuditPolicyError, UserFileError, FileNotFoundError) as error:
             raise CannotServe(f"{error}. Restore or correct the file, or change the config") from error
 
     async def _start(self) -> None:
