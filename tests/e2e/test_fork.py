@@ -1,5 +1,6 @@
 """`kubus fork`, as docs/guides/clusters.md describes it."""
 
+import base64
 import json
 import os
 import signal
@@ -9,6 +10,7 @@ from functools import partial
 from pathlib import Path
 
 import pytest
+import yaml
 
 import kubus
 from kubus.cluster.up.records import FORK_IN_PROGRESS_DIR
@@ -44,6 +46,18 @@ spec:
   hostPath: {path: /tmp/never-claimed}
   persistentVolumeReclaimPolicy: Delete
 """
+TOKEN_SECRETS = """
+apiVersion: v1
+kind: Secret
+metadata: {name: account, annotations: {kubernetes.io/service-account.name: default}}
+type: kubernetes.io/service-account-token
+---
+apiVersion: v1
+kind: Secret
+metadata: {name: bootstrap-token-abcdef, namespace: kube-system}
+type: bootstrap.kubernetes.io/token
+stringData: {token-id: abcdef, token-secret: 0123456789abcdef, usage-bootstrap-authentication: "true"}
+"""
 DUAL_STACK_CONFIG = f"""{REAL_CONFIG}
 network: {{pod_cidr: "10.244.0.0/16,fd00:10:244::/56", service_cidr: "10.96.0.0/16,fd00:10:96::/112"}}
 """
@@ -53,7 +67,8 @@ CURL = "curl --fail --silent --show-error --max-time 3 --noproxy '*'"
 @pytest.fixture
 def simulated() -> Iterator[ForkedCluster]:
     policy = "audit: {policy_file: policy.yaml}"
-    with forked_cluster(real=False, config=SIMULATED_CONFIG.replace("port: 0", f"port: 0\n  {policy}")) as cluster:
+    config = SIMULATED_CONFIG.replace("port: 0", f"port: 0\n  {policy}") + "state: {etcd: {port: 0}}\n"
+    with forked_cluster(real=False, config=config) as cluster:
         (cluster.data_dir / "kubus-data-dir").touch()
         (cluster.data_dir / "policy.yaml").write_text(
             "{apiVersion: audit.k8s.io/v1, kind: Policy, rules: [{level: Metadata}]}"
@@ -66,10 +81,37 @@ def config_maps(cluster: ForkedCluster, *options: str) -> set[str]:
     return set(cluster.kubectl(*options, "get", "configmaps", "-o", "name").split()) - {"configmap/kube-root-ca.crt"}
 
 
+def credentials_of(cluster: ForkedCluster, data_dir: Path) -> list[list[str]]:
+    """Return kubectl's options for each kind of credential that a cluster issues."""
+    kubectl = partial(cluster.kubectl, f"--kubeconfig={data_dir}/kubeconfig")
+    secrets = json.loads(kubectl("get", "secrets", "-A", "-o", "json"))["items"]
+    data = {key: base64.b64decode(value).decode() for secret in secrets for key, value in secret["data"].items()}
+    assert data["ca.crt"] == (data_dir / "pki/ca.crt").read_text()
+    tokens = [data["token"], f"abcdef.{data['token-secret']}", kubectl("create", "token", "default").strip()]
+    certificate = [f"--client-certificate={data_dir}/pki/admin.crt", f"--client-key={data_dir}/pki/admin.key"]
+    return [certificate, *([f"--token={token}"] for token in tokens)]
+
+
+def assert_credentials_are_separate(cluster: ForkedCluster) -> None:
+    data_dirs = (cluster.data_dir, cluster.copy)
+    keys = [{path.relative_to(top): path.read_bytes() for path in top.glob("pki/**/*.*")} for top in data_dirs]
+    assert keys[0].keys() == keys[1].keys() >= {Path("pki/etcd/ca.key"), Path("pki/front-proxy-ca.key")}
+    assert {path.name for path, _ in keys[0].items() & keys[1].items()} <= {"encryption.yaml", "custom-actors.json"}
+    credentials = {data_dir: credentials_of(cluster, data_dir) for data_dir in data_dirs}
+    for server in data_dirs:
+        url = yaml.safe_load((server / "kubeconfig").read_text())["clusters"][0]["cluster"]["server"]
+        kubectl = ("kubectl", "--kubeconfig=/dev/null", f"-s={url}", f"--certificate-authority={server}/pki/ca.crt")
+        for issuer in data_dirs:
+            for options in credentials[issuer]:
+                response = cluster.run(*kubectl, *options, "get", "--raw=/api", status=None)
+                assert (response.returncode == 0) == (issuer == server), (server, options, response.stderr)
+
+
 def test_a_simulated_copy_is_independent_of_the_original(simulated: ForkedCluster):
     simulated.kubectl("create", "configmap", "before")
     simulated.kubectl("create", "secret", "generic", "token", "--from-literal=key=value")
-    simulated.apply(HOST_PATH_VOLUME)
+    simulated.apply(f"{HOST_PATH_VOLUME}---{TOKEN_SECRETS}")
+    eventually(lambda: simulated.get("secret", "account").get("data"), "the token is issued")
     histories = simulated.data_dir / "actors/apiserver@m1/history"
     eventually(lambda: any(b"/default/before" in each.read_bytes() for each in histories.iterdir()), "a saved history")
     (simulated.data_dir / "notes").write_text("mine")
@@ -78,6 +120,8 @@ def test_a_simulated_copy_is_independent_of_the_original(simulated: ForkedCluste
     assert "kubectl --context kubus-experiment get pods" in forked.stdout
     assert forked.stderr.count("the copy does not have") == 1 and "/notes (not created by Kubus)" in forked.stderr
     assert read_offset_s(simulated.copy) == read_offset_s(simulated.data_dir) > 0
+    assert "token of the original" not in forked.stderr
+    assert_credentials_are_separate(simulated)
     in_copy = ("--kubeconfig", str(simulated.copy / "kubeconfig"))
 
     simulated.kubectl("--context", "kubus-experiment", "create", "configmap", "in-copy")
@@ -180,6 +224,13 @@ def test_a_copy_with_containers_outlives_the_original(tmp_path: Path):
         deploy_and_fork(shell, has_routes=True)
         assert undeclared_paths(cluster.data_dir) == undeclared_paths(cluster.copy) == []
         kubeconfig = cluster.copy / "kubeconfig"
+        read = ("exec", "app", "--", "sh", "-c", "cd /var/run/secrets/kubernetes.io/serviceaccount; cat ca.crt token")
+        authority, _, token = cluster.kubectl(f"--kubeconfig={kubeconfig}", *read).rpartition("\n")
+        assert authority == (cluster.copy / "pki/ca.crt").read_text().strip()
+        review = json.dumps({"apiVersion": "authentication.k8s.io/v1", "kind": "TokenReview", "spec": {"token": token}})
+        create = ("create", "-f-", "--validate=false", "-o=jsonpath={.status.user.username}")
+        assert cluster.kubectl(f"--kubeconfig={kubeconfig}", *create, stdin=review).endswith(":default:default")
+        assert cluster.kubectl(*create, stdin=review) == ""
         cluster.purge()
         assert traces.of_cluster(cluster.data_dir) == []
         Side(shell, f"--kubeconfig {kubeconfig}", "--name experiment").assert_serves("before", "copy")

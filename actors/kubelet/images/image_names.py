@@ -5,7 +5,6 @@ from collections.abc import Iterable
 
 DEFAULT_REGISTRY = "docker.io"
 LOCAL_REGISTRY = "kubus.local/"  # the prefix of images that are imported on each node and never pulled
-BUILT_IN_IMAGES = ("kubus.local/pause:1", "kubus.local/toolbox:latest")  # every node creates these itself
 OFFICIAL_IMAGE_NAMESPACE = "library"  # the default registry's namespace for single-component names
 MAX_REFERENCE_LENGTH = 512  # the maximum reference length: a name of up to 255 characters, a tag and a digest
 # The reference grammar is [DOMAIN[:PORT]/]PATH[:TAG][@DIGEST]. The path must be lowercase.

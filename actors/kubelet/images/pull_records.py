@@ -18,9 +18,9 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Literal
 
-from kubus.actors.kubelet.images.image_names import BUILT_IN_IMAGES, full_name_of, full_repository_of, matches_allowlist
+from kubus.actors.kubelet.images.image_names import full_name_of, full_repository_of, matches_allowlist
 from kubus.actors.kubelet.runtime.runtime import Image, ImageAuth, ImagePullError
-from kubus.api.machine.state_inventory import ImageOrigin
+from kubus.api.machine.state_inventory import ImageOrigin, image_origin
 from kubus.api.meta import rfc3339
 from kubus.runtime.system.files import atomic_write
 
@@ -119,15 +119,11 @@ class PullRecords:
     def origin_of(self, name: str, image_id: str) -> ImageOrigin:
         """Return how the image with this tag or digest got onto the node.
 
-        Only the record of a pull proves that a registry has an image. An import has no record while it runs, or if
-        another tool or an early release made it.
+        The records of imports are not enough: an import has none while it runs, or if another tool made it.
         """
-        if name in BUILT_IN_IMAGES:
-            return ImageOrigin.BUILT_IN
         repositories = (_read_record(_record_path(self._pulled, image_id)) or {}).get("credentialMapping", {})
         was_imported = _record_path(self._loaded, full_name_of(name)).exists()
-        was_pulled = full_repository_of(name) in repositories and not was_imported
-        return ImageOrigin.PULLED if was_pulled else ImageOrigin.LOADED
+        return image_origin(name, has_pull_record=full_repository_of(name) in repositories and not was_imported)
 
     def is_irreplaceable(self, image: Image) -> bool:
         """Return whether an image has a name that cannot be recreated. One that was replaced has no name left."""

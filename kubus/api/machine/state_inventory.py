@@ -60,7 +60,8 @@ UNDECLARED = StatePath("", "not created by Kubus")
 # The longest pattern that matches applies. Among patterns of equal length, the first applies.
 DATA_DIRECTORY = (
     KEYS,
-    # With keys of its own, a fork rejects the actors of the original.
+    # With keys of its own, a fork rejects the clients of the original. It also replaces the CAs in pki/.
+    StatePath("pki/etcd", "certificates of the etcd API", saved=Saved.AS_FILES, forked=Forked.OMITTED),
     StatePath("pki/bus", "keys of the message bus", saved=Saved.AS_FILES, forked=Forked.OMITTED),
     StatePath("time-offset", "how far time has been advanced", saved=Saved.AS_FILES),
     StatePath("cluster.json", "the config", saved=Saved.AS_RECORD),
@@ -165,6 +166,16 @@ class ImageOrigin(enum.Enum):
     @property
     def is_recreatable(self) -> bool:
         return self is not ImageOrigin.LOADED
+
+
+BUILT_IN_IMAGES = ("kubus.local/pause:1", "kubus.local/toolbox:latest")
+
+
+def image_origin(name: str, *, has_pull_record: bool = False) -> ImageOrigin:
+    """Return the origin of the image with this tag or digest. Only a recorded pull proves that a registry has it."""
+    if name in BUILT_IN_IMAGES:
+        return ImageOrigin.BUILT_IN
+    return ImageOrigin.PULLED if has_pull_record else ImageOrigin.LOADED
 
 
 class Use(enum.Enum):

@@ -19,14 +19,13 @@ from typing import IO
 
 from kubus.actors.kubelet.containerd import snapshotter
 from kubus.actors.kubelet.containerd.paths import CONTAINERD_NAMESPACE, ContainerdPaths
-from kubus.api.machine.state_inventory import PENDING_IMAGES
+from kubus.api.machine.state_inventory import PENDING_IMAGES, image_origin
 from kubus.runtime.system.command import find_program
 
 CHUNK_BYTES = 1 << 20
 START_TIMEOUT_S = 60.0  # containerd may have to be read from a cold, slow disk
 LIST_TIMEOUT_S = 30.0
 POLL_INTERVAL_S = 0.02
-BUILT_IN_IMAGES = ("kubus.local/pause:1", "kubus.local/toolbox:latest")  # every node creates these itself
 # In the data directory: images that a removed node left for the next new one.
 PENDING_IMAGE_ARCHIVES_GLOB = PENDING_IMAGES.pattern
 _METADATA_DB_PATH = "io.containerd.metadata.v1.bolt/meta.db"
@@ -52,7 +51,8 @@ def parse_image_listing(listing: str) -> dict[str, int]:
     images = {}
     for row in listing.splitlines()[1:]:
         name, _, _, amount, unit, *_ = row.split()
-        if not name.startswith("sha256:") and name not in BUILT_IN_IMAGES:  # the CRI also names each image by its ID
+        # The CRI also names each image by its ID. Pull records are ignored, so that a restore needs no registry.
+        if not name.startswith("sha256:") and not image_origin(name).is_recreatable:
             images[name] = max(0, round(float(amount) * _BYTES_PER_UNIT[unit])) if unit in _BYTES_PER_UNIT else 0
     return images
 

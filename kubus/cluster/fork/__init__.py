@@ -7,6 +7,7 @@ marker        marks a copy as unfinished
 fork_config   derives the copy's config from the original's
 addresses     chooses the copy's networks and node ports, and translates the original's
 objects       rewrites the stored objects that contain addresses, ports or paths of the original
+credentials   replaces the CAs, the token signing key and the stored tokens
 local_state   copies the state that a snapshot omits, such as the object history
 sharing       finds the resources that both clusters would use
 """

@@ -18,7 +18,7 @@ from kubus.cluster.backup import snapshot_restore, snapshot_writer
 from kubus.cluster.backup.freezer import FreezeError
 from kubus.cluster.backup.image_stores import ImageStoreError
 from kubus.cluster.backup.snapshot_restore import RestoreError, RestoreOptions, RestorePlan
-from kubus.cluster.fork import fork_config, local_state, objects, sharing
+from kubus.cluster.fork import credentials, fork_config, local_state, objects, sharing
 from kubus.cluster.fork.addresses import AddressMap, NoFreeRangeError
 from kubus.cluster.keys.child_process import ChildProcess, ForkedTaskError
 from kubus.cluster.locking.machine_lock import LockError, machine_lock
@@ -39,6 +39,7 @@ _STEP_ERRORS = (
     FreezeError,
     ImageStoreError,
     objects.EncryptedObjectError,
+    credentials.CredentialsError,
     NoFreeRangeError,
     ForkedTaskError,
     LockError,
@@ -180,6 +181,7 @@ def _plan_copy(options: ForkOptions, reservations: PortAndCidrReservations) -> R
     plan.archive.files[:] = [file for file in plan.archive.files if classify(file.path).forked is not Forked.OMITTED]
     moved = fork_config.choose_address_map(plan.config, options.target, reservations, is_rootless=options.is_rootless)
     warnings = [*fork_config.config_warnings(options.config, options.source), *_adapt_objects(plan, moved, options)]
+    warnings += credentials.replace_credentials(plan, options.config, options.source)
     for warning in warnings:
         options.report(f"Warning: {warning}.")
     config = fork_config.config_for_copy(plan.config, moved, options.target, reservations)

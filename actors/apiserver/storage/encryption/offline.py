@@ -1,7 +1,8 @@
-"""Decrypts a copy of the datastore as an API server would, to verify a snapshot."""
+"""Decrypts and encrypts a copy of the datastore as an API server would, to verify a snapshot or to adapt a fork."""
 
 import asyncio
-from collections.abc import Mapping, Sequence
+from collections.abc import AsyncIterator, Mapping, Sequence
+from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, NamedTuple
@@ -19,6 +20,10 @@ from kubus.actors.apiserver.storage.encryption.selection import ALLOCATION_KEY_P
 from kubus.runtime.clock import SystemClock
 
 MAX_REPORTED_OBJECTS = 3  # a missing key affects all Secrets alike
+
+
+class EncryptionError(Exception):
+    """Objects could not be encrypted. The message is for the user."""
 
 
 class KeyFile(NamedTuple):
@@ -43,9 +48,35 @@ def decrypt_objects(values: Mapping[bytes, bytes], own: KeyFile | None, named: K
     return asyncio.run(_decrypt_with_keys(values, own, named))
 
 
+def encrypt_objects(objects: Mapping[bytes, bytes], own: KeyFile | None, named: KeyFile | None) -> dict[bytes, bytes]:
+    """Return the values that an API server would store for the objects. Raises EncryptionError."""
+    try:
+        return asyncio.run(_encrypt_with_keys(objects, own, named))
+    except (InvalidConfigurationError, TransformError) as error:
+        raise EncryptionError(str(error)) from error
+
+
+async def _encrypt_with_keys(
+    objects: Mapping[bytes, bytes], own: KeyFile | None, named: KeyFile | None
+) -> dict[bytes, bytes]:
+    async with _open_ciphers(own, named) as (selector, plugins):
+        await asyncio.gather(*(plugin.check_status() for plugin in plugins))  # which generates their seeds
+        return {key: (selector.for_key(key) or selector.plain).seal(key, value) for key, value in objects.items()}
+
+
 async def _decrypt_with_keys(
     values: Mapping[bytes, bytes], own: KeyFile | None, named: KeyFile | None
 ) -> DecryptedObjects:
+    try:
+        async with _open_ciphers(own, named) as (selector, plugins):
+            return await _decrypt_values(values, selector, plugins)
+    except InvalidConfigurationError as error:
+        return DecryptedObjects(problems=[f"the encryption keys cannot be used: {error}"])
+
+
+@asynccontextmanager
+async def _open_ciphers(own: KeyFile | None, named: KeyFile | None) -> AsyncIterator[tuple[CipherSelector, list[Any]]]:
+    """Yield the ciphers, and those of them that are KMS plugins. Raises InvalidConfigurationError."""
     plugins: list[Any] = []
 
     def ciphers_of(provider: Provider) -> Sequence[Cipher]:
@@ -58,9 +89,7 @@ async def _decrypt_with_keys(
 
     try:
         selector = select_ciphers(own.rules() if own else (), named.rules() if named else None, REGISTRY, ciphers_of)
-        return await _decrypt_values(values, selector, plugins)
-    except InvalidConfigurationError as error:
-        return DecryptedObjects(problems=[f"the encryption keys cannot be used: {error}"])
+        yield selector, plugins
     finally:
         for plugin in plugins:
             await plugin.close()

@@ -4,6 +4,7 @@ import asyncio
 from contextlib import asynccontextmanager
 
 import grpc
+import pytest
 import structlog
 import yaml
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
@@ -11,6 +12,7 @@ from cryptography.hazmat.primitives.hashes import SHA256
 from cryptography.hazmat.primitives.kdf.hkdf import HKDFExpand
 
 from kubus.actors.apiserver.resources.registry import REGISTRY
+from kubus.actors.apiserver.storage.encryption import offline
 from kubus.actors.apiserver.storage.encryption.client import EncryptingStateClient
 from kubus.actors.apiserver.storage.encryption.keyring import MANAGED_CONFIG_FILE, Keyring
 from kubus.actors.apiserver.storage.encryption.kms import HEALTHY_STATUS_TTL_S
@@ -106,6 +108,17 @@ async def test_plugin_is_called_per_seed_and_not_per_secret(tmp_path):
         snapshot = {KEY: await stored(beneath)}, KeyFile(tmp_path / MANAGED_CONFIG_FILE), None
         assert list((await asyncio.to_thread(decrypt_objects, *snapshot)).objects) == [KEY]
     assert "failed to decrypt DEK" in (await asyncio.to_thread(decrypt_objects, *snapshot)).problems[0]
+
+
+@in_loop
+async def test_a_fork_encrypts_through_the_plugin_or_fails(tmp_path):
+    await keyring(tmp_path, ManualClock()).close()
+    keys, secret = offline.KeyFile(tmp_path / MANAGED_CONFIG_FILE), b'{"kind":"Secret"}'
+    async with listening(Plugin(), tmp_path / "kms.sock"):
+        values = await asyncio.to_thread(offline.encrypt_objects, {KEY: secret}, None, keys)
+    assert opened_as_documented(values[KEY]) == secret
+    with pytest.raises(offline.EncryptionError, match="the KMS provider ours cannot encrypt"):
+        await asyncio.to_thread(offline.encrypt_objects, {KEY: secret}, None, keys)
 
 
 @in_loop
