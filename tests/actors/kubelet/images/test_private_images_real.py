@@ -13,7 +13,10 @@ from pathlib import Path
 import pytest
 
 from kubus.actors.kubelet.containerd.images.archive import build_image_archive, list_busybox_applets, toolbox_image
+from kubus.actors.kubelet.containerd.images.image_commands import list_images_sync
+from kubus.actors.kubelet.images.pull_records import PullRecords
 from kubus.actors.kubelet.runtime.machine import find_busybox
+from kubus.api.machine.state_inventory import ImageOrigin
 from tests.actors.kubelet.containerd.images.private_registry import (
     AUTH,
     CONFIG,
@@ -87,6 +90,15 @@ def waits(space: Space, name: str, *reasons: str) -> None:
     eventually(reason, f"{name} waits with one of {reasons}", 20)
 
 
+def origins(cluster: Cluster) -> set[ImageOrigin]:
+    """Return the origins of the image, by which garbage collection decides whether it may be deleted."""
+    return {
+        PullRecords(cluster.data_dir / "nodes" / row.node / "image_manager").origin_of(row.name, row.id)
+        for row in list_images_sync(cluster.data_dir)
+        if row.name == IMAGE
+    }
+
+
 def test_private_image_requires_the_pods_own_pull_secret(
     spaces: Callable[[str], Space], real_cluster: Cluster, tmp_path: Path
 ) -> None:
@@ -107,7 +119,9 @@ def test_private_image_requires_the_pods_own_pull_secret(
     other.ready(by_account)
     assert other.get("pods", by_account)["spec"]["imagePullSecrets"] == [{"name": "pull"}]
 
+    assert origins(real_cluster) == {ImageOrigin.PULLED}
     (tmp_path / "app.tar").write_bytes(archive())
     assert real_cluster.kubus("image", "import", str(tmp_path / "app.tar")).stdout.split() == [IMAGE]
+    assert origins(real_cluster) == {ImageOrigin.LOADED}
     owner.start(private("imported"))
     eventually(lambda: is_ready(owner.get("pods", "imported")), "what was imported is for all", 20)
