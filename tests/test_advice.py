@@ -41,7 +41,7 @@ FOLLOWED = {
     f"{ONE_MACHINE}::test_a_second_start_points_to_the_running_cluster": ["cluster/up/bringup.py:_lock_data_dir"],
     f"{ONE_MACHINE}::test_encryption_is_enabled_before_a_rotation": [
         "cli/keys/encryption.py:rotate_key",
-        "cluster/keys/key_checks.py:_check_encryption",
+        "cluster/keys/key_checks.py:_check_encryption_at_rest",
     ],
     f"{ONE_MACHINE}::test_the_nodes_are_listed_after_a_wrong_name": ["cli/nodes/node.py:remove"],
     f"{ONE_MACHINE}::test_a_cluster_is_purged_before_a_restore": [

@@ -203,10 +203,18 @@ def echo(message: object = "", **options: Any) -> None:
 
     The options are those of `click.secho`.
     """
+    echo_data(with_selected_cluster(str(message)), **options)
+
+
+def with_selected_cluster(value: Any) -> Any:
+    """Select the running command's cluster in the commands that a message, or a JSON document of messages, suggests."""
+    if isinstance(value, dict):
+        return {key: with_selected_cluster(item) for key, item in value.items()}
+    if isinstance(value, list | tuple):
+        return [with_selected_cluster(item) for item in value]
     context = click.get_current_context(silent=True)
     data_dir = context.meta.get(DATA_DIR_KEY) if context else None
-    text = str(message) if data_dir is None else named_clusters.address_cluster(str(message), data_dir)
-    echo_data(text, **options)
+    return named_clusters.address_cluster(value, data_dir) if data_dir and isinstance(value, str) else value
 
 
 def echo_data(data: str | bytes, **options: Any) -> None:

@@ -144,7 +144,9 @@ def test_a_second_start_points_to_the_running_cluster(one: Cluster):
 
 def test_encryption_is_enabled_before_a_rotation(one: Cluster):
     one.kubus("encryption", "disable")
-    run(one, *commands_in(error_of(one, "encryption", "rotate")))
+    (enable,) = commands_in(error_of(one, "encryption", "rotate"))
+    assert enable in commands_in(one.kubus("doctor", status=None).stdout)
+    run(one, enable)
     one.kubus("encryption", "rotate")
 
 

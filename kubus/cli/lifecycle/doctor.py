@@ -9,7 +9,14 @@ from typing import TYPE_CHECKING
 import click
 
 from kubus.cli.parameter_types import PathType
-from kubus.cli.shared_options import data_dir_option, echo, echo_data, fail, require_running_cluster
+from kubus.cli.shared_options import (
+    data_dir_option,
+    echo,
+    echo_data,
+    fail,
+    require_running_cluster,
+    with_selected_cluster,
+)
 from kubus.cluster import exits
 
 if TYPE_CHECKING:
@@ -65,7 +72,7 @@ def command(config: Path | None, data_dir: Path, output: str) -> None:
     if is_up:
         checks += [doctor.Check("firewall", doctor.Verdict.DEGRADED, each) for each in _firewall_problems(data_dir)]
     if output == "json":
-        echo_data(json.dumps([check.to_json() for check in checks], indent=2))
+        echo_data(json.dumps(with_selected_cluster([check.to_json() for check in checks]), indent=2))
     else:
         _print_check_results(doctor.table_rows(checks))
     if not doctor.can_run_containers(checks):

@@ -31,6 +31,7 @@ from kubus.runtime.system.ownership import is_being_purged, is_data_dir
 from kubus.runtime.system.user_namespace import is_root
 
 POLL_INTERVAL_S = 0.02
+MAX_LISTED_FILES = 20  # so that the volumes stay on the screen with the prompt
 
 
 def confirm_deletion(data_dir: Path, *, yes: bool) -> None:
@@ -71,7 +72,9 @@ def _print_users_files(data_dir: Path) -> bool:
     paths = [path for path, entry in scan(data_dir) if entry is UNDECLARED]
     if paths:
         echo(f"This deletes files in {data_dir} that Kubus did not create:", err=True)
-        echo_data("\n".join(f"  {path}" for path in paths), err=True)
+        echo_data("\n".join(f"  {path}" for path in paths[:MAX_LISTED_FILES]), err=True)
+    if len(paths) > MAX_LISTED_FILES:
+        echo(f"  and {len(paths) - MAX_LISTED_FILES} more, which --dry-run lists", err=True)
     return bool(paths)
 
 

@@ -16,6 +16,7 @@ from kubus.cli.shared_options import (
     format_table,
     output_format_option,
     require_running_cluster,
+    with_selected_cluster,
 )
 from kubus.cluster import exits
 from kubus.runtime.supervisor.datadir import lock_holder_pid
@@ -64,7 +65,7 @@ def command(data_dir: Path, output: str) -> None:
     document["datastore"] = datastore = _fetch_datastore_health(data_dir, run_dir, document["actors"])
     if output == "json":
         document["snapshot_problem"] = _snapshot_warning(data_dir)
-    echo(json.dumps(document, indent=2) if output == "json" else _format_status(document))
+    echo(json.dumps(with_selected_cluster(document), indent=2) if output == "json" else _format_status(document))
     if output == "table":
         for problem in (*network["firewall_problems"], *network["access_problems"]):
             echo(problem, fg="yellow", err=True)

@@ -35,6 +35,15 @@ def test_the_volume_store_of_another_cluster_in_tmp_is_not_touched(volumes, tmp_
     assert (tmp_path / "tmp/original/volumes/pvc-1").is_dir()
 
 
+@pytest.mark.parametrize("path", ["tmp/ci", "tmp/ci/data", "tmp/ci/data/pki"])
+def test_a_data_directory_in_tmp_is_not_a_volume(volumes, tmp_path, path):
+    (tmp_path / "tmp/ci/data/pki").mkdir(parents=True)
+    (tmp_path / "tmp/ci/data/kubus-data-dir").touch()
+    with pytest.raises(RemoteError, match="refusing to remove"):
+        remove(volumes, tmp_path / path)
+    assert (tmp_path / "tmp/ci/data/pki").is_dir()
+
+
 def test_symlink_is_removed_without_its_target(volumes, tmp_path):
     (volumes / "pvc-2").symlink_to(tmp_path / "data/pki")
     remove(volumes, volumes / "pvc-2")
