@@ -138,9 +138,9 @@ class TlsTransport(asyncio.Transport):
         """Until reading resumes, report EOF as soon as the client closes its side, and discard the unread input.
 
         The event loop can only wait for readability, which unread input signals too. A nested epoll instance becomes
-        readable only for a hangup.
+        readable only for a hangup. Systems other than Linux report EOF after reading resumes.
         """
-        if self._hangup_poll is not None or self._is_closing:
+        if self._hangup_poll is not None or self._is_closing or not hasattr(select, "epoll"):
             return
         try:
             self._hangup_poll = select.epoll()
