@@ -40,6 +40,7 @@ OUTPUTS = {
     "kubus logs": (r'(?s)"info".*', 1),
     "kubus call state@m1": (r'"revision": [1-9]', 1),
     "kubus tap": (r"(?s)scheduler@m1.*", 1),
+    "kubus down --purge --dry-run": (r"(?s)/kubus\b.*", 1),
     "kubectl -n web get deployment": (r"web +\d/5 ", 1),
     "kubectl --context kubus-three": (r" Ready .*containerd://", 3),
     "kubectl --context kubus-hundred": (r" Ready ", 100),
