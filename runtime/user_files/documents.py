@@ -135,9 +135,9 @@ def read_settings(path: Path, rules: Rules = SETTINGS, warn: Warn = log_warning)
 
 def parse_documents(content: bytes | str, source: str, rules: Rules) -> Iterator[Document]:
     """Yield the documents of a stream, as `kubectl apply -f` reads it. Raises UserFileError."""
-    roots: Iterator[Any] = parse_nodes(content, source, rules.limits, end_line=True)
+    roots: Iterator[Any] = itertools.chain(parse_nodes(content, source, rules.limits, end_line=True), [None])
     # A syntax error can end a document early. Parsing one document ahead reports that error instead of the fragment.
-    return (build_document(root, source, rules) for root, _ in itertools.pairwise(itertools.chain(roots, [None])))
+    return (build_document(root, source, rules) for root, _ in itertools.pairwise(roots))
 
 
 def parse_document(content: bytes | str, source: str, rules: Rules) -> Document:

@@ -113,7 +113,7 @@ def _validate_object(value: Any, place: KeyPath) -> Object:
             raise _InvalidObjectError(place, f"Object '{name}' is missing", quotation)
     kind, metadata = shorten(fields["kind"]), fields.get("metadata")
     if fields["apiVersion"].startswith("kustomize.config.k8s.io/"):
-        raise _InvalidObjectError(place, "Kustomize is not supported; use the output of `kubectl kustomize`")
+        raise _InvalidObjectError(place, "Kustomize is not supported; name the rendered manifests instead")
     if not isinstance(metadata, Mapping) or metadata.get("name") in (None, ""):
         raise _InvalidObjectError((*place, "metadata"), f"{kind}: resource name may not be empty")
     for key in ("name", "namespace"):
