@@ -97,6 +97,12 @@ def remove_data_dir(path: Path) -> None:
         path.rmdir()
 
 
+def mark_if_deleted_by_hand(path: Path) -> None:
+    """Mark a directory that only its container mounts identify, before a purge unmounts them. Raises OSError."""
+    if is_deleted_except_container_mounts(path, mount_points()):
+        (path / PURGE_MARKER_FILE).touch(0o600)
+
+
 def _mark_as_being_purged(path: Path) -> None:
     """Keep the cluster from starting. A start takes the lock and then checks the marker; this does the reverse."""
     if is_being_purged(path):

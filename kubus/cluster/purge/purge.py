@@ -46,7 +46,7 @@ from kubus.cluster.backup.freezer import thaw_all_pods
 from kubus.cluster.machine.disks import (
     user_disk_mounts,
 )
-from kubus.cluster.purge.data_files import files_left, why_not_purgeable
+from kubus.cluster.purge.data_files import files_left, mark_if_deleted_by_hand, why_not_purgeable
 from kubus.cluster.purge.leftovers import CNI_RESULTS_DIR, Link, MachineResources, find_machine_resources
 from kubus.cluster.purge.removal import ActionKind, PurgeAction, execute_actions
 from kubus.cluster.up.records import recorded_config_if_readable
@@ -327,6 +327,7 @@ def purge_data_dir(data_dir: Path) -> list[str]:
     """Remove all resources of a cluster, and return the failures. Raises PurgeError if the purge is not allowed."""
     scopes = cluster_scopes(data_dir)
     _check_is_stopped(data_dir)
+    mark_if_deleted_by_hand(scopes[-1].data_dir)
     return [failure for scope in scopes for failure in purge(scope)]
 
 
