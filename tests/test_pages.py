@@ -56,6 +56,7 @@ def taken(words: list[str]) -> click.Context:
 def wrong_with(command: str) -> str:
     """Return why a command is invalid, or an empty string. Missing arguments are allowed."""
     words = shlex.split(command.partition(" && ")[0], comments=True)[1:]
+    words = ["w1" if word in ("NODE", "NODES", "NAME") else word for word in words]  # placeholders for valid names
     if words in (["--help"], ["--version"]):
         return ""
     try:

@@ -46,6 +46,7 @@ LOCKED = {
 UNLOCKED = {
     "they only read": (
         "status", "doctor", "logs", "tap", "snapshot list", "node list", "member list", "bundle introduce",
+        "snapshot verify",
         "image list", "kubeconfig", "certs check-expiration", "encryption status", "examples", "version", "completion",
         "list", "history", "time show",
     ),
@@ -73,6 +74,7 @@ OUTPUTS = {
 }
 INPUTS = {
     "up": {"config", "bundle"},
+    "snapshot verify": {"file"},
     "snapshot restore": {"file", "config", "state_from"},
     "service install": {"config"},
     "doctor": {"config"},
