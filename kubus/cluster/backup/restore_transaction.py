@@ -79,7 +79,7 @@ class RestoreTransaction:
         """Remove the files of an unfinished restore. The directory that marks the restore is removed last."""
         if not self.staging.exists():
             return
-        for name in (*STAGED_NAMES, *([VOLUMES] if self.owns_volumes else []), *self._created_paths()):
+        for name in (*STAGED_NAMES, *([VOLUMES] if self.owns_volumes else []), *map(str, self._created_paths())):
             path = self.data_dir / name
             if path.is_dir() and (os.path.ismount(path) or (name == VOLUMES and path.is_symlink())):
                 for entry in path.iterdir():

@@ -34,6 +34,7 @@ from kubus.cluster.backup.snapshot_restore import (
     read_saved_config,
     read_snapshot,
 )
+from kubus.cluster.compose import is_multi_machine
 from kubus.cluster.up.records import CONFIG_RECORD
 
 
@@ -128,8 +129,11 @@ def _list_volumes(parts: Iterable[VolumeFileEntry | FileExtent]) -> dict[str, se
 def _find_missing_volumes(result: Verification, stores: Collection[str], claims: Collection[str]) -> Iterator[str]:
     contents = result.archive.manifest.inventory
     if contents.has_state:
+        # Machines can join at run time even if all nodes of the config run on this one.
+        config = read_saved_config(result.archive)
+        nodes = contents.nodes or list(config.nodes if is_multi_machine(config) else ())
         for name, volume in _persistent_volumes(result.objects):
-            if name not in result.volumes and _must_have_data(volume, stores, contents.nodes):
+            if name not in result.volumes and _must_have_data(volume, stores, nodes):
                 claim = volume["spec"].get("claimRef") or {}
                 yield f"it lacks the data of volume {name} (claim {claim.get('namespace')}/{claim.get('name')})"
         return
@@ -148,7 +152,7 @@ def _persistent_volumes(objects: Mapping[bytes, bytes]) -> Iterator[tuple[str, O
 
 
 def _must_have_data(volume: Object, stores: Collection[str], nodes: Collection[str]) -> bool:
-    """Return whether a PersistentVolume has data on the machine that has these volume stores and nodes."""
+    """Return whether a PersistentVolume has data on the machine with these stores and nodes (empty: all)."""
     store = local_volumes.volume_store_id(volume)
     is_released = (volume.get("status") or {}).get("phase") == "Released"
     is_being_deleted = is_released and volume["spec"].get("persistentVolumeReclaimPolicy") == "Delete"

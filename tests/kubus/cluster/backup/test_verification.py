@@ -55,6 +55,13 @@ def test_a_snapshot_with_volumes_must_have_those_of_its_machine(stopped, kubus, 
     assert "Not included: the data of these volumes" in kubus("snapshot verify file")
 
 
+def test_the_volume_of_a_machine_that_joined_at_run_time_is_not_missing(stopped, kubus):
+    data_dir = stopped(objects=[placed_volume("remote", node="joined")])
+    configure(data_dir, nodes={"m1": {"roles": ["state", "apiserver"], "address": "10.0.0.1"}})
+    kubus("snapshot save file --volumes")
+    assert "  remote  capacity" in kubus("snapshot verify file")
+
+
 def test_a_worker_detects_missing_volumes_without_the_api_objects(stopped, kubus):
     data_dir = stopped("w1")
     shutil.rmtree(data_dir / "volumes/pv-w1")
