@@ -124,7 +124,7 @@ FOLLOWED = {
         "api/objects/local_volumes.py:recovery_instructions"
     ],
     "e2e/test_backup_page.py::test_backup_and_restore_on_one_machine": [
-        "cli/lifecycle/snapshot.py:_print_volumes_and_images",
+        "cli/lifecycle/snapshot.py:_print_contents",
         "cli/lifecycle/down.py:confirm_deletion",
     ],
     "actors/state/snapshots/test_archive.py::test_killed_restore_does_not_start_and_can_be_repeated": [
@@ -141,7 +141,7 @@ NO_REMEDY = [
     "cli/keys/certs.py:_renew_kubelet_certificate",
     "cli/keys/encryption.py:_reencrypt_objects",
     "cli/lifecycle/list.py:command",
-    "cli/lifecycle/snapshot.py:_save_snapshot",
+    "cli/lifecycle/snapshot.py:_print_save_summary",
     "cli/lifecycle/snapshot.py:trigger",
     "cli/lifecycle/up.py:_enter_node_namespaces_and_cgroup",
     "cli/nodes/member.py:_run_with_bus_client",
