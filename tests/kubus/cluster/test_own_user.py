@@ -78,7 +78,8 @@ def test_keys_that_root_adds_later_are_handed_to_the_user(data_dir, tmp_path):
 def test_files_that_the_config_names_must_be_readable(data_dir, tmp_path):
     policy, key = tmp_path / "policy.yaml", tmp_path / "webhook.key"
     key.write_text("")
-    policy.write_text(f"user: {{client-key: {key}}}\n")
+    (tmp_path / "kubeconfig").write_text(f"users: [user: {{client-key: {key.name}}}]\n")
+    policy.write_text(f"authorizers: [webhook: {{connectionInfo: {{kubeConfigFile: {tmp_path}/kubeconfig}}}}]\n")
     cluster = config(authorization=AccessConfig(config_file=str(policy)))
     tmp_path.chmod(0o755)  # those above it are for root only
     privilege_drop = control_plane_user.privilege_drop_for(cluster, data_dir, data_dir / "run")
