@@ -36,6 +36,13 @@ _HINTS = (
     (r"(^ *|[-:])\xa0", "replace no-break spaces with ordinary spaces"),
     (r"^ *// ", "comments begin with #, not with //"),
 )
+_DEPTH_STEP_BY_EVENT: dict[type, int] = {
+    yaml.ScalarEvent: 0,
+    yaml.MappingStartEvent: 1,
+    yaml.SequenceStartEvent: 1,
+    yaml.MappingEndEvent: -1,
+    yaml.SequenceEndEvent: -1,
+}
 _SURROGATE = re.compile("[\ud800-\udfff]")
 _decode_json = json.JSONDecoder().raw_decode
 
@@ -79,9 +86,27 @@ def parse_nodes(content: bytes | str, source: str, limits: Limits, *, end_line: 
     text = text.replace("\n\ufeff", "\n")  # the byte order marks of concatenated files
     if end_line and not text.endswith("\n"):
         text += "\n"
+    _check_value_count(text, source, limits)
     composer = _Composer(source, limits, has_invalid_bytes)
     rest = yield from _parse_leading_json(text, source, composer)
     yield from _parse_yaml(rest, source, composer)
+
+
+def _check_value_count(text: str, source: str, limits: Limits) -> None:
+    """Reject a text with too many values, several times faster than the composer, which reports all other errors."""
+    if sum(map(text.count, "\n,:[{")) < limits.max_values // 2:  # spares ordinary files a second pass
+        return
+    values = depth = 0
+    with contextlib.suppress(yaml.YAMLError, UnicodeDecodeError):
+        for event in iter(yaml.CSafeLoader(text).get_event, None):
+            if (step := _DEPTH_STEP_BY_EVENT.get(type(event))) is None:
+                continue
+            depth += step
+            values += step >= 0
+            if depth > limits.max_depth:  # libyaml takes quadratic time for deep input
+                return
+            if values > limits.max_values:
+                raise UserFileError(source, f"more than {limits.max_values} values", event.start_mark.line + 1)
 
 
 def find_comments(text: str) -> Iterator[str]:

@@ -325,3 +325,9 @@ def test_written_values_are_read_back(value):
     for text in (dump_yaml(value), json.dumps(value), json.dumps(value, indent="\t", ensure_ascii=False)):
         assert parse_document(text, "a", MANIFESTS).value == parse_document(text, "a", SETTINGS).value == value
     assert yaml.safe_load(dump_yaml(value)) == yaml.load(dump_yaml(value), ManifestLoader) == value
+
+
+def test_too_many_values_are_rejected_before_any_document_is_built():
+    rules = MANIFESTS._replace(limits=Limits(max_bytes=100, max_depth=3, max_values=12))
+    with pytest.raises(UserFileError, match="file:10: more than 12 values"):
+        next(parse_documents("---\na: b\n" * 5, "file", rules))
