@@ -14,6 +14,7 @@ from kubus.api.client import ApiClient
 from kubus.bus import BusError, Client, Subscriber, ipc_endpoint
 from kubus.cluster.client.method_calls import NON_ACTOR_ROLE
 from kubus.cluster.compose import ACTOR_CLASS_BY_ROLE
+from kubus.cluster.named_clusters import address_cluster
 from kubus.dashboard import pod_steps, rows
 from kubus.dashboard.partitions import NetworkPartitions
 from kubus.dashboard.pod_steps import locate_function
@@ -44,6 +45,7 @@ class DashboardCollector:
         client: Client,
         api: ApiClient,
         run_dir: Path,
+        data_dir: Path,
     ) -> None:
         self._state = state
         self._events = events
@@ -52,6 +54,7 @@ class DashboardCollector:
         self._nodes = Informer(api.source("nodes"), name="nodes")
         self._pods = Informer(api.source("pods", shape=PodSummary), name="pods")
         self._run_dir = run_dir
+        self._data_dir = data_dir
         self._actors: set[str] = set()
         self._memory_mb: dict[str, float] = {}
         self._meters: dict[str, TrafficMeter] = {}
@@ -123,7 +126,7 @@ class DashboardCollector:
             description=self._descriptions.get(actor.name, ""),
             problems=self._problems.get(actor.name, ""),
         )
-        self._state.set_row("actor", actor.name, row)
+        self._state.set_row("actor", actor.name, row | {"reason": address_cluster(actor.reason, self._data_dir)})
 
     async def _update_traffic_row(self, actor: messages.ChildStatus) -> None:
         meter = self._meters.get(actor.name)
@@ -173,7 +176,8 @@ class DashboardCollector:
         try:
             async for hint in subscriber:
                 if hint.body is not None:
-                    self._events.add_event(hint.body["name"], hint.body["what"], hint.body["detail"])
+                    detail = address_cluster(hint.body["detail"], self._data_dir)
+                    self._events.add_event(hint.body["name"], hint.body["what"], detail)
         finally:
             subscriber.close()
 

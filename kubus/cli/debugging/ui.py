@@ -59,7 +59,7 @@ async def _serve_dashboard(data_dir: Path, run_dir: Path, port: int, opens: bool
     partitions = NetworkPartitions(
         state, events, lambda: read_cluster_layout(data_dir, run_dir) if recorded_config(data_dir) else None
     )
-    collector = DashboardCollector(state, events, partitions, client, api, run_dir)
+    collector = DashboardCollector(state, events, partitions, client, api, run_dir, data_dir)
     directory = functools.partial(load_actor_directory, data_dir, run_dir)
     details = DetailReader(api, client, directory)
     actions = ActionHandler(client, run_dir, collector, partitions, details)

@@ -33,3 +33,10 @@ def test_slow_memory_samples_back_off_and_recover_without_a_fault(monkeypatch):
 
 def test_unresponsive_supervisor_is_shown(monkeypatch):
     assert run_polls(monkeypatch, 3, lambda number, memory: True) == ([0], 2)
+
+
+def test_the_advice_of_a_failed_actor_selects_its_cluster(tmp_path):
+    collector = Mock(_data_dir=tmp_path, _memory_mb={})
+    collect.DashboardCollector._update_actor_row(collector, Mock(reason="run `kubus down --purge --only w1`"))
+    _, _, row = collector._state.set_row.call_args.args
+    assert row["reason"] == f"run `kubus down --purge --only w1 --data-dir {tmp_path}`"
