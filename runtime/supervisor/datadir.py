@@ -97,6 +97,11 @@ class DataDir:
             raise DataDirError(f"data directory {self.path}: {error.strerror}") from error
 
     def _create(self) -> None:
+        if self.path.is_symlink() and not self.path.exists():
+            raise DataDirError(
+                f"{self.path} is a link to {os.readlink(self.path)}, which does not exist; "
+                "mount its disk, create that directory, or remove the link"
+            )
         self.path.mkdir(mode=DIRECTORY_MODE, parents=True, exist_ok=True)
         check_not_being_purged(self.path)
         # In this order, because a concurrent command may create the marker between the two checks.

@@ -61,17 +61,17 @@ def grant_group_access(run_dir: Path, endpoint: str) -> None:
         os.chmod(path, 0o770)
 
 
-def is_named_after(run_dir: Path, data_dir: Path) -> bool:
-    """Return whether a run directory outside a data directory was created for that data directory."""
-    return run_dir.name.startswith("kubus-") and run_dir.name.endswith(f"-{_path_tag(data_dir)}")
+def is_named_after(run_dir: Path, real_path: Path) -> bool:
+    """Return whether a run directory outside a data directory was created for the data directory at this path."""
+    return run_dir.name.startswith("kubus-") and run_dir.name.endswith(f"-{_path_tag(real_path)}")
 
 
-def _path_tag(data_dir: Path) -> str:
-    return hashlib.sha256(os.fsencode(os.path.realpath(data_dir))).hexdigest()[:12]
+def _path_tag(real_path: Path) -> str:
+    return hashlib.sha256(os.fsencode(real_path)).hexdigest()[:12]
 
 
 def _short_run_dir_path(data_dir: Path) -> Path:
-    tag = _path_tag(data_dir)
+    tag = _path_tag(data_dir.resolve())
     if is_root() and sys.platform == "linux" and os.path.isdir("/run"):
         return Path("/run") / f"kubus-{tag}"
     return Path(os.environ.get("XDG_RUNTIME_DIR") or tempfile.gettempdir()) / f"kubus-{os.geteuid()}-{tag}"

@@ -12,7 +12,7 @@ from pathlib import Path
 
 import msgspec
 
-from kubus.api.machine.network import instance_id
+from kubus.api.machine.network import instance_id, instance_id_at
 from kubus.thread_safety import prepared
 
 RECORD = "place.json"
@@ -46,7 +46,7 @@ def recorded_location(data_dir: Path) -> DataDirLocation | None:
 def _location_from_containerd_config(data_dir: Path) -> DataDirLocation | None:
     for config in sorted(data_dir.glob("nodes/*/containerd/config.toml")):
         if found := _CONTAINERD_ROOT_PATTERN.search(config.read_text(errors="replace")):
-            return DataDirLocation(found[1], instance_id(found[1]))
+            return DataDirLocation(found[1], instance_id_at(Path(found[1])))
     return None
 
 
@@ -60,6 +60,19 @@ def previous_path(data_dir: Path) -> Path | None:
     """Return the path at which a data directory was last used, or None if the path has not changed."""
     place = recorded_location(data_dir)
     return Path(place.path) if place is not None and place.path != str(data_dir.resolve()) else None
+
+
+def is_vacated(old: Path, data_dir: Path) -> bool:
+    """Return whether a data directory has left its previous path, where at most a symbolic link to it remains."""
+    return not old.exists() or old != data_dir.resolve() == old.resolve()
+
+
+def original_sharing(data_dir: Path, name: str | Path) -> Path | None:
+    """Return the original of a copied data directory if links make the entry `name` the same file in both."""
+    old = previous_path(data_dir)
+    if old is None or not (os.path.exists(old / name) and os.path.exists(data_dir / name)):
+        return None
+    return old if (old / name).samefile(data_dir / name) and not old.samefile(data_dir) else None
 
 
 def is_original(path: Path, data_dir: Path) -> bool:

@@ -25,8 +25,12 @@ IP_FREEBIND, IPV6_FREEBIND = 15, 78
 
 def instance_id(data_dir: Path | str) -> str:
     """Return the ID of the cluster in a data directory. Equivalent paths give the same ID."""
-    path = str(Path(data_dir).resolve())
-    return hashlib.sha256(path.encode()).hexdigest()[:ID_LENGTH]
+    return instance_id_at(Path(data_dir).resolve())
+
+
+def instance_id_at(real_path: Path) -> str:
+    """Return the ID that a cluster had at this real path, even if the path has since become a symbolic link."""
+    return hashlib.sha256(str(real_path).encode()).hexdigest()[:ID_LENGTH]
 
 
 def proxy_table(data_dir: Path | str) -> str:

@@ -27,7 +27,7 @@ from kubus.cluster import exits
 from kubus.cluster.named_clusters import SELECTING_VARIABLES, cluster_name, remove_clusters_directory_if_empty
 from kubus.runtime.names import NodeName
 from kubus.runtime.supervisor.datadir import lock_holder_pid
-from kubus.runtime.system.ownership import is_being_purged, is_data_dir
+from kubus.runtime.system.ownership import LOCK_FILE, is_being_purged, is_data_dir
 from kubus.runtime.system.user_namespace import is_root
 
 POLL_INTERVAL_S = 0.02
@@ -67,9 +67,9 @@ def _print_volumes(data_dir: Path) -> bool:
 
 def _print_users_files(data_dir: Path) -> bool:
     """List the files that the user put into the data directory, and return whether there are any."""
-    from kubus.api.machine.state_inventory import UNDECLARED, scan
+    from kubus.cluster.purge.data_files import undeclared_paths
 
-    paths = [path for path, entry in scan(data_dir) if entry is UNDECLARED]
+    paths = undeclared_paths(data_dir)
     if paths:
         echo(f"This deletes files in {data_dir} that Kubus did not create:", err=True)
         echo_data("\n".join(f"  {path}" for path in paths[:MAX_LISTED_FILES]), err=True)
@@ -101,6 +101,7 @@ def command(data_dir: Path, purge: bool, only: NodeName | None, timeout: float, 
     cluster. An interrupted purge can be run again.
     """
     data_dir = data_dir.absolute()
+    _check_lock_is_own(data_dir)
     if not purge:
         if only is not None:
             fail("--only requires --purge; to run only some nodes, use `kubus up --only NODE`", exits.USAGE)
@@ -121,13 +122,21 @@ def command(data_dir: Path, purge: bool, only: NodeName | None, timeout: float, 
         _purge_cluster(data_dir, timeout, yes=yes)
 
 
+def _check_lock_is_own(data_dir: Path) -> None:
+    """Exit if the lock belongs to another cluster's supervisor, as it does in a copy that `cp -al` made."""
+    from kubus.api.machine.data_dir_location import original_sharing
+
+    if lock_holder_pid(data_dir) and (original := original_sharing(data_dir, LOCK_FILE)):
+        fail(f"{data_dir} consists of hard links to the running cluster in {original}; nothing was stopped or deleted")
+
+
 def _check_purge_target(data_dir: Path, node: NodeName | None) -> None:
     """Exit unless the user has named a cluster or one of its nodes. This precedes every change."""
     from kubus.cluster.purge import purge
 
     context = click.get_current_context()
     if all(context.get_parameter_source(key) is ParameterSource.DEFAULT for key in ("data_dir", NAME_KEY)):
-        for variable in SELECTING_VARIABLES:
+        for variable in (*SELECTING_VARIABLES, "KUBUS_DATA_HOME"):
             if os.environ.get(variable) == "":
                 fail(f"${variable} is empty; to purge the default cluster, unset it or use --name default", exits.USAGE)
     if node is None:
@@ -269,7 +278,7 @@ def _purge_data_dir(data_dir: Path, *, had_namespaces: bool) -> None:
     from kubus.cluster.machine.disks import mount_points, user_disk_mounts
     from kubus.cluster.purge import purge
 
-    if not had_namespaces and not os.path.lexists(data_dir) and not purge.describe_plan(purge.cluster_scopes(data_dir)):
+    if not had_namespaces and not data_dir.exists() and not purge.describe_plan(purge.cluster_scopes(data_dir)):
         echo(f"Nothing to purge: {data_dir} does not exist.")
         return
     with exit_on_error(purge.PurgeError):

@@ -29,8 +29,8 @@ from kubus.actors.state.snapshots.offline import UnreadableStateError, read_stop
 from kubus.api.addresses import MASTER_ROLES
 from kubus.api.config import ClusterConfig
 from kubus.api.machine import added_nodes
-from kubus.api.machine.data_dir_location import previous_path
-from kubus.api.machine.network import instance_id
+from kubus.api.machine.data_dir_location import is_vacated, previous_path
+from kubus.api.machine.network import instance_id_at
 from kubus.api.machine.state_inventory import KEYS
 from kubus.api.machine.volume_store import VOLUMES
 from kubus.api.meta import now_rfc3339
@@ -177,7 +177,7 @@ def save(
 def _instance_id_in_cgroup_names(data_dir: Path) -> str:
     """Return the cluster ID that the names of the Pods' cgroups contain. It can predate a data directory move."""
     old = previous_path(data_dir)
-    return instance_id(old if old is not None and not old.exists() else data_dir)
+    return instance_id_at(old if old is not None and is_vacated(old, data_dir) else data_dir.resolve())
 
 
 def _check_output_path(file: Path, data_dir: Path) -> None:

@@ -5,6 +5,7 @@ import os
 from collections.abc import Callable
 from pathlib import Path
 
+from kubus.api.machine.data_dir_location import is_original, is_vacated, previous_path
 from kubus.cluster.keys import kubeconfig, kubeconfig_merge
 from kubus.cluster.keys.kubeconfig_merge import MergeError
 from kubus.cluster.locking.machine_lock import LockError, machine_lock
@@ -62,6 +63,8 @@ def add_named_cluster_context(data_dir: Path, report: Reporter) -> None:
 def remove_named_cluster_context(data_dir: Path, report: Reporter) -> None:
     """Remove a named cluster's entries from the user's kubeconfig files. A failure is reported but not raised."""
     try:
+        if (old := previous_path(data_dir)) and not is_vacated(old, data_dir) and is_original(old, data_dir):
+            return  # a copy has the name and the CA of its original, which still needs the context
         outputs = [Path(name) for name in _merged_kubeconfig_paths(data_dir) if os.path.isfile(name)]
         own = _render_admin_kubeconfig(data_dir) if outputs else ""
     except (KubeconfigUpdateError, OSError, ValueError) as error:

@@ -5,6 +5,7 @@ rename, a new mount point and a copy to another machine count as moves. Processe
 then killed, as after a reboot, and the nodes recreate their Pods.
 """
 
+import os
 from collections.abc import Callable
 from pathlib import Path
 
@@ -13,6 +14,7 @@ import msgspec
 from kubus.api.config import ClusterConfig
 from kubus.api.machine import data_dir_location
 from kubus.runtime.advice import data_dir_selection
+from kubus.runtime.supervisor.records import RECORDS_FILE
 from kubus.runtime.system import deletion
 from kubus.runtime.system.files import write_if_changed
 
@@ -41,7 +43,7 @@ def handle_moved_data_dir(data_dir: Path, config: ClusterConfig, report: Callabl
 
 
 def _reject_copied_data_dir(data_dir: Path, old: Path) -> None:
-    if not data_dir_location.is_original(old, data_dir):
+    if data_dir_location.is_vacated(old, data_dir) or not data_dir_location.is_original(old, data_dir):
         return
     if old.samefile(data_dir):
         raise CopiedDataDirError(
@@ -59,14 +61,17 @@ def _clean_up_old_path(data_dir: Path, old: Path, config: ClusterConfig, report:
     from kubus.cluster.purge import purge
 
     report(f"{data_dir} was moved from {old}: processes that use the old path are stopped, and Pods are recreated.")
-    if not old.exists():  # otherwise the processes under that path belong to another cluster
+    if data_dir_location.is_vacated(old, data_dir):
         if failures := purge.purge_old_path(old, data_dir, config):
             raise OSError(("could not clean up the old data directory path:\n  ") + "\n  ".join(failures))
-        if service.unit_path(old).exists():
+        if not old.exists() and service.unit_path(old).exists():
             report(
                 f"systemd would still start a cluster in {old}; remove that service with `kubus service uninstall "
                 f"{data_dir_selection(old)}`."
             )
-    for node in data_dir.glob("nodes/*"):
-        for name in RUNTIME_STATE_PATHS:
-            deletion.remove_tree(node / name, inside=node)
+    else:  # the processes under that path belong to another cluster, and a partial copy has a record of them
+        (data_dir / RECORDS_FILE).unlink(missing_ok=True)
+    for path in (node / name for node in data_dir.glob("nodes/*") for name in RUNTIME_STATE_PATHS):
+        if os.path.lexists(path) and not data_dir_location.original_sharing(data_dir, path.relative_to(data_dir)):
+            deletion.unmount_tree(path, inside=path.parent)  # the parent can be a link to another disk
+            deletion.remove_tree(path, inside=path.parent)

@@ -46,10 +46,27 @@ def why_not_purgeable(path: Path) -> str:
         if datadir.is_empty_data_dir(path) or is_deleted_except_container_mounts(path, mount_points()):
             return ""
         return f"{path} is not a Kubus data directory: it has no file named {MARKER_FILE}"
-    for name, entry in state_inventory.scan(path):
-        if entry is state_inventory.UNDECLARED and (nested := find_data_dir_below(path / name)):
-            return f"{path} contains the data directory of another cluster; move or purge {nested} first"
+    if nested := _find_nested_cluster(path):
+        return f"{path} contains the data directory of another cluster; move or purge {nested} first"
     return ""
+
+
+def _find_nested_cluster(path: Path) -> Path | None:
+    for name in undeclared_paths(path):
+        if nested := find_data_dir_below(path / name):
+            return nested
+    # A dedicated disk invites a second cluster. A cluster that runs in a Pod has recorded its path in the container.
+    for nested in (entry for name in datadir.MOUNT_POINT_NAMES for entry in (path / name).glob("*")):
+        if is_data_dir(nested) and nested.resolve() == nested and data_dir_location.previous_path(nested) is None:
+            return nested
+    return None
+
+
+def undeclared_paths(data_dir: Path) -> list[str]:
+    """Return the relative paths that a purge deletes although Kubus did not create them. Raises OSError."""
+    real = data_dir.resolve()
+    names = [name for name, entry in state_inventory.scan(real) if entry is state_inventory.UNDECLARED]
+    return [name for name in names if (real / name).parent.resolve().is_relative_to(real)]  # a purge follows no link
 
 
 def irreplaceable_paths(data_dir: Path, node: NodeName | None) -> list[tuple[str, str]]:

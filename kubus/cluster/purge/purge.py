@@ -27,10 +27,12 @@ from kubus.actors.kubelet.logs.system import remove_empty_log_dirs
 from kubus.api.config import ClusterConfig
 from kubus.api.machine import data_dir_location
 from kubus.api.machine.network import (
+    BRIDGE_PREFIX,
     bridge_mac,
     bridge_name,
     default_node_numbers,
     instance_id,
+    instance_id_at,
     load_balancer_label,
     loopback_label,
     metric_of,
@@ -43,9 +45,7 @@ from kubus.api.machine.network import (
     vxlan_name,
 )
 from kubus.cluster.backup.freezer import thaw_all_pods
-from kubus.cluster.machine.disks import (
-    user_disk_mounts,
-)
+from kubus.cluster.machine.disks import user_disk_mounts
 from kubus.cluster.purge.data_files import files_left, mark_if_deleted_by_hand, why_not_purgeable
 from kubus.cluster.purge.leftovers import CNI_RESULTS_DIR, Link, MachineResources, find_machine_resources
 from kubus.cluster.purge.removal import ActionKind, PurgeAction, execute_actions
@@ -250,7 +250,7 @@ def _run_dirs(used_at: Path, data_dir: Path) -> list[Path]:
     """
     recorded = rundir.find_run_dir(data_dir)
     paths = [
-        fallback_socket_dir(instance_id(used_at)),
+        fallback_socket_dir(instance_id_at(used_at)),
         *([recorded] if rundir.is_named_after(recorded, used_at) else []),
     ]
     return [path for path in paths if path.exists()]
@@ -263,7 +263,7 @@ def check_can_purge(data_dir: Path) -> None:
         if reason := why_not_purgeable(path):
             raise PurgeError(reason)
         old = data_dir_location.previous_path(path)
-        if old is not None and old.exists() and old.samefile(path):
+        if old is not None and not data_dir_location.is_vacated(old, path) and old.samefile(path):
             raise PurgeError(f"{path} is another path to {old}, which the cluster uses; use --data-dir {old}")
     except OSError as error:
         raise PurgeError(f"cannot read {error.filename or path}: {error.strerror}") from error
@@ -280,7 +280,7 @@ def node_containerd_paths(data_dir: Path) -> tuple[ContainerdPaths, ...]:
     The files of a copied data directory, and those behind a link into another one, name another cluster's.
     """
     old = data_dir_location.previous_path(data_dir)
-    if old is not None and is_data_dir(old):
+    if old is not None and is_data_dir(old) and not data_dir_location.is_vacated(old, data_dir):
         return ()
     own = (None, data_dir.resolve())
     nodes = [path for path in sorted(data_dir.glob("nodes/*")) if path.is_dir()]
@@ -295,14 +295,15 @@ def cluster_scopes(data_dir: Path) -> list[PurgeScope]:
     if config.nodes:
         scope = replace(scope, pod_cidr=config.network.pod_cidrs[0])
     old = data_dir_location.previous_path(path)
-    if old is not None and not old.exists():  # moved, and not started since
+    if old is not None and data_dir_location.is_vacated(old, path):  # moved, and not started since
         return [_old_path_scope(old, path, config), scope]
     return [scope]
 
 
 def _old_path_scope(old: Path, data_dir: Path, config: ClusterConfig) -> PurgeScope:
     nodes, run_dirs = node_containerd_paths(data_dir), _run_dirs(old, data_dir)
-    return PurgeScope(old, instance_id(old), bridge_name(old, config), nodes, run_dirs, moved_to=data_dir)
+    bridge = config.network.bridge or BRIDGE_PREFIX + instance_id_at(old)
+    return PurgeScope(old, instance_id_at(old), bridge, nodes, run_dirs, moved_to=data_dir.resolve())
 
 
 def node_scope(data_dir: Path, node: NodeName) -> PurgeScope:
@@ -312,7 +313,8 @@ def node_scope(data_dir: Path, node: NodeName) -> PurgeScope:
         raise PurgeError(f"{path} is not a Kubus data directory")
     if (directory := path / "nodes" / node).is_symlink():
         raise PurgeError(f"{directory} is a symbolic link, which a purge does not follow")
-    if (owner := enclosing_data_dir(directory.resolve())) not in (None, path):
+    owner = data_dir_location.original_sharing(path, f"nodes/{node}") or enclosing_data_dir(directory.resolve())
+    if owner not in (None, path):
         raise PurgeError(f"{directory} belongs to the cluster in {owner}")
     config = _recorded_or_default_config(path)
     nodes = [paths for paths in node_containerd_paths(path) if paths.node == node]

@@ -21,7 +21,8 @@ from kubus.actors.kubelet.containerd.container_processes import container_pids, 
 from kubus.actors.kubelet.containerd.paths import containerd_paths
 from kubus.actors.kubelet.runtime.machine import CGROUP_ROOT
 from kubus.actors.kubelet.volumes import mounting
-from kubus.api.machine.network import instance_id
+from kubus.api.machine.data_dir_location import is_vacated
+from kubus.api.machine.network import instance_id, instance_id_at
 from kubus.cluster.keys.child_process import ChildProcess, ForkedTaskError
 from kubus.cluster.locking.machine_lock import LockError, machine_lock
 from kubus.cluster.rootless import delegation, host_loopback
@@ -198,9 +199,9 @@ def _start_rootlesskit(data_dir: Path, *, has_cgroup: bool) -> int:
     return int(line)
 
 
-def _process_label(data_dir: Path) -> str:
+def _process_label(real_path: Path) -> str:
     """Return the command-line argument that marks RootlessKit processes as belonging to this cluster."""
-    return f"kubus-{instance_id(data_dir)}"
+    return f"kubus-{instance_id_at(real_path)}"
 
 
 def _path_with_system_dirs() -> str:
@@ -287,7 +288,7 @@ def stop(data_dir: Path) -> bool:
     """
     data_dir = data_dir.resolve()
     paths, recorded = [data_dir], _read_namespaces_file(data_dir)
-    if recorded is not None and not Path(recorded.data_dir).exists():
+    if recorded is not None and is_vacated(Path(recorded.data_dir), data_dir):
         paths.append(Path(recorded.data_dir))
     has_killed = False
     for path in paths:
@@ -295,7 +296,7 @@ def stop(data_dir: Path) -> bool:
             has_killed = True
             _kill_processes(started)
         try:
-            delegation.remove(instance_id(path))
+            delegation.remove(instance_id_at(path))
         except OSError as error:
             raise RootlessError(f"cannot remove the cluster's cgroup: {error}") from error
     return has_killed

@@ -1,5 +1,6 @@
 """Tests of `kubus down --purge` on data directories in which no cluster runs."""
 
+import contextlib
 import itertools
 import os
 import shlex
@@ -12,6 +13,7 @@ from click.testing import CliRunner
 
 from kubus.api.machine import data_dir_location
 from kubus.cli.main import kubus
+from kubus.cluster.keys import user_kubeconfig
 from kubus.cluster.named_clusters import address_cluster
 from kubus.cluster.purge import purge
 from kubus.cluster.purge.data_files import remove_data_dir
@@ -19,6 +21,7 @@ from kubus.runtime.supervisor.datadir import DataDir, DataDirError
 from kubus.runtime.system.ownership import MARKER_FILE
 from tests.advice import commands_in
 
+DRY_RUN = "kubus down --purge --dry-run"
 FILES = ("pki/ca.crt", "actors/state@m1/group", "volumes/pvc-1/data", "nodes/w1/pods/data", "notes.txt")
 
 
@@ -90,6 +93,60 @@ def test_a_copy_owns_nothing_that_its_files_name(tmp_path):
         assert not scope.nodes and not scope.run_dirs
 
 
+def test_a_copy_does_not_purge_the_node_that_it_shares_through_a_link(tmp_path):
+    original = create_cluster(tmp_path / "kubus")
+    (original / "nodes").symlink_to((original / "nodes").rename(tmp_path / "disk"))
+    copy = shutil.copytree(original, tmp_path / "copy", symlinks=True)
+    assert f"belongs to the cluster in {original}" in run(f"{DRY_RUN} --only w1 --data-dir {copy}", status=1)
+    assert "remove tree" in run(f"{DRY_RUN} --only w1")
+
+
+def test_a_copy_of_hard_links_does_not_stop_the_original(tmp_path):
+    original = create_cluster(tmp_path / "kubus")
+    copy = shutil.copytree(original, tmp_path / "copy", copy_function=os.link)
+    with contextlib.closing(DataDir(original)):
+        assert f"running cluster in {original}" in run(f"{DRY_RUN} --data-dir {copy}", status=1)
+        assert "stop the supervisor" in run(DRY_RUN)
+
+
+def test_a_copy_keeps_the_context_of_the_original(tmp_path, monkeypatch):
+    original, edited = create_cluster(tmp_path / "kubus-clusters/dev"), []
+    (original / "admin").mkdir()
+    (original / user_kubeconfig.MERGE_RECORD).write_text(f'["{tmp_path}/config"]')
+    (tmp_path / "config").touch()
+    monkeypatch.setattr(user_kubeconfig, "_render_admin_kubeconfig", str)
+    monkeypatch.setattr(user_kubeconfig, "_update_file", lambda path, *_: edited.append(path))
+    copy = shutil.copytree(original, tmp_path / "backup/kubus-clusters/dev")
+    for data_dir, expected in ((copy, []), (original, [tmp_path / "config"])):
+        user_kubeconfig.remove_named_cluster_context(data_dir, pytest.fail)
+        assert edited == expected
+
+
+def test_a_directory_that_was_replaced_by_a_link_counts_as_moved(tmp_path):
+    old = create_cluster(tmp_path / "kubus")
+    (before,) = purge.cluster_scopes(old)
+    old.symlink_to(old.rename(tmp_path / "disk"))
+    assert f"remove data directory {tmp_path}/disk\n" in run(DRY_RUN)
+    at_old_path, at_new_path = purge.cluster_scopes(old)
+    assert (at_old_path.instance, at_old_path.bridge) == (before.instance, before.bridge)
+    assert at_new_path.nodes and at_new_path.instance != before.instance
+
+
+@pytest.mark.parametrize("disk", ["volumes", "cache", "actors"])
+def test_a_cluster_on_a_dedicated_disk_stops_the_purge_unless_the_disk_is_linked(tmp_path, disk):
+    outer, inner = create_cluster(tmp_path / "kubus"), create_cluster(tmp_path / "kubus" / disk / "drill")
+    assert f"move or purge {inner} first" in run(DRY_RUN, status=1)
+    (outer / disk).symlink_to((outer / disk).rename(tmp_path / "disk"))
+    assert "drill" not in run(DRY_RUN)
+
+
+def test_an_empty_data_home_does_not_select_the_default_cluster(tmp_path, monkeypatch):
+    monkeypatch.setattr("kubus.runtime.supervisor.datadir.is_root", lambda: False)
+    monkeypatch.setenv("XDG_DATA_HOME", str(tmp_path))
+    monkeypatch.setenv("KUBUS_DATA_HOME", "")
+    assert "$KUBUS_DATA_HOME is empty" in run(DRY_RUN, status=2)
+
+
 @pytest.mark.parametrize("has_marker", [True, False], ids=["this release", "earlier release"])
 def test_a_purge_that_is_killed_at_any_step_can_be_repeated(tmp_path, monkeypatch, has_marker):
     default, advice = create_cluster(tmp_path / "kubus"), None
@@ -146,3 +203,10 @@ def test_kubectl_gets_the_kubeconfig_and_other_machines_get_no_local_path(tmp_pa
     ]
     unchanged = "`kubus member reset` on m2, `kubus down` there, `kubus list`, `kubus up --name x`"
     assert address_cluster(unchanged, tmp_path) == unchanged
+
+
+def test_a_link_to_a_missing_data_directory_is_reported(tmp_path):
+    (tmp_path / "kubus").symlink_to(tmp_path / "disk")
+    assert "Nothing to purge" in run("kubus down --purge")
+    with pytest.raises(DataDirError, match=f"is a link to {tmp_path}/disk, which does not exist"):
+        DataDir(tmp_path / "kubus")

@@ -87,3 +87,25 @@ def test_directory_from_another_machine_causes_a_warning(home, tmp_path, monkeyp
     (tmp_path / "machine-id").write_text("two\n")
     assert "comes from another machine" in started(home)[0]
     assert started(home) == []
+
+
+def test_a_move_may_leave_a_link_and_keep_containerd_on_another_disk(home, tmp_path):
+    started(home)
+    (tmp_path / "images/state").mkdir(parents=True)
+    (home / "nodes/w1").mkdir(parents=True)
+    (home / "nodes/w1/containerd").symlink_to(tmp_path / "images")
+    home.symlink_to(home.rename(tmp_path / "moved"))
+    assert "was moved" in started(home)[0]
+    assert started(home) == [] and not (tmp_path / "images/state").exists()
+
+
+def test_a_partial_copy_spares_the_processes_and_linked_nodes_of_the_original(home, tmp_path):
+    started(home)
+    copy = copied(home, tmp_path / "copy")
+    (copy / "pki/ca.crt").unlink()
+    (copy / "children.json").touch()
+    (tmp_path / "disk/w1/cni").mkdir(parents=True)
+    for data_dir in (home, copy):
+        (data_dir / "nodes").symlink_to(tmp_path / "disk")
+    started(copy)
+    assert not (copy / "children.json").exists() and (home / "nodes/w1/cni").exists()
