@@ -97,8 +97,9 @@ def _check_value_count(text: str, source: str, limits: Limits) -> None:
     if sum(map(text.count, "\n,:[{")) < limits.max_values // 2:  # spares ordinary files a second pass
         return
     values = depth = 0
+    events: Iterator[Any] = iter(yaml.CSafeLoader(text).get_event, None)
     with contextlib.suppress(yaml.YAMLError, UnicodeDecodeError):
-        for event in iter(yaml.CSafeLoader(text).get_event, None):
+        for event in events:
             if (step := _DEPTH_STEP_BY_EVENT.get(type(event))) is None:
                 continue
             depth += step
