@@ -10,6 +10,7 @@ damaged, in use or of a newer format. A full disk raises an alarm and makes the 
 
 import asyncio
 import random
+import time
 from collections.abc import Collection
 from typing import Any
 
@@ -78,7 +79,7 @@ class StateActor(Actor):
             log=self.log,
         )
         committer = Committer(
-            MemberCore(recovered.machine, node, skip_after_restore(storage.group, self.clock.wall())),
+            MemberCore(recovered.machine, node, skip_after_restore(storage.group, time.time())),
             storage,
             peers,
             known=self.setup.directory.of_role("state"),
@@ -218,7 +219,7 @@ class StateActor(Actor):
             and not storage.incarnations.names
         ):
             self.log.warning("the Raft log was repaired, so writes may be lost; clients must relist")
-            recovered = storage.bump_revision_after_data_loss(recovered)
+            recovered = storage.bump_revision_after_data_loss(recovered, time.time())
             damage_marker.remove_damage_marker(disk)
         return storage, recovered
 

@@ -17,7 +17,6 @@ from kubus.actors.state.mvcc.history import RevisionHistory
 from kubus.actors.state.mvcc.lease import LeaseTable
 
 FIRST_REVISION = 1  # of an empty store, as in etcd; 0 means "now" in requests and "does not exist" in compares
-REVISION_BUMP = 1_000_000_000  # more than a member can have missed: eleven days at 1,000 writes per second
 RANGE_END_ALL_KEYS = b"\0"  # as a range_end: everything from the key on
 
 KeyBounds = tuple[bytes, bytes | None]  # [from, to); to None: no end
@@ -226,10 +225,6 @@ class Store:
         if revision <= self.compact_revision:
             raise errors.compacted_error(revision, self.compact_revision)
         self.history.compact(revision)
-
-    def bump_revision_and_compact(self) -> None:
-        """Skip to a revision that no lost write can have used, and compact the history so that watchers relist."""
-        self.skip_to_revision(self.revision + REVISION_BUMP)
 
     def skip_to_revision(self, revision: int) -> None:
         """Continue at a later revision, and compact the history so that watchers relist."""

@@ -22,7 +22,7 @@ from kubus.actors.state.wal.data_dir import write_format_file
 from kubus.actors.state.wal.disk import DirectoryDisk
 
 
-def write_single_member_group(directory: Path, survivor: StoppedMemberState) -> None:
+def write_single_member_group(directory: Path, survivor: StoppedMemberState, now_s: float) -> None:
     """Create the data directory of a new one-member Raft group from an existing member's data. Raises OSError.
 
     This is like etcd's `--force-new-cluster`. The new cluster ID is random, so no member of the old group can take
@@ -34,7 +34,8 @@ def write_single_member_group(directory: Path, survivor: StoppedMemberState) -> 
     """
     replaced_ids = [each for each in (*survivor.group.replaced_ids, survivor.group.cluster_id) if each]
     new = Group(secrets.token_hex(8), {survivor.name: True}, begun=True, replaced_ids=replaced_ids)
-    survivor.machine.store.bump_revision_and_compact()
+    store = survivor.machine.store
+    store.skip_to_revision(revisions.revision_after_lost_writes(survivor.group, store.revision, now_s))
     taken = image.capture_state(survivor.machine, survivor.term, new.founders, new.cluster_id)
     with contextlib.closing(DirectoryDisk(directory)) as disk:
         try:

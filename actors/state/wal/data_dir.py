@@ -20,7 +20,7 @@ from kubus.actors.state.group.group import Group
 from kubus.actors.state.group.incarnations import PeerIncarnationIds
 from kubus.actors.state.raft.entries import RaftLog
 from kubus.actors.state.raft.records import Entry, HardState
-from kubus.actors.state.snapshots import image, snapshot
+from kubus.actors.state.snapshots import image, revisions, snapshot
 from kubus.actors.state.snapshots.image import RestoredState, StateSnapshot
 from kubus.actors.state.state_machine.machine import StateMachine
 from kubus.actors.state.wal import log
@@ -118,10 +118,10 @@ class Storage:
             self.log.cut,
         )
 
-    def bump_revision_after_data_loss(self, recovered: RecoveredState) -> RecoveredState:
+    def bump_revision_after_data_loss(self, recovered: RecoveredState, now_s: float) -> RecoveredState:
         """Skip ahead to a new revision after a single-member datastore lost writes, so that no revision is reused."""
         machine = recovered.machine
-        machine.store.bump_revision_and_compact()
+        machine.store.skip_to_revision(revisions.revision_after_lost_writes(self.group, machine.store.revision, now_s))
         machine.skip(machine.applied + 1)  # a new index, so that the snapshot supersedes the whole log
         term = max(1, recovered.hard.term, recovered.entries.last_term)
         taken = image.capture_state(machine, term, {self.name: True}, self.group.cluster_id)

@@ -11,6 +11,7 @@ connects, the refusal names the role, and the member stops.
 """
 
 import asyncio
+import time
 from collections.abc import Collection, Mapping
 from contextlib import closing
 from dataclasses import dataclass
@@ -97,7 +98,7 @@ def finish_reset(data_dir: Path, record: ResetRecord) -> None:
     survivor = read_stopped_member(copy / "actors" / record.survivor)
     for name in (record.survivor, *record.lost):
         state_copies.empty_state_directory(data_dir, name)
-    write_single_member_group(data_dir / "actors" / record.survivor, survivor)
+    write_single_member_group(data_dir / "actors" / record.survivor, survivor, time.time())
     for node in record.fenced_nodes:
         previous = keys.node_public_keys(bus_keys.key_directory(copy), node)
         _replace_node_keys(bus_keys.key_directory(data_dir), node, previous, was_member=f"state@{node}" in record.lost)

@@ -6,10 +6,10 @@ import pytest
 
 from kubus.actors.state.core import MemberCore
 from kubus.actors.state.messages import Put, Txn
-from kubus.actors.state.mvcc.store import REVISION_BUMP
 from kubus.actors.state.raft.node import Node
 from kubus.actors.state.snapshots import archive, restoration
-from kubus.actors.state.snapshots.revisions import first_unused_revision, skip_after_restore
+from kubus.actors.state.snapshots.offline import read_stopped_member
+from kubus.actors.state.snapshots.revisions import REVISION_BUMP, first_unused_revision, skip_after_restore
 from kubus.actors.state.state_machine.commands import SkipRevisionsCommand, TxnCommand
 from kubus.actors.state.wal.data_dir import Storage
 from kubus.actors.state.wal.disk import DirectoryDisk
@@ -28,6 +28,18 @@ def test_a_later_restore_is_ahead_of_all_writes_since_an_earlier_one():
 @pytest.mark.parametrize(("saved", "now_s"), [(500, 5.0), (first_unused_revision(500, NOW_S), NOW_S - 3600)])
 def test_the_revision_advances_although_the_clock_is_behind(saved, now_s):
     assert saved + REVISION_BUMP <= first_unused_revision(saved, now_s) < first_unused_revision(saved, now_s + 1)
+
+
+@pytest.mark.parametrize("has_skipped", [True, False])
+def test_a_reset_of_a_restored_member_stays_between_its_lost_writes_and_a_later_restore(tmp_path, has_skipped):
+    snapshot = archive.read_archive(save(tmp_path / "snapshot", a_core()))
+    if has_skipped:
+        restoration.skip_used_revisions(snapshot, NOW_S)
+    restored, reset = tmp_path / MEMBERS[0], tmp_path / "reset" / MEMBERS[0]
+    restoration.restore_member(restored, snapshot, restoration.group_for_restored_cluster(snapshot, MEMBERS))
+    restoration.write_single_member_group(reset, read_stopped_member(restored), NOW_S + 1)
+    first, second = (first_unused_revision(snapshot.manifest.revision, now_s) for now_s in (NOW_S, NOW_S + 2))
+    assert first + 100_000 < read_stopped_member(reset).machine.store.revision < second - 100_000
 
 
 def exchange_messages(cores: dict[str, MemberCore]) -> None:
