@@ -94,6 +94,7 @@ from kubus.api.addresses import Address, address_for_pods, apiserver_bind, proce
 from kubus.api.config import ApiServerConfig, AuditConfig, ClusterConfig, cluster_config_from_settings
 from kubus.api.machine.added_nodes import AddedNodes
 from kubus.api.machine.free_port import free_port
+from kubus.api.machine.state_inventory import ENCRYPTION_IN_USE
 from kubus.api.monitoring.collectors import ProcessMetrics, RestClientMetrics, WorkQueueMetrics
 from kubus.bus import BusError
 from kubus.runtime.actor import Actor, CannotServe
@@ -297,7 +298,10 @@ class ApiServerActor(Actor):
     def _open_keyring(self, pki: Path, config: ApiServerConfig) -> Keyring:
         """Load the keys for encryption at rest. Raises InvalidConfigurationError if they are invalid."""
         named = config.encryption_provider_config
-        return Keyring(pki, Path(self.setup.data_dir) / named if named else None, REGISTRY, self.clock, self.log)
+        marker = self.dir / Path(ENCRYPTION_IN_USE.pattern).name
+        return Keyring(
+            pki, Path(self.setup.data_dir) / named if named else None, REGISTRY, self.clock, self.log, marker
+        )
 
     def _start_audit(self, config: AuditConfig | None) -> BufferedLineWriter | None:
         """Start audit logging if it is configured. Raises InvalidAuditPolicyError if the audit policy is invalid."""

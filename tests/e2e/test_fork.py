@@ -130,6 +130,10 @@ def test_a_simulated_copy_is_independent_of_the_original(simulated: ForkedCluste
 
     refused = simulated.kubus("fork", "experiment", status=1).stderr
     assert "a cluster named experiment already exists" in refused
+    (simulated.data_dir / "pki/encryption.yaml").unlink()
+    assert "encryption.yaml" in simulated.kubus("encryption", "enable", status=1).stderr
+    simulated.kubus("down")
+    assert "encryption.yaml does not exist" in simulated.kubus("up", "--detach", status=1).stderr
     simulated.purge()
     assert config_maps(simulated, *in_copy) == {"configmap/before", "configmap/in-copy"}
     assert simulated.kubectl(*in_copy, "get", "secret", "token", "-o", "jsonpath={.data.key}") == "dmFsdWU="

@@ -55,6 +55,8 @@ PENDING_IMAGES = StatePath("nodes/image-*.tar", "images of removed nodes", saved
 IMAGE_RECORDS = StatePath("nodes/*/image_manager", "the origin of each image", saved=Saved.WITH_IMAGES)
 REGISTRY_HOSTS = StatePath("nodes/*/containerd/certs.d/*", "settings of an image registry")
 SNAPSHOT_SERIES = StatePath("snapshot-series", "the ID of a restored cluster's snapshots", is_recreatable=True)
+ENCRYPTION_IN_USE = StatePath("actors/apiserver@*/encrypts", "the marker of encryption at rest", is_recreatable=True)
+OBJECT_HISTORY = StatePath("actors/apiserver@*/history", "the object history", forked=Forked.COPIED)
 UNDECLARED = StatePath("", "not created by Kubus")
 
 # The longest pattern that matches applies. Among patterns of equal length, the first applies.
@@ -72,7 +74,8 @@ DATA_DIRECTORY = (
     StatePath("actors", "API objects and files of actors", is_parent=True),
     StatePath("actors/state@*", "API objects", saved=Saved.AS_DATASTORE),
     *(StatePath(f"actors/{role}@*", "files of a component", is_parent=True) for role in _STATELESS_ROLES),
-    StatePath("actors/apiserver@*/history", "the object history", forked=Forked.COPIED),
+    OBJECT_HISTORY,
+    ENCRYPTION_IN_USE,
     *_recreatable("chosen ports", "actors/apiserver@*/endpoint", "actors/balancer@*/endpoint"),
     *_recreatable("chosen ports", "actors/proxy@*/localhost-ports.json"),
     StatePath("actors/*@*", "files of a custom actor"),

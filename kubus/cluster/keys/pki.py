@@ -26,6 +26,7 @@ from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 from kubus.api.addresses import address_for_pods, is_unspecified, kubelet_names, nodes_gateway, nodes_of_role
 from kubus.api.config import ClusterConfig
 from kubus.api.machine.own_address import own_address
+from kubus.api.machine.state_inventory import ENCRYPTION_IN_USE
 from kubus.api.monitoring.targets import pod_facing_host
 from kubus.api.token_keys import public_key_pem, split_pem_blocks
 from kubus.cluster.keys import encryption
@@ -75,7 +76,8 @@ def ensure_pki(data_dir: Path, config: ClusterConfig, options: RenewalOptions | 
     pki.directory.mkdir(mode=0o755, parents=True, exist_ok=True)
     when = options or RenewalOptions(datetime.datetime.now(datetime.UTC))
     # Enable encryption only for a new cluster, and only if the user has not supplied encryption keys.
-    if not pki.ca_key.exists() and not encryption.read(pki.directory):
+    is_new = not pki.ca_key.exists() and not any(Path(data_dir).glob(ENCRYPTION_IN_USE.pattern))
+    if is_new and not encryption.read(pki.directory):
         encryption.write(pki.directory, encryption.initial_config(when.now))
     ca = _ensure_ca(pki, "ca", "kubus-ca", when)
     _ensure_leaf_certificate(ca, "apiserver", _subject_name("kube-apiserver"), serving_certificate_names(config))

@@ -26,6 +26,8 @@ from kubus.api.addresses import (
 )
 from kubus.api.config import ClusterConfig
 from kubus.api.machine.added_nodes import with_added
+from kubus.api.machine.state_inventory import ENCRYPTION_IN_USE
+from kubus.api.shared_keys import ENCRYPTION_FILE
 from kubus.bus.keys import BadKeys
 from kubus.cluster import exits
 from kubus.cluster.compose import (
@@ -262,6 +264,13 @@ def _check_encryption_keys_exist(data_dir: Path, config: ClusterConfig, here: Co
         raise ConfigError(
             f"apiserver.encryption_provider_config: {data_dir / named} does not exist. Restore this file from your "
             "backup, because objects that were encrypted with its keys cannot be read with new ones"
+        )
+    own = data_dir / "pki" / ENCRYPTION_FILE
+    if not named and has_api_server and not own.exists() and any(data_dir.glob(ENCRYPTION_IN_USE.pattern)):
+        raise StartupError(
+            f"{own} does not exist, but this cluster encrypts its Secrets with the keys in that file. Restore it from "
+            "a backup or from another control-plane machine. To start with unreadable Secrets and store new ones as "
+            f"plaintext, delete {data_dir / ENCRYPTION_IN_USE.pattern}"
         )
 
 

@@ -85,6 +85,13 @@ def test_only_a_new_cluster_without_supplied_keys_gets_a_key(tmp_path):
     assert encryption.read(brought) == text
 
 
+def test_a_cluster_that_lost_all_keys_gets_no_new_encryption_key(tmp_path):
+    (tmp_path / "actors/apiserver@m1").mkdir(parents=True)
+    (tmp_path / "actors/apiserver@m1/encrypts").touch()
+    pki = ensure_pki(tmp_path, ClusterConfig(nodes={"m1": NodeConfig(roles=["apiserver"])}))
+    assert not encryption.read(pki.directory)
+
+
 def rotated(text: str, now: datetime.datetime) -> str:
     return encryption.with_newest_key_first(encryption.with_new_decrypt_only_key(text, now))
 

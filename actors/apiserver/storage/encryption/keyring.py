@@ -3,6 +3,9 @@
 The cluster's own keys are in the EncryptionConfiguration DATA/pki/encryption.yaml. A file named in the cluster config
 replaces it, but values encrypted with the cluster's own keys stay readable. An invalid file stops the API server at
 startup. At run time, it is logged and the previous keys stay in use.
+
+A cluster from before encryption has no key file. A marker outside pki/ distinguishes it from a cluster that has lost
+the file, which must not fall back to plaintext.
 """
 
 import asyncio
@@ -41,12 +44,21 @@ def select_ciphers(
 
 
 class Keyring:
-    def __init__(self, pki: Path, named: Path | None, registry: Iterable[Resource], clock: Clock, log: Any) -> None:
+    def __init__(
+        self,
+        pki: Path,
+        named: Path | None,
+        registry: Iterable[Resource],
+        clock: Clock,
+        log: Any,
+        marker: Path | None = None,
+    ) -> None:
         """Load the keys. `named` is the path of the encryption_provider_config. Raises InvalidConfigurationError."""
         self.file = named or pki / MANAGED_CONFIG_FILE
         self.generation = 0  # incremented whenever unreadable values may have become readable
         self.on_reload: Callable[[], None] = lambda: None
         self._own_file, self._named = pki / MANAGED_CONFIG_FILE, named
+        self._marker = marker  # exists while the cluster's own keys encrypt writes
         self._core = [resource for resource in registry if not resource.group]
         self._clock = clock
         self._log = log
@@ -108,9 +120,22 @@ class Keyring:
         return [file_fingerprint(path) for path in (self._own_file, self._named) if path is not None]
 
     def _load_ciphers(self) -> CipherSelector:
-        own = configuration.read_encryption_rules(self._own_file) if self._own_file.exists() else ()
+        is_required = self._named is None and self._marker is not None and self._marker.exists()
+        own = configuration.read_encryption_rules(self._own_file) if is_required or self._own_file.exists() else ()
         named = None if self._named is None else configuration.read_encryption_rules(self._named)
-        return select_ciphers(own, named, self._core, self._ciphers_for_provider)
+        selection = select_ciphers(own, named, self._core, self._ciphers_for_provider)
+        if self._marker is not None:
+            self._update_marker(self._marker, named is None and any(selection.write_prefixes().values()))
+        return selection
+
+    def _update_marker(self, marker: Path, uses_own_keys: bool) -> None:
+        try:
+            if uses_own_keys:
+                marker.touch()
+            else:
+                marker.unlink(missing_ok=True)
+        except OSError as error:  # an API server on a full disk still serves reads
+            self._log.warning("could not record whether objects are encrypted", error=str(error))
 
     def _ciphers_for_provider(self, provider: Provider) -> Sequence[Cipher]:
         if provider.kind != configuration.KMS:

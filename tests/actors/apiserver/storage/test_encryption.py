@@ -237,3 +237,22 @@ def test_cluster_keys_still_decrypt_when_another_file_is_configured(tmp_path):
     chain = Keyring(tmp_path, named, REGISTRY, ManualClock(), structlog.get_logger()).selection.for_key(KEY)
     assert chain.seal(KEY, b"{}").startswith(b"k8s:enc:aescbc:")
     assert chain.open(KEY, value) == b"{}"
+
+
+def test_a_deleted_key_file_does_not_turn_encryption_off(tmp_path):
+    def start() -> Keyring:
+        return Keyring(tmp_path, None, REGISTRY, ManualClock(), structlog.get_logger(), tmp_path / "marker")
+
+    keys, provider = start(), {"aesgcm": {"keys": [key("a")]}}
+    write(tmp_path, provider)
+    assert keys.reload() == ""
+    (tmp_path / MANAGED_CONFIG_FILE).unlink()
+    assert "No such file" in keys.reload()
+    assert keys.selection.write_prefixes() == {"secrets": b"k8s:enc:aesgcm:v1:a:"}
+    with pytest.raises(InvalidConfigurationError, match="No such file"):
+        start()
+
+    write(tmp_path, {"identity": {}}, provider)
+    assert keys.reload() == ""
+    (tmp_path / MANAGED_CONFIG_FILE).unlink()
+    assert start().selection.write_prefixes() == {}
