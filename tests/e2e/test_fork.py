@@ -113,7 +113,7 @@ def test_a_simulated_copy_is_independent_of_the_original(simulated: ForkedCluste
     simulated.apply(f"{HOST_PATH_VOLUME}---{TOKEN_SECRETS}")
     eventually(lambda: simulated.get("secret", "account").get("data"), "the token is issued")
     histories = simulated.data_dir / "actors/apiserver@m1/history"
-    eventually(lambda: any(b"/default/before" in each.read_bytes() for each in histories.iterdir()), "a saved history")
+    eventually(lambda: any(b"token-abcdef" in each.read_bytes() for each in histories.iterdir()), "a saved history")
     (simulated.data_dir / "notes").write_text("mine")
     simulated.kubus("time", "advance", "1s")
     forked = simulated.kubus("fork", "experiment", limit_s=STARTUP_TIMEOUT_S)
@@ -123,6 +123,10 @@ def test_a_simulated_copy_is_independent_of_the_original(simulated: ForkedCluste
     assert "token of the original" not in forked.stderr
     assert_credentials_are_separate(simulated)
     in_copy = ("--kubeconfig", str(simulated.copy / "kubeconfig"))
+    token = ("secret/bootstrap-token-abcdef", "--namespace=kube-system")
+    history = simulated.kubus("history", *token, "--show-secrets", "--name", "experiment").stdout
+    assert "erased when the cluster was forked" in history
+    assert "0123456789abcdef" not in history + simulated.kubectl(*in_copy, "get", *token, "-o", "json")
 
     simulated.kubectl("--context", "kubus-experiment", "create", "configmap", "in-copy")
     simulated.kubectl("create", "configmap", "in-original")

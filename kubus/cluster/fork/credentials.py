@@ -17,9 +17,12 @@ import msgspec
 from cryptography import x509
 from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
 
+from kubus.actors.apiserver.history import journal
+from kubus.actors.apiserver.messages import HistoryRecord
 from kubus.actors.apiserver.storage.encryption.offline import EncryptionError, KeyFile, decrypt_objects, encrypt_objects
 from kubus.actors.state.snapshots.archive import StoredFile
 from kubus.api.config import ClusterConfig
+from kubus.api.machine.state_inventory import OBJECT_HISTORY
 from kubus.api.meta import Object, key_of
 from kubus.api.token_keys import TokenKeys
 from kubus.cluster.backup.snapshot_restore import CA_CERT_PATH, ENCRYPTION_CONFIG_PATH, TOKEN_KEYS, RestorePlan
@@ -31,6 +34,7 @@ SECRETS, CONFIG_MAPS = b"/registry/secrets/", b"/registry/configmaps/"
 BOOTSTRAP_TOKENS = SECRETS + b"kube-system/bootstrap-token-"
 # The copy's components write these objects again when they start.
 REGENERATED_KEYS = (CONFIG_MAPS + b"kube-system/extension-apiserver-authentication", INGRESS_ROUTES_KEY)
+LAST_APPLIED_ANNOTATION = "kubectl.kubernetes.io/last-applied-configuration"
 ROOT_CA_CONFIG_MAP = "kube-root-ca.crt"
 ACCOUNT_TOKEN_TYPE, BOOTSTRAP_TOKEN_TYPE = "kubernetes.io/service-account-token", "bootstrap.kubernetes.io/token"
 ACCOUNT_TOKEN_ISSUER = "kubernetes/serviceaccount"
@@ -99,6 +103,17 @@ def replace_credentials(plan: RestorePlan, config: ClusterConfig, source: Path) 
     return warnings
 
 
+def erase_recorded_secrets(target: Path) -> None:
+    """Erase the content of Secrets from the copy's object history, because any may be a token. Raises OSError."""
+
+    def erase(record: HistoryRecord) -> HistoryRecord:
+        is_secret = record.key.startswith(SECRETS)
+        return journal.without_body(record, "erased when the cluster was forked") if is_secret else record
+
+    for directory in target.glob(OBJECT_HISTORY.pattern):
+        journal.rewrite(directory, erase)
+
+
 def _generate_keys(plan: RestorePlan) -> Iterator[StoredFile]:
     """Yield the keys and certificates of a new cluster. Its first start adds its addresses to the certificates."""
     with tempfile.TemporaryDirectory(dir=plan.data_dir / FORK_IN_PROGRESS_DIR) as scratch:
@@ -123,7 +138,8 @@ def _rewrite_stored_objects(
             store.put(key, value, stored[key].lease)
     except EncryptionError as error:
         raise CredentialsError(f"the new tokens cannot be encrypted: {error}") from error
-    store.commit()
+    if store.commit():
+        store.compact(store.revision)  # a list at the previous revision would return the original's tokens
     return [*decrypted.problems, *warnings]
 
 
@@ -136,6 +152,8 @@ def rewrite_objects(
         obj = msgspec.json.decode(value)
         if replacements := _new_data(obj, original, copy):
             obj["data"] = (obj.get("data") or {}) | replacements
+            if obj["kind"] == "Secret":  # the applied manifest may contain the replaced token
+                (obj["metadata"].get("annotations") or {}).pop(LAST_APPLIED_ANNOTATION, None)
             changed[key] = msgspec.json.encode(obj)
         if key not in REGENERATED_KEYS and any(map(original.appears_in, _contents(obj))):
             warnings.append(_stale_warning(f"{obj['kind']} {key_of(obj)}"))

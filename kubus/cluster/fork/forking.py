@@ -173,6 +173,7 @@ def _restore_copy(options: ForkOptions, plan: RestorePlan) -> None:
     snapshot_restore.execute_restore(plan)
     (options.target / SNAPSHOT_FILE).unlink()
     local_state.install(options.target / FORK_IN_PROGRESS_DIR, options.target)
+    credentials.erase_recorded_secrets(options.target)
 
 
 def _plan_copy(options: ForkOptions, reservations: PortAndCidrReservations) -> RestorePlan:
