@@ -157,9 +157,11 @@ def accept(file: IO[bytes], data_dir: Path) -> None:
     from kubus.bus import BadKeys
     from kubus.cluster.keys import bus_keys
     from kubus.runtime.system.full_disk import explain_full_disk
+    from kubus.runtime.user_files.files import MAX_FILE_BYTES, UserFileError, check_size
 
-    with exit_on_error(BadKeys, OSError):
-        text = file.read()  # before the lock, which the command that writes to the pipe may need
+    with exit_on_error(BadKeys, UserFileError, OSError):
+        text = file.read(MAX_FILE_BYTES + 1)  # before the lock, which the command that writes to the pipe may need
+        check_size(len(text), MAX_FILE_BYTES, file.name)
         with admin_lock(data_dir, Scope.MACHINE), explain_full_disk(data_dir.absolute()):
             names = bus_keys.import_keys(bus_keys.key_directory(data_dir.absolute()), text)
     echo(f"{', '.join(names)} are now trusted")

@@ -215,3 +215,10 @@ def test_keys_that_an_interrupted_command_created_are_announced_by_the_next_run(
     monkeypatch.setattr(bundle_command, "_announce_keys", lambda *arguments: announced.append(set(arguments[-1].keys)))
     assert [create_bundle(founder).exit_code for _ in range(2)] == [0, 0]
     assert announced == [{"state@m2", "apiserver@m2", "cli@m2"}]
+
+
+def test_accept_refuses_an_input_beyond_the_size_limit(tmp_path):
+    with (tmp_path / "keys").open("wb") as file:
+        file.truncate(65 << 20)
+    result = CliRunner().invoke(main.kubus, ["bundle", "accept", file.name, f"--data-dir={tmp_path / 'data'}"])
+    assert result.exit_code == 1 and "keys: more than the size limit of 64 MiB" in result.output
