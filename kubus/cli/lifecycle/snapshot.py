@@ -31,6 +31,7 @@ if TYPE_CHECKING:
     from kubus.cluster.backup.snapshot_writer import SaveResult
 
 SNAPSHOT_FILE = PathType(exists=True, dir_okay=False)
+SCHEDULED_SAVE_ATTEMPTS = 3  # while volumes are being deleted; each attempt pauses the Pods again
 
 
 @click.group("snapshot")
@@ -120,19 +121,24 @@ def trigger(data_dir: Path) -> None:
 
 def _save_scheduled_snapshot(data_dir: Path, config: "ClusterConfig") -> Path:
     """Save and verify a snapshot, and apply the retention. Raises SaveError, ScheduleError, ConfigError and OSError."""
-    from kubus.cluster.backup import schedule, verification
+    from kubus.cluster.backup import inventory, schedule, verification
     from kubus.cluster.backup.snapshot_restore import RestoreError
     from kubus.cluster.up.records import recorded_local_nodes
 
     settings = schedule.snapshot_settings(config)
     file = schedule.next_snapshot_path(data_dir, config, recorded_local_nodes(data_dir), time.time())
     expired = schedule.prune_snapshots(file, settings.retention + 1)  # finds any only if verifications were killed
-    saved = _save_snapshot(file, data_dir, volumes=settings.volumes, images=settings.images)
-    try:
-        problems = verification.verify(file).problems
-    except RestoreError as error:
-        file.unlink()
-        raise schedule.ScheduleError(f"the new snapshot could not be read back, and was removed: {error}") from error
+    for _ in range(SCHEDULED_SAVE_ATTEMPTS):
+        saved = _save_snapshot(file, data_dir, volumes=settings.volumes, images=settings.images)
+        try:
+            problems = verification.verify(file).problems
+        except RestoreError as error:
+            file.unlink()
+            message = f"the new snapshot could not be read back, and was removed: {error}"
+            raise schedule.ScheduleError(message) from error
+        # If a volume vanished during the save, only another save shows whether its claim was deleted too.
+        if not problems or saved.manifest.inventory.volumes.keys() <= set(inventory.volume_names(data_dir)):
+            break
     if not problems:
         file = schedule.mark_complete(file)
     # Also for an incomplete snapshot: an early retry would lack the same data, and pause the Pods again.

@@ -32,7 +32,7 @@ from kubus.api.machine import added_nodes
 from kubus.api.machine.data_dir_location import is_vacated, previous_path
 from kubus.api.machine.network import instance_id_at
 from kubus.api.machine.state_inventory import KEYS
-from kubus.api.machine.volume_store import VOLUMES
+from kubus.api.machine.volume_store import VOLUMES, is_volume_name
 from kubus.api.meta import now_rfc3339
 from kubus.api.shared_keys import KeyFileError
 from kubus.bus import Client, Directory
@@ -326,11 +326,12 @@ def _pods_with_volumes(data_dir: Path) -> frozenset[Path]:
 
 def _write_volumes(output: _SnapshotWriter, data_dir: Path) -> None:
     directory, instance = data_dir / VOLUMES, _instance_id_in_cgroup_names(data_dir)
-    volumes = inventory.volume_names(data_dir)
     for name in inventory.list_volumes_directory(data_dir):
-        if name not in volumes:
+        if not is_volume_name(name):
             output.add(file_trees.read_tree(directory, name))
-        elif not (directory / name).exists():
+    volumes = inventory.volume_names(data_dir)  # after the records, because a new volume exists before its record
+    for name in volumes:
+        if (directory / name).is_symlink() and not (directory / name).exists():
             raise SaveError(
                 f"volume {name} is a link to {os.readlink(directory / name)}, which is missing; mount its disk"
             )

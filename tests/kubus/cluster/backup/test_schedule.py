@@ -2,6 +2,7 @@
 
 import os
 import re
+import shutil
 import time
 from pathlib import Path
 
@@ -9,7 +10,7 @@ import msgspec
 import pytest
 
 from kubus.api.config import ClusterConfig
-from kubus.cluster.backup import schedule
+from kubus.cluster.backup import file_trees, schedule
 from kubus.cluster.backup.schedule import ScheduleStatus
 from kubus.cluster.up.checks import check
 from kubus.runtime.config import ConfigError, parse
@@ -182,3 +183,22 @@ def test_a_restored_cluster_deletes_no_snapshot_of_the_original(stopped, kubus, 
 def test_the_cluster_name_cannot_lead_out_of_the_snapshot_directory(stopped, kubus):
     snapshots.configure(stopped(), name="../shop")
     assert "cannot be part of a file name" in kubus("snapshot trigger", status=1)
+
+
+@pytest.mark.parametrize(("change", "status"), [("created", 0), ("deleted", 0), ("lost", 1)])
+def test_a_volume_that_comes_or_goes_during_a_save_fails_it_only_if_lost(stopped, kubus, monkeypatch, change, status):
+    configure(stopped("w1"), volumes=True)
+    read_tree = file_trees.read_tree
+
+    def read_and_change(volumes: Path, name: str):
+        if name == ".claims" and change == "created":
+            (volumes / "new").mkdir()
+            (volumes / ".claims/new").write_text("shop/new\n")
+        yield from read_tree(volumes, name)
+        if name == ".claims" and change != "created" and (volumes / "pv-w1").exists():
+            shutil.rmtree(volumes / "pv-w1")
+            if change == "deleted":
+                (volumes / ".claims/pv-w1").unlink()
+
+    monkeypatch.setattr(file_trees, "read_tree", read_and_change)
+    assert ("lacks the data of volume" in kubus("snapshot trigger --data-dir w1", status)) == bool(status)
