@@ -106,6 +106,6 @@ controllers:
 """
 
 
-def undeclared_paths(data_dir: Path) -> list[str]:
+def undeclared_paths(data_dir: Path, below: str = "") -> list[str]:
     """Return the paths in a data directory that `state_inventory` does not declare."""
-    return [path for path, entry in state_inventory.scan(data_dir) if entry is state_inventory.UNDECLARED]
+    return [path for path, entry in state_inventory.scan(data_dir, below) if entry is state_inventory.UNDECLARED]

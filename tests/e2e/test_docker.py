@@ -11,7 +11,7 @@ from kubus.api.machine.network import instance_id
 from kubus.runtime.system.command import find_program
 from kubus.testing import network
 from tests import traces
-from tests.cluster import Cluster
+from tests.cluster import Cluster, undeclared_paths
 from tests.docker_daemon import DockerCluster, DockerDaemon, docker_cluster, docker_search_path, running_docker
 from tests.ingress import fetch_through_ingress
 from tests.pages import examples
@@ -75,6 +75,7 @@ def test_the_tour_runs_on_docker_and_a_purge_removes_only_what_kubus_created(tmp
         assert outputs[-1].count("_web_site_") == 2
         before["images"] += docker.run("images", "--format", "{{.Repository}}:{{.Tag}} {{.ID}}", "site").splitlines()
 
+        assert undeclared_paths(cluster.data_dir) == []
         terminal.type("kubus down --purge")
         assert machine_state(cluster) == before
 

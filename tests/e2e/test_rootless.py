@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from tests.cluster import eventually
+from tests.cluster import eventually, undeclared_paths
 from tests.e2e.ci_guide import github_commands
 from tests.ordinary_user import UserSession, user_session
 from tests.tour import check_ingress, run_tour
@@ -24,6 +24,7 @@ def test_an_ordinary_user_runs_the_tour_and_the_purge_leaves_nothing():
             session.type(line)
         run_tour(session)
         check_ingress(session)
+        assert undeclared_paths(session.data_dir) == []
         before = container_ids(session)
         assert all(each.startswith("containerd://") for each in before)
 

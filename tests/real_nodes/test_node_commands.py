@@ -8,7 +8,7 @@ from collections.abc import Iterator
 import pytest
 
 from tests import installed
-from tests.cluster import Cluster, eventually
+from tests.cluster import Cluster, eventually, undeclared_paths
 from tests.conftest import brought_up
 from tests.e2e import node_pools
 from tests.e2e.node_pools import WAIT_S, fetch, ready_pods, writers_of
@@ -50,6 +50,7 @@ def test_the_commands_of_the_page_move_a_pod_with_its_volume(cluster: Cluster):
     node_pools.start_on(cluster, "w2", node_pools.writer("StatefulSet", "data"), "data")
     rows = json.loads(cluster.kubus(*show, "-o", "json").stdout)
     assert [(row["name"], row["status"], row["pods"]) for row in rows] == [("w1", "Ready", 1), ("w2", "Ready", 2)]
+    assert undeclared_paths(cluster.data_dir) == []
     cluster.kubus(*drain, limit_s=WAIT_S)
     cluster.kubus(*remove, limit_s=WAIT_S)
     assert_only_w1(cluster)

@@ -10,7 +10,7 @@ from kubus.actors.kubelet.plugins.proto import pod_resources_pb2
 from tests.actors.kubelet.devices import device_plugin
 from tests.actors.kubelet.devices.device_plugin import RESOURCE, DevicePlugin
 from tests.actors.kubelet.devices.dra_driver import NAME, in_thread, running
-from tests.cluster import Cluster, eventually
+from tests.cluster import Cluster, eventually, undeclared_paths
 from tests.conformance.access import Api, Object
 from tests.conformance.pods import SLEEP, Space, container, pod, space_of
 
@@ -64,6 +64,7 @@ def test_container_gets_the_device_allocated_to_its_claim(real_cluster: Cluster)
             name = space.start(pod(container("echo $GPU; : > /dev/gpu && echo it is there", **resources)))
             space.ended(name)
             assert space.log(name) == "gpu-0\nit is there\n"
+            assert undeclared_paths(real_cluster.data_dir, "nodes") == []
             status = space.get("pods", name)["status"]["extendedResourceClaimStatus"]
             assert status["requestMappings"][0]["resourceName"] == "example.com/gpu"
             own = f"{GROUP}/resourceclaims", status["resourceClaimName"]
@@ -82,4 +83,5 @@ def test_container_gets_the_plugin_devices_it_requests(real_cluster: Cluster) ->
         name = space.start(pod(container("echo $DONGLES; : > /dev/dongle && echo it is there", **resources)))
         space.ended(name)
         assert space.log(name) == "a,b\nit is there\n"
+    assert undeclared_paths(real_cluster.data_dir, "nodes") == []
     eventually(lambda: offered() == "0", "nobody gets any more of them", 20)

@@ -14,7 +14,7 @@ import pytest
 from kubus.api.objects.attachments import attachment_name
 from tests.actors.kubelet.real_pods import await_ready, container, pod, remove, run_in, run_pod
 from tests.actors.kubelet.volumes.csi.csi_driver import NAME
-from tests.cluster import Cluster, eventually
+from tests.cluster import Cluster, eventually, undeclared_paths
 
 ROOT = Path(__file__).parents[4]
 
@@ -214,6 +214,7 @@ def test_csi_volume_is_attached_mounted_and_cleaned_up(node: Cluster, tmp_path: 
         assert (tmp_path / "vol-1/a/file").read_text() == "kept\n"
         assert (tmp_path / "vol-1/a").stat().st_gid == 2000
         assert node.get("csinode", "w1")["spec"]["drivers"][0]["nodeID"] == "node-7"
+        assert undeclared_paths(node.data_dir, "nodes") == []
         node.kubus("kill", "kubelet@w1", "--signal", "KILL")
         remove(node, "driven")
         calls = (tmp_path / "calls").read_text().split()
