@@ -53,11 +53,11 @@ def followers(group):
     return [member for member in group.members.values() if member is not leader]
 
 
-def test_a_follower_catches_up_under_the_same_leader_and_votes_again(group):
+def test_a_follower_catches_up_under_the_same_leader_and_votes_again(group, tmp_path):
     leader, (repaired, _) = group.wait_for_leader(), followers(group)
     term = group.status(leader.name).term
     damage_and_truncate(repaired, b"key-3")
-    assert f"then run `kubus restart {repaired.name}`" in repaired.log
+    assert f"then run `kubus restart {repaired.name} --data-dir {tmp_path}`" in repaired.log
     repaired.start()
     eventually(lambda: group.agree() and not (directory_of(repaired) / "damaged").exists())
     assert (group.status(leader.name).term, group.status(repaired.name).alarms) == (term, [])
