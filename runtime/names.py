@@ -34,7 +34,9 @@ def parse_node_name(text: str, max_length: int = MAX_NODE_NAME_LENGTH) -> NodeNa
     """Return `text` as the name of a node. Raises InvalidNameError, as the other functions of this module do."""
     if len(text) > max_length or not re.fullmatch(_SUBDOMAIN, text):
         rule = f"a node name must consist of at most {max_length} lower-case letters, digits, '-' and '.'"
-        raise _invalid("node", text, f"{rule}, and begin and end with a letter or digit")
+        raise InvalidNameError(
+            f"{rule}, and begin and end with a letter or digit; {text[:MAX_QUOTED_LENGTH]!r} is not a valid node name"
+        )
     return NodeName(text)
 
 
