@@ -33,9 +33,12 @@ OnReply = Callable[[Any, BusError | None], None]  # (reply record, None) or (Non
 class Client:
     """A bus client for one actor. Every request carries the actor's name as its sender."""
 
-    def __init__(self, sender: str, transport: Transport = ZMQ):
+    def __init__(
+        self, sender: str, transport: Transport = ZMQ, new_message_id: Callable[[], str] = frames.new_message_id
+    ):
         self.sender = sender
         self._transport = transport
+        self._new_message_id = new_message_id
         self._connections: dict[str, Connection] = {}
         self._last_good: dict[tuple[str, ...], str] = {}
 
@@ -53,7 +56,7 @@ class Client:
         loop = asyncio.get_running_loop()
         deadline = loop.time() + timeout_s
         candidates = self._ordered_endpoints(endpoints)
-        message_id = message_id or frames.new_message_id()
+        message_id = message_id or self._new_message_id()
         body = encode(request)
         attempts = MAX_ATTEMPTS if retry else len(candidates)
         for attempt in range(attempts):
@@ -88,7 +91,7 @@ class Client:
         connection = self._get_connection(endpoint)
         if not connection.is_up:
             return False
-        message_id = message_id or frames.new_message_id()
+        message_id = message_id or self._new_message_id()
         callback = ReplyCallback(functools.partial(_deliver_reply, on_reply, request.reply))
         try:
             connection.request_with_callback(
@@ -172,7 +175,7 @@ class Client:
         self, endpoints: Endpoints, request: Request, timeout_s: float, cause: str, window_bytes: int
     ) -> tuple[InStream, ClientOutStream | None]:
         candidates = self._ordered_endpoints(endpoints)
-        message_id = frames.new_message_id()
+        message_id = self._new_message_id()
         body = encode(request)
         fields = (request.method, self.sender, cause, int(timeout_s * 1000), window_bytes)
         header = frames.pack(MessageKind.REQUEST, message_id, *fields)

@@ -20,10 +20,10 @@ import msgspec
 import uvloop
 from prometheus_client import CollectorRegistry, generate_latest
 
-from kubus.bus import Client, Context, Directory, Empty, Keyring, Publisher, RemoteError, Server, ZmqTransport, keys
+from kubus.bus import Client, Context, Directory, Empty, Keyring, RemoteError, Server, keys
 from kubus.bus.address import ipc_endpoint
 from kubus.bus.zeromq.socket import destroy_context
-from kubus.runtime import background, cluster_time, failpoint
+from kubus.runtime import background, cluster_time, environment, failpoint
 from kubus.runtime.clock import Clock, SystemClock
 from kubus.runtime.key_messages import TrustKeysRequest
 from kubus.runtime.messages import (
@@ -112,15 +112,16 @@ class Actor:
     def __init__(self, setup: Setup):
         self.setup = setup
         self.name = setup.name
-        self.log = logging.actor_logger(setup.name)
+        provider = environment.current()
+        self.log = provider.create_logger(setup.name)
         if not setup.is_confined:  # a confined actor has read the offset before it lost access to the file
-            cluster_time.process.raise_offset(cluster_time.read_offset_s(Path(setup.data_dir)))
+            cluster_time.of_process().raise_offset(cluster_time.read_offset_s(Path(setup.data_dir)))
         self.clock: Clock = self.clock_type()
         self.metrics = CollectorRegistry()
-        self._transport = ZmqTransport(setup.keyring)
-        self.client = Client(setup.name, self._transport)
+        self._transport = provider.create_transport(setup.keyring)
+        self.client = Client(setup.name, self._transport, provider.message_id_source())
         self.server = self._create_server("work")
-        self.publisher = Publisher(setup.name, self._local_endpoint("events"))  # local subscribers only
+        self.publisher = provider.create_publisher(setup.name, self._local_endpoint("events"))  # local subscribers only
         self.dir = Path(setup.data_dir) / "actors" / setup.name
         self.dir.mkdir(parents=True, exist_ok=True, mode=0o700)
         self.state = "starting"
@@ -299,7 +300,7 @@ class Actor:
         """Make the actor also accept bus requests on a network address. Raises BusError if the bind fails."""
         if "work" in self.setup.listen or self._network_server is not None:
             return Empty()
-        transport = ZmqTransport(self.setup.keyring_in(Path(request.keys_dir)))
+        transport = environment.current().create_transport(self.setup.keyring_in(Path(request.keys_dir)))
         later = self.server.beside(request.listen["work"], transport)
         later.start()
         self._network_server = later
@@ -337,7 +338,7 @@ class Actor:
         return Empty()
 
     def _handle_set_time(self, request: SetTimeRequest, context: Context) -> Empty:
-        cluster_time.process.raise_offset(request.offset_s)
+        cluster_time.of_process().raise_offset(request.offset_s)
         return Empty()
 
     async def _handle_activity(self, request: ActivityRequest, context: Context) -> Activity:
@@ -348,7 +349,9 @@ class Actor:
 
             self._activity_reporter = ActivityReporter(self.client, [self.server, *self._gateways], self.pending_work)
         if request.fire_timers:
-            cluster_time.process.fire_due_timers(has_changes=request.has_changes, is_last_step=request.is_last_step)
+            cluster_time.of_process().fire_due_timers(
+                has_changes=request.has_changes, is_last_step=request.is_last_step
+            )
         reasons = await self._activity_reporter.wait_until_idle()
         return self._activity_reporter.report(
             reasons, self.datastore_revision(), self.changed_revision(), self._leadership_status()

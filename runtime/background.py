@@ -10,6 +10,7 @@ from collections.abc import Callable, Coroutine
 from typing import Any
 
 from kubus.bus import BusError
+from kubus.runtime import environment
 
 TASK_FAILED_MESSAGE = "a background task failed"
 
@@ -24,19 +25,21 @@ PROGRAMMING_ERRORS = (
     NotImplementedError,
 )
 
-_running_tasks: set["asyncio.Task[Any]"] = set()  # the event loop holds only weak references to tasks
+
+class _RunningTasks(set["asyncio.Task[Any]"]):
+    """The tasks of a process, to which the event loop holds only weak references."""
 
 
 def spawn(coroutine: Coroutine[Any, Any, Any], name: str) -> "asyncio.Task[Any]":
     """Start a background task whose failure is reported immediately. The caller may still cancel or await it."""
     task = asyncio.get_running_loop().create_task(coroutine, name=name)
-    _running_tasks.add(task)
+    environment.current().local(_RunningTasks).add(task)
     task.add_done_callback(_on_task_done)
     return task
 
 
 def _on_task_done(task: "asyncio.Task[Any]") -> None:
-    _running_tasks.discard(task)
+    environment.current().local(_RunningTasks).discard(task)
     if not task.cancelled() and (error := task.exception()) is not None:
         context = {"message": TASK_FAILED_MESSAGE, "exception": error, "task": task}
         task.get_loop().call_exception_handler(context)

@@ -1,11 +1,10 @@
 """Injectable clocks. Use monotonic time for durations, and wall time only for user-visible timestamps."""
 
 import asyncio
-import time
 from collections.abc import AsyncIterator, Callable
 from typing import Any, Protocol
 
-from kubus.runtime import cluster_time
+from kubus.runtime import cluster_time, environment
 
 JUMP_CHECK_PERIOD_S = 2.0
 MIN_JUMP_S = 5.0  # NTP corrects smaller errors gradually, and a timer that is late by less does no harm
@@ -29,17 +28,17 @@ class SystemClock:
         self.wall_shift_s = 0.0
 
     def monotonic(self) -> float:
-        return time.monotonic()
+        return environment.monotonic()
 
     def wall(self) -> float:
-        return time.time() + cluster_time.process.offset_s + self.wall_shift_s
+        return cluster_time.wall() + self.wall_shift_s
 
 
 class ClusterClock(SystemClock):
     """The clock of controllers and custom actors. Its durations and timers also follow an advance of cluster time."""
 
     def monotonic(self) -> float:
-        return time.monotonic() + cluster_time.process.offset_s
+        return cluster_time.monotonic()
 
     async def sleep(self, seconds: float) -> None:
         """Wait for `seconds` of cluster time."""
@@ -55,7 +54,7 @@ class _RealDurations:
         self._clock = clock
 
     def monotonic(self) -> float:
-        return time.monotonic()
+        return environment.monotonic()
 
     def wall(self) -> float:
         return self._clock.wall()

@@ -13,11 +13,12 @@ import contextlib
 import contextvars
 import enum
 import math
-import time
 import weakref
 from collections.abc import AsyncIterator, Callable, Iterator
 from pathlib import Path
 from typing import Any, Protocol
+
+from kubus.runtime import environment
 
 OFFSET_FILE = "time-offset"  # in the data directory; exists only after an advance
 MAX_OFFSET_S = 100 * 365.25 * 24 * 3600  # container timestamps are 64-bit nanoseconds, which end in the year 2262
@@ -45,7 +46,7 @@ class Timer:
         self._callback, self._arguments, self._context = callback, arguments, contextvars.copy_context()
         self._handle: asyncio.Handle | None = None
         self.schedule(delay_s)
-        process.timers.add(self)
+        of_process().timers.add(self)
 
     def schedule(self, real_delay_s: float) -> None:
         if self._handle is not None:
@@ -56,7 +57,7 @@ class Timer:
         if self._handle is not None:
             self._handle.cancel()
             self._handle = None
-            process.timers.discard(self)
+            of_process().timers.discard(self)
 
     def describe(self) -> str:
         """Return the name of the waiting task, or else the callback with its string arguments."""
@@ -66,8 +67,8 @@ class Timer:
 
     def _fire(self) -> None:
         self._handle = None
-        process.timers.discard(self)
-        process.fired += 1
+        of_process().timers.discard(self)
+        of_process().fired += 1
         self._callback(*self._arguments)
 
 
@@ -100,7 +101,8 @@ class ProcessTime:
                 timer.schedule(max(0.0, timer.due_s - now_s))
 
 
-process = ProcessTime()
+def of_process() -> ProcessTime:
+    return environment.current().local(ProcessTime)
 
 
 def read_offset_s(data_dir: Path) -> float:
@@ -126,11 +128,11 @@ def prepare_offset_file(data_dir: Path) -> None:
 
 
 def monotonic() -> float:
-    return time.monotonic() + process.offset_s
+    return environment.monotonic() + of_process().offset_s
 
 
 def wall() -> float:
-    return time.time() + process.offset_s
+    return environment.wall() + of_process().offset_s
 
 
 def call_later(delay_s: float, callback: Callable[..., object], *arguments: Any, pace: Pace = Pace.DEADLINE) -> Timer:
@@ -142,11 +144,11 @@ async def sleep(delay_s: float, pace: Pace = Pace.DEADLINE) -> None:
     """Wait for a delay in cluster time."""
     task, woken = asyncio.current_task(), asyncio.get_running_loop().create_future()
     timer = Timer(delay_s, pace, _wake, (woken, task))
-    process.sleeping_tasks.add(task)
+    of_process().sleeping_tasks.add(task)
     try:
         await woken
     finally:
-        process.sleeping_tasks.discard(task)
+        of_process().sleeping_tasks.discard(task)
         timer.cancel()
 
 
@@ -165,11 +167,11 @@ async def timeout(delay_s: float | None, pace: Pace = Pace.DEADLINE) -> AsyncIte
 @contextlib.contextmanager
 def busy(reason: str) -> Iterator[None]:
     """Keep an advance waiting during work that it cannot detect, such as a pause in real time or a thread."""
-    process.busy_reasons.append(reason)
+    of_process().busy_reasons.append(reason)
     try:
         yield
     finally:
-        process.busy_reasons.remove(reason)
+        of_process().busy_reasons.remove(reason)
 
 
 def _wake(woken: "asyncio.Future[None]", task: object) -> None:

@@ -1,11 +1,11 @@
 """Failpoints: named points in the code where a test can inject a crash or an error through the control socket.
 
-When no failpoint is armed, passing one costs only a check for an empty dict.
+When no failpoint is armed, passing one costs only a lookup in an empty dict.
 """
 
-import os
-import signal
 from dataclasses import dataclass
+
+from kubus.runtime import environment
 
 FAILPOINT_ACTIONS = ("crash", "error", "off")
 
@@ -20,29 +20,30 @@ class _ArmedFailpoint:
     skip: int
 
 
-_armed_failpoints: dict[str, _ArmedFailpoint] = {}
+class _ArmedFailpoints(dict[str, _ArmedFailpoint]):
+    """The armed failpoints of a process, by name."""
 
 
 def arm(name: str, action: str, skip: int = 0) -> None:
     """Enable a fault injection point, or disable it with the action `off`. Raises ValueError for an unknown action."""
     if action not in FAILPOINT_ACTIONS:
         raise ValueError(f"unknown failpoint action {action!r}; expected one of {', '.join(FAILPOINT_ACTIONS)}")
+    armed = environment.current().local(_ArmedFailpoints)
     if action == "off":
-        _armed_failpoints.pop(name, None)
+        armed.pop(name, None)
     else:
-        _armed_failpoints[name] = _ArmedFailpoint(action, skip)
+        armed[name] = _ArmedFailpoint(action, skip)
 
 
 def trigger_if_armed(name: str) -> None:
-    if not _armed_failpoints:
-        return
-    point = _armed_failpoints.get(name)
+    armed = environment.current().local(_ArmedFailpoints)
+    point = armed.get(name)
     if point is None:
         return
     if point.skip > 0:
         point.skip -= 1
         return
     if point.action == "crash":
-        os.kill(os.getpid(), signal.SIGKILL)
-    del _armed_failpoints[name]
+        environment.current().crash()
+    del armed[name]
     raise FailpointError(name)

@@ -9,14 +9,13 @@ collection is watched in the meantime, because the list's version could otherwis
 """
 
 import asyncio
-import random
 from collections.abc import AsyncIterator, Callable, Collection, Iterable, Mapping
 from typing import Any, NamedTuple, Protocol, runtime_checkable
 
 import structlog
 
 from kubus.bus import BusError
-from kubus.runtime import cluster_time
+from kubus.runtime import cluster_time, environment
 from kubus.runtime.clock import Clock
 from kubus.runtime.offload import is_large_data, run_in_thread_if
 from kubus.runtime.retry_log import RetryLog
@@ -202,7 +201,7 @@ class Informer:
 
     async def _wait_before_retry(self, failure: Exception | None, pause_s: float) -> float:
         """Back off, and return the next backoff. `failure` is None if the watch has ended or expired."""
-        delay_s = pause_s * random.uniform(0.8, 1.2)
+        delay_s = pause_s * environment.random().uniform(0.8, 1.2)
         if isinstance(failure, ListWatchError):  # a rejection can last, so an advance of time does not wait for its end
             await cluster_time.sleep(delay_s, cluster_time.Pace.POLL)
         else:

@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterable, Sequence
 from typing import Any
 
 from kubus.bus import Client, Server
-from kubus.runtime.cluster_time import Pace, Timer, process
+from kubus.runtime.cluster_time import Pace, Timer, of_process
 from kubus.runtime.messages import Activity, NextTimer
 
 MAX_WAIT_S = 0.5  # a busy actor reports why it is busy after this time, and the supervisor repeats its request
@@ -42,11 +42,11 @@ class ActivityReporter:
                 await asyncio.sleep(POLL_INTERVAL_S)
 
     def report(self, reasons: list[str], revision: int | None, changed_revision: int, leader: bool | None) -> Activity:
-        timers = list(process.timers)
+        timers = list(of_process().timers)
         polls = [timer for timer in timers if timer.pace is Pace.POLL]
         return Activity(
             reasons,
-            operations=process.fired + self._client.requests_sent,
+            operations=of_process().fired + self._client.requests_sent,
             sent_items={stream: count for server in self._servers for stream, count in server.sent_items().items()},
             read_items=self._client.read_items(),
             revision=revision,
@@ -59,11 +59,11 @@ class ActivityReporter:
         )
 
     def _busy_reasons(self) -> list[str]:
-        reasons = [*self._own_reasons(), *process.busy_reasons]
+        reasons = [*self._own_reasons(), *of_process().busy_reasons]
         reasons += [f"a request to {endpoint.rpartition('/')[2]} is in flight" for endpoint in self._client.awaited()]
-        for queue in process.queues:
+        for queue in of_process().queues:
             for key, worker in queue.keys_in_progress().items():
-                if worker not in process.sleeping_tasks:
+                if worker not in of_process().sleeping_tasks:
                     reasons.append(f"worker {worker.get_name() if worker is not None else ''} is processing {key}")
         return reasons
 

@@ -1,8 +1,9 @@
 """Logging for a step that a loop retries for as long as it fails."""
 
-import time
 from collections.abc import Callable
 from typing import Any
+
+from kubus.runtime import environment
 
 WARN_AFTER_S = 30.0  # longer than the restart of a component or a leader election
 WARN_INTERVAL_S = 300.0  # so that a long outage does not fill the log
@@ -13,7 +14,7 @@ class RetryLog:
 
     __slots__ = ("_failing_since_s", "_log", "_message", "_monotonic", "_warn_at_s")
 
-    def __init__(self, log: Any, message: str, monotonic: Callable[[], float] = time.monotonic) -> None:
+    def __init__(self, log: Any, message: str, monotonic: Callable[[], float] = environment.monotonic) -> None:
         self._log = log
         self._message = message
         self._monotonic = monotonic

@@ -59,7 +59,7 @@ class WorkQueue:
         self._closed = False
         self.adds = 0
         self.waits_s = Histogram(WAIT_BUCKETS_S)  # from `add` to `get`
-        cluster_time.process.queues.add(self)
+        cluster_time.of_process().queues.add(self)
 
     def __len__(self) -> int:
         return len(self._ready)

@@ -15,6 +15,7 @@ import structlog
 from hypothesis import HealthCheck, settings
 from hypothesis.internal.conjecture import providers
 
+from kubus.runtime import environment
 from tests import leaks, traces
 from tests.cluster import REAL_CONFIG, RESTARTING_CONFIG, Cluster
 from tests.docker_daemon import docker_cluster
@@ -30,6 +31,7 @@ os.environ.pop("DOCKER_CONTEXT", None)
 # A forked child must not finalize the garbage that earlier tests left in this process. The finalizer of a gRPC channel,
 # for example, joins a thread that only the parent has, and so blocks the child forever.
 os.register_at_fork(after_in_child=gc.freeze)
+os.register_at_fork(after_in_child=lambda: environment.random().seed())  # or all children would draw the same UIDs
 
 # Hypothesis tries the same examples in each run and has no deadline, so only a code change can make a test fail.
 # By default, it would also try the constants of all modules that earlier tests happened to import.
@@ -161,6 +163,7 @@ def pytest_collection_finish(session: pytest.Session) -> None:
 def pytest_runtest_setup(item: pytest.Item) -> None:
     """Seed the random generator, so that a test sees the same jitter and choices in each run."""
     random.seed(item.nodeid)
+    environment.OPERATING_SYSTEM.random = random.Random(item.nodeid)
 
 
 @pytest.hookimpl(wrapper=True)

@@ -10,7 +10,6 @@ its port is in use, its certificates are missing, or its watch cache can no long
 """
 
 import asyncio
-import gc
 import socket
 import sys
 from collections import Counter
@@ -97,6 +96,7 @@ from kubus.api.machine.free_port import free_port
 from kubus.api.machine.state_inventory import ENCRYPTION_IN_USE
 from kubus.api.monitoring.collectors import ProcessMetrics, RestClientMetrics, WorkQueueMetrics
 from kubus.bus import BusError
+from kubus.runtime import environment
 from kubus.runtime.actor import Actor, CannotServe
 from kubus.runtime.clock import ClusterClock
 from kubus.runtime.histograms import DurationHistograms
@@ -183,7 +183,7 @@ class ApiServerActor(Actor):
         self.spawn(nodes.run(), "node key sync")
         await ensure_system_objects(self._server, self._handler, self._for_pods or self._https.address)
         await self._extensions.ensure_extension_auth_config_map(partial(send_loopback_request, self._handler))
-        gc.freeze()  # later garbage collections skip the objects created at startup
+        environment.current().freeze_heap()  # later garbage collections skip the objects created at startup
         await self._start_serving(config)
 
     def _start_storage_and_key_tasks(self) -> None:

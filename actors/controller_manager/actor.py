@@ -9,7 +9,6 @@ writes.
 """
 
 import asyncio
-import random
 from collections.abc import Collection
 from typing import Any
 
@@ -25,6 +24,7 @@ from kubus.api.client.events import EventBroadcaster, EventRecorder
 from kubus.api.config import cluster_config_from_settings
 from kubus.api.monitoring.collectors import WorkQueueMetrics
 from kubus.api.monitoring.server import serve_metrics
+from kubus.runtime import environment
 from kubus.runtime.actor import Actor, CannotServe, Setup
 from kubus.runtime.clock import ClusterClock
 from kubus.runtime.process.python_gc import collect_frozen_garbage
@@ -104,7 +104,7 @@ class ControllerManagerActor(Actor):
             data_dir=self.setup.data_dir,
             kubelets=KubeletClient(self.client, self.setup.directory, self._config, self._api),
             metrics=self._controller_metrics,
-            rng=random.SystemRandom(),
+            rng=environment.random(),
             machines=MachineProvisioner(self.client, self.setup.run_dir),
         )
 

@@ -9,7 +9,6 @@ response, the Pod is read before it is retried, so no Pod is bound twice.
 """
 
 import asyncio
-import random
 from collections import OrderedDict
 from collections.abc import Callable, Iterable
 from functools import partial
@@ -37,7 +36,7 @@ from kubus.api.monitoring.server import READINESS_CHECK, serve_metrics
 from kubus.api.objects.attachments import ATTACHMENTS
 from kubus.api.objects.volume_matching import CLAIMS, CLASSES, VOLUMES, claim_key
 from kubus.bus import BusError
-from kubus.runtime import cluster_time
+from kubus.runtime import cluster_time, environment
 from kubus.runtime.actor import Actor, Setup
 from kubus.runtime.clock import ClusterClock
 from kubus.runtime.cluster_time import Pace
@@ -56,7 +55,7 @@ class SchedulerActor(Actor):
     def __init__(self, setup: Setup) -> None:
         super().__init__(setup)
         self.api = ApiClient.of_node(self.client, setup.directory, setup.node)
-        self.core = SchedulerCore(seed=setup.settings.get("seed", random.SystemRandom().getrandbits(63)))
+        self.core = SchedulerCore(seed=setup.settings.get("seed", environment.random().getrandbits(63)))
         self.broadcaster = EventBroadcaster(self.api, self.clock)
         self.recorder = EventRecorder(self.broadcaster, SCHEDULER_NAME, setup.node, self.clock)
         controllers = cluster_config_from_settings(setup.settings).controllers

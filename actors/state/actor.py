@@ -9,8 +9,6 @@ damaged, in use or of a newer format. A full disk raises an alarm and makes the 
 """
 
 import asyncio
-import random
-import time
 from collections.abc import Collection
 from typing import Any
 
@@ -32,11 +30,12 @@ from kubus.actors.state.snapshots.revisions import skip_after_restore
 from kubus.actors.state.wal import damage_marker
 from kubus.actors.state.wal.damage import NoSpaceError, RepairableError, UnusableDataError, member_repair_message
 from kubus.actors.state.wal.data_dir import RecoveredState, Storage
-from kubus.actors.state.wal.disk import DataDirInUseError, DirectoryDisk
 from kubus.actors.state.wal.disk_full_fault import DiskFullFault
 from kubus.api.config import ClusterConfig, cluster_config_from_settings
+from kubus.runtime import environment
 from kubus.runtime.actor import Actor, CannotServe, Setup
 from kubus.runtime.clock import ClusterClock
+from kubus.runtime.system.disk import DataDirInUseError, Disk
 
 # In ticks of 20 ms. A hung or partitioned leader is detected after 320 to 640 ms, a killed one as soon as its
 # connections close. A shorter timeout would trigger elections on a machine that is only busy.
@@ -51,7 +50,7 @@ class StateActor(Actor):
     def __init__(self, setup: Setup):
         super().__init__(setup)
         self._committed = asyncio.Event()
-        self._service: DatastoreService | None = None  # once the data directory has been read
+        self.service: DatastoreService | None = None  # once the data directory has been read
         self._etcd: Any = None  # the gRPC server, if configured
 
     async def start(self) -> None:
@@ -79,7 +78,7 @@ class StateActor(Actor):
             log=self.log,
         )
         committer = Committer(
-            MemberCore(recovered.machine, node, skip_after_restore(storage.group, time.time())),
+            MemberCore(recovered.machine, node, skip_after_restore(storage.group, environment.wall())),
             storage,
             peers,
             known=self.setup.directory.of_role("state"),
@@ -101,7 +100,7 @@ class StateActor(Actor):
         committer.listeners += (service.on_applied, housekeeping.on_applied, self._on_applied)
         committer.leadership_listeners.append(service.on_leadership_changed)
         committer.snapshot_listeners.append(service.on_snapshot_installed)
-        self._service = service
+        self.service = service
         _register_metrics(service, self.metrics)
         endpoint_of = self.setup.directory.work
         term = recovered.hard.term
@@ -128,16 +127,16 @@ class StateActor(Actor):
     async def stop(self) -> None:
         if self._etcd is not None:
             await self._etcd.stop()
-        if self._service is not None:
-            await self._service.committer.close()
+        if self.service is not None:
+            await self.service.committer.close()
 
     def failpoints(self) -> Collection[str]:
         return ("state.before_persist", "state.persisted")
 
     def inspect(self) -> dict[str, Any]:
-        if self._service is None:
+        if self.service is None:
             return {}
-        store, committer = self._service.store, self._service.committer
+        store, committer = self.service.store, self.service.committer
         node = committer.core.node
         return {
             "leader": committer.core.is_leader,
@@ -152,19 +151,19 @@ class StateActor(Actor):
             "live_bytes": store.live_bytes,
             "history_bytes": store.history.superseded_bytes,
             "leases": len(store.leases),
-            "watchers": len(self._service.hub),
+            "watchers": len(self.service.hub),
             "pending": committer.core.pending_command_count,
             "log_bytes": committer.storage.log.size_bytes,
             "log_segments": committer.storage.log.segment_count,
             "snapshot_index": committer.storage.snapshot_index,
-            "alarms": self._service.alarms,
+            "alarms": self.service.alarms,
         }
 
     def datastore_revision(self) -> int | None:
-        return None if self._service is None else self._service.store.revision
+        return None if self.service is None else self.service.store.revision
 
     def pending_work(self) -> list[str]:
-        is_writing = self._service is not None and self._service.committer.core.pending_command_count
+        is_writing = self.service is not None and self.service.committer.core.pending_command_count
         return ["a write is not committed yet"] if is_writing else []
 
     def _open_data_dir(self) -> tuple[Storage, RecoveredState]:
@@ -196,10 +195,10 @@ class StateActor(Actor):
         )
         return storage, recovered
 
-    def _open_disk(self) -> DirectoryDisk:
-        return DirectoryDisk(self.dir)
+    def _open_disk(self) -> Disk:
+        return environment.current().open_disk(self.dir)
 
-    def _recover_from_disk(self, disk: DirectoryDisk, config: ClusterConfig) -> tuple[Storage, RecoveredState]:
+    def _recover_from_disk(self, disk: Disk, config: ClusterConfig) -> tuple[Storage, RecoveredState]:
         """Load the datastore from its data directory, and create or delete the file that marks the log as damaged."""
         if damage_marker.was_log_truncated(disk, config.state.segment_bytes):
             damage_marker.write_damage_marker(disk)
@@ -219,7 +218,7 @@ class StateActor(Actor):
             and not storage.incarnations.names
         ):
             self.log.warning("the Raft log was repaired, so writes may be lost; clients must relist")
-            recovered = storage.bump_revision_after_data_loss(recovered, time.time())
+            recovered = storage.bump_revision_after_data_loss(recovered, environment.wall())
             damage_marker.remove_damage_marker(disk)
         return storage, recovered
 
@@ -261,7 +260,7 @@ class StateActor(Actor):
             recovered.members,
             recovered.entries,
             recovered.hard,
-            randomness=random.Random(),
+            randomness=environment.random(),
             timing=RAFT_TIMING,
         )
 

@@ -3,8 +3,8 @@
 import os
 
 from kubus.actors.state.actor import StateActor
-from kubus.actors.state.wal.disk import DirectoryDisk, DirectoryFile
 from kubus.envtest import process
+from kubus.runtime.system.disk import DirectoryDisk, DirectoryFile
 
 
 class EnvtestStateActor(StateActor):

@@ -18,6 +18,8 @@ from concurrent.futures import Executor
 from contextlib import contextmanager
 from typing import Any, Generic, TypeVar
 
+from kubus.runtime import environment
+
 T = TypeVar("T")
 UNLIMITED_S = float("inf")
 TIMER_RETRY_S = 0.001
@@ -62,7 +64,7 @@ class CpuLimit:
         """Restart the CPU time limit for the next unit of work."""
         if CpuLimit._running is self:
             self._is_overdue = False
-            self._ends_s = time.thread_time() + self._most_s
+            self._ends_s = environment.cpu_time() + self._most_s
             if not self._is_armed:
                 self._is_armed = True
                 signal.setitimer(signal.ITIMER_PROF, self._most_s)
@@ -76,7 +78,7 @@ class CpuLimit:
         self._is_armed = False
         if self._ends_s == UNLIMITED_S:
             return
-        left_s = self._ends_s - time.thread_time()
+        left_s = self._ends_s - environment.cpu_time()
         if left_s > 0:
             self._is_armed = True
             signal.setitimer(signal.ITIMER_PROF, left_s)

@@ -31,7 +31,7 @@ def enter_sandbox(setup: Setup, sandbox: SandboxSpec) -> Setup:
     """Switch to a user-written component's unprivileged user, and return its adjusted `Setup`. Raises OSError."""
     user = setup.custom_users[setup.role]
     os.umask(0o022)
-    cluster_time.process.raise_offset(cluster_time.read_offset_s(setup.data_dir))
+    cluster_time.of_process().raise_offset(cluster_time.read_offset_s(setup.data_dir))
     home, own_gateway = setup.data_dir / "actors" / setup.name, gateway.sandbox_socket_dir(setup.run_dir, user)
     _chown_directory(home, user)
     hidden = (setup.data_dir, setup.run_dir)

@@ -8,8 +8,8 @@ import pytest
 
 from kubus.bus import ANYONE, Client, Record, RemoteError, Request, Server, StreamLost, ipc_endpoint
 from kubus.bus import server as server_module
+from kubus.simulation.world.network import SimulatedNetwork
 from tests.bus.echo_server import LIMIT_S
-from tests.sim.simulated_network import SimulatedNetwork
 
 
 class Line(Record, frozen=True, array_like=True, gc=False, tag="line"):

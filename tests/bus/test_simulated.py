@@ -6,7 +6,7 @@ from typing import ClassVar
 import pytest
 
 from kubus.bus import ANYONE, Client, DeadlineExceeded, Record, Request, Server, StreamLost, Unavailable
-from tests.sim.simulated_network import SimulatedNetwork
+from kubus.simulation.world.network import SimulatedNetwork
 from tests.sim.virtual_time import DeadlockError, run
 
 

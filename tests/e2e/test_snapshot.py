@@ -6,7 +6,7 @@ import re
 import pytest
 
 from kubus.actors.state.wal.data_dir import Storage
-from kubus.actors.state.wal.disk import DirectoryDisk
+from kubus.runtime.system.disk import DirectoryDisk
 from tests import etcd_programs
 from tests.cluster import SIMULATED_CONFIG, Cluster, eventually
 

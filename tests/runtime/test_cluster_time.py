@@ -8,7 +8,7 @@ import uvloop
 from kubus.bus import Client
 from kubus.runtime import cluster_time
 from kubus.runtime.clock import ClusterClock, SystemClock, with_real_durations
-from kubus.runtime.cluster_time import Pace, process
+from kubus.runtime.cluster_time import Pace, of_process
 from kubus.runtime.quiescence import ActivityReporter
 
 HOUR = 3600
@@ -17,18 +17,18 @@ HOUR = 3600
 @pytest.fixture(autouse=True)
 def fresh_process_time(monkeypatch):
     for name, value in vars(cluster_time.ProcessTime()).items():
-        monkeypatch.setattr(process, name, value)
+        monkeypatch.setattr(of_process(), name, value)
 
 
 async def step(offset_s: float, *, is_last_step: bool = False) -> None:
-    process.raise_offset(offset_s)
-    process.fire_due_timers(has_changes=False, is_last_step=is_last_step)
+    of_process().raise_offset(offset_s)
+    of_process().fire_due_timers(has_changes=False, is_last_step=is_last_step)
     await asyncio.sleep(0)
 
 
 def test_only_timestamps_and_cluster_durations_move_and_never_back():
-    process.raise_offset(10 * HOUR)
-    process.raise_offset(HOUR)
+    of_process().raise_offset(10 * HOUR)
+    of_process().raise_offset(HOUR)
     clock = ClusterClock()
     assert round((clock.monotonic() - SystemClock().monotonic()) / HOUR) == 10
     assert round((clock.monotonic() - with_real_durations(clock).monotonic()) / HOUR) == 10

@@ -41,8 +41,8 @@ from kubus.runtime.supervisor.messages import (
     StatusRequest,
     SupervisorStatus,
 )
+from kubus.simulation.world.network import SimulatedNetwork
 from tests.sim import virtual_time
-from tests.sim.simulated_network import SimulatedNetwork
 
 STATE, API, SCHEDULER, CONTROLLERS, KUBELET = ACTORS = (
     "state@m1", "apiserver@m1", "scheduler@m1", "controller-manager@m1", "kubelet@w1",

@@ -26,8 +26,8 @@ from kubus.actors.state.state_machine.commands import (
 from kubus.actors.state.state_machine.machine import CommandOutcome, StateMachine
 from kubus.actors.state.wal.data_dir import Storage
 from kubus.bus.errors import RemoteError
+from kubus.simulation.world.disk import SimulatedCrashError, SimulatedDisk
 from tests.sim.raft_world import Member, World
-from tests.sim.simulated_disk import SimulatedCrashError, SimulatedDisk
 
 SEGMENT_BYTES = 4096
 TEAR = 0.9  # of crashes happen in the middle of a write, if there is one

@@ -5,7 +5,6 @@ availability check is GET /apis/GROUP/VERSION. Failures are retried in the next 
 """
 
 import asyncio
-import uuid
 from collections import Counter
 from collections.abc import Awaitable, Callable
 from typing import Any
@@ -29,7 +28,7 @@ from kubus.actors.apiserver.request.call import ApiResponse, StreamResponse
 from kubus.actors.apiserver.request.server import Server
 from kubus.actors.apiserver.resources.bootstrap.system_objects import APISERVER_USER
 from kubus.actors.apiserver.resources.discovery.priorities import API_REGISTRATION_GROUP, default_priority
-from kubus.actors.apiserver.resources.prepare import prepare_for_create
+from kubus.actors.apiserver.resources.prepare import new_uid, prepare_for_create
 from kubus.actors.apiserver.storage.cache.entry import Entry
 from kubus.actors.apiserver.storage.store import Write
 from kubus.api.errors import ApiError
@@ -135,7 +134,7 @@ class AvailabilityController:
 
     async def _create_api_service(self, obj: Object) -> None:
         server = self._server
-        prepare_for_create(self._resource, obj, str(uuid.uuid4()), now_rfc3339(server.clock))
+        prepare_for_create(self._resource, obj, new_uid(), now_rfc3339(server.clock))
         try:
             await server.store.create(self._resource, "", obj["metadata"]["name"], obj)
         except ApiError as error:

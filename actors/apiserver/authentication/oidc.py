@@ -63,7 +63,7 @@ class OidcAuthenticator:
 
     def authenticate(self, token: str) -> Identity | None:
         """Return the token's identity, or None if it cannot be verified with the cached keys."""
-        now = self._clock.wall() - cluster_time.process.offset_s  # the issuer's clock does not follow an advance
+        now = self._clock.wall() - cluster_time.of_process().offset_s  # the issuer's clock does not follow an advance
         known = self._known.get(token)
         if known is not None and known[0] > now:
             return known[1]

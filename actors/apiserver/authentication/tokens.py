@@ -9,7 +9,6 @@ import csv
 import hmac
 import io
 import math
-import uuid
 from collections import OrderedDict
 from collections.abc import Sequence
 from dataclasses import dataclass
@@ -19,6 +18,7 @@ import jwt
 
 from kubus.actors.apiserver.authentication.identities import authenticated_identity
 from kubus.actors.apiserver.request.call import AUTHENTICATED, Identity
+from kubus.actors.apiserver.resources.prepare import new_uid
 from kubus.actors.apiserver.storage.cache.entry import Entry
 from kubus.actors.apiserver.storage.cache.watch_cache import WatchCache
 from kubus.api.meta import Object, parse_time
@@ -99,7 +99,7 @@ class ServiceAccountTokens:
             "exp": ends,
             "iat": now,
             "iss": self.issuer,
-            "jti": str(uuid.uuid4()),
+            "jti": new_uid(),
             PRIVATE_CLAIMS: private,
             "nbf": now,
             "sub": f"system:serviceaccount:{metadata['namespace']}:{metadata['name']}",
@@ -155,7 +155,7 @@ class ServiceAccountTokens:
             claims = self.keys.claims_of(
                 token,
                 issuer=self.issuer,
-                leeway=LEEWAY_S + cluster_time.process.offset_s,  # PyJWT compares `nbf` with the machine's clock
+                leeway=LEEWAY_S + cluster_time.of_process().offset_s,  # PyJWT compares `nbf` with the machine's clock
                 options={"require": ["exp", "iat", "iss", "sub"], "verify_aud": False, "verify_exp": False},
             )
             return _parse_claims(claims)

@@ -6,7 +6,6 @@ and the upstream error message.
 """
 
 import base64
-import uuid
 from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
@@ -19,6 +18,7 @@ from kubus.actors.apiserver.admission.webhooks.errors import WebhookCallError
 from kubus.actors.apiserver.admission.webhooks.review import dict_or_empty
 from kubus.actors.apiserver.http.client.urls import normalize_url
 from kubus.actors.apiserver.request.dependencies import Dependencies
+from kubus.actors.apiserver.resources.prepare import new_uid
 from kubus.api import errors
 from kubus.api.errors import ApiError
 from kubus.api.meta import Object
@@ -80,7 +80,7 @@ class WebhookConverter:
         others = [obj for obj in objects if obj["apiVersion"] != api_version]
         if not others:
             return list(objects)
-        uid = str(uuid.uuid4())
+        uid = new_uid()
         request = {"uid": uid, "desiredAPIVersion": api_version, "objects": others}
         review = {"kind": "ConversionReview", "apiVersion": "apiextensions.k8s.io/v1", "request": request}
         try:

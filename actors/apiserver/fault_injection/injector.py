@@ -5,7 +5,6 @@ injector stores the object again under a new resourceVersion, so the write reall
 """
 
 import asyncio
-import time
 from collections import deque
 from collections.abc import Iterator
 from fnmatch import fnmatchcase
@@ -32,6 +31,7 @@ from kubus.actors.apiserver.storage.cache.entry import DELETED
 from kubus.actors.apiserver.storage.cache.watch_cache import REGISTRY_PREFIX
 from kubus.actors.state.messages import Compare, Put, Range, Txn
 from kubus.api import errors
+from kubus.runtime import environment
 
 MAX_UNREPORTED_REQUESTS = 50_000  # older ones are dropped if the administrator's client no longer fetches them
 
@@ -44,7 +44,7 @@ class FaultInjector:
     def __init__(self, server: Server, user: str) -> None:
         self.user = user
         self._server = server
-        self._began = time.monotonic()  # not the cluster's clock, which a test may advance
+        self._began = environment.monotonic()  # not the cluster's clock, which a test may advance
         self._requests: deque[RecordedRequest] = deque(maxlen=MAX_UNREPORTED_REQUESTS)
         self._in_flight = 0
         self._unblocked = asyncio.Event()
@@ -106,7 +106,7 @@ class FaultInjector:
             raise
         finally:
             self._in_flight -= 1
-            self._requests.append(RecordedRequest(time.monotonic() - self._began, info.verb, **fields))
+            self._requests.append(RecordedRequest(environment.monotonic() - self._began, info.verb, **fields))
         return None if fields.get("fault") == "kill" else response
 
     async def _write(self, call: ApiCall, info: RequestInfo, dispatch: Dispatch, fields: dict[str, Any]) -> Response:

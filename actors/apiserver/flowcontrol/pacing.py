@@ -7,7 +7,6 @@ Heartbeats and ordinary requests each have their own `RequestPacer`, so neither 
 """
 
 import asyncio
-import time
 from collections import deque
 from collections.abc import Callable, Hashable
 
@@ -15,6 +14,7 @@ from kubus.actors.apiserver.flowcontrol.disconnects import cancel_if_client_leav
 from kubus.actors.apiserver.monitoring.health import is_health_path
 from kubus.actors.apiserver.request.call import ANONYMOUS, ApiCall
 from kubus.actors.apiserver.request.request_info import RequestInfo
+from kubus.runtime import environment
 from kubus.runtime.round_robin import RoundRobinQueue
 
 REQUESTS_PER_ITERATION = 64  # of each class; enough to spread the cost of a datastore message over many writes
@@ -56,7 +56,7 @@ class RequestPacer:
     request starts once the iteration has used that much CPU time since it started the first one.
     """
 
-    def __init__(self, cpu_limit_s: float | None = None, cpu_time: Callable[[], float] = time.thread_time) -> None:
+    def __init__(self, cpu_limit_s: float | None = None, cpu_time: Callable[[], float] = environment.cpu_time) -> None:
         self._cpu_limit_s = cpu_limit_s
         self._cpu_time = cpu_time
         self._waiting: RoundRobinQueue[_Waiter] = RoundRobinQueue()

@@ -10,6 +10,7 @@ from kubus.actors.apiserver.http.connection import Connection
 from kubus.actors.apiserver.http.dispatch import HttpDispatcher
 from kubus.actors.apiserver.http.tls_transport import TlsTransport
 from kubus.api.machine.network import IP_FREEBIND
+from kubus.runtime import environment
 from kubus.runtime.actor import CannotServe
 from kubus.runtime.fair_share import FairShareLimit
 from kubus.runtime.tls import ReloadingContext, server_context
@@ -37,7 +38,7 @@ def open_listening_socket(address: str, port: int, *, is_shared: bool = False, i
     not have to be assigned to the machine yet (IP_FREEBIND).
     """
     family = socket.AF_INET6 if ":" in address else socket.AF_INET
-    listener = socket.socket(family, socket.SOCK_STREAM)
+    listener = environment.current().create_listener(family)
     try:
         listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         if is_early:

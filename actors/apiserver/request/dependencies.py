@@ -5,7 +5,7 @@ handlers.
 """
 
 from dataclasses import dataclass, field
-from random import Random, SystemRandom
+from random import Random
 from typing import Any
 
 from kubus.actors.apiserver.admission.plugins.settings import AdmissionSettings
@@ -15,6 +15,7 @@ from kubus.actors.apiserver.storage.cache.watch_cache import WatchCache
 from kubus.actors.apiserver.storage.client import StateClient
 from kubus.actors.apiserver.storage.consistent_read import ConsistentReadBarrier
 from kubus.api.config import ClusterConfig
+from kubus.runtime import environment
 from kubus.runtime.clock import Clock
 
 
@@ -29,4 +30,4 @@ class Dependencies:
     authorizer: Authorizer
     log: Any
     admission: AdmissionSettings = AdmissionSettings()
-    random: Random = field(default_factory=SystemRandom)
+    random: Random = field(default_factory=environment.random)

@@ -86,7 +86,7 @@ class BusKubeletClient:
 
         Callers within STATS_TTL_S share one result, because every autoscaler polls every 15 seconds.
         """
-        now_s = asyncio.get_running_loop().time() + cluster_time.process.offset_s
+        now_s = asyncio.get_running_loop().time() + cluster_time.of_process().offset_s
         if self._stats is None or now_s > self._stats_until_s:
             self._stats = asyncio.create_task(self._fetch_all_stats(nodes), name="stats of kubelets")
             self._stats_until_s = now_s + STATS_TTL_S

@@ -13,23 +13,30 @@ from kubus.actors.apiserver.resources.resource import Resource
 from kubus.actors.apiserver.resources.schema import gated_fields
 from kubus.actors.apiserver.resources.schema.shapes import DecodeReport, ObjectSchema
 from kubus.api.meta import Object, deep_copy
+from kubus.runtime import environment
 
 UID_BATCH_SIZE = 64  # UIDs per batch
 
-_unused_uids: list[str] = []
-os.register_at_fork(after_in_child=_unused_uids.clear)  # a forked child must not reuse its parent's UIDs
+
+class _UnusedUids(list[str]):
+    """The rest of a process's latest batch."""
+
+
+# A forked child must not reuse its parent's UIDs.
+os.register_at_fork(after_in_child=environment.OPERATING_SYSTEM.local(_UnusedUids).clear)
 
 
 def new_uid() -> str:
     """Return a new random (version 4) UUID."""
-    if not _unused_uids:
-        _unused_uids.extend(_generate_uid_batch())
-    return _unused_uids.pop()
+    unused = environment.current().local(_UnusedUids)
+    if not unused:
+        unused.extend(_generate_uid_batch())
+    return unused.pop()
 
 
 def _generate_uid_batch() -> list[str]:
     """Generate UIDs in a batch. A system call and a `uuid.UUID` for each would take about 5% of a create request."""
-    digits = os.urandom(16 * UID_BATCH_SIZE).hex()
+    digits = environment.random_hex(16 * UID_BATCH_SIZE)
     return [_format_uuid(digits[start : start + 32]) for start in range(0, 32 * UID_BATCH_SIZE, 32)]
 
 

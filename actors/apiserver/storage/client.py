@@ -45,8 +45,8 @@ from kubus.actors.state.messages import (
     WatchRequest,
 )
 from kubus.bus import BusError, Client, DeadlineExceeded, Overloaded, RemoteError, Request, Unavailable
-from kubus.bus.frames import new_message_id
 from kubus.bus.streams.stream_in import Records
+from kubus.runtime import environment
 from kubus.runtime.background import spawn
 
 READ_TIMEOUT_S = 10.0
@@ -87,6 +87,7 @@ class BusStateClient:
     """The client for the built-in datastore. `members` maps each member's name to its message bus address."""
 
     def __init__(self, client: Client, members: Mapping[str, str]) -> None:
+        self._new_message_id = environment.current().message_id_source()
         self._client = client
         self._endpoints = dict(members)
         self._names = list(members)
@@ -194,7 +195,7 @@ class BusStateClient:
         """Send a request to the datastore, retrying until it times out. `repeat` is the form to use for retries."""
         loop = asyncio.get_running_loop()
         end_s = loop.time() + timeout_s
-        message_id = message_id or new_message_id()
+        message_id = message_id or self._new_message_id()
         attempt_s, pause_s = ATTEMPT_TIMEOUT_S, INITIAL_BACKOFF_S
         while True:
             target = self._target

@@ -18,7 +18,7 @@ from kubus.actors.apiserver.flowcontrol.disconnects import ClientPresence, curre
 from kubus.actors.state.messages import NOT_LEADER, Put, Txn, TxnReply, TxnsReply, batch_item_message_id
 from kubus.bus import BusError, DeadlineExceeded, Overloaded, ProtocolViolation, RemoteError, Unavailable
 from kubus.bus.errors import from_wire
-from kubus.bus.frames import new_message_id
+from kubus.runtime import environment
 from kubus.runtime.background import spawn
 
 MAX_TXNS = 256  # per message; the state actor handles this many in a few milliseconds
@@ -49,6 +49,7 @@ class TxnBatcher:
     def __init__(
         self, send_together: SendBatch, send_alone: SendSingleTxn, send_now: SendBatchNow = lambda *message: False
     ) -> None:
+        self._new_message_id = environment.current().message_id_source()
         self._send_now = send_now
         self._send_together = send_together
         self._send_alone = send_alone
@@ -109,7 +110,7 @@ class TxnBatcher:
     def _send_pending_batch(self) -> None:
         if not self._txns:  # already sent because the batch was full
             return
-        txns, message_id = self._txns, new_message_id()
+        txns, message_id = self._txns, self._new_message_id()
         on_reply = functools.partial(self._on_reply, txns, self._waiters, message_id, self._known_revision, self._bytes)
         self._txns, self._waiters, self._bytes = [], [], 0
         if not self._send_now(txns, message_id, on_reply):

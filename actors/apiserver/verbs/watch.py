@@ -9,7 +9,6 @@ objects and past events are encoded in small batches while new changes wait in t
 """
 
 import asyncio
-import random
 from collections.abc import AsyncGenerator, Iterable, Iterator
 from typing import TypeVar
 
@@ -30,6 +29,7 @@ from kubus.actors.apiserver.storage.cache.watcher import Watcher
 from kubus.actors.apiserver.verbs.list import NOT_OLDER_THAN, VERSION_MATCH_PARAM, storage_prefix
 from kubus.actors.apiserver.verbs.write_requests import invalid_options_error
 from kubus.api import errors
+from kubus.runtime import environment
 
 MIN_TIMEOUT_S = 1800  # without timeoutSeconds, a random timeout of up to twice this applies, as in Kubernetes
 BOOKMARK_PERIOD_S = 60.0
@@ -186,4 +186,4 @@ def _parse_send_initial_events(info: RequestInfo) -> bool | None:
 
 def _watch_timeout_s(text: str) -> float:
     seconds = parse_int_param("timeoutSeconds", text) or 0
-    return float(seconds) if seconds > 0 else MIN_TIMEOUT_S * (1 + random.random())
+    return float(seconds) if seconds > 0 else MIN_TIMEOUT_S * (1 + environment.random().random())

@@ -50,8 +50,8 @@ class HorizontalPodAutoscalerController(Controller):
 
     def _record_skipped_recommendation(self, key: str, period_s: float) -> None:
         """Repeat the last recommendation for the period that an advance of time has skipped, as windows need it."""
-        if self._offsets_s.get(key, 0.0) != cluster_time.process.offset_s:
-            self._offsets_s[key] = cluster_time.process.offset_s
+        if self._offsets_s.get(key, 0.0) != cluster_time.of_process().offset_s:
+            self._offsets_s[key] = cluster_time.of_process().offset_s
             history, previous_s = self._histories.get(key), self.clock.wall() - period_s
             if history is not None and history.recommended and history.recommended[-1].at < previous_s - period_s:
                 self._histories[key] = history.with_recommendation(history.recommended[-1].amount, previous_s)

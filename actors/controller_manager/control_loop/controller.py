@@ -13,7 +13,6 @@ existing objects belongs in a call of `decide`.
 
 import asyncio
 import random
-import time
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from functools import partial
@@ -36,6 +35,7 @@ from kubus.api.client.trigger import TriggerScope
 from kubus.api.config import ClusterConfig
 from kubus.api.errors import DATA_ERRORS, ApiError
 from kubus.bus import BusError
+from kubus.runtime import environment
 from kubus.runtime.clock import Clock
 from kubus.runtime.informer import Handler, Informer
 from kubus.runtime.process.cpu_limit import CpuLimit, CpuLimitExceededError, limit_cpu_per_step
@@ -241,11 +241,11 @@ class Controller:
         if wait_s > 0:
             self.queue.add_after(key, wait_s)
             return 0.0
-        began, cpu_s, decided_s = self.clock.monotonic(), time.thread_time(), 0.0
+        began, cpu_s, decided_s = self.clock.monotonic(), environment.cpu_time(), 0.0
         has_turn, is_deferred, trigger = self._turns.holds(key), False, self.triggers.take(key)
         try:
             actions = await limit_cpu_per_step(self._limit, self.compute_actions(key, self._failures.get(key)))
-            decided_s = time.thread_time() - cpu_s  # CPU time, because elapsed time varies with machine load
+            decided_s = environment.cpu_time() - cpu_s  # CPU time, because elapsed time varies with machine load
             self.slow_keys.finish_decision(key)
             if self.defers_large_batches and any(map(_is_large_batch, actions)):
                 has_turn = self._turns.request(key)

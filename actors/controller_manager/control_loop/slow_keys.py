@@ -4,11 +4,11 @@ A decision reads every existing Pod of its object, so no burst limit bounds its 
 CPU limit once, it would do so on every retry. A higher limit would delay the renewal of the leader Lease instead.
 """
 
-import time
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from typing import TypeVar
 
+from kubus.runtime import environment
 from kubus.runtime.process.cpu_limit import run_in_thread_with_cpu_limit
 
 T = TypeVar("T")
@@ -37,8 +37,8 @@ class SlowKeys:
         """Call a function for a slow key. Raises CpuLimitExceededError after THREAD_CPU_LIMIT_S."""
 
         def call_and_measure() -> tuple[T, float]:
-            began_s = time.thread_time()
-            return function(), time.thread_time() - began_s
+            began_s = environment.cpu_time()
+            return function(), environment.cpu_time() - began_s
 
         result, cpu_s = await run_in_thread_with_cpu_limit(_thread_pool, THREAD_CPU_LIMIT_S, call_and_measure)
         self._cpu_s[key] += cpu_s

@@ -4,7 +4,6 @@ Pods that exceed their ephemeral storage limits are evicted regardless of node p
 """
 
 import asyncio
-import random
 from collections import Counter
 from collections.abc import Callable, Iterable
 from typing import Any, NamedTuple
@@ -40,7 +39,7 @@ from kubus.actors.kubelet.status.pod_status import EVICTED
 from kubus.actors.kubelet.volumes import image_volumes
 from kubus.api.config import KubeletConfig
 from kubus.api.quantity import bytes_of
-from kubus.runtime import cluster_time
+from kubus.runtime import cluster_time, environment
 from kubus.runtime.clock import Clock
 from kubus.runtime.retry_log import RetryLog
 
@@ -154,7 +153,7 @@ class EvictionManager:
             self._check_retries.record_failure(error)
             acted = False
         # The jitter spreads out the checks of simulated nodes that start together.
-        await cluster_time.sleep(1.0 if acted else MONITORING_INTERVAL_S * random.uniform(0.9, 1.1))
+        await cluster_time.sleep(1.0 if acted else MONITORING_INTERVAL_S * environment.random().uniform(0.9, 1.1))
 
     async def run_garbage_collection(self) -> None:
         due_s = self._clock.monotonic() + IMAGE_GC_INTERVAL_S

@@ -5,7 +5,6 @@ A kubelet process runs one node, or many with the simulated runtime.
 
 import asyncio
 import functools
-import random
 from collections.abc import Callable, Iterable, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -76,7 +75,7 @@ from kubus.api.config import SHUTDOWN_SLACK_S, SYSTEM_CRITICAL, KubeletConfig, P
 from kubus.api.monitoring.targets import format_node_targets
 from kubus.api.objects.local_volumes import INSTANCE_LABEL, SIMULATED_STORE, STORE_LABEL
 from kubus.api.quantity import bytes_of, cpu_millis
-from kubus.runtime import cluster_time
+from kubus.runtime import cluster_time, environment
 from kubus.runtime.workqueue import RetryLimiter
 
 NODE_SHUTDOWN_MESSAGE = "Pod was terminated in response to imminent node shutdown."
@@ -458,7 +457,7 @@ class NodeKubelet:
     def _on_usage_changed(self) -> None:
         """Schedule an eviction check on a simulated node, whose usage changes only when its Pods change."""
         if self._is_simulated and self._eviction_check is None:
-            delay_s = MONITORING_INTERVAL_S * random.uniform(0.5, 1.0)
+            delay_s = MONITORING_INTERVAL_S * environment.random().uniform(0.5, 1.0)
             self._eviction_check = cluster_time.call_later(delay_s, self._start_eviction_check)
 
     def _start_eviction_check(self) -> None:

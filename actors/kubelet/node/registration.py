@@ -6,7 +6,6 @@ deleted Node is registered again.
 
 import asyncio
 import contextlib
-import random
 from collections.abc import Callable
 from typing import Any
 
@@ -28,7 +27,7 @@ from kubus.api.meta import get_condition
 from kubus.api.monitoring.targets import NODE_ANNOTATION
 from kubus.api.objects.local_volumes import INSTANCE_LABEL, STORE_LABEL
 from kubus.bus import BusError
-from kubus.runtime import cluster_time
+from kubus.runtime import cluster_time, environment
 from kubus.runtime.clock import Clock, with_real_durations
 from kubus.runtime.informer import Informer
 from kubus.runtime.retry_log import RetryLog
@@ -82,7 +81,9 @@ class NodeRegistration:
         self._simulated_runtime_synced = simulated_runtime_synced  # None on a real node
         self._is_check_scheduled = False
         # Simulated nodes start together, and must not all rewrite their statuses together.
-        self._report_interval_s = STATUS_REPORT_INTERVAL_S * (random.uniform(0.8, 1) if simulated_runtime_synced else 1)
+        self._report_interval_s = STATUS_REPORT_INTERVAL_S * (
+            environment.random().uniform(0.8, 1) if simulated_runtime_synced else 1
+        )
         self._record_event = record_event
         self._start_recorded = False
         self.name = name
@@ -113,7 +114,7 @@ class NodeRegistration:
             self.schedule_status_update()
         elif self._simulated_runtime_synced is not None and not self._is_check_scheduled:
             self._is_check_scheduled = True
-            delay_s = self._config.status_period_s * random.random()
+            delay_s = self._config.status_period_s * environment.random().random()
             asyncio.get_running_loop().call_later(delay_s, self._on_check_due)
 
     def _on_check_due(self) -> None:
@@ -132,7 +133,7 @@ class NodeRegistration:
                 await self._write_status()
                 retries.record_success()
                 self._limiter.forget("status")
-                pause_s = self._config.status_period_s * random.uniform(0.9, 1.1)
+                pause_s = self._config.status_period_s * environment.random().uniform(0.9, 1.1)
                 if self._simulated_runtime_synced is not None:
                     pause_s = max(pause_s, self._time_until_report_s())
             except (ApiError, BusError) as error:
@@ -155,7 +156,7 @@ class NodeRegistration:
                 await self._renew_lease()
                 retries.record_success()
                 self._limiter.forget("lease")
-                pause_s = self._config.lease_renew_s * random.uniform(0.96, 1.04)
+                pause_s = self._config.lease_renew_s * environment.random().uniform(0.96, 1.04)
                 pause_s += -(self._clock.monotonic() + pause_s) % min(RENEWAL_TICK_S, self._config.lease_renew_s / 10)
             except (ApiError, BusError) as error:
                 retries.record_failure(error, node=self.name)

@@ -14,7 +14,6 @@ import errno
 import fcntl
 import hashlib
 import os
-import secrets
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -23,6 +22,7 @@ from kubus.actors.kubelet.node.paths import KubeletPaths
 from kubus.api.machine.data_dir_location import MACHINE_ID
 from kubus.api.machine.volume_store import CLAIMS, STORES, VOLUMES, is_volume_name, store_ids
 from kubus.api.objects.local_volumes import INSTANCE_LABEL, STORE_LABEL
+from kubus.runtime import environment
 from kubus.runtime.names import InvalidNameError, parse_volume_name
 from kubus.runtime.system import deletion
 from kubus.runtime.system.files import atomic_write, make_directory, sync_directory
@@ -59,7 +59,7 @@ class VolumeStore:
             with self._locked():
                 if not self.ids():
                     make_directory(self.root / STORES)
-                    (self.root / STORES / secrets.token_hex(8)).touch()
+                    (self.root / STORES / environment.random_hex(8)).touch()
                     sync_directory(self.root / STORES)
         instance = _directory_identity(self.root / STORES, MACHINE_ID)
         return {INSTANCE_LABEL: instance} | {STORE_LABEL + store: "true" for store in self.ids()}
@@ -125,7 +125,7 @@ class VolumeStore:
             if chosen not in self._possible_data_directories(name, legacy_path):
                 raise OSError(errno.ENOENT, f"{chosen} is not a directory of volume {name}")
             if path.is_symlink() or (path.is_dir() and any(path.iterdir())):
-                path.rename(self.root / f"{name}.unused-{secrets.token_hex(3)}")
+                path.rename(self.root / f"{name}.unused-{environment.random_hex(3)}")
             elif path.is_dir():
                 path.rmdir()
             _move_or_link(chosen, path)

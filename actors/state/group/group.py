@@ -5,13 +5,13 @@ neither, and adopts the cluster ID of the first member that sends it Raft messag
 """
 
 import hashlib
-import secrets
 from collections.abc import Sequence
 
 import msgspec
 
 from kubus.actors.state.wal.damage import RESTORE_ADVICE, UnusableDataError
-from kubus.actors.state.wal.disk import Disk, replace_file
+from kubus.runtime import environment
+from kubus.runtime.system.disk import Disk, replace_file
 from kubus.thread_safety import prepared
 
 FILE_NAME = "group"
@@ -55,7 +55,7 @@ class Group(msgspec.Struct, frozen=True, forbid_unknown_fields=False):
 
     def with_new_incarnation_id(self) -> "Group":
         """Return a copy with a new random data directory ID, by which peers detect that a member lost its disk."""
-        return msgspec.structs.replace(self, birth=secrets.token_hex(8))
+        return msgspec.structs.replace(self, birth=environment.random_hex(8))
 
 
 def cluster_reset_message(name: str, reported_by: str) -> str:

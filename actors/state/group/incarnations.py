@@ -11,7 +11,7 @@ import msgspec
 
 from kubus.actors.state import errors
 from kubus.actors.state.wal.damage import RESTORE_ADVICE, UnusableDataError
-from kubus.actors.state.wal.disk import Disk, replace_file
+from kubus.runtime.system.disk import Disk, replace_file
 
 FILE_NAME = "births"
 TEMP_FILE_NAME = "births.tmp"

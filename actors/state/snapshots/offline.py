@@ -18,9 +18,9 @@ from kubus.actors.state.snapshots import image, snapshot
 from kubus.actors.state.state_machine.machine import StateMachine
 from kubus.actors.state.wal import damage_marker, data_dir
 from kubus.actors.state.wal.damage import RESTORE_ADVICE, UnusableDataError
-from kubus.actors.state.wal.disk import DataDirInUseError, DirectoryDisk, Disk
 from kubus.actors.state.wal.log import WriteAheadLog
 from kubus.actors.state.wal.recovery import LogGapError, SnapshotConflictError
+from kubus.runtime.system.disk import DataDirInUseError, DirectoryDisk, Disk
 
 
 class UnreadableStateError(Exception):

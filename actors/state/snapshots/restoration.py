@@ -19,7 +19,7 @@ from kubus.actors.state.snapshots.archive import Archive
 from kubus.actors.state.snapshots.offline import StoppedMemberState
 from kubus.actors.state.wal.damage import NoSpaceError
 from kubus.actors.state.wal.data_dir import write_format_file
-from kubus.actors.state.wal.disk import DirectoryDisk
+from kubus.runtime.system.disk import DirectoryDisk
 
 
 def write_single_member_group(directory: Path, survivor: StoppedMemberState, now_s: float) -> None:

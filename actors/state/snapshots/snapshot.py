@@ -4,7 +4,6 @@ A snapshot is written under a temporary name, synced and renamed, and then the d
 with a final name is therefore corrupt, and is rejected. A snapshot can be written in a thread while the log grows.
 """
 
-import secrets
 from collections.abc import Iterable, Iterator
 
 from kubus.actors.state.wal import frames
@@ -16,7 +15,8 @@ from kubus.actors.state.wal.damage import (
     UnusableDataError,
     translate_disk_full_error,
 )
-from kubus.actors.state.wal.disk import Disk, File
+from kubus.runtime import environment
+from kubus.runtime.system.disk import Disk, File
 from kubus.runtime.system.full_disk import is_disk_full_error
 
 MAGIC = b"KUBUSSNP"
@@ -68,7 +68,7 @@ class SnapshotWriter:
     def __init__(self, disk: Disk, name: str):
         self._disk = disk
         self._name = name
-        self._head = frames.FileHeader(MAGIC, secrets.randbits(32), 1)
+        self._head = frames.FileHeader(MAGIC, environment.random().getrandbits(32), 1)
         self._sequence = self._head.first_sequence
         self._file: File | None = disk.create(name)
         try:

@@ -27,6 +27,7 @@ from kubus.actors.state.wal.disk_thread import DiskThread
 from kubus.bus.errors import BusError, Unavailable
 from kubus.bus.record import Empty, Record
 from kubus.bus.server import Context, Server
+from kubus.runtime import environment
 from kubus.runtime.clock import Clock
 from kubus.runtime.offload import run_in_thread
 
@@ -50,7 +51,9 @@ class ThreadThrottle:
     def sleep_after_step(self) -> None:
         """Sleep in proportion to the time since the previous call."""
         took_s = self._clock.monotonic() - self._begin_s
-        self._is_unthrottled.wait(min(SLEEP_TO_WORK_RATIO * took_s, MAX_THROTTLE_SLEEP_S))
+        environment.current().wait_in_thread(
+            self._is_unthrottled, min(SLEEP_TO_WORK_RATIO * took_s, MAX_THROTTLE_SLEEP_S)
+        )
         self._begin_s = self._clock.monotonic()
 
     def stop_throttling(self) -> None:

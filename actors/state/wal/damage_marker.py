@@ -9,7 +9,7 @@ import os
 
 from kubus.actors.state.group import incarnations
 from kubus.actors.state.wal import frames, log
-from kubus.actors.state.wal.disk import Disk
+from kubus.runtime.system.disk import Disk
 
 FILE_NAME = "damaged"
 

@@ -30,11 +30,11 @@ from kubus.actors.state.wal.damage import (
     UnusableDataError,
     translate_disk_full_error,
 )
-from kubus.actors.state.wal.disk import Disk, replace_file
 from kubus.actors.state.wal.disk_space import DiskSpaceWaiter
 from kubus.actors.state.wal.frames import FORMAT_VERSION
 from kubus.actors.state.wal.log import WriteAheadLog
 from kubus.actors.state.wal.recovery import EMPTY_HARD_STATE, LogGapError, LogReplay, SnapshotConflictError
+from kubus.runtime.system.disk import Disk, replace_file
 
 FORMAT_FILE_NAME = "format"
 _FORMAT_TEMP_FILE_NAME = "format.tmp"

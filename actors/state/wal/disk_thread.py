@@ -6,13 +6,12 @@ Dispatch is cheaper than with an executor, which matters for a write whose only 
 import asyncio
 import contextlib
 import functools
-import threading
 from collections.abc import Callable
-from queue import SimpleQueue
 from typing import Any
 
+from kubus.runtime import environment
+
 CompletionCallback = Callable[[Any, Exception | None], None]
-QueuedCall = tuple[CompletionCallback, Callable[..., Any], tuple[Any, ...]]
 
 
 class DiskThread:
@@ -20,11 +19,8 @@ class DiskThread:
 
     def __init__(self) -> None:
         self._loop = asyncio.get_running_loop()
-        self._calls: SimpleQueue[QueuedCall | None] = SimpleQueue()
         self._in_flight = 0  # calls whose results have not reached the loop
-        # A daemon thread, so that a hung disk cannot keep a failing process from exiting.
-        self._thread = threading.Thread(target=self._run_queued_calls, name="disk", daemon=True)
-        self._thread.start()
+        self._queue_call = environment.current().start_worker("disk")
 
     def submit(self, call: Callable[..., Any], *arguments: Any) -> "asyncio.Future[Any]":
         """Run a function in the disk thread and return a future for the result."""
@@ -35,7 +31,7 @@ class DiskThread:
     def submit_with_callback(self, done: CompletionCallback, call: Callable[..., Any], *arguments: Any) -> None:
         """Run a call in the thread, then call `done(result, exception)` directly on the event loop."""
         self._in_flight += 1
-        self._calls.put((done, call, arguments))
+        self._queue_call(functools.partial(self._run_call, done, call, arguments))
 
     @property
     def is_idle(self) -> bool:
@@ -44,14 +40,12 @@ class DiskThread:
 
     def close(self) -> None:
         """Stop the thread after the queued calls."""
-        self._calls.put(None)
+        self._queue_call(None)
 
-    def _run_queued_calls(self) -> None:
-        while (given := self._calls.get()) is not None:
-            done, call, arguments = given
-            result, failure = call_and_capture_outcome(call, *arguments)
-            with contextlib.suppress(RuntimeError):  # the event loop is closed
-                self._loop.call_soon_threadsafe(self._deliver_result, done, result, failure)
+    def _run_call(self, done: CompletionCallback, call: Callable[..., Any], arguments: tuple[Any, ...]) -> None:
+        result, failure = call_and_capture_outcome(call, *arguments)
+        with contextlib.suppress(RuntimeError):  # the event loop is closed
+            self._loop.call_soon_threadsafe(self._deliver_result, done, result, failure)
 
     def _deliver_result(self, done: CompletionCallback, result: Any, failure: Exception | None) -> None:
         self._in_flight -= 1

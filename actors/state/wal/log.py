@@ -12,7 +12,6 @@ content is unknown, so the actor must exit and recover.
 valid frames. Opening is idempotent, even after a crash during `open`.
 """
 
-import secrets
 from collections.abc import Iterator
 from dataclasses import dataclass
 
@@ -28,8 +27,9 @@ from kubus.actors.state.wal.damage import (
     UnusableDataError,
     translate_disk_full_error,
 )
-from kubus.actors.state.wal.disk import Disk, File
 from kubus.bus.record import Record
+from kubus.runtime import environment
+from kubus.runtime.system.disk import Disk, File
 from kubus.runtime.system.full_disk import is_disk_full_error
 
 MAGIC = b"KUBUSLOG"
@@ -197,7 +197,7 @@ class WriteAheadLog:
     def _begin_segment(self, room_bytes: int) -> LogSegment:
         """Create the next segment and switch writes to it. The file is allocated and synced before it is renamed."""
         sequence = self._segments[-1].next_sequence if self._segments else 1
-        head = frames.FileHeader(MAGIC, secrets.randbits(32), sequence)
+        head = frames.FileHeader(MAGIC, environment.random().getrandbits(32), sequence)
         segment = LogSegment(f"{sequence:016x}{SUFFIX}", head, frames.HEADER_BYTES, sequence)
         start = head.pack()
         if self._hard is not None:

@@ -8,10 +8,9 @@ repeatedly comparing large values. A budget therefore also has a CPU time limit,
 iterations. Expressions whose cost reflects their work never reach it, even on a busy machine.
 """
 
-import time
-
 from kubus.api.loop_budget import LOOP_BUDGET_S, LoopBudgetExceededError, has_loop_budget
 from kubus.cel.errors import CpuTimeExceededError, OutOfBudget
+from kubus.runtime import environment
 
 OUT_OF_BUDGET = "validation failed due to running out of cost budget, no further validation rules will be run"
 
@@ -32,7 +31,7 @@ class Budget:
         self.left = cost
         self._next_check_at = cost - CHECK_COST
         self._is_on_event_loop = has_loop_budget()
-        self.ends_at = time.thread_time() + (LOOP_BUDGET_S if self._is_on_event_loop else seconds)
+        self.ends_at = environment.cpu_time() + (LOOP_BUDGET_S if self._is_on_event_loop else seconds)
 
     def spend(self, cost: int) -> None:
         """Deduct an evaluation's cost and check the CPU time limit. Raises OutOfBudget if the budget is used up."""
@@ -48,7 +47,7 @@ class Budget:
         """Raise CpuTimeExceededError if the CPU time limit is exceeded, or LoopBudgetExceededError on the event
         loop.
         """
-        if time.thread_time() > self.ends_at:
+        if environment.cpu_time() > self.ends_at:
             if self._is_on_event_loop:
                 raise LoopBudgetExceededError()
             self.left = -1

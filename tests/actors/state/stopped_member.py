@@ -5,7 +5,7 @@ from kubus.actors.state.group.group import Group
 from kubus.actors.state.raft.records import Entry, HardState
 from kubus.actors.state.state_machine.commands import TxnCommand, encode_command
 from kubus.actors.state.wal.data_dir import Storage
-from kubus.actors.state.wal.disk import DirectoryDisk
+from kubus.runtime.system.disk import DirectoryDisk
 
 NAMES = ["state@m1", "state@m2", "state@m3"]
 

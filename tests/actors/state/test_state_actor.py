@@ -12,8 +12,8 @@ import pytest
 
 from kubus.actors.state import messages as m
 from kubus.actors.state.mvcc.watch_index import prefix_end
-from kubus.actors.state.wal.disk import DirectoryFile
 from kubus.bus import BusError, Client, DeadlineExceeded, Refused, RemoteError, Subscriber, Unavailable
+from kubus.runtime.system.disk import DirectoryFile
 from tests.actors.state.state_process import StateProcess
 
 

@@ -7,8 +7,8 @@ from kubus.actors.state.state_machine.commands import encode_command
 from kubus.actors.state.wal import log
 from kubus.actors.state.wal.damage import UnusableDataError
 from kubus.actors.state.wal.data_dir import Storage
+from kubus.simulation.world.disk import SimulatedDisk
 from tests.fuzz.stored_state import COMMANDS, SEPARATOR, framed
-from tests.sim.simulated_disk import SimulatedDisk
 
 SEGMENT_BYTES = 1024
 MEMBER = "state@m1"

@@ -1,6 +1,5 @@
 """Matches an admission policy and its bindings against a resource and operation, and then against a single request."""
 
-import uuid
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 
@@ -16,6 +15,7 @@ from kubus.actors.apiserver.admission.webhooks.conditions import (
 from kubus.actors.apiserver.admission.webhooks.review import build_request
 from kubus.actors.apiserver.admission.webhooks.rules import RuleMatch
 from kubus.actors.apiserver.admission.webhooks.views import WebhookObjectConverter, converter_for_resource
+from kubus.actors.apiserver.resources.prepare import new_uid
 from kubus.actors.apiserver.resources.resource import Resource
 from kubus.api.meta import Object
 
@@ -45,7 +45,7 @@ class MatchedPolicy:
         self, attrs: AdmissionAttributes, view: WebhookObjectConverter, obj: Object | None, old: Object | None
     ) -> Object:
         """Return the AdmissionRequest that the policy's expressions see."""
-        return build_request(attrs, view.kinds, str(uuid.uuid4()), await view.convert(obj), await view.convert(old))
+        return build_request(attrs, view.kinds, new_uid(), await view.convert(obj), await view.convert(old))
 
     def iter_evaluations(
         self, attrs: AdmissionAttributes, request: Object, binding: Binding

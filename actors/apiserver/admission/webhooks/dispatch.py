@@ -5,7 +5,6 @@ webhooks are called concurrently, because they do not depend on each other.
 """
 
 import asyncio
-import uuid
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any, Protocol
 
@@ -28,6 +27,7 @@ from kubus.actors.apiserver.admission.webhooks.views import converter_for_resour
 from kubus.actors.apiserver.monitoring.audit.event import PATCH_ANNOTATION_PREFIX
 from kubus.actors.apiserver.request.dependencies import Dependencies
 from kubus.actors.apiserver.resources.patch.patch import JSON_PATCH, apply_patch_for_kind
+from kubus.actors.apiserver.resources.prepare import new_uid
 from kubus.actors.apiserver.serializer.decode import IGNORE
 from kubus.api import errors
 from kubus.api.errors import ApiError
@@ -176,7 +176,7 @@ class MatchedWebhook:
         if not hook.selectors.match(attrs, obj, old):
             return None
         view = converter_for_resource(attrs, self._match.resource)
-        request = build_request(attrs, view.kinds, str(uuid.uuid4()), await view.convert(obj), await view.convert(old))
+        request = build_request(attrs, view.kinds, new_uid(), await view.convert(obj), await view.convert(old))
         if hook.conditions and not self._conditions_match(attrs, request):
             return None
         if attrs.dry_run and not hook.is_dry_runnable:

@@ -61,4 +61,4 @@ class CsrCleanerController(Controller):
 
     async def compute_actions(self, key: str, failure: Failure | None) -> list[Action]:
         csr = self.requests.get(key)
-        return [] if csr is None else reconcile(csr, self.clock.wall(), cluster_time.process.offset_s)
+        return [] if csr is None else reconcile(csr, self.clock.wall(), cluster_time.of_process().offset_s)

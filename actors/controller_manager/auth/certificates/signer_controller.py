@@ -49,7 +49,9 @@ class CertificateAuthority:
         """Return a base64-encoded PEM certificate for the request. Raises MalformedRequestError if it is malformed."""
         spec, request = csr["spec"], parse_certificate_request(csr)
         usages = set(spec.get("usages") or ())
-        real_s = now_s - cluster_time.process.offset_s  # TLS libraries check certificates against the machine's clock
+        real_s = (
+            now_s - cluster_time.of_process().offset_s
+        )  # TLS libraries check certificates against the machine's clock
         now = datetime.datetime.fromtimestamp(int(real_s), datetime.UTC)
         start = max(now - datetime.timedelta(seconds=BACKDATE_S), self._certificate.not_valid_before_utc)
         end = min(

@@ -75,7 +75,7 @@ class NodeLifecycleController(Controller):
     def _check_heartbeat(self, key: str, node: Object) -> list[Action]:
         grace_s = health.grace_period_s(node, self.context.config.controllers.node_monitor_grace_period_s)
         elapsed_s = self._heartbeats.seconds_since_heartbeat(key, self._observed_time())
-        elapsed_s += self._heartbeats.seconds_advanced(key, cluster_time.process.offset_s)
+        elapsed_s += self._heartbeats.seconds_advanced(key, cluster_time.of_process().offset_s)
         if elapsed_s < grace_s:
             elapsed_s = min(elapsed_s, grace_s - MIN_RECHECK_S)
             if self._heartbeats.has_lease(key):

@@ -294,7 +294,7 @@ class PodWorker:
         if wall_s is None:
             return
         delay_s = max(0.0, wall_s - self._deps.clock.wall())
-        due = asyncio.get_running_loop().time() + cluster_time.process.offset_s + delay_s
+        due = asyncio.get_running_loop().time() + cluster_time.of_process().offset_s + delay_s
         if self._timer is not None:
             if self._timer[0] <= due:
                 return

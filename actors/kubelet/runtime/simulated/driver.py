@@ -8,7 +8,6 @@ import asyncio
 import dataclasses
 import ipaddress
 import itertools
-import secrets
 from collections.abc import AsyncGenerator, Iterator, Mapping, Sequence
 from typing import Any, TypeVar, cast
 
@@ -48,7 +47,7 @@ from kubus.actors.kubelet.runtime.simulated.rules import ContainerBehavior, cont
 from kubus.actors.kubelet.stats.histograms import RuntimeOperationMetrics
 from kubus.actors.kubelet.streaming.process import NoStreams
 from kubus.api.meta import parse_time
-from kubus.runtime import cluster_time
+from kubus.runtime import cluster_time, environment
 from kubus.runtime.clock import Clock
 from kubus.runtime.histograms import DurationHistograms
 
@@ -155,7 +154,7 @@ class SimulatedDriver:
     # -- sandboxes --------------------------------------------------------------------------------------------------
 
     async def run_sandbox(self, spec: SandboxSpec) -> str:
-        runtime_id = secrets.token_hex(32)
+        runtime_id = environment.random_hex(32)
         host_network = spec.network is NamespaceMode.NODE
         sandbox = PodSandbox(
             runtime_id, spec.pod_uid, spec.pod_name, spec.pod_namespace, spec.attempt, True, self._now_ns(),
@@ -196,7 +195,7 @@ class SimulatedDriver:
 
     async def create_container(self, sandbox_id: str, spec: ContainerSpec) -> str:
         sandbox = self._sandbox(sandbox_id).sandbox
-        runtime_id, image_id = secrets.token_hex(32), self._reuse_if_equal("image", spec.image_id)
+        runtime_id, image_id = environment.random_hex(32), self._reuse_if_equal("image", spec.image_id)
         container = Container(
             runtime_id, sandbox_id, sandbox.pod_uid, sandbox.pod_name, sandbox.pod_namespace, spec.name, spec.attempt,
             ContainerState.CREATED, spec.image, image_id, self._now_ns(),
@@ -299,7 +298,7 @@ class SimulatedDriver:
         ]
         if not statuses or pods.is_terminal(pod):
             return
-        sandbox_id = secrets.token_hex(32)
+        sandbox_id = environment.random_hex(32)
         host_network = pods.is_host_network(pod)
         ips = () if host_network else tuple(item["ip"] for item in pod["status"].get("podIPs") or ())
         self._used.update(ips)

@@ -9,8 +9,8 @@ from kubus.actors.apiserver.storage.client import BusStateClient, WatchProgress
 from kubus.actors.state import errors
 from kubus.actors.state import messages as m
 from kubus.bus import Client, Server, StreamLost
+from kubus.simulation.world.network import SimulatedNetwork
 from tests.sim import virtual_time
-from tests.sim.simulated_network import SimulatedNetwork
 
 NAMES = ("state@m1", "state@m2", "state@m3")
 

@@ -19,9 +19,9 @@ from kubus.actors.state.state_machine.machine import StateMachine
 from kubus.actors.state.wal.disk_space import DiskSpaceWaiter
 from kubus.bus import Client, RemoteError
 from kubus.runtime.clock import ManualClock
+from kubus.simulation.world.disk import SimulatedDisk
 from tests.actors.state.state_group import StateGroup, eventually
 from tests.actors.state.state_process import StateProcess
-from tests.sim.simulated_disk import SimulatedDisk
 
 OURS, THEIRS = "0123456789abcdef", "fedcba9876543210"
 

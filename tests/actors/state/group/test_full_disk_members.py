@@ -9,8 +9,8 @@ import pytest
 from kubus.actors.state import committer
 from kubus.actors.state import messages as m
 from kubus.actors.state.wal import disk_space
-from kubus.actors.state.wal.disk import DirectoryDisk
 from kubus.bus import RemoteError
+from kubus.runtime.system.disk import DirectoryDisk
 from tests.actors.state.state_group import StateGroup, eventually
 from tests.actors.state.state_process import StateProcess
 

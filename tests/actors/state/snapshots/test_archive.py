@@ -16,7 +16,6 @@ from kubus.actors.state.snapshots.archive import InvalidArchiveError, StoredFile
 from kubus.actors.state.state_machine.commands import TxnCommand
 from kubus.actors.state.wal import frames
 from kubus.actors.state.wal.data_dir import Storage
-from kubus.actors.state.wal.disk import DirectoryDisk
 from kubus.api.config import ClusterConfig, NodeConfig
 from kubus.cli import main
 from kubus.cluster.backup import snapshot_restore as snapshots
@@ -25,6 +24,7 @@ from kubus.cluster.up import bringup
 from kubus.cluster.up.options import UpOptions
 from kubus.cluster.up.plan import load_cluster
 from kubus.cluster.up.report import ConsoleReport
+from kubus.runtime.system.disk import DirectoryDisk
 from tests.actors.state.alone import core_of, work
 from tests.actors.state.snapshots.archives import a_core, save
 

@@ -12,7 +12,7 @@ from kubus.actors.state.snapshots.offline import read_stopped_member
 from kubus.actors.state.snapshots.revisions import REVISION_BUMP, first_unused_revision, skip_after_restore
 from kubus.actors.state.state_machine.commands import SkipRevisionsCommand, TxnCommand
 from kubus.actors.state.wal.data_dir import Storage
-from kubus.actors.state.wal.disk import DirectoryDisk
+from kubus.runtime.system.disk import DirectoryDisk
 from tests.actors.state.snapshots.archives import a_core, save
 
 NOW_S = 1.8e9

@@ -14,8 +14,8 @@ from kubus.actors.state.state_machine.commands import TxnCommand
 from kubus.actors.state.state_machine.machine import StateMachine
 from kubus.actors.state.wal.data_dir import Storage
 from kubus.runtime.clock import ManualClock
+from kubus.simulation.world.disk import SimulatedCrashError, SimulatedDisk
 from tests.actors.state.alone import lead, work
-from tests.sim.simulated_disk import SimulatedCrashError, SimulatedDisk
 
 SEGMENT_BYTES = 4096
 

@@ -2,7 +2,7 @@
 
 import random
 
-from kubus.actors.state.wal.disk import SMALL_WRITE_LIMIT_BYTES, ZERO_FILL_AHEAD_BYTES, DirectoryDisk
+from kubus.runtime.system.disk import SMALL_WRITE_LIMIT_BYTES, ZERO_FILL_AHEAD_BYTES, DirectoryDisk
 
 RESERVED = 4 * ZERO_FILL_AHEAD_BYTES
 

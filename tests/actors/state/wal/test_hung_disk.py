@@ -8,8 +8,8 @@ import pytest
 from kubus.actors.state import messages as m
 from kubus.actors.state.mvcc.watch_index import prefix_end
 from kubus.actors.state.wal import batch_writer
-from kubus.actors.state.wal.disk import DirectoryFile
 from kubus.bus import DeadlineExceeded, Unavailable
+from kubus.runtime.system.disk import DirectoryFile
 from tests.actors.state.state_group import StateGroup, eventually
 
 

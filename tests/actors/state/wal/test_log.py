@@ -17,10 +17,10 @@ from kubus.actors.state.state_machine.commands import encode_command as encode_c
 from kubus.actors.state.wal import frames
 from kubus.actors.state.wal.damage import NewerFormatError, NoSpaceError, UnusableDataError
 from kubus.actors.state.wal.data_dir import Storage
-from kubus.actors.state.wal.disk import DataDirInUseError, DirectoryDisk
 from kubus.actors.state.wal.log import Entry, WriteAheadLog
+from kubus.runtime.system.disk import DataDirInUseError, DirectoryDisk
+from kubus.simulation.world.disk import SimulatedCrashError, SimulatedDisk
 from tests.actors.state.alone import core_of, lead, save, work
-from tests.sim.simulated_disk import SimulatedCrashError, SimulatedDisk
 
 SEGMENT_BYTES = 4096
 CRASH_SEEDS = 150

@@ -14,8 +14,8 @@ from kubus.actors.state.wal.batch_writer import (
     REQUIRED_FAST_SYNCS,
     EventLoopFsyncPolicy,
 )
-from kubus.actors.state.wal.disk import DirectoryFile
 from kubus.bus import Client, RemoteError
+from kubus.runtime.system.disk import DirectoryFile
 from tests.actors.state.state_group import StateGroup
 from tests.actors.state.state_process import StateProcess
 

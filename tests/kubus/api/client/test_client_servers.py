@@ -8,8 +8,8 @@ from kubus.actors.apiserver.messages import ApiChunk, ApiReply, ApiRequest, ApiS
 from kubus.api.client import client_servers
 from kubus.api.client.client_servers import Servers, endpoints_for
 from kubus.bus import Client, Directory, Overloaded, Server, StreamLost, Unavailable
+from kubus.simulation.world.network import SimulatedNetwork
 from tests.sim import virtual_time
-from tests.sim.simulated_network import SimulatedNetwork
 
 
 class Imagined:
