@@ -107,15 +107,17 @@ def compose(
     run_dir: Path,
     here: Collection[str] = (),
     privilege_drop: PrivilegeDropSpec | None = None,
+    cores: int = 0,
 ) -> MachineProcesses:
     """Return the processes to run for the nodes in `here`, or for all nodes.
 
-    `privilege_drop` has the user and capabilities for the roles that do not need root.
+    `privilege_drop` has the user and capabilities for the roles that do not need root. `cores` limits the
+    kubelet processes of simulated nodes, and defaults to those of this machine.
     """
     plain = msgspec.to_builtins(config)
     local = actor_names(config, here)
     specs: list[ChildSpec] = []
-    cores, more_kubelets = usable_cores(), []
+    cores, more_kubelets = cores or usable_cores(), []
     for name, node in local_nodes(config, here).items():
         if needs_containerd(node):
             specs.append(_containerd_spec(config, data_dir, run_dir, name))

@@ -1,4 +1,4 @@
-"""An in-memory disk for tests that simulates crashes. A seed decides whether unsynced data is lost, kept or torn.
+"""An in-memory disk that simulates crashes. A seed decides whether unsynced data is lost, kept or torn.
 
 A crash preserves an arbitrary subset of the unsynced sectors, because disks reorder writes. It preserves a prefix of
 the unsynced directory changes, as a journaling file system does. `crash_after` makes a later operation raise
@@ -7,6 +7,7 @@ the unsynced directory changes, as a journaling file system does. `crash_after` 
 
 import errno
 import random
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 
 SECTOR_BYTES = 512
@@ -29,7 +30,8 @@ class _Inode:
         self.unsynced.append(change)
 
     def sync(self) -> None:
-        self.synced = bytearray(self.seen)
+        for change in self.unsynced:
+            _apply_change(self.synced, change)
         self.unsynced.clear()
 
     def crash(self, rng: random.Random) -> None:
@@ -60,7 +62,7 @@ def _apply_change(content: bytearray, change: tuple[int, bytes] | int) -> None:
     content[offset : offset + len(data)] = data
 
 
-def _split_into_sectors(offset: int, data: bytes):
+def _split_into_sectors(offset: int, data: bytes) -> Iterator[tuple[int, bytes]]:
     """Split a write at sector boundaries."""
     position = 0
     while position < len(data):
@@ -76,6 +78,7 @@ class SimulatedDisk:
         self.capacity_bytes = capacity_bytes
         self.operations = 0
         self.crash_after: int | None = None
+        self.on_crash: Callable[[], None] = lambda: None
         self.syncs = 0
         self._rng = random.Random(seed)
         self._is_down = False
@@ -99,7 +102,7 @@ class SimulatedDisk:
 
     def corrupt(self, name: str, offset: int, data: bytes) -> None:
         """Overwrite stored bytes to simulate corruption."""
-        _apply_change(self._seen[name].seen, (offset, data))
+        self._seen[name].apply_change((offset, data))
         self._seen[name].sync()
 
     def _count_operation(self) -> bool:
@@ -110,6 +113,8 @@ class SimulatedDisk:
         if self.crash_after is not None:
             self.crash_after -= 1
             self._is_down = self.crash_after < 0
+            if self._is_down:
+                self.on_crash()
         return self._is_down
 
     def _crash_if_due(self) -> None:

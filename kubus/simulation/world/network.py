@@ -6,13 +6,17 @@ connection. A stall delays frames without notifying either end.
 """
 
 import asyncio
+import contextvars
+import hashlib
 import itertools
 import random
-from collections.abc import Iterable
+from collections import deque
+from collections.abc import Callable, Iterable
 
 from kubus.bus.transport import CannotSend, EndpointTaken, OnChange, OnFrames, Port
 from kubus.bus.zeromq.socket import Frames
 
+IDENTITY_PREFIX = b"peer-"
 CONNECT_DELAY_S = 0.001  # time to establish a connection
 RECONNECT_S = 0.02  # interval between connection attempts
 
@@ -25,6 +29,7 @@ class SimulatedNetwork:
         self.delay_s = delay_s
         self.delivered = 0
         self.lost = 0
+        self.trace = hashlib.sha256()  # of all deliveries
         self._listeners: dict[str, _SimulatedServerPort] = {}
         self._links: dict[_SimulatedConnection, None] = {}  # ordered by creation; a set's order would vary between runs
         self._cut: set[tuple[str, str]] = set()
@@ -62,20 +67,41 @@ class SimulatedNetwork:
             link.sever()
 
 
+class _Owner:
+    """The event loop and context of the process that opened a port. The port's callbacks run there."""
+
+    def __init__(self) -> None:
+        self.loop, self._context = asyncio.get_running_loop(), contextvars.copy_context()
+
+    def call_at(self, due_s: float, callback: Callable[[], None]) -> asyncio.TimerHandle:
+        return self.loop.call_at(due_s, callback, context=self._context)
+
+    def call_soon(self, callback: Callable[[], None]) -> None:
+        self.loop.call_soon(callback, context=self._context)
+
+
 class SimulatedTransport:
     def __init__(self, network: SimulatedNetwork, host: str):
         self._network = network
         self._host = host
+        self._ports: list[Port] = []
+
+    def close(self) -> None:
+        """Close all ports, as the kernel does when a process exits."""
+        while self._ports:
+            self._ports.pop().close()
 
     def listen(self, endpoint: str, on_frames: OnFrames) -> tuple[Port, str]:
         if endpoint in self._network._listeners:
             raise EndpointTaken(f"cannot bind {endpoint}: address already in use")
         listener = _SimulatedServerPort(self._network, self._host, endpoint, on_frames)
         self._network._listeners[endpoint] = listener
+        self._ports.append(listener)
         return listener, endpoint
 
     def connect(self, endpoint: str, on_frames: OnFrames, on_up: OnChange, on_down: OnChange) -> Port:
-        return _SimulatedClientPort(self._network, self._host, endpoint, on_frames, on_up, on_down)
+        self._ports.append(_SimulatedClientPort(self._network, self._host, endpoint, on_frames, on_up, on_down))
+        return self._ports[-1]
 
 
 class _SimulatedServerPort:
@@ -84,6 +110,7 @@ class _SimulatedServerPort:
         self.host = host
         self._endpoint = endpoint
         self.on_frames = on_frames
+        self.owner = _Owner()
         self.links: dict[bytes, _SimulatedConnection] = {}
         self.closed = False
         self.handshake_error = ""
@@ -118,6 +145,7 @@ class _SimulatedClientPort:
         self._host = host
         self._endpoint = endpoint
         self.on_frames = on_frames
+        self.owner = _Owner()
         self._on_up = on_up
         self._on_down = on_down
         self._link: _SimulatedConnection | None = None
@@ -138,9 +166,13 @@ class _SimulatedClientPort:
         self._timer.cancel()
         if self._link is not None:
             self._link.sever(notify_client=False)
+            self._link = None
 
     def on_link_lost(self) -> None:
         self._link = None
+        self.owner.call_soon(self._report_disconnect)
+
+    def _report_disconnect(self) -> None:
         if not self.closed:
             self._timer = asyncio.get_running_loop().call_later(RECONNECT_S, self._dial)
             self._on_down()
@@ -165,9 +197,9 @@ class _SimulatedConnection:
         self._listener = listener
         self.client_host = client_host
         self.server_host = listener.host
-        self.identity = b"peer-%d" % next(network._identities)
-        self.to_server = _FrameQueue(network, listener.host, listener.on_frames)
-        self.to_client = _FrameQueue(network, client_host, dialer.on_frames)
+        self.identity = IDENTITY_PREFIX + b"%d" % next(network._identities)
+        self.to_server = _FrameQueue(network, listener.host, listener.on_frames, listener.owner)
+        self.to_client = _FrameQueue(network, client_host, dialer.on_frames, dialer.owner)
         listener.links[self.identity] = self
         network._links[self] = None
 
@@ -188,23 +220,24 @@ class _SimulatedConnection:
 class _FrameQueue:
     """The frames in transit in one direction. Each has a random latency, but their order is preserved."""
 
-    def __init__(self, network: SimulatedNetwork, to_host: str, on_frames: OnFrames):
+    def __init__(self, network: SimulatedNetwork, to_host: str, on_frames: OnFrames, receiver: _Owner):
+        self._receiver = receiver
         self._network = network
         self._host = to_host
         self._on_frames = on_frames
-        self._in_transit: list[list[bytes]] = []
+        self._in_transit: deque[list[bytes]] = deque()
         self._free_at = 0.0
         self._dropped = False
 
     def put(self, frames: list[bytes]) -> None:
-        loop = asyncio.get_running_loop()
+        loop = self._receiver.loop
         self._free_at = max(self._free_at, loop.time() + self._network.random.uniform(*self._network.delay_s))
         self._in_transit.append(frames)
-        loop.call_at(self._free_at, self._deliver_next)
+        self._receiver.call_at(self._free_at, self._deliver_next)
 
     def flush(self) -> None:
         for _ in range(len(self._in_transit)):
-            asyncio.get_running_loop().call_soon(self._deliver_next)
+            self._receiver.call_soon(self._deliver_next)
 
     def drop(self) -> None:
         self._dropped = True
@@ -215,4 +248,7 @@ class _FrameQueue:
         if self._dropped or not self._in_transit or self._network.is_stalled(self._host):
             return
         self._network.delivered += 1
-        self._on_frames(self._in_transit.pop(0))
+        frames = self._in_transit.popleft()
+        header = frames[1] if frames[0].startswith(IDENTITY_PREFIX) else frames[0]
+        self._network.trace.update(b"%d %b %b" % (self._receiver.loop.time() * 1e9, self._host.encode(), header))
+        self._on_frames(frames)

@@ -1,0 +1,245 @@
+"""A whole cluster in one process. The seed and the calls that are made determine everything that happens in it."""
+
+import asyncio
+import functools
+import hashlib
+import signal
+import tempfile
+from collections.abc import Callable, Coroutine
+from pathlib import Path
+from typing import Any, Self, TypeVar
+
+import orjson
+
+from kubus.actors.apiserver.messages import ApiReply, ApiRequest
+from kubus.actors.apiserver.resources import schema
+from kubus.actors.state.actor import StateActor
+from kubus.api.client import ApiClient
+from kubus.api.client.api_client import LIST_TIMEOUT_S
+from kubus.api.client.client_servers import Servers
+from kubus.api.config import ClusterConfig
+from kubus.bus import BusError, Directory
+from kubus.bus.address import node_of
+from kubus.cluster.compose import actor_names, compose
+from kubus.cluster.time_advance import quiet
+from kubus.runtime.actor import Actor
+from kubus.runtime.messages import Activity, ActivityRequest
+from kubus.runtime.supervisor.events import KilledOnRequest
+from kubus.runtime.supervisor.messages import SUPERVISOR_NAME
+from kubus.runtime.supervisor.spec import PROBE_TIMEOUT_S
+from kubus.simulation import setup
+from kubus.simulation.changes import Change, ChangeFeed
+from kubus.simulation.machine import Machine
+from kubus.simulation.world.disk import SimulatedDisk
+from kubus.simulation.world.process import EPOCH_S, SimulatedProcess, World
+
+CLIENT_HOST = "<client>"  # not a valid node name
+RUN_LIMIT_S = 600.0
+SETTLE_LIMIT_S = 120.0
+QUIET_S = 1.5  # longer than the delays with which controllers batch changes, and shorter than a Pod's backoff
+PERIODIC_PREFIXES = ("/registry/events/", "/registry/coordination.k8s.io/leases/")
+
+Result = TypeVar("Result")
+
+
+class NotSettledError(Exception):
+    """The cluster was still busy at the time limit."""
+
+
+class InProcessCluster:
+    """The real actors on simulated machines, one for each node. Entering the context starts and settles them.
+
+    Time passes only in `run`, `request`, `advance` and `settle`, which raise what an observer raises, and
+    ActorFailedError. The other methods take effect at once, and a coroutine in `run` may call them. All durations are
+    in virtual time.
+    """
+
+    def __init__(
+        self, *, nodes: int = 3, control_plane_nodes: int = 1, seed: int = 0, config: ClusterConfig | None = None
+    ) -> None:
+        self.config = setup.with_fixed_defaults(config or setup.default_config(nodes, control_plane_nodes))
+        self.world = World(seed)
+        self.network = self.world.network
+        self.feed = ChangeFeed()
+        self.after_step: list[Callable[[Actor], object]] = []  # called whenever an actor has run for a time slice
+        self._temporary = tempfile.TemporaryDirectory(prefix="kubus-")
+        self._schema_cache_dir = schema.SCHEMAS.cache_dir
+        self.data_dir = Path(self._temporary.name)
+        setup.write_keys(self.data_dir)
+        self.directory = Directory(self.data_dir, actor_names(self.config))
+        self.machines = {name: self._create_machine(name) for name in self.config.nodes}
+        self.client_process = SimulatedProcess(self.world, "cli", CLIENT_HOST)
+        self.bus = self.client_process.create_client("cli")
+        self.api = ApiClient(self.bus, self.directory.work_of_role("apiserver"))
+        self._api_servers = Servers(self.bus, self.directory.work_of_role("apiserver"))
+        self._supervisor_bus = self.client_process.create_client(SUPERVISOR_NAME)
+        self._last_change: Change | None = None  # of an object other than an Event or a Lease
+        self.observe(self._note_change)
+
+    def __enter__(self) -> Self:
+        try:
+            for machine in self.machines.values():
+                machine.power_on()
+            self.settle()
+        except BaseException:
+            self.close()
+            raise
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+    def close(self) -> None:
+        self.world.close()
+        schema.SCHEMAS.cache_dir = self._schema_cache_dir  # the compiled schemas are shared, and outlive the directory
+        self._temporary.cleanup()
+
+    # -- running
+
+    def run(self, coroutine: Coroutine[Any, Any, Result], limit_s: float = RUN_LIMIT_S) -> Result:
+        """Run a coroutine in the client process, where it can use `api` and `bus`. Raises TimeoutError."""
+        task = self.client_process.spawn(coroutine)
+        try:
+            self.world.run_until(task.done, limit_s)
+        finally:
+            is_unfinished = task.cancel()
+        if is_unfinished:
+            raise TimeoutError(f"{coroutine.__qualname__} did not finish within {limit_s:g} s of virtual time")
+        return task.result()
+
+    def request(
+        self,
+        method: str,
+        path: str,
+        body: Any = None,
+        *,
+        content_type: str = "application/json",
+        accept: str = "application/json",
+    ) -> ApiReply:
+        """Send a request as an administrator and return the response, whatever its status. `path` may have a query."""
+        path, _, query = path.partition("?")
+        encoded = b"" if body is None else body if isinstance(body, bytes) else orjson.dumps(body)
+        request = ApiRequest(method, path, query, content_type if encoded else "", accept, encoded)
+        reply: ApiReply = self.run(self._api_servers.request(request, LIST_TIMEOUT_S, repeat=method == "GET"))
+        return reply
+
+    def advance(self, seconds: float) -> None:
+        self.world.run_until(lambda: False, seconds)
+
+    def settle(self, quiet_s: float = QUIET_S, limit_s: float = SETTLE_LIMIT_S) -> None:
+        """Run until all actors are idle, and only Events and Leases have changed for `quiet_s`.
+
+        Actors that are stopped, or whose machine is off, are left out. Raises NotSettledError.
+        """
+        deadline_s = self.now_s + limit_s
+        while True:
+            before = self._last_change
+            self.advance(quiet_s)
+            reasons = self.run(self._busy_reasons()) if self._last_change is before else []
+            if self._last_change is not None and self._last_change is not before:
+                reasons.append(f"{self._last_change.key} is still changing")
+            if not reasons:
+                return
+            if self.now_s >= deadline_s:
+                raise NotSettledError(f"the cluster is still busy after {limit_s:g} s: {'; '.join(reasons)}")
+
+    # -- faults
+
+    def kill(self, actor: str, number: int = signal.SIGKILL) -> None:
+        """Send a signal to an actor if it has a process. Its supervisor restarts it after an exit."""
+        machine = self._machine_of(actor)
+        if machine.supervisor is not None and actor in machine.processes:
+            if number in (signal.SIGKILL, signal.SIGTERM):
+                machine.supervisor.post(KilledOnRequest(actor))
+            machine.processes[actor].send_signal(number)
+
+    def pause(self, actor: str) -> None:
+        self.kill(actor, signal.SIGSTOP)
+
+    def resume(self, actor: str) -> None:
+        self.kill(actor, signal.SIGCONT)
+
+    def stop_actor(self, actor: str) -> None:
+        """Kill an actor, and keep it from running until `start_actor`."""
+        self._machine_of(actor).held.add(actor)
+        self.kill(actor)
+
+    def start_actor(self, actor: str) -> None:
+        self._machine_of(actor).held.discard(actor)
+        self.resume(actor)
+
+    def skew_clock(self, node: str, seconds: float) -> None:
+        self.world.clock_skews_s[self.machines[node].name] = seconds
+
+    def disk(self, actor: str) -> SimulatedDisk:
+        """Return an actor's disk. When its `crash_after` expires, the machine loses power."""
+        return self.world.disks[actor]
+
+    # -- observation
+
+    @property
+    def now_s(self) -> float:
+        """The seconds since the simulation began."""
+        return self.world.timeline.now_s
+
+    @property
+    def actors(self) -> dict[str, Actor]:
+        """The actors that are alive, by name."""
+        return {name: actor for machine in self.machines.values() for name, actor in machine.actors.items()}
+
+    @property
+    def trace_hash(self) -> str:
+        """A digest of the time, destination and header of every message, and of every version of every object."""
+        digest, data_dir = hashlib.sha256(self.network.trace.digest()), bytes(self.data_dir)
+        for change in self.feed.changes:
+            digest.update(
+                orjson.dumps((change.revision, change.key, _without_signatures(change))).replace(data_dir, b"")
+            )
+        return digest.hexdigest()[:16]
+
+    def observe(self, observer: Callable[[Change], object]) -> None:
+        """Call a function for each committed change, from the first revision on."""
+        self.feed.observe(observer)
+
+    def _create_machine(self, node: str) -> Machine:
+        specs = compose(self.config, self.data_dir, self.data_dir, [node], cores=1).specs
+        return Machine(self.world, self.config, specs, self.directory, self.data_dir, self._on_actor_start)
+
+    def _machine_of(self, actor: str) -> Machine:
+        if actor not in self.directory.names:
+            raise ValueError(f"no actor {actor}; choose from {', '.join(self.directory.names)}")
+        return self.machines[node_of(actor)]
+
+    def _on_actor_start(self, actor: Actor, process: SimulatedProcess) -> None:
+        process.loop.after_slice = functools.partial(self._after_slice, actor)
+
+    def _after_slice(self, actor: Actor) -> None:
+        if isinstance(actor, StateActor) and actor.service and actor.service.store.revision > self.feed.revision:
+            self.feed.read(actor.service.store, EPOCH_S + self.now_s)
+        for check in self.after_step:
+            check(actor)
+
+    def _note_change(self, change: Change) -> None:
+        if not change.key.startswith(PERIODIC_PREFIXES):
+            self._last_change = change
+
+    async def _busy_reasons(self) -> list[str]:
+        running = [machine for machine in self.machines.values() if machine.supervisor is not None]
+        names = [spec.name for machine in running for spec in machine.specs if spec.name not in machine.held]
+        return quiet.busy_reasons(dict(zip(names, await asyncio.gather(*map(self._activity, names)), strict=True)))
+
+    async def _activity(self, actor: str) -> Activity:
+        endpoint = self.directory.control(actor)
+        try:
+            activity: Activity = await self._supervisor_bus.request(
+                endpoint, ActivityRequest(), timeout_s=PROBE_TIMEOUT_S
+            )
+        except BusError as error:
+            return Activity([f"does not respond ({error.code})"])
+        return activity
+
+
+def _without_signatures(change: Change) -> Any:
+    """Reduce objects that can contain a token or a certificate to their metadata, because signatures are random."""
+    is_signed = change.key.startswith(("/registry/secrets/", "/registry/certificates.k8s.io/"))
+    return change.new["metadata"] if is_signed and change.new is not None else change.new
