@@ -87,7 +87,7 @@ class Actor(RuntimeActor):
         endpoints = endpoints_for(setup.directory, setup.node, self.client.sender)
         self.__access = AccessTrackingClient(self.client, endpoints, self.log, self.spawn)
         self.__access.on_grant.append(self.__retry_denied_keys)
-        self.__denied_keys: set[tuple[WorkQueue, str]] = set()
+        self.__denied_keys: dict[tuple[WorkQueue, str], None] = {}
         self.api: ApiClient = self.__access
         self._caller = MethodCaller(self.client, setup.directory)
         self._elector: LeaderElector | None = None
@@ -200,7 +200,7 @@ class Actor(RuntimeActor):
                 queue.done(key)
 
     async def _process_key(self, queue: WorkQueue, work: Work, key: str) -> None:
-        self.__denied_keys.discard((queue, key))
+        self.__denied_keys.pop((queue, key), None)
         try:
             if self._elector is not None:
                 self._elector.fence()
@@ -208,7 +208,7 @@ class Actor(RuntimeActor):
         except (ApiError, BusError, NotLeader) as error:
             self.log.info("will try again", key=key, error=str(error))
             if Denial.from_error(error):
-                self.__denied_keys.add((queue, key))
+                self.__denied_keys[queue, key] = None
             queue.add_rate_limited(key)
         except DATA_ERRORS as error:  # a malformed object must not block the other keys
             self.log.error("reconcile failed", key=key, error=repr(error), exc_info=error)

@@ -118,7 +118,7 @@ class Informer:
         self._version = ""
         self._handlers: list[Handler] = []
         self._initial_list_handlers: list[Handler] = []
-        self._indexes: dict[str, tuple[Callable[[Object], Iterable[str]], dict[str, set[str]]]] = {}
+        self._indexes: dict[str, tuple[Callable[[Object], Iterable[str]], dict[str, dict[str, None]]]] = {}
         self._synced = asyncio.Event()
         self._complete = asyncio.Event()
         self.relists = 0
@@ -134,7 +134,7 @@ class Informer:
 
     def add_index(self, name: str, values: Callable[[Object], Iterable[str]]) -> None:
         """Add an index, which also covers cached objects. The function `values` returns an object's index keys."""
-        keys_by_value: dict[str, set[str]] = {}
+        keys_by_value: dict[str, dict[str, None]] = {}
         self._indexes[name] = (values, keys_by_value)
         for key, found in self._objects.items():
             _add_to_index(keys_by_value, key, values(found))
@@ -249,7 +249,7 @@ class Informer:
                     break
                 page = await anext(later_pages)
             await anext(later_pages, None)  # finishes the generator
-            await self._apply_changes(dict.fromkeys(unlisted), watched, in_slices=True)
+            await self._apply_changes(dict.fromkeys(sorted(unlisted)), watched, in_slices=True)
         finally:
             watching.cancel()
             await asyncio.wait((watching,))
@@ -292,16 +292,16 @@ class Informer:
             handler(key, old, new)
 
 
-def _add_to_index(keys_by_value: dict[str, set[str]], key: str, values: Iterable[str]) -> None:
+def _add_to_index(keys_by_value: dict[str, dict[str, None]], key: str, values: Iterable[str]) -> None:
     for value in values:
-        keys_by_value.setdefault(value, set()).add(key)
+        keys_by_value.setdefault(value, {})[key] = None
 
 
-def _remove_from_index(keys_by_value: dict[str, set[str]], key: str, values: Iterable[str]) -> None:
+def _remove_from_index(keys_by_value: dict[str, dict[str, None]], key: str, values: Iterable[str]) -> None:
     for value in values:
         keys = keys_by_value.get(value)
         if keys is not None:
-            keys.discard(key)
+            keys.pop(key, None)
             if not keys:
                 del keys_by_value[value]
 

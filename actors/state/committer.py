@@ -275,7 +275,7 @@ class Committer:
         if names != self._feeds:
             self._feeds = names
             self._peers.connect(names)
-            for name in self.data_loss_reports.keys() - names:
+            for name in sorted(self.data_loss_reports.keys() - names):
                 self.on_data_loss_reported(name, "")
 
     @property

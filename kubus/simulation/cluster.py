@@ -104,7 +104,7 @@ class InProcessCluster:
         finally:
             is_unfinished = task.cancel()
         if is_unfinished:
-            raise TimeoutError(f"{coroutine.__qualname__} did not finish within {limit_s:g} s of virtual time")
+            raise TimeoutError(f"the coroutine did not finish within {limit_s:g} s of virtual time")
         return task.result()
 
     def request(

@@ -109,7 +109,7 @@ class AvailabilityController:
         there, is_start = self._aggregator.api_services(), self._is_start
         wanted: dict[str, Object] = {}
         for group, versions in self._served.groups().items():
-            for version in versions if group not in (API_REGISTRATION_GROUP, *REPLACEABLE_GROUPS) else ():
+            for version in sorted(versions) if group not in (API_REGISTRATION_GROUP, *REPLACEABLE_GROUPS) else ():
                 result = self._local_api_service(group, version)
                 wanted[result["metadata"]["name"]] = result
         for name, result in wanted.items():

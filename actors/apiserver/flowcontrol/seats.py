@@ -47,7 +47,7 @@ class SeatPool:
         """
         shares = {name: _concurrency_shares(spec) for name, (_, spec) in specs.items()}
         whole = sum(shares.values()) or 1
-        for name in self.levels.keys() - specs.keys():
+        for name in sorted(self.levels.keys() - specs.keys()):
             deleted = self.levels[name]
             deleted.nominal = deleted.reserved = deleted.ceiling = 0
         for name, (uid, spec) in specs.items():

@@ -178,7 +178,9 @@ class Controller:
         self._watched_informers[resource] = informer
 
         def on_object_changed(name: str, old: Object | None, new: Object | None) -> None:
-            if keys := [*keys_of(name, old, new), *self.expectations.observe(resource, name, new)]:
+            affected = keys_of(name, old, new)
+            ordered = sorted(affected) if isinstance(affected, set | frozenset) else affected  # for reproducible runs
+            if keys := [*ordered, *sorted(self.expectations.observe(resource, name, new))]:
                 is_change = informer.has_synced and not self._is_replaying
                 self.triggers.enqueue(keys, describe_change(resource, name, old, new) if is_change else None)
 

@@ -91,7 +91,7 @@ class Expectations:
         if not waiting:
             return set()
         met = {key for key in waiting if self._by_key[key][item].is_satisfied_by(new)}
-        for key in met:
+        for key in sorted(met):
             self._remove_expectation(key, item)
         return {key for key in met if key not in self._by_key}
 

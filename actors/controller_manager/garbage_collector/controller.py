@@ -168,7 +168,7 @@ class GarbageCollector(Controller):
         self._kinds |= {(type_.api_version.rpartition("/")[0], type_.kind): type_ for type_ in discovered.types}
         wanted = {type_.resource: type_ for type_ in discovered.types if _supports_garbage_collection(type_)}
         if not discovered.failures:  # a group whose discovery failed may still exist
-            for resource in self._types.keys() - wanted.keys():
+            for resource in sorted(self._types.keys() - wanted.keys()):
                 self._stop_watching_resource(resource)
         added = [type_ for resource, type_ in wanted.items() if resource not in self._types]
         informers = [self._watch_metadata(type_) for type_ in added]
@@ -191,7 +191,7 @@ class GarbageCollector(Controller):
 
         def on_object_changed(name: str, old: Object | None, new: Object | None) -> None:
             self._update_graph(type_, old, new, name if informer.has_synced else "")
-            for key in self.expectations.observe(type_.resource, name, new):
+            for key in sorted(self.expectations.observe(type_.resource, name, new)):
                 self.queue.add(key)
 
         for found in informer.list():  # a shared cache may already contain objects
@@ -216,7 +216,7 @@ class GarbageCollector(Controller):
                 self.queue.add_after(uid, OWNER_LOOKUP_DELAY_S)
         if self._synced and affected:
             change = describe_change(type_.resource, changed_key, old, new) if changed_key else None
-            self.triggers.enqueue(list(affected), change)
+            self.triggers.enqueue(sorted(affected), change)
 
     def _stop_watching_resource(self, resource: str) -> None:
         """Stop watching a resource that is no longer served and remove its objects from the graph."""
@@ -224,7 +224,7 @@ class GarbageCollector(Controller):
         self._watched_informers.pop(resource, None)
         self.caches.drop(resource)
         for uid in self.graph.uids_of_resource(resource):
-            for dependent in self.graph.remove(uid):
+            for dependent in sorted(self.graph.remove(uid)):
                 self.queue.add(dependent)
 
     def inspect(self) -> dict[str, Any]:

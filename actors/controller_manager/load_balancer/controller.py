@@ -103,7 +103,7 @@ class ServiceController(Controller):
         allocated = self._allocator.allocated_to(key)
         actions = self._reconcile_service(key, self.services.get(key))
         if allocated - self._allocator.allocated_to(key):
-            for other in self._waiting - {key}:
+            for other in sorted(self._waiting - {key}):
                 self.queue.add(other)
         return actions
 

@@ -119,7 +119,7 @@ class ResourceQuotaController(Controller):
         if quota is None:
             return []
         wanted = counted_resources(quota)
-        served = {resource: resource for resource in wanted if resource in _FULLY_CACHED_RESOURCES}
+        served = {resource: resource for resource in sorted(wanted) if resource in _FULLY_CACHED_RESOURCES}
         if len(served) < len(wanted):
             discovered = await discover_resources(self.context.api)
             served |= {type_.name: type_.resource for type_ in discovered.types if type_.name in wanted}

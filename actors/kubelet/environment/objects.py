@@ -40,12 +40,12 @@ class ObjectCache:
 
     async def acquire(self, uid: str, references: Iterable[ObjectReference]) -> None:
         """Watch the ConfigMaps, Secrets and PVCs that a Pod references, and wait until they are cached."""
-        wanted = set(references)
+        wanted = sorted(set(references))
         for number, reference in enumerate(wanted):
             self._ensure_watch(reference).users.add(uid)
             if number % WATCH_BATCH_SIZE == WATCH_BATCH_SIZE - 1:
                 await asyncio.sleep(0)
-        self._release_watches(uid, keep=wanted)
+        self._release_watches(uid, keep=set(wanted))
         await asyncio.gather(*(self._watched[item].informer.synced() for item in wanted))
 
     def release(self, uid: str) -> None:
@@ -70,7 +70,7 @@ class ObjectCache:
         return watched
 
     def _notify_referencing_pods(self, watched: _ObjectWatch) -> None:
-        for uid in list(watched.users):
+        for uid in sorted(watched.users):
             self._on_change(uid)
 
     def _release_watches(self, uid: str, keep: set[ObjectReference]) -> None:

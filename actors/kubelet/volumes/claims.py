@@ -274,7 +274,7 @@ class PvcResolver:
         self._locations.pop(uid, None)
         self._waiting.discard(uid)
         waiting, self._waiting = self._waiting, set()
-        for other in waiting:
+        for other in sorted(waiting):
             self._wake(other)
 
     async def _fetch_persistent_volume(self, name: str) -> Object:

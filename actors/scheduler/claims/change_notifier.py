@@ -7,7 +7,7 @@ from contextlib import contextmanager
 
 class ChangeNotifier:
     def __init__(self) -> None:
-        self._waiting: dict[tuple[str, str], set[asyncio.Event]] = {}
+        self._waiting: dict[tuple[str, str], dict[asyncio.Event, None]] = {}
         self.count = 0  # number of waiting tasks
 
     def notify(self, resource: str, key: str) -> None:
@@ -20,13 +20,13 @@ class ChangeNotifier:
         """Yield an asyncio.Event that is set when any of the (resource, key) objects changes."""
         changed = asyncio.Event()
         for name in names:
-            self._waiting.setdefault(name, set()).add(changed)
+            self._waiting.setdefault(name, {})[changed] = None
         self.count += 1
         try:
             yield changed
         finally:
             self.count -= 1
             for name in names:
-                self._waiting[name].discard(changed)
+                self._waiting[name].pop(changed, None)
                 if not self._waiting[name]:
                     del self._waiting[name]

@@ -139,9 +139,9 @@ class PeerTransport:
     def connect(self, names: Iterable[str]) -> None:
         """Receive Raft messages from exactly these members, closing the streams from all others."""
         wanted = {name for name in names if name != self.name}
-        for name in wanted - self._readers.keys():
+        for name in sorted(wanted - self._readers.keys()):
             self._readers[name] = self._spawn(self._receive_with_reconnect(name), f"feed of {name}")
-        for name in self._readers.keys() - wanted:
+        for name in sorted(self._readers.keys() - wanted):
             self._readers.pop(name).cancel()
 
     @property
@@ -271,7 +271,7 @@ class PeerTransport:
     def _report_unreachable_peers(self) -> None:
         assert self._receiver is not None
         names, self._unreachable = self._unreachable, set()
-        for name in names:
+        for name in sorted(names):
             self._receiver.on_peer_unreachable(name)
 
 

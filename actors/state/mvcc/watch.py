@@ -137,7 +137,7 @@ class WatchHub:
     def __init__(self, store: Store):
         self.store = store
         self._index: WatchIndex[Watcher] = WatchIndex()
-        self._watchers: set[Watcher] = set()
+        self._watchers: dict[Watcher, None] = {}  # ordered, so that a simulation is reproducible
 
     def __len__(self) -> int:
         return len(self._watchers)
@@ -154,12 +154,12 @@ class WatchHub:
         if 0 < start_revision <= self.store.revision:
             watcher.start_at(start_revision)
         self._index.add(key, range_end, watcher)
-        self._watchers.add(watcher)
+        self._watchers[watcher] = None
         return watcher
 
     def cancel(self, watcher: Watcher) -> None:
         self._index.remove(watcher.key, watcher.range_end, watcher)
-        self._watchers.discard(watcher)
+        self._watchers.pop(watcher, None)
 
     def resume(self, revision: int) -> None:
         """Make all watchers replay the changes after `revision`, because a snapshot has replaced the store."""

@@ -21,27 +21,27 @@ def prefix_end(prefix: bytes) -> bytes:
 
 
 class WatchIndex(Generic[WatcherT]):
-    """A collection of watchers, indexed by the key, prefix or range that each one watches."""
+    """A collection of watchers, indexed by the key, prefix or range that each one watches, in order of arrival."""
 
     def __init__(self) -> None:
-        self._by_key: dict[bytes, set[WatcherT]] = {}
-        self._by_prefix: dict[bytes, set[WatcherT]] = {}
+        self._by_key: dict[bytes, dict[WatcherT, None]] = {}
+        self._by_prefix: dict[bytes, dict[WatcherT, None]] = {}
         self._prefix_lengths: Counter[int] = Counter()
-        self._by_range: dict[KeyBounds, set[WatcherT]] = {}
+        self._by_range: dict[KeyBounds, dict[WatcherT, None]] = {}
         self._tree: _IntervalTree | None = None
 
     def add(self, key: bytes, range_end: bytes, member: WatcherT) -> None:
         if not range_end:
-            self._by_key.setdefault(key, set()).add(member)
+            self._by_key.setdefault(key, {})[member] = None
         elif range_end == prefix_end(key):
             if key not in self._by_prefix:
                 self._prefix_lengths[len(key)] += 1
-            self._by_prefix.setdefault(key, set()).add(member)
+            self._by_prefix.setdefault(key, {})[member] = None
         else:
             bounds = key_bounds(key, range_end)
             if bounds not in self._by_range:
                 self._tree = None
-            self._by_range.setdefault(bounds, set()).add(member)
+            self._by_range.setdefault(bounds, {})[member] = None
 
     def remove(self, key: bytes, range_end: bytes, member: WatcherT) -> None:
         if not range_end:
@@ -69,7 +69,7 @@ class WatchIndex(Generic[WatcherT]):
 
 def _discard_from_set(sets: dict, place: Hashable, member: Hashable) -> bool:
     """Remove `member` from the set `sets[place]`. If the set is then empty, delete it and return True."""
-    sets[place].discard(member)
+    sets[place].pop(member, None)
     if sets[place]:
         return False
     del sets[place]

@@ -167,7 +167,7 @@ class Servers:
         """Abort the streams of any API server that fails a health check. Runs while streams are open."""
         while self._streams:
             await asyncio.sleep(ANSWER_TIMEOUT_S)
-            for endpoint in set(self._streams.values()):
+            for endpoint in sorted(set(self._streams.values())):
                 if not await self._health_check(endpoint):
                     for records in [each for each, where in self._streams.items() if where == endpoint]:
                         records.give_up(f"API server {endpoint} is unresponsive")

@@ -80,7 +80,8 @@ class SimulatedProcess(environment.Environment):
         super().__init__()
         incarnation = sum(process.name == name for process in world.processes)
         world.processes.append(self)
-        self.name, self.host, self.pid = name, host, len(world.processes)
+        self.name: str = name
+        self.host, self.pid = host, len(world.processes)
         self.random = Random(f"{world.seed} process {name} {incarnation}")
         self.loop = SimulatedLoop(world.timeline, self.random, self._on_loop_error)
         self.context = contextvars.Context()

@@ -47,7 +47,7 @@ class WatchChannel:
         self.selection = selection
         self.represent = represent
         self.unhurried = unhurried
-        self.watchers: set[Watcher] = set()
+        self.watchers: dict[Watcher, None] = {}  # ordered, so that a simulation is reproducible
         self._pending_lines: list[bytes] = []  # lines for the next delivery
         self._data = b""  # the data being delivered
         self._remaining_watchers: list[Watcher] = []  # watchers that have not received it yet

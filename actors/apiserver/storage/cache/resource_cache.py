@@ -230,10 +230,10 @@ class ResourceCache:
         if channel.identity not in self._channels:
             self._channels[channel.identity] = channel
             self._channel_index_for(channel)[channel.identity] = channel
-        channel.watchers.add(watcher)
+        channel.watchers[watcher] = None
 
     def unsubscribe(self, channel: WatchChannel, watcher: Watcher) -> None:
-        channel.watchers.discard(watcher)
+        channel.watchers.pop(watcher, None)
         if channel.watchers or self._channels.get(channel.identity) is not channel:
             return
         del self._channels[channel.identity]

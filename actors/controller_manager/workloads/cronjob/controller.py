@@ -64,7 +64,7 @@ class CronJobController(Controller):
             return ()
         keys = self._owner_resolver.affected_owner_keys(old, new)
         if old is None and new is not None:
-            for owner in keys:
+            for owner in sorted(keys):
                 start = scheduled_time_of_job(owner.rpartition("/")[2], new, self.clock.wall())
                 self._seen[owner] = max(start, self._seen.get(owner, 0.0))
         return keys

@@ -64,7 +64,7 @@ class JobController(Controller):
         if old is None or new is None or _relevant_fields(old) != _relevant_fields(new):
             return self._owner_resolver.affected_owner_keys(old, new)
         if is_ready(old) != is_ready(new):
-            for owner in self._owner_resolver.affected_owner_keys(old, new):
+            for owner in sorted(self._owner_resolver.affected_owner_keys(old, new)):
                 self.queue.add_after(owner, READY_LAG_S)
         return ()
 

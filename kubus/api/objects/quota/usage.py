@@ -195,7 +195,7 @@ def _pvc_usage(claim: Object) -> Amounts:
         allocated = amounts((claim.get("status") or {}).get("allocatedResources")).get("storage", ZERO)
         used["requests.storage"] = max(requested, allocated, key=lambda one: one.value).rounded_up()
     if storage_class:
-        for name in _PVC_QUOTA_NAMES & used.keys():
+        for name in sorted(_PVC_QUOTA_NAMES & used.keys()):
             used[storage_class + STORAGE_CLASS_SUFFIX + name] = used[name]
     return used
 
