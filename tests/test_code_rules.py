@@ -169,6 +169,34 @@ def test_only_one_module_deletes_trees_unmounts_and_kills_by_cgroup(trees):
     assert uses == {"runtime/system/deletion.py": ["rmtree", "umount2", "-rf", "cgroup.procs with kill"]}
 
 
+SIMULATED_CODE = re.compile(
+    r"actors/(state|apiserver|scheduler|controller_manager|kubelet)/|kubus/(cel|api/client)/|runtime/\w+\.py"
+)
+UNSEEDED = re.compile(
+    r"time\.(time|monotonic|thread_time|process_time|sleep)(_ns)?|random\.(random|uniform|shuffle|SystemRandom)"
+    r"|secrets\.(token_\w+|randbits|choice)|os\.urandom|uuid\.uuid4|threading\.Thread|datetime\.now"
+)
+# Code that needs real containers, connections or secrecy, or that only commands run.
+NEVER_SIMULATED = re.compile(
+    r"kubelet/(containerd|docker|streaming|volumes/(mounting|atomic))|storage/encryption/|component_metrics"
+    r"|snapshots/(archive|restoration)|runtime/(environment|tls)"
+)
+
+
+def test_actors_take_time_randomness_and_threads_from_their_environment(trees):
+    """A seed would not reproduce its simulation otherwise."""
+    uses = [
+        f"{path}:{node.lineno}"
+        for path, tree in trees.items()
+        if SIMULATED_CODE.match(str(path))
+        for node in nodes(tree)
+        if isinstance(node, ast.Attribute) and isinstance(node.value, ast.Name)
+        if UNSEEDED.fullmatch(f"{node.value.id}.{node.attr}")
+    ]
+    assert any(use.startswith("runtime/environment.py") for use in uses)
+    assert [use for use in uses if not NEVER_SIMULATED.search(use)] == []
+
+
 def test_commands_use_the_shared_output_and_path_type(trees):
     """`echo` selects the cluster in suggested commands, and `PathType` refuses an empty path."""
     users = {
