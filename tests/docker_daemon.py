@@ -16,7 +16,8 @@ from pathlib import Path
 
 from kubus.cluster.machine.disks import mount_points
 from kubus.testing.network import Namespace
-from tests.cluster import RESTARTING_CONFIG, Cluster, eventually
+from tests.cluster import RESTARTING_CONFIG, Cluster
+from tests.polling import eventually
 from tests.real_tier import installing, need_program, need_real
 
 PACKAGES = ("docker.io", "tini")

@@ -20,7 +20,7 @@ from pathlib import Path
 import psutil
 
 from tests.chaos.machines import Machines
-from tests.cluster import eventually
+from tests.polling import eventually
 from tests.releases import Installation
 
 LIMIT_S = 240.0  # for one command; `kubus up` gives up after 120 s and reports why

@@ -1,9 +1,10 @@
 """Bursts of idle connections to a server on the loopback interface."""
 
-import asyncio
 import socket
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
+
+from tests.polling import until
 
 GREEDY = "127.0.0.2"  # source address of the client that opens too many connections; other clients use 127.0.0.1
 
@@ -31,7 +32,5 @@ def is_open(connection: socket.socket) -> bool:
 
 async def until_open(connections: list[socket.socket], count: int) -> None:
     """Wait until the server has closed all but `count` connections. The time is shorter than any idle timeout."""
-    async with asyncio.timeout(4):
-        while sum(map(is_open, connections)) > count:
-            await asyncio.sleep(0.005)
+    await until(lambda: sum(map(is_open, connections)) <= count, limit_s=4, interval_s=0.005)
     assert sum(map(is_open, connections)) == count

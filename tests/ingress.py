@@ -7,7 +7,7 @@ output. It raises AssertionError or a subprocess error if the command fails.
 import json
 from collections.abc import Callable
 
-from tests.cluster import eventually
+from tests.polling import eventually
 
 INGRESS_SERVICE = "kube-system/kubus-ingress"
 

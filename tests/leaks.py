@@ -12,8 +12,9 @@ from http.client import HTTPException
 from kubus.cluster.node_network.desired_state import namespace_path
 from kubus.runtime.supervisor.datadir import lock_holder_pid
 from tests import traces
-from tests.cluster import Cluster, eventually
+from tests.cluster import Cluster
 from tests.conformance.access import Api
+from tests.polling import eventually
 
 LIMIT_S = 20.0  # for what goes in a moment
 EMPTY_LIMIT_S = 80.0  # for all: a kubelet looks each minute for sandboxes that nobody ended

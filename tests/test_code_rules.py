@@ -74,6 +74,34 @@ def test_test_files_are_not_imported():
     assert [path for path in (ROOT / "tests").rglob("*.py") if imports_test_file.search(path.read_text())] == []
 
 
+def called(tree: ast.AST) -> set[str]:
+    return {ast.unparse(node.func) for node in ast.walk(tree) if isinstance(node, ast.Call)}
+
+
+def is_polling_helper(function: ast.FunctionDef | ast.AsyncFunctionDef) -> bool:
+    """Return whether a function sleeps in a loop that uses the result of calling one of the function's parameters."""
+    parameters = {parameter.arg for parameter in (*function.args.args, *function.args.kwonlyargs)}
+    return any(
+        parameters & called(node.value if isinstance(node, ast.Assign) else node.test)
+        for loop in ast.walk(function)
+        if isinstance(loop, ast.While | ast.For) and called(loop) & {"time.sleep", "asyncio.sleep", "sleep"}
+        for node in ast.walk(loop)
+        if isinstance(node, ast.While | ast.If | ast.Assign)
+    )
+
+
+def test_tests_have_one_polling_helper():
+    helpers = [
+        f"{path.relative_to(ROOT)}: {function.name}"
+        for path in sorted((ROOT / "tests").rglob("*.py"))
+        if "sleep(" in (text := path.read_text())
+        for function in ast.walk(ast.parse(text))
+        if isinstance(function, ast.FunctionDef | ast.AsyncFunctionDef)
+        if not function.name.startswith("test_") and is_polling_helper(function)
+    ]
+    assert helpers == ["tests/polling.py: until"]
+
+
 def test_every_package_in_actors_is_an_actor():
     packages = [path.parent for path in (ROOT / "actors").glob("*/__init__.py")]
     assert packages and [path.name for path in packages if not (path / "actor.py").exists()] == []

@@ -4,9 +4,9 @@ import json
 import shlex
 from typing import Protocol
 
-from tests.cluster import eventually
 from tests.ingress import fetch_through_ingress
 from tests.pages import examples
+from tests.polling import eventually
 
 DEPLOYMENT, FAULTS = (example.splitlines() for example in examples("README.md", "Tour")[1:3])
 

@@ -169,7 +169,14 @@ RETRYABLE_ERRORS = (
 )
 
 
-def eventually(condition: Callable[[], Any], what: str, limit_s: float = 30.0) -> Any:
+def eventually(
+    condition: Callable[[], Any],
+    what: str = "the condition",
+    limit_s: float = 30.0,
+    *,
+    interval_s: float = POLL_S,
+    retry_on: tuple[type[Exception], ...] = RETRYABLE_ERRORS,
+) -> Any:
     """Poll `condition` and return its first truthy result. On timeout, raise AssertionError with the last result."""
     deadline = time.monotonic() + limit_s
     while True:
@@ -178,8 +185,8 @@ def eventually(condition: Callable[[], Any], what: str, limit_s: float = 30.0) -
             response = condition()
             if response:
                 return response
-        except RETRYABLE_ERRORS as error:
+        except retry_on as error:
             response = error
         if time.monotonic() > deadline:
             raise AssertionError(f"timed out after {limit_s:.0f} s waiting for: {what}; last result: {response!r}")
-        time.sleep(POLL_S)
+        time.sleep(interval_s)

@@ -4,14 +4,13 @@ Actors are forked from a dedicated process, because a fork of the test process w
 hold. Logs go to DATA/logs.
 """
 
-import asyncio
 import contextlib
 import ctypes
+import functools
 import multiprocessing
 import os
 import signal
-import time
-from collections.abc import AsyncIterator, Awaitable, Callable
+from collections.abc import AsyncIterator
 from pathlib import Path
 from typing import Any
 
@@ -25,6 +24,7 @@ from kubus.cluster.compose import ACTOR_CLASS_BY_ROLE
 from kubus.cluster.keys import pki
 from kubus.runtime.actor import Setup, run
 from kubus.runtime.messages import InspectRequest
+from tests import polling
 
 PATIENCE_S = 30.0
 CLONE_NEWNET = 0x40000000
@@ -106,15 +106,7 @@ class ControlPlane:
         return reply.state
 
 
-async def until(condition: Callable[[], Awaitable[Any]], what: str) -> Any:
-    """Return what `condition` returns once it is true."""
-    deadline = time.monotonic() + PATIENCE_S
-    while time.monotonic() < deadline:
-        with contextlib.suppress(ApiError, BusError):
-            if found := await condition():
-                return found
-        await asyncio.sleep(0.02)
-    raise TimeoutError(what)
+until = functools.partial(polling.until, limit_s=PATIENCE_S, interval_s=0.02, retry_on=(ApiError, BusError))
 
 
 @contextlib.asynccontextmanager

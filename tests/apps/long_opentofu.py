@@ -3,7 +3,8 @@
 import shutil
 from pathlib import Path
 
-from tests.cluster import Cluster, eventually
+from tests.cluster import Cluster
+from tests.polling import eventually
 
 HAS_CHANGES = 2  # the exit status of `plan -detailed-exitcode`
 

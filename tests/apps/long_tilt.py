@@ -2,8 +2,9 @@
 
 from pathlib import Path
 
-from tests.cluster import Cluster, eventually
+from tests.cluster import Cluster
 from tests.pages import examples
+from tests.polling import eventually
 from tests.terminal import Terminal
 
 

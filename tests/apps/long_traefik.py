@@ -3,7 +3,8 @@
 from collections.abc import Callable
 from pathlib import Path
 
-from tests.cluster import Cluster, eventually
+from tests.cluster import Cluster
+from tests.polling import eventually
 
 
 def test_ingress_follows_the_pods_of_its_service(cluster: Cluster, build_image: Callable[[str], None]) -> None:

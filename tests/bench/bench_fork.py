@@ -13,8 +13,8 @@ import time
 import psutil
 
 from kubus.runtime.supervisor.datadir import lock_holder_pid
-from tests.cluster import eventually
 from tests.forks import APP, BUILD, ForkedCluster, forked_cluster
+from tests.polling import eventually
 from tests.terminal import Terminal
 
 TARGET_S = 3.0

@@ -12,7 +12,8 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from tests.cluster import Cluster, eventually
+from tests.cluster import Cluster
+from tests.polling import eventually
 
 ROUNDS, SECONDS, ECHOES = 5, 3.0, 20_000
 PORT = 5201

@@ -15,6 +15,7 @@ from kubus.api.meta import get_condition
 from kubus.bus import Client, Directory
 from kubus.runtime.supervisor.rundir import find_run_dir
 from tests.cluster import Cluster
+from tests.polling import until
 
 CONFIG = """
 name: pools
@@ -60,9 +61,11 @@ class Seen:
 
     async def until(self, condition: Callable[[set[str], list[str]], bool]) -> float:
         """Wait until a condition on the Nodes and Pods holds, and return the time."""
-        async with asyncio.timeout(PATIENCE_S):
-            while not condition(await self.ready(), await self.running()):
-                await asyncio.sleep(POLL_S)
+
+        async def holds() -> bool:
+            return condition(await self.ready(), await self.running())
+
+        await until(holds, limit_s=PATIENCE_S, interval_s=POLL_S)
         return time.monotonic()
 
 

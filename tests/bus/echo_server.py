@@ -95,9 +95,3 @@ async def served(tmp_path, name="test@a", sender="adder@b"):
 
 def run(coroutine):
     return asyncio.run(coroutine)
-
-
-async def until(condition, limit_s=LIMIT_S):
-    async with asyncio.timeout(limit_s):
-        while not condition():
-            await asyncio.sleep(0.005)

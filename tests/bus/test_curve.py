@@ -24,7 +24,8 @@ from kubus.bus import (
     keys,
     transport,
 )
-from tests.bus.echo_server import LIMIT_S, Add, Count, Counter, Echo, Text, run, until
+from tests.bus.echo_server import LIMIT_S, Add, Count, Counter, Echo, Text, run
+from tests.polling import until
 
 ANYWHERE = "tcp://0.0.0.0:*"
 TOO_SHORT_S = 0.3  # for a handshake that must not succeed

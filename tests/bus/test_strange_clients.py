@@ -9,7 +9,8 @@ from kubus.bus.connection import Connection
 from kubus.bus.frames import MessageKind
 from kubus.bus.record import encode
 from kubus.bus.transport import ZMQ
-from tests.bus.echo_server import LIMIT_S, Text, run, until
+from tests.bus.echo_server import LIMIT_S, Text, run
+from tests.polling import until
 
 
 class Wait(Request, frozen=True, array_like=True, gc=False):

@@ -21,8 +21,8 @@ from kubus.actors.state.snapshots import archive
 from kubus.api.shared_keys import encryption_keys
 from kubus.cluster.locking.cluster_lock import LEASE_DURATION_S
 from tests import installed
-from tests.cluster import eventually
 from tests.hosts import Host, Hosts, booted
+from tests.polling import eventually
 from tests.releases import Installation
 
 MACHINES = ("m1", "m2", "m3")

@@ -16,7 +16,7 @@ import pytest
 from kubus.runtime.messages import ClockRequest, InspectRequest
 from tests.chaos.api_history import Clients, Door, History
 from tests.chaos.machines import MASTERS, WORKER, Machines
-from tests.cluster import eventually
+from tests.polling import eventually
 from tests.real_tier import need_real
 from tests.speed import IS_BENCHMARK, check_in_benchmark
 

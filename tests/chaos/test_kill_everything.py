@@ -13,7 +13,8 @@ import psutil
 import pytest
 
 from kubus.api.machine.network import instance_id
-from tests.cluster import Cluster, CommandFailedError, eventually
+from tests.cluster import Cluster, CommandFailedError
+from tests.polling import eventually
 from tests.processes import cgroups, command_of, kill, processes_of
 
 pytestmark = [pytest.mark.real, pytest.mark.chaos, pytest.mark.timeout(600)]

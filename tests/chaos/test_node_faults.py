@@ -27,7 +27,7 @@ from kubus.cluster.purge.removal import ActionKind, execute_actions
 from kubus.cluster.up.records import recorded_config
 from tests import traces
 from tests.chaos.control import Control
-from tests.cluster import REAL_CONFIG, Cluster, eventually
+from tests.cluster import REAL_CONFIG, Cluster
 from tests.conformance.access import Api, Object, enter
 from tests.conformance.pods import (
     Space,
@@ -42,6 +42,7 @@ from tests.conformance.pods import (
     with_volumes,
 )
 from tests.conftest import brought_up
+from tests.polling import eventually
 from tests.processes import kill, kill_container, processes_of
 from tests.real_tier import need_real
 

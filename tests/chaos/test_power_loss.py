@@ -20,8 +20,9 @@ from kubus.cluster.purge.leftovers import find_machine_resources
 from kubus.cluster.purge.removal import ActionKind, PurgeAction, execute_actions
 from kubus.cluster.up.records import recorded_config
 from tests import traces
-from tests.cluster import Cluster, eventually
+from tests.cluster import Cluster
 from tests.conformance.access import enter
+from tests.polling import eventually
 from tests.processes import kill
 from tests.real_tier import need_program, need_real
 

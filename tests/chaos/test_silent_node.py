@@ -6,7 +6,8 @@ import signal
 
 import pytest
 
-from tests.cluster import Cluster, eventually
+from tests.cluster import Cluster
+from tests.polling import eventually
 
 pytestmark = [pytest.mark.real, pytest.mark.chaos, pytest.mark.timeout(180)]
 

@@ -8,10 +8,10 @@ import pytest
 from kubus.runtime.release import VERSION
 from tests import releases
 from tests.chaos.api_history import Clients, Door
-from tests.cluster import eventually
 from tests.compatibility.upgrade import upgrade
 from tests.hosts import Host, Hosts, booted
 from tests.pages import examples
+from tests.polling import eventually
 from tests.real_tier import need_real
 
 pytestmark = [pytest.mark.real, pytest.mark.timeout(900)]

@@ -5,9 +5,9 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Any
 
-from tests.cluster import eventually
 from tests.conformance.access import Object
 from tests.conformance.pods import Space
+from tests.polling import eventually
 
 DEFINITIONS = "apiextensions.k8s.io/v1/customresourcedefinitions"
 GROUP = "conformance.example.com"

@@ -3,10 +3,10 @@
 from dataclasses import dataclass, field
 from typing import Any
 
-from tests.cluster import eventually
 from tests.conformance.access import JSON_PATCH, Object
 from tests.conformance.pods import Space
 from tests.conformance.watching import watching
+from tests.polling import eventually
 
 VERBS = {"create", "delete", "deletecollection", "get", "list", "patch", "update", "watch"}
 

@@ -7,8 +7,8 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
-from tests.cluster import eventually
 from tests.conformance.access import MERGE, Api, Object, Refused
+from tests.polling import eventually
 
 IMAGE = "kubus.local/toolbox:latest"
 NOBODY_ELSE = 1000  # a uid that is not root's

@@ -4,9 +4,9 @@ from typing import Any
 
 import pytest
 
-from tests.cluster import eventually
 from tests.conformance.access import Object
 from tests.conformance.pods import Space, condition_of, container, pod
+from tests.polling import eventually
 
 pytestmark = [pytest.mark.real, pytest.mark.timeout(180)]
 

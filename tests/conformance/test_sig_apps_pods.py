@@ -5,9 +5,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.cluster import eventually
 from tests.conformance.access import Api, Object
 from tests.conformance.pods import SLEEP, Space, condition_of, container, is_ready, pod
+from tests.polling import eventually
 
 pytestmark = [pytest.mark.real, pytest.mark.timeout(180)]
 

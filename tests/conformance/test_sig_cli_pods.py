@@ -6,9 +6,9 @@ from datetime import datetime
 
 import pytest
 
-from tests.cluster import eventually
 from tests.conformance.access import Object
 from tests.conformance.pods import Space, container, pod
+from tests.polling import eventually
 
 pytestmark = [pytest.mark.real, pytest.mark.timeout(90)]
 

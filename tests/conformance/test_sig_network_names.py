@@ -6,10 +6,10 @@ from typing import Any
 
 import pytest
 
-from tests.cluster import eventually
 from tests.conformance.access import Api, Object
 from tests.conformance.pods import Space, container, pod
 from tests.conformance.servers import HTTP, Client, client_pod, server, service
+from tests.polling import eventually
 
 pytestmark = [pytest.mark.real, pytest.mark.timeout(90)]
 

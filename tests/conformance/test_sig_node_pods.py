@@ -6,10 +6,10 @@ import time
 import pytest
 from websockets.sync.client import connect
 
-from tests.cluster import eventually
 from tests.conformance.access import JSON_PATCH, STRATEGIC
 from tests.conformance.pods import SLEEP, Space, condition_of, container, is_ready, pod, restarts, script, status_of
 from tests.conformance.watching import watching
+from tests.polling import eventually
 
 pytestmark = [pytest.mark.real, pytest.mark.timeout(180)]
 

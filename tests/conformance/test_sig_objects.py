@@ -5,10 +5,10 @@ from typing import Any
 
 import pytest
 
-from tests.cluster import eventually
 from tests.conformance.access import Api, Refused
 from tests.conformance.pods import Space, config_map, container, pod, secret
 from tests.conformance.watching import watching
+from tests.polling import eventually
 
 pytestmark = [pytest.mark.real, pytest.mark.timeout(60)]
 

@@ -11,7 +11,8 @@ from pathlib import Path
 import pytest
 
 from tests.advice import commands_in
-from tests.cluster import Cluster, eventually
+from tests.cluster import Cluster
+from tests.polling import eventually
 
 pytestmark = pytest.mark.timeout(400)
 

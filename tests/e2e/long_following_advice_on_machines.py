@@ -7,8 +7,8 @@ import pytest
 
 from tests import releases
 from tests.advice import commands_in
-from tests.cluster import eventually
 from tests.hosts import Host, Hosts, booted
+from tests.polling import eventually
 from tests.real_tier import need_real
 
 pytestmark = [pytest.mark.real, pytest.mark.timeout(600)]

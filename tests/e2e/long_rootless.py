@@ -10,9 +10,9 @@ import pytest
 
 from kubus.cluster.rootless import namespaces
 from tests.advice import commands_in
-from tests.cluster import eventually
 from tests.ordinary_user import UserSession, user_session
 from tests.pages import examples
+from tests.polling import eventually
 
 pytestmark = [pytest.mark.real, pytest.mark.timeout(600)]
 

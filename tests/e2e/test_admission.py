@@ -8,8 +8,9 @@ from typing import Any
 
 import pytest
 
-from tests.cluster import Cluster, eventually
+from tests.cluster import Cluster
 from tests.e2e.webhook_server import WebhookServer, deny, serving
+from tests.polling import eventually
 
 pytestmark = pytest.mark.timeout(180)
 

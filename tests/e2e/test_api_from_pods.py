@@ -8,8 +8,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.cluster import Cluster, eventually
+from tests.cluster import Cluster
 from tests.conftest import brought_up
+from tests.polling import eventually
 from tests.processes import processes_of
 from tests.real_tier import need_real
 

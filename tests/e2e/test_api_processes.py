@@ -7,7 +7,8 @@ from pathlib import Path
 import pytest
 
 from tests.bench.bench_api import Target
-from tests.cluster import Cluster, eventually
+from tests.cluster import Cluster
+from tests.polling import eventually
 
 pytestmark = pytest.mark.timeout(120)
 

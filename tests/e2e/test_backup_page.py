@@ -11,9 +11,10 @@ import pytest
 
 from kubus.cluster.backup import schedule
 from tests import installed, releases
-from tests.cluster import SIMULATED_CONFIG, Cluster, eventually, undeclared_paths
+from tests.cluster import SIMULATED_CONFIG, Cluster, undeclared_paths
 from tests.hosts import PROMPT, booted
 from tests.pages import examples
+from tests.polling import eventually
 from tests.real_tier import need_real
 from tests.terminal import Terminal
 

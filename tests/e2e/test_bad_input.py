@@ -5,7 +5,8 @@ import re
 
 import pytest
 
-from tests.cluster import Cluster, eventually
+from tests.cluster import Cluster
+from tests.polling import eventually
 
 pytestmark = pytest.mark.timeout(120)
 

@@ -10,7 +10,8 @@ from urllib.parse import urlsplit
 
 import pytest
 
-from tests.cluster import Cluster, eventually
+from tests.cluster import Cluster
+from tests.polling import eventually
 
 
 @pytest.fixture

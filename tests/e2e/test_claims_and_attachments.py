@@ -3,7 +3,8 @@
 import json
 from typing import Any
 
-from tests.cluster import Cluster, eventually
+from tests.cluster import Cluster
+from tests.polling import eventually
 
 POD: dict[str, Any] = {"apiVersion": "v1", "kind": "Pod"}
 CONTAINER = {"name": "c", "image": "c:1"}

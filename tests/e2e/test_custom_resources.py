@@ -7,7 +7,8 @@ from typing import Any
 import pytest
 from kubernetes import client, config, dynamic, watch
 
-from tests.cluster import Cluster, eventually
+from tests.cluster import Cluster
+from tests.polling import eventually
 
 pytestmark = pytest.mark.timeout(180)
 

@@ -7,9 +7,9 @@ import subprocess
 import pytest
 
 from tests import releases
-from tests.cluster import eventually
 from tests.hosts import Host, Hosts, booted
 from tests.pages import examples
+from tests.polling import eventually
 from tests.real_tier import need_real
 
 pytestmark = [pytest.mark.real, pytest.mark.long, pytest.mark.timeout(900)]

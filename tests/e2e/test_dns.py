@@ -9,8 +9,9 @@ import pytest
 
 import kubus
 from kubus.runtime.system.command import find_program
-from tests.cluster import NODE_ADDRESS, Cluster, eventually
+from tests.cluster import NODE_ADDRESS, Cluster
 from tests.conftest import brought_up
+from tests.polling import eventually
 from tests.processes import processes_of
 from tests.real_tier import need_real
 from tests.speed import IS_BENCHMARK, check_in_benchmark

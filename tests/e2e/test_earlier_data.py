@@ -20,7 +20,8 @@ import pytest
 from kubus.actors.state.snapshots.archive import read_archive
 from kubus.cluster.backup import verification
 from tests import installed
-from tests.cluster import STARTUP_TIMEOUT_S, Cluster, eventually, undeclared_paths
+from tests.cluster import STARTUP_TIMEOUT_S, Cluster, undeclared_paths
+from tests.polling import eventually
 from tests.real_tier import need_real
 from tests.releases import COMMITS
 

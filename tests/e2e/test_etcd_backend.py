@@ -5,8 +5,9 @@ import subprocess
 
 import pytest
 
-from tests.cluster import Cluster, eventually
+from tests.cluster import Cluster
 from tests.conftest import brought_up
+from tests.polling import eventually
 from tests.real_etcd import RealEtcd
 
 CONFIG = """

@@ -26,8 +26,8 @@ from kubus.explore.operators import OperatorSpec
 from kubus.explore.scenario import ExplorationError, Scenario
 from kubus.testing.cluster import Cluster
 from tests import installed
-from tests.cluster import eventually
 from tests.pages import examples, words_of
+from tests.polling import eventually
 
 CONFIG_MAPS = "/api/v1/namespaces/default/configmaps"
 OPERATOR = """

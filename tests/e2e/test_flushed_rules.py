@@ -7,7 +7,8 @@ from contextlib import contextmanager
 
 import pytest
 
-from tests.cluster import NODE_ADDRESS, Cluster, eventually
+from tests.cluster import NODE_ADDRESS, Cluster
+from tests.polling import eventually
 
 pytestmark = [pytest.mark.real, pytest.mark.timeout(120)]
 

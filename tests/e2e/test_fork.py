@@ -18,10 +18,11 @@ from kubus.runtime.cluster_time import read_offset_s
 from kubus.runtime.supervisor.datadir import lock_holder_pid
 from tests import traces
 from tests.advice import commands_in
-from tests.cluster import REAL_CONFIG, SIMULATED_CONFIG, STARTUP_TIMEOUT_S, eventually, undeclared_paths
+from tests.cluster import REAL_CONFIG, SIMULATED_CONFIG, STARTUP_TIMEOUT_S, undeclared_paths
 from tests.forks import APP, BUILD, ForkedCluster, forked_cluster
 from tests.ordinary_user import user_session
 from tests.pages import examples
+from tests.polling import eventually
 from tests.real_tier import need_real
 from tests.terminal import Terminal
 

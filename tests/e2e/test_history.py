@@ -8,8 +8,9 @@ import pytest
 
 import kubus
 from kubus.actors.apiserver.messages import HistoryObjectRequest, HistoryRequest
-from tests.cluster import Cluster, eventually
+from tests.cluster import Cluster
 from tests.pages import examples
+from tests.polling import eventually
 
 pytestmark = pytest.mark.timeout(240)
 

@@ -13,10 +13,11 @@ import pytest
 from cryptography import x509
 
 from kubus.runtime.system.command import find_program
-from tests.cluster import NODE_ADDRESS, Cluster, eventually
+from tests.cluster import NODE_ADDRESS, Cluster
 from tests.conftest import brought_up
 from tests.ingress import fetch_through_ingress, ingress_port
 from tests.pages import ROOT, examples
+from tests.polling import eventually
 from tests.processes import kill
 from tests.real_tier import need_real
 

@@ -16,9 +16,10 @@ import pytest
 
 from kubus.testing import network
 from tests import installed, traces
-from tests.cluster import Cluster, eventually
+from tests.cluster import Cluster
 from tests.docker_daemon import DockerDaemon, running_docker
 from tests.e2e.ci_guide import dev_container, gitlab_commands
+from tests.polling import eventually
 from tests.processes import processes_of
 from tests.real_tier import need_program, need_real
 from tests.tour import check_ingress, run_tour

@@ -13,8 +13,9 @@ from kubus.api.config import ClusterConfig, NodeConfig
 from kubus.bus import keys
 from kubus.cluster.keys import bus_keys, pki
 from tests import installed
-from tests.cluster import Cluster, eventually
+from tests.cluster import Cluster
 from tests.conftest import brought_up
+from tests.polling import eventually
 from tests.real_tier import need_real
 
 # Runs in its own mount namespace, where /etc is an overlay and /run looks like that of a machine with systemd.

@@ -8,8 +8,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.cluster import Cluster, eventually
+from tests.cluster import Cluster
 from tests.e2e.kubectl import Kubectl
+from tests.polling import eventually
 
 pytestmark = pytest.mark.timeout(120)
 

@@ -5,8 +5,8 @@ import json
 import pytest
 
 from kubus.runtime.system.cpu_cores import CORES_VARIABLE
-from kubus.testing.launched_cluster import eventually
 from tests.cluster import Cluster
+from tests.polling import eventually
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(600)]
 

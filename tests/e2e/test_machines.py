@@ -12,8 +12,8 @@ import pytest
 
 from kubus.api.addresses import Address
 from tests.chaos.machines import Machines
-from tests.cluster import eventually
 from tests.e2e.machine_pods import PODS
+from tests.polling import eventually
 
 CONFIG = """
 name: two-machines

@@ -8,8 +8,8 @@ from collections.abc import Iterator
 import pytest
 
 from tests.chaos.machines import Machines
-from tests.cluster import eventually
 from tests.e2e.machines_guide import BEGIN, COMMAND, CONFIG, GROW, JOIN, LOOK, REMOVE, RENEW, REPLACE, SHRINK, Manual
+from tests.polling import eventually
 from tests.real_tier import need_real
 
 pytestmark = [pytest.mark.real, pytest.mark.timeout(300)]

@@ -6,7 +6,8 @@ import pytest
 import yaml
 
 from tests.actors.apiserver.resources.documents import DOCUMENTS
-from tests.cluster import Cluster, eventually
+from tests.cluster import Cluster
+from tests.polling import eventually
 
 pytestmark = pytest.mark.timeout(180)
 

@@ -6,8 +6,9 @@ from collections.abc import Iterator
 import pytest
 import yaml
 
-from tests.cluster import Cluster, eventually
+from tests.cluster import Cluster
 from tests.pages import ROOT
+from tests.polling import eventually
 
 ONE = """
 name: growing

@@ -7,8 +7,9 @@ import pytest
 
 from kubus.cluster import exits
 from tests import traces
-from tests.cluster import Cluster, eventually
+from tests.cluster import Cluster
 from tests.e2e.sleeping_pod import POD, sleepers
+from tests.polling import eventually
 from tests.real_tier import need_real
 
 pytestmark = [pytest.mark.real, pytest.mark.timeout(240)]

@@ -7,8 +7,9 @@ from typing import Any
 import pytest
 
 from kubus.actors.proxy.kernel import TCP_BE_LIBERAL
-from tests.cluster import Cluster, eventually
+from tests.cluster import Cluster
 from tests.conftest import brought_up
+from tests.polling import eventually
 from tests.real_tier import need_real
 
 pytestmark = pytest.mark.real

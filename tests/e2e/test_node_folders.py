@@ -4,7 +4,8 @@ import json
 
 import pytest
 
-from tests.cluster import Cluster, eventually
+from tests.cluster import Cluster
+from tests.polling import eventually
 
 pytestmark = pytest.mark.real
 IMAGE = "kubus.local/toolbox:latest"

@@ -6,9 +6,10 @@ import pytest
 
 from kubus.api.addresses import Address
 from kubus.cluster.node_network.desired_state import namespace_path
-from tests.cluster import Cluster, eventually
+from tests.cluster import Cluster
 from tests.conftest import brought_up
 from tests.pages import examples
+from tests.polling import eventually
 from tests.real_tier import need_real
 
 pytestmark = [pytest.mark.real, pytest.mark.timeout(240)]

@@ -11,8 +11,9 @@ from collections.abc import Iterator
 import pytest
 
 from tests import traces
-from tests.cluster import STARTUP_TIMEOUT_S, eventually
+from tests.cluster import STARTUP_TIMEOUT_S
 from tests.pages import PART, ROOT, examples
+from tests.polling import eventually
 from tests.real_tier import need_real
 from tests.terminal import Machine, Terminal
 

@@ -10,7 +10,8 @@ import pytest
 
 from tests.actors.kubelet.containerd.images import private_registry
 from tests.actors.kubelet.containerd.images.private_registry import program  # noqa: F401 - a fixture
-from tests.cluster import NODE_ADDRESS, Cluster, eventually
+from tests.cluster import NODE_ADDRESS, Cluster
+from tests.polling import eventually
 
 pytestmark = [pytest.mark.real, pytest.mark.timeout(300)]
 

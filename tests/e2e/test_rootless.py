@@ -4,9 +4,10 @@ import json
 
 import pytest
 
-from tests.cluster import eventually, undeclared_paths
+from tests.cluster import undeclared_paths
 from tests.e2e.ci_guide import github_commands
 from tests.ordinary_user import UserSession, user_session
+from tests.polling import eventually
 from tests.tour import check_ingress, run_tour
 
 pytestmark = [pytest.mark.real, pytest.mark.timeout(400)]

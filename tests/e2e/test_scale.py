@@ -14,8 +14,9 @@ import pytest
 
 from tests.bench.bench_api import Target
 from tests.bench.bench_simulated import create_deployments, requests, running
-from tests.cluster import Cluster, eventually
+from tests.cluster import Cluster
 from tests.conftest import brought_up
+from tests.polling import eventually
 
 NODES, PODS = 200, 1000
 PATIENCE_S = 90.0

@@ -14,8 +14,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.cluster import Cluster, eventually
+from tests.cluster import Cluster
 from tests.e2e.streams import TOOLBOX, Terminal, background
+from tests.polling import eventually
 from tests.speed import check_in_benchmark
 
 pytestmark = [pytest.mark.real, pytest.mark.timeout(240)]

@@ -5,8 +5,9 @@ import re
 
 import pytest
 
-from tests.cluster import Cluster, eventually
+from tests.cluster import Cluster
 from tests.pages import ROOT
+from tests.polling import eventually
 from tests.processes import kill_container, processes_of
 from tests.terminal import Terminal
 from tests.tour import DEPLOYMENT

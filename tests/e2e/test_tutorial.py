@@ -4,8 +4,9 @@ import re
 from functools import partial
 from pathlib import Path
 
-from tests.cluster import Cluster, eventually
+from tests.cluster import Cluster
 from tests.pages import examples
+from tests.polling import eventually
 from tests.ports import own_ports
 from tests.terminal import Terminal
 

@@ -11,8 +11,9 @@ from pathlib import Path
 import pytest
 
 from tests import etcd_programs
-from tests.cluster import Cluster, eventually
+from tests.cluster import Cluster
 from tests.pages import PAGES, ROOT, examples
+from tests.polling import eventually
 from tests.terminal import Terminal
 from tests.tour import DEPLOYMENT
 

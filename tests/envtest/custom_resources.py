@@ -5,8 +5,8 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
-from kubus.testing.launched_cluster import eventually
 from tests.envtest.control_plane import ADVERTISED, Client, ControlPlane
+from tests.polling import eventually
 
 WIDGETS = "/apis/example.com/v1/namespaces/default/widgets"
 FREE_FORM = {"type": "object", "x-kubernetes-preserve-unknown-fields": True}

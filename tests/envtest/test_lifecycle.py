@@ -10,9 +10,9 @@ from pathlib import Path
 import psutil
 import pytest
 
-from kubus.testing.launched_cluster import eventually
 from tests.envtest.contract import DEFAULT, named, pod
 from tests.envtest.control_plane import TIMEOUT_S, ControlPlane, create_assets, programs_in
+from tests.polling import eventually
 
 DEPLOYMENTS = "/apis/apps/v1/namespaces/team/deployments"
 # Stands for a suite that starts both programs and then dies without stopping them.

@@ -1,6 +1,7 @@
 """Runs actors in the test's process, with informers that the test feeds."""
 
 import asyncio
+import functools
 from collections import defaultdict
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
@@ -12,6 +13,7 @@ import msgspec
 from kubus.api.client import ApiClient
 from kubus.api.config import ClusterConfig, NodeConfig
 from kubus.runtime.actor import Actor, Setup
+from tests import polling
 
 LIMIT_S = 60.0
 
@@ -67,8 +69,4 @@ async def living(
         actor.client.close()
 
 
-async def until(condition: Callable[[], bool]) -> None:
-    """Wait until a condition holds, yielding to other tasks between checks."""
-    async with asyncio.timeout(LIMIT_S):
-        while not condition():
-            await asyncio.sleep(0.001)
+until = functools.partial(polling.until, limit_s=LIMIT_S)

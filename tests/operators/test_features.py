@@ -17,7 +17,7 @@ import yaml
 
 from kubus.testing.cluster import Cluster
 from tests import installed
-from tests.cluster import eventually
+from tests.polling import eventually
 
 PLANTED = Path(__file__).with_name("planted")
 DATABASE = {"apiVersion": "example.com/v1", "kind": "Database", "metadata": {"name": "db"}, "spec": {"replicas": 1}}

@@ -13,9 +13,9 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from tests import releases
-from tests.cluster import eventually
 from tests.compatibility.upgrade import upgrade
 from tests.hosts import Host, Hosts, booted
+from tests.polling import eventually
 from tests.postgresql.image import create_context, find_postgresql
 
 HERE = Path(__file__).parent

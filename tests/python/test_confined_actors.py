@@ -12,7 +12,8 @@ import kubus
 from kubus.bus import keys
 from kubus.cluster.up.custom_users import DEFAULT_FIRST_USER_ID, ROLE_LIST_FILE
 from kubus.testing.cluster import Cluster as PluginCluster
-from tests.cluster import Cluster, eventually
+from tests.cluster import Cluster
+from tests.polling import eventually
 from tests.ports import own_ports
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux" or os.geteuid() != 0, reason="only root can change users")

@@ -17,7 +17,7 @@ from kubus.testing.cluster import Cluster
 from kubus.testing.pod_access import SimulatedNodeError
 from kubus.testing.redaction import Redactor
 from tests import installed
-from tests.cluster import eventually
+from tests.polling import eventually
 from tests.python.widget_operator import ADMIN_BINDING, CRD, widget
 from tests.real_tier import need_real
 

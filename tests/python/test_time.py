@@ -25,8 +25,8 @@ from kubus.cluster.time_advance.client import advance_time
 from kubus.runtime.cluster_time import OFFSET_FILE
 from kubus.testing.cluster import Cluster
 from tests import installed
-from tests.cluster import eventually
 from tests.pages import examples, words_of
+from tests.polling import eventually
 
 pytestmark = pytest.mark.timeout(600)
 HOUR, DAY, MARGIN_S = 3600, 86400, 300

@@ -19,10 +19,10 @@ from kubus.bus import keys
 from kubus.cluster.up.control_plane_user import DEFAULT_USER_ID
 from tests import installed
 from tests.chaos.machines import Machine, Machines
-from tests.cluster import eventually
 from tests.e2e import node_pools
 from tests.e2e.node_pools import WAIT_S, fetch, members, ready_pods, until_settled
 from tests.pages import examples
+from tests.polling import eventually
 from tests.real_tier import need_real
 
 pytestmark = [pytest.mark.real, pytest.mark.timeout(600)]

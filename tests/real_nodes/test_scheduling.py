@@ -5,10 +5,11 @@ from collections.abc import Iterator
 import pytest
 
 from kubus.api.meta import get_condition
-from tests.cluster import Cluster, eventually
+from tests.cluster import Cluster
 from tests.conftest import brought_up
 from tests.e2e import node_pools
 from tests.e2e.node_pools import WAIT_S, ready_pods, writers_of
+from tests.polling import eventually
 from tests.real_nodes.workloads import (
     IDLE,
     clear,

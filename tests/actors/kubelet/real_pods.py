@@ -5,9 +5,10 @@ from typing import Any
 
 import kubus
 from tests import traces
-from tests.cluster import Cluster, eventually
+from tests.cluster import Cluster
 from tests.conformance.access import Api
 from tests.conformance.pods import SLEEP, Space, condition_of, status_of
+from tests.polling import eventually
 
 IMAGE = "kubus.local/toolbox:latest"
 

@@ -23,7 +23,8 @@ from tests.actors.kubelet.real_pods import (
     script,
     status,
 )
-from tests.cluster import Cluster, eventually
+from tests.cluster import Cluster
+from tests.polling import eventually
 
 pytestmark = [pytest.mark.real, pytest.mark.timeout(300)]
 

@@ -1,24 +1,17 @@
 """A group of state actors, each a process of its own, in one directory."""
 
 import contextlib
-import time
+import functools
 
 from kubus.actors.state import messages as m
 from kubus.bus import BlockingClient, BusError
+from tests import polling
 from tests.actors.state.state_process import StateProcess
 
 WAIT_S = 20.0
 
 
-def eventually(condition, seconds=WAIT_S):
-    """Return the first true value of a condition."""
-    deadline = time.monotonic() + seconds
-    while True:
-        with contextlib.suppress(BusError):
-            if value := condition():
-                return value
-        assert time.monotonic() < deadline, "it did not come true in time"
-        time.sleep(0.01)
+eventually = functools.partial(polling.eventually, limit_s=WAIT_S, interval_s=0.01, retry_on=(BusError,))
 
 
 class StateGroup:

@@ -14,6 +14,7 @@ from kubus.actors.state import messages as m
 from kubus.actors.state.mvcc.watch_index import prefix_end
 from kubus.bus import BusError, Client, DeadlineExceeded, Refused, RemoteError, Subscriber, Unavailable
 from kubus.runtime.system.disk import DirectoryFile
+from tests import polling
 from tests.actors.state.state_process import StateProcess
 
 
@@ -42,11 +43,7 @@ def refusal(process, request, **fields):
     return refused.value.kind
 
 
-def eventually(condition, seconds=30.0):
-    deadline = time.monotonic() + seconds
-    while not condition():
-        assert time.monotonic() < deadline, "it did not come true in time"
-        time.sleep(0.01)
+eventually = functools.partial(polling.eventually, interval_s=0.01, retry_on=())
 
 
 def has_grown(collection, size):

@@ -7,10 +7,10 @@ import time
 
 import pytest
 
-from tests.cluster import eventually
 from tests.conformance.access import Object
 from tests.conformance.control_plane.workloads import owners
 from tests.conformance.pods import Space, container, pod
+from tests.polling import eventually
 
 pytestmark = pytest.mark.timeout(90)
 

@@ -4,10 +4,10 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.cluster import eventually
 from tests.conformance.access import STRATEGIC, Object
 from tests.conformance.control_plane.workloads import has_pods, living, reference, template
 from tests.conformance.pods import Space, is_ready
+from tests.polling import eventually
 
 pytestmark = pytest.mark.timeout(90)
 

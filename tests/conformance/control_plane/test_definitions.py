@@ -2,13 +2,13 @@
 
 import pytest
 
-from tests.cluster import eventually
 from tests.conformance.access import Api, Object
 from tests.conformance.definitions import DEFINITIONS, Custom, definition, established, is_established, version
 from tests.conformance.lives import holds
 from tests.conformance.pods import Space
 from tests.conformance.watching import watching
 from tests.e2e.conversion_webhook import ConversionWebhook
+from tests.polling import eventually
 
 pytestmark = pytest.mark.timeout(60)
 

@@ -7,12 +7,12 @@ from typing import Any
 
 import pytest
 
-from tests.cluster import eventually
 from tests.conformance.access import Api, Object, Refused
 from tests.conformance.definitions import DEFINITIONS, definition, established
 from tests.conformance.pods import Space
 from tests.conformance.watching import watching
 from tests.e2e.extension_server import GROUP, VERSION, ExtensionServer
+from tests.polling import eventually
 
 pytestmark = pytest.mark.timeout(60)
 

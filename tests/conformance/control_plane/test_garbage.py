@@ -4,7 +4,6 @@ from collections.abc import Callable
 
 import pytest
 
-from tests.cluster import eventually
 from tests.conformance.control_plane.workloads import (
     CONTROLLERS,
     DEPLOYMENTS,
@@ -18,6 +17,7 @@ from tests.conformance.control_plane.workloads import (
     reference,
 )
 from tests.conformance.pods import Space, container, pod
+from tests.polling import eventually
 
 pytestmark = pytest.mark.timeout(60)
 

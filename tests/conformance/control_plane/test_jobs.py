@@ -4,10 +4,10 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.cluster import eventually
 from tests.conformance.access import STRATEGIC, Object
 from tests.conformance.control_plane.workloads import delete, living, owners
 from tests.conformance.pods import Space, condition_of, container, is_ready, pod
+from tests.polling import eventually
 
 pytestmark = pytest.mark.timeout(90)
 

@@ -2,9 +2,9 @@
 
 import pytest
 
-from tests.cluster import eventually
 from tests.conformance.access import Api
 from tests.conformance.pods import Space, condition_of, config_map, container, pod, space_of
+from tests.polling import eventually
 
 pytestmark = pytest.mark.timeout(60)
 

@@ -6,10 +6,10 @@ from typing import Any
 
 import pytest
 
-from tests.cluster import eventually
 from tests.conformance.access import Object, Refused
 from tests.conformance.control_plane.workloads import DEPLOYMENTS, deployment
 from tests.conformance.pods import Space
+from tests.polling import eventually
 
 pytestmark = pytest.mark.timeout(60)
 

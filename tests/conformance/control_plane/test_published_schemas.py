@@ -4,10 +4,10 @@ import json
 
 import pytest
 
-from tests.cluster import eventually
 from tests.conformance.access import JSON_PATCH, Api, Object
 from tests.conformance.definitions import DEFINITIONS, GROUP, Custom, definition, established, version
 from tests.conformance.pods import Space
+from tests.polling import eventually
 
 pytestmark = pytest.mark.timeout(60)
 

@@ -4,10 +4,10 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.cluster import eventually
 from tests.conformance.access import Api, Object, Refused
 from tests.conformance.lives import holds
 from tests.conformance.pods import Space, config_map, container, pod, secret, space_of
+from tests.polling import eventually
 
 pytestmark = pytest.mark.timeout(60)
 

@@ -5,9 +5,9 @@ from typing import Any
 
 import pytest
 
-from tests.cluster import eventually
 from tests.conformance.access import Api, Object, Refused
 from tests.conformance.pods import Space, condition_of, container, is_ready, pod, space_of
+from tests.polling import eventually
 
 pytestmark = pytest.mark.timeout(60)
 

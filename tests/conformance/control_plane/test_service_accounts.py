@@ -4,10 +4,10 @@ import base64
 
 import pytest
 
-from tests.cluster import eventually
 from tests.conformance.access import Api, Object
 from tests.conformance.pods import Space
 from tests.conformance.watching import watching
+from tests.polling import eventually
 
 pytestmark = pytest.mark.timeout(60)
 

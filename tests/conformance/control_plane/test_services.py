@@ -7,10 +7,10 @@ from typing import Any
 
 import pytest
 
-from tests.cluster import eventually
 from tests.conformance.access import Api, Object
 from tests.conformance.pods import Space, condition_of, container, pod
 from tests.conformance.watching import watching
+from tests.polling import eventually
 
 pytestmark = pytest.mark.timeout(90)
 

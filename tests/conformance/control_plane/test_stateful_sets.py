@@ -5,10 +5,10 @@ from typing import Any
 
 import pytest
 
-from tests.cluster import eventually
 from tests.conformance.access import STRATEGIC, Api, Object
 from tests.conformance.pods import Space, container, is_ready, pod, space_of
 from tests.conformance.watching import watching
+from tests.polling import eventually
 
 pytestmark = pytest.mark.timeout(90)
 

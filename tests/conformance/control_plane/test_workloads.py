@@ -5,7 +5,6 @@ from typing import Any
 
 import pytest
 
-from tests.cluster import eventually
 from tests.conformance.access import STRATEGIC, Api, Object, Refused
 from tests.conformance.control_plane.workloads import (
     CONTROLLERS,
@@ -21,6 +20,7 @@ from tests.conformance.control_plane.workloads import (
 from tests.conformance.lives import Life, goes_through, is_discovered, status_of_one
 from tests.conformance.pods import Space, condition_of, container, is_ready, pod, space_of
 from tests.conformance.watching import watching
+from tests.polling import eventually
 
 pytestmark = pytest.mark.timeout(90)
 

@@ -1,8 +1,8 @@
 """Builders and queries for the workloads of the control-plane conformance tests."""
 
-from tests.cluster import eventually
 from tests.conformance.access import Object
 from tests.conformance.pods import Space, container, pod
+from tests.polling import eventually
 
 DEPLOYMENTS, REPLICA_SETS, CONTROLLERS = "apps/v1/deployments", "apps/v1/replicasets", "replicationcontrollers"
 

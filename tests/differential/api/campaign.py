@@ -23,11 +23,12 @@ import yaml
 
 from kubus.actors.apiserver.serializer.protobuf import encode
 from kubus.testing import network
-from tests.cluster import Cluster, eventually
+from tests.cluster import Cluster
 from tests.differential import intended
 from tests.differential.api.cases import APPLY, DRY_RUN, PATCHES, PROTOBUF, TABLE, Case, Generator, Json, edited
 from tests.differential.api.comparison import CLASSES, RESULT, VERDICT, Response, compare, content
 from tests.differential.reference import Reference, entered
+from tests.polling import eventually
 
 NAMESPACE = "differ"
 CONFIG = "{apiserver: {port: 0}, nodes: {m1: {roles: [state, apiserver]}}}"

@@ -25,9 +25,10 @@ from kubus.actors.kubelet.containerd.paths import ContainerdPaths, containerd_pa
 from kubus.actors.kubelet.runtime.machine import CGROUP_ROOT
 from kubus.cluster.keys.pki import issue_client_certificate, issue_kubelet_certificate
 from kubus.cluster.keys.pki_files import PkiPaths
-from tests.cluster import NODE_ADDRESS, STARTUP_TIMEOUT_S, Cluster, eventually
+from tests.cluster import NODE_ADDRESS, STARTUP_TIMEOUT_S, Cluster
 from tests.conformance.access import Api
 from tests.differential.reference import need
+from tests.polling import eventually
 from tests.real_tier import need_real
 
 SIDES = ("kubus", "reference")  # the Nodes are named node-kubus and node-reference

@@ -7,10 +7,10 @@ import subprocess
 
 import pytest
 
-from tests.cluster import eventually
 from tests.differential.node import campaign, kubelets
 from tests.differential.node.kubelets import REFERENCE_NODE
 from tests.differential.node.pods import IMAGE
+from tests.polling import eventually
 
 PODS = 300
 WEB_SERVER = "echo hello >/www/index.html; httpd -p 80 -h /www; echo one; echo two; read line; echo got $line; cat"

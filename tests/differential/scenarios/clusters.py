@@ -25,6 +25,7 @@ from tests.cluster import Cluster
 from tests.conformance.access import MERGE, Api
 from tests.differential.reference import Reference, entered
 from tests.differential.scenarios.steps import RESOURCES, Object, Resource
+from tests.polling import until
 
 SCENARIO_ID = re.compile(r"s\d{6}")
 EVENTS = Resource("v1", "events")
@@ -140,9 +141,7 @@ class ControlPlane:
 
     async def until(self, condition: Callable[[], Any]) -> None:
         """Wait for a condition on what the watches have reported. Raises TimeoutError."""
-        async with asyncio.timeout(RESPONSE_TIMEOUT_S):
-            while not condition():
-                await asyncio.sleep(PROBE_PERIOD_S / 4)
+        await until(condition, limit_s=RESPONSE_TIMEOUT_S, interval_s=PROBE_PERIOD_S / 4)
 
     def touch(self, view: View) -> None:
         view.changed_s, view.changed_round = time.monotonic(), self.rounds

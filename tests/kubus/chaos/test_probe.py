@@ -11,8 +11,8 @@ from kubus.chaos.steady_state import NotSteady
 from kubus.chaos.timeline import Timeline, TimelineRecorder
 from kubus.chaos.verdict import evaluate_timeline
 from kubus.runtime.supervisor.process import start_time
-from tests.cluster import eventually
 from tests.kubus.chaos.timelines import timeline
+from tests.polling import eventually
 from tests.sim import virtual_time
 
 LIMIT_S = 600

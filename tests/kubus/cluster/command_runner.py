@@ -6,7 +6,7 @@ import subprocess
 from pathlib import Path
 
 from tests import installed
-from tests.cluster import eventually
+from tests.polling import eventually
 
 HERE = Path(__file__).parent
 CONFIG = """

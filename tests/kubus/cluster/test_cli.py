@@ -2,13 +2,13 @@
 
 import base64
 import contextlib
+import functools
 import json
 import os
 import signal
 import stat
 import subprocess
 import sys
-import time
 from pathlib import Path
 
 import pytest
@@ -19,6 +19,7 @@ from cryptography import x509
 from kubus.cli import main
 from kubus.cluster import exits
 from kubus.cluster.up.control_plane_user import DEFAULT_USER_ID
+from tests import polling
 from tests.kubus.cluster.command_runner import HERE, Kubus
 
 ROOT = HERE.parents[2]
@@ -39,12 +40,7 @@ def is_alive(pid: int) -> bool:
         return False
 
 
-def until(condition, within_s: float = 20.0):
-    deadline = time.monotonic() + within_s
-    while not (found := condition()):
-        assert time.monotonic() < deadline, "not in time"
-        time.sleep(0.01)
-    return found
+eventually = functools.partial(polling.eventually, limit_s=20.0, interval_s=0.01, retry_on=())
 
 
 @pytest.fixture
@@ -88,8 +84,8 @@ def test_up_detached_status_kill_and_down(kubus):
     assert "kubus: warm-parent" in Path(f"/proc/{status['supervisor']['warm_parent_pid']}/cmdline").read_text()
 
     assert "Sent SIGKILL" in kubus.run("kill", "scheduler").stdout
-    until(lambda: [row["restarts"] for row in kubus.status()["actors"]].count(1) == 1)
-    until(lambda: all(row["health"] == "serving" for row in kubus.status()["actors"]))
+    eventually(lambda: [row["restarts"] for row in kubus.status()["actors"]].count(1) == 1)
+    eventually(lambda: all(row["health"] == "serving" for row in kubus.status()["actors"]))
     assert "SIGTERM" in kubus.run("kill", "kubelet@w1", "--signal", "term").stdout
 
     pids = kubus.pids()
@@ -243,7 +239,7 @@ def test_an_actor_that_can_not_start_is_reported_while_the_rest_runs(kubus):
     def healths() -> dict[str, str]:
         return {row["name"]: row["health"] for row in kubus.status()["actors"]}
 
-    until(lambda: healths()["kubelet@w1"] == "serving")  # which may have begun later than the other gave up
+    eventually(lambda: healths()["kubelet@w1"] == "serving")  # which may have begun later than the other gave up
     assert healths()["scheduler@m1"] == "failed"
     assert "broken on purpose" in kubus.run("logs", "scheduler").stdout
     kubus.run("status", check=1)

@@ -12,6 +12,7 @@ import pytest
 
 from kubus.runtime.forkserver.link import ForkServerClient
 from kubus.runtime.forkserver.messages import Exited, Forked, Ready, StartActor, StartCommand
+from tests.polling import until
 
 ACTOR = """
 from kubus.runtime.actor import Actor
@@ -77,9 +78,8 @@ async def gone(pid: int, within_s: float = 10.0) -> bool:
 
 
 async def until_title(pid: int, title: str) -> None:
-    async with asyncio.timeout(10):
-        while Path(f"/proc/{pid}/cmdline").read_bytes().rstrip(b"\0").decode() != title:
-            await asyncio.sleep(0.01)
+    cmdline = Path(f"/proc/{pid}/cmdline")
+    await until(lambda: cmdline.read_bytes().rstrip(b"\0").decode() == title, title, 10, interval_s=0.01)
 
 
 @pytest.fixture

@@ -18,6 +18,7 @@ from kubus.runtime.supervisor.messages import KillRequest, RestartRequest, Statu
 from kubus.runtime.supervisor.rundir import find_run_dir, prepare_run_dir
 from kubus.runtime.supervisor.shell import ClusterSettings, Supervisor
 from kubus.runtime.supervisor.spec import ActorLaunchSpec, ChildSpec, CommandLaunchSpec, RestartPolicy
+from tests.polling import until
 from tests.ports import own_ports
 
 ACTORS = """
@@ -73,10 +74,13 @@ class Running:
         return {row.name: row for row in answer.actors}
 
     async def until(self, healths, within_s=LIMIT_S):
-        async with asyncio.timeout(within_s):
-            while {name: child.health for name, child in self.supervisor.core.children.items()} != healths:
-                assert not self.task.done(), self.task.result()
-                await asyncio.sleep(0.005)
+        def has_healths():
+            if {name: child.health for name, child in self.supervisor.core.children.items()} == healths:
+                return True
+            assert not self.task.done(), self.task.result()
+            return False
+
+        await until(has_healths, str(healths), within_s, interval_s=0.005)
 
     def pid(self, name):
         return self.supervisor.core.children[name].pid

@@ -26,6 +26,7 @@ from tests.actors.apiserver.api_harness import LIMIT_S, config_map, serving
 from tests.actors.apiserver.flowcontrol.objects import flow_schema, level, priority_level, schema
 from tests.actors.apiserver.http.peer import CMS
 from tests.actors.apiserver.storage.carrier import Carrier
+from tests.polling import until
 
 ANN = Identity("ann", (AUTHENTICATED,))
 GROUP = "/apis/flowcontrol.apiserver.k8s.io/v1"
@@ -34,11 +35,6 @@ GROUP = "/apis/flowcontrol.apiserver.k8s.io/v1"
 @pytest.fixture(scope="module")
 def pki(tmp_path_factory):
     return ensure_pki(tmp_path_factory.mktemp("pki"), ClusterConfig(nodes={})).directory
-
-
-async def until(condition) -> None:
-    while not condition():
-        await asyncio.sleep(0.001)
 
 
 # Each of these blocks one queue until `stack` closes, and returns a function that counts the requests in it.

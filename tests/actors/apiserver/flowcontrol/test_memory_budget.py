@@ -14,6 +14,7 @@ from kubus.actors.apiserver.flowcontrol.limits import (
     estimate_write_memory,
 )
 from tests.actors.apiserver.api_harness import ADMIN, Api, config_map, pod, with_account, with_api
+from tests.polling import until
 
 PODS = "/api/v1/namespaces/default/pods"
 CONFIG_MAPS = "/api/v1/namespaces/default/configmaps"
@@ -21,12 +22,6 @@ CONFIG_MAPS = "/api/v1/namespaces/default/configmaps"
 
 def large_pod(containers: int = 1000) -> dict:
     return pod("large", containers=[{"name": f"c{number}", "image": "i"} for number in range(containers)])
-
-
-async def until(condition) -> None:
-    async with asyncio.timeout(20):
-        while not condition():
-            await asyncio.sleep(0.001)
 
 
 def test_users_take_turns_and_one_user_cannot_take_the_whole_budget():

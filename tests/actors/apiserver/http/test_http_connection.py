@@ -11,6 +11,7 @@ from kubus.actors.apiserver.http import connection as http_connection
 from kubus.actors.apiserver.request.call import MAX_BODY_BYTES
 from tests.actors.apiserver.api_harness import ADMIN, LIMIT_S, config_map, serving
 from tests.actors.apiserver.http.peer import CMS, Peer
+from tests.polling import until
 
 
 def over_http(test):
@@ -304,12 +305,6 @@ def start_long_request(peer: Peer, name: str) -> bytes:
     )
     peer.send(f"POST {CMS} HTTP/1.1\nHost: x\nContent-Length: {len(body)}\n\n", body[: len(body) // 2])
     return body[len(body) // 2 :]
-
-
-async def until(condition) -> None:
-    async with asyncio.timeout(LIMIT_S):
-        while not condition():
-            await asyncio.sleep(0.001)
 
 
 @over_http

@@ -14,6 +14,7 @@ from kubus.actors.apiserver.http.server import create_server_tls_context, open_l
 from kubus.actors.apiserver.http.tls_transport import TlsTransport
 from kubus.api.config import ClusterConfig
 from kubus.cluster.keys.pki import ensure_pki
+from tests.polling import until
 from tests.speed import check_in_benchmark
 
 LARGE = 3_000_000
@@ -104,11 +105,6 @@ def run(test):
     asyncio.run(main())
 
 
-async def eventually(condition) -> None:
-    while not condition():
-        await asyncio.sleep(0.002)
-
-
 def read_all(connection: ssl.SSLSocket) -> bytes:
     data = b""
     while more := connection.recv(1 << 18):
@@ -178,7 +174,7 @@ def test_several_records_are_corked_and_then_flushed(pki):
     async def test():
         with door(pki) as opened:
             with await asyncio.to_thread(opened.client) as connection:
-                await eventually(lambda: opened.made)
+                await until(lambda: opened.made)
                 transport = opened.made[0].transport
                 loop, took_s = asyncio.get_running_loop(), []
                 for _ in range(20):
@@ -199,12 +195,12 @@ def test_shared_receive_buffer_does_not_leak_data_between_connections(pki):
     async def test():
         with door(pki) as opened:
             one, other = await asyncio.gather(asyncio.to_thread(opened.client), asyncio.to_thread(opened.client))
-            await eventually(lambda: len(opened.made) == 2)
+            await until(lambda: len(opened.made) == 2)
             with one, other:
                 for _ in range(20):
                     await asyncio.to_thread(one.sendall, b"1" * 10_000)
                     await asyncio.to_thread(other.sendall, b"2" * 10_000)
-                await eventually(lambda: sum(len(made.received) for made in opened.made) == 400_000)
+                await until(lambda: sum(len(made.received) for made in opened.made) == 400_000)
             assert {bytes(set(made.received)) for made in opened.made} == {b"1", b"2"}
 
     run(test())
@@ -214,7 +210,7 @@ def test_protocol_is_paused_while_the_peer_reads_too_slowly(pki):
     async def test():
         with door(pki) as opened:
             with await asyncio.to_thread(opened.client) as connection:
-                await eventually(lambda: opened.made)
+                await until(lambda: opened.made)
                 (protocol,) = opened.made
                 sent = 0
                 while not protocol.calls:
@@ -236,7 +232,7 @@ def test_client_reads_the_whole_response_while_still_sending(pki):
     async def test():
         with door(pki) as opened:
             with await asyncio.to_thread(opened.client) as connection:
-                await eventually(lambda: opened.made)
+                await until(lambda: opened.made)
                 transport = opened.made[0].transport
                 transport.pause_reading()
                 await asyncio.to_thread(connection.sendall, b"s" * 50_000)
@@ -254,14 +250,14 @@ def test_reading_pauses_and_resumes(pki):
     async def test():
         with door(pki) as opened:
             with await asyncio.to_thread(opened.client) as connection:
-                await eventually(lambda: opened.made)
+                await until(lambda: opened.made)
                 (protocol,) = opened.made
                 protocol.transport.pause_reading()
                 await asyncio.to_thread(connection.sendall, b"r" * 40_000)
                 await asyncio.sleep(0.02)
                 assert protocol.received == b""
                 protocol.transport.resume_reading()
-                await eventually(lambda: len(protocol.received) == 40_000)
+                await until(lambda: len(protocol.received) == 40_000)
 
     run(test())
 
@@ -270,7 +266,7 @@ def test_peer_reset_reports_connection_lost(pki):
     async def test():
         with door(pki) as opened:
             connection = await asyncio.to_thread(opened.client)
-            await eventually(lambda: opened.made)
+            await until(lambda: opened.made)
             linger = b"\x01\x00\x00\x00\x00\x00\x00\x00"  # on, for no time: closing resets
             connection.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, linger)
             connection.close()
@@ -285,7 +281,7 @@ def test_bytes_that_fail_tls_end_a_connection(pki):
     async def test():
         with door(pki) as opened:
             connection = await asyncio.to_thread(opened.client)
-            await eventually(lambda: opened.made)
+            await until(lambda: opened.made)
             with socket.socket(fileno=connection.detach()) as raw:
                 raw.sendall(b"\x17\x03\x03\x00\x20" + b"?" * 32)
                 assert isinstance(await opened.made[0].lost, ssl.SSLError)
@@ -317,7 +313,7 @@ def test_peer_that_does_not_close_its_side_is_aborted(pki, monkeypatch):
     async def test():
         with door(pki) as opened:
             with await asyncio.to_thread(opened.client) as connection:
-                await eventually(lambda: opened.made)
+                await until(lambda: opened.made)
                 opened.made[0].transport.close()
                 assert await opened.made[0].lost is None
                 assert threading.active_count() and connection.fileno() > 0

@@ -10,6 +10,7 @@ from kubus.actors.state import errors
 from kubus.actors.state import messages as m
 from kubus.bus import Client, Server, StreamLost
 from kubus.simulation.world.network import SimulatedNetwork
+from tests.polling import until
 from tests.sim import virtual_time
 
 NAMES = ("state@m1", "state@m2", "state@m3")
@@ -121,18 +122,16 @@ def test_a_leader_that_serves_its_peers_and_not_its_clients_is_noticed(play):
         loop = asyncio.get_running_loop()
         reach = DatastoreHealthCheck(state)
 
-        async def until(wanted):
-            async with asyncio.timeout(10):
-                while reach.last_error() != wanted:
-                    await asyncio.sleep(0.01)
+        async def until_error(wanted):
+            await until(lambda: reach.last_error() == wanted, limit_s=10, interval_s=0.01)
 
         await state.ping_leader()
         group["state@m1"].hangs = True
         begin = loop.time()
-        await until(UNRESPONSIVE_MESSAGE)
+        await until_error(UNRESPONSIVE_MESSAGE)
         assert loop.time() - begin < 1.0
         group["state@m1"].hangs = False
-        await until("")
+        await until_error("")
 
     play(test)
 

@@ -5,6 +5,7 @@ import asyncio
 from kubus.actors.apiserver.storage import backend
 from kubus.actors.apiserver.storage.backend import UNRESPONSIVE_AFTER_S, UNRESPONSIVE_MESSAGE, DatastoreHealthCheck
 from kubus.bus import Unavailable
+from tests.polling import until
 
 LIMIT_S = 10.0
 
@@ -23,10 +24,9 @@ class State:
             raise self.error
 
 
-async def until(state_health, wanted):
-    async with asyncio.timeout(LIMIT_S):
-        while not (state_health.last_error() == wanted or (wanted and state_health.last_error().startswith(wanted))):
-            await asyncio.sleep(0.005)
+async def until_error(state_health, wanted):
+    error = state_health.last_error
+    await until(lambda: error().startswith(wanted) if wanted else error() == wanted, limit_s=LIMIT_S)
 
 
 def test_unresponsive_datastore_and_its_recovery_are_detected(monkeypatch):
@@ -37,7 +37,7 @@ def test_unresponsive_datastore_and_its_recovery_are_detected(monkeypatch):
         found, begin = DatastoreHealthCheck(state), asyncio.get_running_loop().time()
         assert found.last_error() == ""
         state.may_answer.clear()  # before the first question has come to it
-        await until(found, UNRESPONSIVE_MESSAGE)
+        await until_error(found, UNRESPONSIVE_MESSAGE)
         assert asyncio.get_running_loop().time() - begin >= UNRESPONSIVE_AFTER_S
         before = state.request_count
         async with asyncio.timeout(LIMIT_S):
@@ -45,9 +45,9 @@ def test_unresponsive_datastore_and_its_recovery_are_detected(monkeypatch):
                 assert found.last_error() == UNRESPONSIVE_MESSAGE
                 await asyncio.sleep(0.005)
         state.may_answer.set()
-        await until(found, "")
+        await until_error(found, "")
         state.error = Unavailable("nobody listens")
-        await until(found, f"{UNRESPONSIVE_MESSAGE}: nobody")
+        await until_error(found, f"{UNRESPONSIVE_MESSAGE}: nobody")
 
     asyncio.run(main())
 

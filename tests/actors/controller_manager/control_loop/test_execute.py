@@ -30,6 +30,7 @@ from kubus.api.client.election import NotLeader
 from kubus.api.config import ClusterConfig
 from kubus.bus import DeadlineExceeded
 from kubus.runtime.clock import ManualClock, SystemClock
+from tests import polling
 from tests.actors.controller_manager.objects import pod
 from tests.actors.controller_manager.simulation import Recorded, SimulatedCaches, SimulatedMachines
 from tests.actors.controller_manager.world import Faults, World
@@ -275,11 +276,13 @@ async def shell(troubles, until):
     world.put("pods", new_pod(name="a"))
     caches.found["pods"].relist()
     running = asyncio.ensure_future(echo.run())
-    async with asyncio.timeout(30):
-        while not until(world, echo) and not running.done():
-            await asyncio.sleep(0.001)
-            while caches.found["pods"].behind:
-                caches.found["pods"].learn()
+
+    def is_over():
+        while caches.found["pods"].behind:
+            caches.found["pods"].learn()
+        return until(world, echo) or running.done()
+
+    await polling.until(is_over, limit_s=30)
     if running.done():
         running.result()
     running.cancel()

@@ -15,6 +15,7 @@ from kubus.actors.controller_manager.control_loop.turns import Turns
 from kubus.actors.controller_manager.workloads.replicaset.controller import ReplicaSetController
 from tests.actors.controller_manager.objects import replica_set
 from tests.actors.controller_manager.simulation import Simulation
+from tests.polling import until
 
 LARGE = LARGE_BATCH_WRITES + 1
 
@@ -44,11 +45,14 @@ def test_a_small_replica_set_scales_while_large_ones_are_blocked() -> None:
         return await create(resource, obj, namespace)
 
     async def run_until(condition: Callable[[], bool]) -> None:
-        async with asyncio.timeout(60):
-            while not condition():
-                for informer in simulation.caches.found.values():
-                    informer.relist()
-                await asyncio.sleep(0)
+        def check_or_relist() -> bool:
+            if condition():
+                return True
+            for informer in simulation.caches.found.values():
+                informer.relist()
+            return False
+
+        await until(check_or_relist, limit_s=60, interval_s=0)
 
     async def main() -> None:
         await simulation.begin()

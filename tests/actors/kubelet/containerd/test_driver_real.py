@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import functools
 import json
 import os
 import platform
@@ -49,6 +50,7 @@ from kubus.actors.kubelet.volumes.mounting import mount_layers
 from kubus.api.machine.conntrack import parse_flows
 from kubus.cluster.purge.leftovers import find_machine_resources
 from kubus.runtime.system import deletion
+from tests import polling
 from tests.actors.kubelet.containerd.node import POD_CIDR, TOOLBOX, Node, container, running_node, sandbox, until_up
 from tests.actors.kubelet.containerd.registry import PASSWORD, USER, registry
 from tests.speed import check_in_benchmark
@@ -78,10 +80,7 @@ async def gone(driver, *sandbox_ids: str) -> None:
         await driver.remove_sandbox(sandbox_id)
 
 
-async def until(condition, limit_s: float = 10.0) -> None:
-    async with asyncio.timeout(limit_s):
-        while not await condition():
-            await asyncio.sleep(0.01)
+until = functools.partial(polling.until, limit_s=10.0, interval_s=0.01)
 
 
 def test_two_containers_share_volume_and_network(node):

@@ -10,6 +10,7 @@ from kubus.actors.kubelet.node.registration import LEASES, NodeRegistration
 from kubus.api.config import KubeletConfig
 from kubus.runtime.clock import SystemClock
 from tests.actors.kubelet.fake_api import FakeApi
+from tests.polling import until
 
 MACHINE = Machine({"cpu": "4", "memory": "8Gi", "pods": "110"})
 
@@ -46,12 +47,7 @@ class Life:
         self.faults += 1
         before = self.writes("patch", "nodes")
         self.registration.schedule_status_update()
-        await self.until(lambda: self.writes("patch", "nodes") > before)
-
-    async def until(self, condition) -> None:
-        async with asyncio.timeout(20):
-            while not condition():
-                await asyncio.sleep(0.001)
+        await until(lambda: self.writes("patch", "nodes") > before)
 
     def writes(self, verb: str, resource: str) -> int:
         return self.api.writes.count((verb, resource))
@@ -66,7 +62,7 @@ def live(test):
     async def main():
         life = Life()
         try:
-            await life.until(lambda: life.writes("patch", "nodes") and life.writes("create", LEASES))
+            await until(lambda: life.writes("patch", "nodes") and life.writes("create", LEASES))
             await test(life)
         finally:
             await life.end()
@@ -101,7 +97,7 @@ async def test_a_node_that_was_deleted_is_registered_again(life):
 async def test_a_node_that_was_deleted_before_the_informer_saw_it_is_registered_again(life):
     life.api.drop("nodes", "w1")
     await life.sync_status()
-    await life.until(lambda: life.writes("create", "nodes") == 2)
+    await until(lambda: life.writes("create", "nodes") == 2)
 
 
 @live

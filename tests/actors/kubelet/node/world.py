@@ -20,6 +20,7 @@ from kubus.runtime.background import LoopExceptionHandler
 from kubus.runtime.informer import Informer
 from tests.actors.kubelet.fake_api import FakeApi, PersistentDriver
 from tests.actors.kubelet.sample_pods import pod
+from tests.polling import until
 from tests.sim.virtual_time import VirtualClock, run
 
 RULE = "simulated.kubus.dev/"
@@ -119,9 +120,11 @@ class World:
     async def until(self, condition: Callable[[], Any], limit_s: float = 60.0) -> float:
         """Wait in virtual time; return how long it took."""
         begin = self.clock.monotonic()
-        while not condition():
-            assert self.clock.monotonic() - begin < limit_s, f"not within {limit_s} s: {self.api.objects.get('pods')}"
-            await asyncio.sleep(0.01)
+        try:
+            await until(condition, limit_s=limit_s, interval_s=0.01)
+        except TimeoutError as error:
+            error.add_note(f"Pods: {self.api.objects.get('pods')}")
+            raise
         return self.clock.monotonic() - begin
 
     def _spawn(self, life: int, work: Coroutine[Any, Any, Any], name: str) -> "asyncio.Task[Any]":

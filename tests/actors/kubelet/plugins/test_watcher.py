@@ -14,6 +14,7 @@ from kubus.actors.kubelet.plugins.plugin import Plugin, PluginRejectedError
 from kubus.actors.kubelet.plugins.proto import registration_pb2 as messages
 from kubus.runtime.clock import SystemClock
 from tests.actors.kubelet.plugins.grpc_server import serving
+from tests.polling import until
 
 LIMIT_S = 20
 
@@ -63,12 +64,6 @@ async def driver(places: KubeletPaths, name: str, kind: str = "CSIPlugin", endpo
     answers = {"GetInfo": lambda request: info, "NotifyRegistrationStatus": notified}
     async with serving(places.plugins_registry / f"{name}-reg.sock", messages, answers):
         yield statuses
-
-
-async def until(condition) -> None:
-    async with asyncio.timeout(LIMIT_S):
-        while not condition():
-            await asyncio.sleep(0.005)
 
 
 def test_plugins_are_registered_and_deregistered(tmp_path):

@@ -8,7 +8,8 @@ import pytest
 
 from kubus.actors.kubelet.containerd.paths import containerd_paths
 from tests.actors.kubelet.real_pods import await_ready, container, pod, remove, run_pod, script, status
-from tests.cluster import Cluster, eventually
+from tests.cluster import Cluster
+from tests.polling import eventually
 from tests.traces import CGROUPS
 
 pytestmark = [pytest.mark.real, pytest.mark.timeout(300)]

@@ -4,9 +4,10 @@ import json
 
 import pytest
 
-from tests.cluster import Cluster, eventually
+from tests.cluster import Cluster
 from tests.conformance.access import Api
 from tests.conformance.pods import container, pod, space_of
+from tests.polling import eventually
 
 pytestmark = [pytest.mark.real, pytest.mark.timeout(120)]
 

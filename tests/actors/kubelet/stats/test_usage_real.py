@@ -5,7 +5,8 @@ import json
 import pytest
 
 from tests.actors.kubelet.real_pods import await_ready, container, default, remove, run_pod, script
-from tests.cluster import Cluster, eventually
+from tests.cluster import Cluster
+from tests.polling import eventually
 
 pytestmark = [pytest.mark.real, pytest.mark.timeout(300)]
 

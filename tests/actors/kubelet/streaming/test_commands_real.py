@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import functools
 import hashlib
 import os
 import random
@@ -15,6 +16,7 @@ from kubus.actors.kubelet.containerd.driver import ContainerdDriver
 from kubus.actors.kubelet.runtime.runtime import RuntimeRejectedError
 from kubus.actors.kubelet.streaming.namespace import SocketConnection, connect
 from kubus.actors.kubelet.streaming.process import Process, Stdio, UnreachableError
+from tests import polling
 from tests.actors.kubelet.containerd.node import POD_CIDR, Node, container, running_node, sandbox
 from tests.speed import check_in_benchmark
 
@@ -80,10 +82,7 @@ def processes(marker: str) -> list[str]:
     return found
 
 
-async def until(condition, limit_s: float = 20.0) -> None:
-    async with asyncio.timeout(limit_s):
-        while not condition():
-            await asyncio.sleep(0.02)
+until = functools.partial(polling.until, interval_s=0.02)
 
 
 def test_disconnect_at_any_time_leaks_no_process(node):

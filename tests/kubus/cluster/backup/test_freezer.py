@@ -14,7 +14,7 @@ from kubus.api.machine.network import instance_id
 from kubus.cluster.backup import freezer
 from kubus.cluster.purge import purge
 from kubus.runtime.system.mountinfo import parse_mountinfo
-from tests.cluster import eventually
+from tests.polling import eventually
 from tests.real_tier import need_real
 
 HOST = parse_mountinfo(

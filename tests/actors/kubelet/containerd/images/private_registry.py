@@ -16,7 +16,7 @@ import yaml
 from kubus.actors.kubelet.containerd.images.archive import ImageDescription, LayerEntry, build_image_archive
 from kubus.testing.network import Namespace
 from tests.actors.kubelet.containerd.registry import blobs_of
-from tests.cluster import eventually
+from tests.polling import eventually
 
 UP_LIMIT_S = 20.0
 USER, PASSWORD = "reader", "secret"

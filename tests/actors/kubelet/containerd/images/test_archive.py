@@ -24,7 +24,7 @@ from kubus.actors.kubelet.containerd.images.archive import (
     toolbox_image,
 )
 from kubus.actors.kubelet.runtime import machine
-from tests.cluster import eventually
+from tests.polling import eventually
 
 
 def contents(data: bytes) -> dict[str, bytes]:

@@ -19,7 +19,8 @@ from kubus.actors.kubelet.runtime.machine import CGROUP_ROOT
 from kubus.images.build_command import build_image
 from tests.actors.kubelet.containerd.node import Node, running_node
 from tests.actors.kubelet.containerd.registry import PASSWORD, USER, registry
-from tests.cluster import Cluster, eventually
+from tests.cluster import Cluster
+from tests.polling import eventually
 from tests.ports import own_ports
 
 pytestmark = pytest.mark.real

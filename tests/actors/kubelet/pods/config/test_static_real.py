@@ -19,9 +19,10 @@ from tests.actors.kubelet.real_pods import (
     script,
     status,
 )
-from tests.cluster import REAL_CONFIG, Cluster, eventually
+from tests.cluster import REAL_CONFIG, Cluster
 from tests.conformance.pods import SLEEP
 from tests.conftest import brought_up
+from tests.polling import eventually
 from tests.real_tier import need_real
 
 pytestmark = [pytest.mark.real, pytest.mark.timeout(300)]

@@ -12,7 +12,7 @@ from pathlib import Path
 import psutil
 import pytest
 
-from tests.cluster import Cluster, eventually
+from tests.cluster import Cluster
 from tests.conformance.access import Api, Object
 from tests.conformance.pods import (
     SLEEP,
@@ -28,6 +28,7 @@ from tests.conformance.pods import (
     with_volumes,
 )
 from tests.conformance.watching import watching
+from tests.polling import eventually
 
 pytestmark = [pytest.mark.real, pytest.mark.timeout(300)]
 
