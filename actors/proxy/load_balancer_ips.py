@@ -144,9 +144,16 @@ class AnnouncedAddresses:
                 if str(error) != last_error:
                     last_error = str(error)
                     self._log.warning("could not assign or announce load balancer IPs", error=last_error)
+            await self._wait_for_next_sync(is_periodic=bool(wanted or last_error))
+
+    async def _wait_for_next_sync(self, *, is_periodic: bool) -> None:
+        """Wait for changed rules, the next periodic check, or the return of an announcer's address to this machine."""
+        while not self._written.is_set():
             with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(ADDRESS_CHECK_PERIOD_S if wanted or last_error else None):
+                async with asyncio.timeout(ADDRESS_CHECK_PERIOD_S if is_periodic or self._by_service else None):
                     await self._written.wait()
+            if is_periodic or (not self._is_stale and self.desired_addresses(local_addresses())):
+                return
 
     async def release_addresses(self) -> None:
         """Remove this machine's load balancer IPs at shutdown, so that another machine can take them over."""

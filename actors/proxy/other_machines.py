@@ -38,11 +38,12 @@ class RemoteRouteManager:
         self._changed.set()
         last_error, wanted = "", list[dict[str, str]]()
         while True:
+            own = self._nodes.get(node) or {"spec": {}}
             if self._changed.is_set():
                 self._changed.clear()
-                wanted = self._desired_routes(next_hop_overrides, local_networks)
+                wanted = self._desired_routes({address, internal_ip(own)}, next_hop_overrides, local_networks)
             try:
-                await self._apply_routes(wanted, self._nodes.get(node) or {"spec": {}}, address)
+                await self._apply_routes(wanted, own, address)
                 last_error = ""
             except CommandError as error:
                 if str(error) != last_error:
@@ -53,10 +54,14 @@ class RemoteRouteManager:
                     await self._changed.wait()
 
     def _desired_routes(
-        self, next_hop_overrides: Mapping[str, str], local_networks: Sequence[str]
+        self, own_addresses: set[str], next_hop_overrides: Mapping[str, str], local_networks: Sequence[str]
     ) -> list[dict[str, str]]:
-        """Return the desired next hop by network, for each IP family."""
-        nodes, here = self._nodes.list(), local_addresses()
+        """Return the desired next hop by network, for each IP family.
+
+        `own_addresses` count as local even while no link has them. Otherwise, a route to this machine's own Pod subnet
+        would replace the route of the Pods' bridge, which nothing restores.
+        """
+        nodes, here = self._nodes.list(), local_addresses() | own_addresses
         api_servers = remote_api_servers(self._slices.get(API_SERVER_ENDPOINT_SLICE_KEY), here, local_networks)
         return [
             remote_subnets(nodes, here, next_hop_overrides, links.family)
