@@ -7,7 +7,7 @@ layers are named by chain ID, as in containerd, so the node reuses them when it 
 import contextlib
 import hashlib
 import secrets
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import AsyncIterator, Iterator, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
 from datetime import datetime
@@ -113,7 +113,7 @@ class SnapshotClient:
                 raise
 
     async def _upload_layer(self, layer: Layer) -> None:
-        async def write_requests() -> AsyncIterator[Any]:
+        def write_requests() -> Iterator[Any]:
             offset, blob = 0, layer.blob
             write_request = partial(
                 content_pb2.WriteContentRequest,
@@ -121,6 +121,7 @@ class SnapshotClient:
                 total=blob.size,
                 expected=blob.digest,
             )
+            yield write_request(action=content_pb2.STAT)  # fails if containerd has the blob
             with layer.open_file() as file:
                 while data := file.read(UPLOAD_CHUNK_BYTES):
                     yield write_request(action=content_pb2.WRITE, offset=offset, data=data)
@@ -128,8 +129,7 @@ class SnapshotClient:
             yield write_request(action=content_pb2.COMMIT, offset=offset)
 
         try:
-            async for _ in self._connection.stream("Write", write_requests()):
-                pass
+            await self._connection.send_all("Write", write_requests())
         except RuntimeRejectedError as fault:
             if "already exists" not in str(fault):
                 raise

@@ -5,7 +5,8 @@ with `RuntimeUnreachableError` and the channel reconnects by itself. A call that
 """
 
 import asyncio
-from collections.abc import AsyncGenerator, AsyncIterable, Sequence
+import contextlib
+from collections.abc import AsyncGenerator, Iterable, Sequence
 from pathlib import Path
 from typing import Any
 
@@ -60,12 +61,32 @@ class Connection:
         except RpcError as error:
             raise error_from_grpc_status(error.code().name, error.details() or "") from error
 
-    async def stream(self, method: str, request: Message | AsyncIterable[Message]) -> AsyncGenerator[Any, None]:
+    async def stream(self, method: str, request: Message) -> AsyncGenerator[Any, None]:
         """Yield the responses of a streaming method. Raises ContainerRuntimeError if the stream fails."""
         call = self._methods[method](request, metadata=self._metadata)
         try:
             async for item in call:
                 yield item
+        except RpcError as error:
+            raise error_from_grpc_status(error.code().name, error.details() or "") from error
+        finally:
+            call.cancel()
+
+    async def send_all(self, method: str, requests: Iterable[Message]) -> None:
+        """Call a streaming method that responds to each request. Raises ContainerRuntimeError.
+
+        Each request waits for the previous response. If a write meets the end of the call, gRPC replaces containerd's
+        status with "Internal error from Core".
+        """
+        call = self._methods[method](metadata=self._metadata)
+        try:
+            for request in requests:
+                with contextlib.suppress(asyncio.InvalidStateError):  # the call has ended, and `read` raises its status
+                    await call.write(request)
+                if not isinstance(await call.read(), Message):
+                    raise RuntimeUnreachableError(f"containerd ended the call {method} without a response")
+            await call.done_writing()
+            await call.read()
         except RpcError as error:
             raise error_from_grpc_status(error.code().name, error.details() or "") from error
         finally:
