@@ -1,14 +1,21 @@
 """DNS resolution in Pods, with the default config of `kubus up` and an upstream server."""
 
+import os
+import signal
+import socket
 import subprocess
 import sys
+import threading
+import time
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
 
 import kubus
 from kubus.runtime.system.command import find_program
+from kubus.runtime.system.network_namespace import enter_namespace
 from tests.cluster import NODE_ADDRESS, Cluster
 from tests.conftest import brought_up
 from tests.polling import eventually
@@ -61,25 +68,9 @@ spec:
 """
 
 
-# Runs in a Pod's network until its input is closed: queries a name continuously like a resolver, and prints the
-# attempts for each query.
-CLIENT = """
-import select, socket, sys
-name = b"".join(bytes([len(each)]) + each for each in b"web.default.svc.cluster.local".split(b"."))
-while not select.select([sys.stdin], [], [], 0.002)[0]:
-    client = socket.socket(type=socket.SOCK_DGRAM)
-    client.connect(("10.96.0.10", 53))
-    client.settimeout(5)  # as glibc waits
-    for tries in range(1, 4):
-        client.send(b"\\0\\7\\1\\0\\0\\1\\0\\0\\0\\0\\0\\0" + name + b"\\0\\0\\1\\0\\1")
-        try:
-            answer = client.recv(512)
-            break
-        except TimeoutError:
-            continue
-    assert answer[6:8] == b"\\0\\1", answer
-    print(tries, flush=True)
-"""
+WEB_QUERY = b"\0\7\1\0\0\1\0\0\0\0\0\0\3web\7default\3svc\7cluster\5local\0\0\1\0\1"
+RESOLVER_TIMEOUT_S = 5.0  # after which glibc repeats a query
+QUERY_INTERVAL_S = 0.02  # while queries get no response; each of them keeps a socket open
 
 
 class Upstream:
@@ -201,34 +192,56 @@ def test_external_name_service_resolves(cluster, upstream):
     assert lookup(cluster, "outside", "-type=a") == ["198.51.100.7"]
 
 
+def send_query() -> socket.socket:
+    """Query the address of `web` from a new port, as a resolver does."""
+    client = socket.socket(type=socket.SOCK_DGRAM)
+    client.connect(("10.96.0.10", 53))
+    client.send(WEB_QUERY)
+    return client
+
+
+def expect_address(client: socket.socket, address: str, timeout_s: float = RESOLVER_TIMEOUT_S) -> None:
+    """Read a response and close the socket. An ICMP error, at which a resolver gives up, raises an OSError."""
+    client.settimeout(timeout_s)
+    response = client.recv(512)
+    client.close()
+    assert (response[6:8], socket.inet_ntoa(response[-4:])) == (b"\0\1", address), response
+
+
+def query_until(stop: threading.Event, address: str) -> list[socket.socket]:
+    """Send queries continuously, and return the sockets that still wait for a response."""
+    waiting = []
+    while not stop.wait(0.002):
+        client = send_query()
+        try:
+            expect_address(client, address, QUERY_INTERVAL_S)
+        except TimeoutError:
+            waiting.append(client)
+    return waiting
+
+
 @pytest.mark.chaos
-def test_killed_dns_actor_costs_a_client_at_most_one_retry(cluster, tmp_path):
+def test_killed_dns_actor_costs_a_client_at_most_one_retry(cluster):
+    """Queries arrive in every phase of four consecutive restarts. None is refused or gets a wrong response."""
     pod = cluster.get("pod", "box")["status"]["containerStatuses"][0]["containerID"].removeprefix("containerd://")
-    command = ["nsenter", "-t", str(processes_of(pod)[0]), "-n", sys.executable, "-c", CLIENT]
-    attempts = tmp_path / "attempts"
-
-    def read_tries() -> list[int]:
-        return [int(line) for line in attempts.read_text().split()]
-
-    def wait_for_responses() -> None:
-        """Wait until the client has no retry pending, because the next kill could drop that retry too."""
-        wanted = len(read_tries()) + 25
-        eventually(lambda: len(read_tries()) >= wanted or client.poll() is not None, "the client gets responses")
-
-    with (
-        attempts.open("w") as output,
-        subprocess.Popen(command, stdin=subprocess.PIPE, stdout=output, stderr=subprocess.PIPE, text=True) as client,
-    ):
-        wait_for_responses()
+    address = cluster.get("service", "web")["spec"]["clusterIP"]
+    with ThreadPoolExecutor(1, initializer=enter_namespace, initargs=(f"/proc/{processes_of(pod)[0]}/ns/net",)) as box:
         for _ in range(4):
-            before = cluster.actor("dns@w1")
-            cluster.kubus("kill", "dns@w1", "--signal", "KILL")
-            eventually(lambda before=before: is_back(cluster, before), "it serves again", 10)
-            wait_for_responses()
-        _, complaint = client.communicate()
-    assert client.returncode == 0, complaint
-    tries = read_tries()
-    assert max(tries) <= 2 and tries.count(2) <= 4 < 100 < len(tries), "all others were answered at once"
+            before, stop = cluster.actor("dns@w1"), threading.Event()
+            os.kill(before["pid"], signal.SIGSTOP)  # so that the kill loses a query, however fast the restart is
+            lost = box.submit(send_query).result()
+            waiting, killed_s = box.submit(query_until, stop, address), time.monotonic()
+            try:
+                os.kill(before["pid"], signal.SIGKILL)
+                eventually(lambda before=before: is_back(cluster, before), "it serves again", 10)
+            finally:
+                stop.set()
+            check_in_benchmark(time.monotonic() - killed_s, RESOLVER_TIMEOUT_S, "seconds until DNS is served again")
+            for client in (lost, *waiting.result()):
+                client.send(WEB_QUERY)
+                expect_address(client, address)
+            for _ in range(30):  # later queries need no retry
+                expect_address(box.submit(send_query).result(), address)
 
 
 def is_back(cluster: Cluster, before: dict) -> bool:

@@ -46,24 +46,34 @@ def event_messages(space: Space, name: str, reason: str) -> list[str]:
 
 def test_terminating_pod_still_reports_readiness(space: Space) -> None:
     """Readiness probes continue while a Pod terminates, but liveness and startup probes stop."""
-    seen_ending = "until [ -e /d/seen ]; do sleep 0.1; done; sleep 2"  # in which a liveness probe could have it killed
+    seen_ending = "until [ -e /d/seen ]; do sleep 0.1; done"
     ending = f"trap 'rm /ready; {seen_ending}; exit 0' TERM; touch /ready; while :; do sleep 0.1; done"
-    probe = {"exec": {"command": ["cat", "/ready"]}, "periodSeconds": 1, "timeoutSeconds": 10, "failureThreshold": 1}
-    probes = {"readinessProbe": probe, "livenessProbe": {**probe, "terminationGracePeriodSeconds": 1}}
-    probes["startupProbe"] = {**probe, "failureThreshold": 30}  # the first probe may run before the script starts
+
+    def probe(kind: str, **fields: int) -> Object:
+        command = ["sh", "-c", f"echo {kind} >> /d/probes; cat /ready"]
+        return {"exec": {"command": command}, "periodSeconds": 1, "timeoutSeconds": 10, "failureThreshold": 1, **fields}
+
+    probes = {"readinessProbe": probe("readiness"), "livenessProbe": probe("liveness", terminationGracePeriodSeconds=1)}
+    probes["startupProbe"] = probe("startup", failureThreshold=30)  # the first probe may run before the script starts
     made, volumes = with_volumes(container(ending, **probes), {"/d": {"emptyDir": {}}})
     name = space.start(pod(made, name="unready", volumes=volumes, terminationGracePeriodSeconds=30))
     space.ready(name)
     folder = space.empty_dir(name, volumes[0]["name"])
+    log = folder / "probes"
+    eventually(lambda: "liveness" in log.read_text(), "the liveness probe runs", 20)
     space.delete("pods", name)
     found = space.when(name, lambda found: condition_of(found, "Ready") == "False", "it no longer serves", 20)
     assert found["metadata"]["deletionTimestamp"]
     assert "running" in status_of(found)["state"]
+    log.write_text("")
+    eventually(lambda: log.read_text().count("readiness") >= 3, "three more probe periods pass", 20)
+    assert log.read_text().count("liveness") <= 1, "only a probe that began before the deletion may still run"
+    assert "startup" not in log.read_text()
     with watching(space.api, space.path("pods")) as watch:
         (folder / "seen").touch()
         seen = watch.until("DELETED", name)
     assert all("failed liveness probe" not in text for text in event_messages(space, name, "Killing"))
-    assert status_of(seen)["state"].get("terminated", {"exitCode": 0})["exitCode"] == 0
+    assert (seen["status"]["phase"], status_of(seen)["state"]["terminated"]["exitCode"]) == ("Succeeded", 0)
 
 
 def test_sidecar_hooks_run_immediately_and_sidecars_stop_last(space: Space) -> None:
