@@ -13,6 +13,7 @@ from kubus.runtime.config import ConfigError
 from kubus.simulation.cluster import InProcessCluster, NotSettledError
 from kubus.simulation.machine import ActorFailedError
 from kubus.simulation.setup import default_config
+from tests.pages import examples
 
 SCHEDULER = "scheduler@m1"
 POD = {"metadata": {"name": "web", "namespace": "default"}, "spec": {"containers": [{"name": "web", "image": "web"}]}}
@@ -26,6 +27,13 @@ def cluster():
 
 def phase(cluster):
     return cluster.run(cluster.api.get("pods", "web", "default"))["status"]["phase"]
+
+
+def test_the_documented_example_passes():
+    (example,) = examples("simulator.md")
+    template = {"metadata": {"labels": {"app": "web"}}, "spec": POD["spec"]}
+    spec = {"replicas": 3, "selector": {"matchLabels": {"app": "web"}}, "template": template}
+    exec(example, {"InProcessCluster": InProcessCluster, "WEB": POD | {"spec": spec}})
 
 
 def test_a_pod_waits_for_a_stopped_scheduler(cluster):
