@@ -5,10 +5,11 @@ could be matched to the same volume.
 """
 
 from collections.abc import Iterable
+from itertools import islice
 from pathlib import Path
 from typing import Any
 
-from kubus.actors.controller_manager.control_loop.actions import Action, Failure, RequeueAfter
+from kubus.actors.controller_manager.control_loop.actions import Action, Batch, Failure, RequeueAfter, remove_finalizer
 from kubus.actors.controller_manager.control_loop.controller import Controller
 from kubus.actors.controller_manager.objects.pods import is_ready
 from kubus.actors.controller_manager.volumes.local_volumes.state import has_real_kubelet
@@ -21,6 +22,7 @@ from kubus.actors.controller_manager.volumes.persistent_volume.claims import (
 )
 from kubus.actors.controller_manager.volumes.persistent_volume.volumes import mark_volume_failed, reconcile_volume
 from kubus.actors.kubelet.messages import RemoveVolumeRequest
+from kubus.api.client.list_watch import LIST_PAGE
 from kubus.api.meta import Object, key_of, split_key
 from kubus.api.objects.node_selector import matches_selector
 from kubus.api.objects.volume_matching import (
@@ -42,6 +44,9 @@ from kubus.runtime.cluster_time import Pace
 CLAIM, VOLUME, CLASS = "claim ", "volume ", "class"
 NODE_WAIT_S = 10.0  # between checks whether the node of a released hostPath volume is ready again
 BY_CLASS, BY_CLAIM, BY_VOLUME, BY_NODE = "storage class", "claim", "named volume", "selected node"
+BY_AWAITED_RELEASE = "namespace of a protected terminating claim"
+MAX_RELEASES = 500  # in one reconcile; their watch events trigger the next one
+UNCACHED_POD_POLL_S = 5.0  # a Pod that comes and goes during a gap in the watch causes no event
 
 
 def index_pods_by_claim(controller: Controller, pods: Any) -> None:
@@ -167,23 +172,58 @@ class PersistentVolumeBinder(Controller):
 
 
 class PvcProtectionController(Controller):
+    """A claim's key adds its finalizer. A namespace's key releases its terminating claims, with one list of Pods."""
+
     name = "persistentvolumeclaim-protection"
     workers = 2
+    throttles_slow_keys = True
 
     def register_watches(self) -> None:
-        self.claims = self.watch(CLAIMS)
+        self.claims = self.watch(CLAIMS, self._keys_affected_by_claim)
         self.pods = self.watch("pods", self._keys_affected_by_pod, after_sync=True)
         index_pods_by_claim(self, self.pods)
+        self.caches.index(self.claims, BY_AWAITED_RELEASE, _namespaces_awaiting_release)
 
     async def compute_actions(self, key: str, failure: Failure | None) -> list[Action]:
+        if "/" not in key:
+            return await self._release_unused_claims(key)
         claim = self.claims.get(key)
         if claim is None:
             return []
-        in_use = any(pod["spec"].get("nodeName") for pod in self.pods.by_index(BY_CLAIM, key))
-        return protection.reconcile_finalizer(CLAIMS, claim, protection.CLAIM_FINALIZER, in_use)
+        return protection.reconcile_finalizer(CLAIMS, claim, protection.CLAIM_FINALIZER, in_use=True)
+
+    async def _release_unused_claims(self, namespace: str) -> list[Action]:
+        """The cache can lack a Pod or its binding, so only the API server can confirm that a claim is unused."""
+        candidates = (
+            claim
+            for claim in self.claims.by_index(BY_AWAITED_RELEASE, namespace)
+            if not any(protection.holds_claim(pod, claim) for pod in self.pods.by_index(BY_CLAIM, key_of(claim)))
+        )
+        unused = {key_of(claim): claim for claim in islice(candidates, MAX_RELEASES)}
+        requeue: list[Action] = []
+        token = ""
+        while unused:
+            page = await self.context.api.list("pods", namespace, limit=LIST_PAGE, continue_token=token)
+            for pod in page.get("items") or ():
+                for key in claim_keys_of_pod(pod):
+                    if key in unused and protection.holds_claim(pod, unused[key]):
+                        del unused[key]
+                        requeue = [RequeueAfter(UNCACHED_POD_POLL_S, Pace.POLL)]
+            if not (token := page["metadata"].get("continue", "")):
+                break
+        releases = tuple(remove_finalizer(CLAIMS, claim, protection.CLAIM_FINALIZER) for claim in unused.values())
+        return [Batch(releases, tolerant=True), *requeue] if releases else requeue
+
+    def _keys_affected_by_claim(self, key: str, old: Object | None, new: Object | None) -> Iterable[str]:
+        return [key, *_namespaces_awaiting_release(old, new)]
 
     def _keys_affected_by_pod(self, key: str, old: Object | None, new: Object | None) -> Iterable[str]:
-        return claim_keys_of_pod(old) if new is None and old is not None else ()
+        """An update can also release a claim: the Pod has shut down, or a relist found a new Pod with its name."""
+        return _namespaces_awaiting_release(*map(self.claims.get, claim_keys_of_pod(old))) if old else ()
+
+
+def _namespaces_awaiting_release(*claims: Object | None) -> list[str]:
+    return [claim["metadata"]["namespace"] for claim in claims if claim and protection.awaits_release(claim)]
 
 
 class PvProtectionController(Controller):

@@ -5,7 +5,7 @@ while a scheduled Pod references it. A volume is in use while it is bound.
 """
 
 from kubus.actors.controller_manager.control_loop.actions import Action, conditional_patch, remove_finalizer
-from kubus.api.meta import Object
+from kubus.api.meta import Object, is_controlled_by
 from kubus.api.objects.volume_matching import BOUND, is_deleting, phase_of
 
 CLAIM_FINALIZER = "kubernetes.io/pvc-protection"
@@ -19,6 +19,20 @@ def reconcile_finalizer(resource: str, obj: Object, finalizer: str, in_use: bool
     if finalizer in present:
         return []
     return [conditional_patch(resource, obj, {"metadata": {"finalizers": [*present, finalizer]}})]
+
+
+def holds_claim(pod: Object, claim: Object) -> bool:
+    """Return whether a Pod keeps a claim that it references from being removed.
+
+    A Pod in foreground deletion waits for the claims that it owns, so it must release them when it has shut down.
+    Kubernetes makes this exception for ephemeral volumes. A scaled-down Pod of a StatefulSet can own its claims too.
+    """
+    has_shut_down = is_deleting(pod) and pod["metadata"].get("deletionGracePeriodSeconds") == 0
+    return bool(pod["spec"].get("nodeName")) and not (has_shut_down and is_controlled_by(claim, pod))
+
+
+def awaits_release(claim: Object) -> bool:
+    return is_deleting(claim) and CLAIM_FINALIZER in (claim["metadata"].get("finalizers") or ())
 
 
 def is_volume_in_use(volume: Object) -> bool:
