@@ -107,7 +107,7 @@ def _record_finished_pods(
         elif has_failed(job, pod) or has_succeeded is False:
             if uid not in known and _counts_as_failure(job, pod):
                 found.add_uncounted_pod(uid, "failed")
-        elif has_succeeded is None:
+        elif has_succeeded is None and uid not in known:  # a deleted Pod can succeed after it was listed as failed
             continue
         if len(found.release) < MAX_UNCOUNTED_PODS:
             found.release.append(pod)
