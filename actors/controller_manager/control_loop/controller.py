@@ -39,7 +39,7 @@ from kubus.runtime import environment
 from kubus.runtime.clock import Clock
 from kubus.runtime.informer import Handler, Informer
 from kubus.runtime.process.cpu_limit import CpuLimit, CpuLimitExceededError, limit_cpu_per_step
-from kubus.runtime.workqueue import WorkQueue
+from kubus.runtime.workqueue import MAX_DELAY_S, RetryLimiter, WorkQueue
 
 # Keys that one controller processes concurrently. They overlap only while waiting for the API server.
 DEFAULT_WORKER_COUNT = 8
@@ -92,6 +92,7 @@ class Controller:
     name = ""
     component = ""  # source component of Events; defaults to "<name>-controller"
     workers = DEFAULT_WORKER_COUNT
+    max_retry_delay_s = MAX_DELAY_S  # limits the backoff of a key whose reconcile keeps failing
     # Whether to throttle keys that are slow to reconcile, which coalesces bursts of similar changes.
     throttles_slow_keys = False
     throttle_threshold_s = THROTTLE_THRESHOLD_S
@@ -105,7 +106,7 @@ class Controller:
         self.caches = context.caches
         self.recorder = context.recorder_of(self.component or f"{self.name}-controller")
         self.log = context.log.bind(controller=self.name)
-        self.queue = WorkQueue(context.clock)
+        self.queue = WorkQueue(context.clock, RetryLimiter(limit_s=self.max_retry_delay_s))
         self.triggers = Triggers(self.name, self.queue)
         self._is_replaying = True
         self.expectations = Expectations()

@@ -20,6 +20,7 @@ CONCURRENT_LISTS = 8
 class NamespaceController(Controller):
     name = "namespace"
     workers = 4
+    max_retry_delay_s = 60.0  # as in Kubernetes
 
     def register_watches(self) -> None:
         self.namespaces = self.watch(NAMESPACES)

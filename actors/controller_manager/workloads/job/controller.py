@@ -32,6 +32,7 @@ READY_LAG_S = 1.0  # delay that batches Pod readiness changes into one status up
 
 class JobController(Controller):
     name = "job"
+    max_retry_delay_s = 60.0  # as in Kubernetes
     throttles_slow_keys = True
 
     def register_watches(self) -> None:
