@@ -61,7 +61,7 @@ def _node_ports(service: Object) -> list[str]:
 def check_claim(history: History, claim: Record) -> None:
     """A PersistentVolume has one bound claim, which keeps its volume and outlives the Pods that run with it.
 
-    A Pod that was created after the claim's deletion began can have been admitted from a stale cache.
+    A stale scheduler can bind a Pod after the claim's deletion began. Such a Pod does not protect the claim.
     """
     _check_unique(history, claim, "one-claim-per-volume", _bound_volumes)
     before = claim.old["spec"].get("volumeName") if claim.old else None
@@ -70,7 +70,7 @@ def check_claim(history: History, claim: Record) -> None:
     if claim.new is not None or claim.deletion_revision is None:
         return
     for pod in history.stored("pods", claim.namespace):
-        is_earlier = pod.created_revision < claim.deletion_revision
+        is_earlier = 0 < pod.binding_revision < claim.deletion_revision
         if is_earlier and claim.name in claim_names(pod.last) and must_keep_running(pod.last):
             raise Violation("volume-in-use-kept", f"{claim} was removed while {pod} runs")
 

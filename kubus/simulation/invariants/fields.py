@@ -82,7 +82,8 @@ def is_deleted_by_owner(pod: Object) -> bool:
 
 def claim_names(pod: Object) -> list[str]:
     volumes = pod["spec"].get("volumes") or ()
-    return [volume["persistentVolumeClaim"]["claimName"] for volume in volumes if "persistentVolumeClaim" in volume]
+    named = [volume["persistentVolumeClaim"]["claimName"] for volume in volumes if "persistentVolumeClaim" in volume]
+    return named + [f"{pod['metadata']['name']}-{volume['name']}" for volume in volumes if "ephemeral" in volume]
 
 
 def scaled(amount: int | str, total: int, *, round_up: bool) -> int:

@@ -12,7 +12,7 @@ from dataclasses import dataclass, field
 
 from kubus.api.meta import Object, controller_of, key_of
 from kubus.simulation.changes import Change
-from kubus.simulation.invariants.fields import is_terminating, owner_uids
+from kubus.simulation.invariants.fields import is_terminating, node_of, owner_uids
 
 # Limit on the time from a change until the last write that was decided without it, in a calm cluster. Computation takes
 # no virtual time, so this covers only the latency of a few messages and disk writes.
@@ -32,6 +32,7 @@ class Record:
     last: Object  # the latest version, also after the object's removal
     old: Object | None = None
     new: Object | None = None
+    binding_revision: int = 0  # when a Pod got its node
     deletion_revision: int | None = None  # when the object became terminating or was removed
     versions: list[tuple[float, Object | None]] = field(default_factory=list)  # with their commit times
 
@@ -76,6 +77,8 @@ class History:
         record = self.by_key[change.key]
         record.old, record.new, record.last = record.new, change.new, obj
         record.versions.append((change.time_s, change.new))
+        if record.resource == "pods" and not record.binding_revision and node_of(obj):
+            record.binding_revision = change.revision
         if record.is_live and (change.new is None or is_terminating(obj)):
             record.deletion_revision = change.revision
         for owner_uid in owner_uids(obj):

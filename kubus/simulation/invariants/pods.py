@@ -7,6 +7,7 @@ from decimal import Decimal
 from kubus.api.meta import Object
 from kubus.api.quantity import parse_quantity
 from kubus.simulation.invariants.fields import (
+    claim_names,
     is_terminal,
     is_terminating,
     must_keep_running,
@@ -43,8 +44,7 @@ def _check_cordon(history: History, pod: Record) -> None:
     """A cordoned Node gets no Pods. A Pod with volumes is bound only after their provisioning, however late that is."""
     node, spec = history.latest("nodes", node_of(pod.new)), pod.last["spec"]
     tolerates = any(toleration.get("key", "") in ("", _CORDON_TAINT) for toleration in spec.get("tolerations") or ())
-    waits = any("persistentVolumeClaim" in volume or "ephemeral" in volume for volume in spec.get("volumes") or ())
-    if node is None or tolerates or waits:
+    if node is None or tolerates or claim_names(pod.last):
         return
     if all(view and view["spec"].get("unschedulable") for view in history.views(node)):
         raise Violation("cordon-respected", f"{pod} was bound to the cordoned {node}")
@@ -71,7 +71,7 @@ def check_node_capacity(history: History, pod: Record) -> None:
 
 def _is_known_to_scheduler(history: History, pod: Record) -> bool:
     """The scheduler remembers its own bindings, but learns only from its watch of a Pod created with a nodeName."""
-    return not node_of(pod.versions[1][1]) or all(history.views(pod))
+    return pod.binding_revision > pod.created_revision or all(history.views(pod))
 
 
 def describe_overcommitment(history: History, node_name: str, counts: Callable[[Record], bool]) -> str:

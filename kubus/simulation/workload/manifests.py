@@ -53,6 +53,10 @@ def claim_template() -> Object:
     return {"metadata": {"name": "data", "annotations": {CONTROLLERS_ONLY: "true"}}, "spec": spec}
 
 
+def ephemeral_volume() -> Object:
+    return {"name": "scratch", "ephemeral": {"volumeClaimTemplate": {"spec": claim_template()["spec"]}}}
+
+
 def job(template: Object, **spec: Any) -> Object:
     template = template | {"spec": template["spec"] | {"restartPolicy": "Never"}}
     return {"apiVersion": "batch/v1", "kind": "Job", "spec": {"template": template, "suspend": False, **spec}}

@@ -113,14 +113,18 @@ def _stateful_set(script: _Script) -> None:
         "updateStrategy": rolling_update(partition=rng.choice((0, 0, 1))),
         "volumeClaimTemplates": [manifests.claim_template()],
     }
+    volumes = [manifests.ephemeral_volume()] if rng.random() < 0.3 else []
     version, replicas = 0, rng.randint(2, 3)
-    for change in ("create", *rng.sample(("update", "scale", "scale", "disturb"), 3)):
+    for change in ("create", *rng.sample(("update", "scale", "scale", "disturb", "replace"), 3)):
         if change == "disturb":
             script.disturb(STATEFUL_SETS)
             continue
+        if change == "replace":
+            script.delete(STATEFUL_SETS)
         version += change == "update"
         replicas = rng.randint(0, 4) if change == "scale" else replicas
-        script.apply(STATEFUL_SETS, controller("StatefulSet", script.template(version), replicas=replicas, **fixed))
+        template = script.template(version, volumes=volumes)
+        script.apply(STATEFUL_SETS, controller("StatefulSet", template, replicas=replicas, **fixed))
     if rng.random() < 0.4:
         script.delete(STATEFUL_SETS)
 
@@ -132,8 +136,8 @@ def _daemon_set(script: _Script) -> None:
         template = script.template(version, affinity=script.rng.choice((affinity, affinity, script.pin_to_nodes(3))))
         script.apply(DAEMON_SETS, controller("DaemonSet", template, updateStrategy=strategy))
         script.add("delete-pod", DAEMON_SETS)
-    if script.rng.random() < 0.4:
-        script.delete(DAEMON_SETS)
+        if script.rng.random() < 0.3:
+            script.delete(DAEMON_SETS)
 
 
 def _jobs(script: _Script) -> None:
@@ -158,6 +162,8 @@ def _jobs(script: _Script) -> None:
                 script.apply(JOBS, job, suffix, interim=manifests.job(template, **spec, suspend=True), duration_s=2.0)
             case "delete":
                 script.delete(JOBS, suffix)
+                if rng.random() < 0.5:
+                    script.apply(JOBS, job, suffix)
 
 
 def _drains(script: _Script) -> None:
