@@ -1,6 +1,6 @@
-"""Writes constraints.txt, which pins Kubus' direct and indirect dependencies to the installed versions.
+"""Writes constraints.txt, which pins all dependencies of Kubus, its tests and its linters to the installed versions.
 
-`tox run -e newest` runs this after its tests. `pip install -c constraints.txt .` installs the tested versions.
+`tox run -e newest` runs this after its tests. All other tox environments install the pinned versions.
 """
 
 from collections.abc import Iterator
@@ -12,7 +12,7 @@ from packaging.utils import canonicalize_name
 
 FILE = Path(__file__).parents[1] / "constraints.txt"
 HEAD = "# Tested together. Written by `tox run -e newest`; use it as `pip install -c constraints.txt .`\n"
-EXTRAS = ("kubectl", "secretbox")
+EXTRAS = ("kubectl", "lint", "secretbox", "test")
 
 
 def needed(name: str, extras: tuple[str, ...] = ()) -> Iterator[str]:
@@ -25,7 +25,7 @@ def needed(name: str, extras: tuple[str, ...] = ()) -> Iterator[str]:
 
 
 def main() -> None:
-    lines = [f"{name}=={version(name)}\n" for name in sorted(set(needed("kubus", EXTRAS)))]
+    lines = [f"{name}=={version(name)}\n" for name in sorted({*needed("kubus", EXTRAS), "tox", *needed("tox")})]
     FILE.write_text(HEAD + "".join(lines))
     print(f"{FILE}: {len(lines)} releases")
 

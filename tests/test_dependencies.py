@@ -11,6 +11,8 @@ from packaging.requirements import Requirement
 from packaging.utils import canonicalize_name
 from packaging.version import Version
 
+from tests.constraints import EXTRAS
+
 ROOT = Path(__file__).parents[1]
 # The first release without a published flaw that is known here, and the last flaw that it mends.
 MENDED = {
@@ -71,7 +73,7 @@ def test_pinned_versions_are_within_the_ranges():
     config = ConfigParser()
     config.read(ROOT / "setup.cfg")
     extras = config["options.extras_require"]
-    for line in (config["options"]["install_requires"] + extras["kubectl"] + extras["secretbox"]).splitlines():
+    for line in (config["options"]["install_requires"] + "".join(extras[name] for name in EXTRAS)).splitlines():
         if line:
             one = Requirement(line)
             assert one.specifier.contains(pinned[canonicalize_name(one.name)]), line
