@@ -21,6 +21,8 @@ from tests.cluster import REAL_CONFIG, RESTARTING_CONFIG, Cluster
 from tests.docker_daemon import docker_cluster
 from tests.real_tier import need_real, why_not_real
 
+pytest_plugins = ["tests.tiers", "tests.tier_scheduling"]
+
 # Child processes must react to SIGINT, even if a shell started the tests in the background and so ignores that signal.
 signal.signal(signal.SIGINT, signal.default_int_handler)
 
@@ -118,13 +120,6 @@ def no_pod_leaves_anything(request: pytest.FixtureRequest) -> Iterator[None]:
             leaks.check(value)
 
 
-@pytest.hookimpl(optionalhook=True)
-def pytest_xdist_auto_num_workers() -> int:
-    """Use one more worker than there are cores, because cluster tests often wait."""
-    cores = len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count() or 1
-    return int(os.environ.get("PYTEST_XDIST_AUTO_NUM_WORKERS") or cores + 1)
-
-
 def pytest_collection(session: pytest.Session) -> None:
     """Start each worker's collection at a different file, so that each file is compiled only once."""
     worker = getattr(session.config, "workerinput", None)
@@ -133,6 +128,11 @@ def pytest_collection(session: pytest.Session) -> None:
     gc.disable()  # until test collection ends, which creates little garbage and would spend a third of its time in GC
     paths = [Path(argument.partition("::")[0]).resolve() for argument in session.config.args]
     files = sorted({file for path in paths for file in (path.rglob("test_*.py") if path.is_dir() else [path])})
+    files = [
+        file
+        for file in files
+        if not session.config.hook.pytest_ignore_collect(collection_path=file, config=session.config)
+    ]
     for file in files[int(worker["workerid"].removeprefix("gw")) :: worker["workercount"]]:
         with contextlib.suppress(Exception, pytest.skip.Exception):  # pytest reports it when it collects the file
             importlib.import_module(".".join(file.relative_to(session.config.rootpath).with_suffix("").parts))
@@ -161,8 +161,9 @@ def pytest_collection_finish(session: pytest.Session) -> None:
 
 
 def pytest_runtest_setup(item: pytest.Item) -> None:
-    """Seed the random generator, so that a test sees the same jitter and choices in each run."""
-    random.seed(item.nodeid)
+    if item.get_closest_marker("real") and os.geteuid() != 0:
+        need_real()
+    random.seed(item.nodeid)  # so that a test sees the same jitter and choices in each run
     environment.OPERATING_SYSTEM.random = random.Random(item.nodeid)
 
 

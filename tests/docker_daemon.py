@@ -18,6 +18,7 @@ from kubus.cluster.machine.disks import mount_points
 from kubus.testing.network import Namespace
 from tests.cluster import RESTARTING_CONFIG, Cluster
 from tests.polling import eventually
+from tests.process_guard import guard
 from tests.real_tier import installing, need_program, need_real
 
 PACKAGES = ("docker.io", "tini")
@@ -32,6 +33,7 @@ address = "{directory}/containerd.sock"
 """
 
 
+@guard.starts_processes
 @functools.cache
 def docker_search_path() -> str:
     """Return the directories of `dockerd` and `docker`, and unpack them if needed. Skip the test without root."""

@@ -21,6 +21,7 @@ import tempfile
 from pathlib import Path
 
 from tests.pages import ROOT
+from tests.process_guard import guard
 
 WORKING_DIRECTORY = Path("/")  # for commands that need no directory of their own: outside the checkout
 SOURCES = ("actors", "bus", "configs", "examples", "kubus", "runtime")
@@ -63,6 +64,7 @@ def is_editable() -> bool:
     return not (SITE_PACKAGES / "kubus").is_dir()
 
 
+@guard.starts_processes
 @functools.cache
 def built_wheel() -> Path:
     """Build the wheel from a copy of the sources, so that no stale build/ directory contributes to it."""
@@ -85,6 +87,7 @@ def _can_build_wheels() -> bool:
     return (int(major), int(minor)) >= (70, 1)
 
 
+@guard.starts_processes
 @functools.cache
 def _wheel_environment() -> Path:
     """Create a virtual environment with the wheel. It takes the dependencies from the test environment."""

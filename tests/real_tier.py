@@ -11,10 +11,12 @@ from pathlib import Path
 
 import pytest
 
+from tests.process_guard import guard
+
 with contextlib.suppress(ImportError):  # not everywhere
     import fcntl
 
-TURN = Path(tempfile.gettempdir()) / "kubus-tests-install.lock"
+TURN = Path(tempfile.gettempdir()) / f"kubus-tests-install-{os.geteuid()}.lock"  # no user can open another's
 
 
 @contextlib.contextmanager
@@ -29,6 +31,7 @@ def installing() -> Iterator[None]:
         signal.setitimer(signal.ITIMER_REAL, remaining_s)
 
 
+@guard.starts_processes
 @functools.cache
 def install_missing() -> str:
     """Install the programs that containers need, as `kubus up` does, and return the error message if that fails.

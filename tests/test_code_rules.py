@@ -2,6 +2,7 @@
 
 import ast
 import functools
+import gc
 import re
 from collections.abc import Iterator
 from pathlib import Path
@@ -60,7 +61,13 @@ def test_all_imports_use_the_kubus_package(trees):
 
 @pytest.fixture(scope="module")
 def trees() -> dict[Path, ast.Module]:
-    return {path.relative_to(ROOT): ast.parse(path.read_text()) for path in sources()}
+    gc.disable()  # the trees are millions of objects without cycles, which the collector would scan again and again
+    try:
+        parsed = {path.relative_to(ROOT): ast.parse(path.read_text()) for path in sources()}
+        gc.freeze()
+    finally:
+        gc.enable()
+    return parsed
 
 
 def test_the_source_does_not_import_tests(trees):

@@ -5,6 +5,8 @@ import multiprocessing
 import os
 from pathlib import Path
 
+import pytest
+
 
 class Cycle:
     """Garbage that only the cyclic collector frees. Its finalizer records the process in which it runs."""
@@ -16,6 +18,7 @@ class Cycle:
         (self.directory / str(os.getpid())).touch()
 
 
+@pytest.mark.processes
 def test_a_forked_child_does_not_finalize_the_garbage_of_its_parent(tmp_path: Path):
     child = multiprocessing.get_context("fork").Process(target=gc.collect)
     gc.disable()

@@ -7,6 +7,8 @@ from pathlib import Path
 
 import pytest
 
+pytestmark = pytest.mark.processes
+
 ROOT = Path(__file__).resolve().parents[1]
 INSTALLED = f"{ROOT / 'kubus' / 'former_names'}{os.pathsep}{ROOT}"  # what setup.cfg puts beside `kubus` comes first
 

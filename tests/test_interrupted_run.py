@@ -17,6 +17,7 @@ def test_is_interrupted():
 """
 
 
+@pytest.mark.processes
 def test_an_interrupted_run_reports_earlier_failures(tmp_path):
     (tmp_path / "test_two.py").write_text(TESTS)
     command = [sys.executable, "-m", "pytest", "-q", "-p", "no:cacheprovider", str(tmp_path)]

@@ -126,6 +126,7 @@ def test_documented_encryption_configuration_is_valid():
     assert len(rule.providers) == 3
 
 
+@pytest.mark.processes
 def test_documented_command_starts_one_actor(tmp_path):
     _, command = examples("CONTRIBUTING.md", "Debugging an actor")
     words = [sys.executable, *shlex.split(command.replace("/tmp/one", str(tmp_path)))[1:]]
@@ -155,6 +156,7 @@ def test_documented_extras_environments_and_paths_exist():
     assert [path for path in paths if not (ROOT / path).exists()] == []
 
 
+@pytest.mark.processes
 def test_machine_script_finds_the_readme_commands_or_fails(tmp_path: Path):
     expected = "\n".join(examples("README.md", "Start")).replace(" && kubus up", "\nkubus up")
     assert subprocess.check_output([ROOT / ".ci/machine", "print"], text=True).strip() == expected

@@ -20,6 +20,8 @@ from kubus.runtime.actor import run
 from tests.actors import control_plane as planes
 from tests.actors.control_plane import ControlPlane, control_plane, until
 
+pytestmark = pytest.mark.processes
+
 ROOT = Path(__file__).resolve().parents[1]
 PAGE = (ROOT / "docs" / "internals" / "walkthrough.md").read_text()
 DEPLOYMENT = """

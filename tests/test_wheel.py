@@ -16,7 +16,7 @@ from tests.cluster import Cluster
 from tests.kubus.dashboard.browser import served
 from tests.pages import ROOT
 
-pytestmark = pytest.mark.timeout(installed.BUILD_LIMIT_S)
+pytestmark = [pytest.mark.processes, pytest.mark.timeout(installed.BUILD_LIMIT_S)]
 
 CONFIG = """
 apiserver: {port: 0}

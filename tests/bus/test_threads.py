@@ -3,6 +3,8 @@
 import subprocess
 import sys
 
+import pytest
+
 # The nested types make msgspec run Python code, and so release the GIL, while it analyzes the outer type.
 FIRST_USE = """
 import sys
@@ -30,6 +32,7 @@ with ThreadPoolExecutor(4) as threads:
 """
 
 
+@pytest.mark.processes
 def test_threads_can_decode_a_type_for_the_first_time_together():
     done = subprocess.run([sys.executable, "-c", FIRST_USE], capture_output=True, text=True, timeout=120)
     assert done.returncode == 0, done.stderr

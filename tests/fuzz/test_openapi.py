@@ -24,7 +24,7 @@ from tests.cluster import SIMULATED_CONFIG, Cluster
 from tests.conftest import brought_up
 from tests.fuzz.target import ANSWER_S, REASONS, check, examples
 
-pytestmark = pytest.mark.timeout(1800)
+pytestmark = [pytest.mark.processes, pytest.mark.timeout(1800)]
 
 GROUP_VERSIONS = sorted({f"apis/{r.group}/{r.version}" if r.group else f"api/{r.version}" for r in REGISTRY})
 CONTROL_PLANE = SIMULATED_CONFIG[: SIMULATED_CONFIG.index("  w1:")].replace(", scheduler, controller-manager", "")

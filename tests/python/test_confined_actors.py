@@ -16,7 +16,10 @@ from tests.cluster import Cluster
 from tests.polling import eventually
 from tests.ports import own_ports
 
-pytestmark = pytest.mark.skipif(sys.platform != "linux" or os.geteuid() != 0, reason="only root can change users")
+pytestmark = [
+    pytest.mark.processes,
+    pytest.mark.skipif(sys.platform != "linux" or os.geteuid() != 0, reason="only root can change users"),
+]
 
 ACTOR = """
 import os

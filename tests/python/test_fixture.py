@@ -60,6 +60,7 @@ def has_config_map(cluster: Cluster, name: str) -> bool:
     return any(found["metadata"]["name"] == name for found in cluster.objects("configmaps", "default"))
 
 
+@pytest.mark.processes
 def test_denials_are_reported_with_commands_that_grant_them(cluster: Cluster) -> None:
     cluster.apply([CRD, widget("a")])
     denied = problem(cluster, "widgets.example.com at the cluster scope")
@@ -79,6 +80,7 @@ def test_denials_are_reported_with_commands_that_grant_them(cluster: Cluster) ->
     assert [row["problems"] for row in rows] == [[]] * len(rows)
 
 
+@pytest.mark.processes
 def test_informer_backoff_does_not_grow_with_a_crd_for_each_test(cluster: Cluster) -> None:
     for number in range(6):
         if number % 2:
@@ -93,6 +95,7 @@ def test_informer_backoff_does_not_grow_with_a_crd_for_each_test(cluster: Cluste
     assert max(operator_state(cluster)["pauses"]) < 1
 
 
+@pytest.mark.processes
 def test_informer_keeps_objects_when_only_its_version_is_no_longer_served(cluster: Cluster) -> None:
     (v1,) = CRD["spec"]["versions"]
     versions = [v1 | {"served": False}, v1 | {"name": "v2", "storage": False}]
@@ -106,6 +109,7 @@ def test_informer_keeps_objects_when_only_its_version_is_no_longer_served(cluste
     eventually(lambda: operator_state(cluster)["keys"] == [], "the informer relists")
 
 
+@pytest.mark.processes
 def test_chaos_affects_only_the_selected_custom_actor(cluster: Cluster) -> None:
     before = {name: actor.pid for name, actor in cluster.status().items()}
     run = cluster.chaos(duration_s=0.1, faults=["kill"], actors=["widgets"], probe="true")
@@ -125,6 +129,7 @@ def pod(name: str, script: str = "sleep 1000", **spec: Any) -> dict[str, Any]:
     return {"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": {"containers": [container], **spec}}
 
 
+@pytest.mark.processes
 def test_wait_for_conditions_predicates_and_deletion(cluster: Cluster) -> None:
     conditions = [{"type": "Ready", "status": "False"}, {"type": "Old", "status": "True", "observedGeneration": 0}]
     _, made, web = cluster.apply([CRD, widget("a", status={"conditions": conditions}), pod("web")])
@@ -155,6 +160,7 @@ def test_wait_for_conditions_predicates_and_deletion(cluster: Cluster) -> None:
         cluster.port_forward("web", "http")
 
 
+@pytest.mark.processes
 def test_resources_are_named_as_in_kubectl(cluster: Cluster) -> None:
     names = {"kind": "Gadget", "plural": "gadgets", "shortNames": ["gd", "node"]}
     versions = [CRD["spec"]["versions"][0] | {"name": "v1alpha1"}]
@@ -181,6 +187,7 @@ def test_resources_are_named_as_in_kubectl(cluster: Cluster) -> None:
         cluster.logs("gd/a")
 
 
+@pytest.mark.processes
 def test_wait_rejects_invalid_arguments(started: Cluster) -> None:
     for arguments, options in (
         (("pods",), {}),
@@ -193,6 +200,7 @@ def test_wait_rejects_invalid_arguments(started: Cluster) -> None:
             started.wait(*arguments, **options)
 
 
+@pytest.mark.processes
 def test_report_describes_this_test_without_secret_values(cluster: Cluster) -> None:
     cluster.apply([CRD, SECRET, widget("a", spec={"password": PASSWORD}), pod("stuck", nodeSelector={"a": "b"})])
     denied = problem(cluster, "widgets.example.com at the cluster scope")
@@ -217,6 +225,7 @@ def test_report_describes_this_test_without_secret_values(cluster: Cluster) -> N
     assert "default/stuck" not in cluster.picture()
 
 
+@pytest.mark.processes
 def test_timeout_omits_an_object_that_cannot_be_redacted(started: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
     async def fail(api: Any) -> None:
         raise Unavailable("it is down")

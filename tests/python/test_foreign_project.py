@@ -145,6 +145,7 @@ def said_of(python: Path, place: Path, files: Mapping[str, str], *, ordinary: bo
     return run([str(python), "-m", "pytest", "-q", "-p", "no:cacheprovider"], home, status, **who)
 
 
+@pytest.mark.processes
 @pytest.mark.timeout(LIMIT_S)
 @pytest.mark.parametrize("ordinary", BOTH or [False])
 def test_guide_examples_run_in_a_separate_project(python, place, ordinary):
@@ -158,6 +159,7 @@ def test_guide_examples_run_in_a_separate_project(python, place, ordinary):
     assert "the cluster" in said and "The cluster has simulated nodes" in said
 
 
+@pytest.mark.processes
 @pytest.mark.timeout(LIMIT_S)
 @pytest.mark.parametrize("ordinary", BOTH or [True])
 def test_readme_examples_run_in_a_separate_project(python, place, ordinary):
@@ -165,6 +167,7 @@ def test_readme_examples_run_in_a_separate_project(python, place, ordinary):
     assert "2 passed" in said_of(python, place, readme_project(), ordinary=ordinary)
 
 
+@pytest.mark.processes
 def test_import_kubus_loads_no_dependencies():
     """This also holds for the plugin, which every pytest run in the environment loads."""
     code = "import sys, kubus; print([name for name in sys.modules if name.startswith(('kubus.', 'zmq', 'msgspec'))])"

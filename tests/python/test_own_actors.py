@@ -15,6 +15,8 @@ from kubus.own_actor import create_custom_actor
 from kubus.runtime.actor import Setup, run
 from kubus.runtime.process.exits import EXIT_CANNOT_SERVE, EXIT_CRASHED, exit_reason_path
 
+pytestmark = pytest.mark.processes
+
 
 @dataclass
 class Guest:

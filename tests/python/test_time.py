@@ -28,7 +28,7 @@ from tests import installed
 from tests.pages import examples, words_of
 from tests.polling import eventually
 
-pytestmark = pytest.mark.timeout(600)
+pytestmark = [pytest.mark.processes, pytest.mark.timeout(600)]
 HOUR, DAY, MARGIN_S = 3600, 86400, 300
 CONFIG = """
 nodes:

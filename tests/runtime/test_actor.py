@@ -26,6 +26,8 @@ from kubus.runtime.messages import (
 from kubus.runtime.process.exits import EXIT_CANNOT_SERVE, EXIT_CRASHED, exit_reason_path
 from tests.ports import own_ports
 
+pytestmark = pytest.mark.processes
+
 LIMIT_S = 20.0  # for a process to begin or to end, which takes a moment
 
 

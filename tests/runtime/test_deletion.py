@@ -52,6 +52,7 @@ def test_the_owned_directory_can_be_a_link_to_a_disk_but_not_into_another_cluste
             deletion.remove_tree(tmp_path / path, inside=tmp_path / inside)
 
 
+@pytest.mark.processes
 def test_a_tree_of_any_depth_is_removed(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     for _ in range(1500):

@@ -3,6 +3,8 @@
 import subprocess
 import sys
 
+import pytest
+
 PROGRAM = """
 import resource
 from kubus.runtime.forkserver.child import raise_open_files_limit
@@ -12,5 +14,6 @@ print(*resource.getrlimit(resource.RLIMIT_NOFILE))
 """
 
 
+@pytest.mark.processes
 def test_the_soft_limit_is_raised_to_the_hard_limit():
     assert subprocess.check_output([sys.executable, "-c", PROGRAM], text=True) == "1000 1000\n"

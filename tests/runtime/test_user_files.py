@@ -87,6 +87,7 @@ KUBECTL_CASES = [
 ]
 
 
+@pytest.mark.processes
 def test_manifests_have_the_values_that_kubectl_reads(tmp_path):
     for index, (content, _) in enumerate(KUBECTL_CASES):
         (tmp_path / f"{index:02}.yaml").write_bytes(content if isinstance(content, bytes) else content.encode())
@@ -224,6 +225,7 @@ def test_a_file_that_is_read_repeatedly_cannot_be_a_pipe(file, reader):
         read(file)
 
 
+@pytest.mark.processes
 def test_a_named_pipe_is_read_within_the_size_limit(file, monkeypatch):
     file.write_text(HEAD)
     monkeypatch.chdir(file.parent)

@@ -6,8 +6,11 @@ KUBUS_SIM_SEEDS=FROM:TO selects other seeds. A failure names its seed, which rep
 import os
 from typing import TypeVar
 
+import pytest
+
 from tests.sim.raft_world import World
 
+FAST_TESTS = 2  # of each simulation; a test takes up to three seconds
 CALM_LIMIT = 3000  # steps in which everything has healed
 LOOK_EVERY = 10  # of them: whether it has converged
 
@@ -18,6 +21,12 @@ def seeds(usual: str, of_a_test: int) -> range:
     """Return the first seed of each test, from the default range or from KUBUS_SIM_SEEDS."""
     first, _, last = os.environ.get("KUBUS_SIM_SEEDS", usual).partition(":")
     return range(int(first), int(last), of_a_test)
+
+
+def swept_seeds(usual: str, of_a_test: int) -> list:
+    """Like `seeds`, as test parameters. The fast tier runs only the first tests of the range."""
+    firsts = seeds(usual, of_a_test)
+    return [*firsts[:FAST_TESTS], *(pytest.param(first, marks=pytest.mark.sweep) for first in firsts[FAST_TESTS:])]
 
 
 def run_seeded(world: AnyWorld, seed: int, steps: int, check_every: int) -> AnyWorld:

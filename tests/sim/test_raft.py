@@ -6,10 +6,10 @@ from kubus.actors.state.actor import RAFT_TIMING
 from kubus.actors.state.committer import TICK_S
 from tests.sim.raft_runs import SEEDS_A_TEST, lived_through
 from tests.sim.raft_world import STEPS_PER_TICK, Faults, World
-from tests.sim.seeded_runs import seeds
+from tests.sim.seeded_runs import swept_seeds
 
 
-@pytest.mark.parametrize("first", seeds("0:1400", SEEDS_A_TEST))
+@pytest.mark.parametrize("first", swept_seeds("0:1400", SEEDS_A_TEST))
 def test_invariants_hold_under_random_faults(first):
     for seed in range(first, first + SEEDS_A_TEST):
         faults = [

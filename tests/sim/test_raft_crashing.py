@@ -7,12 +7,12 @@ import pytest
 
 from kubus.actors.state.raft import leader
 from tests.sim.raft_runs import CRASHING, SEEDS_A_TEST, lived_through
-from tests.sim.seeded_runs import seeds
+from tests.sim.seeded_runs import swept_seeds
 
 SEEDS_OFFSET = 100_000  # other worlds than those of the gentler faults
 
 
-@pytest.mark.parametrize("first", seeds("0:600", SEEDS_A_TEST))
+@pytest.mark.parametrize("first", swept_seeds("0:600", SEEDS_A_TEST))
 def test_invariants_hold_when_members_crash_after_acknowledging(first, monkeypatch):
     for seed in range(first, first + SEEDS_A_TEST):
         monkeypatch.setattr(leader, "MAX_MESSAGE_BYTES", (1, 1 << 20)[seed // 2 % 2])

@@ -7,7 +7,7 @@ import pytest
 from kubus.actors.state.raft import recovery
 from kubus.actors.state.raft.progress import FollowerProgress
 from tests.sim.raft_world import Faults, World
-from tests.sim.seeded_runs import run_seeded, seeds
+from tests.sim.seeded_runs import run_seeded, swept_seeds
 
 STEPS = 1500
 SEEDS_A_TEST = 25
@@ -25,7 +25,7 @@ def lived_through(seed: int, faults: Faults) -> World:
     return run_seeded(World(seed, size, faults), seed, STEPS, check_every=50)
 
 
-@pytest.mark.parametrize("first", seeds("0:100", SEEDS_A_TEST))
+@pytest.mark.parametrize("first", swept_seeds("0:100", SEEDS_A_TEST))
 def test_members_with_a_truncated_log_recover_safely(first):
     kinds = (STEADY_LEADER, PARTITIONS, ELECTIONS, CHANGES)
     worlds = [lived_through(seed, kinds[seed % 4]) for seed in range(first, first + SEEDS_A_TEST)]

@@ -3,14 +3,14 @@
 import pytest
 
 from tests.sim.raft_world import Faults
-from tests.sim.seeded_runs import run_seeded, seeds
+from tests.sim.seeded_runs import run_seeded, swept_seeds
 from tests.sim.state_world import StateWorld
 
 STEPS = 900
 SEEDS_A_TEST = 10
 
 
-@pytest.mark.parametrize("first", seeds("0:100", SEEDS_A_TEST))
+@pytest.mark.parametrize("first", swept_seeds("0:100", SEEDS_A_TEST))
 def test_every_member_matches_the_committed_log(first):
     worlds = []
     for seed in range(first, first + SEEDS_A_TEST):

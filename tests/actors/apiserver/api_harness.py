@@ -1,6 +1,6 @@
 """An in-process API server with the real handler and watch cache, but no listeners.
 
-It stores objects in memory. With the fixture `every_state`, `with_api` tests run on a state actor and on a real etcd.
+It stores objects in memory. With the fixture `every_state`, `with_api` tests also run on a state actor and a real etcd.
 """
 
 import asyncio

@@ -37,13 +37,13 @@ def shared_etcd(tmp_path_factory: pytest.TempPathFactory) -> Iterator[RealEtcd]:
         yield etcd
 
 
-@pytest.fixture(params=["actor", "etcd"])
+@pytest.fixture(params=["memory", *(pytest.param(name, marks=pytest.mark.processes) for name in ("actor", "etcd"))])
 def every_state(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Have the test's API store in a state actor, and once more in a real etcd."""
+    """Run the test on each backend: in memory for the fast tier, on a state actor, and on a real etcd."""
     if request.param == "actor":
         group: EtcdGroup = request.getfixturevalue("shared_actor")
         endpoint = group.directory.work("state@m1")
         monkeypatch.setattr(states, "opened", lambda: states.emptied(states.ActorState(endpoint)))
-    else:
+    elif request.param == "etcd":
         etcd: RealEtcd = request.getfixturevalue("shared_etcd")
         monkeypatch.setattr(states, "opened", lambda: states.emptied(states.EtcdState(etcd.endpoints)))

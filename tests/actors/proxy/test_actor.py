@@ -49,6 +49,7 @@ async def settled(plane: ControlPlane, services: int) -> Object | None:
     return state if state.get("synced") and state["services"] == services else None
 
 
+@pytest.mark.processes
 def test_simulated_node_renders_rules_without_writing_them(tmp_path):
     async def scenario():
         async with control_plane(tmp_path, ["proxy"]) as plane:

@@ -18,6 +18,7 @@ CLASSES = "priorityclasses.scheduling.k8s.io"
 pytestmark = pytest.mark.timeout(90)
 
 
+@pytest.mark.processes
 def test_pods_are_bound_and_events_are_recorded(tmp_path):
     async def scenario():
         async with control_plane(tmp_path, ["scheduler"]) as plane:
@@ -52,6 +53,7 @@ def test_pods_are_bound_and_events_are_recorded(tmp_path):
     asyncio.run(scenario())
 
 
+@pytest.mark.processes
 def test_preemptor_waits_for_victims_on_nominated_node(tmp_path):
     async def scenario():
         async with control_plane(tmp_path, ["scheduler"]) as plane:
@@ -86,6 +88,7 @@ def test_preemptor_waits_for_victims_on_nominated_node(tmp_path):
     asyncio.run(scenario())
 
 
+@pytest.mark.processes
 def test_a_pod_waits_until_a_volume_is_detached_from_its_node(tmp_path):
     driver, metadata = "csi.example.com", {"namespace": "default"}
 
@@ -123,6 +126,7 @@ def test_a_pod_waits_until_a_volume_is_detached_from_its_node(tmp_path):
     asyncio.run(scenario())
 
 
+@pytest.mark.processes
 def test_a_gated_pod_waits_for_its_gates(tmp_path):
     async def scenario():
         async with control_plane(tmp_path, ["scheduler"]) as plane:
@@ -139,6 +143,7 @@ def test_a_gated_pod_waits_for_its_gates(tmp_path):
     asyncio.run(scenario())
 
 
+@pytest.mark.processes
 def test_only_the_leader_binds_and_another_takes_over_when_it_is_killed(tmp_path):
     async def scenario():
         async with control_plane(tmp_path, ["scheduler"]) as plane:
@@ -168,6 +173,7 @@ def test_only_the_leader_binds_and_another_takes_over_when_it_is_killed(tmp_path
     asyncio.run(scenario())
 
 
+@pytest.mark.processes
 def test_pods_survive_the_death_of_the_scheduler_and_of_the_api_server(tmp_path):
     """Killed in the middle of a burst, each once: in the end every pod is bound, and no node holds more than it can."""
 
@@ -197,6 +203,7 @@ def test_pods_survive_the_death_of_the_scheduler_and_of_the_api_server(tmp_path)
     asyncio.run(scenario())
 
 
+@pytest.mark.processes
 def test_binding_for_recreated_pod_is_rejected(tmp_path):
     """The API server honours the uid that the scheduler puts into a Binding: an old decision binds no new pod."""
     from kubus.actors.scheduler.binding import build_binding

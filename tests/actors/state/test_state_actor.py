@@ -17,6 +17,8 @@ from kubus.runtime.system.disk import DirectoryFile
 from tests import polling
 from tests.actors.state.state_process import StateProcess
 
+pytestmark = pytest.mark.processes
+
 
 @pytest.fixture
 def state(tmp_path):

@@ -19,6 +19,7 @@ def run() -> Iterator[campaign.Campaign]:
         yield started
 
 
+@pytest.mark.processes
 @pytest.mark.timeout(600)
 def test_verdicts_and_results_agree(run):
     run.run(SEED, COUNT)
@@ -26,6 +27,7 @@ def test_verdicts_and_results_agree(run):
     assert run.total(VERDICT + RESULT) == 0, campaign.describe(run.records)
 
 
+@pytest.mark.processes
 @pytest.mark.timeout(600)
 def test_schemas_values_and_expressions_agree(run):
     generated = schemas.SchemaCampaign(run.servers)

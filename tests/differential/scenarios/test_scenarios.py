@@ -35,12 +35,14 @@ def reports() -> tuple[campaign.Report, campaign.Report]:
         return asyncio.run(compare_with_planted_difference(endpoints))
 
 
+@pytest.mark.processes
 @pytest.mark.timeout(600)  # a difference is repeated and shrunk
 def test_generated_scenarios_agree(reports):
     assert not reports[0].failures, "\n".join(reports[0].failures)
     assert len(reports[0].outcomes) == len(catalog.GENERATORS)
 
 
+@pytest.mark.processes
 @pytest.mark.timeout(600)
 def test_planted_difference_is_found_and_shrunk_to_its_cause(reports):
     (failure,) = reports[1].failures

@@ -31,6 +31,7 @@ def test_scalars_have_the_types_of_kubernetes() -> None:
     assert json.dumps(found["spec"]) == json.dumps(list(SCALARS.values()))
 
 
+@pytest.mark.processes
 def test_kubectl_reads_the_same_values() -> None:
     kubectl = shutil.which("kubectl", path=installed.search_path())
     assert kubectl is not None, "install the kubectl extra"

@@ -50,7 +50,7 @@ class Answer(http.server.BaseHTTPRequestHandler):
 
 def test_url_probe_succeeds_by_http_status():
     with http.server.HTTPServer(("127.0.0.1", 0), Answer) as server:
-        threading.Thread(target=server.serve_forever, daemon=True).start()
+        threading.Thread(target=server.serve_forever, args=(0.01,), daemon=True).start()
         base = f"http://localhost:{server.server_port}"
         answers = {
             status: asyncio.run(create_probe(f"{base}/{status}", [], {})(LIMIT_S)) for status in (200, 204, 404, 503)
@@ -60,6 +60,7 @@ def test_url_probe_succeeds_by_http_status():
     assert "the request failed" in asyncio.run(create_probe(base, [], {})(LIMIT_S))  # the server has stopped
 
 
+@pytest.mark.processes
 def test_command_probe_succeeds_by_exit_status_and_is_killed_on_cancel(tmp_path):
     assert not asyncio.run(create_probe("exit 0", [], {})(LIMIT_S))
     assert asyncio.run(create_probe("exit 3", [], {})(LIMIT_S)) == "exit status 3"
@@ -80,6 +81,7 @@ def test_command_probe_succeeds_by_exit_status_and_is_killed_on_cancel(tmp_path)
     eventually(lambda: start_time(pid) == 0, "what the command started has ended")
 
 
+@pytest.mark.processes
 def test_failed_command_reports_the_end_of_its_output():
     error = asyncio.run(create_probe("seq 100000; printf 'no \\033[2Jroute' >&2; exit 3", [], {})(LIMIT_S))
     assert error.startswith("exit status 3\n") and error.endswith("100000\n    no [2Jroute") and len(error) < 200

@@ -14,6 +14,7 @@ from kubus.explore.operators import OperatorSpec
 from kubus.testing.launched_cluster import LaunchedCluster
 
 
+@pytest.mark.processes
 @pytest.mark.parametrize(("is_closed", "expected"), [(False, signal.SIGKILL), (True, signal.SIGTERM)])
 def test_a_guardian_acts_only_if_its_pipe_closes_first(is_closed, expected):
     with subprocess.Popen(["sleep", "600"], start_new_session=True) as process:
@@ -26,6 +27,7 @@ def test_a_guardian_acts_only_if_its_pipe_closes_first(is_closed, expected):
     assert process.returncode == -expected
 
 
+@pytest.mark.processes
 def test_a_signal_to_the_process_group_does_not_reach_a_purge(tmp_path):
     cluster = LaunchedCluster(lambda address: "")
     script = f"import os; open({str(tmp_path / 'group')!r}, 'w').write(str(os.getpgrp()))"

@@ -41,6 +41,7 @@ def own_status():
     return {key: value.split() for key, value in lines if key in ("Uid", "Gid", "CapEff", "CapPrm", "NoNewPrivs")}
 
 
+@pytest.mark.processes
 @as_root
 def test_all_root_privileges_are_dropped():
     status = restrained(PrivilegeDropSpec(USER), own_status)
@@ -49,6 +50,7 @@ def test_all_root_privileges_are_dropped():
     assert status["NoNewPrivs"] == ["1"]
 
 
+@pytest.mark.processes
 @as_root
 def test_low_ports_are_the_only_privilege_that_can_be_kept():
     import socket
@@ -63,6 +65,7 @@ def test_low_ports_are_the_only_privilege_that_can_be_kept():
     assert int(restrained(PrivilegeDropSpec(USER, low_ports=True), look)["CapPrm"][0], 16) == 1 << 10
 
 
+@pytest.mark.processes
 @as_root
 def test_filter_allows_threads_and_exec_but_denies_namespaces_and_ptrace():
     import ctypes
@@ -89,6 +92,7 @@ def test_filter_allows_threads_and_exec_but_denies_namespaces_and_ptrace():
     assert restrained(PrivilegeDropSpec(USER), look) == ["thread", "program", *[[-1, errno.EPERM]] * 3]
 
 
+@pytest.mark.processes
 @as_root
 def test_only_requested_paths_in_a_private_directory_are_exposed(tmp_path):
     private = tmp_path / "private"

@@ -14,6 +14,8 @@ from kubus.runtime.forkserver.link import ForkServerClient
 from kubus.runtime.forkserver.messages import Exited, Forked, Ready, StartActor, StartCommand
 from tests.polling import until
 
+pytestmark = pytest.mark.processes
+
 ACTOR = """
 from kubus.runtime.actor import Actor
 

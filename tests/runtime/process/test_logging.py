@@ -3,6 +3,8 @@
 import subprocess
 import sys
 
+import pytest
+
 SCRIPT = """
 import sys
 import kubus.runtime.process.logging
@@ -13,6 +15,7 @@ kubus.runtime.process.logging.actor_logger("a").error("it says so", exc_info=Val
 """
 
 
+@pytest.mark.processes
 def test_logging_does_not_import_rich():
     done = subprocess.run([sys.executable, "-c", SCRIPT], capture_output=True, text=True, timeout=30, check=False)
     assert done.returncode == 0, done.stderr

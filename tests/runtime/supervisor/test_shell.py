@@ -111,6 +111,7 @@ def play(tmp_path, monkeypatch):
     return run
 
 
+@pytest.mark.processes
 def test_kill_is_detected_immediately_and_status_matches_the_system(play):
     async def scenario(running):
         await running.until({"a@n": "serving", "b@n": "serving"})
@@ -135,6 +136,7 @@ def test_kill_is_detected_immediately_and_status_matches_the_system(play):
     play(scenario, actor("a@n"), actor("b@n", "Leader", "a@n"))
 
 
+@pytest.mark.processes
 def test_network_listener_added_at_run_time_survives_a_restart(play, tmp_path):
     for name in ("a@n", "cli@b"):
         keys.ensure_key_pair(tmp_path / "keys", name)
@@ -160,6 +162,7 @@ def test_network_listener_added_at_run_time_survives_a_restart(play, tmp_path):
     play(scenario, actor("a@n", "Answering"))
 
 
+@pytest.mark.processes
 def test_a_cluster_whose_data_dir_was_deleted_can_be_stopped(play):
     async def scenario(running):
         await running.until({"a@n": "serving", "b@n": "serving"})
@@ -168,6 +171,7 @@ def test_a_cluster_whose_data_dir_was_deleted_can_be_stopped(play):
     play(scenario, actor("a@n"), actor("b@n", "Quiet", "a@n"))
 
 
+@pytest.mark.processes
 def test_a_killed_child_comes_back_while_the_disk_is_full(play, monkeypatch):
     def no_room(*arguments):
         raise OSError(errno.ENOSPC, "No space left on device")
@@ -187,6 +191,7 @@ def test_a_killed_child_comes_back_while_the_disk_is_full(play, monkeypatch):
     play(scenario, actor("a@n"))
 
 
+@pytest.mark.processes
 def test_all_children_restart_when_the_fork_server_is_killed(play):
     async def scenario(running):
         serving = {"a@n": "serving", "c@n": "serving"}
@@ -202,6 +207,7 @@ def test_all_children_restart_when_the_fork_server_is_killed(play):
     play(scenario, actor("a@n"), ChildSpec("c@n", "c", "n", CommandLaunchSpec(["sleep", "600"])))
 
 
+@pytest.mark.processes
 def test_external_program_serves_when_its_socket_accepts(play, tmp_path):
     path = str(tmp_path / "s.sock")
 
@@ -212,6 +218,7 @@ def test_external_program_serves_when_its_socket_accepts(play, tmp_path):
     play(scenario, ChildSpec("c@n", "c", "n", CommandLaunchSpec(["python3", "-c", LISTENER, path], socket=path)))
 
 
+@pytest.mark.processes
 def test_crash_looping_child_is_marked_failed_without_affecting_others(play):
     async def scenario(running):
         await running.until({"a@n": "serving", "bad@n": "failed"})
@@ -223,6 +230,7 @@ def test_crash_looping_child_is_marked_failed_without_affecting_others(play):
     play(scenario, actor("a@n"), actor("bad@n", "Broken"), policy=policy)
 
 
+@pytest.mark.processes
 def test_restart_is_graceful_and_unknown_names_are_rejected(play):
     async def scenario(running):
         await running.until({"a@n": "serving"})
@@ -238,6 +246,7 @@ def test_restart_is_graceful_and_unknown_names_are_rejected(play):
     play(scenario, actor("a@n"))
 
 
+@pytest.mark.processes
 def test_a_stuck_child_is_killed_at_the_deadline_of_the_stop(play):
     async def scenario(running):
         await running.until({"a@n": "serving"})
@@ -248,6 +257,7 @@ def test_a_stuck_child_is_killed_at_the_deadline_of_the_stop(play):
     play(scenario, actor("a@n", "Stuck", stop_deadline_s=0.5))
 
 
+@pytest.mark.processes
 def test_leftover_processes_are_killed_by_the_next_supervisor(play, tmp_path):
     import subprocess
 

@@ -45,6 +45,7 @@ def test_work_of_a_cancelled_request_is_interrupted():
     asyncio.run(main())
 
 
+@pytest.mark.processes
 def test_forked_process_gets_a_new_thread_pool():
     """The parent's threads do not exist in the child, so waiting for one would never end."""
     asyncio.run(every_thread_is_free())

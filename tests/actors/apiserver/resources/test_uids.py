@@ -3,6 +3,8 @@
 import os
 import uuid
 
+import pytest
+
 from kubus.actors.apiserver.resources import prepare
 
 
@@ -15,6 +17,7 @@ def test_uids_are_random_uuids_in_their_usual_form():
     assert {text[19] for text in made} == set("89ab")
 
 
+@pytest.mark.processes
 def test_forked_child_does_not_reuse_parent_uids():
     prepare.new_uid()  # so that there are some in store
     reader, writer = os.pipe()

@@ -107,6 +107,7 @@ async def take(batches, count):
     return events
 
 
+@pytest.mark.processes
 def test_range_requests_return_matching_keys(driver, request):
     prefix = f"/{request.node.name}/".encode()
     end = prefix[:-1] + b"0"
@@ -129,6 +130,7 @@ def test_range_requests_return_matching_keys(driver, request):
     run(driver, test)
 
 
+@pytest.mark.processes
 def test_transactions_apply_the_matching_branch(driver, request):
     key = f"/{request.node.name}".encode()
 
@@ -161,6 +163,7 @@ def test_transactions_apply_the_matching_branch(driver, request):
     run(driver, test)
 
 
+@pytest.mark.processes
 def test_watch_yields_past_and_future_events(driver, request):
     prefix = f"/{request.node.name}/".encode()
 
@@ -181,6 +184,7 @@ def test_watch_yields_past_and_future_events(driver, request):
     run(driver, test)
 
 
+@pytest.mark.processes
 def test_watch_of_all_keys_reaches_every_revision(driver, request):
     key = f"/{request.node.name}".encode()
 
@@ -195,6 +199,7 @@ def test_watch_of_all_keys_reaches_every_revision(driver, request):
     run(driver, test)
 
 
+@pytest.mark.processes
 def test_compacted_revision_error_includes_the_compact_revision(driver, request):
     key = f"/{request.node.name}".encode()
 
@@ -217,6 +222,7 @@ def test_compacted_revision_error_includes_the_compact_revision(driver, request)
     run(driver, test)
 
 
+@pytest.mark.processes
 def test_keys_expire_with_their_lease(etcd, face):
     async def ends(context, key):
         async with context as state:
@@ -248,6 +254,7 @@ async def _compact(state, driver, revision):
         await state._request_with_retries(CompactRequest(revision), 5.0)
 
 
+@pytest.mark.processes
 def test_api_servers_share_the_compaction_of_an_etcd(etcd):
     async def test(state):
         mine, others = Compactor(state, 1, None), Compactor(state, 1, None)
@@ -276,6 +283,7 @@ def test_invalid_etcd_settings_are_rejected_immediately():
     asyncio.run(main())
 
 
+@pytest.mark.processes
 def test_tls_certificates_are_presented_and_verified(tmp_path):
     group = EtcdGroup(tmp_path)
 
@@ -305,6 +313,7 @@ def test_tls_certificates_are_presented_and_verified(tmp_path):
         MemberConnections(["https://h:1"], EtcdTlsConfig(ca="missing"), tmp_path)
 
 
+@pytest.mark.processes
 def test_client_fails_over_from_dead_members(tmp_path):
     etcd = RealEtcd(tmp_path, 3)
 
@@ -332,6 +341,7 @@ def test_client_fails_over_from_dead_members(tmp_path):
         etcd.stop()
 
 
+@pytest.mark.processes
 def test_a_watch_ends_when_its_member_dies_or_hangs(tmp_path, monkeypatch):
     etcd = RealEtcd(tmp_path)
     monkeypatch.setattr(watching, "PROGRESS_TIMEOUT_S", 0.3)

@@ -377,8 +377,9 @@ async def test_watch_from_too_long_ago_is_expired(api):
 async def test_slow_watcher_is_closed_and_resumes_without_a_gap(api):
     with mock.patch.object(watcher, "MAX_BUFFER_BYTES", 1000):
         slow = await api.watch(f"{CMS}?watch=1&resourceVersion={api.cache.revision}")
-        await make(api, *"abcdefgh", data={"k": "v" * 200})
-        await api.server.barrier.wait_until_fresh()
+        for name in "abcdefgh":
+            await make(api, name, data={"k": "v" * 200})
+            await api.server.barrier.wait_until_fresh()  # so that the events do not arrive as one batch
         events = [orjson.loads(line) async for chunk in slow.answer.chunks for line in chunk.splitlines()]
     seen = [(event["type"], event["object"]["metadata"]["name"]) for event in events]
     assert 0 < len(seen) < 8

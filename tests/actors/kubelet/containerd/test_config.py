@@ -103,18 +103,21 @@ def test_system_directories_are_in_containerd_path(monkeypatch):
     assert path.count("/usr/bin") == 1
 
 
+@pytest.mark.processes
 def test_the_driver_can_be_imported_before_a_fork():
     """grpcio has threads, which do not survive a fork: it must not come in with the module of the driver."""
     script = "import sys, kubus.actors.kubelet.containerd.driver; sys.exit('grpc' in sys.modules)"
     assert subprocess.run([sys.executable, "-c", script], timeout=30).returncode == 0
 
 
+@pytest.mark.processes
 def test_simulated_node_does_not_import_driver_messages():
     """Nor does the process that every actor is forked from: they took 2 MB there."""
     script = "import sys, kubus.actors.kubelet.actor; sys.exit('google.protobuf' in sys.modules)"
     assert subprocess.run([sys.executable, "-c", script], timeout=30).returncode == 0
 
 
+@pytest.mark.processes
 def test_supervisor_starts_containerd_without_protobuf_or_prometheus():
     script = "import sys, kubus.actors.kubelet.containerd.child; "
     script += "sys.exit('google.protobuf' in sys.modules or 'prometheus_client' in sys.modules)"

@@ -130,6 +130,7 @@ esac
     return root
 
 
+@pytest.mark.processes
 def test_a_pods_slice_lives_as_long_as_the_pod(systemd, tmp_path):
     slices = SystemdCgroups("/kubus-x/w1", systemd)
     parent = slices.ensure_pod_cgroup("a-b", Resources())
@@ -153,6 +154,7 @@ def test_a_pods_slice_lives_as_long_as_the_pod(systemd, tmp_path):
     ]
 
 
+@pytest.mark.processes
 def test_slices_are_named_as_kubernetes_names_them(systemd, tmp_path):
     slices = SystemdCgroups("/kubus-x/w1", systemd)
     parent = slices.ensure_pod_cgroup("a-b", Resources(), "Burstable")
@@ -163,6 +165,7 @@ def test_slices_are_named_as_kubernetes_names_them(systemd, tmp_path):
     assert slices.pod_uids() == set()
 
 
+@pytest.mark.processes
 def test_concurrent_pods_create_shared_slices_once(systemd, tmp_path):
     slices = SystemdCgroups("/kubus-x/w1", systemd)
     uids = [f"u{number}" for number in range(6)]
@@ -176,6 +179,7 @@ def test_concurrent_pods_create_shared_slices_once(systemd, tmp_path):
     ]
 
 
+@pytest.mark.processes
 def test_systemd_error_is_reported(systemd):
     slices = SystemdCgroups("/kubus-x/w1", systemd)
     (systemd / "kubus_x.slice").write_text("in the way")

@@ -202,6 +202,7 @@ def test_system_reserved_memory_is_subtracted():
     assert total_pod_memory_limit(NodeConfig(roles=[], capacity={"memory": "4Gi"})) == 0
 
 
+@pytest.mark.processes
 def test_leftover_processes_in_a_pod_cgroup_are_killed(v1, tmp_path):
     v1.ensure_pod_cgroup("a", Resources())
     v1.ensure_pod_cgroup("b", Resources())

@@ -76,6 +76,7 @@ def test_https_hook_falls_back_to_http_without_credentials() -> None:
     assert "Authorization" not in request
 
 
+@pytest.mark.processes
 def test_https_hook_accepts_any_certificate(tmp_path: Path) -> None:
     key, cert = tmp_path / "key", tmp_path / "cert"
     words = ["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes"]

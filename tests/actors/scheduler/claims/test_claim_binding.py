@@ -191,6 +191,7 @@ class Provisioner:
             assert error.reason == "AlreadyExists"
 
 
+@pytest.mark.processes
 @pytest.mark.timeout(90)
 def test_an_external_provisioner_serves_a_pod_with_two_claims(tmp_path):
     async def scenario() -> None:

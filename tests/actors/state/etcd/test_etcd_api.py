@@ -33,6 +33,8 @@ from kubus.api.etcd.proto.rpc_pb2 import (
 from tests.actors.state.etcd.etcd_client import connect, refusal
 from tests.actors.state.etcd.etcd_group import EtcdGroup
 
+pytestmark = pytest.mark.processes
+
 ANSWER_S = 20.0
 
 

@@ -32,6 +32,8 @@ from tests.actors.state.etcd.etcd_client import connect
 from tests.actors.state.etcd.etcd_group import EtcdGroup
 from tests.real_etcd import RealEtcd
 
+pytestmark = pytest.mark.processes
+
 REQUESTS = 1000  # of each seed
 OWN = frozenset({"clusterId", "memberId", "raftTerm", "TTL"})  # who answers, and how much time a lease has left
 KEYS = [b"a", b"a/1", b"a/2", b"b", b"b/1", b"c"]

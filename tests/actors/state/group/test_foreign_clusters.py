@@ -56,6 +56,7 @@ def peers_with(client, received=(), cluster_id=OURS):
     return made
 
 
+@pytest.mark.processes
 @pytest.mark.parametrize("request_", [RaftFeedRequest(THEIRS, "b"), SnapshotRequest(THEIRS)], ids=["feed", "snapshot"])
 def test_member_of_another_cluster_receives_no_messages(tmp_path, request_):
     state = StateProcess(tmp_path).start()
@@ -123,6 +124,7 @@ def test_snapshot_of_another_cluster_is_rejected(cluster_id, is_ours):
     assert (snapshot.INCOMING_FILE_NAME in disk.names()) is is_ours
 
 
+@pytest.mark.processes
 def test_member_with_data_of_another_cluster_is_excluded_without_harm(tmp_path):
     """This happens if the disks of two machines are swapped by mistake."""
     other = StateGroup(tmp_path / "other", size=4, is_patient=True)

@@ -7,6 +7,8 @@ from kubus.runtime.process.exits import EXIT_CANNOT_SERVE
 from tests.actors.state.state_group import StateGroup, eventually
 from tests.actors.state.state_process import StateProcess
 
+pytestmark = pytest.mark.processes
+
 NAMES = ["state@m1", "state@m2", "state@m3"]
 
 

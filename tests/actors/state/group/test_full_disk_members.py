@@ -14,6 +14,8 @@ from kubus.runtime.system.disk import DirectoryDisk
 from tests.actors.state.state_group import StateGroup, eventually
 from tests.actors.state.state_process import StateProcess
 
+pytestmark = pytest.mark.processes
+
 
 @pytest.fixture
 def fill(tmp_path, monkeypatch):

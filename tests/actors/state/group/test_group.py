@@ -15,6 +15,8 @@ from kubus.cluster.control_plane.members import add_member
 from tests.actors.state.state_group import StateGroup, eventually
 from tests.actors.state.state_process import StateProcess
 
+pytestmark = pytest.mark.processes
+
 
 @pytest.fixture
 def group(tmp_path):

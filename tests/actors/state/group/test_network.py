@@ -56,6 +56,7 @@ def machines(tmp_path):
         member.kill()
 
 
+@pytest.mark.processes
 def test_a_group_of_machines_elects_writes_and_outlives_its_leader(machines, tmp_path):
     def leader():
         found = {machines.send_request(name, m.StatusRequest(), timeout_s=1.0).leader for name in NAMES if name != gone}

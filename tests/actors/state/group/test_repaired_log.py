@@ -10,6 +10,8 @@ from kubus.bus import RemoteError
 from tests.actors.state.state_group import StateGroup, eventually
 from tests.actors.state.state_process import StateProcess
 
+pytestmark = pytest.mark.processes
+
 
 def put(key):
     return m.TxnRequest(m.Txn([], [m.Put(key, b"value")]))

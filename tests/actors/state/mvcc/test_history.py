@@ -53,6 +53,7 @@ def judge(recorded, last):
     assert violations == []
 
 
+@pytest.mark.processes
 @pytest.mark.parametrize(("fault", "times"), [(kill, 4), (stop, 3)])
 def test_acknowledged_writes_are_never_lost_or_reordered(tmp_path, fault, times):
     group = StateGroup(tmp_path, snapshot_every_bytes=100_000, segment_bytes=65_536).start()

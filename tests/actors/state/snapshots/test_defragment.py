@@ -12,6 +12,7 @@ def put(key: bytes, value: bytes) -> m.TxnRequest:
     return m.TxnRequest(m.Txn([], [m.Put(key, value)]))
 
 
+@pytest.mark.processes
 @pytest.mark.parametrize("size", [1, 3])
 def test_no_file_holds_compacted_history_and_a_restart_finds_the_rest(tmp_path, size):
     def files_with_old_value() -> list[str]:

@@ -64,6 +64,7 @@ def test_a_missing_or_empty_directory_is_reported(tmp_path):
     assert list((tmp_path / "state@m1").iterdir()) == []
 
 
+@pytest.mark.processes
 def test_the_chunks_equal_those_of_a_live_save(tmp_path):
     state = StateProcess(tmp_path, snapshot_every_bytes=1 << 16, segment_bytes=1 << 16).start()
     directory = tmp_path / "actors" / "state@m1"

@@ -12,6 +12,8 @@ from kubus.bus import DeadlineExceeded, Unavailable
 from kubus.runtime.system.disk import DirectoryFile
 from tests.actors.state.state_group import StateGroup, eventually
 
+pytestmark = pytest.mark.processes
+
 
 def put(key):
     return m.TxnRequest(m.Txn([], [m.Put(key, b"v")]))

@@ -85,6 +85,7 @@ def state(tmp_path):
     process.kill()
 
 
+@pytest.mark.processes
 def test_a_group_of_one_syncs_lone_writes_in_its_loop_and_others_beside_it(state, tmp_path):
     def own_syncs_of(count, limit_s=20.0):
         """Write one by one until so many were synced in the loop."""
@@ -116,6 +117,7 @@ async def write_at_once(endpoint, count):
     client.close()
 
 
+@pytest.mark.processes
 def test_members_that_owe_others_a_sign_of_life_never_sync_in_their_loops(tmp_path):
     group = StateGroup(tmp_path, is_patient=True)
     for member in group.members.values():
@@ -132,6 +134,7 @@ def test_members_that_owe_others_a_sign_of_life_never_sync_in_their_loops(tmp_pa
         group.stop()
 
 
+@pytest.mark.processes
 def test_one_txn_in_a_message_is_answered_as_each_of_several_is(state):
     def commit(*txns):
         return state.send_request(m.TxnsRequest(list(txns))).outcomes

@@ -50,6 +50,7 @@ print(before, after)
 """
 
 
+@pytest.mark.processes
 @pytest.mark.skipif(not sys.platform.startswith("linux"), reason="the table is Linux's")
 def test_grpc_works_after_its_pages_are_unmapped():
     result = subprocess.run([sys.executable, "-c", PROGRAM], capture_output=True, text=True, check=True, timeout=60)

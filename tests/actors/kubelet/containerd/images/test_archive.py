@@ -107,6 +107,7 @@ def waits(pid: int) -> bool:
     return bool(psutil.Process(pid).status() == psutil.STATUS_SLEEPING)
 
 
+@pytest.mark.processes
 @on_x86_64_linux
 @pytest.mark.parametrize("end", [signal.SIGTERM, signal.SIGINT])
 def test_pause_program_exits_immediately_on_signal(tmp_path, end):
@@ -132,6 +133,7 @@ def children_of(pid: int) -> list[int]:
     return [int(word) for word in Path(f"/proc/{pid}/task/{pid}/children").read_text().split()]
 
 
+@pytest.mark.processes
 @on_x86_64_linux
 @pytest.mark.skipif(not hasattr(os, "geteuid") or os.geteuid() != 0, reason="needs root for a process namespace")
 def test_pause_program_as_pid_1_reaps_orphans(tmp_path):

@@ -160,6 +160,7 @@ def test_chmod_that_blocks_a_created_directory_is_reported(tmp_path):
     assert built.output.startswith(b"warning: Dockerfile:3: --chmod=644 also applies to the new directory /new,")
 
 
+@pytest.mark.processes
 @pytest.mark.parametrize(
     "mode", ["+x", "-w", "=r", "u+s,g+s", "+t", "a-x,a+X", "go=", "g=u", "o=g-w", "u=rwx,g=u-w,o=", "ug+w-r", "a+rX"]
 )

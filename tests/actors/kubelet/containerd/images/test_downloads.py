@@ -41,7 +41,7 @@ def address(tmp_path_factory: pytest.TempPathFactory, monkeypatch: pytest.Monkey
     os.utime(folder / "a b", (MODIFIED, MODIFIED))
     (folder / "a.tar").write_bytes(build_tar({"inside": LayerEntry(b"1")}))
     with ThreadingHTTPServer(("127.0.0.1", 0), partial(Handler, directory=str(folder))) as server:
-        threading.Thread(target=server.serve_forever, daemon=True).start()
+        threading.Thread(target=server.serve_forever, args=(0.01,), daemon=True).start()
         yield f"http://127.0.0.1:{server.server_port}"
         server.shutdown()
 

@@ -61,6 +61,7 @@ def test_importing_a_missing_file_fails(tmp_path):
         asyncio.run(import_archive(tmp_path, tmp_path / "x.tar"))
 
 
+@pytest.mark.processes
 def test_archives_are_built_once(tmp_path):
     paths = build_builtin_archives(tmp_path)
     assert archive_path(tmp_path, "kubus.local/pause:1") in paths

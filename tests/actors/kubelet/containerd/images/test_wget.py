@@ -50,7 +50,7 @@ class Slow(BaseHTTPRequestHandler):
 @pytest.fixture(scope="module")
 def address() -> Iterator[str]:
     with ThreadingHTTPServer(("127.0.0.1", 0), Slow) as server:
-        threading.Thread(target=server.serve_forever).start()
+        threading.Thread(target=server.serve_forever, args=(0.01,)).start()
         yield f"http://127.0.0.1:{server.server_address[1]}"
         server.shutdown()
 
@@ -82,6 +82,7 @@ def run_script(folder: Path, script: str) -> tuple[int, str, str]:
     return done.returncode, done.stdout, done.stderr
 
 
+@pytest.mark.processes
 @pytest.mark.parametrize(
     "options",
     ["-T 20 -qO-", "-qO- -T20", "-qT 20 -O -", "-qO - --timeout=20", "--timeout 20 -qO-", "-qO-", "-qO- -T 0"],
@@ -91,10 +92,12 @@ def test_all_forms_of_the_timeout_option_are_accepted(folder: Path, address: str
     assert run_script(folder, f"wget {address}/ {options}") == (0, "-", "")
 
 
+@pytest.mark.processes
 def test_slow_server_does_not_time_out(folder: Path, address: str):
     assert run_script(folder, f"wget -T 2 -qO- {address}/slow") == (0, SLOWLY.decode(), "")
 
 
+@pytest.mark.processes
 def test_unresponsive_server_times_out(folder: Path):
     with socket.create_server(("127.0.0.1", 0)) as silent:
         begun = time.monotonic()
@@ -103,6 +106,7 @@ def test_unresponsive_server_times_out(folder: Path):
         assert time.monotonic() - begun >= 1
 
 
+@pytest.mark.processes
 def test_wget_failures_are_passed_through(folder: Path):
     with socket.socket() as deaf:
         deaf.bind(("127.0.0.1", 0))  # and does not listen

@@ -74,6 +74,7 @@ def world(tmp_path: Path) -> World:
     return made
 
 
+@pytest.mark.processes
 @pytest.mark.parametrize(
     ("uid", "env", "added"),
     [
@@ -96,17 +97,20 @@ def test_unknown_user_gets_a_home_variable(world, uid, env, added):
     assert process_found == {**process(uid, *env), "env": [*added, *env]}, "and so do commands in it"
 
 
+@pytest.mark.processes
 def test_home_is_added_to_a_spec_without_env(world):
     given = specification(1000)
     del given["process"]["env"]
     assert world.create(given)["process"]["env"] == ["HOME=/"]
 
 
+@pytest.mark.processes
 def test_image_without_passwd_is_not_edited(world):
     (world.bundle / "rootfs" / "etc" / "passwd").unlink()
     assert world.create(specification(1000, "A=1"))["process"]["env"] == ["A=1"]
 
 
+@pytest.mark.processes
 @pytest.mark.parametrize("linked", ["etc", "etc/passwd"])
 def test_symlinked_passwd_is_not_followed(world, linked, tmp_path):
     path = world.bundle / "rootfs" / linked
@@ -115,6 +119,7 @@ def test_symlinked_passwd_is_not_followed(world, linked, tmp_path):
     assert world.create(specification(1000, "A=1"))["process"]["env"] == ["A=1"]
 
 
+@pytest.mark.processes
 def test_mount_flags_are_added_only_to_containerd_shm(world):
     own = specification(0, "A=1", shm=f"{world.places.state_dir}/sandboxes/s1/shm")
     options = [mount["options"] for mount in world.create(own)["mounts"]]
@@ -123,6 +128,7 @@ def test_mount_flags_are_added_only_to_containerd_shm(world):
     assert world.create(foreign) == foreign
 
 
+@pytest.mark.processes
 def test_only_requested_workarounds_are_applied(tmp_path):
     world = World(tmp_path, CrunWorkarounds(keep_flags=True))
     (world.bundle / "rootfs" / "etc" / "passwd").write_text(PASSWD)
@@ -131,12 +137,14 @@ def test_only_requested_workarounds_are_applied(tmp_path):
     assert world.exec(process(1000, "A=1")) == process(1000, "A=1")
 
 
+@pytest.mark.processes
 def test_nothing_is_edited_for_a_sandbox(world):
     (world.places.sandboxes_dir / "c1").mkdir(parents=True)
     given = specification(1000, "A=1", shm=f"{world.places.state_dir}/s")
     assert world.create(given) == given
 
 
+@pytest.mark.processes
 def test_read_only_crun_mount_is_used_if_present(world):
     world.places.crun_readonly_mount_point.touch()
     assert world.run("start", "c1") == ["start", "c1"]
@@ -148,6 +156,7 @@ def test_read_only_crun_mount_is_used_if_present(world):
 COMMANDS = [("start", "c1"), ("delete", "c1"), ("delete", "--force", "c1"), ("kill", "--all", "c1", "9")]
 
 
+@pytest.mark.processes
 @pytest.mark.parametrize("words", COMMANDS)
 def test_other_commands_are_passed_through(world, words, tmp_path):
     (tmp_path / "c1").mkdir()
@@ -155,6 +164,7 @@ def test_other_commands_are_passed_through(world, words, tmp_path):
     assert world.run("--root", str(tmp_path), *words) == ["--root", str(tmp_path), *words]
 
 
+@pytest.mark.processes
 @pytest.mark.parametrize("words", [("delete", "c1"), ("kill", "--all", "c1", "9"), ("kill", "c1", "15")])
 def test_unknown_container_gets_the_runc_error_message(world, words, tmp_path):
     """By them containerd's shims know that there is nothing left to kill or to delete."""

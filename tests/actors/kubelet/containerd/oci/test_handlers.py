@@ -117,6 +117,7 @@ def program(place: Path, name: str, text: str) -> None:
     (place / name).chmod(0o755)
 
 
+@pytest.mark.processes
 @pytest.mark.parametrize(("output", "version"), [('{"ociVersion": "1.2.1"}', "1.2.1"), ("no spec", "1.0.2")])
 def test_oci_version_matches_the_local_containerd(tmp_path, monkeypatch, output, version):
     program(tmp_path, "ctr", f"[ \"$*\" = 'oci spec' ] && echo '{output}'")
