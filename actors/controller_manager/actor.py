@@ -47,7 +47,7 @@ class ControllerManagerActor(Actor):
         self._runner: ControllerRunner | None = None
         self._election: asyncio.Task[Any] | None = None
         controllers = self._config.controllers
-        self._elector = LeaderElector(
+        self.elector = LeaderElector(
             self._api,
             LEADER_LEASE_NAME,
             self.name,
@@ -62,7 +62,7 @@ class ControllerManagerActor(Actor):
         names = sorted(controller.name for controller in CONTROLLERS)
         if unknown := [name for name in self._config.controllers.disabled or () if name not in names]:
             raise CannotServe(f"controllers.disabled: cannot disable {unknown[0]}; choose from {', '.join(names)}")
-        self._election = self.spawn(self._elector.run(self._run_as_leader), "election")
+        self._election = self.spawn(self.elector.run(self._run_as_leader), "election")
         self.spawn(serve_metrics(self, self._api, self._health_checks), "metrics")
 
     async def stop(self) -> None:
@@ -70,18 +70,18 @@ class ControllerManagerActor(Actor):
         if self._election is not None:
             self._election.cancel()
             await asyncio.wait((self._election,))
-        await self._elector.release()
+        await self.elector.release()
 
     def failpoints(self) -> Collection[str]:
         return ("controller-manager.write",)
 
     def inspect(self) -> dict[str, Any]:
         term = self._runner.inspect() if self._runner is not None else {}
-        return {"leader": self._elector.is_leader, **term}
+        return {"leader": self.elector.is_leader, **term}
 
     def _health_checks(self) -> dict[str, bool]:
         """Return the result of the leaderElection health check, which fails if controllers run without the Lease."""
-        return {"leaderElection": self._runner is None or self._elector.is_leader}
+        return {"leaderElection": self._runner is None or self.elector.is_leader}
 
     async def _run_as_leader(self) -> None:
         self._runner = ControllerRunner(self._create_controller_context())
@@ -98,7 +98,7 @@ class ControllerManagerActor(Actor):
             caches=SharedInformers(self._api, self.log, self.clock),
             clock=self.clock,
             log=self.log,
-            fence=self._elector.fence,
+            fence=self.elector.fence,
             recorder_of=self._event_recorder_for,
             config=self._config,
             data_dir=self.setup.data_dir,

@@ -156,6 +156,9 @@ class KubeletActor(Actor):
         pods = sum(len(kubelet.pods) for kubelet in kubelets.values())
         return {"nodes": len(kubelets), "pods": pods, "runtime": "simulated"}
 
+    def runtime_drivers(self) -> list[RuntimeDriver]:
+        return [kubelet.driver for kubelet in self._kubelets.values()]
+
     # -- parts ------------------------------------------------------------------------------------------------------
 
     def _create_https_server(self, listener: socket.socket) -> StartableServer:

@@ -5,6 +5,7 @@ The same random seed gives the same schedule for the same cluster.
 
 import random
 from collections.abc import Callable, Generator, Sequence
+from typing import TypeVar
 
 import msgspec
 
@@ -223,9 +224,10 @@ def _random_in_range(rng: random.Random, limits: tuple[float, float]) -> float:
     return round(rng.uniform(*limits), 1)
 
 
-def minimize_failing_schedule(
-    steps: Sequence[ScheduledFault],
-) -> Generator[list[ScheduledFault], bool, list[ScheduledFault]]:
+StepT = TypeVar("StepT")
+
+
+def minimize_failing_schedule(steps: Sequence[StepT]) -> Generator[list[StepT], bool, list[StepT]]:
     """Find a minimal subset of a fault schedule that still makes the chaos test fail, by delta debugging.
 
     The generator yields each subset to try, receives whether the test failed with it, and returns the smallest failing

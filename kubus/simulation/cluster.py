@@ -62,6 +62,7 @@ class InProcessCluster:
         self.network = self.world.network
         self.feed = ChangeFeed()
         self.after_step: list[Callable[[Actor], object]] = []  # called whenever an actor has run for a time slice
+        self._started_by_role: dict[str, list[tuple[Actor, SimulatedProcess]]] = {}
         self._temporary = tempfile.TemporaryDirectory(prefix="kubus-")
         self._schema_cache_dir = schema.SCHEMAS.cache_dir
         self.data_dir = Path(self._temporary.name)
@@ -78,8 +79,7 @@ class InProcessCluster:
 
     def __enter__(self) -> Self:
         try:
-            for machine in self.machines.values():
-                machine.power_on()
+            self.power_on()
             self.settle()
         except BaseException:
             self.close()
@@ -88,6 +88,10 @@ class InProcessCluster:
 
     def __exit__(self, *_: object) -> None:
         self.close()
+
+    def power_on(self) -> None:
+        for machine in self.machines.values():
+            machine.power_on()
 
     def close(self) -> None:
         self.world.close()
@@ -135,7 +139,7 @@ class InProcessCluster:
         while True:
             before = self._last_change
             self.advance(quiet_s)
-            reasons = self.run(self._busy_reasons()) if self._last_change is before else []
+            reasons = self.busy_reasons() if self._last_change is before else []
             if self._last_change is not None and self._last_change is not before:
                 reasons.append(f"{self._last_change.key} is still changing")
             if not reasons:
@@ -197,6 +201,18 @@ class InProcessCluster:
             )
         return digest.hexdigest()[:16]
 
+    def busy_reasons(self) -> list[str]:
+        """Ask the actors for work in progress, lagging caches and missing leaders. This takes virtual time."""
+        return self.run(self._busy_reasons())
+
+    def leaders(self, role: str) -> list[str]:
+        """Return the state actors, schedulers or controller managers that consider themselves the leader."""
+        return [
+            actor.name
+            for actor, process in self._started_by_role.get(role, ())
+            if process.exit_status is None and process.context.run(_is_leader, actor)
+        ]
+
     def observe(self, observer: Callable[[Change], object]) -> None:
         """Call a function for each committed change, from the first revision on."""
         self.feed.observe(observer)
@@ -211,6 +227,7 @@ class InProcessCluster:
         return self.machines[node_of(actor)]
 
     def _on_actor_start(self, actor: Actor, process: SimulatedProcess) -> None:
+        self._started_by_role.setdefault(actor.setup.role, []).append((actor, process))
         process.loop.after_slice = functools.partial(self._after_slice, actor)
 
     def _after_slice(self, actor: Actor) -> None:
@@ -237,6 +254,10 @@ class InProcessCluster:
         except BusError as error:
             return Activity([f"does not respond ({error.code})"])
         return activity
+
+
+def _is_leader(actor: Any) -> bool:
+    return bool(actor.inspect().get("leader") if isinstance(actor, StateActor) else actor.elector.is_leader)
 
 
 def _without_signatures(change: Change) -> Any:

@@ -78,7 +78,7 @@ INPUTS = {
     "snapshot restore": {"file", "config", "state_from"},
     "service install": {"config"},
     "doctor": {"config"},
-    "chaos": {"replay"},
+    "chaos": {"replay", "config", "manifests"},
     "explore": {"scenario", "config"},
     "bundle accept": {"file"},
     "bundle create": {"config"},

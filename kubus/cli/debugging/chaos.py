@@ -7,6 +7,7 @@ from typing import Any
 
 import click
 
+from kubus.cli.debugging.chaos_simulation import MAX_SEED, with_simulation
 from kubus.cli.parameter_types import PathType
 from kubus.cli.shared_options import (
     check_output_path,
@@ -20,7 +21,6 @@ from kubus.cluster import exits
 from kubus.runtime.system.output_files import own_file_predicate_by_content
 from kubus.thread_safety import prepared
 
-MAX_SEED = 2**32 - 1
 MAX_DURATION_S = 3600.0
 REPORT_FILE_MODE = 0o666  # the umask decides, as for the redirected output of the command
 EXIT_STATUS_BY_OUTCOME = {"held": exits.OK, "broken": exits.FAILURE, "unproved": exits.FAULT_NOT_EFFECTIVE}
@@ -76,6 +76,7 @@ EXIT_STATUS_BY_OUTCOME = {"held": exits.OK, "broken": exits.FAILURE, "unproved":
 @click.option("--shrink", is_flag=True, help="If the run fails, find the fewest faults that reproduce the failure.")
 @click.option("--timeline", type=PathType(dir_okay=False), help="Write the events of the run to this JSON file.")
 @click.option("--page", type=PathType(dir_okay=False), help="Write an HTML report of the run to this file.")
+@with_simulation
 @in_cluster_namespaces
 def command(
     data_dir: Path,
@@ -104,6 +105,7 @@ def command(
     kubus chaos --faults kill,stop --probe http://10.96.0.12/ --gap 2
     kubus chaos --faults state.persisted --probe 'kubectl get nodes' --gap 5
     kubus chaos --actor greeter --pods app=web
+    kubus chaos --simulate --seeds 0:100
 
     The exit status is 1 if a check failed, and 7 if the run is inconclusive because a fault did not take effect.
     """

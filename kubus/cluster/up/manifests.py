@@ -1,7 +1,6 @@
 """Applies the manifest files listed under `manifests` in the cluster config, each time the cluster starts."""
 
 import asyncio
-import time
 from collections.abc import Sequence
 from pathlib import Path
 
@@ -9,6 +8,7 @@ from kubus.api.client import ApiClient
 from kubus.api.errors import ApiError
 from kubus.bus.errors import BusError
 from kubus.cluster.client.manifests import ManifestObject, Object, apply_object, read_objects
+from kubus.runtime import environment
 from kubus.runtime.user_files.files import Warn, log_warning
 
 FIELD_MANAGER = "kubus-manifests"
@@ -40,14 +40,14 @@ async def apply_manifests(api: ApiClient, objects: Sequence[ManifestObject]) -> 
 
     A failed object is retried after the others, because it may depend on one of them.
     """
-    pending, progress_s = list(objects), time.monotonic()
+    pending, progress_s = list(objects), environment.monotonic()
     while True:
         failures = [(each, error) for each in pending if (error := await _try_apply(api, each.content)) is not None]
         if not failures:
             return
         if len(failures) < len(pending):
-            progress_s = time.monotonic()
-        elif time.monotonic() - progress_s >= max(_retry_timeout_s(error) for _, error in failures):
+            progress_s = environment.monotonic()
+        elif environment.monotonic() - progress_s >= max(_retry_timeout_s(error) for _, error in failures):
             lines = (
                 f"{each.file}: {each.content['kind']} {each.content['metadata']['name']}: {error} (line {each.line})"
                 for each, error in failures

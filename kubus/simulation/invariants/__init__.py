@@ -15,6 +15,7 @@ rollouts        the surge and unavailability budgets of Deployments
 stateful_sets   identity and order of the Pods of StatefulSets
 jobs            the accounting of Jobs
 disruptions     PodDisruptionBudgets
+live_actors     Raft, leader election and running containers
 convergence     lists what is not yet as specified
 """
 

@@ -100,7 +100,7 @@ class _Workload:
                 reference = owner_reference(owner, controller=False) | {"blockOwnerDeletion": True}
                 obj["metadata"].setdefault("ownerReferences", []).append(reference)
         if step.cpu_percent:
-            nodes = (await self._api.list("nodes"))["items"]
+            nodes = [node for node in (await self._api.list("nodes"))["items"] if "allocatable" in node["status"]]
             smallest = min((cpu_millis(node["status"]["allocatable"]["cpu"]) for node in nodes), default=0)
             (container,) = obj["spec"]["template"]["spec"]["containers"]
             container["resources"]["requests"]["cpu"] = f"{smallest * step.cpu_percent // 100}m"

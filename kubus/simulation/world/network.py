@@ -10,15 +10,14 @@ import contextvars
 import hashlib
 import itertools
 import random
-from collections import deque
+from collections import Counter, deque
 from collections.abc import Callable, Iterable
 
-from kubus.bus.transport import CannotSend, EndpointTaken, OnChange, OnFrames, Port
+from kubus.bus.transport import RECONNECT_MAX_MS, RECONNECT_MS, CannotSend, EndpointTaken, OnChange, OnFrames, Port
 from kubus.bus.zeromq.socket import Frames
 
 IDENTITY_PREFIX = b"peer-"
 CONNECT_DELAY_S = 0.001  # time to establish a connection
-RECONNECT_S = 0.02  # interval between connection attempts
 
 
 class SimulatedNetwork:
@@ -27,12 +26,15 @@ class SimulatedNetwork:
     def __init__(self, seed: int, *, delay_s: tuple[float, float] = (0.0001, 0.002)):
         self.random = random.Random(seed)
         self.delay_s = delay_s
+        self.extra_delays: list[Callable[[str, str], float]] = []  # of a message, given its client's and server's host
+        # By endpoint. An interceptor receives each message in both directions, and the function that delivers it.
+        self.interceptors: dict[str, Callable[[list[bytes], Callable[[list[bytes]], None]], None]] = {}
         self.delivered = 0
         self.lost = 0
         self.trace = hashlib.sha256()  # of all deliveries
         self._listeners: dict[str, _SimulatedServerPort] = {}
         self._links: dict[_SimulatedConnection, None] = {}  # ordered by creation; a set's order would vary between runs
-        self._cut: set[tuple[str, str]] = set()
+        self._cut: Counter[tuple[str, str]] = Counter()  # partitions can overlap
         self._stalled: set[str] = set()
         self._identities = itertools.count(1)
 
@@ -42,8 +44,12 @@ class SimulatedNetwork:
 
     def partition(self, one: str, other: str) -> None:
         """Partition two hosts: break their connections and prevent new ones."""
-        self._cut |= {(one, other), (other, one)}
+        self._cut += Counter([(one, other), (other, one)])
         self._break_links(link for link in list(self._links) if (link.client_host, link.server_host) in self._cut)
+
+    def rejoin(self, one: str, other: str) -> None:
+        """Undo one call of `partition`."""
+        self._cut -= Counter([(one, other), (other, one)])
 
     def heal(self) -> None:
         """Undo all partitions and stalls."""
@@ -108,7 +114,7 @@ class _SimulatedServerPort:
     def __init__(self, network: SimulatedNetwork, host: str, endpoint: str, on_frames: OnFrames):
         self._network = network
         self.host = host
-        self._endpoint = endpoint
+        self.endpoint = endpoint
         self.on_frames = on_frames
         self.owner = _Owner()
         self.links: dict[bytes, _SimulatedConnection] = {}
@@ -127,7 +133,7 @@ class _SimulatedServerPort:
     def close(self) -> None:
         if not self.closed:
             self.closed = True
-            del self._network._listeners[self._endpoint]
+            del self._network._listeners[self.endpoint]
             self._network._break_links(list(self.links.values()))
 
 
@@ -143,7 +149,7 @@ class _SimulatedClientPort:
     ):
         self._network = network
         self._host = host
-        self._endpoint = endpoint
+        self.endpoint = endpoint
         self.on_frames = on_frames
         self.owner = _Owner()
         self._on_up = on_up
@@ -174,13 +180,14 @@ class _SimulatedClientPort:
 
     def _report_disconnect(self) -> None:
         if not self.closed:
-            self._timer = asyncio.get_running_loop().call_later(RECONNECT_S, self._dial)
+            self._timer = asyncio.get_running_loop().call_later(RECONNECT_MS / 1000, self._dial)
             self._on_down()
 
-    def _dial(self) -> None:
-        listener = self._network._listeners.get(self._endpoint)
+    def _dial(self, waited_ms: int = RECONNECT_MS) -> None:
+        listener = self._network._listeners.get(self.endpoint)
         if listener is None or not self._network.can_connect(self._host, listener.host):
-            self._timer = asyncio.get_running_loop().call_later(RECONNECT_S, self._dial)
+            delay_ms = min(2 * waited_ms, RECONNECT_MAX_MS)
+            self._timer = asyncio.get_running_loop().call_later(delay_ms / 1000, self._dial, delay_ms)
             return
         self._link = _SimulatedConnection(self._network, self, self._host, listener)
         self._on_up()
@@ -196,10 +203,11 @@ class _SimulatedConnection:
         self._dialer = dialer
         self._listener = listener
         self.client_host = client_host
+        self.endpoint = listener.endpoint
         self.server_host = listener.host
         self.identity = IDENTITY_PREFIX + b"%d" % next(network._identities)
-        self.to_server = _FrameQueue(network, listener.host, listener.on_frames, listener.owner)
-        self.to_client = _FrameQueue(network, client_host, dialer.on_frames, dialer.owner)
+        self.to_server = _FrameQueue(network, self, listener.host, listener.on_frames, listener.owner)
+        self.to_client = _FrameQueue(network, self, client_host, dialer.on_frames, dialer.owner)
         listener.links[self.identity] = self
         network._links[self] = None
 
@@ -220,8 +228,10 @@ class _SimulatedConnection:
 class _FrameQueue:
     """The frames in transit in one direction. Each has a random latency, but their order is preserved."""
 
-    def __init__(self, network: SimulatedNetwork, to_host: str, on_frames: OnFrames, receiver: _Owner):
-        self._receiver = receiver
+    def __init__(
+        self, network: SimulatedNetwork, link: _SimulatedConnection, to_host: str, on_frames: OnFrames, receiver: _Owner
+    ):
+        self._link, self._receiver = link, receiver
         self._network = network
         self._host = to_host
         self._on_frames = on_frames
@@ -230,8 +240,10 @@ class _FrameQueue:
         self._dropped = False
 
     def put(self, frames: list[bytes]) -> None:
-        loop = self._receiver.loop
-        self._free_at = max(self._free_at, loop.time() + self._network.random.uniform(*self._network.delay_s))
+        delay_s = self._network.random.uniform(*self._network.delay_s)
+        for extra_delay_s in self._network.extra_delays:
+            delay_s += extra_delay_s(self._link.client_host, self._link.server_host)
+        self._free_at = max(self._free_at, self._receiver.loop.time() + delay_s)
         self._in_transit.append(frames)
         self._receiver.call_at(self._free_at, self._deliver_next)
 
@@ -251,4 +263,11 @@ class _FrameQueue:
         frames = self._in_transit.popleft()
         header = frames[1] if frames[0].startswith(IDENTITY_PREFIX) else frames[0]
         self._network.trace.update(b"%d %b %b" % (self._receiver.loop.time() * 1e9, self._host.encode(), header))
-        self._on_frames(frames)
+        if (intercept := self._network.interceptors.get(self._link.endpoint)) is not None:
+            intercept(frames, self._deliver_if_connected)
+        else:
+            self._on_frames(frames)
+
+    def _deliver_if_connected(self, frames: list[bytes]) -> None:
+        if not self._dropped:
+            self._on_frames(frames)

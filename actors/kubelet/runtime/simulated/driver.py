@@ -139,6 +139,10 @@ class SimulatedDriver:
         containers = [status.container for status in self._containers.values()]
         return RuntimeState([status.sandbox for status in self._sandboxes.values()], containers)
 
+    def running_containers(self) -> Sequence[Container]:
+        containers = (status.container for status in self._containers.values())
+        return [container for container in containers if container.state is ContainerState.RUNNING]
+
     async def events(self) -> AsyncGenerator[RuntimeEvent, None]:
         queue: asyncio.Queue[RuntimeEvent] = asyncio.Queue()
         self._subscribers.append(queue)

@@ -1,0 +1,1 @@
+"""Seeded runs of a workload under faults, for `kubus chaos --simulate`."""

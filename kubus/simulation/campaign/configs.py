@@ -1,0 +1,47 @@
+"""The config of a campaign's cluster."""
+
+from collections.abc import Callable
+from pathlib import Path
+
+from msgspec.structs import replace
+
+from kubus.api.addresses import nodes_of_role
+from kubus.api.config import ClusterConfig, ControllerConfig, KubeletConfig
+from kubus.cluster.up.plan import load_cluster, with_absolute_paths
+from kubus.runtime.config import ConfigError
+from kubus.simulation.setup import SIMULATED_ROLES, default_config, with_fixed_defaults
+
+# Shorter than Kubernetes' defaults, so that faults of a few seconds cause failovers, evictions and compactions.
+CONTROLLERS = ControllerConfig(
+    node_monitor_period_s=2, node_monitor_grace_period_s=11, lease_duration_s=9, renew_deadline_s=6
+)
+KUBELET = KubeletConfig(lease_renew_s=5)
+COMPACT_EVERY_S = 10
+
+
+def built_in_config(nodes: int, control_plane_nodes: int) -> ClusterConfig:
+    config = default_config(nodes, control_plane_nodes)
+    return replace(
+        config,
+        nodes={name: replace(node, kubelet=KUBELET) for name, node in config.nodes.items()},
+        controllers=CONTROLLERS,
+        state=replace(config.state, compact_every_s=COMPACT_EVERY_S),
+    )
+
+
+def load_config(path: Path, warn: Callable[[str], None]) -> ClusterConfig:
+    """Read a cluster's config, and replace its container runtimes with the simulated one. Raises ConfigError."""
+    config = with_absolute_paths(load_cluster(path).value)
+    if omitted := {role for node in config.nodes.values() for role in node.roles}.difference(SIMULATED_ROLES):
+        warn(f"these roles are not simulated: {', '.join(sorted(omitted))}")
+    nodes = {
+        name: replace(node, roles=roles, runtime="simulated", own_network=False, address="")
+        for name, node in config.nodes.items()
+        if (roles := [role for role in node.roles if role in SIMULATED_ROLES]) or node.actors
+    }
+    config = with_fixed_defaults(replace(config, nodes=nodes))
+    if missing := [role for role in SIMULATED_ROLES if not nodes_of_role(config, role)]:
+        raise ConfigError(f"{path}: the workload of a simulation needs a node with the role {missing[0]}")
+    if config.controllers.disabled:
+        raise ConfigError(f"{path}: controllers.disabled: the workload of a simulation needs all controllers")
+    return config

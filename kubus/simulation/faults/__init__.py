@@ -1,0 +1,1 @@
+"""The faults of a simulation: their seeded plan, and their injection."""

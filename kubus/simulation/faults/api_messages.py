@@ -1,0 +1,61 @@
+"""Faults of single API requests and watches, as an overloaded API server or a proxy causes them.
+
+A fault of a whole connection delays all caches of a client alike. Most controller bugs need one cache that is behind
+another, or one write whose outcome is unknown.
+"""
+
+import asyncio
+from collections.abc import Callable
+from random import Random
+
+import orjson
+
+from kubus.actors.apiserver.messages import ApiChunk, ApiRequest
+from kubus.api import errors
+from kubus.bus import DeadlineExceeded, frames
+from kubus.bus.frames import MessageKind
+from kubus.bus.record import encode
+
+Message = list[bytes]  # ends with the header and the body
+Deliver = Callable[[Message], None]
+
+MAX_REQUEST_DELAY_S = 3.0
+MAX_WATCH_DELAY_S = 7.0
+EXPIRY_PROBABILITY = 0.4  # that a delayed watch ends with status 410, so that its client must list again
+EXPIRED = encode(
+    ApiChunk(orjson.dumps({"type": "ERROR", "object": errors.gone("too old resource version").status()}) + b"\n")
+)
+
+
+class ApiMessageFaults:
+    """An interceptor for the connections to API servers. It runs in the process that receives the message."""
+
+    def __init__(self, random: Random) -> None:
+        self.response_rates: list[float] = []  # the probability for each message, of each fault that is in effect
+        self.watch_rates: list[float] = []
+        self._random = random
+        self._held: dict[str, list[Message]] = {}  # by stream
+
+    def __call__(self, message: Message, deliver: Deliver) -> None:
+        if not (self.response_rates or self.watch_rates or self._held):
+            deliver(message)
+            return
+        kind, message_id, *fields = frames.unpack(message[-2])
+        loop, random = asyncio.get_running_loop(), self._random
+        is_call = kind == MessageKind.REPLY or (kind == MessageKind.REQUEST and fields[0] == ApiRequest.method)
+        if message_id in self._held and kind in (MessageKind.ITEM, MessageKind.END, MessageKind.ERROR):
+            self._held[message_id].append(message)
+        elif kind == MessageKind.ITEM and random.random() < sum(self.watch_rates):
+            expiry = [[message[-2], EXPIRED]] if random.random() < EXPIRY_PROBABILITY else []
+            self._held[message_id] = [*expiry, message]
+            loop.call_later(random.uniform(0, MAX_WATCH_DELAY_S), self._release, message_id, deliver)
+        elif not is_call or random.random() >= sum(self.response_rates):
+            deliver(message)
+        elif kind == MessageKind.REPLY and random.random() < 0.7:
+            deliver([frames.pack(MessageKind.ERROR, message_id), frames.pack_error(DeadlineExceeded("timed out"))])
+        else:
+            loop.call_later(random.uniform(0, MAX_REQUEST_DELAY_S), deliver, message)
+
+    def _release(self, stream: str, deliver: Deliver) -> None:
+        for message in self._held.pop(stream):
+            deliver(message)
