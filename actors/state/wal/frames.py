@@ -87,7 +87,9 @@ def scan_frames(data: bytes, head: FileHeader) -> FrameScanResult:
         frames.append(payload)
         offset += FRAME_HEADER_BYTES + len(payload) + -len(payload) % _ALIGNMENT_BYTES
         sequence += 1
-    damaged_bytes = len(data[offset:].rstrip(b"\0"))
+    # The rest is normally megabytes of preallocated zeros, which are far cheaper to count than to strip.
+    is_rest_empty = data.count(0, offset) == len(data) - offset
+    damaged_bytes = 0 if is_rest_empty else len(data[offset:].rstrip(b"\0"))
     valid_again_at = (
         _find_next_valid_frame(data, offset + _ALIGNMENT_BYTES, head.salt, sequence) if damaged_bytes else None
     )
