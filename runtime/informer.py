@@ -12,12 +12,11 @@ import asyncio
 from collections.abc import AsyncIterator, Callable, Collection, Iterable, Mapping
 from typing import Any, NamedTuple, Protocol, runtime_checkable
 
-import structlog
-
 from kubus.bus import BusError
 from kubus.runtime import cluster_time, environment
 from kubus.runtime.clock import Clock
 from kubus.runtime.offload import is_large_data, run_in_thread_if
+from kubus.runtime.process.logging import get_logger
 from kubus.runtime.retry_log import RetryLog
 
 INITIAL_BACKOFF_S = 0.05  # initial retry backoff; doubles each time
@@ -111,7 +110,7 @@ class Informer:
         """
         self._source = source
         self._in_slices = in_slices
-        self._log = log or structlog.get_logger()
+        self._log = log or get_logger()
         self.name = name
         self._clock = clock
         self._objects: dict[str, Object] = {}

@@ -10,10 +10,10 @@ from functools import cache
 from importlib.metadata import PackageNotFoundError, requires, version
 from typing import Any
 
-import structlog
+from kubus.runtime.process.logging import get_logger
 
 LIBRARY = "cel-expr-python"
-LOG = structlog.get_logger("apiserver.cel")
+LOG = get_logger("apiserver.cel")
 
 SAMPLE_INPUT = {"i": 7, "s": "a,b", "l": [3, 1, 2], "m": {"a": 1}}
 SAMPLES: Mapping[str, Any] = {  # expected results, with `o` set to GIVEN

@@ -10,6 +10,7 @@ import sys
 import click
 
 from kubus.cluster import exits
+from kubus.runtime.process import python_gc
 
 COMMAND_GROUPS = {  # subpackage -> its heading in `kubus --help`, and its commands
     "lifecycle": (
@@ -91,6 +92,7 @@ def kubus() -> None:
 
 def main() -> None:
     """Entry point of the console script."""
+    python_gc.tune_for_command()
     try:
         kubus.main(prog_name="kubus")
     except BrokenPipeError:  # as in `kubus logs x | head`

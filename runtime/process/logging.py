@@ -17,6 +17,8 @@ import structlog  # noqa: E402
 if _imported is None:
     del sys.modules["rich"]
 
+get_logger = structlog.get_logger  # for other modules, whose own import of structlog would load rich
+
 LEVELS = {"debug": logging.DEBUG, "info": logging.INFO, "warning": logging.WARNING, "error": logging.ERROR}
 
 

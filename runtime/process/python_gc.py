@@ -1,4 +1,4 @@
-"""Adaptive tuning of Python's cyclic garbage collector for actor processes.
+"""Adaptive tuning of Python's cyclic garbage collector for actor processes and commands.
 
 Kubernetes objects are many small dicts that are either long-lived or freed immediately. With Python's default threshold
 of 700, an actor that caches thousands of objects spends a quarter of its time in the collector. With 10,000, a small
@@ -11,6 +11,7 @@ Frozen objects in reference cycles are freed by the first full collection after 
 objects again.
 """
 
+import atexit
 import gc
 import time
 from dataclasses import dataclass
@@ -26,6 +27,7 @@ UNFREEZE_INTERVAL_S = 600.0  # limits both the lifetime of frozen garbage and th
 # Collections of the middle generation between two full ones. With Python's default, a growing process would accumulate
 # more than a million objects for each full collection.
 DEFAULT_FULL_THRESHOLD, FROZEN_FULL_THRESHOLD = 10, 1
+COMMAND_FIRST_THRESHOLD = 100_000  # more objects than the imports of most commands create
 
 
 @dataclass(slots=True)
@@ -58,6 +60,22 @@ def enable_adaptive_gc() -> None:
     _state.bounds, _state.frozen_since_s = (MIN_THRESHOLD, MIN_THRESHOLD), None
     gc.callbacks.append(_on_gc_event)
     gc.enable()
+
+
+def tune_for_command() -> None:
+    """Skip the collections during a command's imports and at its exit, which find almost no garbage.
+
+    The first collection restores the threshold, so a command that runs for long collects as usual.
+    """
+    thresholds = gc.get_threshold()
+
+    def restore_threshold(_phase: str, _info: dict[str, Any]) -> None:
+        gc.set_threshold(*thresholds)
+        gc.callbacks.remove(restore_threshold)
+
+    gc.set_threshold(COMMAND_FIRST_THRESHOLD)
+    gc.callbacks.append(restore_threshold)
+    atexit.register(gc.freeze)
 
 
 def collect_frozen_garbage() -> None:

@@ -15,8 +15,6 @@ from collections.abc import AsyncGenerator, Sequence
 from pathlib import Path
 from typing import Any
 
-import structlog
-
 from kubus.actors.kubelet.containerd.config import PAUSE_IMAGE
 from kubus.actors.kubelet.devices import cdi
 from kubus.actors.kubelet.docker import specs
@@ -64,9 +62,10 @@ from kubus.actors.kubelet.runtime.runtime import (
 from kubus.actors.kubelet.stats.cgroups import CgroupReader
 from kubus.runtime.actor import Setup
 from kubus.runtime.failpoint import trigger_if_armed
+from kubus.runtime.process.logging import get_logger
 from kubus.runtime.system import deletion
 
-LOG = structlog.get_logger("kubelet.docker")
+LOG = get_logger("kubelet.docker")
 NODE_RESOLV_CONF = Path("/etc/resolv.conf")
 STOP_TIMEOUT_MARGIN_S = 30.0  # added to a container's grace period, for SIGKILL and the exit
 FAILPOINTS = ("docker.sandbox-created", "docker.sandbox-started", "docker.sandbox-attached", "docker.sandbox-detached")

@@ -8,8 +8,6 @@ import contextlib
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from ipaddress import ip_address
 
-import structlog
-
 from kubus.actors.kubelet.network import network
 from kubus.actors.kubelet.network.podnetwork import (
     HostPort,
@@ -19,9 +17,10 @@ from kubus.actors.kubelet.network.podnetwork import (
 )
 from kubus.actors.kubelet.runtime.runtime import PortMapping, RuntimeState, SandboxStatus
 from kubus.api.machine.conntrack import Frontend, delete_stale_flows
+from kubus.runtime.process.logging import get_logger
 from kubus.runtime.system.command import CommandError
 
-LOG = structlog.get_logger("kubelet.network")
+LOG = get_logger("kubelet.network")
 
 SandboxStatusGetter = Callable[[str], Awaitable[SandboxStatus]]
 PortMappingsGetter = Callable[[str], Awaitable[Sequence[PortMapping]]]

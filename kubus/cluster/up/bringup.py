@@ -8,6 +8,7 @@ sockets are created last. Slow imports are placed where they overlap with other 
 
 import errno
 import functools
+import gc
 import importlib
 import os
 from collections.abc import Callable, Collection
@@ -148,6 +149,7 @@ def _serve_locked_data_dir(data_dir: DataDir, up_options: UpOptions, report: Pro
 
     from kubus.cluster.up.supervise import run_supervisor
 
+    gc.collect(0)  # ends the delay of `python_gc.tune_for_command`, during which garbage would add to the memory use
     return asyncio.run(run_supervisor(up_options, composition, data_dir.path, run_dir, link, report))
 
 

@@ -7,6 +7,7 @@ import pytest
 
 SCRIPT = """
 import sys
+import kubus.images.build_command
 import kubus.runtime.process.logging
 loaded = [name for name in sys.modules if name.partition(".")[0] in ("rich", "pygments")]
 assert not loaded, loaded

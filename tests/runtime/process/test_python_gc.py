@@ -64,3 +64,12 @@ def test_survivors_of_a_large_collection_are_skipped_until_they_are_unfrozen(
         monkeypatch.setattr(python_gc, "UNFREEZE_INTERVAL_S", 0.0)
         gc.collect()
     assert frozen() is None
+
+
+def test_a_command_delays_only_its_first_collection(monkeypatch):
+    at_exit, before = [], (gc.get_threshold(), list(gc.callbacks))
+    monkeypatch.setattr(python_gc.atexit, "register", at_exit.append)
+    python_gc.tune_for_command()
+    assert (gc.get_threshold()[0], at_exit) == (python_gc.COMMAND_FIRST_THRESHOLD, [gc.freeze])
+    gc.collect(0)
+    assert (gc.get_threshold(), gc.callbacks) == before

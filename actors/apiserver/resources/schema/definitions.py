@@ -18,9 +18,9 @@ from pathlib import Path
 from typing import Any
 
 import msgspec
-import structlog
 
 from kubus.actors.apiserver.resources.schema.omitempty import omitempty_fields, zero_values
+from kubus.runtime.process.logging import get_logger
 from kubus.runtime.system.files import atomic_write
 from kubus.thread_safety import prepared
 
@@ -31,7 +31,7 @@ DEFINITIONS_FILE = Path(__file__).with_name("definitions.json.gz")
 GZIP_FORMAT = 16 + zlib.MAX_WBITS
 CACHE_FORMAT_VERSION = 7  # increment whenever the output of `to_compact_definitions` changes, to invalidate caches
 
-LOG = structlog.get_logger("apiserver.schema")
+LOG = get_logger("apiserver.schema")
 
 _LEAF_TYPES_BY_DEFINITION = {
     "io.k8s.apimachinery.pkg.api.resource.Quantity": "quantity",

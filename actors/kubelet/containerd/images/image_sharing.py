@@ -15,17 +15,16 @@ import os
 from collections.abc import AsyncIterator
 from pathlib import Path
 
-import structlog
-
 from kubus.actors.kubelet.containerd.images import importer
 from kubus.actors.kubelet.containerd.paths import ContainerdPaths, containerd_paths
 from kubus.actors.kubelet.images.pull_records import PullRecords
 from kubus.actors.kubelet.node import paths as kubelet_paths
 from kubus.actors.kubelet.runtime.runtime import RuntimeRejectedError
+from kubus.runtime.process.logging import get_logger
 from kubus.runtime.system import command
 from kubus.runtime.system.files import sync_trees
 
-LOG = structlog.get_logger("kubelet.images")
+LOG = get_logger("kubelet.images")
 LIST_TIMEOUT_S = 20.0  # containerd responds from memory, unless its node is lost
 LOCK_POLL_INTERVAL_S = 0.05
 EXPORTED_ARCHIVE_GLOB = "image-*.tar"  # in DATA/nodes
