@@ -178,9 +178,10 @@ class Informer:
         pause_s = INITIAL_BACKOFF_S
         loop = asyncio.get_running_loop()
         retries = RetryLog(self._log, "list or watch failed; retrying")
+        failure: Exception | None = None
         while True:
             begin = loop.time()
-            failure: Exception | None = None
+            follows_failed_watch, failure = failure is not None and bool(self._version), None
             try:
                 if not self._version:
                     await self._relist()
@@ -196,6 +197,8 @@ class Informer:
                     retries.record_success()
             if failure is not None:
                 retries.record_failure(failure, informer=self.name)
+            elif follows_failed_watch and not self._version:
+                continue  # the server is back, as after a restore, and the last backoff has spread out its clients
             pause_s = await self._wait_before_retry(failure, pause_s)
 
     async def _wait_before_retry(self, failure: Exception | None, pause_s: float) -> float:

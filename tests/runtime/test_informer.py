@@ -8,6 +8,7 @@ import pytest
 from kubus.bus import StreamLost
 from kubus.runtime.clock import SystemClock
 from kubus.runtime.informer import RELIST_BATCH_SIZE, Informer, ListedPage, ListWatchError, VersionExpiredError
+from tests.sim import virtual_time
 
 
 def obj(name, version, **more):
@@ -212,3 +213,24 @@ def test_an_after_sync_handler_skips_only_the_initial_list():
         assert keys == ["b", "a", "c"]
 
     asyncio.run(scenario())
+
+
+@pytest.mark.parametrize(("expiries", "backs_off"), [(1, False), (2, True)])
+def test_only_the_first_expiry_after_an_outage_is_followed_by_an_immediate_list(expiries, backs_off):
+    outage = [("list", [], "1"), *[("watch", "1", ListWatchError("away"))] * 10]
+    expiry = [("watch", "1", VersionExpiredError()), ("list", [], "1")]
+    times_s = []
+
+    class Timed(Scripted):
+        def _next(self):
+            times_s.append(asyncio.get_running_loop().time())
+            return super()._next()
+
+    async def scenario():
+        source = Timed(*outage, *expiry * expiries)
+        task = asyncio.create_task(Informer(source, name="test", clock=SystemClock()).run())
+        await source.done.wait()
+        task.cancel()
+
+    virtual_time.run(scenario())
+    assert (times_s[-1] - times_s[-2] > 1) == backs_off
