@@ -111,7 +111,8 @@ class Database:
         self._after_backup |= self._acknowledged() - before
         for host in self.hosts.values():
             assert list(host.disk.glob("kubus*")) == []
-            host.run(f"kubus snapshot restore {host.name}.snapshot --state-from m1.snapshot")
+        restore = "kubus snapshot restore {}.snapshot --state-from m1.snapshot"
+        self.hosts.on_each(NAMES, lambda host: host.run(restore.format(host.name)))
         self.hosts.on_each(NAMES, lambda host: host.run("kubus up --detach"))
         self.verify("backup and restore")
 

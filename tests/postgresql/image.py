@@ -58,7 +58,8 @@ def find_postgresql() -> Path:
 def create_context(directory: Path, programs: Path) -> None:
     root, python = directory / "root", Path(sys.executable).resolve()
     install = [sys.executable, "-m", "pip", "install", "--quiet", "--target", str(directory / "patroni"), *PACKAGES]
-    done = subprocess.run(install, capture_output=True, text=True, timeout=LIMIT_S)
+    # Whatever pip's settings are: the container's user cannot write bytecode, and would compile Patroni at each start.
+    done = subprocess.run([*install, "--compile"], capture_output=True, text=True, timeout=LIMIT_S)
     assert done.returncode == 0, done.stderr
     options = subprocess.run([programs / "pg_config", "--pkglibdir", "--sharedir"], capture_output=True, text=True)
     trees = [*map(Path, options.stdout.split()), Path(sysconfig.get_path("stdlib"))]
