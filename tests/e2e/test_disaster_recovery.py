@@ -12,7 +12,7 @@ from tests.pages import examples
 from tests.polling import eventually
 from tests.real_tier import need_real
 
-pytestmark = [pytest.mark.real, pytest.mark.long, pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.real, pytest.mark.timeout(900)]
 
 CONFIG, BEGIN, GROW, JOIN, *_ = (each.replace("10.0.0.", "10.77.0.") for each in examples("machines.md"))
 (STATUS,) = examples("disaster-recovery.md", "Check the datastore")
