@@ -7,10 +7,13 @@ import pytest
 
 from kubus.actors.proxy import load_balancer_ips, other_machines
 from kubus.actors.proxy.nftables.family import IPV4
-from tests.actors.proxy.test_pod_routes import node
 from tests.sim import virtual_time
 
 OWN, OTHER = "192.0.2.1", "192.0.2.2"
+
+
+def node(pod_cidr: str, address: str) -> dict:
+    return {"spec": {"podCIDR": pod_cidr}, "status": {"addresses": [{"type": "InternalIP", "address": address}]}}
 
 
 @pytest.mark.parametrize(("proxy_node", "configured_address"), [("w1", ""), ("without-kubelet", OWN)])
