@@ -20,11 +20,14 @@ class Invariants:
     """The checks of one cluster, which must observe every change from the first revision.
 
     Some promises of Kubernetes hold only while no request times out and no leader changes. Set `is_calm` while no
-    fault is in effect and the cluster has recovered from earlier ones, to check those too.
+    fault is in effect and the cluster has recovered from earlier ones, to check those too. Set
+    `only_watches_lag` while delayed or expired watches have been the only faults since then. A component must still
+    remember its own writes, so the checks for surplus Pods and overcommitting bindings stay on.
     """
 
     def __init__(self, *, is_calm: bool = False):
         self.is_calm = is_calm
+        self.only_watches_lag = False
         self._history = History()
         budgets, jobs, rollouts = DisruptionBudgets(), JobAccounting(), Rollouts()
         self._checks: dict[str, tuple[Check, ...]] = {
@@ -55,6 +58,7 @@ class Invariants:
         if change.key.startswith(_IGNORED_PREFIXES):
             return
         history = self._history
+        history.are_outcomes_known = self.is_calm or self.only_watches_lag
         record = history.record(change, self.is_calm)
         lifecycle.check_metadata(record)
         lifecycle.check_collection(history, record)

@@ -55,6 +55,7 @@ class History:
 
     def __init__(self) -> None:
         self.is_calm = False
+        self.are_outcomes_known = False  # no write has timed out, and no leader has changed
         self.by_uid: dict[str, Record] = {}
         self.by_key: dict[str, Record] = {}  # the latest object with each key, which may have been removed
         self._horizon_s = -math.inf  # every component has seen the changes before this time

@@ -62,11 +62,11 @@ class JobAccounting:
 
 
 def check_job_pod_creation(history: History, pod: Record) -> None:
-    """In a calm cluster, a Job respects its parallelism and runs one Pod for an index.
+    """A Job respects its parallelism and runs one Pod for an index.
 
     A create request that is repeated after a timeout or a failover can start a second Pod, as Kubernetes documents.
     """
-    job = history.controller(pod.last, "batch/jobs") if pod.old is None and history.is_calm else None
+    job = history.controller(pod.last, "batch/jobs") if pod.old is None and history.are_outcomes_known else None
     if job is None or not job.is_live or is_managed_externally(job.last):
         return
     active = [sibling.last for sibling in history.owned(job, "pods") if is_active(sibling.last)]

@@ -51,7 +51,7 @@ def _check_cordon(history: History, pod: Record) -> None:
 
 
 def check_node_capacity(history: History, pod: Record) -> None:
-    """The Pods that run on a node fit into it. In a calm cluster, so do the Pods that the scheduler binds to it.
+    """The Pods that run on a node fit into it. Without timeouts and failovers, so do the Pods that are bound to it.
 
     The scheduler frees the resources of a binding that timed out, and a new leader does not know the bindings that
     are still in flight. Both can commit later. The kubelet then rejects the Pod that does not fit.
@@ -59,7 +59,7 @@ def check_node_capacity(history: History, pod: Record) -> None:
     old, new = pod.old, pod.new
     if old is None or new is None:
         return
-    if history.is_calm and node_of(new) and not node_of(old):
+    if history.are_outcomes_known and node_of(new) and not node_of(old):
         excess = describe_overcommitment(history, node_of(new), lambda other: _is_known_to_scheduler(history, other))
     elif must_keep_running(new) and not must_keep_running(old):
         excess = describe_overcommitment(history, node_of(new), lambda other: must_keep_running(other.last))

@@ -1,7 +1,7 @@
 """Checks that ReplicaSets and DaemonSets create and delete no more Pods than necessary.
 
-Creations are checked only in a calm cluster. Pods have generated names, so a controller that repeats a create request
-after a timeout or a failover can get two Pods. It deletes the surplus later.
+Creations are checked only while the outcome of every write is known. Pods have generated names, so a controller that
+repeats a create request after a timeout or a failover can get two Pods. It deletes the surplus later.
 """
 
 from kubus.api.meta import Object
@@ -20,7 +20,7 @@ def check_replica_set_pod(history: History, pod: Record) -> None:
     sizes = [replicas_of(view) for view in history.present_views(owner)]
     if pod.old is None:
         active = sum(is_active(sibling.last) for sibling in history.owned(owner, "pods"))
-        if history.is_calm and active > max(sizes):
+        if history.are_outcomes_known and active > max(sizes):
             raise Violation("no-surplus-pod", f"with {pod}, {owner} has {active} Pods for {max(sizes)} replicas")
     elif is_deleted_by_owner(pod.last):
         siblings = history.ever_owned(owner, "pods")
@@ -32,7 +32,7 @@ def check_replica_set_pod(history: History, pod: Record) -> None:
 
 def check_daemon_pod(history: History, pod: Record) -> None:
     """A DaemonSet has one Pod of each revision on a node. With maxSurge, two revisions overlap."""
-    owner = history.controller(pod.last, "apps/daemonsets") if pod.old is None and history.is_calm else None
+    owner = history.controller(pod.last, "apps/daemonsets") if pod.old is None and history.are_outcomes_known else None
     if owner is None:
         return
     for sibling in history.owned(owner, "pods"):

@@ -2,6 +2,8 @@
 
 import pytest
 
+from kubus.simulation.cluster import InProcessCluster
+from kubus.simulation.invariants import Invariants
 from tests.kubus.simulation.scripted_changes import READY, TERMINATING, ScriptedChanges
 
 ADDRESS = {"podIPs": [{"ip": "10.0.0.1"}]}
@@ -61,3 +63,35 @@ def test_the_remains_of_a_removed_object_are_listed(store):
         "PersistentVolume volume has not been reclaimed from the removed PersistentVolumeClaim default/claim",
         "ConfigMap default/dependent still refers to its removed owner PersistentVolumeClaim default/claim",
     ]
+
+
+def test_ordinary_manifests_converge():
+    """Unlike the built-in workload, they omit optional fields and have no rules for the simulated runtime."""
+
+    def workload(app, restart_policy="Always", **spec):
+        container = {"name": "main", "image": "app", "readinessProbe": {"tcpSocket": {"port": 80}}}
+        pod_spec = {"containers": [container], "restartPolicy": restart_policy}
+        template = {"metadata": {"labels": {"app": app}}, "spec": pod_spec}
+        return {"selector": {"matchLabels": {"app": app}}, "template": template} | spec
+
+    job = {"template": {"spec": workload("job", "OnFailure")["template"]["spec"]}}
+    specs = {
+        "deployments.apps": workload("web"),
+        "statefulsets.apps": workload("db", replicas=2, ordinals={"start": 3}, updateStrategy={"type": "OnDelete"}),
+        "daemonsets.apps": workload("agent"),
+        "replicationcontrollers": workload("legacy", selector={"app": "legacy"}),
+        "jobs.batch": job,
+        "cronjobs.batch": {"schedule": "* * * * *", "jobTemplate": {"spec": job}},
+        "services": {"clusterIP": "None", "selector": {"app": "db"}},
+        "poddisruptionbudgets.policy": {"selector": {"matchLabels": {"app": "db"}}, "maxUnavailable": "10%"},
+        "persistentvolumeclaims": {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}},
+    }
+    invariants = Invariants(is_calm=True)
+    with InProcessCluster(nodes=2) as cluster:
+        cluster.observe(invariants.observe)
+        for resource, spec in specs.items():
+            cluster.run(cluster.api.create(resource, {"metadata": {"name": "app"}, "spec": spec}, "default"))
+        assert invariants.unconverged()
+        cluster.advance(60)
+        cluster.settle()
+        assert invariants.unconverged() == []

@@ -131,13 +131,16 @@ def test_a_cordoned_node_gets_no_pod(store):
     ("kind", "spec"),
     [("ReplicaSet", {}), ("DaemonSet", {}), ("Job", {}), ("Job", {"parallelism": 2, "completionMode": "Indexed"})],
 )
-def test_only_faults_excuse_a_surplus_pod(store, kind, spec):
+def test_only_unknown_outcomes_excuse_a_surplus_pod(store, kind, spec):
     store.create(kind, "owner", spec=spec)
     store.run_pod("a", "owner", metadata=INDEX_0)
     with violates("no-surplus-pod"):
         store.run_pod("b", "owner", metadata=INDEX_0)
     store.begin_faults()
     store.run_pod("c", "owner", metadata=INDEX_0)
+    store.invariants.only_watches_lag = True
+    with violates("no-surplus-pod"):
+        store.run_pod("d", "owner", metadata=INDEX_0)
 
 
 def test_a_replica_set_deletes_only_surplus_pods(store):
