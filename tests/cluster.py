@@ -7,7 +7,7 @@ import kubus
 from kubus.api.machine import state_inventory
 from kubus.cli.lifecycle.status import build_status_document
 from kubus.testing import network
-from kubus.testing.launched_cluster import STARTUP_TIMEOUT_S, CommandFailedError, LaunchedCluster, eventually
+from kubus.testing.launched_cluster import STARTUP_TIMEOUT_S, CommandFailedError, LaunchedCluster
 from tests import installed, kubectl_get
 
 __all__ = [
@@ -17,7 +17,6 @@ __all__ = [
     "STARTUP_TIMEOUT_S",
     "Cluster",
     "CommandFailedError",
-    "eventually",
 ]
 
 NODE_ADDRESS = network.LOOPBACK_ADDRESS

@@ -161,8 +161,8 @@ def pytest_collection_finish(session: pytest.Session) -> None:
 
 
 def pytest_runtest_setup(item: pytest.Item) -> None:
-    if item.get_closest_marker("real") and os.geteuid() != 0:
-        need_real()
+    if item.get_closest_marker("real") and os.geteuid() != 0 and not os.environ.get("CI"):
+        pytest.skip(f"needs root: {item.nodeid.partition('::')[0]}")  # the summary has one line for each reason
     random.seed(item.nodeid)  # so that a test sees the same jitter and choices in each run
     environment.OPERATING_SYSTEM.random = random.Random(item.nodeid)
 

@@ -2,6 +2,7 @@
 
 import asyncio
 import socket
+from pathlib import Path
 
 import pytest
 
@@ -17,6 +18,7 @@ from kubus.actors.kubelet.containerd.images.image_commands import (
 )
 from kubus.actors.kubelet.containerd.images.importer import archive_path, parse_imported_names
 from kubus.actors.kubelet.containerd.paths import containerd_paths
+from kubus.actors.kubelet.runtime.machine import find_busybox
 from kubus.actors.kubelet.runtime.runtime import Container, ContainerState, Image
 from tests.actors.kubelet.containerd.node import POD_CIDR, TOOLBOX, container, running_node, sandbox
 
@@ -40,7 +42,10 @@ def test_error_without_nodes_suggests_a_remedy(tmp_path):
         find_containerd_nodes(tmp_path)
 
 
-def test_only_nodes_with_a_containerd_socket_are_found(tmp_path):
+def test_only_nodes_with_a_containerd_socket_are_found(tmp_path, monkeypatch):
+    # If tmp_path is too long for a socket, the sockets would be in /run, where only root can write.
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setattr("kubus.actors.kubelet.containerd.paths.FALLBACK_SOCKET_ROOT", Path("run"))
     for node in ("b", "a", "simulated"):
         containerd_paths(tmp_path, node).base_dir.mkdir(parents=True)
     listening = []
@@ -63,6 +68,8 @@ def test_importing_a_missing_file_fails(tmp_path):
 
 @pytest.mark.processes
 def test_archives_are_built_once(tmp_path):
+    if find_busybox() is None:
+        pytest.skip("there is no static busybox")
     paths = build_builtin_archives(tmp_path)
     assert archive_path(tmp_path, "kubus.local/pause:1") in paths
     before = [path.stat().st_mtime_ns for path in paths]
