@@ -54,6 +54,9 @@ class Environment:
 
         return ZmqTransport(keyring)
 
+    def has_unix_socket(self, path: str) -> bool:
+        return os.path.exists(path)
+
     def create_publisher(self, sender: str, endpoint: str) -> "Publisher":
         from kubus.bus import Publisher
 

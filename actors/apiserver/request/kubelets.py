@@ -1,7 +1,6 @@
 """The client through which the API server calls kubelets over Kubus' message bus, for logs, streams and metrics."""
 
 import asyncio
-import os
 from collections.abc import AsyncGenerator, Collection, Iterable
 from contextlib import asynccontextmanager
 from typing import Any
@@ -21,7 +20,7 @@ from kubus.api.config import ClusterConfig
 from kubus.api.machine.added_nodes import AddedNodes
 from kubus.api.simulated_nodes import kubelet_by_simulated_node
 from kubus.bus import BusError, Client, Directory, Duplex, Overloaded, RemoteError, Request
-from kubus.runtime import cluster_time
+from kubus.runtime import cluster_time, environment
 
 STATS_TIMEOUT_S = 3.0  # kubelets respond from memory; slower ones are omitted
 UNRESPONSIVE_TIMEOUT_S = 0.3  # for a kubelet that failed to respond last time
@@ -126,7 +125,7 @@ class BusKubeletClient:
 
 def _has_kubelet_exited(endpoint: str) -> bool:
     """Return whether a kubelet process on this machine has exited and its Unix socket no longer exists."""
-    return endpoint.startswith("ipc://") and not os.path.exists(endpoint.removeprefix("ipc://"))
+    return endpoint.startswith("ipc://") and not environment.current().has_unix_socket(endpoint.removeprefix("ipc://"))
 
 
 def _to_api_error(error: RemoteError, request: LogsRequest) -> errors.ApiError:

@@ -42,6 +42,9 @@ class SimulatedNetwork:
         """Return the transport through which the servers and clients of one simulated host communicate."""
         return SimulatedTransport(self, host)
 
+    def has_listener(self, endpoint: str) -> bool:
+        return endpoint in self._listeners
+
     def partition(self, one: str, other: str) -> None:
         """Partition two hosts: break their connections and prevent new ones."""
         self._cut += Counter([(one, other), (other, one)])

@@ -137,6 +137,9 @@ class SimulatedProcess(environment.Environment):
     def create_transport(self, keyring: Keyring | None) -> SimulatedTransport:
         return self._transport
 
+    def has_unix_socket(self, path: str) -> bool:
+        return self._world.network.has_listener(f"ipc://{path}")
+
     def create_publisher(self, sender: str, endpoint: str) -> Publisher:
         return _UnboundPublisher(sender, endpoint)
 
