@@ -6,6 +6,7 @@ from typing import Any
 import kubus
 from kubus.api.machine import state_inventory
 from kubus.cli.lifecycle.status import build_status_document
+from kubus.cluster.time_advance.client import settle
 from kubus.testing import network
 from kubus.testing.launched_cluster import STARTUP_TIMEOUT_S, CommandFailedError, LaunchedCluster
 from tests import installed, kubectl_get
@@ -63,6 +64,11 @@ class Cluster(LaunchedCluster):
         resting = [actor["name"] for actor in found["actors"] if actor["health"] != "serving"]
         assert resting == [], f"not serving: {', '.join(resting)}"
         return found
+
+    def settle(self) -> None:
+        """Wait until a simulated cluster has finished its work."""
+        with kubus.connect(self.data_dir) as running:
+            settle(running)
 
     def actor(self, name: str) -> dict[str, Any]:
         return next(actor for actor in self.status()["actors"] if actor["name"] == name)

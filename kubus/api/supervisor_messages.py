@@ -12,7 +12,7 @@ AUTHORIZED_ROLES = frozenset({"cli", "controller-manager"})  # roles that may ad
 BAD_NODE = "bad_node"  # error kind: the request is invalid
 FAILED = "failed"  # error kind: the operation failed on this machine; a retry may succeed
 BAD_ADVANCE = "bad_advance"  # error kind: the cluster's time cannot be advanced as requested
-NOT_QUIET = "not_quiet"  # error kind: an advance of time has timed out
+NOT_QUIET = "not_quiet"  # error kind: an advance of time, or a wait for the cluster to settle, has timed out
 
 ADVANCE_TIMEOUT_S = 60.0  # default limit on the real time that an advance takes
 ADD_TIMEOUT_S = 60.0  # timeout for creating a node's containerd files and requesting its actors
@@ -57,6 +57,17 @@ class AdvanceTimeRequest(Request, frozen=True, array_like=True, gc=False):
     stream: ClassVar[bool] = True
 
     seconds: float
+    timeout_s: float = ADVANCE_TIMEOUT_S
+
+
+class SettleRequest(Request, frozen=True, array_like=True, gc=False):
+    """A request to wait until a simulated cluster has finished its work. The stream then yields one item."""
+
+    method: ClassVar[str] = "supervisor.settle"
+    roles: ClassVar[frozenset[str]] = frozenset({"cli"})
+    reply: ClassVar[type[Record]] = Empty
+    stream: ClassVar[bool] = True
+
     timeout_s: float = ADVANCE_TIMEOUT_S
 
 

@@ -28,7 +28,7 @@ from kubus.cluster.client.actor_problems import fetch_problems
 from kubus.cluster.client.manifests import Manifest, apply_object, discover_resource, parse_manifest
 from kubus.cluster.machine.runtime_choice import FALLBACK_NOTICE
 from kubus.cluster.machine.simulate import has_real_nodes, with_simulated_nodes
-from kubus.cluster.time_advance.client import advance_time
+from kubus.cluster.time_advance.client import advance_time, settle
 from kubus.cluster.up.plan import load_cluster, with_absolute_paths, with_overrides
 from kubus.testing import failure_report, network, pod_access, waiting
 from kubus.testing.clean_state import CleanState
@@ -218,6 +218,13 @@ class Cluster(connection.Cluster):
         found, named = self._with_api(lambda api: pod_access.find_pod(api, pod, namespace))
         number = pod_access.container_port(found, named, port)
         return pod_access.forward_port(self.data_dir, self._kubelet_endpoint(found), found, number)
+
+    def settle(self, *, timeout_s: float = ADVANCE_TIMEOUT_S) -> None:
+        """Wait until all actors of a simulated cluster have reacted to all changes, so that a test can assert once.
+
+        Raises ValueError with real nodes, and TimeoutError, which names the unfinished work, after `timeout_s`.
+        """
+        settle(self, timeout_s)
 
     def advance_time(self, seconds: float, *, timeout_s: float = ADVANCE_TIMEOUT_S) -> datetime.datetime:
         """Move a simulated cluster's clock forward, run what falls due, and return its time once it is quiet.

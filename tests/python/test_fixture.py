@@ -247,6 +247,8 @@ def test_logs_exec_and_port_forward_with_containers() -> None:
     need_real()
     cluster = Cluster(real=True)
     try:
+        with pytest.raises(ValueError, match=r"cannot tell when this cluster has settled.*use wait\(\)"):
+            cluster.settle()
         spec = {"selector": {"app": "web"}, "ports": [{"port": 8080, "targetPort": "http"}]}
         cluster.apply([SECRET, {"apiVersion": "v1", "kind": "Service", "metadata": {"name": "web"}, "spec": spec}])
         cluster.apply(pod("web", "mkdir /w; seq 100000 > /w/page; httpd -h /w; echo started; sleep 1000"))

@@ -247,8 +247,32 @@ def test_the_timers_of_custom_actors_follow(cluster):
     assert len(state_of(cluster, "ticker")["ticks"]) > ticks
 
 
+def test_settle_waits_for_short_delays_but_not_for_long_or_idle_ones(cluster):
+    (example,), scope = examples("time.md", "Wait until the cluster has settled"), {}
+    exec(example, scope)
+    scope["test_no_pod_runs_on_a_missing_disk_type"](cluster)
+
+    cluster.advance_time(HOUR)
+    offset = (cluster.data_dir / OFFSET_FILE).read_text()
+    cluster.apply([timed("short", countdown="3"), timed("long", requeue=str(HOUR)), timed("idle", requeue="1")])
+    cluster.apply(deployment("web", template("web", {}), replicas=3))
+    cluster.settle()
+    assert cluster.get("deployments.apps", "web")["status"]["availableReplicas"] == 3
+    assert cluster.get("configmaps", "short")["data"] == {"countdown": "0"}
+    assert len(state_of(cluster, "timed")["calls"]["default/long"]) == 1
+    assert (cluster.data_dir / OFFSET_FILE).read_text() == offset
+
+
+def test_settle_times_out_while_objects_keep_changing(cluster):
+    with pytest.raises(ValueError, match="the timeout must be positive"):
+        cluster.settle(timeout_s=0)
+    cluster.apply(timed("endless", countdown="1000000"))
+    with pytest.raises(TimeoutError, match=r"timed out after 0.5 s: .*\n  \S+@"):
+        cluster.settle(timeout_s=0.5)
+
+
 def test_a_timeout_names_what_keeps_the_cluster_busy(cluster):
-    cluster.advance_time(0)  # the error lists only a few reasons, which the work of the reset could use up
+    cluster.settle()  # the error lists only a few reasons, which the work of the reset could use up
     cluster.apply(timed("stuck", stuck="yes"))
     eventually(lambda: "default/stuck" in state_of(cluster, "timed")["calls"], "the key is in progress")
     with pytest.raises(TimeoutError, match=r"advanced 0 of 60 s(?s:.*)timed@w1: worker .* is processing default/stuck"):
@@ -305,7 +329,7 @@ def test_after_years_the_reset_works_tokens_expire_and_certificates_stay_usable(
         }
     )
     cluster.kubectl("certificate", "approve", "ada")
-    cluster.advance_time(0)
+    cluster.settle()
     signed = cluster.get("certificatesigningrequests.certificates.k8s.io", "ada", None)["status"]["certificate"]
     assert x509.load_pem_x509_certificate(base64.b64decode(signed)).not_valid_before_utc.timestamp() < time.time()
 

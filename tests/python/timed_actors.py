@@ -19,6 +19,11 @@ class Timed(kubus.Actor):
         data = found["data"]
         while "stuck" in data and self.maps.get(key) is not None:
             await asyncio.sleep(0.05)
+        if remaining := int(data.get("countdown", 0)):
+            await self.clock.sleep(0.2)
+            await self.api.patch(
+                "configmaps", found["metadata"]["name"], {"data": {"countdown": str(remaining - 1)}}, "default"
+            )
         if "sleep" in data:
             await self.clock.sleep(float(data["sleep"]))
             self.calls[key].append(self.clock.wall())

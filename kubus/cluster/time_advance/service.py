@@ -1,4 +1,4 @@
-"""The supervisor's handler of `supervisor.advance_time`.
+"""The supervisor's handlers of `supervisor.advance_time` and `supervisor.settle`.
 
 The supervisor runs the advance, because it knows all actors and because they cannot outlive it. A client that is killed
 therefore never leaves some actors ahead of others.
@@ -10,8 +10,9 @@ import math
 from collections.abc import AsyncIterator
 
 from kubus.api.config import ClusterConfig
-from kubus.api.supervisor_messages import BAD_ADVANCE, AdvanceTimeRequest, TimeProgress
+from kubus.api.supervisor_messages import BAD_ADVANCE, AdvanceTimeRequest, SettleRequest, TimeProgress
 from kubus.bus import Context, RemoteError
+from kubus.bus.record import Empty
 from kubus.cluster.compose import is_multi_machine
 from kubus.cluster.machine.simulate import has_real_nodes
 from kubus.runtime.supervisor.shell import Supervisor
@@ -29,7 +30,7 @@ def refusal_reason(config: ClusterConfig) -> str:
 
 
 def serve_time_advances(supervisor: Supervisor, config: ClusterConfig) -> None:
-    """Register the handler. Concurrent advances run one after the other."""
+    """Register the handlers. Concurrent requests run one after the other."""
     lock = asyncio.Lock()
 
     async def advance(request: AdvanceTimeRequest, context: Context) -> AsyncIterator[TimeProgress]:
@@ -41,8 +42,7 @@ def serve_time_advances(supervisor: Supervisor, config: ClusterConfig) -> None:
             raise RemoteError(f"cannot advance the time of this cluster: {reason}; {remedy}", kind=BAD_ADVANCE)
         if not 0 <= request.seconds < math.inf:
             raise RemoteError(f"time can only move forward by a finite amount, not {request.seconds}", kind=BAD_ADVANCE)
-        if not request.timeout_s > 0:
-            raise RemoteError(f"the timeout must be positive, not {request.timeout_s}", kind=BAD_ADVANCE)
+        _check_timeout(request.timeout_s)
         from kubus.cluster.time_advance.stepper import TimeStepper  # few clusters are ever advanced
 
         async with (
@@ -52,4 +52,24 @@ def serve_time_advances(supervisor: Supervisor, config: ClusterConfig) -> None:
             async for progress in steps:
                 yield progress
 
+    async def settle(request: SettleRequest, context: Context) -> AsyncIterator[Empty]:
+        if refusal_reason(config):
+            raise RemoteError(
+                "cannot tell when this cluster has settled, because containers, other machines and an external etcd "
+                "do not report their work; use wait() with a condition, or a simulated cluster",
+                kind=BAD_ADVANCE,
+            )
+        _check_timeout(request.timeout_s)
+        from kubus.cluster.time_advance.stepper import TimeStepper
+
+        async with lock:
+            await TimeStepper(supervisor, 0.0, request.timeout_s).settle()
+        yield Empty()
+
     supervisor.register(AdvanceTimeRequest, advance)
+    supervisor.register(SettleRequest, settle)
+
+
+def _check_timeout(timeout_s: float) -> None:
+    if not timeout_s > 0:
+        raise RemoteError(f"the timeout must be positive, not {timeout_s}", kind=BAD_ADVANCE)

@@ -23,11 +23,12 @@ from kubus.runtime.system.files import atomic_write
 
 REQUEST_TIMEOUT_S = 5.0  # an actor that does not respond counts as busy
 RETRY_DELAY_S = 0.02  # while an actor is starting or busy
+SETTLE_HORIZON_S = 1.5  # longer than the delays with which controllers batch and retry, shorter than a Pod's backoff
 MAX_REPORTED = 8  # reasons or timers in an error message
 
 
 class TimeStepper:
-    """One advance of the cluster's time. Only one may run at a time."""
+    """One advance of the cluster's time, or one wait until the cluster has settled. Only one may run at a time."""
 
     def __init__(self, supervisor: Supervisor, seconds: float, timeout_s: float) -> None:
         self._supervisor, self._seconds, self._timeout_s = supervisor, seconds, timeout_s
@@ -59,6 +60,27 @@ class TimeStepper:
                 step = self._step(end_s if timer is None else min(timer.due_s, end_s), request)
                 reports = await self._wait_until_quiet(await _finish_despite_cancellation(asyncio.ensure_future(step)))
                 yield TimeProgress(time.time() + self._offset_s, self._steps_by_timer.total())
+        finally:
+            self._client.close()
+
+    async def settle(self) -> None:
+        """Wait until the cluster is quiet and no timer is due soon after its last change. Raises RemoteError.
+
+        A quiet cluster may still be about to retry a write that had a conflict. Such timers run in real time here, so
+        that the cluster's clock stays in step with those of external clients.
+        """
+        revision, horizon_s = -1, 0.0
+        try:
+            while True:
+                reports = await self._wait_until_quiet(await self._request_from_all(ActivityRequest()))
+                if quiet.changed_revision(reports) != revision:
+                    revision, horizon_s = quiet.changed_revision(reports), self._now_s() + SETTLE_HORIZON_S
+                timer = quiet.next_timer(reports, has_changes=False)
+                if timer is None or timer.due_s > horizon_s:
+                    return
+                if time.monotonic() > self._deadline:
+                    raise self._timeout_error("timers keep falling due", [timer.name])
+                await asyncio.sleep(timer.due_s - self._now_s())
         finally:
             self._client.close()
 
@@ -122,7 +144,8 @@ class TimeStepper:
 
     def _timeout_error(self, cause: str, details: list[str]) -> RemoteError:
         moved_s = self._offset_s - self._initial_offset_s
-        summary = f"timed out after {self._timeout_s:g} s, having advanced {moved_s:.0f} of {self._seconds:.0f} s"
+        progress = f", having advanced {moved_s:.0f} of {self._seconds:.0f} s" if self._seconds else ""
+        summary = f"timed out after {self._timeout_s:g} s{progress}"
         return RemoteError("\n  ".join([f"{summary}: {cause}", *details]), kind=NOT_QUIET)
 
 
