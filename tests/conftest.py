@@ -21,7 +21,7 @@ from tests.cluster import REAL_CONFIG, RESTARTING_CONFIG, Cluster
 from tests.docker_daemon import docker_cluster
 from tests.real_tier import need_real, why_not_real
 
-pytest_plugins = ["tests.tiers", "tests.tier_scheduling"]
+pytest_plugins = ["tests.in_process", "tests.tiers", "tests.tier_scheduling"]
 
 # Child processes must react to SIGINT, even if a shell started the tests in the background and so ignores that signal.
 signal.signal(signal.SIGINT, signal.default_int_handler)

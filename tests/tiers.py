@@ -20,7 +20,7 @@ TESTS = Path(__file__).parent
 PROCESS_DIRECTORIES = {
     TESTS / name
     for name in ("apps", "chaos", "clients", "e2e", "envtest", "kubus/cluster", "operators", "postgresql", "real_nodes")
-}
+} | {TESTS / "conformance/control_plane/processes"}
 PROCESS_FIXTURES = {"shared_actor", "shared_cluster", "shared_etcd", "simulated_cluster"}
 REAL_FIXTURES = {"own_real_cluster", "real_cluster"}
 MARKED_MODULE = re.compile(r"^pytestmark = .*\bpytest\.mark\.(processes|real|long)\b", re.M)

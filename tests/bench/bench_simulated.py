@@ -11,6 +11,7 @@ import re
 import sys
 import time
 from collections import Counter
+from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
@@ -68,6 +69,10 @@ class Meter:
 async def requests(target: Target) -> Counter[str]:
     """Return an API server's request counts by verb and resource."""
     _, text = await target.once("GET", "/metrics")
+    return parse_request_counts(text)
+
+
+def parse_request_counts(text: bytes) -> Counter[str]:
     found: Counter[str] = Counter()
     for line in text.decode().splitlines():
         if match := COUNTED.match(line):
@@ -98,8 +103,7 @@ def template() -> Object:
     return {"metadata": {"labels": {"app": "bench"}}, "spec": {"containers": [container]}}
 
 
-async def create_deployments(target: Target, pods: int) -> None:
-    path = "/apis/apps/v1/namespaces/default/deployments"
+def deployments(pods: int) -> Iterator[Object]:
     for number in range(DEPLOYMENTS):
         selector = {"matchLabels": {"app": "bench", "number": str(number)}}
         made = template()
@@ -107,7 +111,12 @@ async def create_deployments(target: Target, pods: int) -> None:
         replicas = pods // DEPLOYMENTS + (number < pods % DEPLOYMENTS)
         spec = {"replicas": replicas, "selector": selector, "template": made}
         metadata = {"name": f"bench-{number}"}
-        body = {"apiVersion": "apps/v1", "kind": "Deployment", "metadata": metadata, "spec": spec}
+        yield {"apiVersion": "apps/v1", "kind": "Deployment", "metadata": metadata, "spec": spec}
+
+
+async def create_deployments(target: Target, pods: int) -> None:
+    path = "/apis/apps/v1/namespaces/default/deployments"
+    for body in deployments(pods):
         status, answer = await target.once("POST", path, body)
         assert status == 201, answer
 

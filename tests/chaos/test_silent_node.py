@@ -1,4 +1,4 @@
-"""The cluster detects an unresponsive kubelet, and recovers when it returns."""
+"""The variant of `tests/control_plane/test_silent_node.py` with a real container, which must survive the pause."""
 
 import json
 import os
@@ -9,7 +9,7 @@ import pytest
 from tests.cluster import Cluster
 from tests.polling import eventually
 
-pytestmark = [pytest.mark.real, pytest.mark.chaos, pytest.mark.timeout(180)]
+pytestmark = [pytest.mark.real, pytest.mark.chaos, pytest.mark.long, pytest.mark.timeout(180)]
 
 
 def pod(name: str, tolerated_s: int) -> str:

@@ -13,6 +13,7 @@ import socket
 import ssl
 import tempfile
 import threading
+from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any, NamedTuple
 from urllib.parse import urlencode, urlsplit
@@ -20,6 +21,7 @@ from urllib.parse import urlencode, urlsplit
 import yaml
 
 from kubus.testing.launched_cluster import LaunchedCluster
+from tests.polling import eventually
 
 CLONE_NEWNET = 0x40000000
 TIMEOUT_S = 30.0
@@ -58,7 +60,11 @@ class Api:
 
     def acting_as(self, user: str) -> "Api":
         """Return a client that impersonates another user."""
-        return Api(self.cluster, {"Impersonate-User": user})
+        return type(self)(self.cluster, {"Impersonate-User": user})
+
+    def wait_for(self, condition: Callable[[], Any], what: str, limit_s: float) -> Any:
+        """Return the result of a condition once it holds. This is for helpers that serve every type of cluster."""
+        return eventually(condition, what, limit_s)
 
     def plain_socket(self) -> socket.socket:
         """Return a new connection to the API server, before TLS."""

@@ -7,13 +7,18 @@ from typing import Any
 
 from tests.conformance.access import Object
 from tests.conformance.pods import Space
-from tests.polling import eventually
 
 DEFINITIONS = "apiextensions.k8s.io/v1/customresourcedefinitions"
 GROUP = "conformance.example.com"
 ANYTHING: Object = {"type": "object", "x-kubernetes-preserve-unknown-fields": True}
 
 _numbers = itertools.count(1)
+
+
+def strings(*names: str, **more: Object) -> Object:
+    """Return the schema of an object with strings in its spec; `more` are schemas of other fields of it."""
+    properties = {name: {"type": "string"} for name in names} | more
+    return {"type": "object", "properties": {"spec": {"type": "object", "properties": properties}}}
 
 
 def version(name: str = "v1", schema: Object | None = None, storage: bool = True, **more: Any) -> Object:
@@ -67,8 +72,10 @@ def established(whole: Space, made: Object) -> Iterator[Custom]:
     custom = Custom(made)
     whole.create(DEFINITIONS, made)
     try:
-        eventually(lambda: is_established(whole.get(DEFINITIONS, custom.name)), f"{custom.name} is established", 10)
+        whole.api.wait_for(
+            lambda: is_established(whole.get(DEFINITIONS, custom.name)), f"{custom.name} is established", 10
+        )
         yield custom
     finally:
         whole.delete(DEFINITIONS, custom.name)
-        eventually(lambda: not whole.has(DEFINITIONS, custom.name), f"{custom.name} is gone", 15)
+        whole.api.wait_for(lambda: not whole.has(DEFINITIONS, custom.name), f"{custom.name} is gone", 15)

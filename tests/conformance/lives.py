@@ -6,7 +6,6 @@ from typing import Any
 from tests.conformance.access import JSON_PATCH, Object
 from tests.conformance.pods import Space
 from tests.conformance.watching import watching
-from tests.polling import eventually
 
 VERBS = {"create", "delete", "deletecollection", "get", "list", "patch", "update", "watch"}
 
@@ -22,6 +21,7 @@ class Life:
     subresources: tuple[str, ...] = ()
     names: tuple[str, ...] = ()  # where the name means something; otherwise any
     metadata: Object = field(default_factory=dict)
+    deletion_delay_s: float = 0.0  # for which a finalizer keeps the last objects
 
     @property
     def api_version(self) -> str:
@@ -85,10 +85,13 @@ def goes_through(life: Life, space: Space, label: str) -> None:
     annotations = space.get(life.resource, one)["metadata"]["annotations"]
     assert annotations == initial | {"patched": "yes", "json": "yes", "updated": "yes"}
     space.delete(life.resource, one)
-    eventually(lambda: not space.has(life.resource, one), f"{one} is gone", 10)
+    space.settle()
+    assert not space.has(life.resource, one), f"{one} is gone"
     assert {item["metadata"]["name"] for item in space.list(life.resource, selector)} == set(names[1:])
     space.delete_all(life.resource, selector)
-    eventually(lambda: space.list(life.resource, selector) == [], "the collection is gone", 10)
+    space.api.cluster.advance(life.deletion_delay_s)
+    space.settle()
+    assert space.list(life.resource, selector) == [], "the collection is gone"
     with watching(space.api, space.path(life.resource), resourceVersion=before, labelSelector=selector) as watch:
         watch.until("ADDED", one)
         while "patched" not in watch.until("MODIFIED", one)["metadata"].get("annotations", {}):
@@ -108,4 +111,6 @@ def status_of_one(life: Life, space: Space, label: str, patch: Object, update: O
     kept = space.patch(life.resource, name, {"status": patch, "metadata": {"annotations": {"a": "b"}}})
     assert holds(kept["status"], update)
     space.delete_all(life.resource, f"of={label}")
-    eventually(lambda: space.list(life.resource, f"of={label}") == [], "it is gone", 10)
+    space.api.cluster.advance(life.deletion_delay_s)
+    space.settle()
+    assert space.list(life.resource, f"of={label}") == [], "it is gone"

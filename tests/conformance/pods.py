@@ -8,7 +8,6 @@ from pathlib import Path
 from typing import Any
 
 from tests.conformance.access import MERGE, Api, Object, Refused
-from tests.polling import eventually
 
 IMAGE = "kubus.local/toolbox:latest"
 NOBODY_ELSE = 1000  # a uid that is not root's
@@ -106,6 +105,10 @@ class Space:
     def __init__(self, api: Api, name: str):
         self.api, self.name = api, name
 
+    def settle(self) -> None:
+        """Wait until the whole cluster, which must have simulated nodes, has finished its work."""
+        self.api.cluster.settle()
+
     def path(self, resource: str, name: str = "", sub: str = "") -> str:
         group, _, plural = resource.rpartition("/")
         root = f"/apis/{group}" if group else "/api/v1"
@@ -169,7 +172,7 @@ class Space:
             return last[0] if condition(last[0]) else None
 
         try:
-            return eventually(holds, f"pod {name}: {what}", limit_s)
+            return self.api.wait_for(holds, f"pod {name}: {what}", limit_s)
         except AssertionError as error:
             raise AssertionError(f"{error}\n{last[0]['status'] if last else ''}") from error
 
@@ -180,7 +183,7 @@ class Space:
         return self.when(name, is_ready, "it is ready", limit_s)
 
     def gone(self, name: str, limit_s: float = 30.0) -> None:
-        eventually(lambda: not self.has("pods", name), f"pod {name} is gone", limit_s)
+        self.api.wait_for(lambda: not self.has("pods", name), f"pod {name} is gone", limit_s)
 
     def remove(self, name: str) -> None:
         """Delete a pod, and wait until it is gone."""
@@ -217,19 +220,25 @@ class Space:
                 raise LookupError(text[-500:])
             return text or " "
 
-        return eventually(log_text, f"the log of {name}: {what}", limit_s)
+        return self.api.wait_for(log_text, f"the log of {name}: {what}", limit_s)
+
+
+def create_space(api: Api, name: str) -> Space:
+    """Create a namespace, and wait until Pods can be created in it."""
+    Space(api, "").create("namespaces", {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": name}})
+    space = Space(api, name)
+    required = (("serviceaccounts", "default"), ("configmaps", "kube-root-ca.crt"))
+    api.wait_for(lambda: all(itertools.starmap(space.has, required)), f"namespace {name} has its default objects", 40)
+    return space
 
 
 @contextmanager
 def space_of(api: Api, name: str) -> Iterator[Space]:
     """Provide a temporary namespace, and wait for its deletion at the end."""
     whole, name = Space(api, ""), name[:63].rstrip("-")
-    whole.create("namespaces", {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": name}})
-    space = Space(api, name)
-    for resource, made in (("serviceaccounts", "default"), ("configmaps", "kube-root-ca.crt")):
-        eventually(lambda resource=resource, made=made: space.has(resource, made), f"{made} is there", 20)
+    space = create_space(api, name)
     try:
         yield space
     finally:
         whole.delete("namespaces", name)
-        eventually(lambda: not whole.has("namespaces", name), f"namespace {name} is gone", 60)
+        api.wait_for(lambda: not whole.has("namespaces", name), f"namespace {name} is gone", 60)

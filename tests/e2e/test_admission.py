@@ -3,14 +3,12 @@
 import base64
 import json
 from collections.abc import Iterator
-from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
 import pytest
 
 from tests.cluster import Cluster
 from tests.e2e.webhook_server import WebhookServer, deny, serving
-from tests.polling import eventually
 
 pytestmark = pytest.mark.timeout(180)
 
@@ -30,7 +28,7 @@ def namespace(simulated_cluster: Cluster, request) -> Iterator[str]:
     """A namespace that is deleted after the test, together with the test's webhooks."""
     name = request.node.name.removeprefix("test_").replace("_", "-")[:50]
     simulated_cluster.kubectl("create", "namespace", name)
-    eventually(lambda: simulated_cluster.get("-n", name, "serviceaccount", "default"), "the ServiceAccount exists")
+    simulated_cluster.settle()  # the test's webhooks must not be called for the namespace's default objects
     yield name
     for kind in ("mutating", "validating"):
         simulated_cluster.kubectl("delete", f"{kind}webhookconfigurations", "--all", "--wait=false")
@@ -94,8 +92,6 @@ def test_unreachable_fail_closed_webhook_rejects_requests(simulated_cluster, web
 def test_webhook_connection_is_reused(simulated_cluster, webhooks, namespace):
     """Calls to a webhook share one connection, and kubectl prints the webhook's warnings."""
     webhooks.answers["/warn.e2e.test"] = lambda request: {"allowed": True, "warnings": ["mind the gap"]}
-    own = ("-n", namespace, "wait", "--for=create", "configmap/kube-root-ca.crt", "--timeout=30s")
-    simulated_cluster.kubectl(*own)  # or the webhook would be called for it, too
     configure(simulated_cluster, "Validating", "warn", hook(webhooks, "warn.e2e.test", namespace))
     assert "Warning: mind the gap" in config_map(simulated_cluster, namespace, "zero").stderr
     before = webhooks.connections
@@ -110,33 +106,6 @@ def test_webhook_service_without_endpoints_fails_the_request(simulated_cluster, 
     configure(simulated_cluster, "Validating", "s", hook(webhooks, "svc.e2e.test", namespace, clientConfig=service))
     stderr = config_map(simulated_cluster, namespace, "one").stderr
     assert f'Post "https://hook.{namespace}.svc:443/x?timeout=10s": no endpoints available for service "hook"' in stderr
-
-
-def used(cluster: Cluster, namespace: str) -> dict[str, str]:
-    return cluster.get("-n", namespace, "resourcequota", "q").get("status", {}).get("used", {})
-
-
-def test_concurrent_creates_do_not_exceed_a_quota(simulated_cluster, namespace):
-    """A ReplicaSet also reports the quota as the reason for its missing Pods."""
-    in_namespace = ("-n", namespace)
-    simulated_cluster.kubectl(*in_namespace, "create", "quota", "q", "--hard=pods=3,count/configmaps=5")
-    own = {"pods": "0", "count/configmaps": "1"}
-    eventually(lambda: used(simulated_cluster, namespace) == own, "the namespace's own ConfigMap is counted")
-    with ThreadPoolExecutor(4) as many:
-        done = list(many.map(lambda i: config_map(simulated_cluster, namespace, f"c{i}").returncode, range(8)))
-    assert done.count(0) == 4
-    simulated_cluster.kubectl(*in_namespace, "create", "deployment", "web", "--image=i", "--replicas=5")
-
-    def refused() -> bool:
-        (found,) = simulated_cluster.get(*in_namespace, "replicasets")["items"]
-        conditions = {one["type"]: one for one in found["status"].get("conditions", ())}
-        failure = conditions.get("ReplicaFailure", {})
-        return failure.get("reason") == "FailedCreate" and "exceeded quota: q" in failure["message"]
-
-    eventually(refused, "the ReplicaSet reports the exceeded quota")
-    assert used(simulated_cluster, namespace)["pods"] == "3"
-    simulated_cluster.kubectl(*in_namespace, "scale", "deployment", "web", "--replicas=1")
-    eventually(lambda: used(simulated_cluster, namespace)["pods"] == "1", "two pods are given back")
 
 
 def test_namespace_labels_enforce_pod_security(simulated_cluster, namespace):

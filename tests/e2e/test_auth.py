@@ -39,6 +39,7 @@ def cluster() -> Iterator[Cluster]:
     made = Cluster(real=False, config=yaml.safe_dump(config))
     try:
         made.up()
+        made.settle()
         yield made
     finally:
         made.purge()
@@ -84,11 +85,8 @@ def test_certificate_from_a_csr_authenticates(cluster: Cluster, tmp_path: Path):
     apply_json(cluster, signing_request("jane", "kubernetes.io/kube-apiserver-client", pem, expirationSeconds=3600))
     assert "Pending" in cluster.kubectl("get", "csr", "jane")
     assert "approved" in cluster.kubectl("certificate", "approve", "jane")
-
-    def issued() -> str:
-        return cluster.get("csr", "jane")["status"].get("certificate", "")
-
-    certificate = base64.b64decode(eventually(issued, "the certificate is issued"))
+    cluster.settle()
+    certificate = base64.b64decode(cluster.get("csr", "jane")["status"]["certificate"])
     assert "Approved,Issued" in cluster.kubectl("get", "csr", "jane")
     (tmp_path / "jane.crt").write_bytes(certificate)
     (tmp_path / "jane.key").write_bytes(pem_of(key))
@@ -115,7 +113,8 @@ def test_denied_and_invalid_csrs_get_no_certificate(cluster: Cluster):
     )
     apply_json(cluster, wrong)
     cluster.kubectl("certificate", "approve", "wrong")
-    eventually(lambda: "Failed" in cluster.kubectl("get", "csr", "wrong"), "the signer refuses")
+    cluster.settle()
+    assert "Failed" in cluster.kubectl("get", "csr", "wrong"), "the signer refuses"
 
 
 def test_a_kubelet_joins_by_bootstrap_token_and_its_request_is_approved(cluster: Cluster):
@@ -144,7 +143,8 @@ def test_a_kubelet_joins_by_bootstrap_token_and_its_request_is_approved(cluster:
     config["users"][0]["user"] = {"token": token}
     (cluster.data_dir / "joining").write_text(yaml.safe_dump(config))
     cluster.kubectl("--kubeconfig", str(cluster.data_dir / "joining"), "create", "-f", "-", stdin=json.dumps(request))
-    eventually(lambda: "Approved,Issued" in cluster.kubectl("get", "csr", "joining"), "the request is approved")
+    cluster.settle()
+    assert "Approved,Issued" in cluster.kubectl("get", "csr", "joining"), "the request is approved"
     assert cluster.get("csr", "joining")["spec"]["username"] == "system:bootstrap:abcdef"
 
 
@@ -161,20 +161,8 @@ def test_service_account_tokens_authenticate(cluster: Cluster):
     found = json.loads(cluster.kubectl("get", "--raw", "/.well-known/openid-configuration"))
     assert keys["keys"] and found["jwks_uri"].endswith("/openid/v1/jwks")
     cluster.kubectl("delete", "serviceaccount", "robot")
-    assert eventually(lambda: Https(cluster, token).get("/api")[0] == 401, "the token dies with its account")
-
-
-def test_token_secret_is_populated_and_deleted_with_its_account(cluster: Cluster):
-    cluster.kubectl("create", "serviceaccount", "old")
-    metadata = {"name": "old-token", "annotations": {"kubernetes.io/service-account.name": "old"}}
-    kind = "kubernetes.io/service-account-token"
-    apply_json(cluster, {"kind": "Secret", "apiVersion": "v1", "metadata": metadata, "type": kind})
-    data = eventually(lambda: cluster.get("secret", "old-token").get("data"), "the Secret is filled")
-    token = base64.b64decode(data["token"]).decode()
-    assert Https(cluster, token).get("/api")[0] == 200
-    cluster.kubectl("delete", "serviceaccount", "old")
-    gone = ["kubectl", "get", "secret", "old-token"]
-    eventually(lambda: cluster.run(*gone, status=None).returncode == 1, "the Secret goes with its account")
+    cluster.settle()
+    assert Https(cluster, token).get("/api")[0] == 401, "the token dies with its account"
 
 
 def _without_user(cluster: Cluster) -> str:

@@ -1,4 +1,4 @@
-"""kubectl autoscale on simulated nodes, where annotations set the Pods' resource usage."""
+"""Autoscaling with a metrics adapter, which the API server reaches over TLS."""
 
 import base64
 import json
@@ -28,20 +28,6 @@ def deployment(cpu: str) -> str:
         "template": {"metadata": metadata, "spec": {"containers": [container]}},
     }
     return json.dumps({"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": "busy"}, "spec": spec})
-
-
-def test_deployment_under_load_scales_up(kubectl: Kubectl):
-    kubectl("create", "-f", "-", stdin=deployment("150m"))
-    kubectl("autoscale", "deployment", "busy", "--cpu=50%", "--min=1", "--max=4")
-    eventually(lambda: kubectl.get("deployment", "busy")["status"].get("readyReplicas") == 3, "three for 150%", 90)
-    found = kubectl.get("hpa", "busy")
-    conditions = {one["type"]: (one["status"], one["reason"]) for one in found["status"]["conditions"]}
-    assert conditions["ScalingActive"] == ("True", "ValidMetricFound")
-    eventually(lambda: kubectl.get("deployment", "busy")["spec"]["replicas"] == 4, "each is busy still", 90)
-    shown = kubectl("describe", "hpa", "busy")
-    assert "SuccessfulRescale" in shown and "New size: 3; reason: cpu resource utilization" in shown
-    eventually(lambda: "TooManyReplicas" in kubectl("describe", "hpa", "busy"), "it may not grow", 40)
-    kubectl("delete", "hpa,deployment", "busy")
 
 
 CUSTOM, EXTERNAL = "custom.metrics.k8s.io", "external.metrics.k8s.io"
@@ -92,6 +78,7 @@ def test_autoscaler_uses_custom_and_external_metrics(kubectl: Kubectl):
             return [one["type"] for one in current]
 
         eventually(lambda: shown() == ["Object", "External"], "the status reports both metrics")
+        eventually(lambda: "SuccessfulRescale" in kubectl("describe", "hpa", "busy"), "kubectl shows the Event")
     finally:
         server.close()
         kubectl("delete", "apiservice", *(f"{version}.{group}" for group, version in groups.items()))

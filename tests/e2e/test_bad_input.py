@@ -6,7 +6,6 @@ import re
 import pytest
 
 from tests.cluster import Cluster
-from tests.polling import eventually
 
 pytestmark = pytest.mark.timeout(120)
 
@@ -131,7 +130,8 @@ def test_a_deployment_goes_through_its_phases_on_simulated_nodes(simulated_clust
     assert {pod["status"]["phase"] for pod in pods} == {"Running"}
     assert {pod["spec"]["nodeName"] for pod in pods} == {"w1-0", "w1-1", "w1-2"}
     simulated_cluster.kubectl("delete", "deployment", "played")
-    eventually(lambda: simulated_cluster.get("pods", "-l", "app=played")["items"] == [], "the pods are gone")
+    simulated_cluster.settle()
+    assert simulated_cluster.get("pods", "-l", "app=played")["items"] == [], "the pods are gone"
 
 
 def _server(cluster: Cluster) -> str:

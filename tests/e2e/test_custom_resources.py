@@ -1,6 +1,5 @@
 """Custom resources with kubectl and the official Python client."""
 
-import json
 from collections.abc import Iterator
 from typing import Any
 
@@ -8,7 +7,6 @@ import pytest
 from kubernetes import client, config, dynamic, watch
 
 from tests.cluster import Cluster
-from tests.polling import eventually
 
 pytestmark = pytest.mark.timeout(180)
 
@@ -127,25 +125,6 @@ def test_dynamic_client_watches_custom_objects(cron_tabs: Cluster):
             else:
                 break
         assert seen == [("ADDED", 2), ("MODIFIED", 4), ("DELETED", 4)]
-
-
-def test_namespace_deletion_deletes_custom_objects(cron_tabs: Cluster):
-    cron_tabs.kubectl("create", "namespace", "brief")
-    cron_tabs.kubectl("apply", "-n", "brief", "-f", "-", stdin=OBJECT)
-    cron_tabs.kubectl("delete", "namespace", "brief", "--timeout=60s")
-    assert cron_tabs.get("ct", "-A")["items"] == []
-
-
-def test_owner_deletion_deletes_custom_objects(cron_tabs: Cluster):
-    cron_tabs.kubectl("create", "configmap", "owner")
-    uid = cron_tabs.get("configmap", "owner")["metadata"]["uid"]
-    owner = {"apiVersion": "v1", "kind": "ConfigMap", "name": "owner", "uid": uid}
-    made = _object("owned")
-    made["metadata"]["ownerReferences"] = [owner]
-    cron_tabs.kubectl("create", "-f", "-", stdin=json.dumps(made))
-    cron_tabs.kubectl("delete", "configmap", "owner")
-    # The garbage collector is notified of new definitions, and also polls every 30 s, as in Kubernetes.
-    eventually(lambda: not cron_tabs.get("ct")["items"], "the object went with its owner", limit_s=60)
 
 
 def _object(name: str) -> dict[str, Any]:

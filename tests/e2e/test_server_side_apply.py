@@ -6,7 +6,6 @@ from typing import Any
 import pytest
 
 from tests.cluster import Cluster
-from tests.polling import eventually
 
 pytestmark = pytest.mark.timeout(120)
 
@@ -70,16 +69,6 @@ def test_apply_creates_and_then_changes_nothing(simulated_cluster):
     assert (entry["manager"], entry["operation"], entry["apiVersion"]) == ("kubectl", "Apply", "v1")
 
 
-def test_fields_that_are_no_longer_applied_are_removed(simulated_cluster):
-    cluster = simulated_cluster
-    cluster.kubectl(*SERVER_SIDE, stdin=config_map("shrinks", a="1", b="2"))
-    cluster.kubectl(*SERVER_SIDE, "--field-manager=other", stdin=config_map("shrinks", b="2", c="3"))
-    cluster.kubectl(*SERVER_SIDE, stdin=config_map("shrinks", a="1"))
-    assert cluster.get("configmap", "shrinks")["data"] == {"a": "1", "b": "2", "c": "3"}
-    cluster.kubectl(*SERVER_SIDE, "--field-manager=other", stdin=config_map("shrinks", c="3"))
-    assert cluster.get("configmap", "shrinks")["data"] == {"a": "1", "c": "3"}
-
-
 def test_a_conflict_names_manager_and_field_until_forced(simulated_cluster):
     cluster = simulated_cluster
     cluster.kubectl(*SERVER_SIDE, stdin=deployment("contested", replicas=1))
@@ -95,19 +84,6 @@ def test_a_conflict_names_manager_and_field_until_forced(simulated_cluster):
     assert ("kubectl", "Update", "scale") not in entries(cluster, "deployment", "contested")
 
 
-def test_components_own_what_they_write(simulated_cluster):
-    cluster = simulated_cluster
-    cluster.kubectl(*SERVER_SIDE, stdin=deployment("owned"))
-    cluster.kubectl("rollout", "status", "deployment/owned", "--timeout=60s", limit_s=70)
-    status = entries(cluster, "deployment", "owned")["kube-controller-manager", "Update", "status"]
-    assert "f:readyReplicas" in status["f:status"] and "f:spec" not in status
-    name = cluster.get("pods", "-l", "app=owned")["items"][0]["metadata"]["name"]
-    of_pod = entries(cluster, "pod", name)
-    assert "f:containers" in of_pod["kube-controller-manager", "Update", ""]["f:spec"]
-    assert "f:nodeName" not in of_pod["kube-controller-manager", "Update", ""]["f:spec"]
-    assert "f:phase" in of_pod["kubelet", "Update", "status"]["f:status"]
-
-
 def test_unknown_fields_are_refused(simulated_cluster):
     text = deployment("typo").replace("replicas:", "replicsa:")
     stderr = refused(simulated_cluster, *SERVER_SIDE, stdin=text)
@@ -119,7 +95,8 @@ def test_diff_shows_what_would_change_and_changes_nothing(simulated_cluster):
     cluster.kubectl(*SERVER_SIDE, stdin=deployment("diffed"))
     before = shown(cluster, "deployment", "diffed")["metadata"]["generation"]
     same = ("diff", "--server-side", "-f", "-")
-    eventually(lambda: cluster.kubectl(*same, stdin=deployment("diffed")) == "", "no controller writes in between")
+    cluster.settle()
+    assert cluster.kubectl(*same, stdin=deployment("diffed")) == ""
     other = deployment("diffed", image="nginx:1.28")
     output = cluster.run("kubectl", "diff", "--server-side", "-f", "-", stdin=other, status=1).stdout
     assert "-      - image: nginx:1.27" in output and "+      - image: nginx:1.28" in output
@@ -192,15 +169,3 @@ def test_edit_takes_ownership_of_the_changed_field(simulated_cluster):
     assert entries(cluster, "configmap", "edited")["kubectl-label", "Update", ""] == {
         "f:metadata": {"f:labels": {".": {}, "f:x": {}}}
     }
-
-
-def test_managed_fields_can_be_dropped(simulated_cluster):
-    cluster = simulated_cluster
-    cluster.kubectl(*SERVER_SIDE, stdin=config_map("dropped", a="1"))
-    reset = '[{"op": "replace", "path": "/metadata/managedFields", "value": [{}]}]'
-    cluster.kubectl("patch", "configmap", "dropped", "--type=json", "-p", reset)
-    assert entries(cluster, "configmap", "dropped") == {}
-    cluster.kubectl(*SERVER_SIDE, stdin=config_map("dropped", a="1", b="2"))
-    owned = entries(cluster, "configmap", "dropped")
-    assert owned["before-first-apply", "Update", ""] == {"f:data": {".": {}, "f:a": {}}}
-    assert owned["kubectl", "Apply", ""] == {"f:data": {"f:a": {}, "f:b": {}}}

@@ -1,30 +1,24 @@
-"""Fixtures for conformance tests that need no containers.
-
-`api` refers to a shared simulated cluster here, and so do `space` and the fixtures that depend on it.
-"""
-
-from collections.abc import Iterator
+"""Fixtures for conformance tests that need no containers. Each test has its own in-process cluster."""
 
 import pytest
 
-from tests.cluster import Cluster
+from kubus.simulation.cluster import InProcessCluster
 from tests.conformance.access import Api
-from tests.conformance.pods import Space
-from tests.e2e.webhook_server import WebhookServer, serving
+from tests.conformance.pods import Space, create_space
+from tests.in_process_api import InProcessApi
 
 
-@pytest.fixture(scope="session")
-def api(shared_cluster: Cluster) -> Api:
-    return Api(shared_cluster)
+@pytest.fixture
+def api(in_process_cluster: InProcessCluster) -> Api:
+    return InProcessApi(in_process_cluster)
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture
+def space(api: Api) -> Space:
+    return create_space(api, "conformance")
+
+
+@pytest.fixture
 def whole(api: Api) -> Space:
     """Access to cluster-scoped objects."""
     return Space(api, "")
-
-
-@pytest.fixture(scope="session")
-def webhooks(tmp_path_factory: pytest.TempPathFactory) -> Iterator[WebhookServer]:
-    with serving(tmp_path_factory.mktemp("webhooks")) as server:
-        yield server

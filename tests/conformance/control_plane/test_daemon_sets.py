@@ -7,9 +7,7 @@ import pytest
 from tests.conformance.access import STRATEGIC, Object
 from tests.conformance.control_plane.workloads import has_pods, living, reference, template
 from tests.conformance.pods import Space, is_ready
-from tests.polling import eventually
-
-pytestmark = pytest.mark.timeout(90)
+from tests.conformance.watching import watching
 
 DAEMON_SETS, REVISIONS = "apps/v1/daemonsets", "apps/v1/controllerrevisions"
 
@@ -22,7 +20,8 @@ def daemons(space: Space, request: pytest.FixtureRequest) -> Iterator[str]:
     space.create(DAEMON_SETS, {"kind": "DaemonSet", "metadata": {"name": name}, "spec": spec})
     yield name
     space.delete(DAEMON_SETS, name)
-    eventually(lambda: space.list("pods", f"of={name}") == [], "its pods are gone", 20)
+    space.settle()
+    assert space.list("pods", f"of={name}") == [], "its pods are gone"
 
 
 def nodes_of(pods: list[Object]) -> list[str]:
@@ -30,13 +29,9 @@ def nodes_of(pods: list[Object]) -> list[str]:
 
 
 def runs_on(space: Space, name: str, nodes: list[str]) -> dict[str, Object]:
-    """Wait until exactly these nodes have a ready Pod, and return the Pods by node."""
-
-    def found() -> tuple[list[Object]] | None:
-        pods = living(space, name)
-        return (pods,) if nodes_of(pods) == sorted(nodes) and all(map(is_ready, pods)) else None
-
-    (pods,) = eventually(found, f"{name} runs on {nodes}", 30)
+    """Assert that exactly these nodes have a ready Pod once the cluster has settled, and return the Pods by node."""
+    pods = has_pods(space, name, len(nodes))
+    assert nodes_of(pods) == sorted(nodes) and all(map(is_ready, pods))
     return {one["spec"]["nodeName"]: one for one in pods}
 
 
@@ -53,7 +48,8 @@ def test_daemon_set_creation(daemons: str, space: Space, whole: Space):
     nodes = names(whole.list("nodes"))
     before = runs_on(space, daemons, nodes)
     space.delete("pods", before[nodes[0]]["metadata"]["name"])
-    eventually(lambda: not space.has("pods", before[nodes[0]]["metadata"]["name"]), "the pod is gone", 20)
+    space.settle()
+    assert not space.has("pods", before[nodes[0]]["metadata"]["name"]), "the pod is gone"
     after = runs_on(space, daemons, nodes)
     assert [node for node in nodes if after[node]["metadata"]["uid"] != before[node]["metadata"]["uid"]] == nodes[:1]
 
@@ -63,7 +59,8 @@ def test_daemon_set_failed_pod_creation(daemons: str, space: Space, whole: Space
     nodes = names(whole.list("nodes"))
     failed = runs_on(space, daemons, nodes)[nodes[0]]["metadata"]
     space.patch("pods", failed["name"], {"status": {"phase": "Failed"}}, "status")
-    eventually(lambda: not space.has("pods", failed["name"]), "the failed pod is gone", 20)
+    space.settle()
+    assert not space.has("pods", failed["name"]), "the failed pod is gone"
     runs_on(space, daemons, nodes)
 
 
@@ -96,15 +93,17 @@ def test_daemon_set_rolling_update(daemons: str, space: Space, whole: Space):
     """DaemonSet-RollingUpdate"""
     nodes = names(whole.list("nodes"))
     before = runs_on(space, daemons, nodes)
-    space.patch(DAEMON_SETS, daemons, image("example.com/new:1"), kind=STRATEGIC)
-
-    def is_new() -> bool:
-        pods = living(space, daemons)
-        assert sum(map(is_ready, pods)) >= len(nodes) - 1, "more than one is away"
-        return {one["spec"]["containers"][0]["image"] for one in pods} == {"example.com/new:1"}
-
-    eventually(is_new, "all pods are new", 30)
-    after = runs_on(space, daemons, nodes)
+    with watching(space.api, space.path("pods")) as watch:
+        space.patch(DAEMON_SETS, daemons, image("example.com/new:1"), kind=STRATEGIC)
+        after = runs_on(space, daemons, nodes)
+        assert {pod["spec"]["containers"][0]["image"] for pod in after.values()} == {"example.com/new:1"}
+        available = set(names(list(before.values())))
+        while available != set(names(list(after.values()))):
+            event, pod = watch.next()
+            available.discard(pod["metadata"]["name"])
+            if event != "DELETED" and is_ready(pod) and "deletionTimestamp" not in pod["metadata"]:
+                available.add(pod["metadata"]["name"])
+            assert len(available) >= len(nodes) - 1, "at most one Pod is unavailable at any revision"
     hashes = {pods[nodes[0]]["metadata"]["labels"]["controller-revision-hash"] for pods in (before, after)}
     found = space.list(REVISIONS, f"of={daemons}")
     assert {one["metadata"]["labels"]["controller-revision-hash"] for one in found} == hashes
@@ -122,9 +121,11 @@ def test_a_rollback_leaves_those_alone_that_never_changed(daemons: str, space: S
         bad = [one for one in living(space, daemons) if one["spec"]["containers"][0]["image"] != good]
         return [node for node in nodes_of(bad) if node]
 
-    (changed,) = eventually(stuck, "the update is stuck at the first pod", 30)
+    space.settle()
+    (changed,) = stuck()
     space.patch(DAEMON_SETS, daemons, image(good), kind=STRATEGIC)
-    eventually(lambda: not stuck(), "it is rolled back", 30)
+    space.settle()
+    assert not stuck(), "it is rolled back"
     after = runs_on(space, daemons, nodes)
     unchanged = [node for node in nodes if after[node]["metadata"]["uid"] == before[node]["metadata"]["uid"]]
     assert unchanged == [node for node in nodes if node != changed]
@@ -136,9 +137,10 @@ def test_controller_revision_resource_lifecycle(daemons: str, space: Space, whol
     has_pods(space, daemons, len(whole.list("nodes")))
 
     def has_revisions(*numbers: int) -> list[Object]:
-        found = lambda: sorted(space.list(REVISIONS, f"of={daemons}"), key=lambda one: one["revision"])  # noqa: E731
-        eventually(lambda: [one["revision"] for one in found()] == list(numbers), f"revisions {numbers} are there", 20)
-        return found()
+        space.settle()
+        revisions = sorted(space.list(REVISIONS, f"of={daemons}"), key=lambda revision: revision["revision"])
+        assert [revision["revision"] for revision in revisions] == list(numbers)
+        return revisions
 
     (first,) = has_revisions(1)
     labelled = {"metadata": {"labels": {"patched": "yes"}}}

@@ -1,22 +1,13 @@
-"""sig-api-machinery: discovery and API aggregation."""
+"""sig-api-machinery: discovery."""
 
-import base64
 import json
-from collections.abc import Iterator
 from typing import Any
 
-import pytest
-
-from tests.conformance.access import Api, Object, Refused
+from tests.conformance.access import Api, Object
+from tests.conformance.control_plane.documents import V2, aggregated
 from tests.conformance.definitions import DEFINITIONS, definition, established
 from tests.conformance.pods import Space
-from tests.conformance.watching import watching
-from tests.e2e.extension_server import GROUP, VERSION, ExtensionServer
-from tests.polling import eventually
 
-pytestmark = pytest.mark.timeout(60)
-
-V2 = "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList"
 V2BETA1 = V2.replace("v=v2", "v=v2beta1")
 TABLE = "application/json;as=Table;v=v1;g=meta.k8s.io"
 
@@ -51,22 +42,6 @@ BUILT_IN = {
 }
 
 
-def aggregated(api: Api, accept: str = V2) -> dict[str, dict[str, Object]]:
-    """Return the resources of the aggregated documents, by group version and name."""
-    found: dict[str, dict[str, Object]] = {}
-    for path in ("/api", "/apis"):
-        answer = api.send_request("GET", path, headers={"Accept": accept})
-        assert answer.headers["content-type"] == V2
-        listed = json.loads(answer.body)
-        assert (listed["kind"], listed["apiVersion"]) == ("APIGroupDiscoveryList", "apidiscovery.k8s.io/v2")
-        for group in listed["items"]:
-            for version in group["versions"]:
-                name = group["metadata"].get("name", "")
-                of_version = f"{name}/{version['version']}" if name else version["version"]
-                found[of_version] = {item["resource"]: item for item in version["resources"]}
-    return found
-
-
 def all_are_in(found: dict[str, dict[str, Any]]) -> None:
     missing = {one: set(names.split()) - set(found.get(one, ())) for one, names in BUILT_IN.items()}
     assert {one: names for one, names in missing.items() if names} == {}
@@ -80,11 +55,8 @@ def test_aggregated_discovery_interface(api: Api):
     assert (pods["responseKind"]["kind"], pods["scope"], pods["shortNames"]) == ("Pod", "Namespaced", ["po"])
     assert {"status", "scale"} <= {sub["subresource"] for sub in deployments["subresources"]}
 
-    def is_unchanged() -> bool:
-        tag = api.send_request("GET", "/apis", headers={"Accept": V2}).headers["etag"]
-        return api.send_request("GET", "/apis", headers={"Accept": V2, "If-None-Match": tag}).code == 304
-
-    eventually(is_unchanged, "what nobody has changed is not sent again", 10)  # somebody else's group may go meanwhile
+    tag = api.send_request("GET", "/apis", headers={"Accept": V2}).headers["etag"]
+    assert api.send_request("GET", "/apis", headers={"Accept": V2, "If-None-Match": tag}).code == 304
 
 
 def test_aggregated_discovery_endpoint_accept_headers(api: Api):
@@ -125,8 +97,7 @@ def served_resources(api: Api) -> dict[str, dict[str, Object]]:
 
 def test_discovery_confirm_the_group_verion_and_a_resourcefrom_each_api_group(api: Api):
     """Discovery, confirm the groupVerion and a resourcefrom each apiGroup"""
-    # Somebody else's group may go between two of the requests.
-    all_are_in(eventually(lambda: served_resources(api), "the documents agree", 10))
+    all_are_in(served_resources(api))
 
 
 def test_confirm_a_server_version(api: Api):
@@ -145,58 +116,3 @@ def test_api_metadata_http_return(api: Api):
     answer = api.send_request("POST", path, review, {"Accept": TABLE, "Content-Type": "application/json"})
     status = json.loads(answer.body)
     assert (answer.code, status["code"], status["reason"]) == (406, 406, "NotAcceptable")
-
-
-@pytest.fixture
-def extension(api: Api, whole: Space) -> Iterator[ExtensionServer]:
-    """An extension API server with its Service and APIService."""
-    server = ExtensionServer(api.cluster.data_dir / "pki" / "front-proxy-ca.crt", "sample.default.svc")
-    service = {"type": "ExternalName", "externalName": "localhost", "ports": [{"port": server.port}]}
-    default = Space(api, "default")
-    default.create("services", {"apiVersion": "v1", "kind": "Service", "metadata": {"name": "sample"}, "spec": service})
-    yield server
-    server.close()
-    default.delete("services", "sample")
-
-
-def test_aggregator_supports_the_sample_apiserver(api: Api, whole: Space, extension: ExtensionServer):
-    """aggregator-supports-the-sample-apiserver"""
-    services, name = "apiregistration.k8s.io/v1/apiservices", f"{VERSION}.{GROUP}"
-    spec = {
-        "group": GROUP,
-        "version": VERSION,
-        "groupPriorityMinimum": 2000,
-        "versionPriority": 200,
-        "service": {"namespace": "default", "name": "sample", "port": extension.port},
-        "caBundle": base64.b64encode(extension.certificate).decode(),
-    }
-    metadata = {"name": name, "labels": {"of": "sample"}}
-    whole.create(
-        services,
-        {"apiVersion": "apiregistration.k8s.io/v1", "kind": "APIService", "metadata": metadata, "spec": spec},
-    )
-
-    def available() -> bool:
-        conditions = whole.get(services, name, "status").get("status", {}).get("conditions", [])
-        return any((one["type"], one["status"]) == ("Available", "True") for one in conditions)
-
-    try:
-        eventually(available, "the server behind ours is available", 15)
-        assert GROUP in {group["name"] for group in api.json("GET", "/apis")["groups"]}
-        assert "flunders" in aggregated(api)[f"{GROUP}/{VERSION}"]
-        default, flunders = Space(api, "default"), f"{GROUP}/{VERSION}/flunders"
-        made = {"apiVersion": f"{GROUP}/{VERSION}", "kind": "Flunder", "metadata": {"name": "one"}}
-        assert default.create(flunders, made)["metadata"]["uid"]
-        assert [item["metadata"]["name"] for item in default.list(flunders)] == ["one"]
-        with watching(api, default.path(flunders)) as watch:
-            assert watch.next_of("one", 1) == ["ADDED"]
-        assert "kubernetes-admin" in [caller["user"] for caller in extension.callers]
-        default.delete(flunders, "one")
-        assert not default.has(flunders, "one")
-        assert whole.patch(services, name, {"metadata": {"labels": {"p": "q"}}})["metadata"]["labels"]["p"] == "q"
-        whole.modify(services, name, lambda found: found["metadata"]["labels"].update(u="v"))
-        assert [item["metadata"]["name"] for item in whole.list(services, "of=sample,p=q,u=v")] == [name]
-    finally:
-        whole.delete_all(services, "of=sample")
-    with pytest.raises(Refused):
-        api.json("GET", f"/apis/{GROUP}/{VERSION}")

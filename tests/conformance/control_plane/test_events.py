@@ -2,12 +2,8 @@
 
 from typing import Any
 
-import pytest
-
 from tests.conformance.access import STRATEGIC, Api, Object
 from tests.conformance.pods import Space
-
-pytestmark = pytest.mark.timeout(60)
 
 NEW = "events.k8s.io/v1/events"
 TIME = "2026-01-01T00:00:00.000000Z"

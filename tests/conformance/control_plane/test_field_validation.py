@@ -8,8 +8,6 @@ from tests.conformance.access import Api, Object, Refused
 from tests.conformance.definitions import Custom, definition, established, version
 from tests.conformance.pods import Space
 
-pytestmark = pytest.mark.timeout(60)
-
 APPLY = "application/apply-patch+yaml"
 TEMPLATE = {"metadata": {"labels": {"app": "web"}}, "spec": {"containers": [{"name": "c", "image": "i"}]}}
 DEPLOYMENT = {
@@ -73,7 +71,7 @@ def test_server_side_field_validation_typed_unknown_metadata(space: Space):
     assert ".metadata.unknownMeta: field not declared in schema" in message
 
 
-@pytest.fixture(scope="module")
+@pytest.fixture
 def custom(whole: Space):
     with established(whole, definition(version(schema=SCHEMA))) as made:
         yield made

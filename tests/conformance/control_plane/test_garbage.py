@@ -1,9 +1,5 @@
 """sig-api-machinery: garbage collection of dependents."""
 
-from collections.abc import Callable
-
-import pytest
-
 from tests.conformance.control_plane.workloads import (
     CONTROLLERS,
     DEPLOYMENTS,
@@ -17,15 +13,7 @@ from tests.conformance.control_plane.workloads import (
     reference,
 )
 from tests.conformance.pods import Space, container, pod
-from tests.polling import eventually
-
-pytestmark = pytest.mark.timeout(60)
-
-GONE_LIMIT_S = 20
-
-
-def is_gone(space: Space, resource: str, name: str) -> Callable[[], bool]:
-    return lambda: not space.has(resource, name)
+from tests.conformance.watching import watching
 
 
 def test_a_deployment_in_the_background(space: Space):
@@ -35,8 +23,9 @@ def test_a_deployment_in_the_background(space: Space):
     assert len(space.list(REPLICA_SETS, "of=background")) == 1
     delete(space, DEPLOYMENTS, "background", "Background")
     assert not space.has(DEPLOYMENTS, "background")
-    eventually(lambda: space.list(REPLICA_SETS, "of=background") == [], "the ReplicaSet is gone", GONE_LIMIT_S)
-    eventually(lambda: space.list("pods", "of=background") == [], "its pods are gone", GONE_LIMIT_S)
+    space.settle()
+    assert space.list(REPLICA_SETS, "of=background") == [], "the ReplicaSet is gone"
+    assert space.list("pods", "of=background") == [], "its pods are gone"
 
 
 def test_garbage_collector_delete_deployment_propagation_policy_orphan(space: Space):
@@ -46,22 +35,24 @@ def test_garbage_collector_delete_deployment_propagation_policy_orphan(space: Sp
     (before,) = space.list(REPLICA_SETS, "of=orphan")
     assert owners(before) == ["orphan"]
     delete(space, DEPLOYMENTS, "orphan", "Orphan")
-    eventually(is_gone(space, DEPLOYMENTS, "orphan"), "the Deployment is gone", GONE_LIMIT_S)
+    space.settle()
+    assert not space.has(DEPLOYMENTS, "orphan"), "the Deployment is gone"
     (after,) = space.list(REPLICA_SETS, "of=orphan")
     assert (after["metadata"]["uid"], owners(after)) == (before["metadata"]["uid"], [])
     pods = {item["metadata"]["uid"] for item in living(space, "orphan")}
     space.patch(REPLICA_SETS, after["metadata"]["name"], {"spec": {"replicas": 3}})
     assert {item["metadata"]["uid"] for item in has_pods(space, "orphan", 3)} > pods
-    space.delete(REPLICA_SETS, after["metadata"]["name"])
 
 
 def test_a_controller_in_the_background(space: Space):
     """Garbage Collector, delete replication controller, propagation policy background"""
-    space.create(CONTROLLERS, controller("rc-background", 2))
-    eventually(lambda: living(space, "rc-background"), "the first pod is there", 20)
+    with watching(space.api, space.path("pods")) as watch:  # the deletion overlaps the creation of the second Pod
+        space.create(CONTROLLERS, controller("rc-background", 2))
+        assert watch.next()[0] == "ADDED"
     delete(space, CONTROLLERS, "rc-background", "Background")
-    eventually(is_gone(space, CONTROLLERS, "rc-background"), "the controller is gone", GONE_LIMIT_S)
-    eventually(lambda: space.list("pods", "of=rc-background") == [], "its pods are gone", GONE_LIMIT_S)
+    space.settle()
+    assert not space.has(CONTROLLERS, "rc-background"), "the controller is gone"
+    assert space.list("pods", "of=rc-background") == [], "its pods are gone"
 
 
 def test_garbage_collector_delete_replication_controller_after_owned_pods(space: Space):
@@ -71,10 +62,12 @@ def test_garbage_collector_delete_replication_controller_after_owned_pods(space:
     space.patch("pods", held, {"metadata": {"finalizers": ["conformance.example.com/hold"]}})
     delete(space, CONTROLLERS, "foreground", "Foreground")
     assert "foregroundDeletion" in space.get(CONTROLLERS, "foreground")["metadata"]["finalizers"]
-    eventually(lambda: len(space.list("pods", "of=foreground")) == 1, "all pods but one are gone", GONE_LIMIT_S)
+    space.settle()
+    assert len(space.list("pods", "of=foreground")) == 1, "all pods but one are gone"
     assert space.has(CONTROLLERS, "foreground"), "it stays as long as one of its pods"
     space.patch("pods", held, {"metadata": {"finalizers": None}})
-    eventually(is_gone(space, CONTROLLERS, "foreground"), "the controller is gone", GONE_LIMIT_S)
+    space.settle()
+    assert not space.has(CONTROLLERS, "foreground"), "the controller is gone"
     assert space.list("pods", "of=foreground") == []
 
 
@@ -88,16 +81,12 @@ def test_garbage_collector_multiple_owners(space: Space):
         more = {"op": "add", "path": "/metadata/ownerReferences/-", "value": reference(stays)}
         space.patch("pods", name, [more], kind="application/json-patch+json")
     delete(space, CONTROLLERS, "to-be-deleted", "Foreground")
-    eventually(is_gone(space, CONTROLLERS, "to-be-deleted"), "the first owner is gone", GONE_LIMIT_S)
+    space.settle()
+    assert not space.has(CONTROLLERS, "to-be-deleted"), "the first owner is gone"
     left = space.list("pods", "of=to-be-deleted")
     assert {item["metadata"]["name"] for item in left} == half
     assert not any("deletionTimestamp" in item["metadata"] for item in left)
-    eventually(
-        lambda: all(owners(item) == ["to-stay"] for item in space.list("pods", "of=to-be-deleted")),
-        "they have one owner",
-        GONE_LIMIT_S,
-    )
-    space.delete(CONTROLLERS, "to-stay")
+    assert all(owners(item) == ["to-stay"] for item in left)
 
 
 def test_garbage_collector_dependency_cycle(space: Space):
@@ -109,5 +98,5 @@ def test_garbage_collector_dependency_cycle(space: Space):
         )
         space.patch("pods", one["metadata"]["name"], {"metadata": {"ownerReferences": [owner]}})
     delete(space, "pods", "circle-0", "Foreground")
-    for number in range(3):
-        eventually(is_gone(space, "pods", f"circle-{number}"), f"circle-{number} is gone", GONE_LIMIT_S)
+    space.settle()
+    assert space.list("pods") == []

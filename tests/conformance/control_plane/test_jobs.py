@@ -5,11 +5,8 @@ from collections.abc import Iterator
 import pytest
 
 from tests.conformance.access import STRATEGIC, Object
-from tests.conformance.control_plane.workloads import delete, living, owners
+from tests.conformance.control_plane.workloads import delete, has_pods, living, owners
 from tests.conformance.pods import Space, condition_of, container, is_ready, pod
-from tests.polling import eventually
-
-pytestmark = pytest.mark.timeout(90)
 
 JOBS = "batch/v1/jobs"
 ENDLESS = {"simulated.kubus.dev/run-seconds": "1000"}
@@ -26,38 +23,40 @@ def job(space: Space, request: pytest.FixtureRequest) -> Iterator[str]:
     yield name
     if space.has(JOBS, name):
         delete(space, JOBS, name, "Background")
-    eventually(lambda: space.list("pods", f"of={name}") == [], "its pods are gone", 20)
+    space.settle()
+    assert space.list("pods", f"of={name}") == [], "its pods are gone"
 
 
 def running(space: Space, name: str) -> list[Object]:
-    def found() -> list[Object] | None:
-        pods = living(space, name)
-        return pods if len(pods) == 2 and all(map(is_ready, pods)) else None
-
-    return eventually(found, f"{name} has two pods that run", 20)
+    pods = has_pods(space, name, 2)
+    assert all(map(is_ready, pods))
+    return pods
 
 
 def test_jobs_orphan_pods_re_adoption(job: str, space: Space):
     """Jobs, orphan pods, re-adoption"""
     orphan, stranger = (one["metadata"]["name"] for one in running(space, job))
     space.patch("pods", orphan, {"metadata": {"ownerReferences": None}})
-    eventually(lambda: owners(space.get("pods", orphan)) == [job], "the orphan is adopted", 20)
+    space.settle()
+    assert owners(space.get("pods", orphan)) == [job], "the orphan is adopted"
     space.modify("pods", stranger, lambda found: found["metadata"].update(labels={}))
-    eventually(lambda: owners(space.get("pods", stranger)) == [], "the stranger is released", 20)
+    space.settle()
+    assert owners(space.get("pods", stranger)) == [], "the stranger is released"
     assert stranger not in {one["metadata"]["name"] for one in running(space, job)}
-    space.delete("pods", stranger, grace_s=0)
 
 
 def test_jobs_active_pods_graceful_termination(job: str, space: Space):
     """Jobs, active pods, graceful termination"""
     delete(space, JOBS, job, "Foreground")
-    eventually(lambda: not space.has(JOBS, job), "the Job is gone", 20)
+    space.settle()
+    assert not space.has(JOBS, job), "the Job is gone"
     assert living(space, job) == []
 
 
 def test_jobs_apply_changes_to_status(job: str, space: Space):
     """Jobs, apply changes to status"""
-    eventually(lambda: space.get(JOBS, job)["status"]["active"] == 2, "the status counts both Pods", 20)
+    space.settle()
+    assert space.get(JOBS, job)["status"]["active"] == 2, "the status counts both Pods"
     condition = {"type": "StatusPatched", "status": "True", "reason": "Tested", "message": "by a test"}
     patch = {"metadata": {"annotations": {"patched": "yes"}}, "status": {"conditions": [condition]}}
     patched = space.patch(JOBS, job, patch, "status", kind=STRATEGIC)

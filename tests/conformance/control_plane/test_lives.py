@@ -4,6 +4,7 @@ import base64
 
 import pytest
 
+from kubus.actors.apiserver.storage.allocation.service_ip_repair import DELETION_GRACE_S
 from tests.actors.apiserver.certificates_of import CLIENT, request_pem
 from tests.conformance.access import Object
 from tests.conformance.lives import Life, goes_through, is_discovered, status_of_one
@@ -88,7 +89,11 @@ LIVES: dict[str, Life] = {
         names=("192.168.7.1", "192.168.7.2", "2001:db8::ffff"),
     ),
     "ServiceCIDR API": Life(
-        f"{NETWORKING}/servicecidrs", "ServiceCIDR", {"spec": {"cidrs": ["10.240.7.0/24"]}}, subresources=("status",)
+        f"{NETWORKING}/servicecidrs",
+        "ServiceCIDR",
+        {"spec": {"cidrs": ["10.240.7.0/24"]}},
+        subresources=("status",),
+        deletion_delay_s=DELETION_GRACE_S,
     ),
     "CronJob API Operations": Life(
         "batch/v1/cronjobs",
@@ -159,4 +164,3 @@ def test_the_approval_of_a_certificate_signing_request(whole: Space):
         whole.modify(life.resource, "approved", explain, "approval")["status"]["conditions"][0]["message"]
         == "after all"
     )
-    whole.delete(life.resource, "approved")

@@ -1,12 +1,7 @@
 """sig-api-machinery: the status, finalizers and deletion of namespaces."""
 
-import pytest
-
 from tests.conformance.access import Api
 from tests.conformance.pods import Space, condition_of, config_map, container, pod, space_of
-from tests.polling import eventually
-
-pytestmark = pytest.mark.timeout(60)
 
 NAMESPACES = "namespaces"
 HOLD = "conformance.example.com/hold"
@@ -28,7 +23,6 @@ def test_namespace_apply_finalizer_to_a_namespace(whole: Space):
     found["spec"]["finalizers"].remove(fake)
     whole.update(NAMESPACES, found, "finalize")
     assert whole.get(NAMESPACES, name)["spec"]["finalizers"] == ["kubernetes"]
-    whole.delete(NAMESPACES, name)
 
 
 def test_namespace_apply_changes_to_a_namespace_status(whole: Space):
@@ -49,7 +43,6 @@ def test_namespace_apply_changes_to_a_namespace_status(whole: Space):
     found = whole.get(NAMESPACES, name)["status"]
     assert [one["message"] for one in found["conditions"]] == [condition["message"], more["message"]]
     assert found["phase"] == "Active"
-    whole.delete(NAMESPACES, name)
 
 
 def test_namespace_deletion_removes_pods(api: Api):
@@ -69,14 +62,12 @@ def test_ordered_namespace_deletion(api: Api, whole: Space):
         space.patch("pods", name, {"metadata": {"finalizers": [HOLD]}})
         space.create("configmaps", config_map("needed"))
         whole.delete(NAMESPACES, "ordered")
-        eventually(lambda: "deletionTimestamp" in space.get("pods", name)["metadata"], "the pod is to go", 15)
-
-        def has_condition() -> bool:
-            return condition_of(whole.get(NAMESPACES, "ordered"), "NamespaceContentRemaining") == "True"
-
-        eventually(has_condition, "the Namespace reports the remaining content", 15)
+        space.settle()
+        assert "deletionTimestamp" in space.get("pods", name)["metadata"], "the pod is to go"
+        assert condition_of(whole.get(NAMESPACES, "ordered"), "NamespaceContentRemaining") == "True"
         assert "deletionTimestamp" not in space.get("configmaps", "needed")["metadata"]
         space.patch("pods", name, {"metadata": {"finalizers": None}})
-        eventually(lambda: not space.has("configmaps", "needed"), "the ConfigMap goes too", 15)
-        eventually(lambda: not whole.has(NAMESPACES, "ordered"), "and the namespace", 15)
+        space.settle()
+        assert not space.has("configmaps", "needed"), "the ConfigMap goes too"
+        assert not whole.has(NAMESPACES, "ordered"), "and the namespace"
         whole.create(NAMESPACES, namespace("ordered"))  # for the end of the fixture

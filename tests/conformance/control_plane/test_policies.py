@@ -9,9 +9,6 @@ import pytest
 from tests.conformance.access import Object, Refused
 from tests.conformance.control_plane.workloads import DEPLOYMENTS, deployment
 from tests.conformance.pods import Space
-from tests.polling import eventually
-
-pytestmark = pytest.mark.timeout(60)
 
 GROUP = "admissionregistration.k8s.io/v1"
 RULE = {"apiGroups": ["apps"], "apiVersions": ["v1"], "operations": ["CREATE"], "resources": ["deployments"]}
@@ -38,6 +35,7 @@ def bound(whole: Space, space: Space, kind: str, name: str, binding: Object, **s
     )
     for resource, of_kind, fields in made:
         whole.create(resource, {"apiVersion": GROUP, "kind": of_kind, "metadata": {"name": name}, "spec": fields})
+    whole.settle()
     try:
         yield
     finally:
@@ -46,16 +44,10 @@ def bound(whole: Space, space: Space, kind: str, name: str, binding: Object, **s
 
 
 def is_refused(space: Space, obj: Object) -> str:
-    """Wait until the policy rejects an object, and return the message."""
-
-    def why() -> str:
-        try:
-            space.create(DEPLOYMENTS, obj, dryRun="All")
-        except Refused as error:
-            return str(error)
-        return ""
-
-    return eventually(why, "it is refused", 10)
+    """Assert that the policy rejects an object, and return the message."""
+    with pytest.raises(Refused) as refused:
+        space.create(DEPLOYMENTS, obj, dryRun="All")
+    return str(refused.value)
 
 
 @pytest.mark.parametrize("behaviour", ["ValidatingAdmissionPolicy"])
@@ -97,11 +89,7 @@ def test_mutating_admission_policy(space: Space, whole: Space):
     mutation = {"patchType": "ApplyConfiguration", "applyConfiguration": {"expression": expression}}
     spec = {"mutations": [mutation], "reinvocationPolicy": "Never", "failurePolicy": "Fail"}
     with bound(whole, space, "Mutating", "mutates", {}, **spec):
-
-        def is_mutated() -> bool:
-            return space.create(DEPLOYMENTS, deployment("one", 1), dryRun="All")["spec"]["replicas"] == 2
-
-        eventually(is_mutated, "the policy is at work", 10)
+        assert space.create(DEPLOYMENTS, deployment("one", 1), dryRun="All")["spec"]["replicas"] == 2
         space.create(DEPLOYMENTS, deployment("stored", 0))
         assert space.get(DEPLOYMENTS, "stored")["spec"]["replicas"] == 1
     assert space.create(DEPLOYMENTS, deployment("after", 1), dryRun="All")["spec"]["replicas"] == 1

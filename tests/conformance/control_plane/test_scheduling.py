@@ -1,24 +1,14 @@
 """sig-scheduling: LimitRanges, PriorityClasses, unschedulable Pods and preemption."""
 
-from collections.abc import Iterator
 from typing import Any
 
 import pytest
 
 from tests.conformance.access import Api, Object, Refused
-from tests.conformance.pods import Space, condition_of, container, is_ready, pod, space_of
-from tests.polling import eventually
-
-pytestmark = pytest.mark.timeout(60)
+from tests.conformance.pods import Space, condition_of, container, is_ready, pod
 
 RANGES, CLASSES = "limitranges", "scheduling.k8s.io/v1/priorityclasses"
 AMOUNTS = ("cpu", "memory", "ephemeral-storage")
-
-
-@pytest.fixture
-def own(api: Api, request: pytest.FixtureRequest) -> Iterator[Space]:
-    with space_of(api, request.node.name.removeprefix("test_").replace("_", "-")) as space:
-        yield space
 
 
 def amounts(*values: str) -> Object:
@@ -31,7 +21,7 @@ def limit_range(name: str, label: str = "range", **limits: Any) -> Object:
     return {"apiVersion": "v1", "kind": "LimitRange", "metadata": metadata, "spec": spec}
 
 
-def test_limit_range_resources(own: Space):
+def test_limit_range_resources(space: Space):
     """LimitRange, resources"""
     limits = {
         "min": amounts("50m", "100Mi", "100Gi"),
@@ -39,12 +29,12 @@ def test_limit_range_resources(own: Space):
         "default": amounts("500m", "500Mi", "500Gi"),
         "defaultRequest": amounts("100m", "200Mi", "200Gi"),
     }
-    created = own.create(RANGES, limit_range("one", **limits))
+    created = space.create(RANGES, limit_range("one", **limits))
     assert created["spec"]["limits"] == [{"type": "Container", **limits}]
 
     def made(name: str, requests: Object | None = None, limits: Object | None = None) -> Object:
         resources = {"requests": requests or {}, "limits": limits or {}}
-        return own.create("pods", pod(container(None, resources=resources), name=name))["spec"]["containers"][0]
+        return space.create("pods", pod(container(None, resources=resources), name=name))["spec"]["containers"][0]
 
     assert made("plain")["resources"] == {"requests": limits["defaultRequest"], "limits": limits["default"]}
     partly = made("partly", amounts("150m", "150Mi", "150Gi"), {"cpu": "300m"})["resources"]
@@ -57,30 +47,32 @@ def test_limit_range_resources(own: Space):
             made(name, requests, cap)
         assert refused.value.code == 403
     least = amounts("49m", "49Mi", "49Gi")
-    own.modify(RANGES, "one", lambda found: found["spec"]["limits"][0].update(min=least))
-    assert own.get(RANGES, "one")["spec"]["limits"][0]["min"] == least
+    space.modify(RANGES, "one", lambda found: found["spec"]["limits"][0].update(min=least))
+    assert space.get(RANGES, "one")["spec"]["limits"][0]["min"] == least
     made("less-now", amounts("49m", "100Mi", "100Gi"))
     with pytest.raises(Refused):
         made("still-more", None, {"cpu": "600m"})
-    own.delete(RANGES, "one")
-    eventually(lambda: not own.has(RANGES, "one"), "it is gone", 10)
+    space.delete(RANGES, "one")
+    space.settle()
+    assert not space.has(RANGES, "one"), "it is gone"
     made("free", None, {"cpu": "600m"})
 
 
-def test_limit_range_list_patch_and_delete_a_limit_range_by_collection(own: Space, space: Space, whole: Space):
+def test_limit_range_list_patch_and_delete_a_limit_range_by_collection(space: Space, whole: Space):
     """LimitRange, list, patch and delete a LimitRange by collection"""
+    other = Space(whole.api, "default")
     limits = {"max": {"cpu": "500m"}}
-    for place in (own, space):
+    for place in (space, other):
         place.create(RANGES, limit_range("both", "both", **limits))
     assert len(whole.list(RANGES, "of=both")) == 2
     patch = {"metadata": {"labels": {"p": "q"}}, "spec": {"limits": [{"type": "Container", "max": {"cpu": "400m"}}]}}
-    found = own.patch(RANGES, "both", patch, kind="application/strategic-merge-patch+json")
+    found = space.patch(RANGES, "both", patch, kind="application/strategic-merge-patch+json")
     assert (found["metadata"]["labels"]["p"], found["spec"]["limits"][0]["max"]) == ("q", {"cpu": "400m"})
-    own.delete_all(RANGES, "p=q")
-    eventually(lambda: own.list(RANGES, "of=both") == [], "the first is gone", 10)
+    space.delete_all(RANGES, "p=q")
+    space.settle()
+    assert space.list(RANGES, "of=both") == [], "the first is gone"
     (left,) = whole.list(RANGES, "of=both")
-    assert left["metadata"]["namespace"] == space.name
-    space.delete(RANGES, "both")
+    assert left["metadata"]["namespace"] == other.name
 
 
 def test_scheduler_node_selector_not_matching(space: Space):
@@ -90,7 +82,6 @@ def test_scheduler_node_selector_not_matching(space: Space):
     (why,) = (one for one in found["status"]["conditions"] if one["type"] == "PodScheduled")
     assert (why["reason"], "didn't match Pod's node affinity/selector" in why["message"]) == ("Unschedulable", True)
     assert "nodeName" not in found["spec"]
-    space.delete("pods", name)
 
 
 def test_a_port_of_all_addresses_is_taken(space: Space, whole: Space):
@@ -111,7 +102,6 @@ def test_a_port_of_all_addresses_is_taken(space: Space, whole: Space):
     assert "didn't have free ports" in str(found["status"]["conditions"])
     space.remove("everywhere")  # a forced deletion frees the port for the scheduler before the kubelet frees it
     space.ready("at-one")
-    space.delete("pods", "at-one", grace_s=0)
 
 
 def test_scheduler_verify_priority_class_endpoints(whole: Space):
@@ -140,29 +130,22 @@ SEAT = "example.com/seat"  # of which a node has ten, for the pods of a test alo
 
 
 @pytest.fixture
-def seats(whole: Space) -> Iterator[str]:
+def seats(whole: Space) -> str:
     """A node with ten units of an extended resource."""
     name = min(one["metadata"]["name"] for one in whole.list("nodes") if is_ready(one))
-
-    def offer(count: str | None) -> None:
-        status = {"capacity": {SEAT: count}, "allocatable": {SEAT: count}}
-        whole.patch("nodes", name, {"status": status}, "status")
-
-    offer("10")
-    yield name
-    offer(None)
+    whole.patch("nodes", name, {"status": {"capacity": {SEAT: "10"}, "allocatable": {SEAT: "10"}}}, "status")
+    return name
 
 
 @pytest.fixture
-def levels(whole: Space) -> Iterator[list[str]]:
+def levels(whole: Space) -> list[str]:
     """Priority classes, the lowest first."""
     names = [f"level-{number}" for number in range(4)]
     for number, name in enumerate(names):
         metadata = {"name": name, "labels": {"of": "levels"}}
         body = {"apiVersion": "scheduling.k8s.io/v1", "kind": "PriorityClass", "metadata": metadata}
         whole.create(CLASSES, body | {"value": 100 * number})
-    yield names
-    whole.delete_all(CLASSES, "of=levels")
+    return names
 
 
 def taking(count: int, level: str, name: str = "", **more: Any) -> Object:
@@ -171,46 +154,46 @@ def taking(count: int, level: str, name: str = "", **more: Any) -> Object:
     return pod(container(None, resources=resources), name=name, priorityClassName=level, **more)
 
 
-def test_a_more_important_pod_takes_the_place_of_the_least(own: Space, seats: str, levels: list[str]):
+def test_a_more_important_pod_takes_the_place_of_the_least(space: Space, seats: str, levels: list[str]):
     """Scheduler, Basic Preemption"""
     for name, count, level in (("low", 5, levels[0]), ("middle", 5, levels[1])):
-        own.ready(own.start(taking(count, level, name)))
-    own.start(taking(5, levels[2], "high"))
-    own.ready("high")
-    assert not own.has("pods", "low") and is_ready(own.get("pods", "middle"))
-    assert "nominatedNodeName" not in own.get("pods", "high")["status"]
+        space.ready(space.start(taking(count, level, name)))
+    space.start(taking(5, levels[2], "high"))
+    space.ready("high")
+    assert not space.has("pods", "low") and is_ready(space.get("pods", "middle"))
+    assert "nominatedNodeName" not in space.get("pods", "high")["status"]
     for name in ("middle", "high"):
-        own.remove(name)
+        space.remove(name)
 
 
-def test_scheduler_preemption_for_critical_pod(own: Space, api: Api, seats: str, levels: list[str]):
+def test_scheduler_preemption_for_critical_pod(space: Space, api: Api, seats: str, levels: list[str]):
     """Scheduler, Preemption for critical pod"""
     for name, level in (("low", levels[0]), ("high", levels[3])):
-        own.ready(own.start(taking(5, level, name)))
+        space.ready(space.start(taking(5, level, name)))
     system = Space(api, "kube-system")
     system.ready(system.start(taking(5, "system-cluster-critical", "critical-pod")))
-    assert not own.has("pods", "low") and is_ready(own.get("pods", "high"))
+    assert not space.has("pods", "low") and is_ready(space.get("pods", "high"))
     system.remove("critical-pod")
-    own.remove("high")
+    space.remove("high")
 
 
 def test_verify_the_disruption_target_condition_is_added_to_the_preempted_pod(
-    own: Space, seats: str, levels: list[str]
+    space: Space, seats: str, levels: list[str]
 ):
     """Verify the DisruptionTarget condition is added to the preempted pod"""
     victim = taking(10, levels[0], "victim")
     victim["metadata"]["finalizers"] = ["example.com/held"]
-    own.ready(own.start(victim))
-    own.start(taking(10, levels[1], "preemptor"))
-    found = own.when("victim", lambda one: "deletionTimestamp" in one["metadata"], "it has to leave", 20)
+    space.ready(space.start(victim))
+    space.start(taking(10, levels[1], "preemptor"))
+    found = space.when("victim", lambda one: "deletionTimestamp" in one["metadata"], "it has to leave", 20)
     (target,) = (one for one in found["status"]["conditions"] if one["type"] == "DisruptionTarget")
     assert (target["status"], target["reason"]) == ("True", "PreemptionByScheduler")
-    own.patch("pods", "victim", {"metadata": {"finalizers": None}})
-    own.ready("preemptor")
-    own.remove("preemptor")
+    space.patch("pods", "victim", {"metadata": {"finalizers": None}})
+    space.ready("preemptor")
+    space.remove("preemptor")
 
 
-def test_pod_preemption_verification(own: Space, seats: str, levels: list[str]):
+def test_pod_preemption_verification(space: Space, seats: str, levels: list[str]):
     """Pod preemption verification"""
     names = ("first", "second", "third")
     for name, count, level in zip(names, (2, 3, 4), levels, strict=False):
@@ -218,18 +201,20 @@ def test_pod_preemption_verification(own: Space, seats: str, levels: list[str]):
         template["spec"]["restartPolicy"] = "Always"
         template["metadata"] = {"labels": {"of": name}}
         spec = {"replicas": 1, "selector": {"matchLabels": {"of": name}}, "template": template}
-        own.create("apps/v1/replicasets", {"kind": "ReplicaSet", "metadata": {"name": name}, "spec": spec})
-        eventually(lambda name=name: list(map(is_ready, own.list("pods", f"of={name}"))) == [True], f"{name} runs", 20)
-    before = {name: own.list("pods", f"of={name}")[0]["metadata"]["uid"] for name in names}
-    own.ready(own.start(taking(5, levels[3], "fourth")))
+        space.create("apps/v1/replicasets", {"kind": "ReplicaSet", "metadata": {"name": name}, "spec": spec})
+        space.settle()
+        assert list(map(is_ready, space.list("pods", f"of={name}"))) == [True], f"{name} runs"
+    before = {name: space.list("pods", f"of={name}")[0]["metadata"]["uid"] for name in names}
+    space.ready(space.start(taking(5, levels[3], "fourth")))
 
     def replaced(name: str) -> bool:
-        (found,) = own.list("pods", f"of={name}")
+        (found,) = space.list("pods", f"of={name}")
         return found["metadata"]["uid"] != before[name] and not found["spec"].get("nodeName")
 
-    eventually(lambda: replaced("first") and replaced("second"), "the first two were replaced, and wait", 20)
-    (third,) = own.list("pods", "of=third")
+    space.settle()
+    assert replaced("first") and replaced("second"), "the first two were replaced, and wait"
+    (third,) = space.list("pods", "of=third")
     assert (third["metadata"]["uid"], is_ready(third)) == (before["third"], True)
-    own.remove("fourth")
-    eventually(lambda: all(is_ready(one) for name in names for one in own.list("pods", f"of={name}")), "all run", 30)
-    own.delete_all("apps/v1/replicasets", "")
+    space.remove("fourth")
+    space.settle()
+    assert all(is_ready(one) for name in names for one in space.list("pods", f"of={name}")), "all run"

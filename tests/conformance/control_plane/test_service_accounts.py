@@ -2,14 +2,10 @@
 
 import base64
 
-import pytest
-
 from tests.conformance.access import Api, Object
 from tests.conformance.pods import Space
 from tests.conformance.watching import watching
-from tests.polling import eventually
-
-pytestmark = pytest.mark.timeout(60)
+from tests.in_process_api import InProcessApi
 
 ACCOUNTS, ROOT_CA = "serviceaccounts", "kube-root-ca.crt"
 RBAC = "rbac.authorization.k8s.io/v1"
@@ -60,16 +56,18 @@ def test_root_ca_config_map_test(space: Space, api: Api, whole: Space):
     def has_it(name: str) -> str:
         return Space(api, name).get("configmaps", ROOT_CA)["data"]["ca.crt"]
 
-    authority = eventually(lambda: has_it(space.name), "it is created", 15)
+    authority = has_it(space.name)
     assert authority == (api.cluster.data_dir / "pki" / "ca.crt").read_text()
     for item in whole.list("namespaces"):
         if item["status"]["phase"] == "Active":
-            assert eventually(lambda name=item["metadata"]["name"]: has_it(name), "it is there", 15) == authority
+            assert has_it(item["metadata"]["name"]) == authority
     space.delete("configmaps", ROOT_CA)
-    assert eventually(lambda: has_it(space.name), "it is created again", 15) == authority
+    space.settle()
+    assert has_it(space.name) == authority
     space.patch("configmaps", ROOT_CA, {"data": {"ca.crt": "", "other": "x"}})
     good = {"ca.crt": authority}
-    eventually(lambda: space.get("configmaps", ROOT_CA)["data"] == good, "it is put right", 15)
+    space.settle()
+    assert space.get("configmaps", ROOT_CA)["data"] == good, "it is put right"
 
 
 def test_subject_review_api_operations(space: Space, api: Api, whole: Space):
@@ -109,7 +107,7 @@ def test_oidc_discovery_is_served_to_service_accounts(space: Space, api: Api):
     """OIDC Discovery (ServiceAccountIssuerDiscovery): the documents are served to every service account"""
     request = {"apiVersion": "authentication.k8s.io/v1", "kind": "TokenRequest", "spec": {}}
     token = api.json("POST", space.path(ACCOUNTS, "default", "token"), request)["status"]["token"]
-    client = Api(api.cluster, token=token)
+    client = InProcessApi(api.cluster, token=token)
     found = client.json("GET", "/.well-known/openid-configuration")
     claims = base64.urlsafe_b64decode(token.split(".")[1] + "==")
     assert f'"iss":"{found["issuer"]}"'.encode() in claims.replace(b": ", b":")

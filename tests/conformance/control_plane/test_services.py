@@ -1,18 +1,11 @@
 """sig-network: Service, Endpoints and EndpointSlice objects, without traffic."""
 
 import statistics
-import time
-from concurrent.futures import ThreadPoolExecutor
 from typing import Any
-
-import pytest
 
 from tests.conformance.access import Api, Object
 from tests.conformance.pods import Space, condition_of, container, pod
 from tests.conformance.watching import watching
-from tests.polling import eventually
-
-pytestmark = pytest.mark.timeout(90)
 
 SLICES = "discovery.k8s.io/v1/endpointslices"
 LATENCIES = 100
@@ -54,7 +47,8 @@ def sliced(space: Space, name: str) -> dict[str, set[int]]:
 
 
 def become(space: Space, name: str, wanted: dict[str, set[int]]) -> None:
-    eventually(lambda: endpoints_of(space, name) == sliced(space, name) == wanted, f"{name} has {wanted}", 20)
+    space.settle()
+    assert endpoints_of(space, name) == sliced(space, name) == wanted, f"{name} has {wanted}"
 
 
 def test_find_kubernetes_service_in_default_namespace(whole: Space):
@@ -68,8 +62,9 @@ def test_endpoints_empty_service(space: Space):
     space.create("services", service("empty", selector={"app": "nobody"}))
     become(space, "empty", {})
     space.delete("services", "empty")
-    eventually(lambda: not space.has("endpoints", "empty"), "its Endpoints are gone", 20)
-    eventually(lambda: slices_of(space, "empty") == [], "its slices are gone", 20)
+    space.settle()
+    assert not space.has("endpoints", "empty"), "its Endpoints are gone"
+    assert slices_of(space, "empty") == [], "its slices are gone"
 
 
 def test_endpoint_slice_creation_deletion(space: Space):
@@ -77,15 +72,15 @@ def test_endpoint_slice_creation_deletion(space: Space):
     port = {"name": "http", "port": 80, "targetPort": "web"}
     space.create("services", service("sliced", port, selector={"app": "sliced"}))
     addresses = {start(space, f"sliced-{number}", "sliced", web=3000 + number) for number in range(2)}
-    eventually(
-        lambda: set(sliced(space, "sliced")) == set(endpoints_of(space, "sliced")) == addresses, "both are in", 20
-    )
+    space.settle()
+    assert set(sliced(space, "sliced")) == set(endpoints_of(space, "sliced")) == addresses, "both are in"
     found = slices_of(space, "sliced")
     assert {port["port"] for one in found for port in one["ports"]} == {3000, 3001}
     assert {endpoint["targetRef"]["name"] for one in found for endpoint in one["endpoints"]} == {"sliced-0", "sliced-1"}
     space.delete("services", "sliced")
-    eventually(lambda: slices_of(space, "sliced") == [], "the slices are gone", 20)
-    eventually(lambda: not space.has("endpoints", "sliced"), "its Endpoints are gone", 20)
+    space.settle()
+    assert slices_of(space, "sliced") == [], "the slices are gone"
+    assert not space.has("endpoints", "sliced"), "its Endpoints are gone"
 
 
 def test_service_endpoints(space: Space):
@@ -151,7 +146,8 @@ def test_endpoint_slice_mirroring(space: Space, api: Api):
     space.modify("endpoints", "mirrored", lambda one: one.update(subsets=other))
     become(space, "mirrored", {"10.2.3.4": {9090}})
     space.delete("endpoints", "mirrored")
-    eventually(lambda: slices_of(space, "mirrored") == [], "the slice is gone", 20)
+    space.settle()
+    assert slices_of(space, "mirrored") == [], "the slice is gone"
 
 
 def test_service_complete_service_status_lifecycle(space: Space, api: Api):
@@ -179,17 +175,14 @@ def test_service_complete_service_status_lifecycle(space: Space, api: Api):
 def test_service_endpoint_latency_thresholds(space: Space):
     """Service endpoint latency, thresholds"""
     start(space, "latency", "latency", web=80)
-
-    def latency_s(number: int) -> float:
-        name = f"latency-{number}"
-        began = time.monotonic()
-        space.create("services", service(name, selector={"app": "latency"}))
-        eventually(lambda: endpoints_of(space, name), f"the endpoints of {name}", 50)
-        took = time.monotonic() - began
-        space.delete("services", name)
-        return took
-
-    with ThreadPoolExecutor(4) as pool:
-        percentiles = statistics.quantiles(pool.map(latency_s, range(LATENCIES)), n=100)
+    cluster, latencies_s = space.api.cluster, []
+    with watching(space.api, space.path("endpoints")) as watch:
+        for number in range(LATENCIES):
+            name, began_s = f"latency-{number}", cluster.now_s
+            space.create("services", service(name, selector={"app": "latency"}))
+            assert watch.until("ADDED", name)["subsets"][0]["addresses"]
+            latencies_s.append(cluster.now_s - began_s)
+            space.delete("services", name)
+    percentiles = statistics.quantiles(latencies_s, n=100)
     assert percentiles[49] < 20
     assert percentiles[89] < 50

@@ -1,14 +1,10 @@
 """sig-api-machinery: resumed, label-selected and concurrent watches of ConfigMaps."""
 
-from concurrent.futures import ThreadPoolExecutor
-
-import pytest
+from contextlib import ExitStack
 
 from tests.conformance.access import Api, Object
 from tests.conformance.pods import Space, config_map
 from tests.conformance.watching import watching
-
-pytestmark = pytest.mark.timeout(60)
 
 
 def labelled(name: str, label: str, data: Object | None = None) -> Object:
@@ -51,29 +47,20 @@ def test_watch_configmaps_label_changed(space: Space, api: Api):
 def test_watch_consistency(space: Space, api: Api):
     """watch-consistency"""
     path, events = space.path("configmaps"), 30
-
-    def write() -> None:
-        for number in range(events // 3):
+    start = api.json("GET", path)["metadata"]["resourceVersion"]
+    with ExitStack() as stack:
+        watches = [stack.enter_context(watching(api, path, resourceVersion=start))]
+        for number in range(events // 3):  # each further watch replays some events, and receives the rest live
             name = f"consistent-{number}"
             space.create("configmaps", labelled(name, "consistent"))
             space.patch("configmaps", name, {"data": {"mutation": "1"}})
+            selected = watching(api, path, resourceVersion=start, labelSelector="watch=consistent")
+            watches.append(stack.enter_context(selected))
             space.delete("configmaps", name)
-
-    def versions_from(first: str) -> list[str]:
-        with watching(api, path, resourceVersion=first, labelSelector="watch=consistent") as watch:
-            return [watch.next()[1]["metadata"]["resourceVersion"] for _ in range(events)]
-
-    start = api.json("GET", path)["metadata"]["resourceVersion"]
-    with ThreadPoolExecutor(8) as pool, watching(api, path, resourceVersion=start) as watch:
-        writer = pool.submit(write)
-        seen = [watch.next()[1]["metadata"]["resourceVersion"] for _ in range(2)]
-        alike = [pool.submit(versions_from, start) for _ in range(3)]
-        while len(seen) < events:
-            seen.append(watch.next()[1]["metadata"]["resourceVersion"])
-        writer.result()
-        assert all(one.result() == seen for one in alike)
-        later = pool.map(lambda index: _rest(api, path, seen[index], events - index - 1), range(0, events - 1, 4))
-        assert list(later) == [seen[index + 1 :] for index in range(0, events - 1, 4)]
+        seen, *others = ([watch.next()[1]["metadata"]["resourceVersion"] for _ in range(events)] for watch in watches)
+    assert all(versions == seen for versions in others)
+    for index in range(0, events - 1, 4):
+        assert _rest(api, path, seen[index], events - index - 1) == seen[index + 1 :]
 
 
 def _rest(api: Api, path: str, after: str, count: int) -> list[str]:

@@ -1,6 +1,5 @@
 """sig-apps: Deployments, ReplicaSets, ReplicationControllers and disruption budgets, with simulated Pods."""
 
-from collections.abc import Iterator
 from typing import Any
 
 import pytest
@@ -18,11 +17,8 @@ from tests.conformance.control_plane.workloads import (
     template,
 )
 from tests.conformance.lives import Life, goes_through, is_discovered, status_of_one
-from tests.conformance.pods import Space, condition_of, container, is_ready, pod, space_of
+from tests.conformance.pods import Space, condition_of, container, is_ready, pod
 from tests.conformance.watching import watching
-from tests.polling import eventually
-
-pytestmark = pytest.mark.timeout(90)
 
 UPDATED = {"type": "StatusUpdate", "status": "True", "reason": "E2E", "message": "Set from an e2e test"}
 PATCHED = {"type": "StatusPatched", "status": "True", "reason": "E2E", "message": "Patched by an e2e test"}
@@ -81,12 +77,6 @@ def test_status_subresource_is_read_patched_and_updated(
     status_of_one(life, space, f"{kind.lower()}-status", {"conditions": [PATCHED]}, {"conditions": [UPDATED]})
 
 
-@pytest.fixture
-def own(api: Api, request: pytest.FixtureRequest) -> Iterator[Space]:
-    with space_of(api, request.node.name.removeprefix("test_").replace("_", "-")) as space:
-        yield space
-
-
 def replica_set(name: str, replicas: int) -> Object:
     metadata = {"name": name, "labels": {"of": name}}
     return {"apiVersion": "apps/v1", "kind": "ReplicaSet", "metadata": metadata, **selected(name, replicas=replicas)}
@@ -104,7 +94,8 @@ def is_rolled_out(space: Space, name: str, replicas: int) -> bool:
 
 
 def rolled_out(space: Space, name: str, replicas: int) -> None:
-    eventually(lambda: is_rolled_out(space, name, replicas), f"{name} is rolled out", 30)
+    space.settle()
+    assert is_rolled_out(space, name, replicas), f"{name} is rolled out"
 
 
 def test_deployment_revision_history_limit(space: Space):
@@ -117,11 +108,12 @@ def test_deployment_revision_history_limit(space: Space):
     for number in range(2):
         space.patch(DEPLOYMENTS, "history", image(f"history-{number}"), kind=STRATEGIC)
         rolled_out(space, "history", 1)
-    eventually(lambda: len(space.list(REPLICA_SETS, "of=history")) == 2, "one old ReplicaSet is left", 20)
+    space.settle()
+    assert len(space.list(REPLICA_SETS, "of=history")) == 2, "one old ReplicaSet is left"
     assert not space.has(REPLICA_SETS, first)
     space.patch(DEPLOYMENTS, "history", {"spec": {"revisionHistoryLimit": 0}})
-    eventually(lambda: len(space.list(REPLICA_SETS, "of=history")) == 1, "none is left", 20)
-    space.delete(DEPLOYMENTS, "history")
+    space.settle()
+    assert len(space.list(REPLICA_SETS, "of=history")) == 1, "none is left"
 
 
 def test_deployment_proportional_scaling(space: Space):
@@ -136,10 +128,11 @@ def test_deployment_proportional_scaling(space: Space):
     def wanted() -> list[int]:
         return sorted(item["spec"]["replicas"] for item in space.list(REPLICA_SETS, "of=scaled"))
 
-    eventually(lambda: wanted() == [5, 8], "the roll-out has come as far as it can", 20)
+    space.settle()
+    assert wanted() == [5, 8], "the roll-out has come as far as it can"
     space.patch(DEPLOYMENTS, "scaled", {"spec": {"replicas": 30}})
-    eventually(lambda: wanted() == [13, 20], "both have grown in proportion", 20)
-    space.delete(DEPLOYMENTS, "scaled")
+    space.settle()
+    assert wanted() == [13, 20], "both have grown in proportion"
 
 
 def test_deployment_completes_the_lifecycle_of_a_deployment(space: Space, api: Api):
@@ -174,7 +167,8 @@ def conditions_of(place: Space, resource: str, name: str) -> Object:
 def test_status_is_writable_while_a_controller_updates_it(behaviour: str, resource: str, space: Space):
     name = resource.rpartition("/")[2]
     space.create(resource, (deployment if resource == DEPLOYMENTS else replica_set)(name, 1))
-    eventually(lambda: space.get(resource, name, "status")["status"].get("readyReplicas") == 1, "its pod is ready", 20)
+    space.settle()
+    assert space.get(resource, name, "status")["status"].get("readyReplicas") == 1, "its pod is ready"
 
     def add_condition(found: Object) -> None:
         found["status"]["conditions"] = [*found["status"].get("conditions", []), UPDATED]
@@ -184,7 +178,6 @@ def test_status_is_writable_while_a_controller_updates_it(behaviour: str, resour
     space.patch(resource, name, {"status": {"conditions": [PATCHED]}}, "status", kind=STRATEGIC)
     found = conditions_of(space, resource, name)
     assert found["StatusPatched"]["message"] == PATCHED["message"] and "StatusUpdate" in found
-    space.delete(resource, name)
 
 
 @pytest.mark.parametrize(
@@ -198,13 +191,13 @@ def test_pods_are_adopted_and_released(behaviour: str, resource: str, space: Spa
     name = f"adopts-{resource.rpartition('/')[2]}"
     space.ready(space.start(pod(container(None), name=f"{name}-orphan", labels={"of": name}, restartPolicy="Always")))
     space.create(resource, (replica_set if resource == REPLICA_SETS else controller)(name, 1))
-    eventually(lambda: owners(space.get("pods", f"{name}-orphan")) == [name], "the orphan is adopted", 20)
+    space.settle()
+    assert owners(space.get("pods", f"{name}-orphan")) == [name], "the orphan is adopted"
     assert len(living(space, name)) == 1
     space.patch("pods", f"{name}-orphan", {"metadata": {"labels": {"of": "somebody-else"}}})
-    eventually(lambda: owners(space.get("pods", f"{name}-orphan")) == [], "the pod is released", 20)
+    space.settle()
+    assert owners(space.get("pods", f"{name}-orphan")) == [], "the pod is released"
     has_pods(space, name, 1)
-    space.delete(resource, name)
-    space.delete("pods", f"{name}-orphan", grace_s=0)
 
 
 def test_replica_set_list_and_delete_a_collection_of_replica_sets(space: Space):
@@ -215,7 +208,8 @@ def test_replica_set_list_and_delete_a_collection_of_replica_sets(space: Space):
         space.create(REPLICA_SETS, made)
     assert len(space.list(REPLICA_SETS, "of=many-sets")) == 3
     space.delete_all(REPLICA_SETS, "of=many-sets")
-    eventually(lambda: space.list(REPLICA_SETS, "of=many-sets") == [], "they are gone", 10)
+    space.settle()
+    assert space.list(REPLICA_SETS, "of=many-sets") == [], "they are gone"
 
 
 def test_replication_controller_get_and_update_replication_controller_scale(space: Space):
@@ -226,23 +220,25 @@ def test_replication_controller_get_and_update_replication_controller_scale(spac
     space.modify(CONTROLLERS, "scale", lambda one: one["spec"].update(replicas=2), "scale")
     assert space.get(CONTROLLERS, "scale")["spec"]["replicas"] == 2
     has_pods(space, "scale", 2)
-    space.delete(CONTROLLERS, "scale")
 
 
-def test_replication_controller_check_for_issues_like_exceeding_allocated_quota(own: Space):
+def test_replication_controller_check_for_issues_like_exceeding_allocated_quota(space: Space):
     """Replication Controller, check for issues like exceeding allocated quota"""
     quota = {"apiVersion": "v1", "kind": "ResourceQuota", "metadata": {"name": "q"}, "spec": {"hard": {"pods": "2"}}}
-    own.create("resourcequotas", quota)
-    eventually(lambda: own.get("resourcequotas", "q").get("status", {}).get("used"), "the quota is counted", 15)
-    own.create(CONTROLLERS, controller("too-many", 3))
+    space.create("resourcequotas", quota)
+    space.settle()
+    assert space.get("resourcequotas", "q").get("status", {}).get("used"), "the quota is counted"
+    space.create(CONTROLLERS, controller("too-many", 3))
 
     def fails() -> bool:
-        return condition_of(own.get(CONTROLLERS, "too-many"), "ReplicaFailure") == "True"
+        return condition_of(space.get(CONTROLLERS, "too-many"), "ReplicaFailure") == "True"
 
-    eventually(fails, "the controller reports the failure", 20)
-    assert len(own.list("pods")) == 2
-    own.patch(CONTROLLERS, "too-many", {"spec": {"replicas": 2}})
-    eventually(lambda: not fails(), "it no longer fails", 20)
+    space.settle()
+    assert fails(), "the controller reports the failure"
+    assert len(space.list("pods")) == 2
+    space.patch(CONTROLLERS, "too-many", {"spec": {"replicas": 2}})
+    space.settle()
+    assert not fails(), "it no longer fails"
 
 
 def test_replication_controller_lifecycle(space: Space, api: Api):
@@ -252,9 +248,10 @@ def test_replication_controller_lifecycle(space: Space, api: Api):
     with watching(api, space.path(CONTROLLERS), labelSelector="of=rc-life") as watch:
         space.create(CONTROLLERS, made)
         watch.until("ADDED", "rc-life")
-        eventually(lambda: is_ready(has_pods(space, "rc-life", 1)[0]), "its pod is ready", 20)
+        assert is_ready(has_pods(space, "rc-life", 1)[0]), "its pod is ready"
         space.patch(CONTROLLERS, "rc-life", {"metadata": {"labels": {"patched": "yes"}}})
-        eventually(lambda: space.get(CONTROLLERS, "rc-life", "status")["status"]["replicas"] == 1, "1 replica", 20)
+        space.settle()
+        assert space.get(CONTROLLERS, "rc-life", "status")["status"]["replicas"] == 1, "1 replica"
         patched = space.patch(CONTROLLERS, "rc-life", {"status": {"conditions": [PATCHED]}}, "status", kind=STRATEGIC)
         assert condition_of(patched, "StatusPatched") == "True"
         assert space.get(CONTROLLERS, "rc-life", "scale")["spec"]["replicas"] == 1
@@ -300,15 +297,18 @@ def test_a_budget_keeps_pods_until_it_allows_an_eviction(space: Space):
             evict()
         assert (refused.value.code, refused.value.reason) == (429, "TooManyRequests")
 
-    eventually(lambda: counted(currentHealthy=3, expectedPods=3, disruptionsAllowed=0), "all pods are counted", 30)
+    space.settle()
+    assert counted(currentHealthy=3, expectedPods=3, disruptionsAllowed=0), "all pods are counted"
     is_refused()
     space.patch(BUDGETS, "guard", {"spec": {"minAvailable": 2}})
-    eventually(lambda: counted(disruptionsAllowed=1), "one may go", 10)
+    space.settle()
+    assert counted(disruptionsAllowed=1), "one may go"
     evict()
     space.patch(BUDGETS, "guard", {"spec": {"minAvailable": None, "maxUnavailable": 0}})
-    eventually(lambda: counted(currentHealthy=3, disruptionsAllowed=0), "it was replaced", 30)
+    space.settle()
+    assert counted(currentHealthy=3, disruptionsAllowed=0), "it was replaced"
     is_refused()
     space.delete(BUDGETS, "guard")
-    eventually(lambda: not space.has(BUDGETS, "guard"), "the budget is gone", 10)
+    space.settle()
+    assert not space.has(BUDGETS, "guard"), "the budget is gone"
     evict()
-    space.delete(REPLICA_SETS, "guarded")

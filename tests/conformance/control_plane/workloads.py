@@ -2,7 +2,6 @@
 
 from tests.conformance.access import Object
 from tests.conformance.pods import Space, container, pod
-from tests.polling import eventually
 
 DEPLOYMENTS, REPLICA_SETS, CONTROLLERS = "apps/v1/deployments", "apps/v1/replicasets", "replicationcontrollers"
 
@@ -36,7 +35,11 @@ def living(space: Space, name: str) -> list[Object]:
 
 
 def has_pods(space: Space, name: str, count: int) -> list[Object]:
-    return eventually(lambda: len(found := living(space, name)) == count and found, f"{name} has {count} pods", 20)
+    """Settle the cluster, assert the number of Pods that are not terminating, and return them."""
+    space.settle()
+    pods = living(space, name)
+    assert len(pods) == count, f"{name} has {len(pods)} Pods instead of {count}"
+    return pods
 
 
 def owners(obj: Object) -> list[str]:

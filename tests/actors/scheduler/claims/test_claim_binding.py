@@ -12,9 +12,9 @@ from kubus.actors.scheduler.claims.pvc_binding import PvcBinder
 from kubus.actors.scheduler.claims.volumes import StorageCache, VolumeChoice
 from kubus.api.errors import ApiError, conflict
 from kubus.api.objects.volume_matching import selected_node
-from tests.actors.control_plane import control_plane, until
-from tests.actors.scheduler.api_objects import a_pod, bound_to, events
+from tests.actors.scheduler.api_objects import a_pod, add_node, bound_to, events
 from tests.actors.scheduler.objects import Object, node, pod
+from tests.in_process import StartCluster, inspect_actor, spaces_of
 
 DONE = {"pv.kubernetes.io/bind-completed": "yes"}
 SELECTED = "volume.kubernetes.io/selected-node"
@@ -159,8 +159,8 @@ def test_an_existing_volume_gets_a_claim_reference_and_must_keep_it():
 class Provisioner:
     """An external one, as CSI drivers bring: serves claims whose node was selected, and refuses one node."""
 
-    def __init__(self, plane: Any, refused: str) -> None:
-        self.api, self.refused, self.requested_nodes = plane.api, refused, set()
+    def __init__(self, api: Any, refused: str) -> None:
+        self.api, self.refused, self.requested_nodes = api, refused, set()
 
     async def run(self) -> None:
         while True:
@@ -191,55 +191,31 @@ class Provisioner:
             assert error.reason == "AlreadyExists"
 
 
-@pytest.mark.processes
-@pytest.mark.timeout(90)
-def test_an_external_provisioner_serves_a_pod_with_two_claims(tmp_path):
-    async def scenario() -> None:
-        async with control_plane(tmp_path, ["scheduler", "controller-manager"]) as plane:
-            for name in ("scheduler@m1", "controller-manager@m1"):
-                plane.start(name)
-            for number in range(10):  # the next try takes any of them, and seldom the one that was refused again
-                await plane.add_node(node(f"n{number}"))
-            await plane.api.create("storageclasses.storage.k8s.io", {
-                "apiVersion": "storage.k8s.io/v1", "kind": "StorageClass", "metadata": {"name": "csi"},
-                "provisioner": "csi.example.com", "volumeBindingMode": "WaitForFirstConsumer",
-            })  # fmt: skip
-            amount = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}
-            for name in ("a", "b"):
-                claim = {"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": name}}
-                claim["spec"] = amount | {"storageClassName": "csi"}
-                await plane.api.create("persistentvolumeclaims", claim, "default")
-            volumes = [{"name": name, "persistentVolumeClaim": {"claimName": name}} for name in ("a", "b")]
-            await plane.api.create("pods", a_pod("p", "1", volumes=volumes))
+def test_an_external_provisioner_serves_a_pod_with_two_claims(start_cluster: StartCluster):
+    cluster = start_cluster(nodes=0)
+    space, whole = spaces_of(cluster)
+    for number in range(10):  # the next try takes any of them, and seldom the one that was refused again
+        add_node(whole, node(f"n{number}"))
+    whole.create("storage.k8s.io/v1/storageclasses", {
+        "apiVersion": "storage.k8s.io/v1", "kind": "StorageClass", "metadata": {"name": "csi"},
+        "provisioner": "csi.example.com", "volumeBindingMode": "WaitForFirstConsumer",
+    })  # fmt: skip
+    amount = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}
+    for name in ("a", "b"):
+        claim = {"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": name}}
+        claim["spec"] = amount | {"storageClassName": "csi"}
+        space.create("persistentvolumeclaims", claim)
+    volumes = [{"name": name, "persistentVolumeClaim": {"claimName": name}} for name in ("a", "b")]
+    space.create("pods", a_pod("p", "1", volumes=volumes))
+    assert not bound_to(space, "p")
+    assert inspect_actor(cluster, "scheduler@m1")["binding_volumes"] == 1
 
-            async def waits() -> bool:
-                return (await plane.inspect("scheduler@m1")).get("binding_volumes") == 1
-
-            await until(waits, "the pod does not wait for its volumes")
-            assert not await bound_to(plane, "p")
-
-            async def selected() -> str:
-                claim = await plane.api.get("persistentvolumeclaims", "a", "default")
-                return (claim["metadata"].get("annotations") or {}).get(SELECTED, "")
-
-            first = await until(selected, "no node was selected")
-            provisioner = Provisioner(plane, refused=first)
-            serving = asyncio.create_task(provisioner.run())
-            on = await until(lambda: bound_to(plane, "p"), "not bound")
-            serving.cancel()
-            assert on != first and provisioner.requested_nodes == {first, on}
-
-            async def both_are_bound() -> bool:  # the phase follows the volume's name, for which the pod has waited
-                claims = (await plane.api.list("persistentvolumeclaims", "default"))["items"]
-                return [claim["status"]["phase"] for claim in claims] == ["Bound", "Bound"]
-
-            await until(both_are_bound, "a claim has a volume, and is not called bound")
-
-            async def refusal_is_reported() -> bool:
-                return any(
-                    "provisioning failed for PVC" in message for message in await events(plane, "FailedScheduling")
-                )
-
-            await until(refusal_is_reported, "no Event reports the first node's refusal")
-
-    asyncio.run(scenario())
+    first = space.get("persistentvolumeclaims", "a")["metadata"]["annotations"][SELECTED]
+    provisioner = Provisioner(cluster.api, refused=first)
+    serving = cluster.client_process.spawn(provisioner.run())
+    cluster.advance(10)  # allows for the backoffs after several refusals
+    assert serving.cancel(), serving.exception()
+    on = bound_to(space, "p")
+    assert on != first and provisioner.requested_nodes == {first, on}
+    assert [claim["status"]["phase"] for claim in space.list("persistentvolumeclaims")] == ["Bound", "Bound"]
+    assert any("provisioning failed for PVC" in message for message in events(space, "FailedScheduling"))

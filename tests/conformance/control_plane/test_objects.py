@@ -8,9 +8,6 @@ import pytest
 from tests.conformance.access import Api, Refused
 from tests.conformance.pods import Space, config_map, container, pod, secret
 from tests.conformance.watching import watching
-from tests.polling import eventually
-
-pytestmark = [pytest.mark.real, pytest.mark.timeout(60)]
 
 POD = {"spec": pod(container(None))["spec"]}
 CLAIM_SPEC = {
@@ -126,9 +123,11 @@ def test_resource_supports_all_verbs(life: tuple[Space, str, str, str, dict]):
     place.create(resource, made(resource, kind, f"{label}-2", label, fields))
     assert len(place.list(resource, selector)) == 2
     place.delete(resource, one)
-    eventually(lambda: not place.has(resource, one), f"{one} is gone", 10)
+    place.settle()
+    assert not place.has(resource, one), f"{one} is gone"
     place.delete_all(resource, selector)
-    eventually(lambda: place.list(resource, selector) == [], "the collection is gone", 10)
+    place.settle()
+    assert place.list(resource, selector) == [], "the collection is gone"
 
 
 @pytest.mark.parametrize("life", ["CSIStorageCapacity API", "lease API should be available"], indirect=True)
@@ -206,8 +205,9 @@ def test_persistent_volumes_claims_lifecycle(space: Space, api: Api):
         else:
             space.delete_all("persistentvolumeclaims", "of=pv-life")
             whole.delete_all("persistentvolumes", "of=pv-life")
-        eventually(lambda: space.list("persistentvolumeclaims", "of=pv-life") == [], "the claim is gone", 15)
-        eventually(lambda: whole.list("persistentvolumes", "of=pv-life") == [], "the volume is gone", 15)
+        space.settle()
+        assert space.list("persistentvolumeclaims", "of=pv-life") == [], "the claim is gone"
+        assert whole.list("persistentvolumes", "of=pv-life") == [], "the volume is gone"
 
 
 def test_volume_attachment_apply_changes_to_a_volumeattachment_status(api: Api):
@@ -221,4 +221,5 @@ def test_volume_attachment_apply_changes_to_a_volumeattachment_status(api: Api):
     changed = whole.modify(resource, name, lambda found: found["status"].update(attached=False), "status")
     assert not changed["status"]["attached"]
     whole.delete(resource, name)
-    eventually(lambda: not whole.has(resource, name), "it is gone", 10)
+    whole.settle()
+    assert not whole.has(resource, name), "it is gone"
