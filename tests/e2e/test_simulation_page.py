@@ -1,0 +1,102 @@
+"""`kubus chaos --simulate` as its guide describes it, from the installed command."""
+
+import re
+import shutil
+import subprocess
+
+import pytest
+
+from tests import installed
+from tests.pages import ROOT, examples, words_of
+
+CONFIG = """
+nodes:
+  m1: {roles: [state, apiserver, scheduler, controller-manager]}
+  w1: {roles: [kubelet, proxy], actors: {sites: "%s"}}
+"""
+APP = """
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRoleBinding
+metadata: {name: sites}
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: edit}
+subjects: [{kind: User, name: "kubus:sites"}]
+---
+apiVersion: v1
+kind: ConfigMap
+metadata: {name: blog, labels: {site: blog}}
+"""
+FAULTY_ACTORS = """
+import os
+import kubus
+
+class StartsOnlyOnce(kubus.Actor):
+    async def start(self):
+        print("output of the actor")
+        (self.dir / "state").mkdir()
+
+class Exits(kubus.Actor):
+    async def start(self):
+        os._exit(9)
+"""
+SIMULATE = ("chaos", "--simulate")
+
+
+@pytest.fixture
+def kubus(tmp_path):
+    shutil.copy(ROOT / "examples" / "sites.py", tmp_path)
+    (tmp_path / "faulty.py").write_text(FAULTY_ACTORS)
+    (tmp_path / "app.yaml").write_text(APP)
+
+    def run(*words, actor="sites:Sites", status=0):
+        (tmp_path / "cluster.yaml").write_text(CONFIG % actor)
+        done = subprocess.run(installed.command(*words), cwd=tmp_path, capture_output=True, text=True)
+        assert done.returncode == status, done.stdout[-3000:] + done.stderr
+        return done
+
+    return run
+
+
+def test_the_examples_pass_and_the_custom_actor_does_its_work(kubus):
+    plain, custom = map(words_of, examples("simulation.md"))
+    assert "2 of 2 seeds passed" in kubus(*plain).stdout
+    done = kubus(*custom, "--trace")
+    assert done.stdout.count("apps/deployments/default/blog: created") == 2
+    assert "these roles are not simulated: dns, proxy" in done.stderr
+
+
+def test_a_failure_shrinks_to_one_fault_and_its_command_replays_it(kubus):
+    expected = {"actor": "faulty:StartsOnlyOnce", "status": 1}
+    report = kubus(*SIMULATE, "--seed=5", "--faults=kill", "--config=cluster.yaml", **expected).stdout
+    verdict = report.splitlines()[0]
+    assert "FAILED no-crash" in verdict and "FileExistsError" in report
+    assert re.findall(r"fault \d+ at .* s: (.*)", report) == ["kill sites@w1"]
+    replay = words_of(re.search("replay: (.*)", report)[1])
+    assert replay[replay.index("--keep") + 1].isdigit()
+    assert verdict in kubus(*replay, **expected).stdout.splitlines()
+
+
+def test_the_next_seed_runs_after_a_worker_has_exited(kubus):
+    done = kubus(*SIMULATE, "--seeds=0:2", "--jobs=1", "--config=cluster.yaml", actor="faulty:Exits", status=1)
+    assert done.stdout.count("exited with status 9") == 2
+
+
+def test_a_manifest_that_the_api_server_refuses_is_not_a_failed_seed(kubus, tmp_path):
+    (tmp_path / "bad.yaml").write_text("{apiVersion: v1, kind: Namespace, metadata: {name: No_Name}}")
+    done = kubus(*SIMULATE, "--seeds=0:50", "--jobs=1", "-f", "bad.yaml", status=2)
+    assert done.stdout == "" and "bad.yaml: Namespace No_Name" in done.stderr
+
+
+@pytest.mark.parametrize(
+    ("options", "error"),
+    [
+        ("--seeds 0:2", "--seeds needs --simulate"),
+        ("--simulate --seeds 2:2", "expected a range"),
+        ("--simulate --pods app=web", "--pods cannot be used with --simulate"),
+        ("--simulate --name other", "--name cannot be used with --simulate"),
+        ("--simulate --seeds 0:2 --keep 1", "--keep needs --seed"),
+        ("--simulate --config ha --nodes 2", "--nodes cannot be used with --config"),
+        ("--simulate --faults flood", "no fault 'flood'"),
+    ],
+)
+def test_options_that_do_not_apply_are_refused(kubus, options, error):
+    assert error in kubus("chaos", *options.split(), status=2).stderr
