@@ -58,15 +58,15 @@ def kubus(tmp_path):
 
 def test_the_examples_pass_and_the_custom_actor_does_its_work(kubus):
     plain, custom = map(words_of, examples("simulation.md"))
-    assert "2 of 2 seeds passed" in kubus(*plain).stdout
-    done = kubus(*custom, "--trace")
+    assert "2 of 2 seeds passed" in kubus(*plain, "--duration=5").stdout
+    done = kubus(*custom, "--duration=5", "--trace")
     assert done.stdout.count("apps/deployments/default/blog: created") == 2
     assert "these roles are not simulated: dns, proxy" in done.stderr
 
 
 def test_a_failure_shrinks_to_one_fault_and_its_command_replays_it(kubus):
     expected = {"actor": "faulty:StartsOnlyOnce", "status": 1}
-    report = kubus(*SIMULATE, "--seed=5", "--faults=kill", "--config=cluster.yaml", **expected).stdout
+    report = kubus(*SIMULATE, "--seed=18", "--duration=6", "--faults=kill", "--config=cluster.yaml", **expected).stdout
     verdict = report.splitlines()[0]
     assert "FAILED no-crash" in verdict and "FileExistsError" in report
     assert re.findall(r"fault \d+ at .* s: (.*)", report) == ["kill sites@w1"]

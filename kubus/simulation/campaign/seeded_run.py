@@ -19,7 +19,7 @@ from kubus.simulation.campaign.records import INVALID_INPUT, RunOptions, RunResu
 from kubus.simulation.campaign.trace import format_trace
 from kubus.simulation.cluster import InProcessCluster, NotSettledError
 from kubus.simulation.faults.injector import FaultInjector
-from kubus.simulation.faults.plan import plan_faults
+from kubus.simulation.faults.plan import Fault, plan_faults
 from kubus.simulation.invariants import Invariants, Violation
 from kubus.simulation.invariants.live_actors import LiveInvariants
 from kubus.simulation.machine import ActorFailedError
@@ -128,5 +128,9 @@ class _Run:
             await apply_manifests(self._cluster.api, self._manifests)
         await faults
 
-    def _on_fault(self) -> None:
-        self._invariants.is_calm = False
+    def _on_fault(self, fault: Fault) -> None:
+        invariants = self._invariants
+        invariants.only_watches_lag = fault.kind == "stale-watches" and (
+            invariants.is_calm or invariants.only_watches_lag
+        )
+        invariants.is_calm = False

@@ -22,7 +22,7 @@ from kubus.simulation.world.event_loop import THREAD_DELAY_S
 
 SILENCE_NOTICED_S = 3 * HEARTBEAT_MS / 1000
 MAX_WRITE_WAIT_S = 3.0
-MAX_REACTION_S = 0.03  # in which the components act on a write
+MAX_REACTION_S = 0.03  # in which the components act on a write, mostly at its beginning
 TORN_WRITE_WAIT_S = 0.5  # after which a machine that has not written loses power anyway
 KUBELET_FAILPOINTS = ("kubelet.sandbox-made", "kubelet.container-made", "kubelet.status-written", "kubelet.pod-ended")
 
@@ -39,7 +39,7 @@ class _Injection(NamedTuple):
 class FaultInjector:
     """`injected` describes the faults that have begun. `on_fault` is called before each."""
 
-    def __init__(self, cluster: InProcessCluster, on_fault: Callable[[], None]) -> None:
+    def __init__(self, cluster: InProcessCluster, on_fault: Callable[[Fault], None]) -> None:
         self.injected: list[str] = []
         self._cluster, self._on_fault = cluster, on_fault
         self._log = cluster.client_process.create_logger("faults")
@@ -57,12 +57,12 @@ class FaultInjector:
             self._written.clear()
             with contextlib.suppress(TimeoutError):
                 await asyncio.wait_for(self._written.wait(), MAX_WRITE_WAIT_S)
-            await asyncio.sleep(random.uniform(0, MAX_REACTION_S))
+            await asyncio.sleep(MAX_REACTION_S * random.random() ** 3)
         actor = fault.target
         if node_of(actor) == LEADER:
             role = role_of(actor)
             actor = random.choice(self._cluster.leaders(role) or self._cluster.directory.of_role(role))
-        self._on_fault()
+        self._on_fault(fault)
         inject_kind = getattr(self, f"_inject_{fault.kind.replace('-', '_')}")
         await inject_kind(_Injection(actor, fault.duration_s, random, partial(self._describe, fault)))
 

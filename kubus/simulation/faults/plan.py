@@ -16,7 +16,8 @@ INSTANT_KINDS = ("kill", "terminate")
 ELECTING_ROLES = ("state", "scheduler", "controller-manager")
 LEADER = "(leader)"  # in place of a node's name: the node on which the role's leader runs when the fault begins
 DURATIONS_S = (0.3, 1.0, 3.0, 7.0, 12.0, 18.0)  # on both sides of the timeouts of Raft, Leases and Nodes
-SECONDS_PER_FAULT = 3.0  # at the highest rate
+KINDS_PER_SEED = (1, 2, 4, 15)
+SECONDS_PER_FAULT = 2.0  # at the highest rate
 
 
 @dataclass(frozen=True, slots=True)
@@ -32,10 +33,12 @@ class Fault:
 
 
 def plan_faults(random: Random, actors: Sequence[str], duration_s: float, kinds: Sequence[str]) -> list[Fault]:
+    """Use only a few kinds in most seeds. One kind often masks another, as a restart repairs a wrong cache."""
+    kinds = random.choices(kinds, [FAULT_KINDS[kind] for kind in kinds], k=random.choice(KINDS_PER_SEED))
     count = random.randint(0, max(1, int(duration_s / SECONDS_PER_FAULT)))
     faults = []
     for number, at_s in enumerate(sorted(random.uniform(0, 0.8 * duration_s) for _ in range(count)), 1):
-        (kind,) = random.choices(kinds, [FAULT_KINDS[kind] for kind in kinds])
+        kind = random.choice(kinds)
         lasts_s = 0.0 if kind in INSTANT_KINDS else random.choice(DURATIONS_S)
         faults.append(Fault(number, at_s, kind, _draw_target(random, actors, kind), lasts_s, random.random() < 0.7))
     return faults

@@ -1,6 +1,6 @@
 """Checks durability, linearizability and watches from the clients' side, with a counter in a ConfigMap.
 
-Clients increment the counter with compare-and-swap, and sign each attempt. The values then give the only possible
+Clients increment the counter with compare-and-swap, and sign the odd values. The values then give the only possible
 order of the writes, so linearizability needs no search: each value has one author, and no read returns less than a
 client had seen when the read began.
 """
@@ -29,11 +29,20 @@ class CounterModel:
     def __init__(self) -> None:
         self.highest = 0  # the highest value that any client has seen
         self._attempts = 0
+        self._acknowledged: set[int] = set()
         self._authors: dict[int, str] = {}
 
     def next_data(self, current: Object) -> dict[str, str]:
         self._attempts += 1
-        return {"value": str(_value_of(current) + 1), "attempt": str(self._attempts)}
+        value = _value_of(current) + 1
+        # Competing writes of an even value are identical, and still only one of them may succeed.
+        return {"value": str(value), "attempt": str(self._attempts) if value % 2 else "unsigned"}
+
+    def observe_write(self, counter: Object) -> None:
+        if (value := _value_of(counter)) in self._acknowledged:
+            raise Violation("acknowledged-write-kept", f"two increments of the counter to {value} succeeded")
+        self._acknowledged.add(value)
+        self.observe(counter)
 
     def observe(self, counter: Object) -> None:
         value, attempt = _value_of(counter), counter["data"]["attempt"]
@@ -115,7 +124,7 @@ class _CounterClient:
                 raise
             await self._list()  # another client has just written, so a stale read is most likely now
         else:
-            self._model.observe(written)
+            self._model.observe_write(written)
 
     async def _list(self) -> tuple[int, str]:
         """Return the counter's value and the list's resourceVersion."""

@@ -70,6 +70,13 @@ def test_a_read_may_miss_only_concurrent_writes():
         model.observe_read(counter(1), model.highest)
 
 
+def test_only_one_of_two_identical_increments_succeeds():
+    model = CounterModel()
+    model.observe_write({"data": model.next_data(counter(1))})
+    with violates("acknowledged-write-kept"):
+        model.observe_write({"data": model.next_data(counter(1))})
+
+
 def test_only_one_increment_of_a_value_succeeds():
     model = CounterModel()
     model.observe({"data": model.next_data(counter(0))})

@@ -1,0 +1,101 @@
+"""Bugs that are planted in the real components, to measure what the simulation finds.
+
+Each is an edit of one function's source, which takes effect only in memory. A commit in a name is the one that fixed
+the same bug in Kubus.
+"""
+
+import ast
+import contextlib
+import importlib
+import inspect
+from types import CodeType
+from typing import NamedTuple
+
+
+class Edit(NamedTuple):
+    module: str
+    correct: str
+    wrong: str
+
+
+CONTROLLERS = "actors.controller_manager"
+BUGS = {
+    "Raft commits without a quorum": Edit(
+        "actors.state.raft.leader", "index = node.members.quorum_match_index(match)", "index = node.log.stable"
+    ),
+    "the log is not synced": Edit(
+        "actors.state.wal.log", "(segment.end, frame)\n        self._file.sync()", "(segment.end, frame)"
+    ),
+    "a watch reports progress past an event (f551591c)": Edit(
+        "actors.state.service", "return event.is_set()", "return False"
+    ),
+    "two equal updates both succeed (cbed8b35)": Edit(
+        "actors.apiserver.storage.store",
+        "return entry, None\n        existing = _current_value_from_failed_txn(reply.result)",
+        "return entry, None\n        existing = _current_value_from_failed_txn(reply.result)\n"
+        "        if existing and existing.value == value:\n"
+        "            return Entry.from_stored(key, value, existing.mod_revision), None",
+    ),
+    "a consistent read uses a stale cache": Edit(
+        "actors.apiserver.storage.consistent_read", "(await self._state.revision()).revision", "self._cache.revision"
+    ),
+    "an eviction does not consume the budget": Edit(
+        "actors.apiserver.verbs.subresources.evict", 'status["disruptionsAllowed"] -= 1', "pass"
+    ),
+    "a leader outlasts its Lease": Edit(
+        "api.client.election", " and self._clock.monotonic() - renewed_at < self._deadline_s", ""
+    ),
+    "a relist keeps deleted objects": Edit(
+        "runtime.informer", "{key: None for key in self._objects if key not in first.objects}", "{}"
+    ),
+    "a rollout counts Pods that it has scaled away": Edit(
+        f"{CONTROLLERS}.workloads.deployment.rollout",
+        'min(self.size(replica_set), status_count(replica_set, "availableReplicas"))',
+        'status_count(replica_set, "availableReplicas")',
+    ),
+    "a controller does not wait to see its own Pods": Edit(
+        f"{CONTROLLERS}.control_loop.expectations",
+        "self._add_expectation(key, (resource, name), _Expectation(_ExpectationKind.CREATION, expires))",
+        "pass",
+    ),
+    "a Job counts a Pod again": Edit(
+        f"{CONTROLLERS}.workloads.job.pod_counts",
+        "for uid in before.get(kind) or () if uid in tracked]",
+        "for uid in ()]",
+    ),
+    "a StatefulSet replaces all Pods at once": Edit(
+        f"{CONTROLLERS}.workloads.statefulset.reconcile",
+        "resolve_int_or_percent(given or 1,",
+        'resolve_int_or_percent(given or "100%",',
+    ),
+    "the garbage collector trusts its cache": Edit(
+        f"{CONTROLLERS}.garbage_collector.controller",
+        "if await self._is_owner_absent(type_, item, reference):",
+        "if True:",
+    ),
+    "the scheduler forgets Pods that it is binding": Edit("actors.scheduler.core", "self.cache.assume(key, ", "(key, "),
+    "a restarted kubelet forgets used addresses": Edit(
+        "actors.kubelet.runtime.simulated.driver", "self._used.update(ips)", "pass"
+    ),
+}
+
+
+@contextlib.contextmanager
+def planted(bug):
+    """Replace the code of the edited function, which also reaches the modules that have imported it by name."""
+    edit = BUGS[bug]
+    target = importlib.import_module(f"kubus.{edit.module}")
+    source = inspect.getsource(target)
+    assert source.count(edit.correct) == 1, f"adapt {bug!r} to the current source of {edit.module}"
+    line = source[: source.index(edit.correct)].count("\n") + 1
+    node, code = ast.parse(source), compile(source.replace(edit.correct, edit.wrong), target.__file__, "exec")
+    while isinstance(node, ast.Module | ast.ClassDef):
+        (node,) = (child for child in node.body if child.lineno <= line <= child.end_lineno)
+        (code,) = (inner for inner in code.co_consts if isinstance(inner, CodeType) and inner.co_name == node.name)
+        target = getattr(target, node.name)
+    function = getattr(target, "fget", target)
+    original, function.__code__ = function.__code__, code
+    try:
+        yield function
+    finally:
+        function.__code__ = original

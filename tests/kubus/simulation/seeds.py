@@ -1,0 +1,35 @@
+"""Seeded runs with the command's defaults. As a program, prints the trace hashes of the given seeds."""
+
+import json
+import os
+import subprocess
+import sys
+
+from kubus.runtime.process.logging import configure_logging
+from kubus.simulation.campaign.configs import built_in_config
+from kubus.simulation.campaign.records import RunOptions
+from kubus.simulation.campaign.seeded_run import run_seed
+from kubus.simulation.faults.plan import FAULT_KINDS
+
+
+def options(nodes=3):
+    return RunOptions(built_in_config(nodes, 3), 30.0, list(FAULT_KINDS))
+
+
+def trace_hashes_of_two_processes(seeds):
+    """The processes differ in their hash seed, and in the seeds that they have run before each one."""
+    processes = [
+        subprocess.Popen(
+            [sys.executable, "-P", __file__, *map(str, order)],
+            env=os.environ | {"PYTHONHASHSEED": str(number)},
+            stdout=subprocess.PIPE,
+        )
+        for number, order in enumerate((seeds, seeds[::-1]), 1)
+    ]
+    with processes[0], processes[1]:
+        return [json.load(process.stdout) for process in processes]
+
+
+if __name__ == "__main__":
+    configure_logging("error")
+    print(json.dumps({seed: run_seed(options(), int(seed)).trace_hash for seed in sys.argv[1:]}))
