@@ -12,7 +12,7 @@ class RunOptions(msgspec.Struct, frozen=True):
     config: ClusterConfig
     duration_s: float
     fault_kinds: list[str]
-    manifests: list[tuple[str, int, Object]] = []  # file, line and object
+    manifests: list[tuple[str, int | None, Object]] = []  # file, line and object
     kept_faults: list[int] | None = None  # the numbers of the planned faults to inject; None for all
     shrinks: bool = True
     has_trace: bool = False
