@@ -1,6 +1,6 @@
 """No Pod blocks the kubelet's event loop, from its creation to its deletion.
 
-The API server and the container runtime are fakes. KUBUS_LARGE=FIRST:LAST selects other fields to enlarge.
+The container runtime is simulated. KUBUS_LARGE=FIRST:LAST selects other fields to enlarge.
 """
 
 import asyncio
@@ -18,7 +18,6 @@ from kubus.actors.kubelet.environment.files import PodFileManager
 from kubus.actors.kubelet.node.node_kubelet import NodeKubelet
 from kubus.actors.kubelet.volumes import mounting
 from kubus.runtime.informer import Informer
-from tests.actors.kubelet.fake_api import FakeApi
 from tests.actors.kubelet.node.world import World
 from tests.large.accepted import accepted
 from tests.large.bounds import KUBELET_HELD_S
@@ -69,19 +68,6 @@ def real_files(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
         monkeypatch.setattr(mounting, name, lambda *_: None)
 
 
-class Api(FakeApi):
-    """A fake API server that has every object that the Pods reference, and issues tokens."""
-
-    def __init__(self) -> None:
-        super().__init__()
-        self.put("configmaps", {"metadata": {"name": "settings", "namespace": "default"}, "data": {"level": "x"}})
-
-    async def create(self, resource: str, obj: Object, namespace: str | None = None, **how: Any) -> Object:
-        if resource == "serviceaccounts":
-            return {"status": {"token": "x", "expirationTimestamp": "2100-01-01T00:00:00Z"}}
-        return await super().create(resource, obj, namespace, **how)
-
-
 def has_begun(world: World) -> bool:
     return world.ready("large") or world.status("large").get("phase") == "Failed"
 
@@ -89,7 +75,16 @@ def has_begun(world: World) -> bool:
 async def run_pod(folder: Path, obj: Object, trial: Trial) -> None:
     """Measure the event loop during a Pod's lifetime."""
     world = World(folder)
-    world.api = Api()
+    world.api.use_own_thread()
+    world.api.put("configmaps", {"metadata": {"name": "settings", "namespace": "default"}, "data": {"level": "x"}})
+    account = obj["spec"].setdefault("serviceAccountName", "default")
+    world.api.put("serviceaccounts", {"metadata": {"name": account, "namespace": "default"}})
+    if "overhead" in obj["spec"]:  # admission accepts only the overhead of the Pod's RuntimeClass
+        name = obj["spec"].setdefault("runtimeClassName", "large")
+        overhead = {"podFixed": obj["spec"]["overhead"]}
+        world.api.put(
+            "runtimeclasses.node.k8s.io", {"metadata": {"name": name}, "handler": "runc", "overhead": overhead}
+        )
     try:
         await world.start()
         await world.settle()
@@ -98,9 +93,10 @@ async def run_pod(folder: Path, obj: Object, trial: Trial) -> None:
             began_s = world.clock.monotonic()
             while not has_begun(world) and world.clock.monotonic() - began_s < LIVES_S:
                 await asyncio.sleep(0.01)
-            world.api.request_deletion("large", 0)
+            world.api.request_deletion("large", 1)
             await asyncio.sleep(0.1)
-            world.api.drop("pods", "default/large")
+            if world.api.pod("large"):
+                world.api.drop("pods", "default/large")
             await asyncio.sleep(0.1)
     finally:
         await world.stop()
@@ -112,6 +108,7 @@ def on_node(place: Place, size_bytes: int) -> Object | None:
     if obj is not None:
         obj["metadata"] |= {"name": "large", "uid": "large"}
         obj["spec"]["nodeName"] = "w1"
+        obj["status"].pop("qosClass", None)  # the API server derives it from the remaining resources
         for container in obj["spec"]["containers"] if "resources" not in place.path else ():
             container.pop("resources", None)
     return obj

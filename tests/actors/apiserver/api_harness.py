@@ -40,7 +40,7 @@ from kubus.actors.apiserver.storage.consistent_read import ConsistentReadBarrier
 from kubus.actors.apiserver.storage.object_leases import ObjectLeases
 from kubus.actors.kubelet.messages import LogsRequest
 from kubus.api.config import ClusterConfig, NetworkConfig, NodeConfig
-from kubus.runtime.clock import ManualClock
+from kubus.runtime.clock import Clock, ManualClock
 from tests.actors.apiserver import first_objects, states
 from tests.actors.apiserver.states import FaultyState
 
@@ -76,9 +76,9 @@ class FakeComponents:
 class Api:
     """Calls by verb; an answer is (status, decoded body)."""
 
-    def __init__(self, state: FaultyState, config: ClusterConfig) -> None:
+    def __init__(self, state: FaultyState, config: ClusterConfig, clock: Clock | None = None) -> None:
         self.state = state
-        self.clock = ManualClock()
+        self.clock = clock or ManualClock()
         self.cache = WatchCache(REGISTRY)
         self.log = structlog.get_logger()
         self.feed = Reflector(state, self.cache, self.log)

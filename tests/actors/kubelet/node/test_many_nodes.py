@@ -17,8 +17,8 @@ from kubus.actors.kubelet.pods.pod_workers.sync_queue import MAX_STATUS_BACKLOG
 from kubus.actors.kubelet.runtime.simulated.driver import SimulatedDriver
 from kubus.actors.kubelet.stats.sampler import SimulatedUsageReader
 from kubus.actors.kubelet.status.write_slots import OVERLOAD_PAUSE_S
+from kubus.api.client.list_watch import ListWatch
 from kubus.bus import DeadlineExceeded
-from tests.actors.kubelet.fake_api import FakeSource
 from tests.actors.kubelet.node.world import RULE, World
 from tests.actors.kubelet.sample_pods import pod
 from tests.large.bounds import KUBELET_HELD_S
@@ -63,6 +63,7 @@ async def start_and_adopt(folder: Path, trial: Trial) -> None:
     """Measure the event loop while all Pods start, and while a restarted kubelet adopts them."""
     world = ManyNodes(folder)
     world.pod_count = trial.size
+    world.api.use_own_thread()
     try:
         await world.start()
         await world.settle()
@@ -101,7 +102,7 @@ def with_many_nodes(folder: Path, play: Callable[[ManyNodes], Awaitable[None]]) 
 
 def test_pods_wait_without_tasks_while_status_writes_time_out(tmp_path: Path) -> None:
     async def play(world: ManyNodes) -> None:
-        patch, attempts = world.api.patch, Counter[str]()
+        patch, attempts = world.api.client.patch, Counter[str]()
 
         async def time_out(resource: str, *args: Any, **kwargs: Any) -> Any:
             attempts[resource] += 1
@@ -109,13 +110,13 @@ def test_pods_wait_without_tasks_while_status_writes_time_out(tmp_path: Path) ->
 
         await asyncio.sleep(1)
         idle_tasks = len(asyncio.all_tasks())
-        world.api.patch = time_out
+        world.api.client.patch = time_out
         world.create_all()
         await asyncio.sleep(30)
         assert len(asyncio.all_tasks()) - idle_tasks < PODS * NODES / 2
         assert MAX_STATUS_BACKLOG < attempts["pods"] <= 8 * (30 / OVERLOAD_PAUSE_S + 1)  # the world has 8 write slots
         assert world.api.writes.count(("update", "leases.coordination.k8s.io")) >= 2 * NODES
-        world.api.patch = patch
+        world.api.client.patch = patch
         await asyncio.sleep(15)
         assert world.all_ready()
         assert world.api.writes.count(("patch", "pods")) == NODES * PODS
@@ -149,8 +150,7 @@ def node_condition(world: World, kind: str) -> dict[str, Any]:
 def test_idle_node_restores_its_overwritten_status(tmp_path: Path) -> None:
     async def play(world: ManyNodes) -> None:
         await asyncio.sleep(30)
-        node_condition(world, "Ready")["status"] = "Unknown"
-        world.api.put("nodes", world.api.objects["nodes"]["w1"])
+        world.api.mark_unresponsive("w1")
         await world.until(lambda: node_condition(world, "Ready")["status"] == "True", 12)
 
     with_many_nodes(tmp_path, play)
@@ -160,8 +160,7 @@ def test_idle_node_evicts_a_pod_whose_memory_usage_grows(tmp_path: Path) -> None
     async def play(world: ManyNodes) -> None:
         world.create(nodeName="w1")
         await asyncio.sleep(30)
-        running = world.api.pod("p")
-        world.api.put("pods", running | {"metadata": running["metadata"] | {"annotations": {RULE + "memory": "64Gi"}}})
+        world.api.edit("pods", "default/p", {"metadata": {"annotations": {RULE + "memory": "64Gi"}}})
         await world.until(lambda: world.status().get("reason") == "Evicted", 12)
         await world.until(lambda: node_condition(world, "MemoryPressure")["status"] == "True", 1)
         await asyncio.sleep(world.config.eviction_pressure_transition_period_s + 30)
@@ -173,16 +172,16 @@ def test_idle_node_evicts_a_pod_whose_memory_usage_grows(tmp_path: Path) -> None
 def test_nodes_stay_ready_while_a_restarted_kubelet_lists_its_pods(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    list_objects = FakeSource.list
+    list_objects = ListWatch.list
 
-    async def list_slowly(source: FakeSource) -> Any:
+    async def list_slowly(source: ListWatch) -> Any:
         await asyncio.sleep(30 if source._resource == "pods" else 0)
         return await list_objects(source)
 
     async def play(world: ManyNodes) -> None:
         await asyncio.sleep(1)
         await world.kill()
-        monkeypatch.setattr(FakeSource, "list", list_slowly)
+        monkeypatch.setattr(ListWatch, "list", list_slowly)
         await world.start()
         for _ in range(40):
             await asyncio.sleep(1)
@@ -193,7 +192,7 @@ def test_nodes_stay_ready_while_a_restarted_kubelet_lists_its_pods(
 
 def test_pod_is_synced_while_the_status_writes_of_other_pods_keep_timing_out(tmp_path: Path) -> None:
     async def play(world: ManyNodes) -> None:
-        patch = world.api.patch
+        patch = world.api.client.patch
 
         async def hang_for_other_pods(resource: str, name: str, *args: Any, **kwargs: Any) -> Any:
             if resource == "pods" and name != "p":  # as with an unresponsive webhook for their namespace
@@ -203,7 +202,7 @@ def test_pod_is_synced_while_the_status_writes_of_other_pods_keep_timing_out(tmp
 
         world.create(rules={"run-seconds": "60"}, nodeName="w1", restartPolicy="Never")
         await world.until(world.ready, 10)
-        world.api.patch = hang_for_other_pods
+        world.api.client.patch = hang_for_other_pods
         world.create_all()
         async with asyncio.timeout(900):
             while world.status()["phase"] != "Succeeded":

@@ -14,11 +14,13 @@ from kubus.api.meta import get_condition
 from tests.actors.kubelet.node.world import World, scenario
 from tests.actors.kubelet.sample_pods import container
 
+CRITICAL = "system-cluster-critical"
+
 
 def test_node_registers_and_renews_its_lease(tmp_path: Path) -> None:
     async def play(world: World) -> None:
-        nodes = world.api.objects.setdefault("nodes", {})
-        await world.until(lambda: "status" in nodes.get("w1", {}))
+        nodes = world.api.objects["nodes"]
+        await world.until(world.has_node_status)
         ready = {item["type"]: item["status"] for item in nodes["w1"]["status"]["conditions"]}
         assert ready == {"MemoryPressure": "False", "DiskPressure": "False", "PIDPressure": "False", "Ready": "True"}
         assert nodes["w1"]["metadata"]["labels"]["kubernetes.io/hostname"] == "w1"
@@ -32,7 +34,7 @@ def test_node_registers_and_renews_its_lease(tmp_path: Path) -> None:
         await asyncio.sleep(200)
         assert world.api.writes.count(("patch", "nodes")) == statuses + 1, "except every five minutes"
         world.api.drop("nodes", "w1")
-        await world.until(lambda: "status" in nodes.get("w1", {}))
+        await world.until(world.has_node_status)
 
     scenario(tmp_path, play)
 
@@ -44,11 +46,10 @@ def test_node_that_is_marked_unresponsive_reports_its_status_at_once(tmp_path: P
         def ready() -> dict[str, Any]:
             return get_condition(world.api.objects["nodes"]["w1"]["status"]["conditions"], "Ready") or {}
 
-        await world.until(lambda: "status" in world.api.objects.get("nodes", {}).get("w1", {}))
+        await world.until(world.has_node_status)
         for _ in range(5):
             await asyncio.sleep(13)
-            ready()["status"] = "Unknown"
-            world.api.put("nodes", world.api.objects["nodes"]["w1"])
+            world.api.mark_unresponsive("w1")
             assert await world.until(lambda: ready()["status"] == "True") < 0.1
 
     scenario(tmp_path, play)
@@ -183,10 +184,8 @@ def test_failed_image_pull_is_retried(tmp_path: Path) -> None:
         assert world.only()["state"]["waiting"]["reason"] == "ErrImagePull"
         await world.until(lambda: world.only()["state"]["waiting"]["reason"] == "ImagePullBackOff", 5)
         await world.until(lambda: "Error: ImagePullBackOff" in {event["message"] for event in world.api.events}, 5)
-        fixed = world.api.pod("p")
-        assert fixed is not None
-        fixed["spec"]["containers"][0]["image"] = "there:1"
-        world.api.put("pods", fixed)
+        patch = {"spec": {"containers": [{"name": "web", "image": "there:1"}]}}
+        world.api.edit("pods", "default/p", patch, kind="strategic")
         assert await world.until(lambda: world.ready()) < 1.0, "a new image is tried at once"
 
     scenario(tmp_path, play)
@@ -294,11 +293,11 @@ def test_containers_keep_running_during_an_api_outage(tmp_path: Path) -> None:
     async def play(world: World) -> None:
         world.create(rules={"run-seconds": "5"})
         await world.until(lambda: world.ready())
-        world.api.away(True)
+        world.api.set_reachable(False)
         await asyncio.sleep(600)
         containers = (await world.driver.list()).containers
         assert max(item.attempt for item in containers) >= 5, "restarted by policy"
-        world.api.away(False)
+        world.api.set_reachable(True)
         await world.until(lambda: world.only()["restartCount"] >= 5, 30)
 
     scenario(tmp_path, play)
@@ -323,7 +322,7 @@ def test_pods_converge_after_repeated_kubelet_kills(tmp_path: Path, seed: int) -
                 if rng.random() < 0.3:
                     world.api.drop("pods", f"default/{gone}")
                 else:
-                    world.api.request_deletion(gone, rng.choice((0, 1)))
+                    world.api.request_deletion(gone, rng.choice((1, 2)))
             if rng.random() < 0.6:
                 await world.kill()
                 await asyncio.sleep(rng.uniform(0, 0.1))
@@ -382,10 +381,8 @@ def test_resize_progress_is_reported_in_events(tmp_path: Path) -> None:
             return {one["reason"]: one["message"] for one in world.api.events if one["reason"].startswith("Resize")}
 
         async def resized(cpu: str, generation: int, outcome: str) -> dict[str, Any]:
-            changed = world.api.pod("p") or {}
-            changed["spec"]["containers"][0]["resources"] = {"requests": {"cpu": cpu}}
-            changed["metadata"]["generation"] = generation
-            world.api.put("pods", changed)
+            patch = {"spec": {"containers": [{"name": "web", "resources": {"requests": {"cpu": cpu}}}]}}
+            world.api.edit("pods", "default/p", patch, "resize", kind="strategic")
             await world.until(lambda: outcome in resize_events())
             return {"containers": [{"name": "web", "resources": {"requests": {"cpu": cpu}}}], "generation": generation}
 
@@ -394,7 +391,7 @@ def test_resize_progress_is_reported_in_events(tmp_path: Path) -> None:
         requested = await resized("2", 2, "ResizeCompleted")
         for reason, words in (("ResizeStarted", "Pod resize started: "), ("ResizeCompleted", "Pod resize completed: ")):
             assert json.loads(resize_events()[reason].removeprefix(words)) == requested
-        too_much = await resized("1000", 3, "ResizeInfeasible")
+        too_much = await resized("999", 3, "ResizeInfeasible")
         refused = json.loads(resize_events()["ResizeInfeasible"].removeprefix("Pod resize Infeasible: "))
         assert refused.pop("error").startswith("Node didn't have enough capacity: cpu")
         assert refused == too_much
@@ -418,7 +415,8 @@ def test_critical_pod_preempts_other_pods(tmp_path: Path) -> None:
         await world.until(lambda: all(world.ready(name) for name in ("sure", "small", "smaller")))
         world.create(container_requesting("7"), name="plain")
         await world.until(lambda: world.status("plain").get("reason") == "OutOfcpu")
-        world.create(container_requesting("7"), name="critical", priority=2_000_000_000)
+        world.add_priority_class(CRITICAL, 2_000_000_000)
+        world.create(container_requesting("7"), name="critical", priorityClassName=CRITICAL)
         begin = world.clock.monotonic()
         await world.until(lambda: world.ready("critical"))
         assert world.clock.monotonic() - begin > 3, "the other has its grace"
@@ -427,7 +425,7 @@ def test_critical_pod_preempts_other_pods(tmp_path: Path) -> None:
         assert conditions["DisruptionTarget"]["reason"] == "TerminationByKubelet"
         assert world.ready("smaller")
         assert world.ready("sure")
-        world.create(container_requesting("400"), name="huge", priority=2_000_000_000)
+        world.create(container_requesting("400"), name="huge", priorityClassName=CRITICAL)
         await world.until(lambda: world.status("huge").get("reason") == "OutOfcpu")
         assert world.ready("sure"), "nobody leaves for who can't be taken in all the same"
 
@@ -437,7 +435,8 @@ def test_critical_pod_preempts_other_pods(tmp_path: Path) -> None:
 def test_graceful_shutdown_terminates_pods_and_reports_them(tmp_path: Path) -> None:
     async def play(world: World) -> None:
         world.create(name="plain", rules={"stop-seconds": "3"})
-        world.create(name="critical", priority=2_000_000_000)
+        world.add_priority_class(CRITICAL, 2_000_000_000)
+        world.create(name="critical", priorityClassName=CRITICAL)
         await world.until(lambda: world.ready("plain") and world.ready("critical"))
         assert world.node is not None
         begin = world.clock.monotonic()
@@ -458,7 +457,8 @@ def test_graceful_shutdown_terminates_pods_in_priority_order(tmp_path: Path) -> 
 
     async def play(world: World) -> None:
         for name, priority in (("least", -5), ("low", 7), ("middle", 999), ("high", 5000)):
-            world.create(name=name, priority=priority, rules={"stop-seconds": "60"})
+            world.add_priority_class(name, priority)
+            world.create(name=name, priorityClassName=name, rules={"stop-seconds": "60"})
         names = ("least", "low", "middle", "high")
         await world.until(lambda: all(world.ready(name) for name in names))
         assert world.node is not None

@@ -8,9 +8,9 @@ import structlog
 from kubus.actors.kubelet.node.node import Machine, NodeObservation
 from kubus.actors.kubelet.node.registration import LEASES, NodeRegistration
 from kubus.api.config import KubeletConfig
-from kubus.runtime.clock import SystemClock
-from tests.actors.kubelet.fake_api import FakeApi
+from tests.actors.kubelet.api_server import RecordingApiServer
 from tests.polling import until
+from tests.sim.virtual_time import VirtualClock, run
 
 MACHINE = Machine({"cpu": "4", "memory": "8Gi", "pods": "110"})
 
@@ -29,11 +29,12 @@ class Life:
     """A kubelet's registration, whose status updates the test triggers."""
 
     def __init__(self) -> None:
-        self.api, self.seen, self.faults = FakeApi(), Seen(), 0
+        clock = VirtualClock(asyncio.get_running_loop())
+        self.api, self.seen, self.faults = RecordingApiServer(clock), Seen(), 0
         self.events: list[tuple[str, str, str]] = []
         self.registration = NodeRegistration(
-            "w1", MACHINE, KubeletConfig(), {}, [], self._observe, self.seen, self.api,  # type: ignore[arg-type]
-            asyncio.Semaphore(8), lambda *event: self.events.append(event), SystemClock(), structlog.get_logger(),
+            "w1", MACHINE, KubeletConfig(), {}, [], self._observe, self.seen, self.api.client,  # type: ignore[arg-type]
+            asyncio.Semaphore(8), lambda *event: self.events.append(event), clock, structlog.get_logger(),
         )  # fmt: skip
         self.registration.settled.set()
         self._status = asyncio.ensure_future(self.registration.run_status_updates())
@@ -68,7 +69,7 @@ def live(test):
             await life.end()
 
     def wrapper():
-        asyncio.run(main())
+        run(main())
 
     wrapper.__name__ = test.__name__
     return wrapper
@@ -112,8 +113,7 @@ async def test_condition_change_emits_one_event(life):
 
 @live
 async def test_lease_is_renewed_immediately_after_a_conflict(life):
-    (made,) = life.api.objects[LEASES].values()
-    life.api.put(LEASES, made | {"spec": {}})
+    life.api.edit(LEASES, "kube-node-lease/w1", {"spec": None})
     await life.registration._renew_lease()
     (renewed,) = life.api.objects[LEASES].values()
     assert renewed["spec"]["holderIdentity"] == "w1"

@@ -1,4 +1,4 @@
-"""A kubelet with a simulated runtime, a fake API server and virtual time."""
+"""A kubelet with a simulated runtime, the real API server and virtual time."""
 
 import asyncio
 import contextlib
@@ -13,17 +13,26 @@ from kubus.actors.kubelet.node.machine import simulated_machine
 from kubus.actors.kubelet.node.node_kubelet import NodeKubelet
 from kubus.actors.kubelet.node.shared import BY_NODE_INDEX, SharedDependencies, node_name_index_keys
 from kubus.actors.kubelet.pods.pod_workers.sync_queue import SyncQueue
+from kubus.actors.kubelet.runtime.simulated.driver import SimulatedDriver
 from kubus.actors.kubelet.status.write_slots import WriteSlots
 from kubus.api.client.events import EventBroadcaster
 from kubus.api.config import ClusterConfig, KubeletConfig, NodeConfig
 from kubus.runtime.background import LoopExceptionHandler
 from kubus.runtime.informer import Informer
-from tests.actors.kubelet.fake_api import FakeApi, PersistentDriver
+from kubus.simulation.changes import Change
+from tests.actors.kubelet.api_server import RecordingApiServer
 from tests.actors.kubelet.sample_pods import pod
 from tests.polling import until
 from tests.sim.virtual_time import VirtualClock, run
 
 RULE = "simulated.kubus.dev/"
+
+
+class PersistentDriver(SimulatedDriver):
+    """A simulated runtime that survives kubelet restarts, as containerd does."""
+
+    def restore(self, pod: dict[str, Any], owner: str) -> None:
+        return None
 
 
 class World:
@@ -34,8 +43,8 @@ class World:
     def __init__(self, data_dir: Path, config: KubeletConfig | None = None):
         self.config = config or KubeletConfig()
         self.data_dir = data_dir
-        self.api = FakeApi()
         self.clock = VirtualClock(asyncio.get_running_loop())
+        self.api = RecordingApiServer(self.clock)
         self.driver = PersistentDriver(0.05, self.clock)
         self.failures: list[BaseException] = []
         self.worker_faults = 0  # the number of worker errors that the test expects
@@ -60,17 +69,18 @@ class World:
 
     def shared(self) -> SharedDependencies:
         """Return the shared dependencies for one kubelet process."""
-        source = self.api.source
+        api = self.api.client
         log, spawn = structlog.get_logger(), functools.partial(self._spawn, self._life)
         pods, nodes = (
-            Informer(source(name), name=name, log=log, clock=self.clock, in_slices=True) for name in ("pods", "nodes")
+            Informer(api.source(name), name=name, log=log, clock=self.clock, in_slices=True)
+            for name in ("pods", "nodes")
         )
         pods.add_index(BY_NODE_INDEX, node_name_index_keys)
         slots = WriteSlots(8)
         return SharedDependencies(
             cluster=ClusterConfig(nodes={}),
             config=NodeConfig(roles=["kubelet"], runtime="simulated", kubelet=self.config),
-            data_dir=self.data_dir, owner="test", api=self.api, broadcaster=EventBroadcaster(self.api, self.clock),
+            data_dir=self.data_dir, owner="test", api=api, broadcaster=EventBroadcaster(api, self.clock),
             status_writes=slots, heartbeats=asyncio.Semaphore(8), nodes=nodes, pods=pods, services=None,
             spawn=spawn, clock=self.clock, log=log, sync_queue=SyncQueue(slots, spawn) if self.has_sync_queue else None,
         )  # fmt: skip
@@ -96,7 +106,10 @@ class World:
 
     async def settle(self) -> None:
         """Wait until the node is ready for pods."""
-        await self.until(lambda: "status" in self.api.objects.get("nodes", {}).get("w1", {}))
+        await self.until(self.has_node_status)
+
+    def has_node_status(self) -> bool:
+        return "conditions" in self.api.objects["nodes"].get("w1", {}).get("status", {})
 
     def create(
         self, *containers: dict[str, Any], name: str = "p", rules: dict[str, str] | None = None, **spec: Any
@@ -106,6 +119,9 @@ class World:
         if rules:
             made["metadata"]["annotations"] = {RULE + key: value for key, value in rules.items()}
         self.api.put("pods", made)
+
+    def add_priority_class(self, name: str, value: int) -> None:
+        self.api.put("priorityclasses.scheduling.k8s.io", {"metadata": {"name": name}, "value": value})
 
     def status(self, name: str = "p") -> dict[str, Any]:
         return (self.api.pod(name) or {}).get("status") or {}
@@ -146,11 +162,12 @@ class World:
         node.pods.sync_all()
 
     async def _give_pod_cidrs(self) -> None:
+        changes: asyncio.Queue[Change] = asyncio.Queue()
+        self.api.feed.observe(lambda change: change.key.startswith("/registry/nodes/") and changes.put_nowait(change))
         while True:
-            for node in list(self.api.objects.get("nodes", {}).values()):
-                if not node["spec"].get("podCIDR"):
-                    self.api.put("nodes", {**node, "spec": {**node["spec"], "podCIDR": "10.0.0.0/24"}})
-            await asyncio.sleep(0.01)
+            change = await changes.get()
+            if change.old is None:
+                self.api.edit("nodes", change.new["metadata"]["name"], {"spec": {"podCIDR": "10.0.0.0/24"}})
 
 
 def scenario(

@@ -40,7 +40,7 @@ def test_disk_error_is_retried_without_crashing_the_kubelet(
     async def play(world: World) -> None:
         world.create()
         await world.until(world.ready)
-        world.api.request_deletion("p", 0)
+        world.api.request_deletion("p", 1)
         await world.until(lambda: world.api.pod("p") is None)
         assert faults == []
         messages = [event["message"] for event in world.api.events if event["reason"] == "FailedMount"]
@@ -73,7 +73,7 @@ def test_backoff_state_is_removed_with_the_pod(tmp_path: Path) -> None:
         world.create(container("web"), rules={"exit-code": "1", "run-seconds": "0.5"})
         await world.until(lambda: world.status().get("containerStatuses") and world.only()["restartCount"] > 1, 120)
         assert len(kept(world)) == 1
-        world.api.request_deletion("p", 0)
+        world.api.request_deletion("p", 1)
         await world.until(lambda: world.api.pod("p") is None)
         assert len(kept(world)) == 0
 
@@ -95,7 +95,7 @@ def test_lagging_runtime_is_polled_with_backoff_during_termination(
         world.create()
         await world.until(world.ready)
         monkeypatch.setattr(SimulatedDriver, "stop_sandbox", lagging)
-        world.api.request_deletion("p", 0)
+        world.api.request_deletion("p", 1)
         await world.until(lambda: world.api.pod("p") is None)
         assert 5 < len(stops) < 20
 
@@ -104,14 +104,18 @@ def test_lagging_runtime_is_polled_with_backoff_during_termination(
 
 def test_malformed_pod_does_not_block_other_pods(tmp_path: Path) -> None:
     async def play(world: World) -> None:
-        world.create(container("web", resources={"limits": {"cpu": "a lot"}}), name="odd")
+        await world.kill()
+        world.create(name="odd")
+        malformed = container("web", resources={"limits": {"cpu": "a lot"}})
+        world.api.edit_stored("pods", "default/odd", {"spec": {"containers": [malformed]}})
+        await world.start()
         world.create(name="even")
         await world.until(lambda: world.ready("even"))
         assert world.node is not None
         await world.until(lambda: world.node and world.node.inspect()["worker_faults"] > 1)
         assert not world.ready("odd")
         world.api.drop("pods", "default/odd")
-        world.api.request_deletion("even", 0)
+        world.api.request_deletion("even", 1)
         await world.until(lambda: not world.api.objects["pods"])
         world.worker_faults = world.node.inspect()["worker_faults"]
 

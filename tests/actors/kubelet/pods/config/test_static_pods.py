@@ -137,12 +137,12 @@ def test_static_pod_is_created_and_removed_with_its_file(tmp_path: Path) -> None
 
 def test_static_pod_starts_without_the_api_server(tmp_path: Path) -> None:
     async def play(world: World) -> None:
-        world.api.away(True)
+        world.api.set_reachable(False)
         write(world)
         await world.until(
             lambda: any(item.running_containers() for _, item in world.node.pods.pods_with_runtime_state())
         )  # type: ignore[union-attr]
-        world.api.away(False)
+        world.api.set_reachable(True)
         await world.until(lambda: ready(world))
 
     scenario(tmp_path, play, manifests=True)

@@ -1,4 +1,4 @@
-"""Tests for the CSI volume lifecycle in the kubelet, with a fake driver and a fake API server."""
+"""Tests for the CSI volume lifecycle in the kubelet, with a fake driver and the real API server."""
 
 import asyncio
 import base64
@@ -20,9 +20,10 @@ from kubus.actors.kubelet.volumes.csi.csi_volume import CsiVolume, from_inline_v
 from kubus.actors.kubelet.volumes.csi.csi_volumes import CSI_DRIVERS, CsiApiObjectReader, CsiVolumes
 from kubus.actors.kubelet.volumes.csi.drivers import CsiDrivers
 from kubus.actors.kubelet.volumes.volumes import VolumeError
+from kubus.api.meta import rfc3339
 from kubus.api.objects.attachments import ATTACHMENTS, attachment_name
 from kubus.runtime.clock import ManualClock
-from tests.actors.kubelet.fake_api import FakeApi
+from tests.actors.kubelet.api_server import RecordingApiServer
 from tests.actors.kubelet.sample_pods import pod
 from tests.actors.kubelet.volumes.csi.csi_driver import NAME, FolderDriver
 
@@ -38,11 +39,13 @@ class World:
     """One node, with a disk and an API server that survive kubelet restarts."""
 
     def __init__(self, folder: Path, **driver: Any):
-        self.places, self.api, self.clock = KubeletPaths(folder), FakeApi(), ManualClock()
+        self.places, self.clock = KubeletPaths(folder), ManualClock()
+        self.api = RecordingApiServer(self.clock)
         self.driver = FolderDriver(self.places)
         self.came: list[str] = []
         self.api.put("nodes", {"metadata": {"name": "w1"}, "status": {}})
         self.api.put(CSI_DRIVERS, {"metadata": {"name": NAME}, "spec": {"attachRequired": False, **driver}})
+        self.api.put("namespaces", {"metadata": {"name": "storage"}})
         secret = {"user": base64.b64encode(b"ada").decode()}
         self.api.put("secrets", {"metadata": {"name": "key", "namespace": "storage"}, "data": secret})
         self.plugin = Plugin(CSI, NAME, self.driver.socket, ("1.0.0",), is_in_container=False)
@@ -50,9 +53,9 @@ class World:
 
     def restart(self) -> None:
         """Simulate a kubelet restart, which keeps the on-disk records but no registered drivers."""
-        log, api = structlog.get_logger(), self.api
-        self.drivers = CsiDrivers(self.places, CsiNode(api, "w1"), self.came.append)  # type: ignore[arg-type]
-        self.attachments = VolumeAttachmentWaiter(api, "w1", self.node)  # type: ignore[arg-type]
+        log, api = structlog.get_logger(), self.api.client
+        self.drivers = CsiDrivers(self.places, CsiNode(api, "w1"), self.came.append)
+        self.attachments = VolumeAttachmentWaiter(api, "w1", self.node)
         self.volumes = CsiVolumes(
             self.places,
             self.drivers,
@@ -62,15 +65,14 @@ class World:
             self.report,
             self.clock,
             log,
-        )  # type: ignore[arg-type]
+        )
 
     def node(self) -> dict[str, Any]:
         return self.api.objects["nodes"]["w1"]
 
     def report(self) -> None:
         """Write the volumes in use to the Node's status."""
-        found = self.node()
-        self.api.put("nodes", found | {"status": found["status"] | {"volumesInUse": self.volumes.volumes_in_use}})
+        self.api.edit("nodes", "w1", {"status": {"volumesInUse": self.volumes.volumes_in_use}}, "status")
         self.attachments.node_changed()
 
 
@@ -147,7 +149,7 @@ def test_registered_drivers_are_published_in_the_api(tmp_path: Path) -> None:
         await world.drivers.deregister(successor)
         assert world.drivers.find(NAME), "that was another one"
         await world.drivers.deregister(world.plugin)
-        assert world.api.objects[CSI_NODES]["w1"]["spec"]["drivers"] == []
+        assert world.api.objects[CSI_NODES]["w1"]["spec"]["drivers"] is None
 
     asyncio.run(scenario())
 
@@ -225,10 +227,10 @@ def test_a_volume_is_mounted_once_it_is_attached(tmp_path: Path) -> None:
             assert world.node()["status"]["volumesInUse"] == [VOLUME.unique_name]
             name = attachment_name(VOLUME.source, "w1")
             status = {"attached": True, "attachmentMetadata": {"device": "/dev/sdx"}}
-            world.api.put(ATTACHMENTS, {"metadata": {"name": name}, "spec": {}, "status": status})
-            found = world.node()
+            spec = {"attacher": NAME, "nodeName": "w1", "source": {"persistentVolumeName": "pv"}}
+            world.api.put(ATTACHMENTS, {"metadata": {"name": name}, "spec": spec, "status": status})
             attached = [{"name": VOLUME.unique_name, "devicePath": ""}]
-            world.api.put("nodes", found | {"status": found["status"] | {"volumesAttached": attached}})
+            world.api.edit("nodes", "w1", {"status": {"volumesAttached": attached}}, "status")
             assert world.driver.called_methods() == []
             world.attachments.node_changed()
             await asyncio.wait_for(mounting, 20)
@@ -237,7 +239,7 @@ def test_a_volume_is_mounted_once_it_is_attached(tmp_path: Path) -> None:
             assert world.volumes.volumes_in_use == [VOLUME.unique_name], "the volume is in use right after a restart"
             await world.drivers.register(world.plugin)
             await world.volumes.unmount("uid-a")
-            assert world.node()["status"]["volumesInUse"] == []
+            assert "volumesInUse" not in world.node()["status"]
 
     asyncio.run(scenario())
 
@@ -270,11 +272,15 @@ def test_inline_volume_is_republished_with_pod_info(tmp_path: Path) -> None:
 def test_file_system_is_expanded_after_a_volume_resize(tmp_path: Path) -> None:
     async def scenario() -> None:
         world = World(tmp_path)
-        world.api.put("persistentvolumes", {"metadata": {"name": "pv"}, "spec": {"capacity": {"storage": "2Gi"}}})
+        modes = {"accessModes": ["ReadWriteOnce"]}
+        spec = {"capacity": {"storage": "2Gi"}, "csi": {"driver": NAME, "volumeHandle": "vol-1"}, **modes}
+        world.api.put("persistentvolumes", {"metadata": {"name": "pv"}, "spec": spec})
+        spec = {"resources": {"requests": {"storage": "2Gi"}}, **modes}
         pending = {"type": "FileSystemResizePending", "status": "True"}
         status = {"capacity": {"storage": "1Gi"}, "conditions": [pending, {"type": "Other", "status": "True"}]}
         claim = world.api.put(
-            "persistentvolumeclaims", {"metadata": {"name": "c", "namespace": "default"}, "status": status}
+            "persistentvolumeclaims",
+            {"metadata": {"name": "c", "namespace": "default"}, "spec": spec, "status": status},
         )
         async with world.driver.running():
             await world.drivers.register(world.plugin)
@@ -299,18 +305,20 @@ def test_file_system_is_expanded_after_a_volume_resize(tmp_path: Path) -> None:
 
 def test_volume_limit_is_updated_periodically_until_the_driver_deregisters(tmp_path: Path) -> None:
     async def scenario() -> None:
-        world = World(tmp_path, nodeAllocatableUpdatePeriodSeconds=0.01)
+        world = World(tmp_path)
+        # gRPC needs real time, and the API accepts no period below ten seconds.
+        world.api.edit_stored(CSI_DRIVERS, NAME, {"spec": {"nodeAllocatableUpdatePeriodSeconds": 0.01}})
         async with world.driver.running(), asyncio.timeout(20):
             await world.drivers.register(world.plugin)
-            changes = world.api.subscribe(CSI_NODES)
+            changes = world.api.client.source(CSI_NODES).watch(str(world.api.feed.revision))
             updates = asyncio.create_task(world.volumes.run_volume_limit_updates(NAME))
             for limit in (15, 14):
                 world.driver.limit = limit
-                _, csi_node, _ = await changes.get()
+                _, csi_node, _ = await anext(changes)
                 assert csi_node["spec"]["drivers"][0]["allocatable"] == {"count": limit}
             await world.drivers.deregister(world.plugin)
             await updates
-        assert world.api.objects[CSI_NODES]["w1"]["spec"]["drivers"] == []
+        assert world.api.objects[CSI_NODES]["w1"]["spec"]["drivers"] is None
 
     asyncio.run(scenario())
 
@@ -318,19 +326,17 @@ def test_volume_limit_is_updated_periodically_until_the_driver_deregisters(tmp_p
 def test_driver_receives_service_account_tokens(tmp_path: Path) -> None:
     async def scenario() -> None:
         world = World(tmp_path, tokenRequests=[{"audience": "cloud"}], podInfoOnMount=False)
-        until = "2030-01-01T00:00:00Z"
-
-        async def create(resource: str, obj: dict[str, Any], *_: Any, **how: Any) -> dict[str, Any]:
-            assert (resource, how["subresource"], obj["spec"]["audiences"]) == ("serviceaccounts", "token", ["cloud"])
-            return {"status": {"token": "secret", "expirationTimestamp": until}}
-
+        world.api.put("serviceaccounts", {"metadata": {"name": "default", "namespace": "default"}})
+        user = world.api.put("pods", pod(serviceAccountName="default"))
         async with world.driver.running():
             await world.drivers.register(world.plugin)
-            world.api.create = create  # type: ignore[method-assign, assignment]
-            await world.volumes.mount(named("a"), VOLUME)
+            await world.volumes.mount(user, VOLUME)
         context = dict(world.driver.last("NodePublishVolume").volume_context)
-        assert {name: json.loads(text) for name, text in context.items()} == {
-            "csi.storage.k8s.io/serviceAccount.tokens": {"cloud": {"token": "secret", "expirationTimestamp": until}}
-        }
+        assert context.keys() == {"csi.storage.k8s.io/serviceAccount.tokens"}
+        ((audience, issued),) = json.loads(context["csi.storage.k8s.io/serviceAccount.tokens"]).items()
+        assert (audience, issued["expirationTimestamp"]) == ("cloud", rfc3339(world.clock.wall() + 3600))
+        review = {"spec": {"token": issued["token"], "audiences": ["cloud"]}}
+        status = (await world.api.client.create("tokenreviews.authentication.k8s.io", review))["status"]
+        assert status["user"]["username"] == "system:serviceaccount:default:default"
 
     asyncio.run(scenario())
