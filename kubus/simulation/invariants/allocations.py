@@ -1,10 +1,11 @@
 """Checks that no address and no volume is given to two objects."""
 
 from collections.abc import Callable
+from functools import partial
 from ipaddress import ip_network
 
 from kubus.api.meta import Object
-from kubus.simulation.invariants.fields import claim_names, must_keep_running, phase_of, status_of
+from kubus.simulation.invariants.fields import claim_names, must_keep_running, node_of, phase_of, status_of
 from kubus.simulation.invariants.history import History, Record
 from kubus.simulation.invariants.violation import Violation
 
@@ -16,11 +17,19 @@ def check_pod_ips(history: History, pod: Record) -> None:
     convergence check therefore applies.
     """
     if history.is_calm:
-        _check_unique(history, pod, "pod-ip-unique", pod_ips)
+        _check_unique(history, pod, "pod-ip-unique", partial(pod_ips, history))
 
 
-def pod_ips(pod: Object) -> list[str]:
+def pod_ips(history: History, pod: Object) -> list[str]:
+    """Return the IPs that no other Pod may have.
+
+    Deleting a Node frees its Pod CIDR. As in Kubernetes, the sandboxes on that machine keep their IPs, even if the
+    kubelet registers a new Node with another CIDR.
+    """
     if pod["spec"].get("hostNetwork") or not must_keep_running(pod):
+        return []
+    node = history.latest("nodes", node_of(pod))
+    if node and (node.new is None or history.by_uid[pod["metadata"]["uid"]].binding_revision < node.created_revision):
         return []
     return [entry["ip"] for entry in status_of(pod).get("podIPs") or ()]
 

@@ -35,7 +35,7 @@ from kubus.simulation.invariants.stateful_sets import ordinals_of, revision_of, 
 def list_unconverged(history: History) -> list[str]:
     records = [record for record in history.by_key.values() if record.new is not None]
     lines = [f"{record} {difference}" for record in records for difference in _differences(history, record)]
-    addresses = Counter(address for pod in history.stored("pods") for address in pod_ips(pod.last))
+    addresses = Counter(address for pod in history.stored("pods") for address in pod_ips(history, pod.last))
     return lines + [f"{count} Pods have the IP {address}" for address, count in addresses.items() if count > 1]
 
 

@@ -61,6 +61,16 @@ def test_an_allocation_can_be_reused_but_not_shared(store, invariant, kind, fiel
         store.create(kind, "c", **fields)
 
 
+def test_a_pod_that_outlives_its_node_has_no_right_to_its_ip(store):
+    address = {"podIPs": [{"ip": "10.0.0.1"}]}
+    store.run_pod("a", status=address)
+    store.remove("w1")
+    store.create("Node", "w1")
+    store.run_pod("b", status=address)
+    with violates("pod-ip-unique", "default/c and Pod default/b"):
+        store.run_pod("c", status=address)
+
+
 @pytest.mark.parametrize("removed", ["claim", "volume"])
 def test_storage_in_use_is_kept(store, removed):
     store.create("PersistentVolumeClaim", "claim", spec={"volumeName": "volume"}, status={"phase": "Bound"})

@@ -108,6 +108,7 @@ class SimulatedDriver:
         self._behaviours: dict[str, ContainerBehavior] = {}
         self._timers: dict[str, cluster_time.Timer] = {}
         self._subscribers: list[asyncio.Queue[RuntimeEvent]] = []
+        self._networks: Sequence[ipaddress.IPv4Network | ipaddress.IPv6Network] = ()
         self._addresses: list[Iterator[str]] = [iter(())]  # unused addresses, for each podCIDR
         self._free: list[list[str]] = [[]]  # released addresses, for each podCIDR
         self._used: set[str] = set()
@@ -129,7 +130,8 @@ class SimulatedDriver:
         return RuntimeStatus(runtime_ready=True, network_ready=True, features=RuntimeFeatures(strict_groups=True))
 
     async def ensure_network(self, pod_cidrs: Sequence[str]) -> None:
-        self._addresses = [map(str, ipaddress.ip_network(cidr).hosts()) for cidr in pod_cidrs]
+        self._networks = [ipaddress.ip_network(cidr) for cidr in pod_cidrs]
+        self._addresses = [map(str, network.hosts()) for network in self._networks]
         self._free = [[] for _ in pod_cidrs]
 
     async def repair_network(self, pod_cidrs: Sequence[str]) -> bool:
@@ -177,8 +179,9 @@ class SimulatedDriver:
             return
         for runtime_id in self._containers_in(sandbox_id):
             self._mark_exited(runtime_id, SIGKILL_EXIT_CODE)
-        for free, ip in zip(self._free, status.ips, strict=False):
-            free.append(ip)
+        for network, free, ip in zip(self._networks, self._free, status.ips, strict=False):
+            if ipaddress.ip_address(ip) in network:  # a former podCIDR may now belong to another node
+                free.append(ip)
         self._used.difference_update(status.ips)
         stopped = dataclasses.replace(status.sandbox, ready=False)
         self._sandboxes[sandbox_id] = dataclasses.replace(status, sandbox=stopped, ips=())
