@@ -26,7 +26,7 @@ from kubus.actors.apiserver.storage.cache.channel import MAX_DELAY_S
 from kubus.actors.apiserver.storage.stored import encode_stored
 from kubus.actors.state.messages import Put, Txn
 from kubus.api.client import ApiClient
-from kubus.api.config import ClusterConfig
+from kubus.api.config import ClusterConfig, NetworkConfig
 from kubus.api.meta import Object, deep_copy, key_of
 from kubus.bus import BusError, Context, StreamLost
 from kubus.runtime.clock import Clock
@@ -40,8 +40,11 @@ Interceptor = Callable[[ApiRequest, Callable[[], ApiReply]], Awaitable[ApiReply]
 
 SENDER = "cli"
 REQUEST_LIMIT_S = 60.0  # of the server's virtual time
-# These plugins rely on controllers, which create the default ServiceAccounts and remove a new Node's taint.
-ADMISSION = AdmissionSettings(disabled=frozenset({"ServiceAccount", "TaintNodesByCondition"}))
+# These plugins rely on controllers, which create the default ServiceAccounts and remove taints and finalizers.
+ADMISSION = AdmissionSettings(
+    disabled=frozenset({"ServiceAccount", "TaintNodesByCondition", "StorageObjectInUseProtection"})
+)
+DUAL_STACK = NetworkConfig(pod_cidr="10.244.0.0/16,fd00:10:244::/56", service_cidr="10.96.0.0/16,fd00:10:96::/112")
 
 _open_servers: list["EmbeddedApiServer"] = []
 
@@ -166,7 +169,7 @@ class EmbeddedApiServer:
             sender.cancel()
 
     async def _start(self) -> None:
-        config = ClusterConfig(nodes={})
+        config = ClusterConfig(nodes={}, network=DUAL_STACK)
         api = Api(self._state, config, self.clock)
         api.server.admission = ADMISSION
         self._handler = BusRequestHandler(api.handler, BusIdentities(config))

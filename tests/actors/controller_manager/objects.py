@@ -35,8 +35,11 @@ def reference(owner: Object, *, controller: bool = True, block: bool = True) -> 
     }
 
 
-def template(image: str = "web:1", **labels: str) -> Object:
-    return {"metadata": {"labels": labels or {"app": "web"}}, "spec": {"containers": [{"name": "web", "image": image}]}}
+def template(image: str = "web:1", restart_policy: str = "", **labels: str) -> Object:
+    spec: Object = {"containers": [{"name": "web", "image": image}]}
+    if restart_policy:
+        spec["restartPolicy"] = restart_policy
+    return {"metadata": {"labels": labels or {"app": "web"}}, "spec": spec}
 
 
 def pod(
@@ -159,8 +162,12 @@ def plain(obj):
     return {**obj, "metadata": kept, "status": {}}
 
 
+def claim_spec(**spec) -> Object:
+    return {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}, **spec}
+
+
 def stateful_set(replicas: int = 3, **spec) -> Object:
-    claim = {"metadata": {"name": "data"}, "spec": {"accessModes": ["ReadWriteOnce"]}}
+    claim = {"metadata": {"name": "data"}, "spec": claim_spec()}
     body = {
         "replicas": replicas,
         "serviceName": "db",
@@ -176,11 +183,11 @@ def stateful_set(replicas: int = 3, **spec) -> Object:
 
 
 def job(completions: int | None = 5, parallelism: int = 3, **spec) -> Object:
-    made = template("work:1", app="web")
-    made["spec"]["restartPolicy"] = "Never"
+    made = template("work:1", restart_policy="Never")
     body = {
         "parallelism": parallelism,
         "backoffLimit": 6,
+        "manualSelector": True,
         "selector": {"matchLabels": {"app": "web"}},
         "template": made,
     }

@@ -2,8 +2,8 @@
 
 A step is: a cache learns of one change (or of all at once, as after a relist), a controller works on one key, a
 kubelet moves one Pod on, or, when there is nothing else to do, the clock jumps to the next timer. A crash throws the
-controllers and their caches away; new ones list the world afresh. The controllers, their executor and their
-expectations are the real ones; only the queue (whose timers are the simulation's) and the caches' sources are not.
+controllers and their caches away; new ones list the world afresh. The API server, the controllers, their executor and
+their expectations are real; only the queue (whose timers are the simulation's) and the caches' sources are not.
 """
 
 import asyncio
@@ -26,7 +26,7 @@ from kubus.api.objects.node_pools import SUPERVISOR
 from kubus.runtime.clock import ManualClock
 from kubus.runtime.informer import Informer
 from kubus.runtime.workqueue import RetryLimiter
-from tests.actors.controller_manager.world import Crash, Faults, World
+from tests.actors.controller_manager.api_server import Crash, Faults, FaultyApiServer
 
 Object = dict[str, Any]
 
@@ -48,10 +48,10 @@ def _run_alone(steps: Coroutine[Any, Any, None]) -> None:
 class SimulatedInformer(Informer):
     """A real informer cache whose events the simulation delivers."""
 
-    def __init__(self, world: World, resource: str):
+    def __init__(self, world: FaultyApiServer, resource: str):
         super().__init__(None, name=resource, log=structlog.get_logger())  # type: ignore[arg-type]
         self.world = world
-        self.resource = resource
+        self.resource = resource.partition("/")[0]
         self.seen = 0
 
     def relist(self) -> None:
@@ -74,7 +74,7 @@ class SimulatedInformer(Informer):
 
 
 class SimulatedCaches(SharedInformers):
-    def __init__(self, world: World):
+    def __init__(self, world: FaultyApiServer):
         super().__init__(None, None, world.clock)  # type: ignore[arg-type]
         self.world = world
         self.found: dict[str, SimulatedInformer] = {}
@@ -136,7 +136,7 @@ class Recorded:
 class SimulatedMachines:
     """A fake machine provisioner with its kubelets. A Node that has a machine is Ready."""
 
-    def __init__(self, world: World) -> None:
+    def __init__(self, world: FaultyApiServer) -> None:
         self._world = world
         self.running: set[str] = set()
 
@@ -163,7 +163,7 @@ class Simulation:
         self.seed = seed
         self.rng = random.Random(seed)
         self.clock = ManualClock()
-        self.world = World(self.clock, Faults(self.rng, **faults))
+        self.world = FaultyApiServer(self.clock, Faults(self.rng, **faults), seed)
         self.machines = SimulatedMachines(self.world)
         self.kubelets: Any = None  # for a test whose controllers send requests to kubelets
         self.classes = controllers
@@ -177,7 +177,7 @@ class Simulation:
         """Begin a term, as after a crash."""
         self.caches = SimulatedCaches(self.world)
         self.context = ControllerContext(
-            api=self.world,  # type: ignore[arg-type]
+            api=self.world.client,
             caches=self.caches,
             clock=self.clock,
             log=structlog.get_logger(),
@@ -273,18 +273,18 @@ class Simulation:
     def _may_move(self, pod: Object) -> bool:
         if "deletionTimestamp" in pod["metadata"] or not pod["spec"].get("nodeName"):
             return True
-        conditions = (pod.get("status") or {}).get("conditions")
-        return not conditions and self.fates.get(pod["spec"]["containers"][0]["image"]) != "never ready"
+        has_started = any(entry["type"] == "Ready" for entry in pod["status"].get("conditions", ()))
+        return not has_started and self.fates.get(pod["spec"]["containers"][0]["image"]) != "never ready"
 
     def move(self, pod: Object) -> None:
         key = f"{pod['metadata']['namespace']}/{pod['metadata']['name']}"
         if "deletionTimestamp" in pod["metadata"]:
             if not pod["metadata"].get("finalizers"):
-                self.world._drop("pods", pod)
+                self.world.remove("pods", pod, graceful=False)
         elif not pod["spec"].get("nodeName"):
-            self.world.edit("pods", key, {"spec": {"nodeName": f"w{self.rng.randrange(3)}"}})
+            self.world.bind(key, f"w{self.rng.randrange(3)}")
         else:
-            address = f"10.244.0.{self.world.revision % 250}"
+            address = f"10.244.0.{self.world.writes % 250}"
             now = rfc3339(self.clock.wall())
             ready = {"type": "Ready", "status": "True", "lastTransitionTime": now}
             status = {"phase": "Running", "podIP": address, "startTime": now, "conditions": [ready]}

@@ -360,11 +360,11 @@ def test_replica_count_converges_despite_crashes(seed):
     )
     world = simulation.world
     plain = {"name": "web", "namespace": "default"}
-    call = world.call
+    call = world.client.call
 
-    async def with_load(verb: str, path: str, query: str = "") -> Any:
+    async def with_load(verb: str, path: str, query: str = "", **options: Any) -> Any:
         if not path.startswith("/apis/metrics.k8s.io"):
-            return await call(verb, path, query)
+            return await call(verb, path, query, **options)
         if simulation.rng.random() < 0.1:
             raise ApiError(503, "ServiceUnavailable", "not now")
         ready = [one for one in world.all("pods") if is_ready(one)]
@@ -382,7 +382,7 @@ def test_replica_count_converges_despite_crashes(seed):
             ]
         }
 
-    world.call = with_load  # type: ignore[method-assign]
+    world.client.call = with_load  # type: ignore[method-assign]
     made = replica_set("web", 1)
     made["spec"]["template"]["spec"] = running("x")["spec"]
     del made["spec"]["template"]["spec"]["nodeName"]

@@ -86,8 +86,13 @@ WORKLOADS = {
 def simulate(workload, size):
     controller, resource, build = WORKLOADS[workload]
     simulation, obj = Simulation(0, [controller]), build(size)
-    simulation.world.put(resource, obj)
-    return simulation, f"default/{obj['metadata']['name']}"
+    key = f"default/{obj['metadata']['name']}"
+    if workload == "failed indexes":  # validation limits the size of such a Job, but the controller must not rely on it
+        simulation.world.put(resource, build(2) | {"status": {}})
+        simulation.world.edit_stored(resource, key, obj)
+    else:
+        simulation.world.put(resource, obj)
+    return simulation, key
 
 
 @pytest.mark.parametrize("workload", WORKLOADS)
@@ -184,7 +189,7 @@ def test_status_that_is_always_rejected_is_reported():
         raise errors.too_large("limit is 3 bytes")
 
     simulation, _ = simulate("ordered", 1)
-    simulation.world.update = reject
+    simulation.world.client.update = reject
     simulation.run_long(20)
     name, reason, message = simulation.recorder.events[0]
     assert (name, reason) == ("db", "ReconcileFailed") and "limit is 3 bytes" in message

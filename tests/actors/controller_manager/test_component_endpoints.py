@@ -30,6 +30,7 @@ def cluster_with(service: Object) -> Simulation:
     """Return a cluster with the Service, and with a worker that joined after the control plane started."""
     simulation = Simulation(0, [EndpointSliceController, EndpointsController, EndpointSliceMirroringController])
     simulation.config = CONFIG
+    simulation.world.put("namespaces", {"metadata": {"name": "kube-system"}})
     annotations = {NODE_ANNOTATION: "proxy=10.0.0.3:10249,dns=10.0.0.3:9153"}
     simulation.world.put("nodes", {"metadata": {"name": "w1", "annotations": annotations}, "spec": {}, "status": {}})
     simulation.world.put("services", service)

@@ -235,6 +235,7 @@ def test_dependent_of_nonexistent_owner_is_deleted(seed):
     kept = {"name": "kept", "namespace": "default", "ownerReferences": [reference(owner)]}
     lost = {"name": "lost", "namespace": "default", "ownerReferences": [reference(owner) | {"uid": "made-up"}]}
     other = {"name": "elsewhere", "namespace": "other", "ownerReferences": [reference(owner)]}
+    world.put("namespaces", {"metadata": {"name": "other"}})
     for found in (kept, lost, other):
         world.put("configmaps", {"metadata": found})
     simulation.run()

@@ -18,7 +18,10 @@ PLACE = {"driver": "gpu.example.com", "pool": "n1"}
 
 def a_slice(name: str, *devices: Object, generation: int = 1) -> Object:
     pool = {"name": "n1", "generation": generation, "resourceSliceCount": 1}
-    return {"metadata": {"name": name}, "spec": {"driver": PLACE["driver"], "pool": pool, "devices": list(devices)}}
+    return {
+        "metadata": {"name": name},
+        "spec": {"driver": PLACE["driver"], "nodeName": "n1", "pool": pool, "devices": list(devices)},
+    }
 
 
 def running(**result: Any) -> Simulation:
@@ -32,9 +35,10 @@ def running(**result: Any) -> Simulation:
     }
     pod = world.put("pods", {"metadata": {"name": "train", "namespace": "default"}, "spec": spec})
     user = {"resource": "pods", "name": "train", "uid": pod["metadata"]["uid"]}
-    allocation = {"devices": {"results": [{"device": "gpu-0", **PLACE, **result}]}}
+    allocation = {"devices": {"results": [{"request": "gpu", "device": "gpu-0", **PLACE, **result}]}}
     status = {"allocation": allocation, "reservedFor": [user]}
-    world.put(CLAIMS, {"metadata": {"name": "gpu", "namespace": "default"}, "spec": {}, "status": status})
+    spec = {"devices": {"requests": [{"name": "gpu", "exactly": {"deviceClassName": "gpu"}}]}}
+    world.put(CLAIMS, {"metadata": {"name": "gpu", "namespace": "default"}, "spec": spec, "status": status})
     world.put(SLICES, a_slice("old", {"name": "gpu-0"}))
     simulation.run()
     assert "deletionTimestamp" not in world.objects["pods"]["default/train"]["metadata"]

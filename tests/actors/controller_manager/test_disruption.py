@@ -4,15 +4,15 @@ import asyncio
 
 import pytest
 
+from kubus.actors.apiserver.resources.patch.patch import merge_patch
 from kubus.actors.controller_manager.control_loop.actions import EmitEvent, Patch, RequeueAfter, Update
 from kubus.actors.controller_manager.disruption.controller import DisruptionController, StaleDisruptionController
 from kubus.actors.controller_manager.disruption.reconcile import disallow_disruptions, reconcile, reset_stale_condition
 from kubus.actors.controller_manager.disruption.scale import ExpectedScale, sum_owner_replicas
 from kubus.actors.controller_manager.objects.scales import ScaleReader, ScaleUnavailableError
-from kubus.api.meta import get_condition, rfc3339
+from kubus.api.meta import deep_copy, get_condition, rfc3339
 from tests.actors.controller_manager.objects import NOW, Object, deployment, metadata, pod, replica_set, template
 from tests.actors.controller_manager.simulation import Simulation
-from tests.actors.controller_manager.world import merged
 
 BUDGETS = "poddisruptionbudgets.policy"
 
@@ -119,7 +119,7 @@ def test_each_owner_counts_once_and_a_replica_set_as_its_deployment():
             found = caches.get(resource, [])
             return next((one for one in found if one["metadata"]["name"] == key.partition("/")[2]), None)
 
-        scales = ScaleReader(simulation.world)
+        scales = ScaleReader(simulation.world.client)
         covered = [pod("a", owner=old), pod("b", owner=new), pod("c", owner=new), pod("d", owner=other), pod("e")]
         assert await sum_owner_replicas(covered, cached, scales) == ExpectedScale(8, ("e",))
         job = {"apiVersion": "batch/v1", "kind": "Job", "metadata": metadata("j")}
@@ -146,7 +146,7 @@ def test_stale_disruption_target_is_reset():
     assert isinstance(patch, Patch) and patch.subresource == "status"
     stays = get_condition(patch.patch["status"]["conditions"], "DisruptionTarget")
     assert (stays["status"], "reason" in stays) == ("False", False)
-    assert reset_stale_condition(merged(found, patch.patch), NOW + 500) == []
+    assert reset_stale_condition(merge_patch(deep_copy(found), patch.patch), NOW + 500) == []
     for other in (
         disrupted_pod("TerminationByKubelet"),
         disrupted_pod("PreemptionByScheduler", deleting=True),

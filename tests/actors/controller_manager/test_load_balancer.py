@@ -10,8 +10,8 @@ from kubus.actors.controller_manager.load_balancer.pool import AddressPool, Addr
 from kubus.actors.controller_manager.load_balancer.reconcile import FINALIZER
 from kubus.api.config import ClusterConfig, LoadBalancerConfig, NodeConfig
 from kubus.api.load_balancer import ANNOUNCED_BY
+from tests.actors.controller_manager.api_server import Faults, FaultyApiServer
 from tests.actors.controller_manager.simulation import Simulation
-from tests.actors.controller_manager.world import Faults, World
 
 Object = dict[str, Any]
 
@@ -28,7 +28,7 @@ def cluster(config: LoadBalancerConfig = AT_NODES, nodes: int = 2, **faults: flo
     return simulation
 
 
-def put_node(world: World, name: str, *addresses: str, **labels: str) -> None:
+def put_node(world: FaultyApiServer, name: str, *addresses: str, **labels: str) -> None:
     status = {
         "conditions": [{"type": "Ready", "status": "True"}],
         "addresses": [{"type": "InternalIP", "address": address} for address in addresses],
@@ -37,22 +37,22 @@ def put_node(world: World, name: str, *addresses: str, **labels: str) -> None:
     world.put("nodes", {"metadata": {"name": name, "labels": labels}, "spec": {}, "status": status})
 
 
-def put_service(world: World, name: str, port: int = 80, **spec: Any) -> None:
+def put_service(world: FaultyApiServer, name: str, port: int = 80, **spec: Any) -> None:
     spec = {"type": "LoadBalancer", "ports": [{"port": port, "protocol": "TCP"}], "selector": {"app": name}} | spec
     world.put("services", {"metadata": {"name": name, "namespace": "default"}, "spec": spec, "status": {}})
 
 
-def put_endpoint(world: World, service: str, node: str, ready: bool = True) -> None:
+def put_endpoint(world: FaultyApiServer, service: str, node: str, ready: bool = True) -> None:
     metadata = {"name": f"{service}-{node}", "namespace": "default", "labels": {"kubernetes.io/service-name": service}}
     endpoint = {"addresses": ["10.244.0.5"], "nodeName": node, "conditions": {"ready": ready}}
     world.put(SLICES, {"metadata": metadata, "addressType": "IPv4", "endpoints": [endpoint]})
 
 
-def silence(world: World, node: str, status: str = "Unknown") -> None:
+def silence(world: FaultyApiServer, node: str, status: str = "Unknown") -> None:
     world.edit("nodes", node, {"status": {"conditions": [{"type": "Ready", "status": status}]}}, "status")
 
 
-def service(world: World, name: str) -> Object:
+def service(world: FaultyApiServer, name: str) -> Object:
     return world.objects["services"][f"default/{name}"]
 
 
@@ -179,7 +179,7 @@ def test_changing_service_type_releases_address():
     simulation.world.edit("services", "default/web", {"spec": {"type": "ClusterIP"}})
     assert addresses(simulation, "web") == []
     metadata = service(simulation.world, "web")["metadata"]
-    assert not metadata.get("finalizers") and not metadata["annotations"]
+    assert not metadata.get("finalizers") and not metadata.get("annotations")
     assert [reason for _, reason, _ in simulation.recorder.events] == ["EnsuredLoadBalancer", "DeletedLoadBalancer"]
 
 
@@ -193,7 +193,7 @@ def test_load_balancer_class_selects_controller():
     assert addresses(simulation, "ours") and not addresses(simulation, "others")
 
 
-def give(world: World, name: str, address: str) -> None:
+def give(world: FaultyApiServer, name: str, address: str) -> None:
     """Set a Service's load balancer address, as another controller would."""
     ingress = [{"ip": address, "ipMode": "VIP"}]
     world.edit("services", f"default/{name}", {"status": {"loadBalancer": {"ingress": ingress}}}, "status")
@@ -296,7 +296,9 @@ def test_a_pool_of_both_families_gives_a_service_one_of_each():
     assert addresses(simulation, "by-ipv6") == ["fd00::c9"]
     simulation.world.edit("services", "default/web", {"spec": {"loadBalancerIP": "fd00::ca"}})
     assert addresses(simulation, "web") == ["10.0.0.200", "fd00::ca"]
-    simulation.world.edit("services", "default/web", {"spec": {"ipFamilies": ["IPv4"], "loadBalancerIP": None}})
+    simulation.world.edit(
+        "services", "default/web", {"spec": {"ipFamilyPolicy": "SingleStack", "loadBalancerIP": None}}
+    )
     assert addresses(simulation, "web") == ["10.0.0.200"]
     put_service(simulation.world, "asks", ipFamilies=["IPv6"], loadBalancerIP="fd00::ca")
     assert addresses(simulation, "asks") == ["fd00::ca"], "it was given back"

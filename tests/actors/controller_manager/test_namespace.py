@@ -1,5 +1,4 @@
 import asyncio
-import random
 
 import pytest
 
@@ -22,8 +21,8 @@ from kubus.actors.controller_manager.namespace.reconcile import (
 from kubus.api.errors import ApiError
 from kubus.api.meta import rfc3339
 from kubus.runtime.clock import ManualClock
+from tests.actors.controller_manager.api_server import FaultyApiServer
 from tests.actors.controller_manager.objects import NOW, metadata, pod
-from tests.actors.controller_manager.world import Faults, World
 
 ALL = frozenset({"list", "delete", "deletecollection"})
 PODS = ResourceType("pods", "v1", "Pod", True, ALL)
@@ -136,16 +135,9 @@ def test_discovery_reads_resources_and_not_subresources():
 
 
 def test_discovery_takes_two_requests_however_many_groups_there_are():
-    class Counting(World):
-        calls = 0
-
-        async def call(self, *args, **how):
-            self.calls += 1
-            return await super().call(*args, **how)
-
-    api = Counting(ManualClock(), Faults(random.Random(0)))
+    api = FaultyApiServer(ManualClock()).client
     found = asyncio.run(discover_resources(api))
-    assert api.calls == 2 and not found.failures
+    assert api.answers.total() == 2 and not found.failures
     assert {"pods", "deployments.apps", "jobs.batch"} <= {one.resource for one in found.types}
 
 

@@ -13,7 +13,7 @@ from tests.actors.controller_manager.simulation import Simulation
 Object = dict[str, Any]
 
 FAULTS = {"conflict": 0.05, "lost_request": 0.05, "lost_answer": 0.05, "crash": 0.03}
-DEVICES = {"devices": {"requests": [{"name": "gpu", "exactly": {"deviceClassName": "gpu"}}]}}
+DEVICES = {"devices": {"requests": [{"name": "gpu", "exactly": {"deviceClassName": "gpu", "allocationMode": "All"}}]}}
 
 
 def pod(name: str = "train", **spec: Any) -> Object:
@@ -97,11 +97,13 @@ def test_extended_resource_claim_is_deleted_with_its_pod():
     simulation = Simulation(3, [ResourceClaimController])
     world = simulation.world
     made = pod(resourceClaims=[])
-    world.put("pods", {**made, "status": {"extendedResourceClaimStatus": {"resourceClaimName": "gpus"}}})
+    mapping = {"containerName": "c", "resourceName": "example.com/gpu", "requestName": "gpu"}
+    status = {"resourceClaimName": "gpus", "requestMappings": [mapping]}
+    world.put("pods", {**made, "status": {"extendedResourceClaimStatus": status}})
     (owner,) = world.all("pods")
     metadata = {"name": "gpus", "namespace": "default", "ownerReferences": [owner_reference({**made, **owner})]}
     world.put(CLAIMS, {"metadata": metadata, "spec": DEVICES})
-    world.edit("pods", "default/train", {"spec": {"nodeName": "n1"}})
+    world.bind("default/train", "n1")
     allocate(simulation)
     simulation.run()
     (claim,) = world.all(CLAIMS)

@@ -69,9 +69,12 @@ def test_crd_change_triggers_recount():
         for name, counted in (("one", "widgets.example.com"), ("other", "gadgets.example.com")):
             made = quota({f"count/{counted}": "1"}, {"hard": {f"count/{counted}": "1"}, "used": {}})
             simulation.world.put("resourcequotas", made | {"metadata": {"name": name, "namespace": "default"}})
-            simulation.caches.found["resourcequotas"].learn()
+            simulation.caches.found["resourcequotas"].relist()
         queue.ready.clear()  # both were counted as they came
-        simulation.world.put(CRD_RESOURCE, {"metadata": {"name": "widgets.example.com"}})
+        version = {"name": "v1", "served": True, "storage": True, "schema": {"openAPIV3Schema": {"type": "object"}}}
+        names = {"plural": "widgets", "kind": "Widget"}
+        spec = {"group": "example.com", "names": names, "scope": "Namespaced", "versions": [version]}
+        simulation.world.put(CRD_RESOURCE, {"metadata": {"name": "widgets.example.com"}, "spec": spec})
         simulation.caches.found[CRD_RESOURCE].learn()
         return list(queue.timers)
 
@@ -114,7 +117,7 @@ def test_pods_are_counted_page_by_page():
     async def run() -> dict:
         simulation = Simulation(1, [ResourceQuotaController])
         simulation.world.put("resourcequotas", quota({"requests.cpu": "5", "count/pods": "9"}))
-        simulation.world.list = list_page
+        simulation.world.client.list = list_page
         await simulation.begin()
         update, _ = await simulation.controllers[0].compute_actions("default/q", None)
         return update.obj["status"]["used"]

@@ -35,8 +35,9 @@ from kubus.api.meta import rfc3339
 from kubus.cluster.keys.pki import RenewalOptions, ensure_pki
 from kubus.runtime.clock import ManualClock
 from tests.actors.apiserver.certificates_of import request_pem, signing_request
+from tests.actors.controller_manager.api_server import Faults, FaultyApiServer
+from tests.actors.controller_manager.objects import job
 from tests.actors.controller_manager.simulation import Simulation
-from tests.actors.controller_manager.world import Faults, World
 
 Object = dict[str, Any]
 
@@ -50,8 +51,8 @@ class Case(NamedTuple):
     """A test case in which `begin` creates the objects and `is_done` checks the final state."""
 
     controllers: tuple[type[Controller], ...]
-    begin: Callable[[World], Any]
-    is_done: Callable[[World], bool]
+    begin: Callable[[FaultyApiServer], Any]
+    is_done: Callable[[FaultyApiServer], bool]
 
 
 def node(name: str, **spec: Any) -> Object:
@@ -65,86 +66,95 @@ def pod(name: str, on: str, **spec: Any) -> Object:
             | spec}  # fmt: skip
 
 
-def namespaces(world: World) -> None:
-    for name in ("default", "other"):
-        world.put("namespaces", {"metadata": {"name": name}, "status": {"phase": "Active"}})
+def namespaces(world: FaultyApiServer) -> None:
+    world.put("namespaces", {"metadata": {"name": "other"}})
 
 
-def tainted(world: World) -> None:
+def tainted(world: FaultyApiServer) -> None:
     world.put("nodes", node("w0", taints=[{"key": "off", "effect": "NoExecute"}]))
     world.put("pods", pod("leaves", "w0"))
-    world.put("pods", pod("leaves-later", "w0", tolerations=[{"operator": "Exists", "tolerationSeconds": 30}]))
+    world.put(
+        "pods",
+        pod("leaves-later", "w0", tolerations=[{"operator": "Exists", "effect": "NoExecute", "tolerationSeconds": 30}]),
+    )
     world.put("pods", pod("stays", "w0", tolerations=[{"operator": "Exists"}]))
 
 
-def subnets(world: World) -> set[str]:
+def subnets(world: FaultyApiServer) -> set[str]:
     return {found["spec"].get("podCIDR") for found in world.all("nodes")} - {None}
 
 
-def ended_job(world: World) -> None:
-    done = {"type": "Complete", "status": "True", "lastTransitionTime": rfc3339(world.clock.wall())}
-    spec = {"ttlSecondsAfterFinished": 30}
-    metadata = {"name": "done", "namespace": "default"}
-    world.put("jobs.batch", {"metadata": metadata, "spec": spec, "status": {"conditions": [done]}})
+def ended_job(world: FaultyApiServer) -> None:
+    now = rfc3339(world.clock.wall())
+    done = [{"type": kind, "status": "True", "lastTransitionTime": now} for kind in ("SuccessCriteriaMet", "Complete")]
+    status = {"conditions": done, "startTime": now, "completionTime": now}
+    world.put("jobs.batch", job(ttlSecondsAfterFinished=30) | {"status": status})
 
 
-def roles(world: World) -> None:
+def rule(verb: str) -> Object:
+    return {"apiGroups": [""], "resources": ["pods"], "verbs": [verb]}
+
+
+def roles(world: FaultyApiServer) -> None:
     world.put(ROLES, {"metadata": {"name": "all"}, "rules": [],
                       "aggregationRule": {"clusterRoleSelectors": [{"matchLabels": {"to": "all"}}]}})  # fmt: skip
     for name in ("a", "b"):
-        world.put(ROLES, {"metadata": {"name": name, "labels": {"to": "all"}}, "rules": [{"verbs": [name]}]})
+        world.put(ROLES, {"metadata": {"name": name, "labels": {"to": "all"}}, "rules": [rule(name)]})
 
 
-def quota(world: World) -> None:
+def quota(world: FaultyApiServer) -> None:
     world.put("resourcequotas", {"metadata": {"name": "q", "namespace": "default"}, "spec": {"hard": {"pods": "9"}}})
     for number in range(3):
         world.put("pods", pod(f"p{number}", "w0"))
 
 
-def expired_token(world: World) -> None:
+def expired_token(world: FaultyApiServer) -> None:
+    world.put("namespaces", {"metadata": {"name": "kube-system"}})
     expiration = base64.b64encode(rfc3339(world.clock.wall() + 60).encode()).decode()
     metadata = {"name": "bootstrap-token-abcdef", "namespace": "kube-system"}
     world.put("secrets", {"metadata": metadata, "data": {"expiration": expiration}})
 
 
-def kubelets_that_join(world: World) -> None:
+def kubelets_that_join(world: FaultyApiServer) -> None:
     for number in (1, 2):
         pem = request_pem(f"system:node:w{number}", ("system:nodes",))
-        world.put(CSRS, signing_request(f"w{number}", KUBELET_CLIENT_SIGNER, pem, username="system:bootstrap:abcdef"))
+        world.put(CSRS, signing_request(f"w{number}", KUBELET_CLIENT_SIGNER, pem))
 
 
 def is_signed(csr: Object) -> bool:
     return bool((csr.get("status") or {}).get("certificate"))
 
 
-def approved_and_unreadable(world: World) -> None:
+def approved_and_unreadable(world: FaultyApiServer) -> None:
     approved = {"type": "Approved", "status": "True", "lastUpdateTime": rfc3339(world.clock.wall())}
-    world.put(CSRS, signing_request("odd", API_CLIENT_SIGNER, b"no request") | {"status": {"conditions": [approved]}})
+    world.put(CSRS, signing_request("odd", API_CLIENT_SIGNER, request_pem("ada", ())))
+    world.edit(CSRS, "odd", {"status": {"conditions": [approved]}}, "approval")
+    world.edit_stored(CSRS, "odd", {"spec": {"request": base64.b64encode(b"no request").decode()}})
 
 
-def accounts_with_tokens(world: World) -> None:
+def accounts_with_tokens(world: FaultyApiServer) -> None:
     world.put("serviceaccounts", {"metadata": {"name": "robot", "namespace": "default"}})
     for name in ("robot", "gone"):
         metadata = {"name": name, "namespace": "default", "annotations": {ACCOUNT_NAME_ANNOTATION: name}}
         world.put("secrets", {"metadata": metadata, "type": SECRET_TYPE})
 
 
-def deleted_namespace(world: World) -> None:
+def deleted_namespace(world: FaultyApiServer) -> None:
     for name in ("going", "staying"):
         world.put("namespaces", {"metadata": {"name": name}, "spec": {"finalizers": ["kubernetes"]}})
         for resource in ("configmaps", "secrets", "pods"):
             for number in range(2):
                 metadata = {"name": f"a{number}", "namespace": name}
-                world.put(resource, {"metadata": metadata, "spec": {"containers": [{"image": "c:1"}]}})
+                world.put(resource, (pod("", "") if resource == "pods" else {}) | {"metadata": metadata})
     world.remove("namespaces", world.objects["namespaces"]["going"])
 
 
-def namespaces_used(world: World) -> list[set[str]]:
+def namespaces_used(world: FaultyApiServer) -> list[set[str]]:
     used = [{found["metadata"]["namespace"] for found in world.all(one)} for one in ("configmaps", "secrets", "pods")]
-    return [{found["metadata"]["name"] for found in world.all("namespaces")}, *used]
+    return [{found["metadata"]["name"] for found in world.all("namespaces")} - {"default"}, *used]
 
 
-def replicated(world: World) -> None:
+def replicated(world: FaultyApiServer) -> None:
     labels = {"app": "web"}
     template = {"metadata": {"labels": labels}, "spec": {"containers": [{"name": "c", "image": "c:1"}]}}
     spec = {"replicas": 3, "selector": labels, "template": template}
@@ -184,7 +194,7 @@ CASES = {
     "aggregated roles": Case(
         (ClusterRoleAggregationController,),
         roles,
-        lambda world: world.objects[ROLES]["all"]["rules"] == [{"verbs": ["a"]}, {"verbs": ["b"]}],
+        lambda world: world.objects[ROLES]["all"]["rules"] == [rule("a"), rule("b")],
     ),
     "a namespace that is deleted": Case(
         (NamespaceController,), deleted_namespace, lambda world: namespaces_used(world) == [{"staying"}] * 4
@@ -201,7 +211,7 @@ CASES = {
     ),
     "certificate requests": Case(
         (CsrCleanerController,),
-        lambda world: world.put(CSRS, {"metadata": {"name": "old"}, "spec": {}}),
+        lambda world: world.put(CSRS, signing_request("old", API_CLIENT_SIGNER, request_pem("ada", ()))),
         lambda world: not world.all(CSRS),
     ),
     "bootstrap tokens": Case((TokenCleaner,), expired_token, lambda world: not world.all("secrets")),

@@ -31,9 +31,9 @@ from kubus.api.config import ClusterConfig
 from kubus.bus import DeadlineExceeded
 from kubus.runtime.clock import ManualClock, SystemClock
 from tests import polling
-from tests.actors.controller_manager.objects import pod
+from tests.actors.controller_manager.api_server import FaultyApiServer
+from tests.actors.controller_manager.objects import pod, template
 from tests.actors.controller_manager.simulation import Recorded, SimulatedCaches, SimulatedMachines
-from tests.actors.controller_manager.world import Faults, World
 
 KEY = "default/web"
 
@@ -43,13 +43,13 @@ class Bench:
 
     def __init__(self):
         self.clock = ManualClock()
-        self.world = World(self.clock, Faults(random.Random(0)))
+        self.world = FaultyApiServer(self.clock)
         self.recorder = Recorded()
         self.expectations = Expectations()
         self.shown = {}
         self.leads = True
         self.executor = ActionExecutor(
-            self.world,
+            self.world.client,
             self.recorder,
             self.fence,
             self.clock,
@@ -78,7 +78,7 @@ def bench():
 
 
 def new_pod(**more):
-    return {"metadata": {"generateName": "web-", "namespace": "default", **more}, "spec": {}}
+    return {"metadata": {"generateName": "web-", "namespace": "default", **more}, "spec": template()["spec"]}
 
 
 def raising(error):
@@ -108,7 +108,7 @@ def test_long_name_prefix_is_truncated(bench):
 
 
 def test_actions_after_rejected_write_are_skipped(bench):
-    bench.world.create = raising(errors.forbidden("pods", "web", "exceeded quota"))
+    bench.world.client.create = raising(errors.forbidden("pods", "web", "exceeded quota"))
     failed = EmitEvent(pod("web"), "Warning", "FailedCreate", "Error creating: {error}")
     outcome = bench.run(Create("pods", new_pod(), failed=failed), EmitEvent(pod("web"), "Normal", "Never", ""))
     assert outcome.retry
@@ -119,7 +119,7 @@ def test_actions_after_rejected_write_are_skipped(bench):
 
 
 def test_requeue_timer_survives_rejected_write(bench):
-    bench.world.create = raising(errors.forbidden("pods", "web", "no"))
+    bench.world.client.create = raising(errors.forbidden("pods", "web", "no"))
     assert bench.run(Create("pods", new_pod()), RequeueAfter(9.0)).requeue_after_s == 9.0
 
 
@@ -134,14 +134,14 @@ def test_slow_start_stops_after_first_rejection(bench):
         requests.append(obj)
         raise errors.forbidden("pods", "", "quota")
 
-    bench.world.create = refuse
+    bench.world.client.create = refuse
     outcome = bench.run(Batch(tuple(Create("pods", new_pod()) for _ in range(50)), slow_start=True))
     assert len(requests) == 1
     assert outcome.failure.reason == "Forbidden"
 
 
 def test_slow_start_doubles_until_a_group_fails(bench):
-    create, requests = bench.world.create, []
+    create, requests = bench.world.client.create, []
 
     async def refuse_the_fifth(resource, obj, namespace=None):
         requests.append(obj)
@@ -149,13 +149,13 @@ def test_slow_start_doubles_until_a_group_fails(bench):
             raise errors.forbidden("pods", "", "quota")
         return await create(resource, obj, namespace)
 
-    bench.world.create = refuse_the_fifth
+    bench.world.client.create = refuse_the_fifth
     assert bench.run(Batch(tuple(Create("pods", new_pod()) for _ in range(50)), slow_start=True)).retry
     assert len(requests) == 1 + 2 + 4
 
 
 def test_failed_tolerant_batch_does_not_stop_later_actions(bench):
-    bench.world.create = raising(errors.forbidden("pods", "", "quota"))
+    bench.world.client.create = raising(errors.forbidden("pods", "", "quota"))
     outcome = bench.run(
         Batch((Create("pods", new_pod()),), tolerant=True), EmitEvent(pod("web"), "Normal", "After", "")
     )
@@ -165,7 +165,7 @@ def test_failed_tolerant_batch_does_not_stop_later_actions(bench):
 
 def test_conflict_waits_for_cache_without_failure(bench):
     made = bench.world.put("pods", new_pod(name="a"))
-    stale = {**made, "metadata": {**made["metadata"], "resourceVersion": "0"}}
+    stale = {**made, "metadata": {**made["metadata"], "resourceVersion": "1"}}
     bench.shown["default/a"] = stale
     outcome = bench.run(Update("pods", stale))
     assert outcome.retry
@@ -196,7 +196,7 @@ def test_deleting_cached_object_records_expectation(bench):
 
 
 def test_create_without_response_waits_briefly_for_object(bench):
-    bench.world.create = raising(DeadlineExceeded("no answer"))
+    bench.world.client.create = raising(DeadlineExceeded("no answer"))
     outcome = bench.run(Create("pods", new_pod()))
     assert outcome.retry
     assert outcome.failure is None
@@ -206,7 +206,7 @@ def test_create_without_response_waits_briefly_for_object(bench):
 def test_write_to_terminating_namespace_is_not_retried(bench):
     refusal = errors.forbidden("pods", "a", "because it is being terminated")
     refusal.details["causes"] = [{"reason": "NamespaceTerminating", "message": "", "field": "metadata.namespace"}]
-    bench.world.create = raising(refusal)
+    bench.world.client.create = raising(refusal)
     outcome = bench.run(Create("pods", new_pod()))
     assert (outcome.retry, outcome.failure) == (False, None)
 
@@ -255,10 +255,10 @@ class Echo(Controller):
 
 async def shell(troubles, until):
     """Run the shell with its real queue until a condition holds."""
-    world = World(ManualClock(), Faults(random.Random(0)))
+    world = FaultyApiServer(ManualClock())
     caches = SimulatedCaches(world)
     context = ControllerContext(
-        api=world,
+        api=world.client,
         caches=caches,
         clock=SystemClock(),
         log=structlog.get_logger(),

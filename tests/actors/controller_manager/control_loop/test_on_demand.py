@@ -14,7 +14,10 @@ SIGNS = (ControllerStartTrigger("pods", lambda pod: bool(pod["spec"].get("resour
 
 
 def pod(name: str, **spec: object) -> dict:
-    return {"metadata": {"name": name, "namespace": "default"}, "spec": {"containers": [], **spec}}
+    return {
+        "metadata": {"name": name, "namespace": "default"},
+        "spec": {"containers": [{"name": "c", "image": "c:1"}], **spec},
+    }
 
 
 def test_controller_starts_on_first_object_and_sees_existing_objects():

@@ -29,6 +29,7 @@ SELECTORS = [
 def cache_of(resource: str, objects: list[dict[str, Any]]) -> tuple[Any, Any]:
     simulation = Simulation(1, [])
     simulation.start()
+    simulation.world.put("namespaces", {"metadata": {"name": "other"}})
     for obj in objects:
         for namespace in ("default", "other"):
             simulation.world.put(resource, obj | {"metadata": obj["metadata"] | {"namespace": namespace}})

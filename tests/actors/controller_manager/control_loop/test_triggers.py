@@ -57,13 +57,13 @@ def test_trigger_is_optional_on_the_wire():
 
 def record_triggers(simulation: Simulation, verb: str) -> list[Trigger | None]:
     """Return a list that receives the trigger of each request with this verb."""
-    found, send = [], getattr(simulation.world, verb)
+    found, send = [], getattr(simulation.world.client, verb)
 
     def record_and_send(*arguments, **options):
         found.append(current_trigger())
         return send(*arguments, **options)
 
-    setattr(simulation.world, verb, record_and_send)
+    setattr(simulation.world.client, verb, record_and_send)
     return found
 
 
@@ -81,7 +81,7 @@ def converge_before_and_after(simulation: Simulation, change) -> None:
 def test_object_from_the_initial_list_is_not_a_trigger():
     simulation = Simulation(1, [ServiceAccountController])
     world, triggers = simulation.world, record_triggers(simulation, "create")
-    world.put("namespaces", {"metadata": {"name": "listed"}})
+    assert list(world.objects["namespaces"]) == ["default"]
     converge_before_and_after(simulation, lambda: world.put("namespaces", {"metadata": {"name": "watched"}}))
     assert [trigger and (trigger.key, trigger.event) for trigger in triggers] == [None, ("watched", "created")]
 

@@ -34,7 +34,7 @@ def test_turns_are_granted_in_the_order_of_the_requests() -> None:
 
 def test_a_small_replica_set_scales_while_large_ones_are_blocked() -> None:
     simulation = Simulation(1, [])
-    world, create = simulation.world, simulation.world.create
+    world, create = simulation.world, simulation.world.client.create
     blocked: set[str] = set()
     unblocked = asyncio.Event()
 
@@ -63,7 +63,7 @@ def test_a_small_replica_set_scales_while_large_ones_are_blocked() -> None:
         await run_until(lambda: len(world.all("pods")) == sum(sizes.values()))
         running.cancel()
 
-    world.create = create_slowly  # type: ignore[method-assign, assignment]
+    world.client.create = create_slowly  # type: ignore[method-assign, assignment]
     sizes = {f"large{number}": LARGE for number in range(DEFAULT_WORKER_COUNT + 1)} | {"small": 2}
     for name, replicas in sizes.items():
         found = replica_set(name, replicas, labels={"app": name})

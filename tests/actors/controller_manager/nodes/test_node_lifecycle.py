@@ -214,7 +214,7 @@ class TaintedNode:
         self.simulation.clock.advance(3600)
 
     def add_pod(self, *tolerations):
-        spec = {"containers": [], "nodeName": "w1", "tolerations": list(tolerations)}
+        spec = {"containers": [{"name": "c", "image": "c:1"}], "nodeName": "w1", "tolerations": list(tolerations)}
         self.simulation.world.put("pods", {"metadata": {"name": "a", "namespace": "default"}, "spec": spec})
 
     def set_taints(self, *taints):
@@ -229,7 +229,7 @@ class TaintedNode:
 
 def test_a_toleration_counts_from_the_pods_arrival_and_ends_in_an_eviction():
     cluster = TaintedNode()
-    cluster.add_pod({"operator": "Exists", "tolerationSeconds": 30})
+    cluster.add_pod({"operator": "Exists", "effect": "NoExecute", "tolerationSeconds": 30})
     assert cluster.actions_after(0) == [RequeueAfter(30.0)]
     cluster.set_taints({**TAINT, "key": "other"})
     assert cluster.actions_after(20) == [RequeueAfter(10.0)]
@@ -242,7 +242,9 @@ def test_a_toleration_counts_from_the_pods_arrival_and_ends_in_an_eviction():
 
 def test_a_taint_that_is_tolerated_without_limit_does_not_run_down_the_next_one():
     cluster = TaintedNode()
-    cluster.add_pod({"key": "k", "operator": "Exists"}, {"operator": "Exists", "tolerationSeconds": 30})
+    cluster.add_pod(
+        {"key": "k", "operator": "Exists"}, {"operator": "Exists", "effect": "NoExecute", "tolerationSeconds": 30}
+    )
     assert cluster.actions_after(0) == []
     cluster.set_taints(TAINT, {**TAINT, "key": "other"})
     assert cluster.actions_after(100) == [RequeueAfter(30.0)]

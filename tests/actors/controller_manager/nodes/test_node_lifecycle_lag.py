@@ -4,6 +4,7 @@ import asyncio
 
 from kubus.actors.controller_manager.control_loop.actions import Update
 from kubus.actors.controller_manager.nodes.node_lifecycle.controller import LEASES, NodeLifecycleController
+from kubus.api.meta import rfc3339
 from tests.actors.controller_manager.objects import metadata, node
 from tests.actors.controller_manager.simulation import Simulation
 
@@ -16,11 +17,13 @@ class OneNode:
     def __init__(self) -> None:
         self.simulation = Simulation(0, [NodeLifecycleController])
         self.simulation.world.put("nodes", node("w1"))
+        self.simulation.world.put("namespaces", {"metadata": {"name": "kube-node-lease"}})
+        self.simulation.world.put("namespaces", {"metadata": {"name": "kube-system"}})
         self.renew("w1")
         self.simulation.start()
 
     def renew(self, name: str, namespace: str = "kube-node-lease") -> None:
-        spec = {"renewTime": str(self.simulation.clock.monotonic())}
+        spec = {"renewTime": rfc3339(self.simulation.clock.wall()).replace("Z", ".000000Z")}
         world = self.simulation.world
         if f"{namespace}/{name}" in world.objects[LEASES]:
             world.edit(LEASES, f"{namespace}/{name}", {"spec": spec})

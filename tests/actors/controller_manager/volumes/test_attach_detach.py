@@ -6,6 +6,7 @@ import pytest
 
 from kubus.actors.controller_manager.volumes.attach_detach.controller import AttachDetachController
 from kubus.api.objects.attachments import ATTACHMENTS, attachment_name, unique_name
+from tests.actors.controller_manager.objects import claim_spec
 from tests.actors.controller_manager.simulation import Simulation
 
 Object = dict[str, Any]
@@ -26,10 +27,10 @@ def started(seed: int, mode: str = "ReadWriteOnce", **faults: float) -> Simulati
     for name in ("w0", "w1"):
         ready = {"type": "Ready", "status": "True"}
         world.put("nodes", {"metadata": {"name": name}, "spec": {}, "status": {"conditions": [ready]}})
-    claim = {"metadata": {"name": "data", "namespace": "default"}, "spec": {"volumeName": "pv"}}
+    claim = {"metadata": {"name": "data", "namespace": "default"}, "spec": claim_spec(volumeName="pv")}
     world.put("persistentvolumeclaims", claim)
     spec = {"csi": SOURCE, "accessModes": [mode], "claimRef": {"namespace": "default", "name": "data"}}
-    world.put("persistentvolumes", {"metadata": {"name": "pv"}, "spec": spec})
+    world.put("persistentvolumes", {"metadata": {"name": "pv"}, "spec": spec | {"capacity": {"storage": "1Gi"}}})
     world.put("pods", pod("first", "w0"))
     return simulation
 

@@ -7,6 +7,7 @@ from kubus.actors.controller_manager.volumes.attributes_class import (
     FINALIZER,
     AttributesClassProtectionController,
 )
+from tests.actors.controller_manager.objects import claim_spec
 from tests.actors.controller_manager.simulation import Simulation
 
 FAULTS = {"conflict": 0.05, "lost_request": 0.05, "lost_answer": 0.05, "crash": 0.03}
@@ -17,11 +18,20 @@ def test_class_is_deleted_only_when_unused(seed):
     simulation = Simulation(seed, [AttributesClassProtectionController], **FAULTS)
     world = simulation.world
     for name in ("gold", "free"):
-        world.put(ATTRIBUTES_CLASSES, {"metadata": {"name": name}, "driverName": "disk.example.com"})
-    named = {"spec": {"volumeAttributesClassName": "gold"}}
-    claim = {"metadata": {"name": "data", "namespace": "default"}, **named, "status": {}}
+        world.put(
+            ATTRIBUTES_CLASSES,
+            {"metadata": {"name": name}, "driverName": "disk.example.com", "parameters": {"tier": name}},
+        )
+    named = {"volumeAttributesClassName": "gold"}
+    claim = {
+        "metadata": {"name": "data", "namespace": "default"},
+        "spec": claim_spec(**named),
+        "status": {"phase": "Bound"},
+    }
     world.put("persistentvolumeclaims", claim)
-    world.put("persistentvolumes", {"metadata": {"name": "pv"}, **named})
+    source = {"driver": "disk.example.com", "volumeHandle": "vol-1"}
+    spec = {"csi": source, "accessModes": ["ReadWriteOnce"], "capacity": {"storage": "1Gi"}, **named}
+    world.put("persistentvolumes", {"metadata": {"name": "pv"}, "spec": spec})
     simulation.run()
     assert all(found["metadata"]["finalizers"] == [FINALIZER] for found in world.all(ATTRIBUTES_CLASSES))
     for name in ("gold", "free"):

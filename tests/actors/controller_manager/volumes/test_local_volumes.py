@@ -21,6 +21,7 @@ from kubus.api.machine.volume_store import list_volumes
 from kubus.api.objects import local_volumes as local
 from kubus.api.objects.node_selector import matches_selector
 from kubus.bus import Request, Unavailable
+from tests.actors.controller_manager.objects import reference, replica_set
 from tests.actors.controller_manager.simulation import Simulation
 
 Object = dict[str, Any]
@@ -306,7 +307,7 @@ def test_migration_prefers_data_to_an_empty_directory_and_reschedules_a_stranded
     write(cluster.directory("w2"), "data")
     cluster.start("w1")
     cluster.start("w2")
-    cluster.add_pod("w1", has_started=False, ownerReferences=[{"controller": True}])
+    cluster.add_pod("w1", has_started=False, ownerReferences=[reference(replica_set("web", 1))])
     cluster.run()
     assert cluster.reachable_from == ["w2"]
     assert cluster.world.all("pods") == []

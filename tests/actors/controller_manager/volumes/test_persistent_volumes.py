@@ -396,7 +396,10 @@ def test_a_pod_with_a_node_name_does_not_start_a_delayed_binding():
     world.put("persistentvolumeclaims", plain(claim(storage_class="late")))
     volumes = [{"name": "v", "persistentVolumeClaim": {"claimName": "data"}}]
     world.put(
-        "pods", plain(bound_pod("user", spec={"containers": [{"image": "c"}], "nodeName": "w1", "volumes": volumes}))
+        "pods",
+        plain(
+            bound_pod("user", spec={"containers": [{"name": "c", "image": "c"}], "nodeName": "w1", "volumes": volumes})
+        ),
     )
     simulation.run()
     assert not world.all("persistentvolumes")

@@ -19,7 +19,10 @@ def cron_job(schedule: str = "*/5 * * * *", last: float | None = None, made: flo
         "concurrencyPolicy": "Allow",
         "successfulJobsHistoryLimit": 3,
         "failedJobsHistoryLimit": 1,
-        "jobTemplate": {"metadata": {"labels": {"a": "b"}}, "spec": {"template": template("work:1")}},
+        "jobTemplate": {
+            "metadata": {"labels": {"a": "b"}},
+            "spec": {"template": template("work:1", restart_policy="Never")},
+        },
     }
     found = metadata("tidy") | {"creationTimestamp": rfc3339(made)}
     status = {"lastScheduleTime": rfc3339(last)} if last is not None else {}

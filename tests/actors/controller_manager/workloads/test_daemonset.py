@@ -62,7 +62,7 @@ class World(Simulation):
         if "deletionTimestamp" in pod["metadata"] or pod["spec"].get("nodeName"):
             super().move(pod)
         else:
-            self.world.edit("pods", f"default/{pod['metadata']['name']}", {"spec": {"nodeName": target_node_name(pod)}})
+            self.world.bind(f"default/{pod['metadata']['name']}", target_node_name(pod))
 
 
 def tainted(effect: str, key: str = "a") -> Object:

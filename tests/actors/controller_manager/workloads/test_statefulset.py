@@ -10,7 +10,7 @@ from kubus.actors.controller_manager.workloads.statefulset.controller import Sta
 from kubus.actors.controller_manager.workloads.statefulset.identity import ordinal_of, revision_of
 from kubus.api import errors
 from kubus.api.meta import deep_copy
-from tests.actors.controller_manager.objects import Object, metadata, stateful_set, template
+from tests.actors.controller_manager.objects import Object, claim_spec, metadata, stateful_set, template
 from tests.actors.controller_manager.simulation import Simulation
 
 SEEDS = range(10)
@@ -240,9 +240,10 @@ def test_revision_that_differs_only_in_empty_fields_is_reused():
     world = World(0, stateful_set(1), {})
     world.run()
     (revision,) = world.world.all("controllerrevisions.apps")
-    stored = revision["data"]["spec"]["template"]
-    stored["metadata"] = stored["metadata"] | {"creationTimestamp": None}
-    stored["spec"] = {"containers": [stored["spec"]["containers"][0] | {"resources": {}, "env": []}]}
+    stored = deep_copy(revision["data"]["spec"]["template"])
+    stored["metadata"]["creationTimestamp"] = None
+    stored["spec"]["containers"][0] |= {"resources": {}, "env": []}
+    revision["data"]["spec"]["template"] = stored  # as the informer lists it; a merge patch cannot store a null
     before = world.pods[0]["metadata"]["uid"]
     world.run()
     assert world.pods[0]["metadata"]["uid"] == before and len(world.world.all("controllerrevisions.apps")) == 1
@@ -262,7 +263,9 @@ def test_no_revision_is_created_during_foreground_deletion():
 def test_stateful_set_controls_its_claims_unless_they_have_another_controller():
     world = World(0, stateful_set(2, persistentVolumeClaimRetentionPolicy={"whenDeleted": "Delete"}), {})
     other = {"apiVersion": "v1", "kind": "Other", "name": "other", "uid": "other", "controller": True}
-    world.world.put("persistentvolumeclaims", {"metadata": metadata("data-db-1", ownerReferences=[other]), "spec": {}})
+    world.world.put(
+        "persistentvolumeclaims", {"metadata": metadata("data-db-1", ownerReferences=[other]), "spec": claim_spec()}
+    )
     world.run()
     claims = world.world.objects["persistentvolumeclaims"]
     owners = [claims[f"default/data-db-{ordinal}"]["metadata"]["ownerReferences"] for ordinal in range(2)]
@@ -275,14 +278,14 @@ def test_stateful_set_controls_its_claims_unless_they_have_another_controller():
 
 def test_status_is_written_although_pods_are_rejected():
     world = World(0, stateful_set(1), {})
-    create = world.world.create
+    create = world.world.client.create
 
     async def reject_pods(resource: str, *arguments) -> Object:
         if resource == "pods":
             raise errors.forbidden("pods", "db-0", "exceeded quota")
         return await create(resource, *arguments)
 
-    world.world.create = reject_pods
+    world.world.client.create = reject_pods
     world.run_long(50)
     assert world.pods == {} and world.set["status"]["observedGeneration"] == 1
 
