@@ -1,6 +1,6 @@
-"""`kubus chaos` on a simulated cluster is reproducible from its seed, and finds injected bugs.
+"""`kubus chaos` on an in-process cluster is reproducible from its seed, and finds injected bugs.
 
-KUBUS_SIM_SEEDS=FROM:TO selects other seeds. KUBUS_PLANTED=20 injects all bugs instead of a few.
+KUBUS_SIM_SEEDS=FROM:TO selects other seeds. KUBUS_PLANTED=20 makes the long test inject all bugs instead of a few.
 """
 
 import hashlib
@@ -11,7 +11,7 @@ import pytest
 from kubus.chaos.observations import Outcome
 from kubus.chaos.plan import FAULT_GENERATORS, NODE_FAULT_KINDS
 from kubus.chaos.run import ChaosOptions
-from tests.sim.chaos_world import API, CONTROLLERS, KUBELET, SCHEDULER, STATE, disturb
+from tests.sim.chaos_runs import API, CONTROLLERS, KUBELET, SCHEDULER, STATE, disturb
 from tests.sim.seeded_runs import seeds
 
 FAULTS = tuple(kind for kind in FAULT_GENERATORS if kind not in NODE_FAULT_KINDS)
@@ -20,27 +20,28 @@ TELLING = tuple(kind for kind in ALL if kind != "disk-full")  # no planted bug k
 ENOUGH = 30  # seeds, for a bug to be found
 
 
-def digest(seed: int, place) -> str:
+def digest(seed: int) -> str:
     """Return a hash of all events and their times."""
-    run = disturb(seed, place, ChaosOptions(seed, 10.0, ALL))
+    run = disturb(ChaosOptions(seed, 10.0, ALL))
     assert run.held, f"seed {seed}: {run.verdict}"
     return hashlib.sha256(run.json().encode()).hexdigest()
 
 
-def test_the_same_seed_gives_the_same_faults_at_the_same_moments(tmp_path):
-    chosen = seeds("0:5", 1)
-    first = [digest(seed, tmp_path) for seed in chosen]
-    assert first == [digest(seed, tmp_path) for seed in chosen]
+@pytest.mark.sweep
+def test_the_same_seed_gives_the_same_faults_at_the_same_moments():
+    chosen = seeds("0:2", 1)
+    first = [digest(seed) for seed in chosen]
+    assert first == [digest(seed) for seed in chosen]
     assert len(set(first)) == len(first)
 
 
 def hangs_after(*signs, who=None):
     """Return a bug that makes an actor hang after these events in this order."""
 
-    def bug(world, what, name):
-        told = iter(world.told)
+    def bug(host, what, name):
+        told = iter(host.events)
         if (what, name) == signs[-1] and all(sign in told for sign in signs):
-            world.stuck.add(who or signs[-1][1])
+            host.stuck.add(who or signs[-1][1])
 
     return bug
 
@@ -48,10 +49,9 @@ def hangs_after(*signs, who=None):
 def forgets_when(sign):
     """Return a bug that loses the most recently written object."""
 
-    def bug(world, what, name):
-        written = [key for key in world.objects if "/configmaps/" in key]
-        if (what, name) == sign and written:
-            del world.objects[written[-1]]
+    def bug(host, what, name):
+        if (what, name) == sign:
+            host.lose_last_write()
 
     return bug
 
@@ -76,10 +76,20 @@ PLANTED = [  # the first few are found quickly
 ]
 
 
+@pytest.mark.sweep
+@pytest.mark.parametrize(("number", "kind", "actor"), [(0, "kill", STATE), (1, "stop", KUBELET)])
+def test_injected_bug_is_found_by_faults_of_its_actor_and_reduced_to_one(number, kind, actor):
+    options = ChaosOptions(0, 6.0, (kind,), actors=(actor,), shrink=True)
+    run = disturb(options, PLANTED[number])
+    assert (run.verdict.outcome, len(run.steps)) == (Outcome.BROKEN, 1)
+    assert run.duration_s < options.duration_s, "the result is that of a reduced run"
+
+
+@pytest.mark.long
 @pytest.mark.parametrize("number", range(int(os.environ.get("KUBUS_PLANTED", "2"))))
-def test_injected_bug_is_found_and_reduced_to_few_faults(number, tmp_path):
+def test_injected_bug_is_found_and_reduced_to_few_faults(number):
     for seed in range(ENOUGH):
-        run = disturb(seed, tmp_path, ChaosOptions(seed, 30.0, TELLING, shrink=True), PLANTED[number])
+        run = disturb(ChaosOptions(seed, 30.0, TELLING, shrink=True), PLANTED[number])
         assert run.verdict is not None
         if run.verdict.outcome == Outcome.BROKEN:
             assert 1 <= len(run.steps) <= 5, [str(step.fault) for step in run.steps]

@@ -1,0 +1,163 @@
+"""Runs `kubus chaos` unchanged against an in-process cluster, optionally with an injected bug."""
+
+import asyncio
+import errno
+import resource
+import signal
+from collections.abc import Callable
+from typing import Any
+from unittest.mock import Mock, patch
+
+from kubus.actors.apiserver.messages import ApiRequest
+from kubus.api.errors import ApiError
+from kubus.bus import BusError, Client, Empty, RemoteError, Server, Unavailable, ipc_endpoint
+from kubus.bus.address import node_of
+from kubus.chaos.observations import ACTOR_EVENT
+from kubus.chaos.processes import ActorProcesses
+from kubus.chaos.run import ChaosOptions, ChaosRunner
+from kubus.chaos.site import LocalClusterLayout
+from kubus.chaos.steady_state import NAMESPACE
+from kubus.chaos.timeline import Timeline, TimelineRecorder
+from kubus.runtime.clock import SystemClock
+from kubus.runtime.supervisor import messages
+from kubus.runtime.supervisor.control import _build_child_status
+from kubus.runtime.supervisor.events import RestartRequested
+from kubus.simulation.cluster import InProcessCluster
+from kubus.simulation.world.process import SimulatedProcess
+
+STATE, API, SCHEDULER, CONTROLLERS, KUBELET = (
+    "state@m1", "apiserver@m1", "scheduler@m1", "controller-manager@m1", "kubelet@w1",
+)  # fmt: skip
+RUN_LIMIT_S = 36_000.0  # of virtual time; shrinking repeats the run many times
+RETRY_S = 0.1
+
+Bug = Callable[["ChaosHost", str, str], None]  # receives an event (killed, crashed, stopped, goes on) and its actor
+
+
+class ChaosHost:
+    """Presents the simulated machines as one host, with a supervisor socket and `ProcessOperations`."""
+
+    def __init__(self, cluster: InProcessCluster, bug: Bug) -> None:
+        self.stuck: set[str] = set()  # actors that pass health checks but do no work, until a graceful restart
+        self.events: list[tuple[str, str]] = []  # of each actor since its last graceful restart
+        self._cluster, self._bug = cluster, bug
+        self._recorder: TimelineRecorder | None = None
+
+    async def run(self, options: ChaosOptions) -> Timeline:
+        cluster, name = self._cluster, messages.SUPERVISOR_NAME
+        transport = cluster.client_process.create_transport(None)
+        server = Server(name, ipc_endpoint(cluster.data_dir, name, "control"), transport=transport)
+        server.register(messages.StatusRequest, self._handle_status)
+        server.register(messages.KillRequest, self._handle_kill)
+        server.register(messages.RestartRequest, self._handle_restart)
+        server.start()
+        layout = LocalClusterLayout(cluster.data_dir, cluster.directory.work_of_role("apiserver"))
+        processes = ActorProcesses(cluster.bus, cluster.data_dir, self)
+        runner = ChaosRunner(cluster.bus, layout, SystemClock(), processes, self._listen)
+        return await runner.plan_and_run(options, lambda event: None)
+
+    # -- bugs
+
+    def report(self, event: str, actor: str) -> None:
+        self.events.append((event, actor))
+        if self._recorder is not None:
+            self._recorder.record_event(ACTOR_EVENT, f"{actor} {event}")
+        self._bug(self, event, actor)
+
+    def is_blocked(self, sender: str, endpoint: str, request: object) -> bool:
+        """Return whether a request is work of a stuck actor. Its Lease is still renewed."""
+        if sender in self.stuck and isinstance(request, ApiRequest):
+            return request.verb != "GET" and "/leases" not in request.path
+        return any(endpoint == self._cluster.directory.work(actor) for actor in self.stuck)
+
+    def lose_last_write(self) -> None:
+        if self._recorder is not None and self._recorder.timeline.acknowledged:
+            self._cluster.client_process.spawn(self._delete_config_map(self._recorder.timeline.acknowledged[-1]))
+
+    async def _delete_config_map(self, name: str) -> None:
+        while f"/registry/configmaps/{NAMESPACE}/{name}" in self._cluster.feed.objects:
+            try:
+                await self._cluster.api.delete("configmaps", name, NAMESPACE)
+            except (ApiError, BusError):  # the fault that triggered the bug is still in effect
+                await asyncio.sleep(RETRY_S)
+
+    # -- processes
+
+    def start_time(self, pid: int) -> int:
+        return pid if self._process(pid).exit_status is None else 0
+
+    def is_stopped(self, pid: int) -> bool:
+        return bool(self.start_time(pid)) and self._process(pid).loop.is_paused
+
+    def kill(self, pid: int, started: int, number: int) -> bool:
+        if not self.start_time(pid):
+            return False
+        if number != signal.SIGCONT or self.is_stopped(pid):
+            actor = self._process(pid).name
+            self._cluster.kill(actor, number)
+            self.report({signal.SIGKILL: "killed", signal.SIGSTOP: "stopped", signal.SIGCONT: "goes on"}[number], actor)
+        return True
+
+    def _process(self, pid: int) -> SimulatedProcess:
+        return self._cluster.world.processes[pid - 1]
+
+    # -- the supervisor
+
+    def _handle_status(self, request: messages.StatusRequest, context: Any) -> messages.Status:
+        actors = [
+            _build_child_status(child, None, 0.0, self._cluster.now_s)
+            for machine in self._cluster.machines.values()
+            for child in machine.supervisor.core.children.values()
+        ]
+        return messages.Status(messages.SupervisorStatus(1, 1, 1, 1, 1, "", ""), actors)
+
+    def _handle_kill(self, request: messages.KillRequest, context: Any) -> messages.KillReply:
+        process = self._cluster.machines[node_of(request.name)].processes.get(request.name)
+        if process is None:
+            raise RemoteError(f"{request.name} has no process", kind=messages.NOT_RUNNING)
+        self.kill(process.pid, process.pid, request.signal)
+        return messages.KillReply(process.pid)
+
+    def _handle_restart(self, request: messages.RestartRequest, context: Any) -> Empty:
+        self.stuck.discard(request.name)
+        self.events = [(event, actor) for event, actor in self.events if actor != request.name]
+        self._cluster.machines[node_of(request.name)].supervisor.post(RestartRequested(request.name))
+        return Empty()
+
+    async def _listen(self, layout: LocalClusterLayout, recorder: TimelineRecorder) -> None:
+        self._recorder = recorder
+        try:
+            await asyncio.Event().wait()
+        finally:
+            self._recorder = None
+
+
+def disturb(options: ChaosOptions, bug: Bug = lambda host, event, actor: None) -> Timeline:
+    """Run `kubus chaos` in a new cluster with the same seed."""
+    cluster = InProcessCluster(nodes=1, seed=options.seed)
+    host, send, crash = ChaosHost(cluster, bug), Client.request, SimulatedProcess.crash
+
+    async def send_unless_blocked(client: Client, endpoint: str, request: Any, **keywords: Any) -> Any:
+        if host.stuck and host.is_blocked(client.sender, endpoint, request):
+            await asyncio.sleep(keywords.get("timeout_s", RETRY_S))
+            raise Unavailable("the actor is stuck")
+        return await send(client, endpoint, request, **keywords)
+
+    def report_and_crash(process: SimulatedProcess) -> None:
+        host.report("crashed", process.name)
+        crash(process)
+
+    def limit_simulated_disk(kind: int, limits: tuple[int, int]) -> None:
+        """Replace the file size limit of the disk-full fault, which would apply to the test's own process."""
+        assert kind == resource.RLIMIT_FSIZE
+        # Unlike `capacity_bytes`, the limit also rejects writes to preallocated space.
+        error = OSError(errno.ENOSPC, "No space left on device") if limits[0] == 0 else None
+        cluster.disk(STATE)._check_capacity = Mock(side_effect=error)
+
+    with (
+        patch.object(resource, "setrlimit", limit_simulated_disk),
+        patch.object(Client, "request", send_unless_blocked),
+        patch.object(SimulatedProcess, "crash", report_and_crash),
+        cluster,
+    ):
+        return cluster.run(host.run(options), RUN_LIMIT_S)
