@@ -1,3 +1,12 @@
-"""Fixtures for the tests in this directory."""
+"""Fixtures and tiers for the controller tests."""
+
+import pytest
 
 from tests.actors.apiserver.embedded import close_embedded_servers  # noqa: F401 - a fixture
+
+FAST_SEEDS = 2  # of each simulation; the environment `test` runs the others
+
+
+def pytest_itemcollected(item: pytest.Item) -> None:
+    if hasattr(item, "callspec") and item.callspec.params.get("seed", 0) >= FAST_SEEDS:
+        item.add_marker(pytest.mark.sweep)
