@@ -84,7 +84,7 @@ async def _try_evict(
         await wait_for_version(server, "")  # another API server may have just created a PDB
         budget = _find_pdb(server, info.namespace, pod)
     if budget is not None and not _can_bypass_pdb(budget, pod):
-        await _consume_disruption(server, call, info.namespace, budget["metadata"]["name"], info.name, options.dry_run)
+        await _consume_disruption(server, call, info.namespace, budget["metadata"]["name"], pod, options.dry_run)
     elif budget is not None or _is_pending_and_not_terminating(pod):
         guarded = replace(options, resource_version=options.resource_version or pod["metadata"]["resourceVersion"])
     try:
@@ -153,7 +153,7 @@ def _can_bypass_pdb(budget: Object, pod: Object) -> bool:
 
 
 async def _consume_disruption(
-    server: Server, call: ApiCall, namespace: str, budget_name: str, pod_name: str, dry_run: bool
+    server: Server, call: ApiCall, namespace: str, budget_name: str, pod: Object, dry_run: bool
 ) -> None:
     """Consume one disruption from a PDB. Raises ApiError (TooManyRequests) if none is allowed."""
     budgets = server.registry.builtin("poddisruptionbudgets", "policy")
@@ -164,7 +164,9 @@ async def _consume_disruption(
         status["disruptionsAllowed"] -= 1
         if not status["disruptionsAllowed"]:
             sync_disruption_allowed(status, server.clock.wall())
-        status.setdefault("disruptedPods", {})[pod_name] = meta.now_rfc3339(server.clock)
+        # The controller takes a Pod that is newer than its entry for a successor, and API servers' clocks can differ.
+        evicted_at = max(meta.now_rfc3339(server.clock), pod["metadata"]["creationTimestamp"])
+        status.setdefault("disruptedPods", {})[pod["metadata"]["name"]] = evicted_at
         return Write(budget)
 
     await server.store.update(budgets, namespace, budget_name, decrement_disruptions, dry_run=dry_run, call=call)
