@@ -7,6 +7,7 @@ of an actor, so `current` finds it without a parameter. Code that bypasses it ma
 
 import gc
 import os
+import resource
 import signal
 import socket
 import threading
@@ -76,6 +77,12 @@ class Environment:
         from kubus.runtime.system.disk import DirectoryDisk
 
         return DirectoryDisk(directory)
+
+    def reject_disk_writes(self) -> Callable[[], None]:
+        """Make all writes of this process fail as on a full disk, until the returned function is called."""
+        limits = resource.getrlimit(resource.RLIMIT_FSIZE)
+        resource.setrlimit(resource.RLIMIT_FSIZE, (0, limits[1]))
+        return lambda: resource.setrlimit(resource.RLIMIT_FSIZE, limits)
 
     def create_logger(self, actor: str) -> Any:
         from kubus.runtime.process.logging import actor_logger

@@ -203,7 +203,8 @@ class InProcessCluster:
 
     def busy_reasons(self) -> list[str]:
         """Ask the actors for work in progress, lagging caches and missing leaders. This takes virtual time."""
-        return self.run(self._busy_reasons())
+        # A round that meets a Lease renewal ends with it, so a caller with the same period would meet the next one too.
+        return self.run(self._busy_reasons()) and self.run(self._busy_reasons())
 
     def leaders(self, role: str) -> list[str]:
         """Return the state actors, schedulers or controller managers that consider themselves the leader."""

@@ -1,12 +1,10 @@
 """Runs `kubus chaos` unchanged against an in-process cluster, optionally with an injected bug."""
 
 import asyncio
-import errno
-import resource
 import signal
 from collections.abc import Callable
 from typing import Any
-from unittest.mock import Mock, patch
+from unittest.mock import patch
 
 from kubus.actors.apiserver.messages import ApiRequest
 from kubus.api.errors import ApiError
@@ -147,15 +145,7 @@ def disturb(options: ChaosOptions, bug: Bug = lambda host, event, actor: None) -
         host.report("crashed", process.name)
         crash(process)
 
-    def limit_simulated_disk(kind: int, limits: tuple[int, int]) -> None:
-        """Replace the file size limit of the disk-full fault, which would apply to the test's own process."""
-        assert kind == resource.RLIMIT_FSIZE
-        # Unlike `capacity_bytes`, the limit also rejects writes to preallocated space.
-        error = OSError(errno.ENOSPC, "No space left on device") if limits[0] == 0 else None
-        cluster.disk(STATE)._check_capacity = Mock(side_effect=error)
-
     with (
-        patch.object(resource, "setrlimit", limit_simulated_disk),
         patch.object(Client, "request", send_unless_blocked),
         patch.object(SimulatedProcess, "crash", report_and_crash),
         cluster,

@@ -5,13 +5,14 @@ unaffected. The fault expires on a timer, even if the requester has exited.
 """
 
 import asyncio
-import resource
+from collections.abc import Callable
 from typing import Any
 
 from kubus.actors.state import errors
 from kubus.actors.state.messages import DiskFullRequest
 from kubus.bus.record import Empty
 from kubus.bus.server import Context, Server
+from kubus.runtime import environment
 
 MAX_DURATION_S = 3600.0
 
@@ -19,7 +20,7 @@ MAX_DURATION_S = 3600.0
 class DiskFullFault:
     def __init__(self, log: Any) -> None:
         self._log = log
-        self._limits = resource.getrlimit(resource.RLIMIT_FSIZE)
+        self._allow_writes: Callable[[], None] = lambda: None
         self._end: asyncio.TimerHandle | None = None
 
     def register(self, server: Server) -> None:
@@ -32,8 +33,8 @@ class DiskFullFault:
             self._end.cancel()
         elif request.for_s:
             self._log.warning("simulating a full disk, as requested", for_s=request.for_s)
+            self._allow_writes = environment.current().reject_disk_writes()
         if request.for_s:
-            resource.setrlimit(resource.RLIMIT_FSIZE, (0, self._limits[1]))
             self._end = asyncio.get_running_loop().call_later(request.for_s, self._end_simulation)
         else:
             self._end_simulation()
@@ -41,4 +42,4 @@ class DiskFullFault:
 
     def _end_simulation(self) -> None:
         self._end = None
-        resource.setrlimit(resource.RLIMIT_FSIZE, self._limits)
+        self._allow_writes()

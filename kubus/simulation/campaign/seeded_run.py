@@ -27,6 +27,7 @@ from kubus.simulation.workload import plan_workload, run_workload
 from kubus.simulation.workload.retries import run_concurrently
 
 CONVERGENCE_LIMIT_S = 1100.0  # a controller backs off for up to 1,000 s, as in Kubernetes
+CONVERGENCE_MESSAGES_PER_ACTOR = 30_000  # about twice what an idle cluster sends in that time; ends a livelock sooner
 CONVERGENCE_CHECK_PERIOD_S = 2.0
 MAX_LATENCIES_S = (0.0005, 0.002, 0.01)  # a seed draws one for its network
 MAX_REPORTED_DIFFERENCES = 10
@@ -113,8 +114,9 @@ class _Run:
         work = [run_workload(cluster.api, self._steps, servers), self._inject_faults()]
         cluster.run(run_concurrently(work), self._options.duration_s + CONVERGENCE_LIMIT_S)
         deadline_s = cluster.now_s + CONVERGENCE_LIMIT_S
+        max_messages = cluster.network.delivered + CONVERGENCE_MESSAGES_PER_ACTOR * len(cluster.directory.names)
         while differences := self._invariants.unconverged() or cluster.busy_reasons():
-            if cluster.now_s >= deadline_s:
+            if cluster.now_s >= deadline_s or cluster.network.delivered > max_messages:
                 raise Violation("convergence", "\n".join(differences[:MAX_REPORTED_DIFFERENCES]))
             cluster.advance(CONVERGENCE_CHECK_PERIOD_S)
 

@@ -202,9 +202,10 @@ class FaultInjector:
 
     async def _inject_disk_full(self, fault: _Injection) -> None:
         fault.describe(f"of {fault.actor}")
-        self._cluster.disk(fault.actor).capacity_bytes = 0
+        disk = self._cluster.disk(fault.actor)
+        disk.capacity_bytes, disk.rejects_writes = 0, fault.random.random() < 0.5
         await asyncio.sleep(fault.duration_s)
-        self._cluster.disk(fault.actor).capacity_bytes = None
+        disk.capacity_bytes, disk.rejects_writes = None, False
 
     async def _inject_slow_disk(self, fault: _Injection) -> None:
         if (process := self._cluster.machines[node_of(fault.actor)].processes.get(fault.actor)) is not None:

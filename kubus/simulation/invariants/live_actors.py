@@ -17,6 +17,7 @@ class LiveInvariants:
     def __init__(self, cluster: InProcessCluster) -> None:
         self._cluster = cluster
         self._leader_by_term: dict[int, str] = {}
+        self._term_by_commit_index: dict[int, int | None] = {}
         self._changes_by_revision: dict[int, object] = {}
         self._checked_revisions: dict[Actor, int] = {}
         self._containers: dict[Actor, list[str]] = {}  # the running ones of each kubelet, as NAMESPACE/POD/CONTAINER
@@ -35,6 +36,9 @@ class LiveInvariants:
         core, store = service.committer.core, service.store
         if core.is_leader and (first := self._leader_by_term.setdefault(core.node.term, actor.name)) != actor.name:
             raise Violation("one-raft-leader", f"{first} and {actor.name} both lead in term {core.node.term}")
+        log = core.node.log
+        if self._term_by_commit_index.setdefault(log.commit, term := log.term(log.commit)) != term:
+            raise Violation("commit-is-final", f"{actor.name} has committed another entry at index {log.commit}")
         checked = self._checked_revisions.get(actor, 0)
         if store.revision == checked:
             return

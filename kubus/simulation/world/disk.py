@@ -76,6 +76,7 @@ class SimulatedDisk:
 
     def __init__(self, seed: int, capacity_bytes: int | None = None):
         self.capacity_bytes = capacity_bytes
+        self.rejects_writes = False  # also those to preallocated space, as a full copy-on-write file system does
         self.operations = 0
         self.crash_after: int | None = None
         self.on_crash: Callable[[], None] = lambda: None
@@ -122,6 +123,8 @@ class SimulatedDisk:
             raise SimulatedCrashError
 
     def _check_capacity(self, inode: _Inode, size_bytes: int) -> None:
+        if self.rejects_writes:
+            raise OSError(errno.ENOSPC, "No space left on device")
         if self.capacity_bytes is None or size_bytes <= len(inode.seen):
             return
         used_bytes = sum(len(each.seen) for each in self._seen.values())

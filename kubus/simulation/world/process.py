@@ -150,7 +150,14 @@ class SimulatedProcess(environment.Environment):
         return cast(socket.socket, _UnreachableListener())
 
     def open_disk(self, directory: Path) -> SimulatedDisk:
-        return self._world.disk(self.name)
+        disk = self._world.disk(self.name)
+        disk.rejects_writes = False  # that fault ends with the process that has injected it
+        return disk
+
+    def reject_disk_writes(self) -> Callable[[], None]:
+        disk = self._world.disk(self.name)
+        disk.rejects_writes = True
+        return lambda: setattr(disk, "rejects_writes", False)
 
     def create_logger(self, actor: str) -> Any:
         processors = [structlog.processors.format_exc_info, self._record_log_line]
