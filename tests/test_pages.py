@@ -167,6 +167,12 @@ def test_machine_script_finds_the_readme_commands_or_fails(tmp_path: Path):
         assert result.returncode != 0 and "README.md has no" in result.stderr
 
 
+def test_relative_links_lead_to_files():
+    links = [(page, target) for page in PAGES for target in re.findall(r"\]\(([\w./-]+)[#)]", page.read_text())]
+    assert len(links) > len(PAGES)
+    assert [f"{page.name}: {target}" for page, target in links if not (page.parent / target).exists()] == []
+
+
 def test_each_example_has_a_test():
     """A config is validated in this file. Any other example needs a test that requests its page or section."""
     sources = [path.read_text() for path in (ROOT / "tests").rglob("*.py")]
