@@ -1,7 +1,7 @@
-"""Running slow work on large objects in a thread, so that it does not block the event loop."""
+"""Running slow work in a thread, so that it does not block the event loop, and protecting work from cancellation."""
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from typing import Any, TypeVar
 
 import orjson
@@ -26,7 +26,12 @@ async def run_in_thread(do: Callable[..., T], *args: Any) -> T:
 
     A cancelled caller still waits for the thread, because a thread cannot be stopped and must not race with cleanup.
     """
-    working = asyncio.ensure_future(asyncio.to_thread(do, *args))
+    return await run_to_completion(asyncio.to_thread(do, *args))
+
+
+async def run_to_completion(work: Awaitable[T]) -> T:
+    """Await work that is unsafe to interrupt. A cancellation of the caller takes effect when the work has ended."""
+    working = asyncio.ensure_future(work)
     try:
         return await asyncio.shield(working)
     except asyncio.CancelledError:

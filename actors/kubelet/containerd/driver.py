@@ -69,6 +69,7 @@ from kubus.actors.kubelet.volumes.mounting import is_readonly
 from kubus.api.config import NodeConfig, cluster_config_from_settings, node_config_from_settings
 from kubus.runtime.actor import Setup
 from kubus.runtime.failpoint import trigger_if_armed
+from kubus.runtime.offload import run_to_completion
 from kubus.runtime.system.command import find_program
 
 SANDBOX_POLL_INTERVAL_S = 0.1  # poll interval while a previous kubelet's sandbox is being created
@@ -353,11 +354,15 @@ class ContainerdDriver(LinuxDriver):
         self._sandbox_configs.remove_sandbox(sandbox_id)
 
     async def _stop_or_remove_sandbox(self, method: str, request: Any) -> None:
-        """Stop or remove a sandbox, retrying once if a corrupt CNI cache file had to be deleted."""
+        """Stop or remove a sandbox, retrying once if a corrupt CNI cache file or a leaked task had to be deleted."""
         try:
             await self._call(method, request, LONG_OPERATION_TIMEOUT_S)
         except RuntimeRejectedError:
-            if not await asyncio.to_thread(network_repair.delete_corrupt_cni_cache, request.pod_sandbox_id):
+            sandbox_id = request.pod_sandbox_id
+            if not (
+                await asyncio.to_thread(network_repair.delete_corrupt_cni_cache, sandbox_id)
+                or await crash_cleanup.delete_leaked_tasks(self._call, cri.ContainerFilter(pod_sandbox_id=sandbox_id))
+            ):
                 raise
             await self._call(method, request, LONG_OPERATION_TIMEOUT_S)
 
@@ -375,12 +380,14 @@ class ContainerdDriver(LinuxDriver):
             await asyncio.to_thread(_propagate_readonly_to_mounts, config)
         sandbox = requests.sandbox_config_for_container(spec, sandbox)
         request = cri.CreateContainerRequest(pod_sandbox_id=sandbox_id, config=config, sandbox_config=sandbox)
-        reply = await self._call("CreateContainer", request, LONG_OPERATION_TIMEOUT_S)
+        reply = await run_to_completion(self._call("CreateContainer", request, LONG_OPERATION_TIMEOUT_S))
         self._sandbox_configs.add_container(reply.container_id, sandbox_id)
         return str(reply.container_id)
 
     async def start_container(self, container_id: str) -> None:
-        await self._call_surviving_crash("StartContainer", cri.StartContainerRequest(container_id=container_id))
+        # containerd does not roll back a cancelled start completely: it can keep a task that CRI no longer knows.
+        request = cri.StartContainerRequest(container_id=container_id)
+        await run_to_completion(self._call_surviving_crash("StartContainer", request))
 
     async def container_status(self, container_id: str) -> ContainerStatus:
         reply = await self._call(
@@ -398,10 +405,14 @@ class ContainerdDriver(LinuxDriver):
             await self._call("StopContainer", request, grace_s + STOP_TIMEOUT_MARGIN_S)
 
     async def remove_container(self, container_id: str) -> None:
+        request = cri.RemoveContainerRequest(container_id=container_id)
         with contextlib.suppress(NotInRuntimeError):
-            await self._call(
-                "RemoveContainer", cri.RemoveContainerRequest(container_id=container_id), LONG_OPERATION_TIMEOUT_S
-            )
+            try:
+                await self._call("RemoveContainer", request, LONG_OPERATION_TIMEOUT_S)
+            except RuntimeRejectedError:
+                if not await crash_cleanup.delete_leaked_tasks(self._call, cri.ContainerFilter(id=container_id)):
+                    raise
+                await self._call("RemoveContainer", request, LONG_OPERATION_TIMEOUT_S)
         await self._remove_orphaned_shim(container_id)
         self._sandbox_configs.remove_container(container_id)
 

@@ -62,6 +62,7 @@ from kubus.actors.kubelet.runtime.runtime import (
 from kubus.actors.kubelet.stats.cgroups import CgroupReader
 from kubus.runtime.actor import Setup
 from kubus.runtime.failpoint import trigger_if_armed
+from kubus.runtime.offload import run_to_completion
 from kubus.runtime.process.logging import get_logger
 from kubus.runtime.system import deletion
 
@@ -313,7 +314,9 @@ class DockerDriver(LinuxDriver):
                 log_path=str(Path(sandbox.log_directory, spec.log_path)),
                 image_ref=await self._digest_reference(spec),
             )
-            return await self._containers.create(_container_name(spec.name, spec.attempt, sandbox), config, metadata)
+            name = _container_name(spec.name, spec.attempt, sandbox)
+            # Docker completes a cancelled creation or start, which would race with the removal of the Pod.
+            return await run_to_completion(self._containers.create(name, config, metadata))
 
     async def _digest_reference(self, spec: ContainerSpec) -> str:
         """Return the digest reference of a container's image in its repository, or an empty string."""
@@ -339,7 +342,7 @@ class DockerDriver(LinuxDriver):
                 link.symlink_to(self._docker_log_path(container_id))
             except OSError as error:
                 raise RuntimeRejectedError(f"cannot link the container's log at {link}: {error.strerror}") from error
-            await self._post_container_action(container_id, "start")
+            await run_to_completion(self._post_container_action(container_id, "start"))
 
     def _docker_log_path(self, container_id: str) -> Path:
         return Path(self._info["DockerRootDir"], "containers", container_id, f"{container_id}-json.log")

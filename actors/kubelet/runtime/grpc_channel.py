@@ -38,12 +38,13 @@ def open_channel(socket: str) -> aio.Channel:
 
 
 def create_method_stubs(channel: aio.Channel, services: Iterable[ServiceDescriptor]) -> MethodStubs:
-    """Return callable stubs for all methods of the services, by method name."""
-    return {
-        method.name: _create_stub(channel, f"/{service.full_name}/{method.name}", method)
-        for service in services
-        for method in service.methods
-    }
+    """Return the services' callable stubs by `Service.Method`, and by `Method` for the last service that has it."""
+    stubs: MethodStubs = {}
+    for service in services:
+        for method in service.methods:
+            stub = _create_stub(channel, f"/{service.full_name}/{method.name}", method)
+            stubs[method.name] = stubs[f"{service.name}.{method.name}"] = stub
+    return stubs
 
 
 def _create_stub(channel: aio.Channel, path: str, method: MethodDescriptor) -> Callable[..., Any]:

@@ -4,7 +4,6 @@ The image is resolved once per Pod, when the first container that mounts it star
 under a key derived from the Pod's UID and the volume name, so that they can be released after a crash.
 """
 
-import asyncio
 import os
 from pathlib import Path
 from typing import Any
@@ -14,6 +13,7 @@ from kubus.actors.kubelet.pods import pod as pods
 from kubus.actors.kubelet.runtime.runtime import RuntimeDriver
 from kubus.actors.kubelet.volumes import mounting
 from kubus.runtime.failpoint import trigger_if_armed
+from kubus.runtime.offload import run_in_thread, run_to_completion
 from kubus.runtime.system import deletion
 
 IMAGE_VOLUME_PLUGIN_NAME = "image"
@@ -42,9 +42,10 @@ class ImageVolumes:
         """Mount an image's content. Raises `ContainerRuntimeError` or `OSError`, after which it can be retried."""
         path = self._path(uid, name)
         path.mkdir(parents=True, exist_ok=True)
-        layers = await self._driver.image_layers(image_id, _image_layers_lease_key(uid, name))
+        # Neither step may outlive a cancellation, because `release` follows it.
+        layers = await run_to_completion(self._driver.image_layers(image_id, _image_layers_lease_key(uid, name)))
         trigger_if_armed("kubelet.image-layers-held")
-        await asyncio.to_thread(mounting.mount_layers, layers, path)
+        await run_in_thread(mounting.mount_layers, layers, path)
         trigger_if_armed("kubelet.image-mounted")
 
     async def release(self, uid: str) -> None:

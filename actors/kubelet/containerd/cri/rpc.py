@@ -38,7 +38,8 @@ _SERVICES = (
 
 def method_names() -> list[str]:
     """Return the names of the methods that `Connection.call` supports by default."""
-    return [method.name for module, name in _SERVICES for method in module.DESCRIPTOR.services_by_name[name].methods]
+    services = (module.DESCRIPTOR.services_by_name[name] for module, name in _SERVICES)
+    return list(dict.fromkeys(method.name for service in services for method in service.methods))
 
 
 class Connection:

@@ -23,7 +23,8 @@ import psutil
 from kubus.actors.kubelet.containerd.cri.call import READ_TIMEOUT_S, Call
 from kubus.actors.kubelet.containerd.oci import handlers
 from kubus.actors.kubelet.containerd.paths import SHIM_PROGRAM, ContainerdPaths, shim_socket
-from kubus.actors.kubelet.containerd.proto import containers_pb2
+from kubus.actors.kubelet.containerd.proto import containers_pb2, tasks_pb2
+from kubus.actors.kubelet.containerd.proto import cri_pb2 as cri
 from kubus.actors.kubelet.containerd.proto import leases_pb2 as leases
 from kubus.actors.kubelet.runtime.runtime import NotInRuntimeError, RuntimeRejectedError, RuntimeUnreachableError
 from kubus.runtime.system import command, deletion
@@ -73,6 +74,24 @@ async def delete_unused_network_namespaces(call: Call, paths: ContainerdPaths, s
             path.unlink(missing_ok=True)
         except OSError as error:
             raise RuntimeRejectedError(f"cannot delete the unused network namespace {path}: {error}") from error
+
+
+async def delete_leaked_tasks(call: Call, selector: cri.ContainerFilter) -> list[str]:
+    """Kill and delete the tasks of containers that CRI does not report as running, and return the containers' IDs.
+
+    A start that timed out or lost its connection can leave such a task, and containerd then refuses forever to remove
+    the container. Call this only for containers that are to be removed. Raises ContainerRuntimeError.
+    """
+    listed = await call("ListContainers", cri.ListContainersRequest(filter=selector), READ_TIMEOUT_S)
+    deleted = []
+    for container_id in [item.id for item in listed.containers if item.state != cri.CONTAINER_RUNNING]:
+        with contextlib.suppress(NotInRuntimeError):  # there is no task, or its process has exited
+            await call("Kill", tasks_pb2.KillRequest(container_id=container_id, signal=signal.SIGKILL), READ_TIMEOUT_S)
+        with contextlib.suppress(NotInRuntimeError):
+            await call("Wait", tasks_pb2.WaitRequest(container_id=container_id), READ_TIMEOUT_S)
+            await call("Tasks.Delete", tasks_pb2.DeleteTaskRequest(container_id=container_id), READ_TIMEOUT_S)
+            deleted.append(container_id)
+    return deleted
 
 
 def _containerd_start_ns(socket: Path) -> int:

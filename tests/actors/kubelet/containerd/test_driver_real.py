@@ -425,6 +425,45 @@ def test_containers_outlive_containerd_and_a_new_driver_takes_them_over(node):
     asyncio.run(scenario())
 
 
+def test_a_cancelled_start_completes(node):
+    """The kubelet cancels a start when the Pod is deleted."""
+
+    async def scenario():
+        async with node.driver() as driver:
+            sandbox_id = await driver.run_sandbox(sandbox(node, "cancelled"))
+            container_id = await driver.create_container(sandbox_id, container("cancelled", "main", *FOREVER))
+            start = asyncio.ensure_future(driver.start_container(container_id))
+            await asyncio.sleep(0)
+            start.cancel()
+            with pytest.raises(asyncio.CancelledError):
+                await start
+            assert (await driver.container_status(container_id)).container.state is ContainerState.RUNNING
+            await gone(driver, sandbox_id)
+
+    asyncio.run(scenario())
+
+
+@pytest.mark.parametrize("removed", ["container", "sandbox"])
+def test_a_task_that_cri_does_not_know_blocks_no_removal(node, removed):
+    """An interrupted start leaves such a task. Here, ctr creates it."""
+
+    def tasks(*words):
+        socket = containerd_paths(node.data_dir, "m1").socket
+        return subprocess.check_output(["ctr", "-a", socket, "-n", "k8s.io", "tasks", *words], text=True)
+
+    async def scenario():
+        async with node.driver() as driver:
+            sandbox_id = await driver.run_sandbox(sandbox(node, "leaked"))
+            container_id = await driver.create_container(sandbox_id, container("leaked", "main", *FOREVER))
+            tasks("start", "--detach", "--null-io", container_id)
+            await (driver.remove_container(container_id) if removed == "container" else gone(driver, sandbox_id))
+            assert container_id not in tasks("ls", "-q")
+            assert container_id not in [item.id for item in (await driver.list()).containers]
+            await gone(driver, sandbox_id)
+
+    asyncio.run(scenario())
+
+
 def test_leases_of_a_crashed_containerd_are_deleted(node):
     """They would otherwise keep a snapshot for a day. The leases of the running containerd are kept."""
 
