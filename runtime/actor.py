@@ -196,11 +196,15 @@ class Actor:
             return EXIT_CANNOT_SERVE
         return _exit_status_for_failure(self.failure) if self.failure is not None else 0
 
+    @property
+    def _run_dir(self) -> Path:
+        return environment.current().resolve_run_dir(Path(self.setup.run_dir))
+
     def _write_exit_reason(self, text: str) -> None:
         if self.setup.is_confined:
             os.write(self.setup.last_words_descriptor, text.encode(errors="replace"))
         else:
-            exit_reason_path(Path(self.setup.run_dir), self.name).write_text(text)
+            exit_reason_path(self._run_dir, self.name).write_text(text)
 
     def _local_endpoint(self, socket: str) -> str:
         if self.setup.is_confined:
@@ -256,7 +260,7 @@ class Actor:
         self.server.start()
         self._open_sandbox_sockets(self.server, "work")
         if not self.setup.is_confined:
-            rundir.grant_group_access(self.setup.run_dir, self._local_endpoint("work"))
+            rundir.grant_group_access(self._run_dir, self._local_endpoint("work"))
         self.state = "serving"
         self.log.info("serving", pid=os.getpid())
 

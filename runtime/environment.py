@@ -58,6 +58,10 @@ class Environment:
     def has_unix_socket(self, path: str) -> bool:
         return os.path.exists(path)
 
+    def resolve_run_dir(self, run_dir: Path) -> Path:
+        """Return the directory that holds the files of the run directory, after which endpoints are named."""
+        return run_dir
+
     def create_publisher(self, sender: str, endpoint: str) -> "Publisher":
         from kubus.bus import Publisher
 

@@ -34,6 +34,8 @@ from kubus.simulation.world.disk import SimulatedDisk
 from kubus.simulation.world.process import EPOCH_S, SimulatedProcess, World
 
 CLIENT_HOST = "<client>"  # not a valid node name
+# The same in every run, because errors name endpoints, and an Event is named after a hash of its message.
+RUN_DIR = Path("/simulation")
 RUN_LIMIT_S = 600.0
 SETTLE_LIMIT_S = 120.0
 QUIET_S = 1.5  # longer than the delays with which controllers batch changes, and shorter than a Pod's backoff
@@ -67,7 +69,8 @@ class InProcessCluster:
         self._schema_cache_dir = schema.SCHEMAS.cache_dir
         self.data_dir = Path(self._temporary.name)
         setup.write_keys(self.data_dir)
-        self.directory = Directory(self.data_dir, actor_names(self.config))
+        self.world.run_dirs[RUN_DIR] = self.data_dir
+        self.directory = Directory(RUN_DIR, actor_names(self.config))
         self.machines = {name: self._create_machine(name) for name in self.config.nodes}
         self.client_process = SimulatedProcess(self.world, "cli", CLIENT_HOST)
         self.bus = self.client_process.create_client("cli")

@@ -14,8 +14,11 @@ import math
 import sys
 from collections import deque
 from collections.abc import AsyncGenerator, Callable, Coroutine
+from functools import partial
 from random import Random
 from typing import Any, NoReturn
+
+import msgspec
 
 from kubus.simulation.world.disk import SimulatedCrashError
 
@@ -32,15 +35,13 @@ class DeadlockError(Exception):
     """All processes are blocked and no timer is pending."""
 
 
-class _Handle:
-    __slots__ = ("_when", "arguments", "callback", "context")
+class _Handle(msgspec.Struct, eq=False):
+    """A scheduled callback. A Struct is constructed in C, which matters for the 150,000 handles of a run."""
 
-    def __init__(
-        self, callback: Callable[..., object], arguments: Any, context: contextvars.Context | None, when: float = 0.0
-    ) -> None:
-        self.callback: Callable[..., object] | None = callback
-        self.arguments, self._when = arguments, when
-        self.context = contextvars.copy_context() if context is None else context
+    callback: Callable[..., object] | None
+    arguments: Any
+    context: contextvars.Context
+    due_s: float = 0.0
 
     def cancel(self) -> None:
         self.callback = self.arguments = None
@@ -49,7 +50,7 @@ class _Handle:
         return self.callback is None
 
     def when(self) -> float:
-        return self._when
+        return self.due_s
 
 
 class Timeline:
@@ -117,6 +118,7 @@ class SimulatedLoop(_EventLoop):
         self.signal_handlers: dict[int, Callable[[], object]] = {}
         self.thread_delay_s = THREAD_DELAY_S
         self.is_paused = False
+        self.create_future: Callable[[], asyncio.Future[Any]] = partial(asyncio.Future, loop=self)
         self._timeline, self._random, self._on_error = timeline, random, on_error
         self._ready: deque[_Handle] = deque()
         self._is_scheduled = False  # running, or among the timeline's events
@@ -207,7 +209,7 @@ class SimulatedLoop(_EventLoop):
         return self._timeline.now_s
 
     def call_soon(self, callback: Callable[..., object], *arguments: Any, context: Any = None) -> _Handle:
-        handle = _Handle(callback, arguments, context)
+        handle = _Handle(callback, arguments, contextvars.copy_context() if context is None else context)
         self._ready.append(handle)
         if not self._is_scheduled:
             self._schedule()
@@ -218,16 +220,17 @@ class SimulatedLoop(_EventLoop):
     def call_later(
         self, delay: float, callback: Callable[..., object], *arguments: Any, context: Any = None
     ) -> _Handle:
-        return self.call_at(self._timeline.now_s + delay, callback, *arguments, context=context)
+        return self._add_timer(self._timeline.now_s + delay, callback, arguments, context)
 
     def call_at(self, when: float, callback: Callable[..., object], *arguments: Any, context: Any = None) -> _Handle:
-        timeline, handle = self._timeline, _Handle(callback, arguments, context, when)
-        due_s = max(when, timeline.now_s) + TIMER_LATENCY_S
+        return self._add_timer(when, callback, arguments, context)
+
+    def _add_timer(self, when: float, callback: Callable[..., object], arguments: Any, context: Any) -> _Handle:
+        timeline = self._timeline
+        handle = _Handle(callback, arguments, contextvars.copy_context() if context is None else context, when)
+        due_s = (when if when > timeline.now_s else timeline.now_s) + TIMER_LATENCY_S
         heapq.heappush(timeline.events, (due_s, next(timeline.sequence), self, handle))
         return handle
-
-    def create_future(self) -> asyncio.Future[Any]:
-        return asyncio.Future(loop=self)
 
     def create_task(self, coroutine: Coroutine[Any, Any, Any], **options: Any) -> asyncio.Task[Any]:
         task = _Task(coroutine, next(self._timeline.sequence), loop=self, **options)
@@ -264,8 +267,7 @@ class SimulatedLoop(_EventLoop):
     create_connection = create_unix_connection = create_server = create_unix_server = _refuse
     create_datagram_endpoint = getaddrinfo = sock_connect = subprocess_exec = subprocess_shell = _refuse
 
-    def get_debug(self) -> bool:
-        return False
+    get_debug = bool  # returns False without a Python frame; every future calls it
 
     def is_running(self) -> bool:
         return not self._is_closed

@@ -47,6 +47,7 @@ class World:
         self.timeline = Timeline()
         self.network = SimulatedNetwork(seed)
         self.disks: dict[str, SimulatedDisk] = {}  # by process name; a disk outlives its process
+        self.run_dirs: dict[Path, Path] = {}  # the real directory behind the name that endpoints contain
         self.clock_skews_s: dict[str, float] = {}  # by host
         self.log: deque[LogLine] = deque(maxlen=MAX_LOG_LINES)
         self.failures: list[BaseException] = []  # that `run_until` has not raised yet
@@ -139,6 +140,9 @@ class SimulatedProcess(environment.Environment):
 
     def has_unix_socket(self, path: str) -> bool:
         return self._world.network.has_listener(f"ipc://{path}")
+
+    def resolve_run_dir(self, run_dir: Path) -> Path:
+        return self._world.run_dirs.get(run_dir, run_dir)
 
     def create_publisher(self, sender: str, endpoint: str) -> Publisher:
         return _UnboundPublisher(sender, endpoint)

@@ -1,5 +1,6 @@
 """The in-process cluster: supervision, settling and cleanup."""
 
+import contextlib
 import gc
 import os
 import threading
@@ -9,6 +10,7 @@ import pytest
 from msgspec.structs import replace
 
 from kubus.api.config import NodeConfig
+from kubus.bus import BusError
 from kubus.runtime.config import ConfigError
 from kubus.simulation.cluster import InProcessCluster, NotSettledError
 from kubus.simulation.machine import ActorFailedError
@@ -91,3 +93,10 @@ def test_a_cluster_opens_no_descriptor_or_thread_and_leaves_nothing():
     del cluster
     gc.collect()
     assert list(actors) == []
+
+
+def test_errors_do_not_name_the_temporary_directory():
+    """An error can become an Event's message, from which the Event gets its name."""
+    with contextlib.closing(InProcessCluster()) as cluster, pytest.raises(BusError) as raised:
+        cluster.run(cluster.api.list("pods"))
+    assert "apiserver@m1" in str(raised.value) and cluster.data_dir.name not in str(raised.value)
