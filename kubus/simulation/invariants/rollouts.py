@@ -91,9 +91,14 @@ def _may_shrink(spec: Object, snapshot: Snapshot, replica_set: Record) -> bool:
     sized_for = {_annotated_number(entry, "desired-replicas") for entry in snapshot.values() if replicas_of(entry)}
     if spec.get("paused") or sized_for != {replicas} or size >= replicas:
         return True
-    lost = min(replicas_of(replica_set.old), status_count(replica_set.old, "availableReplicas")) - size
-    available = sum(status_count(sibling, "availableReplicas") for sibling in snapshot.values())
+    lost = _remaining_available(replica_set.old) - size
+    available = sum(map(_remaining_available, snapshot.values()))
     return lost <= 0 or available - lost >= replicas - _budgets(spec)[1]
+
+
+def _remaining_available(replica_set: Object | None) -> int:
+    """A status can still count the Pods that an earlier resize has given up."""
+    return min(replicas_of(replica_set), status_count(replica_set, "availableReplicas"))
 
 
 def _check_old_pods_stopped(history: History, deployment: Record, replica_set: Record) -> None:

@@ -72,6 +72,9 @@ def disruption_budget(app: str, limit: Object) -> Object:
     return {"apiVersion": "policy/v1", "kind": "PodDisruptionBudget", "spec": spec}
 
 
-def config_map(*, is_dependent: bool = False) -> Object:
+PLAIN_KINDS = {"configmaps": "ConfigMap", "secrets": "Secret", "serviceaccounts": "ServiceAccount"}
+
+
+def plain_object(resource: str, *, is_dependent: bool = False) -> Object:
     annotations = {CONTROLLERS_ONLY: "true"} if is_dependent else {}
-    return {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"annotations": annotations}}
+    return {"apiVersion": "v1", "kind": PLAIN_KINDS[resource], "metadata": {"annotations": annotations}}

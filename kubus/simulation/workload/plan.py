@@ -199,13 +199,16 @@ def _services(script: _Script) -> None:
 
 
 def _owners(script: _Script) -> None:
-    """Delete the roots of a graph of ConfigMaps in which one dependent has two owners."""
-    graph = {"-a": (), "-b": (), "-child": ("-a",), "-shared": ("-a", "-b"), "-grandchild": ("-child",)}
-    for suffix, owners in graph.items():
-        names = tuple(script.name + owner for owner in owners)
-        script.apply("configmaps", manifests.config_map(is_dependent=bool(owners)), suffix, owners=names)
-    for suffix in script.rng.sample(("-a", "-b"), 2):
-        script.delete("configmaps", suffix)
+    """Delete the roots of graphs in which one dependent has two owners. Each kind has its own watch, which can lag."""
+    graph = {"a": (), "child": ("a",), "grandchild": ("child",), "b": (), "shared": ("a", "b")}
+    for prefix in ("-1-", "-2-", "-3-"):
+        resources = {name: script.rng.choice(list(manifests.PLAIN_KINDS)) for name in graph}
+        for name, owners in graph.items():
+            body = manifests.plain_object(resources[name], is_dependent=bool(owners))
+            references = tuple((resources[owner], script.name + prefix + owner) for owner in owners)
+            script.apply(resources[name], body, prefix + name, owners=references)
+        for name in script.rng.sample(("a", "b"), 2):
+            script.delete(resources[name], prefix + name)
 
 
 def _namespace(script: _Script) -> None:

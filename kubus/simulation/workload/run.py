@@ -95,8 +95,8 @@ class _Workload:
         """Return the body with its name and with the values that depend on the cluster."""
         obj = deep_copy(body)
         obj.setdefault("metadata", {})["name"] = step.name
-        for name in step.owners:
-            if owner := await self._read(step.resource, name, step.namespace):
+        for resource, name in step.owners:
+            if owner := await self._read(resource, name, step.namespace):
                 reference = owner_reference(owner, controller=False) | {"blockOwnerDeletion": True}
                 obj["metadata"].setdefault("ownerReferences", []).append(reference)
         if step.cpu_percent:

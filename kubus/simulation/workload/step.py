@@ -30,7 +30,7 @@ class Step:
     interim: Object | None = None
     duration_s: float = 0.0
     propagation: Literal["Background", "Foreground", "Orphan"] = "Background"
-    owners: tuple[str, ...] = ()  # objects of the same resource, whose UIDs are known only at run time
+    owners: tuple[tuple[str, str], ...] = ()  # resources and names, because the UIDs are known only at run time
     cpu_percent: int = 0  # of the smallest node, for each Pod; the plan does not know the nodes' capacity
 
     def __str__(self) -> str:

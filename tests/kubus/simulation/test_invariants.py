@@ -171,6 +171,14 @@ def start_rollout(store, strategy, new_size):
         store.create("ReplicaSet", name, "web", metadata={"annotations": annotations}, **fields)
 
 
+def test_pods_that_were_scaled_away_do_not_count_as_available(store):
+    start_rollout(store, ROLLING, 1)
+    store.patch("new", status={"availableReplicas": 1})
+    store.patch("old", spec={"replicas": 2})
+    with violates("rollout-availability", "from 2 to 1"):
+        store.patch("old", spec={"replicas": 1})
+
+
 def test_a_new_replica_set_respects_max_surge(store):
     store.begin_faults()
     with violates("rollout-surge", "from 0 to 2"):

@@ -47,8 +47,8 @@ def test_the_clients_report_lost_writes_gaps_and_rejections():
 
         with violates("watch-order", "delivered 100"):
             cluster.run(run_with(api.patch("configmaps", "counter", {"data": {"value": "100"}}, "default"), COUNT))
-        first = Step(0.0, "a", "apply", "configmaps", "first", body=manifests.config_map())
-        last = Step(3.0, "a", "apply", "configmaps", "last", body=manifests.config_map())
+        first = Step(0.0, "a", "apply", "configmaps", "first", body=manifests.plain_object("configmaps"))
+        last = Step(3.0, "a", "apply", "configmaps", "last", body=manifests.plain_object("configmaps"))
         with violates("acknowledged-write-kept", "configmaps/first is missing"):
             cluster.run(run_with(api.delete("configmaps", "first", "default"), first, last))
         with violates("valid-request-accepted"):
