@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from tests.conformance.access import Api, Object
-from tests.conformance.pods import Space, container, pod
+from tests.conformance.pods import SLEEP, Space, container, pod
 from tests.conformance.servers import HTTP, Client, client_pod, server, service
 from tests.polling import eventually
 
@@ -67,6 +67,17 @@ def ports(client: Client, name: str, whole: str) -> list[str]:
     """Return the ports in a Service's SRV records."""
     output = client.run(f"nslookup -type=srv _http._tcp.{name}")
     return re.findall(rf"service = \d+ \d+ (\d+) \S*{whole}", output)
+
+
+def test_host_port_53_does_not_capture_cluster_dns(space: Space, client: Client):
+    host_ports = [{"containerPort": 53, "hostPort": 53, "protocol": protocol} for protocol in ("TCP", "UDP")]
+    blocker = space.start(pod(container(SLEEP, ports=host_ports)))
+    space.ready(blocker)
+    try:
+        finds(client, f"kubernetes.default.{DOMAIN}", ["10.96.0.1"])
+        assert "connected" in client.run("nc -w 20 10.96.0.10 53 -e true && echo connected")
+    finally:
+        space.remove(blocker)
 
 
 def test_dns_cluster(space: Space):

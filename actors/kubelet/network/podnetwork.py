@@ -32,6 +32,7 @@ class PodNetwork:
     addresses: str  # host-local's data directory
     mtu: int = 0  # 0: the kernel's default
     masquerade: bool = True
+    dns_ips: Sequence[str] = ()  # local addresses of the node that get no host ports
 
     @property
     def has_ipv6(self) -> bool:
@@ -80,7 +81,8 @@ def render_nftables_tables(instance: str, network: PodNetwork, host_ports: Seque
             continue
         table = f"{family} {table_name(instance)}"
         chains = _drop_pod_traffic_to_loopback_chain(network.bridge) if version == 4 else ""
-        chains += _host_port_chains(family, subnets, version) + _postrouting_chain(family, subnets, network, version)
+        chains += _host_port_chains(family, subnets, _filter_by_ip_version(network.dns_ips, version), version)
+        chains += _postrouting_chain(family, subnets, network, version)
         text.append(f"table {table}\ndelete table {table}\ntable {table} {{\n{chains}}}\n")
     return "".join(text) + add_host_ports_commands(instance, host_ports)
 
@@ -101,7 +103,7 @@ def _drop_pod_traffic_to_loopback_chain(bridge: str) -> str:
     return _render_chain("guard", "type filter hook prerouting priority raw; policy accept;", drop)
 
 
-def _host_port_chains(family: str, subnets: Sequence[str], version: int) -> str:
+def _host_port_chains(family: str, subnets: Sequence[str], dns_ips: Sequence[str], version: int) -> str:
     """Return the nftables maps and chains that forward host ports to Pods.
 
     The kernel cannot route ::1, so that address is excluded. Clients are then refused immediately and fall back to
@@ -118,6 +120,7 @@ def _host_port_chains(family: str, subnets: Sequence[str], version: int) -> str:
         + _render_chain("output", "type nat hook output priority -100; policy accept;", here)
         + _render_chain(
             "host_ports",
+            *(f"{family} daddr {dns_ip} return" for dns_ip in dns_ips),
             f"{near} {port} @ports {marked}",
             f"{near} {address_port} @address_ports {marked}",
             f"dnat {family} to {address_port} map @address_ports",

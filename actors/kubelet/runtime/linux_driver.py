@@ -22,6 +22,7 @@ from kubus.actors.kubelet.runtime.runtime import (
 )
 from kubus.actors.kubelet.runtime.slices import SystemdCgroups
 from kubus.actors.kubelet.stats.histograms import RuntimeOperationMetrics
+from kubus.api.addresses import dns_addresses
 from kubus.api.config import cluster_config_from_settings, node_config_from_settings
 from kubus.api.machine.network import bridge_name, node_suffix
 from kubus.runtime.actor import Setup
@@ -39,6 +40,7 @@ class LinuxDriver(abc.ABC):
         self._may_lower_oom_score = may_lower_oom_score()
         self._uses_cgroups = uses_cgroups()
         self._network = cluster.network
+        self._dns_ips = tuple(dns_addresses(cluster))
         self._bridge = bridge_name(setup.data_dir, cluster, setup.node)
         self._tables = paths.instance + ("-" + node_suffix(setup.data_dir, cluster, setup.node)).rstrip("-")
         self._host_ports = HostPorts(self._tables, self.sandbox_status, self._port_mappings)
@@ -130,6 +132,7 @@ class LinuxDriver(abc.ABC):
             addresses=str(paths.ipam_data_dir),
             mtu=network.uplink_mtu(),
             masquerade=self._network.masquerade,
+            dns_ips=self._dns_ips,
         )
 
     async def _open_host_ports(self, sandbox_id: str, mappings: Sequence[PortMapping]) -> None:
