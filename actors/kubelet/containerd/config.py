@@ -142,8 +142,10 @@ def _plugin_tables_v2(paths: ContainerdPaths, machine: MachineFeatures) -> list[
 def _plugin_tables_v3(paths: ContainerdPaths, machine: MachineFeatures) -> list[tuple[str, dict[str, Any]]]:
     runtime = "plugins.'io.containerd.cri.v1.runtime'"
     images = "plugins.'io.containerd.cri.v1.images'"
+    # Since 2.1, pulls use the transfer service by default, which unpacks only for overlayfs.
+    pulls = {"use_local_image_pull": True} if machine.containerd_version >= (2, 1) else {}
     return [
-        (images, {"snapshotter": machine.snapshotter, "max_concurrent_downloads": PARALLEL_DOWNLOADS}),
+        (images, {"snapshotter": machine.snapshotter, "max_concurrent_downloads": PARALLEL_DOWNLOADS, **pulls}),
         (f"{images}.pinned_images", {"sandbox": PAUSE_IMAGE}),
         (f"{images}.registry", {"config_path": str(paths.registry_hosts)}),
         (runtime, _common_cri_settings(paths, machine)),
@@ -158,8 +160,9 @@ def _plugin_tables_v3(paths: ContainerdPaths, machine: MachineFeatures) -> list[
 
 
 def _cni_settings(paths: ContainerdPaths, machine: MachineFeatures) -> dict[str, Any]:
-    # containerd before 2.1 accepts only one plugin directory.
-    return {"bin_dir": machine.cni_bin_dirs[0], "conf_dir": str(paths.cni_conf), "max_conf_num": 1}
+    has_list = machine.containerd_version >= (2, 1)  # 2.4 no longer reads `bin_dir`
+    plugins = {"bin_dirs": list(machine.cni_bin_dirs)} if has_list else {"bin_dir": machine.cni_bin_dirs[0]}
+    return {**plugins, "conf_dir": str(paths.cni_conf), "max_conf_num": 1}
 
 
 def to_toml(tree: Mapping[str, Any]) -> str:

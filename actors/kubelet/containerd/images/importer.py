@@ -28,7 +28,7 @@ from kubus.actors.kubelet.containerd.images.archive import (
 )
 from kubus.actors.kubelet.containerd.paths import CONTAINERD_NAMESPACE
 from kubus.actors.kubelet.containerd.snapshotter import recorded_snapshotter
-from kubus.actors.kubelet.runtime.machine import find_busybox
+from kubus.actors.kubelet.runtime.machine import find_busybox, parse_version
 from kubus.actors.kubelet.runtime.runtime import RuntimeRejectedError
 from kubus.runtime.system import command
 from kubus.runtime.system.files import write_if_changed
@@ -113,10 +113,17 @@ async def run_ctr_images(socket: Path, *arguments: str, timeout_s: float = IMPOR
     return await command.run("ctr", *options, "images", *arguments, deadline_s=timeout_s)
 
 
+def import_options(ctr_version: str) -> tuple[str, ...]:
+    """Avoid containerd 2's transfer service, which unpacks only for overlayfs and reports abbreviated names."""
+    return ("--local",) if parse_version(ctr_version) >= (2, 0) else ()
+
+
 async def import_archive(socket: Path, archive: Path) -> list[str]:
     """Import an OCI or Docker archive into containerd and return its image names. Raises ImageImportError."""
     try:
-        output = await run_ctr_images(socket, "import", "--snapshotter", recorded_snapshotter(socket), str(archive))
+        options = import_options(await command.run("ctr", "--version", deadline_s=IMPORT_TIMEOUT_S))
+        snapshotter = recorded_snapshotter(socket)
+        output = await run_ctr_images(socket, "import", *options, "--snapshotter", snapshotter, str(archive))
         return parse_imported_names(output)
     except command.CommandError as error:
         is_foreign = "filtered out" in str(error)  # ctr found no manifest for this platform
@@ -133,15 +140,8 @@ async def export_archive(socket: Path, image: str, archive: Path) -> None:
 
 
 def parse_imported_names(output: str) -> list[str]:
-    """Parse the image names from the output of `ctr images import`, in its old or new format."""
-    names = []
-    for line in output.splitlines():
-        words = line.split()
-        if len(words) > 1 and words[0] in ("unpacking", "saved"):
-            names.append(words[1])
-        elif words and ":" in words[0] and "saved" in words[1:]:
-            names.append(words[0])
-    return names
+    """Parse the image names from the output of `ctr images import`."""
+    return [words[1] for words in map(str.split, output.splitlines()) if len(words) > 1 and words[0] == "unpacking"]
 
 
 async def ensure_built_in_images(

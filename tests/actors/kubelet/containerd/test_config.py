@@ -40,6 +40,13 @@ def test_version_2_of_the_format_for_containerd_1():
     assert runc == {"SystemdCgroup": False, "Root": "/data/nodes/w1/containerd/state/runc"}
 
 
+def test_containerd_2_1_gets_a_list_of_cni_directories_and_pulls_without_the_transfer_service():
+    plugins = tomllib.loads(render_config(PLACES, MachineFeatures((2, 1), ["/usr/lib/cni"], True)))["plugins"]
+    cni = plugins["io.containerd.cri.v1.runtime"]["cni"]
+    assert cni["bin_dirs"] == ["/usr/lib/cni"] and "bin_dir" not in cni
+    assert plugins["io.containerd.cri.v1.images"]["use_local_image_pull"] is True
+
+
 def test_version_3_of_the_format_for_containerd_2():
     tree = tomllib.loads(render_config(PLACES, V20))
     assert tree["version"] == 3

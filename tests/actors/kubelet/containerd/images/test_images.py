@@ -16,7 +16,7 @@ from kubus.actors.kubelet.containerd.images.image_commands import (
     import_archive,
     remove_images,
 )
-from kubus.actors.kubelet.containerd.images.importer import archive_path, parse_imported_names
+from kubus.actors.kubelet.containerd.images.importer import archive_path, import_options, parse_imported_names
 from kubus.actors.kubelet.containerd.paths import containerd_paths
 from kubus.actors.kubelet.runtime.machine import find_busybox
 from kubus.actors.kubelet.runtime.runtime import Container, ContainerState, Image
@@ -81,9 +81,6 @@ def test_archives_are_built_once(tmp_path):
 def test_imported_image_names_are_read_from_ctr():
     printed = "unpacking kubus.local/pause:1 (sha256:bcf)...done\nunpacking docker.io/library/x:1 (sha256:1)...done\n"
     assert parse_imported_names(printed) == ["kubus.local/pause:1", "docker.io/library/x:1"]
-    assert parse_imported_names(
-        "kubus.local/pause:1   saved\napplication/vnd.oci.image.manifest.v1+json sha256:1\n"
-    ) == ["kubus.local/pause:1"]
     assert parse_imported_names("") == []
 
 
@@ -132,3 +129,11 @@ def test_images_are_removed_unless_in_use():
                 await driver.remove_sandbox(sandbox_id)
 
         asyncio.run(main())
+
+
+@pytest.mark.parametrize(
+    ("version", "options"),
+    [("containerd 1.6.20~ds1", ()), ("containerd v1.7.27", ()), ("containerd/v2 2.1.9+unknown", ("--local",))],
+)
+def test_containerd_2_imports_without_the_transfer_service(version, options):
+    assert import_options(f"ctr github.com/containerd/{version}\n") == options
