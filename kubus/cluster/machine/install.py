@@ -200,7 +200,10 @@ def _install_with_progress(packages: Sequence[str], report: Callable[[str], None
 
 
 def _install_packages(packages: Sequence[str]) -> None:
-    _run_apt_get("install", "--yes", "--no-install-recommends", "-o", "Dpkg::Options::=--force-confold", *packages)
+    # Debian's runc conflicts with Docker's containerd.io, so apt would otherwise remove the user's Docker.
+    _run_apt_get(
+        "install", "--yes", "--no-remove", "--no-install-recommends", "-o", "Dpkg::Options::=--force-confold", *packages
+    )
 
 
 def _has_package_lists() -> bool:

@@ -54,6 +54,13 @@ def test_system_service_of_a_newly_installed_haproxy_is_disabled(tmp_path, monke
     assert calls.read_text() == f"{prefix}disable --now haproxy.service\n"
 
 
+def test_apt_may_not_remove_a_conflicting_package(monkeypatch):
+    calls = []
+    monkeypatch.setattr(install, "_run_apt_get", lambda *arguments: calls.append(arguments))
+    install._install_packages(["runc"])
+    assert "--no-remove" in calls[0]
+
+
 def test_conntrack_is_installed():
     assert "conntrack" in install.packages_of(install.PREREQUISITES)
 
