@@ -9,16 +9,13 @@ import socket
 from collections.abc import Callable
 from typing import cast
 
+from kubus.runtime.system import tcp
+
 # Reading from a client pauses at this amount until its server is connected.
 MAX_BUFFERED_BYTES_BEFORE_CONNECT = 256 * 1024
 LINGER_S = 30.0  # for a client to read the rest of the response and close, after the server has closed
 KEEPALIVE_IDLE_S = 30  # idle time before the kernel sends keepalive probes
 KEEPALIVE_PROBES = 3
-_KEEPALIVE_SOCKET_OPTIONS = {
-    "TCP_KEEPIDLE": KEEPALIVE_IDLE_S,
-    "TCP_KEEPINTVL": KEEPALIVE_IDLE_S,
-    "TCP_KEEPCNT": KEEPALIVE_PROBES,
-}
 
 
 class RelayConnection(asyncio.Protocol):
@@ -133,7 +130,4 @@ class RelayConnection(asyncio.Protocol):
 
 def _set_socket_options(raw: socket.socket) -> None:
     raw.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-    raw.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
-    for option, value in _KEEPALIVE_SOCKET_OPTIONS.items():
-        if hasattr(socket, option):
-            raw.setsockopt(socket.IPPROTO_TCP, getattr(socket, option), value)
+    tcp.enable_keepalive(raw, KEEPALIVE_IDLE_S, KEEPALIVE_IDLE_S, KEEPALIVE_PROBES)

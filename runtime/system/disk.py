@@ -157,7 +157,7 @@ class DirectoryFile:
         if hasattr(fcntl, "F_FULLFSYNC"):  # macOS, where fsync leaves data in the drive's cache
             fcntl.fcntl(self._descriptor, fcntl.F_FULLFSYNC)
         else:
-            os.fdatasync(self._descriptor)
+            getattr(os, "fdatasync", os.fsync)(self._descriptor)
 
     def close(self) -> None:
         os.close(self._descriptor)

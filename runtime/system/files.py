@@ -7,6 +7,7 @@ that a step is complete.
 
 import contextlib
 import os
+import sys
 from collections.abc import Iterable
 from pathlib import Path
 
@@ -58,7 +59,7 @@ def sync_trees(roots: Iterable[Path]) -> None:
     With many files it syncs the whole file system, which is usually cheaper even though it includes unrelated writes.
     """
     directories = [(directory, names) for root in roots for directory, _, names in os.walk(root)]
-    if sum(len(names) for _, names in directories) > SYNCFS_FILE_THRESHOLD:
+    if sys.platform == "linux" and sum(len(names) for _, names in directories) > SYNCFS_FILE_THRESHOLD:
         _sync_filesystem(Path(directories[0][0]))
         return
     for directory, names in directories:

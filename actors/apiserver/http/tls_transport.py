@@ -16,6 +16,8 @@ from collections import deque
 from collections.abc import Callable
 from typing import Any
 
+from kubus.runtime.system import tcp
+
 RECEIVE_BYTES = 64 << 10  # read per connection and event loop iteration
 RECORD_BYTES = 16 << 10  # maximum TLS record size; more data is likely only after a full record
 HANDSHAKE_TIMEOUT_S = 10.0
@@ -212,16 +214,16 @@ class TlsTransport(asyncio.Transport):
             self._protocol.pause_writing()
 
     def _send_tls_records(self, rest: memoryview) -> None:
-        """Send several TLS records with TCP_CORK, so that the client wakes up only once."""
+        """Send several TLS records together, so that the client wakes up only once."""
         connection = self._socket
-        connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_CORK, 1)
+        tcp.hold_partial_segments(connection, True)
         try:
             while rest:
                 rest = rest[connection.send(rest) :]
         except WOULD_BLOCK_ERRORS:
             self._buffer_unsent_data(rest)
         finally:
-            connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_CORK, 0)
+            tcp.hold_partial_segments(connection, False)
 
     def _on_writable(self) -> None:
         unsent = self._unsent

@@ -16,6 +16,7 @@ from pathlib import Path
 
 from kubus.cluster.purge.data_files import remove_data_dir, remove_except_disks
 from kubus.cluster.purge.leftovers import PROGRAM_TIMEOUT_S
+from kubus.runtime.supervisor.process import start_time
 from kubus.runtime.system import deletion
 from kubus.runtime.system.command import find_program
 
@@ -75,18 +76,10 @@ def _kill_processes(pids: Sequence[int]) -> list[str]:
     deadline = time.monotonic() + EXIT_TIMEOUT_S
     left = list(pids)
     while left and time.monotonic() < deadline:
-        left = [pid for pid in left if _is_running(pid)]
+        left = [pid for pid in left if start_time(pid)]
         if left:
             time.sleep(EXIT_POLL_INTERVAL_S)
     return [f"process {pid} did not exit after SIGKILL" for pid in left]
-
-
-def _is_running(pid: int) -> bool:
-    """Return whether a process is running. A zombie does not count."""
-    try:
-        return ") Z " not in Path(f"/proc/{pid}/stat").read_text()
-    except OSError:
-        return False
 
 
 def _execute(action: PurgeAction) -> None:

@@ -13,6 +13,7 @@ from typing import Any
 
 from kubus.api.spdy.connection import SpdyError
 from kubus.api.spdy.session import Session, SessionEnded
+from kubus.runtime.system import tcp
 
 MAX_UNREAD_BYTES = 256 * 1024
 KEEPALIVE_S = (30, 10, 6)  # (idle time, probe interval, probe count); detects a dead client in 90 s
@@ -79,13 +80,8 @@ class UpgradedConnection:
 
 
 def _enable_tcp_keepalive(connection: socket.socket | None) -> None:
-    if connection is None:
-        return
-    connection.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
-    idle_s, pause_s, probes = KEEPALIVE_S
-    connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE, idle_s)
-    connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPINTVL, pause_s)
-    connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPCNT, probes)
+    if connection is not None:
+        tcp.enable_keepalive(connection, *KEEPALIVE_S)
 
 
 async def cancel_and_wait(*tasks: asyncio.Future[Any]) -> None:
