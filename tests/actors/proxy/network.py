@@ -1,5 +1,6 @@
 """Network namespaces for a node, its Pods and an external client."""
 
+import errno
 import json
 import os
 import socket
@@ -21,27 +22,18 @@ POD_CIDR, SERVICE_CIDR = "10.244.0.0/16", "10.96.0.0/16"
 TABLE = "kubus-0badcafe"
 A, B = "10.244.0.5", "10.244.0.6"
 CLUSTER_IP, NODE_IP, OUTSIDE_IP = "10.96.0.10", "192.0.2.1", "192.0.2.2"
+RESPONSE_LIMIT_S = 20.0  # only detects a hang
+# The kernel carries a packet across the namespaces, and answers a SYN, within the sender's system call.
+DROP_WAIT_S = 0.2
 # Answers every connection with its own name and the client's address.
 SERVER = """
-import socket, sys
+import contextlib, socket, sys
 listener = socket.create_server(("0.0.0.0", int(sys.argv[2])))
 print("ready", flush=True)
 while True:
     connection, peer = listener.accept()
-    connection.sendall(f"{sys.argv[1]} {peer[0]}".encode())
-    connection.close()
-"""
-# Connects so many times and prints a JSON list of answers, or of the names of errors.
-CLIENT = """
-import json, socket, sys
-answers = []
-for _ in range(int(sys.argv[3])):
-    try:
-        with socket.create_connection((sys.argv[1], int(sys.argv[2])), timeout=2) as connection:
-            answers.append(connection.makefile().read())
-    except OSError as error:
-        answers.append(type(error).__name__)
-print(json.dumps(answers))
+    with connection, contextlib.suppress(ConnectionError):  # `is_dropped` does not wait for the response
+        connection.sendall(f"{sys.argv[1]} {peer[0]}".encode())
 """
 # Keeps the addresses that a Service has here, until it may leave.
 ANNOUNCER = """
@@ -146,7 +138,22 @@ class Net:
         assert server.stdout.readline() == "ready\n"
 
     def fetch(self, where: str, ip: str, port: int = 80, times: int = 1) -> list[str]:
-        return json.loads(self.inside(where, sys.executable, "-c", CLIENT, ip, str(port), str(times)))
+        """Return the response to each connection, or the name of its error."""
+        responses = []
+        with self.entered(where):
+            for _ in range(times):
+                try:
+                    with socket.create_connection((ip, port), RESPONSE_LIMIT_S) as client, client.makefile() as stream:
+                        responses.append(stream.read())
+                except OSError as error:
+                    responses.append(type(error).__name__)
+        return responses
+
+    def is_dropped(self, where: str, ip: str, port: int = 80) -> bool:
+        """Return whether a connection attempt is neither accepted nor refused."""
+        with self.open_socket(where) as client:
+            client.settimeout(DROP_WAIT_S)
+            return client.connect_ex((ip, port)) in (errno.EAGAIN, errno.EPERM)  # a timeout, or the sender's own rules
 
     @contextmanager
     def announcing(self, balancer: Object, in_order: bool = False) -> Iterator[None]:

@@ -1,9 +1,8 @@
 """NetworkPolicies in a kernel, by the network namespaces of `test_real_rules`: pod a is shop/web, pod b shop/db."""
 
-import json
+import itertools
 import os
-import subprocess
-import sys
+import socket
 from collections.abc import Iterator
 from typing import Any
 
@@ -15,34 +14,23 @@ from kubus.actors.proxy.nftables.render import render_service
 from kubus.actors.proxy.node import render_node_sets
 from kubus.actors.proxy.policies import sync
 from tests.actors.proxy import policy_model as core
-from tests.actors.proxy.network import CLUSTER_IP, NODE_IP, OUTSIDE_IP, POD_CIDR, A, B, Net
+from tests.actors.proxy.network import (
+    CLUSTER_IP,
+    DROP_WAIT_S,
+    NODE_IP,
+    OUTSIDE_IP,
+    POD_CIDR,
+    RESPONSE_LIMIT_S,
+    A,
+    B,
+    Net,
+)
 from tests.actors.proxy.objects import NODE, endpoint, endpoint_slice, service
 
 pytestmark = pytest.mark.real
 
-ANSWERED, DENIED = [f"b {A}"], ["TimeoutError"]
-
-# Answers each datagram with its own name.
-UDP_SERVER = """
-import socket, sys
-door = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
-door.bind(("0.0.0.0", 53))
-print("ready", flush=True)
-while True:
-    _, peer = door.recvfrom(100)
-    door.sendto(sys.argv[1].encode(), peer)
-"""
-
-UDP_CLIENT = """
-import json, socket, sys
-with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as door:
-    door.settimeout(1)
-    door.sendto(b"?", (sys.argv[1], 53))
-    try:
-        print(json.dumps(door.recv(100).decode()))
-    except TimeoutError:
-        print(json.dumps(""))
-"""
+ANSWERED = [f"b {A}"]
+SOURCE_PORTS = itertools.count(10_000)  # a reused port would continue a flow that an earlier policy has allowed
 
 
 class Cluster(core.World):
@@ -66,8 +54,23 @@ class Cluster(core.World):
             self.net.write(transaction)
         self.ruleset.mark_written(difference)
 
-    def send_udp(self, where: str, ip: str) -> str:
-        return json.loads(self.net.inside(where, sys.executable, "-c", UDP_CLIENT, ip))
+    def exchange_udp(self, where: str, limit_s: float = RESPONSE_LIMIT_S) -> bool:
+        """Return whether a datagram reaches port 53 of Pod b. If it does, its reply must get back."""
+        with (
+            self.net.open_socket("b", socket.SOCK_DGRAM) as server,
+            self.net.open_socket(where, socket.SOCK_DGRAM) as client,
+        ):
+            server.bind((B, 53))
+            client.bind(("", next(SOURCE_PORTS)))
+            client.sendto(b"request", (B, 53))
+            server.settimeout(limit_s)
+            try:
+                _, peer = server.recvfrom(100)
+            except TimeoutError:
+                return False
+            server.sendto(b"reply", peer)
+            assert client.recv(100) == b"reply"
+            return True
 
 
 @pytest.fixture(scope="module")
@@ -79,9 +82,6 @@ def namespaces() -> Iterator[Net]:
         net.up()
         net.serve("a")
         net.serve("b")
-        command = ("ip", "netns", "exec", net.names["b"], sys.executable, "-c", UDP_SERVER, "b")
-        net.servers.append(subprocess.Popen(command, stdout=subprocess.PIPE, text=True))
-        assert net.servers[-1].stdout is not None and net.servers[-1].stdout.readline() == "ready\n"
         yield net
     finally:
         net.down()
@@ -97,11 +97,11 @@ def cluster(namespaces: Net) -> Cluster:
 
 def test_default_deny_allows_only_node_traffic_and_replies(cluster):
     net = cluster.net
-    assert net.fetch("a", B, 8080) == ANSWERED and cluster.send_udp("a", B) == "b"
+    assert net.fetch("a", B, 8080) == ANSWERED and cluster.exchange_udp("a")
     cluster.apply(core.policy(app="db"))
-    assert net.fetch("a", B, 8080) == DENIED and net.fetch("outside", B, 8080) == DENIED
-    assert cluster.send_udp("a", B) == ""
-    assert net.fetch("node", B, 8080) == ["b 10.244.0.1"] and cluster.send_udp("node", B) == "b"
+    assert net.is_dropped("a", B, 8080) and net.is_dropped("outside", B, 8080)
+    assert not cluster.exchange_udp("a", DROP_WAIT_S)
+    assert net.fetch("node", B, 8080) == ["b 10.244.0.1"] and cluster.exchange_udp("node")
     assert net.fetch("b", A, 8080) == [f"a {B}"]
 
 
@@ -109,8 +109,8 @@ def test_egress_policy_applies_to_the_node_but_not_to_replies(cluster):
     net = cluster.net
     net.serve("node", 8082)
     cluster.apply(core.policy(app="db", policyTypes=["Egress"]))
-    assert net.fetch("b", NODE_IP, 8082) == DENIED and net.fetch("a", NODE_IP, 8082) == [f"node {A}"]
-    assert net.fetch("node", B, 8080) == ["b 10.244.0.1"] and cluster.send_udp("node", B) == "b"
+    assert net.is_dropped("b", NODE_IP, 8082) and net.fetch("a", NODE_IP, 8082) == [f"node {A}"]
+    assert net.fetch("node", B, 8080) == ["b 10.244.0.1"] and cluster.exchange_udp("node")
     assert net.fetch("a", B, 8080) == ANSWERED
     to_node = {"to": [{"ipBlock": {"cidr": f"{NODE_IP}/32"}}], "ports": [{"port": 8082}]}
     cluster.apply(core.policy(app="db", policyTypes=["Egress"], egress=[to_node]))
@@ -121,13 +121,13 @@ def test_only_allowed_traffic_passes(cluster):
     net = cluster.net
     from_web = {"from": [{"podSelector": core.app("web")}], "ports": [{"port": "http"}]}
     cluster.apply(core.policy(name="deny"), core.policy(app="db", ingress=[from_web]))
-    assert net.fetch("a", B, 8080) == ANSWERED and cluster.send_udp("a", B) == ""
-    assert net.fetch("outside", B, 8080) == DENIED and net.fetch("b", A, 8080) == DENIED
+    assert net.fetch("a", B, 8080) == ANSWERED and not cluster.exchange_udp("a", DROP_WAIT_S)
+    assert net.is_dropped("outside", B, 8080) and net.is_dropped("b", A, 8080)
     cluster.apply(core.policy(app="db", ingress=[{"ports": [{"protocol": "UDP", "port": 53}]}]))
-    assert net.fetch("a", B, 8080) == DENIED and cluster.send_udp("a", B) == "b" == cluster.send_udp("outside", B)
+    assert net.is_dropped("a", B, 8080) and cluster.exchange_udp("a") and cluster.exchange_udp("outside")
     block = {"cidr": "192.0.2.0/24", "except": [f"{OUTSIDE_IP}/32"]}
     cluster.apply(core.policy(app="db", ingress=[{"from": [{"ipBlock": block}]}]))
-    assert net.fetch("outside", B, 8080) == DENIED
+    assert net.is_dropped("outside", B, 8080)
     cluster.apply(core.policy(app="db", ingress=[{"from": [{"ipBlock": block | {"except": []}}]}]))
     assert net.fetch("outside", B, 8080) == [f"b {OUTSIDE_IP}"]
 
@@ -144,7 +144,7 @@ def test_service_traffic_is_matched_by_source_and_destination_pod(cluster):
     cluster.apply(core.policy(app="web", policyTypes=["Egress"], egress=[to_db]))
     assert net.fetch("a", CLUSTER_IP) == ANSWERED
     cluster.apply(core.policy(app="web", policyTypes=["Ingress", "Egress"]))
-    assert net.fetch("a", CLUSTER_IP) == DENIED
+    assert net.is_dropped("a", CLUSTER_IP)
     serves(A)
     assert net.fetch("a", CLUSTER_IP) == ["a 10.244.0.1"]  # a Pod reaches itself regardless of policies
 
@@ -172,7 +172,7 @@ def test_kernel_accepts_all_rule_forms_and_removal_leaves_nothing(cluster, eleme
     written = cluster.net.inside("node", "nft", "list", "ruleset")
     cluster.net.write_all()  # as a proxy does that starts
     assert len(cluster.net.inside("node", "nft", "list", "ruleset")) == len(written)
-    assert cluster.net.fetch("a", B, 8080) == ANSWERED and cluster.net.fetch("b", A, 8080) == DENIED
+    assert cluster.net.fetch("a", B, 8080) == ANSWERED and cluster.net.is_dropped("b", A, 8080)
     cluster.index.put_policy("shop/deny", None)
     cluster.index.put_policy(core.key_of(found), None)
     cluster.write()

@@ -117,13 +117,13 @@ def test_service_without_endpoints_rejects_immediately(net, where):
 def test_unknown_port_is_rejected_and_unknown_cluster_ip_is_dropped(net):
     net.put(service(), both())
     assert net.fetch("a", CLUSTER_IP, 81) == ["ConnectionRefusedError"]
-    assert net.fetch("a", "10.96.9.9") == ["TimeoutError"]
+    assert net.is_dropped("a", "10.96.9.9")
     watching = f"ip daddr {SERVICE_CIDR} counter"
     hook = "{ type filter hook prerouting priority 0 ; }"
     net.inside(
         "outside", "nft", "-f", "-", text=f"add table ip t\nadd chain ip t c {hook}\nadd rule ip t c {watching}\n"
     )
-    assert net.fetch("node", "10.96.9.9")[0] in ("TimeoutError", "PermissionError")
+    assert net.is_dropped("node", "10.96.9.9")
     listing = net.inside("outside", "nft", "list", "table", "ip", "t")
     net.inside("outside", "nft", "delete", "table", "ip", "t")
     assert "counter packets 0" in listing  # nothing left the node
@@ -159,7 +159,7 @@ def test_services_that_share_chains_keep_their_own_endpoints(net):
         exposed = service(name, f"10.96.0.{number}", type="NodePort", ports=ports, externalIPs=[shared_ip])
         net.put(exposed, endpoints, name=name)
     assert set(who(net.fetch("outside", NODE_IP, 30081, times=30))) == {"a", "b"}
-    assert set(who(net.fetch("outside", NODE_IP, 30082, times=20) + net.fetch("outside", shared_ip, times=20))) == {"b"}
+    assert set(who(net.fetch("outside", NODE_IP, 30082, times=30) + net.fetch("outside", shared_ip, times=30))) == {"b"}
     net.put(None, name="x")
     assert set(who(net.fetch("outside", shared_ip, times=30))) == {"a", "b"}
 
@@ -175,7 +175,7 @@ def test_external_policy_local_shows_the_clients_address(net):
     net.put(local, endpoint_slice(endpoint(A), endpoint(B, node="n2")))
     assert set(net.fetch("outside", NODE_IP, 30080, times=10)) == {f"a {OUTSIDE_IP}"}
     net.put(local, endpoint_slice(endpoint(B, node="n2")))
-    assert net.fetch("outside", NODE_IP, 30080) == ["TimeoutError"]
+    assert net.is_dropped("outside", NODE_IP, 30080)
     assert net.fetch("node", NODE_IP, 30080) == ["b 10.244.0.1"]
 
 
@@ -184,9 +184,9 @@ def test_a_load_balancers_address_admits_its_source_ranges_only(net):
         return service(type="LoadBalancer", ingress=("198.51.100.7",), loadBalancerSourceRanges=list(ranges))
 
     net.put(exposed("203.0.113.0/24"), both())
-    assert net.fetch("outside", "198.51.100.7") == ["TimeoutError"]
+    assert net.is_dropped("outside", "198.51.100.7")
     net.put(exposed("203.0.113.0/24", f"{OUTSIDE_IP}/32"), both())
-    assert set(who(net.fetch("outside", "198.51.100.7", times=20))) == {"a", "b"}
+    assert set(who(net.fetch("outside", "198.51.100.7", times=30))) == {"a", "b"}
 
 
 def test_load_balancer_ip_is_announced_and_serves_only_service_ports(net):
@@ -196,9 +196,9 @@ def test_load_balancer_ip_is_announced_and_serves_only_service_ports(net):
     stale = ("lladdr", "02:00:00:00:00:99", "dev", "eth0", "nud", "reachable")  # who had it before
     net.ip("-n", net.names["outside"], "neighbour", "replace", BALANCER_IP, *stale)
     with net.announcing(balancer):
-        eventually(lambda: set(who(net.fetch("outside", BALANCER_IP, times=9))) == {"a", "b"}, "it answers")
-        for where in ("node", "a"):
-            assert set(who(net.fetch(where, BALANCER_IP, times=20))) == {"a", "b"}
+        eventually(lambda: not net.is_dropped("outside", BALANCER_IP), "it answers")
+        for where in ("outside", "node", "a"):
+            assert set(who(net.fetch(where, BALANCER_IP, times=30))) == {"a", "b"}
         net.serve("node", 8081)
         assert net.fetch("outside", NODE_IP, 8081) == [f"node {OUTSIDE_IP}"]
         assert net.fetch("outside", BALANCER_IP, 8081) == ["ConnectionRefusedError"]
@@ -219,6 +219,7 @@ def test_ipv6_load_balancer_ip_is_announced(net):
     stale = ("lladdr", "02:00:00:00:00:99", "dev", "eth0", "nud", "reachable")  # who had it before
     net.ip("-n", net.names["outside"], "neighbour", "replace", BALANCER_IPV6, *stale)
     with net.announcing(balancer, in_order=True):
+        eventually(lambda: net.has(BALANCER_IPV6), "the node has the address")
         eventually(lambda: net.fetch("outside", BALANCER_IPV6) == ["ConnectionRefusedError"], "it answers", 20)
         known_by = "from kubus.api.machine.own_address import ipv6_beside; print(ipv6_beside(sys.argv[1]))"
         found = net.inside("node", sys.executable, "-c", f"import sys; {known_by}", NODE_IP)
@@ -229,10 +230,10 @@ def test_ipv6_load_balancer_ip_is_announced(net):
 def test_affinity_holds_a_client_through_changes_of_other_endpoints(net):
     sticky = service(sessionAffinity="ClientIP")
     net.put(sticky, both())
-    (first,) = who(net.fetch("outside", CLUSTER_IP, times=20))
+    (first,) = who(net.fetch("outside", CLUSTER_IP, times=30))
     away = endpoint_slice(endpoint(A), endpoint(B), endpoint("10.244.0.77"))
     net.put(sticky, away)
-    assert set(who(net.fetch("outside", CLUSTER_IP, times=20))) == {first}
+    assert set(who(net.fetch("outside", CLUSTER_IP, times=30))) == {first}
     other = "b" if first == "a" else "a"
     net.put(sticky, endpoint_slice(endpoint(A if other == "a" else B)))
     assert set(who(net.fetch("outside", CLUSTER_IP, times=5))) == {other}
@@ -258,7 +259,7 @@ def test_incremental_update_keeps_open_connections(net):
     assert set(who(net.fetch("a", CLUSTER_IP, times=30))) == {"a", "b"}
     moved = service(ip="10.96.0.12")
     net.put(moved, both())
-    assert net.fetch("a", CLUSTER_IP) != ["a", "b"] and set(who(net.fetch("a", "10.96.0.12", times=30))) == {"a", "b"}
+    assert net.is_dropped("a", CLUSTER_IP) and set(who(net.fetch("a", "10.96.0.12", times=30))) == {"a", "b"}
     assert set(who(net.fetch("a", "10.96.0.11", times=30))) == {"a", "b"}
 
 
@@ -269,7 +270,7 @@ def test_a_verdict_changes_in_place(net):
         net.put(policy, endpoint_slice(endpoint(A)))
         assert net.fetch("a", CLUSTER_IP) == ["a 10.244.0.1"]
         net.put(policy, endpoint_slice(endpoint(A, node="n2")))
-        assert net.fetch("b", CLUSTER_IP) == ["TimeoutError"]
+        assert net.is_dropped("b", CLUSTER_IP)
         net.put(policy)
         assert net.fetch("b", CLUSTER_IP) == ["ConnectionRefusedError"]
         net.put(policy | {"spec": policy["spec"] | {"internalTrafficPolicy": "Cluster"}}, both())
