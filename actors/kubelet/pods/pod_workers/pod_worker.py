@@ -67,6 +67,7 @@ class PodWorker:
             return
         if any(before["metadata"].get(field) != pod["metadata"].get(field) for field in ("labels", "annotations")):
             self._pod_sync.files_are_stale = True
+            self._pod_sync.retry_s.clear()  # a subPathExpr may have lacked the new value
         if pods.ephemeral_containers(before) != pods.ephemeral_containers(pod):
             self._pod_sync.files_are_stale = True  # the new container may use more volumes, ConfigMaps and Secrets
             self._pod_sync.retry_s.clear()

@@ -5,9 +5,11 @@ import json
 import random
 from pathlib import Path
 from typing import Any
+from unittest import mock
 
 import pytest
 
+from kubus.actors.kubelet.environment.downward import ConfigError
 from kubus.actors.kubelet.runtime.runtime import ExecResult
 from kubus.api.config import PriorityGrace
 from kubus.api.meta import get_condition
@@ -477,3 +479,16 @@ def test_graceful_shutdown_terminates_pods_in_priority_order(tmp_path: Path) -> 
         await stopping
 
     scenario(tmp_path, play, shutdown_grace_period_by_pod_priority=groups)
+
+
+@pytest.mark.parametrize("field", ["labels", "annotations"])
+def test_changed_metadata_ends_the_delay_after_a_config_error(tmp_path: Path, field: str) -> None:
+    async def play(world: World) -> None:
+        with mock.patch.object(type(world.driver), "create_container", side_effect=ConfigError("missing value")):
+            world.create()
+            await asyncio.sleep(2)
+        assert world.status()["containerStatuses"][0]["state"]["waiting"]["reason"] == "CreateContainerConfigError"
+        world.api.edit("pods", "default/p", {"metadata": {field: {"folder": "logs"}}})
+        assert await world.until(world.ready) < 1
+
+    scenario(tmp_path, play)
