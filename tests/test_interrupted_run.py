@@ -18,7 +18,8 @@ def test_is_interrupted():
 
 
 @pytest.mark.processes
-def test_an_interrupted_run_reports_earlier_failures(tmp_path):
+def test_an_interrupted_run_reports_earlier_failures(tmp_path, monkeypatch):
+    monkeypatch.setenv("PYTEST_DISABLE_PLUGIN_AUTOLOAD", "1")
     (tmp_path / "test_two.py").write_text(TESTS)
     command = [sys.executable, "-m", "pytest", "-q", "-p", "no:cacheprovider", str(tmp_path)]
     done = subprocess.run(command, cwd=Path(__file__).parents[1], capture_output=True, text=True)

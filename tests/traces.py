@@ -159,9 +159,12 @@ def _pod_files(places: ContainerdPaths) -> list[str]:
 
 def _pod_cgroups(places: ContainerdPaths) -> list[str]:
     """Find the Pod cgroups, which are below those of their QoS classes, as in Kubernetes."""
-    roots = (path / places.cgroup.lstrip("/") for path in (CGROUPS, *CGROUPS.glob("*")))
-    walks = (step for root in roots for step in os.walk(root))  # which bears that folders go meanwhile
-    return [f"cgroup {folder}/{name}" for folder, names, _ in walks for name in names if name.startswith("pod")]
+    cgroups = []
+    for hierarchy in (CGROUPS, *CGROUPS.glob("*")):
+        for folder, names, _ in os.walk(hierarchy / places.cgroup.lstrip("/")):  # ignores concurrent removals
+            cgroups += [f"cgroup {folder}/{name}" for name in names if name.startswith("pod")]
+            names[:] = [name for name in names if not name.startswith("pod")]
+    return cgroups
 
 
 def _shims(places: ContainerdPaths) -> list[str]:

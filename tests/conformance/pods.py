@@ -21,6 +21,11 @@ Condition = Callable[[Object], Any]
 # -- manifests --------------------------------------------------------------------------------------------------------
 
 
+def stoppable(text: str) -> str:
+    """Make a shell script exit on SIGTERM. PID 1 ignores it by default, and is killed after at least two seconds."""
+    return f"trap 'exit 143' TERM; ({text}\n) & wait $!"
+
+
 def container(command: str | list[str] | None, name: str = "c", **fields: Any) -> Object:
     """Return a container that runs a shell script, an argument list, or the image's default command (None)."""
     words = {} if command is None else {"command": ["sh", "-c", command] if isinstance(command, str) else command}

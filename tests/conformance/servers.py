@@ -10,10 +10,10 @@ HTTP, UDP = 8080, 8081
 
 # Responds with its name or the request; over UDP, with its name and the datagram. The toolbox cannot do all that: the
 # machine's files are mounted, and the test's interpreter runs in them.
-PYTHON = f"chroot /machine {sys.executable} -c"
+PYTHON = f"chroot /machine {sys.executable} -S -c"
 METHODS = ("DELETE", "GET", "HEAD", "OPTIONS", "PATCH", "POST", "PUT")
 SERVER = f"""
-import http.server, os, signal, socket, threading
+import http.server, os, signal, socket, socketserver, threading
 signal.signal(signal.SIGTERM, lambda *_: os._exit(0))
 class Handler(http.server.BaseHTTPRequestHandler):
     def answer(self):
@@ -25,7 +25,8 @@ class Handler(http.server.BaseHTTPRequestHandler):
             self.wfile.write(said.encode())
 for method in {METHODS!r}:
     setattr(Handler, "do_" + method, Handler.answer)
-web = http.server.ThreadingHTTPServer(("", {HTTP}), Handler)
+# HTTPServer would look up its own name, and wait for a name server that the Pod cannot reach.
+web = socketserver.ThreadingTCPServer(("", {HTTP}), Handler)
 threading.Thread(target=web.serve_forever, daemon=True).start()
 server = socket.socket(type=socket.SOCK_DGRAM)
 server.bind(("", {UDP}))

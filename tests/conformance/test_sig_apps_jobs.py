@@ -5,7 +5,7 @@ from typing import Any
 import pytest
 
 from tests.conformance.access import Object
-from tests.conformance.pods import Space, condition_of, container, pod
+from tests.conformance.pods import Space, condition_of, container, pod, stoppable
 from tests.polling import eventually
 
 pytestmark = [pytest.mark.real, pytest.mark.timeout(180)]
@@ -18,7 +18,7 @@ FIRST_ENDS = 'test "$JOB_COMPLETION_INDEX" = 0 || exec sleep 1000000'
 
 def runs(space: Space, name: str, script: str, ends: str, completions: int = 4, **fields: Any) -> Object:
     """Run an Indexed Job until it has the condition `ends`; return its status."""
-    of_pod = pod(container(script, name="c"), terminationGracePeriodSeconds=0)["spec"]
+    of_pod = pod(container(stoppable(script), name="c"), terminationGracePeriodSeconds=0)["spec"]
     wanted = {"completionMode": "Indexed", "completions": completions, "parallelism": completions, **fields}
     made = {"metadata": {"name": name}, "spec": {**wanted, "template": {"spec": of_pod}}}
     space.create(JOBS, {"kind": "Job", **made})
@@ -58,15 +58,6 @@ def test_verify_pod_failure_policy_allows_to_fail_job_early_on_exit_code(space: 
     assert reason(status, "Failed") == "PodFailurePolicy"
     assert status.get("succeeded", 0) == 0
     removed(space, "fails-early")
-
-
-def test_each_index_has_its_tries(space: Space):
-    """Ensure that all indexes are executed for an indexed job with backoffLimitPerIndex despite some failing"""
-    status = runs(space, "odd-fail", ODD_FAIL, "Failed", backoffLimitPerIndex=1)
-    assert (status["completedIndexes"], status["failedIndexes"]) == ("0,2", "1,3")
-    assert (status["succeeded"], status["failed"]) == (2, 4)
-    assert reason(status, "Failed") == "FailedIndexes"
-    removed(space, "odd-fail")
 
 
 def test_an_index_fails_at_once(space: Space):

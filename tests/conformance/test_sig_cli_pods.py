@@ -7,7 +7,7 @@ from datetime import datetime
 import pytest
 
 from tests.conformance.access import Object
-from tests.conformance.pods import Space, container, pod
+from tests.conformance.pods import Space, container, pod, stoppable
 from tests.polling import eventually
 
 pytestmark = [pytest.mark.real, pytest.mark.timeout(90)]
@@ -63,7 +63,7 @@ chmod +x /www/cgi-bin/go
     labels = {"app": "guestbook", "tier": name}
     probe = {"httpGet": {"path": "/cgi-bin/go", "port": 8080}, "periodSeconds": 1} if name != "frontend" else {
         "tcpSocket": {"port": 8080}, "periodSeconds": 1}  # fmt: skip
-    one = container(serve, env=[{"name": "PROGRAM", "value": program}], readinessProbe=probe)
+    one = container(stoppable(serve), env=[{"name": "PROGRAM", "value": program}], readinessProbe=probe)
     template = {"metadata": {"labels": labels}, "spec": pod(one)["spec"] | {"restartPolicy": "Always"}}
     spec = {"replicas": replicas, "selector": {"matchLabels": labels}, "template": template}
     ports = [{"port": port, "targetPort": 8080}]

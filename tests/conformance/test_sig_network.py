@@ -7,7 +7,7 @@ import pytest
 
 from tests.cluster import NODE_ADDRESS
 from tests.conformance.access import Api, Refused
-from tests.conformance.pods import Space, container, pod, script
+from tests.conformance.pods import Space, container, pod, script, stoppable
 from tests.conformance.servers import HTTP, METHODS, UDP, Client, client_pod, server, service
 from tests.polling import eventually
 
@@ -117,7 +117,7 @@ def test_endpoint_slice_multiple_ips_multiple_ports(space: Space, client: Client
 def test_endpoint_slice_single_ip_multiple_ports(space: Space, client: Client, sliced: Any):
     """EndpointSlice, single IP, multiple ports"""
     serve = f"mkdir /one /two; echo one > /one/hostname; echo two > /two/hostname; httpd -p {HTTP} -h /one"
-    made = script(f"{serve}; exec httpd -f -p {HTTP + 1} -h /two", name="two-ports")
+    made = script(stoppable(f"{serve}; exec httpd -f -p {HTTP + 1} -h /two"), name="two-ports")
     where = space.ready(space.start(made))["status"]["podIP"]
     address = sliced("one-address", ("one", HTTP, [where]), ("two", HTTP + 1, [where]))
     eventually(lambda: client.http(address, 80) == "one", "the first port is served", 20)

@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.conformance.pods import Space, config_map, container, pod, script, secret, with_volumes
+from tests.conformance.pods import Space, config_map, container, pod, script, secret, stoppable, with_volumes
 
 pytestmark = [pytest.mark.real, pytest.mark.timeout(120)]
 
@@ -133,7 +133,7 @@ def sub_path_pod(name: str, expression: str, annotation: str) -> dict:
         {"name": "v", "mountPath": "/own", "subPathExpr": expression},
         {"name": "v", "mountPath": "/all"},
     ]
-    made = container("touch /own/test.log; find /all; sleep 1000", env=env, volumeMounts=mounts)
+    made = container(stoppable("touch /own/test.log; find /all; sleep 1000"), env=env, volumeMounts=mounts)
     volumes = [{"name": "v", "emptyDir": {}}]
     annotations = {"mysubpath": annotation} if annotation else {"other": "x"}
     return pod(made, name=name, volumes=volumes, annotations=annotations)

@@ -1,13 +1,22 @@
-"""sig-node: Pod updates, status, generation, QoS, taint eviction, resizing and ephemeral containers."""
+"""sig-node: Pod updates, status, generation, QoS, resizing and ephemeral containers."""
 
 import re
-import time
 
 import pytest
 from websockets.sync.client import connect
 
 from tests.conformance.access import JSON_PATCH, STRATEGIC
-from tests.conformance.pods import SLEEP, Space, condition_of, container, is_ready, pod, restarts, script, status_of
+from tests.conformance.pods import (
+    SLEEP,
+    Space,
+    condition_of,
+    container,
+    pod,
+    restarts,
+    script,
+    status_of,
+    stoppable,
+)
 from tests.conformance.watching import watching
 from tests.polling import eventually
 
@@ -130,61 +139,6 @@ def test_a_set_generation_is_ignored_and_a_graceful_deletion_counts(space: Space
         watch.until("DELETED", name)
 
 
-# -- eviction by taints -----------------------------------------------------------------------------------------------
-
-TAINT = {"key": "kubus.test/evict", "value": "now", "effect": "NoExecute"}
-
-
-@pytest.fixture
-def taint(space: Space):
-    """A function that adds or removes a NoExecute taint on the only node. The taint is removed after the test."""
-    nodes = Space(space.api, "")
-
-    def put(is_tainted: bool) -> None:
-        node = nodes.list("nodes")[0]
-        others = [item for item in node["spec"].get("taints") or () if item["key"] != TAINT["key"]]
-        patch = {"spec": {"taints": others + ([TAINT] if is_tainted else [])}}
-        nodes.patch("nodes", node["metadata"]["name"], patch)
-
-    yield put
-    put(False)
-
-
-def tolerating(seconds: int | None) -> list[dict]:
-    for_a_time = {} if seconds is None else {"tolerationSeconds": seconds}
-    return [{"key": TAINT["key"], "operator": "Equal", "value": "now", "effect": "NoExecute", **for_a_time}]
-
-
-def test_pod_eviction_toleration_limits(space: Space, taint):
-    """Pod Eviction, Toleration limits"""
-    limits = {"evict-short": 1, "evict-long": 4, "evict-never": None}
-    for name, seconds in limits.items():
-        space.start(sleeper(name, tolerations=tolerating(seconds)))
-    for name in limits:
-        space.ready(name)
-    with watching(space.api, space.path("pods")) as watch:
-        begin = time.monotonic()
-        taint(True)
-        assert watch.order("DELETED", 2) == ["evict-short", "evict-long"]
-        assert time.monotonic() - begin >= 4
-    assert is_ready(space.get("pods", "evict-never"))
-    taint(False)
-    space.remove("evict-never")
-
-
-def test_taint_pod_eviction_on_taint_removal(space: Space, taint):
-    """Taint, Pod Eviction on taint removal"""
-    name = space.start(sleeper("evict-not", tolerations=tolerating(3)))
-    space.ready(name)
-    begin = time.monotonic()
-    taint(True)
-    taint(False)
-    still_there = lambda: time.monotonic() - begin > 5 and space.has("pods", name)  # noqa: E731
-    eventually(still_there, "it outlives its toleration", 10)
-    assert is_ready(space.get("pods", name))
-    space.remove(name)
-
-
 # -- resizing in place ------------------------------------------------------------------------------------------------
 
 
@@ -222,7 +176,7 @@ def resize_of(wanted: dict[str, tuple[str, str]]) -> dict:
 def test_in_place_pod_resize_guaranteed_pods_with_multiple_containers_net_increase(space: Space):
     """In-place Pod Resize, guaranteed pods with multiple containers, net increase"""
     before = {c: ("100m", "100Mi") for c in ("c1", "c2", "c3")}
-    made = [container(WATCH_CGROUP, c, resources=guaranteed(*amounts)) for c, amounts in before.items()]
+    made = [container(stoppable(WATCH_CGROUP), c, resources=guaranteed(*amounts)) for c, amounts in before.items()]
     name = space.start(pod(*made))
     space.ready(name)
     resized(space, name, before)
@@ -235,7 +189,7 @@ def test_in_place_pod_resize_guaranteed_pods_with_multiple_containers_net_increa
 
 def test_in_place_pod_resize_read_and_replace_endpoints(space: Space):
     """In-place Pod Resize, read and replace endpoints"""
-    name = space.start(pod(container(WATCH_CGROUP, resources=guaranteed("100m", "100Mi"))))
+    name = space.start(pod(container(stoppable(WATCH_CGROUP), resources=guaranteed("100m", "100Mi"))))
     space.ready(name)
     resources = guaranteed("200m", "200Mi")
     space.modify("pods", name, lambda found: found["spec"]["containers"][0].update(resources=resources), "resize")

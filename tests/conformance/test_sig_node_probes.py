@@ -4,7 +4,7 @@ import sys
 
 import pytest
 
-from tests.conformance.pods import Space, condition_of, container, pod, restarts, status_of, with_volumes
+from tests.conformance.pods import Space, condition_of, container, pod, restarts, status_of, stoppable, with_volumes
 
 pytestmark = [pytest.mark.real, pytest.mark.timeout(120)]
 
@@ -17,15 +17,13 @@ WEB = """
         now=$(grep ^Tcp: /proc/net/snmp | tail -n 1 | cut -d' ' -f7)
         while [ $seen -lt $now ]; do echo probed; seen=$((seen + 1)); done
     done"""
-# Exits on SIGTERM. Otherwise the kubelet would wait for at least two seconds.
-WEB_THAT_FAILS = """
-    trap 'exit 0' TERM
-    echo ok > /tmp/healthz; (sleep 1; rm /tmp/healthz) & httpd -f -p 8080 -h /tmp & wait"""
+WEB_THAT_FAILS = "httpd -f -p 8080 -h /tmp"  # has no /healthz
 ECHO = "echo probed > /proc/1/fd/1; "  # writes to the log of the probed container
 
 # Speaks the health protocol of gRPC: whichever method is called, the answer is SERVING.
 GRPC_SERVER = """
-import concurrent.futures, grpc
+import concurrent.futures, grpc, os, signal
+signal.signal(signal.SIGTERM, lambda *_: os._exit(0))
 class Health(grpc.GenericRpcHandler):
     def service(self, call):
         print("probed", call.method, flush=True)
@@ -37,8 +35,8 @@ server.wait_for_termination()
 """
 
 
-def probed(command: str | list[str], kind: str = "livenessProbe", **probe) -> dict:
-    made = container(command, **{kind: OFTEN | probe})
+def probed(command: str, kind: str = "livenessProbe", **probe) -> dict:
+    made = container(stoppable(command), **{kind: OFTEN | probe})
     return pod(made, restartPolicy="Always", terminationGracePeriodSeconds=0)
 
 
@@ -79,9 +77,9 @@ def started(space: Space) -> dict[str, str]:
 def test_a_container_that_is_not_restarted(behaviour: str, space: Space, started: dict[str, str]):
     name = started[behaviour]
     space.read_until(name, lambda text: text.count("probed") >= PROBED, f"it was probed {PROBED} times")
-    found = space.get("pods", name)
-    assert restarts(found) == 0
     is_ready = behaviour != "Pod readiness probe, failure"
+    found = space.ready(name) if is_ready else space.when(name, lambda found: status_of(found)["started"], "it runs")
+    assert restarts(found) == 0
     assert (status_of(found)["ready"], condition_of(found, "Ready")) == (is_ready, str(is_ready))
 
 

@@ -24,6 +24,7 @@ from tests.actors.kubelet.real_pods import (
     status,
 )
 from tests.cluster import Cluster
+from tests.conformance.pods import stoppable
 from tests.polling import eventually
 
 pytestmark = [pytest.mark.real, pytest.mark.timeout(300)]
@@ -181,7 +182,7 @@ def test_init_containers_sidecars_and_hooks_run(node: Cluster) -> None:
 
 
 def test_probes_decide_readiness_and_restarts(node: Cluster) -> None:
-    server = container("c", script("mkdir -p /w; echo ok > /w/ready; httpd -f -p 8080 -h /w"), ports=[
+    server = container("c", script(stoppable("mkdir -p /w; echo ok > /w/ready; httpd -f -p 8080 -h /w")), ports=[
         {"name": "http", "containerPort": 8080}],
         readinessProbe={"httpGet": {"path": "/ready", "port": "http"}, **OFTEN, "failureThreshold": 1},
         livenessProbe={"exec": {"command": script("test ! -e /w/sick")}, **OFTEN, "failureThreshold": 2},
@@ -224,7 +225,7 @@ def test_exited_container_reports_exit_code_and_message(node: Cluster) -> None:
 
 
 def test_a_killed_process_is_restarted_and_its_log_kept(node: Cluster) -> None:
-    run_pod(node, "killed", container("c", script("echo alive; exec sleep 1000000")))
+    run_pod(node, "killed", container("c", script(stoppable("echo alive; sleep 1000000"))))
     default(node).read_until("killed", lambda text: text == "alive\n", "it is alive")
     await_ready(node, "killed")  # the log can be read before the status has the container ID
     kill(node, "killed")

@@ -82,6 +82,12 @@ class StateProcess:
         with BlockingClient(sender) as client:
             return client.request(self.endpoint, request, timeout_s=timeout_s)
 
+    def send_requests(self, requests):
+        """Send requests one after another over one connection."""
+        with BlockingClient("apiserver@m1") as client:
+            for request in requests:
+                client.request(self.endpoint, request, timeout_s=REQUEST_TIMEOUT_S)
+
     def inspect(self):
         with BlockingClient("cli@test") as client:
             return client.request(self.control, InspectRequest()).state

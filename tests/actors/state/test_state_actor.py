@@ -155,8 +155,7 @@ def test_acknowledged_writes_survive_sigkill(state):
 
 def test_the_data_survives_an_orderly_stop_and_snapshots(tmp_path):
     state = StateProcess(tmp_path, segment_bytes=65_536, snapshot_every_bytes=200_000).start()
-    for number in range(400):
-        state.send_request(put(b"/%03d" % (number % 100), os.urandom(1000)))
+    state.send_requests(put(b"/%03d" % (number % 100), os.urandom(1000)) for number in range(400))
     eventually(lambda: state.inspect()["snapshot_index"] > 0)
     state.send_request(m.CompactRequest(200))
     before = get(state, b"/", prefix_end(b"/")), state.inspect()["revision"]

@@ -1,14 +1,19 @@
-"""sig-apps: Jobs with simulated Pods that never finish. `test_sig_apps_jobs` has those that do."""
+"""sig-apps: Jobs with simulated Pods. `test_sig_apps_jobs` has those with containers."""
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
+from typing import Any
 
 import pytest
 
+from kubus.simulation.cluster import InProcessCluster
 from tests.conformance.access import STRATEGIC, Object
 from tests.conformance.control_plane.workloads import delete, has_pods, living, owners
 from tests.conformance.pods import Space, condition_of, container, is_ready, pod
 
 JOBS = "batch/v1/jobs"
+INDEX = "batch.kubernetes.io/job-completion-index"
+EXIT_CODE = "simulated.kubus.dev/exit-code"
+BACKOFF_S = 20  # after at most two failures
 ENDLESS = {"simulated.kubus.dev/run-seconds": "1000"}
 
 
@@ -69,3 +74,54 @@ def test_jobs_apply_changes_to_status(job: str, space: Space):
     assert condition_of(space.modify(JOBS, job, add_condition, "status"), "StatusUpdate") == "True"
     found = space.get(JOBS, job, "status")
     assert found["status"]["active"] == 2 and condition_of(found, "StatusUpdate") == "True"
+
+
+def create_gated_job(space: Space, name: str, completions: int, **fields: Any) -> None:
+    """Create an Indexed Job whose Pods wait for `release_pods`."""
+    template = {"spec": pod(container(None), schedulingGates=[{"name": "kubus.test/gate"}])["spec"]}
+    spec = {"completionMode": "Indexed", "completions": completions, "parallelism": completions, "template": template}
+    space.create(JOBS, {"kind": "Job", "metadata": {"name": name}, "spec": spec | fields})
+    space.settle()
+
+
+def release_pods(space: Space, annotations_of: Callable[[int], Object]) -> list[int]:
+    """Run the waiting Pods with the simulated behaviour for their index, and return the indexes."""
+    gated = [item["metadata"] for item in space.list("pods") if item["spec"].get("schedulingGates")]
+    indexes = {metadata["name"]: int(metadata["annotations"][INDEX]) for metadata in gated}
+    for name, index in indexes.items():
+        space.patch("pods", name, {"metadata": {"annotations": annotations_of(index)}, "spec": {"schedulingGates": []}})
+    space.settle()
+    return sorted(indexes.values())
+
+
+def test_each_index_has_its_tries(space: Space, in_process_cluster: InProcessCluster):
+    """Ensure that all indexes are executed for an indexed job with backoffLimitPerIndex despite some failing"""
+    create_gated_job(space, "odd-fail", 4, backoffLimitPerIndex=1)
+    for expected in ([0, 1, 2, 3], [1, 3], []):
+        assert release_pods(space, lambda index: {EXIT_CODE: str(index % 2)}) == expected
+        in_process_cluster.advance(BACKOFF_S)
+        space.settle()
+    job = space.get(JOBS, "odd-fail")
+    status = job["status"]
+    assert condition_of(job, "Failed") == "True"
+    assert (status["completedIndexes"], status["failedIndexes"]) == ("0,2", "1,3")
+    assert (status["succeeded"], status["failed"]) == (2, 4)
+    assert {condition["reason"] for condition in status["conditions"]} == {"FailedIndexes"}
+
+
+def test_an_evicted_pod_is_no_failure_of_its_job(space: Space, in_process_cluster: InProcessCluster):
+    """Ensure pod failure policy allows to ignore failure matching on the DisruptionTarget condition"""
+    rule = {"action": "Ignore", "onPodConditions": [{"type": "DisruptionTarget", "status": "True"}]}
+    create_gated_job(space, "evicted", 2, backoffLimit=0, podFailurePolicy={"rules": [rule]})
+    killed_after_grace_period = ENDLESS | {"simulated.kubus.dev/stop-seconds": "1000"}
+    assert release_pods(space, lambda index: killed_after_grace_period) == [0, 1]
+    for victim in space.list("pods"):
+        assert is_ready(victim)
+        name = victim["metadata"]["name"]
+        eviction = {"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": name}}
+        space.api.json("POST", space.path("pods", name, "eviction"), eviction)
+    in_process_cluster.advance(2 * BACKOFF_S)
+    assert release_pods(space, lambda index: {EXIT_CODE: "0"}) == [0, 1]
+    job = space.get(JOBS, "evicted")
+    assert condition_of(job, "Complete") == "True"
+    assert (job["status"]["succeeded"], job["status"].get("failed", 0)) == (2, 0)

@@ -12,7 +12,7 @@ from tests.actors.kubelet.devices.device_plugin import RESOURCE, DevicePlugin
 from tests.actors.kubelet.devices.dra_driver import NAME, in_thread, running
 from tests.cluster import Cluster, undeclared_paths
 from tests.conformance.access import Api, Object
-from tests.conformance.pods import SLEEP, Space, container, pod, space_of
+from tests.conformance.pods import SLEEP, Space, container, pod, space_of, stoppable
 from tests.polling import eventually
 
 pytestmark = [pytest.mark.real, pytest.mark.timeout(300)]
@@ -46,7 +46,7 @@ def test_container_gets_the_device_allocated_to_its_claim(real_cluster: Cluster)
     try:
         with running(real_cluster.data_dir / "nodes" / "w1") as driver, space_of(api, "devices") as space:
             space.create(f"{GROUP}/resourceclaims", made("ResourceClaim", "one", wanted))
-            has = container("echo $GPU; : > /dev/gpu && echo it is there; exec sleep 1000000")
+            has = container(stoppable("echo $GPU; : > /dev/gpu && echo it is there; exec sleep 1000000"))
             has["resources"] = {"claims": [{"name": "g"}]}
             claims = [{"name": "g", "resourceClaimName": "one"}]
             name = space.start(pod(has, container(SLEEP, "without"), resourceClaims=claims))

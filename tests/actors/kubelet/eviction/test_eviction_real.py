@@ -22,7 +22,7 @@ def node() -> Iterator[Cluster]:
     need_real()
     threads = int(Path("/proc/loadavg").read_text().split()[3].partition("/")[2])
     left = int(Path("/proc/sys/kernel/pid_max").read_text()) - threads
-    hard = f'eviction_hard: {{"pid.available": "{left - BOMB // 2}"}}, eviction_pressure_transition_period_s: 5'
+    hard = f'eviction_hard: {{"pid.available": "{left - BOMB // 2}"}}, eviction_pressure_transition_period_s: 0'
     yield from brought_up(real=True, config=REAL_CONFIG.replace("lease_renew_s: 2", f"lease_renew_s: 2, {hard}"))
 
 
@@ -35,16 +35,15 @@ def pressed(node: Cluster) -> tuple[str, bool]:
 
 def test_pod_that_exhausts_pids_is_evicted(node: Cluster) -> None:
     run_pod(node, "calm")
+    await_ready(node, "calm")
     bomb = script(f"n=0; while [ $n -lt {BOMB} ]; do sleep 1000 & n=$((n+1)); done; wait")
     run_pod(node, "bomb", made_container("c", bomb))
-    await_ready(node, "calm")
     eventually(lambda: pod(node, "bomb")["status"]["phase"] == "Failed", "the bomb is evicted", 60)
     status = pod(node, "bomb")["status"]
     assert status["reason"] == "Evicted"
     assert status["message"].startswith("The node was low on resource: pids.")
     assert any(item["type"] == "DisruptionTarget" for item in status["conditions"])
-    assert "Evicted" in events(node, "bomb")
-    assert pod(node, "calm")["status"]["phase"] == "Running"
+    eventually(lambda: "Evicted" in events(node, "bomb"), "an Event is recorded")
     eventually(lambda: pressed(node) == ("False", False), "the pressure passes, and its taint", 60)
-    remove(node, "bomb")
-    remove(node, "calm")
+    assert pod(node, "calm")["status"]["phase"] == "Running"
+    remove(node, "bomb", "calm")

@@ -9,6 +9,7 @@ import pytest
 from kubus.actors.kubelet.containerd.paths import containerd_paths
 from tests.actors.kubelet.real_pods import await_ready, container, pod, remove, run_pod, script, status
 from tests.cluster import Cluster
+from tests.conformance.pods import stoppable
 from tests.polling import eventually
 from tests.traces import CGROUPS
 
@@ -113,7 +114,7 @@ def test_pod_level_limits_are_resized(node: Cluster) -> None:
 
 
 def test_infeasible_resize_reserves_no_resources(node: Cluster) -> None:
-    run_pod(node, "greedy", container(resources=amounts("10m", "16Mi")))
+    run_pod(node, "greedy", container(resources=amounts("200m", "16Mi")))
     await_ready(node, "greedy")
     resize(node, "greedy", "9999", "16Mi")
 
@@ -122,16 +123,15 @@ def test_infeasible_resize_reserves_no_resources(node: Cluster) -> None:
         return conditions.get("PodResizePending", {}).get("reason") == "Infeasible"
 
     eventually(is_pending, "the resize is reported as pending", 20)
-    run_pod(node, "scheduled", container(resources=amounts("10m", "16Mi")))
-    run_pod(node, "bound", container(resources=amounts("10m", "16Mi")), nodeName="w1")
+    run_pod(node, "scheduled", container(resources=amounts("200m", "16Mi")))
+    run_pod(node, "bound", container(resources=amounts("200m", "16Mi")), nodeName="w1")
     for name in ("scheduled", "bound"):
         await_ready(node, name)
-    for name in ("greedy", "scheduled", "bound"):
-        remove(node, name)
+    remove(node, "greedy", "scheduled", "bound")
 
 
 def test_memory_limit_is_not_lowered_below_usage(node: Cluster) -> None:
-    fill = script("dd if=/dev/zero of=/m/x bs=1M count=40; sleep 1000000 & wait")
+    fill = script(stoppable("dd if=/dev/zero of=/m/x bs=1M count=40; sleep 1000000"))
     mounts = [{"name": "m", "mountPath": "/m"}]
     held = container("c", fill, resources=amounts("100m", "64Mi"), volumeMounts=mounts)
     run_pod(node, "held", held, volumes=[{"name": "m", "emptyDir": {"medium": "Memory"}}])

@@ -6,7 +6,7 @@ import pytest
 
 from tests.cluster import Cluster
 from tests.conformance.access import Api
-from tests.conformance.pods import container, pod, space_of
+from tests.conformance.pods import container, pod, space_of, stoppable
 from tests.polling import eventually
 
 pytestmark = [pytest.mark.real, pytest.mark.timeout(120)]
@@ -28,7 +28,7 @@ def test_scraper_can_query_the_kubelet_port_directly(real_cluster: Cluster) -> N
 
     assert fetch("/metrics") == (401, "Unauthorized\n")
     with space_of(Api(real_cluster), "scraping") as space:
-        name = space.start(pod(container("echo hello; sleep 1000000")))
+        name = space.start(pod(container(stoppable("echo hello; sleep 1000000"))))
         space.ready(name)
         space.create("serviceaccounts", {"metadata": {"name": "scraper"}})
         token = real_cluster.kubectl("create", "token", "scraper", "-n", space.name).strip()

@@ -6,11 +6,12 @@ import pytest
 
 from tests.actors.kubelet.real_pods import await_ready, container, default, remove, run_pod, script
 from tests.cluster import Cluster
+from tests.conformance.pods import stoppable
 from tests.polling import eventually
 
 pytestmark = [pytest.mark.real, pytest.mark.timeout(300)]
 
-BUSY = script("dd if=/dev/zero of=/m/x bs=1M count=20; while true; do :; done")
+BUSY = script(stoppable("dd if=/dev/zero of=/m/x bs=1M count=20; while true; do :; done"))
 
 
 def test_usage_appears_in_top_summary_and_metrics(real_cluster: Cluster) -> None:
@@ -28,7 +29,7 @@ def test_usage_appears_in_top_summary_and_metrics(real_cluster: Cluster) -> None
         burns, holds = int(cpu.rstrip("m")), int(memory.rstrip("Mi"))
         return (name, of) == ("busy", "c") and 100 <= burns <= 260 and 20 <= holds < 64
 
-    eventually(uses_its_limit, "kubectl top shows what the container burns", 60)
+    eventually(uses_its_limit, "kubectl top shows what the container burns", 60, interval_s=0.5)
     line = node.kubectl("top", "nodes", "--no-headers").split()
     assert line[0] == "w1"
     assert int(line[1].rstrip("m")) > 0
@@ -82,14 +83,16 @@ def test_metrics_used_by_standard_dashboards_are_exported(real_cluster: Cluster)
     mounts = [{"name": "e", "mountPath": "/e"}, {"name": "c", "mountPath": "/c"}]
     volumes = [{"name": "e", "emptyDir": {}}, {"name": "c", "persistentVolumeClaim": {"claimName": "told"}}]
     limits = {"limits": {"cpu": "50m", "memory": "32Mi"}}
-    text = script("dd if=/dev/zero of=/e/x bs=1M count=3; i=0; while :; do i=$((i + 1)); done")
+    text = script(stoppable("dd if=/dev/zero of=/e/x bs=1M count=3; i=0; while :; do i=$((i + 1)); done"))
     run_pod(node, "told", container("c", text, resources=limits, volumeMounts=mounts), volumes=volumes)
     await_ready(node, "told")
     base = "/api/v1/nodes/w1/proxy"
 
     def lines(path: str) -> list[str]:
-        return node.kubectl("get", "--raw", f"{base}/{path}").splitlines()
+        return default(node).api.request("GET", f"{base}/{path}").decode().splitlines()
 
+    # The kubelet reuses a recent sample, which may be older than the Pod.
+    eventually(lambda: 'persistentvolumeclaim="told"' in "".join(lines("metrics")), "the Pod has been sampled")
     found = lines("metrics")
     assert [name for name in OF_DASHBOARDS if not any(line.startswith(name) for line in found)] == []
     (calls,) = (line for line in found if line.startswith("kubelet_runtime_operations_total{") and "start_con" in line)

@@ -27,28 +27,30 @@ ALL = Stdio(stdin=True, stdout=True, stderr=True, tty=False)
 TERMINAL = Stdio(stdin=True, stdout=True, stderr=False, tty=True)
 FOREVER = ("/bin/sh", "-c", "trap 'exit 0' TERM; while :; do sleep 3600 & wait $!; done")
 LINES = 400_000
+FLOOD = "printf '%600000s\\n' x"  # more than all pipes and buffers hold; one line, because a terminal is slow with many
 
 
 @pytest.fixture(scope="module")
 def node() -> Iterator[Node]:
+    async def start_pod() -> None:
+        async with asyncio.timeout(60), node.driver() as driver:
+            await driver.ensure_network([POD_CIDR])
+            sandbox_id = await driver.run_sandbox(sandbox(node, "talk"))
+            await driver.start_container(await driver.create_container(sandbox_id, container("talk", "main", *FOREVER)))
+
     with running_node() as node:
+        asyncio.run(start_pod())
         yield node
 
 
 def on(node: Node, scenario) -> None:
-    """Run `scenario(driver, container_id, sandbox_id)` with a long-running container."""
+    """Run `scenario(driver, container_id, sandbox_id)` with a new driver, and the container that all tests share."""
 
     async def main() -> None:
         async with asyncio.timeout(60), node.driver() as driver:
-            await driver.ensure_network([POD_CIDR])
-            sandbox_id = await driver.run_sandbox(sandbox(node, "talk"))
-            container_id = await driver.create_container(sandbox_id, container("talk", "main", *FOREVER))
-            await driver.start_container(container_id)
-            try:
-                await scenario(driver, container_id, sandbox_id)
-            finally:
-                await driver.stop_sandbox(sandbox_id)
-                await driver.remove_sandbox(sandbox_id)
+            state = await driver.list()
+            (container_id,) = (item.id for item in state.containers if item.name == "main")
+            await scenario(driver, container_id, state.sandboxes[0].id)
         assert not list((node.data_dir / "nodes/m1/containerd/commands").glob("*")), "folders of commands are left"
 
     asyncio.run(main())
@@ -129,7 +131,7 @@ def test_exec_returns_stdout_stderr_and_exit_code(node):
 @pytest.mark.parametrize(("stdout", "stderr"), [(True, False), (False, True), (False, False)])
 @pytest.mark.parametrize("tty", [False, True])
 def test_unrequested_output_does_not_block_the_command(node, stdin, stdout, stderr, tty):
-    script = "seq 1 100000; seq 1 100000 >&2; echo last; echo end >&2; exit 3"
+    script = f"{FLOOD}; {FLOOD} >&2; echo last; echo end >&2; exit 3"
 
     async def scenario(driver, container_id, _):
         stdio = Stdio(stdin=stdin, stdout=stdout, stderr=stderr and not tty, tty=tty)

@@ -96,8 +96,7 @@ def test_a_member_that_was_away_for_long_is_given_a_snapshot(tmp_path):
         leader = group.wait_for_leader()
         away = follower_of(group, leader)
         away.kill()
-        for number in range(450):
-            leader.send_request(put(b"/%03d" % (number % 150), os.urandom(30_000)))
+        leader.send_requests(put(b"/%03d" % (number % 150), os.urandom(30_000)) for number in range(450))
         leader.send_request(m.LeaseGrantRequest(1000, 7))
         leader.send_request(put(b"last", lease=7))
         before = read(leader, b"\0", b"\0")

@@ -25,6 +25,7 @@ from tests.conformance.pods import (
     script,
     space_of,
     status_of,
+    stoppable,
     with_volumes,
 )
 from tests.conformance.watching import watching
@@ -76,7 +77,7 @@ def test_terminating_pod_still_reports_readiness(space: Space) -> None:
     assert (seen["status"]["phase"], status_of(seen)["state"]["terminated"]["exitCode"]) == ("Succeeded", 0)
 
 
-def test_sidecar_hooks_run_immediately_and_sidecars_stop_last(space: Space) -> None:
+def test_sidecar_hooks_run_immediately_and_sidecars_stop_last(space: Space, tmp_path: Path) -> None:
     """Sidecars stop after the other containers, in reverse order. Their preStop hooks run immediately."""
     mount = {"volumeMounts": [{"name": "log", "mountPath": "/log"}]}
 
@@ -90,19 +91,15 @@ def test_sidecar_hooks_run_immediately_and_sidecars_stop_last(space: Space) -> N
     ends = f"trap '{hooked}; echo c ends >> /log/all; exit 0' TERM; touch /log/all; while :; do sleep 0.05; done"
     lasting = container(ends, **mount)
     sidecars = [one(name, restartPolicy="Always") for name in ("a", "b")]
-    folder = {"name": "log", "hostPath": {"path": "/var/tmp/kubus-endings", "type": "DirectoryOrCreate"}}
+    folder = {"name": "log", "hostPath": {"path": str(tmp_path / "log"), "type": "DirectoryOrCreate"}}
     name = space.start(pod(lasting, initContainers=sidecars, volumes=[folder], terminationGracePeriodSeconds=20))
-    path = Path("/var/tmp/kubus-endings/all")
-    try:
-        space.ready(name)
-        eventually(path.exists, "it listens", 20)
-        space.remove(name)
-        lines = path.read_text().split("\n")[:-1]
-        assert sorted(lines[:2]) == ["a hook", "b hook"]
-        assert lines[2:] == ["c ends", "b ends", "a ends"]
-    finally:
-        path.unlink(missing_ok=True)
-        path.parent.rmdir()
+    path = tmp_path / "log/all"
+    space.ready(name)
+    eventually(path.exists, "it listens", 20)
+    space.remove(name)
+    lines = path.read_text().splitlines()
+    assert sorted(lines[:2]) == ["a hook", "b hook"]
+    assert lines[2:] == ["c ends", "b ends", "a ends"]
 
 
 def ended_by_its_deadline(space: Space, name: str) -> Object:
@@ -213,7 +210,7 @@ def test_pod_is_recreated_when_its_sandbox_process_is_killed(space: Space, what:
 
 def test_pod_limits_include_sidecars(space: Space) -> None:
     """The Pod's limit is the sum over concurrent containers, and a container without a limit inherits the Pod's."""
-    limit = {"resources": {"limits": {"memory": "32Mi", "cpu": "50m"}}}
+    limit = {"resources": {"requests": {"cpu": "50m"}, "limits": {"memory": "32Mi", "cpu": "1"}}}
     show = "cat /sys/fs/cgroup/memory/memory.limit_in_bytes /sys/fs/cgroup/memory.max 2>/dev/null; true"
     level = {"resources": {"requests": {"memory": "16Mi"}, "limits": {"memory": "48Mi"}}}
     whole = script(show, name="whole")
@@ -223,7 +220,7 @@ def test_pod_limits_include_sidecars(space: Space) -> None:
     fill = "dd if=/dev/zero of=/m/x bs=1M count=24 2>/dev/null; sleep 0.3; echo fits"
     mount = {"volumeMounts": [{"name": "m", "mountPath": "/m"}]}
     memory = [{"name": "m", "emptyDir": {"medium": "Memory"}}]
-    hungry = {**side, "command": ["sh", "-c", f"{fill}; sleep 1000000 & wait"], **mount}
+    hungry = {**side, "command": ["sh", "-c", stoppable(f"{fill}; sleep 1000000")], **mount}
     both = pod(container(fill, **limit, volumeMounts=[{"name": "n", "mountPath": "/m"}]), initContainers=[hungry])
     both["spec"]["volumes"] = [*memory, {**memory[0], "name": "n"}]
     assert space.run(both) == "fits\n"
