@@ -3,7 +3,6 @@
 Every operation ends with `verify`: each replica holds every row that the client has had acknowledged.
 """
 
-import json
 import os
 import subprocess
 import sys
@@ -11,8 +10,10 @@ import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
+from typing import Any
 
 from tests import releases
+from tests.chaos.api_history import Clients, Door
 from tests.compatibility.upgrade import upgrade
 from tests.hosts import Host, Hosts, booted
 from tests.polling import eventually
@@ -22,6 +23,7 @@ HERE = Path(__file__).parent
 NAMES = ("m1", "m2", "m3")
 IMAGE = "kubus.local/patroni:test"
 RECOVERY_S = 180.0  # for a failover after Patroni's TTL of 20 s, with crash recovery, on a busy machine
+POLL_S = 1.0  # Patroni acts once per second, and each query takes CPU time from the recovery
 ROLES = "[state, apiserver, scheduler, controller-manager, balancer, kubelet, proxy]"
 CONFIG = f"""
 name: postgresql
@@ -77,8 +79,11 @@ class Database:
         """The primary's Pod must wait for its machine, because no other one has its volume."""
         pod, node = self.primary(), self.primary_host().name
         self.admin.run(f"kubus node drain {node}")
-        reason = f"kubectl get pod {pod} -o jsonpath='{{.status.conditions[0].reason}}'"
-        eventually(lambda: self.admin.run(reason) == "Unschedulable", "the evicted Pod waits", RECOVERY_S)
+        eventually(
+            lambda: self._get(f"pods/{pod}")["status"]["conditions"][0]["reason"] == "Unschedulable",
+            "the evicted Pod waits",
+            RECOVERY_S,
+        )
         self.verify("failover", replicas=2)
         self.admin.run(f"kubus node uncordon {node}")
         self.verify("drain")
@@ -156,11 +161,11 @@ class Database:
                 assert not missing, f"{pod} lacks {len(missing)} of {len(wanted)} rows, from {min(missing)}"
             return len(members) == replicas
 
-        eventually(holds_all_rows, f"every acknowledged row exists after the {after}", RECOVERY_S)
+        eventually(holds_all_rows, f"every acknowledged row exists after the {after}", RECOVERY_S, interval_s=POLL_S)
         print(f"{time.strftime('%X')} {after}: {len(wanted)} acknowledged rows on {replicas} replicas")
 
     def primary(self) -> str:
-        return self.admin.run("kubectl get configmap db-leader -o jsonpath={.metadata.annotations.leader}")
+        return self._get("configmaps/db-leader")["metadata"]["annotations"]["leader"]
 
     def primary_host(self) -> Host:
         return self.hosts[self._nodes()[self.primary()]]
@@ -181,7 +186,7 @@ class Database:
 
     def _write_from(self, host: Host) -> None:
         self.stop_writing()
-        address = self.admin.run("kubectl get service db -o jsonpath={.spec.clusterIP}")
+        address = self._get("services/db")["spec"]["clusterIP"]
         first = time.time_ns() // 1000  # above every number of an earlier writer
         command = ["nsenter", f"--net=/var/run/netns/{host.namespace}", sys.executable, HERE / "writer.py"]
         environment = os.environ | {"PYTHONPATH": str(host.directory / "context" / "patroni")}
@@ -195,11 +200,11 @@ class Database:
 
     def _wait_for_replication(self, replicas: int = 3) -> None:
         def is_synchronous() -> bool:
-            sync = json.loads(self.admin.run("kubectl get configmap db-sync -o jsonpath={.metadata.annotations}"))
+            sync = self._get("configmaps/db-sync")["metadata"]["annotations"]
             recorded = sorted(filter(None, sync.get("sync_standby", "").split(",")))
             return len(recorded) == replicas - 1 and recorded == self._standbys()
 
-        eventually(is_synchronous, f"a primary has {replicas - 1} synchronous standbys", RECOVERY_S)
+        eventually(is_synchronous, f"a primary has {replicas - 1} synchronous standbys", RECOVERY_S, interval_s=POLL_S)
 
     def _standbys(self) -> list[str]:
         query = "SELECT application_name FROM pg_stat_replication WHERE sync_state = 'sync'"
@@ -208,8 +213,19 @@ class Database:
     def _query(self, pod: str, query: str) -> str:
         return self.admin.run(f'timeout 20 kubectl exec {pod} -- psql -Atc "{query}"')
 
+    def _get(self, path: str) -> dict[str, Any]:
+        """Return an object or a list of the default namespace, once it exists and the API is available."""
+        client = Clients(Door(self.admin.directory / "admin.conf", self.admin.namespace))
+
+        def fetch() -> dict[str, Any]:
+            response = client.get(f"/api/v1/namespaces/default/{path}")
+            assert response["kind"] != "Status", response
+            return response
+
+        return eventually(fetch, f"{path} exists", RECOVERY_S, interval_s=POLL_S)
+
     def _pods(self) -> list[dict]:
-        return json.loads(self.admin.run("kubectl get pods -l app=db -o json"))["items"]
+        return self._get("pods?labelSelector=app%3Ddb")["items"]
 
     def _nodes(self) -> dict[str, str]:
         return {pod["metadata"]["name"]: pod["spec"].get("nodeName", "") for pod in self._pods()}

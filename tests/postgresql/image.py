@@ -15,7 +15,17 @@ from pathlib import Path
 
 import pytest
 
-PACKAGES = ("patroni >=4.1,<5", "psycopg[binary] >=3.2,<4")
+# Patroni and what its daemon imports. Its other dependencies, for patronictl and Consul, would double the files.
+PACKAGES = (
+    "patroni==4.1.5",
+    "psutil==7.2.2",
+    "psycopg==3.3.11",
+    "psycopg-binary==3.3.11",
+    "python-dateutil==4.0.0",
+    "PyYAML==6.0.5",
+    "typing-extensions==4.16.0",
+    "urllib3==2.8.1",
+)
 PROGRAMS = (
     "postgres",
     "initdb",
@@ -29,7 +39,8 @@ PROGRAMS = (
 )
 UNUSED = shutil.ignore_patterns(
     "llvmjit*", "bitcode", "pgxs", "man", "test", "idlelib", "ensurepip", "site-packages", "config-3.*", "_tkinter*",
-    "*.opt-?.pyc",
+    "*.opt-?.pyc", "distutils", "lib2to3", "pydoc_data", "tkinter", "turtle*", "unittest", "_test*", "_dbm*",
+    "_sqlite3*", "_codecs_*", "cp[0-9]*", "iso[0-9]*", "mac_*", "utf8_and_*", "*--*--*.sql",
 )  # fmt: skip
 LIMIT_S = 300.0
 
@@ -59,7 +70,7 @@ def create_context(directory: Path, programs: Path) -> None:
     root, python = directory / "root", Path(sys.executable).resolve()
     install = [sys.executable, "-m", "pip", "install", "--quiet", "--target", str(directory / "patroni"), *PACKAGES]
     # Whatever pip's settings are: the container's user cannot write bytecode, and would compile Patroni at each start.
-    done = subprocess.run([*install, "--compile"], capture_output=True, text=True, timeout=LIMIT_S)
+    done = subprocess.run([*install, "--no-deps", "--compile"], capture_output=True, text=True, timeout=LIMIT_S)
     assert done.returncode == 0, done.stderr
     options = subprocess.run([programs / "pg_config", "--pkglibdir", "--sharedir"], capture_output=True, text=True)
     trees = [*map(Path, options.stdout.split()), Path(sysconfig.get_path("stdlib"))]

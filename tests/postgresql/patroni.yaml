@@ -34,7 +34,8 @@ stringData:
     kubernetes: {labels: {app: db}}
     restapi: {listen: "0.0.0.0:8008"}
     bootstrap:
-      initdb: [data-checksums, no-sync, {locale: C}, {encoding: UTF8}]
+      # With the default segments of 16 MB, five sixths of each volume would be unused space in the write-ahead log.
+      initdb: [data-checksums, no-sync, {locale: C}, {encoding: UTF8}, {wal-segsize: "1"}]
       dcs:
         ttl: 20
         loop_wait: 1
