@@ -9,11 +9,7 @@ import datetime
 from collections.abc import Mapping
 from pathlib import Path
 
-from cryptography.hazmat.primitives.asymmetric import ec
-
-from kubus.api.token_keys import public_key_pem
 from kubus.cluster.keys.masters import KeyChangeClient
-from kubus.cluster.keys.pki import private_key_pem
 
 PRIVATE, PUBLIC = "sa.key", "sa.pub"
 ROTATION_AGE = datetime.timedelta(days=365)
@@ -22,6 +18,12 @@ WARNING_AGE = datetime.timedelta(days=395)  # allows a month, because rotation n
 
 async def rotate_signing_key(key_client: KeyChangeClient) -> None:
     """Switch all API servers to a new ServiceAccount token signing key. Raises KeyChangeError or OSError."""
+    # Imported lazily, because `kubus status` needs only the key's age.
+    from cryptography.hazmat.primitives.asymmetric import ec
+
+    from kubus.api.token_keys import public_key_pem
+    from kubus.cluster.keys.pki import private_key_pem
+
     key = ec.generate_private_key(ec.SECP256R1())
     private, public = private_key_pem(key), public_key_pem(key)
 
