@@ -231,6 +231,10 @@ class Machines:
                 continue  # another one may lead
         raise LookupError("nobody leads")
 
+    def purge(self) -> None:
+        with concurrent.futures.ThreadPoolExecutor(len(self.machines)) as pool:
+            list(pool.map(lambda machine: machine.kubus("down", "--purge", limit_s=UP_LIMIT_S), self.machines.values()))
+
     def forget(self) -> None:
         with concurrent.futures.ThreadPoolExecutor(len(self.machines)) as at_once:
             list(at_once.map(Machine.down, self.machines.values()))

@@ -4,14 +4,16 @@ Each member holds a file lock on its volume, and writes a marker if the lock is 
 """
 
 import os
+import re
 import signal
+import subprocess
 from collections.abc import Iterator
 
 import pytest
 
 from tests.chaos.control import Control
 from tests.cluster import Cluster
-from tests.conformance.access import Api, Object
+from tests.conformance.access import Api, Object, Refused
 from tests.conformance.pods import Space, container, is_ready, pod, space_of
 from tests.conformance.servers import MACHINE, MOUNTS
 from tests.polling import eventually
@@ -19,6 +21,7 @@ from tests.polling import eventually
 pytestmark = [pytest.mark.real, pytest.mark.chaos, pytest.mark.timeout(400)]
 
 SETS = "apps/v1/statefulsets"
+BUDGETS = "policy/v1/poddisruptionbudgets"
 MEMBER = """
 exec 9>/data/lock
 chroot /machine flock -n 9 || touch /data/twice
@@ -35,10 +38,7 @@ def database() -> Iterator[tuple[str, Object]]:
     service = {"clusterIP": "None", "selector": {"app": "db"}, "ports": ports}
     yield "services", {"kind": "Service", "metadata": {"name": "db"}, "spec": service}
     budget = {"selector": selector, "maxUnavailable": 1}
-    yield (
-        "policy/v1/poddisruptionbudgets",
-        {"kind": "PodDisruptionBudget", "metadata": {"name": "db"}, "spec": budget},
-    )
+    yield BUDGETS, {"kind": "PodDisruptionBudget", "metadata": {"name": "db"}, "spec": budget}
     env = [{"name": "RELEASE", "value": "1"}]
     member = container(MEMBER, env=env, volumeMounts=[*MOUNTS, {"name": "data", "mountPath": "/data"}])
     of_pod = {**pod(member, volumes=MACHINE)["spec"], "restartPolicy": "Always"}
@@ -95,6 +95,23 @@ def strike(control: Control, *names: str) -> None:
         control.serving(name, pid)
 
 
+def drain_until_refused(cluster: Cluster, namespace: str) -> set[str]:
+    """Run `kubectl drain` until it has evicted one member, and return the two that the budget has protected."""
+    command = cluster.inside(["kubectl", "-n", namespace, "drain", "w1", "--pod-selector=app=db", "--timeout=120s"])
+    output = ""
+    with subprocess.Popen(
+        command, env=cluster.environment(), stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True
+    ) as drain:
+        for line in drain.stdout:
+            output += line
+            evicted = set(re.findall(r"(db-\d) evicted", output))
+            protected = set(re.findall(r"(db-\d).*violate the pod's disruption budget", output)) - evicted
+            if evicted and len(protected) == 2:
+                drain.kill()
+                return protected
+    pytest.fail(f"the budget did not stop the drain after one eviction:\n{output}")
+
+
 def test_no_member_runs_twice_under_faults(own_real_cluster: Cluster, control: Control):
     cluster = own_real_cluster
     with space_of(Api(cluster), "database") as space:
@@ -109,9 +126,13 @@ def test_no_member_runs_twice_under_faults(own_real_cluster: Cluster, control: C
         assert [seen[0] + seen[-1] for seen in db.starts()] == ["12"] * 3, "each has kept its claim"
 
         before = set(db.ready())
-        words = ("drain", "w1", "--pod-selector=app=db", "--timeout=10s")
-        refused = cluster.run("kubectl", "-n", space.name, *words, status=1).stderr
-        assert "violate the pod's disruption budget" in refused
+        eventually(lambda: space.get(BUDGETS, "db")["status"]["disruptionsAllowed"] == 1, "the budget is up to date")
+        protected = drain_until_refused(cluster, space.name)
+        eventually(lambda: space.get(BUDGETS, "db")["status"]["currentHealthy"] == 2, "the budget counts two members")
+        for name in protected:  # as kubectl would after five seconds
+            eviction = {"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": name}}
+            with pytest.raises(Refused, match="violate the pod's disruption budget"):
+                space.api.json("POST", f"/api/v1/namespaces/{space.name}/pods/{name}/eviction", eviction)
         assert len(before & set(db.ready())) == 2, "one may go, and no more"
         cluster.kubectl("uncordon", "w1")
         eventually(db.is_whole, "the third is back", 60)

@@ -59,9 +59,10 @@ def lose_quorum(hosts: Hosts) -> str:
 
 def check_loss_is_reported(m2: Host) -> None:
     command = STATUS.removeprefix("m2$ ")
-    eventually(lambda: re.search(r"state@m2 +\d+ +no-quorum", m2.run(command, status=1)), "m2 has started", LIMIT_S)
+    row = re.compile(r"state@m2 +\d+ +no-quorum")
+    report = eventually(lambda: row.search(m2.run(command, status=1)), "m2 has started", LIMIT_S).string
     expected = "datastore: NO QUORUM\n  state@m1: unreachable\n  state@m2: no-leader\n  state@m3: unreachable\n"
-    assert expected in m2.run(command, status=1)
+    assert expected in report
     assert json.loads(m2.run(f"{command} -o json", status=1))["datastore"]["health"] == "no-quorum"
 
 

@@ -46,8 +46,7 @@ def machines(request):
         found.up()
         yield found
     finally:
-        for machine in found.machines.values():
-            machine.kubus("down", "--purge", limit_s=120)
+        found.purge()
         look = ["sh", "-c", "ip route; ip -6 route; ip address"]
         left = [subprocess.check_output(machine.inside(look), text=True) for machine in found.machines.values()]
         found.forget()

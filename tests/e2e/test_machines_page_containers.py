@@ -25,8 +25,7 @@ def manual() -> Iterator[Manual]:
     try:
         yield Manual(machines)
     finally:
-        for machine in machines.machines.values():
-            machine.kubus("down", "--purge", limit_s=120)
+        machines.purge()
         machines.forget()
 
 
