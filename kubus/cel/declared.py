@@ -18,7 +18,7 @@ OPAQUE, OPTIONAL = "opaque", "optional"  # used only by the checker: types from 
 
 SCALARS = frozenset({STRING, BYTES, INT, DOUBLE, BOOL, TIMESTAMP, DURATION})
 
-_CEL_KEYWORDS = frozenset(
+RESERVED_WORDS = frozenset(
     {
         "true", "false", "null", "in", "as", "break", "const", "continue", "else", "for", "function", "if", "import",
         "let", "loop", "package", "namespace", "return", "var", "void", "while",
@@ -31,9 +31,9 @@ _NAME_ESCAPES = {"__": "__underscores__", ".": "__dot__", "-": "__dash__", "/": 
 class Declared:
     """The static type and maximum size of a value.
 
-    `fields` holds an object's fields by escaped name. `element` describes list elements or map values. `name`
-    identifies an opaque type. `smallest_bytes` is the minimum JSON size of the value, which bounds how many fit in one
-    request.
+    `fields` holds an object's fields by escaped name. `element` describes the content of a list, map or optional.
+    `name` identifies an opaque type. `smallest_bytes` is the minimum JSON size of the value, which bounds how many fit
+    in one request.
     """
 
     kind: str
@@ -62,7 +62,7 @@ def map_of(element: Declared, max_properties: int | None = None) -> Declared:
 
 def escape(name: str) -> str:
     """Return the CEL identifier for a property name, or "" if expressions cannot access the property."""
-    if name in _CEL_KEYWORDS:
+    if name in RESERVED_WORDS:
         return f"__{name}__"
     if not name or name[0].isdigit() or not all(c.isascii() and (c.isalnum() or c in "_.-/") for c in name):
         return ""

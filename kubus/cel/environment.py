@@ -1,28 +1,25 @@
 """Compile CEL expressions and evaluate them within cost limits.
 
-cel-expr-python parses and type-checks an expression. `interpreter` evaluates the resulting AST, because that library
-can neither track cost nor enforce these limits. Values are JSON types, bytes, and Protobuf Timestamp and Duration.
+Values are JSON types, bytes, and Protobuf Timestamp and Duration.
 """
 
 from collections.abc import Mapping
 from functools import lru_cache
 from typing import Any
 
-from cel_expr_python import cel
 from google.protobuf.duration_pb2 import Duration
 from google.protobuf.timestamp_pb2 import Timestamp
 
-from kubus.api import errors
 from kubus.cel import self_check
+from kubus.cel.compiler.static_types import Type
 from kubus.cel.errors import CompileError
-from kubus.cel.evaluation import call_rewriter
 from kubus.cel.evaluation.interpreter import Interpreter
 from kubus.cel.program import Checker, Program
 
 MAX_EXPRESSION_CHARS = 100_000  # the parser's limit in Kubernetes, in code points
 CACHED_PROGRAMS = 1024  # per environment; a program takes about 15 KB
 
-DYN = cel.Type.DYN
+DYN = Type.DYN
 TIMESTAMP, DURATION = Timestamp, Duration
 
 
@@ -30,12 +27,10 @@ class Environment:
     """A compiler for CEL expressions. `variables` maps each variable name to its CEL type.
 
     Set `is_typed` if the expressions were type-checked elsewhere, so that call costs are computed as if their types
-    were known. Raises ApiError if cel-expr-python is broken, so that the failure is not blamed on an expression.
+    were known.
     """
 
-    def __init__(self, variables: Mapping[str, Any], pool: Any = None, is_typed: bool = False) -> None:
-        if wrong := self_check.run_self_check():
-            raise errors.internal(f"expressions cannot be evaluated: {wrong}")
+    def __init__(self, variables: Mapping[str, Type], pool: Any = None, is_typed: bool = False) -> None:
         self._interpreter = Interpreter(frozenset(variables), is_typed)
         self._checker = Checker(variables, pool)
         self.compile = lru_cache(maxsize=CACHED_PROGRAMS)(self._compile)
@@ -44,7 +39,7 @@ class Environment:
         """Compile an expression. Raises CompileError if it is invalid or too long."""
         if len(expression) > MAX_EXPRESSION_CHARS:
             raise CompileError(f"expression is longer than {MAX_EXPRESSION_CHARS} characters")
-        return Program(expression, self._checker.compile(call_rewriter.rewrite_calls(expression)), self._interpreter)
+        return Program(expression, self._checker.compile(expression), self._interpreter)
 
 
 @lru_cache(maxsize=64)

@@ -1,14 +1,6 @@
 """CEL compilation and evaluation errors, with messages for the author of the expression."""
 
-import re
-
 from kubus.cel.values import type_of
-
-_STATUS_PREFIX_PATTERN = re.compile(r"^[A-Z_]+: ")
-_STATUS_SUFFIX_PATTERN = re.compile(r" \[[A-Z_]+\]$")
-_NOT_IN_STRUCT_PATTERN = re.compile(r" not found in struct '[^']*'")
-_UNDECLARED_PATTERN = re.compile(r"undeclared reference to '(\w+)\.[\w.]+'")  # also matches the selected fields
-_DECLARED = re.compile(r"declared\.Object\d+")
 
 
 class CelError(ValueError):
@@ -42,19 +34,6 @@ class CpuTimeExceededError(OutOfBudget):
     """Evaluation exceeded the CPU time limit of its budget."""
 
 
-def compile_error(error: Exception) -> CompileError:
-    """Convert an exception from the compiler to a CompileError with a simplified message."""
-    text = _STATUS_SUFFIX_PATTERN.sub("", _STATUS_PREFIX_PATTERN.sub("", str(error), count=1)).strip()
-    text = _without_cascading_errors(_UNDECLARED_PATTERN.sub(r"undeclared reference to '\1'", text))
-    return CompileError(_DECLARED.sub("object", _NOT_IN_STRUCT_PATTERN.sub("", text)))
-
-
-def _without_cascading_errors(text: str) -> str:
-    """Remove from a compiler message the errors that are only consequences of an invalid subexpression."""
-    first, *others = text.split("\nERROR: ")
-    return "\nERROR: ".join([first, *(one for one in others if "'*error*'" not in one)])
-
-
 def no_such_overload(function: str, *arguments: object) -> EvaluationError:
     """Return the error for a call with unsupported argument types. For operators, the message has no details."""
     if not function[0].isalpha():
@@ -63,5 +42,9 @@ def no_such_overload(function: str, *arguments: object) -> EvaluationError:
 
 
 # Former names, kept for compatibility.
+def compile_error(error: Exception) -> CompileError:
+    return CompileError(str(error))
+
+
 Stopped = EvaluationAbortedError
 OutOfTime = CpuTimeExceededError

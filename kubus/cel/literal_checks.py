@@ -10,13 +10,13 @@ from typing import Any
 
 from kubus.api.patterns import BadPattern, compile_pattern
 from kubus.cel import tree
+from kubus.cel.compiler.lexer import tokenize
 from kubus.cel.errors import EvaluationError
-from kubus.cel.evaluation.call_rewriter import code_only
 from kubus.cel.evaluation.conversions import CONVERSIONS
 from kubus.cel.library import formatting, times
 from kubus.cel.values import MISSING, Uint
 
-_EXTENSION_CALL = re.compile(r"(?<![\w.])(math|base64|cel|jsonpatch) ?\. ?(\w+) ?\(")
+_EXTENSION_CALL = re.compile(r"(?<!\. )\b(math|base64|cel|jsonpatch) \. (\w+) \(")
 _EXTENSION_FUNCTIONS = {"base64": ("encode", "decode"), "cel": ("bind",), "jsonpatch": ("escapeKey",)}
 _PRIMITIVE_NAMES = {1: "bool", 2: "int", 3: "uint", 4: "double", 5: "string", 6: "bytes"}
 _FORMAT_SAMPLES = {"bool": True, "int": 1, "uint": Uint(1), "double": 1.0, "string": "NaN", "bytes": b"a"}
@@ -62,7 +62,8 @@ def _iter_subexpressions(root: Any) -> Iterator[Any]:
 def _unavailable_function_errors(source: str, parsed: tree.Tree, allowed: Collection[str]) -> Iterator[str]:
     calls = [node.call_expr for node in _iter_subexpressions(parsed.root)]
     has_math = any(call.function.startswith("math.") for call in calls)
-    for namespace, name in _EXTENSION_CALL.findall(code_only(source)):
+    code = " ".join(token.text for token in tokenize(source) if token.kind != "string")
+    for namespace, name in _EXTENSION_CALL.findall(code):
         if namespace not in allowed and (
             name in _EXTENSION_FUNCTIONS.get(namespace, ()) or (has_math and namespace == "math")
         ):

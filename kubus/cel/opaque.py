@@ -1,7 +1,7 @@
 """Opaque CEL types that Kubernetes adds, such as Quantity, IP, URL, Semver and Format.
 
-Each type is a Protobuf message that is defined at run time, so the checker can distinguish the types. A message holds
-the canonical text of its value, so equivalent values compare equal.
+Each type is a Protobuf message that is defined at run time. A message holds the canonical text of its value, so
+equivalent values compare equal.
 """
 
 from typing import Any
@@ -11,13 +11,13 @@ from google.protobuf import descriptor_pb2, descriptor_pool, message_factory
 PACKAGE = "kubernetes"
 FILE = "kubernetes/cel.proto"
 _STRING, _OPTIONAL = descriptor_pb2.FieldDescriptorProto.TYPE_STRING, descriptor_pb2.FieldDescriptorProto.LABEL_OPTIONAL
-_TYPE_NAMES = ("Quantity", "IP", "CIDR", "URL", "Semver", "Authorizer", "Format")
+TYPE_NAMES = ("Quantity", "IP", "CIDR", "URL", "Semver", "Authorizer", "Format")
 
 
 def file_descriptor() -> descriptor_pb2.FileDescriptorProto:
     """Return the descriptor of all opaque types. Each is a message with one field for the canonical text."""
     file = descriptor_pb2.FileDescriptorProto(name=FILE, package=PACKAGE, syntax="proto3")
-    for name in _TYPE_NAMES:
+    for name in TYPE_NAMES:
         message = file.message_type.add(name=name)
         message.field.add(name="canonical__", number=1, type=_STRING, label=_OPTIONAL)
     return file
@@ -27,7 +27,7 @@ def _message_classes() -> dict[str, Any]:
     pool = descriptor_pool.Default()
     pool.AddSerializedFile(file_descriptor().SerializeToString())
     return {
-        name: message_factory.GetMessageClass(pool.FindMessageTypeByName(f"{PACKAGE}.{name}")) for name in _TYPE_NAMES
+        name: message_factory.GetMessageClass(pool.FindMessageTypeByName(f"{PACKAGE}.{name}")) for name in TYPE_NAMES
     }
 
 

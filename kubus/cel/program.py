@@ -1,55 +1,29 @@
-"""Parse and type-check CEL expressions with cel-expr-python (`Checker`), and evaluate the result (`Program`)."""
+"""Parse and type-check CEL expressions (`Checker`), and evaluate the result (`Program`)."""
 
 from collections.abc import Mapping
 from typing import Any
 
-from cel_expr_python import cel
-
-from kubus.cel import library
+from kubus.cel.compiler.static_types import Type
+from kubus.cel.compiler.type_checker import CheckedExpression, check
 from kubus.cel.cost.limits import PER_CALL, Budget
-from kubus.cel.errors import CostExceeded, EvaluationError, compile_error
+from kubus.cel.errors import CostExceeded, EvaluationError
 from kubus.cel.evaluation.frames import Frame, Run
 from kubus.cel.evaluation.interpreter import Interpreter
-from kubus.cel.library import standard
 from kubus.cel.values import to_python
-
-_ENVIRONMENT_CONFIG_YAML = """
-name: kubernetes
-extensions:
-- name: lists
-- name: sets
-- name: two-var-comprehensions
-- name: optional
-- name: math
-- name: bindings
-- name: encoders
-stdlib:
-  exclude_functions:
-""" + "".join(f'  - name: "{name}"\n' for name in standard.REDECLARED)
 
 
 class Checker:
-    """A type checker for a set of variables. `pool` is the Protobuf descriptor pool of their message types."""
+    """A type checker for a set of variables.
 
-    def __init__(self, variables: Mapping[str, Any], pool: Any = None) -> None:
-        """Create the CEL environment. Raises CompileError if the declarations are invalid."""
-        options = {"descriptor_pool": pool} if pool is not None else {}
-        try:
-            self._env = cel.NewEnv(
-                config=cel.NewEnvConfigFromYaml(_ENVIRONMENT_CONFIG_YAML),
-                variables=dict(variables),
-                functions=list(library.functions()),
-                **options,
-            )
-        except (RuntimeError, TypeError) as error:
-            raise compile_error(error) from error
+    `pool` is accepted for compatibility. The fields of an object come from its type, not from Protobuf descriptors.
+    """
 
-    def compile(self, expression: str) -> Any:
+    def __init__(self, variables: Mapping[str, Type], pool: Any = None) -> None:
+        self._variables = dict(variables)
+
+    def compile(self, expression: str) -> CheckedExpression:
         """Parse and type-check an expression. Raises CompileError if it is invalid."""
-        try:
-            return self._env.compile(expression)
-        except (RuntimeError, TypeError) as error:
-            raise compile_error(error) from error
+        return check(expression, self._variables)
 
 
 class Program:
@@ -57,7 +31,7 @@ class Program:
 
     __slots__ = ("_compiled", "_interpreter", "_run", "source")
 
-    def __init__(self, source: str, compiled: Any, interpreter: Interpreter) -> None:
+    def __init__(self, source: str, compiled: CheckedExpression, interpreter: Interpreter) -> None:
         self.source = source
         self._compiled = compiled
         self._interpreter = interpreter
@@ -89,8 +63,8 @@ class Program:
 
     def result_type(self) -> str:
         """Return the name of the result type, such as BOOL, STRING or DYN."""
-        return self._compiled.return_type().name()
+        return self._compiled.result_type.name()
 
     def serialized(self) -> bytes:
         """Return the checked AST as serialized Protobuf."""
-        return self._compiled.serialize()
+        return self._compiled.serialized

@@ -1,22 +1,15 @@
-"""Check that the installed cel-expr-python works in this process.
-
-The library is immature, and a release can reject valid expressions. One sample expression of each kind is therefore
-evaluated on first use, which takes a few milliseconds. A failure is reported in the log, by `kubus doctor`, and to
-clients that submit objects with expressions. An API server with stored expressions runs the check at startup.
-"""
+"""Check for `kubus doctor` that CEL works on this machine, where it depends on the binary packages Protobuf and RE2."""
 
 from collections.abc import Callable, Mapping
-from functools import cache
-from importlib.metadata import PackageNotFoundError, requires, version
 from typing import Any
 
 from kubus.runtime.process.logging import get_logger
 
-LIBRARY = "cel-expr-python"
+LIBRARY = "google-re2"
 LOG = get_logger("apiserver.cel")
 
 SAMPLE_INPUT = {"i": 7, "s": "a,b", "l": [3, 1, 2], "m": {"a": 1}}
-SAMPLES: Mapping[str, Any] = {  # expected results, with `o` set to GIVEN
+SAMPLES: Mapping[str, Any] = {  # expected results, with `o` set to SAMPLE_INPUT
     "o.i * 2 - 4 > 9.5 && o.s != 'x' || o.m.a == 2": True,
     "has(o.m.a) ? size(o.l) : int('7')": 3,
     "o.l.all(x, x > 0) && o.l.exists_one(x, x == 1)": True,
@@ -37,26 +30,10 @@ SAMPLES: Mapping[str, Any] = {  # expected results, with `o` set to GIVEN
 
 
 def evaluate_sample(expression: str) -> Any:
-    """Evaluate one of the CEL expressions that test whether the installed cel-expr-python works."""
-    return _sample_evaluator()(expression)
+    """Evaluate an expression on SAMPLE_INPUT."""
+    from kubus.cel.environment import dynamic_environment  # imported here, so that an ImportError fails the check
 
-
-@cache
-def _sample_evaluator() -> Callable[[str], Any]:
-    """Return a function that evaluates the self-check's CEL expressions. Raises ImportError without cel-expr-python."""
-    from cel_expr_python import cel
-
-    from kubus.cel.evaluation.call_rewriter import rewrite_calls
-    from kubus.cel.evaluation.interpreter import Interpreter
-    from kubus.cel.program import Checker, Program
-
-    create_checker = cache(lambda: Checker({"o": cel.Type.DYN}))  # on first use, so that a failure names the sample
-
-    def evaluate(expression: str) -> Any:
-        compiled = create_checker().compile(rewrite_calls(expression))
-        return Program(expression, compiled, Interpreter(frozenset("o"), False)).evaluate({"o": SAMPLE_INPUT})
-
-    return evaluate
+    return dynamic_environment("o").compile(expression).evaluate({"o": SAMPLE_INPUT})
 
 
 def find_first_failure(evaluate: Callable[[str], Any], samples: Mapping[str, Any] = SAMPLES) -> str:
@@ -64,7 +41,7 @@ def find_first_failure(evaluate: Callable[[str], Any], samples: Mapping[str, Any
     for expression, value in samples.items():
         try:
             found = evaluate(expression)
-        except Exception as error:  # noqa: BLE001 - the library can raise any exception
+        except Exception as error:  # noqa: BLE001 - a broken package can raise any exception
             return f"{expression!r} fails: {str(error).partition(chr(10))[0]}"
         if found != value:
             return f"{expression!r} is {found!r}, and should be {value!r}"
@@ -72,30 +49,13 @@ def find_first_failure(evaluate: Callable[[str], Any], samples: Mapping[str, Any
 
 
 def format_failure(fault: str) -> str:
-    """Return an error message that names the installed library version and the command that fixes it."""
-    try:
-        installed = version(LIBRARY)
-    except PackageNotFoundError:
-        installed = "(not installed)"
-    return f"{LIBRARY} {installed} does not work here ({fault}): pip install '{_version_requirement()}'"
+    """Return an error message with the command that repairs the installation."""
+    return f"CEL does not work here ({fault}): pip install --force-reinstall protobuf {LIBRARY}"
 
 
-def _version_requirement() -> str:
-    """Return the version requirement that Kubus declares for cel-expr-python."""
-    try:
-        requirements = requires("kubus") or []
-    except PackageNotFoundError:  # running from a source checkout
-        requirements = []
-    return next((one for one in requirements if one.startswith(LIBRARY)), LIBRARY)
-
-
-@cache
 def run_self_check() -> str:
-    """Return why expressions cannot be evaluated, or "" if they can. The check runs once and logs any failure."""
-    try:
-        fault = find_first_failure(_sample_evaluator())
-    except ImportError as error:
-        fault = str(error)
+    """Return and log why expressions cannot be evaluated. Return "" if they can."""
+    fault = find_first_failure(evaluate_sample)
     if not fault:
         return ""
     message = format_failure(fault)

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from functools import lru_cache
 from typing import Any
 
-from google.protobuf import any_pb2, descriptor_pb2, descriptor_pool, message_factory
+from google.protobuf import descriptor_pb2, descriptor_pool, message_factory
 
 _Field = descriptor_pb2.FieldDescriptorProto
 _PACKAGE = "kubus.cel.tree"
@@ -79,7 +79,7 @@ def _build_checked_expr_class() -> Any:
     return message_factory.GetMessageClass(pool.FindMessageTypeByName(f"{_PACKAGE}.Checked"))
 
 
-_CheckedExpr = _build_checked_expr_class()
+CheckedExpr = _build_checked_expr_class()
 _NODE_KINDS = ("const_expr", "ident_expr", "select_expr", "call_expr", "list_expr", "struct_expr", "comprehension_expr")
 
 
@@ -89,7 +89,7 @@ class Tree:
     __slots__ = ("overloads", "root", "types")
 
     def __init__(self, serialized: bytes) -> None:
-        checked = _CheckedExpr.FromString(any_pb2.Any.FromString(serialized).value)
+        checked = CheckedExpr.FromString(serialized)
         self.root = checked.expr
         self.overloads = {entry.key: tuple(entry.value.overload_id) for entry in checked.references}
         self.types = {entry.key: entry.value for entry in checked.types}

@@ -33,7 +33,7 @@ RENAMED_MODULES = {
     "kubus.api.quota": "kubus.api.objects.quota",
     "kubus.cel.checker": "kubus.cel.program",
     "kubus.cel.constants": "kubus.cel.literal_checks",
-    "kubus.cel.evaluation.methods": "kubus.cel.evaluation.call_rewriter",
+    "kubus.cel.evaluation.methods": "kubus.former_names.cel_methods",
     "kubus.cel.evaluation.reading": "kubus.cel.evaluation.field_access",
     "kubus.cel.library.authorizing": "kubus.cel.library.authorization",
     "kubus.cel.library.declaring": "kubus.cel.library.declarations",

@@ -5,19 +5,14 @@ from collections.abc import Awaitable, Callable
 from pathlib import Path
 from typing import Any
 
-from kubus.actors.apiserver.admission.policies.status_controller import POLICIES_PREFIX as POLICIES
 from kubus.actors.apiserver.aggregator import authentication_info
 from kubus.actors.apiserver.aggregator.aggregator import Aggregator
 from kubus.actors.apiserver.aggregator.availability import AvailabilityController
 from kubus.actors.apiserver.aggregator.remote import FrontProxy
 from kubus.actors.apiserver.customresources.controller import CrdController
-from kubus.actors.apiserver.customresources.definition import crd_resource
-from kubus.actors.apiserver.customresources.schema import structural
 from kubus.actors.apiserver.customresources.served import ServedResources
 from kubus.actors.apiserver.customresources.webhook import ConversionWebhooks
 from kubus.actors.apiserver.request.server import Server
-
-VALIDATIONS_MARKER = f'"{structural.VALIDATIONS_KEYWORD}"'.encode()  # occurs in a stored CRD that has CEL rules
 
 WriteFunction = Callable[[str, str, dict[str, Any]], Awaitable[tuple[int, str]]]
 
@@ -33,8 +28,6 @@ class ApiExtensions:
         self._webhooks = ConversionWebhooks(server)
         server.registry.converter_of = self._webhooks.converter_for
         self.controller = CrdController(server, server.registry)
-        self._policies = server.cache.for_prefix(POLICIES)
-        self._definitions = server.cache.for_resource(crd_resource())
         proxy = FrontProxy(pki) if pki is not None and FrontProxy(pki).certificate.exists() else None
         self.aggregator = Aggregator(server.registry, server.cache, proxy)
         server.aggregator = server.discovery.others = self.aggregator
@@ -57,15 +50,6 @@ class ApiExtensions:
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(self.controller.run())
             tasks.create_task(self.availability.run())
-            tasks.create_task(self.run_cel_self_check())
-
-    async def run_cel_self_check(self) -> None:
-        """Run the CEL self-check at startup if any policy or CRD uses CEL. Otherwise CEL is not loaded."""
-        definitions = list(self._definitions.entries.values())
-        if self._policies.entries or any(VALIDATIONS_MARKER in entry.body for entry in definitions):
-            from kubus.cel import self_check
-
-            await asyncio.to_thread(self_check.run_self_check)
 
     async def close(self) -> None:
         await self._webhooks.close()

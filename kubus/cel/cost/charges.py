@@ -122,11 +122,7 @@ def _all_pairs_comparison_cost(index: int) -> Charge:
 
 
 def _format_validate_cost(args: Sequence[Any], result: Any) -> int:
-    """Return the runtime cost of the CEL format method `validate`.
-
-    The result is reduced by 1, because `call_rewriter` wraps the method in another call that costs 1.
-    """
-    return regex_match_cost(size_of(args[1]), _FORMAT_REGEX_LENGTHS[opaque.text_of(args[0])]) - 1
+    return regex_match_cost(size_of(args[1]), _FORMAT_REGEX_LENGTHS[opaque.text_of(args[0])])
 
 
 def _is_opaque(value: Any) -> bool:
@@ -176,8 +172,7 @@ _COSTS_BY_FUNCTION: Mapping[str, Charge] = {
     "ip.isCanonical": _first_arg_double_scan_cost,
     "containsIP": _contains_ip_cost,
     "containsCIDR": _contains_cidr_cost,
-    "kubernetes.validated": _format_validate_cost,
-    "kubernetes.namedFormat": lambda args, result: 0,  # the wrapper call already costs 1
+    "validate": _format_validate_cost,
     "sets.contains": _set_operation_cost(1),
     "sets.intersects": _set_operation_cost(1),
     "sets.equivalent": _set_operation_cost(2),

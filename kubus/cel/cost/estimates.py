@@ -128,12 +128,7 @@ def _cidr_contains_estimator(is_network: bool) -> Estimate:
 
 
 def _estimate_format_validate(args: list[Argument]) -> Call:
-    """Estimate the cost of the CEL format method `validate`.
-
-    The result is reduced by 1, because `call_rewriter` wraps the method in another call that costs 1.
-    """
-    cost = args[1].size.times(PER_CHARACTER).times(MAX_FORMAT_REGEX * REGEX_FACTOR)
-    return Call(Range(max(cost.least - 1, 0), max(cost.most - 1, 0)))
+    return Call(args[1].size.times(PER_CHARACTER).times(MAX_FORMAT_REGEX * REGEX_FACTOR))
 
 
 def _set_operation_estimator(factor: int) -> Estimate:
@@ -231,8 +226,7 @@ OF_FUNCTIONS: Mapping[str, Estimate] = {
     "ip.isCanonical": _string_traversal_estimator(0, 2 * PER_CHARACTER),
     "containsIP": _cidr_contains_estimator(False),
     "containsCIDR": _cidr_contains_estimator(True),
-    "kubernetes.validated": _estimate_format_validate,
-    "kubernetes.namedFormat": _fixed_cost_estimator(0),
+    "validate": _estimate_format_validate,
     "sets.contains": _set_operation_estimator(1),
     "sets.intersects": _set_operation_estimator(1),
     "sets.equivalent": _set_operation_estimator(2),

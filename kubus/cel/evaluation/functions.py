@@ -1,8 +1,4 @@
-"""Resolve CEL function names to their Python implementations.
-
-cel-expr-python only parses and type-checks. All functions are implemented in Kubus, so results match the cel-go
-implementation in Kubernetes, and upgrading that library cannot change the meaning of an accepted rule.
-"""
+"""Resolve CEL function names to their Python implementations."""
 
 from collections.abc import Callable, Sequence
 from typing import Any

@@ -72,7 +72,7 @@ class _AstCompiler:
         return constant(None if kind == "null_value" else Uint(value) if kind == "uint64_value" else value)
 
     def _ident(self, node: Any) -> Step:
-        name = node.ident_expr.name.removeprefix(".")
+        name = node.ident_expr.name
         if name not in self._local and name not in self._names:
             return constant(TypeOf(name))
         is_plain = name not in self._accumulators
@@ -94,6 +94,8 @@ class _AstCompiler:
         return Step(_compile_list_literal([one.run for one in steps], optional))
 
     def _struct(self, node: Any) -> Step:
+        if node.struct_expr.message_name:
+            return Step(_reject_message_literal)
         entries = [
             (self.step(one.map_key), self.step(one.value), one.optional_entry) for one in node.struct_expr.entries
         ]
@@ -205,6 +207,10 @@ def _compile_map_literal(entries: list[tuple[Run, Run, bool]]) -> Run:
         return made
 
     return build_map
+
+
+def _reject_message_literal(frame: Frame) -> Any:
+    raise EvaluationError("Protobuf message literals are not supported")
 
 
 def _has_value(option: Any) -> bool:

@@ -217,6 +217,12 @@ def _has_value(option: Any) -> bool:
     return option.value is not MISSING
 
 
+def _present_values(options: Any) -> list[Any]:
+    if not isinstance(options, list):
+        raise no_such_overload("optional.unwrap", options)
+    return [option.value for option in options if _has_value(option)]
+
+
 NATIVE: Mapping[tuple[str, int], Function] = {
     ("_==_", 2): are_equal,
     ("_!=_", 2): lambda one, other: not are_equal(one, other),
@@ -247,6 +253,8 @@ NATIVE: Mapping[tuple[str, int], Function] = {
     ("optional.of", 1): Optional,
     ("optional.none", 0): lambda: NONE,
     ("optional.ofNonZeroValue", 1): _optional_of_non_zero_value,
+    ("optional.unwrap", 1): _present_values,
+    ("unwrapOpt", 1): _present_values,
     ("value", 1): _optional_value,
     ("hasValue", 1): _has_value,
 }

@@ -1,7 +1,4 @@
-"""CEL function libraries: the standard extensions and the Kubernetes libraries.
-
-`evaluation.call_rewriter` rewrites calls that cannot be declared to cel-expr-python under their own names.
-"""
+"""CEL function libraries: the standard extensions and the Kubernetes libraries."""
 
 from functools import cache
 from typing import Any

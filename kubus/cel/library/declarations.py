@@ -4,9 +4,8 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any
 
-from cel_expr_python import cel
+from kubus.cel.compiler.static_types import Type
 
-Type = cel.Type
 BOOL, INT, DOUBLE, STRING, DYN = Type.BOOL, Type.INT, Type.DOUBLE, Type.STRING, Type.DYN
 UINT, BYTES, TIMESTAMP, DURATION = Type.UINT, Type.BYTES, Type.TIMESTAMP, Type.DURATION
 QUANTITY, IP, CIDR, URL, SEMVER, AUTHORIZER, FORMAT = (
@@ -19,33 +18,29 @@ class Implementation:
     """One overload of a CEL function: its signature and its Python function (`do`), which is None for built-ins."""
 
     overload: str
-    result: Any
-    parameters: list[Any]
+    result: Type
+    parameters: list[Type]
     do: Callable[..., Any] | None
     is_member: bool = False
 
 
+Declaration = tuple[str, tuple[Implementation, ...]]  # a function's name and overloads
+
 IMPLEMENTED: dict[str, list[Implementation]] = {}  # overloads by function name
 
 
-def declare(name: str, *overloads: Implementation) -> Any:
+def declare(name: str, *overloads: Implementation) -> Declaration:
     """Register the overloads of a function and return its declaration for the type checker."""
     IMPLEMENTED[name] = list(overloads)
-    return cel.FunctionDecl(
-        name,
-        [
-            cel.Overload(one.overload, return_type=one.result, parameters=one.parameters, is_member=one.is_member)
-            for one in overloads
-        ],
-    )
+    return name, overloads
 
 
-def function(overload: str, result: Any, parameters: list[Any], do: Callable[..., Any] | None) -> Implementation:
+def function(overload: str, result: Type, parameters: list[Type], do: Callable[..., Any] | None) -> Implementation:
     """Define an overload of a global CEL function, which is called as `name(a, b)`."""
     return Implementation(overload, result, parameters, do)
 
 
-def method(overload: str, result: Any, parameters: list[Any], do: Callable[..., Any] | None) -> Implementation:
+def method(overload: str, result: Type, parameters: list[Type], do: Callable[..., Any] | None) -> Implementation:
     """Define an overload of a CEL member function, which is called as `a.name(b)`."""
     return Implementation(overload, result, parameters, do, is_member=True)
 

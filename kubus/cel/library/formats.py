@@ -1,7 +1,4 @@
-"""The Kubernetes CEL `format` library: `format.dns1123Label().validate('a_b')` returns an optional list of errors.
-
-`call_rewriter` rewrites `validate` and `format.named` to the functions that are declared here.
-"""
+"""The Kubernetes CEL `format` library: `format.dns1123Label().validate('a_b')` returns an optional list of errors."""
 
 import base64
 import datetime
@@ -12,7 +9,8 @@ from urllib.parse import urlsplit
 
 from kubus.api import names
 from kubus.cel import opaque
-from kubus.cel.library.declarations import DYN, FORMAT, STRING, Type, declare, function
+from kubus.cel.library.declarations import FORMAT, STRING, Type, declare, function, method
+from kubus.cel.values import NONE, Optional
 
 _match_uuid = re.compile(r"[0-9a-f]{8}-?[0-9a-f]{4}-?[0-9a-f]{4}-?[0-9a-f]{4}-?[0-9a-f]{12}", re.IGNORECASE).fullmatch
 _match_date_time = re.compile(r"\d{4}-\d\d-\d\d[Tt]\d\d:\d\d:\d\d(?:\.\d+)?(?:[Zz]|[+-]\d\d:?\d\d)").fullmatch
@@ -78,13 +76,13 @@ def _format_constructor(name: str) -> Callable[[], Any]:
     return lambda: opaque.make("Format", name)
 
 
-def _find_format(name: str) -> Any:
-    """Return the format with this name, or None (which becomes an empty optional) if it does not exist."""
-    return opaque.make("Format", name) if name in FORMATS else None
+def _find_format(name: str) -> Optional:
+    return Optional(opaque.make("Format", name)) if name in FORMATS else NONE
 
 
-def _validate_format(of: Any, text: str) -> list[str]:
-    return list(FORMATS[opaque.text_of(of)](text))
+def _validate_format(of: Any, text: str) -> Optional:
+    errors = list(FORMATS[opaque.text_of(of)](text))
+    return Optional(errors) if errors else NONE
 
 
 def functions() -> list[Any]:
@@ -94,6 +92,7 @@ def functions() -> list[Any]:
             declare(f"format.{name}", function(f"format_{name.lower()}", FORMAT, [], _format_constructor(name)))
             for name in FORMATS
         ),
-        declare("kubernetes.namedFormat", function("format_named", DYN, [STRING], _find_format)),
-        declare("kubernetes.validated", function("format_validate", texts, [FORMAT, STRING], _validate_format)),
+        # The result is not declared as a Format, because that could invalidate stored expressions.
+        declare("format.named", function("format_named", Type.Optional(Type.DYN), [STRING], _find_format)),
+        declare("validate", method("format_validate", Type.Optional(texts), [FORMAT, STRING], _validate_format)),
     ]

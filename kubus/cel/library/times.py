@@ -114,7 +114,7 @@ _TIMESTAMP_ACCESSORS: dict[str, Callable[[datetime], int]] = {
     "getSeconds": lambda moment: moment.second,
     "getMilliseconds": lambda moment: moment.microsecond // 1000,
 }
-_DURATION_ACCESSOR_UNITS = {
+DURATION_ACCESSOR_UNITS = {
     "getHours": 3600 * NANOS,
     "getMinutes": 60 * NANOS,
     "getSeconds": NANOS,
@@ -123,7 +123,7 @@ _DURATION_ACCESSOR_UNITS = {
 
 
 def _make_accessor(name: str) -> Callable[..., int]:
-    read, unit = _TIMESTAMP_ACCESSORS[name], _DURATION_ACCESSOR_UNITS.get(name)
+    read, unit = _TIMESTAMP_ACCESSORS[name], DURATION_ACCESSOR_UNITS.get(name)
 
     def read_component(value: Any, *zone: Any) -> int:
         if type(value) is Duration and unit is not None and not zone:

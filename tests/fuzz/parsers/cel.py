@@ -1,4 +1,4 @@
-"""A CEL expression: Kubus rewrites the text, evaluates the checked tree and implements the functions."""
+"""A CEL expression: Kubus compiles the text, evaluates the checked tree and implements the functions."""
 
 from kubus.cel.environment import dynamic_environment
 from kubus.cel.errors import CelError

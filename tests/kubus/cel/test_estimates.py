@@ -3,11 +3,10 @@
 import pytest
 
 from kubus.actors.apiserver.customresources.schema.declare import cel_type_for_schema
-from kubus.actors.apiserver.customresources.schema.rules import with_optional_old_self
 from kubus.actors.apiserver.customresources.schema.structural_schema import StructuralSchema
 from kubus.cel import typecheck
 from kubus.cel.cost import cost
-from kubus.cel.declared import Declared, list_of
+from kubus.cel.declared import Declared
 
 PLAIN = typecheck.checking_environment({"authorizer": Declared("opaque", name="kubernetes.Authorizer")})
 
@@ -165,9 +164,8 @@ def test_the_cost_of_a_schemas_rule_is_estimated(schema: dict, rule: str, units:
     assert of_rule(schema, rule) == units
 
 
-def test_what_names_the_old_value_costs_nothing():
+def test_an_optional_old_value_costs_one_lookup():
     own = cel_type_for_schema(StructuralSchema(text(10)))
-    sizes = {"self": own, "oldSelf__": list_of(own, 1)}
-    rule = with_optional_old_self("oldSelf.hasValue() || self.contains('test')")
-    program = typecheck.checking_environment(sizes).compile(rule)
-    assert cost.estimate(program.serialized(), sizes, bound="oldSelf") == 1 + 1 + 1 + 4
+    environment = typecheck.checking_environment({"self": own, "oldSelf": Declared("optional", element=own)})
+    program = environment.compile("oldSelf.hasValue() || self.contains('test')")
+    assert cost.estimate(program.serialized(), {"self": own}) == 1 + 1 + 1 + 4

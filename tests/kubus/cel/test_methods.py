@@ -1,4 +1,4 @@
-"""Methods that are written as calls before they are compiled: `indexOf` of lists, and the format library."""
+"""`indexOf`, the format library and the macros that build maps."""
 
 import pytest
 
@@ -6,7 +6,6 @@ from kubus.cel.cost.cost import estimate
 from kubus.cel.declared import Declared
 from kubus.cel.environment import dynamic_environment
 from kubus.cel.errors import CelError
-from kubus.cel.evaluation.call_rewriter import rewrite_calls
 from kubus.cel.typecheck import checking_environment
 
 ENVIRONMENT = dynamic_environment("o")
@@ -68,15 +67,6 @@ def test_an_expression_evaluates_to(expression, value):
 def test_invalid_calls_return_errors(expression):
     with pytest.raises(CelError):
         ENVIRONMENT.compile(expression).evaluate({"o": OBJECT})
-
-
-@pytest.mark.parametrize("text", ["o.items", "'.indexOf('", "indexOf(x)", ".indexOf(", "x.named(y)", "- .validate(x)"])
-def test_texts_that_are_none_of_it_come_back(text):
-    assert rewrite_calls(text) == text
-
-
-def test_what_is_never_closed_comes_to_an_end():
-    assert len(rewrite_calls("a.indexOf(" * 400)) < 40_000
 
 
 def test_a_declared_type_is_checked():

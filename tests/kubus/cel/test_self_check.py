@@ -1,10 +1,8 @@
-"""A release of the library that does not do is found when it is first used, and named."""
+"""The check of CEL that `kubus doctor` runs."""
 
-import pytest
-import structlog
+import sys
 
-from kubus.api.errors import ApiError
-from kubus.cel import environment, program, self_check
+from kubus.cel import self_check
 
 
 def test_all_kinds_of_functions_work():
@@ -16,20 +14,8 @@ def test_a_wrong_value_is_a_fault():
     assert self_check.find_first_failure(lambda expression: 8, {"o.i": 7}) == "'o.i' is 8, and should be 7"
 
 
-def test_incompatible_library_is_reported_on_first_use(monkeypatch):
-    def refuse(*args, **options):
-        raise RuntimeError("ALREADY_EXISTS: function already registered")
-
-    monkeypatch.setattr(program.cel, "NewEnv", refuse)
-    self_check.run_self_check.cache_clear()
-    self_check._sample_evaluator.cache_clear()
-    try:
-        with structlog.testing.capture_logs() as logs, pytest.raises(ApiError) as raised:
-            environment.Environment({"x": environment.DYN})
-        assert raised.value.code == 500
-        assert "expressions cannot be evaluated: cel-expr-python 0." in str(raised.value)
-        assert "function already registered" in str(raised.value)
-        assert [log["event"] for log in logs] == ["expressions cannot be evaluated"]
-    finally:
-        self_check.run_self_check.cache_clear()
-        self_check._sample_evaluator.cache_clear()
+def test_a_failed_import_is_reported_with_a_remedy(monkeypatch):
+    monkeypatch.setitem(sys.modules, "kubus.cel.environment", None)
+    reason, _, remedy = self_check.run_self_check().rpartition(": ")
+    assert "import of kubus.cel.environment halted" in reason
+    assert remedy == "pip install --force-reinstall protobuf google-re2"

@@ -64,7 +64,7 @@ def check_expression(expression: str, more_names: tuple[str, ...], variables: tu
     return "" if result == "DYN" and not literal_checks.has_dynamic_result(serialized, _DYNAMIC_VARIABLES) else result
 
 
-@lru_cache(maxsize=16)  # half a megabyte each
+@lru_cache(maxsize=16)
 def _type_check_environment(more_names: tuple[str, ...], variables: tuple[str, ...]) -> Environment:
     types = {name: ANYTHING for name in (*VARIABLE_NAMES, *more_names)}
     types["request"] = REQUEST_TYPE

@@ -84,11 +84,7 @@ def _matched_kinds(spec: Object, resources: list[Resource]) -> list[Resource]:
 
 
 def _environment_for_kind(kind: Resource, spec: Object, resources: list[Resource]) -> Environment:
-    """Return the CEL environment for objects of one kind.
-
-    Each policy variable is typed independently of the others, because creating an environment takes several
-    milliseconds and a policy may have many variables.
-    """
+    """Return the CEL environment for objects of one kind. Each policy variable is typed independently."""
     of_kind = _cel_type_for_kind(kind)
     types: dict[str, Declared] = {name: ANYTHING for name in ALL_VARIABLES}
     types |= {"object": of_kind, "oldObject": of_kind, "params": _params_type(spec, resources)}

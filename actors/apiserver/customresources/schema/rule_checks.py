@@ -13,11 +13,9 @@ from kubus.actors.apiserver.customresources.schema import structural
 from kubus.actors.apiserver.customresources.schema.declare import cel_type_for_schema
 from kubus.actors.apiserver.customresources.schema.rules import (
     OLD_SELF,
-    OLD_SELF_LIST,
     SELF,
     RuleEvaluation,
     compile_schema_rules,
-    with_optional_old_self,
 )
 from kubus.actors.apiserver.customresources.schema.structural_schema import UNSET, StructuralSchema
 from kubus.actors.apiserver.resources.validation import field as causes_
@@ -26,7 +24,6 @@ from kubus.cel import declared, literal_checks, tree, typecheck
 from kubus.cel.cost import cost
 from kubus.cel.cost.ranges import MAX
 from kubus.cel.declared import MAX_REQUEST_BYTES, Declared
-from kubus.cel.environment import Environment
 from kubus.cel.errors import CompileError
 
 RULE_COST_LIMIT = 10_000_000  # upstream limit on the estimated cost of one rule over all values that it may run on
@@ -40,7 +37,6 @@ _REPORTED_COST_FRACTION = 100  # if the schema limit is exceeded, report each ru
 class _RuleErrorsAndCosts:
     causes: list[Cause] = field(default_factory=list)
     costs: list[tuple[str, int]] = field(default_factory=list)
-    environments: dict[bytes, Environment] = field(default_factory=dict)  # cached by variable types, which often repeat
 
 
 def validate_rules(schema: StructuralSchema, path: str) -> list[Cause]:
@@ -114,15 +110,10 @@ def _check_schema_rules(
         return
     if times is None:
         times = MAX_REQUEST_BYTES // (own.smallest_bytes + 1)
-    known = {
-        is_optional: {SELF: own, **({OLD_SELF_LIST: declared.list_of(own, 1)} if is_optional else {OLD_SELF: own})}
-        for is_optional in {bool(rule.get("optionalOldSelf")) for rule in rules}
-    }
-    environments = {which: typecheck.checking_environment(sizes, found.environments) for which, sizes in known.items()}
     for i, rule in enumerate(rules):
-        where, which = f"{path}.{structural.VALIDATIONS_KEYWORD}[{i}]", bool(rule.get("optionalOldSelf"))
+        where = f"{path}.{structural.VALIDATIONS_KEYWORD}[{i}]"
         _check_rule_fields(rule, where, schema, found.causes)
-        _check_rule(rule, where, environments[which], known[which], times, uncorrelatable, found)
+        _check_rule(rule, where, own, times, uncorrelatable, found)
 
 
 def _check_rule_fields(rule: dict[str, Any], where: str, schema: StructuralSchema, causes: list[Cause]) -> None:
@@ -168,23 +159,24 @@ def _validate_field_path(path: str, where: str, schema: StructuralSchema) -> lis
 def _check_rule(
     rule: dict[str, Any],
     where: str,
-    env: Environment,
-    sizes: dict[str, Declared],
+    own: Declared,
     times: int,
     uncorrelatable: str,
     found: _RuleErrorsAndCosts,
 ) -> None:
+    old = Declared(declared.OPTIONAL, element=own) if rule.get("optionalOldSelf") else own
+    env = typecheck.checking_environment({SELF: own, OLD_SELF: old})
     for name, wanted, word in (("rule", "BOOL", "bool"), ("messageExpression", "STRING", "string")):
         text = (rule.get(name) or "").strip()
         if not text:
             continue
         try:
-            program = env.compile(with_optional_old_self(text) if rule.get("optionalOldSelf") else text)
+            program = env.compile(text)
             serialized = program.serialized()
         except CompileError as error:
             found.causes.append(causes_.invalid(f"{where}.{name}", text, f"compilation failed: {error}"))
             continue
-        dynamic = (SELF, OLD_SELF) if sizes[SELF].kind == declared.DYN else ()
+        dynamic = (SELF, OLD_SELF) if own.kind == declared.DYN else ()
         if program.result_type() not in (wanted, "DYN") or literal_checks.has_dynamic_result(serialized, dynamic):
             detail = f"cel expression must evaluate to a {word}"
             found.causes.append(causes_.invalid(f"{where}.{name}", text, detail))
@@ -192,14 +184,14 @@ def _check_rule(
         if wrong := literal_checks.find_error(text, serialized, dynamic):
             found.causes.append(causes_.invalid(f"{where}.{name}", text, f"compilation failed: {wrong}"))
             continue
-        uses_old = OLD_SELF in tree.identifiers(serialized, is_bound=bool(rule.get("optionalOldSelf")))
+        uses_old = OLD_SELF in tree.identifiers(serialized)
         if name == "rule" and rule.get("optionalOldSelf") is not None and not uses_old:
             detail = "may not be set if oldSelf is not used in rule"
             found.causes.append(causes_.invalid(f"{where}.optionalOldSelf", rule["optionalOldSelf"], detail))
         if name == "rule" and uses_old and uncorrelatable:
             detail = f"oldSelf cannot be used on the uncorrelatable portion of the schema within {uncorrelatable}"
             found.causes.append(causes_.invalid(f"{where}.rule", text, detail))
-        estimated = cost.estimate(serialized, sizes, OLD_SELF if rule.get("optionalOldSelf") else "")
+        estimated = cost.estimate(serialized, {SELF: own})  # oldSelf has the same sizes
         if name == "rule":
             _check_cost("estimated rule cost", estimated * times, f"{where}.{name}", found)
         else:

@@ -25,7 +25,7 @@ from kubus.cel.values import NONE, Optional
 
 MAX_MESSAGE_BYTES = 5 * 1024  # upstream limit on the result of a messageExpression
 
-SELF, OLD_SELF, OLD_SELF_LIST = "self", "oldSelf", "oldSelf__"
+SELF, OLD_SELF = "self", "oldSelf"
 _OUT_OF_BUDGET_FOR_MESSAGE = OUT_OF_BUDGET.replace("validation failed", "messageExpression evaluation failed")
 
 _REASONS = {
@@ -33,12 +33,6 @@ _REASONS = {
     "FieldValueRequired": lambda path, value, detail: field.required(path, detail),
     "FieldValueDuplicate": lambda path, value, detail: field.duplicate(path, value),
 }
-
-
-def with_optional_old_self(rule: str) -> str:
-    """Wrap a CEL rule so that oldSelf has an optional type, because a variable cannot be declared as optional."""
-    made = f"size({OLD_SELF_LIST}) > 0 ? optional.of({OLD_SELF_LIST}[0]) : optional.none()"
-    return f"cel.bind({OLD_SELF}, {made}, (\n{rule}\n))"
 
 
 @dataclass(frozen=True, slots=True)
