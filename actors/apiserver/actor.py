@@ -49,6 +49,7 @@ from kubus.actors.apiserver.messages import (
     DATASTORE_READINESS_CHECK,
     ApiRequest,
     ApiStreamRequest,
+    MetricsRequest,
     WaitForAccessRequest,
 )
 from kubus.actors.apiserver.monitoring.audit.auditor import AuditCollector, Auditor
@@ -61,6 +62,7 @@ from kubus.actors.apiserver.monitoring.component_metrics import (
 )
 from kubus.actors.apiserver.monitoring.components import BusComponentHealthChecker
 from kubus.actors.apiserver.monitoring.metrics import RequestMetrics, ServerGaugeCollector
+from kubus.actors.apiserver.monitoring.scrape import MetricsScraper
 from kubus.actors.apiserver.request.access_wait import wait_for_access
 from kubus.actors.apiserver.request.bus_requests import BusRequestHandler
 from kubus.actors.apiserver.request.handler import RequestHandler
@@ -162,7 +164,7 @@ class ApiServerActor(Actor):
             kubelets=BusKubeletClient(self.client, directory, config, AddedNodes(self.setup.data_dir), nodes),
             components=BusComponentHealthChecker(self.client, directory, self.name, state, self.cache, self.clock),
             log=self.log,
-            metrics=self.metrics,
+            scrape_metrics=self._start_metrics_scraper(config).scrape,
         )
         self._extensions = ApiExtensions(self._server, pki)
         publish = partial(self.publisher.publish, "apiserver.requests")
@@ -233,6 +235,15 @@ class ApiServerActor(Actor):
             self.spawn(self._endpoints.run(), "endpoints of the API servers")
         self.log.info("listening", address=host, port=port)
 
+    def _sibling_endpoints(self, config: Any) -> dict[str, str]:
+        names = processes_of(config, "apiserver", self.setup.node)
+        return {name: self.setup.directory.work(name) for name in names if name != self.name}
+
+    def _start_metrics_scraper(self, config: Any) -> MetricsScraper:
+        scraper = MetricsScraper(self.name, self.metrics, self.client, self._sibling_endpoints(config), self.log)
+        self.server.register(MetricsRequest, scraper.handle_request)
+        return scraper
+
     def _start_history(self, config: Any) -> None:
         """Start recording writes for `kubus history`. The watch cache must be current."""
         size_mb = self._config.history_size_mb
@@ -240,8 +251,7 @@ class ApiServerActor(Actor):
         self._history = recorder = HistoryRecorder(self.dir / "history", size_mb, self._keyring, self.clock, self.log)
         self._server.store.history = recorder if recorder.is_enabled else None
         names = processes_of(config, "apiserver", self.setup.node)
-        siblings = {name: self.setup.directory.work(name) for name in names if name != self.name}
-        HistoryService(recorder, self._server, self.client, siblings).register(self.server)
+        HistoryService(recorder, self._server, self.client, self._sibling_endpoints(config)).register(self.server)
         # The control plane's user cannot list the directory of all actors.
         further = (self.dir.with_name(f"{self.name}.{number}") for number in count(len(names) + 1))
         unused = [path / "history" for path in takewhile(Path.exists, further)]

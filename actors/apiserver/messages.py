@@ -96,6 +96,18 @@ class WaitForAccessRequest(Request, frozen=True, array_like=True, gc=False):
     version: str = ""
 
 
+class MetricsReply(Record, frozen=True, array_like=True, gc=False):
+    text: bytes  # in Prometheus' text format
+
+
+class MetricsRequest(Request, frozen=True, array_like=True, gc=False):
+    """Return the metrics of one process of an API server to the process that serves /metrics."""
+
+    method: ClassVar[str] = "apiserver.metrics"
+    roles: ClassVar[frozenset[str]] = frozenset({"apiserver"})
+    reply: ClassVar[type[Record]] = MetricsReply
+
+
 # files in DATA/pki that are identical on all control-plane nodes
 SHARED_KEYS = frozenset({"encryption.yaml", "sa.key", "sa.pub"})
 REPORTED_KEYS = ("encryption.yaml", "sa.pub")  # the shared files that a KeyringReply includes

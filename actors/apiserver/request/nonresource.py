@@ -7,7 +7,6 @@ from typing import TYPE_CHECKING, Any
 from urllib.parse import parse_qsl
 
 import orjson
-from prometheus_client import generate_latest
 
 from kubus.actors.apiserver.monitoring import health
 from kubus.actors.apiserver.monitoring.component_metrics import render_slis
@@ -44,7 +43,7 @@ async def serve_nonresource_path(server: Server, call: ApiCall, info: RequestInf
     if path == "/version":
         return _indented_json_response(version_info())
     if path == "/metrics":
-        return ApiResponse(200, generate_latest(server.metrics), METRICS_CONTENT_TYPE)
+        return ApiResponse(200, await server.scrape_metrics(), METRICS_CONTENT_TYPE)
     if path == "/metrics/slis":
         return ApiResponse(200, render_slis(checks()), METRICS_CONTENT_TYPE)
     if path in ("/api", "/apis") or path.startswith(("/api/", "/apis/")):

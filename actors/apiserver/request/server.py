@@ -1,12 +1,10 @@
 """Defines `Server`, which gives the verb handlers access to the components of a running API server."""
 
-from collections.abc import AsyncGenerator, Iterable
+from collections.abc import AsyncGenerator, Awaitable, Callable, Iterable
 from contextlib import AbstractAsyncContextManager
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Protocol
-
-from prometheus_client import CollectorRegistry
 
 from kubus.actors.apiserver.admission.dynamic import DynamicAdmission
 from kubus.actors.apiserver.admission.plugins.resource_quota import QuotaAccessor
@@ -59,7 +57,7 @@ class Server(Dependencies):
     tokens: ServiceAccountTokens
     kubelets: KubeletClient
     components: ComponentHealthChecker
-    metrics: CollectorRegistry
+    scrape_metrics: Callable[[], Awaitable[bytes]]
     data_dir: Path = Path()
     static_tokens: StaticTokenAuthenticator | None = None
     issuers: tuple[OidcAuthenticator, ...] = ()

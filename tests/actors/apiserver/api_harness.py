@@ -22,6 +22,7 @@ from kubus.actors.apiserver.customresources.served import ServedResources
 from kubus.actors.apiserver.customresources.setup import ApiExtensions
 from kubus.actors.apiserver.customresources.store import VersionedStore
 from kubus.actors.apiserver.monitoring.metrics import RequestMetrics
+from kubus.actors.apiserver.monitoring.scrape import MetricsScraper
 from kubus.actors.apiserver.request.call import (
     AUTHENTICATED,
     SYSTEM_MASTERS_GROUP,
@@ -91,6 +92,7 @@ class Api:
         public = key.public_key().public_bytes(
             serialization.Encoding.PEM, serialization.PublicFormat.SubjectPublicKeyInfo
         )
+        self.metrics = CollectorRegistry()
         self.server = Server(
             config=config,
             registry=ServedResources(build_registry(config.network), self.cache),
@@ -104,9 +106,9 @@ class Api:
             kubelets=self.kubelets,
             components=self.components,
             log=self.log,
-            metrics=CollectorRegistry(),
+            scrape_metrics=MetricsScraper("apiserver@m1", self.metrics, None, {}, None).scrape,
         )
-        self.handler = RequestHandler(self.server, RequestMetrics(self.server.metrics), lambda: {"ping": ""})
+        self.handler = RequestHandler(self.server, RequestMetrics(self.metrics), lambda: {"ping": ""})
         self.extensions = ApiExtensions(self.server)
         self.identity = ADMIN
 

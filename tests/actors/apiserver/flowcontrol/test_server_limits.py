@@ -133,11 +133,11 @@ def test_unknown_health_check_is_reported():
 
 @with_api()
 async def test_metrics_have_kubernetes_names(api):
-    api.server.metrics.register(ServerGaugeCollector(api.cache, api.handler.in_flight, lambda: 7))
+    api.metrics.register(ServerGaugeCollector(api.cache, api.handler.in_flight, lambda: 7))
     await api.must("POST", CMS, config_map("a"))
     await api.get(CMS)
     await api.get("/api/v1/namespaces/default/nothing/x")
-    text = generate_latest(api.server.metrics).decode()
+    text = generate_latest(api.metrics).decode()
 
     def labels(scope: str, verb: str) -> str:
         of = f'resource="configmaps",scope="{scope}",subresource="",verb="{verb}",version="v1"'
@@ -163,7 +163,7 @@ async def test_metrics_have_kubernetes_names(api):
 async def test_metrics_include_server_gauges(api):
     services = {"v1.a.example": {"status": {"conditions": [{"type": "Available", "status": "False"}]}}}
     for collector in (BuildInfoCollector(), ApiServiceCollector(lambda: services, {})):
-        api.server.metrics.register(collector)
+        api.metrics.register(collector)
     assert (await api.get("/api/v1/namespaces/default/endpoints"))[0] == 200
     text = (await api.get("/metrics"))[1].decode()
     assert 'git_version="v1.36.0"' in text and 'aggregator_unavailable_apiservice{name="v1.a.example"} 1.0' in text
