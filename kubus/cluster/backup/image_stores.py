@@ -18,7 +18,6 @@ from pathlib import Path
 from typing import IO
 
 from kubus.actors.kubelet.containerd import snapshotter
-from kubus.actors.kubelet.containerd.images.importer import import_options
 from kubus.actors.kubelet.containerd.paths import CONTAINERD_NAMESPACE, ContainerdPaths
 from kubus.api.machine.state_inventory import PENDING_IMAGES, image_origin
 from kubus.runtime.system.command import find_program
@@ -77,13 +76,15 @@ def import_images(paths: ContainerdPaths, archives: Sequence[Path]) -> None:
     """Import OCI archives into a stopped node."""
     paths.root.mkdir(mode=0o711, parents=True, exist_ok=True)
     name = snapshotter.choose_snapshotter(paths.root)
-    options = import_options(subprocess.check_output([_require_program("ctr"), "--version"], text=True))
+    options = snapshotter.import_options(
+        name, subprocess.check_output([_require_program("ctr"), "--version"], text=True)
+    )
     with (
         tempfile.TemporaryDirectory(prefix="kubus-") as scratch,
         _temporary_containerd(paths.root, Path(scratch)) as address,
     ):
         for archive in archives:
-            _run_ctr(address, "import", *options, "--snapshotter", name, str(archive))
+            _run_ctr(address, "import", *options, str(archive))
 
 
 @contextlib.contextmanager

@@ -27,8 +27,8 @@ from kubus.actors.kubelet.containerd.images.archive import (
     toolbox_image,
 )
 from kubus.actors.kubelet.containerd.paths import CONTAINERD_NAMESPACE
-from kubus.actors.kubelet.containerd.snapshotter import recorded_snapshotter
-from kubus.actors.kubelet.runtime.machine import find_busybox, parse_version
+from kubus.actors.kubelet.containerd.snapshotter import import_options, recorded_snapshotter
+from kubus.actors.kubelet.runtime.machine import find_busybox
 from kubus.actors.kubelet.runtime.runtime import RuntimeRejectedError
 from kubus.runtime.system import command
 from kubus.runtime.system.files import write_if_changed
@@ -113,17 +113,12 @@ async def run_ctr_images(socket: Path, *arguments: str, timeout_s: float = IMPOR
     return await command.run("ctr", *options, "images", *arguments, deadline_s=timeout_s)
 
 
-def import_options(ctr_version: str) -> tuple[str, ...]:
-    """Avoid containerd 2's transfer service, which unpacks only for overlayfs and reports abbreviated names."""
-    return ("--local",) if parse_version(ctr_version) >= (2, 0) else ()
-
-
 async def import_archive(socket: Path, archive: Path) -> list[str]:
     """Import an OCI or Docker archive into containerd and return its image names. Raises ImageImportError."""
     try:
-        options = import_options(await command.run("ctr", "--version", deadline_s=IMPORT_TIMEOUT_S))
-        snapshotter = recorded_snapshotter(socket)
-        output = await run_ctr_images(socket, "import", *options, "--snapshotter", snapshotter, str(archive))
+        version = await command.run("ctr", "--version", deadline_s=IMPORT_TIMEOUT_S)
+        options = import_options(recorded_snapshotter(socket), version)
+        output = await run_ctr_images(socket, "import", *options, str(archive))
         return parse_imported_names(output)
     except command.CommandError as error:
         is_foreign = "filtered out" in str(error)  # ctr found no manifest for this platform

@@ -16,8 +16,9 @@ from kubus.actors.kubelet.containerd.images.image_commands import (
     import_archive,
     remove_images,
 )
-from kubus.actors.kubelet.containerd.images.importer import archive_path, import_options, parse_imported_names
+from kubus.actors.kubelet.containerd.images.importer import archive_path, parse_imported_names
 from kubus.actors.kubelet.containerd.paths import containerd_paths
+from kubus.actors.kubelet.containerd.snapshotter import import_options
 from kubus.actors.kubelet.runtime.machine import find_busybox
 from kubus.actors.kubelet.runtime.runtime import Container, ContainerState, Image
 from tests.actors.kubelet.containerd.node import POD_CIDR, TOOLBOX, container, running_node, sandbox
@@ -136,4 +137,4 @@ def test_images_are_removed_unless_in_use():
     [("containerd 1.6.20~ds1", ()), ("containerd v1.7.27", ()), ("containerd/v2 2.1.9+unknown", ("--local",))],
 )
 def test_containerd_2_imports_without_the_transfer_service(version, options):
-    assert import_options(f"ctr github.com/containerd/{version}\n") == options
+    assert import_options("native", f"ctr github.com/containerd/{version}\n") == ("--snapshotter", "native", *options)
