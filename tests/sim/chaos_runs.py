@@ -44,13 +44,13 @@ class ChaosHost:
     async def run(self, options: ChaosOptions) -> Timeline:
         cluster, name = self._cluster, messages.SUPERVISOR_NAME
         transport = cluster.client_process.create_transport(None)
-        server = Server(name, ipc_endpoint(cluster.data_dir, name, "control"), transport=transport)
+        server = Server(name, ipc_endpoint(cluster.directory.run_dir, name, "control"), transport=transport)
         server.register(messages.StatusRequest, self._handle_status)
         server.register(messages.KillRequest, self._handle_kill)
         server.register(messages.RestartRequest, self._handle_restart)
         server.start()
         layout = LocalClusterLayout(cluster.data_dir, cluster.directory.work_of_role("apiserver"))
-        processes = ActorProcesses(cluster.bus, cluster.data_dir, self)
+        processes = ActorProcesses(cluster.bus, cluster.directory.run_dir, self)
         runner = ChaosRunner(cluster.bus, layout, SystemClock(), processes, self._listen)
         return await runner.plan_and_run(options, lambda event: None)
 
