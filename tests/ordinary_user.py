@@ -16,9 +16,9 @@ from pathlib import Path
 
 import psutil
 
-from kubus.actors.kubelet.volumes import mounting
 from kubus.cluster.machine.install import ROOTLESS_PREREQUISITES
 from kubus.runtime.forkserver.path_access import expose_paths
+from kubus.runtime.linux import libc
 from kubus.runtime.system import deletion
 from kubus.testing import network
 from tests import installed
@@ -142,7 +142,7 @@ def become(user: pwd.struct_passwd, installations: list[str]) -> None:
 
 def _isolate_mounts(needed: list[str], namespace: network.Namespace) -> None:
     """Enter a mount namespace in which the user can read the installation, and which keeps no other test's mounts."""
-    mounting.enter_private_mount_namespace()
+    libc.unshare_mounts()
     for top in ("/tmp", "/var/tmp", "/run/netns"):
         for point in reversed(deletion.mounts_below(Path(top))):
             if str(point) != top and point.name != namespace.name:

@@ -201,7 +201,10 @@ def destructive_uses(tree: ast.AST) -> list[str]:
 
 def test_only_one_module_deletes_trees_unmounts_and_kills_by_cgroup(trees):
     uses = {str(path): calls for path, tree in trees.items() if (calls := destructive_uses(tree))}
-    assert uses == {"runtime/system/deletion.py": ["rmtree", "umount2", "-rf", "cgroup.procs with kill"]}
+    assert uses == {
+        "runtime/linux/libc.py": ["umount2"],
+        "runtime/system/deletion.py": ["rmtree", "umount2", "-rf", "cgroup.procs with kill"],
+    }
 
 
 SIMULATED_CODE = re.compile(
@@ -306,3 +309,9 @@ def test_functions_prepare_the_struct_types_that_they_decode(trees):
         and {name.id for name in ast.walk(kind) if isinstance(name, ast.Name)} - plain
     ]
     assert unprepared == []
+
+
+def test_only_one_module_loads_the_c_library(trees):
+    """mypy with `--platform darwin` finds Linux-only calls of the standard library, but not those through ctypes."""
+    loaders = {str(path) for path, tree in trees.items() for node in nodes(tree) if getattr(node, "attr", "") == "CDLL"}
+    assert loaders == {"runtime/linux/libc.py"}

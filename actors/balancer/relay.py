@@ -9,7 +9,7 @@ import socket
 from collections.abc import Callable
 from typing import cast
 
-from kubus.runtime.system import tcp
+from kubus.runtime.linux import sockets
 
 # Reading from a client pauses at this amount until its server is connected.
 MAX_BUFFERED_BYTES_BEFORE_CONNECT = 256 * 1024
@@ -130,4 +130,4 @@ class RelayConnection(asyncio.Protocol):
 
 def _set_socket_options(raw: socket.socket) -> None:
     raw.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-    tcp.enable_keepalive(raw, KEEPALIVE_IDLE_S, KEEPALIVE_IDLE_S, KEEPALIVE_PROBES)
+    sockets.enable_keepalive(raw, KEEPALIVE_IDLE_S, KEEPALIVE_IDLE_S, KEEPALIVE_PROBES)

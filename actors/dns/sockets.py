@@ -15,6 +15,7 @@ from kubus.actors.dns.query_handler import QueryHandler
 from kubus.actors.dns.wire import MAX_UDP_BYTES, MESSAGE_ID_BYTES
 from kubus.api.machine.network import IP_FREEBIND, IPV6_FREEBIND
 from kubus.runtime.fair_share import ConnectionLimit, FairShareLimit, peer_ip
+from kubus.runtime.linux.sockets import open_nonblocking
 from kubus.runtime.stream_writes import send
 
 MAX_READS_PER_ITERATION = 64  # UDP queries per event-loop iteration
@@ -36,7 +37,7 @@ def bind_socket(address: str, port: int, kind: socket.SocketKind) -> socket.sock
     Several DNS servers on one machine can share the address.
     """
     is_ipv6 = ":" in address
-    bound = socket.socket(socket.AF_INET6 if is_ipv6 else socket.AF_INET, kind | socket.SOCK_NONBLOCK)
+    bound = open_nonblocking(socket.AF_INET6 if is_ipv6 else socket.AF_INET, kind)
     try:
         bound.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         bound.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEPORT, 1)

@@ -11,6 +11,7 @@ import struct
 from kubus.actors.dns import wire
 from kubus.actors.dns.upstream_response import MalformedReplyError, Reply, parse_reply
 from kubus.api.addresses import Address
+from kubus.runtime.linux.sockets import open_nonblocking
 from kubus.runtime.stream_writes import write
 
 _HEADER_STRUCT = struct.Struct("!HHHHHH")
@@ -47,7 +48,7 @@ async def query_upstream(
 async def _query_over_udp(server: Address, request: bytes, question: bytes) -> Reply:
     loop = asyncio.get_running_loop()
     ((family, *_, socket_address),) = socket.getaddrinfo(*server, type=socket.SOCK_DGRAM, flags=socket.AI_NUMERICHOST)
-    with socket.socket(family, socket.SOCK_DGRAM | socket.SOCK_NONBLOCK) as udp_socket:
+    with open_nonblocking(family, socket.SOCK_DGRAM) as udp_socket:
         udp_socket.connect(socket_address)  # includes the scope ID of an address such as fe80::1%eth0
         udp_socket.send(request)
         while True:

@@ -27,6 +27,7 @@ from kubus.api.load_balancer import announcer
 from kubus.api.machine import ipv6
 from kubus.api.machine.conntrack import local_addresses
 from kubus.api.machine.network import load_balancer_label, metric_of
+from kubus.runtime.linux.sockets import open_link_layer
 from kubus.runtime.system.command import CommandError, run
 
 ETHERTYPE_ARP = 0x0806
@@ -47,10 +48,10 @@ def announce_address(address: str) -> None:
         _send_neighbor_advertisement(address, ipv6.link_of(address, ipv6.ROUTES.read_text()))
         return
     for device, items in psutil.net_if_addrs().items():
-        hardware = next((item.address for item in items if item.family == socket.AF_PACKET), "")
+        hardware = next((item.address for item in items if item.family == psutil.AF_LINK), "")
         on_link = (item for item in items if item.family == socket.AF_INET and item.netmask and item.address != address)
         if hardware and any(IPv4Address(address) in IPv4Network((i.address, i.netmask), False) for i in on_link):
-            with socket.socket(socket.AF_PACKET, socket.SOCK_RAW) as link:
+            with open_link_layer() as link:
                 link.bind((device, 0))
                 link.send(build_gratuitous_arp(address, hardware))
 
@@ -65,7 +66,7 @@ def build_gratuitous_arp(address: str, hardware: str) -> bytes:
 
 def _send_neighbor_advertisement(address: str, device: str) -> None:
     items = psutil.net_if_addrs().get(device, ())
-    hardware = next((item.address for item in items if item.family == socket.AF_PACKET), "")
+    hardware = next((item.address for item in items if item.family == psutil.AF_LINK), "")
     if hardware:
         number = socket.if_nametoindex(device)
         with socket.socket(socket.AF_INET6, socket.SOCK_RAW, socket.IPPROTO_ICMPV6) as link:

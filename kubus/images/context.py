@@ -4,7 +4,6 @@ Symbolic links inside a copied directory are copied as links. A source that is i
 of the context or to an excluded file.
 """
 
-import errno
 import os
 import stat
 import tarfile
@@ -18,6 +17,7 @@ from kubus.images.errors import BuildError
 from kubus.images.files import MAX_DEPTH, Entry
 from kubus.images.layers import XATTR_HEADER_PREFIX
 from kubus.images.sources import expand_wildcards, has_wildcards
+from kubus.runtime.linux.files import get_xattr, list_xattrs
 from kubus.runtime.user_files.files import UserFileError, read_bytes
 
 IGNORE_FILE = ".dockerignore"
@@ -150,10 +150,7 @@ def _find_ignore_file(folder: Path, dockerfile: Path | None) -> Path | None:
 
 
 def _read_xattrs(file: Path) -> tuple[tuple[str, str], ...]:
-    try:
-        value = os.getxattr(file, CAPABILITY_XATTR)
-    except OSError as error:
-        if error.errno not in (errno.ENODATA, errno.ENOTSUP):
-            raise
+    if CAPABILITY_XATTR not in list_xattrs(file):
         return ()
+    value = get_xattr(file, CAPABILITY_XATTR)
     return ((XATTR_HEADER_PREFIX + CAPABILITY_XATTR, value.decode(errors="surrogateescape")),)

@@ -30,6 +30,7 @@ from kubus.images.container import RunCommand
 from kubus.images.errors import BuildError
 from kubus.images.layers import Layer
 from kubus.images.runtime_mounts import prepare_mounts
+from kubus.runtime.linux import libc
 from kubus.runtime.system import command, deletion, network_namespace
 from kubus.runtime.system.command import find_program
 
@@ -124,7 +125,7 @@ class CommandRunner:
         from kubus.images.snapshots import SnapshotClient  # gRPC is slow to import
 
         node = find_containerd_nodes(self._data_dir)[0]
-        mounting.enter_private_mount_namespace()
+        libc.unshare_mounts()
         network_namespace.enter_namespace(f"/proc/{listener_pid(node.socket)}/ns/net")
         self._node, self._snapshots = node, SnapshotClient(node.socket, self._name)
         await self._snapshots.open(datetime.now(UTC) + LEASE_LIFETIME)

@@ -8,7 +8,6 @@ On other systems, or if the fork server hangs, the actor exits when a pipe that 
 lifeline) closes.
 """
 
-import ctypes
 import os
 import random
 import resource
@@ -21,6 +20,7 @@ from setproctitle import setproctitle
 
 from kubus.runtime.forkserver.drop_privileges import drop_privileges
 from kubus.runtime.forkserver.messages import StartActor, StartCommand
+from kubus.runtime.linux import libc
 from kubus.runtime.process import python_gc
 from kubus.runtime.process.exits import EXIT_CRASHED
 from kubus.runtime.system import network_namespace
@@ -40,7 +40,6 @@ def raise_open_files_limit() -> None:
 
 
 EXIT_NO_EXEC = 127  # the shell's exit code for a command that cannot be executed
-PR_SET_PDEATHSIG = 1  # <linux/prctl.h>
 LOG_MODE = 0o600
 
 
@@ -113,9 +112,7 @@ def _exec_command(message: StartCommand) -> int:
 
 def set_parent_death_signal(parent: int) -> None:
     """Have the kernel send SIGKILL when the fork server dies. Raises ProcessLookupError if it already has."""
-    libc = ctypes.CDLL(None, use_errno=True)
-    if libc.prctl(PR_SET_PDEATHSIG, signal.SIGKILL, 0, 0, 0) != 0:
-        raise OSError(ctypes.get_errno(), "prctl(PR_SET_PDEATHSIG)")
+    libc.kill_on_parent_death()
     if os.getppid() != parent:
         raise ProcessLookupError("the fork server has exited")
 

@@ -5,18 +5,16 @@ namespace, in which the private directory contains only the required paths. This
 dropped. Nothing changes if no private directory blocks access.
 """
 
-import ctypes
 import os
 import stat
 from collections.abc import Iterable
 from pathlib import Path
 
+from kubus.runtime.linux import libc
+from kubus.runtime.linux.files import open_path
+from kubus.runtime.linux.libc import MS_BIND, MS_NODEV, MS_NOSUID, MS_RDONLY, MS_REC, MS_REMOUNT
 from kubus.runtime.system import deletion
 from kubus.runtime.system.mountinfo import unescape_octal
-
-CLONE_NEWNS = 0x00020000  # <linux/sched.h>
-MS_RDONLY, MS_NOSUID, MS_NODEV, MS_REMOUNT, MS_BIND, MS_REC, MS_SLAVE = 1, 2, 4, 32, 4096, 16384, 1 << 19
-
 
 # System and temporary directories, which are never unmounted.
 SYSTEM_DIRECTORIES = ("/etc", "/usr", "/lib", "/lib64", "/bin", "/sbin")
@@ -32,20 +30,18 @@ def expose_paths(places: Iterable[str], user: int, *, keeps_disks: bool = False)
     found = find_inaccessible_parents(needed, user)
     if not found:
         return
-    libc = ctypes.CDLL(None, use_errno=True)
-    _check_libc_result(libc.unshare(CLONE_NEWNS), "a mount namespace")
-    _mount(libc, "", "/", MS_REC | MS_SLAVE)
+    libc.unshare_mounts()
     mounts = "" if keeps_disks else Path("/proc/self/mountinfo").read_text(errors="surrogateescape")
     deletion.detach_in_own_namespace(unneeded_mount_points(mounts, needed))  # this namespace would keep the disks busy
     umask = os.umask(0o022)
     for private, inside in found.items():
-        kept = {place: os.open(place, os.O_PATH) for place in inside}
-        _mount(libc, "tmpfs", private, MS_NOSUID | MS_NODEV, "mode=0755,size=1m")
+        kept = {place: open_path(place) for place in inside}
+        libc.mount("tmpfs", private, MS_NOSUID | MS_NODEV, "tmpfs", "mode=0755,size=1m")
         for place, descriptor in kept.items():
             place.mkdir(parents=True, exist_ok=True)
-            _mount(libc, f"/proc/self/fd/{descriptor}", place, MS_BIND | MS_REC)
+            libc.mount(f"/proc/self/fd/{descriptor}", place, MS_BIND | MS_REC)
             os.close(descriptor)
-        _mount(libc, "", private, MS_REMOUNT | MS_BIND | MS_RDONLY | MS_NOSUID | MS_NODEV)
+        libc.mount("", private, MS_REMOUNT | MS_BIND | MS_RDONLY | MS_NOSUID | MS_NODEV)
     os.umask(umask)
 
 
@@ -83,15 +79,3 @@ def can_traverse(folder: os.stat_result, user: int) -> bool:
     if folder.st_uid == user:
         return bool(folder.st_mode & stat.S_IXUSR)
     return bool(folder.st_mode & (stat.S_IXGRP if folder.st_gid == user else stat.S_IXOTH))
-
-
-def _mount(libc: ctypes.CDLL, source: str, target: str | Path, flags: int, data: str = "") -> None:
-    kind = b"tmpfs" if source == "tmpfs" else None
-    words = source.encode(), os.fsencode(target), kind, ctypes.c_ulong(flags), data.encode() or None
-    _check_libc_result(libc.mount(*words), f"mount {target}")
-
-
-def _check_libc_result(result: int, what: str) -> None:
-    if result != 0:
-        code = ctypes.get_errno()
-        raise OSError(code, f"{what}: {os.strerror(code)}")

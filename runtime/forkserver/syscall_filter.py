@@ -5,17 +5,16 @@ vulnerabilities, and because a new user namespace would grant capabilities again
 new Python or library releases keep working. See seccomp(2), and <linux/bpf_common.h> for the opcodes.
 """
 
-import ctypes
 import errno
-import os
 import platform
 import struct
 from collections.abc import Iterable
 
+from kubus.runtime.linux import libc
+
 LOAD, JUMP_EQUAL, JUMP_AT_LEAST, JUMP_ANY_BIT, RETURN = 0x20, 0x15, 0x35, 0x45, 0x06
 SYSCALL_NUMBER_OFFSET, ARCH_OFFSET, FIRST_ARG_OFFSET = 0, 4, 16  # offsets in struct seccomp_data
 ALLOW, RETURN_ERRNO = 0x7FFF0000, 0x00050000  # SECCOMP_RET_ALLOW, SECCOMP_RET_ERRNO
-PR_SET_SECCOMP, SECCOMP_MODE_FILTER = 22, 2
 X32_SYSCALL_BIT = 0x40000000  # the x32 ABI repeats the x86_64 system calls from this number on
 CLONE_NAMESPACE_FLAGS = 0x7E020000  # all CLONE_NEW* that clone(2) takes
 
@@ -41,12 +40,6 @@ DENIED_SYSCALLS = {  # (x86_64, aarch64) system call numbers; None if the call d
 }  # fmt: skip
 
 
-class _SockFprog(ctypes.Structure):
-    """The C `struct sock_fprog`, which passes a BPF program to the kernel."""
-
-    _fields_ = (("length", ctypes.c_ushort), ("filter", ctypes.c_char_p))
-
-
 def install_seccomp_filter() -> None:
     """Install the filter for this process and its children. Requires no_new_privs. Raises OSError.
 
@@ -54,13 +47,11 @@ def install_seccomp_filter() -> None:
     """
     if platform.machine() not in AUDIT_ARCH:
         return
-    made = build_bpf_program(platform.machine())
-    libc = ctypes.CDLL(None, use_errno=True)
-    filtered = ctypes.byref(_SockFprog(len(made) // 8, made))
-    if libc.prctl(PR_SET_SECCOMP, ctypes.c_ulong(SECCOMP_MODE_FILTER), filtered) != 0:
-        code = ctypes.get_errno()
-        if code != errno.EINVAL:
-            raise OSError(code, f"prctl(PR_SET_SECCOMP): {os.strerror(code)}")
+    try:
+        libc.set_seccomp_filter(build_bpf_program(platform.machine()))
+    except OSError as error:
+        if error.errno != errno.EINVAL:
+            raise
 
 
 def build_bpf_program(machine: str) -> bytes:

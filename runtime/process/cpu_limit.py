@@ -10,7 +10,6 @@ import asyncio
 import ctypes
 import signal
 import threading
-import time
 import types
 import weakref
 from collections.abc import Callable, Coroutine, Generator, Iterator
@@ -19,6 +18,7 @@ from contextlib import contextmanager
 from typing import Any, Generic, TypeVar
 
 from kubus.runtime import environment
+from kubus.runtime.linux.processes import thread_cpu_s
 
 T = TypeVar("T")
 UNLIMITED_S = float("inf")
@@ -160,7 +160,7 @@ class InterruptibleCall(Generic[T]):
             with self._lock:
                 if self._is_interrupted:
                     raise CpuLimitExceededError("the call was interrupted before it started")
-                self._began_s, self._thread = _thread_cpu_s(threading.get_ident()), threading.get_ident()
+                self._began_s, self._thread = thread_cpu_s(threading.get_ident()), threading.get_ident()
             return self._do()
         finally:
             with self._lock:  # a pending interruption is raised here, not in the thread's next job
@@ -172,7 +172,7 @@ class InterruptibleCall(Generic[T]):
         with self._lock:
             if not self._thread:
                 return 0.0
-            return _thread_cpu_s(self._thread) - self._began_s
+            return thread_cpu_s(self._thread) - self._began_s
 
     def interrupt(self) -> None:
         """Make the function raise CpuLimitExceededError if it is running or has not started yet."""
@@ -182,12 +182,6 @@ class InterruptibleCall(Generic[T]):
                 ctypes.pythonapi.PyThreadState_SetAsyncExc(
                     ctypes.c_ulong(self._thread), ctypes.py_object(CpuLimitExceededError)
                 )
-
-
-def _thread_cpu_s(thread: int) -> float:
-    """Return a thread's CPU time. macOS has no clock for another thread, so the process's time bounds it there."""
-    has_clock = hasattr(time, "pthread_getcpuclockid")
-    return time.clock_gettime(time.pthread_getcpuclockid(thread) if has_clock else time.CLOCK_PROCESS_CPUTIME_ID)
 
 
 async def run_in_thread_with_cpu_limit(pool: Executor, limit_s: float, function: Callable[[], T]) -> T:

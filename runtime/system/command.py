@@ -9,8 +9,10 @@ import os
 import shutil
 import subprocess
 import sys
-import tempfile
 from typing import IO
+
+from kubus.runtime.linux.files import anonymous_file
+from kubus.runtime.linux.processes import open_process
 
 DEFAULT_TIMEOUT_S = 30.0
 MAX_STDERR_CHARS = 2000  # characters of stderr to include in an error
@@ -36,7 +38,7 @@ async def run(program: str, *words: str, text: str = "", deadline_s: float = DEF
     path = find_program(program)
     if path is None:
         raise CommandError(f"{program} is not installed")
-    with _anonymous_file() as stdin, _anonymous_file() as stdout, _anonymous_file() as stderr:
+    with anonymous_file("kubus") as stdin, anonymous_file("kubus") as stdout, anonymous_file("kubus") as stderr:
         stdin.write(text.encode())
         stdin.seek(0)
         process = _start_process([path, *words], stdin, stdout, stderr)
@@ -64,11 +66,6 @@ def _start_process(command: list[str], *files: IO[bytes]) -> "subprocess.Popen[b
     return subprocess.Popen(command, stdin=stdin, stdout=stdout, stderr=stderr)
 
 
-def _anonymous_file() -> IO[bytes]:
-    """Return an empty anonymous file. It is in memory where possible, so that it works when the disk is full."""
-    return open(os.memfd_create("kubus"), "w+b") if hasattr(os, "memfd_create") else tempfile.TemporaryFile()
-
-
 def _read_text(file: IO[bytes]) -> str:
     file.seek(0)
     return file.read().decode(errors="replace")
@@ -77,8 +74,8 @@ def _read_text(file: IO[bytes]) -> str:
 async def _wait_for_exit(process: "subprocess.Popen[bytes]") -> None:
     """Wait for a process to exit, using a pidfd if possible and a thread otherwise."""
     try:
-        watched = os.pidfd_open(process.pid)
-    except (AttributeError, OSError):  # not Linux, an old kernel, or blocked by seccomp
+        watched = open_process(process.pid)
+    except OSError:  # not Linux, an old kernel, or blocked by seccomp
         await asyncio.to_thread(process.wait)
         return
     loop, ended = asyncio.get_running_loop(), asyncio.Event()

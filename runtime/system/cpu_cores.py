@@ -3,6 +3,8 @@
 import os
 from pathlib import Path, PurePosixPath
 
+from kubus.runtime.linux.processes import allowed_cores
+
 CORES_VARIABLE = "KUBUS_CPU_CORES"  # overrides the detected number, like GOMAXPROCS
 
 
@@ -14,7 +16,7 @@ def usable_cores(root: Path = Path("/")) -> int:
     override = os.environ.get(CORES_VARIABLE, "")
     if override.isdecimal() and int(override) > 0:
         return int(override)
-    allowed = len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count() or 1
+    allowed = allowed_cores()
     return max(1, min([allowed, *_cgroup_limits(root)]))
 
 

@@ -18,8 +18,6 @@ from pathlib import Path
 from kubus.runtime.system.mountinfo import parse_mountinfo
 from kubus.runtime.system.ownership import enclosing_data_dir
 
-MNT_DETACH = 2  # lazy unmount: detach now, and release the mount when it is no longer in use
-UMOUNT_NOFOLLOW = 8
 MOUNT_TABLE = Path("/proc/thread-self/mountinfo")  # a thread of the image builder has its own mount namespace
 
 _CLUSTER_CGROUP_PATTERN = re.compile(r"kubus[-_]\w.*")  # kubus-ID, or systemd's kubus_ID.slice
@@ -87,15 +85,18 @@ def mounts_below(path: Path) -> list[Path]:
 
 def unmount(path: Path, *, inside: Path) -> None:
     """Unmount a path if it is mounted. A busy mount is detached lazily."""
-    import ctypes  # most processes never unmount
+    from kubus.runtime.linux import libc  # most processes never unmount
 
-    target = os.fsencode(check_owned(path, inside=inside))
-    libc = ctypes.CDLL(None, use_errno=True)
-    for flags in (UMOUNT_NOFOLLOW, UMOUNT_NOFOLLOW | MNT_DETACH):
-        if libc.umount2(target, flags) == 0 or ctypes.get_errno() in (errno.EINVAL, errno.ENOENT):
+    target = check_owned(path, inside=inside)
+    for detach in (0, libc.MNT_DETACH):
+        try:
+            libc.umount2(target, libc.UMOUNT_NOFOLLOW | detach)
             return
-    code = ctypes.get_errno()
-    raise OSError(code, f"unmount {path}: {os.strerror(code)}")
+        except OSError as error:
+            if error.errno in (errno.EINVAL, errno.ENOENT, errno.ENOSYS):  # nothing is mounted there
+                return
+            if detach:
+                raise
 
 
 def unmount_tree(path: Path, *, inside: Path) -> None:
@@ -111,13 +112,13 @@ def detach_in_own_namespace(mount_points: Iterable[Path]) -> None:
 
     A mount that the kernel does not release stays in place.
     """
-    import ctypes
+    from kubus.runtime.linux import libc
 
     if " shared:" in MOUNT_TABLE.read_text("utf-8", "surrogateescape"):
         raise NotOwnedError(Path("/"), "its mounts are shared with another mount namespace")
-    libc = ctypes.CDLL(None)
     for point in mount_points:
-        libc.umount2(os.fsencode(point), MNT_DETACH)
+        with contextlib.suppress(OSError):
+            libc.umount2(point, libc.MNT_DETACH)
 
 
 # -- cgroups

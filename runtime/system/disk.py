@@ -14,6 +14,7 @@ import os
 from pathlib import Path
 from typing import Protocol
 
+from kubus.runtime.linux.files import CAN_PREALLOCATE, preallocate, sync_data
 from kubus.runtime.system.full_disk import is_disk_full_error
 
 LOCK_FILE_NAME = "lock"
@@ -145,8 +146,8 @@ class DirectoryFile:
 
     def reserve(self, size_bytes: int) -> None:
         """Allocate the blocks now, so that a full disk is detected early and later syncs write less metadata."""
-        if hasattr(os, "posix_fallocate"):
-            os.posix_fallocate(self._descriptor, 0, size_bytes)
+        if CAN_PREALLOCATE:
+            preallocate(self._descriptor, 0, size_bytes)
             self._reserved_bytes = size_bytes
 
     def truncate(self, size_bytes: int) -> None:
@@ -157,7 +158,7 @@ class DirectoryFile:
         if hasattr(fcntl, "F_FULLFSYNC"):  # macOS, where fsync leaves data in the drive's cache
             fcntl.fcntl(self._descriptor, fcntl.F_FULLFSYNC)
         else:
-            getattr(os, "fdatasync", os.fsync)(self._descriptor)
+            sync_data(self._descriptor)
 
     def close(self) -> None:
         os.close(self._descriptor)

@@ -60,7 +60,9 @@ def sync_trees(roots: Iterable[Path]) -> None:
     """
     directories = [(directory, names) for root in roots for directory, _, names in os.walk(root)]
     if sys.platform == "linux" and sum(len(names) for _, names in directories) > SYNCFS_FILE_THRESHOLD:
-        _sync_filesystem(Path(directories[0][0]))
+        from kubus.runtime.linux import libc  # ctypes is rarely needed
+
+        libc.sync_file_system(Path(directories[0][0]))
         return
     for directory, names in directories:
         for path in (Path(directory), *(Path(directory, name) for name in names)):
@@ -68,19 +70,6 @@ def sync_trees(roots: Iterable[Path]) -> None:
                 if path.is_symlink() or not (path.is_file() or path.is_dir()):
                     continue
                 _fsync_path(path)
-
-
-def _sync_filesystem(path: Path) -> None:
-    import ctypes  # imported lazily because it is rarely needed
-
-    libc = ctypes.CDLL(None, use_errno=True)
-    descriptor = os.open(path, os.O_RDONLY)
-    try:
-        if libc.syncfs(descriptor) != 0:
-            code = ctypes.get_errno()
-            raise OSError(code, os.strerror(code), str(path))
-    finally:
-        os.close(descriptor)
 
 
 def sync_directory(path: Path) -> None:

@@ -12,10 +12,11 @@ CALLS_AS_KUBUS = """
 __name__ = "kubus.probe"
 import asyncio, concurrent.futures, pathlib, socket, sys, pytest
 from kubus.runtime.process import cpu_limit
-from kubus.runtime.system import files, tcp
+from kubus.runtime.system import files
+from kubus.runtime.linux import sockets
 
 assert sys.platform == "darwin" and not hasattr(socket, "TCP_CORK")
-tcp.enable_keepalive(socket.socket(), 30, 10, 6)
+sockets.enable_keepalive(socket.socket(), 30, 10, 6)
 
 files.SYNCFS_FILE_THRESHOLD = -1
 files.sync_trees([pathlib.Path.cwd()])

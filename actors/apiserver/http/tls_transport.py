@@ -9,14 +9,14 @@ the connection while the client may still be reading the last response.
 """
 
 import asyncio
-import select
+import os
 import socket
 import ssl
 from collections import deque
 from collections.abc import Callable
 from typing import Any
 
-from kubus.runtime.system import tcp
+from kubus.runtime.linux import sockets
 
 RECEIVE_BYTES = 64 << 10  # read per connection and event loop iteration
 RECORD_BYTES = 16 << 10  # maximum TLS record size; more data is likely only after a full record
@@ -77,7 +77,7 @@ class TlsTransport(asyncio.Transport):
         self._is_waiting = False  # for the socket to become writable
         self._is_write_paused = False  # the protocol's pause_writing() was called
         self._is_paused = False  # reading
-        self._hangup_poll: select.epoll | None = None
+        self._hangup_poll: int | None = None
         self._is_closing = False
         self._is_closed = False
         self.delivers_input_after_write_error = False  # deliver pending input to the protocol even after a write fails
@@ -142,20 +142,18 @@ class TlsTransport(asyncio.Transport):
         The event loop can only wait for readability, which unread input signals too. A nested epoll instance becomes
         readable only for a hangup. Systems other than Linux report EOF after reading resumes.
         """
-        if self._hangup_poll is not None or self._is_closing or not hasattr(select, "epoll"):
+        if self._hangup_poll is not None or self._is_closing:
             return
         try:
-            self._hangup_poll = select.epoll()
-            self._hangup_poll.register(self._descriptor, select.EPOLLRDHUP)
-        except OSError:  # no descriptor is left; EOF is reported after reading resumes
-            self._stop_watching_for_hangup()
-        else:
-            self._loop.add_reader(self._hangup_poll.fileno(), self._on_eof)
+            self._hangup_poll = sockets.watch_hangup(self._descriptor)
+        except OSError:  # not Linux, or no descriptor is left; EOF is reported after reading resumes
+            return
+        self._loop.add_reader(self._hangup_poll, self._on_eof)
 
     def _stop_watching_for_hangup(self) -> None:
         if self._hangup_poll is not None:
-            self._loop.remove_reader(self._hangup_poll.fileno())
-            self._hangup_poll.close()
+            self._loop.remove_reader(self._hangup_poll)
+            os.close(self._hangup_poll)
             self._hangup_poll = None
 
     def _continue_handshake(self) -> None:
@@ -216,14 +214,14 @@ class TlsTransport(asyncio.Transport):
     def _send_tls_records(self, rest: memoryview) -> None:
         """Send several TLS records together, so that the client wakes up only once."""
         connection = self._socket
-        tcp.hold_partial_segments(connection, True)
+        sockets.hold_partial_segments(connection, True)
         try:
             while rest:
                 rest = rest[connection.send(rest) :]
         except WOULD_BLOCK_ERRORS:
             self._buffer_unsent_data(rest)
         finally:
-            tcp.hold_partial_segments(connection, False)
+            sockets.hold_partial_segments(connection, False)
 
     def _on_writable(self) -> None:
         unsent = self._unsent

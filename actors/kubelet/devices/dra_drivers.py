@@ -20,6 +20,7 @@ from kubus.actors.kubelet.plugins.plugin import Plugin, PluginCallError, PluginR
 from kubus.api.client import ApiClient
 from kubus.api.errors import ApiError
 from kubus.bus import BusError
+from kubus.runtime.linux.files import open_path
 from kubus.runtime.system.files import make_directory, write_if_changed
 
 DRA_SERVICE_VERSION = "v1.DRAPlugin"  # the service version that drivers must advertise
@@ -76,7 +77,7 @@ def _accepts_connections(path: Path) -> bool:
     with socket.socket(socket.AF_UNIX) as probe, contextlib.ExitStack() as stack:
         probe.setblocking(False)
         try:
-            descriptor = os.open(path, os.O_PATH | os.O_CLOEXEC)  # the path may be too long for a socket address
+            descriptor = open_path(path)  # the path may be too long for a socket address
             stack.callback(os.close, descriptor)
             probe.connect(f"/proc/self/fd/{descriptor}")
         except OSError as error:

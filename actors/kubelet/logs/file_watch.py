@@ -4,13 +4,11 @@ It falls back to polling if inotify is unavailable or its limits are reached.
 """
 
 import asyncio
-import ctypes
 import os
-import sys
 from pathlib import Path
 
-IN_MODIFY, IN_ATTRIB, IN_DELETE_SELF, IN_MOVE_SELF = 0x2, 0x4, 0x400, 0x800
-IN_NONBLOCK, IN_CLOEXEC = os.O_NONBLOCK, getattr(os, "O_CLOEXEC", 0)
+from kubus.runtime.linux import libc
+
 FALLBACK_POLL_INTERVAL_S = 0.2  # the polling interval without inotify
 INOTIFY_READ_BYTES = 4096
 
@@ -24,8 +22,11 @@ class FileWatch:
         self._changed = asyncio.Event()
 
     async def __aenter__(self) -> "FileWatch":
-        if sys.platform == "linux":
-            self._open()
+        try:
+            self._handle = libc.watch_file(self._path)
+        except OSError:
+            return self  # `wait_for_change` polls
+        asyncio.get_running_loop().add_reader(self._handle, self._on_readable)
         return self
 
     async def __aexit__(self, *_: object) -> None:
@@ -45,18 +46,6 @@ class FileWatch:
     def wake(self) -> None:
         """Wake a pending `wait_for_change` call, even though the file has not changed."""
         self._changed.set()
-
-    def _open(self) -> None:
-        libc = ctypes.CDLL(None, use_errno=True)
-        handle = libc.inotify_init1(IN_NONBLOCK | IN_CLOEXEC)
-        if handle < 0:
-            return
-        mask = IN_MODIFY | IN_ATTRIB | IN_DELETE_SELF | IN_MOVE_SELF
-        if libc.inotify_add_watch(handle, os.fsencode(self._path), mask) < 0:
-            os.close(handle)
-            return
-        self._handle = handle
-        asyncio.get_running_loop().add_reader(handle, self._on_readable)
 
     def _on_readable(self) -> None:
         try:

@@ -14,6 +14,7 @@ from google.protobuf.message import Message
 from kubus.actors.kubelet.containerd.paths import SOCKET_PATH_MAX
 from kubus.actors.kubelet.plugins.plugin import PluginCallError
 from kubus.actors.kubelet.runtime.grpc_channel import RpcError, create_method_stubs, open_channel
+from kubus.runtime.linux.files import open_path
 
 
 class PluginConnection:
@@ -63,7 +64,7 @@ class PluginConnection:
         if len(os.fsencode(socket)) <= SOCKET_PATH_MAX:
             return str(socket)
         try:
-            self._folder = os.open(socket.parent, os.O_PATH | os.O_CLOEXEC)
+            self._folder = open_path(socket.parent)
         except OSError as error:
             raise PluginCallError("UNAVAILABLE", f"{socket.parent}: {error.strerror}") from error
         return f"/proc/self/fd/{self._folder}/{socket.name}"

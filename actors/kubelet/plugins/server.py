@@ -13,6 +13,7 @@ from grpc import aio
 
 from kubus.actors.kubelet.containerd.paths import SOCKET_PATH_MAX
 from kubus.actors.kubelet.plugins.plugin import PluginCallError, PluginRejectedError
+from kubus.runtime.linux.files import open_path
 
 # A handler can raise PluginRejectedError, or PluginCallError with a gRPC status code.
 GrpcMethodHandler = Callable[[Any], Awaitable[Any]]
@@ -31,7 +32,7 @@ async def serve_grpc(
         if methods:
             server.add_generic_rpc_handlers((grpc.method_handlers_generic_handler(service.full_name, methods),))
     socket.unlink(missing_ok=True)
-    directory = os.open(socket.parent, os.O_PATH | os.O_CLOEXEC)
+    directory = open_path(socket.parent)
     try:
         short = len(os.fsencode(socket)) <= SOCKET_PATH_MAX
         server.add_insecure_port(f"unix://{socket}" if short else f"unix:///proc/self/fd/{directory}/{socket.name}")

@@ -1,40 +1,23 @@
-"""Linux mount operations through libc: tmpfs, huge pages, overlays, and bind mounts for subPath.
+"""Linux mount operations: tmpfs, huge pages, overlays, and bind mounts for subPath.
 
 The operations are idempotent, because mounts survive a kubelet crash. A subPath is opened one component at a time
 without following symlinks, so that a container cannot swap in a symlink to reach the host (CVE-2017-1002101 and
 CVE-2021-25741).
 """
 
-import ctypes
 import errno
 import functools
 import os
 import stat
-import sys
 import threading
 from collections.abc import Sequence
 from pathlib import Path
 
+from kubus.runtime.linux import libc
+from kubus.runtime.linux.files import open_path
+from kubus.runtime.linux.libc import MS_BIND, MS_NODEV, MS_NOEXEC, MS_NOSUID, MS_RDONLY, MS_REC, MS_REMOUNT, MS_SHARED
 from kubus.runtime.system import deletion
 from kubus.runtime.system.user_namespace import is_in_user_namespace
-
-MS_RDONLY, MS_NOSUID, MS_NODEV, MS_NOEXEC, MS_REMOUNT, MS_BIND, MS_REC = 1, 2, 4, 8, 32, 4096, 16384
-MS_SLAVE, MS_SHARED = 1 << 19, 1 << 20
-CLONE_FS, CLONE_NEWNS = 0x200, 0x20000
-MOUNT_SETATTR, AT_RECURSIVE, MOUNT_ATTR_RDONLY = 442, 0x8000, 1  # the syscall number is the same on all architectures
-AT_FDCWD = -100
-
-
-@functools.cache
-def _load_libc() -> ctypes.CDLL:
-    """Load the C library on first use, so that machines without mount(2) can import this module."""
-    return ctypes.CDLL(None, use_errno=True)
-
-
-def _raise_on_errno(status: int, what: str) -> None:
-    if status:
-        code = ctypes.get_errno()
-        raise OSError(code, f"{what}: {os.strerror(code)}")
 
 
 def has_restrictive_mount_flags(path: Path) -> bool:
@@ -58,8 +41,7 @@ def mount_tmpfs(path: Path, size_bytes: int = 0) -> None:
     if os.path.ismount(path):
         return
     options = f"size={size_bytes}" if size_bytes else ""
-    status = _load_libc().mount(b"tmpfs", os.fsencode(path), b"tmpfs", MS_NOSUID | MS_NODEV, options.encode())
-    _raise_on_errno(status, f"mount tmpfs on {path}")
+    libc.mount("tmpfs", path, MS_NOSUID | MS_NODEV, "tmpfs", options)
 
 
 def mount_huge_pages(path: Path, page_bytes: int, size_bytes: int = 0) -> None:
@@ -67,34 +49,21 @@ def mount_huge_pages(path: Path, page_bytes: int, size_bytes: int = 0) -> None:
     if os.path.ismount(path):
         return
     options = f"pagesize={page_bytes}" + (f",size={size_bytes}" if size_bytes else "")
-    status = _load_libc().mount(b"nodev", os.fsencode(path), b"hugetlbfs", MS_NOSUID | MS_NODEV, options.encode())
-    _raise_on_errno(status, f"mount huge pages on {path}")
-
-
-class _MountAttributes(ctypes.Structure):
-    """struct mount_attr of linux/mount.h."""
-
-    _fields_ = tuple((name, ctypes.c_uint64) for name in ("set", "clear", "propagation", "userns"))
-
-
-def _set_mount_attributes(directory: int, path: bytes, attributes: int) -> int:
-    wanted = _MountAttributes(attributes, 0, 0, 0)
-    size = ctypes.sizeof(wanted)
-    done: int = _load_libc().syscall(MOUNT_SETATTR, directory, path, AT_RECURSIVE, ctypes.byref(wanted), size)
-    return done
+    libc.mount("hugetlbfs", path, MS_NOSUID | MS_NODEV, "hugetlbfs", options)
 
 
 @functools.cache
 def supports_recursive_readonly() -> bool:
     """Return whether the kernel supports recursive read-only mounts through mount_setattr(2) (Linux 5.12 or later)."""
-    if not sys.platform.startswith("linux"):
-        return False
-    _set_mount_attributes(-1, b"", 0)  # always fails, but with ENOSYS only if the syscall is missing
-    return ctypes.get_errno() != errno.ENOSYS
+    try:
+        libc.set_mount_attributes_recursively("", 0)  # changes nothing
+    except OSError as error:
+        return error.errno != errno.ENOSYS
+    return True
 
 
 def make_recursive_readonly(path: Path) -> None:
-    _raise_on_errno(_set_mount_attributes(AT_FDCWD, os.fsencode(path), MOUNT_ATTR_RDONLY), f"make {path} read-only")
+    libc.set_mount_attributes_recursively(path, libc.MOUNT_ATTR_RDONLY)
 
 
 def bind_readonly(source: Path, target: Path) -> None:
@@ -103,31 +72,28 @@ def bind_readonly(source: Path, target: Path) -> None:
 
 
 def _bind_with_flags(source: Path | str, target: Path, flags: int) -> None:
-    where = os.fsencode(target)
-    _raise_on_errno(_load_libc().mount(os.fsencode(source), where, None, MS_BIND, None), f"bind {source} on {target}")
-    status = _load_libc().mount(None, where, None, MS_REMOUNT | MS_BIND | flags, None)
-    if status:
-        code = ctypes.get_errno()
+    libc.mount(source, target, MS_BIND)
+    try:
+        libc.mount("", target, MS_REMOUNT | MS_BIND | flags)
+    except OSError:
         deletion.unmount(target, inside=target.parent)  # do not leave it mounted without the restrictions
-        raise OSError(code, f"remount {target}: {os.strerror(code)}")
+        raise
 
 
 def bind_recursively(source: Path, target: Path) -> None:
     """Bind-mount a directory together with the mounts below it."""
-    status = _load_libc().mount(os.fsencode(source), os.fsencode(target), None, MS_BIND | MS_REC, None)
-    _raise_on_errno(status, f"bind {source} on {target}")
+    libc.mount(source, target, MS_BIND | MS_REC)
 
 
 def mount_cgroup2(target: Path) -> None:
     """Mount the cgroup v2 hierarchy of this process's cgroup namespace over the one that is mounted at `target`."""
-    for kind in (b"tmpfs", b"cgroup2"):  # the kernel refuses to mount a file system directly on itself
-        status = _load_libc().mount(kind, os.fsencode(target), kind, MS_NOSUID | MS_NODEV | MS_NOEXEC, None)
-        _raise_on_errno(status, f"mount {kind.decode()} on {target}")
+    for kind in ("tmpfs", "cgroup2"):  # the kernel refuses to mount a file system directly on itself
+        libc.mount(kind, target, MS_NOSUID | MS_NODEV | MS_NOEXEC, kind)
 
 
 def make_all_mounts_shared() -> None:
     """Give all mounts shared propagation, which volumes with `mountPropagation` need."""
-    _raise_on_errno(_load_libc().mount(None, b"/", None, MS_REC | MS_SHARED, None), "set mount propagation")
+    libc.mount("", "/", MS_REC | MS_SHARED)
 
 
 def mount_layers(layers: Sequence[str], target: Path) -> None:
@@ -139,15 +105,6 @@ def mount_layers(layers: Sequence[str], target: Path) -> None:
         _mount_overlay(layers, target, flags, ["userxattr"] if is_in_user_namespace() else [])  # as containerd does
     else:
         _bind_with_flags(layers[0], target, flags)
-
-
-def enter_private_mount_namespace() -> None:
-    """Move the calling thread and its future children to a new mount namespace, which is freed when they exit.
-
-    Mounts from the parent namespace still propagate into it.
-    """
-    _raise_on_errno(_load_libc().unshare(CLONE_NEWNS), "create a mount namespace")
-    _raise_on_errno(_load_libc().mount(None, b"/", None, MS_REC | MS_SLAVE, None), "set mount propagation")
 
 
 def mount_writable_overlay(layers: Sequence[str], options: Sequence[str], target: Path) -> None:
@@ -166,10 +123,9 @@ def _mount_overlay(layers: Sequence[str], target: Path, flags: int, extra_option
 
     def mount() -> None:
         try:
-            _raise_on_errno(_load_libc().unshare(CLONE_FS), "unshare the working directory")
+            libc.unshare_working_directory()
             os.chdir(base)
-            status = _load_libc().mount(b"overlay", os.fsencode(target), b"overlay", flags, options.encode())
-            _raise_on_errno(status, f"overlay {len(layers)} layers on {target}")
+            libc.mount("overlay", target, flags, "overlay", options)
         except OSError as error:
             failures.append(error)
 
@@ -189,10 +145,7 @@ def bind_subpath(volume: Path, subpath: str, target: Path) -> None:
     handle = _open_path_in_volume(volume, subpath)
     try:
         _create_mount_target(target, is_directory=stat.S_ISDIR(os.fstat(handle).st_mode))
-        source = f"/proc/self/fd/{handle}".encode()
-        _raise_on_errno(
-            _load_libc().mount(source, os.fsencode(target), None, MS_BIND | MS_REC, None), f"bind {subpath} on {target}"
-        )
+        libc.mount(f"/proc/self/fd/{handle}", target, MS_BIND | MS_REC)
     finally:
         os.close(handle)
 
@@ -229,25 +182,24 @@ def _open_path_in_volume(volume: Path, subpath: str, create_missing: bool = True
     wanted = Path(os.path.realpath(root / subpath))  # a symlink loop is left unresolved, and fails on open
     if wanted != root and root not in wanted.parents:
         raise OSError(errno.EACCES, f"path '{subpath}' resolves to a location outside its volume")
-    flags = os.O_PATH | os.O_NOFOLLOW | os.O_CLOEXEC
-    handle = os.open(root, flags | os.O_DIRECTORY)
+    handle = open_path(root, os.O_NOFOLLOW | os.O_DIRECTORY)
     for part in wanted.relative_to(root).parts:
         try:
-            inner = _open_path_component(handle, part, flags, create_missing, mode_mask)
+            inner = _open_path_component(handle, part, create_missing, mode_mask)
         finally:
             os.close(handle)
         handle = inner
     return handle
 
 
-def _open_path_component(parent: int, part: str, flags: int, create_missing: bool, mode_mask: int) -> int:
+def _open_path_component(parent: int, part: str, create_missing: bool, mode_mask: int) -> int:
     try:
-        inner = os.open(part, flags, dir_fd=parent)
+        inner = open_path(part, os.O_NOFOLLOW, dir_fd=parent)
     except FileNotFoundError:
         if not create_missing:
             raise
         os.mkdir(part, dir_fd=parent)
-        inner = os.open(part, flags, dir_fd=parent)
+        inner = open_path(part, os.O_NOFOLLOW, dir_fd=parent)
         os.chmod(f"/proc/self/fd/{inner}", os.stat(f"/proc/self/fd/{parent}").st_mode & mode_mask)
     if stat.S_ISLNK(os.fstat(inner).st_mode):
         os.close(inner)

@@ -26,6 +26,7 @@ from kubus.api.objects.ingress import Certificate, Route, RoutingTable
 from kubus.runtime.actor import Setup
 from kubus.runtime.clock import Clock
 from kubus.runtime.informer import Informer
+from kubus.runtime.linux.files import anonymous_file
 from kubus.runtime.system.command import CommandError, find_program
 
 HAPROXY_USER_ID = 60642  # next to the control plane's user ID; it need not be in /etc/passwd
@@ -162,8 +163,8 @@ class IngressProxy:
         with contextlib.ExitStack() as files:
 
             def create_file(text: str) -> str:
-                file = files.enter_context(open(os.memfd_create("haproxy"), "w"))
-                file.write(text)
+                file = files.enter_context(anonymous_file("haproxy"))
+                file.write(text.encode())
                 file.flush()
                 inherited.append(file.fileno())
                 return f"/proc/self/fd/{file.fileno()}"
@@ -172,7 +173,7 @@ class IngressProxy:
             certificate_list = create_file(render_certificate_list(create_file(default_pem), pem_files))
             config = create_file(render_config(routes, inherited[0], inherited[1], certificate_list))
             command = [*_unprivileged_haproxy(), "-db", "-f", config, *options]
-            output = files.enter_context(open(os.memfd_create("haproxy-output"), "wb"))
+            output = files.enter_context(anonymous_file("haproxy-output"))
             process = subprocess.Popen(
                 command, stdin=subprocess.DEVNULL, stdout=output, stderr=output, pass_fds=inherited, cwd="/", env={}
             )

@@ -14,6 +14,7 @@ from kubus.actors.proxy.nftables.base import NODEPORT_IPS
 from kubus.actors.proxy.nftables.family import IpFamily
 from kubus.actors.proxy.nftables.model import Element, RulesetDiff, RulesetItem
 from kubus.api.machine.nftables import ATTRIBUTE, HEAD, NETLINK_NETFILTER, REPLY_TIMEOUT_S, REQUEST
+from kubus.runtime.linux.sockets import open_netlink
 from kubus.runtime.offload import run_in_thread
 
 MAX_NETLINK_ELEMENTS = 200  # a transaction is one datagram, which must fit in the default send buffer of 208 KiB
@@ -66,7 +67,7 @@ def write_elements(table: str, differences: Mapping[IpFamily, RulesetDiff]) -> N
         HEAD.pack(HEAD.size + len(body), kind, REQUEST | flags, number, 0) + body
         for number, (kind, flags, body) in enumerate(batch)
     )
-    with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, NETLINK_NETFILTER) as netlink:
+    with open_netlink(NETLINK_NETFILTER) as netlink:
         netlink.settimeout(REPLY_TIMEOUT_S)
         netlink.send(request)
         response = netlink.recv(4096)  # any error precedes the acknowledgement of the last message

@@ -5,10 +5,10 @@ The marker is written when damage is found and survives the repair. It is remove
 """
 
 import contextlib
-import os
 
 from kubus.actors.state.group import incarnations
 from kubus.actors.state.wal import frames, log
+from kubus.runtime.linux.files import CAN_PREALLOCATE
 from kubus.runtime.system.disk import Disk
 
 FILE_NAME = "damaged"
@@ -39,6 +39,6 @@ def was_log_truncated(disk: Disk, segment_bytes: int) -> bool:
     if not segments:
         return incarnations.FILE_NAME in names
     size_bytes = disk.size_bytes(segments[-1])
-    if size_bytes >= segment_bytes or not hasattr(os, "posix_fallocate"):
+    if size_bytes >= segment_bytes or not CAN_PREALLOCATE:
         return False
     return any(disk.read(segments[-1], max(0, size_bytes - frames.HEADER_BYTES)))

@@ -11,6 +11,8 @@ import socket
 import struct
 from pathlib import Path
 
+from kubus.runtime.linux.sockets import open_netlink
+
 NETLINK_NETFILTER = 12
 GET_CHAIN = 10 << 8 | 4  # the nf_tables subsystem, message NFT_MSG_GETCHAIN
 GET_GENERATION, GENERATION_ID = 10 << 8 | 16, 1  # the message NFT_MSG_GETGEN and the attribute of its reply
@@ -54,7 +56,7 @@ def _chain_attribute(table: str, chain: str, attribute: int, default: int, famil
 def _netlink_request(message: int, attributes: bytes, family: int) -> bytes:
     """Send a netlink request and return the reply's attributes, or b"" if the object does not exist."""
     body = FAMILY_HEAD.pack(family, 0, 0) + attributes
-    with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, NETLINK_NETFILTER) as netlink:
+    with open_netlink(NETLINK_NETFILTER) as netlink:
         netlink.settimeout(REPLY_TIMEOUT_S)
         netlink.send(HEAD.pack(HEAD.size + len(body), message, REQUEST, 0, 0) + body)
         response = netlink.recv(65536)

@@ -93,7 +93,7 @@ def _docker_checks(cluster: "ClusterConfig", data_dir: Path) -> "list[Check]":
     from kubus.cluster.compose import uses_docker
     from kubus.cluster.machine.doctor import Check, Verdict
 
-    checks = []
+    checks: list[Check] = []
     for name, node in cluster.nodes.items():
         if sys.platform == "linux" and uses_docker(node) and (not node.address or has_address(node.address)):
             from kubus.actors.kubelet.docker.daemon import diagnose_daemon

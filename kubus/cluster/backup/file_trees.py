@@ -17,6 +17,7 @@ from pathlib import Path
 import msgspec
 
 from kubus.actors.state.snapshots.archive import FileExtent, InvalidArchiveError, VolumeFileEntry
+from kubus.runtime.linux.files import get_xattr, list_xattrs, set_xattr
 
 EXTENT_BYTES = 1 << 20  # the most file content that is in memory at one time
 MAX_DEPTH = 400  # each level holds a descriptor and a stack frame; a deeper tree is an error
@@ -156,15 +157,7 @@ def _proc_fd_path(parent: int, name: bytes) -> bytes:
 
 
 def _read_xattrs(path: bytes) -> list[tuple[bytes, bytes]]:
-    if not hasattr(os, "listxattr"):  # not Linux
-        return []
-    try:
-        names = os.listxattr(path, follow_symlinks=False)
-    except OSError as error:
-        if error.errno != errno.ENOTSUP:
-            raise
-        return []
-    return [(os.fsencode(name), os.getxattr(path, name, follow_symlinks=False)) for name in sorted(names)]
+    return [(os.fsencode(name), get_xattr(path, name)) for name in list_xattrs(path)]
 
 
 def _read_extents(found: _WalkEntry) -> Iterator[FileExtent]:
@@ -305,7 +298,7 @@ def _set_metadata(entry: VolumeFileEntry, parent: int) -> None:
     # chown comes first because it clears the setuid bit and file capabilities.
     os.chown(entry.name, entry.uid, entry.gid, dir_fd=parent, follow_symlinks=False)
     for name, value in entry.xattrs:
-        os.setxattr(_proc_fd_path(parent, entry.name), name, value, follow_symlinks=False)
+        set_xattr(_proc_fd_path(parent, entry.name), name, value)
     if not stat.S_ISLNK(entry.mode):
         os.chmod(entry.name, stat.S_IMODE(entry.mode), dir_fd=parent)
     os.utime(entry.name, ns=(entry.atime_ns, entry.mtime_ns), dir_fd=parent, follow_symlinks=False)

@@ -5,10 +5,8 @@ store. For reading it gets a copy of the metadata, so it cannot disturb containe
 """
 
 import contextlib
-import ctypes
 import os
 import shutil
-import signal
 import socket
 import subprocess
 import tempfile
@@ -20,6 +18,7 @@ from typing import IO
 from kubus.actors.kubelet.containerd import snapshotter
 from kubus.actors.kubelet.containerd.paths import CONTAINERD_NAMESPACE, ContainerdPaths
 from kubus.api.machine.state_inventory import PENDING_IMAGES, image_origin
+from kubus.runtime.linux import libc
 from kubus.runtime.system.command import find_program
 
 CHUNK_BYTES = 1 << 20
@@ -31,7 +30,6 @@ PENDING_IMAGE_ARCHIVES_GLOB = PENDING_IMAGES.pattern
 _METADATA_DB_PATH = "io.containerd.metadata.v1.bolt/meta.db"
 _CONTENT_STORE_PATH = "io.containerd.content.v1.content"
 _BYTES_PER_UNIT = {"B": 1, "KiB": 2**10, "MiB": 2**20, "GiB": 2**30, "TiB": 2**40}
-_PR_SET_PDEATHSIG = 1
 _CONTAINERD_CONFIG = """version = 2
 imports = []
 disabled_plugins = [
@@ -116,14 +114,13 @@ def _temporary_containerd(root: Path, scratch: Path) -> Iterator[Path]:
     config.write_text(_CONTAINERD_CONFIG)
     options = {"config": config, "root": root, "state": scratch / "state", "address": address, "log-level": "error"}
     command = [_require_program("containerd"), *(f"--{name}={value}" for name, value in options.items())]
-    prctl = ctypes.CDLL(None).prctl
     with tempfile.TemporaryFile() as log:
         process = subprocess.Popen(
             command,
             stdout=log,
             stderr=log,
             env={name: value for name, value in os.environ.items() if name != "NOTIFY_SOCKET"},
-            preexec_fn=lambda: prctl(_PR_SET_PDEATHSIG, signal.SIGKILL),  # it must not outlive a killed command
+            preexec_fn=libc.kill_on_parent_death,  # it must not outlive a killed command
         )
         try:
             deadline = time.monotonic() + START_TIMEOUT_S

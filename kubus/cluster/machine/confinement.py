@@ -1,12 +1,12 @@
 """Detects and works around the restrictions that apply to root inside a container or under `ip netns exec`."""
 
-import ctypes
 import os
 import sys
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
 from kubus.actors.kubelet.runtime.machine import CGROUP_ROOT, can_create_cgroups, has_capability, uses_cgroups
+from kubus.runtime.linux import libc
 
 REQUIRED_CAPABILITIES = {21: "CAP_SYS_ADMIN", 12: "CAP_NET_ADMIN"}  # linux/capability.h
 NETWORK_SYSCTL = Path("/proc/sys/net/ipv4/ip_forward")
@@ -65,9 +65,7 @@ def undo_ip_netns_mounts(data_dir: Path) -> None:
         return
     working_directory = os.getcwd()
     with open(caller / "ns/mnt", "rb") as namespace:
-        if ctypes.CDLL(None, use_errno=True).setns(namespace.fileno(), 0):
-            code = ctypes.get_errno()
-            raise OSError(code, os.strerror(code), namespace.name)
+        libc.setns(namespace.fileno(), namespace.name)
     os.chdir(working_directory)
 
 

@@ -8,7 +8,6 @@ output.
 """
 
 import contextlib
-import ctypes
 import json
 import os
 import socket
@@ -27,13 +26,13 @@ from kubus.cluster.node_network.desired_state import (
     masquerade_rules,
     node_forwarding_rules,
 )
+from kubus.runtime.linux import libc
 from kubus.runtime.system.command import find_program
 
 PROGRAM_TIMEOUT_S = 20.0  # per command; other processes may hold the kernel's RTNL lock for seconds
 CURRENT_NETNS_PATH = Path("/proc/self/ns/net")
 IP_FORWARD = Path("/proc/sys/net/ipv4/ip_forward")
 ETHERNET_MTU = 1500
-MS_BIND = 4096  # linux/mount.h
 
 
 class NodeNetworkError(Exception):
@@ -127,9 +126,10 @@ def _create_or_attach_namespace(wanted: NodeNetworks, node: NodeNetwork) -> None
         return
     node.namespace.parent.mkdir(exist_ok=True)
     node.namespace.touch()
-    libc = ctypes.CDLL(None, use_errno=True)
-    if libc.mount(os.fsencode(process / "ns/net"), os.fsencode(node.namespace), None, MS_BIND, None):
-        raise NodeNetworkError(f"{node.namespace}: {os.strerror(ctypes.get_errno())}")
+    try:
+        libc.mount(process / "ns/net", node.namespace, libc.MS_BIND)
+    except OSError as error:
+        raise NodeNetworkError(error.strerror) from error
 
 
 def _process_in_namespace(data_dir: Path, node: str) -> Path | None:

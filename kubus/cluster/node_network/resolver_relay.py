@@ -15,6 +15,7 @@ from pathlib import Path
 from kubus.api.addresses import NAME_SERVER_PORT
 from kubus.api.machine.resolver import loopback_name_servers
 from kubus.cluster.node_network.desired_state import NodeNetworks
+from kubus.runtime.linux.sockets import open_nonblocking
 from kubus.runtime.system import network_namespace
 
 SYNC_INTERVAL_S = 1.0  # until a new node or a changed resolv.conf gets its relay
@@ -67,7 +68,7 @@ def _listen_in_namespace(namespace: Path, server: str, stack: contextlib.ExitSta
 
 
 def _create_socket(server: str, kind: int) -> socket.socket:
-    return socket.socket(socket.AF_INET6 if ":" in server else socket.AF_INET, kind | socket.SOCK_NONBLOCK)
+    return open_nonblocking(socket.AF_INET6 if ":" in server else socket.AF_INET, kind)
 
 
 async def _serve_udp(listener: socket.socket, server: str) -> None:

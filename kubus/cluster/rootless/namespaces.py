@@ -8,7 +8,6 @@ process IDs are the same inside and outside. The directory DATA/rootless marks a
 """
 
 import contextlib
-import ctypes
 import os
 import signal
 import subprocess
@@ -27,6 +26,7 @@ from kubus.cluster.keys.child_process import ChildProcess, ForkedTaskError
 from kubus.cluster.locking.machine_lock import LockError, machine_lock
 from kubus.cluster.rootless import delegation, host_loopback
 from kubus.cluster.up.records import CONFIG_RECORD
+from kubus.runtime.linux import libc
 from kubus.runtime.supervisor import datadir, process
 from kubus.runtime.supervisor.datadir import ROOTLESS_DIR
 from kubus.runtime.system import deletion
@@ -266,15 +266,12 @@ def join_user_namespace(data_dir: Path, say: Callable[[str], None]) -> None:
 
 
 def _enter_namespaces(namespaces: Namespaces, kinds: Sequence[str]) -> None:
-    libc = ctypes.CDLL(None, use_errno=True)
     with contextlib.ExitStack() as stack:
         files = [stack.enter_context(open(f"/proc/{namespaces.pid}/ns/{kind}", "rb")) for kind in kinds]
         if not namespaces.is_alive:  # otherwise the files could belong to a new process with the same ID
             raise ProcessLookupError("the process has exited")
         for file in files:
-            if libc.setns(file.fileno(), 0):
-                code = ctypes.get_errno()
-                raise OSError(code, os.strerror(code), file.name)
+            libc.setns(file.fileno(), file.name)
 
 
 # -- stopping

@@ -13,7 +13,7 @@ from typing import Any
 
 from kubus.api.spdy.connection import SpdyError
 from kubus.api.spdy.session import Session, SessionEnded
-from kubus.runtime.system import tcp
+from kubus.runtime.linux import sockets
 
 MAX_UNREAD_BYTES = 256 * 1024
 KEEPALIVE_S = (30, 10, 6)  # (idle time, probe interval, probe count); detects a dead client in 90 s
@@ -81,7 +81,7 @@ class UpgradedConnection:
 
 def _enable_tcp_keepalive(connection: socket.socket | None) -> None:
     if connection is not None:
-        tcp.enable_keepalive(connection, *KEEPALIVE_S)
+        sockets.enable_keepalive(connection, *KEEPALIVE_S)
 
 
 async def cancel_and_wait(*tasks: asyncio.Future[Any]) -> None:

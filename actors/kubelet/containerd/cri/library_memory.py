@@ -4,12 +4,13 @@ About a third of the 10 MB that gRPC maps at startup is never used again, and no
 are clean and file-backed, so the kernel maps them again on demand. Mappings with modified pages are left alone.
 """
 
-import ctypes
-import mmap
+import contextlib
 import re
 import sys
 from collections.abc import Iterable, Iterator
 from pathlib import Path
+
+from kubus.runtime.linux import libc
 
 GRPC_LIBRARY_PATH_PART = "/cygrpc."  # substring of the library's path
 SMAPS_PATH = Path("/proc/self/smaps")
@@ -34,8 +35,8 @@ def unmap_clean_pages() -> None:
     """Reduce memory use by unmapping the gRPC library's unmodified pages. This takes a few milliseconds."""
     if not sys.platform.startswith("linux"):
         return
-    libc = ctypes.CDLL(None)
     with SMAPS_PATH.open(encoding="utf-8", errors="replace") as table:
         mappings = list(find_unmodified_mappings(table, GRPC_LIBRARY_PATH_PART))
     for begin, length in mappings:
-        libc.madvise(ctypes.c_void_p(begin), ctypes.c_size_t(length), mmap.MADV_DONTNEED)
+        with contextlib.suppress(OSError):  # locked pages stay mapped
+            libc.discard_pages(begin, length)

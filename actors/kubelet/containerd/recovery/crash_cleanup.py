@@ -14,7 +14,6 @@ import math
 import os
 import signal
 import socket
-import struct
 from collections.abc import Collection
 from pathlib import Path
 
@@ -27,6 +26,7 @@ from kubus.actors.kubelet.containerd.proto import containers_pb2, tasks_pb2
 from kubus.actors.kubelet.containerd.proto import cri_pb2 as cri
 from kubus.actors.kubelet.containerd.proto import leases_pb2 as leases
 from kubus.actors.kubelet.runtime.runtime import NotInRuntimeError, RuntimeRejectedError, RuntimeUnreachableError
+from kubus.runtime.linux.sockets import peer_pid
 from kubus.runtime.system import command, deletion
 
 LEASE_DELETION_TIMEOUT_S = 60.0  # the last deletion waits for garbage collection
@@ -210,8 +210,7 @@ def listener_pid(path: Path) -> int:
     """Return the PID of the process that listens on a socket. Raises OSError if there is none."""
     with socket.socket(socket.AF_UNIX) as connection:
         connection.connect(str(path))
-        credentials = connection.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, struct.calcsize("3i"))
-        return int(struct.unpack("3i", credentials)[0])
+        return peer_pid(connection)
 
 
 def _remove_dead_socket(path: Path) -> None:

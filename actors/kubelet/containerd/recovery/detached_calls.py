@@ -14,13 +14,13 @@ import contextlib
 import os
 import socket
 import stat
-import struct
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any, Protocol
 
 from kubus.actors.kubelet.runtime.runtime import RuntimeRejectedError, RuntimeUnreachableError
 from kubus.runtime.background import spawn
+from kubus.runtime.linux.sockets import peer_pid
 from kubus.runtime.system.command import find_program
 
 # The helper's stdin is a pipe from the kubelet. A line tells it to exit. EOF means that the kubelet died, and it then
@@ -129,8 +129,7 @@ async def _start_socket_holder_process(sockets: list[int], limit_s: float) -> as
 
 def _peer_pid(descriptor: int) -> int:
     with socket.fromfd(descriptor, socket.AF_UNIX, socket.SOCK_STREAM) as copy:
-        credentials = copy.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, struct.calcsize("3i"))
-    return int(struct.unpack("3i", credentials)[0])
+        return peer_pid(copy)
 
 
 def _sockets_connected_to(path: str) -> dict[int, int]:

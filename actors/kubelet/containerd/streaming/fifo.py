@@ -7,11 +7,11 @@ every output, so unwanted output is read and discarded. If the shim dies, reads 
 
 import asyncio
 import contextlib
-import fcntl
 import os
 from pathlib import Path
 
 from kubus.actors.kubelet.streaming.process import OutputChunk, Stdio
+from kubus.runtime.linux.files import set_pipe_size
 from kubus.runtime.system import deletion
 
 PIPE_BUFFER_BYTES = 256 * 1024  # FIFO buffer size if permitted; the default of 64 KiB causes more wake-ups
@@ -49,7 +49,7 @@ class ExecFifos:
                 descriptor = os.open(path, os.O_RDONLY | os.O_NONBLOCK | os.O_CLOEXEC)
                 self._outputs[descriptor] = is_stderr
                 with contextlib.suppress(OSError):  # above the user's pipe memory limit, keep the default size
-                    fcntl.fcntl(descriptor, fcntl.F_SETPIPE_SZ, PIPE_BUFFER_BYTES)
+                    set_pipe_size(descriptor, PIPE_BUFFER_BYTES)
 
     # -- output
 

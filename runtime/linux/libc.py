@@ -1,0 +1,140 @@
+"""Linux system calls that the standard library of Python 3.11 does not wrap. Each raises OSError if it fails."""
+
+import ctypes
+import functools
+import os
+import signal
+import struct
+import sys
+from pathlib import Path
+
+from kubus.runtime.linux import unavailable
+
+# <linux/mount.h>
+MS_RDONLY, MS_NOSUID, MS_NODEV, MS_NOEXEC, MS_REMOUNT, MS_BIND, MS_REC = 1, 2, 4, 8, 32, 4096, 16384
+MS_SLAVE, MS_SHARED = 1 << 19, 1 << 20
+MNT_DETACH, UMOUNT_NOFOLLOW = 2, 8
+MOUNT_ATTR_RDONLY = 1
+SYS_MOUNT_SETATTR = 442  # the same on all architectures
+AT_FDCWD, AT_RECURSIVE = -100, 0x8000  # <linux/fcntl.h>
+CLONE_FS, CLONE_NEWNS, CLONE_NEWNET = 0x200, 0x20000, 0x40000000  # <linux/sched.h>
+PR_SET_PDEATHSIG, PR_SET_KEEPCAPS, PR_SET_SECCOMP, PR_SET_NO_NEW_PRIVS = 1, 8, 22, 38  # <linux/prctl.h>
+SECCOMP_MODE_FILTER, BPF_INSTRUCTION_BYTES = 2, 8
+CAPABILITY_VERSION_3 = 0x20080522  # <linux/capability.h>
+IN_MODIFY, IN_ATTRIB, IN_DELETE_SELF, IN_MOVE_SELF = 0x2, 0x4, 0x400, 0x800  # <linux/inotify.h>
+MADV_DONTNEED = 4
+
+
+class _SockFprog(ctypes.Structure):
+    """The C `struct sock_fprog`, which passes a BPF program to the kernel."""
+
+    _fields_ = (("length", ctypes.c_ushort), ("filter", ctypes.c_char_p))
+
+
+@functools.cache
+def _load_library() -> ctypes.CDLL:
+    return ctypes.CDLL(None, use_errno=True)
+
+
+def _call(function: str, *arguments: object, action: str = "") -> int:
+    if sys.platform != "linux":
+        raise unavailable(function)
+    # ctypes would pass an integer as a C int, which leaves half of a long argument undefined.
+    words = [ctypes.c_long(argument) if isinstance(argument, int) else argument for argument in arguments]
+    result: int = getattr(_load_library(), function)(*words)
+    if result < 0:
+        code = ctypes.get_errno()
+        raise OSError(code, f"{action or function}: {os.strerror(code)}")
+    return result
+
+
+# -- mounts
+
+
+def mount(source: Path | str, target: Path | str, flags: int, file_system: str = "", options: str = "") -> None:
+    """Mount `source` on `target`. With an empty source, change the flags or the propagation of the mount."""
+    action = f"mount {source} on {target}" if source else f"remount {target}"
+    paths = os.fsencode(source) or None, os.fsencode(target)
+    _call("mount", *paths, file_system.encode() or None, flags, os.fsencode(options) or None, action=action)
+
+
+def umount2(target: Path, flags: int) -> None:
+    """Unmount without checking who owns the mount. Only `deletion` may call this."""
+    _call("umount2", os.fsencode(target), flags, action=f"unmount {target}")
+
+
+def set_mount_attributes_recursively(path: Path | str, attributes: int) -> None:
+    mount_attr = struct.pack("=4Q", attributes, 0, 0, 0)  # set, clear, propagation, user namespace
+    arguments = AT_FDCWD, os.fsencode(path), AT_RECURSIVE, mount_attr, len(mount_attr)
+    _call("syscall", SYS_MOUNT_SETATTR, *arguments, action=f"change the mount attributes of {path}")
+
+
+# -- namespaces
+
+
+def unshare_mounts() -> None:
+    """Move the calling thread and its future children to a new mount namespace, which is freed when they exit.
+
+    Mounts from the parent namespace still propagate into it.
+    """
+    _call("unshare", CLONE_NEWNS, action="create a mount namespace")
+    mount("", "/", MS_REC | MS_SLAVE)
+
+
+def unshare_working_directory() -> None:
+    _call("unshare", CLONE_FS, action="unshare the working directory")
+
+
+def setns(descriptor: int, name: Path | str, required_type: int = 0) -> None:
+    """Move the calling thread into an open namespace. `name` appears in the error."""
+    _call("setns", descriptor, required_type, action=f"enter the namespace {name}")
+
+
+# -- processes
+
+
+def kill_on_parent_death() -> None:
+    """Have the kernel kill this process when the thread that created it exits."""
+    _call("prctl", PR_SET_PDEATHSIG, signal.SIGKILL, 0, 0, 0, action="prctl(PR_SET_PDEATHSIG)")
+
+
+def set_process_flag(option: int) -> None:
+    _call("prctl", option, 1, 0, 0, 0, action=f"prctl({option})")
+
+
+def keep_only_capability(capability: int) -> None:
+    """Make one capability effective for this process, and permanently drop all others."""
+    mask = 1 << capability
+    sets = struct.pack("=6I", mask, mask, 0, 0, 0, 0)  # effective, permitted, inheritable
+    _call("capset", struct.pack("=Ii", CAPABILITY_VERSION_3, 0), sets)
+
+
+def set_seccomp_filter(program: bytes) -> None:
+    reference = ctypes.byref(_SockFprog(len(program) // BPF_INSTRUCTION_BYTES, program))
+    _call("prctl", PR_SET_SECCOMP, SECCOMP_MODE_FILTER, reference, 0, 0, action="prctl(PR_SET_SECCOMP)")
+
+
+def discard_pages(address: int, length: int) -> None:
+    _call("madvise", ctypes.c_void_p(address), length, MADV_DONTNEED)
+
+
+# -- files
+
+
+def sync_file_system(path: Path) -> None:
+    descriptor = os.open(path, os.O_RDONLY)
+    try:
+        _call("syncfs", descriptor, action=f"sync the file system of {path}")
+    finally:
+        os.close(descriptor)
+
+
+def watch_file(path: Path) -> int:
+    """Return a non-blocking inotify descriptor that becomes readable when a file is modified, renamed or removed."""
+    descriptor = _call("inotify_init1", os.O_NONBLOCK | os.O_CLOEXEC)
+    try:
+        _call("inotify_add_watch", descriptor, os.fsencode(path), IN_MODIFY | IN_ATTRIB | IN_DELETE_SELF | IN_MOVE_SELF)
+    except OSError:
+        os.close(descriptor)
+        raise
+    return descriptor

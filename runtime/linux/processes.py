@@ -1,0 +1,36 @@
+"""Linux's calls for processes and threads."""
+
+import os
+import sys
+import time
+
+from kubus.runtime.linux import unavailable
+
+
+def open_process(pid: int) -> int:
+    """Return a pidfd, which becomes readable when the process exits."""
+    if sys.platform != "linux" or not hasattr(os, "pidfd_open"):  # a Python built for an old kernel lacks it
+        raise unavailable("pidfd_open")
+    return os.pidfd_open(pid)
+
+
+def set_all_ids(user: int, group: int) -> None:
+    """Set the real, effective and saved user and group."""
+    if sys.platform != "linux":
+        raise unavailable("setresuid")
+    os.setresgid(group, group, group)
+    os.setresuid(user, user, user)
+
+
+def allowed_cores() -> int:
+    """Return the number of cores that this process may run on. On other systems, that is all of them."""
+    if sys.platform != "linux":
+        return os.cpu_count() or 1
+    return len(os.sched_getaffinity(0))
+
+
+def thread_cpu_s(thread: int) -> float:
+    """Return a thread's CPU time. macOS has no clock for another thread, so the process's time bounds it there."""
+    if sys.platform != "linux":
+        return time.process_time()
+    return time.clock_gettime(time.pthread_getcpuclockid(thread))

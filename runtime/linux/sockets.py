@@ -1,0 +1,64 @@
+"""Socket types and options that only Linux has."""
+
+import os
+import select
+import socket
+import struct
+import sys
+
+from kubus.runtime.linux import unavailable
+
+_CORK = getattr(socket, "TCP_CORK", None)
+_KEEPALIVE_IDLE = getattr(socket, "TCP_KEEPIDLE" if hasattr(socket, "TCP_KEEPIDLE") else "TCP_KEEPALIVE", None)
+
+
+def enable_keepalive(connection: socket.socket, idle_s: int, interval_s: int, probes: int) -> None:
+    connection.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
+    for option, value in ((_KEEPALIVE_IDLE, idle_s), (socket.TCP_KEEPINTVL, interval_s), (socket.TCP_KEEPCNT, probes)):
+        if option is not None:
+            connection.setsockopt(socket.IPPROTO_TCP, option, value)
+
+
+def hold_partial_segments(connection: socket.socket, is_held: bool) -> None:
+    """Combine several writes into full segments, where the system can. Only performance depends on this."""
+    if _CORK is not None:
+        connection.setsockopt(socket.IPPROTO_TCP, _CORK, is_held)
+
+
+def open_nonblocking(family: int, kind: int) -> socket.socket:
+    """Return a non-blocking socket. On Linux, that takes one system call."""
+    if sys.platform == "linux":
+        return socket.socket(family, kind | socket.SOCK_NONBLOCK)
+    opened = socket.socket(family, kind)
+    opened.setblocking(False)
+    return opened
+
+
+def open_netlink(protocol: int) -> socket.socket:
+    if sys.platform != "linux":
+        raise unavailable("netlink")
+    return socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, protocol)
+
+
+def open_link_layer() -> socket.socket:
+    """Return a socket that sends Ethernet frames."""
+    if sys.platform != "linux":
+        raise unavailable("AF_PACKET")
+    return socket.socket(socket.AF_PACKET, socket.SOCK_RAW)
+
+
+def peer_pid(connection: socket.socket) -> int:
+    """Return the process at the other end of a Unix socket."""
+    if sys.platform != "linux":
+        raise unavailable("SO_PEERCRED")
+    credentials = connection.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, struct.calcsize("3i"))
+    return int(struct.unpack("3i", credentials)[0])
+
+
+def watch_hangup(descriptor: int) -> int:
+    """Return a descriptor that becomes readable when a socket's peer closes its side, but not when it sends data."""
+    if sys.platform != "linux":
+        raise unavailable("epoll")
+    with select.epoll() as poll:
+        poll.register(descriptor, select.EPOLLRDHUP)
+        return os.dup(poll.fileno())
