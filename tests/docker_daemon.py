@@ -5,7 +5,6 @@ KUBUS_TEST_DOCKER names a directory in which they are already unpacked. Tests ne
 """
 
 import contextlib
-import functools
 import json
 import os
 import shutil
@@ -16,6 +15,7 @@ from pathlib import Path
 
 from kubus.cluster.machine.disks import mount_points
 from kubus.testing.network import Namespace
+from tests import programs
 from tests.cluster import RESTARTING_CONFIG, Cluster
 from tests.polling import eventually
 from tests.process_guard import guard
@@ -34,11 +34,12 @@ address = "{directory}/containerd.sock"
 
 
 @guard.starts_processes
-@functools.cache
 def docker_search_path() -> str:
     """Return the directories of `dockerd` and `docker`, and unpack them if needed. Skip the test without root."""
     need_real()
     need_program("iptables")
+    if current := programs.current_directory():
+        return str(current / "bin")
     need_program("dmsetup")  # its package depends on libdevmapper, which dockerd is linked with
     root = Path(os.environ.get("KUBUS_TEST_DOCKER") or UNPACKED_DIR)
     with installing():
@@ -91,6 +92,8 @@ class DockerDaemon:
         }
         if b"version 20." in subprocess.check_output(["dockerd", "--version"], env=self.environment()):
             settings["deprecated-key-path"] = f"{directory}/key.json"  # the default is in /etc/docker
+        else:
+            settings["features"] = {"containerd-snapshotter": True}  # the default since Docker 29
         if not self._has_bridge:
             settings |= {"bridge": "none", "iptables": False, "ip6tables": False}
         (directory / "daemon.json").write_text(json.dumps(settings))

@@ -65,7 +65,8 @@ class UserSession:
     def environment(self) -> dict[str, str]:
         directories = installed.search_path(wheel=self._wheel).split(os.pathsep)
         path = os.pathsep.join(each for each in directories if not each.endswith("/sbin"))  # as on Debian
-        return {"HOME": str(self.home), "USER": "nobody", "PATH": path, "NO_COLOR": "1", "LANG": "C.UTF-8"}
+        programs = {"PATH": path, "CNI_PATH": os.environ.get("CNI_PATH", "")}
+        return {"HOME": str(self.home), "USER": "nobody", "NO_COLOR": "1", "LANG": "C.UTF-8", **programs}
 
     def processes(self) -> list[str]:
         """Return the command lines of the processes that the session has started and that still run."""

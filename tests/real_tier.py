@@ -11,6 +11,7 @@ from pathlib import Path
 
 import pytest
 
+from tests import programs
 from tests.process_guard import guard
 
 with contextlib.suppress(ImportError):  # not everywhere
@@ -43,6 +44,8 @@ def install_missing() -> str:
     from kubus.runtime.system.command import find_program
 
     with installing():
+        if (directory := programs.current_directory()) and not (directory / "cni").exists():
+            return f"{programs.VARIABLE} names {directory}, which .ci/current-programs has not created"
         try:
             install.install_missing(print)
             if find_program("curl") is None:  # the tests send requests with curl, as users do

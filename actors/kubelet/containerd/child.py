@@ -19,8 +19,8 @@ from kubus.actors.kubelet.containerd.oci import crun, handlers
 from kubus.actors.kubelet.containerd.paths import ContainerdPaths, containerd_paths
 from kubus.actors.kubelet.containerd.registries import NodeRegistries
 from kubus.actors.kubelet.runtime.machine import (
-    CNI_BIN_DIRS,
     CNI_PLUGINS,
+    cni_search_path,
     find_cni_dir,
     may_lower_oom_score,
     parse_version,
@@ -57,7 +57,7 @@ def detect_machine_features(paths: ContainerdPaths, handler: str = "") -> Machin
     cni_dir = find_cni_dir()
     if cni_dir is None:
         raise RuntimeMissingError(
-            f"the CNI plugins {', '.join(CNI_PLUGINS)} were not found in any of {', '.join(CNI_BIN_DIRS)}"
+            f"the CNI plugins {', '.join(CNI_PLUGINS)} were not found in any of {', '.join(cni_search_path())}"
         )
     return MachineFeatures(
         containerd_version=containerd_version(program),

@@ -11,7 +11,7 @@ from pathlib import Path
 
 from kubus.actors.kubelet.network.network import NetworkSetupError
 from kubus.actors.kubelet.network.podnetwork import CONFLIST_NAME
-from kubus.actors.kubelet.runtime.machine import CNI_BIN_DIRS, find_cni_dir
+from kubus.actors.kubelet.runtime.machine import cni_search_path, find_cni_dir
 
 PLUGIN_TIMEOUT_S = 120.0  # the upstream kubelet's timeout for runtime calls
 POD_INTERFACE = "eth0"
@@ -31,7 +31,7 @@ async def detach_sandbox(conf_dir: Path, sandbox_id: str, namespace: Path | None
 def _run_plugin(command: str, conf_dir: Path, sandbox_id: str, namespace: Path | None) -> str:
     plugin_dir = find_cni_dir()
     if plugin_dir is None:
-        raise NetworkSetupError(f"the CNI plugins were not found in any of {', '.join(CNI_BIN_DIRS)}")
+        raise NetworkSetupError(f"the CNI plugins were not found in any of {', '.join(cni_search_path())}")
     variables = {
         "CNI_COMMAND": command,
         "CNI_CONTAINERID": sandbox_id,

@@ -26,9 +26,14 @@ def read_text_or_empty(path: Path) -> str:
         return ""
 
 
+def cni_search_path() -> list[str]:
+    """Return the directories that may contain CNI plugins: those in $CNI_PATH, and then the usual ones."""
+    return [*map(os.path.abspath, filter(None, os.environ.get("CNI_PATH", "").split(os.pathsep))), *CNI_BIN_DIRS]
+
+
 def find_cni_dir() -> str | None:
     """Return the first directory that contains all required CNI plugins."""
-    for directory in CNI_BIN_DIRS:
+    for directory in cni_search_path():
         if all(os.access(os.path.join(directory, plugin), os.X_OK) for plugin in CNI_PLUGINS):
             return directory
     return None
