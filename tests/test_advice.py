@@ -154,7 +154,7 @@ NO_REMEDY = [
     "cluster/up/bringup.py:_check_ipv6",
     "cluster/up/other_machines.py:wait_until_voting_members",
     "cluster/up/pool_readiness.py:wait_for_minimum_pool_sizes",
-    "kubelet/containerd/images/image_commands.py:remove_images",
+    "images/image_commands.py:remove_images",
 ]
 
 # No test follows these after provoking them. Do not add to this list.
@@ -187,9 +187,9 @@ NOT_FOLLOWED = [
     "cluster/nodes/local_nodes.py:remove",
     "cluster/up/bringup.py:_without_dns_role_if_no_bus_key",
     "controller_manager/volumes/persistent_volume/controller.py:_remove_host_path",
-    "kubelet/images/pull_errors.py:classify_pull_error",
+    "node/images/pull_errors.py:classify_pull_error",
     "images/bases.py:_pull_image",
-    "kubelet/containerd/images/image_commands.py:find_containerd_nodes",
+    "images/image_commands.py:find_containerd_nodes",
     # Tests run the same command after a similar message.
     "cluster/client/connection.py:__init__",
     "cli/keys/kubeconfig.py:_without_user_added_entries",

@@ -208,7 +208,7 @@ def test_only_one_module_deletes_trees_unmounts_and_kills_by_cgroup(trees):
 
 
 SIMULATED_CODE = re.compile(
-    r"actors/(state|apiserver|scheduler|controller_manager|kubelet)/|kubus/(cel|api/client)/|runtime/\w+\.py"
+    r"actors/(state|apiserver|scheduler|controller_manager|kubelet)/|kubus/(cel|api/client|node)/|runtime/\w+\.py"
 )
 UNSEEDED = re.compile(
     r"time\.(time|monotonic|thread_time|process_time|sleep)(_ns)?|random\.(random|uniform|shuffle|SystemRandom)"
@@ -216,7 +216,7 @@ UNSEEDED = re.compile(
 )
 # Code that needs real containers, connections or secrecy, or that only commands run.
 NEVER_SIMULATED = re.compile(
-    r"kubelet/(containerd|docker|streaming|volumes/(mounting|atomic))|storage/encryption/|component_metrics"
+    r"kubelet/(containerd|docker|streaming|volumes/atomic)|node/mounting|storage/encryption/|component_metrics"
     r"|snapshots/(archive|restoration)|runtime/(environment|tls)"
 )
 

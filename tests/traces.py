@@ -10,9 +10,9 @@ from pathlib import Path
 
 import psutil
 
-from kubus.actors.kubelet.containerd.paths import ContainerdPaths, containerd_paths
 from kubus.api.machine.network import instance_id, namespace_name
 from kubus.cluster.node_network.desired_state import NETNS_DIRECTORY
+from kubus.containerd.paths import ContainerdPaths, containerd_paths
 
 CGROUPS = Path("/sys/fs/cgroup")
 UID = re.compile(r"[0-9a-f]{8}-(?:[0-9a-f]{4}-){3}[0-9a-f]{12}")

@@ -145,7 +145,7 @@ class KubeletActor(Actor):
 
             return (*FAILPOINTS, *driver.FAILPOINTS)
         # imported here because simulated nodes do not need it
-        from kubus.actors.kubelet.containerd.cri.rpc import method_names
+        from kubus.containerd.rpc import method_names
 
         return (*FAILPOINTS, *(f"containerd.{call}{when}" for call in method_names() for when in ("", ".done")))
 

@@ -8,7 +8,6 @@ from pathlib import Path
 
 import psutil
 
-from kubus.actors.kubelet.containerd.paths import SHIM_PROGRAM, containerd_paths
 from kubus.actors.state.messages import DiskFullRequest
 from kubus.bus import BusError
 from kubus.bus.address import node_of, role_of
@@ -33,6 +32,7 @@ from kubus.chaos.processes import (
     event_loop_time,
 )
 from kubus.cluster.node_network.desired_state import NodeNetworks
+from kubus.containerd.paths import SHIM_PROGRAM, containerd_paths
 from kubus.runtime.messages import ClockRequest, FailpointRequest, InspectRequest
 
 FAILPOINT_HIT_TIMEOUT_S = 30.0  # time allowed for an actor to reach a failpoint

@@ -284,7 +284,7 @@ def _containerd_launch_settings(config: ClusterConfig, data_dir: Path, run_dir: 
 
 
 def _build_builtin_images(data_dir: Path) -> None:
-    from kubus.actors.kubelet.containerd.images.image_commands import build_builtin_archives
+    from kubus.node.images.builtin import build_builtin_archives
 
     build_builtin_archives(data_dir / "cache" / "images")
 

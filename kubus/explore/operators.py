@@ -12,13 +12,13 @@ from pathlib import Path
 
 import psutil
 
-from kubus.actors.kubelet.containerd.container_processes import container_pids
-from kubus.actors.kubelet.containerd.paths import containerd_paths
 from kubus.api.client import ApiClient
 from kubus.api.errors import ApiError
 from kubus.api.meta import Object
 from kubus.bus import BusError, RemoteError
 from kubus.cluster.client.method_calls import find_actor
+from kubus.containerd.container_processes import container_pids
+from kubus.containerd.paths import containerd_paths
 from kubus.explore.guardian import Guardian, guard_process_group
 from kubus.explore.scenario import ExplorationError
 from kubus.runtime.user_files.documents import LARGE_SETTINGS, read_settings

@@ -16,5 +16,7 @@ snapshots                  prepares the root file system of that container
 mounts, runtime_mounts     parse and prepare `RUN --mount`
 build_secrets              reads and provides `--secret`
 cache                      stores the layers of RUN for later builds
+stale_builds               cleans up after killed builds
+image_commands             `kubus image import`, `list` and `remove`
 workloads                  finds and restarts the workloads that run an earlier build
 """

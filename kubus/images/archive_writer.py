@@ -13,17 +13,17 @@ from dataclasses import replace
 from datetime import UTC, datetime
 from pathlib import Path
 
-from kubus.actors.kubelet.containerd.images.archive import (
+from kubus.images.files import Entry
+from kubus.images.image import Image
+from kubus.images.layers import Layer, LayerFileRef, extract_layer_files, xattrs_of_member
+from kubus.node.images.archive import (
     LAYER_MEDIA_TYPE,
     ArchiveError,
     Blob,
     encode_canonical_json,
     metadata_files,
 )
-from kubus.actors.kubelet.containerd.images.tar_reader import CHUNK_BYTES, TarReader, compression_of
-from kubus.images.files import Entry
-from kubus.images.image import Image
-from kubus.images.layers import Layer, LayerFileRef, extract_layer_files, xattrs_of_member
+from kubus.node.images.tar_reader import CHUNK_BYTES, TarReader, compression_of
 
 ARCHIVE_INDEX_FILES = {"index.json", "manifest.json", "oci-layout"}
 

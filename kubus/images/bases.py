@@ -10,17 +10,19 @@ import time
 from collections.abc import Callable
 from pathlib import Path
 
-from kubus.actors.kubelet.containerd.images import importer
-from kubus.actors.kubelet.containerd.images.archive import TOOLBOX_IMAGE
-from kubus.actors.kubelet.containerd.images.image_commands import connect_to_containerd, find_containerd_nodes
-from kubus.actors.kubelet.containerd.images.image_sharing import pull_records_of_node
-from kubus.actors.kubelet.containerd.images.image_store import ImageStore
-from kubus.actors.kubelet.containerd.paths import ContainerdPaths
-from kubus.actors.kubelet.images.image_names import full_name_of
-from kubus.actors.kubelet.images.pull_secrets import credentials_for_image
-from kubus.actors.kubelet.runtime.runtime import Image, ImageAuth, ImagePullError
+from kubus.containerd import importer
+from kubus.containerd.image_sharing import pull_records_of_node
+from kubus.containerd.image_store import ImageStore
+from kubus.containerd.paths import ContainerdPaths
 from kubus.images.cache import add_to_cache, link_from_cache
 from kubus.images.errors import BuildError
+from kubus.images.image_commands import connect_to_containerd, find_containerd_nodes
+from kubus.node.errors import ImagePullError
+from kubus.node.images import builtin
+from kubus.node.images.archive import TOOLBOX_IMAGE
+from kubus.node.images.image_names import full_name_of
+from kubus.node.images.pull_secrets import credentials_for_image
+from kubus.node.records import Image, ImageAuth
 from kubus.runtime.supervisor.process import boot_id
 from kubus.runtime.user_files.documents import read_settings
 from kubus.runtime.user_files.files import UserFileError, log_warning
@@ -32,7 +34,7 @@ async def export_base_image(
     reference: str, data_dir: Path, scratch_dir: Path, write_output: Callable[[bytes], None]
 ) -> Path:
     """Export an image into the directory `scratch_dir` and return its path. Raises BuildError or ImageCommandError."""
-    if full_name_of(reference) == TOOLBOX_IMAGE and (toolbox := importer.build_toolbox_archive(scratch_dir)):
+    if full_name_of(reference) == TOOLBOX_IMAGE and (toolbox := builtin.build_toolbox_archive(scratch_dir)):
         return toolbox
     nodes = find_containerd_nodes(data_dir)
     for node in nodes:

@@ -5,12 +5,7 @@ import shutil
 from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 
-from kubus.actors.kubelet.containerd.images.image_commands import ImageCommandError, import_archive
-from kubus.actors.kubelet.containerd.images.stale_builds import scratch_directory
-from kubus.actors.kubelet.containerd.images.tar_reader import CHUNK_BYTES
-from kubus.actors.kubelet.containerd.paths import containerd_paths
-from kubus.actors.kubelet.images.image_names import full_name_of, is_valid_reference
-from kubus.actors.kubelet.runtime.runtime import ContainerRuntimeError
+from kubus.containerd.paths import containerd_paths
 from kubus.images.archive_writer import is_built_archive, save_image_archive
 from kubus.images.bases import export_base_image
 from kubus.images.build_secrets import read_secrets
@@ -20,8 +15,13 @@ from kubus.images.container import RunCommand
 from kubus.images.dockerfile import Dockerfile, load_dockerfile
 from kubus.images.downloads import download
 from kubus.images.errors import BuildError
+from kubus.images.image_commands import ImageCommandError, import_archive
 from kubus.images.layers import Layer
 from kubus.images.runner import CommandRunner
+from kubus.images.stale_builds import scratch_directory
+from kubus.node.errors import ContainerRuntimeError
+from kubus.node.images.image_names import full_name_of, is_valid_reference
+from kubus.node.images.tar_reader import CHUNK_BYTES
 from kubus.runtime.system.output_files import check_can_overwrite, open_output_file
 
 OUTPUT_FILE_MODE = 0o666  # before the umask

@@ -11,8 +11,6 @@ from typing import Any, Protocol
 
 from e2b_dockerfile_utils import DockerfileInstruction
 
-from kubus.actors.kubelet.containerd.images.tar_reader import normalize_member_path
-from kubus.actors.kubelet.images.image_names import is_valid_reference
 from kubus.images import image as images
 from kubus.images.archive_writer import commit_pending_layer, copy_tar_member, layer_from_tar, open_tar_for_writing
 from kubus.images.cache import LayerCache, command_cache_key
@@ -30,6 +28,8 @@ from kubus.images.runtime_mounts import BIND_SOURCE_NAME
 from kubus.images.sources import expand_wildcards, has_wildcards
 from kubus.images.steps import StageExecutor
 from kubus.images.triggers import ONBUILD_CONFIG_KEY, parse_trigger
+from kubus.node.images.image_names import is_valid_reference
+from kubus.node.images.tar_reader import normalize_member_path
 
 
 class ImageSource:

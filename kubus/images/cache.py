@@ -12,11 +12,11 @@ import shutil
 from collections.abc import Sequence
 from pathlib import Path
 
-from kubus.actors.kubelet.containerd.images.archive import encode_canonical_json
 from kubus.images.archive_writer import layer_from_tar
 from kubus.images.container import RunCommand
 from kubus.images.layers import Layer
 from kubus.images.mounts import SECRET
+from kubus.node.images.archive import encode_canonical_json
 
 CACHE_FORMAT_VERSION = 2  # cache format version; increment it when the same command produces a different layer
 DISK_TO_CACHE_SIZE_RATIO = 10  # layers and base images may each use a tenth of the disk

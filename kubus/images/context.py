@@ -12,11 +12,11 @@ from pathlib import Path
 
 from e2b_dockerfile_utils import PatternMatcher
 
-from kubus.actors.kubelet.containerd.images.tar_reader import normalize_member_path
 from kubus.images.errors import BuildError
 from kubus.images.files import MAX_DEPTH, Entry
 from kubus.images.layers import XATTR_HEADER_PREFIX
 from kubus.images.sources import expand_wildcards, has_wildcards
+from kubus.node.images.tar_reader import normalize_member_path
 from kubus.runtime.linux.files import get_xattr, list_xattrs
 from kubus.runtime.user_files.files import UserFileError, read_bytes
 

@@ -14,13 +14,13 @@ from pathlib import Path
 
 from e2b_dockerfile_utils import PatternMatcher
 
-from kubus.actors.kubelet.containerd.images.tar_reader import TarReader, is_archive, normalize_member_path
 from kubus.images.context import BuildContext
 from kubus.images.errors import BuildError
 from kubus.images.files import SUPPORTED_TAR_TYPES, Entry, FileTree, entry_from_tar_member
 from kubus.images.layers import extract_tar_member
 from kubus.images.permissions import ChmodMode
 from kubus.images.sources import CopySource, MatchedSource, match_sources
+from kubus.node.images.tar_reader import TarReader, is_archive, normalize_member_path
 
 
 @dataclass(frozen=True)

@@ -14,12 +14,12 @@ from pathlib import Path
 
 from e2b_dockerfile_utils import DockerfileInstruction, DockerfileSyntaxError, ShellLex, parse_dockerfile_ast
 
-from kubus.actors.kubelet.containerd.images.archive import ArchiveError, go_architecture
-from kubus.actors.kubelet.images.image_names import full_repository_of, is_valid_reference
 from kubus.images.context import read_text
 from kubus.images.errors import BuildError
 from kubus.images.instructions import flag_values, parse_flags, validate_instruction
 from kubus.images.mounts import parse_mount_options
+from kubus.node.images.archive import ArchiveError, go_architecture
+from kubus.node.images.image_names import full_repository_of, is_valid_reference
 
 
 @dataclass(frozen=True)

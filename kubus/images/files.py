@@ -10,9 +10,9 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 
-from kubus.actors.kubelet.containerd.images.tar_reader import CHUNK_BYTES, TarReader, normalize_member_path
 from kubus.images.errors import BuildError
 from kubus.images.layers import Layer, LayerFileRef, xattrs_of_member
+from kubus.node.images.tar_reader import CHUNK_BYTES, TarReader, normalize_member_path
 
 WHITEOUT, OPAQUE = ".wh.", ".wh..wh..opq"  # in a layer: a deleted file; a directory that hides the layers below
 MAX_SYMLINK_HOPS = 255  # followed for one path, as in containerd; more are treated as a loop

@@ -12,11 +12,11 @@ from typing import IO, Any
 
 import msgspec
 
-from kubus.actors.kubelet.containerd.images.archive import FIXED_TIMESTAMP, LAYER_MEDIA_TYPE, Blob, go_architecture
-from kubus.actors.kubelet.containerd.images.tar_reader import compression_of
 from kubus.images.errors import BuildError
 from kubus.images.files import FileTree
 from kubus.images.layers import Layer
+from kubus.node.images.archive import FIXED_TIMESTAMP, LAYER_MEDIA_TYPE, Blob, go_architecture
+from kubus.node.images.tar_reader import compression_of
 from kubus.thread_safety import prepared
 
 MEDIA_TYPES = {"": LAYER_MEDIA_TYPE, "gzip": f"{LAYER_MEDIA_TYPE}+gzip", "zstd": f"{LAYER_MEDIA_TYPE}+zstd"}

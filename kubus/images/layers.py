@@ -15,9 +15,9 @@ from functools import cached_property
 from pathlib import Path
 from typing import IO
 
-from kubus.actors.kubelet.containerd.images.archive import Blob, encode_canonical_json
-from kubus.actors.kubelet.containerd.images.tar_reader import CHUNK_BYTES, TarReader
 from kubus.images.errors import BuildError
+from kubus.node.images.archive import Blob, encode_canonical_json
+from kubus.node.images.tar_reader import CHUNK_BYTES, TarReader
 
 XATTR_HEADER_PREFIX = "SCHILY.xattr."  # the prefix of an extended attribute in a tar header
 

@@ -7,9 +7,9 @@ octal mode, or a symbolic one as in chmod(1). No umask applies.
 import re
 from dataclasses import dataclass
 
-from kubus.actors.kubelet.containerd.images.tar_reader import MAX_UID_OR_GID
 from kubus.images.errors import BuildError
 from kubus.images.files import FileTree
+from kubus.node.images.tar_reader import MAX_UID_OR_GID
 
 OCTAL_MODE_PATTERN = re.compile(r"0*[0-7]{1,4}")
 ACTION_PATTERN = re.compile(r"([-+=])([ugo]|[rwxXst]*)")

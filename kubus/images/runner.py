@@ -17,20 +17,19 @@ from pathlib import Path
 from types import TracebackType
 from typing import Any
 
-from kubus.actors.kubelet.containerd.images import stale_builds
-from kubus.actors.kubelet.containerd.images.image_commands import find_containerd_nodes
-from kubus.actors.kubelet.containerd.oci import handlers
-from kubus.actors.kubelet.containerd.paths import ContainerdPaths
-from kubus.actors.kubelet.containerd.recovery.crash_cleanup import listener_pid
-from kubus.actors.kubelet.runtime.machine import uses_cgroups
-from kubus.actors.kubelet.volumes import mounting
-from kubus.images import container
+from kubus.containerd import handlers
+from kubus.containerd.paths import ContainerdPaths
+from kubus.images import container, stale_builds
 from kubus.images.build_secrets import provide_secrets
 from kubus.images.container import RunCommand
 from kubus.images.errors import BuildError
+from kubus.images.image_commands import find_containerd_nodes
 from kubus.images.layers import Layer
 from kubus.images.runtime_mounts import prepare_mounts
+from kubus.node import mounting
+from kubus.node.machine import uses_cgroups
 from kubus.runtime.linux import libc
+from kubus.runtime.linux.sockets import listener_pid
 from kubus.runtime.system import command, deletion, network_namespace
 from kubus.runtime.system.command import find_program
 

@@ -15,14 +15,14 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from kubus.actors.kubelet.containerd.cri.rpc import Connection
-from kubus.actors.kubelet.containerd.images import stale_builds
-from kubus.actors.kubelet.containerd.images.archive import LAYER_MEDIA_TYPE
-from kubus.actors.kubelet.containerd.proto import content_pb2, diff_pb2, leases_pb2
-from kubus.actors.kubelet.containerd.proto import snapshots_pb2 as snapshots
-from kubus.actors.kubelet.containerd.snapshotter import recorded_snapshotter
-from kubus.actors.kubelet.runtime.runtime import NotInRuntimeError, RuntimeRejectedError
+from kubus.containerd.proto import content_pb2, diff_pb2, leases_pb2
+from kubus.containerd.proto import snapshots_pb2 as snapshots
+from kubus.containerd.rpc import Connection
+from kubus.containerd.snapshotter import recorded_snapshotter
+from kubus.images import stale_builds
 from kubus.images.layers import Layer
+from kubus.node.errors import NotInRuntimeError, RuntimeRejectedError
+from kubus.node.images.archive import LAYER_MEDIA_TYPE
 
 METADATA_TIMEOUT_S = 60.0  # timeout for metadata calls, allowing for a slow disk
 LAYER_TIMEOUT_S = 3600.0  # timeout for calls that process a layer of many GiB

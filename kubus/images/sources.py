@@ -9,9 +9,9 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import Protocol
 
-from kubus.actors.kubelet.containerd.images.tar_reader import normalize_member_path
 from kubus.images.errors import BuildError
 from kubus.images.files import Entry
+from kubus.node.images.tar_reader import normalize_member_path
 
 WILDCARDS = frozenset("*?[")
 ANY_DEPTH = "**"

@@ -4,9 +4,9 @@ import datetime
 from collections.abc import Collection, Iterator
 from typing import Any, NamedTuple
 
-from kubus.actors.kubelet.images.image_names import LOCAL_REGISTRY, full_name_of, split_reference
 from kubus.api.client import ApiClient
 from kubus.api.meta import controller_of
+from kubus.node.images.image_names import LOCAL_REGISTRY, full_name_of, split_reference
 
 RESTARTED_AT = "kubectl.kubernetes.io/restartedAt"  # the annotation that `kubectl rollout restart` sets
 RESOURCE_BY_KIND = {

@@ -26,13 +26,13 @@ import msgspec
 
 from kubus.actors.apiserver.storage.client import BusStateClient
 from kubus.actors.apiserver.storage.stored import encode_stored
-from kubus.actors.kubelet.containerd.container_processes import container_pids
-from kubus.actors.kubelet.containerd.paths import containerd_paths
 from kubus.actors.state.messages import DeleteRange, KeyValue, Operation, Put, Range, Txn
 from kubus.bus.address import Directory
 from kubus.bus.client import Client
 from kubus.bus.errors import BusError
 from kubus.cluster.client.method_calls import MethodCaller
+from kubus.containerd.container_processes import container_pids
+from kubus.containerd.paths import containerd_paths
 from kubus.runtime.supervisor.datadir import ROOTLESS_DIR
 from kubus.runtime.system import deletion
 

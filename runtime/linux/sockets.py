@@ -5,6 +5,7 @@ import select
 import socket
 import struct
 import sys
+from pathlib import Path
 
 from kubus.runtime.linux import unavailable
 
@@ -62,3 +63,10 @@ def watch_hangup(descriptor: int) -> int:
     with select.epoll() as poll:
         poll.register(descriptor, select.EPOLLRDHUP)
         return os.dup(poll.fileno())
+
+
+def listener_pid(path: Path) -> int:
+    """Return the PID of the process that listens on a socket. Raises OSError if there is none."""
+    with socket.socket(socket.AF_UNIX) as connection:
+        connection.connect(str(path))
+        return peer_pid(connection)

@@ -12,7 +12,7 @@ import sys
 import time
 from pathlib import Path
 
-from kubus.actors.kubelet.containerd.config import PAUSE_IMAGE
+from kubus.node.images.image_names import PAUSE_IMAGE
 from tests.bench.bench_api import Target
 from tests.bench.bench_cluster import IMAGE, Follower, config_of, pod
 from tests.docker_daemon import docker_cluster

@@ -17,7 +17,6 @@ from pathlib import Path
 import psutil
 import pytest
 
-from kubus.actors.kubelet.containerd.paths import containerd_paths
 from kubus.actors.kubelet.runtime.cgroups import Cgroups
 from kubus.actors.kubelet.runtime.runtime import Resources
 from kubus.api.machine.network import bridge_name
@@ -25,6 +24,7 @@ from kubus.cluster.purge import purge
 from kubus.cluster.purge.leftovers import find_machine_resources
 from kubus.cluster.purge.removal import ActionKind, execute_actions
 from kubus.cluster.up.records import recorded_config
+from kubus.containerd.paths import containerd_paths
 from tests import traces
 from tests.chaos.control import Control
 from tests.cluster import REAL_CONFIG, Cluster

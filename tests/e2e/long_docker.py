@@ -10,9 +10,9 @@ from pathlib import Path
 
 import pytest
 
-from kubus.actors.kubelet.containerd.images.archive import build_image_archive, list_busybox_applets, toolbox_image
 from kubus.actors.kubelet.docker.driver import FAILPOINTS
-from kubus.actors.kubelet.runtime.machine import find_busybox
+from kubus.node.images.archive import build_image_archive, list_busybox_applets, toolbox_image
+from kubus.node.machine import find_busybox
 from tests.actors.kubelet.containerd.images import private_registry
 from tests.actors.kubelet.containerd.images.private_registry import program  # noqa: F401 - a fixture
 from tests.advice import commands_in

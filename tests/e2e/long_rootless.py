@@ -198,7 +198,7 @@ def test_a_simulated_cluster_is_replaced_by_a_rootless_one(session: UserSession)
 
 DELEGATION_SCRIPT = """
 import os, pathlib, sys
-from kubus.actors.kubelet.runtime import machine
+from kubus.node import machine
 from kubus.cluster.rootless import delegation, namespaces
 
 delegation.REQUIRED_CONTROLLERS = ()  # a machine with cgroup v1 has none of them in this hierarchy

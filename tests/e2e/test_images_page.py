@@ -4,9 +4,9 @@ import os
 
 import pytest
 
-from kubus.actors.kubelet.containerd.images.archive import ImageDescription, LayerEntry
-from kubus.actors.kubelet.containerd.images.archive import build_image_archive as build_archive
-from kubus.actors.kubelet.containerd.images.tar_reader import zstd
+from kubus.node.images.archive import ImageDescription, LayerEntry
+from kubus.node.images.archive import build_image_archive as build_archive
+from kubus.node.images.tar_reader import zstd
 from tests.actors.kubelet.containerd.built import folder_of, image_with_layer, tar_with
 from tests.cluster import Cluster
 from tests.pages import examples

@@ -16,7 +16,7 @@ import pytest
 from kubus.actors.kubelet.environment import pod_files
 from kubus.actors.kubelet.environment.files import PodFileManager
 from kubus.actors.kubelet.node.node_kubelet import NodeKubelet
-from kubus.actors.kubelet.volumes import mounting
+from kubus.node import mounting
 from kubus.runtime.informer import Informer
 from tests.actors.kubelet.node.world import World
 from tests.large.accepted import accepted

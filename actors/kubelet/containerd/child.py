@@ -13,12 +13,14 @@ import subprocess
 from pathlib import Path
 from typing import Any
 
-from kubus.actors.kubelet.containerd import snapshotter
 from kubus.actors.kubelet.containerd.config import MachineFeatures, render_config, render_credentials
-from kubus.actors.kubelet.containerd.oci import crun, handlers
+from kubus.actors.kubelet.containerd.oci import crun
 from kubus.actors.kubelet.containerd.paths import ContainerdPaths, containerd_paths
 from kubus.actors.kubelet.containerd.registries import NodeRegistries
-from kubus.actors.kubelet.runtime.machine import (
+from kubus.actors.kubelet.runtime.runtime import RuntimeUnreachableError
+from kubus.api.config import ClusterConfig
+from kubus.containerd import handlers, snapshotter
+from kubus.node.machine import (
     CNI_PLUGINS,
     cni_search_path,
     find_cni_dir,
@@ -26,8 +28,6 @@ from kubus.actors.kubelet.runtime.machine import (
     parse_version,
     uses_cgroups,
 )
-from kubus.actors.kubelet.runtime.runtime import RuntimeUnreachableError
-from kubus.api.config import ClusterConfig
 from kubus.runtime.system.command import SYSTEM_DIRS, find_program
 from kubus.runtime.system.files import write_if_changed
 from kubus.runtime.system.user_namespace import is_rootless
@@ -123,7 +123,7 @@ def check_external_containerd(socket: Path) -> None:
 async def _check_external_runtime_name(socket: Path) -> None:
     # gRPC and Protobuf are rarely needed here, and would stay in the supervisor's memory.
     from kubus.actors.kubelet.containerd import external_daemon
-    from kubus.actors.kubelet.containerd.cri.rpc import Connection
+    from kubus.containerd.rpc import Connection
 
     connection = Connection(socket)
     try:

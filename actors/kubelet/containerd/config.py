@@ -10,11 +10,11 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
-from kubus.actors.kubelet.containerd.oci.handlers import OciRuntime, OciRuntimes
 from kubus.actors.kubelet.containerd.paths import ContainerdPaths
-from kubus.actors.kubelet.containerd.snapshotter import OVERLAYFS
+from kubus.containerd.handlers import OciRuntime, OciRuntimes
+from kubus.containerd.snapshotter import OVERLAYFS
+from kubus.node.images.image_names import PAUSE_IMAGE
 
-PAUSE_IMAGE = "kubus.local/pause:1"
 RUNC_SHIM_TYPE = "io.containerd.runc.v2"  # the shim for all runc-compatible runtimes
 
 # Unneeded plugins. Each costs memory or startup time, and the snapshotters log errors on most file systems.

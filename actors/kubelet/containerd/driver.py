@@ -20,23 +20,16 @@ from typing import Any
 
 from kubus.actors.kubelet.containerd import external_daemon
 from kubus.actors.kubelet.containerd.cri import library_memory, replies, requests
-from kubus.actors.kubelet.containerd.cri.call import READ_TIMEOUT_S, Call
-from kubus.actors.kubelet.containerd.cri.errors import conflicting_sandbox_id
 from kubus.actors.kubelet.containerd.cri.subscription import subscribe
 from kubus.actors.kubelet.containerd.images.image_layers import ImageLayers
-from kubus.actors.kubelet.containerd.images.image_store import ImageStore
 from kubus.actors.kubelet.containerd.images.node_images import NodeImages
 from kubus.actors.kubelet.containerd.oci.crun_script import ReadOnlyCrunMount
-from kubus.actors.kubelet.containerd.oci.handlers import CRUN, OciRuntimes, choose_userns_handler, load_handlers
 from kubus.actors.kubelet.containerd.oci.sandbox_configs import SandboxConfigs
 from kubus.actors.kubelet.containerd.paths import ContainerdPaths, containerd_paths
-from kubus.actors.kubelet.containerd.proto import cri_pb2 as cri
-from kubus.actors.kubelet.containerd.proto import tasks_pb2
 from kubus.actors.kubelet.containerd.recovery import crash_cleanup
 from kubus.actors.kubelet.containerd.recovery.crash_cleanup import OrphanedShimCleaner
 from kubus.actors.kubelet.containerd.recovery.detached_calls import CrashSurvivingConnection
 from kubus.actors.kubelet.containerd.registries import pull_secret_servers
-from kubus.actors.kubelet.containerd.snapshotter import recorded_snapshotter
 from kubus.actors.kubelet.containerd.streaming.streaming import ContainerdStreams, exec_sync
 from kubus.actors.kubelet.devices import cdi
 from kubus.actors.kubelet.network import network_repair
@@ -65,8 +58,15 @@ from kubus.actors.kubelet.runtime.runtime import (
     SandboxStatus,
     Seccomp,
 )
-from kubus.actors.kubelet.volumes.mounting import is_readonly
 from kubus.api.config import NodeConfig, cluster_config_from_settings, node_config_from_settings
+from kubus.containerd.call import READ_TIMEOUT_S, Call
+from kubus.containerd.errors import conflicting_sandbox_id
+from kubus.containerd.handlers import CRUN, OciRuntimes, choose_userns_handler, load_handlers
+from kubus.containerd.image_store import ImageStore
+from kubus.containerd.proto import cri_pb2 as cri
+from kubus.containerd.proto import tasks_pb2
+from kubus.containerd.snapshotter import recorded_snapshotter
+from kubus.node.mounting import is_readonly
 from kubus.runtime.actor import Setup
 from kubus.runtime.failpoint import trigger_if_armed
 from kubus.runtime.offload import run_to_completion
@@ -195,7 +195,7 @@ class ContainerdDriver(LinuxDriver):
 
     async def open(self) -> None:
         # gRPC starts threads, so import it after the fork
-        from kubus.actors.kubelet.containerd.cri.rpc import Connection
+        from kubus.containerd.rpc import Connection
 
         if pause_profile.SECCOMP_ACTIONS_PATH.exists():
             pause_profile.write_seccomp_profile(self.paths.pause_profile)

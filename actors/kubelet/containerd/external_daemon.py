@@ -10,11 +10,11 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from kubus.actors.kubelet.containerd.cri.call import READ_TIMEOUT_S, Call
-from kubus.actors.kubelet.containerd.proto import cri_pb2 as cri
-from kubus.actors.kubelet.containerd.snapshotter import OVERLAYFS
-from kubus.actors.kubelet.runtime.machine import parse_version
 from kubus.actors.kubelet.runtime.runtime import RuntimeRejectedError
+from kubus.containerd.call import READ_TIMEOUT_S, Call
+from kubus.containerd.proto import cri_pb2 as cri
+from kubus.containerd.snapshotter import OVERLAYFS
+from kubus.node.machine import parse_version
 
 SNAPSHOTTER_DIR_PREFIX = "io.containerd.snapshotter.v1."  # prefix of a snapshotter's directory name
 

@@ -5,9 +5,9 @@ from typing import Any
 from urllib.parse import quote, urlsplit
 
 from kubus.actors.kubelet.containerd.config import to_toml, to_toml_value
-from kubus.actors.kubelet.images.image_names import full_repository_of
 from kubus.api import registries
 from kubus.api.config import ClusterConfig, RegistryConfig
+from kubus.node.images.image_names import full_repository_of
 from kubus.runtime.system.files import write_if_changed
 from kubus.runtime.system.output_files import own_file_predicate_by_prefix
 

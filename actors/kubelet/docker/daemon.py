@@ -14,9 +14,9 @@ from typing import Any
 from kubus.actors.kubelet.docker.containers import NodeContainers
 from kubus.actors.kubelet.docker.engine import Engine, UnusableDaemonError
 from kubus.actors.kubelet.docker.images import DockerImages
-from kubus.actors.kubelet.runtime.paths import RuntimePaths
 from kubus.actors.kubelet.runtime.runtime import ContainerRuntimeError, RuntimeRejectedError, RuntimeUnreachableError
 from kubus.api.machine.network import instance_id
+from kubus.node.paths import RuntimePaths
 from kubus.runtime.system.files import make_directory, write_if_changed
 from kubus.runtime.system.user_namespace import is_root
 

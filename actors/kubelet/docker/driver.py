@@ -15,7 +15,6 @@ from collections.abc import AsyncGenerator, Sequence
 from pathlib import Path
 from typing import Any
 
-from kubus.actors.kubelet.containerd.config import PAUSE_IMAGE
 from kubus.actors.kubelet.devices import cdi
 from kubus.actors.kubelet.docker import specs
 from kubus.actors.kubelet.docker.containers import (
@@ -35,7 +34,6 @@ from kubus.actors.kubelet.docker.daemon import docker_paths
 from kubus.actors.kubelet.docker.engine import LONG_OPERATION_TIMEOUT_S, ConflictError, Engine, Response
 from kubus.actors.kubelet.docker.images import parse_image
 from kubus.actors.kubelet.docker.streams import DockerStreams, network_namespace_of
-from kubus.actors.kubelet.images.image_names import full_repository_of
 from kubus.actors.kubelet.network import cni, network_repair
 from kubus.actors.kubelet.runtime.linux_driver import LinuxDriver
 from kubus.actors.kubelet.runtime.runtime import (
@@ -60,6 +58,7 @@ from kubus.actors.kubelet.runtime.runtime import (
     SandboxStatus,
 )
 from kubus.actors.kubelet.stats.cgroups import CgroupReader
+from kubus.node.images.image_names import PAUSE_IMAGE, full_repository_of
 from kubus.runtime.actor import Setup
 from kubus.runtime.failpoint import trigger_if_armed
 from kubus.runtime.offload import run_to_completion

@@ -13,7 +13,7 @@ from urllib.parse import urlencode
 
 import orjson
 
-from kubus.actors.kubelet.runtime.errors import NotInRuntimeError, RuntimeRejectedError, RuntimeUnreachableError
+from kubus.node.errors import NotInRuntimeError, RuntimeRejectedError, RuntimeUnreachableError
 from kubus.runtime.http_client import RESPONSE_ERRORS, ResponseHead, read_response_head, write_request_head
 from kubus.runtime.stream_writes import send
 

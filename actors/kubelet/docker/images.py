@@ -17,12 +17,7 @@ from urllib.parse import quote
 
 import msgspec
 
-from kubus.actors.kubelet.containerd.config import PAUSE_IMAGE
-from kubus.actors.kubelet.containerd.images import importer
-from kubus.actors.kubelet.containerd.images.archive import FIXED_TIMESTAMP, TOOLBOX_IMAGE, ArchiveError
 from kubus.actors.kubelet.docker.engine import LONG_OPERATION_TIMEOUT_S, ConflictError, Engine
-from kubus.actors.kubelet.images.image_names import full_name_of, full_repository_of, is_valid_reference
-from kubus.actors.kubelet.images.pull_errors import classify_pull_error
 from kubus.actors.kubelet.runtime.runtime import (
     ContainerRuntimeError,
     Image,
@@ -30,10 +25,14 @@ from kubus.actors.kubelet.runtime.runtime import (
     NotInRuntimeError,
     RuntimeRejectedError,
 )
+from kubus.node.images import builtin
+from kubus.node.images.archive import FIXED_TIMESTAMP, TOOLBOX_IMAGE, ArchiveError
+from kubus.node.images.image_names import PAUSE_IMAGE, full_name_of, full_repository_of, is_valid_reference
+from kubus.node.images.pull_errors import classify_pull_error
 from kubus.runtime.system.files import atomic_write
 from kubus.thread_safety import prepared
 
-BUILT_IN_ARCHIVE_BUILDERS = {PAUSE_IMAGE: importer.build_pause_archive, TOOLBOX_IMAGE: importer.build_toolbox_archive}
+BUILT_IN_ARCHIVE_BUILDERS = {PAUSE_IMAGE: builtin.build_pause_archive, TOOLBOX_IMAGE: builtin.build_toolbox_archive}
 
 
 class KubusImageTagRecord(msgspec.Struct, frozen=True):

@@ -16,9 +16,7 @@ from kubus.actors.kubelet.environment.name_servers import NameServers
 from kubus.actors.kubelet.environment.objects import ObjectCache
 from kubus.actors.kubelet.environment.tokens import TokenCache
 from kubus.actors.kubelet.environment.user_ids import UidRangeAllocator
-from kubus.actors.kubelet.images.pull_secrets import credentials_for_image
 from kubus.actors.kubelet.logs.rotation import log_files
-from kubus.actors.kubelet.logs.system import SystemLogs, container_log_link_name
 from kubus.actors.kubelet.node.paths import KubeletPaths
 from kubus.actors.kubelet.pods import pod as pods
 from kubus.actors.kubelet.pods.kuberuntime.container_spec import DEFAULT_TERMINATION_LOG_PATH, log_directory, log_path
@@ -32,6 +30,8 @@ from kubus.actors.kubelet.volumes.volumes import VolumeError, Volumes
 from kubus.api.cluster_dns import DNS_SERVICE_KEY as DNS_SERVICE
 from kubus.api.errors import ApiError
 from kubus.bus import BusError
+from kubus.node.images.pull_secrets import credentials_for_image
+from kubus.node.system_logs import SystemLogs, container_log_link_name
 from kubus.runtime.histograms import DurationHistograms
 from kubus.runtime.informer import Informer
 from kubus.runtime.offload import is_large_data, run_in_thread_if

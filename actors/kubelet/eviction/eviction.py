@@ -26,7 +26,6 @@ from kubus.actors.kubelet.eviction.thresholds import (
     observe_signals,
     parse_thresholds,
 )
-from kubus.actors.kubelet.images.pull_records import PullRecords
 from kubus.actors.kubelet.pods import pod as pods
 from kubus.actors.kubelet.pods.pleg import Pleg
 from kubus.actors.kubelet.pods.pod_workers.pod_worker import PodWorker
@@ -39,6 +38,7 @@ from kubus.actors.kubelet.status.pod_status import EVICTED
 from kubus.actors.kubelet.volumes import image_volumes
 from kubus.api.config import KubeletConfig
 from kubus.api.quantity import bytes_of
+from kubus.node.images.pull_records import PullRecords
 from kubus.runtime import cluster_time, environment
 from kubus.runtime.clock import Clock
 from kubus.runtime.retry_log import RetryLog

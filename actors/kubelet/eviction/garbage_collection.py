@@ -13,12 +13,12 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from kubus.actors.kubelet.images.image_names import with_default_tag
-from kubus.actors.kubelet.images.pull_records import PullRecords
 from kubus.actors.kubelet.pods.kuberuntime.observed import PodRuntime, has_exited
 from kubus.actors.kubelet.runtime.runtime import Container, ContainerRuntimeError, Image, ImagePullError, RuntimeDriver
 from kubus.actors.kubelet.stats.usage import DiskUsage
 from kubus.api.machine.state_inventory import BUILT_IN_IMAGES
+from kubus.node.images.image_names import with_default_tag
+from kubus.node.images.pull_records import PullRecords
 
 MIN_IMAGE_AGE_S = 120.0  # Kubernetes' imageMinimumGCAge: an image may have been pulled for a pod that is about to start
 KEPT_IMAGES_REPORT_INTERVAL_S = 300.0  # more frequent Events would use up the Node's rate limit for Events

@@ -1,1 +1,1 @@
-"""Container images. `images` pulls them, and `pull_secrets` and `pull_records` control access to private ones."""
+"""Image pulls for Pods. `kubus.node.images` has the image names and the credentials."""

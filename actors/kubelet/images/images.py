@@ -9,17 +9,17 @@ import contextlib
 from collections.abc import Sequence
 from typing import Any
 
-from kubus.actors.kubelet.images.image_names import (
+from kubus.actors.kubelet.pods import pod as pods
+from kubus.actors.kubelet.pods.events import RecordEvent
+from kubus.actors.kubelet.pods.kuberuntime.backoff import Backoff
+from kubus.actors.kubelet.runtime.runtime import ContainerRuntimeError, Image, ImageAuth, ImagePullError, RuntimeDriver
+from kubus.node.images.image_names import (
     LOCAL_REGISTRY,
     is_valid_reference,
     split_reference,
     with_default_tag,
 )
-from kubus.actors.kubelet.images.pull_records import PullRecords
-from kubus.actors.kubelet.pods import pod as pods
-from kubus.actors.kubelet.pods.events import RecordEvent
-from kubus.actors.kubelet.pods.kuberuntime.backoff import Backoff
-from kubus.actors.kubelet.runtime.runtime import ContainerRuntimeError, Image, ImageAuth, ImagePullError, RuntimeDriver
+from kubus.node.images.pull_records import PullRecords
 from kubus.runtime.clock import Clock
 
 ERR_IMAGE_PULL_DISPLAY_S = 2.0  # how long the status shows ErrImagePull before ImagePullBackOff

@@ -1,1 +1,1 @@
-"""Container logs: reading, rotation, the /var/log layout and termination messages."""
+"""Container logs: reading, rotation and termination messages."""

@@ -8,8 +8,8 @@ import html
 from pathlib import Path
 from urllib.parse import quote
 
-from kubus.actors.kubelet.logs.system import SYSTEM_LOG_DIR
 from kubus.actors.kubelet.messages import NodeReply
+from kubus.node.system_logs import SYSTEM_LOG_DIR
 
 NODE_LOGS_URL_PREFIX = "/logs"
 MAX_NODE_LOG_BYTES = 16 << 20  # larger files must be read on the node

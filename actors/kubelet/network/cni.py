@@ -11,7 +11,7 @@ from pathlib import Path
 
 from kubus.actors.kubelet.network.network import NetworkSetupError
 from kubus.actors.kubelet.network.podnetwork import CONFLIST_NAME
-from kubus.actors.kubelet.runtime.machine import cni_search_path, find_cni_dir
+from kubus.node.machine import cni_search_path, find_cni_dir
 
 PLUGIN_TIMEOUT_S = 120.0  # the upstream kubelet's timeout for runtime calls
 POD_INTERFACE = "eth0"

@@ -11,10 +11,10 @@ from pathlib import Path
 import psutil
 
 from kubus.actors.kubelet.node.node import Machine, reserved_resources
-from kubus.actors.kubelet.runtime.machine import read_text_or_empty
 from kubus.api.config import KubeletConfig
 from kubus.api.machine.own_address import ipv6_on_same_interface, own_address
 from kubus.api.quantity import format_quantity
+from kubus.node.machine import read_text_or_empty
 
 ARCHITECTURES = {"x86_64": "amd64", "AMD64": "amd64", "aarch64": "arm64", "arm64": "arm64", "armv7l": "arm"}
 APPARMOR_ENABLED_PATH = Path("/sys/module/apparmor/parameters/enabled")

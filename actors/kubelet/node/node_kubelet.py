@@ -22,7 +22,6 @@ from kubus.actors.kubelet.environment.tokens import TokenCache
 from kubus.actors.kubelet.eviction.eviction import MONITORING_INTERVAL_S, EvictionManager
 from kubus.actors.kubelet.eviction.ranking import is_critical
 from kubus.actors.kubelet.images.images import ImagePuller
-from kubus.actors.kubelet.images.pull_records import PullRecords, VerificationPolicy
 from kubus.actors.kubelet.logs.rotation import run_rotation_loop
 from kubus.actors.kubelet.logs.termination_message import with_termination_message
 from kubus.actors.kubelet.node.machine import has_apparmor
@@ -75,6 +74,7 @@ from kubus.api.config import SHUTDOWN_SLACK_S, SYSTEM_CRITICAL, KubeletConfig, P
 from kubus.api.monitoring.targets import format_node_targets
 from kubus.api.objects.local_volumes import INSTANCE_LABEL, SIMULATED_STORE, STORE_LABEL
 from kubus.api.quantity import bytes_of, cpu_millis
+from kubus.node.images.pull_records import PullRecords, VerificationPolicy
 from kubus.runtime import cluster_time, environment
 from kubus.runtime.workqueue import RetryLimiter
 

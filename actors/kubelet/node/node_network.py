@@ -8,7 +8,7 @@ import asyncio
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from typing import Any
 
-from kubus.actors.kubelet.runtime.errors import ContainerRuntimeError, RuntimeUnreachableError
+from kubus.node.errors import ContainerRuntimeError, RuntimeUnreachableError
 
 REPAIR_INTERVAL_S = 2.0  # interval between checks for deleted network rules
 RETRY_DELAY_RANGE_S = (0.1, 5.0)  # initial and maximum retry delay

@@ -4,6 +4,8 @@ import os
 from dataclasses import dataclass
 from pathlib import Path
 
+from kubus.node.paths import PULL_RECORDS_DIR
+
 KUBELET_ROOT = Path("/var/lib/kubelet")  # the kubelet root directory that manifests assume on every node
 
 
@@ -27,7 +29,7 @@ class KubeletPaths:
     @property
     def image_pull_records_dir(self) -> Path:
         """The directory that records which credentials each image was pulled with."""
-        return self.root / "image_manager"
+        return self.root / PULL_RECORDS_DIR
 
     @property
     def upgrade_history_file(self) -> Path:

@@ -1,4 +1,4 @@
-"""The gRPC client for a kubelet plugin. Import it lazily, for the reason given in `runtime.grpc_channel`.
+"""The gRPC client for a kubelet plugin. Import it lazily, for the reason given in `kubus.node.grpc_channel`.
 
 Calls raise `PluginCallError` on failure. A call that timed out may still have taken effect.
 """
@@ -11,9 +11,9 @@ from typing import Any
 
 from google.protobuf.message import Message
 
-from kubus.actors.kubelet.containerd.paths import SOCKET_PATH_MAX
 from kubus.actors.kubelet.plugins.plugin import PluginCallError
-from kubus.actors.kubelet.runtime.grpc_channel import RpcError, create_method_stubs, open_channel
+from kubus.containerd.paths import SOCKET_PATH_MAX
+from kubus.node.grpc_channel import RpcError, create_method_stubs, open_channel
 from kubus.runtime.linux.files import open_path
 
 

@@ -1,4 +1,4 @@
-"""A gRPC server on a Unix socket. Import it lazily, for the reason given in `runtime.grpc_channel`."""
+"""A gRPC server on a Unix socket. Import it lazily, for the reason given in `kubus.node.grpc_channel`."""
 
 import contextlib
 import os
@@ -11,8 +11,8 @@ import grpc
 from google.protobuf.message_factory import GetMessageClass
 from grpc import aio
 
-from kubus.actors.kubelet.containerd.paths import SOCKET_PATH_MAX
 from kubus.actors.kubelet.plugins.plugin import PluginCallError, PluginRejectedError
+from kubus.containerd.paths import SOCKET_PATH_MAX
 from kubus.runtime.linux.files import open_path
 
 # A handler can raise PluginRejectedError, or PluginCallError with a gRPC status code.

@@ -1,9 +1,8 @@
 """The container runtime interface, and the code that all runtime drivers share.
 
-runtime          `RuntimeDriver`, the interface; `runtime_specs` and `errors` define its arguments and exceptions
+runtime          `RuntimeDriver`, the interface; `runtime_specs` defines its arguments
 linux_driver     the base class of the drivers that run real containers
 cgroups, slices  Pod cgroups, managed through cgroupfs or systemd
-machine          detection of CNI plugins, busybox and capabilities
 pause_profile    the seccomp profile of pause containers
 simulated/       a driver that runs no processes
 """

@@ -17,11 +17,11 @@ from pathlib import Path
 
 import psutil
 
-from kubus.actors.kubelet.runtime.machine import CGROUP_ROOT, read_text_or_empty
 from kubus.actors.kubelet.runtime.runtime import Resources
 from kubus.actors.kubelet.stats.cgroups import CgroupReader
 from kubus.api.config import NodeConfig
 from kubus.api.quantity import bytes_of
+from kubus.node.machine import CGROUP_ROOT, read_text_or_empty
 from kubus.runtime.histograms import DurationHistograms
 from kubus.runtime.system import deletion
 

@@ -9,8 +9,6 @@ from kubus.actors.kubelet.network.host_ports import HostPorts
 from kubus.actors.kubelet.network.network_repair import NetworkRepair
 from kubus.actors.kubelet.network.podnetwork import PodNetwork
 from kubus.actors.kubelet.runtime.cgroups import Cgroups, total_pod_memory_limit
-from kubus.actors.kubelet.runtime.machine import may_lower_oom_score, uses_cgroups
-from kubus.actors.kubelet.runtime.paths import RuntimePaths
 from kubus.actors.kubelet.runtime.runtime import (
     ContainerRuntimeError,
     PortMapping,
@@ -25,6 +23,8 @@ from kubus.actors.kubelet.stats.histograms import RuntimeOperationMetrics
 from kubus.api.addresses import dns_addresses
 from kubus.api.config import cluster_config_from_settings, node_config_from_settings
 from kubus.api.machine.network import bridge_name, node_suffix
+from kubus.node.machine import may_lower_oom_score, uses_cgroups
+from kubus.node.paths import RuntimePaths
 from kubus.runtime.actor import Setup
 
 

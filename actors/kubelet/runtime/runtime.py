@@ -15,20 +15,11 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Protocol
 
-from kubus.actors.kubelet.runtime.errors import (
-    ContainerRuntimeError,
-    ExecTimeoutError,
-    ImagePullError,
-    NotInRuntimeError,
-    RuntimeRejectedError,
-    RuntimeUnreachableError,
-)
 from kubus.actors.kubelet.runtime.runtime_specs import (
     ContainerSecurity,
     ContainerSpec,
     Device,
     Dns,
-    ImageAuth,
     Mount,
     NamespaceMode,
     PortMapping,
@@ -39,6 +30,15 @@ from kubus.actors.kubelet.runtime.runtime_specs import (
 )
 from kubus.actors.kubelet.stats.histograms import RuntimeOperationMetrics
 from kubus.actors.kubelet.streaming.process import Streams
+from kubus.node.errors import (
+    ContainerRuntimeError,
+    ExecTimeoutError,
+    ImagePullError,
+    NotInRuntimeError,
+    RuntimeRejectedError,
+    RuntimeUnreachableError,
+)
+from kubus.node.records import HandlerFeatures, Image, ImageAuth
 from kubus.runtime.histograms import DurationHistograms
 
 # The specs and errors are part of this interface, so they are re-exported.
@@ -49,6 +49,8 @@ __all__ = [
     "Device",
     "Dns",
     "ExecTimeoutError",
+    "HandlerFeatures",
+    "Image",
     "ImageAuth",
     "ImagePullError",
     "Mount",
@@ -169,16 +171,6 @@ class RuntimeEvent:
 
 
 @dataclass(frozen=True, slots=True)
-class Image:
-    id: str
-    tags: Sequence[str]
-    digests: Sequence[str]
-    size_bytes: int
-    user: str = ""  # the image's default user, for runAsNonRoot: a uid or a name, empty means root
-    pinned: bool = False
-
-
-@dataclass(frozen=True, slots=True)
 class ExecResult:
     exit_code: int
     stdout: bytes
@@ -189,12 +181,6 @@ class ExecResult:
 class RuntimeVersion:
     name: str  # "containerd"
     version: str  # "1.6.20"
-
-
-@dataclass(frozen=True, slots=True)
-class HandlerFeatures:
-    recursive_readonly: bool = False
-    user_namespaces: bool = False
 
 
 @dataclass(frozen=True, slots=True)

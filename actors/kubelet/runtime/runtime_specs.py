@@ -97,19 +97,6 @@ class ContainerSecurity:
 
 
 @dataclass(frozen=True, slots=True)
-class ImageAuth:
-    """Registry credentials from an image pull Secret."""
-
-    username: str = ""
-    password: str = ""
-    auth: str = ""
-    server_address: str = ""
-    identity_token: str = ""
-    registry_token: str = ""
-    secret: str = ""  # uid/namespace/name of the source Secret, if any
-
-
-@dataclass(frozen=True, slots=True)
 class PortMapping:
     protocol: str  # TCP | UDP | SCTP
     container_port: int

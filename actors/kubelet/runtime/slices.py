@@ -21,9 +21,9 @@ from kubus.actors.kubelet.runtime.cgroups import (
     child_cgroup_names,
     cpu_weight,
 )
-from kubus.actors.kubelet.runtime.machine import CGROUP_ROOT
-from kubus.actors.kubelet.runtime.paths import SLICE_SUFFIX, slice_path
 from kubus.actors.kubelet.runtime.runtime import Resources
+from kubus.node.machine import CGROUP_ROOT
+from kubus.node.paths import SLICE_SUFFIX, slice_path
 from kubus.runtime.system import deletion
 from kubus.runtime.system.command import find_program
 

@@ -2,8 +2,8 @@
 
 from pathlib import Path
 
-from kubus.actors.kubelet.runtime.machine import CGROUP_ROOT, read_text_or_empty
 from kubus.actors.kubelet.stats.usage import BlockIo, CgroupDetails, Usage
+from kubus.node.machine import CGROUP_ROOT, read_text_or_empty
 
 NS_PER_US = 1000
 UNLIMITED = 2**62  # cgroup v1 shows a missing memory limit as a number above this

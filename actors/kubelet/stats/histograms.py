@@ -4,7 +4,7 @@ from collections import Counter
 from collections.abc import Iterator
 from contextlib import contextmanager
 
-from kubus.actors.kubelet.runtime.errors import ContainerRuntimeError
+from kubus.node.errors import ContainerRuntimeError
 from kubus.runtime.histograms import DurationHistograms
 
 RUNTIME_OPERATION_BUCKETS_S = tuple(0.005 * 2.5**power for power in range(14))

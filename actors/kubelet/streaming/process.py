@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Protocol
 
-from kubus.actors.kubelet.runtime.errors import ContainerRuntimeError
+from kubus.node.errors import ContainerRuntimeError
 
 
 class StreamsUnsupportedError(ContainerRuntimeError):

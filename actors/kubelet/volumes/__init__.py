@@ -1,6 +1,6 @@
 """Volume setup and mounts for Pods.
 
-`volumes` is the entry point. `content` computes projected files, `atomic` writes them, and `mounting` makes the system
-calls. `claims` locates persistent volumes, `store` holds those of the default StorageClass, and `ownership` applies
+`volumes` is the entry point. `content` computes projected files, and `atomic` writes them.
+`claims` locates persistent volumes, `store` holds those of the default StorageClass, and `ownership` applies
 fsGroup. `cluster_keys` hides the cluster's credentials from hostPath mounts.
 """

@@ -10,9 +10,9 @@ import os
 from collections.abc import Iterable, Iterator
 from pathlib import Path
 
-from kubus.actors.kubelet.containerd.paths import containerd_paths
 from kubus.actors.kubelet.environment.downward import ConfigError
 from kubus.actors.kubelet.runtime.runtime import Mount
+from kubus.containerd.paths import containerd_paths
 from kubus.runtime.supervisor.rundir import find_run_dir
 from kubus.runtime.system.mountinfo import MountEntry, parse_mountinfo
 

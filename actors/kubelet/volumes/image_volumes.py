@@ -11,7 +11,7 @@ from typing import Any
 from kubus.actors.kubelet.node.paths import KubeletPaths
 from kubus.actors.kubelet.pods import pod as pods
 from kubus.actors.kubelet.runtime.runtime import RuntimeDriver
-from kubus.actors.kubelet.volumes import mounting
+from kubus.node import mounting
 from kubus.runtime.failpoint import trigger_if_armed
 from kubus.runtime.offload import run_in_thread, run_to_completion
 from kubus.runtime.system import deletion

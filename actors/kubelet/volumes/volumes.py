@@ -20,11 +20,12 @@ from kubus.actors.kubelet.node.paths import KubeletPaths
 from kubus.actors.kubelet.pods import pod as pods
 from kubus.actors.kubelet.pods import qos
 from kubus.actors.kubelet.runtime.runtime import Device, Mount, Propagation
-from kubus.actors.kubelet.volumes import atomic, content, image_volumes, mounting, ownership
+from kubus.actors.kubelet.volumes import atomic, content, image_volumes, ownership
 from kubus.actors.kubelet.volumes.claims import VolumeLocation
 from kubus.actors.kubelet.volumes.cluster_keys import ClusterKeyMasker
 from kubus.actors.kubelet.volumes.content import Tokens
 from kubus.api.quantity import bytes_of
+from kubus.node import mounting
 from kubus.runtime.failpoint import trigger_if_armed
 from kubus.runtime.histograms import DurationHistograms
 from kubus.runtime.system import deletion

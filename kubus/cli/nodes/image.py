@@ -181,7 +181,7 @@ def import_archive(archive: str, data_dir: Path) -> None:
     SOURCE is an OCI or Docker image archive, which may be compressed. It can be a file, a pipe, or `-` for the standard
     input. If no such file exists, SOURCE is the name of an image in the local Docker daemon.
     """
-    from kubus.actors.kubelet.containerd.images import image_commands
+    from kubus.images import image_commands
 
     with exit_on_error(image_commands.ImageCommandError):
         names = image_commands.import_archive_sync(data_dir.absolute(), archive)
@@ -195,7 +195,7 @@ def import_archive(archive: str, data_dir: Path) -> None:
 @in_cluster_namespaces
 def list_images(data_dir: Path) -> None:
     """List the images of every node."""
-    from kubus.actors.kubelet.containerd.images import image_commands
+    from kubus.images import image_commands
 
     with exit_on_error(image_commands.ImageCommandError):
         rows = image_commands.list_images_sync(data_dir.absolute())
@@ -215,7 +215,7 @@ def remove_images(names: tuple[str, ...], data_dir: Path, force: bool) -> None:
     All names of each image are removed. An image that a running or stopped container uses is removed only with --force.
     On a node that uses Docker, --force has no effect.
     """
-    from kubus.actors.kubelet.containerd.images import image_commands
+    from kubus.images import image_commands
 
     with exit_on_error(image_commands.ImageCommandError):
         rows = image_commands.remove_images_sync(data_dir.absolute(), names, force=force)

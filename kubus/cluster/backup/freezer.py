@@ -17,8 +17,8 @@ from collections.abc import Collection, Iterable, Iterator
 from dataclasses import dataclass
 from pathlib import Path, PurePosixPath
 
-from kubus.actors.kubelet.runtime.machine import CGROUP_ROOT
-from kubus.actors.kubelet.runtime.paths import slice_path
+from kubus.node.machine import CGROUP_ROOT
+from kubus.node.paths import slice_path
 from kubus.runtime.system.mountinfo import MountEntry, parse_mountinfo
 
 FREEZE_TIMEOUT_S = 30.0  # a process freezes when its current disk write ends; after this the save fails

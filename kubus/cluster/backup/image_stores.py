@@ -15,9 +15,9 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import IO
 
-from kubus.actors.kubelet.containerd import snapshotter
-from kubus.actors.kubelet.containerd.paths import CONTAINERD_NAMESPACE, ContainerdPaths
 from kubus.api.machine.state_inventory import PENDING_IMAGES, image_origin
+from kubus.containerd import snapshotter
+from kubus.containerd.paths import CONTAINERD_NAMESPACE, ContainerdPaths
 from kubus.runtime.linux import libc
 from kubus.runtime.system.command import find_program
 

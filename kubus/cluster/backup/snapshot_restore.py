@@ -19,7 +19,6 @@ from pathlib import Path
 
 import msgspec
 
-from kubus.actors.kubelet.containerd.paths import containerd_paths
 from kubus.actors.state.snapshots import archive, restoration
 from kubus.actors.state.snapshots.archive import Archive, ImageData, InvalidArchiveError, StoredFile
 from kubus.api import shared_keys
@@ -39,6 +38,7 @@ from kubus.cluster.up.changes import ConfigChangeError, check_networks
 from kubus.cluster.up.free_settings import with_saved_ports_and_cidrs
 from kubus.cluster.up.pool_nodes import with_saved_pool_nodes
 from kubus.cluster.up.records import CONFIG_RECORD, LOCAL_NODES_RECORD, RESTORE_IN_PROGRESS_DIR
+from kubus.containerd.paths import containerd_paths
 from kubus.runtime import cluster_time, names
 from kubus.runtime.config import KeyPath
 from kubus.runtime.supervisor.datadir import DataDir, has_no_files

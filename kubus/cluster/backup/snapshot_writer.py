@@ -15,7 +15,6 @@ from typing import BinaryIO
 
 from msgspec.structs import replace
 
-from kubus.actors.kubelet.containerd.paths import containerd_paths
 from kubus.actors.state.messages import SaveRequest
 from kubus.actors.state.snapshots import archive
 from kubus.actors.state.snapshots.archive import (
@@ -47,6 +46,7 @@ from kubus.cluster.control_plane.founders import members_with_data
 from kubus.cluster.keys import encryption
 from kubus.cluster.keys.masters import KeyChangeClient, KeyChangeError
 from kubus.cluster.up.records import RESTORE_IN_PROGRESS_DIR, recorded_local_nodes
+from kubus.containerd.paths import containerd_paths
 from kubus.runtime.clock import SystemClock
 from kubus.runtime.supervisor import datadir, rundir
 from kubus.runtime.system.output_files import check_can_overwrite, open_output_file, own_file_predicate_by_prefix

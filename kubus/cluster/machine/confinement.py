@@ -5,7 +5,7 @@ import sys
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
-from kubus.actors.kubelet.runtime.machine import CGROUP_ROOT, can_create_cgroups, has_capability, uses_cgroups
+from kubus.node.machine import CGROUP_ROOT, can_create_cgroups, has_capability, uses_cgroups
 from kubus.runtime.linux import libc
 
 REQUIRED_CAPABILITIES = {21: "CAP_SYS_ADMIN", 12: "CAP_NET_ADMIN"}  # linux/capability.h

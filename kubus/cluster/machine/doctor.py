@@ -8,13 +8,13 @@ from collections.abc import Sequence
 from dataclasses import asdict, dataclass
 from enum import Enum
 
-from kubus.actors.kubelet.containerd.oci import handlers
-from kubus.actors.kubelet.runtime.machine import CAP_SYS_RESOURCE, parse_version
 from kubus.api.machine.resolver import is_unreachable
 from kubus.cluster.machine import confinement, kubectl
 from kubus.cluster.machine.install import prerequisites_for
 from kubus.cluster.machine.machine_facts import KERNEL_FEATURES, MachineFacts
 from kubus.cluster.rootless import prerequisites
+from kubus.containerd import handlers
+from kubus.node.machine import CAP_SYS_RESOURCE, parse_version
 
 CAP_SYS_ADMIN, CAP_NET_ADMIN = 21, 12  # linux/capability.h
 MIN_CONTAINERD = (1, 6)  # the first version with CRI v1

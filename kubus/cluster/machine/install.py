@@ -15,7 +15,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from kubus.actors.kubelet.runtime.machine import CNI_PLUGINS, find_busybox, find_cni_dir
+from kubus.node.machine import CNI_PLUGINS, find_busybox, find_cni_dir
 from kubus.runtime.system.command import find_program
 
 APT_LOCK_WAIT_S = 120  # unattended upgrades hold dpkg's lock for a minute or two

@@ -17,15 +17,16 @@ from typing import Any
 
 import psutil
 
-from kubus.actors.kubelet.containerd.oci import crun, handlers
-from kubus.actors.kubelet.containerd.paths import containerd_paths
-from kubus.actors.kubelet.runtime.machine import CGROUP_ROOT, has_capability, parse_version
+from kubus.actors.kubelet.containerd.oci import crun
 from kubus.api.machine.ipv6 import has_ipv6
 from kubus.api.machine.resolver import node_dns, resolver_file
 from kubus.cluster.machine import confinement, kubectl
 from kubus.cluster.machine.install import prerequisites_for
 from kubus.cluster.rootless import delegation, prerequisites
 from kubus.cluster.rootless.prerequisites import RootlessFacts
+from kubus.containerd import handlers
+from kubus.containerd.paths import containerd_paths
+from kubus.node.machine import CGROUP_ROOT, has_capability, parse_version
 from kubus.runtime.system.command import find_program
 
 PROGRAM_TIMEOUT_S = 5.0  # for one `--version`

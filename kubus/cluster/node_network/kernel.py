@@ -15,7 +15,6 @@ import subprocess
 from collections.abc import Sequence
 from pathlib import Path
 
-from kubus.actors.kubelet.containerd.paths import SHIM_PROGRAM, containerd_paths
 from kubus.api.machine import ipv6, nftables
 from kubus.cluster.node_network.desired_state import (
     INTERFACE,
@@ -26,6 +25,7 @@ from kubus.cluster.node_network.desired_state import (
     masquerade_rules,
     node_forwarding_rules,
 )
+from kubus.containerd.paths import SHIM_PROGRAM, containerd_paths
 from kubus.runtime.linux import libc
 from kubus.runtime.system.command import find_program
 

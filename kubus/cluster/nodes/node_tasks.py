@@ -45,8 +45,8 @@ def _prepare_node(data_dir: Path, node: NodeName) -> None:
 
 
 def _save_images(data_dir: Path, node: NodeName) -> None:
-    from kubus.actors.kubelet.containerd.images.image_sharing import export_images_no_other_node_has
-    from kubus.actors.kubelet.containerd.paths import containerd_paths
+    from kubus.containerd.image_sharing import export_images_no_other_node_has
+    from kubus.containerd.paths import containerd_paths
 
     asyncio.run(export_images_no_other_node_has(containerd_paths(data_dir, node)))
 

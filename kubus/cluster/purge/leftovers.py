@@ -11,13 +11,13 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from kubus.actors.kubelet.containerd.container_processes import container_pids
-from kubus.actors.kubelet.containerd.paths import ContainerdPaths, containerd_paths, shim_socket
-from kubus.actors.kubelet.logs.system import find_system_logs
-from kubus.actors.kubelet.runtime.machine import CGROUP_ROOT, uses_cgroups
-from kubus.actors.kubelet.runtime.paths import SLICE_SUFFIX, slice_path
 from kubus.cluster.machine.disks import mount_points
 from kubus.cluster.node_network.desired_state import NETNS_DIRECTORY
+from kubus.containerd.container_processes import container_pids
+from kubus.containerd.paths import ContainerdPaths, containerd_paths, shim_socket
+from kubus.node.machine import CGROUP_ROOT, uses_cgroups
+from kubus.node.paths import SLICE_SUFFIX, slice_path
+from kubus.node.system_logs import find_system_logs
 from kubus.runtime.names import NodeName, parse_node_name
 from kubus.runtime.system import deletion
 from kubus.runtime.system.command import find_program

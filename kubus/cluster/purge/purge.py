@@ -16,14 +16,6 @@ from dataclasses import dataclass, replace
 from ipaddress import IPv4Network
 from pathlib import Path
 
-from kubus.actors.kubelet.containerd.paths import (
-    SHIM_PROGRAM,
-    ContainerdPaths,
-    containerd_paths,
-    fallback_socket_dir,
-    shim_socket,
-)
-from kubus.actors.kubelet.logs.system import remove_empty_log_dirs
 from kubus.api.config import ClusterConfig
 from kubus.api.machine import data_dir_location
 from kubus.api.machine.network import (
@@ -50,6 +42,14 @@ from kubus.cluster.purge.data_files import files_left, mark_if_deleted_by_hand, 
 from kubus.cluster.purge.leftovers import CNI_RESULTS_DIR, Link, MachineResources, find_machine_resources
 from kubus.cluster.purge.removal import ActionKind, PurgeAction, execute_actions
 from kubus.cluster.up.records import recorded_config_if_readable
+from kubus.containerd.paths import (
+    SHIM_PROGRAM,
+    ContainerdPaths,
+    containerd_paths,
+    fallback_socket_dir,
+    shim_socket,
+)
+from kubus.node.system_logs import remove_empty_log_dirs
 from kubus.runtime.names import NodeName, parse_node_name
 from kubus.runtime.supervisor import datadir, rundir
 from kubus.runtime.system.ownership import enclosing_data_dir, is_data_dir

@@ -11,7 +11,7 @@ import subprocess
 import time
 from pathlib import Path
 
-from kubus.actors.kubelet.runtime.machine import CGROUP_ROOT
+from kubus.node.machine import CGROUP_ROOT
 from kubus.runtime.system import deletion
 from kubus.runtime.system.command import find_program
 

@@ -16,16 +16,16 @@ from pathlib import Path
 
 import msgspec
 
-from kubus.actors.kubelet.containerd.container_processes import container_pids, pid_namespace_depth, read_proc_file
-from kubus.actors.kubelet.containerd.paths import containerd_paths
-from kubus.actors.kubelet.runtime.machine import CGROUP_ROOT
-from kubus.actors.kubelet.volumes import mounting
 from kubus.api.machine.data_dir_location import is_vacated
 from kubus.api.machine.network import instance_id, instance_id_at
 from kubus.cluster.keys.child_process import ChildProcess, ForkedTaskError
 from kubus.cluster.locking.machine_lock import LockError, machine_lock
 from kubus.cluster.rootless import delegation, host_loopback
 from kubus.cluster.up.records import CONFIG_RECORD
+from kubus.containerd.container_processes import container_pids, pid_namespace_depth, read_proc_file
+from kubus.containerd.paths import containerd_paths
+from kubus.node import mounting
+from kubus.node.machine import CGROUP_ROOT
 from kubus.runtime.linux import libc
 from kubus.runtime.supervisor import datadir, process
 from kubus.runtime.supervisor.datadir import ROOTLESS_DIR

@@ -20,11 +20,11 @@ import psutil
 import yaml
 
 from kubus.actors.kubelet.containerd import child
-from kubus.actors.kubelet.containerd.images import importer
-from kubus.actors.kubelet.containerd.paths import ContainerdPaths, containerd_paths
-from kubus.actors.kubelet.runtime.machine import CGROUP_ROOT
 from kubus.cluster.keys.pki import issue_client_certificate, issue_kubelet_certificate
 from kubus.cluster.keys.pki_files import PkiPaths
+from kubus.containerd.paths import ContainerdPaths, containerd_paths
+from kubus.node.images import builtin
+from kubus.node.machine import CGROUP_ROOT
 from tests.cluster import NODE_ADDRESS, STARTUP_TIMEOUT_S, Cluster
 from tests.conformance.access import Api
 from tests.differential.reference import need
@@ -123,7 +123,7 @@ def _reference_kubelet(program: str, nodes: Nodes) -> Iterator[None]:
 
 def _script(program: str, paths: ContainerdPaths) -> str:
     """Return the script that starts containerd and the kubelet. Its shell stays, because it must reap orphans."""
-    archives = [importer.build_pause_archive(paths.images), importer.build_toolbox_archive(paths.images)]
+    archives = [builtin.build_pause_archive(paths.images), builtin.build_toolbox_archive(paths.images)]
     lines = [f"mount -t tmpfs none {path}" for path in ("/run", "/var/lib", "/var/log")]
     for number, (name, value) in enumerate(KERNEL_PARAMETERS.items()):
         lines += [f"echo {value} >/run/parameter{number}", f"mount --bind /run/parameter{number} /proc/sys/{name}"]

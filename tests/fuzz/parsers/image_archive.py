@@ -6,15 +6,15 @@ import tarfile
 import tempfile
 from pathlib import Path
 
-from kubus.actors.kubelet.containerd.images.archive import (
+from kubus.images.errors import BuildError
+from kubus.node.images.archive import (
     ArchiveError,
     ImageDescription,
     LayerEntry,
     build_image_archive,
 )
-from kubus.actors.kubelet.containerd.images.import_check import check_archive
-from kubus.actors.kubelet.containerd.images.tar_reader import TarReader, zstd
-from kubus.images.errors import BuildError
+from kubus.node.images.import_check import check_archive
+from kubus.node.images.tar_reader import TarReader, zstd
 from tests.actors.kubelet.containerd.built import Built, folder_of, image_with_layer, tar_with
 
 BLOCK = tarfile.BLOCKSIZE

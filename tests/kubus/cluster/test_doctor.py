@@ -6,12 +6,12 @@ import json
 import pytest
 from click.testing import CliRunner
 
-from kubus.actors.kubelet.containerd.oci.handlers import CrunSelfTestResult
 from kubus.cli import main
 from kubus.cluster.machine.doctor import CAP_SYS_RESOURCE, Verdict, can_run_containers, evaluate_machine, table_rows
 from kubus.cluster.machine.install import PREREQUISITES, apt_error_message, format_missing_prerequisites, packages_of
 from kubus.cluster.machine.machine_facts import KERNEL_FEATURES, MachineFacts, cgroup_state, gather_facts
 from kubus.cluster.rootless.prerequisites import RootlessFacts
+from kubus.containerd.handlers import CrunSelfTestResult
 
 HEALTHY = MachineFacts(
     kernel=(6, 1),

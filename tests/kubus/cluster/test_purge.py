@@ -6,12 +6,12 @@ from pathlib import Path
 
 import pytest
 
-from kubus.actors.kubelet.containerd.paths import ContainerdPaths
 from kubus.api.machine.network import bridge_mac, metric_of, route_protocol, vxlan_name
 from kubus.cluster.purge import leftovers
 from kubus.cluster.purge.leftovers import Link, MachineResources, Process
 from kubus.cluster.purge.purge import PurgeError, PurgeScope, build_purge_scope, is_cluster_process, plan_purge, purge
 from kubus.cluster.purge.removal import ActionKind, PurgeAction, execute_actions
+from kubus.containerd.paths import ContainerdPaths
 from kubus.runtime.names import InvalidNameError
 from kubus.runtime.system.deletion import NotOwnedError
 from kubus.runtime.system.mountinfo import parse_mountinfo

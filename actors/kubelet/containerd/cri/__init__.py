@@ -1,1 +1,1 @@
-"""The CRI client: gRPC calls (`rpc`), message conversion (`requests`, `replies`), errors and the event stream."""
+"""Conversion of CRI messages (`requests`, `replies`), and the event stream (`subscription`)."""

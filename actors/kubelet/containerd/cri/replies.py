@@ -2,10 +2,7 @@
 
 from google.protobuf.message import DecodeError
 
-from kubus.actors.kubelet.containerd.cri.errors import was_start_cancelled_before_process_ran
 from kubus.actors.kubelet.containerd.cri.requests import REQUESTED_IMAGE_ANNOTATION
-from kubus.actors.kubelet.containerd.proto import cri_pb2 as cri
-from kubus.actors.kubelet.containerd.proto import events_pb2, task_events_pb2
 from kubus.actors.kubelet.runtime.runtime import (
     POD_NAME_LABEL,
     POD_NAMESPACE_LABEL,
@@ -16,7 +13,6 @@ from kubus.actors.kubelet.runtime.runtime import (
     ContainerStatus,
     EventKind,
     HandlerFeatures,
-    Image,
     PodSandbox,
     RuntimeEvent,
     RuntimeFeatures,
@@ -24,6 +20,9 @@ from kubus.actors.kubelet.runtime.runtime import (
     RuntimeStatus,
     SandboxStatus,
 )
+from kubus.containerd.errors import was_start_cancelled_before_process_ran
+from kubus.containerd.proto import cri_pb2 as cri
+from kubus.containerd.proto import events_pb2, task_events_pb2
 
 _CONTAINER_STATE_FROM_CRI = {
     cri.CONTAINER_CREATED: ContainerState.CREATED,
@@ -111,18 +110,6 @@ def _parse_container_user(message: cri.ContainerStatus) -> tuple[int, int, tuple
         return None
     user = message.user.linux
     return user.uid, user.gid, tuple(user.supplemental_groups)
-
-
-def parse_image(message: cri.Image) -> Image:
-    user = str(message.uid.value) if message.HasField("uid") else message.username
-    return Image(
-        id=message.id,
-        tags=tuple(message.repo_tags),
-        digests=tuple(message.repo_digests),
-        size_bytes=message.size,
-        user=user,
-        pinned=message.pinned,
-    )
 
 
 NO_RUNTIME_FEATURES = RuntimeFeatures()

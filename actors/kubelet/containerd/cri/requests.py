@@ -3,11 +3,9 @@
 import math
 from collections.abc import Mapping, Sequence
 
-from kubus.actors.kubelet.containerd.proto import cri_pb2 as cri
 from kubus.actors.kubelet.runtime.runtime import (
     ContainerSecurity,
     ContainerSpec,
-    ImageAuth,
     Mount,
     NamespaceMode,
     PortMapping,
@@ -17,6 +15,7 @@ from kubus.actors.kubelet.runtime.runtime import (
     Seccomp,
 )
 from kubus.actors.kubelet.runtime.runtime_specs import MASKED_PATHS, READONLY_PATHS
+from kubus.containerd.proto import cri_pb2 as cri
 
 _CRI_NAMESPACE_MODES = {
     NamespaceMode.POD: cri.POD,
@@ -233,17 +232,6 @@ def linux_resources(resources: Resources) -> cri.LinuxContainerResources:
         cri.HugepageLimit(page_size=size, limit=limit) for size, limit in sorted(resources.hugepage_limits.items())
     )
     return message
-
-
-def auth_config(auth: ImageAuth) -> cri.AuthConfig:
-    return cri.AuthConfig(
-        username=auth.username,
-        password=auth.password,
-        auth=auth.auth,
-        server_address=auth.server_address,
-        identity_token=auth.identity_token,
-        registry_token=auth.registry_token,
-    )
 
 
 def round_up_to_seconds(duration_s: float) -> int:

@@ -13,8 +13,8 @@ from typing import Any, Protocol
 from google.protobuf.any_pb2 import Any as AnyMessage
 
 from kubus.actors.kubelet.containerd.cri.replies import parse_runtime_event
-from kubus.actors.kubelet.containerd.proto import events_pb2
 from kubus.actors.kubelet.runtime.runtime import RuntimeEvent, RuntimeUnreachableError
+from kubus.containerd.proto import events_pb2
 
 EVENT_TOPICS = ("/tasks/start", "/tasks/exit", "/tasks/oom", "/containers/delete")
 SUBSCRIBE_TIMEOUT_S = 10.0  # for the marker to arrive, which normally takes milliseconds

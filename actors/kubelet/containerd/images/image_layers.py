@@ -9,11 +9,11 @@ import contextlib
 import json
 from collections.abc import Sequence
 
-from kubus.actors.kubelet.containerd.cri.call import Call
-from kubus.actors.kubelet.containerd.proto import cri_pb2 as cri
-from kubus.actors.kubelet.containerd.proto import snapshots_pb2 as snapshots
-from kubus.actors.kubelet.containerd.snapshotter import OVERLAYFS
 from kubus.actors.kubelet.runtime.runtime import NotInRuntimeError, RuntimeRejectedError
+from kubus.containerd.call import Call
+from kubus.containerd.proto import cri_pb2 as cri
+from kubus.containerd.proto import snapshots_pb2 as snapshots
+from kubus.containerd.snapshotter import OVERLAYFS
 
 GC_ROOT_LABEL = "containerd.io/gc.root"
 SNAPSHOT_CALL_TIMEOUT_S = 30.0  # creating a view writes only a record and a directory

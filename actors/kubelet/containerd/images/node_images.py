@@ -5,12 +5,12 @@ import contextlib
 from contextlib import AbstractAsyncContextManager
 from pathlib import Path
 
-from kubus.actors.kubelet.containerd.config import PAUSE_IMAGE
-from kubus.actors.kubelet.containerd.images import image_sharing, importer
-from kubus.actors.kubelet.containerd.images.image_store import ImageStore
-from kubus.actors.kubelet.containerd.images.unsynced_images import ImageFlushTracker
 from kubus.actors.kubelet.containerd.paths import ContainerdPaths
 from kubus.actors.kubelet.runtime.runtime import ImageAuth
+from kubus.containerd import image_sharing, importer
+from kubus.containerd.image_store import ImageStore
+from kubus.containerd.unsynced_images import ImageFlushTracker
+from kubus.node.images.image_names import PAUSE_IMAGE
 
 
 class NodeImages:

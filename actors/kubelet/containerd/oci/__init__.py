@@ -1,1 +1,1 @@
-"""OCI runtime support. `handlers` chooses between runc and crun."""
+"""OCI runtime support: the self-test and wrapper script of crun, and the configs of sandboxes."""

@@ -21,12 +21,12 @@ from kubus.actors.kubelet.containerd.oci.crun_script import (
     render_wrapper_script,
     write_wrapper_script,
 )
-from kubus.actors.kubelet.containerd.oci.handlers import CRUN, CrunSelfTestResult
 from kubus.actors.kubelet.containerd.paths import ContainerdPaths
 from kubus.actors.kubelet.runtime import pause_profile
 from kubus.actors.kubelet.runtime.cgroups import V2_SETTINGS
-from kubus.actors.kubelet.runtime.machine import CGROUP_ROOT, find_busybox, uses_cgroups
-from kubus.actors.kubelet.volumes import mounting
+from kubus.containerd.handlers import CRUN, CrunSelfTestResult
+from kubus.node import mounting
+from kubus.node.machine import CGROUP_ROOT, find_busybox, uses_cgroups
 from kubus.runtime.system import deletion
 from kubus.runtime.system.command import find_program
 

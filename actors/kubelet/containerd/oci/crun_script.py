@@ -25,8 +25,8 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from kubus.actors.kubelet.containerd.paths import ContainerdPaths
-from kubus.actors.kubelet.runtime.machine import CGROUP_ROOT
-from kubus.actors.kubelet.volumes import mounting
+from kubus.node import mounting
+from kubus.node.machine import CGROUP_ROOT
 from kubus.runtime.system import deletion
 from kubus.runtime.system.files import write_if_changed
 

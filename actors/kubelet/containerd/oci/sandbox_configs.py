@@ -8,9 +8,9 @@ from collections.abc import Mapping
 
 from google.protobuf import json_format
 
-from kubus.actors.kubelet.containerd.cri.call import READ_TIMEOUT_S, Call
-from kubus.actors.kubelet.containerd.proto import cri_pb2 as cri
 from kubus.actors.kubelet.runtime.runtime import NotInRuntimeError
+from kubus.containerd.call import READ_TIMEOUT_S, Call
+from kubus.containerd.proto import cri_pb2 as cri
 
 
 class SandboxConfigs:

@@ -19,14 +19,14 @@ from pathlib import Path
 
 import psutil
 
-from kubus.actors.kubelet.containerd.cri.call import READ_TIMEOUT_S, Call
-from kubus.actors.kubelet.containerd.oci import handlers
-from kubus.actors.kubelet.containerd.paths import SHIM_PROGRAM, ContainerdPaths, shim_socket
-from kubus.actors.kubelet.containerd.proto import containers_pb2, tasks_pb2
-from kubus.actors.kubelet.containerd.proto import cri_pb2 as cri
-from kubus.actors.kubelet.containerd.proto import leases_pb2 as leases
 from kubus.actors.kubelet.runtime.runtime import NotInRuntimeError, RuntimeRejectedError, RuntimeUnreachableError
-from kubus.runtime.linux.sockets import peer_pid
+from kubus.containerd import handlers
+from kubus.containerd.call import READ_TIMEOUT_S, Call
+from kubus.containerd.paths import SHIM_PROGRAM, ContainerdPaths, shim_socket
+from kubus.containerd.proto import containers_pb2, tasks_pb2
+from kubus.containerd.proto import cri_pb2 as cri
+from kubus.containerd.proto import leases_pb2 as leases
+from kubus.runtime.linux.sockets import listener_pid
 from kubus.runtime.system import command, deletion
 
 LEASE_DELETION_TIMEOUT_S = 60.0  # the last deletion waits for garbage collection
@@ -204,13 +204,6 @@ def _process_start_ticks(pid: int) -> float:
         return float(Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[19])
     except OSError:
         return math.inf
-
-
-def listener_pid(path: Path) -> int:
-    """Return the PID of the process that listens on a socket. Raises OSError if there is none."""
-    with socket.socket(socket.AF_UNIX) as connection:
-        connection.connect(str(path))
-        return peer_pid(connection)
 
 
 def _remove_dead_socket(path: Path) -> None:

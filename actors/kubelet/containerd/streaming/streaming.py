@@ -21,10 +21,6 @@ from typing import Any
 from google.protobuf.any_pb2 import Any as AnyMessage
 
 from kubus.actors.kubelet.containerd.cri import requests
-from kubus.actors.kubelet.containerd.cri.call import Call
-from kubus.actors.kubelet.containerd.cri.errors import is_exec_timeout
-from kubus.actors.kubelet.containerd.proto import containers_pb2, tasks_pb2
-from kubus.actors.kubelet.containerd.proto import cri_pb2 as cri
 from kubus.actors.kubelet.containerd.streaming.attach import AttachSession
 from kubus.actors.kubelet.containerd.streaming.fifo import ExecFifos
 from kubus.actors.kubelet.messages import MAX_DISCARDED_OUTPUT_BYTES
@@ -35,6 +31,10 @@ from kubus.actors.kubelet.runtime.runtime import (
     RuntimeRejectedError,
 )
 from kubus.actors.kubelet.streaming.process import OutputChunk, Process, Stdio
+from kubus.containerd.call import Call
+from kubus.containerd.errors import is_exec_timeout
+from kubus.containerd.proto import containers_pb2, tasks_pb2
+from kubus.containerd.proto import cri_pb2 as cri
 from kubus.runtime.background import spawn
 
 DEFAULT_EXEC_TIMEOUT_S = 4 * 3600.0  # used if there is no timeout; the upstream idle timeout for streams

@@ -11,7 +11,6 @@ from kubus.actors.kubelet.devices.pod_claims import DevicePreparationError
 from kubus.actors.kubelet.environment.downward import ConfigError
 from kubus.actors.kubelet.environment.files import Environment, PodFileManager
 from kubus.actors.kubelet.environment.user_ids import NoFreeIdRangeError
-from kubus.actors.kubelet.images.image_names import with_default_tag
 from kubus.actors.kubelet.images.images import ImageNotReadyError, ImagePuller
 from kubus.actors.kubelet.node.paths import KubeletPaths
 from kubus.actors.kubelet.pods import pod as pods
@@ -40,6 +39,7 @@ from kubus.actors.kubelet.runtime.slots import ContainerStartLimiter
 from kubus.actors.kubelet.stats.counters import NodeCounters, container_type
 from kubus.actors.kubelet.volumes import image_volumes
 from kubus.api.errors import ApiError
+from kubus.node.images.image_names import with_default_tag
 from kubus.runtime.clock import Clock
 from kubus.runtime.failpoint import trigger_if_armed
 from kubus.runtime.offload import is_large_data, run_in_thread_if

@@ -23,10 +23,10 @@ from kubus.actors.kubelet.pods.resize import ResizeState
 from kubus.actors.kubelet.runtime.runtime import ContainerRuntimeError
 from kubus.actors.kubelet.status.container_status import StatusInputs, TerminationReason
 from kubus.actors.kubelet.status.pod_status import KUBELET_OWNED_CONDITIONS, generate_pod_status
-from kubus.actors.kubelet.volumes import mounting
 from kubus.api.errors import DATA_ERRORS, ApiError
 from kubus.api.meta import parse_time
 from kubus.bus import BusError
+from kubus.node import mounting
 from kubus.runtime import cluster_time
 from kubus.runtime.retry_log import RetryLog
 

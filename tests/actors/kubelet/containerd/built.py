@@ -12,7 +12,15 @@ from typing import Any
 
 import pytest
 
-from kubus.actors.kubelet.containerd.images.archive import (
+from kubus.images.build_command import build, load_dockerfile
+from kubus.images.build_secrets import provide_secrets
+from kubus.images.cache import LayerCache
+from kubus.images.container import RunCommand
+from kubus.images.downloads import download
+from kubus.images.errors import BuildError
+from kubus.images.layers import Layer
+from kubus.images.runtime_mounts import prepare_mounts
+from kubus.node.images.archive import (
     LAYER_MEDIA_TYPE,
     Blob,
     ImageDescription,
@@ -22,15 +30,7 @@ from kubus.actors.kubelet.containerd.images.archive import (
     go_architecture,
     metadata_files,
 )
-from kubus.actors.kubelet.containerd.images.archive import build_image_archive as archive_of
-from kubus.images.build_command import build, load_dockerfile
-from kubus.images.build_secrets import provide_secrets
-from kubus.images.cache import LayerCache
-from kubus.images.container import RunCommand
-from kubus.images.downloads import download
-from kubus.images.errors import BuildError
-from kubus.images.layers import Layer
-from kubus.images.runtime_mounts import prepare_mounts
+from kubus.node.images.archive import build_image_archive as archive_of
 
 DEBIAN = ImageDescription(  # as distributions have it: /bin is a link
     "debian:1",

@@ -8,16 +8,11 @@ from pathlib import Path
 import pytest
 
 from kubus.actors.kubelet.containerd.child import containerd_env
-from kubus.actors.kubelet.containerd.config import (
-    DISABLED_PLUGINS,
-    PAUSE_IMAGE,
-    MachineFeatures,
-    render_config,
-    to_toml_value,
-)
-from kubus.actors.kubelet.containerd.paths import SOCKET_PATH_MAX, ContainerdPaths, containerd_paths
+from kubus.actors.kubelet.containerd.config import DISABLED_PLUGINS, MachineFeatures, render_config, to_toml_value
 from kubus.actors.kubelet.runtime import pause_profile
-from kubus.actors.kubelet.runtime.machine import CAP_SYS_RESOURCE, has_capability, parse_version
+from kubus.containerd.paths import SOCKET_PATH_MAX, ContainerdPaths, containerd_paths
+from kubus.node.images.image_names import PAUSE_IMAGE
+from kubus.node.machine import CAP_SYS_RESOURCE, has_capability, parse_version
 
 PLACES = ContainerdPaths(Path("/data"), "w1", "0a1b2c3d")
 V16 = MachineFeatures((1, 6), ("/usr/lib/cni",), may_lower_oom_score=False, apparmor=False)

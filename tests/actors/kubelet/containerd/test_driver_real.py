@@ -17,20 +17,9 @@ import msgspec
 import psutil
 import pytest
 
-from kubus.actors.kubelet.containerd.images.archive import ImageDescription, LayerEntry, build_image_archive
-from kubus.actors.kubelet.containerd.images.unsynced_images import UnflushedImageMarker
-from kubus.actors.kubelet.containerd.oci.handlers import HANDLER_NAMES
-from kubus.actors.kubelet.containerd.paths import containerd_paths, shim_socket
 from kubus.actors.kubelet.containerd.recovery.crash_cleanup import SHIM_PROGRAM, TASK_BUNDLES_SUBDIR
-from kubus.actors.kubelet.images.pull_errors import (
-    ImageNotFoundError,
-    InvalidImageNameError,
-    PullUnauthorizedError,
-    RegistryUnreachableError,
-)
 from kubus.actors.kubelet.network import network_repair
 from kubus.actors.kubelet.runtime import pause_profile
-from kubus.actors.kubelet.runtime.machine import CGROUP_ROOT
 from kubus.actors.kubelet.runtime.runtime import (
     ContainerSecurity,
     ContainerState,
@@ -46,9 +35,20 @@ from kubus.actors.kubelet.runtime.runtime import (
     RuntimeUnreachableError,
     Seccomp,
 )
-from kubus.actors.kubelet.volumes.mounting import mount_layers
 from kubus.api.machine.conntrack import parse_flows
 from kubus.cluster.purge.leftovers import find_machine_resources
+from kubus.containerd.handlers import HANDLER_NAMES
+from kubus.containerd.paths import containerd_paths, shim_socket
+from kubus.containerd.unsynced_images import UnflushedImageMarker
+from kubus.node.images.archive import ImageDescription, LayerEntry, build_image_archive
+from kubus.node.images.pull_errors import (
+    ImageNotFoundError,
+    InvalidImageNameError,
+    PullUnauthorizedError,
+    RegistryUnreachableError,
+)
+from kubus.node.machine import CGROUP_ROOT
+from kubus.node.mounting import mount_layers
 from kubus.runtime.system import deletion
 from tests import polling
 from tests.actors.kubelet.containerd.node import POD_CIDR, TOOLBOX, Node, container, running_node, sandbox, until_up

@@ -13,12 +13,12 @@ import pytest
 from kubus.actors.kubelet.containerd import external_daemon
 from kubus.actors.kubelet.containerd.child import check_external_containerd
 from kubus.actors.kubelet.containerd.external_daemon import ExternalContainerdInfo
-from kubus.actors.kubelet.containerd.paths import containerd_paths
-from kubus.actors.kubelet.containerd.proto import cri_pb2 as cri
-from kubus.actors.kubelet.runtime.paths import slice_path
 from kubus.actors.kubelet.runtime.runtime import Resources, RuntimeRejectedError
 from kubus.actors.kubelet.runtime.slices import SystemdCgroups, unit_properties
 from kubus.actors.kubelet.stats.cgroups import CgroupReader
+from kubus.containerd.paths import containerd_paths
+from kubus.containerd.proto import cri_pb2 as cri
+from kubus.node.paths import slice_path
 from tests.actors.kubelet.containerd.node import POD_CIDR, container, running_node, sandbox
 
 PLACE = "/var/lib/containerd/io.containerd.snapshotter.v1."

@@ -11,7 +11,6 @@ from urllib.parse import unquote
 import msgspec
 import pytest
 
-from kubus.actors.kubelet.containerd.images.import_check import is_image_name
 from kubus.actors.kubelet.docker import specs
 from kubus.actors.kubelet.docker.containers import ContainerMetadata, SandboxMetadata, parse_container_status
 from kubus.actors.kubelet.docker.daemon import default_socket, unsupported_daemon_reason
@@ -35,6 +34,7 @@ from kubus.actors.kubelet.runtime.runtime import (
 )
 from kubus.api.config import ClusterConfig
 from kubus.cluster.up.checks import check
+from kubus.node.images.import_check import is_image_name
 from kubus.runtime.clock import SystemClock
 from kubus.runtime.config import ConfigError, parse
 

@@ -10,10 +10,7 @@ import msgspec
 import pytest
 import structlog
 
-from kubus.actors.kubelet.containerd.images.image_sharing import pull_records_of_node
 from kubus.actors.kubelet.containerd.images.node_images import NodeImages
-from kubus.actors.kubelet.containerd.images.unsynced_images import UnflushedImageMarker
-from kubus.actors.kubelet.containerd.paths import containerd_paths
 from kubus.actors.kubelet.eviction.garbage_collection import (
     KEPT_IMAGES_REPORT_INTERVAL_S,
     MIN_IMAGE_AGE_S,
@@ -21,9 +18,12 @@ from kubus.actors.kubelet.eviction.garbage_collection import (
     ImageGCThresholds,
     kept_images_message,
 )
-from kubus.actors.kubelet.images.pull_records import PullRecords
 from kubus.actors.kubelet.runtime.runtime import Image
 from kubus.actors.kubelet.stats.usage import DiskUsage
+from kubus.containerd.image_sharing import pull_records_of_node
+from kubus.containerd.paths import containerd_paths
+from kubus.containerd.unsynced_images import UnflushedImageMarker
+from kubus.node.images.pull_records import PullRecords
 
 DIGEST = "sha256:" + "a" * 64
 FULL_DISK = DiskUsage(10**12, 0)

@@ -12,11 +12,11 @@ from pathlib import Path
 
 import pytest
 
-from kubus.actors.kubelet.containerd.images.archive import build_image_archive, list_busybox_applets, toolbox_image
-from kubus.actors.kubelet.containerd.images.image_commands import list_images_sync
-from kubus.actors.kubelet.images.pull_records import PullRecords
-from kubus.actors.kubelet.runtime.machine import find_busybox
 from kubus.api.machine.state_inventory import ImageOrigin
+from kubus.images.image_commands import list_images_sync
+from kubus.node.images.archive import build_image_archive, list_busybox_applets, toolbox_image
+from kubus.node.images.pull_records import PullRecords
+from kubus.node.machine import find_busybox
 from tests.actors.kubelet.containerd.images.private_registry import (
     AUTH,
     CONFIG,

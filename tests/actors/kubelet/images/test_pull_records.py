@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from kubus.actors.kubelet.images.pull_records import PullRecords, VerificationPolicy
 from kubus.actors.kubelet.runtime.runtime import ImageAuth, ImagePullError
+from kubus.node.images.pull_records import PullRecords, VerificationPolicy
 
 NAME, ID = "r.test:5000/team/app:1", "sha256:1"
 OWNER = ImageAuth(username="u", password="p", secret="uid-1/a/pull")

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from kubus.actors.kubelet.logs.system import (
+from kubus.node.system_logs import (
     SystemLogs,
     container_log_link_name,
     find_system_logs,

@@ -8,7 +8,7 @@ import pytest
 import structlog
 
 from kubus.actors.kubelet.node.node_network import WAITING_FOR_POD_CIDR_MESSAGE, NodeNetwork, pod_cidrs
-from kubus.actors.kubelet.runtime.errors import ContainerRuntimeError, RuntimeRejectedError, RuntimeUnreachableError
+from kubus.node.errors import ContainerRuntimeError, RuntimeRejectedError, RuntimeUnreachableError
 from tests.sim.virtual_time import run
 
 NODE = {"spec": {"podCIDR": "10.0.0.0/24"}}

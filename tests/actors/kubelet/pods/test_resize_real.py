@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from kubus.actors.kubelet.containerd.paths import containerd_paths
+from kubus.containerd.paths import containerd_paths
 from tests.actors.kubelet.real_pods import await_ready, container, pod, remove, run_pod, script, status
 from tests.cluster import Cluster
 from tests.conformance.pods import stoppable

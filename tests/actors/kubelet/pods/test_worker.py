@@ -10,12 +10,12 @@ from typing import Any
 import pytest
 
 from kubus.actors.kubelet.containerd.cri.requests import round_up_to_seconds
-from kubus.actors.kubelet.containerd.proto import cri_pb2
 from kubus.actors.kubelet.environment.files import PodFileManager
 from kubus.actors.kubelet.pods import pod as pods
 from kubus.actors.kubelet.pods.kuberuntime.backoff import Backoff
 from kubus.actors.kubelet.pods.kuberuntime.terminator import GracePeriod
 from kubus.actors.kubelet.runtime.simulated.driver import SimulatedDriver
+from kubus.containerd.proto import cri_pb2
 from kubus.runtime.clock import ManualClock
 from tests.actors.kubelet.node.world import World, scenario
 from tests.actors.kubelet.sample_pods import container, pod

@@ -11,9 +11,9 @@ import structlog
 
 from kubus.actors.kubelet.environment.environment import PodEnvironment
 from kubus.actors.kubelet.node.paths import KubeletPaths
-from kubus.actors.kubelet.volumes import mounting
 from kubus.actors.kubelet.volumes.claims import VolumeLocation
 from kubus.actors.kubelet.volumes.volumes import Volumes
+from kubus.node import mounting
 from tests.actors.kubelet.sample_pods import pod
 
 CLAIM = {"name": "claim", "persistentVolumeClaim": {"claimName": "data"}}

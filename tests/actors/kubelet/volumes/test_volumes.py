@@ -12,9 +12,10 @@ from kubus.actors.kubelet.environment.downward import ConfigError
 from kubus.actors.kubelet.environment.environment import PodEnvironment
 from kubus.actors.kubelet.node.paths import KubeletPaths
 from kubus.actors.kubelet.pods.pod import without_unused_volumes
-from kubus.actors.kubelet.volumes import atomic, content, mounting
+from kubus.actors.kubelet.volumes import atomic, content
 from kubus.actors.kubelet.volumes.content import VolumeFile
 from kubus.actors.kubelet.volumes.volumes import VolumeError, Volumes, huge_page_bytes, memory_size_limit
+from kubus.node import mounting
 from kubus.runtime.system import deletion
 from tests.actors.kubelet.sample_pods import container, pod
 from tests.real_tier import need_real

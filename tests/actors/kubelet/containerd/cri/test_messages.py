@@ -5,11 +5,7 @@ from dataclasses import replace
 import pytest
 from google.protobuf.any_pb2 import Any
 
-from kubus.actors.kubelet.containerd.cri import errors, replies, requests
-from kubus.actors.kubelet.containerd.oci.handlers import choose_userns_handler
-from kubus.actors.kubelet.containerd.proto import cri_pb2 as cri
-from kubus.actors.kubelet.containerd.proto import events_pb2, task_events_pb2
-from kubus.actors.kubelet.images import pull_errors
+from kubus.actors.kubelet.containerd.cri import replies, requests
 from kubus.actors.kubelet.runtime.runtime import (
     CONTAINER_NAME_LABEL,
     POD_NAME_LABEL,
@@ -35,6 +31,12 @@ from kubus.actors.kubelet.runtime.runtime import (
     SandboxSpec,
     Seccomp,
 )
+from kubus.containerd import errors
+from kubus.containerd.handlers import choose_userns_handler
+from kubus.containerd.image_store import parse_image
+from kubus.containerd.proto import cri_pb2 as cri
+from kubus.containerd.proto import events_pb2, task_events_pb2
+from kubus.node.images import pull_errors
 
 LABELS = {POD_NAME_LABEL: "web", POD_NAMESPACE_LABEL: "shop", POD_UID_LABEL: "u1"}
 SANDBOX = SandboxSpec(
@@ -169,9 +171,9 @@ def test_host_network_sandbox_has_no_pod_ip():
 
 
 def test_an_images_user_is_a_number_or_a_name():
-    assert replies.parse_image(cri.Image(uid=cri.Int64Value(value=0))).user == "0"
-    assert replies.parse_image(cri.Image(username="nobody")).user == "nobody"
-    assert replies.parse_image(cri.Image()).user == ""
+    assert parse_image(cri.Image(uid=cri.Int64Value(value=0))).user == "0"
+    assert parse_image(cri.Image(username="nobody")).user == "nobody"
+    assert parse_image(cri.Image()).user == ""
 
 
 def test_runtime_status_includes_the_reason_for_not_ready():

@@ -6,8 +6,8 @@ import pytest
 from google.protobuf.any_pb2 import Any
 
 from kubus.actors.kubelet.containerd.cri import subscription
-from kubus.actors.kubelet.containerd.proto import events_pb2, task_events_pb2
 from kubus.actors.kubelet.runtime.runtime import RuntimeUnreachableError
+from kubus.containerd.proto import events_pb2, task_events_pb2
 
 
 def exit_of(container_id: str) -> events_pb2.Envelope:

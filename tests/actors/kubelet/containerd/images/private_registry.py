@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 import yaml
 
-from kubus.actors.kubelet.containerd.images.archive import ImageDescription, LayerEntry, build_image_archive
+from kubus.node.images.archive import ImageDescription, LayerEntry, build_image_archive
 from kubus.testing.network import Namespace
 from tests.actors.kubelet.containerd.registry import blobs_of
 from tests.polling import eventually

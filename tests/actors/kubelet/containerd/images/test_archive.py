@@ -14,8 +14,9 @@ from pathlib import Path
 import psutil
 import pytest
 
-from kubus.actors.kubelet.containerd.images import archive
-from kubus.actors.kubelet.containerd.images.archive import (
+from kubus.node import machine
+from kubus.node.images import archive
+from kubus.node.images.archive import (
     ArchiveError,
     ImageDescription,
     LayerEntry,
@@ -23,7 +24,6 @@ from kubus.actors.kubelet.containerd.images.archive import (
     pause_image,
     toolbox_image,
 )
-from kubus.actors.kubelet.runtime import machine
 from tests.polling import eventually
 
 

@@ -10,10 +10,10 @@ import tarfile
 
 import pytest
 
-from kubus.actors.kubelet.containerd.images.archive import ArchiveError, LayerEntry, build_tar, encode_canonical_json
-from kubus.actors.kubelet.containerd.images.import_check import check_archive, verify_and_decompress
-from kubus.actors.kubelet.containerd.images.tar_reader import zstd
 from kubus.images.files import MAX_DEPTH
+from kubus.node.images.archive import ArchiveError, LayerEntry, build_tar, encode_canonical_json
+from kubus.node.images.import_check import check_archive, verify_and_decompress
+from kubus.node.images.tar_reader import zstd
 from tests.actors.kubelet.containerd.built import Built, folder_of, image_files, image_with_layer, refused, tar_with
 
 COMPRESSORS = {"none": bytes, "gzip": gzip.compress, "bzip2": bz2.compress, "xz": lzma.compress, "zstd": zstd.compress}

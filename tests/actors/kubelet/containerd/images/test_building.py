@@ -13,7 +13,6 @@ from typing import Any
 
 import pytest
 
-from kubus.actors.kubelet.containerd.images.archive import LayerEntry, build_tar
 from kubus.images.archive_writer import layer_from_tar
 from kubus.images.build_command import load_dockerfile
 from kubus.images.cache import LayerCache
@@ -23,6 +22,7 @@ from kubus.images.files import FileTree
 from kubus.images.mounts import parse_mount
 from kubus.images.permissions import RunUser
 from kubus.images.runtime_mounts import prepare_mounts
+from kubus.node.images.archive import LayerEntry, build_tar
 from tests.actors.kubelet.containerd.built import DEBIAN, Built, changed, folder_of, refused
 
 

@@ -11,12 +11,12 @@ import tarfile
 import psutil
 import pytest
 
-from kubus.actors.kubelet.containerd.images.archive import ImageDescription, LayerEntry, build_image_archive
-from kubus.actors.kubelet.containerd.images.image_commands import ImageCommandError
-from kubus.actors.kubelet.containerd.images.stale_builds import BUILD_NAME_PREFIX
-from kubus.actors.kubelet.containerd.paths import containerd_paths
-from kubus.actors.kubelet.runtime.machine import CGROUP_ROOT
+from kubus.containerd.paths import containerd_paths
 from kubus.images.build_command import build_image
+from kubus.images.image_commands import ImageCommandError
+from kubus.images.stale_builds import BUILD_NAME_PREFIX
+from kubus.node.images.archive import ImageDescription, LayerEntry, build_image_archive
+from kubus.node.machine import CGROUP_ROOT
 from tests.actors.kubelet.containerd.node import Node, running_node
 from tests.actors.kubelet.containerd.registry import PASSWORD, USER, registry
 from tests.cluster import Cluster

@@ -9,9 +9,9 @@ from http.server import SimpleHTTPRequestHandler, ThreadingHTTPServer
 
 import pytest
 
-from kubus.actors.kubelet.containerd.images.archive import LayerEntry, build_tar
 from kubus.images.downloads import is_url
 from kubus.images.errors import BuildError
+from kubus.node.images.archive import LayerEntry, build_tar
 from tests.actors.kubelet.containerd.built import Built, folder_of
 
 CONTENT = "what is served"

@@ -6,21 +6,21 @@ from pathlib import Path
 
 import pytest
 
-from kubus.actors.kubelet.containerd.images.image_commands import (
+from kubus.actors.kubelet.runtime.runtime import Container, ContainerState, Image
+from kubus.containerd.importer import parse_imported_names
+from kubus.containerd.paths import containerd_paths
+from kubus.containerd.snapshotter import import_options
+from kubus.images.image_commands import (
     ImageCommandError,
     ImageListRow,
-    build_builtin_archives,
     find_containerd_nodes,
     image_in_use_reason,
     image_list_rows,
     import_archive,
     remove_images,
 )
-from kubus.actors.kubelet.containerd.images.importer import archive_path, parse_imported_names
-from kubus.actors.kubelet.containerd.paths import containerd_paths
-from kubus.actors.kubelet.containerd.snapshotter import import_options
-from kubus.actors.kubelet.runtime.machine import find_busybox
-from kubus.actors.kubelet.runtime.runtime import Container, ContainerState, Image
+from kubus.node.images.builtin import archive_path, build_builtin_archives
+from kubus.node.machine import find_busybox
 from tests.actors.kubelet.containerd.node import POD_CIDR, TOOLBOX, container, running_node, sandbox
 
 
@@ -46,7 +46,7 @@ def test_error_without_nodes_suggests_a_remedy(tmp_path):
 def test_only_nodes_with_a_containerd_socket_are_found(tmp_path, monkeypatch):
     # If tmp_path is too long for a socket, the sockets would be in /run, where only root can write.
     monkeypatch.chdir(tmp_path)
-    monkeypatch.setattr("kubus.actors.kubelet.containerd.paths.FALLBACK_SOCKET_ROOT", Path("run"))
+    monkeypatch.setattr("kubus.containerd.paths.FALLBACK_SOCKET_ROOT", Path("run"))
     for node in ("b", "a", "simulated"):
         containerd_paths(tmp_path, node).base_dir.mkdir(parents=True)
     listening = []

@@ -6,9 +6,10 @@ from pathlib import Path
 
 import pytest
 
-from kubus.actors.kubelet.containerd.config import PAUSE_IMAGE
-from kubus.actors.kubelet.containerd.images import importer
-from kubus.actors.kubelet.containerd.images.importer import ImageImportError, archive_path
+from kubus.containerd import importer
+from kubus.containerd.importer import ImageImportError
+from kubus.node.images.builtin import archive_path
+from kubus.node.images.image_names import PAUSE_IMAGE
 
 
 @pytest.mark.parametrize(
@@ -36,7 +37,7 @@ def test_existing_archive_is_not_rebuilt(tmp_path, monkeypatch, kept, imported, 
 
     monkeypatch.setattr(importer, "import_archive", import_archive)
     monkeypatch.setattr(importer, "build_pause_archive", build)
-    monkeypatch.setattr(importer, "find_busybox", lambda: None)
+    monkeypatch.setattr(importer, "build_toolbox_archive", lambda folder: None)
     asyncio.run(importer.ensure_built_in_images(tmp_path / "socket", tmp_path, present, lambda image: nullcontext()))
     assert seen == imported
     assert len(built) == builds

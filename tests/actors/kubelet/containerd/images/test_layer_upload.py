@@ -6,11 +6,11 @@ from pathlib import Path
 
 import pytest
 
-from kubus.actors.kubelet.containerd.images.archive import LAYER_MEDIA_TYPE, Blob
-from kubus.actors.kubelet.containerd.proto import content_pb2
 from kubus.actors.kubelet.runtime.runtime import RuntimeRejectedError
+from kubus.containerd.proto import content_pb2
 from kubus.images.layers import Layer
 from kubus.images.snapshots import UPLOAD_CHUNK_BYTES, SnapshotClient
+from kubus.node.images.archive import LAYER_MEDIA_TYPE, Blob
 
 CHUNKS = 3
 

@@ -13,9 +13,9 @@ from pathlib import Path
 
 import pytest
 
-from kubus.actors.kubelet.containerd.images.archive import ImageDescription, LayerEntry, build_image_archive
-from kubus.actors.kubelet.images.pull_errors import ImageNotFoundError, PullUnauthorizedError
 from kubus.actors.kubelet.runtime.runtime import ImageAuth
+from kubus.node.images.archive import ImageDescription, LayerEntry, build_image_archive
+from kubus.node.images.pull_errors import ImageNotFoundError, PullUnauthorizedError
 from tests.actors.kubelet.containerd.images.private_registry import (
     PASSWORD,
     USER,

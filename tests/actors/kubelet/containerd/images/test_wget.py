@@ -10,19 +10,19 @@ from pathlib import Path
 
 import pytest
 
-from kubus.actors.kubelet.containerd.images import importer, wget
-from kubus.actors.kubelet.containerd.images.archive import list_busybox_applets
-from kubus.actors.kubelet.runtime.machine import find_busybox
+from kubus.node.images import builtin, wget
+from kubus.node.images.archive import list_busybox_applets
+from kubus.node.machine import find_busybox
 
 
 def test_applet_rename_changes_only_the_name_table():
     program = b"wget\0 usage: wget\0...\0wc\0wget\0which\0..."
     names = wget.APPLET, wget.RENAMED_APPLET
-    mended = importer.rename_busybox_applet(program, ["wc", "wget", "which"], *names)
+    mended = builtin.rename_busybox_applet(program, ["wc", "wget", "which"], *names)
     assert mended == b"wget\0 usage: wget\0...\0wc\0wgeT\0which\0..."
-    assert importer.rename_busybox_applet(program, ["watch", "wget", "which"], *names) is None
-    assert importer.rename_busybox_applet(program * 2, ["wc", "wget", "which"], *names) is None
-    assert importer.rename_busybox_applet(program, ["wc", "which"], *names) is None
+    assert builtin.rename_busybox_applet(program, ["watch", "wget", "which"], *names) is None
+    assert builtin.rename_busybox_applet(program * 2, ["wc", "wget", "which"], *names) is None
+    assert builtin.rename_busybox_applet(program, ["wc", "which"], *names) is None
 
 
 SLOWLY = b"abcdef" * 8
@@ -60,7 +60,7 @@ def folder(tmp_path_factory: pytest.TempPathFactory) -> Path:
     busybox = find_busybox()
     if busybox is None:
         pytest.skip("there is no static busybox")
-    mended = importer.rename_busybox_applet(
+    mended = builtin.rename_busybox_applet(
         busybox.read_bytes(), list_busybox_applets(busybox), wget.APPLET, wget.RENAMED_APPLET
     )
     assert mended is not None

@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 
 from kubus.actors.kubelet.containerd.oci.crun_script import CrunWorkarounds, render_wrapper_script, write_wrapper_script
-from kubus.actors.kubelet.containerd.paths import containerd_paths
-from kubus.actors.kubelet.runtime.machine import find_busybox
+from kubus.containerd.paths import containerd_paths
+from kubus.node.machine import find_busybox
 
 PASSWD = "root:x:0:0::/root:/bin/sh\nnobody:x:65534:65534::/nonexistent:/bin/false\n"
 TRICKY = 'FOO=a,"HOME=/trick","cwd":"/","env":["'  # what a user may write, in JSON with backslashes

@@ -16,7 +16,7 @@ from kubus.actors.kubelet.containerd.oci.crun import (
     self_test_container_spec,
 )
 from kubus.actors.kubelet.containerd.oci.crun_script import CrunWorkarounds
-from kubus.actors.kubelet.containerd.oci.handlers import (
+from kubus.containerd.handlers import (
     CrunSelfTestResult,
     HandlerMissingError,
     OciRuntime,
@@ -26,7 +26,7 @@ from kubus.actors.kubelet.containerd.oci.handlers import (
     load_handlers,
     save_handlers,
 )
-from kubus.actors.kubelet.containerd.paths import ContainerdPaths, containerd_paths
+from kubus.containerd.paths import ContainerdPaths, containerd_paths
 from tests.real_tier import need_real
 
 CRUN, RUNC = OciRuntime("crun", "/usr/bin/crun"), OciRuntime("runc")

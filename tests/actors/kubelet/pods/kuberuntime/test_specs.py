@@ -11,13 +11,13 @@ import pytest
 from kubus.actors.kubelet.containerd.cri import requests
 from kubus.actors.kubelet.environment.downward import ConfigError
 from kubus.actors.kubelet.environment.hosts import hosts_file, pod_dns_config
-from kubus.actors.kubelet.images.image_names import repository_of
 from kubus.actors.kubelet.images.images import pull_policy, split_reference, with_default_tag
-from kubus.actors.kubelet.images.pull_secrets import credentials_for_image
 from kubus.actors.kubelet.pods import qos
 from kubus.actors.kubelet.pods.kuberuntime.container_spec import NodeSettings, container_spec, hostname_of, sandbox_spec
 from kubus.actors.kubelet.runtime import runtime as rt
 from kubus.api.machine.resolver import resolv_conf
+from kubus.node.images.image_names import repository_of
+from kubus.node.images.pull_secrets import credentials_for_image
 from tests.actors.kubelet.sample_pods import container, pod
 
 NODE = NodeSettings(memory_bytes=16 * 2**30, owner="x/w1", seccomp_root=Path("/seccomp"))

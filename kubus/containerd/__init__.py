@@ -1,0 +1,1 @@
+"""The containerd client of the kubelet, the image builder, backups and purges."""

@@ -1,0 +1,54 @@
+"""Finds the processes of a node's containers without using cgroups, because a rootless cluster may have none.
+
+A container's process has one of the node's containerd snapshots as its root directory. This holds even if the
+container's shim has died. A process that has changed its root directory is not found, but it dies with the first
+process of its container.
+"""
+
+import contextlib
+import os
+from collections.abc import Collection
+
+from kubus.containerd.paths import ContainerdPaths
+from kubus.runtime.system.mountinfo import unescape_octal
+
+NATIVE_SNAPSHOTS_GLOB = "io.containerd.snapshotter.v1.native/snapshots/*"
+
+
+def container_pids(paths: ContainerdPaths, pod_uids: Collection[str] | None = None) -> list[int]:
+    """Return the PIDs of the processes in a node's containers, optionally only for the Pods in `pod_uids`."""
+    upper_directory = f"upperdir={paths.root}/"
+    native_snapshots = {identity for path in paths.root.glob(NATIVE_SNAPSHOTS_GLOB) if (identity := _inode_id(path))}
+    found = []
+    for pid in (int(name) for name in os.listdir("/proc") if name.isdigit()):
+        mounts = read_proc_file(pid, "mountinfo")
+        root = b"".join(line for line in mounts.splitlines() if line.split(b" ", 5)[4] == b"/")
+        is_overlay_snapshot = upper_directory in unescape_octal(os.fsdecode(root))
+        if not is_overlay_snapshot and not (native_snapshots and _inode_id(f"/proc/{pid}/root") in native_snapshots):
+            continue
+        # Kubus in a container may use the same paths, and this process may itself run in a Pod of another cluster.
+        if pid_namespace_depth(pid) > 1 or _inode_id(f"/proc/{pid}/root") == _inode_id("/"):
+            continue
+        if pod_uids is None or any(f"/pods/{uid}/".encode() in mounts for uid in pod_uids):
+            found.append(pid)
+    return found
+
+
+def pid_namespace_depth(pid: int) -> int:
+    """Return how many PID namespaces a process is nested below this process: 0 for none, 1 in a container."""
+    ids = read_proc_file(pid, "status").partition(b"\nNSpid:")[2].partition(b"\n")[0]
+    return max(0, len(ids.split()) - 1)
+
+
+def read_proc_file(pid: int, name: str) -> bytes:
+    with contextlib.suppress(OSError), open(f"/proc/{pid}/{name}", "rb") as file:
+        return file.read()
+    return b""  # the process has exited
+
+
+def _inode_id(path: os.PathLike[str] | str) -> tuple[int, int] | None:
+    try:
+        status = os.stat(path)
+    except OSError:  # the path no longer exists, or belongs to another user's process
+        return None
+    return status.st_dev, status.st_ino

@@ -1,0 +1,154 @@
+"""Passes imported and built images on to nodes that are created later in the same data directory.
+
+No registry has these images, and each node has a containerd of its own. A new node therefore copies them from the other
+nodes before it becomes Ready. A node that is removed exports the images that no other node has to
+DATA/nodes/image-HASH.tar, where the next new node finds them. Images that were pulled are not passed on.
+
+Imports, copies and exports exclude each other, so that a node that is starting cannot miss an image.
+"""
+
+import asyncio
+import contextlib
+import fcntl
+import hashlib
+import os
+from collections.abc import AsyncIterator
+from pathlib import Path
+
+from kubus.containerd import importer
+from kubus.containerd.paths import ContainerdPaths, containerd_paths
+from kubus.node.errors import RuntimeRejectedError
+from kubus.node.images.pull_records import PullRecords
+from kubus.node.paths import PULL_RECORDS_DIR
+from kubus.runtime.process.logging import get_logger
+from kubus.runtime.system import command
+from kubus.runtime.system.files import sync_trees
+
+LOG = get_logger("kubelet.images")
+LIST_TIMEOUT_S = 20.0  # containerd responds from memory, unless its node is lost
+LOCK_POLL_INTERVAL_S = 0.05
+EXPORTED_ARCHIVE_GLOB = "image-*.tar"  # in DATA/nodes
+
+
+@contextlib.asynccontextmanager
+async def lock_imported_images(data_dir: Path) -> AsyncIterator[None]:
+    """Hold the lock on the imported images of a data directory. The kernel releases it if the process dies."""
+    if not (data_dir / "nodes").is_dir():
+        yield
+        return
+    descriptor = os.open(data_dir / "nodes", os.O_RDONLY)
+    try:
+        while not _try_lock(descriptor):  # noqa: ASYNC110 - a blocking flock could not be cancelled
+            await asyncio.sleep(LOCK_POLL_INTERVAL_S)
+        yield
+    finally:
+        os.close(descriptor)
+
+
+def _try_lock(descriptor: int) -> bool:
+    try:
+        fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
+    except BlockingIOError:
+        return False
+    return True
+
+
+async def copy_imported_images_to_node(node: ContainerdPaths, track_write: importer.TrackImageWrite) -> None:
+    """Copy the images that were imported into other nodes, including removed nodes, to a new node.
+
+    An image that cannot be copied is logged and skipped, so that the node still starts.
+    """
+    async with lock_imported_images(node.data_dir):
+        for archive in sorted((node.data_dir / "nodes").glob(EXPORTED_ARCHIVE_GLOB)):
+            try:
+                pull_records_of_node(node).record_imported_images(await importer.import_archive(node.socket, archive))
+            except RuntimeRejectedError as error:
+                LOG.warning("could not import the image of a removed node", error=str(error))
+            else:
+                await asyncio.to_thread(sync_trees, [node.root])  # the archive is the only other copy
+                archive.unlink()
+        await _copy_images_from_other_nodes(node, track_write)
+
+
+async def _copy_images_from_other_nodes(node: ContainerdPaths, track_write: importer.TrackImageWrite) -> None:
+    """Copy imported images from the other nodes, fastest node first, so that a hung node does not block the rest."""
+    siblings = [other for other in _other_running_nodes(node) if pull_records_of_node(other).imported_image_names()]
+    missing = {
+        name for other in siblings for name in pull_records_of_node(other).imported_image_names()
+    } - pull_records_of_node(node).imported_image_names()
+    listings = [asyncio.create_task(_imported_images_of_node(other)) for other in siblings]
+    try:
+        for listing in asyncio.as_completed(listings):
+            other, names = await listing
+            missing -= {name for name in sorted(missing & names) if await _copy_image(name, other, node, track_write)}
+            if not missing:
+                return
+    finally:
+        for task in listings:
+            task.cancel()
+
+
+async def _copy_image(
+    name: str, source: ContainerdPaths, node: ContainerdPaths, track_write: importer.TrackImageWrite
+) -> bool:
+    archive = node.base_dir / "inherited.tar"
+    try:
+        await importer.export_archive(source.socket, name, archive)
+        async with track_write(name):
+            await importer.import_archive(node.socket, archive)
+    except RuntimeRejectedError as error:
+        LOG.warning("could not copy an image from another node", image=name, node=source.node, error=str(error))
+        return False
+    finally:
+        archive.unlink(missing_ok=True)
+    pull_records_of_node(node).record_imported_images([name])
+    return True
+
+
+async def export_images_no_other_node_has(node: ContainerdPaths) -> None:
+    """Export the imported images that no other node has, before this node is removed. Raises RuntimeRejectedError."""
+    async with lock_imported_images(node.data_dir):
+        records = pull_records_of_node(node)
+        unique = records.imported_image_names().difference(
+            *(pull_records_of_node(other).imported_image_names() for other in _other_running_nodes(node))
+        )
+        if unique:
+            for name in sorted(unique & await _list_image_names(node)):
+                await _export_image(name, node)
+        records.delete_imported_image_records()  # a node that is removed at the same time must not rely on this one
+
+
+async def _export_image(name: str, node: ContainerdPaths) -> None:
+    partial = node.base_dir / "bequeathed.tar"
+    await importer.export_archive(node.socket, name, partial)
+    with partial.open("rb") as file:
+        os.fsync(file.fileno())
+    partial.rename(
+        node.data_dir / "nodes" / EXPORTED_ARCHIVE_GLOB.replace("*", hashlib.sha256(name.encode()).hexdigest())
+    )
+
+
+async def _imported_images_of_node(node: ContainerdPaths) -> tuple[ContainerdPaths, set[str]]:
+    """Return (node, names of the images imported into it). The set is empty if its containerd does not respond."""
+    try:
+        return node, pull_records_of_node(node).imported_image_names() & await _list_image_names(node)
+    except RuntimeRejectedError as error:
+        LOG.warning("could not list the images of another node", node=node.node, error=str(error))
+        return node, set()
+
+
+async def _list_image_names(node: ContainerdPaths) -> set[str]:
+    try:
+        return set((await importer.run_ctr_images(node.socket, "list", "--quiet", timeout_s=LIST_TIMEOUT_S)).split())
+    except command.CommandError as error:
+        raise importer.ImageExportError(f"cannot list the images of node {node.node}: {error}") from error
+
+
+def _other_running_nodes(node: ContainerdPaths) -> list[ContainerdPaths]:
+    """Return the other nodes of the data directory whose containerd runs."""
+    found = (containerd_paths(node.data_dir, folder.name) for folder in sorted((node.data_dir / "nodes").glob("*/")))
+    return [other for other in found if other.node != node.node and other.socket.is_socket()]
+
+
+def pull_records_of_node(node: ContainerdPaths) -> PullRecords:
+    return PullRecords(node.data_dir / "nodes" / node.node / PULL_RECORDS_DIR)

@@ -1,0 +1,10 @@
+"""What the kubelet and the commands share about a real node, whichever container runtime it uses.
+
+errors, records  the exceptions and records of a container runtime
+paths            a node's directories and cgroups
+machine          detection of CNI plugins, busybox and capabilities
+mounting         tmpfs, overlay and bind mounts
+system_logs      the Pod logs in /var/log
+grpc_channel     gRPC channels to containerd and to kubelet plugins
+images/          image names, archives and pull credentials
+"""

@@ -1,0 +1,10 @@
+"""Container images, independent of the runtime that stores them.
+
+image_names                 parses and normalizes references
+pull_secrets, pull_records  control access to private images
+pull_errors                 explains a failed pull
+archive, builtin            build the pause and toolbox images
+nslookup, wget              wrapper scripts in the toolbox image
+import_check                verifies a user's archive
+tar_reader                  reads archives that may be damaged
+"""
