@@ -91,6 +91,7 @@ from kubus.actors.apiserver.storage.encryption.client import EncryptingStateClie
 from kubus.actors.apiserver.storage.encryption.keyring import Keyring
 from kubus.actors.apiserver.storage.object_leases import ObjectLeases
 from kubus.actors.apiserver.verbs.watch import BOOKMARK_PERIOD_S
+from kubus.api import features
 from kubus.api.addresses import Address, address_for_pods, apiserver_bind, processes_of
 from kubus.api.config import ApiServerConfig, AuditConfig, ClusterConfig, cluster_config_from_settings
 from kubus.api.machine.added_nodes import AddedNodes
@@ -123,6 +124,7 @@ class ApiServerActor(Actor):
 
     async def _start(self) -> None:
         config = cluster_config_from_settings(self.setup.settings)
+        features.activate(config.feature_set)
         self._config = config.apiserver
         data_dir, pki = Path(self.setup.data_dir), Path(self.setup.data_dir) / "pki"
         schema.set_cache_dir(data_dir / "cache")

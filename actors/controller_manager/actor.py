@@ -18,6 +18,7 @@ from kubus.actors.controller_manager.control_loop.metrics import ControllerMetri
 from kubus.actors.controller_manager.controllers import CONTROLLERS, ControllerRunner
 from kubus.actors.controller_manager.nodes.node_pools.machines import MachineProvisioner
 from kubus.actors.controller_manager.volumes.local_volumes.kubelets import KubeletClient
+from kubus.api import features
 from kubus.api.client import ApiClient
 from kubus.api.client.election import LeaderElector
 from kubus.api.client.events import EventBroadcaster, EventRecorder
@@ -39,6 +40,7 @@ class ControllerManagerActor(Actor):
     def __init__(self, setup: Setup):
         super().__init__(setup)
         self._config = cluster_config_from_settings(setup.settings)
+        features.activate(self._config.feature_set)
         self._api = ApiClient.of_node(self.client, setup.directory, setup.node)
         self._controller_metrics = ControllerMetrics(self.metrics)
         self.metrics.register(WorkQueueMetrics(lambda: self._runner.queues() if self._runner is not None else {}))

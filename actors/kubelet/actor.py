@@ -35,6 +35,7 @@ from kubus.actors.kubelet.status.write_slots import WriteSlots
 from kubus.actors.kubelet.streaming.handlers import StreamHandlers
 from kubus.actors.kubelet.streaming.node_router import NodeRouter
 from kubus.actors.kubelet.volumes.store_requests import HostPathRemovalHandler, VolumeStoreHandlers
+from kubus.api import features
 from kubus.api.client import ApiClient
 from kubus.api.client.events import EventBroadcaster
 from kubus.api.config import ClusterConfig, NodeConfig, cluster_config_from_settings, node_config_from_settings
@@ -67,6 +68,7 @@ class KubeletActor(Actor):
 
     async def start(self) -> None:
         self._cluster: ClusterConfig = cluster_config_from_settings(self.setup.settings)
+        features.activate(self._cluster.feature_set)
         self._config: NodeConfig = node_config_from_settings(self.setup.settings)
         self._simulated = self._config.runtime == "simulated"
         directory = self.setup.directory

@@ -41,7 +41,7 @@ from kubus.actors.proxy.policies.informers import NetworkPolicies
 from kubus.actors.proxy.policies.pod import BuiltinDns
 from kubus.actors.proxy.policies.sync import PolicySync
 from kubus.actors.proxy.sync_rate import SyncRateLimiter
-from kubus.api import addresses, cluster_dns
+from kubus.api import addresses, cluster_dns, features
 from kubus.api.addresses import address_for_pods, dns_addresses, has_dns, nodes_gateway, nodes_of_role
 from kubus.api.client import ApiClient
 from kubus.api.config import ClusterConfig, NetworkConfig, cluster_config_from_settings, node_config_from_settings
@@ -115,6 +115,7 @@ class ProxyActor(Actor):
     def __init__(self, setup: Setup) -> None:
         super().__init__(setup)
         config = cluster_config_from_settings(setup.settings)
+        features.activate(config.feature_set)
         self.api = ApiClient.of_node(self.client, setup.directory, setup.node)
         self.network = config.network
         own = node_config_from_settings(setup.settings)

@@ -26,6 +26,7 @@ from kubus.actors.scheduler.metrics import SchedulerMetrics
 from kubus.actors.scheduler.pod_info.cached_pod import CachedPod, compact_pod
 from kubus.actors.scheduler.preemption.victim_deletion import VictimDeleter
 from kubus.actors.scheduler.queue import MAX_BACKOFF_S
+from kubus.api import features
 from kubus.api.client import ApiClient
 from kubus.api.client.election import LeaderElector, NotLeader
 from kubus.api.client.events import EventBroadcaster, EventRecorder
@@ -58,7 +59,9 @@ class SchedulerActor(Actor):
         self.core = SchedulerCore(seed=setup.settings.get("seed", environment.random().getrandbits(63)))
         self.broadcaster = EventBroadcaster(self.api, self.clock)
         self.recorder = EventRecorder(self.broadcaster, SCHEDULER_NAME, setup.node, self.clock)
-        controllers = cluster_config_from_settings(setup.settings).controllers
+        config = cluster_config_from_settings(setup.settings)
+        features.activate(config.feature_set)
+        controllers = config.controllers
         self.elector = LeaderElector(
             self.api,
             LEADER_LEASE_NAME,

@@ -2,6 +2,7 @@
 
 client/                            API client over the bus, leader election, Event recording
 errors                             API errors and their `Status` objects
+features/                          Kubernetes versions and feature gates
 meta, names, selectors, quantity   object metadata, name validation, label and field selectors, quantities
 manifest_yaml                      the released interface to the YAML reader in `runtime.user_files`
 monitoring/                        the metrics endpoints of components, and their addresses

@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import Any, Self, TypeVar
 
 import orjson
+from msgspec.structs import replace
 
 from kubus.actors.apiserver.messages import ApiReply, ApiRequest
 from kubus.actors.apiserver.resources import schema
@@ -57,9 +58,17 @@ class InProcessCluster:
     """
 
     def __init__(
-        self, *, nodes: int = 3, control_plane_nodes: int = 1, seed: int = 0, config: ClusterConfig | None = None
+        self,
+        *,
+        nodes: int = 3,
+        control_plane_nodes: int = 1,
+        seed: int = 0,
+        config: ClusterConfig | None = None,
+        **settings: Any,
     ) -> None:
-        self.config = setup.with_fixed_defaults(config or setup.default_config(nodes, control_plane_nodes))
+        """`settings` replace top-level keys of the config, such as `kubernetes_version` and `feature_gates`."""
+        config = replace(config or setup.default_config(nodes, control_plane_nodes), **settings)
+        self.config = setup.with_fixed_defaults(config)
         self.world = World(seed)
         self.network = self.world.network
         self.feed = ChangeFeed()
