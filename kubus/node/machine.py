@@ -11,7 +11,7 @@ from pathlib import Path
 from kubus.runtime.system.user_namespace import is_in_user_namespace
 
 CGROUP_ROOT = Path("/sys/fs/cgroup")
-BUSYBOX_PATHS = ("/bin/busybox", "/usr/bin/busybox")
+BUSYBOX_PATHS = ("/bin/busybox", "/usr/bin/busybox", "/usr/sbin/busybox", "/bin/busybox.static")  # also Fedora, Alpine
 CNI_BIN_DIRS = ("/opt/cni/bin", "/usr/lib/cni", "/usr/libexec/cni")  # upstream's, Debian's and Fedora's
 CNI_PLUGINS = ("bridge", "host-local", "loopback")
 

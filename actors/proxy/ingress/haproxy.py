@@ -194,7 +194,7 @@ def _unprivileged_haproxy() -> list[str]:
     haproxy, setpriv = find_program("haproxy"), find_program("setpriv")
     if haproxy is None or setpriv is None:
         program, package = ("haproxy", "haproxy") if haproxy is None else ("setpriv", "util-linux")
-        raise CommandError(f"{program} is not installed; run `sudo apt-get install {package}`")
+        raise CommandError(f"{program} is not installed; install the package {package}")
     user = [f"--reuid={HAPROXY_USER_ID}", f"--regid={HAPROXY_USER_ID}", "--clear-groups"]
     return [setpriv, *user, "--no-new-privs", "--pdeathsig=KILL", haproxy]
 

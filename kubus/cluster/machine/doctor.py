@@ -10,7 +10,7 @@ from enum import Enum
 
 from kubus.api.machine.resolver import is_unreachable
 from kubus.cluster.machine import confinement, kubectl
-from kubus.cluster.machine.install import prerequisites_for
+from kubus.cluster.machine.install import installation_command, prerequisites_for
 from kubus.cluster.machine.machine_facts import KERNEL_FEATURES, MachineFacts
 from kubus.cluster.rootless import prerequisites
 from kubus.containerd import handlers
@@ -219,11 +219,7 @@ def _check_programs(facts: MachineFacts) -> list[Check]:
     for need in prerequisites_for(root=facts.root):
         version = facts.versions.get(need.name, "")
         verdict = Verdict.DEGRADED if need.optional or need.package == "busybox-static" else Verdict.MISSING
-        how = (
-            f"apt-get install {need.package}"
-            if facts.apt
-            else (f"install the equivalent of the Debian package {need.package}")
-        )
+        how = installation_command([need.package], facts.package_manager)
         there = facts.programs.get(need.name, False)
         checks.append(
             _make_check_result(

@@ -11,7 +11,7 @@ raises `InstallError` with a one-line remedy.
 import os
 import shutil
 import subprocess
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -78,6 +78,47 @@ ROOTLESS_PREREQUISITES = (
 )
 
 
+@dataclass(frozen=True, slots=True)
+class PackageManager:
+    install: str  # the arguments that precede the packages
+    renamed_packages: Mapping[str, str]  # by Debian's name
+
+
+# Kubus runs only apt-get. For the others, it prints the command.
+PACKAGE_MANAGERS = {
+    "apt-get": PackageManager("install", {}),
+    "dnf": PackageManager(
+        "install",
+        {"busybox-static": "busybox", "conntrack": "conntrack-tools", "iproute2": "iproute", "uidmap": "shadow-utils"},
+    ),
+    "pacman": PackageManager(
+        "-S",
+        {
+            "busybox-static": "busybox",
+            "conntrack": "conntrack-tools",
+            "containernetworking-plugins": "cni-plugins",
+            "uidmap": "shadow",
+        },
+    ),
+    "apk": PackageManager(
+        "add", {"conntrack": "conntrack-tools", "containernetworking-plugins": "cni-plugins", "uidmap": "shadow-subids"}
+    ),
+}
+
+
+def find_package_manager() -> str:
+    """Return this machine's key in PACKAGE_MANAGERS, or an empty string."""
+    return next(filter(find_program, PACKAGE_MANAGERS), "")
+
+
+def installation_command(packages: Sequence[str], manager: str) -> str:
+    """Return the command that installs the equivalents of Debian packages, or a description if there is no manager."""
+    if not manager:
+        return f"install the equivalent of Debian's {' '.join(packages)}"
+    known = PACKAGE_MANAGERS[manager]
+    return " ".join([manager, known.install, *(known.renamed_packages.get(name, name) for name in packages)])
+
+
 def prerequisites_for(*, root: bool) -> tuple[Prerequisite, ...]:
     return PREREQUISITES if root else (*PREREQUISITES, *ROOTLESS_PREREQUISITES)
 
@@ -93,24 +134,21 @@ def packages_of(needs: Sequence[Prerequisite]) -> list[str]:
     return list(dict.fromkeys(need.package for need in needs))
 
 
-def format_missing_prerequisites(needs: Sequence[Prerequisite], root: bool, apt: bool) -> str:
+def format_missing_prerequisites(needs: Sequence[Prerequisite], root: bool, manager: str) -> str:
     """Return a one-line message with the missing prerequisites and how to install them, or an empty string."""
     if not needs:
         return ""
-    names = ", ".join(need.name for need in needs)
-    packages = " ".join(packages_of(needs))
-    if apt:
-        how = f"`kubus up --install-missing`, or `{'' if root else 'sudo '}apt-get install {packages}`"
-    else:
-        how = f"install the equivalent of the Debian packages {packages}"
-    return f"real nodes need {names}: {how}"
+    remedy = installation_command(packages_of(needs), manager)
+    if manager:
+        remedy = f"`{'' if root else 'sudo '}{remedy}`"
+    if manager == "apt-get":
+        remedy = f"`kubus up --install-missing`, or {remedy}"
+    return f"real nodes need {', '.join(need.name for need in needs)}: {remedy}"
 
 
 def describe_missing_prerequisites() -> str:
     """Return a one-line message with the prerequisites that this machine and user lack, or an empty string."""
-    return format_missing_prerequisites(
-        missing_prerequisites(), root=os.geteuid() == 0, apt=find_program("apt-get") is not None
-    )
+    return format_missing_prerequisites(missing_prerequisites(), root=os.geteuid() == 0, manager=find_package_manager())
 
 
 def install_missing(report: Callable[[str], None] = lambda line: None) -> list[str]:
@@ -176,9 +214,7 @@ def _install_required_packages(report: Callable[[str], None]) -> list[str]:
     if not _can_run_as_root():
         raise InstallError(f"only root can install {' '.join(packages)}, and sudo is not installed")
     if find_program("apt-get") is None:
-        raise InstallError(
-            f"this machine has no apt-get; manually install the equivalent of the Debian packages {' '.join(packages)}"
-        )
+        raise InstallError(f"Kubus installs packages only with apt-get, and {describe_missing_prerequisites()}")
     _install_with_progress(packages, report)
     still = missing_prerequisites()
     if still:

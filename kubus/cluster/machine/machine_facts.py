@@ -21,7 +21,7 @@ from kubus.actors.kubelet.containerd.oci import crun
 from kubus.api.machine.ipv6 import has_ipv6
 from kubus.api.machine.resolver import node_dns, resolver_file
 from kubus.cluster.machine import confinement, kubectl
-from kubus.cluster.machine.install import prerequisites_for
+from kubus.cluster.machine.install import find_package_manager, prerequisites_for
 from kubus.cluster.rootless import delegation, prerequisites
 from kubus.cluster.rootless.prerequisites import RootlessFacts
 from kubus.containerd import handlers
@@ -59,7 +59,7 @@ class MachineFacts:
     dual_stack: bool = False  # whether the config is dual-stack
     process_limit: int = -1  # -1 means unlimited
     data_dir: str = ""
-    apt: bool = True
+    package_manager: str = "apt-get"
     kubectl_path: str = ""
     kubectl_minor: int | None = None
     rootless: RootlessFacts = RootlessFacts()  # gathered only for an ordinary user
@@ -90,7 +90,7 @@ def gather_facts(
         "ports_taken": [port for address, port in ports if port and not _is_port_free(address, port)],
         "data_dir": str(data_dir),
         "expressions": self_check.run_self_check(),
-        "apt": find_program("apt-get") is not None,
+        "package_manager": find_package_manager(),
         "dual_stack": dual_stack,
         "kubectl_path": kubectl.find_kubectl() or "",
         "kubectl_minor": kubectl.installed_minor_version(),

@@ -164,16 +164,16 @@ def test_facts_of_this_machine_can_be_gathered(tmp_path):
 def test_message_lists_missing_prerequisites():
     needs = [need for need in PREREQUISITES if need.package in ("containerd", "runc")]
     assert packages_of(needs) == ["containerd", "runc"]
-    line = format_missing_prerequisites(needs, root=True, apt=True)
+    line = format_missing_prerequisites(needs, root=True, manager="apt-get")
     assert "\n" not in line
     assert "kubus up --install-missing" in line
     assert "apt-get install containerd runc" in line
-    assert format_missing_prerequisites(needs, root=False, apt=True).endswith(
+    assert format_missing_prerequisites(needs, root=False, manager="apt-get").endswith(
         "`sudo apt-get install " + " ".join(packages_of(needs)) + "`"
     )
-    assert "--install-missing" not in format_missing_prerequisites(needs, root=True, apt=False)
-    assert format_missing_prerequisites([], root=False, apt=True) == ""
-    assert format_missing_prerequisites([], root=True, apt=True) == ""
+    assert "--install-missing" not in format_missing_prerequisites(needs, root=True, manager="")
+    assert format_missing_prerequisites([], root=False, manager="apt-get") == ""
+    assert format_missing_prerequisites([], root=True, manager="apt-get") == ""
 
 
 def test_apt_error_message_is_passed_on():

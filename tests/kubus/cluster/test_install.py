@@ -135,3 +135,23 @@ def test_kubectl_is_not_installed_without_the_option(distribution: Distribution)
 
 def test_the_skew_is_measured_from_the_version_that_the_api_server_reports():
     assert int(MINOR) == kubectl.SERVER_MINOR_VERSION
+
+
+@pytest.mark.parametrize(
+    ("manager", "remedy"),
+    [
+        ("dnf", "`dnf install iproute containernetworking-plugins busybox`"),
+        ("pacman", "`pacman -S iproute2 cni-plugins busybox`"),
+        ("apk", "`apk add iproute2 cni-plugins busybox-static`"),
+        ("zypper", "install the equivalent of Debian's iproute2 containernetworking-plugins busybox-static"),
+    ],
+)
+def test_other_distributions_get_their_own_package_names(monkeypatch, manager, remedy):
+    packages = ("iproute2", "containernetworking-plugins", "busybox-static")
+    missing = [need for need in install.PREREQUISITES if need.package in packages]
+    monkeypatch.setattr(install, "missing_prerequisites", lambda: missing)
+    monkeypatch.setattr(install, "find_program", lambda name: name if name == manager else None)
+    monkeypatch.setattr(install.os, "geteuid", lambda: 0)
+    with pytest.raises(install.InstallError) as refusal:
+        install.install_missing()
+    assert str(refusal.value).endswith(remedy)
