@@ -1,12 +1,15 @@
-"""Simulated clusters without the calls that only Linux has. tests/imitated_macos hides them."""
+"""Simulated clusters, envtest, exploration and the pytest plugin, while tests/imitated_macos hides Linux's calls."""
 
 import subprocess
 import sys
 
 import pytest
 
+from tests import installed
 from tests.cluster import Cluster
-from tests.pages import ROOT
+from tests.e2e.test_explore import FIXED
+from tests.envtest.control_plane import ControlPlane, create_assets, programs_in
+from tests.pages import ROOT, examples
 
 CALLS_AS_KUBUS = """
 __name__ = "kubus.probe"
@@ -53,3 +56,20 @@ def test_a_simulated_cluster_serves_kubectl_and_is_saved_and_purged(tmp_path):
     finally:
         cluster.purge()
         cluster.forget()
+
+
+def test_envtest_serves_large_responses_and_runs_controllers(tmp_path):
+    with ControlPlane(programs_in(create_assets(tmp_path, "--controllers")), tmp_path) as plane:
+        assert "view" in plane.admin.names("/apis/rbac.authorization.k8s.io/v1/clusterroles")
+        assert plane.admin.names("/api/v1/nodes") == ["w1-0", "w1-1", "w1-2"]
+        assert [plane.stop("kube-apiserver"), plane.stop("etcd")] == [0, 0]
+
+
+@pytest.mark.timeout(600)
+def test_the_pytest_plugin_explores_an_operator(tmp_path):
+    (example,) = examples("fault-exploration.md", "In pytest")
+    (tmp_path / "test_example.py").write_text(example)
+    (tmp_path / "my_operator.py").write_text(FIXED)
+    command = [installed.bin_directory() / "python", "-m", "pytest", "--disable-plugin-autoload", "-p", "kubus"]
+    result = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True)
+    assert result.returncode == 0 and "1 passed" in result.stdout, result.stdout + result.stderr
