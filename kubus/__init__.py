@@ -6,7 +6,8 @@ Kubernetes API through `ApiClient`, `Informer` and `WorkQueue`.
 A request that the Kubernetes API rejects raises `ApiError`. A failed call on the message bus raises a subclass of
 `BusError`, of which `Unavailable`, `Overloaded` and `DeadlineExceeded` are transient.
 
-The names in `__all__` are stable across releases. All submodules are internal. See docs/guides/python.md for examples.
+The names in `__all__` are stable across releases. `kubus.api_types` has the types of Kubernetes objects, for use with
+`ResourceName`. All other submodules are internal. See docs/guides/python.md for examples.
 """
 
 # Each name is imported on first use, which keeps `import kubus` fast. `__init__.pyi` lists them for type checkers.
@@ -23,6 +24,7 @@ _PLACES = {
     "NotSteady": "kubus.chaos.steady_state",
     "Overloaded": "kubus.bus.errors",
     "RemoteError": "kubus.bus.errors",
+    "ResourceName": "kubus.runtime.objects",
     "Unavailable": "kubus.bus.errors",
     "WorkQueue": "kubus.runtime.workqueue",
     "connect": "kubus.cluster.client.connection",

@@ -13,4 +13,5 @@ from kubus.cluster.client.method_calls import NotRunning as NotRunning
 from kubus.own_actor import Actor as Actor
 from kubus.own_actor import method as method
 from kubus.runtime.informer import Informer as Informer
+from kubus.runtime.objects import ResourceName as ResourceName
 from kubus.runtime.workqueue import WorkQueue as WorkQueue

@@ -31,6 +31,7 @@ from kubus.runtime.actor import CannotServe, Setup
 from kubus.runtime.clock import ClusterClock
 from kubus.runtime.informer import Informer
 from kubus.runtime.messages import Health, HealthRequest
+from kubus.runtime.objects import ObjectT, ResourceName
 from kubus.runtime.own_methods import (
     OPERATOR_ROLES,
     CustomMethodInfo,
@@ -116,16 +117,21 @@ class Actor(RuntimeActor):
         self.publisher.publish(f"{self.setup.role}.{topic}", msgspec.to_builtins(body))
 
     def informer(
-        self, resource: str, namespace: str | None = None, *, label_selector: str = "", field_selector: str = ""
-    ) -> Informer:
+        self,
+        resource: ResourceName[ObjectT] | str,
+        namespace: str | None = None,
+        *,
+        label_selector: str = "",
+        field_selector: str = "",
+    ) -> Informer[ObjectT]:
         """Start and return an informer, a watch-driven cache of a resource such as "pods" or "deployments.apps"."""
         source = self.api.source(resource, namespace, label_selector=label_selector, field_selector=field_selector)
-        informer = AccessAwareInformer(self.__access, source, name=resource, log=self.log, clock=self.clock)
+        informer = AccessAwareInformer(self.__access, source, name=str(resource), log=self.log, clock=self.clock)
         self.spawn(informer.run(), f"informer {resource}")
         return informer
 
     async def reconcile(
-        self, informer: Informer, work: Work, *, queue: WorkQueue | None = None, workers: int = WORKERS
+        self, informer: Informer[Any], work: Work, *, queue: WorkQueue | None = None, workers: int = WORKERS
     ) -> None:
         """Call `work(key)` for each object in the informer and after each change, until canceled.
 

@@ -10,11 +10,12 @@ collection is watched in the meantime, because the list's version could otherwis
 
 import asyncio
 from collections.abc import AsyncIterator, Callable, Collection, Iterable, Mapping
-from typing import Any, NamedTuple, Protocol, runtime_checkable
+from typing import Any, Generic, NamedTuple, Protocol, runtime_checkable
 
 from kubus.bus import BusError
 from kubus.runtime import cluster_time, environment
 from kubus.runtime.clock import Clock
+from kubus.runtime.objects import Object, ObjectT, ReadOnlyObject
 from kubus.runtime.offload import is_large_data, run_in_thread_if
 from kubus.runtime.process.logging import get_logger
 from kubus.runtime.retry_log import RetryLog
@@ -24,10 +25,9 @@ MAX_BACKOFF_S = 10.0
 RELIST_BATCH_SIZE = 100  # listed objects to process before yielding to the event loop, with `in_slices`
 HEALTHY_AFTER_S = 5.0  # a watch that lasted this long resets the backoff
 
-Object = dict[str, Any]
-Handler = Callable[[str, Object | None, Object | None], None]
+Handler = Callable[[str, ObjectT | None, ObjectT | None], None]
 Transform = Callable[[Object], Object]
-Lookup = Callable[[str], Object | None]
+Lookup = Callable[[str], Any]  # returns the cached object for a key, or None
 
 
 class VersionExpiredError(Exception):
@@ -38,13 +38,13 @@ class ListWatchError(Exception):
     """A list or watch request failed or was rejected. The informer retries it later."""
 
 
-class ListerWatcher(Protocol):
+class ListerWatcher(Protocol[ObjectT]):
     """A collection that can be listed and watched. Keys are strings, versions opaque."""
 
-    async def list(self) -> tuple[dict[str, Object], str]:
+    async def list(self) -> tuple[dict[str, ObjectT], str]:
         """Return all objects by key, and the version to watch from. Raises ListWatchError or BusError."""
 
-    def watch(self, version: str) -> AsyncIterator[tuple[str, Object | None, str]]:
+    def watch(self, version: str) -> AsyncIterator[tuple[str, ObjectT | None, str]]:
         """Yield a (key, object, version) tuple for each change. The object is None for a deletion.
 
         A tuple with an empty key is a bookmark. Raises VersionExpiredError, ListWatchError or BusError.
@@ -54,7 +54,7 @@ class ListerWatcher(Protocol):
 class ListedPage(NamedTuple):
     """A part of a list. All pages of one list have the same version."""
 
-    objects: dict[str, Object]
+    objects: dict[str, Any]
     version: str
     is_last: bool
 
@@ -67,7 +67,7 @@ class PagedLister(Protocol):
         """Yield the collection in pages. An object that has not changed may be taken from `cached`."""
 
 
-async def _list_pages(source: ListerWatcher, cached: Lookup) -> AsyncIterator[ListedPage]:
+async def _list_pages(source: ListerWatcher[Any], cached: Lookup) -> AsyncIterator[ListedPage]:
     if isinstance(source, PagedLister):
         async for page in source.list_pages(cached):
             yield page
@@ -100,9 +100,15 @@ class TransformingListerWatcher:
         return await run_in_thread_if(self._is_expensive and is_large_data(found), self._transform, found)
 
 
-class Informer:
+class Informer(Generic[ObjectT]):
     def __init__(
-        self, source: ListerWatcher, *, name: str, log: Any = None, clock: Clock | None = None, in_slices: bool = False
+        self,
+        source: ListerWatcher[ObjectT],
+        *,
+        name: str,
+        log: Any = None,
+        clock: Clock | None = None,
+        in_slices: bool = False,
     ):
         """Create an informer. Other tasks may see a partly updated cache between the pages of a list.
 
@@ -113,16 +119,16 @@ class Informer:
         self._log = log or get_logger()
         self.name = name
         self._clock = clock
-        self._objects: dict[str, Object] = {}
+        self._objects: dict[str, ObjectT] = {}
         self._version = ""
-        self._handlers: list[Handler] = []
-        self._initial_list_handlers: list[Handler] = []
-        self._indexes: dict[str, tuple[Callable[[Object], Iterable[str]], dict[str, dict[str, None]]]] = {}
+        self._handlers: list[Handler[ObjectT]] = []
+        self._initial_list_handlers: list[Handler[ObjectT]] = []
+        self._indexes: dict[str, tuple[Callable[[ObjectT], Iterable[str]], dict[str, dict[str, None]]]] = {}
         self._synced = asyncio.Event()
         self._complete = asyncio.Event()
         self.relists = 0
 
-    def on_change(self, handler: Handler, *, after_sync: bool = False) -> None:
+    def on_change(self, handler: Handler[ObjectT], *, after_sync: bool = False) -> None:
         """Call `handler(key, old, new)` after each change to the cache. `new` is None for a deletion.
 
         With `after_sync`, the handler is not called until the initial list is complete.
@@ -131,24 +137,24 @@ class Informer:
         if not after_sync:
             self._initial_list_handlers.append(handler)
 
-    def add_index(self, name: str, values: Callable[[Object], Iterable[str]]) -> None:
+    def add_index(self, name: str, values: Callable[[ObjectT], Iterable[str]]) -> None:
         """Add an index, which also covers cached objects. The function `values` returns an object's index keys."""
         keys_by_value: dict[str, dict[str, None]] = {}
         self._indexes[name] = (values, keys_by_value)
         for key, found in self._objects.items():
             _add_to_index(keys_by_value, key, values(found))
 
-    def by_index(self, name: str, value: str) -> list[Object]:
+    def by_index(self, name: str, value: str) -> list[ObjectT]:
         keys = self._indexes[name][1].get(value)
         return [self._objects[key] for key in keys] if keys else []
 
     def count_by_index(self, name: str, value: str) -> int:
         return len(self._indexes[name][1].get(value, ()))
 
-    def get(self, key: str) -> Object | None:
+    def get(self, key: str) -> ObjectT | None:
         return self._objects.get(key)
 
-    def list(self) -> Collection[Object]:
+    def list(self) -> Collection[ObjectT]:
         return self._objects.values()
 
     def keys(self) -> Collection[str]:
@@ -260,7 +266,7 @@ class Informer:
         return version
 
     async def _apply_changes(
-        self, changes: Mapping[str, Object | None], skipped: Collection[str] = (), *, in_slices: bool = False
+        self, changes: Mapping[str, ObjectT | None], skipped: Collection[str] = (), *, in_slices: bool = False
     ) -> None:
         for number, (key, found) in enumerate(changes.items(), 1):
             if key not in skipped:
@@ -274,7 +280,7 @@ class Informer:
             if key:
                 self._update_cache(key, found)
 
-    def _update_cache(self, key: str, new: Object | None) -> None:
+    def _update_cache(self, key: str, new: ObjectT | None) -> None:
         old = self._objects.get(key)
         if old is new:
             return
@@ -308,7 +314,7 @@ def _remove_from_index(keys_by_value: dict[str, dict[str, None]], key: str, valu
                 del keys_by_value[value]
 
 
-def _object_version(found: Object) -> Any:
+def _object_version(found: ReadOnlyObject) -> Any:
     """Return a value that identifies an object's version: its UID and resourceVersion, or the object itself."""
     metadata = found.get("metadata")
     if not isinstance(metadata, dict) or "resourceVersion" not in metadata:

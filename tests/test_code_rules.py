@@ -14,6 +14,7 @@ LINKED = ("bus", "runtime", "actors")  # top-level directories that kubus/ links
 FILE_LINES, FUNCTION_LINES = 600, 70
 VAGUE_NAMES = {"utils", "util", "helpers", "helper", "common", "misc", "manager"}
 BANNED_MODULES = {"pickle", "marshal", "shelve", "dill"}  # nothing that a peer sends is ever unpickled
+GENERATED = re.compile(r"(_pb2|_pb2_grpc|/api_types/\w+_v\d\w*)\.py$")
 BANNED_CALLS = {"eval"}
 IMPORTED = re.compile(r"^ *from (kubus\.[\w.]+) import (?:\(([^)]*)\)|(.*))", re.M)
 HAND_SOCKETS_OVER = {"aiohttp", "aiohappyeyeballs"}  # to the loop, for TLS
@@ -22,7 +23,7 @@ HAND_SOCKETS_OVER = {"aiohttp", "aiohappyeyeballs"}  # to the loop, for TLS
 def sources() -> list[Path]:
     found = [path for top in (*LINKED, "kubus") for path in sorted((ROOT / top).rglob("*.py"))]
     found = [path for path in found if path.resolve() == path and "former_names" not in path.parts]
-    return [path for path in found if not path.name.endswith(("_pb2.py", "_pb2_grpc.py"))]
+    return [path for path in found if not GENERATED.search(str(path))]
 
 
 @functools.cache
@@ -315,3 +316,15 @@ def test_only_one_module_loads_the_c_library(trees):
     """mypy with `--platform darwin` finds Linux-only calls of the standard library, but not those through ctypes."""
     loaders = {str(path) for path, tree in trees.items() for node in nodes(tree) if getattr(node, "attr", "") == "CDLL"}
     assert loaders == {"runtime/linux/libc.py"}
+
+
+def test_generated_types_are_imported_only_for_type_checking(trees):
+    """Importing them would add to the start time and the memory of an actor."""
+    statements = [(path, node) for path, tree in trees.items() for node in tree.body]
+    unconditional = [(path, node) for path, node in statements if isinstance(node, ast.Import | ast.ImportFrom)]
+    assert [path for path, node in unconditional for _, name in imports(node) if name.startswith("api_types")] == []
+
+
+def test_object_is_defined_once():
+    defining = [path for path in sources() if "\nObject = " in path.read_text()]
+    assert defining == [ROOT / "runtime/objects.py"], "import Object from kubus.api.meta"

@@ -24,8 +24,8 @@ MENDED = {
     "pyjwt": ("2.13.0", "CVE-2026-48526"),
     "pynacl": ("1.6.2", "CVE-2025-69277"),
 }
-# Imported without a requirement: from Python 3.14's library, by the pytest plugin, and from extras.
-NOT_REQUIRED = {"kubus", "compression", "pytest", "nacl", "grpc_tools"}
+# Imported without a requirement: from Python 3.14's library, by the pytest plugin, from extras, and only by mypy.
+NOT_REQUIRED = {"kubus", "compression", "pytest", "nacl", "grpc_tools", "typing_extensions"}
 
 
 def requirements() -> list[Requirement]:

@@ -69,7 +69,6 @@ from kubus.actors.apiserver.request.handler import RequestHandler
 from kubus.actors.apiserver.request.key_rotation import KeyRotationHandler, PeerKeyFetcher
 from kubus.actors.apiserver.request.kubelets import BusKubeletClient
 from kubus.actors.apiserver.request.server import Server
-from kubus.actors.apiserver.resources import schema
 from kubus.actors.apiserver.resources.bootstrap.endpoint_reconciler import EndpointReconciler, peer_api_servers
 from kubus.actors.apiserver.resources.bootstrap.kubernetes_service import is_reachable_from_pods
 from kubus.actors.apiserver.resources.bootstrap.system_objects import (
@@ -127,7 +126,6 @@ class ApiServerActor(Actor):
         features.activate(config.feature_set)
         self._config = config.apiserver
         data_dir, pki = Path(self.setup.data_dir), Path(self.setup.data_dir) / "pki"
-        schema.set_cache_dir(data_dir / "cache")
         self._first, *others = processes_of(config, "apiserver", self.setup.node)
         self._is_shared = bool(others)
         listener = self._open_listening_socket(*apiserver_bind(config, self.setup.node))
@@ -159,6 +157,7 @@ class ApiServerActor(Actor):
                 config.apiserver.service_account_extend_token_expiration,
             ),
             data_dir=data_dir,
+            cache_dir=data_dir / "cache",
             static_tokens=StaticTokenAuthenticator(pki / "tokens.csv"),
             issuers=tuple(map(self._create_oidc_authenticator, access.issuers)),
             anonymous_paths=access.anonymous_paths,

@@ -28,6 +28,7 @@ from kubus.api.machine import ipv6
 from kubus.api.machine.conntrack import local_addresses
 from kubus.api.machine.network import load_balancer_label, metric_of
 from kubus.runtime.linux.sockets import open_link_layer
+from kubus.runtime.objects import Object
 from kubus.runtime.system.command import CommandError, run
 
 ETHERTYPE_ARP = 0x0806
@@ -86,8 +87,6 @@ def _mac_to_bytes(hardware: str) -> bytes:
 
 ADDRESS_CHECK_PERIOD_S = 2.0  # how often to restore addresses that another program removed
 ANNOUNCEMENTS_PER_ADDRESS = 2  # per address, one in each check, because the first may be lost
-
-Object = dict[str, Any]
 
 
 class _ServiceAnnouncement(NamedTuple):

@@ -37,6 +37,7 @@ from kubus.api.config import ClusterConfig
 from kubus.api.machine import nftables
 from kubus.api.machine.network import instance_id, proxy_table
 from kubus.api.objects import ingress
+from kubus.runtime.objects import Object
 from kubus.runtime.system.command import CommandError, run
 from kubus.runtime.system.files import write_if_changed
 
@@ -47,7 +48,6 @@ FIRST_UNPRIVILEGED_PORT = 1024
 FALLBACK_OFFSETS = range(8000, 8020)  # added to a privileged port that is unavailable, so 80 becomes 8080, 8081, ...
 SOCKET_TYPES = {"tcp": socket.SOCK_STREAM, "udp": socket.SOCK_DGRAM}
 
-Object = dict[str, Any]
 Port = tuple[str, int]  # protocol and number
 
 

@@ -7,7 +7,7 @@ from typing import Any
 
 import orjson
 
-Object = dict[str, Any]
+from kubus.runtime.objects import Object, ObjectT, ReadOnlyObject
 
 
 def deep_copy(part: Any) -> Any:
@@ -15,7 +15,7 @@ def deep_copy(part: Any) -> Any:
     return orjson.loads(orjson.dumps(part))
 
 
-def key_of(obj: Object) -> str:
+def key_of(obj: ReadOnlyObject) -> str:
     """Return `namespace/name`, or only `name` for a cluster-scoped object."""
     metadata = obj["metadata"]
     namespace = metadata.get("namespace")
@@ -56,7 +56,7 @@ def now_rfc3339(clock: Any) -> str:
     return rfc3339(clock.wall())
 
 
-def owner_reference(owner: Object, *, controller: bool = True) -> Object:
+def owner_reference(owner: ReadOnlyObject, *, controller: bool = True) -> Object:
     """Return an OwnerReference to `owner`. If `controller` is true, also set `controller` and `blockOwnerDeletion`."""
     metadata = owner["metadata"]
     reference = {
@@ -70,7 +70,7 @@ def owner_reference(owner: Object, *, controller: bool = True) -> Object:
     return reference
 
 
-def controller_of(obj: Object) -> Object | None:
+def controller_of(obj: ReadOnlyObject) -> Object | None:
     """Return the OwnerReference of an object's controller, or None."""
     for reference in obj["metadata"].get("ownerReferences") or ():
         if reference.get("controller"):
@@ -78,12 +78,12 @@ def controller_of(obj: Object) -> Object | None:
     return None
 
 
-def is_controlled_by(obj: Object, owner: Object) -> bool:
+def is_controlled_by(obj: ReadOnlyObject, owner: ReadOnlyObject) -> bool:
     reference = controller_of(obj)
     return reference is not None and reference["uid"] == owner["metadata"]["uid"]
 
 
-def object_reference(obj: Object) -> Object:
+def object_reference(obj: ReadOnlyObject) -> Object:
     """Return an ObjectReference to an object, for example for an Event's `involvedObject`."""
     metadata = obj["metadata"]
     fields = {
@@ -97,7 +97,7 @@ def object_reference(obj: Object) -> Object:
     return {name: value for name, value in fields.items() if value}
 
 
-def get_condition(conditions: Iterable[Object] | None, kind: str) -> Object | None:
+def get_condition(conditions: Iterable[ObjectT] | None, kind: str) -> ObjectT | None:
     """Return the condition whose type is `kind`, or None."""
     for condition in conditions or ():
         if condition["type"] == kind:

@@ -14,6 +14,7 @@ from kubus.api.errors import ApiError
 from kubus.api.objects.rollout import is_rolled_out
 from kubus.bus import BusError
 from kubus.chaos.timeline import TimelineRecorder
+from kubus.runtime.objects import Object
 
 NAMESPACE = "kubus-chaos"
 MANAGED_BY_LABELS = {"app.kubernetes.io/managed-by": "kubus-chaos"}
@@ -23,8 +24,6 @@ REQUEST_TIMEOUT_S = 2.0  # timeout for one request, in case the API server is pa
 FIRST_ROLLOUT_TIMEOUT_S = 60.0  # for the first rollout, before any fault
 FINAL_ROLLOUT_TIMEOUT_S = 90.0  # for the last rollout, after all faults; a Node may first become NotReady and recover
 POLL_INTERVAL_S = 0.2
-
-Object = dict[str, Any]
 
 
 class NotSteady(Exception):

@@ -14,8 +14,7 @@ from kubus.cluster.history.reader import UnknownResourceError, object_history, r
 from kubus.cluster.history.revisions import History, Revision
 from kubus.cluster.history.text import describe_cause
 from kubus.dashboard.diagnosis import diagnose_pod, log_source
-
-Object = dict[str, Any]
+from kubus.runtime.objects import Object
 
 TIMEOUT_S = 5.0  # for each section of the panel; after that, the section shows an error
 LOG_LINES = 12  # as many as fit in the panel

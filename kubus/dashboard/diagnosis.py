@@ -1,10 +1,9 @@
 """Explains from a Pod's status why the Pod is pending, crashing or not ready."""
 
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 from kubus.api.meta import get_condition
-
-Object = dict[str, Any]
+from kubus.runtime.objects import Object
 
 DEFAULT_SCHEDULER = "default-scheduler"
 

@@ -8,11 +8,11 @@ import functools
 import importlib.util
 from collections.abc import Iterator
 from pathlib import Path
-from typing import Any
 
 import msgspec
 
 from kubus.api.meta import controller_of, get_condition
+from kubus.runtime.objects import Object
 
 
 class FunctionNotFoundError(LookupError):
@@ -42,8 +42,6 @@ def _find_definition_line(tree: ast.AST, names: list[str]) -> int:
             return _find_definition_line(node, names[1:]) if names[1:] else node.lineno
     return 0
 
-
-Object = dict[str, Any]
 
 CREATE_FUNCTION = "kubus.actors.apiserver.verbs.create:handle_create"
 BIND_FUNCTION = "kubus.actors.scheduler.binding:bind_pod"

@@ -3,6 +3,7 @@
 from typing import Any, NamedTuple, TypedDict
 
 from kubus.api.meta import get_condition, parse_time
+from kubus.runtime.objects import Object
 from kubus.runtime.supervisor.messages import ChildStatus
 
 
@@ -60,7 +61,6 @@ class PodSummary(TypedDict, total=False):
     status: PodStatus
 
 
-Object = dict[str, Any]
 Row = dict[str, Any]
 
 

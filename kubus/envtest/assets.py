@@ -13,7 +13,7 @@ from kubus.runtime.system.files import atomic_write
 
 HEADER = "#!/bin/sh\n# Created by Kubus for envtest.\n"
 EXECUTABLE_MODE = 0o755
-CACHE_VARIABLE = "KUBUS_ENVTEST_CACHE"  # the directory of the compiled schemas, which all suites share
+CACHE_VARIABLE = "KUBUS_ENVTEST_CACHE"  # the directory of the OpenAPI documents, which all suites share
 NO_KUBECTL = f"kubectl is not installed; install it ({DOWNLOAD_URL}), and then recreate the directory of these programs"
 
 
@@ -47,7 +47,6 @@ def create(directory: Path, *, has_controllers: bool) -> None:
         path, content = directory / name, os.fsencode(f"{HEADER}{script}\n")
         if not path.exists() or path.read_bytes() != content:
             atomic_write(path, content, EXECUTABLE_MODE, beside=f"{os.getpid()}.new")
-    _compile_schemas(cache)
 
 
 def find_real_kubectl() -> str | None:
@@ -70,12 +69,3 @@ def _is_own_script(path: Path) -> bool:
         return False
     with path.open("rb") as file:
         return file.read(len(HEADER)) == HEADER.encode()
-
-
-def _compile_schemas(cache: Path) -> None:
-    """Fill the cache, so that the first suite starts as quickly as later ones."""
-    from kubus.actors.apiserver.resources.schema.definitions import read_compact_definitions
-    from kubus.runtime.process.logging import configure_logging
-
-    configure_logging("warning", console=True)  # to standard error, because the shell captures standard output
-    read_compact_definitions(cache)

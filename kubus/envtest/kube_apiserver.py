@@ -73,7 +73,7 @@ def _request_data_dir(host: str, port: int) -> Path:
 
 
 def _link_schema_cache(data_dir: Path) -> None:
-    """Share the compiled schemas among all suites, unless the directory of the executables is read-only."""
+    """Share the OpenAPI documents among all suites, unless the directory of the executables is read-only."""
     link, cache = data_dir / "cache", os.environ.get(CACHE_VARIABLE, "")
     if link.is_symlink():
         link.unlink()

@@ -2,11 +2,12 @@
 
 import datetime
 from collections.abc import Collection, Iterator
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 from kubus.api.client import ApiClient
 from kubus.api.meta import controller_of
 from kubus.node.images.image_names import LOCAL_REGISTRY, full_name_of, split_reference
+from kubus.runtime.objects import Object
 
 RESTARTED_AT = "kubectl.kubernetes.io/restartedAt"  # the annotation that `kubectl rollout restart` sets
 RESOURCE_BY_KIND = {
@@ -14,8 +15,6 @@ RESOURCE_BY_KIND = {
     "StatefulSet": "statefulsets.apps",
     "DaemonSet": "daemonsets.apps",
 }
-
-Object = dict[str, Any]
 
 
 class Workload(NamedTuple):

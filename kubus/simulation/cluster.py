@@ -13,7 +13,6 @@ import orjson
 from msgspec.structs import replace
 
 from kubus.actors.apiserver.messages import ApiReply, ApiRequest
-from kubus.actors.apiserver.resources import schema
 from kubus.actors.state.actor import StateActor
 from kubus.api.client import ApiClient
 from kubus.api.client.api_client import LIST_TIMEOUT_S
@@ -75,7 +74,6 @@ class InProcessCluster:
         self.after_step: list[Callable[[Actor], object]] = []  # called whenever an actor has run for a time slice
         self._started_by_role: dict[str, list[tuple[Actor, SimulatedProcess]]] = {}
         self._temporary = tempfile.TemporaryDirectory(prefix="kubus-")
-        self._schema_cache_dir = schema.SCHEMAS.cache_dir
         self.data_dir = Path(self._temporary.name)
         setup.write_keys(self.data_dir)
         self.world.run_dirs[RUN_DIR] = self.data_dir
@@ -107,7 +105,6 @@ class InProcessCluster:
 
     def close(self) -> None:
         self.world.close()
-        schema.SCHEMAS.cache_dir = self._schema_cache_dir  # the compiled schemas are shared, and outlive the directory
         self._temporary.cleanup()
 
     # -- running

@@ -30,6 +30,7 @@ from kubus.cluster.machine.runtime_choice import FALLBACK_NOTICE
 from kubus.cluster.machine.simulate import has_real_nodes, with_simulated_nodes
 from kubus.cluster.time_advance.client import advance_time, settle
 from kubus.cluster.up.plan import load_cluster, with_absolute_paths, with_overrides
+from kubus.runtime.objects import Object
 from kubus.testing import failure_report, network, pod_access, waiting
 from kubus.testing.clean_state import CleanState
 from kubus.testing.launched_cluster import POLL_S, CommandFailedError, LaunchedCluster
@@ -72,7 +73,6 @@ MAX_LISTED_WORKLOADS = 10  # in the message of a timeout
 IMAGE_TIMEOUT_S = 600.0  # allows for an image of several GiB on a slow disk
 DATASTORE_WRITER_IDENTITY = "apiserver@clean-state"  # a bus identity with an API server's write access to the datastore
 
-Object = dict[str, Any]
 Result = TypeVar("Result")
 
 

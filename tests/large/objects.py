@@ -12,9 +12,9 @@ from typing import Any
 
 import orjson
 
+from kubus.actors.apiserver.resources import schema
 from kubus.actors.apiserver.resources.registry import REGISTRY
 from kubus.actors.apiserver.resources.resource import GET_LIST_VERBS
-from kubus.actors.apiserver.resources.schema import SCHEMAS
 from tests.actors.apiserver.resources.documents import DOCUMENTS
 
 SIZE_BYTES = 1_000_000
@@ -68,7 +68,7 @@ def large(place: Place, choose: random.Random, size_bytes: int = SIZE_BYTES) -> 
 
 
 def _type_of(api_version: str, kind: str) -> Any:
-    return {"ref": SCHEMAS.definition_name(api_version, kind)}
+    return {"ref": schema.current().definition_name(api_version, kind)}
 
 
 def _within(compact: Any, path: tuple, seen: tuple[str, ...]) -> Iterator[tuple[tuple, Any]]:
@@ -77,7 +77,7 @@ def _within(compact: Any, path: tuple, seen: tuple[str, ...]) -> Iterator[tuple[
             yield path, compact
     elif "ref" in compact:
         if compact["ref"] not in seen:
-            for name, part in SCHEMAS.compact_definition(compact["ref"])["fields"].items():
+            for name, part in schema.current().compact_definition(compact["ref"])["fields"].items():
                 yield from _within(part, (*path, name), (*seen, compact["ref"]))
     else:
         yield path, compact
@@ -87,7 +87,7 @@ def _within(compact: Any, path: tuple, seen: tuple[str, ...]) -> Iterator[tuple[
 
 def _inner(compact: Any, step: str | int) -> Any:
     if "ref" in compact:
-        return SCHEMAS.compact_definition(compact["ref"])["fields"][step]
+        return schema.current().compact_definition(compact["ref"])["fields"][step]
     return compact["list"] if "list" in compact else compact["map"]
 
 
@@ -155,7 +155,7 @@ def _example(compact: Any, depth: int = 0) -> Any:
     known = _examples().get(compact["ref"])
     if known is not None or depth > 5:
         return known or {}
-    definition = SCHEMAS.compact_definition(compact["ref"])
+    definition = schema.current().compact_definition(compact["ref"])
     wanted = {*definition["required"], *(name for name in (*NAMES, *NUMBERS) if name in definition["fields"])}
     return {name: _example(definition["fields"][name], depth + 1) for name in sorted(wanted)}
 
@@ -170,7 +170,7 @@ def _examples() -> dict[str, Any]:
             return
         if "ref" in compact and isinstance(value, dict):
             found.setdefault(compact["ref"], value)
-            fields = SCHEMAS.compact_definition(compact["ref"])["fields"]
+            fields = schema.current().compact_definition(compact["ref"])["fields"]
             for name, part in value.items():
                 note(part, fields.get(name, "any"))
         else:

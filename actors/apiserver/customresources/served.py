@@ -15,10 +15,10 @@ from kubus.actors.apiserver.customresources.definition import crd_resource
 from kubus.actors.apiserver.customresources.resources import build_resources, crd_without_schemas, storage_prefix
 from kubus.actors.apiserver.customresources.versions import BatchConverter, ServedVersion
 from kubus.actors.apiserver.request.offload import Steps
-from kubus.actors.apiserver.resources.apply.kind_types import MERGE_TYPES
+from kubus.actors.apiserver.resources.apply.kind_types import custom_merge_types
 from kubus.actors.apiserver.resources.registry import METRICS_GROUP
 from kubus.actors.apiserver.resources.resource import Registry, Resource
-from kubus.actors.apiserver.resources.schema import SCHEMAS
+from kubus.actors.apiserver.resources.schema import custom_schemas
 from kubus.actors.apiserver.storage.cache.entry import DELETED, CacheEvent, Entry
 from kubus.actors.apiserver.storage.cache.watch_cache import WatchCache
 from kubus.api.meta import Object
@@ -138,8 +138,8 @@ class ServedResources(Registry):
             if self.lookup(row.group, row.version, row.plural) is None:  # never shadow a built-in resource
                 self.add(row)
                 assert isinstance(row.custom, ServedVersion)
-                SCHEMAS.add_kind(row.api_version, row.kind, row.custom.shape)
-                MERGE_TYPES.discard(row.api_version, row.kind)
+                custom_schemas()[row.api_version, row.kind] = row.custom.shape
+                custom_merge_types().pop((row.api_version, row.kind), None)
         self._rows[definition["metadata"]["name"]] = rows
 
     def _remove_resources(self, name: str) -> None:
@@ -147,8 +147,8 @@ class ServedResources(Registry):
         for row in self._rows.pop(name, ()):
             if self.lookup(row.group, row.version, row.plural) is row:
                 self.remove(row)
-                SCHEMAS.discard_kind(row.api_version, row.kind)
-                MERGE_TYPES.discard(row.api_version, row.kind)
+                custom_schemas().pop((row.api_version, row.kind), None)
+                custom_merge_types().pop((row.api_version, row.kind), None)
             assert isinstance(row.custom, ServedVersion)
             row.custom.close()
 

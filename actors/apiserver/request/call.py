@@ -99,6 +99,7 @@ class ApiCall:
         "unhurried",
         "upgrade",
         "user_agent",
+        "was_protobuf",
     )  # fmt: skip
 
     def __init__(
@@ -118,6 +119,7 @@ class ApiCall:
         self.identity = identity
         self.method = method
         self.raw_path = raw_path
+        self.was_protobuf = False  # whether `body` has been converted from Protobuf to JSON
         self.query = query
         self.content_type = content_type
         self.accept = accept

@@ -183,6 +183,7 @@ class RequestHandler:
 
     async def _handle_protobuf_request(self, call: ApiCall, info: RequestInfo) -> ApiResponse | StreamResponse:
         call.body, call.content_type = await offload_if_large(len(call.body), wire.to_json, call.body), JSON
+        call.was_protobuf = True
         return await self._dispatch_request(call, info)
 
     def _dispatch_request(self, call: ApiCall, info: RequestInfo) -> Awaitable[ApiResponse | StreamResponse]:

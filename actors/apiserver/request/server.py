@@ -59,6 +59,7 @@ class Server(Dependencies):
     components: ComponentHealthChecker
     scrape_metrics: Callable[[], Awaitable[bytes]]
     data_dir: Path = Path()
+    cache_dir: Path | None = None  # keeps the OpenAPI documents across restarts
     static_tokens: StaticTokenAuthenticator | None = None
     issuers: tuple[OidcAuthenticator, ...] = ()
     # additional paths that accept anonymous requests; None for all
@@ -74,6 +75,6 @@ class Server(Dependencies):
     def __post_init__(self) -> None:
         bootstrap = BootstrapTokenAuthenticator(self.cache, self.clock)
         legacy = LegacyTokenAuthenticator(self.tokens, self.cache)
-        self.openapi = OpenApiDocuments(self.registry)
+        self.openapi = OpenApiDocuments(self.registry, self.cache_dir)
         self.discovery = Discovery(self.registry)
         self.bearer = BearerTokenAuthenticator(self.tokens, bootstrap, self.static_tokens, self.issuers, legacy)

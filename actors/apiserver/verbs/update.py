@@ -64,7 +64,7 @@ async def handle_update(server: Server, call: ApiCall, info: RequestInfo, resour
     def build_object(current: Object) -> Object:
         if waiting:
             return waiting.pop()
-        again, _ = decode(resource, call.body, call.content_type, field_validation(info))
+        again, _ = decode(resource, call.body, call.content_type, field_validation(call, info))
         check_name(resource, info, again)
         return again
 
@@ -105,7 +105,7 @@ async def handle_regular_patch(server: Server, call: ApiCall, info: RequestInfo,
     patch = apply_status_patch if updating.may_share_spec() else apply_patch
 
     def build_object(current: Object) -> Object:
-        patched, new_warnings = patch(resource, current, call.body, call.content_type, field_validation(info))
+        patched, new_warnings = patch(resource, current, call.body, call.content_type, field_validation(call, info))
         warnings[:] = new_warnings
         check_name(resource, info, patched)
         return patched

@@ -78,12 +78,13 @@ def is_dry_run(info: RequestInfo) -> bool:
     return value == DRY_RUN_ALL
 
 
-def field_validation(info: RequestInfo) -> str:
+def field_validation(call: ApiCall, info: RequestInfo) -> str:
     """Return the fieldValidation option, which defaults to Warn. Raises ApiError (Invalid) for an unknown value."""
     value = info.query.get("fieldValidation", "")
     if value not in _FIELD_VALIDATIONS:
         raise invalid_options_error(info, field.not_supported("fieldValidation", value, _FIELD_VALIDATIONS))
-    return value or WARN
+    # A Protobuf decoder skips unknown numbers, so Kubernetes does not notice the fields of another version.
+    return IGNORE if call.was_protobuf else value or WARN
 
 
 def admission_options(kind: str, info: RequestInfo) -> Object:
@@ -139,12 +140,12 @@ async def read_body_as_kind(
     """Decode the request body as a kind, also accepting its `older` API version. Raises ApiError if it is invalid."""
     body, media = call.body, call.content_type
     return await offload_if_large(
-        len(body), decode_as_kind, group, version, kind, body, media, field_validation(info), older
+        len(body), decode_as_kind, group, version, kind, body, media, field_validation(call, info), older
     )
 
 
 async def read_apply_configuration(call: ApiCall, info: RequestInfo, api_version: str, kind: str) -> DecodedBody:
     """Decode the request body as an apply configuration for a kind. Raises ApiError if it is invalid."""
     return await offload_if_large(
-        len(call.body), decode_configuration, api_version, kind, call.body, field_validation(info)
+        len(call.body), decode_configuration, api_version, kind, call.body, field_validation(call, info)
     )

@@ -4,20 +4,26 @@ A ClusterRole with an `aggregationRule` gets the rules of all ClusterRoles that 
 role name and without duplicates.
 """
 
+from __future__ import annotations
+
 import json
 from collections.abc import Iterable, Sequence
+from typing import TYPE_CHECKING
 
 from kubus.actors.controller_manager.control_loop.actions import Action, Failure, Update
 from kubus.actors.controller_manager.control_loop.controller import Controller
 from kubus.actors.controller_manager.objects.pods import is_terminating
-from kubus.api.meta import Object
 from kubus.api.selectors import from_label_selector
+from kubus.runtime.objects import ResourceName
 
-CLUSTER_ROLES = "clusterroles.rbac.authorization.k8s.io"
+if TYPE_CHECKING:
+    from kubus.api_types.rbac_v1 import ClusterRole, PolicyRule
+
+CLUSTER_ROLES = ResourceName["ClusterRole"]("clusterroles.rbac.authorization.k8s.io")
 _HAS_AGGREGATION_RULE_INDEX = "aggregating"
 
 
-def reconcile(role: Object, others: Iterable[Object]) -> list[Action]:
+def reconcile(role: ClusterRole, others: Iterable[ClusterRole]) -> list[Action]:
     """Return the update that copies into an aggregated ClusterRole the rules of the ClusterRoles that it selects."""
     selectors = [from_label_selector(entry) for entry in role["aggregationRule"].get("clusterRoleSelectors") or ()]
     sources = [
@@ -29,10 +35,10 @@ def reconcile(role: Object, others: Iterable[Object]) -> list[Action]:
     rules = _deduplicate_rules(rule for source in sources for rule in source.get("rules") or ())
     if rules == (role.get("rules") or []):
         return []
-    return [Update(CLUSTER_ROLES, {**role, "rules": rules})]
+    return [Update(CLUSTER_ROLES.name, {**role, "rules": rules})]
 
 
-def _deduplicate_rules(rules: Iterable[Object]) -> Sequence[Object]:
+def _deduplicate_rules(rules: Iterable[PolicyRule]) -> Sequence[PolicyRule]:
     found = {json.dumps(rule, sort_keys=True): rule for rule in rules}
     return list(found.values())
 
@@ -53,6 +59,6 @@ class ClusterRoleAggregationController(Controller):
             return []
         return await self.decide(key, reconcile, role, list(self.roles.list()))
 
-    def _aggregated_role_keys(self, key: str, old: Object | None, new: Object | None) -> set[str]:
+    def _aggregated_role_keys(self, key: str, old: ClusterRole | None, new: ClusterRole | None) -> set[str]:
         """Return all aggregated ClusterRoles, because a change to any ClusterRole can affect them."""
         return {role["metadata"]["name"] for role in self.roles.by_index(_HAS_AGGREGATION_RULE_INDEX, "yes")} | {key}

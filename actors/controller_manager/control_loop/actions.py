@@ -15,6 +15,7 @@ from typing import Any
 from kubus.api.client.api_client import Propagation
 from kubus.api.meta import Object
 from kubus.runtime.cluster_time import Pace
+from kubus.runtime.objects import ReadOnlyObject
 
 NAME_PLACEHOLDER = "{name}"  # message placeholder for the name of the written object
 ERROR_PLACEHOLDER = "{error}"  # message placeholder for the error of a rejected write
@@ -81,7 +82,7 @@ class Delete:
     failed: EmitEvent | None = None
 
     @classmethod
-    def of(cls, resource: str, obj: Object, **options: Any) -> "Delete":
+    def of(cls, resource: str, obj: ReadOnlyObject, **options: Any) -> "Delete":
         """Return the action that deletes `obj`, with its UID as a precondition."""
         metadata = obj["metadata"]
         return cls(resource, metadata.get("namespace"), metadata["name"], metadata["uid"], **options)
@@ -158,26 +159,30 @@ class Failure:
 
 
 def conditional_patch(
-    resource: str, obj: Object, changes: Object, subresource: str | None = None, **more: Any
+    resource: str, obj: ReadOnlyObject, changes: Object, subresource: str | None = None, **more: Any
 ) -> Patch:
     """Return a patch that is conditional on the object's UID and resourceVersion."""
     metadata = {**(changes.get("metadata") or {}), "resourceVersion": obj["metadata"]["resourceVersion"]}
     return uid_patch(resource, obj, {**changes, "metadata": metadata}, subresource, **more)
 
 
-def uid_patch(resource: str, obj: Object, changes: Object, subresource: str | None = None, **more: Any) -> Patch:
+def uid_patch(
+    resource: str, obj: ReadOnlyObject, changes: Object, subresource: str | None = None, **more: Any
+) -> Patch:
     """Return a patch that fails if the object has been replaced by another with the same name."""
     metadata = obj["metadata"]
     patch = {**changes, "metadata": {**(changes.get("metadata") or {}), "uid": metadata["uid"]}}
     return Patch(resource, metadata.get("namespace"), metadata["name"], patch, subresource, **more)
 
 
-def remove_finalizer(resource: str, obj: Object, finalizer: str) -> Patch:
+def remove_finalizer(resource: str, obj: ReadOnlyObject, finalizer: str) -> Patch:
     remaining = [name for name in obj["metadata"].get("finalizers") or () if name != finalizer]
     return conditional_patch(resource, obj, {"metadata": {"finalizers": remaining or None}})
 
 
-def update_status_if_changed(resource: str, obj: Object, status: Object, events: Sequence[Action] = ()) -> list[Action]:
+def update_status_if_changed(
+    resource: str, obj: ReadOnlyObject, status: Object, events: Sequence[Action] = ()
+) -> list[Action]:
     """Return `events` and a status update. Return [] if the status is unchanged, so that no Event is repeated."""
     if status == (obj.get("status") or {}):
         return []

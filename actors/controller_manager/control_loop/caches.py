@@ -11,6 +11,7 @@ from kubus.api.client import ApiClient
 from kubus.api.meta import Object
 from kubus.runtime.clock import Clock
 from kubus.runtime.informer import Informer, ListerWatcher, TransformingListerWatcher
+from kubus.runtime.objects import ObjectT
 
 # The fields that the ownership graph needs. Annotations and managedFields, the largest parts, are dropped.
 _METADATA_FIELDS = (
@@ -54,7 +55,7 @@ class SharedInformers:
             self._start_informer(name)
         return informer
 
-    def index(self, informer: Informer, name: str, values: Callable[[Object], Iterable[str]]) -> None:
+    def index(self, informer: Informer[ObjectT], name: str, values: Callable[[ObjectT], Iterable[str]]) -> None:
         """Add an index to a shared informer, unless it already has one with this name."""
         if (id(informer), name) not in self._indexed:
             self._indexed.add((id(informer), name))

@@ -17,7 +17,7 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
-from typing import Any, ParamSpec, TypeVar
+from typing import Any, ParamSpec, TypeVar, overload
 
 from kubus.actors.controller_manager.control_loop.actions import Action, Batch, Failure, Object
 from kubus.actors.controller_manager.control_loop.caches import SharedInformers
@@ -38,6 +38,7 @@ from kubus.bus import BusError
 from kubus.runtime import environment
 from kubus.runtime.clock import Clock
 from kubus.runtime.informer import Handler, Informer
+from kubus.runtime.objects import ObjectT, ReadOnlyObject, ResourceName
 from kubus.runtime.process.cpu_limit import CpuLimit, CpuLimitExceededError, limit_cpu_per_step
 from kubus.runtime.workqueue import MAX_DELAY_S, RetryLimiter, WorkQueue
 
@@ -61,10 +62,10 @@ DECISION_CPU_LIMIT_S = 1.0
 
 P = ParamSpec("P")
 T = TypeVar("T")
-ChangeToKeysMapper = Callable[[str, Object | None, Object | None], Iterable[str]]
+ChangeToKeysMapper = Callable[[str, ObjectT | None, ObjectT | None], Iterable[str]]
 
 
-def _own_key(key: str, old: Object | None, new: Object | None) -> Iterable[str]:
+def _own_key(key: str, old: ReadOnlyObject | None, new: ReadOnlyObject | None) -> Iterable[str]:
     return (key,)
 
 
@@ -155,13 +156,23 @@ class Controller:
         """Return the object that gets the Event for a failed reconcile. By default, search the caches in order."""
         return next(filter(None, (informer.get(key) for informer in self._informers)), None)
 
-    def cache(self, resource: str, *, field_selector: str = "") -> Informer:
+    def cache(self, resource: ResourceName[ObjectT] | str, *, field_selector: str = "") -> Informer[ObjectT]:
         """Return the shared informer for a resource whose changes do not trigger a reconcile."""
-        informer = self.caches.informer(resource, field_selector=field_selector)
+        informer: Informer[Any] = self.caches.informer(str(resource), field_selector=field_selector)
         if informer not in self._informers:
             self._informers.append(informer)
         return informer
 
+    @overload
+    def watch(
+        self,
+        resource: ResourceName[ObjectT],
+        keys_of: ChangeToKeysMapper[ObjectT] = _own_key,
+        *,
+        field_selector: str = "",
+        after_sync: bool = False,
+    ) -> Informer[ObjectT]: ...
+    @overload
     def watch(
         self,
         resource: str,
@@ -169,12 +180,21 @@ class Controller:
         *,
         field_selector: str = "",
         after_sync: bool = False,
-    ) -> Informer:
+    ) -> Informer: ...
+    def watch(
+        self,
+        resource: ResourceName[Any] | str,
+        keys_of: ChangeToKeysMapper[Any] = _own_key,
+        *,
+        field_selector: str = "",
+        after_sync: bool = False,
+    ) -> Informer[Any]:
         """Watch a resource. A change enqueues the keys from `keys_of(key, old, new)`, by default the object's key.
 
         With `after_sync`, `keys_of` is not called for the initial list, which shortens the start in a large cluster.
         Set it only if another watch or `on_caches_synced` enqueues those keys at the start.
         """
+        resource = str(resource)
         informer = self.cache(resource, field_selector=field_selector)
         self._watched_informers[resource] = informer
 

@@ -8,6 +8,7 @@ from typing import Any
 
 from kubus.actors.controller_manager.objects.timestamps import to_epoch_seconds
 from kubus.api.meta import get_condition
+from kubus.runtime.objects import ReadOnlyObject
 
 Pod = dict[str, Any]
 
@@ -20,7 +21,7 @@ def condition(obj: dict[str, Any], type_: str) -> dict[str, Any] | None:
     return get_condition((obj.get("status") or {}).get("conditions"), type_)
 
 
-def is_terminating(obj: dict[str, Any]) -> bool:
+def is_terminating(obj: ReadOnlyObject) -> bool:
     return "deletionTimestamp" in obj["metadata"]
 
 

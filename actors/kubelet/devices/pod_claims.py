@@ -18,6 +18,7 @@ from kubus.actors.kubelet.pods import pod as pods
 from kubus.api.errors import ApiError
 from kubus.api.meta import is_controlled_by
 from kubus.runtime.failpoint import trigger_if_armed
+from kubus.runtime.objects import Object
 from kubus.runtime.system.files import atomic_write, make_directory
 from kubus.thread_safety import prepared
 
@@ -91,7 +92,6 @@ class PreparedClaims:
 RESOURCE_CLAIMS_RESOURCE = "resourceclaims.resource.k8s.io"
 EXTENDED_RESOURCES_CLAIM_KEY = "<extended-resources>"  # not a valid claim name, so it cannot collide
 
-Object = dict[str, Any]
 GetObject = Callable[[str, str, str], Awaitable[Object]]  # resource, name, namespace
 
 

@@ -10,7 +10,6 @@ Volumes of the default StorageClass are in this node's volume `store`. This modu
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import Any
 
 from kubus.actors.kubelet.node.paths import KubeletPaths
 from kubus.actors.kubelet.pods import pod as pods
@@ -23,6 +22,7 @@ from kubus.api.meta import is_controlled_by
 from kubus.api.objects import local_volumes
 from kubus.api.objects.node_selector import matches_selector
 from kubus.runtime import cluster_time
+from kubus.runtime.objects import Object
 from kubus.runtime.offload import run_in_thread
 
 BLOCK_DEVICE = "BlockDevice"  # the hostPath type for block devices
@@ -31,7 +31,6 @@ CLAIMS, VOLUMES = "persistentvolumeclaims", "persistentvolumes"
 # A Pod that bypasses the scheduler gets here while the controller manager is still placing its volume.
 VOLUME_CREATION_POLL_DELAYS_S = (0.05, 0.1, 0.25, 0.5, 1.0, 2.0)
 
-Object = dict[str, Any]
 Lookup = Callable[[str, str, str], Object | None]  # (kind, namespace, name)
 
 

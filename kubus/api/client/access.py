@@ -17,6 +17,7 @@ from kubus.api.errors import ApiError, none_if_not_found
 from kubus.bus import BusError, Client
 from kubus.runtime.clock import Clock
 from kubus.runtime.informer import INITIAL_BACKOFF_S, Informer, ListerWatcher
+from kubus.runtime.objects import ObjectT
 
 MAX_DENIALS = 16  # each has an open stream; further denials are reported once these are granted
 MIN_RETRY_S = 0.25  # limits retries if a request was denied although the API server reports access
@@ -145,10 +146,10 @@ class AccessTrackingClient(ApiClient):
             callback()
 
 
-class AccessAwareInformer(Informer):
+class AccessAwareInformer(Informer[ObjectT]):
     """An informer that continues as soon as its resource is served and it is authorized."""
 
-    def __init__(self, api: AccessTrackingClient, source: ListerWatcher, *, name: str, log: Any, clock: Clock):
+    def __init__(self, api: AccessTrackingClient, source: ListerWatcher[ObjectT], *, name: str, log: Any, clock: Clock):
         """`name` is the name of the resource."""
         super().__init__(source, name=name, log=log, clock=clock)
         self._api = api

@@ -8,13 +8,14 @@ The client limits its concurrent requests (see `request_window`). Requests for L
 heartbeats never wait for other requests.
 
 Resources are named `plural[.group][/version]`, for example `pods` or `deployments.apps`. The default version is v1.
+A `ResourceName` also gives the objects a static type.
 """
 
 import asyncio
 import time
 from collections import Counter
 from collections.abc import AsyncIterator, Callable, Iterator, Sequence
-from typing import Any, Literal
+from typing import Any, Generic, Literal, TypedDict, overload
 from urllib.parse import quote, urlencode
 
 import orjson
@@ -36,6 +37,7 @@ from kubus.api.meta import Object
 from kubus.bus import Client, Directory, Overloaded, RemoteError
 from kubus.bus.address import role_of
 from kubus.runtime.histograms import DurationHistograms
+from kubus.runtime.objects import ObjectT, ReadOnlyObject, ResourceName
 
 REQUEST_TIMEOUT_S = 10.0
 LIST_TIMEOUT_S = 60.0
@@ -57,11 +59,21 @@ PATCH_TYPES = {
 Propagation = Literal["Background", "Foreground", "Orphan"]
 
 
+class ObjectList(TypedDict, Generic[ObjectT]):
+    apiVersion: str
+    kind: str
+    metadata: Object
+    items: list[ObjectT]
+
+
 def path_of(
-    resource: str, namespace: str | None = None, name: str | None = None, subresource: str | None = None
+    resource: ResourceName[Any] | str,
+    namespace: str | None = None,
+    name: str | None = None,
+    subresource: str | None = None,
 ) -> str:
     """Return the URL path of a resource's collection, of one object, or of its subresource."""
-    group_resource, _, version = resource.partition("/")
+    group_resource, _, version = str(resource).partition("/")
     plural, _, group = group_resource.partition(".")
     parts = ["/apis", group, version or "v1"] if group else ["/api", version or "v1"]
     if namespace:
@@ -92,10 +104,28 @@ class ApiClient:
         return cls(client, endpoints_for(directory, node, client.sender))
 
     async def get(
-        self, resource: str, name: str, namespace: str | None = None, subresource: str | None = None
-    ) -> Object:
+        self,
+        resource: ResourceName[ObjectT] | str,
+        name: str,
+        namespace: str | None = None,
+        subresource: str | None = None,
+    ) -> ObjectT:
         return await self.call("GET", path_of(resource, namespace, name, subresource))
 
+    @overload
+    async def list(
+        self,
+        resource: ResourceName[ObjectT],
+        namespace: str | None = None,
+        *,
+        label_selector: str = "",
+        field_selector: str = "",
+        limit: int = 0,
+        resource_version: str = "",
+        continue_token: str = "",
+        decode: Decode = orjson.loads,
+    ) -> ObjectList[ObjectT]: ...
+    @overload
     async def list(
         self,
         resource: str,
@@ -107,7 +137,19 @@ class ApiClient:
         resource_version: str = "",
         continue_token: str = "",
         decode: Decode = orjson.loads,
-    ) -> Object:
+    ) -> Object: ...
+    async def list(
+        self,
+        resource: ResourceName[Any] | str,
+        namespace: str | None = None,
+        *,
+        label_selector: str = "",
+        field_selector: str = "",
+        limit: int = 0,
+        resource_version: str = "",
+        continue_token: str = "",
+        decode: Decode = orjson.loads,
+    ) -> ReadOnlyObject:
         """Return the List object (one page of it when `limit` is given)."""
         query = _encode_query(
             labelSelector=label_selector,
@@ -119,6 +161,17 @@ class ApiClient:
         path = path_of(resource, namespace)
         return await self.call("GET", path, query, timeout_s=LIST_TIMEOUT_S, decode=decode)
 
+    @overload
+    async def create(
+        self,
+        resource: ResourceName[ObjectT],
+        obj: ObjectT,
+        namespace: str | None = None,
+        *,
+        subresource: str | None = None,
+        name: str | None = None,
+    ) -> ObjectT: ...
+    @overload
     async def create(
         self,
         resource: str,
@@ -127,12 +180,29 @@ class ApiClient:
         *,
         subresource: str | None = None,
         name: str | None = None,
-    ) -> Object:
+    ) -> Object: ...
+    async def create(
+        self,
+        resource: ResourceName[Any] | str,
+        obj: ReadOnlyObject,
+        namespace: str | None = None,
+        *,
+        subresource: str | None = None,
+        name: str | None = None,
+    ) -> ReadOnlyObject:
         """Create an object, or with `subresource` and `name` post to a subresource (binding, eviction, token)."""
         namespace = namespace if namespace is not None else obj.get("metadata", {}).get("namespace")
         return await self.call("POST", path_of(resource, namespace, name, subresource), body=obj)
 
-    async def update(self, resource: str, obj: Object, subresource: str | None = None) -> Object:
+    @overload
+    async def update(
+        self, resource: ResourceName[ObjectT], obj: ObjectT, subresource: str | None = None
+    ) -> ObjectT: ...
+    @overload
+    async def update(self, resource: str, obj: Object, subresource: str | None = None) -> Object: ...
+    async def update(
+        self, resource: ResourceName[Any] | str, obj: ReadOnlyObject, subresource: str | None = None
+    ) -> ReadOnlyObject:
         """Replace an object. The write fails with a conflict if the object's `resourceVersion` is stale."""
         metadata = obj["metadata"]
         path = path_of(resource, metadata.get("namespace"), metadata["name"], subresource)
@@ -140,20 +210,33 @@ class ApiClient:
 
     async def patch(
         self,
-        resource: str,
+        resource: ResourceName[ObjectT] | str,
         name: str,
         patch: Any,
         namespace: str | None = None,
         *,
         subresource: str | None = None,
         kind: Literal["json", "merge", "strategic"] = "merge",
-    ) -> Object:
+    ) -> ObjectT:
         path = path_of(resource, namespace, name, subresource)
         return await self.call("PATCH", path, body=patch, content_type=PATCH_TYPES[kind])
 
+    @overload
+    async def apply(
+        self, resource: ResourceName[ObjectT], obj: ObjectT, *, field_manager: str = "", subresource: str | None = None
+    ) -> ObjectT: ...
+    @overload
     async def apply(
         self, resource: str, obj: Object, *, field_manager: str = "", subresource: str | None = None
-    ) -> Object:
+    ) -> Object: ...
+    async def apply(
+        self,
+        resource: ResourceName[Any] | str,
+        obj: ReadOnlyObject,
+        *,
+        field_manager: str = "",
+        subresource: str | None = None,
+    ) -> ReadOnlyObject:
         """Create or update an object with server-side apply, taking ownership of conflicting fields.
 
         `field_manager` defaults to the caller's role.
@@ -165,7 +248,7 @@ class ApiClient:
 
     async def delete(
         self,
-        resource: str,
+        resource: ResourceName[Any] | str,
         name: str,
         namespace: str | None = None,
         *,
@@ -186,7 +269,12 @@ class ApiClient:
         return await self.call("DELETE", path_of(resource, namespace, name), body=options)
 
     async def delete_collection(
-        self, resource: str, namespace: str | None, *, label_selector: str = "", field_selector: str = ""
+        self,
+        resource: ResourceName[Any] | str,
+        namespace: str | None,
+        *,
+        label_selector: str = "",
+        field_selector: str = "",
     ) -> Object:
         query = _encode_query(labelSelector=label_selector, fieldSelector=field_selector)
         return await self.call("DELETE", path_of(resource, namespace), query, timeout_s=LIST_TIMEOUT_S)
@@ -245,20 +333,20 @@ class ApiClient:
 
     def source(
         self,
-        resource: str,
+        resource: ResourceName[ObjectT] | str,
         namespace: str | None = None,
         *,
         label_selector: str = "",
         field_selector: str = "",
         unhurried: bool = False,
         shape: Any = None,
-    ) -> ListWatch:
+    ) -> ListWatch[ObjectT]:
         """Return a list/watch source of a resource for an Informer.
 
         Set `unhurried` if watch events may be delayed by a few milliseconds. If the TypedDict `shape` is given, objects
         contain only the fields that it declares.
         """
-        return ListWatch(self, resource, namespace, label_selector, field_selector, unhurried, shape)
+        return ListWatch(self, str(resource), namespace, label_selector, field_selector, unhurried, shape)
 
 
 def _resource_of_path(path: str) -> str:

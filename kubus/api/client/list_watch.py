@@ -12,6 +12,7 @@ from kubus.api.client.shared_values import RawObject, SharingDecoder
 from kubus.api.errors import ApiError
 from kubus.api.meta import Object, key_of
 from kubus.runtime.informer import ListedPage, ListWatchError, Lookup, VersionExpiredError
+from kubus.runtime.objects import ObjectT
 from kubus.thread_safety import prepared
 
 if TYPE_CHECKING:
@@ -46,7 +47,7 @@ _decode_raw_event = msgspec.json.Decoder(_RawEvent).decode
 _decode_raw_object = msgspec.json.Decoder(RawObject).decode
 
 
-class ListWatch:
+class ListWatch(Generic[ObjectT]):
     """An Informer source that lists a collection in pages and watches it with bookmarks.
 
     `managedFields` is dropped, because it takes more memory than the rest of a Pod and no component reads it. An update
@@ -80,8 +81,8 @@ class ListWatch:
         self._size = 0  # approximate number of objects in the collection
         self._sharing: SharingDecoder | None = None
 
-    async def list(self) -> tuple[dict[str, Object], str]:
-        objects: dict[str, Object] = {}
+    async def list(self) -> tuple[dict[str, ObjectT], str]:
+        objects: dict[str, ObjectT] = {}
         version = ""
         async for page in self.list_pages(lambda key: None):
             objects |= page.objects
@@ -138,7 +139,7 @@ class ListWatch:
                 raise VersionExpiredError(error.message) from error
             raise ListWatchError(f"{self._resource}: {error.message}") from error
 
-    async def watch(self, version: str) -> AsyncIterator[tuple[str, Object | None, str]]:
+    async def watch(self, version: str) -> AsyncIterator[tuple[str, ObjectT | None, str]]:
         from kubus.api.client.api_client import _encode_query, path_of  # that module imports this one
 
         query = _encode_query(watch="1", resourceVersion=version, allowWatchBookmarks="true", **self._selectors)
@@ -157,7 +158,7 @@ class ListWatch:
                 raise VersionExpiredError(error.message) from error
             raise ListWatchError(f"{self._resource}: {error.message}") from error
 
-    def _parse_watch_event(self, event: Object) -> tuple[str, Object | None, str]:
+    def _parse_watch_event(self, event: Object) -> tuple[str, Any, str]:
         kind, found = event["type"], event["object"]
         if kind == "ERROR":
             raise ApiError.from_status(found)
@@ -171,9 +172,7 @@ class ListWatch:
             found = self._convert_to_shape(found)
         return key_of(found), None if kind == "DELETED" else found, version
 
-    def _parse_shaped_watch_event(
-        self, line: bytes, decode: Callable[[msgspec.Raw], Any]
-    ) -> tuple[str, Object | None, str]:
+    def _parse_shaped_watch_event(self, line: bytes, decode: Callable[[msgspec.Raw], Any]) -> tuple[str, Any, str]:
         event = _decode_raw_event(line)
         if event.type not in ("ERROR", "BOOKMARK"):
             found = decode(event.object)
@@ -182,7 +181,7 @@ class ListWatch:
                 return key_of(found), None if event.type == "DELETED" else found, version
         return self._parse_watch_event(orjson.loads(line))
 
-    def _parse_shared_watch_event(self, line: bytes, sharing: SharingDecoder) -> tuple[str, Object | None, str]:
+    def _parse_shared_watch_event(self, line: bytes, sharing: SharingDecoder) -> tuple[str, Any, str]:
         event = _decode_raw_event(line)
         if event.type in ("ERROR", "BOOKMARK"):
             return self._parse_watch_event(orjson.loads(line))

@@ -7,10 +7,10 @@ LoadBalancer Service without a selector, whose endpoint on each node is the loca
 
 import base64
 import zlib
-from typing import Any
 
 import msgspec
 
+from kubus.runtime.objects import Object
 from kubus.thread_safety import prepared
 
 RESOURCE = "ingresses.networking.k8s.io"
@@ -22,8 +22,6 @@ PORTS = {"http": 80, "https": 443}
 ROUTING_TABLE_KEY = "routes.json.zlib"  # the key in the Secret's data
 MAX_PATH_BYTES = 4096  # HAProxy's buffer of 16 KiB must hold the path in hexadecimal
 MAX_ROUTING_TABLE_BYTES = 1_000_000  # before compression, so that the table always fits in a Secret of 1 MiB
-
-Object = dict[str, Any]
 
 
 class Route(msgspec.Struct, frozen=True):

@@ -1,12 +1,11 @@
 """Match tolerations against taints. Pods tolerate the taints of Nodes, and ResourceClaims those of devices."""
 
-from collections.abc import Iterable, Mapping
-from typing import Any
+from collections.abc import Iterable
 
-Object = Mapping[str, Any]
+from kubus.runtime.objects import ReadOnlyObject
 
 
-def tolerates(toleration: Object, taint: Object) -> bool:
+def tolerates(toleration: ReadOnlyObject, taint: ReadOnlyObject) -> bool:
     """Return whether a toleration matches a taint. An empty key or effect matches any, and Equal is the default."""
     if any(toleration.get(name) and toleration[name] != taint.get(name) for name in ("effect", "key")):
         return False
@@ -16,6 +15,6 @@ def tolerates(toleration: Object, taint: Object) -> bool:
     return operator == "Exists"
 
 
-def is_tolerated(taint: Object, tolerations: Iterable[Object] | None) -> bool:
+def is_tolerated(taint: ReadOnlyObject, tolerations: Iterable[ReadOnlyObject] | None) -> bool:
     """Return whether any of the tolerations matches a taint."""
     return any(tolerates(toleration, taint) for toleration in tolerations or ())

@@ -9,6 +9,7 @@ from typing import Any, NamedTuple
 
 from kubus.api.client import ApiClient
 from kubus.api.errors import ApiError
+from kubus.runtime.objects import Object
 from kubus.runtime.user_files.documents import MANIFESTS, Document, KeyPath, parse_documents
 from kubus.runtime.user_files.files import (
     MANIFEST_SUFFIXES,
@@ -24,7 +25,6 @@ DISCOVERY_TIMEOUT_S = 10.0  # time allowed for a newly defined kind to appear in
 POLL_INTERVAL_S = 0.02
 FIELD_MANAGER = "kubus-test"
 
-Object = dict[str, Any]
 Manifest = str | os.PathLike[str] | Mapping[str, Any] | Iterable[Mapping[str, Any]]
 
 

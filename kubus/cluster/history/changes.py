@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Any
 
-Object = dict[str, Any]
+from kubus.runtime.objects import Object
 
 _PLAIN_FIELD = re.compile(r"[A-Za-z_][\w-]*")
 # Tools such as kubectl, kapp and kopf copy a whole Secret into an annotation, some in compressed form. All annotations

@@ -9,14 +9,12 @@ import asyncio
 import time
 from collections.abc import Callable
 from dataclasses import dataclass
-from typing import Any
 
 from kubus.api.client import ApiClient
 from kubus.api.objects.node_pools import SUPERVISOR, machine_creator, pool_of
 from kubus.api.objects.node_volumes import DISCARD_VOLUMES, volumes_only_on
 from kubus.cluster.nodes import machines, node_drain
-
-Object = dict[str, Any]
+from kubus.runtime.objects import Object
 
 REMOVING_ANNOTATION = "kubus.io/removing"  # an annotation of a Node that the supervisor is about to stop
 POLL_INTERVAL_S = 0.2

@@ -7,7 +7,6 @@ registered: an outage of another machine must not keep this one from starting.
 import asyncio
 import time
 from collections.abc import Callable, Mapping, Sequence
-from typing import Any
 
 from kubus.api.client import ApiClient
 from kubus.api.config import PoolConfig
@@ -16,8 +15,7 @@ from kubus.api.meta import get_condition, parse_time
 from kubus.api.objects.node_pools import POOL_LABEL
 from kubus.bus import BusError
 from kubus.cluster.up.readiness import NotReadyError
-
-Object = dict[str, Any]
+from kubus.runtime.objects import Object
 
 POLL_INTERVAL_S = 0.1
 HOOK_DEADLINE_S = 900.0  # clouds take minutes; the pool controller gives a new node as long

@@ -15,7 +15,7 @@ from kubus.actors.apiserver.admission.policies.configuration import Binding, Mut
 from kubus.actors.apiserver.admission.policies.expressions import PolicyEvaluation
 from kubus.actors.apiserver.admission.policies.parameters import PolicyConfigError
 from kubus.actors.apiserver.admission.webhooks.conditions import MatchConditionError
-from kubus.actors.apiserver.resources.apply.kind_types import MERGE_TYPES
+from kubus.actors.apiserver.resources.apply.kind_types import merge_type_for_kind
 from kubus.actors.apiserver.resources.apply.values import (
     InvalidConfigurationError,
     check_list_keys,
@@ -106,7 +106,7 @@ def _merge_apply_configuration(seen: Object, value: Any) -> Object:
     for name in _TYPE_META_FIELDS:
         if value.get(name, seen[name]) != seen[name]:
             raise MutationError(f"ApplyConfiguration may not change {name}")
-    of = MERGE_TYPES.for_kind(seen["apiVersion"], seen["kind"])
+    of = merge_type_for_kind(seen["apiVersion"], seen["kind"])
     config = {name: seen[name] for name in _TYPE_META_FIELDS} | value
     try:
         normalize_to_schema(orjson.loads(orjson.dumps(config)), seen["apiVersion"], seen["kind"], STRICT, [])

@@ -18,7 +18,7 @@ OBJECT_META = "io.k8s.apimachinery.pkg.apis.meta.v1.ObjectMeta"
 
 
 def object_meta_schema() -> ObjectSchema:
-    return schema.SCHEMAS.schema_for_definition(OBJECT_META).resolve_fields()
+    return schema.current().schema_for_definition(OBJECT_META).resolve_fields()
 
 
 def prune_metadata(value: Object, prefix: str, unknown: list[str]) -> None:

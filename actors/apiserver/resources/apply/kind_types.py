@@ -1,16 +1,18 @@
 """Build the merge type of each kind on first use, from the upstream schemas or from a CRD's schema.
 
-`MERGE_TYPES.for_kind(api_version, kind)` is the entry point. For an unknown kind the type is deduced: objects are
+`merge_type_for_kind(api_version, kind)` is the entry point. For an unknown kind the type is deduced: objects are
 granular and lists are atomic. No manager owns apiVersion, kind, or the metadata that identifies the object or that the
 server sets.
 """
 
 from collections.abc import Mapping
+from functools import cache
 from threading import RLock
 from typing import Any
 
 from kubus.actors.apiserver.resources import schema
 from kubus.actors.apiserver.resources.apply.merge_types import DEDUCED_TYPE, AssociativeList, GranularObject, MergeType
+from kubus.runtime import environment
 
 OBJECT_META = "io.k8s.apimachinery.pkg.apis.meta.v1.ObjectMeta"
 _UNTRACKED_FIELDS = frozenset({"apiVersion", "kind"})
@@ -33,36 +35,45 @@ _KEY_DEFAULTS = {"protocol": "TCP"}
 _LOCAL_REFERENCE = "io.k8s.api.core.v1.LocalObjectReference"  # its `name` is omitted when empty, and defaults to ""
 
 
-class MergeTypeCache:
-    """A cache of each kind's merge type, which defines how server-side apply merges its fields. It is thread-safe."""
+class CustomMergeTypes(dict[tuple[str, str], GranularObject]):
+    """The merge types of an API server's custom resources, by apiVersion and kind."""
 
-    def __init__(self) -> None:
+
+def custom_merge_types() -> CustomMergeTypes:
+    return environment.current().local(CustomMergeTypes)
+
+
+def merge_type_for_kind(api_version: str, kind: str) -> GranularObject:
+    """Return a kind's merge type, which defines how server-side apply merges its fields and tracks their owners."""
+    key, builtin = (api_version, kind), _builtin_merge_types(schema.current())
+    custom = schema.custom_schemas().get(key)
+    if custom is None:
+        return builtin.for_kind(api_version, kind)
+    cached = custom_merge_types()
+    merge_type = cached.get(key)
+    if merge_type is None:
+        merge_type = cached[key] = builtin.build_object_merge_type(merge_type_from_schema(custom.structural))
+    return merge_type
+
+
+class _BuiltinMergeTypes:
+    """A cache of the merge types of one Kubernetes version. It is thread-safe."""
+
+    def __init__(self, schemas: schema.BuiltinSchemas) -> None:
+        self._schemas = schemas
         self._lock = RLock()
         self._kinds: dict[tuple[str, str], GranularObject] = {}
         self._structs: dict[str, GranularObject] = {}
 
     def for_kind(self, api_version: str, kind: str) -> GranularObject:
-        """Return a kind's merge type, which defines how server-side apply merges its fields and tracks their owners."""
         return self._kinds.get((api_version, kind)) or self._build_kind_type(api_version, kind)
 
     def _build_kind_type(self, api_version: str, kind: str) -> GranularObject:
         with self._lock:
-            custom = schema.SCHEMAS.schema_for_custom_kind(api_version, kind)
-            if custom is not None:
-                struct = merge_type_from_schema(custom.structural)
-            else:
-                name = schema.SCHEMAS.definition_name(api_version, kind)
-                struct = self._type_for_definition(name) if name else DEDUCED_TYPE
-            found = self._kinds[api_version, kind] = self.build_object_merge_type(struct)
-            return found
-
-    def add(self, api_version: str, kind: str, struct: GranularObject) -> None:
-        """Register or replace the server-side apply merge rules of a custom kind, from `merge_type_from_schema`."""
-        with self._lock:
-            self._kinds[api_version, kind] = self.build_object_merge_type(struct)
-
-    def discard(self, api_version: str, kind: str) -> None:
-        self._kinds.pop((api_version, kind), None)
+            name = self._schemas.definition_name(api_version, kind)
+            struct = self._type_for_definition(name) if name else DEDUCED_TYPE
+            merge_type = self._kinds[api_version, kind] = self.build_object_merge_type(struct)
+            return merge_type
 
     def object_meta(self) -> GranularObject:
         with self._lock:
@@ -80,10 +91,10 @@ class MergeTypeCache:
         struct = self._structs.get(name)
         if struct is None:
             struct = self._structs[name] = GranularObject()  # before its fields, because types can be recursive
-            definition = schema.SCHEMAS.compact_definition(name)
+            definition = self._schemas.compact_definition(name)
             struct.fields.update({field: self._merge_type_of(kind) for field, kind in definition["fields"].items()})
             zeros: dict[str, Any] = {}
-            schema.SCHEMAS.schema_for_definition(name).fill_zero_values(zeros, nulls=True)
+            self._schemas.schema_for_definition(name).fill_zero_values(zeros, nulls=True)
             struct.set_always_serialized_fields(zeros)
         return struct
 
@@ -95,16 +106,19 @@ class MergeTypeCache:
         if "map" in compact:
             return GranularObject(other=self._merge_type_of(compact["map"]), is_open=True)
         name = compact["ref"]
-        atomic = schema.SCHEMAS.compact_definition(name).get("topology") == "atomic"
+        atomic = self._schemas.compact_definition(name).get("topology") == "atomic"
         return None if atomic and compact.get("topology") != "granular" else self._type_for_definition(name)
 
     def _list_merge_type(self, compact: dict[str, Any]) -> AssociativeList | None:
         topology = compact.get("topology")
         if topology == "map":
             name = compact["list"]["ref"]
-            zeros = {"name": ""} if name == _LOCAL_REFERENCE else schema.SCHEMAS.compact_definition(name)["zeros"]
+            zeros = {"name": ""} if name == _LOCAL_REFERENCE else self._schemas.compact_definition(name)["zeros"]
             return AssociativeList(self._merge_type_of(compact["list"]), tuple(compact["keys"]), zeros | _KEY_DEFAULTS)
         return AssociativeList(None) if topology == "set" else None
+
+
+_builtin_merge_types = cache(_BuiltinMergeTypes)
 
 
 def merge_type_from_schema(structural: Mapping[str, Any]) -> GranularObject:
@@ -122,7 +136,7 @@ def _field_type_from_schema(structural: Mapping[str, Any]) -> MergeType:
         return DEDUCED_TYPE if structural.get("x-kubernetes-preserve-unknown-fields") else None
     fields = {name: _field_type_from_schema(part) for name, part in (structural.get("properties") or {}).items()}
     if structural.get("x-kubernetes-embedded-resource"):
-        fields["metadata"] = MERGE_TYPES.object_meta()
+        fields["metadata"] = _builtin_merge_types(schema.current()).object_meta()
     additional = structural.get("additionalProperties")
     if isinstance(additional, Mapping):
         return GranularObject(fields, other=_field_type_from_schema(additional), is_open=True)
@@ -138,6 +152,3 @@ def _list_type_from_schema(structural: Mapping[str, Any]) -> AssociativeList | N
         defaults = {key: properties[key]["default"] for key in keys if "default" in (properties.get(key) or {})}
         return AssociativeList(_field_type_from_schema(item), keys, defaults)
     return AssociativeList(None) if topology == "set" else None
-
-
-MERGE_TYPES = MergeTypeCache()

@@ -11,7 +11,7 @@ import orjson
 from kubus.actors.apiserver.resources import schema
 from kubus.actors.apiserver.resources.apply import field_set, tracking
 from kubus.actors.apiserver.resources.apply.field_set import EMPTY_SET, Fields
-from kubus.actors.apiserver.resources.apply.kind_types import MERGE_TYPES
+from kubus.actors.apiserver.resources.apply.kind_types import merge_type_for_kind
 from kubus.actors.apiserver.resources.apply.managers import FieldManager
 from kubus.actors.apiserver.resources.apply.merge_types import GranularObject
 from kubus.actors.apiserver.resources.apply.server_side import ApplyConflictError, apply_to_live_object
@@ -89,7 +89,7 @@ def decode_configuration(
     if duplicates and field_validation == decode.STRICT:
         raise errors.bad_request(f"error strict decoding YAML: {', '.join(duplicates)}")
     _check_type_meta(data, api_version, kind)
-    shape, merge_type = schema.schema_for_kind(api_version, kind), MERGE_TYPES.for_kind(api_version, kind)
+    shape, merge_type = schema.schema_for_kind(api_version, kind), merge_type_for_kind(api_version, kind)
     try:
         config, unknown = decode.normalize_to_schema(data, api_version, kind, decode.WARN, [], keeps_empty=True)
         if unknown:
@@ -137,10 +137,10 @@ def _format_gvk(api_version: str, kind: Any) -> str:
 
 def custom_resource_apply_error(config: Object, error: ApiError) -> ApiError:
     """Return the error for a failed server-side apply of a custom object: its type errors, if any, or else `error`."""
-    custom = schema.SCHEMAS.schema_for_custom_kind(config["apiVersion"], config["kind"])
+    custom = schema.custom_schemas().get((config["apiVersion"], config["kind"]))
     if custom is None or error.reason != "Invalid":
         return error
-    merge_type = MERGE_TYPES.for_kind(config["apiVersion"], config["kind"])
+    merge_type = merge_type_for_kind(config["apiVersion"], config["kind"])
     return _type_mismatch_error(config, compile_structural_schema(custom.structural), merge_type, error)
 
 
@@ -167,7 +167,7 @@ def apply_configuration(live: Object, config: Object, writer: FieldManager, forc
 
     A live object without a uid stands for one that does not exist yet. Raises ApiError (Conflict).
     """
-    merge_type = MERGE_TYPES.for_kind(live["apiVersion"], live["kind"])
+    merge_type = merge_type_for_kind(live["apiVersion"], live["kind"])
     is_kubectl = writer.manager == KUBECTL_MANAGER
     try:
         made = apply_to_live_object(merge_type, live, config, writer, force)

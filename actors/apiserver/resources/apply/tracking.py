@@ -12,7 +12,7 @@ import orjson
 
 from kubus.actors.apiserver.resources.apply import field_set, managers
 from kubus.actors.apiserver.resources.apply.field_set import EMPTY_SET, Fields
-from kubus.actors.apiserver.resources.apply.kind_types import MERGE_TYPES
+from kubus.actors.apiserver.resources.apply.kind_types import merge_type_for_kind
 from kubus.actors.apiserver.resources.apply.managers import UPDATE, FieldManager, ManagedFieldsEntry
 from kubus.actors.apiserver.resources.apply.merge_types import GranularObject
 from kubus.api import errors
@@ -36,19 +36,19 @@ def track_create(obj: Object, writer: FieldManager) -> None:
 
 def fields_set_on_create(obj: Object, writer: FieldManager) -> Fields:
     """Return the FieldsV1 set of the fields that a client owns after it creates an object."""
-    merge_type = MERGE_TYPES.for_kind(obj["apiVersion"], obj["kind"])
+    merge_type = merge_type_for_kind(obj["apiVersion"], obj["kind"])
     is_pod = obj["kind"] == "Pod" and obj["apiVersion"] == "v1" and "spec" in obj
     if is_pod and len(spec := orjson.dumps(obj["spec"])) <= MAX_CACHED_SPEC_BYTES:
-        fields = merge_type.fields_set_on_create({**obj, "spec": {}}) | _fields_of_pod_spec(spec)
+        fields = merge_type.fields_set_on_create({**obj, "spec": {}}) | _fields_of_pod_spec(merge_type, spec)
     else:
         fields = merge_type.fields_set_on_create(obj)
     return field_set.without_subtrees(fields, writer.reset_fields)
 
 
 @lru_cache(maxsize=MAX_CACHED_SPECS)
-def _fields_of_pod_spec(encoded: bytes) -> Fields:
+def _fields_of_pod_spec(pod_type: GranularObject, encoded: bytes) -> Fields:
     """Return the field set of a new Pod that has only this spec. The replicas of a workload share the result."""
-    return MERGE_TYPES.for_kind("v1", "Pod").fields_set_on_create({"spec": orjson.loads(encoded)})
+    return pod_type.fields_set_on_create({"spec": orjson.loads(encoded)})
 
 
 def track_update(obj: Object, old: Object, writer: FieldManager) -> None:
@@ -59,7 +59,7 @@ def track_update(obj: Object, old: Object, writer: FieldManager) -> None:
         before if writer.subresource or given is None or given == before else _decode_client_entries(obj, given, before)
     )
     if entries:
-        taken, removed = changed_fields(MERGE_TYPES.for_kind(obj["apiVersion"], obj["kind"]), old, obj, writer)
+        taken, removed = changed_fields(merge_type_for_kind(obj["apiVersion"], obj["kind"]), old, obj, writer)
         if taken or removed:
             entries = managed_fields_after_update(entries, taken, removed, writer)
     set_managed_fields(obj, entries)

@@ -23,7 +23,7 @@ from kubus.actors.apiserver.resources.discovery.priorities import (
     sort_by_priority,
 )
 from kubus.actors.apiserver.resources.resource import Registry, Resource, Subresource
-from kubus.actors.apiserver.resources.schema.definitions import SCHEMA_VERSION
+from kubus.api import features
 
 MAJOR, MINOR = "1", "36"
 MIN_COMPATIBILITY_MINOR = "35"  # reported as minCompatibilityMinor
@@ -45,7 +45,7 @@ def version_info() -> dict[str, str]:
         "emulationMinor": MINOR,
         "minCompatibilityMajor": MAJOR,
         "minCompatibilityMinor": MIN_COMPATIBILITY_MINOR,
-        "gitVersion": SCHEMA_VERSION,
+        "gitVersion": features.current().git_version,
         "gitCommit": source_code_digest(),
         "gitTreeState": "archive",
         "buildDate": "1970-01-01T00:00:00Z",

@@ -9,15 +9,16 @@ the resource exists. Building yields to the event loop after each part (`Steps`)
 """
 
 import hashlib
+import os
 from collections.abc import Iterable, Mapping
 from enum import Enum
+from pathlib import Path
 from typing import Any, NamedTuple
 
 import msgspec
 import orjson
 
 from kubus.actors.apiserver.request.offload import Steps
-from kubus.actors.apiserver.resources import schema
 from kubus.actors.apiserver.resources.discovery import openapi_custom
 from kubus.actors.apiserver.resources.discovery.openapi_operations import DELETE_OPTIONS, PATCH, STATUS, WATCH_EVENT
 from kubus.actors.apiserver.resources.discovery.openapi_parts import (
@@ -46,14 +47,18 @@ from kubus.actors.apiserver.resources.discovery.openapi_schemas import (
     definition_names_by_kind,
 )
 from kubus.actors.apiserver.resources.resource import Registry, Resource
-from kubus.actors.apiserver.resources.schema.definitions import SCHEMA_VERSION, SOURCE_VERSION, write_atomically
+from kubus.actors.apiserver.resources.schema.definitions import openapi_checksum
 from kubus.actors.apiserver.serializer.protobuf import openapi_v2 as protobuf
+from kubus.api import features
+from kubus.runtime.process.logging import get_logger
+from kubus.runtime.system.files import atomic_write
 from kubus.thread_safety import prepared
 
 CACHE_FORMAT_VERSION = 11  # increment whenever the content of the documents changes, to invalidate caches
 HASH_CHARS = 32
 
-_DOCUMENT_INFO = {"title": "Kubernetes", "version": SCHEMA_VERSION}
+LOG = get_logger("apiserver.openapi")
+
 _BEARER_SCHEME_NAME = "BearerToken"
 _SECURITY_SCHEMES = {
     _BEARER_SCHEME_NAME: {
@@ -85,7 +90,8 @@ class _CacheEntry(NamedTuple):
 class OpenApiDocuments:
     """The builder and cache of the OpenAPI documents. Its methods are generators that pause to let other tasks run."""
 
-    def __init__(self, registry: Registry) -> None:
+    def __init__(self, registry: Registry, cache_dir: Path | None = None) -> None:
+        self._cache_dir = cache_dir
         self._registry = registry
         self._builtin_parts: dict[str, list[DocumentPart]] = {}
         self._parts: dict[tuple[DocumentFormat, str, str], _CacheEntry] = {}  # by form, apiVersion and plural
@@ -128,7 +134,7 @@ class OpenApiDocuments:
         if form is DocumentFormat.V2_PROTOBUF:
             return Document([(b"", part.definitions) for part in parts], b"")
         rest = {"parameters": shared_parameters(), "securityDefinitions": _SECURITY_SCHEMES}
-        start = b'{"swagger":"2.0","info":' + orjson.dumps(_DOCUMENT_INFO) + b',"paths":{'
+        start = b'{"swagger":"2.0","info":' + orjson.dumps(_document_info()) + b',"paths":{'
         return assemble_json_document(
             start, parts, b'},"definitions":{', b"}," + orjson.dumps({**rest, "security": _SECURITY_REQUIREMENTS})[1:]
         )
@@ -212,10 +218,11 @@ class OpenApiDocuments:
         )
         file = f"openapi-{form.value}-{name.replace('/', '_')}-{digest}"
         if file not in self._builtin_parts:
-            parts = _read_cached_document_parts(file)
+            parts = _read_cached_document_parts(self._cache_dir / file) if self._cache_dir else None
             if parts is None:
                 parts = yield from _build_builtin_document_parts(form, rows, items, needed)
-                _cache_document_parts(file, parts)
+                if self._cache_dir:
+                    _cache_document_parts(self._cache_dir / file, parts)
             self._builtin_parts[file] = parts
         return self._builtin_parts[file]
 
@@ -230,7 +237,7 @@ def _build_builtin_document_parts(
     found = list(definitions.items())
     parts = [_encode_document_part(form, _render_paths(form, items), {})]
     if form is DocumentFormat.V2_PROTOBUF:
-        header = protobuf.encode_document_header(_DOCUMENT_INFO, shared_parameters())
+        header = protobuf.encode_document_header(_document_info(), shared_parameters())
         parts.insert(0, DocumentPart(CompressedBytes.compress(b""), CompressedBytes.compress(header)))
     for row in rows:
         parts.append(_encode_document_part(form, _render_paths(form, resource_paths(row, names)), {}))
@@ -248,12 +255,16 @@ def parse_document_name(name: str) -> tuple[str, str]:
     return (group, version) if (first == "apis") == bool(group) and first in ("api", "apis") else ("", "")
 
 
+def _document_info() -> dict[str, str]:
+    return {"title": "Kubernetes", "version": features.current().git_version}
+
+
 def _builtin_groups(registry: Registry) -> dict[str, None]:
     return dict.fromkeys(row.group for row in registry if row.custom is None)
 
 
 def _hash_document_inputs(parts: Iterable[str]) -> str:
-    text = "\n".join([SOURCE_VERSION, str(CACHE_FORMAT_VERSION), *parts])
+    text = "\n".join([features.current().version, openapi_checksum(), str(CACHE_FORMAT_VERSION), *parts])
     return hashlib.sha256(text.encode()).hexdigest().upper()[:HASH_CHARS]
 
 
@@ -282,22 +293,24 @@ def _encode_document_part(form: DocumentFormat, paths: dict[str, Any], definitio
 
 
 def _assemble_v3_document(parts: list[DocumentPart]) -> Document:
-    start = b'{"openapi":"3.0.0","info":' + orjson.dumps(_DOCUMENT_INFO) + b',"paths":{'
+    start = b'{"openapi":"3.0.0","info":' + orjson.dumps(_document_info()) + b',"paths":{'
     schemes, requirements = orjson.dumps(_SECURITY_SCHEMES), orjson.dumps(_SECURITY_REQUIREMENTS)
     end = b'},"securitySchemes":%b},"security":%b}' % (schemes, requirements)
     return assemble_json_document(start, parts, b'},"components":{"schemas":{', end)
 
 
-def _read_cached_document_parts(name: str) -> list[DocumentPart] | None:
-    """Read the parts of an OpenAPI document from the cache directory, or return None if that fails."""
-    if schema.SCHEMAS.cache_dir is None:
-        return None
+def _read_cached_document_parts(path: Path) -> list[DocumentPart] | None:
+    """Read the parts of an OpenAPI document from a cache file, or return None if that fails."""
     try:
-        return msgspec.msgpack.decode((schema.SCHEMAS.cache_dir / name).read_bytes(), type=prepared(list[DocumentPart]))
+        return msgspec.msgpack.decode(path.read_bytes(), type=prepared(list[DocumentPart]))
     except (OSError, msgspec.DecodeError):
         return None
 
 
-def _cache_document_parts(name: str, parts: list[DocumentPart]) -> None:
-    if schema.SCHEMAS.cache_dir is not None:
-        write_atomically(schema.SCHEMAS.cache_dir / name, msgspec.msgpack.encode(parts))
+def _cache_document_parts(path: Path, parts: list[DocumentPart]) -> None:
+    """Write a cache file atomically. An OSError is only logged, because the cache is optional."""
+    try:
+        path.parent.mkdir(exist_ok=True)
+        atomic_write(path, msgspec.msgpack.encode(parts), beside=f"{os.getpid()}.new")
+    except OSError as error:
+        LOG.warning("could not write an OpenAPI cache file", path=str(path), error=str(error))

@@ -34,12 +34,12 @@ _FIELD_DESCRIPTIONS = {
 
 
 def structural_schema(resource: Resource) -> Object:
-    shape = schema.SCHEMAS.schema_for_custom_kind(resource.api_version, resource.kind)
+    shape = schema.custom_schemas().get((resource.api_version, resource.kind))
     return dict(shape.structural) if shape is not None else {"type": "object"}
 
 
 def schema_digest(resource: Resource) -> str:
-    shape = schema.SCHEMAS.schema_for_custom_kind(resource.api_version, resource.kind)
+    shape = schema.custom_schemas().get((resource.api_version, resource.kind))
     return "" if shape is None else shape.digest
 
 

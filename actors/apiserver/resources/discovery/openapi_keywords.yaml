@@ -1,4 +1,4 @@
-# Schema keywords that kube-apiserver publishes and that definitions.json.gz lacks.
+# Schema keywords that kube-apiserver publishes and that openapi.txt.gz lacks.
 # A field is written as GROUP.Type.field. An enum of a list or map applies to its items.
 enums:
 - fields: [admissionregistration.MatchResources.matchPolicy, admissionregistration.MutatingWebhook.matchPolicy,

@@ -10,7 +10,8 @@ from kubus.actors.apiserver.resources import schema
 from kubus.actors.apiserver.resources.discovery import openapi_custom
 from kubus.actors.apiserver.resources.discovery.openapi_rendering import V2_REF_PREFIX, V3_REF_PREFIX
 from kubus.actors.apiserver.resources.resource import Resource
-from kubus.actors.apiserver.resources.schema.definitions import non_null_type, read_full_definitions, ref_name
+from kubus.actors.apiserver.resources.schema.definitions import OPENAPI_FILE, non_null_type, read_definitions, ref_name
+from kubus.api import features
 from kubus.api.manifest_yaml import load_document
 from kubus.api.meta import Object
 
@@ -27,7 +28,7 @@ def definition_names_by_kind(resources: Iterable[Resource]) -> dict[str, str]:
         used = [(resource.api_version, kind) for kind in (resource.kind, resource.list_kind)]
         used += [(part.group_version, part.kind) for part in resource.subresources.values()]
         for version, kind in used:
-            if name := schema.SCHEMAS.definition_name(version, kind):
+            if name := schema.current().definition_name(version, kind):
                 names[f"{version}/{kind}"] = name
         if resource.custom is not None:
             names |= openapi_custom.component_names(resource)
@@ -36,7 +37,7 @@ def definition_names_by_kind(resources: Iterable[Resource]) -> dict[str, str]:
 
 def collect_definitions(names: Iterable[str], is_v2: bool) -> Steps[Object]:
     """Return the named Kubernetes OpenAPI definitions and all definitions that they reference, sorted by name."""
-    full, found, waiting = read_full_definitions(), {}, list(names)
+    full, found, waiting = read_definitions(OPENAPI_FILE, features.current().version), {}, list(names)
     keywords = load_document(KEYWORDS_FILE.read_bytes())
     enums = {field: enum["values"] for enum in keywords["enums"] for field in enum["fields"]}
     while waiting:

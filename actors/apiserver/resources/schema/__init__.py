@@ -1,15 +1,15 @@
-"""The compiled schema of each built-in kind, which is built from the upstream OpenAPI schema on first use.
+"""The compiled schema of each kind, in the Kubernetes version of the calling actor's cluster.
 
-`set_cache_dir` sets a directory in which the preprocessed definitions are kept across restarts. Without it, each
-process preprocesses them again.
+The schemas of built-in kinds depend only on the version, so clusters in one process share them. Those of custom
+resources belong to one API server.
 """
 
-from pathlib import Path
+from functools import cache
 from typing import Any
 
 import msgspec
 
-from kubus.actors.apiserver.resources.schema.definitions import CompactDefinitions, read_compact_definitions
+from kubus.actors.apiserver.resources.schema.definitions import COMPACT_FILE, KINDS_RECORD, read_definitions
 from kubus.actors.apiserver.resources.schema.memo import POD_SPEC_DEFINITION
 from kubus.actors.apiserver.resources.schema.shapes import (
     SCALAR_SCHEMAS,
@@ -21,6 +21,8 @@ from kubus.actors.apiserver.resources.schema.shapes import (
     PodSpecSchema,
     SchemaUnion,
 )
+from kubus.api import features
+from kubus.runtime import environment
 
 CRD_SCHEMA = "io.k8s.apiextensions-apiserver.pkg.apis.apiextensions.v1.JSONSchemaProps"
 _CRD_SCHEMA_UNIONS = {  # OpenAPI declares no type for these fields
@@ -31,37 +33,24 @@ _CRD_SCHEMA_UNIONS = {  # OpenAPI declares no type for these fields
 }
 
 
-class SchemaRegistry:
-    """A cache of compiled schemas by OpenAPI definition name and by kind. `add_kind` registers a custom resource."""
+class BuiltinSchemas:
+    """The schemas of one Kubernetes version by OpenAPI definition name and by kind, compiled on first use."""
 
-    def __init__(self, cache_dir: Path | None = None) -> None:
-        self.cache_dir = cache_dir
-        self._compact: CompactDefinitions | None = None
+    def __init__(self, version: str) -> None:
+        self._definitions = read_definitions(COMPACT_FILE, version)
+        self._names: dict[str, str] = msgspec.json.decode(self._definitions.pop(KINDS_RECORD))
         self._structs: dict[str, ObjectSchema] = {}
-        self._custom: dict[tuple[str, str], CustomKindSchema] = {}
-        self._known: dict[tuple[str, str], ObjectSchema] = {}
+        self._kinds: dict[tuple[str, str], ObjectSchema] = {}
 
-    def add_kind(self, api_version: str, kind: str, shape: CustomKindSchema) -> None:
-        """Register or replace the compiled schema of a custom resource kind."""
-        self._custom[api_version, kind] = shape
-
-    def discard_kind(self, api_version: str, kind: str) -> None:
-        self._custom.pop((api_version, kind), None)
-
-    def schema_for_custom_kind(self, api_version: str, kind: str) -> CustomKindSchema | None:
-        return self._custom.get((api_version, kind))
-
-    def schema_for_kind(self, api_version: str, kind: str) -> ObjectSchema | CustomKindSchema | None:
-        """Return the compiled schema of a kind, or None if the kind has no schema."""
-        key = (api_version, kind)
-        found = self._custom.get(key) or self._known.get(key)
-        if found is None and (name := self.definition_name(api_version, kind)):
-            found = self._known[key] = self.schema_for_definition(name)
-        return found
+    def schema_for_kind(self, api_version: str, kind: str) -> ObjectSchema | None:
+        shape = self._kinds.get((api_version, kind))
+        if shape is None and (name := self.definition_name(api_version, kind)):
+            shape = self._kinds[api_version, kind] = self.schema_for_definition(name)
+        return shape
 
     def definition_name(self, api_version: str, kind: str) -> str:
         """Return the OpenAPI definition name of a kind, or "" if it has none."""
-        return self._load_definitions().kinds.get(f"{api_version}/{kind}", "")
+        return self._names.get(f"{api_version}/{kind}", "")
 
     def schema_for_definition(self, name: str) -> ObjectSchema:
         struct = self._structs.get(name)
@@ -75,12 +64,7 @@ class SchemaRegistry:
 
     def compact_definition(self, name: str) -> dict[str, Any]:
         """Return an OpenAPI definition reduced to the form that decoding and patching need (see `definitions`)."""
-        return msgspec.json.decode(self._load_definitions().definitions[name])
-
-    def _load_definitions(self) -> CompactDefinitions:
-        if self._compact is None:
-            self._compact = read_compact_definitions(self.cache_dir)
-        return self._compact
+        return msgspec.json.decode(self._definitions[name])
 
     def _compile_schema(self, compact: Any) -> CompiledSchema:
         if isinstance(compact, str):
@@ -94,22 +78,31 @@ class SchemaRegistry:
         return MapSchema(self._compile_schema(compact["map"]))
 
 
-SCHEMAS = SchemaRegistry()
+class CustomSchemas(dict[tuple[str, str], CustomKindSchema]):
+    """The schemas of the custom resources that an API server serves, by apiVersion and kind."""
 
 
-def set_cache_dir(cache_dir: Path) -> None:
-    """Set the cache directory for compiled schemas and OpenAPI documents. Call it once, before the first request."""
-    SCHEMAS.cache_dir = cache_dir
+@cache
+def builtin_schemas(version: str) -> BuiltinSchemas:
+    return BuiltinSchemas(version)
+
+
+def current() -> BuiltinSchemas:
+    return builtin_schemas(features.current().version)
+
+
+def custom_schemas() -> CustomSchemas:
+    return environment.current().local(CustomSchemas)
 
 
 def schema_for_kind(api_version: str, kind: str) -> ObjectSchema | CustomKindSchema | None:
     """Return the compiled schema of a kind, or None if the kind has no schema."""
-    return SCHEMAS.schema_for_kind(api_version, kind)
+    return custom_schemas().get((api_version, kind)) or current().schema_for_kind(api_version, kind)
 
 
 def fill_zero_values(obj: dict[str, Any], *, nulls: bool = True) -> dict[str, Any]:
     """Add the empty fields that Go would serialize to an object of a built-in kind, in place, and return the object."""
-    shape = SCHEMAS.schema_for_kind(obj["apiVersion"], obj["kind"])
+    shape = schema_for_kind(obj["apiVersion"], obj["kind"])
     if type(shape) is ObjectSchema:
         shape.fill_zero_values(obj, nulls)
     return obj

@@ -19,12 +19,17 @@ from typing import Any, Protocol
 
 from kubus.actors.apiserver.resources.schema.leaves import SCALAR_TYPES, ScalarType, ScalarTypeError, scalar_type_error
 from kubus.actors.apiserver.resources.schema.memo import PassedValues, memoize_predicate, pod_spec_digest
-from kubus.actors.apiserver.resources.schema.omitempty import MAY_BE_EMPTY
 
 _NUMERIC_LEAF_NAMES = frozenset({"bool", "int32", "int64", "double"})
 _ZERO_TIME = "0001-01-01T00:00:00"
 _MAX_FAST_PATH_DEPTH = 10  # each level may repeat a failed `fits`, so normalization stops trying it below this depth
 _BULK_FIELDS = ("containers", "template")  # if their parent does not fit, these rarely do, and the attempt is slow
+
+MAY_BE_EMPTY: Mapping[str, frozenset[str]] = {  # required strings that may be empty
+    "io.k8s.api.core.v1.HTTPHeader": frozenset({"value"}),
+    "io.k8s.api.core.v1.Sysctl": frozenset({"value"}),
+    "io.k8s.api.storage.v1.TokenRequest": frozenset({"audience"}),
+}
 
 VALIDATED_CONSTANTS: dict[int, Any] = {}  # by id; holding the values keeps their ids unique
 

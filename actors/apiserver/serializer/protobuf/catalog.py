@@ -1,5 +1,7 @@
 """Protobuf message definitions, loaded from `protos/` on first use.
 
+`tests/apigen` generates the files, except `openapi_v2.proto`. They have the fields of all supported versions.
+
 The files give each field's number, JSON name and type, like the `protobuf` tags of the Kubernetes Go types. `optional`
 marks a Go pointer, whose zero value is kept. Other zero values mean that the field is absent. `(inline)` marks a
 message whose fields belong to the enclosing object, and `(list)` one that only wraps a list. `(either)` marks a union,
@@ -47,6 +49,7 @@ _GROUPS = frozenset(
     for name in (
         "admissionregistration", "apiextensions", "apiregistration", "authentication", "authorization", "certificates",
         "coordination", "discovery", "events", "meta", "networking", "node", "resource", "scheduling", "storage",
+        "storagemigration",
     )
 }  # fmt: skip
 _META_KINDS = frozenset(

@@ -17,16 +17,15 @@ import orjson
 
 from kubus.actors.apiserver.serializer.protobuf.catalog import find_message
 from kubus.api.protobuf.wire import BYTES, FIXED64, VARINT, varint
+from kubus.runtime.objects import ReadOnlyObject
 
 MEDIA_TYPE = "application/com.github.proto-openapi.spec.v2.v1.0+protobuf"
 
 _INT64 = (1 << 64) - 1
 _WIRE_TYPES = {"int64": VARINT, "bool": VARINT, "double": FIXED64}
 
-Object = Mapping[str, Any]
 
-
-def encode_document_header(info: Object, parameters: Object) -> bytes:
+def encode_document_header(info: ReadOnlyObject, parameters: ReadOnlyObject) -> bytes:
     """Encode the start of a document: the Swagger version, the info and the shared parameters."""
     document = _field_tags("Document")
     named = b"".join(
@@ -39,7 +38,7 @@ def encode_document_header(info: Object, parameters: Object) -> bytes:
     )
 
 
-def encode(paths: Object, definitions: Object) -> bytes:
+def encode(paths: ReadOnlyObject, definitions: ReadOnlyObject) -> bytes:
     """Encode the given paths and definitions as a part of an OpenAPI v2 document."""
     document, tag = _field_tags("Document"), _field_tags("Paths")["path"]
     items = b"".join(
@@ -85,7 +84,7 @@ def _encode_map_entry(message: str, name: str, value: bytes) -> bytes:
     )
 
 
-def _encode_simple_fields(message: str, values: Object, but: Iterable[str] = ()) -> bytes:
+def _encode_simple_fields(message: str, values: ReadOnlyObject, but: Iterable[str] = ()) -> bytes:
     """Encode the string, string list and boolean fields of a Protobuf message, skipping the fields named in `but`."""
     out = []
     for name, tag in _field_tags(message).items():
@@ -99,7 +98,7 @@ def _encode_simple_fields(message: str, values: Object, but: Iterable[str] = ())
     return b"".join(out)
 
 
-def _encode_path_item(item: Object) -> bytes:
+def _encode_path_item(item: ReadOnlyObject) -> bytes:
     tags, out = _field_tags("PathItem"), []
     for name, value in item.items():
         if name == "parameters":
@@ -109,7 +108,7 @@ def _encode_path_item(item: Object) -> bytes:
     return b"".join(out)
 
 
-def _encode_operation(operation: Object) -> bytes:
+def _encode_operation(operation: ReadOnlyObject) -> bytes:
     tags = _field_tags("Operation")
     out = [_encode_simple_fields("Operation", operation, ("parameters", "responses"))]
     out += [
@@ -136,12 +135,12 @@ def _encode_response_for_status(status: str, description: str, reference: str, k
     )
 
 
-def _encode_response(status: str, description: str, schema: Object | None = None) -> bytes:
+def _encode_response(status: str, description: str, schema: ReadOnlyObject | None = None) -> bytes:
     schema = schema or {}
     return _encode_response_for_status(status, description, schema.get("$ref", ""), schema.get("type", ""))
 
 
-def _encode_parameter_or_reference(parameter: Object) -> bytes:
+def _encode_parameter_or_reference(parameter: ReadOnlyObject) -> bytes:
     tags = _field_tags("ParametersItem")
     if "$ref" in parameter:
         return _encode_parameter_reference(parameter["$ref"])
@@ -156,7 +155,7 @@ def _encode_parameter_reference(to: str) -> bytes:
     )
 
 
-def _encode_parameter(parameter: Object) -> bytes:
+def _encode_parameter(parameter: ReadOnlyObject) -> bytes:
     if parameter["in"] == "body":
         body = _encode_simple_fields("BodyParameter", parameter, ("schema",))
         body += _encode_field(_field_tags("BodyParameter")["schema"], _encode_schema(parameter["schema"]))
@@ -169,7 +168,7 @@ def _encode_parameter(parameter: Object) -> bytes:
     return _encode_field(_field_tags("Parameter")["non_body_parameter"], other)
 
 
-def _encode_schema(schema: Object) -> bytes:
+def _encode_schema(schema: ReadOnlyObject) -> bytes:
     tags, out = _field_tags("Schema"), []
     for name, value in schema.items():
         write = _KEYWORD_ENCODERS.get(name)
@@ -211,17 +210,17 @@ def _encode_enum(tags: Mapping[str, bytes], name: str, value: Iterable[Any]) -> 
     return b"".join([_encode_field(tags[name], _encode_any(one)) for one in value])
 
 
-def _encode_items(tags: Mapping[str, bytes], name: str, value: Object) -> bytes:
+def _encode_items(tags: Mapping[str, bytes], name: str, value: ReadOnlyObject) -> bytes:
     return _encode_field(tags[name], _encode_field(_field_tags("ItemsItem")["schema"], _encode_schema(value)))
 
 
-def _encode_properties(tags: Mapping[str, bytes], name: str, value: Object) -> bytes:
+def _encode_properties(tags: Mapping[str, bytes], name: str, value: ReadOnlyObject) -> bytes:
     return _encode_field(
         tags[name], b"".join([_encode_map_entry("Properties", key, _encode_schema(one)) for key, one in value.items()])
     )
 
 
-def _encode_additional_properties(tags: Mapping[str, bytes], name: str, value: Object | bool) -> bytes:
+def _encode_additional_properties(tags: Mapping[str, bytes], name: str, value: ReadOnlyObject | bool) -> bytes:
     more = _field_tags("AdditionalPropertiesItem")
     made = (
         more["boolean"] + varint(value)

@@ -73,7 +73,7 @@ async def patch_scale(server: Server, call: ApiCall, info: RequestInfo, resource
             seen,
             call.body,
             call.content_type,
-            field_validation(info),
+            field_validation(call, info),
             allows_strategic=resource.custom is None,
         )
         check_name(resource, info, scale)

@@ -3,23 +3,30 @@
 The periods match Kubernetes. Deleting a request does not invalidate its certificate.
 """
 
+from __future__ import annotations
+
 import base64
 import binascii
+from typing import TYPE_CHECKING
 
 from cryptography import x509
 
 from kubus.actors.controller_manager.auth.certificates.signers import RESOURCE
 from kubus.actors.controller_manager.control_loop.actions import Action, Delete, Failure, RequeueAfter
 from kubus.actors.controller_manager.control_loop.controller import Controller
-from kubus.api.meta import Object, parse_time
+from kubus.api.meta import parse_time
 from kubus.runtime import cluster_time
+from kubus.runtime.objects import ResourceName
+
+if TYPE_CHECKING:
+    from kubus.api_types.certificates_v1 import CertificateSigningRequest
 
 FINISHED_RETENTION_S = 3600.0  # retention after approval, denial or failure
 PENDING_RETENTION_S = 24 * 3600.0
 TIMER_MARGIN_S = 1.0  # margin so that the deadline has passed when the timer fires
 
 
-def deletion_time(csr: Object, offset_s: float = 0.0) -> float:
+def deletion_time(csr: CertificateSigningRequest, offset_s: float = 0.0) -> float:
     """Return when the CertificateSigningRequest should be deleted, in seconds since the epoch.
 
     `offset_s` is how far cluster time is ahead of the real time in certificates and in conditions that kubectl writes.
@@ -36,7 +43,7 @@ def deletion_time(csr: Object, offset_s: float = 0.0) -> float:
     return min(due, _certificate_expiry(status.get("certificate") or "") + offset_s)
 
 
-def reconcile(csr: Object, now_s: float, offset_s: float = 0.0) -> list[Action]:
+def reconcile(csr: CertificateSigningRequest, now_s: float, offset_s: float = 0.0) -> list[Action]:
     wait_s = deletion_time(csr, offset_s) - now_s
     if wait_s > 0:
         return [RequeueAfter(wait_s + TIMER_MARGIN_S)]
@@ -57,7 +64,7 @@ class CsrCleanerController(Controller):
     workers = 1
 
     def register_watches(self) -> None:
-        self.requests = self.watch(RESOURCE)
+        self.requests = self.watch(ResourceName["CertificateSigningRequest"](RESOURCE))
 
     async def compute_actions(self, key: str, failure: Failure | None) -> list[Action]:
         csr = self.requests.get(key)

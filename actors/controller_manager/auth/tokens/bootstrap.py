@@ -4,29 +4,37 @@ This is only cleanup, because the API server already rejects expired tokens. A S
 so that its author can inspect it.
 """
 
+from __future__ import annotations
+
 import base64
 import binascii
+from typing import TYPE_CHECKING
 
 from kubus.actors.controller_manager.control_loop.actions import Action, Delete, Failure, RequeueAfter
 from kubus.actors.controller_manager.control_loop.controller import Controller
-from kubus.api.meta import Object, parse_time
+from kubus.api.meta import parse_time
+from kubus.runtime.objects import ResourceName
 
+if TYPE_CHECKING:
+    from kubus.api_types.core_v1 import Secret
+
+SECRETS = ResourceName["Secret"]("secrets")
 NAMESPACE = "kube-system"
 SECRET_TYPE = "bootstrap.kubernetes.io/token"
 TIMER_MARGIN_S = 1.0
 
 
-def reconcile(secret: Object, now_s: float) -> list[Action]:
+def reconcile(secret: Secret, now_s: float) -> list[Action]:
     """Return an action that deletes a bootstrap token's Secret if it has expired, or else requeues it until then."""
     expires = _expiration(secret)
     if expires is None:
         return []
     if expires > now_s:
         return [RequeueAfter(expires - now_s + TIMER_MARGIN_S)]
-    return [Delete.of("secrets", secret, resource_version=secret["metadata"].get("resourceVersion"))]
+    return [Delete.of(SECRETS.name, secret, resource_version=secret["metadata"].get("resourceVersion"))]
 
 
-def _expiration(secret: Object) -> float | None:
+def _expiration(secret: Secret) -> float | None:
     encoded = (secret.get("data") or {}).get("expiration")
     if not encoded:
         return None
@@ -42,7 +50,7 @@ class TokenCleaner(Controller):
 
     def register_watches(self) -> None:
         self.secrets = self.watch(
-            "secrets",
+            SECRETS,
             lambda key, old, new: (key,) if key.startswith(f"{NAMESPACE}/") else (),
             field_selector=f"type={SECRET_TYPE}",
         )

@@ -43,7 +43,7 @@ class DaemonSetController(Controller):
         index_by_namespace(self.caches, self.sets)
         for informer in (self.revisions, self.pods):
             index_by_controller(self.caches, informer)
-        self._owner_resolver = OwnerResolver(self.sets, "apps", "DaemonSet", selector_matches)
+        self._owner_resolver: OwnerResolver = OwnerResolver(self.sets, "apps", "DaemonSet", selector_matches)
         self._failures_on: dict[str, dict[str, tuple[float, float]]] = {}  # key -> node -> (retry time, next backoff)
 
     async def compute_actions(self, key: str, failure: Failure | None) -> list[Action]:

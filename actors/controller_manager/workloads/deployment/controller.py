@@ -35,7 +35,7 @@ class DeploymentController(Controller):
         index_by_namespace(self.caches, self.deployments)
         index_by_controller(self.caches, self.replica_sets)
         index_by_controller(self.caches, self.pods)
-        self._owner_resolver = OwnerResolver(self.deployments, "apps", "Deployment", selector_matches)
+        self._owner_resolver: OwnerResolver = OwnerResolver(self.deployments, "apps", "Deployment", selector_matches)
         self._pod_owner_resolver = OwnerResolver(self.replica_sets, "apps", "ReplicaSet", lambda owner, pod: False)
 
     async def compute_actions(self, key: str, failure: Failure | None) -> list[Action]:

@@ -37,7 +37,7 @@ class StatefulSetController(Controller):
         index_by_namespace(self.caches, self.sets)
         for informer in (self.revisions, self.pods):
             index_by_controller(self.caches, informer)
-        self._owner_resolver = OwnerResolver(self.sets, "apps", "StatefulSet", selector_matches)
+        self._owner_resolver: OwnerResolver = OwnerResolver(self.sets, "apps", "StatefulSet", selector_matches)
         self._pod_owner_resolver = OwnerResolver(self.sets, "apps", "StatefulSet", _can_adopt_pod)
 
     async def compute_actions(self, key: str, failure: Failure | None) -> list[Action]:

@@ -7,17 +7,15 @@ kubelet therefore first adds the volume to `volumesInUse`, then waits until the 
 
 import asyncio
 from collections.abc import Callable
-from typing import Any
 
 from kubus.actors.kubelet.volumes.csi.csi_volume import CsiVolume
 from kubus.api.client import ApiClient
 from kubus.api.errors import ApiError
 from kubus.api.objects.attachments import ATTACHMENTS, attachment_name
 from kubus.bus import BusError
+from kubus.runtime.objects import Object
 
 ATTACH_TIMEOUT_S = 123.0  # the attach timeout, after which an Event is recorded, as in Kubernetes
-
-Object = dict[str, Any]
 
 
 class NotAttachedError(Exception):

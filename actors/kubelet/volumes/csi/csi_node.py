@@ -4,18 +4,16 @@ import asyncio
 import json
 from collections.abc import Mapping
 from dataclasses import dataclass
-from typing import Any
 
 from kubus.actors.kubelet.plugins.plugin import PluginRejectedError
 from kubus.api.client import ApiClient
 from kubus.api.errors import ApiError
 from kubus.bus import BusError
+from kubus.runtime.objects import Object
 
 CSI_NODES = "csinodes.storage.k8s.io"
 NODE_ID_ANNOTATION = "csi.volume.kubernetes.io/nodeid"  # a Node annotation with a JSON map from driver to node ID
 MAX_VOLUMES = 2**31 - 1
-
-Object = dict[str, Any]
 
 
 @dataclass(frozen=True, slots=True)

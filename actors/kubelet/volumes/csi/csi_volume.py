@@ -6,15 +6,14 @@ The rules follow the upstream CSI volume plugin and the CSIDriver API reference.
 import hashlib
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Any
 
 from kubus.actors.kubelet.pods import pod as pods
 from kubus.api.objects import attachments
 from kubus.api.quantity import parse_quantity
+from kubus.runtime.objects import Object
 
 SINGLE_NODE_ACCESS_MODES = frozenset({"ReadWriteOnce", "ReadWriteOncePod"})
 
-Object = dict[str, Any]
 Secret = tuple[str, str]  # namespace, name
 
 

@@ -34,14 +34,13 @@ from kubus.api.quantity import bytes_of
 from kubus.bus import BusError
 from kubus.runtime.clock import Clock
 from kubus.runtime.failpoint import trigger_if_armed
+from kubus.runtime.objects import Object
 from kubus.runtime.offload import run_in_thread
 from kubus.runtime.system import deletion
 from kubus.runtime.workqueue import RetryLimiter
 
 CSI_DRIVERS = "csidrivers.storage.k8s.io"
 SERVICE_ACCOUNT_TOKENS_KEY = "csi.storage.k8s.io/serviceAccount.tokens"
-
-Object = dict[str, Any]
 
 
 class CsiApiObjectReader:

@@ -9,18 +9,17 @@ from typing import Any
 
 from kubus.api.objects.qos import BEST_EFFORT, qos_class
 from kubus.api.selectors import from_match
+from kubus.runtime.objects import Object, ReadOnlyObject  # noqa: F401 - earlier releases defined Object here
 
-Object = Mapping[str, Any]
 
-
-def requirements(quota: Object) -> list[Mapping[str, Any]]:
+def requirements(quota: ReadOnlyObject) -> list[Mapping[str, Any]]:
     """Return a quota's scope requirements, each with `scopeName`, `operator` and optional `values`."""
     spec = quota.get("spec") or {}
     plain = [{"scopeName": scope, "operator": "Exists"} for scope in spec.get("scopes") or ()]
     return plain + list((spec.get("scopeSelector") or {}).get("matchExpressions") or ())
 
 
-def matches(requirement: Object, group_resource: str, obj: Object) -> bool:
+def matches(requirement: ReadOnlyObject, group_resource: str, obj: ReadOnlyObject) -> bool:
     """Return whether an object matches one scope requirement."""
     scope = requirement["scopeName"]
     if group_resource == "pods":
@@ -33,12 +32,12 @@ def matches(requirement: Object, group_resource: str, obj: Object) -> bool:
     return False
 
 
-def is_best_effort(pod: Object) -> bool:
+def is_best_effort(pod: ReadOnlyObject) -> bool:
     """Return whether a Pod has no CPU or memory requests or limits."""
     return qos_class(pod.get("spec") or {}) == BEST_EFFORT
 
 
-def _pod_matches_scope(requirement: Object, scope: str, pod: Object) -> bool:
+def _pod_matches_scope(requirement: ReadOnlyObject, scope: str, pod: ReadOnlyObject) -> bool:
     spec = pod.get("spec") or {}
     if scope in ("Terminating", "NotTerminating"):
         deadline = spec.get("activeDeadlineSeconds")
@@ -51,14 +50,14 @@ def _pod_matches_scope(requirement: Object, scope: str, pod: Object) -> bool:
     return scope == "CrossNamespacePodAffinity" and _has_cross_namespace_affinity(spec.get("affinity") or {})
 
 
-def _matches_scope_value(requirement: Object, value: str) -> bool:
+def _matches_scope_value(requirement: ReadOnlyObject, value: str) -> bool:
     """Return whether a value, such as a PriorityClass name, satisfies a quota scope requirement. "" means unset."""
     scope = requirement["scopeName"]
     expression = {"key": scope, "operator": requirement.get("operator"), "values": requirement.get("values")}
     return from_match(None, [expression]).matches({scope: value} if value else {})
 
 
-def _has_cross_namespace_affinity(affinity: Object) -> bool:
+def _has_cross_namespace_affinity(affinity: ReadOnlyObject) -> bool:
     for side in ("podAffinity", "podAntiAffinity"):
         rules = affinity.get(side) or {}
         terms = list(rules.get("requiredDuringSchedulingIgnoredDuringExecution") or ())
@@ -69,7 +68,7 @@ def _has_cross_namespace_affinity(affinity: Object) -> bool:
     return False
 
 
-def _volume_attributes_classes(claim: Object) -> list[str]:
+def _volume_attributes_classes(claim: ReadOnlyObject) -> list[str]:
     spec, status = claim.get("spec") or {}, claim.get("status") or {}
     named = (
         spec.get("volumeAttributesClassName"),

@@ -4,7 +4,6 @@
 import orjson
 import pytest
 
-from kubus.actors.apiserver.resources import schema
 from kubus.actors.apiserver.serializer import body as bodies
 from kubus.actors.apiserver.serializer.decode import decode, decode_as_kind, decode_delete_options
 from kubus.api.errors import ApiError
@@ -263,25 +262,3 @@ class TestDeleteOptions:
         with pytest.raises(ApiError) as caught:
             decode_delete_options(body, JSON)
         assert caught.value.code == 400
-
-
-class TestCache:
-    def test_a_second_process_reads_what_the_first_compiled(self, tmp_path):
-        first = schema.SchemaRegistry(tmp_path).schema_for_kind("v1", "Pod")
-        (file,) = tmp_path.iterdir()
-        before = file.stat().st_mtime_ns
-        second = schema.SchemaRegistry(tmp_path).schema_for_kind("v1", "Pod")
-        assert file.stat().st_mtime_ns == before
-        assert first is not None and second is not None
-        assert first.resolve_fields().fields.keys() == second.resolve_fields().fields.keys()
-
-    def test_a_damaged_cache_is_made_again(self, tmp_path):
-        schema.SchemaRegistry(tmp_path).schema_for_kind("v1", "Pod")
-        (file,) = tmp_path.iterdir()
-        file.write_bytes(file.read_bytes()[:1000])
-        assert schema.SchemaRegistry(tmp_path).schema_for_kind("v1", "Pod") is not None
-        assert len(file.read_bytes()) > 100_000
-
-    def test_a_cache_that_cannot_be_written_is_done_without(self, tmp_path):
-        (tmp_path / "file").write_text("")
-        assert schema.SchemaRegistry(tmp_path / "file" / "cache").schema_for_kind("v1", "Pod") is not None

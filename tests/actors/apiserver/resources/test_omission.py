@@ -3,7 +3,6 @@
 import orjson
 import pytest
 
-from kubus.actors.apiserver.resources import schema
 from kubus.actors.apiserver.resources.apply.managers import FieldManager
 from kubus.actors.apiserver.resources.apply.request import apply_configuration, decode_configuration, empty_object
 from kubus.actors.apiserver.resources.patch.patch import apply_patch
@@ -54,15 +53,6 @@ def test_pointers_structs_and_collection_items_are_kept():
 
 def test_fields_without_omitempty_are_kept():
     assert decoded("PriorityClass", value=0) == {"value": 0}
-
-
-def test_names_of_definitions_are_those_of_the_schemas():
-    from kubus.actors.apiserver.resources.schema.omitempty import ALWAYS_SERIALIZED_FIELDS
-
-    for name, fields in ALWAYS_SERIALIZED_FIELDS.items():
-        struct = schema.SCHEMAS.schema_for_definition(name).resolve_fields()
-        assert fields <= struct.fields.keys(), name
-        assert fields <= struct.serialized.keys(), name
 
 
 def test_scaling_to_zero_replicas():

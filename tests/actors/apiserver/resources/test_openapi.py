@@ -4,6 +4,7 @@ import inspect
 import re
 from collections.abc import Iterator
 from importlib import import_module
+from pathlib import Path
 from pkgutil import iter_modules
 from typing import Any
 
@@ -189,3 +190,22 @@ def test_every_field_with_added_keywords_exists(old: Object) -> None:
     }
     assert fields - published == set()
     assert all(isinstance(value, str) for enum in keywords["enums"] for value in enum["values"])
+
+
+def read_with_cache(cache_dir: Path) -> Object:
+    document = run_generator_to_end(OpenApiDocuments(REGISTRY, cache_dir).v3_document("version"))
+    return orjson.loads(document.decompress())
+
+
+def test_the_cache_is_reused_and_rebuilt_if_damaged(tmp_path: Path):
+    expected = read_with_cache(tmp_path)
+    (file,) = tmp_path.iterdir()
+    content, inode = file.read_bytes(), file.stat().st_ino
+    assert read_with_cache(tmp_path) == expected and file.stat().st_ino == inode
+    file.write_bytes(content[:100])
+    assert read_with_cache(tmp_path) == expected and file.read_bytes() == content
+
+
+def test_an_unwritable_cache_is_not_needed(tmp_path: Path):
+    (tmp_path / "file").touch()
+    assert read_with_cache(tmp_path / "file" / "cache") == version_three("version")

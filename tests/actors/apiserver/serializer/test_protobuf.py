@@ -9,6 +9,7 @@ from kubus.actors.apiserver.resources.registry import REGISTRY
 from kubus.actors.apiserver.resources.resource import GET_LIST_VERBS
 from kubus.actors.apiserver.resources.schema import definitions
 from kubus.actors.apiserver.serializer.protobuf import catalog, wire
+from kubus.api import features
 from kubus.api.errors import ApiError
 from tests.actors.apiserver.api_harness import with_api
 
@@ -161,9 +162,6 @@ async def test_kubectl_create_in_protobuf(api):
     assert status == 201 and made["metadata"]["labels"] == {"app": "web"}
 
 
-NO_NUMBER_IS_PUBLISHED = {"resource_v1.Device.nodeAllocatableResourceMappings"}  # behind a gate that is off
-
-
 def names_of(message: catalog.Message) -> set[str]:
     """The fields of a message in JSON, those of inlined ones too."""
     found = set()
@@ -173,8 +171,10 @@ def names_of(message: catalog.Message) -> set[str]:
     return found
 
 
-def test_every_field_of_the_schemas_has_a_number():
-    schemas = {name: orjson.loads(bytes(raw)) for name, raw in definitions.read_full_definitions().items()}
+@pytest.mark.parametrize("version", features.VERSIONS)
+def test_every_field_of_the_schemas_has_a_number(version):
+    texts = definitions.read_definitions(definitions.OPENAPI_FILE, version)
+    schemas = {name: orjson.loads(text) for name, text in texts.items()}
     packages = {catalog.package_for_api_version(resource.api_version) for resource in REGISTRY} | {"meta_v1"}
     missing = set()
     for full_name, schema in schemas.items():
@@ -183,7 +183,7 @@ def test_every_field_of_the_schemas_has_a_number():
         if message is not None:
             unknown = set(schema.get("properties", {})) - {"kind", "apiVersion"} - names_of(message)
             missing |= {f"{name}.{one}" for one in unknown}
-    assert missing == NO_NUMBER_IS_PUBLISHED
+    assert missing == set()
 
 
 def test_a_resource_claim():

@@ -9,7 +9,6 @@ import pytest
 from kubus.actors.apiserver.resources import schema
 from kubus.actors.apiserver.resources.registry import REGISTRY
 from kubus.actors.apiserver.resources.resource import GET_LIST_VERBS, Resource
-from kubus.actors.apiserver.resources.schema.omitempty import ALWAYS_SERIALIZED_FIELDS
 from kubus.actors.apiserver.resources.schema.shapes import (
     CompiledSchema,
     ListSchema,
@@ -29,7 +28,6 @@ FULL = {
 ZERO = FULL | {"string": "", "bool": False, "int32": 0, "int64": 0, "double": 0, "quantity": "0"}
 SCHEMAS_WITHIN = "JSONSchemaProps"  # what is `any` in the schema of a schema has a form in Protobuf: test_documents
 TYPES = ("kind", "apiVersion")  # of claim templates: known by their place, and not in Protobuf
-NO_NUMBER = ("nodeAllocatableResourceMappings",)
 KINDS = [resource for resource in REGISTRY if resource.verbs != GET_LIST_VERBS]
 
 
@@ -45,7 +43,7 @@ def filled(shape: CompiledSchema, leaves: dict[str, Any], within: tuple[str, ...
         return None
     made = {}
     for name, field in shape.resolve_fields().fields.items():
-        if name not in NO_NUMBER and (name not in TYPES or "kind" not in shape.fields or "spec" not in shape.fields):
+        if name not in TYPES or "kind" not in shape.fields or "spec" not in shape.fields:
             made[name] = filled(field.shape, leaves, (*within, shape.name))
     if shape.go_name == "CustomResourceSubresources":
         made["status"] = {}  # the schema does not show that it has no fields
@@ -73,7 +71,7 @@ def lean(shape: CompiledSchema, value: Any) -> Any:
         return value
     fields = shape.resolve_fields().fields
     parts = {name: lean(fields[name].shape, part) for name, part in value.items()}
-    always = {*shape.required, *ALWAYS_SERIALIZED_FIELDS.get(shape.name, ())}
+    always = {*shape.required, *shape.serialized}
     return {
         name: part
         for name, part in parts.items()

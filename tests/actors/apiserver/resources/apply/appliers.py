@@ -5,8 +5,9 @@ from typing import Any
 import orjson
 import yaml
 
+from kubus.actors.apiserver.customresources.schema.shape import CustomResourceSchema
 from kubus.actors.apiserver.resources.apply import field_set
-from kubus.actors.apiserver.resources.apply.kind_types import MERGE_TYPES, merge_type_from_schema
+from kubus.actors.apiserver.resources.apply.kind_types import merge_type_for_kind
 from kubus.actors.apiserver.resources.apply.managers import FieldManager
 from kubus.actors.apiserver.resources.apply.request import (
     apply_configuration,
@@ -14,9 +15,10 @@ from kubus.actors.apiserver.resources.apply.request import (
 )
 from kubus.actors.apiserver.resources.apply.tracking import differs_only_in_timestamps, track_create, track_update
 from kubus.actors.apiserver.resources.prepare import reset_fields
+from kubus.actors.apiserver.resources.schema import custom_schemas
 from tests.actors.apiserver.resources.objects import UID, resource
 
-WIDGET = ("example.com/v1", "Widget")
+WIDGET = ("apply.example.com/v1", "Widget")
 STRUCTURAL = {
     "type": "object",
     "properties": {
@@ -51,8 +53,8 @@ STRUCTURAL = {
         }
     },
 }
-MERGE_TYPES.add(*WIDGET, merge_type_from_schema(STRUCTURAL))
-WIDGETS = MERGE_TYPES.for_kind(*WIDGET)
+custom_schemas()[WIDGET] = CustomResourceSchema(STRUCTURAL)
+WIDGETS = merge_type_for_kind(*WIDGET)
 
 
 def writer(manager: str, now: int = 0, subresource: str = "", api_version: str = "v1") -> FieldManager:

@@ -3,7 +3,7 @@
 import pytest
 
 from kubus.actors.apiserver.resources.apply import managers
-from kubus.actors.apiserver.resources.apply.kind_types import MERGE_TYPES
+from kubus.actors.apiserver.resources.apply.kind_types import merge_type_for_kind
 from kubus.actors.apiserver.resources.apply.tracking import differs_only_in_timestamps
 from kubus.api.errors import ApiError
 from tests.actors.apiserver.resources.apply.appliers import Applied
@@ -194,7 +194,7 @@ def test_creator_owns_fields_that_differ_from_a_blank_object(kind):
     obj = created(kind)
     obj["metadata"] |= {"labels": {"a": "b"}, "finalizers": ["x/y"], "annotations": {}}
     obj["status"] = {"conditions": [{"type": "Ready"}]}
-    of = MERGE_TYPES.for_kind(obj["apiVersion"], kind)
+    of = merge_type_for_kind(obj["apiVersion"], kind)
     assert of.fields_set_on_create(obj) == of.compare({}, obj)[0]
     assert of.fields_set_on_create(of.zeros) == {}
     odd = {**obj, "metadata": {**obj["metadata"], "labels": None}, "status": 1}

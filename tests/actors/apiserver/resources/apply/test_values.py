@@ -3,7 +3,7 @@
 import pytest
 
 from kubus.actors.apiserver.resources.apply.field_set import EMPTY_SET, format_path, member_paths
-from kubus.actors.apiserver.resources.apply.kind_types import MERGE_TYPES, merge_type_from_schema
+from kubus.actors.apiserver.resources.apply.kind_types import merge_type_for_kind, merge_type_from_schema
 from kubus.actors.apiserver.resources.apply.merge_types import DEDUCED_TYPE, AssociativeList, GranularObject
 from kubus.actors.apiserver.resources.apply.values import (
     InvalidConfigurationError,
@@ -34,7 +34,7 @@ def removed(old, new) -> list[str]:
 
 
 def test_built_in_merge_types_match_the_schemas():
-    pod = MERGE_TYPES.for_kind("v1", "Pod").fields
+    pod = merge_type_for_kind("v1", "Pod").fields
     containers = pod["spec"].fields["containers"]
     assert isinstance(containers, AssociativeList) and containers.keys == ("name",)
     assert containers.item.fields["ports"].keys == ("containerPort", "protocol")
@@ -43,18 +43,18 @@ def test_built_in_merge_types_match_the_schemas():
     assert pod["spec"].fields["nodeSelector"] is None, "an atomic map is a leaf"
     assert isinstance(pod["metadata"].fields["labels"], GranularObject)
     assert pod["metadata"].fields["finalizers"].keys == (), "a set"
-    assert MERGE_TYPES.for_kind("apps/v1", "Deployment").fields["spec"].fields["selector"] is None, (
+    assert merge_type_for_kind("apps/v1", "Deployment").fields["spec"].fields["selector"] is None, (
         "an atomic struct is a leaf"
     )
 
 
 def test_merge_type_of_unknown_kind_is_deduced():
-    of = MERGE_TYPES.for_kind("example.com/v1", "Never")
+    of = merge_type_for_kind("example.com/v1", "Never")
     assert texts(of.compare({}, {"spec": {"a": {"b": 1}, "l": [1]}})[0]) == [".spec", ".spec.a", ".spec.a.b", ".spec.l"]
 
 
 def test_recursive_schema_has_a_merge_type():
-    definition = MERGE_TYPES.for_kind("apiextensions.k8s.io/v1", "CustomResourceDefinition")
+    definition = merge_type_for_kind("apiextensions.k8s.io/v1", "CustomResourceDefinition")
     version = definition.fields["spec"].fields["versions"]
     assert version is None, "the versions are atomic"
     assert merge_type_from_schema({"type": "string"}) is DEDUCED_TYPE
@@ -181,4 +181,4 @@ def test_an_item_without_its_keys():
     with pytest.raises(
         InvalidConfigurationError, match="element 0: associative list with keys has an element that omits all"
     ):
-        check_list_keys(MERGE_TYPES.for_kind("v1", "ServiceAccount"), {"secrets": [{"kind": "Secret"}]})
+        check_list_keys(merge_type_for_kind("v1", "ServiceAccount"), {"secrets": [{"kind": "Secret"}]})

@@ -1,0 +1,34 @@
+"""The static types of API objects. At run time, every object is a plain dict.
+
+`kubus.api_types` has a TypedDict for each built-in kind. A TypedDict is not an `Object`, because the holder of a dict
+may add any key, so a function that only reads objects of any kind takes a `ReadOnlyObject`.
+"""
+
+from collections.abc import Mapping
+from typing import TYPE_CHECKING, Any, Generic
+
+Object = dict[str, Any]
+ReadOnlyObject = Mapping[str, Any]
+
+if TYPE_CHECKING:
+    from typing_extensions import TypeVar  # type checkers bundle it; `typing` has defaults only from Python 3.13
+
+    ObjectT = TypeVar("ObjectT", bound=ReadOnlyObject, default=Object)
+else:
+    from typing import TypeVar
+
+    ObjectT = TypeVar("ObjectT", bound=ReadOnlyObject)
+
+
+class ResourceName(Generic[ObjectT]):
+    """The name of a resource together with the type of its objects, such as `ResourceName[Pod]("pods")`.
+
+    Clients and informers that get it return that type instead of `Object`. It is not a `str`, because a call with a
+    wrong object would then match the signature for plain names.
+    """
+
+    def __init__(self, name: str) -> None:
+        self.name = name
+
+    def __str__(self) -> str:
+        return self.name

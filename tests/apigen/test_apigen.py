@@ -1,0 +1,61 @@
+"""Tests of the generator that need neither Go nor a registry. The campaign `apigen` checks it with its real inputs."""
+
+import importlib
+import json
+
+import pytest
+
+from kubus.actors.apiserver.resources.schema.definitions import COMPACT_FILE, KINDS_RECORD, read_definitions
+from kubus.api.features.tables import VERSIONS, Gate
+from tests.apigen import decisions, inputs, outputs, protos, schemas, typed_dicts
+from tests.apigen.inputs import GoField, InputError, Release
+
+BOX = "io.k8s.api.core.v1.Box"
+
+
+def release(version: str, *fields: tuple[str, str]) -> Release:
+    """Return a release with one kind, given the Go types and JSON tags of its integer fields."""
+    struct = [GoField(go_type, False, tag, f"varint,{number},opt") for number, (go_type, tag) in enumerate(fields, 1)]
+    definition = {
+        "properties": {field.name: {"type": "integer", "format": "int32"} for field in struct},
+        "x-kubernetes-group-version-kind": [{"group": "", "version": "v1", "kind": "Box"}],
+    }
+    return Release(version, {BOX: definition}, {BOX: struct})
+
+
+def test_the_supported_versions_are_pinned():
+    assert tuple(inputs.pinned_versions()) == VERSIONS
+
+
+def test_the_types_match_the_newest_schemas():
+    texts = read_definitions(COMPACT_FILE, VERSIONS[-1])
+    definitions = {name: json.loads(text) for name, text in texts.items() if name != KINDS_RECORD}
+    for package, source in typed_dicts.render_modules(definitions).items():
+        assert (outputs.TYPES / f"{package}.py").read_text() == source
+        importlib.import_module(f"kubus.api_types.{package}")
+
+
+def test_go_tags_decide_how_empty_fields_are_serialized():
+    box = release("1.36", ("int32", "a"), ("int32", "b,omitempty"), ("*int32", "c"), ("*int32", "d,omitempty"))
+    compact = schemas.compact_definitions(box, {})[BOX]
+    assert (compact["omitted"], compact["zeros"]) == (["b"], {"a": 0, "c": None})
+
+
+def test_a_reused_protobuf_number_is_an_error():
+    with pytest.raises(InputError, match="1.37 changes field 1 of io.k8s.api.core.v1.Box"):
+        protos.render_protos([release("1.36", ("int32", "a")), release("1.37", ("int32", "b"))])
+
+
+def test_changed_kinds_and_fields_are_listed():
+    before, after = release("1.36", ("int32", "a"), ("int32", "b")), release("1.37", ("int32", "a"), ("int32", "c"))
+    assert list(decisions.changed_fields(before, after)) == ["new field core_v1.Box.c", "removed field core_v1.Box.b"]
+    assert list(decisions.changed_kinds(Release("1.36", {}, {}), after)) == ["new kind v1/Box"]
+
+
+def test_gates_that_differ_from_the_table_are_listed():
+    beta = {"version": "1.9", "stage": "BETA", "default": True, "locked": False}
+    locked = {"version": "1.37", "stage": "", "default": True, "locked": True}
+    upstream = {"Added": [beta], "Promoted": [beta, locked], "Planned": [beta, locked | {"version": "1.38"}]}
+    table = {name: Gate(name, "on", ["1.32:beta+"], [], []) for name in ("Promoted", "Planned")}
+    listed = list(decisions.outdated_gates("1.37", upstream, table))
+    assert listed == ["new gate Added 1.37:beta+", "changed gate Promoted 1.37:locked+"]
