@@ -23,6 +23,7 @@ from kubus.bus.record import Request
 from kubus.cli.main import kubus
 from kubus.cluster.client import method_calls
 from kubus.cluster.up.checks import ROLES
+from tests import feature_pages
 from tests.differential import intended
 
 DOCS = Path(__file__).resolve().parents[1] / "docs" / "reference"
@@ -201,6 +202,7 @@ def pages() -> dict[str, str]:
     return {
         "configuration.md": CONFIGURATION + "".join(sections(config.ClusterConfig, "", {})),
         "commands.md": COMMANDS + "".join(commands(kubus, "kubus")),
+        "feature-gates.md": feature_pages.reference_page(),
         "methods.md": METHODS + "".join(tables),
     }
 
@@ -208,4 +210,4 @@ def pages() -> dict[str, str]:
 if __name__ == "__main__":
     for name, text in pages().items():
         (DOCS / name).write_text(text)
-    LIMITATIONS.write_text(intended.with_section(LIMITATIONS.read_text()))
+    LIMITATIONS.write_text(intended.with_section(feature_pages.with_section(LIMITATIONS.read_text())))

@@ -2,11 +2,12 @@
 
 import pytest
 
+from tests import feature_pages
 from tests.differential import intended
 from tests.reference import DOCS, LIMITATIONS, pages
 
 
-@pytest.mark.parametrize("name", ["configuration.md", "commands.md", "methods.md"])
+@pytest.mark.parametrize("name", ["configuration.md", "commands.md", "methods.md", "feature-gates.md"])
 def test_generated_page_is_up_to_date(name):
     assert (DOCS / name).read_text() == pages()[name], "regenerate it: python -m tests.reference"
 
@@ -19,4 +20,4 @@ def test_every_key_of_the_config_is_explained():
 
 def test_limitations_page_lists_the_intended_differences():
     page = LIMITATIONS.read_text()
-    assert page == intended.with_section(page), "regenerate it: python -m tests.reference"
+    assert page == intended.with_section(feature_pages.with_section(page)), "regenerate it: python -m tests.reference"

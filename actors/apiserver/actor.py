@@ -69,6 +69,7 @@ from kubus.actors.apiserver.request.handler import RequestHandler
 from kubus.actors.apiserver.request.key_rotation import KeyRotationHandler, PeerKeyFetcher
 from kubus.actors.apiserver.request.kubelets import BusKubeletClient
 from kubus.actors.apiserver.request.server import Server
+from kubus.actors.apiserver.resources.bootstrap.downgrade import prune_statuses
 from kubus.actors.apiserver.resources.bootstrap.endpoint_reconciler import EndpointReconciler, peer_api_servers
 from kubus.actors.apiserver.resources.bootstrap.kubernetes_service import is_reachable_from_pods
 from kubus.actors.apiserver.resources.bootstrap.system_objects import (
@@ -184,6 +185,7 @@ class ApiServerActor(Actor):
         self._start_history(config)
         await nodes.sync_keys_to_disk()  # before accepting clients, so that nodes removed in the meantime are rejected
         self.spawn(nodes.run(), "node key sync")
+        await prune_statuses(self._server, self.dir / "kubernetes-version")
         await ensure_system_objects(self._server, self._handler, self._for_pods or self._https.address)
         await self._extensions.ensure_extension_auth_config_map(partial(send_loopback_request, self._handler))
         environment.current().freeze_heap()  # later garbage collections skip the objects created at startup

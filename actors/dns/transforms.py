@@ -7,6 +7,7 @@ import contextlib
 import ipaddress
 
 from kubus.api.meta import Object
+from kubus.api.names import unambiguous_address
 
 SERVICE_NAME_LABEL = "kubernetes.io/service-name"
 FQDN_ADDRESS_TYPE = "FQDN"  # the addressType of slices that hold names instead of IP addresses
@@ -49,7 +50,9 @@ def trim_endpoint_slice(endpoint_slice: Object) -> Object:
 def _trim_endpoint(endpoint: Object) -> Object:
     return {
         "hostname": endpoint.get("hostname") or "",
-        "addresses": [str(ipaddress.ip_address(each)) for each in (endpoint.get("addresses") or ())[:1]],
+        "addresses": [
+            str(ipaddress.ip_address(unambiguous_address(each))) for each in (endpoint.get("addresses") or ())[:1]
+        ],
         "ready": (endpoint.get("conditions") or {}).get("ready") is not False,
     }
 

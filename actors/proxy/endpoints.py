@@ -15,6 +15,7 @@ from kubus.actors.proxy.nftables.family import IPV4, IpFamily, family_of
 from kubus.actors.proxy.service import service_ports
 from kubus.api.machine.conntrack import EndpointsByFrontend, Frontend
 from kubus.api.meta import Object
+from kubus.api.names import unambiguous_address
 
 SERVICE_NAME_LABEL = "kubernetes.io/service-name"
 
@@ -160,7 +161,7 @@ def local_ready_addresses(slices: Iterable[Object], nodes: Collection[str], fami
         if endpoint_slice.get("addressType") == family.slices
         for endpoint in endpoint_slice.get("endpoints") or ()
         if endpoint.get("nodeName") in nodes and (endpoint.get("conditions") or {}).get("ready") is not False
-        for address in (endpoint.get("addresses") or ())[:1]
+        for address in map(unambiguous_address, (endpoint.get("addresses") or ())[:1])
     )
 
 
@@ -201,7 +202,7 @@ def _candidates_from_slice(endpoint_slice: Object, number: int, nodes: Collectio
         hints = endpoint.get("hints") or {}
         for address in (endpoint.get("addresses") or ())[:1]:  # further addresses are the same endpoint
             yield _EndpointCandidate(
-                endpoint=Endpoint(address, number),
+                endpoint=Endpoint(unambiguous_address(address), number),
                 ready=ready,
                 serving=ready if serving is None else serving,
                 terminating=bool(conditions.get("terminating")),

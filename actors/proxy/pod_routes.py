@@ -18,6 +18,7 @@ from kubus.actors.kubelet.messages import SIMULATED_RUNTIME_NAME
 from kubus.actors.proxy.nftables.family import IPV4, IpFamily
 from kubus.api.addresses import derive_ipv6_address
 from kubus.api.meta import Object
+from kubus.api.names import unambiguous_address
 
 VXLAN_PORT = 4789  # the IANA port for VXLAN
 
@@ -55,7 +56,12 @@ def remote_api_servers(
     `api_servers` is the EndpointSlice of the `kubernetes` Service. Addresses in `local_networks` are skipped.
     """
     endpoints = (api_servers or {}).get("endpoints") or ()
-    hosts = {address for endpoint in endpoints for address in endpoint["addresses"] if IPV4.matches_address(address)}
+    hosts = {
+        address
+        for endpoint in endpoints
+        for address in map(unambiguous_address, endpoint["addresses"])
+        if IPV4.matches_address(address)
+    }
     return {
         vxlan_ipv6_from_ipv4(host): host
         for host in hosts.difference(own)

@@ -8,6 +8,7 @@ from typing import Any
 
 from kubus.actors.proxy.nftables.family import IPV4, IpFamily
 from kubus.api.meta import Object
+from kubus.api.names import parsed_cidr, unambiguous_address
 
 DEFAULT_AFFINITY_TIMEOUT_S = 10_800
 
@@ -44,10 +45,12 @@ def service_ports(service: Object, family: IpFamily = IPV4) -> tuple[ServicePort
         "namespace": metadata["namespace"],
         "name": metadata["name"],
         "cluster_ips": cluster_ips,
-        "external_ips": tuple(filter(family.matches_address, spec.get("externalIPs") or ())),
+        "external_ips": tuple(filter(family.matches_address, map(unambiguous_address, spec.get("externalIPs") or ()))),
         "load_balancer_ips": load_balancer_ips(service, family),
         "source_ranges": tuple(
-            r.strip() for r in spec.get("loadBalancerSourceRanges") or () if family.matches_address(r)
+            str(parsed_cidr(r.strip()) or r.strip())
+            for r in spec.get("loadBalancerSourceRanges") or ()
+            if family.matches_address(r)
         ),
         "affinity_timeout_s": _affinity_timeout_s(spec),
         "internal_local": spec.get("internalTrafficPolicy") == "Local",
@@ -70,9 +73,8 @@ def load_balancer_ips(service: Object, family: IpFamily = IPV4) -> tuple[str, ..
     if service["spec"].get("type") != "LoadBalancer":
         return ()
     ingress = ((service.get("status") or {}).get("loadBalancer") or {}).get("ingress") or ()
-    return tuple(
-        i["ip"] for i in ingress if family.matches_address(i.get("ip") or "") and i.get("ipMode", "VIP") == "VIP"
-    )
+    addresses = (point.get("ip") or "" for point in ingress if point.get("ipMode", "VIP") == "VIP")
+    return tuple(filter(family.matches_address, map(unambiguous_address, addresses)))
 
 
 def _affinity_timeout_s(spec: Object) -> int:

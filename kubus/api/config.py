@@ -435,10 +435,10 @@ class ClusterConfig(msgspec.Struct, forbid_unknown_fields=True, frozen=True):
     # Run the built-in [Ingress controller](../guides/ingress.md) when an Ingress needs it. If not set, true.
     # Releases up to 0.3.0 reject this key.
     ingress_controller: bool | msgspec.UnsetType = msgspec.UNSET
-    # The Kubernetes version, such as "1.33". If not set, a cluster keeps its version, and a new one gets the default.
-    # Releases up to 0.5.0 reject this key.
+    # The [Kubernetes version](../guides/versions.md), such as "1.33". If not set, a cluster keeps its version, and a
+    # new one gets the default. Releases up to 0.5.0 reject this key.
     kubernetes_version: str | float | msgspec.UnsetType = msgspec.UNSET
-    # Values of Kubernetes feature gates, by name. Releases up to 0.5.0 reject this key.
+    # Values of [feature gates](feature-gates.md), by name. Releases up to 0.5.0 reject this key.
     feature_gates: dict[str, bool] | msgspec.UnsetType = msgspec.UNSET
     # Beta APIs to serve, such as resource.k8s.io/v1beta2: true. Releases up to 0.5.0 reject this key.
     runtime_config: dict[str, bool] | msgspec.UnsetType = msgspec.UNSET

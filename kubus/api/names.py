@@ -10,6 +10,8 @@ import re
 from collections.abc import Callable
 from functools import lru_cache
 
+from kubus.api import features
+
 DNS_LABEL_MAX = 63  # RFC 1123 and 1035: octets of a label
 DNS_SUBDOMAIN_MAX = 253  # RFC 1123: octets of a full name, excluding the length bytes
 QUALIFIED_NAME_MAX = 63
@@ -243,6 +245,8 @@ def http_header_name(name: str) -> list[str]:
 
 def search_domain(text: str) -> list[str]:
     """Validate a DNS search domain. Underscores and a trailing dot are allowed."""
+    if not features.enabled("RelaxedDNSSearchValidation"):
+        return dns_subdomain(text.removesuffix("."))
     if text == ".":
         return []
     name = text.removesuffix(".")
@@ -299,3 +303,29 @@ def cidr(text: str) -> list[str]:
         return ["must not have an IPv4-mapped IPv6 address"]
     hosts = (1 << (address.max_prefixlen - int(length))) - 1
     return ["must not have bits set beyond the prefix length"] if int(address) & hosts else []
+
+
+def legacy_ip_address(text: str) -> list[str]:
+    """Validate an IP address in a field that accepts the ambiguous forms unless StrictIPCIDRValidation is on."""
+    problems = ip_address(text)
+    return problems if problems == [_ADDRESS_HELP] or features.enabled("StrictIPCIDRValidation") else []
+
+
+def legacy_cidr(text: str) -> list[str]:
+    """Validate a CIDR in a field that accepts the ambiguous forms unless StrictIPCIDRValidation is on."""
+    return cidr(text) if features.enabled("StrictIPCIDRValidation") or parsed_cidr(text) is None else []
+
+
+def parsed_cidr(text: str) -> ipaddress.IPv4Network | ipaddress.IPv6Network | None:
+    """Parse a CIDR, ignoring leading zeros and host bits as legacy parsers do. Return None if it is invalid."""
+    start, _, length = text.partition("/")
+    address = parsed_address(start)
+    if address is None or not _is_prefix_length(length) or int(length) > address.max_prefixlen:
+        return None
+    return ipaddress.ip_network((address, int(length)), strict=False)
+
+
+def unambiguous_address(text: str) -> str:
+    """Return an IP address without leading zeros or IPv4 mapping. Other text is returned unchanged."""
+    address = parsed_address(text) if ip_address(text) else None
+    return text if address is None else str(getattr(address, "ipv4_mapped", None) or address)

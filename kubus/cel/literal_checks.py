@@ -8,6 +8,7 @@ import re
 from collections.abc import Callable, Collection, Iterator
 from typing import Any
 
+from kubus.api import features
 from kubus.api.patterns import BadPattern, compile_pattern
 from kubus.cel import tree
 from kubus.cel.compiler.lexer import tokenize
@@ -18,6 +19,14 @@ from kubus.cel.values import MISSING, Uint
 
 _EXTENSION_CALL = re.compile(r"(?<!\. )\b(math|base64|cel|jsonpatch) \. (\w+) \(")
 _EXTENSION_FUNCTIONS = {"base64": ("encode", "decode"), "cel": ("bind",), "jsonpatch": ("escapeKey",)}
+# The calls of each library that not every version has, in an expression whose tokens are separated by spaces.
+_LATER_LIBRARIES = {
+    "CelTwoVariableComprehensions": re.compile(
+        r"\. (transformList|transformMap|transformMapEntry) \(|\. (all|exists|exists_one|existsOne) \( \w+ , \w+ ,"
+    ),
+    "CelSemanticVersions": re.compile(r"\b(semver|isSemver) \("),
+    "CelListFunctions": re.compile(r"\. (distinct|flatten|reverse|slice|sort|sortBy) \(|\b(lists) \. range \("),
+}
 _PRIMITIVE_NAMES = {1: "bool", 2: "int", 3: "uint", 4: "double", 5: "string", 6: "bytes"}
 _FORMAT_SAMPLES = {"bool": True, "int": 1, "uint": Uint(1), "double": 1.0, "string": "NaN", "bytes": b"a"}
 
@@ -32,7 +41,8 @@ def find_error(
     """Return why Kubernetes rejects an expression that passed type checking, or "" if it does not.
 
     `dynamic` names the variables that have no static type in Kubernetes either. `allowed` has the namespaces of extra
-    libraries, such as "cel" for `cel.bind`. With `has_objects`, map literals may stand for objects.
+    libraries, such as "cel" for `cel.bind`, and keys of `_LATER_LIBRARIES` that every version has here.
+    With `has_objects`, map literals may stand for objects.
     """
     parsed = tree.parse(serialized)
     errors = [*_unavailable_function_errors(source, parsed, allowed), *_conversion_and_format_errors(parsed)]
@@ -68,6 +78,9 @@ def _unavailable_function_errors(source: str, parsed: tree.Tree, allowed: Collec
             name in _EXTENSION_FUNCTIONS.get(namespace, ()) or (has_math and namespace == "math")
         ):
             yield f"undeclared reference to '{namespace}': Kubernetes does not have {namespace}.{name}() here"
+    for change, pattern in _LATER_LIBRARIES.items():
+        if change not in allowed and not features.enabled(change) and (match := pattern.search(code)):
+            yield f"undeclared reference to '{match[match.lastindex or 0]}' (in container '')"
     if any(call.function == "sign" and call.HasField("target") for call in calls):
         yield "found no matching overload for 'sign' as a method; write sign(quantity)"
 

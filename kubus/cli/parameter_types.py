@@ -34,5 +34,18 @@ class PathType(click.Path):
         return super().convert(value, param, ctx)
 
 
+class KubernetesVersionType(click.ParamType):
+    name = "version"
+
+    def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> str:
+        from kubus.api.features import FeatureError, parse_version
+
+        try:
+            return parse_version(value)
+        except FeatureError as error:
+            self.fail(str(error), param, ctx)
+
+
+KUBERNETES_VERSION = KubernetesVersionType()
 NODE_NAME = NameType(names.parse_node_name)
 ACTOR_NAME = NameType(names.parse_actor_name)

@@ -19,14 +19,14 @@ def main(arguments: list[str]) -> int:
     if "--help" in words or "-h" in words:
         print(flags.format_help(program))
         return 0
-    if "--version" in words:
-        from kubus.envtest.assets import version_text
-
-        print(version_text(program))
-        return 0
     parent = os.getppid()
     gc.disable()  # imports create no garbage; `process.run_actor` enables the collector again
     try:
+        if "--version" in words:
+            from kubus.envtest.assets import version_text
+
+            print(version_text(program, words))
+            return 0
         values = flags.parse(program, words)
         if program == flags.ETCD:
             from kubus.envtest import etcd

@@ -8,7 +8,8 @@ import sys
 from pathlib import Path
 
 from kubus.cluster.machine.kubectl import DOWNLOAD_URL
-from kubus.envtest.flags import ETCD, KUBE_APISERVER
+from kubus.envtest.features import select_gates
+from kubus.envtest.flags import ETCD, KUBE_APISERVER, parse
 from kubus.runtime.system.files import atomic_write
 
 HEADER = "#!/bin/sh\n# Created by Kubus for envtest.\n"
@@ -21,22 +22,23 @@ class ForeignFileError(Exception):
     """The directory contains a program that `kubus envtest` did not create."""
 
 
-def default_directory(*, has_controllers: bool) -> Path:
+def default_directory(*, has_controllers: bool, version: str | None = None) -> Path:
     """Return a directory in the user's cache that is specific to this installation of Kubus."""
     base = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache")
-    installation = hashlib.sha256(os.fsencode(sys.executable)).hexdigest()[:12]
+    installation = hashlib.sha256(os.fsencode(sys.executable)).hexdigest()[:12] + (f"-{version}" if version else "")
     return base / "kubus" / "envtest" / (f"{installation}-controllers" if has_controllers else installation)
 
 
-def create(directory: Path, *, has_controllers: bool) -> None:
+def create(directory: Path, *, has_controllers: bool, version: str | None = None) -> None:
     """Create or update the executables. Suites may be using them. Raises ForeignFileError or OSError."""
     # With -P, a Python file in the directory of a Go package cannot shadow a module.
     python = f"exec {shlex.quote(sys.executable)} -P -m kubus.envtest"
     cache, kubectl = directory / "cache", find_real_kubectl()
+    version_flag = f" --emulated-version={version}" if version else ""
     scripts = {
         ETCD: f'{python} {ETCD} -- "$@"',
         KUBE_APISERVER: f"export {CACHE_VARIABLE}={shlex.quote(str(cache))}\n"
-        f'{python} {KUBE_APISERVER}{" --controllers" if has_controllers else ""} -- "$@"',
+        f'{python} {KUBE_APISERVER}{" --controllers" if has_controllers else ""} --{version_flag} "$@"',
         "kubectl": f'exec {shlex.quote(kubectl)} "$@"' if kubectl else f"echo {shlex.quote(NO_KUBECTL)} >&2\nexit 127",
     }
     for path in (directory / name for name in scripts):
@@ -56,12 +58,12 @@ def find_real_kubectl() -> str | None:
     return next((os.path.abspath(path) for path in found if path and not _is_own_script(Path(path))), None)
 
 
-def version_text(program: str) -> str:
+def version_text(program: str, words: list[str]) -> str:
+    """Return the output of --version. Raises StartError."""
     if program == ETCD:
         return "The datastore of Kubus"
-    from kubus.actors.apiserver.resources.discovery.discovery import version_info
-
-    return f"Kubernetes {version_info()['gitVersion']}"
+    values = parse(program, [word for word in words if word.startswith("--emulated-version=")])
+    return f"Kubernetes {select_gates(values).git_version}"
 
 
 def _is_own_script(path: Path) -> bool:

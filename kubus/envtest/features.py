@@ -1,33 +1,7 @@
-"""The feature gates and admission plugins that the flags of `kube-apiserver` can name.
+"""The version, feature gates and admission plugins that the flags of `kube-apiserver` select."""
 
-Kubus has no configurable feature gates, so `--feature-gates` only checks that a suite gets the behavior that it sets.
-"""
-
+from kubus.api.features import DEFAULT_VERSION, FeatureError, FeatureSet, parse_version
 from kubus.envtest.flags import StartError, Values
-
-ENABLED_GATES = frozenset({
-    "AdmissionWebhookMatchConditions", "AggregatedDiscoveryEndpoint", "AnyVolumeDataSource", "APIPriorityAndFairness",
-    "ContainerRestartRules", "CRDValidationRatcheting", "CronJobTimeZone", "CustomResourceFieldSelectors",
-    "CustomResourceValidationExpressions", "DeploymentReplicaSetTerminatingReplicas", "DRAAdminAccess",
-    "DRAConsumableCapacity", "DRADeviceBindingConditions", "DRADeviceTaints", "DRAExtendedResource",
-    "DRAPartitionableDevices", "DRAPrioritizedList", "DRAResourceClaimDeviceStatus", "DynamicResourceAllocation",
-    "ElasticIndexedJob", "EnvFiles", "EphemeralContainers", "HostnameOverride", "HPAConfigurableTolerance",
-    "ImageVolume", "InPlacePodLevelResourcesVerticalScaling", "InPlacePodVerticalScaling", "IPv6DualStack",
-    "JobBackoffLimitPerIndex", "JobManagedBy", "JobPodFailurePolicy", "JobPodReplacementPolicy", "JobSuccessPolicy",
-    "MatchLabelKeysInPodAffinity", "MatchLabelKeysInPodTopologySpread", "MultiCIDRServiceAllocator",
-    "MutableCSINodeAllocatableCount", "MutablePodResourcesForSuspendedJobs", "MutatingAdmissionPolicy",
-    "PodLevelResources", "PodObservedGenerationTracking", "PodSchedulingReadiness", "ProcMountType",
-    "RelaxedServiceNameValidation", "ResourceHealthStatus", "ServerSideApply", "ServerSideFieldValidation",
-    "SidecarContainers", "StatefulSetAutoDeletePVC", "StatefulSetStartOrdinal", "StrictIPCIDRValidation",
-    "StructuredAuthenticationConfiguration", "StructuredAuthorizationConfiguration", "UserNamespacesSupport",
-    "ValidatingAdmissionPolicy", "VolumeAttributesClass", "WatchList",
-})  # fmt: skip
-DISABLED_GATES = frozenset({
-    "APIServerIdentity", "ClusterTrustBundle", "ClusterTrustBundleProjection", "CoordinatedLeaderElection",
-    "DRAListTypeAttributes", "DRANodeAllocatableResources", "GenericWorkload", "MaxUnavailableStatefulSet",
-    "PodCertificateRequest", "StorageVersionAPI", "StorageVersionMigrator", "UnknownVersionInteroperabilityProxy",
-    "VolumeLimitScaling",
-})  # fmt: skip
 
 NODE_RESTRICTION = "NodeRestriction"  # optional in kube-apiserver, but a default plugin in Kubus
 OPTIONAL_PLUGINS = frozenset({"AlwaysPullImages", "DenyServiceExternalIPs", "OwnerReferencesPermissionEnforcement"})
@@ -42,13 +16,17 @@ ALWAYS_ENABLED_PLUGINS = frozenset(
 )
 
 
-def check_feature_gates(values: Values) -> None:
-    """Raise StartError if a feature gate is unknown, or is set to a value that does not describe Kubus."""
-    for name, is_enabled in values.switches("feature-gates").items():
-        if name not in ENABLED_GATES | DISABLED_GATES:
-            raise StartError(f"--feature-gates: Kubus does not support the feature gate {name}")
-        if is_enabled != (name in ENABLED_GATES):
-            raise StartError(f"--feature-gates: {name} cannot be {'enabled' if is_enabled else 'disabled'} in Kubus")
+def select_gates(values: Values) -> FeatureSet:
+    """Return the version and the feature gates. Raises StartError."""
+    try:
+        version = parse_version(values.text("emulated-version", DEFAULT_VERSION).removeprefix("kube="))
+    except FeatureError as error:
+        raise StartError(f"--emulated-version: {error}") from error
+    gates = {name.removeprefix("kube:"): is_enabled for name, is_enabled in values.switches("feature-gates").items()}
+    try:
+        return FeatureSet.of(version, gates)
+    except FeatureError as error:
+        raise StartError(f"--feature-gates: {error}") from error
 
 
 def select_admission_plugins(values: Values) -> tuple[list[str], list[str]]:

@@ -9,6 +9,8 @@ import msgspec
 from kubus.actors.apiserver.authorization.authorization_config import API_VERSIONS, KIND, NODE, RBAC
 from kubus.actors.apiserver.request.deadlines import parse_duration_s
 from kubus.actors.apiserver.resources.registry import METRICS_GROUP, REGISTRY
+from kubus.api.features import FeatureError, FeatureSet
+from kubus.api.features.tables import optional_apis
 from kubus.envtest import features, process
 from kubus.envtest.flags import StartError, Values
 
@@ -35,8 +37,6 @@ class Options(msgspec.Struct, frozen=True):
 
 def build_options(values: Values, *, has_controllers: bool) -> Options:
     """Return the options that the flags set. Raises StartError if a flag is invalid or unsupported."""
-    features.check_feature_gates(values)
-    _check_runtime_config(values, has_controllers=has_controllers)
     enabled, disabled = features.select_admission_plugins(values)
     if not values.is_true("allow-privileged", default=True):
         raise StartError("--allow-privileged=false is not supported; enforce a Pod Security level instead")
@@ -60,7 +60,7 @@ def build_options(values: Values, *, has_controllers: bool) -> Options:
 def find_warnings(values: Values) -> list[str]:
     """Return a warning for each accepted flag that has less effect than in kube-apiserver."""
     warnings = [
-        f"--runtime-config: {name}=true has no effect, because Kubus serves only stable APIs"
+        f"--runtime-config: {name}=true has no effect on alpha APIs, or on beta APIs that Kubus lacks"
         for name, is_enabled in values.switches("runtime-config").items()
         if is_enabled and name in ("api/all", "api/alpha", "api/beta")
     ]
@@ -78,8 +78,12 @@ def build_config(values: Values, *, has_controllers: bool) -> dict[str, Any]:
         nodes[process.NODE]["roles"] += ["controller-manager", "scheduler"]
         capacity = {"cpu": "32", "memory": "64Gi", "pods": "110"}
         nodes[WORKER] = {"roles": ["kubelet"], "runtime": "simulated", "count": WORKER_COUNT, "capacity": capacity}
+    feature_set = features.select_gates(values)
     return {
         "name": "envtest",
+        "kubernetes_version": feature_set.version,
+        "feature_gates": dict(feature_set.gates),
+        "runtime_config": _runtime_config(values, feature_set, has_controllers=has_controllers),
         "nodes": nodes,
         "network": {"service_cidr": _service_cidrs(values), "node_ports": _node_ports(values)},
         "apiserver": _apiserver_config(values, has_controllers=has_controllers),
@@ -154,15 +158,31 @@ def _audit_config(values: Values) -> dict[str, Any] | None:
     }
 
 
-def _check_runtime_config(values: Values, *, has_controllers: bool) -> None:
-    served = {each.api_version for each in REGISTRY if has_controllers or each.group != METRICS_GROUP}
-    for name, is_enabled in values.switches("runtime-config").items():
+def _runtime_config(values: Values, feature_set: FeatureSet, *, has_controllers: bool) -> dict[str, bool]:
+    """Return the settings of optional APIs. Every other setting must agree with the version. Raises StartError."""
+    switches, optional = values.switches("runtime-config"), optional_apis(feature_set.version)
+    served = {
+        resource.api_version
+        for resource in REGISTRY
+        if feature_set.serves(resource.api_version, resource.plural)
+        and (has_controllers or resource.group != METRICS_GROUP)
+    }
+    settings = {}
+    if switches.get("api/beta", switches.get("api/all")):
+        settings = {api.group_version: True for api in optional if not api.gate or feature_set.enabled(api.gate)}
+    for name, is_enabled in switches.items():
         version = "v1" if name in ("api/v1", "/v1") else name
-        if name in ("api/alpha", "api/beta"):
-            continue  # these select among the APIs that a server has, and Kubus has only stable ones
-        if is_enabled != (version in served or name in ("api/all", "api/ga")):
+        if any(name in api.config_keys for api in optional):
+            settings[name] = is_enabled
+        elif name not in ("api/alpha", "api/beta") and is_enabled != (
+            version in served or name in ("api/all", "api/ga")
+        ):
             problem = "does not serve" if is_enabled else "cannot disable"
             raise StartError(f"--runtime-config: Kubus {problem} {name}")
+    try:
+        return dict(FeatureSet.of(feature_set.version, dict(feature_set.gates), settings).runtime_config)
+    except FeatureError as error:
+        raise StartError(f"--runtime-config: {error}") from error
 
 
 def _service_cidrs(values: Values) -> str:

@@ -53,7 +53,9 @@ class EnvtestApiServer(ApiServerActor):
         resources = super()._builtin_resources(config)
         if self._options.has_controllers:
             return resources
-        return Registry(resource for resource in resources if resource.group != METRICS_GROUP)
+        return Registry(
+            (resource for resource in resources if resource.group != METRICS_GROUP), resources.internal.values()
+        )
 
     async def _start_serving(self, config: Any) -> None:
         server, options = self._server, self._options

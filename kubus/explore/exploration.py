@@ -15,6 +15,8 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
 
+import msgspec
+
 from kubus.api.config import ClusterConfig
 from kubus.api.errors import ApiError
 from kubus.cluster.up.records import running_config
@@ -327,7 +329,9 @@ def explore_in_test(
     operator = OperatorSpec([os.fspath(word) for word in command], actor, deployment, service_account, own_rbac)
     options.setdefault("replay", os.environ.get("KUBUS_EXPLORE_REPLAY", ""))
     chosen = Options(**options)
-    config: ClusterConfig = running_config(cluster.data_dir)
+    config: ClusterConfig = msgspec.structs.replace(
+        running_config(cluster.data_dir), kubernetes_version=cluster.kubernetes_version
+    )
     adapted = adapt_config(config, operator, disable_controllers)
     test = os.environ.get("PYTEST_CURRENT_TEST", "").rpartition(" (")[0]
     report = Exploration(

@@ -29,6 +29,7 @@ from kubus.cluster.client.manifests import Manifest, apply_object, discover_reso
 from kubus.cluster.machine.runtime_choice import FALLBACK_NOTICE
 from kubus.cluster.machine.simulate import has_real_nodes, with_simulated_nodes
 from kubus.cluster.time_advance.client import advance_time, settle
+from kubus.cluster.up.kubernetes_version import version_of, with_version
 from kubus.cluster.up.plan import load_cluster, with_absolute_paths, with_overrides
 from kubus.runtime.objects import Object
 from kubus.testing import failure_report, network, pod_access, waiting
@@ -41,12 +42,13 @@ if TYPE_CHECKING:
     from kubus.explore.report import Report
 
 
-def load_cluster_config(path: Path | None, root: Path) -> ClusterConfig:
+def load_cluster_config(path: Path | None, root: Path, kubernetes_version: str | None = None) -> ClusterConfig:
     """Load the user's config, or the built-in default. Raises ConfigError.
 
     `python_path` is resolved against both the working directory and the project's `root`.
     """
-    config = load_cluster(path).value
+    config = with_version(load_cluster(path).value, requested=kubernetes_version)
+    config = msgspec.structs.replace(config, kubernetes_version=version_of(config))  # it is a new cluster's config
     directories = dict.fromkeys(
         str((place / directory).absolute()) for directory in config.python_path for place in (Path(), root)
     )
@@ -83,9 +85,12 @@ class Cluster(connection.Cluster):
     kubeconfig  the path of a kubeconfig for any Kubernetes client
     """
 
-    def __init__(self, *, real: bool, config: Path | None = None, root: Path = Path()) -> None:
+    def __init__(
+        self, *, real: bool, config: Path | None = None, root: Path = Path(), kubernetes_version: str | None = None
+    ) -> None:
         """Start a cluster. `root` is the root directory of the user's project."""
-        wanted = load_cluster_config(config, root)
+        wanted = load_cluster_config(config, root, kubernetes_version)
+        self.kubernetes_version = version_of(wanted)
         self.real = real and has_real_nodes(wanted)
         self._is_rootless = self.real and os.geteuid() != 0
         if self._is_rootless:  # its API server listens on the host

@@ -33,15 +33,44 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     group.addoption(
         "--kubus-config", metavar="FILE", help="Cluster config file. Default: one control-plane node and one worker."
     )
+    group.addoption(
+        "--kubus-kubernetes-version",
+        metavar="VERSIONS",
+        help="Kubernetes versions, separated by commas, or all. Each test that uses a cluster runs on each version.",
+    )
+    parser.addini("kubus_kubernetes_version", "Default for --kubus-kubernetes-version.", type="string", default="")
     parser.addini("kubus_nodes", "Default for --kubus-nodes: auto, real or simulated.", default="auto")
     parser.addini("kubus_config", "Default for --kubus-config.", type="string", default="")
+
+
+def pytest_configure(config: pytest.Config) -> None:
+    _kubernetes_versions(config)  # reports an unsupported version once, instead of for each test
+
+
+def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
+    """Repeat a test for each version. The session scope makes pytest group the tests, so one cluster runs at a time."""
+    if FIXTURE_NAME in metafunc.fixturenames and len(versions := _kubernetes_versions(metafunc.config)) > 1:
+        metafunc.parametrize("_kubus_clusters", versions, indirect=True, scope="session")
+
+
+def _kubernetes_versions(config: pytest.Config) -> Sequence[str]:
+    text = config.getoption("--kubus-kubernetes-version") or config.getini("kubus_kubernetes_version")
+    if not text:
+        return ()
+    from kubus.api.features import VERSIONS, FeatureError, parse_version
+
+    try:
+        return VERSIONS if text == "all" else [*dict.fromkeys(parse_version(word.strip()) for word in text.split(","))]
+    except FeatureError as error:
+        raise pytest.UsageError(f"kubus_kubernetes_version: {error}") from error
 
 
 class _ClusterManager:
     """Holds the cluster that the tests of a pytest session share, and replaces it if a reset between tests fails."""
 
-    def __init__(self, config: pytest.Config) -> None:
+    def __init__(self, config: pytest.Config, kubernetes_version: str | None = None) -> None:
         self._config = config
+        self._kubernetes_version = kubernetes_version
         self.cluster: Cluster | None = None
 
     def get_clean_cluster(self) -> "Cluster":
@@ -71,7 +100,12 @@ class _ClusterManager:
 
         try:
             config = _cluster_config_path(self._config)
-            cluster = Cluster(real=_should_use_real_nodes(self._config), config=config, root=self._config.rootpath)
+            cluster = Cluster(
+                real=_should_use_real_nodes(self._config),
+                config=config,
+                root=self._config.rootpath,
+                kubernetes_version=self._kubernetes_version,
+            )
             if not cluster.fallback_reason or _node_type(self._config) != "real":
                 self._config.stash[_STARTED_NODES] = _describe_started_nodes(self._config, cluster)
                 return cluster
@@ -159,7 +193,8 @@ def _should_use_real_nodes(config: pytest.Config) -> bool:
 
 @pytest.fixture(scope="session")
 def _kubus_clusters(request: pytest.FixtureRequest) -> Iterator[_ClusterManager]:
-    clusters = _ClusterManager(request.config)
+    first_version = next(iter(_kubernetes_versions(request.config)), None)
+    clusters = _ClusterManager(request.config, getattr(request, "param", first_version))
     yield clusters
     clusters.stop_cluster()
 

@@ -10,7 +10,7 @@ import yaml
 
 Suite = Literal["api", "scenarios", "node"]
 
-HEADING = "## Intended differences from Kubernetes 1.34"
+HEADING = "## Intended differences from Kubernetes"
 INTRODUCTION = """\
 Kubus implements Kubernetes 1.36, and is compared with Kubernetes 1.34. The following table lists the intended
 differences, which the comparison tests ignore. The table is not a list of all differences: the long API comparisons

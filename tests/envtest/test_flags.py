@@ -32,6 +32,16 @@ def translate(*words: str) -> tuple[options.Options, ClusterConfig]:
     return own, msgspec.convert(config, ClusterConfig)
 
 
+def test_flags_select_the_version_its_gates_and_beta_apis():
+    words = (
+        "--emulated-version=kube=1.32",
+        "--feature-gates=DynamicResourceAllocation=true",
+        "--runtime-config=api/beta",
+    )
+    expected = ("1.32", (("DynamicResourceAllocation", True),), (("resource.k8s.io/v1beta1", True),))
+    assert translate(*words)[1].feature_set == expected
+
+
 @pytest.mark.parametrize(
     ("word", "message"),
     [
@@ -47,8 +57,9 @@ def translate(*words: str) -> tuple[options.Options, ClusterConfig]:
         ("--authorization-mode=ABAC", "expected RBAC or Node,RBAC"),
         ("--authorization-config=file", "mutually exclusive"),
         ("--feature-gates=Unknown=true", "does not support the feature gate Unknown"),
-        ("--feature-gates=WatchList=false", "WatchList cannot be disabled"),
-        ("--feature-gates=ClusterTrustBundle=true", "ClusterTrustBundle cannot be enabled"),
+        ("--feature-gates=OpenAPIEnums=false", "OpenAPIEnums cannot be disabled"),
+        ("--feature-gates=QOSReserved=true", "QOSReserved cannot be enabled"),
+        ("--emulated-version=1.31", "use one of 1.32"),
         ("--runtime-config=resource.k8s.io/v1alpha3", "does not serve resource.k8s.io/v1alpha3"),
         ("--runtime-config=batch/v1=false", "cannot disable batch/v1"),
         ("--runtime-config=api/all=false", "cannot disable api/all"),

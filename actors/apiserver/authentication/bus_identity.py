@@ -43,7 +43,10 @@ class BusIdentities:
         if role == "kubelet":
             node = entry_of_kubelet(self._config, sender)
             return Identity(
-                f"system:node:{node}", (NODES_GROUP, AUTHENTICATED), nodes=frozenset(self._kubelet_node_names(node))
+                f"system:node:{node}",
+                (NODES_GROUP, AUTHENTICATED),
+                nodes=frozenset(self._kubelet_node_names(node)),
+                is_builtin=True,
             )
         if role in _MASTER_ROLES:
             return Identity(f"system:{role}", (SYSTEM_MASTERS_GROUP, AUTHENTICATED))
@@ -51,7 +54,7 @@ class BusIdentities:
         nodes = (*self._config.nodes.values(), *(pool.node for pool in self._config.pools.values()))
         if user is None and any(role in node.actors for node in nodes):
             return Identity(f"kubus:{role}", (USER_ACTORS_GROUP, AUTHENTICATED))
-        return Identity(user, (AUTHENTICATED,)) if user else None
+        return Identity(user, (AUTHENTICATED,), is_builtin=True) if user else None
 
     def _kubelet_node_names(self, node: str) -> list[str]:
         """Return the names of a kubelet's Nodes. A kubelet that simulates Nodes also has NAME-0, NAME-1 and so on."""

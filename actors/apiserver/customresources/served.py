@@ -33,7 +33,7 @@ class ServedResources(Registry):
     """The resource registry of one API server. `on_change` is called with the name of each changed or deleted CRD."""
 
     def __init__(self, builtin: Registry, cache: WatchCache) -> None:
-        super().__init__(builtin)
+        super().__init__(builtin, builtin.internal.values())
         self._builtin_groups = dict(builtin.groups())
         self._cache = cache
         self._definitions: dict[str, Object] = {}  # without their schemas

@@ -36,6 +36,7 @@ class Identity:
     uid: str = ""
     extra: Mapping[str, list[str]] = field(default_factory=dict)
     nodes: frozenset[str] = frozenset()
+    is_builtin: bool = field(default=False, compare=False)  # one of Kubus' own components; see `Registry.internal`
 
     @property
     def is_master(self) -> bool:

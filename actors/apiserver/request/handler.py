@@ -375,6 +375,8 @@ class RequestHandler:
         server.
         """
         server = self._server
+        if resource is None and call.identity.is_builtin:
+            resource = server.registry.internal.get((info.group, info.version, info.resource))
         if resource is None and "." in info.group:
             await server.barrier.wait_until_fresh()
             resource = server.registry.lookup(info.group, info.version, info.resource)

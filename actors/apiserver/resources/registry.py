@@ -66,6 +66,7 @@ from kubus.actors.apiserver.resources.selectable import (
     SERVICE_FIELDS,
     field_readers,
 )
+from kubus.api import features
 from kubus.api.config import NetworkConfig
 
 CONNECT_VERBS = ("create", "get")
@@ -278,12 +279,24 @@ REGISTRY = Registry((
 
 
 def build_registry(network: NetworkConfig) -> Registry:
-    """Return the built-in resources for a cluster. With two Service CIDRs, Services support dual-stack."""
-    if len(network.service_cidrs) == 1:
-        return REGISTRY
-    return Registry(map(_with_dual_stack_strategy, REGISTRY))
+    """Return the built-in resources of a cluster, according to its network and its Kubernetes version."""
+    serves = features.current().serves
+    served = [_adapt(resource, network) for resource in REGISTRY if serves(resource.api_version, resource.plural)]
+    if features.current().runtime_config:
+        from kubus.actors.apiserver.resources.beta_versions import enabled_beta_versions  # few clusters have any
+
+        served += enabled_beta_versions(REGISTRY)
+    return Registry(served, (resource for resource in REGISTRY if not serves(resource.api_version, resource.plural)))
 
 
-def _with_dual_stack_strategy(resource: Resource) -> Resource:
-    is_service = isinstance(resource.strategy, ServiceStrategy)
-    return replace(resource, strategy=ServiceStrategy(IP_FAMILIES)) if is_service else resource
+def _adapt(resource: Resource, network: NetworkConfig) -> Resource:
+    if isinstance(resource.strategy, ServiceStrategy) and len(network.service_cidrs) > 1:
+        return replace(resource, strategy=ServiceStrategy(IP_FAMILIES))
+    if resource.kind == "Endpoints" and not features.enabled("EndpointsDeprecation"):
+        return replace(resource, warning="")
+    subresources = {
+        name: subresource
+        for name, subresource in resource.subresources.items()
+        if features.current().serves(resource.api_version, f"{resource.plural}/{name}")
+    }
+    return resource if subresources == resource.subresources else replace(resource, subresources=subresources)

@@ -247,9 +247,14 @@ class Resource:
 
 
 class Registry:
-    """Resources indexed by group, version and plural, and by kind. Iteration follows insertion order."""
+    """Resources indexed by group, version and plural, and by kind. Iteration follows insertion order.
 
-    def __init__(self, resources: Iterable[Resource]) -> None:
+    `internal` has the resources that the cluster's Kubernetes version lacks. Only Kubus' own components can use them,
+    so that these components work with the same API versions in every cluster.
+    """
+
+    def __init__(self, resources: Iterable[Resource], internal: Iterable[Resource] = ()) -> None:
+        self.internal = {(resource.group, resource.version, resource.plural): resource for resource in internal}
         self._by_path: dict[tuple[str, str, str], Resource] = {}
         self._by_kind: dict[tuple[str, str], Resource] = {}
         self.generation = 0  # incremented on every change, to invalidate discovery and OpenAPI documents
@@ -273,7 +278,7 @@ class Registry:
 
     def builtin(self, plural: str, group: str = "") -> Resource:
         """Return a built-in resource, such as `pods`, in API version v1."""
-        return self._by_path[group, "v1", plural]
+        return self._by_path.get((group, "v1", plural)) or self.internal[group, "v1", plural]
 
     def by_kind(self, api_version: str, kind: str) -> Resource | None:
         return self._by_kind.get((api_version, kind))

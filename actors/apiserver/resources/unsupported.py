@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from typing import Any
 
-from kubus.actors.apiserver.resources.schema.gated_fields import POD_SPEC_PATHS
+from kubus.api.features.fields import POD_SPEC_PATHS
 from kubus.api.meta import Object
 
 _FieldTree = dict[str, "_FieldTree | UnsupportedField"]

@@ -28,7 +28,7 @@ from kubus.actors.apiserver.storage.cache.selection import parse_selectors
 from kubus.actors.apiserver.storage.cache.watcher import Watcher
 from kubus.actors.apiserver.verbs.list import NOT_OLDER_THAN, VERSION_MATCH_PARAM, storage_prefix
 from kubus.actors.apiserver.verbs.write_requests import invalid_options_error
-from kubus.api import errors
+from kubus.api import errors, features
 from kubus.runtime import environment
 
 MIN_TIMEOUT_S = 1800  # without timeoutSeconds, a random timeout of up to twice this applies, as in Kubernetes
@@ -171,13 +171,17 @@ def _parse_send_initial_events(info: RequestInfo) -> bool | None:
     if given is not None and match != NOT_OLDER_THAN:
         detail = f"sendInitialEvents requires setting resourceVersionMatch to {NOT_OLDER_THAN}"
         causes.append(forbidden(VERSION_MATCH_PARAM, detail))
+    if given is not None and not features.enabled("WatchList"):
+        detail = "sendInitialEvents is forbidden for watch unless the WatchList feature gate is enabled"
+        causes.append(forbidden("sendInitialEvents", detail))
     if match and given is None:
         detail = "resourceVersionMatch is forbidden for watch unless sendInitialEvents is provided"
         causes.append(forbidden(VERSION_MATCH_PARAM, detail))
     if match not in ("", NOT_OLDER_THAN):
         causes.append(not_supported(VERSION_MATCH_PARAM, match, [NOT_OLDER_THAN]))
     # Kubernetes defaults the match of a watch that starts with the existing objects.
-    if info.query.get("continue") and (match or (given is None and info.query.get("resourceVersion", "") in ("", "0"))):
+    is_from_start = given is None and info.query.get("resourceVersion", "") in ("", "0")
+    if info.query.get("continue") and (match or (is_from_start and features.enabled("WatchList"))):
         causes.append(forbidden(VERSION_MATCH_PARAM, "resourceVersionMatch is forbidden when continue is provided"))
     if causes:
         raise invalid_options_error(info, *causes)

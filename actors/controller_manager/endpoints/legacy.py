@@ -20,6 +20,7 @@ from kubus.actors.controller_manager.endpoints.addresses import (
     target_ref,
 )
 from kubus.actors.controller_manager.objects.pods import Pod, is_ready, is_terminating
+from kubus.api import features
 from kubus.api.meta import Object, key_of
 
 ENDPOINTS = "endpoints"
@@ -33,7 +34,9 @@ MANAGED_BY = "endpoint-controller"
 def reconcile(service: Object, pods: Iterable[Pod], current: Object | None) -> list[Action]:
     """Return the action that creates or updates a Service's Endpoints object to list the Pods that it selects."""
     subsets, truncated = _build_subsets(service, pods)
-    labels = {**(service["metadata"].get("labels") or {}), MANAGED_BY_LABEL: MANAGED_BY}
+    labels = dict(service["metadata"].get("labels") or {})
+    if features.enabled("EndpointsManagedByLabel"):
+        labels[MANAGED_BY_LABEL] = MANAGED_BY
     labels.pop(HEADLESS_LABEL, None)
     if is_headless(service):
         labels[HEADLESS_LABEL] = ""

@@ -19,6 +19,7 @@ from kubus.actors.controller_manager.endpoints.slices import (
     parse_ports,
 )
 from kubus.api.meta import Object, key_of, owner_reference
+from kubus.api.names import unambiguous_address
 
 MANAGED_BY = "endpointslicemirroring-controller.k8s.io"
 SKIP_LABEL = "endpointslice.kubernetes.io/skip-mirror"
@@ -67,13 +68,13 @@ def _desired_endpoints(endpoints: Object) -> dict[SliceGroupKey, list[Object]]:
         addresses = [(one, True) for one in subset.get("addresses") or ()]
         addresses += [(one, False) for one in subset.get("notReadyAddresses") or ()]
         for address, is_ready in addresses[:MAX_ENDPOINTS_PER_SUBSET]:
-            family = IPV6 if ipaddress.ip_address(address["ip"]).version == 6 else IPV4
+            family = IPV6 if ipaddress.ip_address(unambiguous_address(address["ip"])).version == 6 else IPV4
             found.setdefault((family, ports), []).append(_build_endpoint(address, is_ready))
     return found
 
 
 def _build_endpoint(address: Object, is_ready: bool) -> Object:
-    entry: Object = {"addresses": [address["ip"]], "conditions": {"ready": is_ready}}
+    entry: Object = {"addresses": [unambiguous_address(address["ip"])], "conditions": {"ready": is_ready}}
     return entry | {name: address[name] for name in ("hostname", "nodeName", "targetRef") if address.get(name)}
 
 

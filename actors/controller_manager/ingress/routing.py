@@ -11,6 +11,7 @@ import msgspec
 
 from kubus.actors.controller_manager.ingress.certificates import InvalidCertificateError, pem_of_secret
 from kubus.api.meta import Object, key_of
+from kubus.api.names import unambiguous_address
 from kubus.api.objects.ingress import MAX_PATH_BYTES, MAX_ROUTING_TABLE_BYTES, Certificate, Route
 
 FOREIGN_ANNOTATION_PREFIXES = (
@@ -159,7 +160,7 @@ class _ParsedIngress:
 
 def _ready_endpoints(slices: Iterable[Object], port_name: str) -> Addresses:
     found = {
-        (endpoint["addresses"][0], port["port"])
+        (unambiguous_address(endpoint["addresses"][0]), port["port"])
         for endpoint_slice in slices
         if endpoint_slice.get("addressType") != "FQDN"
         for port in endpoint_slice.get("ports") or ()

@@ -16,6 +16,7 @@ from kubus.api.load_balancer import (
     is_managed_by_kubus,
 )
 from kubus.api.meta import Object
+from kubus.api.names import unambiguous_address
 
 SERVICES = "services"
 FINALIZER = "service.kubernetes.io/load-balancer-cleanup"
@@ -30,7 +31,7 @@ class LoadBalancerAddresses(NamedTuple):
 
 
 def ingress_ips(service: Object) -> list[str]:
-    return [point["ip"] for point in load_balancer_ingress(service) if point.get("ip")]
+    return [unambiguous_address(point["ip"]) for point in load_balancer_ingress(service) if point.get("ip")]
 
 
 def publish_addresses(service: Object, wanted: LoadBalancerAddresses, now: str, has_old_proxies: bool) -> list[Action]:

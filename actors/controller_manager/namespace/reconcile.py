@@ -20,6 +20,7 @@ from kubus.actors.controller_manager.control_loop.actions import (
 from kubus.actors.controller_manager.control_loop.discovery import ResourceType
 from kubus.actors.controller_manager.objects.conditions import set_condition
 from kubus.actors.controller_manager.objects.pods import is_terminating
+from kubus.api import features
 from kubus.api.meta import Object, deep_copy
 from kubus.runtime.cluster_time import Pace
 
@@ -54,7 +55,8 @@ def reconcile(
         return [_finalize_namespace(namespace)]
     actions = update_status_if_changed(NAMESPACES, namespace, observed_status(namespace, left, failures, failure, now))
     name = namespace["metadata"]["name"]
-    pods = {type_: items for type_, items in left.items() if type_.resource == PODS}
+    is_ordered = features.enabled("OrderedNamespaceDeletion")
+    pods = {type_: items for type_, items in left.items() if type_.resource == PODS and is_ordered}
     deletions = [
         action for type_, items in (pods or left).items() for action in _delete_remaining_objects(name, type_, items)
     ]

@@ -7,12 +7,12 @@ from typing import Any
 from kubus.actors.kubelet.eviction.thresholds import resolve_threshold
 from kubus.actors.kubelet.runtime.runtime import Image, RuntimeFeatures
 from kubus.actors.kubelet.server.port import KUBELET_PORT
+from kubus.api import features
 from kubus.api.addresses import serves_remote_kubelets
 from kubus.api.config import ClusterConfig, NodeConfig
 from kubus.api.meta import get_condition, rfc3339, rfc3339_micro
 from kubus.api.quantity import bytes_of, cpu_millis, format_quantity, parse_quantity
 
-KUBELET_VERSION = "v1.36.0+kubus"
 MAX_IMAGES_IN_STATUS = 50  # the Node status lists only the largest images, as in Kubernetes
 MAX_NAMES_PER_IMAGE = 5
 NOT_READY_TAINT = "node.kubernetes.io/not-ready"
@@ -106,6 +106,8 @@ def node_status(name: str, machine: Machine, observed: NodeObservation, previous
     addresses = [{"type": "InternalIP", "address": item} for item in machine.addresses]
     extended = _extended_resources(machine.capacity, previous)
     stale = [name for name in previous.get("allocatable") or {} if is_extended_resource(name) and name not in extended]
+    version = f"{features.current().git_version}+kubus"
+    node_features = {"supplementalGroupsPolicy": observed.features.strict_groups}
     unclaimed: dict[str, Any] = {name: None for name in stale if name not in machine.capacity}
     return {
         "capacity": {**machine.capacity, **extended, **{name: all_ for name, (all_, _) in observed.devices.items()}},
@@ -117,14 +119,14 @@ def node_status(name: str, machine: Machine, observed: NodeObservation, previous
         },
         "addresses": [*addresses, {"type": "Hostname", "address": name}],
         "conditions": _node_conditions(observed, previous.get("conditions") or []),
-        "features": {"supplementalGroupsPolicy": observed.features.strict_groups},
+        **({"features": node_features} if features.enabled("SupplementalGroupsPolicy") else {}),
         **_runtime_handlers(observed.features),
         "daemonEndpoints": {"kubeletEndpoint": {"Port": observed.port}},
         "nodeInfo": dict(machine.info)
         | {
-            "kubeletVersion": KUBELET_VERSION,
+            "kubeletVersion": version,
             # Earlier releases clear this field, by which the service controller recognizes their proxies.
-            "kubeProxyVersion": KUBELET_VERSION if observed.has_address_pool else "",
+            "kubeProxyVersion": version if observed.has_address_pool else "",
             "containerRuntimeVersion": observed.runtime or "unknown://unknown",
             "operatingSystem": machine.os,
             "architecture": machine.arch,

@@ -10,10 +10,10 @@ from typing import Any
 from kubus.actors.kubelet.probes.checks import ProbeTarget, run_probe_handler
 from kubus.actors.kubelet.probes.http_get import HttpProbeError, PlainTextResponseError, http_get
 from kubus.actors.kubelet.runtime.runtime import RuntimeDriver
+from kubus.api import features
 from kubus.runtime import cluster_time
 
 POST_START_TIMEOUT_S = 3600.0  # the API sets no limit, but a hook that runs for an hour is assumed to be stuck
-USER_AGENT = "kube-lifecycle/1.36"
 HTTP_FALLBACK_EVENT_REASON = "LifecycleHTTPFallback"  # the Event reason for a warning that `run_hook` returns
 
 
@@ -43,7 +43,7 @@ async def run_hook(driver: RuntimeDriver, target: ProbeTarget, hook: dict[str, A
 async def _run_http_hook(target: ProbeTarget, action: dict[str, Any]) -> str:
     headers = [(item["name"], item["value"]) for item in action.get("httpHeaders") or ()]
     if not any(name.lower() == "user-agent" for name, _ in headers):
-        headers.append(("User-Agent", USER_AGENT))
+        headers.append(("User-Agent", f"kube-lifecycle/{features.current().version}"))
     scheme, path = (action.get("scheme") or "HTTP").lower(), action.get("path") or "/"
     try:
         host, port = target.host(action), target.port(action["port"])

@@ -6,6 +6,7 @@ from collections.abc import Sequence
 from urllib.parse import urljoin, urlsplit
 
 from kubus.actors.kubelet.probes.dial import DialError, dial
+from kubus.api import features
 from kubus.api.addresses import Address
 from kubus.runtime.http_client import MAX_HEAD_BYTES, RESPONSE_ERRORS, send_request
 
@@ -13,8 +14,7 @@ MAX_BODY_BYTES = 10 * 1024  # the rest of the body is ignored
 MAX_REDIRECTS = 10
 # OpenSSL errors for a plain-text response.
 _NO_TLS = ("WRONG_VERSION_NUMBER", "HTTP_REQUEST", "PACKET_LENGTH_TOO_LONG")
-USER_AGENT = "kube-probe/1.36"
-DEFAULT_HEADERS = (("User-Agent", USER_AGENT), ("Accept", "*/*"), ("Connection", "close"))
+DEFAULT_HEADERS = (("Accept", "*/*"), ("Connection", "close"))
 
 
 class HttpProbeError(Exception):
@@ -43,7 +43,8 @@ async def http_get(
 
 async def _get_without_redirects(url: str, headers: Sequence[tuple[str, str]]) -> tuple[int, str, bytes]:
     parts, given = urlsplit(url), {name.lower() for name, _ in headers}
-    defaults = [header for header in DEFAULT_HEADERS if header[0].lower() not in given]
+    user_agent = ("User-Agent", f"kube-probe/{features.current().version}")
+    defaults = [header for header in (user_agent, *DEFAULT_HEADERS) if header[0].lower() not in given]
     try:
         tls = _insecure_tls_context() if parts.scheme == "https" else None
         port = parts.port or (443 if tls else 80)  # a redirect URL can omit the port

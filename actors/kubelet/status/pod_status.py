@@ -16,6 +16,7 @@ from kubus.actors.kubelet.pods.kuberuntime.restart_rules import (
     should_restart_after_exit,
 )
 from kubus.actors.kubelet.status.container_status import StatusInputs, container_statuses
+from kubus.api.features.fields import drop_disabled
 from kubus.api.meta import rfc3339
 
 EVICTED = "Evicted"
@@ -54,6 +55,7 @@ def generate_pod_status(
     status |= inputs.pod_level_resources
     status["qosClass"] = previous.get("qosClass") or qos.qos_class(pod)
     status |= _reason_and_message_fields(previous, inputs)
+    drop_disabled("pods", {"status": status})  # otherwise the stored status would never equal this one
     return status
 
 

@@ -9,6 +9,7 @@ import numpy as np
 from kubus.actors.scheduler.cache.arrays import CPU, MEMORY, NodeArrays, Rows
 from kubus.actors.scheduler.pod_info.requirements import PodRequirements
 from kubus.actors.scheduler.scores.normalize import MAX_SCORE
+from kubus.api import features
 
 NAME = "NodeResourcesBalancedAllocation"
 WEIGHT = 1
@@ -24,6 +25,8 @@ def score(arrays: NodeArrays, requirements: PodRequirements, rows: Rows) -> np.n
     used_cpu = requested[CPU, rows] - arrays.nominated[CPU, rows]
     used_memory = requested[MEMORY, rows] - arrays.nominated[MEMORY, rows]
     with_pod = _balance_scores(used_cpu + cpu, cpus, used_memory + memory, memories)
+    if not features.enabled("RelativeBalanceScore"):
+        return with_pod
     without = _balance_scores(used_cpu, cpus, used_memory, memories)
     return HALF_MAX_SCORE + (HALF_MAX_SCORE + with_pod - without) // 2
 
@@ -46,10 +49,12 @@ def score_row(arrays: NodeArrays, requirements: PodRequirements, row: int) -> in
         return 0
     cpus, memories = arrays.allocatable.item(CPU, row), arrays.allocatable.item(MEMORY, row)
     if not cpus or not memories:
-        return HALF_MAX_SCORE + HALF_MAX_SCORE // 2
+        return HALF_MAX_SCORE + HALF_MAX_SCORE // 2 if features.enabled("RelativeBalanceScore") else MAX_SCORE
     used_cpu = arrays.requested.item(CPU, row) - arrays.nominated.item(CPU, row)
     used_memory = arrays.requested.item(MEMORY, row) - arrays.nominated.item(MEMORY, row)
     with_pod = _balance_score_of_node((used_cpu + cpu) / cpus, (used_memory + memory) / memories)
+    if not features.enabled("RelativeBalanceScore"):
+        return with_pod
     return (
         HALF_MAX_SCORE
         + (HALF_MAX_SCORE + with_pod - _balance_score_of_node(used_cpu / cpus, used_memory / memories)) // 2

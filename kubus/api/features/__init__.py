@@ -4,6 +4,7 @@ gates.txt     every feature gate with its stages, defaults and fields, and its s
 changes.txt   names for the changes that Kubernetes made without a gate
 apis.txt      the API resources that depend on the version, a gate or `runtime_config`
 tables        the readers of these files
+fields        drops the fields of gates that are off
 feature_set   `FeatureSet`, the version and the settings of one cluster
 
 An actor calls `activate` when it starts. The value belongs to the actor's environment, so simulated clusters of

@@ -36,7 +36,7 @@ class FeatureSet(NamedTuple):
 
     @property
     def minor(self) -> int:
-        return int(self.version.partition(".")[2])
+        return tables.minor_of(self.version)
 
     @property
     def git_version(self) -> str:
@@ -53,7 +53,7 @@ class FeatureSet(NamedTuple):
         if api is None:
             return True
         state = tables.state_in(self.version, api.history)
-        if state not in ("on", "off") or (api.gate and not self.enabled(api.gate)):
+        if state in ("", "removed") or (api.gate and not self.enabled(api.gate)):
             return False
         settings = dict(self.runtime_config)
         keys = (f"{group_version}/{resource.partition('/')[0]}", group_version)
@@ -103,9 +103,9 @@ def _check_gates(feature_set: FeatureSet) -> None:
 def _check_runtime_config(feature_set: FeatureSet) -> None:
     """Accept the APIs that are off by default in this version, and that Kubus implements."""
     version = feature_set.version
-    optional = [api for api in _apis().values() if tables.state_in(version, api.history) == "off"]
+    optional = tables.optional_apis(version)
     for key, is_enabled in feature_set.runtime_config:
-        apis = [api for api in optional if key in (api.group_version, f"{api.group_version}/{api.resource}")]
+        apis = [api for api in optional if key in api.config_keys]
         if not apis:
             choices = ", ".join(sorted({api.group_version for api in optional})) or "no API"
             raise FeatureError(f"Kubus cannot switch the API {key} in Kubernetes {version}; it can switch {choices}")

@@ -28,12 +28,21 @@ class Api(NamedTuple):
     gate: str
     history: list[str]
 
+    @property
+    def config_keys(self) -> tuple[str, str]:
+        """The keys of `runtime_config` that switch this API."""
+        return self.group_version, f"{self.group_version}/{self.resource}"
+
+
+def minor_of(version: str) -> int:
+    return int(version.partition(".")[2])
+
 
 def state_in(version: str, history: list[str]) -> str:
     """Return the state that a list of VERSION:STATE gives a version, or "" if the list begins later."""
     for entry in reversed(history):
         since, _, state = entry.partition(":")
-        if VERSIONS.index(since) <= VERSIONS.index(version):
+        if minor_of(since) <= minor_of(version):
             return state
     return ""
 
@@ -59,7 +68,7 @@ def read_gates() -> dict[str, Gate]:
 
 def read_changes(version: str) -> dict[str, bool]:
     """Return whether a version has each ungated change."""
-    return {name: VERSIONS.index(since) <= VERSIONS.index(version) for name, since, *_ in _rows("changes.txt")}
+    return {name: minor_of(since) <= minor_of(version) for name, since, *_ in _rows("changes.txt")}
 
 
 def read_apis() -> list[Api]:
@@ -68,3 +77,8 @@ def read_apis() -> list[Api]:
         for group_version, resources, gate, *history in _rows("apis.txt")
         for resource in resources.split(",")
     ]
+
+
+def optional_apis(version: str) -> list[Api]:
+    """Return the APIs that a version serves only if `runtime_config` enables them."""
+    return [api for api in read_apis() if state_in(version, api.history) in ("off", "deprecated")]

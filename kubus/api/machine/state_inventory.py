@@ -76,6 +76,7 @@ DATA_DIRECTORY = (
     *(StatePath(f"actors/{role}@*", "files of a component", is_parent=True) for role in _STATELESS_ROLES),
     OBJECT_HISTORY,
     ENCRYPTION_IN_USE,
+    *_recreatable("the last served Kubernetes version", "actors/apiserver@*/kubernetes-version"),
     *_recreatable("chosen ports", "actors/apiserver@*/endpoint", "actors/balancer@*/endpoint"),
     *_recreatable("chosen ports", "actors/proxy@*/localhost-ports.json"),
     StatePath("actors/*@*", "files of a custom actor"),

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from kubus.cli.parameter_types import PathType
+from kubus.cli.parameter_types import KUBERNETES_VERSION, PathType
 from kubus.cli.shared_options import check_output_path, echo, fail, print_or_write
 from kubus.cluster import exits
 from kubus.runtime.system.output_files import own_file_predicate_by_content
@@ -37,6 +37,9 @@ _SECONDS = click.FloatRange(0, 3600, min_open=True)
 )
 @click.option("--own-rbac", is_flag=True, help="Give the operator only the permissions that the setup grants.")
 @click.option("--config", type=_FILE, help="Config of the temporary clusters. Default: one worker.")
+@click.option(
+    "--kubernetes-version", type=KUBERNETES_VERSION, help="Kubernetes version of the temporary clusters, such as 1.33."
+)
 @click.option("--real-nodes", is_flag=True, help="Run containers instead of simulating them. Implied by --deployment.")
 @click.option(
     "--disable-controllers", default="", metavar="NAMES", help="Built-in controllers to turn off, separated by commas."
@@ -131,7 +134,7 @@ def _explore(scenario: Path, words: tuple[str, ...], **given: Any) -> "Report":
         quiet_s=given["quiet"],
         patience_s=given["patience"],
     )
-    config = load_cluster_config(given["config"], scenario.parent)
+    config = load_cluster_config(given["config"], scenario.parent, given["kubernetes_version"])
     config = adapt_config(config, operator, _split(given["disable_controllers"]))
     return Exploration(
         load_scenario(scenario), operator, lambda: start_cluster(config, real=real), options, _replay_command, _print

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 import click
 
-from kubus.cli.parameter_types import NODE_NAME, PathType
+from kubus.cli.parameter_types import KUBERNETES_VERSION, NODE_NAME, PathType
 from kubus.cli.shared_options import choose_runtime, data_dir_option, fail, join_cluster_namespaces
 from kubus.cluster import exits
 from kubus.runtime.system.user_namespace import is_rootless
@@ -51,6 +51,11 @@ if TYPE_CHECKING:
 @click.option(
     "--join", is_flag=True, help="Join new control-plane nodes to an existing cluster instead of bootstrapping one."
 )
+@click.option(
+    "--kubernetes-version",
+    type=KUBERNETES_VERSION,
+    help="Kubernetes version, such as 1.33. An existing cluster is upgraded or downgraded to it.",
+)
 def command(
     config: Path | None,
     data_dir: Path,
@@ -61,6 +66,7 @@ def command(
     only: tuple[str, ...],
     bundle: Path | None,
     join: bool,
+    kubernetes_version: str | None,
 ) -> None:
     """Start the cluster.
 
@@ -75,8 +81,8 @@ def command(
     press Ctrl-C, which stops the actors gracefully. Containers keep running, and the next `kubus up` adopts them.
     """
     begun = time.monotonic()
-    from kubus.cluster.machine import kubectl
     from kubus.cluster.up.bringup import serve
+    from kubus.cluster.up.kubernetes_version import resolve_version, version_of, with_version
     from kubus.cluster.up.notify import create_console_report
     from kubus.cluster.up.options import UpOptions
     from kubus.cluster.up.plan import check_local_nodes, load_cluster, with_absolute_paths, with_overrides
@@ -93,21 +99,20 @@ def command(
         requested = with_absolute_paths(
             from_bundle[0] if from_bundle else _load_config(config or recorded_path, data_dir, port, nodes, report)
         )
+        requested = resolve_version(requested, data_dir, kubernetes_version, is_from_bundle=from_bundle is not None)
         supported = choose_runtime(requested, data_dir, install_missing=install_missing, report=report.note)
         unsupported = with_overrides(requested, nodes=nodes, port=port) if supported is not requested else None
         # the Pods are on the simulated nodes that ran instead, so keep those
         if unsupported and recorded_path and recorded_path.name != CONFIG_RECORD:
             supported = load_cluster(recorded_path.with_name(CONFIG_RECORD)).value
+            supported = with_version(supported, requested=version_of(requested))
         wanted = with_overrides(supported, nodes=nodes, port=port)
         here = only or (from_bundle[1] if from_bundle else recorded_local_nodes(data_dir) if recorded_path else ())
         check_local_nodes(wanted, here)
     except ConfigError as error:
         hint = "; this is the recorded config of the last start; specify another with --config" if recorded_path else ""
         fail(f"{error}{hint}", exits.BAD_CONFIG)
-    if install_missing:
-        kubectl.install_if_missing(report.note)
-    elif bundle is None and kubectl.find_kubectl() is None:
-        report.note(f"kubectl is not installed: {kubectl.INSTALL_ADVICE}")
+    _provide_kubectl(report, install_missing=install_missing, is_joining=bundle is not None)
     if recorded_path:
         report.note(f"No --config given; using the config of the last start, {recorded_path}.")
     bundle = bundle.absolute() if bundle is not None else None  # a detached process has a different working directory
@@ -120,6 +125,15 @@ def command(
 
         raise SystemExit(run_detached(lambda pipe: serve(up_options, pipe), report))
     raise SystemExit(serve(up_options, report))
+
+
+def _provide_kubectl(report: "ConsoleReport", *, install_missing: bool, is_joining: bool) -> None:
+    from kubus.cluster.machine import kubectl
+
+    if install_missing:
+        kubectl.install_if_missing(report.note)
+    elif not is_joining and kubectl.find_kubectl() is None:
+        report.note(f"kubectl is not installed: {kubectl.INSTALL_ADVICE}")
 
 
 def _add_named_context_after_startup(data_dir: Path, report: "ConsoleReport") -> None:

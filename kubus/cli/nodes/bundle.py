@@ -49,6 +49,7 @@ def create(nodes: tuple[str, ...], data_dir: Path, config: Path | None, replace:
     """
     from kubus.bus import BadKeys
     from kubus.cluster.keys.machine_bundle import BundleError, is_bundle
+    from kubus.cluster.up.kubernetes_version import existing_version, with_version
     from kubus.cluster.up.plan import load_cluster
     from kubus.runtime.config import ConfigError
 
@@ -57,6 +58,7 @@ def create(nodes: tuple[str, ...], data_dir: Path, config: Path | None, replace:
     with admin_lock(data_dir, Scope.MACHINE):
         try:
             cluster = load_cluster(config).value if config is not None else require_recorded_config(data_dir)
+            cluster = with_version(cluster, existing=existing_version(data_dir))
             _create_bundle(data_dir, cluster, nodes, output, replace=replace)
         except ConfigError as error:
             fail(str(error), exits.BAD_CONFIG)

@@ -4,7 +4,7 @@ from pathlib import Path
 
 import click
 
-from kubus.cli.parameter_types import PathType
+from kubus.cli.parameter_types import KUBERNETES_VERSION, PathType
 from kubus.cli.shared_options import echo, fail
 
 
@@ -18,7 +18,10 @@ from kubus.cli.shared_options import echo, fail
     type=PathType(file_okay=False),
     help="Directory for the programs. By default, a directory in ~/.cache/kubus/envtest.",
 )
-def command(controllers: bool, directory: Path | None) -> None:
+@click.option(
+    "--kubernetes-version", type=KUBERNETES_VERSION, help="Kubernetes version of the API server, such as 1.33."
+)
+def command(controllers: bool, directory: Path | None, kubernetes_version: str | None) -> None:
     """Print a directory with the programs for envtest suites.
 
     The directory contains replacements for etcd and kube-apiserver that accept the flags of controller-runtime's
@@ -26,9 +29,11 @@ def command(controllers: bool, directory: Path | None) -> None:
     """
     from kubus.envtest import assets
 
-    directory = (directory or assets.default_directory(has_controllers=controllers)).absolute()
+    directory = (
+        directory or assets.default_directory(has_controllers=controllers, version=kubernetes_version)
+    ).absolute()
     try:
-        assets.create(directory, has_controllers=controllers)
+        assets.create(directory, has_controllers=controllers, version=kubernetes_version)
     except assets.ForeignFileError as error:
         fail(str(error))
     except OSError as error:

@@ -36,6 +36,7 @@ from kubus.cluster.backup.snapshot_writer import PKI_DIR
 from kubus.cluster.compose import local_nodes, needs_containerd
 from kubus.cluster.up.changes import ConfigChangeError, check_networks
 from kubus.cluster.up.free_settings import with_saved_ports_and_cidrs
+from kubus.cluster.up.kubernetes_version import is_older, version_of, with_version
 from kubus.cluster.up.pool_nodes import with_saved_pool_nodes
 from kubus.cluster.up.records import CONFIG_RECORD, LOCAL_NODES_RECORD, RESTORE_IN_PROGRESS_DIR
 from kubus.containerd.paths import containerd_paths
@@ -238,12 +239,17 @@ def _check_source_of_api_objects(plan: RestorePlan, options: RestoreOptions) -> 
 
 
 def _merge_saved_config(config: ClusterConfig, set_keys: tuple[KeyPath, ...], found: Archive) -> ClusterConfig:
-    """Add the snapshot's ports, CIDRs and node pool members to `config`. Raises RestoreError if the CIDRs conflict."""
+    """Add the snapshot's version, ports, CIDRs and pool members to `config`. Raises RestoreError for a conflict."""
     try:
         saved = read_saved_config(found)
     except RestoreError:  # saved by an etcd client or another release, so there is nothing to compare
         return config
-    config = with_saved_ports_and_cidrs(config, set_keys, saved)
+    config = with_version(with_saved_ports_and_cidrs(config, set_keys, saved), existing=version_of(saved))
+    if is_older(version_of(config), version_of(saved)):
+        raise RestoreError(
+            f"the snapshot is of Kubernetes {version_of(saved)}, but the config names {version_of(config)}; "
+            "restore it with its own version, and downgrade afterwards"
+        )
     try:
         check_networks(saved, config)
     except ConfigChangeError as error:

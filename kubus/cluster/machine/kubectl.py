@@ -10,7 +10,9 @@ import shutil
 import sys
 from collections.abc import Callable
 
-SERVER_MINOR_VERSION = 36  # of the Kubernetes 1.x API that Kubus serves
+from kubus.api import features
+
+SERVER_MINOR_VERSION = features.FeatureSet(features.DEFAULT_VERSION).minor
 MAX_MINOR_VERSION_SKEW = 1  # minor versions between kubectl and the API server, as in Kubernetes' version skew policy
 PACKAGES = ("kubectl", "kubernetes-client")  # in Debian 13 and Kubernetes' own repository; in Debian 12
 VERSION_COMMAND = ("version", "--client", "--output=json")

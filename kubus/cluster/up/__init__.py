@@ -6,6 +6,7 @@ dns_placement                                      which nodes run the DNS serve
 pool_nodes                                         the roles and networks of pool nodes; Node names and Pod subnets
 free_settings                                      chooses free ports and CIDRs
 changes                                            rejects config changes that would lose existing data
+kubernetes_version, downgrade                      choose the Kubernetes version, and reject a downgrade that loses data
 registries                                         validates registry settings, and copies the files that they name
 manifests                                          applies the config's manifests
 bringup                                            the startup sequence

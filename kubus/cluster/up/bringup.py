@@ -59,6 +59,7 @@ from kubus.cluster.up import after_reset, changes, control_plane_user, custom_us
 from kubus.cluster.up.changes import ConfigChangeError
 from kubus.cluster.up.dns_placement import nodes_without_dns_key, without_dns_role
 from kubus.cluster.up.free_settings import probe_port
+from kubus.cluster.up.kubernetes_version import is_older, version_of
 from kubus.cluster.up.options import UpOptions
 from kubus.cluster.up.pool_checks import placeholder_node_name
 from kubus.cluster.up.pool_nodes import with_current_pool_configs
@@ -200,6 +201,15 @@ def _with_added_nodes(up_options: UpOptions) -> UpOptions:
     return replace(up_options, config=config, here=(*up_options.here, *added) if up_options.here else ())
 
 
+def _check_version_change(data_dir: Path, existing: str, config: ClusterConfig, report: Callable[[str], None]) -> None:
+    if is_older(version_of(config), existing):
+        from kubus.cluster.up.downgrade import check_downgrade  # loads the API server
+
+        check_downgrade(data_dir, existing, config)
+    if version_of(config) != existing:
+        report(f"Changing the cluster from Kubernetes {existing} to {version_of(config)}.")
+
+
 def _prepare_data_dir(data_dir: Path, up_options: UpOptions, report: Callable[[str], None]) -> tuple[UpOptions, Path]:
     config, here = up_options.config, up_options.here
     before = recorded_config_if_readable(data_dir)
@@ -209,6 +219,8 @@ def _prepare_data_dir(data_dir: Path, up_options: UpOptions, report: Callable[[s
     )
     ChildRecorder(data_dir).kill_leftover_processes()
     _thaw_pods(data_dir)
+    if before is not None:
+        _check_version_change(data_dir, version_of(before), config, report)
     if up_options.join:
         delete_members_waiting_to_bootstrap(config, data_dir, here)
     joining = tuple(members_without_data(config, data_dir, here)) if up_options.join else ()

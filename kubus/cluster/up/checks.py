@@ -7,7 +7,7 @@ import ipaddress
 import re
 from collections.abc import Collection
 
-from kubus.api import names
+from kubus.api import features, names
 from kubus.api.addresses import (
     PORTS_PER_NODE,
     apiserver_bind,
@@ -62,6 +62,16 @@ def check(loaded: LoadedConfig[ClusterConfig]) -> None:
     for name, node in loaded.value.nodes.items():
         check_node(loaded, node, ["nodes", name])
     check_pools(loaded)
+    _check_kubernetes_version(loaded)
+
+
+def _check_kubernetes_version(loaded: LoadedConfig[ClusterConfig]) -> None:
+    """The gates are checked later, because the version can also come from a flag or from the data directory."""
+    if isinstance(version := loaded.value.kubernetes_version, str | float):
+        try:
+            features.parse_version(str(version))
+        except features.FeatureError as error:
+            raise loaded.error(["kubernetes_version"], str(error)) from error
 
 
 def _check_user_ids(loaded: LoadedConfig[ClusterConfig]) -> None:

@@ -7,7 +7,8 @@ from pathlib import Path
 import pytest
 from click.testing import CliRunner
 
-from kubus.actors.apiserver.resources.discovery.discovery import MINOR
+from kubus.actors.apiserver.resources.discovery.discovery import version_info
+from kubus.api import features
 from kubus.cli import main
 from kubus.cluster.machine import install, kubectl
 from kubus.cluster.machine.install import Prerequisite
@@ -134,7 +135,8 @@ def test_kubectl_is_not_installed_without_the_option(distribution: Distribution)
 
 
 def test_the_skew_is_measured_from_the_version_that_the_api_server_reports():
-    assert int(MINOR) == kubectl.SERVER_MINOR_VERSION
+    with features.using(features.FeatureSet(features.DEFAULT_VERSION)):
+        assert int(version_info()["minor"]) == kubectl.SERVER_MINOR_VERSION
 
 
 @pytest.mark.parametrize(

@@ -18,6 +18,7 @@ NAMESPACE_LABEL = "resource.kubernetes.io/admin-access"
 async def check_admin_access(attrs: AdmissionAttributes, obj: Object, old: Object | None) -> None:
     """Raise ApiError if a ResourceClaim or template newly uses admin access in a namespace that does not allow it."""
     if old is None:
+        obj = obj if attrs.resource.conversion is None else attrs.resource.conversion.to_stored(obj)
         spec = obj["spec"]["spec"] if attrs.resource.group_resource == TEMPLATES else obj["spec"]
         path = "spec.devices.requests"
         parts = [request.get("exactly") or {} for request in (spec.get("devices") or {}).get("requests") or ()]

@@ -191,6 +191,8 @@ async def compute_quota_charges(
     deps, group_resource = attrs.deps, attrs.resource.group_resource
     if old is not None and _is_pod_update(attrs) and not changes_pod_quota_scope(attrs, obj, old):
         return []
+    if (conversion := attrs.resource.conversion) is not None:
+        obj, old = conversion.to_stored(obj), old and conversion.to_stored(old)
     devices = _device_quota_context(deps, attrs.namespace) if group_resource == RESOURCE_CLAIMS else NO_DEVICES
     charges = []
     for entry in accessor.quotas(deps, attrs.namespace):

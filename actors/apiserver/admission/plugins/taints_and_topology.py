@@ -10,6 +10,7 @@ read them through the downward API. Values set in the Pod or the Binding are ove
 """
 
 from kubus.actors.apiserver.admission.attributes import AdmissionAttributes
+from kubus.api import features
 from kubus.api.meta import Object
 
 NODES_PREFIX = b"/registry/nodes/"
@@ -19,7 +20,7 @@ TOPOLOGY_LABELS = ("topology.kubernetes.io/zone", "topology.kubernetes.io/region
 def copy_topology_labels(attrs: AdmissionAttributes, obj: Object, node: str) -> None:
     """Copy the Node's topology labels to a Pod or a Binding."""
     entry = attrs.deps.cache.get(NODES_PREFIX, node) if node else None
-    if entry is None:
+    if entry is None or not features.enabled("PodTopologyLabelsAdmission"):
         return
     of_node, _ = entry.labels_and_fields(attrs.deps.cache.for_prefix(NODES_PREFIX).fields)
     found = {name: of_node[name] for name in TOPOLOGY_LABELS if name in of_node}

@@ -14,6 +14,7 @@ from kubus.actors.apiserver.admission.pod_security.findings import (
     quote_names,
     security_context,
 )
+from kubus.api import features
 
 DEFAULT_CAPABILITIES = frozenset({
     "AUDIT_WRITE", "CHOWN", "DAC_OVERRIDE", "FOWNER", "FSETID", "KILL", "MKNOD", "NET_BIND_SERVICE", "SETFCAP",
@@ -103,7 +104,7 @@ def check_host_ports(metadata: Object, spec: Object, minor: int) -> Finding | No
 
 
 def check_probe_hosts(metadata: Object, spec: Object, minor: int) -> Finding | None:
-    if minor < _PROBE_HOST_CHECK_MIN_MINOR:
+    if minor < _PROBE_HOST_CHECK_MIN_MINOR or not features.enabled("ProbeHostPodSecurityStandards"):
         return None
     names, hosts = find_forbidden_values(spec, _probe_and_hook_hosts)
     bad = sorted(set(names))

@@ -12,7 +12,6 @@ LABEL_PREFIX = "pod-security.kubernetes.io/"
 PRIVILEGED, BASELINE, RESTRICTED = "privileged", "baseline", "restricted"
 LEVELS = (PRIVILEGED, BASELINE, RESTRICTED)
 MODES = ("enforce", "audit", "warn")
-NEWEST_SUPPORTED_MINOR = 36  # latest supported minor version of the standards; later versions are treated as this one
 LATEST_VERSION = 10_000  # `latest` is newer than every version
 
 

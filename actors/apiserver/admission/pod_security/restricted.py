@@ -18,11 +18,10 @@ from kubus.actors.apiserver.admission.pod_security.findings import (
 )
 from kubus.actors.apiserver.admission.pod_security.levels import (
     BASELINE,
-    LATEST_VERSION,
-    NEWEST_SUPPORTED_MINOR,
     PRIVILEGED,
     LevelVersion,
 )
+from kubus.api import features
 
 ALLOWED_VOLUMES = frozenset({
     "configMap", "csi", "downwardAPI", "emptyDir", "ephemeral", "image", "persistentVolumeClaim", "projected", "secret",
@@ -32,6 +31,10 @@ _SECCOMP_MIN_MINOR = 19
 _CAPABILITIES_MIN_MINOR = 22
 _RUN_AS_USER_MIN_MINOR = 23
 _WINDOWS_EXEMPTION_MIN_MINOR = 25  # first minor version that exempts Windows Pods from Linux-only checks
+
+
+def _may_run_as_root(spec: Object) -> bool:
+    return has_user_namespace(spec) and features.enabled("PodSecurityUserNamespaces")
 
 
 def _is_exempt_windows_pod(spec: Object, minor: int) -> bool:
@@ -87,7 +90,7 @@ def check_volume_types(metadata: Object, spec: Object, minor: int) -> Finding | 
 
 
 def check_run_as_non_root(metadata: Object, spec: Object, minor: int) -> Finding | None:
-    if has_user_namespace(spec):
+    if _may_run_as_root(spec):
         return None
     of_pod = security_context(spec).get("runAsNonRoot")
     bad = [one["name"] for one in iter_containers(spec) if security_context(one).get("runAsNonRoot") is False]
@@ -102,7 +105,7 @@ def check_run_as_non_root(metadata: Object, spec: Object, minor: int) -> Finding
 
 
 def check_run_as_user(metadata: Object, spec: Object, minor: int) -> Finding | None:
-    if minor < _RUN_AS_USER_MIN_MINOR or has_user_namespace(spec):
+    if minor < _RUN_AS_USER_MIN_MINOR or _may_run_as_root(spec):
         return None
     bad = [one["name"] for one in iter_containers(spec) if security_context(one).get("runAsUser") == 0]
     who = format_violators(security_context(spec).get("runAsUser") == 0, bad)
@@ -142,7 +145,7 @@ def find_violations(policy: LevelVersion, metadata: Object, spec: Object) -> lis
     """Return the Pod's violations in the same order as Kubernetes, with the baseline checks first."""
     if policy.level == PRIVILEGED:
         return []
-    minor = NEWEST_SUPPORTED_MINOR if policy.minor == LATEST_VERSION else min(policy.minor, NEWEST_SUPPORTED_MINOR)
+    minor = min(policy.minor, features.current().minor)  # a cluster does not know later versions of the standards
     checks = baseline.BASELINE_CHECKS if policy.level == BASELINE else _RESTRICTED_CHECKS
     found = (check(metadata, spec, minor) for check in checks)
     return [one for one in found if one is not None]

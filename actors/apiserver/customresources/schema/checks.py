@@ -11,6 +11,7 @@ import orjson
 
 from kubus.actors.apiserver.customresources.schema import formats
 from kubus.actors.apiserver.resources.validation import field
+from kubus.api import features
 from kubus.api.errors import Cause
 from kubus.api.patterns import compile_pattern
 
@@ -141,7 +142,7 @@ def _compile_format(schema: dict[str, Any]) -> ValueCheck:
         low, high = _INTEGER_RANGES[name]
 
         def check_range(value: Any, path: str) -> Cause | None:
-            if type(value) is not int or low <= value <= high:
+            if type(value) is not int or low <= value <= high or not features.enabled("CustomResourceIntegerRanges"):
                 return None
             return invalid_value_cause(value, path, f"must be of type integer with format {name}")
 

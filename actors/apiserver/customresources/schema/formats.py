@@ -6,7 +6,7 @@ import re
 import unicodedata
 from collections.abc import Callable
 
-from kubus.api import names
+from kubus.api import features, names
 
 MAX_CHECKED_LENGTH = 4096  # in characters; longer strings are invalid in every format except base64
 
@@ -186,6 +186,8 @@ KNOWN_FORMATS = frozenset(_CHECKS_BY_FORMAT)
 
 def has_format(text: str, name: str) -> bool:
     """Return whether the string is valid in the format `name`, which must be in KNOWN_FORMATS."""
+    if name.startswith("k8s-") and not features.enabled("CustomResourceNameFormats"):
+        return True
     if len(text) > MAX_CHECKED_LENGTH and name != "byte":
         return False
     try:

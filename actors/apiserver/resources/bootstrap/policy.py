@@ -10,8 +10,10 @@ EndpointSlices and Nodes. The proxy enforces NetworkPolicies, and reads the Secr
 """
 
 from kubus.actors.apiserver.resources.bootstrap.controller_roles import CONTROLLER_ROLES, ROLE_NAME_PREFIX
+from kubus.actors.apiserver.resources.bootstrap.gated_rules import for_current_features
 from kubus.actors.apiserver.resources.bootstrap.rules import EVENTS_RULE, READ_VERBS, Rule, policy_rule
 from kubus.actors.apiserver.resources.bootstrap.system_roles import SYSTEM_ROLES, USER_FACING_ROLE_RULES
+from kubus.api import features
 from kubus.api.meta import Object
 
 INGRESS_ROLE = "kubus:ingress-routes-reader"
@@ -79,6 +81,7 @@ NAMESPACE_BINDINGS = [
 
 
 CONTROLLER_MANAGER_ROLE = "kubus:controller-manager"
+SCHEDULER_ROLE = "kubus:scheduler"
 DNS_ROLE = "kubus:dns"
 PROXY_ROLE = "kubus:proxy"
 METRICS_READER_ROLE = "kubus:aggregated-metrics-reader"  # replaces the role of metrics-server, as metrics are built in
@@ -151,11 +154,15 @@ _CLUSTER_ROLE_BINDINGS = {
 
 def default_roles_and_bindings() -> list[Object]:
     """Return all default roles, followed by all default bindings."""
-    controllers = {ROLE_NAME_PREFIX + name: rules for name, rules in CONTROLLER_ROLES.items()}
-    roles = [_build_role(name, rules) for name, rules in {**SYSTEM_ROLES, **controllers, **KUBUS_ROLES}.items()]
+    controllers = for_current_features({ROLE_NAME_PREFIX + name: rules for name, rules in CONTROLLER_ROLES.items()})
+    rules_by_role = {**for_current_features(SYSTEM_ROLES), **controllers, **KUBUS_ROLES}
     bindings = _CLUSTER_ROLE_BINDINGS | {
-        ROLE_NAME_PREFIX + name: [f"ServiceAccount {name}"] for name in CONTROLLER_ROLES
+        name: [f"ServiceAccount {name.removeprefix(ROLE_NAME_PREFIX)}"] for name in controllers
     }
+    if not features.enabled("DynamicResourceAllocation"):  # the scheduler has the same informers in every cluster
+        rules_by_role[SCHEDULER_ROLE] = [policy_rule("list watch", "*", "resource.k8s.io")]
+        bindings[SCHEDULER_ROLE] = ["User system:kube-scheduler"]
+    roles = [_build_role(name, rules) for name, rules in rules_by_role.items()]
     return [
         *roles,
         *_user_facing_roles(),
@@ -189,11 +196,12 @@ def _user_facing_roles() -> list[Object]:
     them.
     """
     metrics = KUBUS_ROLES[METRICS_READER_ROLE]
-    view, edit, admin = (USER_FACING_ROLE_RULES[name] for name in ("view", "edit", "admin"))
+    own_rules = for_current_features(USER_FACING_ROLE_RULES)
+    view, edit, admin = (own_rules[name] for name in ("view", "edit", "admin"))
     whole = {"view": [*metrics, *view], "edit": [*metrics, *edit, *view], "admin": [*metrics, *edit, *view, *admin]}
     made = []
     for name, into in (("view", "edit"), ("edit", "admin"), ("admin", "")):
-        part = _build_role(f"system:aggregate-to-{name}", USER_FACING_ROLE_RULES[name])
+        part = _build_role(f"system:aggregate-to-{name}", own_rules[name])
         role = _build_role(name, whole[name])
         part["metadata"]["labels"][_aggregation_label(name)] = "true"
         role["aggregationRule"] = {"clusterRoleSelectors": [{"matchLabels": {_aggregation_label(name): "true"}}]}

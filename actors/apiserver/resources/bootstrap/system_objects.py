@@ -15,6 +15,7 @@ from kubus.actors.apiserver.request.handler import RequestHandler
 from kubus.actors.apiserver.request.server import Server
 from kubus.actors.apiserver.resources.apply.request import APPLY_MEDIA_TYPE
 from kubus.actors.apiserver.resources.bootstrap import kubernetes_service, policy, rbac_reconciliation, service_network
+from kubus.actors.apiserver.resources.registry import REGISTRY
 from kubus.actors.apiserver.resources.resource import Resource
 from kubus.actors.apiserver.storage.cache.entry import Entry
 from kubus.api.addresses import DNS, dns_address, dns_addresses, nodes_of_role
@@ -119,7 +120,7 @@ def with_ipv6_cluster_ip(stored: Object, config: ClusterConfig) -> Object | None
 
 CHECK_INTERVAL_S = 1.0  # interval between checks for deleted objects, which only read a few cache keys
 
-APISERVER_USER = Identity("system:apiserver", (SYSTEM_MASTERS_GROUP, AUTHENTICATED))
+APISERVER_USER = Identity("system:apiserver", (SYSTEM_MASTERS_GROUP, AUTHENTICATED), is_builtin=True)
 
 SYSTEM_NAMESPACES = ("default", "kube-system", "kube-public", "kube-node-lease")
 
@@ -148,7 +149,7 @@ async def _ensure_default_service_cidr(server: Server, handler: RequestHandler) 
     entry = _find_stored_entry(server, wanted)
     larger = service_network.with_secondary_service_cidr(entry.decode(), server.config) if entry is not None else None
     if larger is not None:
-        await _send_loopback_or_raise(handler, "PUT", _object_path(server, wanted), larger, accept=(200, 409))
+        await _send_loopback_or_raise(handler, "PUT", _object_path(wanted), larger, accept=(200, 409))
 
 
 async def _ensure_dns_service(server: Server, handler: RequestHandler) -> bool:
@@ -165,7 +166,7 @@ async def _ensure_dns_service(server: Server, handler: RequestHandler) -> bool:
         except BootstrapError as error:
             server.log.warning("cannot create the kube-dns Service; set dns.address to a free IP", why=str(error))
     elif (entry := _find_stored_entry(server, wanted)) is not None and is_builtin_dns(entry.decode()):
-        await _send_loopback_or_raise(handler, "DELETE", _object_path(server, wanted), {}, accept=(200, 404))
+        await _send_loopback_or_raise(handler, "DELETE", _object_path(wanted), {}, accept=(200, 404))
     return False
 
 
@@ -178,7 +179,7 @@ async def _add_ipv6_to_dns_service(server: Server, handler: RequestHandler, made
     larger = with_ipv6_cluster_ip(entry.decode(), server.config) if entry is not None else None
     if larger is not None:
         try:
-            await _send_loopback_or_raise(handler, "PUT", _object_path(server, made), larger, accept=(200, 404, 409))
+            await _send_loopback_or_raise(handler, "PUT", _object_path(made), larger, accept=(200, 404, 409))
         except BootstrapError as error:
             server.log.warning("cannot add an IPv6 address to the kube-dns Service", why=str(error))
 
@@ -192,7 +193,7 @@ async def _ensure_rbac_policy(server: Server, handler: RequestHandler) -> None:
         binding = {"kind": "ClusterRoleBinding", "apiVersion": policy.API_VERSION, "metadata": {"name": name}}
         entry = _find_stored_entry(server, binding)
         if entry is not None and rbac_reconciliation.is_obsolete_binding(entry.decode()):
-            await _send_loopback_or_raise(handler, "DELETE", _object_path(server, binding), {}, accept=(200, 404))
+            await _send_loopback_or_raise(handler, "DELETE", _object_path(binding), {}, accept=(200, 404))
 
 
 async def recreate_deleted_objects(server: Server, handler: RequestHandler, address: tuple[str, int]) -> None:
@@ -220,7 +221,7 @@ async def recreate_deleted_objects(server: Server, handler: RequestHandler, addr
 
 async def _mark_service_cidr_ready(server: Server, handler: RequestHandler) -> None:
     """Set the Ready condition of the default ServiceCIDR, because no controller does."""
-    path = _object_path(server, service_network.build_service_cidr(server.config))
+    path = _object_path(service_network.build_service_cidr(server.config))
     reply = await handler.handle(ApiCall(APISERVER_USER, "GET", path))
     assert not isinstance(reply, StreamResponse), "a get request must not return a streaming response"
     wanted = (
@@ -233,19 +234,19 @@ async def _mark_service_cidr_ready(server: Server, handler: RequestHandler) -> N
 async def _create_or_reconcile_object(server: Server, handler: RequestHandler, obj: Object) -> None:
     entry = _find_stored_entry(server, obj)
     if entry is None:
-        await _send_loopback_or_raise(handler, "POST", _collection_path(server, obj), obj, accept=(201, 409))
+        await _send_loopback_or_raise(handler, "POST", _collection_path(obj), obj, accept=(201, 409))
     elif (wanted := rbac_reconciliation.reconcile_rbac_object(entry.decode(), obj)) is not None:
-        await _send_loopback_or_raise(handler, "PUT", _object_path(server, obj), wanted, accept=(200, 409))
+        await _send_loopback_or_raise(handler, "PUT", _object_path(obj), wanted, accept=(200, 409))
 
 
-def _resource_for_object(server: Server, obj: Object) -> Resource:
-    resource = server.registry.by_kind(obj["apiVersion"], obj["kind"])
+def _resource_for_object(obj: Object) -> Resource:
+    resource = REGISTRY.by_kind(obj["apiVersion"], obj["kind"])
     assert resource is not None, f"{obj['kind']} is missing from the registry"
     return resource
 
 
 def _find_stored_entry(server: Server, obj: Object) -> Entry | None:
-    resource, metadata = _resource_for_object(server, obj), obj["metadata"]
+    resource, metadata = _resource_for_object(obj), obj["metadata"]
     return server.cache.for_resource(resource).entries.get(resource.key(metadata.get("namespace"), metadata["name"]))
 
 
@@ -275,12 +276,12 @@ async def _send_loopback_or_raise(
         raise BootstrapError(f"{method} {path}: {response[:500]}")
 
 
-def _object_path(server: Server, obj: Object) -> str:
-    return f"{_collection_path(server, obj)}/{obj['metadata']['name']}"
+def _object_path(obj: Object) -> str:
+    return f"{_collection_path(obj)}/{obj['metadata']['name']}"
 
 
-def _collection_path(server: Server, obj: Object) -> str:
-    resource, namespace = _resource_for_object(server, obj), obj["metadata"].get("namespace")
+def _collection_path(obj: Object) -> str:
+    resource, namespace = _resource_for_object(obj), obj["metadata"].get("namespace")
     base = f"/apis/{resource.group}/{resource.version}" if resource.group else f"/api/{resource.version}"
     return f"{base}/namespaces/{namespace}/{resource.plural}" if namespace else f"{base}/{resource.plural}"
 

@@ -25,26 +25,22 @@ from kubus.actors.apiserver.resources.discovery.priorities import (
 from kubus.actors.apiserver.resources.resource import Registry, Resource, Subresource
 from kubus.api import features
 
-MAJOR, MINOR = "1", "36"
-MIN_COMPATIBILITY_MINOR = "35"  # reported as minCompatibilityMinor
-
 _SOURCE_DIRECTORY = Path(__file__).resolve().parents[2]
 _GO_ARCHITECTURES = {"x86_64": "amd64", "aarch64": "arm64"}
 
 
-@functools.cache
 def version_info() -> dict[str, str]:
-    """Return the /version response. gitVersion is the Kubernetes version of the packaged schemas.
+    """Return the /version response.
 
     Kubus has no build step, so gitCommit is a digest of the API server's source files.
     """
+    minor = features.current().minor
+    emulation = {"emulationMajor": "1", "emulationMinor": str(minor)}
+    emulation |= {"minCompatibilityMajor": "1", "minCompatibilityMinor": str(minor - 1)}
     return {
-        "major": MAJOR,
-        "minor": MINOR,
-        "emulationMajor": MAJOR,
-        "emulationMinor": MINOR,
-        "minCompatibilityMajor": MAJOR,
-        "minCompatibilityMinor": MIN_COMPATIBILITY_MINOR,
+        "major": "1",
+        "minor": str(minor),
+        **(emulation if features.enabled("VersionReportsEmulation") else {}),
         "gitVersion": features.current().git_version,
         "gitCommit": source_code_digest(),
         "gitTreeState": "archive",
@@ -55,6 +51,7 @@ def version_info() -> dict[str, str]:
     }
 
 
+@functools.cache
 def source_code_digest() -> str:
     """Return a digest of the API server's source files, with the length of a Git commit hash."""
     digest = hashlib.sha1(usedforsecurity=False)

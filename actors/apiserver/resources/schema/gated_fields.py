@@ -1,103 +1,83 @@
-"""Drop fields whose feature gates are disabled by default in Kubernetes 1.36, as Kubernetes does.
+"""Drop the fields that a cluster does not store: those of the gate table, and the few that need their own rule."""
 
-A field is kept if the stored object already uses it. Kubus implements container stop signals although their gate is
-off. They are kept if the Pod sets spec.os, without which they would be invalid.
-"""
+from collections.abc import Mapping
 
-from collections.abc import Iterator, Mapping
-from typing import Any
+from kubus.api import features
+from kubus.api.features.fields import POD_SPEC_PATHS, FieldPath, drop_disabled, drop_unless_in_use, holders_of
+from kubus.api.meta import Object
 
-FieldPath = tuple[str, ...]  # field names; "*" matches every list item or map value
-
-_GATED_POD_FIELDS: tuple[FieldPath, ...] = (
-    ("schedulingGroup",),  # GenericWorkload
-    ("volumes", "*", "projected", "sources", "*", "clusterTrustBundle"),  # ClusterTrustBundleProjection
-    ("volumes", "*", "projected", "sources", "*", "podCertificate"),  # PodCertificateRequest
-)
 _CONTAINER_LISTS = ("containers", "initContainers", "ephemeralContainers")
-_TEMPLATE_SPEC_PATH: FieldPath = ("spec", "template", "spec")
-POD_SPEC_PATHS: Mapping[str, FieldPath] = {
-    "pods": ("spec",),
-    "podtemplates": ("template", "spec"),
-    "replicationcontrollers": _TEMPLATE_SPEC_PATH,
-    "deployments.apps": _TEMPLATE_SPEC_PATH,
-    "replicasets.apps": _TEMPLATE_SPEC_PATH,
-    "daemonsets.apps": _TEMPLATE_SPEC_PATH,
-    "statefulsets.apps": _TEMPLATE_SPEC_PATH,
-    "jobs.batch": _TEMPLATE_SPEC_PATH,
-    "cronjobs.batch": ("spec", "jobTemplate", *_TEMPLATE_SPEC_PATH),
-}
-_GATED_FIELDS_BY_RESOURCE: Mapping[str, tuple[FieldPath, ...]] = {
-    "statefulsets.apps": (("spec", "updateStrategy", "rollingUpdate", "maxUnavailable"),),  # MaxUnavailableStatefulSet
-    "nodes": (("spec", "configSource"), ("status", "config")),  # DynamicKubeletConfig, which was removed
-    "endpointslices.discovery.k8s.io": (("endpoints", "*", "deprecatedTopology"),),  # writable only in v1beta1
-    "leases.coordination.k8s.io": (("spec", "strategy"), ("spec", "preferredHolder")),  # CoordinatedLeaderElection
-    "csidrivers.storage.k8s.io": (("spec", "preventPodSchedulingIfMissing"),),  # VolumeLimitScaling
-    "resourceslices.resource.k8s.io": (
-        ("spec", "devices", "*", "nodeAllocatableResourceMappings"),  # DRANodeAllocatableResources
-        *(("spec", "devices", "*", "attributes", "*", kind) for kind in ("bools", "ints", "strings", "versions")),
-    ),  # DRAListTypeAttributes
+_OBSOLETE_FIELDS: Mapping[str, tuple[FieldPath, ...]] = {
+    "nodes": (("spec", "configSource"), ("status", "config")),  # of DynamicKubeletConfig, which was removed
+    "endpointslices.discovery.k8s.io": (("endpoints", "deprecatedTopology"),),  # writable only in v1beta1
 }
 
 
-def drop_disabled_fields(group_resource: str, obj: dict[str, Any], old: dict[str, Any] | None) -> None:
+def drop_disabled_fields(group_resource: str, obj: Object, old: Object | None) -> None:
     """Remove the gated fields from an object, except those that `old` already uses."""
-    for path in _GATED_FIELDS_BY_RESOURCE.get(group_resource, ()):
-        _drop_field_unless_in_use(obj, path, old)
-    at = POD_SPEC_PATHS.get(group_resource)
-    if at is None:
-        return
-    spec: Any = obj
-    for name in at:
-        spec = spec.get(name) or {}
-    if _may_have_gated_fields(spec):
-        before = next(_objects_at_path(old, at), None)
-        for path in _GATED_POD_FIELDS:
-            _drop_field_unless_in_use(spec, path, before)
-        if not spec.get("os"):
-            _drop_stop_signals(spec, before)
+    for path in _OBSOLETE_FIELDS.get(group_resource, ()):
+        drop_unless_in_use(obj, [path], old)
+    if spec_path := POD_SPEC_PATHS.get(group_resource):
+        spec, old_spec = obj, old or {}
+        for name in spec_path:
+            spec, old_spec = spec.get(name) or {}, old_spec.get(name) or {}
+        if spec is old_spec:  # a status patch
+            obj = {"status": obj.get("status")}
+        else:
+            _drop_pod_fields(spec, old_spec)
+    elif old and group_resource == "resourceclaims.resource.k8s.io":
+        _drop_deallocated_devices(obj.get("status") or {}, old.get("status") or {})
+    drop_disabled(group_resource, obj, old, is_decoded=True)
 
 
-def _drop_stop_signals(spec: dict[str, Any], old: dict[str, Any] | None) -> None:
-    """Drop `lifecycle.stopSignal` (ContainerStopSignals), and `lifecycle` if it held nothing else."""
-    for kind in _CONTAINER_LISTS:
-        having = [container for container in spec.get(kind) or () if container.get("lifecycle")]
-        _drop_field_unless_in_use(spec, (kind, "*", "lifecycle", "stopSignal"), old)
-        for container in having:
+def _drop_pod_fields(spec: Object, old: Object) -> None:
+    feature_set = features.current()
+    containers = [container for kind in _CONTAINER_LISTS for container in spec.get(kind) or ()]
+    for container in containers:
+        if "stopSignal" in (container.get("lifecycle") or ()) and not _keeps_stop_signals(spec, old):
+            del container["lifecycle"]["stopSignal"]
             if not container["lifecycle"]:
                 del container["lifecycle"]
+    if not feature_set.enabled("ImageVolume") and not holders_of(old, ("volumes", "image")):
+        _drop_image_volumes(spec, containers)
+    if not feature_set.enabled("ProcMountType") and all(
+        context["procMount"] == "Default" for context in _container_fields(old, "securityContext", "procMount")
+    ):
+        for context in _container_fields(spec, "securityContext", "procMount"):
+            context["procMount"] = "Default"
 
 
-def _may_have_gated_fields(spec: dict[str, Any]) -> bool:
-    """Return False if a Pod spec cannot contain gated fields. This is a fast path for the common case."""
-    if "initContainers" in spec or "ephemeralContainers" in spec or "schedulingGroup" in spec:
+def _container_fields(spec: Object, *path: str) -> list[Object]:
+    return [holder for kind in _CONTAINER_LISTS for holder in holders_of(spec, (kind, *path))]
+
+
+def _keeps_stop_signals(spec: Object, old: Object) -> bool:
+    """Without spec.os a stop signal is invalid, so only the gate itself keeps it there."""
+    if features.enabled("ContainerStopSignals") or _container_fields(old, "lifecycle", "stopSignal"):
         return True
-    for volume in spec.get("volumes") or ():
-        for source in (volume.get("projected") or {}).get("sources") or ():
-            if "clusterTrustBundle" in source or "podCertificate" in source:
-                return True
-    for container in spec.get("containers") or ():  # noqa: SIM110 - a loop costs less than a generator
-        if "lifecycle" in container:
-            return True
-    return False
+    is_switched_off = ("ContainerStopSignals", False) in features.current().gates
+    return bool(spec.get("os")) and features.enabled("StopSignalsWithoutGate") and not is_switched_off
 
 
-def _drop_field_unless_in_use(value: dict[str, Any], path: FieldPath, old: dict[str, Any] | None) -> None:
-    if path[0] not in value:
+def _drop_image_volumes(spec: Object, containers: list[Object]) -> None:
+    names = {volume.get("name") for volume in holders_of(spec, ("volumes", "image"))}
+    if not names:
         return
-    *way, last = path
-    having = [holder for holder in _objects_at_path(value, tuple(way)) if last in holder]
-    if having and not any(last in holder for holder in _objects_at_path(old, tuple(way))):
-        for holder in having:
-            del holder[last]
+    for holder, key in ((spec, "volumes"), *((container, "volumeMounts") for container in containers)):
+        holder[key] = [item for item in holder.get(key) or () if item.get("name") not in names]
+        if not holder[key]:
+            del holder[key]
 
 
-def _objects_at_path(value: Any, path: FieldPath) -> Iterator[dict[str, Any]]:
-    if not path:
-        if isinstance(value, dict):
-            yield value
-    elif path[0] == "*":
-        for part in value.values() if isinstance(value, dict) else value or ():
-            yield from _objects_at_path(part, path[1:])
-    elif isinstance(value, dict):
-        yield from _objects_at_path(value.get(path[0]), path[1:])
+def _drop_deallocated_devices(status: Object, old: Object) -> None:
+    """Drop the driver's status of each device that a ResourceClaim no longer has."""
+
+    def identity(device: Object) -> tuple[object, ...]:
+        return tuple(device.get(name) for name in ("driver", "pool", "device", "shareID"))
+
+    path = ("allocation", "devices", "results", "device")
+    deallocated = set(map(identity, holders_of(old, path))) - set(map(identity, holders_of(status, path)))
+    if deallocated and (
+        devices := [item for item in status.pop("devices", None) or () if identity(item) not in deallocated]
+    ):
+        status["devices"] = devices

@@ -47,7 +47,7 @@ from kubus.actors.apiserver.verbs.connect.websocket import (
 )
 from kubus.actors.apiserver.verbs.subresources.log import choose_container, find_external_kubelet
 from kubus.actors.kubelet.messages import AttachRequest, ExecStreamRequest, TunnelRequest
-from kubus.api import errors
+from kubus.api import errors, features
 from kubus.api.spdy.connection import Role
 from kubus.api.spdy.session import Session
 from kubus.bus import BusError, Request
@@ -169,7 +169,7 @@ async def _authorize_and_admit(
 ) -> TargetPod:
     """Authorize and admit an exec, attach or port-forward request, and return its target Pod. Raises ApiError."""
     attrs = authorization_attributes(info)
-    if attrs.verb != "create":
+    if attrs.verb != "create" and features.enabled("AuthorizePodWebsocketUpgradeCreatePermission"):
         attrs = replace(attrs, verb="create")
         await server.authorizer.check_with_webhooks(call.identity, attrs)
     if not call.upgrade:

@@ -17,7 +17,7 @@ from kubus.actors.apiserver.verbs.write_requests import (
     read_body_as_kind,
     success_response,
 )
-from kubus.api import errors
+from kubus.api import errors, features
 from kubus.api.errors import Cause
 from kubus.api.meta import Object, now_rfc3339, set_condition
 
@@ -77,10 +77,11 @@ def _assign_node(pod: Object, binding: Object, now: str) -> None:
         raise errors.conflict("pods/binding", name, f"pod {name} has non-empty .spec.schedulingGates")
     spec["nodeName"] = binding["target"]["name"]
     for part in ("annotations", "labels"):
-        if wanted.get(part):
+        if wanted.get(part) and (part != "labels" or features.enabled("PodTopologyLabelsAdmission")):
             metadata[part] = {**(metadata.get(part) or {}), **wanted[part]}
     status = pod.setdefault("status", {})
-    status.pop("nominatedNodeName", None)  # the nomination applies only while the Pod is pending
+    if features.enabled("ClearingNominatedNodeNameAfterBinding"):
+        status.pop("nominatedNodeName", None)
     status["conditions"] = set_condition(status.get("conditions"), "PodScheduled", "True", "", "", now)
     for condition in status["conditions"]:
         if condition["type"] == "PodScheduled":  # nothing of an earlier PodScheduled=False remains

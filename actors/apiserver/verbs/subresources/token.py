@@ -18,7 +18,7 @@ from kubus.actors.apiserver.verbs.write_requests import (
     is_dry_run,
     read_body_as_kind,
 )
-from kubus.api import errors
+from kubus.api import errors, features
 from kubus.api.errors import Cause
 from kubus.api.meta import Object, now_rfc3339, rfc3339
 
@@ -51,7 +51,7 @@ async def create_token(server: Server, call: ApiCall, info: RequestInfo, account
         raise errors.not_found(accounts.group_resource, info.name)
     account = entry.content()
     metadata, uid = request["metadata"], account["metadata"]["uid"]
-    if metadata.setdefault("uid", uid) != uid:
+    if metadata.setdefault("uid", uid) != uid and features.enabled("TokenRequestServiceAccountUIDValidation"):
         reason = (
             f"the UID in the token request ({metadata['uid']}) does not match the UID of the service account ({uid})"
         )

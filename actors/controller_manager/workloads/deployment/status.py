@@ -8,6 +8,7 @@ from kubus.actors.controller_manager.objects.conditions import remove_condition,
 from kubus.actors.controller_manager.objects.pods import condition
 from kubus.actors.controller_manager.workloads.deployment.rollout import Rollout, status_count
 from kubus.actors.controller_manager.workloads.deployment.strategy import min_available
+from kubus.api import features
 from kubus.api.meta import Object, deep_copy, rfc3339
 
 
@@ -24,7 +25,9 @@ def calculate_status(rollout: Rollout, now: float) -> Object:
     }
     for name, count in counts.items():
         set_or_remove_field(status, name, count)
-    status["terminatingReplicas"] = _sum_status_field(rollout, "terminatingReplicas")
+    status.pop("terminatingReplicas", None)
+    if features.enabled("DeploymentReplicaSetTerminatingReplicas"):
+        status["terminatingReplicas"] = _sum_status_field(rollout, "terminatingReplicas")
     status["observedGeneration"] = rollout.deployment["metadata"].get("generation", 0)
     _set_available_condition(status, available >= min_available(rollout.deployment), now)
     return status

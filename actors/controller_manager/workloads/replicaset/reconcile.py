@@ -33,6 +33,7 @@ from kubus.actors.controller_manager.objects.pods import (
     seconds_until_next_available,
 )
 from kubus.actors.controller_manager.objects.timestamps import to_epoch_seconds
+from kubus.api import features
 from kubus.api.meta import Object, deep_copy, get_condition, owner_reference
 
 FAILURE_REASONS = {"create": "FailedCreate", "delete": "FailedDelete"}
@@ -51,7 +52,8 @@ def observed_status(owner: dict[str, Any], pods: Sequence[Pod], failure: Failure
         "readyReplicas": sum(is_ready(pod) for pod in active),
         "availableReplicas": sum(available_at(pod, min_ready_s) <= now for pod in active),
     }
-    if owner.get("kind") != "ReplicationController":
+    status.pop("terminatingReplicas", None)
+    if owner.get("kind") != "ReplicationController" and features.enabled("DeploymentReplicaSetTerminatingReplicas"):
         status["terminatingReplicas"] = sum(is_terminating(pod) and not is_terminal(pod) for pod in pods)
     for name, count in counters.items():
         set_or_remove_field(status, name, count)

@@ -12,6 +12,7 @@ from kubus.actors.kubelet.pods.pod_workers.dependencies import WorkerDependencie
 from kubus.actors.kubelet.pods.pod_workers.pod_state import PodState
 from kubus.actors.kubelet.pods.resize import IN_PROGRESS, PENDING, RESIZE_RETRY_DELAY_S, ContainerResize, ResizeState
 from kubus.actors.kubelet.runtime.runtime import ContainerRuntimeError, RuntimeUnreachableError
+from kubus.api import features
 
 STARTED, COMPLETED = "started", "completed"
 
@@ -43,8 +44,9 @@ class PodResizer:
         refused = (pod["metadata"].get("generation", 0), pending[0]) if pending else None
         if has_started:
             self._is_in_progress = True
-            self._deps.record_event(pod, "Normal", "ResizeStarted", resize_event_message(pod, STARTED))
-        elif pending and refused != self._last_pending:
+            if features.enabled("ResizeEvents"):
+                self._deps.record_event(pod, "Normal", "ResizeStarted", resize_event_message(pod, STARTED))
+        elif pending and refused != self._last_pending and features.enabled("ResizeEvents"):
             self._deps.record_event(pod, "Warning", f"Resize{pending[0]}", resize_event_message(pod, *pending))
         self._last_pending = refused
 

@@ -21,9 +21,9 @@ MAX_HINTS = 8  # zones or nodes per endpoint
 
 def validate_endpoint_ip(address: str, path: str) -> list[Cause]:
     """Validate an endpoint IP, which must not be unspecified, loopback or link-local."""
-    if wrong := names.ip_address(address):
+    if wrong := names.legacy_ip_address(address):
         return field.to_causes(path, address, wrong)
-    ip = ipaddress.ip_address(address)
+    ip = ipaddress.ip_address(names.unambiguous_address(address))
     for is_special, what in (
         (ip.is_unspecified, "may not be unspecified"),
         (ip.is_loopback, "may not be in the loopback range (127.0.0.0/8, ::1/128)"),
@@ -110,7 +110,7 @@ class EndpointSliceStrategy(GenerationStrategy):
                 causes += field.to_causes(path, address, _fqdn_errors(address))
                 continue
             wrong = validate_endpoint_ip(address, path)
-            if not wrong and (":" in address) != (kind == "IPv6"):
+            if not wrong and (":" in names.unambiguous_address(address)) != (kind == "IPv6"):
                 wrong = [field.invalid(path, address, f"must be an {kind} address")]
             causes += wrong
         return causes + (_validate_hints(endpoint["hints"], f"{at}.hints") if "hints" in endpoint else [])

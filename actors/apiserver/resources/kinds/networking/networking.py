@@ -1,7 +1,5 @@
 """Defaulting and validation for Ingresses, IngressClasses and NetworkPolicies."""
 
-import ipaddress
-
 from kubus.actors.apiserver.resources.kinds.networking.service import validate_ingress_load_balancer
 from kubus.actors.apiserver.resources.kinds.pods.probes import PROTOCOLS, validate_port
 from kubus.actors.apiserver.resources.kinds.status_strategy import GenerationStrategy, StatusSubresourceStrategy
@@ -210,16 +208,16 @@ def _validate_policy_peer(peer: Object, at: str) -> list[Cause]:
     whole = block.get("cidr", "")
     for i, text in enumerate([whole, *(block.get("except") or ())]):
         where = f"{at}.ipBlock.cidr" if i == 0 else f"{at}.ipBlock.except[{i - 1}]"
-        wrong = names.cidr(text)
+        wrong = names.legacy_cidr(text)
         causes += field.to_causes(where, text, wrong)
-        if i and not wrong and not names.cidr(whole) and not _is_strict_subnet(text, whole):
+        if i and not wrong and not names.legacy_cidr(whole) and not _is_strict_subnet(text, whole):
             causes.append(field.invalid(where, text, "must be a strict subset of `cidr`"))
     return causes
 
 
 def _is_strict_subnet(block: str, whole: str) -> bool:
     """Return whether the CIDR `block` lies within the CIDR `whole` and is smaller than it."""
-    part, of = ipaddress.ip_network(block, strict=False), ipaddress.ip_network(whole, strict=False)
-    if part.version != of.version or part.prefixlen <= of.prefixlen:
+    part, of = names.parsed_cidr(block), names.parsed_cidr(whole)
+    if part is None or of is None or part.version != of.version or part.prefixlen <= of.prefixlen:
         return False
     return part.network_address in of

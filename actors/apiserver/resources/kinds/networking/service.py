@@ -13,7 +13,7 @@ from kubus.actors.apiserver.resources.kinds.pods.probes import PROTOCOLS, valida
 from kubus.actors.apiserver.resources.kinds.status_strategy import StatusSubresourceStrategy
 from kubus.actors.apiserver.resources.validation import field
 from kubus.actors.apiserver.resources.validation.metadata import validate_labels
-from kubus.api import names
+from kubus.api import features, names
 from kubus.api.errors import Cause
 from kubus.api.meta import Object
 
@@ -59,7 +59,7 @@ def validate_service_load_balancer(obj: Object) -> list[Cause]:
 
 def _validate_load_balancer_ingress(point: Object, at: str) -> list[Cause]:
     address, host = point.get("ip", ""), point.get("hostname", "")
-    causes = field.to_causes(f"{at}.ip", address, names.ip_address(address)) if address else []
+    causes = field.to_causes(f"{at}.ip", address, names.legacy_ip_address(address)) if address else []
     if not host:
         return causes
     causes += field.to_causes(f"{at}.hostname", host, names.dns_subdomain(host))
@@ -95,7 +95,9 @@ class ServiceStrategy(StatusSubresourceStrategy):
         self._families = families  # the cluster's IP families; the first is the default
 
     def validate_name(self, name: str, prefix: bool = False) -> list[str]:
-        return names.dns_label(name, prefix)
+        return (names.dns_label if features.enabled("RelaxedServiceNameValidation") else names.dns_label_1035)(
+            name, prefix
+        )
 
     def warnings(self, obj: Object) -> list[str]:
         spec, annotations = obj["spec"], obj["metadata"].get("annotations") or {}
@@ -118,7 +120,7 @@ class ServiceStrategy(StatusSubresourceStrategy):
             found.append('spec.externalIPs is ignored when spec.type is "ExternalName"')
         if kind != "ExternalName" and spec.get("externalName"):
             found.append('spec.externalName is ignored when spec.type is not "ExternalName"')
-        if spec.get("trafficDistribution") == "PreferClose":
+        if spec.get("trafficDistribution") == "PreferClose" and features.enabled("PreferCloseDeprecation"):
             found.append('spec.trafficDistribution: "PreferClose" is deprecated; use "PreferSameZone"')
         return found
 
@@ -332,7 +334,7 @@ def _validate_annotations(annotations: dict[str, str], spec: dict) -> list[Cause
     if spec["type"] != "LoadBalancer":
         causes.append(field.forbidden(at, "may only be used when `type` is 'LoadBalancer'"))
     for text in ranges.split(",") if ranges.strip() else ():
-        causes += field.to_causes(at, text.strip(), names.cidr(text.strip()))
+        causes += field.to_causes(at, text.strip(), names.legacy_cidr(text.strip()))
     return causes
 
 
@@ -345,7 +347,8 @@ def _validate_load_balancer(spec: dict) -> list[Cause]:
     elif (kind := spec.get("loadBalancerClass")) is not None:
         causes += field.to_causes("spec.loadBalancerClass", kind, names.qualified_name(kind))
     if (distribution := spec.get("trafficDistribution")) is not None:
-        causes += field.one_of("spec.trafficDistribution", distribution, _TRAFFIC_DISTRIBUTIONS)
+        supported = _TRAFFIC_DISTRIBUTIONS if features.enabled("PreferSameTrafficDistribution") else ("PreferClose",)
+        causes += field.one_of("spec.trafficDistribution", distribution, supported)
     return causes
 
 
@@ -377,7 +380,7 @@ def _validate_traffic_policies(spec: dict) -> list[Cause]:
             field.forbidden("spec.LoadBalancerSourceRanges", "may only be used when `type` is 'LoadBalancer'")
         )
     for i, source in enumerate(spec.get("loadBalancerSourceRanges") or ()):
-        causes += field.to_causes(f"spec.LoadBalancerSourceRanges[{i}]", source, names.cidr(source.strip()))
+        causes += field.to_causes(f"spec.LoadBalancerSourceRanges[{i}]", source, names.legacy_cidr(source.strip()))
     return causes
 
 

@@ -6,7 +6,7 @@ from kubus.actors.apiserver.resources.kinds.pods import probes, resource_lists, 
 from kubus.actors.apiserver.resources.kinds.storage.volume_sources import validate_file_path, validate_relative_path
 from kubus.actors.apiserver.resources.schema import quantities
 from kubus.actors.apiserver.resources.validation import field
-from kubus.api import names
+from kubus.api import features, names
 from kubus.api.errors import Cause
 from kubus.api.meta import Object
 
@@ -314,6 +314,10 @@ def _validate_ephemeral_container(container: Object, at: str, spec: Object) -> l
 def _validate_restart_policy(container: Object, path: str) -> list[Cause]:
     found: list[Cause] = []
     policy, rules, at = container.get("restartPolicy"), container.get("restartPolicyRules") or (), "restartPolicyRules"
+    if policy is not None and not features.enabled("ContainerRestartRules"):
+        if ".initContainers[" in path:
+            return field.one_of(f"{path}.restartPolicy", policy, ("Always",))
+        return [field.forbidden(f"{path}.restartPolicy", "may not be set for non-init containers")]
     if policy is not None:
         found += field.one_of(f"{path}.restartPolicy", policy, _RESTART_POLICIES)
     elif rules:
@@ -326,7 +330,8 @@ def _validate_restart_policy(container: Object, path: str) -> list[Cause]:
 
 
 def _validate_restart_rule(rule: Object, at: str) -> list[Cause]:
-    found = field.validate_required_enum(f"{at}.action", rule.get("action", ""), _RESTART_ACTIONS)
+    actions = _RESTART_ACTIONS if features.enabled("RestartAllContainersOnContainerExits") else ("Restart",)
+    found = field.validate_required_enum(f"{at}.action", rule.get("action", ""), actions)
     codes = rule.get("exitCodes")
     if codes is None:
         return [*found, field.required(f"{at}.exitCodes", "must be specified")]

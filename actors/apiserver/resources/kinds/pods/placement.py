@@ -2,7 +2,7 @@
 
 from kubus.actors.apiserver.resources.validation import field
 from kubus.actors.apiserver.resources.validation.metadata import validate_labels
-from kubus.api import names
+from kubus.api import features, names
 from kubus.api.errors import Cause
 from kubus.api.meta import Object
 
@@ -173,7 +173,8 @@ def merge_label_keys(spec: Object, labels: dict[str, str]) -> None:
             _merge_keys_into_selector(term, "matchLabelKeys", "In", labels)
             _merge_keys_into_selector(term, "mismatchLabelKeys", "NotIn", labels)
     for constraint in spec.get("topologySpreadConstraints") or ():
-        _merge_keys_into_selector(constraint, "matchLabelKeys", "In", labels)
+        if features.enabled("MatchLabelKeysInPodTopologySpreadSelectorMerge"):
+            _merge_keys_into_selector(constraint, "matchLabelKeys", "In", labels)
 
 
 def _merge_keys_into_selector(term: Object, name: str, operator: str, labels: dict[str, str]) -> None:
@@ -235,8 +236,20 @@ def _validate_topology_spread(constraints: list[dict] | None, path: str) -> list
                 causes += field.one_of(f"{at}.{name}", constraint[name], ("Honor", "Ignore"))
         selector, keys = constraint.get("labelSelector"), constraint.get("matchLabelKeys")
         causes += _validate_label_keys(keys, f"{at}.matchLabelKeys", selector)
-        causes += _validate_label_keys_not_in_selector(keys, selector, at)
+        if features.enabled("MatchLabelKeysInPodTopologySpreadSelectorMerge"):
+            causes += _validate_label_keys_not_in_selector(keys, selector, at)
+        else:
+            causes += _validate_unmerged_label_keys(keys or [], selector or {}, at)
     return causes
+
+
+def _validate_unmerged_label_keys(keys: list[str], selector: Object, at: str) -> list[Cause]:
+    selected = {
+        *(selector.get("matchLabels") or ()),
+        *(term.get("key") for term in selector.get("matchExpressions") or ()),
+    }
+    detail = "exists in both matchLabelKeys and labelSelector"
+    return [field.invalid(f"{at}.matchLabelKeys[{i}]", key, detail) for i, key in enumerate(keys) if key in selected]
 
 
 def validate_taints(taints: list[dict] | None, path: str) -> list[Cause]:

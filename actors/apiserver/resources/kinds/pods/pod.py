@@ -22,6 +22,7 @@ from kubus.actors.apiserver.resources.kinds.pods.resource_lists import semantica
 from kubus.actors.apiserver.resources.kinds.pods.volumes import validate_image_and_ephemeral_volumes
 from kubus.actors.apiserver.resources.kinds.status_strategy import StatusSubresourceStrategy, copy_field_from_old
 from kubus.actors.apiserver.resources.validation import field
+from kubus.api import features
 from kubus.api.errors import Cause
 from kubus.api.meta import Object, deep_copy
 from kubus.api.objects.qos import qos_class
@@ -33,12 +34,17 @@ _FORBIDDEN_UPDATE_MESSAGE = (
     "`spec.activeDeadlineSeconds`,`spec.tolerations` (only additions to existing tolerations),"
     "`spec.terminationGracePeriodSeconds` (allow it to be set to 1 if it was previously negative)"
 )
+_POD_LEVEL_RESIZE = "InPlacePodLevelResourcesVerticalScaling"
 _RESIZABLE_LISTS = ("containers", "initContainers")
 _ANNOTATIONS_PATH = "metadata.annotations"
 
 
 class PodStrategy(StatusSubresourceStrategy):
     defaults_status_separately = True
+
+    @property
+    def tracks_generation(self) -> bool:  # type: ignore[override]
+        return features.enabled("PodGeneration")
 
     def default(self, obj: Object) -> None:
         set_pod_defaults(obj)
@@ -124,10 +130,10 @@ class PodStrategy(StatusSubresourceStrategy):
                 for container, wanted in zip(spec.get(kind) or (), given.get(kind) or (), strict=True):
                     copy_field_from_old(container, wanted, "resources")
                     copy_field_from_old(container, wanted, "resizePolicy")
-            if spec.get("resources") or given.get("resources"):
+            if features.enabled(_POD_LEVEL_RESIZE) and (spec.get("resources") or given.get("resources")):
                 spec["resources"] = given.get("resources") or {}
         obj["spec"], obj["status"] = spec, old.get("status") or {}
-        if spec != old["spec"]:
+        if spec != old["spec"] and self.tracks_generation:
             obj["metadata"]["generation"] = old["metadata"].get("generation", 0) + 1
 
     def validate_subresource_update(self, subresource: str, obj: Object, old: Object) -> list[Cause]:
@@ -238,6 +244,8 @@ def validate_resize(spec: Object, before: Object) -> list[Cause]:
     """Validate an update through pods/resize, which can change CPU and memory values but cannot remove them."""
     if (before.get("os") or {}).get("name") == "windows":
         return [field.forbidden("", "windows pods cannot be resized")]
+    if before.get("resources") and not features.enabled(_POD_LEVEL_RESIZE):
+        return [field.forbidden("", "pods with pod-level resources cannot be resized")]
     causes: list[Cause] = []
     for kind in _RESIZABLE_LISTS:
         if len(spec.get(kind) or ()) != len(before.get(kind) or ()):

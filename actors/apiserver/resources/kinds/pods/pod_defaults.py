@@ -8,6 +8,7 @@ import re
 
 from kubus.actors.apiserver.resources.kinds.pods.pod_level_resources import default_pod_level_resources
 from kubus.actors.apiserver.resources.kinds.pods.resource_lists import round_up_quantities
+from kubus.api import features
 from kubus.api.meta import Object
 
 DEFAULT_GRACE_PERIOD_S = 30
@@ -46,7 +47,8 @@ def set_pod_defaults(obj: Object) -> None:
             if spec.get("hostNetwork"):
                 for port in container.get("ports") or ():
                     port.setdefault("hostPort", port.get("containerPort", 0))
-    default_pod_level_resources(spec)
+    if "resources" in spec and features.enabled("PodLevelResources"):
+        default_pod_level_resources(spec)
 
 
 def set_template_defaults(template: Object | None, *, round_quantities: bool = True) -> None:
@@ -156,7 +158,7 @@ def set_volume_defaults(volume: Object) -> None:
             _set_field_ref_defaults(item)
     for item in (volume.get("downwardAPI") or {}).get("items") or ():
         _set_field_ref_defaults(item)
-    if "image" in volume:
+    if "image" in volume and features.enabled("ImageVolume"):
         volume["image"].setdefault("pullPolicy", default_pull_policy(volume["image"].get("reference", "")))
     template = (volume.get("ephemeral") or {}).get("volumeClaimTemplate")
     if template and "spec" in template:

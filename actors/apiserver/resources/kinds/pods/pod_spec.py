@@ -125,7 +125,7 @@ def _validate_dns_config(spec: Object, path: str) -> list[Cause]:
             field.invalid(f"{at}.nameservers", servers, f"must not have more than {_MAX_NAMESERVERS} nameservers")
         )
     for i, server in enumerate(servers):
-        causes += field.to_causes(f"{at}.nameservers[{i}]", server, names.ip_address(server))
+        causes += field.to_causes(f"{at}.nameservers[{i}]", server, names.legacy_ip_address(server))
     if len(searches) > _MAX_DNS_SEARCH_PATHS:
         causes.append(
             field.invalid(f"{at}.searches", searches, f"must not have more than {_MAX_DNS_SEARCH_PATHS} search paths")
@@ -157,7 +157,7 @@ def _validate_host_aliases(spec: Object, path: str) -> list[Cause]:
     causes = []
     for i, alias in enumerate(spec.get("hostAliases") or ()):
         at = f"{path}.hostAliases[{i}]"
-        causes += field.to_causes(f"{at}.ip", alias.get("ip", ""), names.ip_address(alias.get("ip", "")))
+        causes += field.to_causes(f"{at}.ip", alias.get("ip", ""), names.legacy_ip_address(alias.get("ip", "")))
         for j, name in enumerate(alias.get("hostnames") or ()):
             causes += field.to_causes(f"{at}.hostnames[{j}]", name, names.dns_subdomain(name))
     return causes

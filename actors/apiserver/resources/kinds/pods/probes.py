@@ -1,7 +1,7 @@
 """Validation for container probes and lifecycle hooks."""
 
 from kubus.actors.apiserver.resources.validation import field
-from kubus.api import names
+from kubus.api import features, names
 from kubus.api.errors import Cause
 from kubus.api.meta import Object
 
@@ -47,9 +47,13 @@ def validate_probes_and_hooks(container: Object, path: str, spec: Object) -> lis
 
 def _validate_sleep_action(action: Object | None, path: str, spec: Object) -> list[Cause]:
     seconds, grace = (action or {}).get("seconds", 0), spec.get("terminationGracePeriodSeconds")
-    if action is None or grace is None or 0 <= seconds <= grace:
+    allows_zero = features.enabled("PodLifecycleSleepActionAllowZero")
+    if action is None or grace is None or (0 if allows_zero else 1) <= seconds <= grace:
         return []
     detail = f"must be non-negative and less than terminationGracePeriodSeconds ({grace})"
+    if not allows_zero:
+        detail = detail.replace("non-negative", "greater than 0")
+        detail += ". Enable AllowPodLifecycleSleepActionZeroValue feature gate for zero sleep."
     return [field.invalid(path, seconds, detail)]
 
 

@@ -6,7 +6,7 @@ from kubus.actors.apiserver.resources.kinds.storage.storage import validate_para
 from kubus.actors.apiserver.resources.kinds.storage.volume_sources import validate_driver_name, validate_token_lifetime
 from kubus.actors.apiserver.resources.resource import Strategy
 from kubus.actors.apiserver.resources.validation import field
-from kubus.api import names
+from kubus.api import features, names
 from kubus.api.errors import Cause
 from kubus.api.meta import Object
 
@@ -86,7 +86,9 @@ class CSINodeStrategy(Strategy):
         causes = []
         for i, driver in enumerate(obj["spec"]["drivers"]):
             known = before.get(driver.get("name", ""))
-            if known is not None:
+            if known is not None and not features.enabled("MutableCSINodeAllocatableCount"):
+                causes += [field.immutable("CSINodeDriver", driver)] if driver != known else []
+            elif known is not None:
                 causes += field.validate_immutable_fields(
                     driver, known, ("nodeID", "topologyKeys"), f"spec.drivers[{i}]."
                 )

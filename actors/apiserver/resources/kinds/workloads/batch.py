@@ -11,7 +11,7 @@ from kubus.actors.apiserver.resources.kinds.status_strategy import StatusSubreso
 from kubus.actors.apiserver.resources.kinds.workloads.job_policies import validate_job_policies
 from kubus.actors.apiserver.resources.kinds.workloads.job_status import COMPLETIONS_SOFT_LIMIT, validate_status
 from kubus.actors.apiserver.resources.validation import field
-from kubus.api import names, selectors
+from kubus.api import features, names, selectors
 from kubus.api.errors import Cause
 from kubus.api.meta import Object
 from kubus.api.objects.cron import cron_error
@@ -81,7 +81,11 @@ class JobStrategy(StatusSubresourceStrategy):
     def validate_update(self, obj: Object, old: Object) -> list[Cause]:
         spec, before = obj["spec"], old["spec"]
         fixed = ["selector", "completionMode", "podFailurePolicy", "backoffLimitPerIndex", "managedBy", "successPolicy"]
-        if not before.get("suspend") or _immutable_template_fields(spec["template"]) != _immutable_template_fields(
+        has_started = bool((old.get("status") or {}).get("startTime"))
+        is_mutable = before.get("suspend") and (
+            not has_started or features.enabled("MutableSchedulingDirectivesForSuspendedJobs")
+        )
+        if not is_mutable or _immutable_template_fields(spec["template"]) != _immutable_template_fields(
             before["template"]
         ):
             fixed.append("template")
@@ -141,7 +145,7 @@ def _immutable_template_fields(template: Object) -> Object:
     """
     spec = {name: value for name, value in template["spec"].items() if name not in _SCHEDULING_FIELDS}
     for kind in ("containers", "initContainers"):
-        if kind in spec:
+        if kind in spec and features.enabled("MutablePodResourcesForSuspendedJobs"):
             spec[kind] = [{key: part for key, part in one.items() if key != "resources"} for one in spec[kind]]
     metadata = {
         name: value for name, value in (template.get("metadata") or {}).items() if name not in _MUTABLE_METADATA

@@ -1,0 +1,122 @@
+"""Clusters of different Kubernetes versions, beta APIs, and changes of the version in place."""
+
+import msgspec
+import orjson
+import pytest
+import yaml
+
+from kubus.actors.apiserver.resources.losses import find_losses
+from kubus.simulation.cluster import InProcessCluster
+from tests import pages
+from tests.conformance.access import Refused
+from tests.in_process import spaces_of
+
+DEPLOYMENTS = "apps/v1/deployments"
+DEPLOYMENT = yaml.safe_load("""
+metadata: {name: web}
+spec:
+  selector: {matchLabels: {app: web}}
+  template:
+    metadata: {labels: {app: web}}
+    spec: {containers: [{name: web, image: web}]}
+""")
+CONTAINERS = [{"name": "web", "image": "web"}]
+BETA1, BETA2, STABLE = (f"resource.k8s.io/{version}" for version in ("v1beta1", "v1beta2", "v1"))
+
+
+def restart_with(cluster: InProcessCluster, **settings: object) -> None:
+    for machine in cluster.machines.values():
+        machine.power_off()
+        for spec in machine.specs:
+            spec.launch.settings["cluster"].update(settings)
+    cluster.power_on()
+    cluster.advance(30)  # the Leases of the former leaders expire
+    cluster.settle()
+
+
+def losses_in(cluster: InProcessCluster, version: str) -> list[str]:
+    latest = {change.key.encode(): change.new for change in cluster.feed.changes}
+    config = msgspec.structs.replace(cluster.config, kubernetes_version=version, feature_gates={}, runtime_config={})
+    return find_losses({key: orjson.dumps(obj) for key, obj in latest.items() if obj}, config)
+
+
+def test_two_versions_run_side_by_side(start_cluster):
+    observed = []
+    for cluster in [start_cluster(nodes=1, kubernetes_version=version) for version in ("1.32", "1.35")]:
+        default, root = spaces_of(cluster)
+        default.create(DEPLOYMENTS, DEPLOYMENT)
+        cluster.settle()
+        status, (pod,) = default.get(DEPLOYMENTS, "web")["status"], default.list("pods")
+        assert status["availableReplicas"] == 1
+        has_feature = {
+            "terminatingReplicas" in status,
+            "generation" in pod["metadata"],
+            "observedGeneration" in pod["status"],
+            "hostUsers"
+            in default.create(
+                "pods", {"metadata": {"name": "a"}, "spec": {"containers": CONTAINERS, "hostUsers": True}}
+            )["spec"],
+            b"pods/resize" in root.api.request("GET", "/api/v1"),
+            b"resource.k8s.io" in root.api.request("GET", "/apis"),
+            b"resourceclaims" in root.api.request("GET", "/apis/rbac.authorization.k8s.io/v1/clusterroles/edit"),
+        }
+        kubelet = root.get("nodes", "w1")["status"]["nodeInfo"]["kubeletVersion"]
+        observed.append((root.api.json("GET", "/version")["gitVersion"], kubelet, has_feature))
+    assert observed == [("v1.32.0", "v1.32.0+kubus", {False}), ("v1.35.0", "v1.35.0+kubus", {True})]
+
+
+def test_beta_claim_is_allocated_and_survives_an_upgrade(start_cluster):
+    (config,) = pages.examples("versions.md", "Feature gates and beta APIs")
+    cluster = start_cluster(config)
+    default, root = spaces_of(cluster)
+    pool, device = {"name": "w1", "resourceSliceCount": 1}, {"name": "gpu", "basic": {"attributes": {"a": {"int": 1}}}}
+    root.create(
+        f"{BETA1}/resourceslices",
+        {
+            "metadata": {"name": "a"},
+            "spec": {"driver": "a.example", "nodeName": "w1", "pool": pool, "devices": [device]},
+        },
+    )
+    selector = {"cel": {"expression": "device.attributes['a.example'].a == 1"}}
+    root.create(f"{BETA2}/deviceclasses", {"metadata": {"name": "gpu"}, "spec": {"selectors": [selector]}})
+    devices = {"requests": [{"name": "gpu", "deviceClassName": "gpu"}]}
+    default.create(
+        f"{BETA1}/resourceclaimtemplates", {"metadata": {"name": "a"}, "spec": {"spec": {"devices": devices}}}
+    )
+    claims = [{"name": "gpu", "resourceClaimTemplateName": "a"}]
+    default.create("pods", {"metadata": {"name": "a"}, "spec": {"containers": CONTAINERS, "resourceClaims": claims}})
+    cluster.settle()
+    (claim,) = default.list(f"{BETA2}/resourceclaims")
+    assert claim["spec"]["devices"]["requests"][0]["exactly"]["deviceClassName"] == "gpu"
+    assert claim["status"]["allocation"]["devices"]["results"][0]["device"] == "gpu"
+    assert root.get(f"{BETA1}/resourceslices", "a")["spec"]["devices"] == [device]
+    with pytest.raises(Refused, match="404"):
+        default.list(f"{STABLE}/resourceclaims")
+    assert {"DeviceClass gpu", "Pod default/a: spec.resourceClaims"} < set(losses_in(cluster, "1.32"))
+
+    restart_with(cluster, kubernetes_version="1.35", feature_gates={}, runtime_config={})
+    (upgraded,) = spaces_of(cluster)[0].list(f"{STABLE}/resourceclaims")
+    assert (upgraded["spec"], upgraded["status"]) == (claim["spec"], claim["status"])
+
+
+def test_downgrade_keeps_workloads_and_names_what_it_would_lose(start_cluster):
+    cluster = start_cluster(nodes=1, kubernetes_version="1.37")
+    default, _ = spaces_of(cluster)
+    default.create(DEPLOYMENTS, DEPLOYMENT)
+    default.create("apps/v1/statefulsets", DEPLOYMENT)
+    default.create("pods", {"metadata": {"name": "new"}, "spec": {"containers": CONTAINERS, "hostnameOverride": "a"}})
+    cluster.settle()
+    assert losses_in(cluster, "1.35") == []
+    assert losses_in(cluster, "1.34") == losses_in(cluster, "1.32") == ["Pod default/new: spec.hostnameOverride"]
+    default.delete("pods", "new", grace_s=0)
+    uids = [pod["metadata"]["uid"] for pod in default.list("pods")]
+
+    restart_with(cluster, kubernetes_version="1.32")
+    default, _ = spaces_of(cluster)
+    assert [pod["metadata"]["uid"] for pod in default.list("pods")] == uids
+    for resource in (DEPLOYMENTS, "apps/v1/statefulsets", "pods"):
+        for obj in default.list(resource):  # stale fields of the newer version would fail strict validation
+            default.api.json("PUT", default.path(resource, obj["metadata"]["name"]), obj, fieldValidation="Strict")
+    default.patch(DEPLOYMENTS, "web", {"spec": {"replicas": 2}})
+    cluster.settle()
+    assert default.get(DEPLOYMENTS, "web")["status"]["availableReplicas"] == 2

@@ -1,0 +1,89 @@
+"""Renders the tables of `kubus.api.features` as a reference page, and as a section of the limitations page."""
+
+import re
+from collections import defaultdict
+
+from kubus.api.features import VERSIONS, tables
+
+REFERENCE = """\
+# Feature gates
+
+This page is generated from the tables in `kubus/api/features/`. It lists what the config keys `feature_gates` and
+`runtime_config` can [switch](../guides/versions.md#feature-gates-and-beta-apis). The
+[limitations](../getting-started/limitations.md#versions-and-feature-gates) list the gates that Kubus does not follow.
+
+## Gates
+
+Each cell has the stage and the default. A gate cannot be changed in a version in which it is locked or absent.
+
+{gates}
+
+## Beta APIs
+
+{apis}
+"""
+HEADING = "### Gates that Kubus does not follow"
+LIMITATIONS = f"""\
+{HEADING}
+
+These tables are generated from `kubus/api/features/gates.txt`. They omit the gates that select between implementations
+inside Kubernetes, and those for Windows and cloud providers. Kubus lacks the features of the following gates:
+
+{{missing}}
+
+The features of the following gates are also active in earlier versions, and cannot be switched off:
+
+{{early}}
+
+"""
+
+
+def table(header: list[str], rows: list[list[str]]) -> str:
+    lines = [f"| {' | '.join(cells)} |" for cells in (header, *rows)]
+    return "\n".join([lines[0], "|---" * len(header) + "|", *lines[1:]])
+
+
+def reference_page() -> str:
+    def cell(gate: tables.Gate, version: str) -> str:
+        return gate.stage(version) and f"{gate.stage(version)}, {'on' if gate.default(version) else 'off'}"
+
+    gates = [gate for gate in tables.read_gates().values() if gate.support == "switch"]
+    versions_by_api: dict[tuple[str, str], dict[str, None]] = defaultdict(dict)
+    for version in VERSIONS:
+        for api in tables.optional_apis(version):
+            versions_by_api[api.group_version, api.gate][version] = None
+    apis = [
+        [f"`{name}`", gate and f"`{gate}`", ", ".join(versions)]
+        for (name, gate), versions in sorted(versions_by_api.items())
+    ]
+    return REFERENCE.format(
+        gates=table(
+            ["Gate", *VERSIONS], [[f"`{gate.name}`", *(cell(gate, version) for version in VERSIONS)] for gate in gates]
+        ),
+        apis=table(["API", "Gate that it needs", "Versions"], apis),
+    )
+
+
+def by_first_default(support: str, versions: tuple[str, ...]) -> str:
+    """Return a table of the gates with some support, by the first version that enables them."""
+    names: dict[str, list[str]] = defaultdict(list)
+    for gate in tables.read_gates().values():
+        enabled_in = [version for version in VERSIONS if gate.default(version)]
+        if gate.support == support and enabled_in:
+            names[enabled_in[0]].append(
+                f"`{gate.name}`" + f" (until {enabled_in[-1]})" * (enabled_in[-1] != VERSIONS[-1])
+            )
+    rows = [
+        [version + " or earlier" * (version == VERSIONS[0]), ", ".join(names[version])]
+        for version in versions
+        if names[version]
+    ]
+    return table(["On by default since", "Gates"], rows)
+
+
+def with_section(page: str) -> str:
+    """Return the limitations page with the current tables."""
+    section = LIMITATIONS.format(missing=by_first_default("off", VERSIONS), early=by_first_default("on", VERSIONS[1:]))
+    page, count = re.subn(f"^{HEADING}$.*?(?=^## )", section, page, flags=re.M | re.S)
+    assert count == 1, f"the page lacks the heading {HEADING}"
+    return page
