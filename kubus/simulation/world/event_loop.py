@@ -5,6 +5,7 @@ loops that have work, and then jumps to the next timer. Nothing here reads a rea
 """
 
 import asyncio
+import contextlib
 import contextvars
 import errno
 import gc
@@ -13,7 +14,7 @@ import itertools
 import math
 import sys
 from collections import deque
-from collections.abc import AsyncGenerator, Callable, Coroutine
+from collections.abc import AsyncGenerator, Callable, Coroutine, Iterator
 from functools import partial
 from random import Random
 from typing import Any, NoReturn
@@ -67,16 +68,14 @@ class Timeline:
         """Run until a condition, which is checked after each time slice, or a deadline. Raises DeadlockError."""
         if self.is_running:
             raise RuntimeError("a simulated process cannot make a blocking call into its simulation")
-        outer_loop, outer_hooks = asyncio._get_running_loop(), sys.get_asyncgen_hooks()
         self.is_running = True
         gc.callbacks.append(self._on_garbage_collection)
         try:
-            self._run_events(is_done, deadline_s)
+            with _suspended_caller():
+                self._run_events(is_done, deadline_s)
         finally:
             gc.callbacks.remove(self._on_garbage_collection)
             self.is_running = False
-            asyncio._set_running_loop(outer_loop)
-            sys.set_asyncgen_hooks(*outer_hooks)
 
     def _run_events(self, is_done: Callable[[], object], deadline_s: float) -> None:
         events = self.events
@@ -94,6 +93,22 @@ class Timeline:
 
     def _on_garbage_collection(self, phase: str, info: dict[str, int]) -> None:
         self.is_collecting_garbage = phase == "start"
+
+
+@contextlib.contextmanager
+def _suspended_caller() -> Iterator[None]:
+    """Set aside the caller's event loop and task. Since Python 3.14, all loops of a thread share one current task."""
+    loop, hooks = asyncio._get_running_loop(), sys.get_asyncgen_hooks()
+    task = asyncio.current_task() if loop is not None else None
+    if task is not None:
+        asyncio.tasks._leave_task(task.get_loop(), task)
+    try:
+        yield
+    finally:
+        asyncio._set_running_loop(loop)
+        sys.set_asyncgen_hooks(*hooks)
+        if task is not None:
+            asyncio.tasks._enter_task(task.get_loop(), task)
 
 
 class _Task(asyncio.Task[Any]):
@@ -157,18 +172,15 @@ class SimulatedLoop(_EventLoop):
 
     def close(self) -> None:
         """End all tasks, so that none is finalized later in another loop. The timeline must not run afterwards."""
-        outer_loop = asyncio._get_running_loop()
-        asyncio._set_running_loop(self)
         self._is_closed, self.is_paused = True, False
-        try:
+        with _suspended_caller():
+            asyncio._set_running_loop(self)
             for _ in range(MAX_CANCELLATIONS):
                 for task in self._tasks:
                     task.cancel()
                 while self._abandoned_generators:
                     self.create_task(self._abandoned_generators.pop().aclose())
                 self._run_ready_callbacks()
-        finally:
-            asyncio._set_running_loop(outer_loop)
 
     def thread_duration_s(self) -> float:
         return self._random.uniform(*self.thread_delay_s)
