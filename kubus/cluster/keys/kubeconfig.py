@@ -22,7 +22,7 @@ from kubus.api.addresses import (
 )
 from kubus.api.config import ClusterConfig
 from kubus.cluster.keys import kubeconfig_merge
-from kubus.cluster.keys.pki_files import PkiPaths
+from kubus.cluster.keys.pki_files import ADMIN_RSA, PkiPaths
 from kubus.cluster.named_clusters import cluster_name
 from kubus.runtime.system.files import make_directory, write_if_changed
 from kubus.runtime.user_files.files import UserFileError, decode_text
@@ -74,6 +74,8 @@ def build_kubeconfig(
     """
     login = f"{cluster}-{user}"
     urls = {cluster: server, **{f"{cluster}-{node}": url for node, url in (others or {}).items()}}
+    # A cluster that an earlier release is still running has no RSA key yet.
+    pair = ADMIN_RSA if user == "admin" and pki.crt(ADMIN_RSA).exists() else user
     authority = _read_base64(pki.ca_crt)
     document = {
         "apiVersion": "v1",
@@ -86,8 +88,8 @@ def build_kubeconfig(
             {
                 "name": login,
                 "user": {
-                    "client-certificate-data": _read_base64(pki.crt(user)),
-                    "client-key-data": _read_base64(pki.key(user)),
+                    "client-certificate-data": _read_base64(pki.crt(pair)),
+                    "client-key-data": _read_base64(pki.key(pair)),
                 },
             }
         ],

@@ -20,7 +20,7 @@ from pathlib import Path
 from cryptography import x509
 from cryptography.exceptions import InvalidSignature
 from cryptography.hazmat.primitives import hashes, serialization
-from cryptography.hazmat.primitives.asymmetric import ec
+from cryptography.hazmat.primitives.asymmetric import ec, rsa
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 from kubus.api.addresses import address_for_pods, is_unspecified, kubelet_names, nodes_gateway, nodes_of_role
@@ -30,13 +30,14 @@ from kubus.api.machine.state_inventory import ENCRYPTION_IN_USE
 from kubus.api.monitoring.targets import pod_facing_host
 from kubus.api.token_keys import public_key_pem, split_pem_blocks
 from kubus.cluster.keys import encryption
-from kubus.cluster.keys.pki_files import PkiPaths
+from kubus.cluster.keys.pki_files import ADMIN_RSA, PkiPaths
 from kubus.runtime.system.files import atomic_write
 
 CA_LIFETIME_DAYS = 3650  # the same as in kubeadm
 LEAF_LIFETIME_DAYS = 365  # the same as in kubeadm
 RENEW_BEFORE_DAYS = LEAF_LIFETIME_DAYS // 3  # a wide margin for machines that are off for a long time
 BACKDATE_S = 300  # certificates are backdated for clients whose clocks are behind
+RSA_KEY_BITS = 2048  # the same as in kubeadm
 KEY_MODE = 0o600
 CERTIFICATE_MODE = 0o644
 
@@ -45,6 +46,7 @@ FRONT_PROXY_USER = "front-proxy-client"
 KUBELET_CLIENT_USER = "kube-apiserver-kubelet-client"  # bound to the ClusterRole system:kubelet-api-admin
 ADMIN_GROUP = "system:masters"
 
+PrivateKey = ec.EllipticCurvePrivateKey | rsa.RSAPrivateKey
 ServerNames = Collection[str] | None  # the DNS names and IPs of a serving certificate, or None for a client certificate
 
 
@@ -83,7 +85,8 @@ def ensure_pki(data_dir: Path, config: ClusterConfig, options: RenewalOptions | 
     _ensure_leaf_certificate(ca, "apiserver", _subject_name("kube-apiserver"), serving_certificate_names(config))
     kubelets = kubelet_names(config, config.nodes) + [own_address()]
     _ensure_leaf_certificate(ca, "kubelet", _subject_name("kubelet"), dict.fromkeys(kubelets))
-    _ensure_leaf_certificate(ca, "admin", _subject_name(ADMIN_USER, [ADMIN_GROUP]))
+    for name in ("admin", ADMIN_RSA):
+        _ensure_leaf_certificate(ca, name, _subject_name(ADMIN_USER, [ADMIN_GROUP]))
     _ensure_leaf_certificate(ca, "apiserver-kubelet-client", _subject_name(KUBELET_CLIENT_USER))
     front_proxy_ca = _ensure_ca(pki, "front-proxy-ca", "front-proxy-ca", when)
     _ensure_leaf_certificate(front_proxy_ca, "front-proxy-client", _subject_name(FRONT_PROXY_USER))
@@ -96,7 +99,7 @@ def ensure_pki(data_dir: Path, config: ClusterConfig, options: RenewalOptions | 
 def issue_client_certificate(
     pki: PkiPaths, user: str, groups: Iterable[str], days: int = LEAF_LIFETIME_DAYS
 ) -> tuple[bytes, bytes]:
-    """Issue a client certificate for a user and groups, and return (certificate, key) as PEM.
+    """Issue a client certificate for a user and groups, and return (certificate, RSA key) as PEM.
 
     Raises ValueError for a name that a certificate cannot contain.
     """
@@ -109,7 +112,7 @@ def issue_kubelet_certificate(pki: PkiPaths, names: Collection[str]) -> tuple[by
 
 
 def _issue_with_new_key(pki: PkiPaths, subject: x509.Name, hosts: ServerNames, days: int) -> tuple[bytes, bytes]:
-    when, key = RenewalOptions(datetime.datetime.now(datetime.UTC)), ec.generate_private_key(ec.SECP256R1())
+    when, key = RenewalOptions(datetime.datetime.now(datetime.UTC)), _generate_key(is_rsa=hosts is None)
     ca = _Issuer(pki, _load_certificate(pki.ca_crt), _load_or_create_key(pki.ca_key), when)
     return _sign_certificate(ca, subject, key, hosts, days), private_key_pem(key)
 
@@ -182,7 +185,7 @@ def _ensure_ca(pki: PkiPaths, name: str, common_name: str, when: RenewalOptions)
 
 def _ensure_leaf_certificate(ca: _Issuer, name: str, subject: x509.Name, hosts: ServerNames = None) -> None:
     """Create a private key and certificate (NAME.key, NAME.crt) if they are missing, invalid or due for renewal."""
-    path, key = ca.pki.crt(name), _load_or_create_key(ca.pki.key(name))
+    path, key = ca.pki.crt(name), _load_or_create_any_key(ca.pki.key(name), is_rsa=name == ADMIN_RSA)
     if path not in ca.when.wanted and path.exists():
         old = _load_certificate(path)
         is_same = old.public_key() == key.public_key() and old.subject == subject
@@ -216,7 +219,7 @@ def _needs_renewal(certificate: x509.Certificate, ca: x509.Certificate, now: dat
 
 
 def _sign_certificate(
-    ca: _Issuer, subject: x509.Name, key: ec.EllipticCurvePrivateKey, hosts: ServerNames, days: int = LEAF_LIFETIME_DAYS
+    ca: _Issuer, subject: x509.Name, key: PrivateKey, hosts: ServerNames, days: int = LEAF_LIFETIME_DAYS
 ) -> bytes:
     authority = x509.AuthorityKeyIdentifier.from_issuer_public_key(ca.key.public_key())
     end = min(ca.when.now + datetime.timedelta(days=days), ca.certificate.not_valid_after_utc)
@@ -235,7 +238,7 @@ def _sign_certificate(
 def _certificate_builder(
     subject: x509.Name,
     issuer: x509.Name,
-    key: ec.EllipticCurvePrivateKey,
+    key: PrivateKey,
     now: datetime.datetime,
     end: datetime.datetime,
 ) -> x509.CertificateBuilder:
@@ -272,23 +275,34 @@ def _ensure_token_signing_key(pki: PkiPaths) -> None:
 
 
 def _load_or_create_key(path: Path) -> ec.EllipticCurvePrivateKey:
-    """Load the private key at `path`, or generate it if it is missing."""
-    if path.exists():
-        try:
-            key = serialization.load_pem_private_key(path.read_bytes(), password=None)
-        except (ValueError, TypeError) as error:
-            raise PkiError(f"{path} is not a PEM-encoded private key: {error}") from error
-        if not isinstance(key, ec.EllipticCurvePrivateKey):
-            raise PkiError(f"{path} is not an elliptic-curve (EC) private key")
-        if path.stat().st_mode & 0o077:
-            path.chmod(KEY_MODE)
-        return key
-    key = ec.generate_private_key(ec.SECP256R1())
-    atomic_write(path, private_key_pem(key), KEY_MODE)
+    key = _load_or_create_any_key(path, is_rsa=False)
+    assert isinstance(key, ec.EllipticCurvePrivateKey)
     return key
 
 
-def private_key_pem(key: ec.EllipticCurvePrivateKey) -> bytes:
+def _load_or_create_any_key(path: Path, *, is_rsa: bool) -> PrivateKey:
+    """Load the private key at `path`, or generate it if it is missing."""
+    if not path.exists():
+        generated = _generate_key(is_rsa=is_rsa)
+        atomic_write(path, private_key_pem(generated), KEY_MODE)
+        return generated
+    try:
+        # Testing the primes would take as long as generating them, and only an RSA key's public part is used here.
+        key = serialization.load_pem_private_key(path.read_bytes(), None, unsafe_skip_rsa_key_validation=True)
+    except (ValueError, TypeError) as error:
+        raise PkiError(f"{path} is not a PEM-encoded private key: {error}") from error
+    if not isinstance(key, PrivateKey) or isinstance(key, rsa.RSAPrivateKey) != is_rsa:
+        raise PkiError(f"{path} is not an {'RSA' if is_rsa else 'elliptic-curve (EC)'} private key")
+    if path.stat().st_mode & 0o077:
+        path.chmod(KEY_MODE)
+    return key
+
+
+def _generate_key(*, is_rsa: bool) -> PrivateKey:
+    return rsa.generate_private_key(65537, RSA_KEY_BITS) if is_rsa else ec.generate_private_key(ec.SECP256R1())
+
+
+def private_key_pem(key: PrivateKey) -> bytes:
     return key.private_bytes(
         serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()
     )

@@ -6,6 +6,10 @@ This module is separate from `pki` so that the supervisor does not have to impor
 from dataclasses import dataclass
 from pathlib import Path
 
+# The administrator's certificate in kubeconfigs. Its key is RSA, because Java's fabric8 client reads an EC key only
+# in some versions and formats. `admin` keeps its EC key, because 0.5.0 accepts no other after a rollback.
+ADMIN_RSA = "admin-rsa"
+
 
 @dataclass(frozen=True, slots=True)
 class PkiPaths:

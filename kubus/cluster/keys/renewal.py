@@ -13,6 +13,7 @@ from functools import partial
 from pathlib import Path
 
 from kubus.api.machine.own_address import own_address, wait_for_address_change
+from kubus.cluster.keys.pki_files import ADMIN_RSA
 from kubus.runtime.clock import Clock, wall_clock_jumps
 from kubus.runtime.system.command import python_subprocess_env
 
@@ -38,6 +39,8 @@ def renew(data_dir: Path, names: Iterable[str] = (), now: datetime.datetime | No
     if not pki.ca_key.exists():
         raise RenewalError("this machine has no CA key; its certificate is renewed while the cluster runs")
     wanted = frozenset(pki.crt(name) for name in names)
+    if pki.crt("admin") in wanted:
+        wanted |= {pki.crt(ADMIN_RSA)}
     ensure_pki(data_dir, config, RenewalOptions(now or datetime.datetime.now(datetime.UTC), wanted))
     if kubeconfig.path(data_dir).exists():
         kubeconfig.write(data_dir, config, recorded_local_nodes(data_dir))

@@ -7,6 +7,8 @@ import stat
 import pytest
 import yaml
 from cryptography import x509
+from cryptography.hazmat.primitives.asymmetric import ec, rsa
+from cryptography.hazmat.primitives.serialization import load_pem_private_key
 from cryptography.x509.oid import NameOID
 
 from kubus.api.config import ApiServerConfig, ClusterConfig, NodeConfig
@@ -113,7 +115,7 @@ def test_kubeconfig_embeds_certificates(tmp_path):
     document = yaml.safe_load(file.read_text())
     assert stat.S_IMODE(file.stat().st_mode) == 0o600
     assert document["clusters"][0]["cluster"]["server"] == "https://127.0.0.1:7443"
-    assert base64.b64decode(document["users"][0]["user"]["client-key-data"]) == made.key("admin").read_bytes()
+    assert base64.b64decode(document["users"][0]["user"]["client-key-data"]) == made.key("admin-rsa").read_bytes()
 
 
 def test_kubeconfig_of_port_zero_needs_the_endpoint(tmp_path):
@@ -138,3 +140,23 @@ def test_existing_serving_certificate_gets_the_endpoint_address_of_the_kubernete
     assert "10.244.255.254" not in names_of(pki.ensure_pki(tmp_path, config()).crt("apiserver"))
     with_pods = ClusterConfig(nodes=config().nodes | {"w1": NodeConfig(roles=["kubelet", "proxy"])})
     assert "10.244.255.254" in names_of(pki.ensure_pki(tmp_path, with_pods).crt("apiserver"))
+
+
+def test_users_get_rsa_keys_also_in_a_cluster_of_an_earlier_release(tmp_path):
+    """fabric8 6 and 7 fail on an EC key in PKCS #8."""
+
+    def kubeconfig_key():
+        user = yaml.safe_load(kubeconfig.render(tmp_path, config()))["users"][0]["user"]
+        return load_pem_private_key(base64.b64decode(user["client-key-data"]), None)
+
+    paths = pki.ensure_pki(tmp_path, config())
+    paths.key("admin-rsa").unlink()
+    paths.crt("admin-rsa").unlink()
+    earlier_files = {path: path.read_bytes() for path in paths.directory.iterdir()}
+    assert isinstance(kubeconfig_key(), ec.EllipticCurvePrivateKey)
+
+    pki.ensure_pki(tmp_path, config())
+    assert isinstance(kubeconfig_key(), rsa.RSAPrivateKey)
+    assert {path: path.read_bytes() for path in earlier_files} == earlier_files
+    _, users_key = pki.issue_client_certificate(paths, "jane", [])
+    assert isinstance(load_pem_private_key(users_key, None), rsa.RSAPrivateKey)

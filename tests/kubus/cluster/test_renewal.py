@@ -69,7 +69,7 @@ def test_certificates_of_a_running_cluster_never_expire(data_dir):
 
 def test_after_thirteen_months_off_the_next_start_renews_everything(data_dir):
     now = today() + 395 * DAY
-    assert len(expiry.expiry_warnings(data_dir, now)) == 8
+    assert len(expiry.expiry_warnings(data_dir, now)) == 9
     assert "the certificate admin expired on" in key_checks.run_credential_checks(data_dir, now)[0].why
     renew(data_dir, now=now)
     assert expiry.expiry_warnings(data_dir, now) == []
