@@ -9,6 +9,7 @@ collection is watched in the meantime, because the list's version could otherwis
 """
 
 import asyncio
+import builtins
 from collections.abc import AsyncIterator, Callable, Collection, Iterable, Mapping
 from typing import Any, Generic, NamedTuple, Protocol, runtime_checkable
 
@@ -144,7 +145,7 @@ class Informer(Generic[ObjectT]):
         for key, found in self._objects.items():
             _add_to_index(keys_by_value, key, values(found))
 
-    def by_index(self, name: str, value: str) -> list[ObjectT]:
+    def by_index(self, name: str, value: str) -> builtins.list[ObjectT]:
         keys = self._indexes[name][1].get(value)
         return [self._objects[key] for key in keys] if keys else []
 

@@ -26,6 +26,8 @@ MENDED = {
 }
 # Imported without a requirement: from Python 3.14's library, by the pytest plugin, from extras, and only by mypy.
 NOT_REQUIRED = {"kubus", "compression", "pytest", "nacl", "grpc_tools", "typing_extensions"}
+if sys.version_info >= (3, 14):
+    NOT_REQUIRED.add("backports")  # imported only instead of `compression`
 
 
 def requirements() -> list[Requirement]:

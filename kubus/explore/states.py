@@ -7,8 +7,9 @@ names and fields differ between fault-free runs.
 
 import base64
 import hashlib
+import itertools
 import json
-import os
+import operator
 import re
 from collections import defaultdict
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
@@ -326,7 +327,8 @@ def _describe_count(count: int, expected: int) -> str:
 
 
 def _describe_values(value: str | None, expected: str | None) -> str:
-    if value and expected and (common := len(os.path.commonprefix([value, expected]))) >= MAX_SHOWN_CHARS:
+    common = sum(itertools.takewhile(bool, map(operator.eq, value or "", expected or "")))  # the length of the prefix
+    if value and expected and common >= MAX_SHOWN_CHARS:
         value, expected = (f"...{each[common - MAX_SHOWN_CHARS // 2 :]}" for each in (value, expected))
     return f"is {_show(value)}, expected {_show(expected)}"
 

@@ -7,6 +7,7 @@ A container belongs to the node only if it has both the node's label and the nod
 enough, because `docker commit` copies labels to an image, from which a user's own containers inherit them.
 """
 
+import builtins
 import contextlib
 from collections.abc import Mapping
 from datetime import datetime
@@ -98,7 +99,7 @@ class NodeContainers:
     def full_name(self, name: str) -> str:
         return self._name_prefix + name
 
-    async def list(self, *, with_sizes: bool = False) -> list[tuple[dict[str, Any], Metadata]]:
+    async def list(self, *, with_sizes: bool = False) -> builtins.list[tuple[dict[str, Any], Metadata]]:
         """Return Docker's summary and the metadata of each container, including the exited ones."""
         query = {"all": 1, "size": int(with_sizes), "filters": {"label": [self.label_filter]}}
         timeout_s = LONG_OPERATION_TIMEOUT_S if with_sizes else READ_TIMEOUT_S

@@ -34,6 +34,13 @@ COMPRESSION_MAGIC_NUMBERS = {
     "zstd": re.compile(rb"\x28\xb5\x2f\xfd|[\x50-\x5f]\x2a\x4d\x18"),  # a frame, or a skippable frame
 }
 MAGIC_BYTES = 10
+EXTENDED_HEADER_TYPES = (
+    tarfile.XHDTYPE,
+    tarfile.XGLTYPE,
+    tarfile.SOLARIS_XHDTYPE,
+    tarfile.GNUTYPE_LONGNAME,
+    tarfile.GNUTYPE_LONGLINK,
+)
 DECOMPRESSORS: dict[str, Any] = {"gzip": gzip.open, "bzip2": bz2.open, "xz": lzma.open, "zstd": zstd.open}
 STREAM_ERRORS = (OSError, zlib.error, lzma.LZMAError, zstd.ZstdError)
 # `tarfile` parses extended headers recursively, and does not check the numbers in them.
@@ -78,6 +85,17 @@ def is_archive(file: IO[bytes], label: str) -> bool:
     return True
 
 
+class _BoundedHeader(tarfile.TarInfo):
+    """Refuses a large extended header. Newer versions of `tarfile` read one in chunks, so no single read shows it."""
+
+    __slots__ = ()
+
+    def _proc_member(self, archive: tarfile.TarFile) -> Any:  # the hook that `tarfile` provides for subclasses
+        if self.type in EXTENDED_HEADER_TYPES and self.size > CHUNK_BYTES:
+            raise tarfile.ReadError(f"invalid extended header size of {self.size} bytes")
+        return super()._proc_member(archive)  # type: ignore[misc]
+
+
 class TarReader:
     """Iterates once over the entries of an archive. `label` names the archive in errors.
 
@@ -89,7 +107,7 @@ class TarReader:
         self.label, self._requires_end = label, requires_end
         self._stream = _ForwardStream(open_decompressed(file))
         with translate_corruption_errors(label):
-            self._tar = tarfile.TarFile(fileobj=self._stream, encoding="utf-8")  # type: ignore[arg-type]
+            self._tar = tarfile.TarFile(fileobj=self._stream, encoding="utf-8", tarinfo=_BoundedHeader)  # type: ignore[arg-type]
 
     def __iter__(self) -> Iterator[tarfile.TarInfo]:
         with translate_corruption_errors(self.label):
