@@ -2,7 +2,7 @@
 
 from collections.abc import Iterable
 
-from kubus.runtime.objects import ReadOnlyObject
+from kubus.runtime.objects import Object, ReadOnlyObject  # noqa: F401 - released under this name too
 
 
 def tolerates(toleration: ReadOnlyObject, taint: ReadOnlyObject) -> bool:
