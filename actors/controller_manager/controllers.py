@@ -50,6 +50,7 @@ from kubus.actors.controller_manager.workloads.replicaset.controller import (
 )
 from kubus.actors.controller_manager.workloads.statefulset.controller import StatefulSetController
 from kubus.actors.controller_manager.workloads.ttl_after_finished import TtlAfterFinishedController
+from kubus.api import features
 from kubus.api.load_balancer import has_load_balancer
 from kubus.api.meta import key_of
 from kubus.api.objects import ingress
@@ -116,6 +117,11 @@ ON_DEMAND_CONTROLLERS = (
     OnDemandController(
         "kubus.actors.controller_manager.volumes.local_volumes.controller:LocalVolumeController",
         (ControllerStartTrigger("persistentvolumeclaims"), ControllerStartTrigger("persistentvolumes")),
+    ),
+    OnDemandController(
+        "kubus.actors.controller_manager.volumes.unused_claims:UnusedClaimController",
+        (ControllerStartTrigger("persistentvolumeclaims"),),
+        is_supported=lambda config: features.enabled("PersistentVolumeClaimUnusedSinceTime"),
     ),
     OnDemandController(
         "kubus.actors.controller_manager.volumes.attributes_class:AttributesClassProtectionController",

@@ -42,6 +42,7 @@ from kubus.api.config import ClusterConfig, NodeConfig, cluster_config_from_sett
 from kubus.api.machine.data_dir_location import owner_of
 from kubus.api.machine.own_address import own_address, wait_for_address_change
 from kubus.api.monitoring.collectors import ProcessMetrics, RestClientMetrics
+from kubus.api.monitoring.zpages import ZPages
 from kubus.api.registries import relay_ports
 from kubus.api.simulated_nodes import kubelet_by_simulated_node
 from kubus.runtime.actor import Actor
@@ -186,6 +187,7 @@ class KubeletActor(Actor):
         debug_handlers = debug_endpoints.debug_handlers_by_path(self._cluster, self._config, plegs)
         for path, handler in (stats.handlers_by_path() | metrics.handlers_by_path() | debug_handlers).items():
             router.add_handler(path, handler)
+        router.zpages = ZPages("kubelet", ("/configz", "/healthz", "/metrics"), self._config.kubelet)
         return router
 
     def _node_names(self) -> list[str]:

@@ -204,6 +204,7 @@ class NodeRequest(Request, frozen=True, array_like=True, gc=False):
     node: str
     path: str
     query: str = ""
+    accept: str = ""
 
 
 class RemoveVolumeRequest(Request, frozen=True, array_like=True, gc=False):

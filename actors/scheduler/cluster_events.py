@@ -5,13 +5,14 @@ from typing import Any
 NODE_ADDED = "NodeAdded"
 NODE_DELETED = "NodeDeleted"
 NODE_ALLOCATABLE_CHANGED = "NodeAllocatableChanged"
+NODE_FEATURES_CHANGED = "NodeDeclaredFeaturesChanged"
 NODE_LABEL_CHANGED = "NodeLabelChanged"
 NODE_TAINT_CHANGED = "NodeTaintChanged"  # taints or spec.unschedulable
 POD_ADDED = "AssignedPodAdded"
 POD_UPDATED = "AssignedPodUpdated"
 POD_DELETED = "AssignedPodDeleted"
 VOLUMES_CHANGED = "VolumesChanged"  # a claim, volume, StorageClass, CSIDriver or CSIStorageCapacity changed
-VOLUME_LIMITS_CHANGED = "VolumeLimitsChanged"  # the limits in a CSINode changed
+VOLUME_LIMITS_CHANGED = "VolumeLimitsChanged"  # the drivers or limits in a CSINode changed
 VOLUME_DETACHED = "VolumeDetached"  # a VolumeAttachment was deleted
 RESOURCE_SLICE_CHANGED = "DevicesOffered"  # a ResourceSlice changed
 DEVICE_CLASS_CHANGED = "DeviceClassChanged"
@@ -29,6 +30,8 @@ def events_for_node_change(old: dict[str, Any] | None, new: dict[str, Any]) -> l
     events = []
     if (old.get("status") or {}).get("allocatable") != (new.get("status") or {}).get("allocatable"):
         events.append(NODE_ALLOCATABLE_CHANGED)
+    if (old.get("status") or {}).get("declaredFeatures") != (new.get("status") or {}).get("declaredFeatures"):
+        events.append(NODE_FEATURES_CHANGED)
     if old["metadata"].get("labels") != new["metadata"].get("labels"):
         events.append(NODE_LABEL_CHANGED)
     if any(old_spec.get(field) != new_spec.get(field) for field in ("taints", "unschedulable")):

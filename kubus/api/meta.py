@@ -43,6 +43,14 @@ def rfc3339_micro(wall_s: float) -> str:
     return datetime.fromtimestamp(wall_s, UTC).strftime("%Y-%m-%dT%H:%M:%S.%fZ")
 
 
+def go_duration(seconds: float) -> str:
+    """Format seconds as a Go duration, such as 1m30s."""
+    whole, rest = divmod(seconds, 60)
+    hours, minutes = divmod(int(whole), 60)
+    text = f"{hours}h{minutes}m" if hours else f"{minutes}m" if minutes else ""
+    return f"{text}{rest:g}s"
+
+
 def parse_time(text: str) -> float:
     """Convert an RFC 3339 timestamp to Unix time. Raises ValueError if the timestamp is invalid."""
     moment = datetime.fromisoformat(text)

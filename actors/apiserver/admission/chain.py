@@ -110,6 +110,8 @@ async def run_validating_admission(
         is_claim = group_resource == "persistentvolumeclaims"
         if old is not None and is_claim and "PersistentVolumeClaimResize" not in disabled:
             persistent_volumes.check_claim_resize(attrs, obj, old)
+        if old is not None and attrs.subresource and "NodeDeclaredFeatureValidator" not in disabled:
+            pod_runtime.check_node_supports_resize(attrs, obj["spec"], old["spec"])
     if group_resource == "pods" and "PodSecurity" not in disabled:
         await offload_if_large(attrs.size_bytes, pod_security.check_pod, attrs, obj, old)
     elif group_resource in pod_security.WORKLOAD_RESOURCES and "PodSecurity" not in disabled:

@@ -1,24 +1,63 @@
 """User impersonation through the Impersonate-* headers.
 
-Each impersonated user, group, ServiceAccount, UID and extra value needs the `impersonate` verb. If one is not allowed,
-the request is denied. Ignoring the header instead would run the request with the caller's own permissions.
+The verb `impersonate` on each part of an identity allows any request as that identity. Constrained impersonation
+(KEP-5284) instead needs `impersonate:MODE` on the parts, and `impersonate-on:MODE:VERB` on the request's own target.
+If neither is allowed, the request is denied. Ignoring the headers would run it with the caller's own permissions.
 """
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
+from dataclasses import replace
+from typing import NamedTuple
 from urllib.parse import unquote
 
-from kubus.actors.apiserver.authentication.identities import identity_with_groups
+from kubus.actors.apiserver.authentication.identities import NODE_PREFIX, NODES_GROUP, identity_with_groups
 from kubus.actors.apiserver.authorization.authorizer import Authorizer, forbidden_error
 from kubus.actors.apiserver.authorization.bindings import SERVICE_ACCOUNT_PREFIX
 from kubus.actors.apiserver.authorization.rules import Attributes
-from kubus.actors.apiserver.request.call import ANONYMOUS_USER, AUTHENTICATED, UNAUTHENTICATED, Identity
-from kubus.api import errors
+from kubus.actors.apiserver.request.call import (
+    ANONYMOUS_USER,
+    AUTHENTICATED,
+    SYSTEM_MASTERS_GROUP,
+    UNAUTHENTICATED,
+    Identity,
+)
+from kubus.actors.apiserver.resources.validation import field
+from kubus.api import errors, features, names
 
 AUTHENTICATION_GROUP = "authentication.k8s.io"
+NODE_NAME_EXTRA = "authentication.kubernetes.io/node-name"
+ASSOCIATED_NODE, ARBITRARY_NODE = "associated-node", "arbitrary-node"
+UNCONSTRAINED = ""
 
 
-def impersonate(authorizer: Authorizer, caller: Identity, headers: Iterable[tuple[bytes, bytes]]) -> Identity:
-    """Return the impersonated identity, or the caller if there are no such headers. Raises ApiError if denied."""
+class Impersonation(NamedTuple):
+    identity: Identity
+    constraint: str = ""  # the constrained verb that allowed it, for the audit log
+
+
+def impersonate(
+    authorizer: Authorizer, caller: Identity, headers: Iterable[tuple[bytes, bytes]], request: Attributes
+) -> Impersonation:
+    """Return the identity for a request, which is the caller's if the headers name no user.
+
+    Raises the ApiError of the first mode that applies if all of them are denied.
+    """
+    target = _parse_headers(headers)
+    if not target.user:
+        if target.groups or target.uid or target.extra:
+            raise errors.bad_request("requested impersonation without a user: Impersonate-User is required")
+        return Impersonation(caller)
+    denials = []
+    for mode in (*_constrained_modes(caller, target), UNCONSTRAINED):
+        denial = _first_denial(authorizer, caller, target, mode, request)
+        if denial is None:
+            identity = identity_with_groups(target.user, _with_implied_groups(target, mode), target.uid, target.extra)
+            return Impersonation(identity, f"impersonate:{mode}" if mode else "")
+        denials.append(denial)
+    raise denials[0]
+
+
+def _parse_headers(headers: Iterable[tuple[bytes, bytes]]) -> Identity:
     user = uid = ""
     groups: list[str] = []
     extra: dict[str, list[str]] = {}
@@ -33,39 +72,83 @@ def impersonate(authorizer: Authorizer, caller: Identity, headers: Iterable[tupl
         elif name.startswith(b"impersonate-extra-"):
             key = unquote(name[len(b"impersonate-extra-") :].decode("latin-1")).lower()
             extra.setdefault(key, []).append(value)
-    if not user:
-        if groups or uid or extra:
-            raise errors.bad_request("requested impersonation without a user: Impersonate-User is required")
-        return caller
-    for attrs in _required_permissions(user, groups, uid, extra):
-        if not authorizer.allows(caller, attrs):
-            raise forbidden_error(caller, attrs)
-    return identity_with_groups(user, _with_implied_groups(user, groups), uid, extra)
+    return Identity(user, tuple(groups), uid, extra)
 
 
-def _required_permissions(user: str, groups: list[str], uid: str, extra: dict[str, list[str]]) -> Iterable[Attributes]:
-    """Yield the permissions that the caller needs to impersonate this identity."""
-    account = user.removeprefix(SERVICE_ACCOUNT_PREFIX) if user.startswith(SERVICE_ACCOUNT_PREFIX) else ""
-    namespace, _, name = account.partition(":")
-    if namespace and name:
-        yield Attributes("impersonate", "", "serviceaccounts", "", namespace, name)
+def _constrained_modes(caller: Identity, target: Identity) -> tuple[str, ...]:
+    if not features.enabled("ConstrainedImpersonation"):
+        return ()
+    node = _node_name(target.user)
+    if not node and not _service_account(target.user):
+        return ("user-info",)
+    if target.groups or target.uid or target.extra:
+        return ()
+    if not node:
+        return ("serviceaccount",)
+    runs_on_node = _service_account(caller.user) and caller.extra.get(NODE_NAME_EXTRA) == [node]
+    return (ASSOCIATED_NODE, ARBITRARY_NODE) if runs_on_node else (ARBITRARY_NODE,)
+
+
+def _first_denial(
+    authorizer: Authorizer, caller: Identity, target: Identity, mode: str, request: Attributes
+) -> errors.ApiError | None:
+    if mode and not authorizer.allows(caller, action := replace(request, verb=f"impersonate-on:{mode}:{request.verb}")):
+        return forbidden_error(caller, action)
+    for permission in _identity_permissions(target, mode):
+        if mode and (excluded := _excluded_from_constrained_modes(permission)):
+            return forbidden_error(caller, permission, excluded)
+        if not authorizer.allows(caller, permission):
+            return forbidden_error(caller, permission)
+    return None
+
+
+def _identity_permissions(target: Identity, mode: str) -> Iterator[Attributes]:
+    verb, api_group = (f"impersonate:{mode}", AUTHENTICATION_GROUP) if mode else ("impersonate", "")
+    if mode in (ASSOCIATED_NODE, ARBITRARY_NODE):
+        yield Attributes(verb, api_group, "nodes", name="*" if mode == ASSOCIATED_NODE else _node_name(target.user))
+    elif account := _service_account(target.user):
+        yield Attributes(verb, api_group, "serviceaccounts", "", *account)
     else:
-        yield Attributes("impersonate", "", "users", name=user)
-    for group in groups:
-        yield Attributes("impersonate", "", "groups", name=group)
-    if uid:
-        yield Attributes("impersonate", AUTHENTICATION_GROUP, "uids", name=uid)
-    for key, values in extra.items():
+        yield Attributes(verb, api_group, "users", name=target.user)
+    for group in target.groups:
+        yield Attributes(verb, api_group, "groups", name=group)
+    if target.uid:
+        yield Attributes(verb, AUTHENTICATION_GROUP, "uids", name=target.uid)
+    for key, values in target.extra.items():
         for value in values:
-            yield Attributes("impersonate", AUTHENTICATION_GROUP, "userextras", key, name=value)
+            yield Attributes(verb, AUTHENTICATION_GROUP, "userextras", key, name=value)
 
 
-def _with_implied_groups(user: str, groups: list[str]) -> tuple[str, ...]:
-    """Add the implied groups: those of a ServiceAccount, and system:authenticated or system:unauthenticated."""
-    found = list(groups)
-    if user.startswith(SERVICE_ACCOUNT_PREFIX) and not groups:
-        namespace = user.removeprefix(SERVICE_ACCOUNT_PREFIX).partition(":")[0]
-        found = ["system:serviceaccounts", f"system:serviceaccounts:{namespace}"]
-    if user == ANONYMOUS_USER:
-        return (*found, UNAUTHENTICATED) if UNAUTHENTICATED not in found else tuple(found)
-    return (*found, AUTHENTICATED) if AUTHENTICATED not in found else tuple(found)
+def _excluded_from_constrained_modes(permission: Attributes) -> str:
+    """Return why no role can grant this permission, or ""."""
+    if permission.resource == "groups" and permission.name in ("", SYSTEM_MASTERS_GROUP):
+        return f"impersonating the {permission.name or 'empty string'} group is not allowed"
+    if permission.resource != "userextras":
+        return ""
+    key = permission.subresource
+    if not key or not permission.name:
+        return f"impersonating the empty string {'value' if key else 'key'} in extra is not allowed"
+    if causes := field.to_causes("extra.key", key, names.domain_prefixed_path(key)):
+        return f"impersonating an invalid key in extra is not allowed: extra.key: {causes[0].message}"
+    return ""
+
+
+def _node_name(user: str) -> str:
+    return user.removeprefix(NODE_PREFIX) if user.startswith(NODE_PREFIX) else ""
+
+
+def _service_account(user: str) -> tuple[str, str] | None:
+    """Return the namespace and name of a ServiceAccount's user."""
+    namespace, _, name = user.removeprefix(SERVICE_ACCOUNT_PREFIX).partition(":")
+    return (namespace, name) if user.startswith(SERVICE_ACCOUNT_PREFIX) and namespace and name else None
+
+
+def _with_implied_groups(target: Identity, mode: str) -> tuple[str, ...]:
+    """Add the groups of a node or ServiceAccount, and system:authenticated or system:unauthenticated."""
+    groups = target.groups
+    if mode in (ASSOCIATED_NODE, ARBITRARY_NODE):
+        groups = (NODES_GROUP,)
+    elif not groups and (account := _service_account(target.user)):
+        groups = ("system:serviceaccounts", f"system:serviceaccounts:{account[0]}")
+    implied = UNAUTHENTICATED if target.user == ANONYMOUS_USER or UNAUTHENTICATED in groups else AUTHENTICATED
+    return groups if implied in groups else (*groups, implied)

@@ -13,7 +13,7 @@ from typing import Any
 from kubus.actors.apiserver.authentication.bearer import BearerTokenAuthenticator, extract_websocket_token
 from kubus.actors.apiserver.authentication.impersonation import impersonate
 from kubus.actors.apiserver.authentication.joined_nodes import JoinedNodes
-from kubus.actors.apiserver.authorization.authorizer import Authorizer
+from kubus.actors.apiserver.authorization.authorizer import Authorizer, authorization_attributes
 from kubus.actors.apiserver.flowcontrol.limits import RETRY_AFTER_S, ReleaseFunction
 from kubus.actors.apiserver.http.connection import Connection
 from kubus.actors.apiserver.http.request import Request
@@ -28,6 +28,7 @@ from kubus.actors.apiserver.request.call import (
     UpgradeResponse,
 )
 from kubus.actors.apiserver.request.handler import RequestHandler
+from kubus.actors.apiserver.request.request_info import parse_request_info
 from kubus.actors.apiserver.resources.prepare import new_uid
 from kubus.actors.apiserver.verbs.connect.upgraded_connection import ConnectionClosedError
 from kubus.api import errors
@@ -173,7 +174,13 @@ class HttpDispatcher:
         """Set the user of a request, applying impersonation. Raises ApiError if the request is denied or invalid."""
         call.identity = identity
         if request.impersonation:
-            call.identity = impersonate(self._authorizer, identity, request.impersonation)
+            try:
+                attributes = authorization_attributes(parse_request_info(call.method, call.raw_path, call.query))
+            except ValueError as error:
+                raise errors.bad_request(f"the query string is invalid: {error}") from error
+            call.identity, call.impersonation_constraint = impersonate(
+                self._authorizer, identity, request.impersonation, attributes
+            )
             call.impersonator = identity
         if request.has_body_memory_timed_out:
             raise errors.too_many_requests("too many large requests, please try again later", RETRY_AFTER_S)

@@ -87,6 +87,7 @@ class ApiCall:
         "content_type",
         "encoding",
         "identity",
+        "impersonation_constraint",
         "impersonator",
         "method",
         "others",
@@ -132,6 +133,7 @@ class ApiCall:
         self.annotations: dict[str, str] = {}  # audit annotations
         self.response_headers = b""  # additional response header lines, already encoded
         self.impersonator: Identity | None = None  # the real user if `identity` is impersonated
+        self.impersonation_constraint = ""  # the verb that allowed a constrained impersonation
         self.source = ""  # the client's IP address
         self.over_bus = False  # whether the client is an actor or the Python API
         self.unhurried = False  # watch events may be delayed by a few milliseconds

@@ -20,6 +20,7 @@ from kubus.actors.apiserver.resources.discovery.openapi import DocumentFormat
 from kubus.actors.apiserver.serializer.negotiation import negotiate, wants_aggregated_discovery
 from kubus.actors.apiserver.serializer.protobuf.openapi_v2 import MEDIA_TYPE as OPENAPI_V2_PROTOBUF
 from kubus.api import errors
+from kubus.api.monitoring import zpages
 
 if TYPE_CHECKING:
     from kubus.actors.apiserver.aggregator.remote import ExtensionServer
@@ -54,6 +55,8 @@ async def serve_nonresource_path(server: Server, call: ApiCall, info: RequestInf
         return ApiResponse(200, orjson.dumps(server.tokens.json_web_key_set()), "application/jwk-set+json")
     if path == "/.well-known/openid-configuration":
         return object_response(_openid_configuration(server))
+    if page := server.zpages.respond(path, call.accept):
+        return ApiResponse(page.status, page.body, page.content_type)
     if path == "/":
         return _indented_json_response({"paths": _list_root_paths(server)})
     raise errors.PageNotFound()
@@ -168,4 +171,4 @@ def _list_root_paths(server: Server) -> list[str]:
         paths.append(f"/apis/{group['name']}")
         paths += [f"/apis/{version['groupVersion']}" for version in group["versions"]]
     paths += ["/metrics", "/metrics/slis", "/openapi/v2", "/openapi/v3", "/openid/v1/jwks", "/version"]
-    return sorted([*paths, *health.HEALTH_PATHS])
+    return sorted([*paths, *health.HEALTH_PATHS, *zpages.enabled_paths()])

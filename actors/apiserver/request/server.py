@@ -19,10 +19,13 @@ from kubus.actors.apiserver.resources.discovery.discovery import Discovery
 from kubus.actors.apiserver.resources.discovery.openapi import OpenApiDocuments
 from kubus.actors.apiserver.storage.store import Store
 from kubus.actors.kubelet.messages import LogsRequest, NodeStat
+from kubus.api.monitoring.zpages import ZPages
 from kubus.bus import Duplex, Request
 
 if TYPE_CHECKING:
     from kubus.actors.apiserver.aggregator.aggregator import Aggregator
+
+DEBUGGING_PATHS = ("/healthz", "/livez", "/metrics", "/readyz", "/version")
 
 
 class KubeletClient(Protocol):
@@ -71,10 +74,12 @@ class Server(Dependencies):
     aggregator: "Aggregator | None" = None
     openapi: OpenApiDocuments = field(init=False)
     discovery: Discovery = field(init=False)
+    zpages: ZPages = field(init=False)
 
     def __post_init__(self) -> None:
         bootstrap = BootstrapTokenAuthenticator(self.cache, self.clock)
         legacy = LegacyTokenAuthenticator(self.tokens, self.cache)
         self.openapi = OpenApiDocuments(self.registry, self.cache_dir)
         self.discovery = Discovery(self.registry)
+        self.zpages = ZPages("kube-apiserver", DEBUGGING_PATHS, self.config.apiserver)
         self.bearer = BearerTokenAuthenticator(self.tokens, bootstrap, self.static_tokens, self.issuers, legacy)

@@ -1,7 +1,8 @@
 """Computes the new replica count, conditions and Events of a HorizontalPodAutoscaler (HPA).
 
 The metric that proposes the most replicas wins. If any metric is unavailable, the others can scale up but not down. The
-scale is written before the status, so a crash in between loses only a status update.
+scale is written before the status, so a crash in between loses only a status update. Scaling to zero reverses that
+order: without the ScaledToZero condition, zero replicas mean that a user has paused the HPA.
 """
 
 from collections.abc import Sequence
@@ -25,12 +26,14 @@ from kubus.actors.controller_manager.control_loop.actions import (
     Update,
     update_status_if_changed,
 )
-from kubus.actors.controller_manager.objects.conditions import set_condition
+from kubus.actors.controller_manager.objects.conditions import remove_condition, set_condition
 from kubus.actors.controller_manager.objects.pods import Pod
-from kubus.api.meta import Object, deep_copy, rfc3339
+from kubus.api import features
+from kubus.api.meta import Object, deep_copy, get_condition, rfc3339
 
 AUTOSCALERS = "horizontalpodautoscalers.autoscaling/v2"
 ABLE_TO_SCALE, SCALING_ACTIVE, SCALING_LIMITED = "AbleToScale", "ScalingActive", "ScalingLimited"
+SCALED_TO_ZERO = "ScaledToZero"
 _FAILURE_REASON_BY_METRIC_TYPE = {
     "Resource": "FailedGetResourceMetric",
     "ContainerResource": "FailedGetContainerResourceMetric",
@@ -87,24 +90,48 @@ def reconcile(
     if failure is not None and failure.verb == "update" and failure.resource == target.resource:
         reason = f"the HPA controller was unable to update the target scale: {failure.message}"
         set_condition(status, ABLE_TO_SCALE, "False", "FailedUpdateScale", reason, now)
-        return ReconcileResult(
-            update_status_if_changed(AUTOSCALERS, autoscaler, status), history._replace(pending_change=None)
-        )
+        return ReconcileResult(_write_status(autoscaler, status), history._replace(pending_change=None))
     message = "the HPA controller was able to get the target's current scale"
     set_condition(status, ABLE_TO_SCALE, "True", "SucceededGetScale", message, now)
     history = history.with_observed_replicas(current, now)
     events: list[Action] = []
     desired, history = _compute_desired_replicas(autoscaler, target, found, history, status, events, now)
+    _update_scaled_to_zero(status, current, desired.replicas, now)
     if desired.replicas == current:
-        return ReconcileResult(update_status_if_changed(AUTOSCALERS, autoscaler, status, events), history)
+        return ReconcileResult(_write_status(autoscaler, status, events), history)
     reason = f"the HPA controller was able to update the target scale to {desired.replicas}"
     set_condition(status, ABLE_TO_SCALE, "True", "SucceededRescale", reason, now)
     status |= {"desiredReplicas": desired.replicas, "lastScaleTime": rfc3339(now)}
     resized = _build_scale_update(autoscaler, target, desired)
+    reported = _write_status(autoscaler, status, events)
     return ReconcileResult(
-        [resized, *update_status_if_changed(AUTOSCALERS, autoscaler, status, events)],
+        [resized, *reported] if desired.replicas else [*reported, resized],
         history._replace(pending_change=PendingScaleChange(now, current, desired.replicas)),
     )
+
+
+def _write_status(autoscaler: Object, status: Object, events: Sequence[Action] = ()) -> list[Action]:
+    if features.enabled("HPAGeneration") and (generation := autoscaler["metadata"].get("generation")):
+        for part in (status, *status["conditions"]):
+            part["observedGeneration"] = generation
+    return update_status_if_changed(AUTOSCALERS, autoscaler, status, events)
+
+
+def _update_scaled_to_zero(status: Object, current: int, desired: int, now: float) -> None:
+    if not features.enabled("HPAScaleToZero"):
+        remove_condition(status, SCALED_TO_ZERO)
+    elif current and not desired:
+        set_condition(
+            status, SCALED_TO_ZERO, "True", "ScaledToZero", "the HPA controller scaled the workload to zero", now
+        )
+    elif desired and (desired != current or _has_scaled_to_zero(status)):
+        message = "the HPA controller did not scale the workload to zero"
+        set_condition(status, SCALED_TO_ZERO, "False", "NotScaledToZero", message, now)
+
+
+def _has_scaled_to_zero(status: Object) -> bool:
+    condition = get_condition(status.get("conditions"), SCALED_TO_ZERO)
+    return condition is not None and condition["status"] == "True"
 
 
 def report_scale_error(autoscaler: Object, error: str, now: float) -> list[Action]:
@@ -113,7 +140,7 @@ def report_scale_error(autoscaler: Object, error: str, now: float) -> list[Actio
     message = f"the HPA controller was unable to get the target's current scale: {error}"
     set_condition(status, ABLE_TO_SCALE, "False", "FailedGetScale", message, now)
     event = EmitEvent(autoscaler, "Warning", "FailedGetScale", error)
-    return update_status_if_changed(AUTOSCALERS, autoscaler, status, [event])
+    return _write_status(autoscaler, status, [event])
 
 
 def _compute_desired_replicas(
@@ -131,7 +158,8 @@ def _compute_desired_replicas(
     bounds = ReplicaBounds(1 if min_replicas is None else min_replicas, spec["maxReplicas"])
     if status.get("currentMetrics"):  # the API server stores an empty list as null
         status["currentMetrics"] = None
-    if not current and bounds.minimum:
+    is_paused = not _has_scaled_to_zero(status) if features.enabled("HPAScaleToZero") else bounds.minimum > 0
+    if not current and is_paused:
         explanation = "scaling is disabled since the replica count of the target is zero"
         set_condition(status, SCALING_ACTIVE, "False", "ScalingDisabled", explanation, now)
         return _DesiredReplicas(current), history
@@ -173,15 +201,16 @@ def _highest_replica_proposal(
         now,
     )
     metrics, proposals, failures = autoscaler["spec"].get("metrics") or [], [], []
+    status["currentMetrics"] = []  # clients pair the entries with spec.metrics by position
     for metric, value in zip(metrics, found, strict=True):
         try:
             if isinstance(value, MetricsUnavailableError):
                 raise value
             proposals.append(propose_replicas(metric, value, scaled))
+            status["currentMetrics"].append(proposals[-1].status)
         except MetricsUnavailableError as error:
             failures.append(describe_metric_failure(metric, error))
-    if proposals:
-        status["currentMetrics"] = [one.status for one in proposals]
+            status["currentMetrics"].append({"type": ""})
     events += [EmitEvent(autoscaler, "Warning", one.reason, one.message) for one in failures]
     best = max(proposals, key=lambda one: one.replicas, default=None)
     if best is None or (failures and best.replicas < scaled.replicas):

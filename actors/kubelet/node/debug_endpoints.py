@@ -19,14 +19,7 @@ from kubus.actors.kubelet.streaming.node_router import JSON, TEXT, PathHandler
 from kubus.api.addresses import DNS, dns_address, nodes_of_role
 from kubus.api.config import ClusterConfig, KubeletConfig, NodeConfig
 from kubus.api.machine.resolver import resolver_file
-
-
-def go_duration(seconds: float) -> str:
-    """Format seconds as a Go duration, such as 1m30s."""
-    whole, rest = divmod(seconds, 60)
-    hours, minutes = divmod(int(whole), 60)
-    text = f"{hours}h{minutes}m" if hours else f"{minutes}m" if minutes else ""
-    return f"{text}{rest:g}s"
+from kubus.api.meta import go_duration
 
 
 def kubelet_configuration(cluster: ClusterConfig, node: NodeConfig) -> dict[str, Any]:

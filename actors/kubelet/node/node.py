@@ -11,6 +11,7 @@ from kubus.api import features
 from kubus.api.addresses import serves_remote_kubelets
 from kubus.api.config import ClusterConfig, NodeConfig
 from kubus.api.meta import get_condition, rfc3339, rfc3339_micro
+from kubus.api.objects import declared_features
 from kubus.api.quantity import bytes_of, cpu_millis, format_quantity, parse_quantity
 
 MAX_IMAGES_IN_STATUS = 50  # the Node status lists only the largest images, as in Kubernetes
@@ -121,6 +122,7 @@ def node_status(name: str, machine: Machine, observed: NodeObservation, previous
         "conditions": _node_conditions(observed, previous.get("conditions") or []),
         **({"features": node_features} if features.enabled("SupplementalGroupsPolicy") else {}),
         **_runtime_handlers(observed.features),
+        "declaredFeatures": declared_features.kubelet_features() or None,
         "daemonEndpoints": {"kubeletEndpoint": {"Port": observed.port}},
         "nodeInfo": dict(machine.info)
         | {

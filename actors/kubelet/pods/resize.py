@@ -5,7 +5,7 @@ then applied to each container, in place or by a restart according to its resize
 Pod's conditions and container statuses, from which a restarted kubelet recovers them.
 """
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
@@ -14,6 +14,7 @@ from kubus.actors.kubelet.pods import qos
 from kubus.actors.kubelet.pods.kuberuntime.observed import PodRuntime, is_running
 from kubus.actors.kubelet.runtime.runtime import ContainerStatus, Resources
 from kubus.actors.kubelet.status.container_status import TerminationReason
+from kubus.api import features
 from kubus.api.quantity import bytes_of, cpu_millis
 
 PENDING, IN_PROGRESS = "PodResizePending", "PodResizeInProgress"
@@ -34,9 +35,16 @@ class ContainerResize:
     restarts: bool
 
 
+def resizable_init_containers(pod: pods.Pod) -> Sequence[pods.ContainerDict]:
+    all_are_resizable = features.enabled("InPlacePodVerticalScalingInitContainers")
+    return pods.init_containers(pod) if all_are_resizable else pods.sidecars(pod)
+
+
 def desired_resources(pod: pods.Pod) -> dict[str, dict[str, Any]]:
-    """Return the desired resources of regular containers and sidecars by name, and the Pod-level resources."""
-    found = {item["name"]: item.get("resources") or {} for item in (*pods.containers(pod), *pods.sidecars(pod))}
+    """Return the desired resources of the resizable containers by name, and the Pod-level resources."""
+    found = {
+        item["name"]: item.get("resources") or {} for item in (*pods.containers(pod), *resizable_init_containers(pod))
+    }
     pod_level = pod["spec"].get("resources")
     return found | {POD_LEVEL_KEY: pod_level} if pod_level else found
 

@@ -1,7 +1,7 @@
 """Authorization for the kubelet API.
 
 Each path maps to a Node subresource, such as `nodes/metrics`, `nodes/stats` or `nodes/log`. The fine-grained
-`nodes/pods`, `nodes/healthz` and `nodes/configz` are checked before `nodes/proxy` (KEP-2862).
+`nodes/pods`, `nodes/healthz`, `nodes/configz` and `nodes/statusz` are checked before `nodes/proxy` (KEP-2862).
 """
 
 from kubus.api.client import ApiClient
@@ -18,7 +18,14 @@ VERB_BY_HTTP_METHOD = {
 }
 _SUBRESOURCE_BY_PATH = {"stats": "stats", "metrics": "metrics", "logs": "log", "checkpoint": "checkpoint"}
 _PATHS_REQUIRING_CREATE = frozenset({"exec", "attach", "run", "portForward"})
-_FINE_GRAINED_SUBRESOURCE_BY_PATH = {"pods": "pods", "runningpods": "pods", "healthz": "healthz", "configz": "configz"}
+_FINE_GRAINED_SUBRESOURCE_BY_PATH = {
+    "pods": "pods",
+    "runningpods": "pods",
+    "healthz": "healthz",
+    "configz": "configz",
+    "flagz": "configz",
+    "statusz": "statusz",
+}
 
 
 def subresources_for_path(path: str) -> list[str]:

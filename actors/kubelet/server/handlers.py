@@ -53,7 +53,8 @@ class HttpHandlers:
         if request.method not in ("GET", "HEAD") and first != "checkpoint":
             return text_response(405, "405: Method Not Allowed")
         found = self._router.handle_request(
-            NodeRequest(self._node, request.path, request.query), self._bus_request_context()
+            NodeRequest(self._node, request.path, request.query, request.headers.get("accept", "")),
+            self._bus_request_context(),
         )
         return await found if inspect.isawaitable(found) else found
 

@@ -10,6 +10,7 @@ import orjson
 
 from kubus.actors.kubelet.logs.node_logs import is_logs_path, serve_node_logs
 from kubus.actors.kubelet.messages import NOT_FOUND, NodeReply, NodeRequest
+from kubus.api.monitoring.zpages import ZPages
 from kubus.bus import Context, RemoteError, Server
 
 JSON, TEXT = "application/json", "text/plain; charset=utf-8"
@@ -24,6 +25,7 @@ class NodeRouter:
     def __init__(self, nodes: Iterable[str], pods: Callable[[str], Iterable[dict[str, Any]]]) -> None:
         self._nodes = frozenset(nodes)
         self._pods = pods
+        self.zpages: ZPages | None = None
         self._paths: dict[str, PathHandler] = {
             "/healthz": lambda node, query: NodeReply(200, TEXT, b"ok"),
             "/pods": self._serve_pod_list,
@@ -45,6 +47,8 @@ class NodeRouter:
             return NodeReply(501, TEXT, fault.encode())
         if is_logs_path(request.path):
             return serve_node_logs(request.path)
+        if self.zpages and (page := self.zpages.respond(request.path, request.accept)):
+            return NodeReply(page.status, page.content_type, page.body)
         if found is None:
             return NodeReply(404, TEXT, b"404 page not found\n")
         return found(request.node, request.query)

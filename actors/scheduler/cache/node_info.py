@@ -3,7 +3,7 @@
 Most Node updates are heartbeats that change none of these fields, and the scheduler ignores them.
 """
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from typing import Any, NamedTuple
 
 from kubus.api.objects.taints import is_tolerated
@@ -31,6 +31,7 @@ class NodeInfo(NamedTuple):
     labels: dict[str, str]
     taints: tuple[Taint, ...]
     images: dict[str, int]  # normalised name -> size in bytes
+    declared_features: Sequence[str] = ()
 
 
 def parse_resource_amount(resource: str, quantity: Any) -> int:
@@ -58,6 +59,7 @@ def parse_node_info(node: dict[str, Any]) -> NodeInfo:
         labels=metadata.get("labels") or {},
         taints=tuple(Taint(t["key"], t.get("value") or "", t["effect"]) for t in spec.get("taints") or ()),
         images=images,
+        declared_features=status.get("declaredFeatures") or (),
     )
 
 
@@ -71,4 +73,5 @@ def has_same_scheduling_fields(old: dict[str, Any], new: dict[str, Any]) -> bool
         and old_spec.get("taints") == new_spec.get("taints")
         and old_status.get("allocatable") == new_status.get("allocatable")
         and old_status.get("images") == new_status.get("images")
+        and old_status.get("declaredFeatures") == new_status.get("declaredFeatures")
     )

@@ -22,6 +22,7 @@ class VolumeSlotRequest(NamedTuple):
 
     new: tuple[tuple[str, int], ...]  # (driver, number of volumes that are not on any node)
     known: tuple[CsiVolume, ...]  # volumes already on some node, where they need no extra slot
+    required_drivers: tuple[str, ...] = ()  # drivers that must be listed in the node's CSINode
 
 
 class NodeVolumes:
@@ -30,6 +31,12 @@ class NodeVolumes:
         self._users: dict[CsiVolume, Counter[str]] = {}  # volume -> node -> number of Pods and attachments
         self._taken: Counter[tuple[str, str]] = Counter()  # (node, driver) -> slots in use
         self._left: dict[str, dict[int, set[str]]] = {}  # driver -> free slots -> nodes that have a limit
+        self.installed_drivers: dict[str, frozenset[str]] = {}  # by node
+
+    def missing_driver(self, node: str, wanted: VolumeSlotRequest) -> str:
+        """Return a driver that the Pod requires and the node lacks, or ""."""
+        installed = self.installed_drivers.get(node, ())
+        return next((driver for driver in wanted.required_drivers if driver not in installed), "")
 
     def set_node_limits(self, node: str, most: Mapping[str, int]) -> None:
         """Set a node's volume limit for each driver. Drivers that are not listed are unlimited."""
@@ -78,6 +85,8 @@ class NodeVolumes:
         return VolumeSlotRequest(tuple(new.items()), tuple(volume for volume in limited if volume in self._users))
 
     def has_free_slots(self, node: str, wanted: VolumeSlotRequest) -> bool:
+        if self.missing_driver(node, wanted):
+            return False
         most = self._limits.get(node)
         if most is None:
             return True

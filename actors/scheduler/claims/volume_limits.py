@@ -37,10 +37,27 @@ class VolumeLimits:
         return self._csi_volumes_of_claims(claim_keys_of_pod(pod)) if self._limits else ()
 
     def volume_request_for_pod(self, pod: Object) -> VolumeSlotRequest | None:
-        return self._cache.arrays.volumes.build_volume_request(self.volumes_of(pod)) if self._limits else None
+        request = self._cache.arrays.volumes.build_volume_request(self.volumes_of(pod)) if self._limits else None
+        if self._view.required_drivers:
+            used = {volume.driver for volume in self._csi_volumes_of_claims(claim_keys_of_pod(pod))}
+            if required := tuple(sorted(used & self._view.required_drivers)):
+                return (request or VolumeSlotRequest((), ()))._replace(required_drivers=required)
+        return request
 
     def csi_node_changed(self, name: str, csi_node: Object | None) -> bool:
-        """Update a node's volume limits from its CSINode and return whether they changed."""
+        """Update a node's drivers and volume limits from its CSINode, and return whether that can affect a Pod."""
+        return self._update_installed_drivers(name, csi_node) | self._update_limits(name, csi_node)
+
+    def _update_installed_drivers(self, name: str, csi_node: Object | None) -> bool:
+        by_node = self._cache.arrays.volumes.installed_drivers
+        before, installed = by_node.pop(name, frozenset()), frozenset(driver["name"] for driver in _drivers(csi_node))
+        if installed:
+            by_node[name] = installed
+        if installed != before:
+            self._mark_node_changed(name)
+        return not self._view.required_drivers.isdisjoint(installed ^ before)
+
+    def _update_limits(self, name: str, csi_node: Object | None) -> bool:
         limits = _limits_by_driver(csi_node)
         if limits == self._limits.get(name, {}):
             return False
@@ -126,7 +143,10 @@ class VolumeLimits:
         return CsiVolume(storage_class["provisioner"], f"of claim {key}") if storage_class is not None else None
 
 
+def _drivers(csi_node: Object | None) -> list[Object]:
+    return ((csi_node or {}).get("spec") or {}).get("drivers") or []
+
+
 def _limits_by_driver(csi_node: Object | None) -> dict[str, int]:
-    drivers = ((csi_node or {}).get("spec") or {}).get("drivers") or ()
-    counts = {driver["name"]: (driver.get("allocatable") or {}).get("count") for driver in drivers}
+    counts = {driver["name"]: (driver.get("allocatable") or {}).get("count") for driver in _drivers(csi_node)}
     return {name: count for name, count in counts.items() if count is not None}

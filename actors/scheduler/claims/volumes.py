@@ -24,6 +24,7 @@ from kubus.actors.scheduler.filters.claim_conflicts import (
 )
 from kubus.actors.scheduler.filters.node_matching import matching_nodes
 from kubus.actors.scheduler.pod_info.node_selector import node_name_term
+from kubus.api import features
 from kubus.api.meta import Object, is_controlled_by, key_of
 from kubus.api.objects import local_volumes
 from kubus.api.objects.volume_matching import (
@@ -96,6 +97,7 @@ class StorageCache:
         self._volumes: dict[str, Object] = {}
         self._classes: dict[str, Object] = {}
         self._drivers: dict[str, Object] = {}
+        self.required_drivers: set[str] = set()  # those that keep Pods off the nodes on which they are not installed
         self._capacities: dict[str, Object] = {}
         self._choices: dict[str, tuple[VolumeChoice, ...]] = {}  # by assumed Pod
         self._selected: dict[str, dict[str, str]] = {}  # PVC -> assumed Pod -> its node
@@ -120,6 +122,9 @@ class StorageCache:
 
     def driver_changed(self, key: str, driver: Object | None) -> None:
         _put_or_delete(self._drivers, key, driver)
+        self.required_drivers.discard(key)
+        if driver and driver["spec"].get("preventPodSchedulingIfMissing") and features.enabled("VolumeLimitScaling"):
+            self.required_drivers.add(key)
 
     def capacity_changed(self, key: str, capacity: Object | None) -> None:
         _put_or_delete(self._capacities, key, capacity)

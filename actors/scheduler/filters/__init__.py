@@ -22,6 +22,7 @@ from kubus.actors.scheduler.filters import (
     claim_conflicts,
     inter_pod_affinity,
     node_affinity,
+    node_declared_features,
     node_ports,
     node_resources_fit,
     node_unschedulable,
@@ -51,7 +52,13 @@ class PodFilter(Filter, Protocol):
 
 
 _FIRST_FILTERS: tuple[Filter, ...] = (node_unschedulable, taint_toleration, node_affinity)
-NODE_FILTERS: tuple[Filter, ...] = (*_FIRST_FILTERS, claim_conflicts)
+NODE_FILTERS: tuple[Filter, ...] = (*_FIRST_FILTERS, claim_conflicts, node_declared_features)
 USAGE_FILTERS: tuple[UsageFilter, ...] = (node_ports, node_resources_fit, node_volume_limits)
 POD_FILTERS: tuple[PodFilter, ...] = (pod_topology_spread, inter_pod_affinity)
-ALL_FILTERS: tuple[Filter, ...] = (*_FIRST_FILTERS, *USAGE_FILTERS, claim_conflicts, *POD_FILTERS)
+ALL_FILTERS: tuple[Filter, ...] = (
+    *_FIRST_FILTERS,
+    *USAGE_FILTERS,
+    claim_conflicts,
+    *POD_FILTERS,
+    node_declared_features,
+)

@@ -1,4 +1,9 @@
-"""The NodeVolumeLimits filter, which enforces the per-driver volume limit (`allocatable.count`) in a CSINode."""
+"""The NodeVolumeLimits filter, which enforces the per-driver volume limit (`allocatable.count`) in a CSINode.
+
+A node without the driver has no limit, unless the CSIDriver sets `preventPodSchedulingIfMissing`.
+"""
+
+from collections import Counter
 
 import numpy as np
 
@@ -15,6 +20,8 @@ def feasible_mask(arrays: NodeArrays, requirements: PodRequirements, rows: Rows)
         return np.ones_like(arrays.valid[rows])
     free = np.ones(arrays.capacity, dtype=bool)
     full = arrays.volumes.nodes_without_free_slots(requirements.volumes)
+    if requirements.volumes.required_drivers:
+        full += [name for name in arrays.rows if arrays.volumes.missing_driver(name, requirements.volumes)]
     free[[arrays.rows[name] for name in full if name in arrays.rows]] = False
     return free[rows]
 
@@ -24,4 +31,9 @@ def is_row_feasible(arrays: NodeArrays, requirements: PodRequirements, row: int)
 
 
 def count_failure_reasons(arrays: NodeArrays, requirements: PodRequirements, rows: np.ndarray) -> dict[str, int]:
-    return {"node(s) exceed max volume count": len(rows)}
+    assert requirements.volumes is not None, "the filter rejects only Pods with volumes"
+    missing = (arrays.volumes.missing_driver(arrays.names[row], requirements.volumes) for row in rows)
+    return Counter(
+        f"{driver} CSI driver is not installed on the node" if driver else "node(s) exceed max volume count"
+        for driver in missing
+    )

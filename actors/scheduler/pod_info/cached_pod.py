@@ -44,6 +44,7 @@ class _Container(TypedDict, total=False):
     resources: Any
     ports: Any
     restartPolicy: Any
+    restartPolicyRules: Any
 
 
 class _Volume(TypedDict, total=False):

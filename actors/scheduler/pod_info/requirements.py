@@ -24,6 +24,7 @@ from kubus.actors.scheduler.pod_info.pod_affinity import (
     shared_replica_labels,
 )
 from kubus.actors.scheduler.pod_info.pod_requests import nonzero_requests, pod_requests
+from kubus.api.objects import declared_features
 
 
 class PreferredNodeTerm(NamedTuple):
@@ -50,6 +51,7 @@ class PodRequirements:
     spread: tuple[SpreadConstraint, ...]
     volumes: VolumeSlotRequest | None  # None if no node volume limit applies to the Pod
     claim_conflicts: bytes  # the flags of `filters.claim_conflicts` for each row; empty if no node has a conflict
+    node_features: frozenset[str]
 
     @property
     def has_inter_pod_constraints(self) -> bool:
@@ -93,12 +95,12 @@ def requirements_cache_key(
         metadata = pod["metadata"]
         fields += ["labels", metadata.get("namespace"), metadata.get("labels")]
     if volumes is not None:
-        fields += ["volumes", volumes.new, [tuple(volume) for volume in volumes.known]]
+        fields += ["volumes", volumes.new, [tuple(volume) for volume in volumes.known], volumes.required_drivers]
     return orjson.dumps(fields) + claim_conflicts
 
 
 def _container_scheduling_fields(container: dict[str, Any]) -> tuple[Any, ...]:
-    return container.get("image"), container.get("resources"), container.get("ports"), container.get("restartPolicy")
+    return tuple(map(container.get, ("image", "resources", "ports", "restartPolicy", "restartPolicyRules")))
 
 
 def _parse_node_selector_terms(selector: dict[str, Any]) -> Iterator[NodeSelectorTerm]:
@@ -140,6 +142,7 @@ def compile_requirements(
         or default_spread_constraints(namespace, shared_replica_labels(pod)),
         volumes=volumes,
         claim_conflicts=claim_conflicts,
+        node_features=declared_features.required_for_scheduling(spec),
     )
 
 

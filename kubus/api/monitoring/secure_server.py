@@ -12,6 +12,7 @@ from typing import Any
 from kubus.api.client import ApiClient
 from kubus.api.client.delegated_auth import DelegatedAuth, ReviewFailedError, User, user_from_certificate
 from kubus.api.monitoring.targets import HEALTH_PATHS
+from kubus.api.monitoring.zpages import ZPages
 from kubus.runtime.clock import Clock
 from kubus.runtime.http_server import (
     MalformedRequestError,
@@ -30,11 +31,18 @@ class SecureMetricsServer(BaseHttpsServer):
     """A server that responds to one request on each connection."""
 
     def __init__(
-        self, listener: socket.socket, pki: Path, api: ApiClient, handler: PathHandler, clock: Clock, log: Any
+        self,
+        listener: socket.socket,
+        pki: Path,
+        api: ApiClient,
+        handler: PathHandler,
+        clock: Clock,
+        log: Any,
+        zpages: ZPages | None = None,
     ) -> None:
         tls = ReloadingContext(server_context(pki / "ca.crt"), pki / "apiserver.crt", pki / "apiserver.key")
         super().__init__(listener, tls, log)
-        self._auth, self._handler = DelegatedAuth(api, clock), handler
+        self._auth, self._handler, self._zpages = DelegatedAuth(api, clock), handler, zpages
 
     async def serve_requests(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         by_certificate = user_from_certificate(writer.get_extra_info("ssl_object").getpeercert())
@@ -50,7 +58,8 @@ class SecureMetricsServer(BaseHttpsServer):
             if refusal := await self._check_access(request, by_certificate):
                 return encode_response(refusal, request.method != "HEAD")
             self.mark_authorized()
-        return build_response_bytes(self._handler, request)
+        page = self._zpages.respond(request.path, request.headers.get("accept", "")) if self._zpages else None
+        return build_response_bytes(lambda path: page or self._handler(path), request)
 
     async def _check_access(self, request: Request, by_certificate: User | None) -> Response | None:
         """Return an error response if authentication or authorization fails, or else None."""

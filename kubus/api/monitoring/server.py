@@ -21,6 +21,7 @@ from kubus.api.errors import ApiError
 from kubus.api.machine.network import IP_FREEBIND, IPV6_FREEBIND
 from kubus.api.monitoring.collectors import ProcessMetrics, RestClientMetrics, render_slis
 from kubus.api.monitoring.targets import COMPONENT_BY_ROLE, HEALTH_PATHS, metrics_address
+from kubus.api.monitoring.zpages import ZPages
 from kubus.bus import BusError
 from kubus.runtime.actor import Actor
 from kubus.runtime.clock import Clock
@@ -53,7 +54,8 @@ async def serve_metrics(actor: Actor, api: ApiClient, checks: HealthChecks) -> N
     listener = await _listen_with_retry(address, actor.log)
     handler = functools.partial(respond, actor, checks)
     if COMPONENT_BY_ROLE[setup.role].is_secure:
-        lazy = LazyListener(listener, functools.partial(_create_secure_server, actor, api, handler))
+        zpages = ZPages(f"kube-{setup.role}", (*HEALTH_PATHS, "/metrics"), config.controllers)
+        lazy = LazyListener(listener, functools.partial(_create_secure_server, actor, api, handler, zpages))
         try:
             await asyncio.Event().wait()
         finally:
@@ -68,11 +70,11 @@ async def serve_metrics(actor: Actor, api: ApiClient, checks: HealthChecks) -> N
 
 
 def _create_secure_server(
-    actor: Actor, api: ApiClient, handler: PathHandler, listener: socket.socket
+    actor: Actor, api: ApiClient, handler: PathHandler, zpages: ZPages, listener: socket.socket
 ) -> StartableServer:
     from kubus.api.monitoring.secure_server import SecureMetricsServer
 
-    return SecureMetricsServer(listener, actor.setup.data_dir / "pki", api, handler, actor.clock, actor.log)
+    return SecureMetricsServer(listener, actor.setup.data_dir / "pki", api, handler, actor.clock, actor.log, zpages)
 
 
 def respond(actor: Actor, checks: HealthChecks, path: str) -> Response | None:

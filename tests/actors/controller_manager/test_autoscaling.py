@@ -30,6 +30,7 @@ from kubus.actors.controller_manager.control_loop.actions import Action, EmitEve
 from kubus.actors.controller_manager.objects.pods import is_ready
 from kubus.actors.controller_manager.objects.scales import RestMapper
 from kubus.actors.controller_manager.workloads.replicaset.controller import ReplicaSetController
+from kubus.api import features
 from kubus.api.config import ClusterConfig, ControllerConfig
 from kubus.api.errors import ApiError, not_found
 from kubus.api.meta import get_condition, rfc3339
@@ -41,6 +42,10 @@ REPLICA_SETS = "replicasets.apps/v1"
 CPU: Object = {
     "type": "Resource",
     "resource": {"name": "cpu", "target": {"type": "Utilization", "averageUtilization": 50}},
+}
+QUEUE: Object = {
+    "type": "External",
+    "external": {"metric": {"name": "queue"}, "target": {"type": "AverageValue", "averageValue": "10"}},
 }
 
 
@@ -153,6 +158,26 @@ def test_highest_proposal_wins_and_missing_metric_blocks_scale_down():
     events = [one for one in decision.actions if isinstance(one, EmitEvent)]
     first = "failed to get queue external metric value: none"
     assert events[-1].message == f"invalid metrics (1 invalid out of 2), first error is: {first}"
+
+
+def test_missing_metric_keeps_its_place_in_the_status():
+    decision = decide(autoscaler(CPU, QUEUE), [running("a")], MetricsUnavailableError("none"), 10_000)
+    assert [metric["type"] for metric in status_of(decision.actions)["currentMetrics"]] == ["", "External"]
+
+
+@features.using(features.FeatureSet.of("1.37"))
+def test_only_a_workload_that_the_autoscaler_scaled_to_zero_is_scaled_up_again():
+    steady = ScalingHistory((TimestampedReplicas(NOW - 400, 1),))
+    idle = decide(autoscaler(QUEUE, least=0), [running("a")], 0, history=steady)
+    assert (size(idle), condition_of(idle, "ScaledToZero")) == (0, ("True", "ScaledToZero"))
+    assert [write.subresource for write in idle.actions] == ["status", "scale"], "a crash must not lose the condition"
+    at_zero = autoscaler(QUEUE, least=0, **status_of(idle.actions))
+    assert condition_of(decide(at_zero, [], 0), "ScaledToZero") == ("True", "ScaledToZero")
+    woken = decide(at_zero, [], 25_000)
+    assert (size(woken), condition_of(woken, "ScaledToZero")) == (3, ("False", "NotScaledToZero"))
+    assert size(decide(autoscaler(QUEUE, least=2, **at_zero["status"]), [], 0)) == 2
+    paused = decide(autoscaler(QUEUE, least=0, **status_of(woken.actions)), [], 25_000)
+    assert (size(paused), condition_of(paused, "ScalingActive")) == (None, ("False", "ScalingDisabled"))
 
 
 def test_missing_metric_is_reported_with_upstream_message():

@@ -1,12 +1,14 @@
 """Admission plugins that control how a Pod's containers are run.
 
 RuntimeClass applies the overhead and scheduling constraints of a Pod's RuntimeClass. AlwaysPullImages (disabled by
-default) stops Pods from using cached images without credentials.
+default) stops Pods from using cached images without credentials. NodeDeclaredFeatureValidator denies a resize that
+the Pod's kubelet would ignore.
 """
 
 from kubus.actors.apiserver.admission.attributes import AdmissionAttributes
 from kubus.actors.apiserver.admission.pod_security.findings import iter_containers
 from kubus.api.meta import Object
+from kubus.api.objects import declared_features
 
 
 def force_image_pulls(spec: Object, old: Object | None) -> None:
@@ -18,6 +20,18 @@ def force_image_pulls(spec: Object, old: Object | None) -> None:
     for volume in spec.get("volumes") or () if old is None else ():
         if volume.get("image"):
             volume["image"]["pullPolicy"] = "Always"
+
+
+def check_node_supports_resize(attrs: AdmissionAttributes, spec: Object, old_spec: Object) -> None:
+    name, required = spec.get("nodeName"), declared_features.required_for_resize(spec, old_spec)
+    if not name or not required:
+        return
+    node = attrs.deps.cache.get_content(b"/registry/nodes/", name)
+    if not node:
+        raise attrs.forbidden(f'node "{name}" not found')
+    declared = (node.get("status") or {}).get("declaredFeatures") or ()
+    if missing := ", ".join(feature for feature in required if feature not in declared):
+        raise attrs.forbidden(f'pod update requires features {missing} which are not available on node "{name}"')
 
 
 RUNTIME_CLASSES_PREFIX = b"/registry/node.k8s.io/runtimeclasses/"

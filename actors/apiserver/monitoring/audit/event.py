@@ -30,6 +30,8 @@ def new_event(audit_id: str, rule: Rule, call: ApiCall, info: RequestInfo, recei
     }
     if call.impersonator is not None:
         event["impersonatedUser"] = call.identity.user_info()
+    if call.impersonation_constraint:
+        event["authenticationMetadata"] = {"impersonationConstraint": call.impersonation_constraint}
     if call.source:
         event["sourceIPs"] = [call.source]
     if call.user_agent:

@@ -103,7 +103,9 @@ async def _proxy_to_kubelet(server: Server, call: ApiCall, target: ProxyTarget, 
     if call.method not in ("GET", "HEAD") and not is_checkpoint:
         raise errors.method_not_allowed()
     try:
-        reply = await server.kubelets.request(target.node, NodeRequest(target.node, path or "/", call.query))
+        reply = await server.kubelets.request(
+            target.node, NodeRequest(target.node, path or "/", call.query, call.accept)
+        )
     except BusError as error:
         raise command.kubelet_error(error, target.node, "") from error
     return ApiResponse(reply.status, reply.body, reply.content_type)

@@ -4,7 +4,7 @@ With OrderedReady (the default), Pods are created from the lowest ordinal up, ea
 They are deleted one at a time from the highest ordinal down. With Parallel, all Pods are handled together. An ordinal
 never has two Pods, because a terminating Pod keeps its name until the kubelet confirms that it has stopped.
 
-A rolling update replaces the highest ordinals first, and stops when maxUnavailable of them are not available. Ordinals
+A rolling update replaces the highest ordinals first, and makes at most maxUnavailable Pods unavailable. Ordinals
 below the partition stay at the current revision.
 
 `replicas` can be 2**31 - 1, so nothing here visits all desired ordinals.
@@ -12,7 +12,7 @@ below the partition stay at the current revision.
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass
-from itertools import chain, groupby
+from itertools import chain, groupby, islice
 from typing import Any
 
 from kubus.actors.controller_manager.control_loop.actions import (
@@ -58,6 +58,7 @@ from kubus.actors.controller_manager.workloads.statefulset.status import (
     is_running_and_available,
     observed_status,
 )
+from kubus.api import features
 from kubus.api.meta import Object
 
 STATEFUL_SETS = "statefulsets.apps"
@@ -179,33 +180,32 @@ class _PodPlanner:
         return steps
 
     def _delete_outdated_pods(self) -> list[Delete]:
-        """Return deletions for Pods of old revisions, from the highest ordinal down.
-
-        Each Pod that is deleted or unavailable uses up one of maxUnavailable, which defaults to 1. If the field is set,
-        unavailable Pods with lower ordinals also keep available Pods from being deleted.
-        """
+        """Return deletions for Pods of old revisions, from the highest ordinal down to the partition."""
         strategy = self._set["spec"].get("updateStrategy") or {}
         if strategy.get("type") == ON_DELETE:
             return []
         rolling = strategy.get("rollingUpdate") or {}
-        given = rolling.get("maxUnavailable")
-        budget = resolve_int_or_percent(given or 1, replicas_of(self._set), round_up=False) or 1
-        spare = budget - len(self._ordinals) + sum(map(self._is_healthy, self._staying.values())) if given else budget
-        lowest, previous = self._ordinals.start + (rolling.get("partition") or 0), self._ordinals.stop
-        deletions: list[Delete] = []
-        for ordinal, pod in self._staying.items():
-            budget -= previous - ordinal - 1  # the ordinals in between have no Pod
-            previous = ordinal
-            if ordinal < lowest or budget <= 0 or len(deletions) >= BURST_WRITES:
+        updated_ordinals = self._ordinals[rolling.get("partition") or 0 :]
+        # Earlier releases honoured the field without the gate, and stored objects keep it.
+        if "maxUnavailable" in rolling or features.enabled("MaxUnavailableStatefulSet"):
+            return self._replace_within_budget(updated_ordinals, rolling.get("maxUnavailable") or 1)
+        for pod in map(self._staying.get, reversed(updated_ordinals)):
+            if pod is not None and self._is_outdated(pod):
+                return [self._delete_pod(pod)]
+            if not self._is_healthy(pod):
                 break
-            is_available = self._is_healthy(pod)
-            if self._is_outdated(pod) and (spare > 0 or not is_available):
-                deletions.append(self._delete_pod(pod))
-                spare -= is_available
-            elif is_available:
-                continue
-            budget -= 1
-        return deletions
+        return []
+
+    def _replace_within_budget(self, updated_ordinals: range, max_unavailable: int | str) -> list[Delete]:
+        """An unavailable Pod is always replaced, because waiting for it could block the rollback of a bad revision."""
+        budget = resolve_int_or_percent(max_unavailable, replicas_of(self._set), round_up=False) or 1
+        spare = budget - len(self._ordinals) + sum(map(self._is_healthy, self._staying.values()))
+        outdated = [
+            pod for ordinal, pod in self._staying.items() if ordinal in updated_ordinals and self._is_outdated(pod)
+        ]
+        replaced = [pod for pod in outdated if not self._is_healthy(pod)]
+        replaced += islice(filter(self._is_healthy, outdated), max(spare, 0))
+        return [self._delete_pod(pod) for pod in replaced[:BURST_WRITES]]
 
     def _is_outdated(self, pod: Pod) -> bool:
         return is_active(pod) and revision_of(pod) != self._update["metadata"]["name"]

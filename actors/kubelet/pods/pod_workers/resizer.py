@@ -10,7 +10,14 @@ from kubus.actors.kubelet.pods.kuberuntime.observed import PodRuntime
 from kubus.actors.kubelet.pods.kuberuntime.terminator import GracePeriod
 from kubus.actors.kubelet.pods.pod_workers.dependencies import WorkerDependencies
 from kubus.actors.kubelet.pods.pod_workers.pod_state import PodState
-from kubus.actors.kubelet.pods.resize import IN_PROGRESS, PENDING, RESIZE_RETRY_DELAY_S, ContainerResize, ResizeState
+from kubus.actors.kubelet.pods.resize import (
+    IN_PROGRESS,
+    PENDING,
+    RESIZE_RETRY_DELAY_S,
+    ContainerResize,
+    ResizeState,
+    resizable_init_containers,
+)
 from kubus.actors.kubelet.runtime.runtime import ContainerRuntimeError, RuntimeUnreachableError
 from kubus.api import features
 
@@ -85,7 +92,7 @@ def resize_event_message(pod: pods.Pod, stage: str, error: str = "") -> str:
 
     `stage` is STARTED, COMPLETED, or the reason why the resize is pending.
     """
-    lists = {"initContainers": pods.sidecars(pod), "containers": pods.containers(pod)}
+    lists = {"initContainers": resizable_init_containers(pod), "containers": pods.containers(pod)}
     details: dict[str, Any] = {
         field: [_desired_resources(item) for item in items] for field, items in lists.items() if items
     }

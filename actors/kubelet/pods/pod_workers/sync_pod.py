@@ -21,6 +21,7 @@ from kubus.actors.kubelet.status.container_status import WaitingReason
 from kubus.actors.kubelet.volumes.claims import ClaimNotReadyError
 from kubus.actors.kubelet.volumes.volumes import VolumeError
 from kubus.api.errors import ApiError
+from kubus.api.meta import go_duration
 from kubus.runtime import cluster_time
 from kubus.runtime.failpoint import trigger_if_armed
 
@@ -202,7 +203,7 @@ class PodSync:
             where = f"{pods.name(self._state.pod)}_{pods.namespace(self._state.pod)}({self._state.uid})"
             status = self._deps.pleg.pod(self._state.uid).newest_instance(name)
             ended = exit_time_s(status, due_s) if status is not None else due_s
-            message = f"back-off {due_s - ended:.0f}s restarting failed container={name} pod={where}"
+            message = f"back-off {go_duration(round(due_s - ended))} restarting failed container={name} pod={where}"
             waiting = WaitingReason("CrashLoopBackOff", message)
             if self.waiting.get(name) != waiting:
                 self.waiting[name] = waiting

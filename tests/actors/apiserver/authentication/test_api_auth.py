@@ -482,15 +482,16 @@ async def test_reviews_return_identity_and_permissions(api):
 async def test_impersonation_is_authorized_by_name(api):
     authorizer = api.server.authorizer
     headers = [(b"impersonate-user", b"system:serviceaccount:default:bob")]
-    assert impersonate(authorizer, api.identity, headers) == Identity(
+    request = Attributes("list", "", "pods")
+    assert impersonate(authorizer, api.identity, headers, request).identity == Identity(
         "system:serviceaccount:default:bob", ("system:serviceaccounts", "system:serviceaccounts:default", AUTHENTICATED)
     )
     for refused in (headers, [(b"impersonate-user", b"x")]):
         with pytest.raises(ApiError, match="cannot impersonate"):
-            impersonate(authorizer, JANE, refused)
+            impersonate(authorizer, JANE, refused, request)
     with pytest.raises(ApiError, match="without a user"):
-        impersonate(authorizer, api.identity, [(b"impersonate-group", b"g")])
-    nobody = impersonate(authorizer, api.identity, [(b"impersonate-user", b"system:anonymous")])
+        impersonate(authorizer, api.identity, [(b"impersonate-group", b"g")], request)
+    nobody = impersonate(authorizer, api.identity, [(b"impersonate-user", b"system:anonymous")], request).identity
     assert (await api.get("/apis", identity=nobody))[0] == 403, (
         "a client that impersonates the anonymous user has authenticated"
     )

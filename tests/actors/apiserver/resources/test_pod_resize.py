@@ -3,6 +3,7 @@
 from typing import Any
 
 from kubus.actors.apiserver.resources.kinds.pods.pod import validate_resize
+from kubus.api import features
 
 
 def spec(requests: dict[str, str], **more: Any) -> dict[str, Any]:
@@ -23,11 +24,13 @@ def test_other_resources_cannot_be_resized() -> None:
     assert paths(spec({"cpu": "1"}), spec({"cpu": "1", "memory": "1"})) == ["spec.containers[0].resources.requests"]
 
 
-def test_only_sidecar_init_containers_can_be_resized() -> None:
+def test_only_sidecar_init_containers_can_be_resized_without_the_gate() -> None:
     def with_init(cpu: str, **more: Any) -> dict[str, Any]:
         return {"initContainers": spec({"cpu": cpu}, **more)["containers"], "restartPolicy": "Always"}
 
-    assert paths(with_init("2"), with_init("1")) == ["spec.initContainers[0].resources"]
+    assert paths(with_init("2"), with_init("1")) == []
+    with features.using(features.FeatureSet.of("1.35")):
+        assert paths(with_init("2"), with_init("1")) == ["spec.initContainers[0].resources"]
     assert paths(with_init("2", restartPolicy="Always"), with_init("1", restartPolicy="Always")) == []
 
 

@@ -98,6 +98,7 @@ def test_a_crash_loop_backs_off_as_documented(tmp_path: Path) -> None:
         assert gaps[:5] == pytest.approx([10, 20, 40, 80, 160], abs=2)
         assert all(gap == pytest.approx(300, abs=2) for gap in gaps[5:])
         assert world.only()["state"]["waiting"]["reason"] == "CrashLoopBackOff"
+        assert world.only()["state"]["waiting"]["message"].startswith("back-off 5m0s restarting")
         assert world.only()["lastState"]["terminated"]["exitCode"] == 1
 
     scenario(tmp_path, play)

@@ -2,8 +2,9 @@
 
 import pytest
 
-from kubus.actors.kubelet.node.debug_endpoints import go_duration, kubelet_configuration
+from kubus.actors.kubelet.node.debug_endpoints import kubelet_configuration
 from kubus.api.config import ClusterConfig, KubeletConfig, NodeConfig, PriorityGrace
+from kubus.api.meta import go_duration
 
 
 @pytest.mark.parametrize(

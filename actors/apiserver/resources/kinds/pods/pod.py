@@ -269,7 +269,8 @@ def _validate_container_resize(container: Object, old: Object, kind: str, path: 
     causes = _validate_resized_resources(after, was, path)
     if container.get("resizePolicy") != old.get("resizePolicy") or after.get("claims") != was.get("claims"):
         causes.append(field.forbidden("spec", "only cpu and memory resources are mutable"))
-    if kind == "initContainers" and container.get("restartPolicy") != "Always" and not semantically_equal(after, was):
+    is_fixed = kind == "initContainers" and not features.enabled("InPlacePodVerticalScalingInitContainers")
+    if is_fixed and container.get("restartPolicy") != "Always" and not semantically_equal(after, was):
         causes.append(field.forbidden(path, "only sidecar init containers can be resized"))
     return causes
 

@@ -27,6 +27,8 @@ class CSIDriverStrategy(Strategy):
         spec.setdefault("attachRequired", True)
         for name in ("podInfoOnMount", "requiresRepublish", "seLinuxMount", "storageCapacity"):
             spec.setdefault(name, False)
+        if features.enabled("VolumeLimitScaling"):
+            spec.setdefault("preventPodSchedulingIfMissing", False)
         spec.setdefault("fsGroupPolicy", "ReadWriteOnceWithFSType")
         if not spec.get("volumeLifecycleModes"):
             spec["volumeLifecycleModes"] = ["Persistent"]

@@ -13,7 +13,7 @@ from kubus.actors.apiserver.resources.kinds.workloads.scaling_rules import (
 from kubus.actors.apiserver.resources.kinds.workloads.workloads import validate_int_or_percent
 from kubus.actors.apiserver.resources.resource import Strategy
 from kubus.actors.apiserver.resources.validation import field
-from kubus.api import names
+from kubus.api import features, names
 from kubus.api.errors import Cause
 from kubus.api.meta import Object
 
@@ -217,8 +217,11 @@ class LimitRangeStrategy(Strategy):
 class HorizontalPodAutoscalerStrategy(StatusSubresourceStrategy):
     """The strategy for autoscaling/v2 HorizontalPodAutoscalers."""
 
-    tracks_generation = False
     counts = ("desiredReplicas",)
+
+    @property
+    def tracks_generation(self) -> bool:  # type: ignore[override]
+        return features.enabled("HPAGeneration")
 
     def default(self, obj: Object) -> None:
         spec = obj.setdefault("spec", {})
@@ -237,8 +240,8 @@ class HorizontalPodAutoscalerStrategy(StatusSubresourceStrategy):
         spec = obj["spec"]
         least, most = spec.get("minReplicas", 1), spec.get("maxReplicas", 0)
         causes = []
-        if least < 1:
-            causes.append(field.invalid("spec.minReplicas", least, "must be greater than or equal to 1"))
+        if least < (lowest := 0 if features.enabled("HPAScaleToZero") else 1):
+            causes.append(field.invalid("spec.minReplicas", least, f"must be greater than or equal to {lowest}"))
         if most < 1:
             causes.append(field.invalid("spec.maxReplicas", most, "must be greater than 0"))
         elif most < least:
@@ -250,6 +253,9 @@ class HorizontalPodAutoscalerStrategy(StatusSubresourceStrategy):
             causes.append(field.invalid("spec.scaleTargetRef.apiVersion", version, "apiVersion must specify API group"))
         for i, metric in enumerate(spec.get("metrics") or ()):
             causes += validate_metric(metric, f"spec.metrics[{i}]")
+        if least == 0 and not any(metric.get("type") in ("Object", "External") for metric in spec.get("metrics") or ()):
+            detail = "must specify at least one Object or External metric to support scaling to zero replicas"
+            causes.append(field.forbidden("spec.metrics", detail))
         for name, rules in (spec.get("behavior") or {}).items():
             causes += validate_scaling_rules(rules, f"spec.behavior.{name}")
         return causes

@@ -16,7 +16,7 @@ from kubus.actors.apiserver.resources.kinds.status_strategy import GenerationStr
 from kubus.actors.apiserver.resources.kinds.storage.storage import set_pvc_defaults
 from kubus.actors.apiserver.resources.resource import Strategy
 from kubus.actors.apiserver.resources.validation import field
-from kubus.api import names, selectors
+from kubus.api import features, names, selectors
 from kubus.api.errors import Cause
 from kubus.api.meta import Object
 
@@ -313,6 +313,8 @@ class StatefulSetStrategy(WorkloadStrategy):
             strategy.setdefault("rollingUpdate", {})
         if strategy["type"] == "RollingUpdate" and "rollingUpdate" in strategy:
             strategy["rollingUpdate"].setdefault("partition", 0)
+            if features.enabled("MaxUnavailableStatefulSet"):
+                strategy["rollingUpdate"].setdefault("maxUnavailable", 1)
         policy = spec.setdefault("persistentVolumeClaimRetentionPolicy", {})
         policy.setdefault("whenDeleted", "Retain")
         policy.setdefault("whenScaled", "Retain")
@@ -350,7 +352,12 @@ class StatefulSetStrategy(WorkloadStrategy):
     def _validate_strategy(strategy: Object, path: str) -> list[Cause]:
         rolling = strategy.get("rollingUpdate")
         if strategy["type"] == "RollingUpdate":
-            return field.non_negative(f"{path}.rollingUpdate.partition", (rolling or {}).get("partition"))
+            causes = field.non_negative(f"{path}.rollingUpdate.partition", (rolling or {}).get("partition"))
+            if (unavailable := (rolling or {}).get("maxUnavailable")) is not None:
+                at = f"{path}.rollingUpdate.maxUnavailable"
+                causes += validate_int_or_percent(unavailable, at, 100)
+                causes += [field.invalid(at, unavailable, "cannot be 0")] if _is_zero_or_unset(unavailable) else []
+            return causes
         if strategy["type"] != "OnDelete":
             return [field.invalid(path, strategy, "must be 'RollingUpdate' or 'OnDelete'")]
         if rolling is None:

@@ -1,0 +1,39 @@
+"""The features that a Node declares in its status, and those that a Pod needs from its Node (KEP-5328).
+
+They keep a Pod away from a kubelet that would ignore a part of its spec, for example during an upgrade. Each feature
+has the name of its feature gate.
+"""
+
+from kubus.api import features
+from kubus.api.meta import Object
+
+GATE = "NodeDeclaredFeatures"
+RESIZE_POD = "InPlacePodLevelResourcesVerticalScaling"
+RESIZE_INIT_CONTAINERS = "InPlacePodVerticalScalingInitContainers"
+RESTART_ALL_CONTAINERS = "RestartAllContainersOnContainerExits"
+
+
+def kubelet_features() -> list[str]:
+    """Return the features that Kubus' kubelet declares, in alphabetical order."""
+    supported = (RESIZE_POD, RESIZE_INIT_CONTAINERS, RESTART_ALL_CONTAINERS) if features.enabled(GATE) else ()
+    return sorted(filter(features.enabled, supported))
+
+
+def required_for_scheduling(spec: Object) -> frozenset[str]:
+    containers = (*(spec.get("initContainers") or ()), *spec["containers"])
+    actions = (rule.get("action") for container in containers for rule in container.get("restartPolicyRules") or ())
+    return frozenset([RESTART_ALL_CONTAINERS] if "RestartAllContainers" in actions and features.enabled(GATE) else ())
+
+
+def required_for_resize(spec: Object, old_spec: Object) -> list[str]:
+    if not features.enabled(GATE):
+        return []
+    required = [RESIZE_POD] if spec.get("resources") != old_spec.get("resources") else []
+    if _init_container_resources(spec) != _init_container_resources(old_spec):
+        required.append(RESIZE_INIT_CONTAINERS)
+    return required
+
+
+def _init_container_resources(spec: Object) -> list[Object]:
+    containers = spec.get("initContainers") or ()
+    return [container.get("resources") or {} for container in containers if container.get("restartPolicy") != "Always"]
