@@ -54,6 +54,7 @@ from kubus.api import features
 from kubus.api.load_balancer import has_load_balancer
 from kubus.api.meta import key_of
 from kubus.api.objects import ingress
+from kubus.api.objects.device_taints import TAINT_RULES
 from kubus.api.objects.node_pools import MACHINE_FINALIZER
 from kubus.runtime.clock import wall_clock_jumps
 from kubus.runtime.workqueue import WorkQueue
@@ -108,7 +109,10 @@ ON_DEMAND_CONTROLLERS = (
     ),
     OnDemandController(
         "kubus.actors.controller_manager.resource_claims.device_taint_eviction:DeviceTaintEvictionController",
-        (ControllerStartTrigger("resourceslices.resource.k8s.io"),),
+        (
+            ControllerStartTrigger("resourceslices.resource.k8s.io"),
+            ControllerStartTrigger(TAINT_RULES, gate="DRADeviceTaintRules"),
+        ),
     ),
     OnDemandController(
         "kubus.actors.controller_manager.volumes.attach_detach.controller:AttachDetachController",
@@ -120,8 +124,7 @@ ON_DEMAND_CONTROLLERS = (
     ),
     OnDemandController(
         "kubus.actors.controller_manager.volumes.unused_claims:UnusedClaimController",
-        (ControllerStartTrigger("persistentvolumeclaims"),),
-        is_supported=lambda config: features.enabled("PersistentVolumeClaimUnusedSinceTime"),
+        (ControllerStartTrigger("persistentvolumeclaims", gate="PersistentVolumeClaimUnusedSinceTime"),),
     ),
     OnDemandController(
         "kubus.actors.controller_manager.volumes.attributes_class:AttributesClassProtectionController",
@@ -150,6 +153,19 @@ ON_DEMAND_CONTROLLERS = (
             ControllerStartTrigger("services", lambda service: key_of(service) == ingress.KEY),
         ),
         is_supported=lambda config: config.may_have_real_proxy,
+    ),
+    OnDemandController(
+        "kubus.actors.controller_manager.auth.certificates.trust_bundle_publisher:TrustBundlePublisher",
+        (),
+        is_configured=lambda config: features.enabled("ClusterTrustBundle"),
+    ),
+    OnDemandController(
+        "kubus.actors.controller_manager.auth.certificates.cleaner:PodCertificateRequestCleaner",
+        (ControllerStartTrigger("podcertificaterequests.certificates.k8s.io", gate="PodCertificateRequest"),),
+    ),
+    OnDemandController(
+        "kubus.actors.controller_manager.storage_migration:StorageVersionMigrator",
+        (ControllerStartTrigger("storageversionmigrations.storagemigration.k8s.io", gate="StorageVersionMigrator"),),
     ),
 )
 

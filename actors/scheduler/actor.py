@@ -35,6 +35,7 @@ from kubus.api.errors import ApiError
 from kubus.api.meta import Object, key_of
 from kubus.api.monitoring.server import READINESS_CHECK, serve_metrics
 from kubus.api.objects.attachments import ATTACHMENTS
+from kubus.api.objects.device_taints import TAINT_RULES, has_taint_rules
 from kubus.api.objects.volume_matching import CLAIMS, CLASSES, VOLUMES, claim_key
 from kubus.bus import BusError
 from kubus.runtime import cluster_time, environment
@@ -123,6 +124,8 @@ class SchedulerActor(Actor):
         self._watch(device_claims.RESOURCE_CLAIMS_RESOURCE, self._on_resource_claim_event)
         self._watch("resourceslices.resource.k8s.io", self._on_resource_slice_event)
         self._watch("deviceclasses.resource.k8s.io", partial(self._forward_to_core, core.device_class_changed))
+        if has_taint_rules():
+            self._watch(TAINT_RULES, self._on_taint_rule_event)
 
         claims = self._watch(CLAIMS, partial(self._on_storage_event, storage.claim_changed))
         claims.on_change(lambda key, old, new: self._claims.changes.notify(CLAIMS, key))
@@ -169,6 +172,12 @@ class SchedulerActor(Actor):
         self.core.device_claims.allocator.pools.on_slice_changed(key, new)
         self.core.on_resource_slices_changed(self.clock.monotonic())
         self._wake.set()
+
+    def _on_taint_rule_event(self, key: str, old: Object | None, new: Object | None) -> None:
+        if old is None or new is None or old["spec"] != new["spec"]:
+            self.core.device_claims.allocator.pools.on_taint_rule_changed(key, new)
+            self.core.on_resource_slices_changed(self.clock.monotonic())
+            self._wake.set()
 
     def _notify_claim_of_volume_change(self, key: str, old: Object | None, new: Object | None) -> None:
         self._claims.changes.notify(VOLUMES, key)

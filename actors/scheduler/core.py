@@ -21,7 +21,7 @@ from kubus.actors.scheduler.claims.lost_node_volumes import LostNodeVolumeTracke
 from kubus.actors.scheduler.claims.pod_devices import CANNOT_ALLOCATE_MESSAGE, ClaimReservation, PodDevices
 from kubus.actors.scheduler.claims.volume_limits import VolumeLimits
 from kubus.actors.scheduler.claims.volume_restrictions import PvcUsageIndex
-from kubus.actors.scheduler.claims.volumes import StorageCache
+from kubus.actors.scheduler.claims.volumes import StorageCache, VolumePlacement
 from kubus.actors.scheduler.decisions import (
     SCHEDULER_ERROR,
     SCHEDULING_GATED,
@@ -241,12 +241,7 @@ class SchedulerCore:
             why = f"0/{count} nodes are available: {count} {volume_restrictions.READ_WRITE_ONCE_POD_CONFLICT_MESSAGE}."
             diagnosis = SchedulingDiagnosis(why, frozenset({volume_restrictions.NAME}))
             return self._try_preemption(key, pod, requirements, diagnosis, now_s, holders)
-        if devices is not None and devices.needs_devices:
-            row = devices.choose_node(
-                self._plans.ranked_nodes(requirements, nominated_node), self.arrays.infos, self._random
-            )
-        else:
-            row = self._plans.choose_best_node(requirements, nominated_node)
+        row = self._choose_node(requirements, nominated_node, placement, devices)
         if row == NO_FEASIBLE_NODE and devices is not None:
             return self._handle_insufficient_devices(key, pod, devices, requirements, now_s)
         if row == NO_FEASIBLE_NODE:
@@ -277,6 +272,20 @@ class SchedulerCore:
             devices.claim_to_create(),
             devices.extended_resource_claim_status(),
         )
+
+    def _choose_node(
+        self, requirements: PodRequirements, nominated_node: str, placement: VolumePlacement, devices: PodDevices | None
+    ) -> int:
+        """Storage scores depend on the Pod's own claims, so they are not part of the cached ranking."""
+        scores = self.volumes.score_nodes(placement)
+        if scores is None and (devices is None or not devices.needs_devices):
+            return self._plans.choose_best_node(requirements, nominated_node)
+        ranked = self._plans.ranked_nodes(requirements, nominated_node)
+        if scores is not None:
+            ranked = iter(sorted(((row, rank + int(scores[row])) for row, rank in ranked), key=lambda node: -node[1]))
+        if devices is not None and devices.needs_devices:
+            return devices.choose_node(ranked, self.arrays.infos, self._random)
+        return next((row for row, _ in ranked), NO_FEASIBLE_NODE)
 
     def _diagnose_failure(
         self, requirements: PodRequirements, claims: list[str], *, is_blocked: bool

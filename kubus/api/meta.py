@@ -113,6 +113,12 @@ def get_condition(conditions: Iterable[ObjectT] | None, kind: str) -> ObjectT | 
     return None
 
 
+def true_conditions(obj: ReadOnlyObject) -> set[str]:
+    """Return the types of an object's conditions whose status is True."""
+    conditions = (obj.get("status") or {}).get("conditions") or ()
+    return {condition.get("type", "") for condition in conditions if condition.get("status") == "True"}
+
+
 def set_condition(
     conditions: list[Object] | None, kind: str, status: str, reason: str, message: str, now: str
 ) -> list[Object]:

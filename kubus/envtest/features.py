@@ -9,7 +9,8 @@ DEFAULT_PLUGINS = frozenset({
     "DefaultIngressClass", "DefaultStorageClass", "DefaultTolerationSeconds", "LimitRanger", "MutatingAdmissionPolicy",
     "MutatingAdmissionWebhook", "NamespaceLifecycle", "PersistentVolumeClaimResize", "PodSecurity", "Priority",
     "ResourceQuota", "RuntimeClass", "ServiceAccount", "StorageObjectInUseProtection", "TaintNodesByCondition",
-    "ValidatingAdmissionPolicy", "ValidatingAdmissionWebhook",
+    "ValidatingAdmissionPolicy", "ValidatingAdmissionWebhook", "ClusterTrustBundleAttest",
+    "NodeDeclaredFeatureValidator",
 })  # fmt: skip
 ALWAYS_ENABLED_PLUGINS = frozenset(
     {"AlwaysAdmit", "CertificateApproval", "CertificateSigning", "CertificateSubjectRestriction", "PodTopologyLabels"}

@@ -2,9 +2,10 @@
 
 import pytest
 
+from kubus.api import features
 from kubus.simulation.cluster import InProcessCluster
 from tests.conformance.pods import Space
-from tests.in_process import spaces_of
+from tests.in_process import StartCluster, spaces_of
 
 
 @pytest.fixture
@@ -17,3 +18,9 @@ def space(in_process_cluster: InProcessCluster) -> Space:
 def whole(space: Space) -> Space:
     """Access to cluster-scoped objects."""
     return Space(space.api, "")
+
+
+@pytest.fixture
+def newest(start_cluster: StartCluster) -> tuple[Space, Space]:
+    """Access to the namespace `default` and the cluster scope, with the newest Kubernetes version and the node w1."""
+    return spaces_of(start_cluster(nodes=1, kubernetes_version=features.VERSIONS[-1]))

@@ -4,20 +4,12 @@ import pytest
 
 from tests.conformance.access import Refused
 from tests.conformance.pods import Space, container, pod
+from tests.control_plane.support import grant
 from tests.in_process import StartCluster, spaces_of
 from tests.in_process_api import InProcessApi
 
-AUTHENTICATION, RBAC = "authentication.k8s.io", "rbac.authorization.k8s.io/v1"
+AUTHENTICATION = "authentication.k8s.io"
 DEPUTY = "system:serviceaccount:default:default"
-
-
-def grant(whole: Space, user: str, verb: str, group: str, resource: str, *names: str) -> None:
-    rule = {"verbs": [verb], "apiGroups": [group], "resources": [resource], "resourceNames": names}
-    name = whole.create(f"{RBAC}/clusterroles", {"metadata": {"generateName": "r-"}, "rules": [rule]})["metadata"][
-        "name"
-    ]
-    binding = {"roleRef": {"kind": "ClusterRole", "name": name}, "subjects": [{"kind": "User", "name": user}]}
-    whole.create(f"{RBAC}/clusterrolebindings", {"metadata": {"name": name}, **binding})
 
 
 def acting_as(space: Space, user: str, token_spec: dict | None = None, **parts: str) -> Space:

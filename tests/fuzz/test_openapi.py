@@ -19,14 +19,17 @@ from kubernetes import config
 from schemathesis.checks import not_a_server_error
 from schemathesis.specs.openapi.checks import response_schema_conformance
 
-from kubus.actors.apiserver.resources.registry import REGISTRY
+from kubus.actors.apiserver.resources.registry import build_registry
+from kubus.api.config import NetworkConfig
 from tests.cluster import SIMULATED_CONFIG, Cluster
 from tests.conftest import brought_up
 from tests.fuzz.target import ANSWER_S, REASONS, check, examples
 
 pytestmark = [pytest.mark.processes, pytest.mark.timeout(1800)]
 
-GROUP_VERSIONS = sorted({f"apis/{r.group}/{r.version}" if r.group else f"api/{r.version}" for r in REGISTRY})
+GROUP_VERSIONS = sorted(
+    {f"apis/{r.group}/{r.version}" if r.group else f"api/{r.version}" for r in build_registry(NetworkConfig())}
+)
 CONTROL_PLANE = SIMULATED_CONFIG[: SIMULATED_CONFIG.index("  w1:")].replace(", scheduler, controller-manager", "")
 # Groups whose objects change what everybody may do: their writes are tried, not done.
 TRIED_ONLY = ("admissionregistration.k8s.io", "flowcontrol.apiserver.k8s.io", "apiregistration.k8s.io")

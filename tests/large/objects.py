@@ -13,8 +13,9 @@ from typing import Any
 import orjson
 
 from kubus.actors.apiserver.resources import schema
-from kubus.actors.apiserver.resources.registry import REGISTRY
+from kubus.actors.apiserver.resources.registry import build_registry
 from kubus.actors.apiserver.resources.resource import GET_LIST_VERBS
+from kubus.api.config import NetworkConfig
 from tests.actors.apiserver.resources.documents import DOCUMENTS
 
 SIZE_BYTES = 1_000_000
@@ -44,7 +45,7 @@ class Place:
 
 def all_places() -> list[Place]:
     """Return the growable fields of all writable kinds."""
-    written = [resource for resource in REGISTRY if resource.verbs != GET_LIST_VERBS]
+    written = [resource for resource in build_registry(NetworkConfig()) if resource.verbs != GET_LIST_VERBS]
     return [place for resource in written for place in places(resource.api_version, resource.kind)]
 
 

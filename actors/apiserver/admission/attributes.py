@@ -32,6 +32,7 @@ class AdmissionAttributes:
     warnings: list[str] = field(default_factory=list)
     annotations: dict[str, str] = field(default_factory=dict)
     size_bytes: int = 0
+    verb: str = ""  # the verb that was authorized, which tells a patch from an update
 
     def forbidden(self, reason: str) -> errors.ApiError:
         """Return a Forbidden error that denies the API request under admission."""

@@ -10,6 +10,7 @@ from kubus.actors.apiserver.admission.attributes import CREATE, DELETE, UPDATE, 
 from kubus.actors.apiserver.admission.dynamic import DynamicAdmission
 from kubus.actors.apiserver.admission.plugins import (
     certificates,
+    claim_status_access,
     device_admin_access,
     limit_ranger,
     namespace_lifecycle,
@@ -39,6 +40,7 @@ _RESOURCES_WITH_PLUGINS = frozenset(
         "namespaces",
         "nodes",
         certificates.CSR_RESOURCE,
+        certificates.TRUST_BUNDLES,
         *device_admin_access.CLAIM_RESOURCES,
         networking.INGRESS_RESOURCE,
         *persistent_volumes.PROTECTION_FINALIZERS,
@@ -122,8 +124,15 @@ async def run_validating_admission(
         priority.check_single_default_class(attrs, obj)
     elif group_resource in device_admin_access.CLAIM_RESOURCES:
         await device_admin_access.check_admin_access(attrs, obj, old)
+    elif group_resource == certificates.TRUST_BUNDLES and "ClusterTrustBundleAttest" not in disabled:
+        certificates.check_trust_bundle(attrs, obj, old)
     elif _must_deny_external_ips(attrs):
         networking.deny_new_external_ips(attrs, obj, old)
+    if old is not None and attrs.subresource == "status":
+        if group_resource == device_admin_access.CLAIMS:
+            await claim_status_access.check_status_access(attrs, obj, old)
+        elif group_resource == certificates.POD_REQUESTS:
+            certificates.check_pod_request_update(attrs, obj, old)
     if OWNER_REFERENCES in attrs.deps.admission.plugins:
         await owner_references.check_permissions(attrs, obj, old)
     if hooks.has_validators(attrs):

@@ -57,6 +57,12 @@ def impersonate(
     raise denials[0]
 
 
+def node_of_pod_token(identity: Identity) -> str:
+    """Return the node that a ServiceAccount's token is bound to, directly or through its Pod, or ""."""
+    nodes = identity.extra.get(NODE_NAME_EXTRA) or []
+    return nodes[0] if len(nodes) == 1 and _service_account(identity.user) else ""
+
+
 def _parse_headers(headers: Iterable[tuple[bytes, bytes]]) -> Identity:
     user = uid = ""
     groups: list[str] = []
@@ -85,8 +91,7 @@ def _constrained_modes(caller: Identity, target: Identity) -> tuple[str, ...]:
         return ()
     if not node:
         return ("serviceaccount",)
-    runs_on_node = _service_account(caller.user) and caller.extra.get(NODE_NAME_EXTRA) == [node]
-    return (ASSOCIATED_NODE, ARBITRARY_NODE) if runs_on_node else (ARBITRARY_NODE,)
+    return (ASSOCIATED_NODE, ARBITRARY_NODE) if node_of_pod_token(caller) == node else (ARBITRARY_NODE,)
 
 
 def _first_denial(

@@ -1,6 +1,7 @@
 """Maps a client certificate to a user. The common name (CN) is the user name, and each organization (O) is a group.
 
-The TLS layer has already verified the chain against the cluster CA. A certificate without a CN has no identity.
+The TLS layer has already verified the chain against the cluster CA. A certificate without a CN has no identity,
+and neither has one with an empty UID or with several.
 """
 
 import hashlib
@@ -9,8 +10,10 @@ from typing import Any
 
 from kubus.actors.apiserver.authentication.identities import authenticated_identity
 from kubus.actors.apiserver.request.call import Identity
+from kubus.api import features
 
 BACKDATE_S = 300  # the cluster's certificates are valid from this long before they are issued
+UID_ATTRIBUTE = "1.3.6.1.4.1.57683.2"  # assigned to Kubernetes
 CREDENTIAL_ID = "authentication.kubernetes.io/credential-id"
 
 
@@ -21,17 +24,19 @@ def identity_from_certificate(certificate: dict[str, Any] | None, der: bytes | N
     """
     if not certificate:
         return None
-    user, groups = "", []
+    user, groups, uids = "", [], []
     for relative_name in certificate.get("subject", ()):
         for attribute, value in relative_name:
             if attribute == "commonName":
                 user = value
             elif attribute == "organizationName":
                 groups.append(value)
-    if not user:
+            elif attribute == UID_ATTRIBUTE and features.enabled("AllowParsingUserUIDFromCertAuth"):
+                uids.append(value)
+    if not user or len(uids) > 1 or "" in uids:
         return None
     extra = {CREDENTIAL_ID: [f"X509SHA256={hashlib.sha256(der).hexdigest()}"]} if der else {}
-    return authenticated_identity(user, groups, "", extra)
+    return authenticated_identity(user, groups, "".join(uids), extra)
 
 
 def issue_time_s(certificate: dict[str, Any] | None) -> float:

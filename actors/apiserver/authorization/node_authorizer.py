@@ -10,6 +10,7 @@ from kubus.actors.apiserver.authorization.rules import Attributes, compile_rules
 from kubus.actors.apiserver.request.call import Identity
 from kubus.actors.apiserver.storage.cache.selection import value_from_field_selector
 from kubus.actors.apiserver.storage.cache.watch_cache import WatchCache
+from kubus.api import features
 
 READ_VERBS = ["get", "list", "watch"]
 
@@ -44,6 +45,7 @@ _STATUS_WRITES = frozenset({"get", "update", "patch"})
 _PV_PREFIX = b"/registry/persistentvolumes/"
 _PVC_PREFIX = b"/registry/persistentvolumeclaims/"
 _NODE_SECRETS = ("nodeStageSecretRef", "nodePublishSecretRef", "nodeExpandSecretRef")
+_POD_CERTIFICATE_REQUESTS_PREFIX = b"/registry/certificates.k8s.io/podcertificaterequests/"
 _RESOURCE_SLICES_PREFIX = b"/registry/resource.k8s.io/resourceslices/"
 _VOLUME_ATTACHMENTS_PREFIX = b"/registry/storage.k8s.io/volumeattachments/"
 
@@ -83,6 +85,8 @@ class NodeAuthorizer:
                 return attrs.verb == "create" or (attrs.verb in _OWN_VERBS and attrs.name in identity.nodes)
             if attrs.resource == "volumeattachments":
                 return attrs.verb == "get" and self._is_attachment_for_node(identity, attrs.name)
+        if (attrs.group, attrs.resource, attrs.subresource) == ("certificates.k8s.io", "podcertificaterequests", ""):
+            return self._allows_pod_certificate_request(identity, attrs)
         if attrs.group == "resource.k8s.io":
             if attrs.resource == "resourceslices":
                 return self._allows_resource_slice(identity, attrs)
@@ -100,6 +104,14 @@ class NodeAuthorizer:
         if attrs.verb in _OWN_VERBS:
             return self._cached_spec(_RESOURCE_SLICES_PREFIX, attrs.name).get("nodeName") in identity.nodes
         return attrs.verb == "create" or _selected_node(attrs) in identity.nodes
+
+    def _allows_pod_certificate_request(self, identity: Identity, attrs: Attributes) -> bool:
+        if not features.enabled("PodCertificateRequest"):
+            return False
+        if attrs.verb == "get":
+            spec = self._cached_spec(_POD_CERTIFICATE_REQUESTS_PREFIX, f"{attrs.namespace}/{attrs.name}")
+            return spec.get("nodeName") in identity.nodes
+        return attrs.verb == "create" or (attrs.verb in _READ_VERB_SET and _selected_node(attrs) in identity.nodes)
 
     def _allows_node(self, identity: Identity, attrs: Attributes) -> bool:
         if attrs.subresource:

@@ -15,7 +15,12 @@ from kubus.api.features import tables
 from kubus.api.meta import Object
 
 _RESTRUCTURED_VERSION = "resource.k8s.io/v1beta1"
-_GROUPS_WITH_NAMED_REPLACEMENT = ("admissionregistration.k8s.io", "storage.k8s.io")
+_GROUPS_WITH_NAMED_REPLACEMENT = (
+    "admissionregistration.k8s.io",
+    "certificates.k8s.io",
+    "storage.k8s.io",
+    "storagemigration.k8s.io",
+)
 _REQUEST_FIELDS = ("name", "firstAvailable")  # those that are not part of `exactly`
 
 Convert = Callable[[Object], Object]

@@ -19,7 +19,10 @@ from kubus.api.features.fields import drop_disabled
 from kubus.api.meta import Object, deep_copy
 
 # Fields that a newer version sets by default, with values that describe the behaviour of the older versions.
-_NEUTRAL_DEFAULTS = (("spec.updateStrategy.rollingUpdate.maxUnavailable", 1),)
+_NEUTRAL_DEFAULTS = (
+    ("spec.updateStrategy.rollingUpdate.maxUnavailable", 1),
+    ("spec.preventPodSchedulingIfMissing", False),
+)
 
 
 def find_losses(objects: Mapping[bytes, bytes], config: ClusterConfig) -> list[str]:

@@ -16,7 +16,14 @@ from kubus.actors.apiserver.resources.columns.cells import AGE_COLUMN, NAME_COLU
 from kubus.actors.apiserver.resources.columns.cluster import NODE_METRICS_COLUMNS, POD_METRICS_COLUMNS
 from kubus.actors.apiserver.resources.columns.pods import POD_COLUMNS
 from kubus.actors.apiserver.resources.kinds import cluster, configuration, event
-from kubus.actors.apiserver.resources.kinds.access import certificates, flow_control, rbac, reviews
+from kubus.actors.apiserver.resources.kinds.access import (
+    certificates,
+    flow_control,
+    pod_certificates,
+    rbac,
+    reviews,
+    trust_bundles,
+)
 from kubus.actors.apiserver.resources.kinds.admission.admission_policy import (
     AdmissionPolicyBindingStrategy,
     MutatingAdmissionPolicyStrategy,
@@ -25,11 +32,13 @@ from kubus.actors.apiserver.resources.kinds.admission.admission_policy import (
 from kubus.actors.apiserver.resources.kinds.admission.webhook_configuration import WebhookConfigurationStrategy
 from kubus.actors.apiserver.resources.kinds.cluster import RuntimeClassStrategy
 from kubus.actors.apiserver.resources.kinds.devices import devices
+from kubus.actors.apiserver.resources.kinds.devices.device_taint_rules import DeviceTaintRuleStrategy
 from kubus.actors.apiserver.resources.kinds.networking import endpoints, networking, service, service_networks
 from kubus.actors.apiserver.resources.kinds.networking.service import ServiceStrategy
 from kubus.actors.apiserver.resources.kinds.networking.service_families import IP_FAMILIES
 from kubus.actors.apiserver.resources.kinds.pods.pod import PodStrategy
 from kubus.actors.apiserver.resources.kinds.storage import csi, storage
+from kubus.actors.apiserver.resources.kinds.storage_migration import StorageVersionMigrationStrategy
 from kubus.actors.apiserver.resources.kinds.workloads import autoscaling, batch, policy
 from kubus.actors.apiserver.resources.kinds.workloads.workloads import (
     ControllerRevisionStrategy,
@@ -93,7 +102,7 @@ _DRA_V1 = "resource.k8s.io/v1"
 _ADMISSION_V1 = "admissionregistration.k8s.io/v1"
 _API_EXTENSIONS_CATEGORY = ("api-extensions",)
 METRICS_GROUP = "metrics.k8s.io"
-_METRICS_VERSION = f"{METRICS_GROUP}/v1beta1"
+_METRICS_VERSIONS = (f"{METRICS_GROUP}/v1", f"{METRICS_GROUP}/v1beta1")
 
 REGISTRY = Registry((
     define_resource("v1", "Binding", "bindings", verbs=CREATE_ONLY_VERBS),
@@ -183,6 +192,13 @@ REGISTRY = Registry((
         subresources=(Subresource("approval", "CertificateSigningRequest", _CERTIFICATES_V1, READ_WRITE_VERBS),),
         strategy=certificates.CertificateSigningRequestStrategy(),
         columns=access_columns.CERTIFICATE_SIGNING_REQUEST_COLUMNS),
+    define_resource(_CERTIFICATES_V1, "ClusterTrustBundle", "clustertrustbundles", namespaced=False,
+        selectable=field_readers("spec.signerName"), strategy=trust_bundles.ClusterTrustBundleStrategy(),
+        columns=access_columns.CLUSTER_TRUST_BUNDLE_COLUMNS),
+    define_resource(_CERTIFICATES_V1, "PodCertificateRequest", "podcertificaterequests", status=True,
+        selectable=field_readers("spec.signerName", "spec.podName", "spec.nodeName"),
+        strategy=pod_certificates.PodCertificateRequestStrategy(),
+        columns=access_columns.POD_CERTIFICATE_REQUEST_COLUMNS),
 
     define_resource(_NETWORKING_V1, "IngressClass", "ingressclasses", namespaced=False,
         strategy=networking.IngressClassStrategy(), columns=network_columns.INGRESS_CLASS_COLUMNS),
@@ -263,6 +279,8 @@ REGISTRY = Registry((
 
     define_resource(_DRA_V1, "DeviceClass", "deviceclasses", namespaced=False, strategy=devices.DeviceClassStrategy(),
         columns=(NAME_COLUMN, AGE_COLUMN)),
+    define_resource(_DRA_V1, "DeviceTaintRule", "devicetaintrules", namespaced=False, status=True,
+        strategy=DeviceTaintRuleStrategy(), columns=storage_columns.DEVICE_TAINT_RULE_COLUMNS),
     define_resource(_DRA_V1, "ResourceClaim", "resourceclaims", status=True, strategy=devices.ResourceClaimStrategy(),
         columns=storage_columns.RESOURCE_CLAIM_COLUMNS),
     define_resource(_DRA_V1, "ResourceClaimTemplate", "resourceclaimtemplates",
@@ -271,10 +289,14 @@ REGISTRY = Registry((
         strategy=devices.ResourceSliceStrategy(), columns=storage_columns.RESOURCE_SLICE_COLUMNS,
         selectable=field_readers("spec.nodeName", "spec.driver")),
 
-    define_resource(
-        _METRICS_VERSION, "NodeMetrics", "nodes", namespaced=False, verbs=GET_LIST_VERBS, columns=NODE_METRICS_COLUMNS
-    ),
-    define_resource(_METRICS_VERSION, "PodMetrics", "pods", verbs=GET_LIST_VERBS, columns=POD_METRICS_COLUMNS),
+    define_resource("storagemigration.k8s.io/v1", "StorageVersionMigration", "storageversionmigrations",
+        namespaced=False, status=True, strategy=StorageVersionMigrationStrategy(),
+        columns=storage_columns.STORAGE_MIGRATION_COLUMNS),
+
+    *(define_resource(version, "NodeMetrics", "nodes", namespaced=False, verbs=GET_LIST_VERBS,
+        columns=NODE_METRICS_COLUMNS) for version in _METRICS_VERSIONS),
+    *(define_resource(version, "PodMetrics", "pods", verbs=GET_LIST_VERBS, columns=POD_METRICS_COLUMNS)
+        for version in _METRICS_VERSIONS),
 ))  # fmt: skip
 
 

@@ -21,6 +21,7 @@ RETURNS_DELETED_OBJECT = frozenset({
     "persistentvolumeclaims", "csidrivers.storage.k8s.io", "csinodes.storage.k8s.io", "storageclasses.storage.k8s.io",
     "volumeattachments.storage.k8s.io", "volumeattributesclasses.storage.k8s.io", "deviceclasses.resource.k8s.io",
     "resourceclaims.resource.k8s.io", "resourceclaimtemplates.resource.k8s.io", "resourceslices.resource.k8s.io",
+    "devicetaintrules.resource.k8s.io",
 })  # fmt: skip
 
 

@@ -29,6 +29,7 @@ from kubus.actors.apiserver.resources.resource import Resource
 from kubus.actors.apiserver.storage.cache.entry import Entry
 from kubus.actors.apiserver.storage.cache.watch_cache import WatchCache
 from kubus.actors.apiserver.storage.client import StateClient
+from kubus.actors.apiserver.storage.encryption.client import EncryptingStateClient
 from kubus.actors.apiserver.storage.extra_writes import (
     MAX_ALLOCATIONS_PER_TXN,
     Allocation,
@@ -205,7 +206,7 @@ class Store:
                 entry = fresh
                 continue
             value, result = await _encode_write(entry, write)
-            if dry_run or (value is not None and result.body == entry.body):
+            if dry_run or (value is not None and result.body == entry.body and not await self._uses_outdated_key(key)):
                 fresh = entry if newest else await self.read(key)
                 if fresh is not None and fresh.revision == entry.revision:
                     return result, value is not None
@@ -222,6 +223,10 @@ class Store:
                 return done, value is not None
             newest = True
         raise errors.conflict(resource.group_resource, name, "the object is being changed too often; try again")
+
+    async def _uses_outdated_key(self, key: bytes) -> bool:
+        """An update without a change still re-encrypts an object. Storage version migration relies on this."""
+        return isinstance(self._state, EncryptingStateClient) and await self._state.uses_outdated_key(key)
 
     async def _wait_for_cache(self, revision: int) -> None:
         """Wait briefly for the watch cache to reach the revision of a successful write. A timeout is ignored."""

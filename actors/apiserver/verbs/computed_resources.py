@@ -71,7 +71,8 @@ async def serve_resource_metrics(server: Server, call: ApiCall, info: RequestInf
     result = (
         _list_pod_metrics(server, stats, info.namespace) if resource.namespaced else _list_node_metrics(server, stats)
     )
-    return respond_to_get_or_list(server, call, info, resource, result)
+    typed = ({"kind": resource.kind, "apiVersion": resource.api_version, **metrics} for metrics in result)
+    return respond_to_get_or_list(server, call, info, resource, typed)
 
 
 def _list_node_metrics(server: Server, stats: Iterable[NodeStat]) -> list[Object]:
@@ -83,7 +84,7 @@ def _list_node_metrics(server: Server, stats: Iterable[NodeStat]) -> list[Object
         if entry is None or stat.cpu_nanos is None:
             continue
         usage = _format_usage(stat.cpu_nanos, stat.memory_bytes)
-        result.append(_build_metrics_object("NodeMetrics", entry.decode()["metadata"], stat) | {"usage": usage})
+        result.append(_build_metrics_object(entry.decode()["metadata"], stat) | {"usage": usage})
     return sorted(result, key=_namespace_and_name)
 
 
@@ -103,14 +104,12 @@ def _build_pod_metrics(metadata: Object, stat: NodeStat, pod: PodStat) -> Object
     containers = [
         {"name": item.name, "usage": _format_usage(item.cpu_nanos, item.memory_bytes)} for item in pod.containers
     ]
-    return _build_metrics_object("PodMetrics", metadata, stat) | {"containers": containers}
+    return _build_metrics_object(metadata, stat) | {"containers": containers}
 
 
-def _build_metrics_object(kind: str, metadata: Object, stat: NodeStat) -> Object:
+def _build_metrics_object(metadata: Object, stat: NodeStat) -> Object:
     kept = {field: metadata[field] for field in ("name", "namespace", "labels") if metadata.get(field)}
     return {
-        "kind": kind,
-        "apiVersion": "metrics.k8s.io/v1beta1",
         "metadata": kept | {"creationTimestamp": rfc3339(stat.time_s)},
         "timestamp": rfc3339(stat.time_s),
         "window": f"{stat.window_s:.3f}s",

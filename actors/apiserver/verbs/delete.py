@@ -18,6 +18,7 @@ from kubus.actors.apiserver.request.offload import offload_if_large
 from kubus.actors.apiserver.request.request_info import RequestInfo, is_true
 from kubus.actors.apiserver.request.server import Server
 from kubus.actors.apiserver.resources.resource import Resource
+from kubus.actors.apiserver.resources.validation import field
 from kubus.actors.apiserver.serializer.decode import decode_delete_options
 from kubus.actors.apiserver.serializer.negotiation import DEFAULT_FORMAT
 from kubus.actors.apiserver.serializer.representation import Representation
@@ -25,6 +26,7 @@ from kubus.actors.apiserver.storage.allocation.allocator import allocation_keys_
 from kubus.actors.apiserver.storage.cache.entry import Entry
 from kubus.actors.apiserver.storage.store import Write
 from kubus.actors.apiserver.verbs.deletion import (
+    UNSAFE_OPTION,
     DeleteOptions,
     check_preconditions,
     mark_for_deletion,
@@ -32,6 +34,7 @@ from kubus.actors.apiserver.verbs.deletion import (
     propagation_warnings,
 )
 from kubus.actors.apiserver.verbs.list import find_page, parse_list_options
+from kubus.actors.apiserver.verbs.unsafe_delete import delete_unreadable_object
 from kubus.actors.apiserver.verbs.write_requests import success_response, write_response
 from kubus.api import errors
 
@@ -40,6 +43,8 @@ COLLECTION_WORKERS = 16  # concurrent deletions per deletecollection request
 
 async def handle_delete(server: Server, call: ApiCall, info: RequestInfo, resource: Resource) -> ApiResponse:
     options = await offload_if_large(len(call.body), read_delete_options, call, info)
+    if options.ignores_read_errors:
+        return await delete_unreadable_object(server, call, info, resource, dry_run=options.dry_run)
     attrs = delete_admission_attributes(server, call, resource, info.namespace, info.name, options)
     entry, stays = await delete_object(server, attrs, options, call=call)
     attrs.warnings.extend(propagation_warnings(resource, options))
@@ -57,6 +62,9 @@ async def handle_delete(server: Server, call: ApiCall, info: RequestInfo, resour
 
 async def handle_delete_collection(server: Server, call: ApiCall, info: RequestInfo, resource: Resource) -> ApiResponse:
     options = await offload_if_large(len(call.body), read_delete_options, call, info)
+    if options.ignores_read_errors:
+        detail = "is not allowed with DELETECOLLECTION, try again after removing the option"
+        raise errors.invalid("DeleteOptions", "", [field.invalid(UNSAFE_OPTION, True, detail)], group="meta.k8s.io")
     selection = parse_list_options(server, info, resource)
     page = await find_page(server, info, resource, selection)
     left = iter(page.entries)
@@ -139,8 +147,7 @@ def read_delete_options(call: ApiCall, info: RequestInfo) -> DeleteOptions:
         given = {"gracePeriodSeconds": parse_int_param("gracePeriodSeconds", query.get("gracePeriodSeconds", ""))}
         if "propagationPolicy" in query:
             given["propagationPolicy"] = query["propagationPolicy"]
-        if "orphanDependents" in query:
-            given["orphanDependents"] = is_true(query["orphanDependents"])
+        given |= {name: is_true(query[name]) for name in ("orphanDependents", UNSAFE_OPTION) if name in query}
     if query.get("dryRun"):
         given.setdefault("dryRun", [query["dryRun"]])
     return parse_delete_options(given)

@@ -9,7 +9,7 @@ from dataclasses import dataclass
 
 from kubus.actors.apiserver.resources.resource import Resource
 from kubus.actors.apiserver.resources.validation import field
-from kubus.api import errors
+from kubus.api import errors, features
 from kubus.api.meta import Object, parse_time, rfc3339
 
 FOREGROUND = "foregroundDeletion"
@@ -19,6 +19,7 @@ MAX_DELETION_TIMESTAMP_S = 253_402_300_799  # 9999-12-31T23:59:59Z, the latest r
 _FINALIZER_BY_POLICY = {"Foreground": FOREGROUND, "Orphan": ORPHAN, "Background": ""}
 # resources that orphan their dependents by default, for backward compatibility
 ORPHAN_BY_DEFAULT_RESOURCES = frozenset({"replicationcontrollers", "jobs.batch"})
+UNSAFE_OPTION = "ignoreStoreReadErrorWithClusterBreakingPotential"
 ORPHANED_PODS_WARNING = (
     "child pods are preserved by default when jobs are deleted; set propagationPolicy=Background to remove them or "
     "set propagationPolicy=Orphan to suppress this warning"
@@ -33,6 +34,7 @@ class DeleteOptions:
     resource_version: str = ""
     dry_run: bool = False
     deletes_dependents: bool = False  # the deprecated `orphanDependents: false`
+    ignores_read_errors: bool = False
 
     def to_dict(self) -> Object:
         """Return the options as a DeleteOptions object for admission."""
@@ -60,6 +62,10 @@ def parse_delete_options(given: Object) -> DeleteOptions:
         causes.append(field.not_supported("propagationPolicy", propagation, sorted(_FINALIZER_BY_POLICY)))
     if any(value != "All" for value in dry_run or ()):
         causes.append(field.not_supported("dryRun", dry_run, ["All"]))
+    is_unsafe = bool(given.get(UNSAFE_OPTION)) and features.enabled("AllowUnsafeMalformedObjectDeletion")
+    for name in ("propagationPolicy", "orphanDependents", "gracePeriodSeconds", "preconditions") if is_unsafe else ():
+        if given.get(name) is not None:
+            causes.append(field.invalid(UNSAFE_OPTION, True, f"cannot be set together with .{name}"))
     if causes:
         raise errors.invalid("DeleteOptions", "", causes, group="meta.k8s.io")
     if orphan is not None:
@@ -72,6 +78,7 @@ def parse_delete_options(given: Object) -> DeleteOptions:
         preconditions.get("resourceVersion", ""),
         bool(dry_run),
         orphan is False,
+        is_unsafe,
     )
 
 

@@ -143,7 +143,7 @@ class ObjectUpdate:
         self._attrs = AdmissionAttributes(
             server, call.identity, resource, info.namespace, info.name, info.subresource, UPDATE, self._dry_run,
             admission_options("PatchOptions" if call.method == "PATCH" else "UpdateOptions", info),
-            annotations=call.annotations,
+            annotations=call.annotations, verb=info.verb,
         )  # fmt: skip
         self._charges: list[QuotaCharge] = []
         self._body_bytes = len(call.body)

@@ -11,6 +11,7 @@ from typing import NamedTuple
 
 from kubus.actors.controller_manager.control_loop.caches import SharedInformers
 from kubus.actors.controller_manager.control_loop.controller import Controller
+from kubus.api import features
 from kubus.api.config import ClusterConfig
 from kubus.api.meta import Object
 
@@ -28,6 +29,7 @@ class ControllerStartTrigger(NamedTuple):
     resource: str
     predicate: Callable[[Object], bool] = _match_any_object
     needs_spec: bool = False  # cache full objects for `predicate`
+    gate: str = ""  # a feature gate without which the trigger is ignored
 
 
 class OnDemandController(NamedTuple):
@@ -43,7 +45,8 @@ async def wait_for_start_trigger(triggers: tuple[ControllerStartTrigger, ...], c
     """Wait until the cluster has an object for which an on-demand controller is needed."""
     seen = asyncio.Event()
     for trigger in triggers:
-        _watch_trigger(caches, trigger, seen)
+        if not trigger.gate or features.enabled(trigger.gate):
+            _watch_trigger(caches, trigger, seen)
     await seen.wait()
 
 

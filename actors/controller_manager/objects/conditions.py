@@ -7,11 +7,24 @@ converged object causes no write.
 from typing import Any
 
 from kubus.api import meta
+from kubus.runtime.objects import Object, ReadOnlyObject
 
 
 def set_condition(status: dict[str, Any], type_: str, value: str, reason: str, message: str, now: float) -> None:
     conditions = status.get("conditions")
     status["conditions"] = meta.set_condition(conditions, type_, value, reason, message, meta.rfc3339(now))
+
+
+def with_observed_condition(
+    obj: ReadOnlyObject, type_: str, value: str, reason: str, message: str, now: float
+) -> Object:
+    """Return a copy of an object's status with a metav1.Condition, which has a message and the object's generation."""
+    status = dict(obj.get("status") or {})
+    set_condition(status, type_, value, reason, message, now)
+    condition = next(entry for entry in status["conditions"] if entry["type"] == type_)
+    condition["message"] = message
+    set_or_remove_field(condition, "observedGeneration", obj["metadata"].get("generation", 0))
+    return status
 
 
 def remove_condition(status: dict[str, Any], type_: str) -> None:

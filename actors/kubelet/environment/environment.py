@@ -27,7 +27,7 @@ _RESOURCE_BY_KEY_REF_FIELD = {"configMapKeyRef": "configmaps", "secretKeyRef": "
 
 @dataclass(frozen=True, slots=True)
 class PodEnvironment:
-    """The data, apart from the Pod object, from which a container's environment variables are computed."""
+    """The data, apart from the Pod object, from which environment variables and projected files are computed."""
 
     lookup: ObjectLookup
     services: Sequence[dict[str, Any]] = ()  # those in the Pod's namespace, and default/kubernetes
@@ -35,6 +35,9 @@ class PodEnvironment:
     host_ips: Sequence[str] = ()
     allocatable: Mapping[str, str] | None = None
     env_file: env_files.ReadEnvFile = lambda volume, path: None  # by default, every env file is missing
+    trust_bundles: Sequence[dict[str, Any]] | None = None  # None if the feature is off or unused
+    # Returns the key and the chain of a podCertificate source. None if the feature is off.
+    certificate: Callable[[dict[str, Any]], tuple[bytes, bytes]] | None = None
 
 
 def environment(pod: pods.Pod, container: pods.ContainerDict, sources: PodEnvironment) -> list[tuple[str, str]]:

@@ -1,4 +1,4 @@
-"""A cache of the ConfigMaps, Secrets and PVCs that this node's Pods reference.
+"""A cache of the ConfigMaps, Secrets, PVCs and ClusterTrustBundles that this node's Pods reference.
 
 A kubelet is only authorized to read the objects that its Pods reference, so each object has its own watch. The watch is
 shared between Pods and stops when the last one releases it.
@@ -15,6 +15,8 @@ from kubus.runtime.informer import Informer
 WATCH_BATCH_SIZE = 100  # watches to start before yielding to the event loop; takes a few milliseconds
 
 ObjectReference = tuple[str, str, str]  # (kind, namespace, name)
+# Pods select bundles by label, and every kubelet may read all of them, so they share one watch.
+ALL_TRUST_BUNDLES: ObjectReference = ("clustertrustbundles.certificates.k8s.io", "", "")
 
 
 class _ObjectWatch:
@@ -55,6 +57,10 @@ class ObjectCache:
         watched = self._watched.get((kind, namespace, name))
         return watched.informer.get(f"{namespace}/{name}") if watched else None
 
+    def trust_bundles(self) -> list[dict[str, Any]] | None:
+        watched = self._watched.get(ALL_TRUST_BUNDLES)
+        return list(watched.informer.list()) if watched else None
+
     def __len__(self) -> int:
         return len(self._watched)
 
@@ -62,7 +68,8 @@ class ObjectCache:
         watched = self._watched.get(reference)
         if watched is None:
             kind, namespace, name = reference
-            source = self._api.source(kind, namespace, field_selector=f"metadata.name={name}")
+            selector = "" if reference == ALL_TRUST_BUNDLES else f"metadata.name={name}"
+            source = self._api.source(kind, namespace, field_selector=selector)
             informer = Informer(source, name=f"{kind}/{namespace}/{name}", log=self._log, clock=self._clock)
             watched = _ObjectWatch(informer, self._spawn(informer.run(), informer.name))
             informer.on_change(lambda key, old, new: self._notify_referencing_pods(watched))

@@ -13,7 +13,8 @@ from kubus.actors.kubelet.environment.environment import PodEnvironment
 from kubus.actors.kubelet.environment.files import UNKNOWN_POD, Environment, PodFileManager
 from kubus.actors.kubelet.environment.hosts import hosts_file, pod_dns_config
 from kubus.actors.kubelet.environment.name_servers import NameServers
-from kubus.actors.kubelet.environment.objects import ObjectCache
+from kubus.actors.kubelet.environment.objects import ALL_TRUST_BUNDLES, ObjectCache
+from kubus.actors.kubelet.environment.pod_certificates import PodCertificates
 from kubus.actors.kubelet.environment.tokens import TokenCache
 from kubus.actors.kubelet.environment.user_ids import UidRangeAllocator
 from kubus.actors.kubelet.logs.rotation import log_files
@@ -27,6 +28,7 @@ from kubus.actors.kubelet.volumes.cluster_keys import ClusterKeyMasker
 from kubus.actors.kubelet.volumes.csi.csi_volume import is_resize_pending
 from kubus.actors.kubelet.volumes.image_volumes import ImageVolumes
 from kubus.actors.kubelet.volumes.volumes import VolumeError, Volumes
+from kubus.api import features
 from kubus.api.cluster_dns import DNS_SERVICE_KEY as DNS_SERVICE
 from kubus.api.errors import ApiError
 from kubus.bus import BusError
@@ -60,11 +62,12 @@ class PodFiles(PodFileManager):
         log: Any,
         name_servers: NameServers = NameServers(),  # noqa: B008 - immutable
         keys: ClusterKeyMasker | None = None,
+        certificates: PodCertificates | None = None,
     ):
         self._paths, self._objects, self._tokens, self._services = paths, objects, tokens, services
         self._claims, self._csi, self._node_devices = claims, csi, node_devices
         self._domain, self._host_ips, self._allocatable = domain, host_ips, allocatable
-        self._name_servers = name_servers
+        self._name_servers, self._certificates = name_servers, certificates
         self._volumes = Volumes(paths, claims.location, log, keys)
         self._image_volumes = ImageVolumes(driver, paths)
         self._logs = SystemLogs(paths.logs)
@@ -79,7 +82,12 @@ class PodFiles(PodFileManager):
             | set(self._claims.referenced_pvcs(pod))
         )
         references |= {("secrets", item["name"]) for item in pod["spec"].get("imagePullSecrets") or ()}
-        await self._objects.acquire(pods.uid(pod), ((kind, namespace, name) for kind, name in references))
+        watched = [(kind, namespace, name) for kind, name in references]
+        if content.projected_sources(pod, "clusterTrustBundle") and features.enabled("ClusterTrustBundleProjection"):
+            watched.append(ALL_TRUST_BUNDLES)
+        await self._objects.acquire(pods.uid(pod), watched)
+        if self._certificates is not None:
+            await self._certificates.acquire(pod, content.projected_sources(pod, "podCertificate"))
         try:
             await self._tokens.acquire(pod, content.token_sources(pod))
         except (ApiError, BusError):
@@ -123,6 +131,7 @@ class PodFiles(PodFileManager):
     async def _prepare_volumes(self, pod: pods.Pod) -> Sequence[VolumeError]:
         """Set up a Pod's volumes. A thread is used for large objects and for PVCs, which may need a recursive chown."""
         is_slow = bool(claim_volumes(pod)) or self._has_large_data(pod, content.referenced_objects(pod))
+        is_slow = is_slow or is_large_data(*self._objects.trust_bundles() or ())
         token = functools.partial(self._tokens.get, pod)
         return await run_in_thread_if(is_slow, self._volumes.prepare, pod, self._pod_environment(pod, ()), token)
 
@@ -133,7 +142,9 @@ class PodFiles(PodFileManager):
 
     def next_refresh_time_s(self, pod: pods.Pod) -> float | None:
         tokens = content.token_sources(pods.without_unused_volumes(pod))
-        times = (self._tokens.next_refresh_time_s(pod, tokens), self._csi.next_refresh_time_s(pods.uid(pod)))
+        times = [self._tokens.next_refresh_time_s(pod, tokens), self._csi.next_refresh_time_s(pods.uid(pod))]
+        if self._certificates is not None:
+            times.append(self._certificates.next_refresh_time_s(pods.uid(pod)))
         return min((at_s for at_s in times if at_s is not None), default=None)
 
     async def environment(self, pod: pods.Pod, container: pods.ContainerDict, pod_ips: Sequence[str]) -> Environment:
@@ -196,6 +207,8 @@ class PodFiles(PodFileManager):
         await self._csi.unmount(uid)
         self._objects.release(uid)
         self._tokens.release(uid)
+        if self._certificates is not None:
+            self._certificates.release(uid)
         self._claims.release(uid)
         await self._image_volumes.release(uid)
         await self._volumes.remove(uid)
@@ -253,6 +266,8 @@ class PodFiles(PodFileManager):
             host_ips=self._host_ips,
             allocatable=self._allocatable(),
             env_file=functools.partial(self._volumes.read_env_file, pod),
+            trust_bundles=self._objects.trust_bundles(),
+            certificate=functools.partial(self._certificates.get, pod) if self._certificates else None,
         )
 
     def _create_hosts_file_mount(self, pod: pods.Pod, pod_ips: Sequence[str]) -> Mount:

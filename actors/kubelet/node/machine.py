@@ -15,6 +15,7 @@ from kubus.api.config import KubeletConfig
 from kubus.api.machine.own_address import ipv6_on_same_interface, own_address
 from kubus.api.quantity import format_quantity
 from kubus.node.machine import read_text_or_empty
+from kubus.runtime.system.user_namespace import is_in_user_namespace
 
 ARCHITECTURES = {"x86_64": "amd64", "AMD64": "amd64", "aarch64": "arm64", "arm64": "arm64", "armv7l": "arm"}
 APPARMOR_ENABLED_PATH = Path("/sys/module/apparmor/parameters/enabled")
@@ -39,6 +40,7 @@ def detect_machine(
         addresses=node_addresses(address, dual_stack=dual_stack),
         info=system_info(),
         swap_bytes=psutil.swap_memory().total,
+        is_in_user_namespace=is_in_user_namespace(),
         os=platform.system().lower(),
         arch=ARCHITECTURES.get(platform.machine(), platform.machine()),
     )

@@ -47,6 +47,7 @@ class Machine:
     addresses: list[str] = field(default_factory=list)  # changes in place when the machine gets a new address
     info: Mapping[str, str] = field(default_factory=dict)  # nodeInfo fields, such as kernelVersion
     swap_bytes: int = 0
+    is_in_user_namespace: bool = False
     os: str = "linux"
     arch: str = "amd64"
 
@@ -133,6 +134,11 @@ def node_status(name: str, machine: Machine, observed: NodeObservation, previous
             "operatingSystem": machine.os,
             "architecture": machine.arch,
             **({"swap": {"capacity": machine.swap_bytes}} if machine.swap_bytes else {}),
+            **(
+                {"runningInUserNamespace": machine.is_in_user_namespace}
+                if features.enabled("NodeReportsUserNamespace")
+                else {}
+            ),
         },
         "volumesInUse": list(observed.volumes_in_use) or None,
         "images": [

@@ -17,6 +17,7 @@ from kubus.actors.kubelet.devices.pod_claims import PodClaims
 from kubus.actors.kubelet.environment.files import PodFileManager
 from kubus.actors.kubelet.environment.name_servers import cluster_domain_of, name_servers
 from kubus.actors.kubelet.environment.objects import ObjectCache
+from kubus.actors.kubelet.environment.pod_certificates import PodCertificates
 from kubus.actors.kubelet.environment.pod_files import PodFiles
 from kubus.actors.kubelet.environment.tokens import TokenCache
 from kubus.actors.kubelet.eviction.eviction import MONITORING_INTERVAL_S, EvictionManager
@@ -69,6 +70,7 @@ from kubus.actors.kubelet.volumes.csi.attachments import VolumeAttachmentWaiter
 from kubus.actors.kubelet.volumes.csi.csi_node import CsiNode
 from kubus.actors.kubelet.volumes.store import VolumeStore
 from kubus.actors.kubelet.volumes.volume_metrics import VolumeMetrics
+from kubus.api import features
 from kubus.api.client.events import EventRecorder
 from kubus.api.config import SHUTDOWN_SLACK_S, SYSTEM_CRITICAL, KubeletConfig, PriorityGrace
 from kubus.api.monitoring.targets import format_node_targets
@@ -367,11 +369,15 @@ class NodeKubelet:
         claims = PvcResolver(shared.api, objects.get, node, others, self._on_referenced_objects_changed, self._paths)
         tokens = TokenCache(shared.api, shared.clock, shared.log)
         self._csi = self._create_csi_volumes(tokens)
+        certificates = PodCertificates(
+            self.name, shared.api, shared.spawn, self._on_referenced_objects_changed, shared.log, shared.clock
+        )
         return PodFiles(
             self._paths, objects, claims, tokens, shared.services,
             cluster_domain_of(shared.cluster, shared.config), self._machine.addresses, lambda: free, self.driver,
             self._csi, self._create_devices(), shared.log,
             name_servers(shared.cluster, self.name, shared.config), self._create_cluster_key_masker(),
+            certificates if features.enabled("PodCertificateRequest") else None,
         )  # fmt: skip
 
     def _create_devices(self) -> NodeDevices:

@@ -2,7 +2,7 @@
 
 from pathlib import Path
 
-from kubus.actors.kubelet.stats.usage import BlockIo, CgroupDetails, Usage
+from kubus.actors.kubelet.stats.usage import BlockIo, CgroupDetails, Pressure, Usage
 from kubus.node.machine import CGROUP_ROOT, read_text_or_empty
 
 NS_PER_US = 1000
@@ -68,6 +68,14 @@ class CgroupReader:
             io={_device_path(number): counters for number, counters in io.items()},
         )
 
+    def pressure(self, cgroup: str) -> Pressure:
+        """Return nothing with cgroup v1, or if the kernel does not track pressure."""
+        directory = self._root / cgroup.lstrip("/")
+        texts = {
+            resource: read_text_or_empty(directory / f"{resource}.pressure") for resource in ("cpu", "memory", "io")
+        }
+        return {resource: dict(map(_parse_stalls, text.splitlines())) for resource, text in texts.items() if text}
+
     def _read_v1(self, path: str) -> Usage:
         memory = self._root / "memory" / path
         stat = _read_stat_file(memory / "memory.stat")
@@ -98,6 +106,13 @@ class CgroupReader:
             cache_bytes=stat.get("file", 0),
             swap_bytes=_read_int(path / "memory.swap.current") if (path / "memory.swap.current").exists() else 0,
         )
+
+
+def _parse_stalls(line: str) -> tuple[str, dict[str, float]]:
+    """Parse a line such as `some avg10=0.12 avg60=0.05 avg300=0.01 total=4096`."""
+    extent, *words = line.split()
+    pairs = (word.split("=") for word in words)
+    return extent, {name: int(value) if name == "total" else float(value) for name, value in pairs}
 
 
 def _read_int(path: Path) -> int:

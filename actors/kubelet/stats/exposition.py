@@ -72,6 +72,7 @@ def cadvisor_metrics(sample: UsageSample, details: Mapping[str, CgroupDetails] |
          [(_cadvisor_labels(pod, item), item.started_ns / NS_PER_S) for pod in sample.pods for item in pod.containers]),
         *_cgroup_detail_metrics(sample, details or {}),
         *_network_metrics(sample),
+        *_pressure_metrics(sample),
         ("machine_cpu_cores", "gauge", "Number of logical CPU cores.", [({}, sample.node.cpus)]),
         ("machine_memory_bytes", "gauge", "Amount of memory installed on the machine.",
          [({}, sample.node.capacity_bytes)]),
@@ -113,6 +114,24 @@ def _cgroup_detail_metrics(
     ):
         lines = [(labels, getattr(io, field)) for labels, io in devices]
         yield f"container_fs_{name}", "counter", f"Cumulative count of {text}", lines
+
+
+def _pressure_metrics(sample: UsageSample) -> Iterable[tuple[str, str, str, list[MetricSample]]]:
+    labels = {"": _cadvisor_labels(None, None)} | {pod.uid: _cadvisor_labels(pod, None) for pod in sample.pods}
+    labels |= {item.id: _cadvisor_labels(pod, item) for pod in sample.pods for item in pod.containers}
+    series: dict[tuple[str, str], list[MetricSample]] = {}
+    for key, pressure in sample.pressure.items():
+        for resource, stalls in pressure.items():
+            for extent, values in stalls.items():
+                series.setdefault((resource, extent), []).append((labels[key], values["total"] / 1e6))
+    for (resource, extent), lines in series.items():
+        state, tasks = ("stalled", "all") if extent == "full" else ("waiting", "some")
+        yield (
+            f"container_pressure_{resource}_{state}_seconds_total",
+            "counter",
+            f"Time in which {tasks} tasks waited for {resource}.",
+            lines,
+        )
 
 
 def _network_metrics(sample: UsageSample) -> Iterable[tuple[str, str, str, list[MetricSample]]]:

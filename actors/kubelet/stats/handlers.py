@@ -45,14 +45,14 @@ class StatsHandlers:
         sampler = self._samplers[node]
         is_short = parse_qs(query).get("only_cpu_and_memory") == ["true"]
         sample = sampler.sample() if is_short else await sampler.sample_with_disk_usage()
-        return NodeReply(200, JSON, orjson.dumps(build_summary(node, sample)))
+        return NodeReply(200, JSON, orjson.dumps(build_summary(node, sampler.with_pressure(sample))))
 
     def _serve_resource_metrics(self, node: str, query: str) -> NodeReply:
         return NodeReply(200, CONTENT_TYPE, resource_metrics(self._samplers[node].sample()).encode())
 
     def _serve_cadvisor_metrics(self, node: str, query: str) -> NodeReply:
         sampler = self._samplers[node]
-        sample = sampler.sample()
+        sample = sampler.with_pressure(sampler.sample())
         return NodeReply(200, CONTENT_TYPE, cadvisor_metrics(sample, sampler.details(sample)).encode())
 
     async def stats(self, request: StatsRequest, context: Context) -> StatsReply:

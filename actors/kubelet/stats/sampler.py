@@ -26,12 +26,14 @@ from kubus.actors.kubelet.stats.usage import (
     InterfaceStats,
     NodeUsage,
     PodUsage,
+    Pressure,
     Usage,
     UsageSample,
     cpu_counters,
     cpu_rates_between,
 )
 from kubus.actors.kubelet.volumes.space import file_system_usage
+from kubus.api import features
 from kubus.api.quantity import bytes_of, cpu_millis
 from kubus.runtime.clock import Clock
 
@@ -53,6 +55,9 @@ class UsageReader(Protocol):
 
     def details(self, pod: PodUsage, container: ContainerUsage) -> CgroupDetails | None:
         """Return a container's limits, throttling and block I/O, or None if it has no cgroup."""
+
+    def pressure(self, sample: UsageSample) -> dict[str, Pressure]:
+        """Return the pressure stall information, with the same keys as the sample's rates."""
 
 
 class KernelUsageReader:
@@ -91,6 +96,13 @@ class KernelUsageReader:
 
     def details(self, pod: PodUsage, container: ContainerUsage) -> CgroupDetails:
         return self._cgroups.details(self._cgroup_of(pod.uid, container.id))
+
+    def pressure(self, sample: UsageSample) -> dict[str, Pressure]:
+        if not self._cgroups.unified:
+            return {}
+        cgroups = {"": "/"} | {pod.uid: self._cgroup_of(pod.uid) for pod in sample.pods}
+        cgroups |= {item.id: self._cgroup_of(pod.uid, item.id) for pod in sample.pods for item in pod.containers}
+        return {key: self._cgroups.pressure(cgroup) for key, cgroup in cgroups.items()}
 
 
 class SimulatedUsageReader:
@@ -132,6 +144,9 @@ class SimulatedUsageReader:
 
     def details(self, pod: PodUsage, container: ContainerUsage) -> CgroupDetails | None:
         return None
+
+    def pressure(self, sample: UsageSample) -> dict[str, Pressure]:
+        return {}
 
 
 def max_simulated_usage(node_pods: Iterable[pods.Pod], capacity_bytes: int) -> NodeUsage:
@@ -198,6 +213,10 @@ class UsageSampler:
         """Return each container's cgroup limits, CPU throttling and block I/O counters, by container ID."""
         read = ((item.id, self._reader.details(pod, item)) for pod in sample.pods for item in pod.containers)
         return {container: details for container, details in read if details is not None}
+
+    def with_pressure(self, sample: UsageSample) -> UsageSample:
+        """Add pressure stall information, which the periodic samples do not need."""
+        return replace(sample, pressure=self._reader.pressure(sample)) if features.enabled("KubeletPSI") else sample
 
     async def sample_with_disk_usage(self) -> UsageSample:
         """Return a recent sample that includes each Pod's disk usage."""

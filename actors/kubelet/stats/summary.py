@@ -9,6 +9,7 @@ from kubus.actors.kubelet.stats.usage import (
     DiskUsage,
     InterfaceStats,
     PodUsage,
+    Pressure,
     Usage,
     UsageSample,
 )
@@ -22,7 +23,7 @@ def build_summary(node: str, sample: UsageSample) -> dict[str, Any]:
     whole = sample.node
     memory = _memory_stats(whole.usage, now) | {"availableBytes": whole.available_bytes}
     disk = _filesystem_stats(whole.disk, now)
-    return {
+    summary: dict[str, Any] = {
         "node": {
             "nodeName": node,
             "startTime": whole.booted or None,
@@ -35,6 +36,17 @@ def build_summary(node: str, sample: UsageSample) -> dict[str, Any]:
         },
         "pods": [_pod_stats(pod, sample, now) for pod in sample.pods],
     }
+    _add_pressure(summary["node"], sample.pressure.get("", {}), now)
+    for pod, pod_stats in zip(sample.pods, summary["pods"], strict=True):
+        _add_pressure(pod_stats, sample.pressure.get(pod.uid, {}), now)
+        for container, stats in zip(pod.containers, pod_stats["containers"], strict=True):
+            _add_pressure(stats, sample.pressure.get(container.id, {}), now)
+    return summary
+
+
+def _add_pressure(stats: dict[str, Any], pressure: Pressure, now: str) -> None:
+    for resource, stalls in pressure.items():
+        stats.setdefault(resource, {"time": now})["psi"] = stalls
 
 
 def _pod_stats(pod: PodUsage, sample: UsageSample, now: str) -> dict[str, Any]:

@@ -7,6 +7,8 @@ from typing import NamedTuple
 from kubus.actors.kubelet.volumes.space import FileSystemUsage
 
 NS_PER_S = 1_000_000_000
+# Pressure stall information: resource -> "some" or "full" -> the averages in percent, and the total in microseconds.
+Pressure = Mapping[str, Mapping[str, Mapping[str, float]]]
 
 
 @dataclass(frozen=True, slots=True)
@@ -134,6 +136,7 @@ class UsageSample:
     pods: tuple[PodUsage, ...] = ()
     window_s: float = 0.0  # the window of the rates; 0 for the first sample
     rates: Mapping[str, int] = field(default_factory=dict)  # the key of the node is ""
+    pressure: Mapping[str, Pressure] = field(default_factory=dict)  # with the same keys
 
 
 def cpu_counters(sample: UsageSample) -> dict[str, int]:

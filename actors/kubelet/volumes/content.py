@@ -3,16 +3,18 @@
 A missing object or key raises `ConfigError`, unless it is optional.
 """
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
 from kubus.actors.kubelet.environment.downward import ConfigError, field_ref_value, resource_field_value
 from kubus.actors.kubelet.environment.environment import PodEnvironment, decoded_data, find_referenced_object
 from kubus.actors.kubelet.pods import pod as pods
+from kubus.api import selectors
+from kubus.api.pem import normalized_certificates
 
 DEFAULT_MODE = 0o644
-RESTRICTED_TOKEN_MODE = 0o600  # the token's mode if the Pod has an fsGroup or a single runAsUser
+RESTRICTED_TOKEN_MODE = 0o600  # the mode of tokens and certificates if the Pod has an fsGroup or a single runAsUser
 
 
 @dataclass(frozen=True, slots=True)
@@ -69,14 +71,18 @@ def referenced_objects(pod: pods.Pod) -> set[tuple[str, str]]:
     return found
 
 
-def token_sources(pod: pods.Pod) -> list[dict[str, Any]]:
-    """Return every serviceAccountToken source of the pod's volumes."""
+def projected_sources(pod: pods.Pod, kind: str) -> list[dict[str, Any]]:
+    """Return the sources of one kind, such as serviceAccountToken, from all projected volumes of a Pod."""
     return [
-        projection["serviceAccountToken"]
+        projection[kind]
         for volume in pod["spec"].get("volumes") or ()
         for projection in (volume.get("projected") or {}).get("sources") or ()
-        if projection.get("serviceAccountToken")
+        if projection.get(kind)
     ]
+
+
+def token_sources(pod: pods.Pod) -> list[dict[str, Any]]:
+    return projected_sources(pod, "serviceAccountToken")
 
 
 def _with_secret_name_as_name(field: str, source: dict[str, Any]) -> dict[str, Any]:
@@ -91,11 +97,39 @@ def _source_files(
         return _object_files(_RESOURCE_BY_SOURCE_TYPE[kind], part, mode, sources)
     if kind == "downwardAPI":
         return _downward_files(pod, part, mode, sources)
+    user = common_run_as_user(pod)
+    if user is not None or (pod["spec"].get("securityContext") or {}).get("fsGroup") is not None:
+        mode = RESTRICTED_TOKEN_MODE
+    return {path: VolumeFile(data, mode, user) for path, data in _credentials(kind, part, sources, tokens).items()}
+
+
+def _credentials(kind: str, part: dict[str, Any], sources: PodEnvironment, tokens: Tokens) -> dict[str, bytes]:
     if kind == "serviceAccountToken":
-        shared, user = (pod["spec"].get("securityContext") or {}).get("fsGroup") is not None, common_run_as_user(pod)
-        is_restricted = shared or user is not None
-        return {part["path"]: VolumeFile(tokens(part).encode(), RESTRICTED_TOKEN_MODE if is_restricted else mode, user)}
+        return {part["path"]: tokens(part).encode()}
+    if kind == "clusterTrustBundle" and sources.trust_bundles is not None:
+        return {part["path"]: _trust_anchors(part, sources.trust_bundles)}
+    if kind == "podCertificate" and sources.certificate is not None:
+        key, chain = sources.certificate(part)
+        by_field = {"credentialBundlePath": key + chain, "keyPath": key, "certificateChainPath": chain}
+        return {part[field]: data for field, data in by_field.items() if part.get(field)}
     raise ConfigError(f"projected volume source {kind} is not supported")
+
+
+def _trust_anchors(part: dict[str, Any], bundles: Sequence[dict[str, Any]]) -> bytes:
+    """Return the distinct certificates of the selected bundles. A missing label selector selects none."""
+    if "name" in part:
+        selected = [bundle for bundle in bundles if bundle["metadata"]["name"] == part["name"]]
+        missing = f'while getting ClusterTrustBundle: clustertrustbundle.certificates.k8s.io "{part["name"]}" not found'
+    else:
+        selector = selectors.from_label_selector(part.get("labelSelector"))
+        of_signer = (bundle for bundle in bundles if bundle["spec"].get("signerName") == part["signerName"])
+        selected = [bundle for bundle in of_signer if selector.matches(bundle["metadata"].get("labels"))]
+        missing = "combination of signerName and labelSelector matched zero ClusterTrustBundles"
+    if not selected and not part.get("optional"):
+        raise ConfigError(missing)
+    return b"".join(
+        sorted({pem for bundle in selected for pem in normalized_certificates(bundle["spec"]["trustBundle"])})
+    )
 
 
 def common_run_as_user(pod: pods.Pod) -> int | None:

@@ -9,12 +9,14 @@ The volume or node that is chosen for a PVC is kept in memory until the binding 
 claimRef or the PVC's annotation records it. Other Pods that use the PVC follow that choice.
 """
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
 from typing import NamedTuple
 
 import numpy as np
 
 from kubus.actors.scheduler.cache.arrays import NodeArrays
+from kubus.actors.scheduler.cache.node_info import parse_resource_amount
+from kubus.actors.scheduler.claims.capacity_scores import StorageOffer, capacity_scores
 from kubus.actors.scheduler.filters.claim_conflicts import (
     NO_CAPACITY,
     NO_VOLUME,
@@ -299,10 +301,20 @@ class StorageCache:
 
     def _nodes_with_capacity(self, claim: Object, storage_class: Object) -> np.ndarray:
         """Return the nodes that have a large enough CSIStorageCapacity, or all nodes if the driver reports none."""
-        driver = self._drivers.get(storage_class["provisioner"]) or {}
-        if not (driver.get("spec") or {}).get("storageCapacity"):
+        if not self._reports_capacity(storage_class):
             return self._nodes_matching_terms(None)
-        name, wanted, nodes = storage_class["metadata"]["name"], requested_bytes(claim), self._nodes_matching_terms([])
+        nodes = self._nodes_matching_terms([])
+        for _, rows in self._sufficient_capacities(claim):
+            nodes = nodes | rows
+        return nodes
+
+    def _reports_capacity(self, storage_class: Object) -> bool:
+        driver = self._drivers.get(storage_class.get("provisioner", "")) or {}
+        return bool((driver.get("spec") or {}).get("storageCapacity"))
+
+    def _sufficient_capacities(self, claim: Object) -> Iterator[tuple[Object, np.ndarray]]:
+        """Yield each CSIStorageCapacity that can hold a claim's volume, with the nodes that can access it."""
+        name, wanted = storage_class_name(claim), requested_bytes(claim)
         for capacity in self._capacities.values():
             limit, topology = capacity.get("maximumVolumeSize", capacity.get("capacity")), capacity.get("nodeTopology")
             if capacity["storageClassName"] != name or limit is None or topology is None or bytes_of(limit) < wanted:
@@ -311,11 +323,34 @@ class StorageCache:
                 _match_expression(key, "In", [value]) for key, value in (topology.get("matchLabels") or {}).items()
             ]
             expressions += topology.get("matchExpressions") or ()
-            nodes = nodes | self._nodes_matching_terms([_selector_term(*expressions)] if expressions else None)
-        return nodes
+            yield capacity, self._nodes_matching_terms([_selector_term(*expressions)] if expressions else None)
+
+    def score_nodes(self, placement: VolumePlacement) -> np.ndarray | None:
+        """Return each node's score for the storage of a Pod's unbound claims, or None if there is nothing to score."""
+        if not placement.unbound or not features.enabled("StorageCapacityScoring"):
+            return None
+        existing, provisioned = [], []
+        for choice, rows in placement.matches:
+            size = _capped_bytes(self._volumes[choice.volume]["spec"]["capacity"]["storage"])
+            existing.append(_storage_offer(self._claims[choice.claim], rows * size))
+        for claim in map(self._claims.__getitem__, placement.unbound):
+            if self._reports_capacity(self._classes.get(storage_class_name(claim), {})):
+                largest = np.zeros(self._arrays.size)
+                for capacity, rows in self._sufficient_capacities(claim):
+                    largest = np.maximum(largest, rows * _capped_bytes(capacity.get("capacity") or 0))
+                provisioned.append(_storage_offer(claim, largest))
+        return capacity_scores(existing, provisioned, self._arrays.size) if existing or provisioned else None
 
     def _nodes_matching_terms(self, terms: NodeSelectorTerms | None) -> np.ndarray:
         return matching_nodes(self._arrays, terms)
+
+
+def _capped_bytes(quantity: str | int) -> int:
+    return parse_resource_amount("storage", quantity)
+
+
+def _storage_offer(claim: Object, capacity: np.ndarray) -> StorageOffer:
+    return StorageOffer(storage_class_name(claim), (capacity > 0) * _capped_bytes(requested_bytes(claim)), capacity)
 
 
 def is_unused_local_volume(volume: Object) -> bool:

@@ -6,11 +6,12 @@ apply to that node.
 """
 
 from collections import Counter
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from typing import Any, NamedTuple
 
 from kubus.actors.scheduler.devices.device import Counters, Device, parse_counter_sets
 from kubus.api.meta import Object
+from kubus.api.objects.device_taints import rule_selects
 from kubus.api.objects.node_selector import matches_selector
 
 PoolId = tuple[str, str]  # driver, name
@@ -31,7 +32,7 @@ class AccessibleDevices(NamedTuple):
 class DevicePool:
     """A resource pool, built from the newest generation of its ResourceSlices."""
 
-    def __init__(self, slices: Iterable[Object]) -> None:
+    def __init__(self, slices: Iterable[Object], taint_rules: Collection[Object] = ()) -> None:
         known = sorted(slices, key=lambda one: str(one["metadata"]["name"]))
         newest = max(one["spec"]["pool"].get("generation") or 0 for one in known)
         specs = [one["spec"] for one in known if (one["spec"]["pool"].get("generation") or 0) == newest]
@@ -44,6 +45,9 @@ class DevicePool:
         for i, (spec, _) in enumerate(self._slices):
             self._at.setdefault(spec.get("nodeName") or ANY_NODE_KEY, []).append(i)
         every = [device for _, devices in self._slices for device in devices]
+        for device in every if taint_rules else ():
+            if added := [rule["spec"]["taint"] for rule in taint_rules if rule_selects(rule, *device.id)]:
+                device.spec = {**device.spec, "taints": [*(device.spec.get("taints") or ()), *added]}
         self.consumers = [device for device in every if device.consumes]
         self.binds_late = any(device.spec.get("bindingConditions") for device in every)
         self._has_invalid_counters = self._has_invalid_counter_sets([one["name"] for one in sets])
@@ -90,6 +94,13 @@ class DevicePools:
         self._of_pool: dict[PoolId, dict[str, Object]] = {}
         self._at: dict[str, Counter[PoolId]] = {}  # node, or ANY_NODE_KEY -> pools with slices for it
         self._made: dict[PoolId, DevicePool] = {}
+        self._taint_rules: dict[str, Object] = {}
+
+    def on_taint_rule_changed(self, name: str, new: Object | None) -> None:
+        self._taint_rules.pop(name, None)
+        if new is not None:
+            self._taint_rules[name] = new
+        self._made.clear()
 
     def on_slice_changed(self, name: str, new: Object | None) -> None:
         """Handle a ResourceSlice that was added, updated or deleted (`new` is None)."""
@@ -111,7 +122,7 @@ class DevicePools:
 
     def _get_or_build_pool(self, pool: PoolId) -> DevicePool:
         if pool not in self._made:
-            self._made[pool] = DevicePool(self._of_pool[pool].values())
+            self._made[pool] = DevicePool(self._of_pool[pool].values(), self._taint_rules.values())
         return self._made[pool]
 
     def _remove_slice(self, name: str, spec: Object) -> None:

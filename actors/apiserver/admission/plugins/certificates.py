@@ -1,9 +1,10 @@
-"""The CertificateApproval, CertificateSigning and CertificateSubjectRestriction plugins.
+"""The CertificateApproval, CertificateSigning, CertificateSubjectRestriction and ClusterTrustBundleAttest plugins.
 
 The user in a CertificateSigningRequest is always its creator, regardless of the request body. Writing `approval`
 requires the verb `approve` on the signer, and setting a certificate or the Failed condition requires `sign`.
 Permissions on signers.certificates.k8s.io match the signer name or `domain/*`. Requests for a client certificate in the
-group system:masters are denied.
+group system:masters are denied. A signer's ClusterTrustBundles require `attest`, and the status of a
+PodCertificateRequest requires `sign`.
 """
 
 from typing import TYPE_CHECKING, Any
@@ -13,12 +14,15 @@ from cryptography.x509.oid import NameOID
 from kubus.actors.apiserver.authorization.rules import Attributes
 from kubus.actors.apiserver.request.call import SYSTEM_MASTERS_GROUP
 from kubus.actors.apiserver.resources.kinds.access.certificates import GROUP, parse_csr
+from kubus.actors.apiserver.resources.validation import field
 from kubus.api import errors
+from kubus.api.meta import Object
 
 if TYPE_CHECKING:
     from kubus.actors.apiserver.admission.attributes import AdmissionAttributes
 
 CSR_RESOURCE = f"certificatesigningrequests.{GROUP}"
+TRUST_BUNDLES, POD_REQUESTS = f"clustertrustbundles.{GROUP}", f"podcertificaterequests.{GROUP}"
 CLIENT_SIGNER = "kubernetes.io/kube-apiserver-client"
 
 
@@ -52,16 +56,42 @@ def admit_update(attrs: "AdmissionAttributes", obj: dict[str, Any], old: dict[st
         _check_signer_permission(attrs, "sign", old)
 
 
+def check_trust_bundle(attrs: "AdmissionAttributes", bundle: Object, old: Object | None) -> None:
+    """The garbage collector needs no permission to change finalizers and owners. Labels matter, as Pods select them."""
+    signer = bundle["spec"].get("signerName")
+    if (
+        signer
+        and (old is None or _attested_parts(bundle) != _attested_parts(old))
+        and not _may(attrs, "attest", signer)
+    ):
+        reason = f'user not permitted to attest for signerName "{signer}"'
+        raise errors.forbidden(TRUST_BUNDLES, bundle["metadata"]["name"], reason)
+
+
+def _attested_parts(bundle: Object) -> tuple[object, ...]:
+    return bundle["spec"], bundle["metadata"].get("labels"), bundle["metadata"].get("annotations")
+
+
+def check_pod_request_update(attrs: "AdmissionAttributes", request: Object, old: Object) -> None:
+    """Kubernetes makes this check during validation, so the error is Invalid."""
+    signer = old["spec"]["signerName"]
+    if request.get("status") != old.get("status") and not _may(attrs, "sign", signer):
+        detail = f'User "{attrs.identity.user}" is not permitted to "sign" for signer "{signer}"'
+        raise errors.invalid(attrs.resource.kind, attrs.name, [field.forbidden("spec.signerName", detail)], group=GROUP)
+
+
 def _check_signer_permission(attrs: "AdmissionAttributes", verb: str, request: dict[str, Any]) -> None:
-    if attrs.identity.is_master:
-        return
     signer = request["spec"].get("signerName", "")
-    authorizer = attrs.deps.authorizer
-    for name in (signer, f"{signer.partition('/')[0]}/*"):
-        if authorizer.allows(attrs.identity, Attributes(verb, GROUP, "signers", name=name)):
-            return
-    reason = f'user not permitted to {verb} requests with signerName "{signer}"'
-    raise errors.forbidden(CSR_RESOURCE, request["metadata"]["name"], reason)
+    if not _may(attrs, verb, signer):
+        reason = f'user not permitted to {verb} requests with signerName "{signer}"'
+        raise errors.forbidden(CSR_RESOURCE, request["metadata"]["name"], reason)
+
+
+def _may(attrs: "AdmissionAttributes", verb: str, signer: str) -> bool:
+    return any(
+        attrs.deps.authorizer.allows(attrs.identity, Attributes(verb, GROUP, "signers", name=name))
+        for name in (signer, f"{signer.partition('/')[0]}/*")
+    )
 
 
 def _failed_conditions(status: dict[str, Any]) -> list[dict[str, Any]]:

@@ -16,6 +16,7 @@ from kubus.api import errors
 from kubus.api.meta import Object
 
 AUDIENCE_VERB = "request-serviceaccounts-token-audience"
+SIGNER_VERB = "request-serviceaccounts-podcertificate-signer"
 PVC_PREFIX = b"/registry/persistentvolumeclaims/"
 PV_PREFIX = b"/registry/persistentvolumes/"
 CSI_DRIVER_PREFIX = b"/registry/storage.k8s.io/csidrivers/"
@@ -143,8 +144,8 @@ def _check_new_pod(attrs: AdmissionAttributes, pod: Object) -> None:
     if spec.get("serviceAccountName"):
         raise attrs.forbidden(f'node "{node}" can not create pods that reference a service account')
     named = sorted({plural for plural, name in referenced_objects(pod) if plural != "serviceaccounts"})
-    if not named and any("clusterTrustBundle" in source for source in _projected_volume_sources(spec)):
-        named = ["clustertrustbundles"]
+    projected = {kind for source in _projected_volume_sources(spec) for kind in source}
+    named += [f"{kind.lower()}s" for kind in ("clusterTrustBundle", "podCertificate") if kind in projected]
     if named:
         raise attrs.forbidden(f'node "{node}" can not create pods that reference {named[0]}')
 
@@ -206,6 +207,39 @@ def _check_csr_common_name(attrs: AdmissionAttributes, obj: Object) -> None:
         raise attrs.forbidden(f"can only create a node CSR with CN={attrs.identity.user}")
 
 
+def _check_pod_certificate_request(attrs: AdmissionAttributes, request: Object) -> None:
+    """Verify the Pod, ServiceAccount and Node of a request, because signers put them in certificates unchecked."""
+    spec = request["spec"]
+    node, account, signer = (spec.get(name, "") for name in ("nodeName", "serviceAccountName", "signerName"))
+    if node not in attrs.identity.nodes:
+        own = requesting_node_name(attrs)
+        raise attrs.forbidden(f'PodCertificateRequest.Spec.NodeName="{node}", which is not the requesting node "{own}"')
+    _get_certificate_subject(attrs, "node", node, spec.get("nodeUID"))
+    key = f"{attrs.namespace}/{spec.get('podName', '')}"
+    pod = _get_certificate_subject(attrs, "pod", key, spec.get("podUID"))
+    if pod["spec"].get("nodeName") != node:
+        raise attrs.forbidden(f'pod "{key}" is not running on node "{node}" named in the PodCertificateRequest')
+    if MIRROR_POD_ANNOTATION in (pod["metadata"].get("annotations") or {}):
+        raise attrs.forbidden(f'pod "{key}" is a mirror pod')
+    if account != (actual := pod["spec"].get("serviceAccountName", "")):
+        mismatch = f'serviceAccountName ("{account}") that differs from running pod ("{actual}")'
+        raise attrs.forbidden(f'PodCertificateRequest for pod "{key}" contains {mismatch}')
+    _get_certificate_subject(attrs, "serviceaccount", f"{attrs.namespace}/{account}", spec.get("serviceAccountUID"))
+    mounted = (source.get("podCertificate", {}).get("signerName") for source in _projected_volume_sources(pod["spec"]))
+    exception = Attributes(SIGNER_VERB, attrs.resource.group, signer.replace("/", ":"), "", attrs.namespace, account)
+    if signer not in mounted and not attrs.deps.authorizer.allows(attrs.identity, exception):
+        raise attrs.forbidden(f'pod "{key}" does not mount a podCertificate projected volume for signer "{signer}"')
+
+
+def _get_certificate_subject(attrs: AdmissionAttributes, kind: str, key: str, uid: str | None) -> Object:
+    subject = attrs.deps.cache.get_content(f"/registry/{kind}s/".encode(), key)
+    if not subject or subject["metadata"]["uid"] != uid:
+        raise attrs.forbidden(
+            f'{kind} "{key}" with UID "{uid or ""}" named in the PodCertificateRequest does not exist'
+        )
+    return subject
+
+
 def _resource_claim_statuses(pod: Object) -> list[Object]:
     status = pod.get("status") or {}
     return [*(status.get("resourceClaimStatuses") or ()), status.get("extendedResourceClaimStatus") or {}]
@@ -249,4 +283,5 @@ _CREATE_CHECKS: dict[str, Callable[[AdmissionAttributes, Object], None]] = {
     "csinodes.storage.k8s.io": _require_name_of_own_node("CSINode"),
     "resourceslices.resource.k8s.io": _check_new_resource_slice,
     "certificatesigningrequests.certificates.k8s.io": _check_csr_common_name,
+    "podcertificaterequests.certificates.k8s.io": _check_pod_certificate_request,
 }

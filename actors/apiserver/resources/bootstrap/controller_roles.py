@@ -62,7 +62,8 @@ CONTROLLER_ROLES: dict[str, list[Rule]] = {
         policy_rule("delete get list watch", "pods"),
         policy_rule("patch update", "pods/status"),
         EVENTS_RULE,
-        policy_rule(READ_VERBS, "deviceclasses resourceclaims resourceslices", "resource.k8s.io"),
+        policy_rule(READ_VERBS, "deviceclasses devicetaintrules resourceclaims resourceslices", "resource.k8s.io"),
+        policy_rule("patch update", "devicetaintrules/status", "resource.k8s.io"),
     ],
     "disruption-controller": [
         policy_rule("patch update", "pods/status"),
@@ -119,6 +120,11 @@ CONTROLLER_ROLES: dict[str, list[Rule]] = {
         policy_rule("get list patch update watch", "jobs", "batch"),
         policy_rule("update", "jobs/finalizers jobs/status", "batch"),
     ],
+    "kube-apiserver-serving-clustertrustbundle-publisher": [
+        policy_rule("attest", "signers", "certificates.k8s.io", "kubernetes.io/kube-apiserver-serving"),
+        policy_rule("create delete list update watch", "clustertrustbundles", "certificates.k8s.io"),
+        EVENTS_RULE,
+    ],
     "legacy-service-account-token-cleaner": [
         policy_rule("get", "configmaps", "", "kube-apiserver-legacy-service-account-token-tracking"),
         policy_rule("delete patch", "secrets"),
@@ -148,6 +154,9 @@ CONTROLLER_ROLES: dict[str, list[Rule]] = {
         policy_rule(READ_VERBS, "nodes"),
         policy_rule("delete list watch", "pods"),
         policy_rule("patch", "pods/status"),
+    ],
+    "podcertificaterequestcleaner": [
+        policy_rule("delete get list watch", "podcertificaterequests", "certificates.k8s.io")
     ],
     "pv-protection-controller": [policy_rule("get list update watch", "persistentvolumes"), EVENTS_RULE],
     "pvc-protection-controller": [
@@ -209,6 +218,10 @@ CONTROLLER_ROLES: dict[str, list[Rule]] = {
         policy_rule("create delete get list patch update watch", "controllerrevisions", "apps"),
         policy_rule(READ_VERBS, "statefulsets", "apps"),
         policy_rule("update", "statefulsets/finalizers statefulsets/status", "apps"),
+    ],
+    "storage-version-migrator-controller": [
+        policy_rule("create list patch watch", "*", "*"),
+        policy_rule("update", "storageversionmigrations/status", "storagemigration.k8s.io"),
     ],
     "ttl-after-finished-controller": [EVENTS_RULE, policy_rule("delete get list watch", "jobs", "batch")],
     "ttl-controller": [policy_rule("list patch update watch", "nodes"), EVENTS_RULE],

@@ -7,6 +7,10 @@ _DRA, _DRA_GROUP = "DynamicResourceAllocation", "resource.k8s.io"
 _SCHEDULER, _CONTROLLER = "system:kube-scheduler", "system:controller:"
 
 _ROLE_GATES = {
+    "system:cluster-trust-bundle-discovery": "ClusterTrustBundle",
+    f"{_CONTROLLER}kube-apiserver-serving-clustertrustbundle-publisher": "ClusterTrustBundle",
+    f"{_CONTROLLER}podcertificaterequestcleaner": "PodCertificateRequest",
+    f"{_CONTROLLER}storage-version-migrator-controller": "StorageVersionMigrator",
     f"{_CONTROLLER}device-taint-eviction-controller": "DRADeviceTaints",
     f"{_CONTROLLER}resource-claim-controller": _DRA,
     f"{_CONTROLLER}selinux-warning-controller": "SELinuxChangePolicy",
@@ -21,6 +25,10 @@ _PERMISSION_GATES = (
     ("DRAExtendedResource", _SCHEDULER, _DRA_GROUP, "resourceclaims", "create delete"),
     ("DRAResourceClaimGranularStatusAuthorization", f"{_SCHEDULER} {_CONTROLLER}resource-claim-controller", _DRA_GROUP,
      "resourceclaims/binding", ""),
+    ("DRADeviceTaintRules", f"{_SCHEDULER} {_CONTROLLER}device-taint-eviction-controller", _DRA_GROUP,
+     "devicetaintrules devicetaintrules/status", ""),
+    ("ClusterTrustBundle", "system:node", "certificates.k8s.io", "clustertrustbundles", ""),
+    ("PodCertificateRequest", "system:node", "certificates.k8s.io", "podcertificaterequests", ""),
     ("ComponentFlagz", "system:monitoring", "", "/flagz", ""),
     ("ComponentStatusz", "system:monitoring", "", "/statusz", ""),
     ("KubeletFineGrainedAuthz", "system:kubelet-api-admin", "", "nodes/configz nodes/healthz nodes/pods", ""),

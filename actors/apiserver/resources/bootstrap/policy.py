@@ -110,6 +110,8 @@ KUBUS_ROLES: dict[str, list[Rule]] = {
             "kubernetes.io/kube-apiserver-client kubernetes.io/kube-apiserver-client-kubelet "
             "kubernetes.io/kubelet-serving kubernetes.io/legacy-unknown",
         ),
+        policy_rule("create", "clustertrustbundles", "certificates.k8s.io"),
+        policy_rule("attest", "signers", "certificates.k8s.io", "kubernetes.io/kube-apiserver-serving"),
         # role aggregation grants rules that it does not hold
         policy_rule("escalate", "clusterroles", "rbac.authorization.k8s.io"),
     ],
@@ -135,6 +137,7 @@ BOOTSTRAP_LABELS = {"kubernetes.io/bootstrapping": "rbac-defaults"}
 _CLUSTER_ROLE_BINDINGS = {
     "cluster-admin": ["Group system:masters"],
     "system:basic-user": ["Group system:authenticated"],
+    "system:cluster-trust-bundle-discovery": ["Group system:serviceaccounts"],
     "system:discovery": ["Group system:authenticated"],
     "system:kube-controller-manager": ["User system:kube-controller-manager"],
     "system:kube-dns": ["ServiceAccount kube-dns"],
@@ -167,7 +170,7 @@ def default_roles_and_bindings() -> list[Object]:
         *roles,
         *_user_facing_roles(),
         *(_build_role(name, rules, space) for space, made in NAMESPACE_ROLES.items() for name, rules in made.items()),
-        *(_build_binding(name, subjects) for name, subjects in bindings.items()),
+        *(_build_binding(name, subjects) for name, subjects in bindings.items() if name in rules_by_role),
         *(_build_binding(name, subjects, space, role) for space, name, role, subjects in NAMESPACE_BINDINGS),
     ]
 

@@ -108,6 +108,7 @@ SYSTEM_ROLES: dict[str, list[Rule]] = {
     "system:certificates.k8s.io:legacy-unknown-approver": [
         policy_rule("approve", "signers", "certificates.k8s.io", "kubernetes.io/legacy-unknown")
     ],
+    "system:cluster-trust-bundle-discovery": [policy_rule(READ_VERBS, "clustertrustbundles", "certificates.k8s.io")],
     "system:discovery": [
         non_resource_rule("/api /api/* /apis /apis/* /healthz /livez /openapi /openapi/* /readyz /version /version/")
     ],
@@ -146,7 +147,7 @@ SYSTEM_ROLES: dict[str, list[Rule]] = {
         policy_rule("get list update watch", "leases", "coordination.k8s.io", "kube-scheduler"),
         policy_rule(READ_VERBS, "replicasets", "extensions"),
         policy_rule(READ_VERBS, "poddisruptionbudgets", "policy"),
-        policy_rule(READ_VERBS, "deviceclasses resourceslices", "resource.k8s.io"),
+        policy_rule(READ_VERBS, "deviceclasses devicetaintrules resourceslices", "resource.k8s.io"),
         policy_rule("create delete get list patch update watch", "resourceclaims", "resource.k8s.io"),
         policy_rule("patch update", "resourceclaims/binding", "resource.k8s.io"),
         policy_rule("get list patch update watch", "resourceclaims/status", "resource.k8s.io"),
@@ -173,7 +174,10 @@ SYSTEM_ROLES: dict[str, list[Rule]] = {
         EVENTS_RULE,
         policy_rule("create", "tokenreviews", "authentication.k8s.io"),
         policy_rule("create", "localsubjectaccessreviews subjectaccessreviews", "authorization.k8s.io"),
-        policy_rule("create get list watch", "certificatesigningrequests", "certificates.k8s.io"),
+        policy_rule(
+            "create get list watch", "certificatesigningrequests podcertificaterequests", "certificates.k8s.io"
+        ),
+        policy_rule(READ_VERBS, "clustertrustbundles", "certificates.k8s.io"),
         policy_rule("create delete get patch update", "leases", "coordination.k8s.io"),
         policy_rule(READ_VERBS, "runtimeclasses", "node.k8s.io"),
         policy_rule("get", "resourceclaims", "resource.k8s.io"),

@@ -1,4 +1,4 @@
-"""Table columns for CertificateSigningRequests, flow control, admission webhooks and policies, and RuntimeClasses."""
+"""Table columns for the certificates API, flow control, admission webhooks and policies, and RuntimeClasses."""
 
 from kubus.actors.apiserver.resources.columns.cells import (
     AGE_COLUMN,
@@ -13,6 +13,7 @@ from kubus.actors.apiserver.resources.columns.cells import (
 from kubus.actors.apiserver.resources.columns.durations import human_duration
 from kubus.actors.apiserver.resources.kinds.scale import format_selector
 from kubus.actors.apiserver.resources.resource import Column
+from kubus.api.meta import true_conditions
 
 
 def _count_column(name: str, path: str) -> Column:
@@ -78,6 +79,15 @@ CERTIFICATE_SIGNING_REQUEST_COLUMNS: tuple[Column, ...] = (
     string_column("Requestor", "spec.username", ""),
     computed_column("RequestedDuration", _requested_duration),
     computed_column("Condition", _format_csr_conditions),
+)
+CLUSTER_TRUST_BUNDLE_COLUMNS: tuple[Column, ...] = (NAME_COLUMN, string_column("SignerName", "spec.signerName"))
+POD_CERTIFICATE_REQUEST_COLUMNS: tuple[Column, ...] = (
+    NAME_COLUMN,
+    string_column("PodName", "spec.podName"),
+    string_column("ServiceAccountName", "spec.serviceAccountName"),
+    string_column("NodeName", "spec.nodeName"),
+    string_column("SignerName", "spec.signerName"),
+    computed_column("State", lambda obj: min(true_conditions(obj), default="Pending")),
 )
 
 

@@ -13,6 +13,7 @@ from kubus.actors.apiserver.resources.columns.cells import (
     read_path,
     string_column,
 )
+from kubus.actors.apiserver.resources.columns.durations import Elapsed
 from kubus.actors.apiserver.resources.resource import Column
 
 MAX_SHOWN_METRICS = 2  # of a HorizontalPodAutoscaler; the rest appear as "+ N more..."
@@ -214,3 +215,17 @@ HORIZONTAL_POD_AUTOSCALER_COLUMNS: tuple[Column, ...] = (
     integer_column("Replicas", "status.currentReplicas", type="string"),
     AGE_COLUMN,
 )
+
+DEVICE_TAINT_RULE_COLUMNS: tuple[Column, ...] = (
+    NAME_COLUMN,
+    *(string_column(name.title(), f"spec.taint.{name}", "") for name in ("key", "value", "effect")),
+    computed_column("TimeAdded", lambda obj: Elapsed(read_path(obj, "spec.taint.timeAdded"))),
+    AGE_COLUMN,
+)
+
+
+def _format_migrated_resource(obj: dict) -> str:
+    return ".".join(filter(None, (read_path(obj, "spec.resource.resource"), read_path(obj, "spec.resource.group"))))
+
+
+STORAGE_MIGRATION_COLUMNS: tuple[Column, ...] = (NAME_COLUMN, computed_column("Resource", _format_migrated_resource))

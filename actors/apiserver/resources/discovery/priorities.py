@@ -33,6 +33,7 @@ _GROUP_PRIORITIES = {
     "discovery.k8s.io": 16_200,
     "resource.k8s.io": 16_200,
     "flowcontrol.apiserver.k8s.io": 16_100,
+    "storagemigration.k8s.io": 15_800,
     METRICS_GROUP: 100,  # the same as metrics-server
 }
 _VERSION_PRIORITIES = {
@@ -40,6 +41,7 @@ _VERSION_PRIORITIES = {
     ("autoscaling", "v2"): 30,
     ("flowcontrol.apiserver.k8s.io", "v1"): 21,
     ("resource.k8s.io", "v1"): 21,
+    (METRICS_GROUP, "v1"): 100,
     (METRICS_GROUP, "v1beta1"): 100,
 }
 _DEFAULT_VERSION_PRIORITY = 15

@@ -69,6 +69,13 @@ class EncryptingStateClient:
                 return self._run_encrypted_txn(txn)
         return self.unencrypted.txn(txn)
 
+    async def uses_outdated_key(self, key: bytes) -> bool:
+        """Return whether a stored value would be encrypted differently if it were written now."""
+        chain = self._keyring.selection.for_key(key)
+        if chain is None:
+            return False
+        return any(not chain.is_current(kv.value) for kv in (await self.unencrypted.range(Range(key))).result.kvs)
+
     async def drain(self) -> None:
         """Wait for pending writes of encrypted resources, because those may still use the previous encryption key."""
         for written in list(self._pending):

@@ -19,7 +19,7 @@ from kubus.actors.apiserver.storage.cache.entry import Entry
 from kubus.actors.apiserver.storage.store import Write
 from kubus.actors.apiserver.verbs.create import check_namespace
 from kubus.actors.apiserver.verbs.delete import delete_admission_attributes, delete_object
-from kubus.actors.apiserver.verbs.deletion import DeleteOptions, parse_delete_options
+from kubus.actors.apiserver.verbs.deletion import UNSAFE_OPTION, DeleteOptions, parse_delete_options
 from kubus.actors.apiserver.verbs.write_requests import (
     admission_options,
     is_dry_run,
@@ -39,7 +39,6 @@ MULTIPLE_PDBS_MESSAGE = (
     "This pod has more than one PodDisruptionBudget, which the eviction subresource does not support."
 )
 PDB_VIOLATION_MESSAGE = "Cannot evict pod as it would violate the pod's disruption budget."
-_UNSAFE_DELETION = "ignoreStoreReadErrorWithClusterBreakingPotential"
 
 
 async def handle_eviction(server: Server, call: ApiCall, info: RequestInfo, pods: Resource) -> ApiResponse:
@@ -62,10 +61,10 @@ async def handle_eviction(server: Server, call: ApiCall, info: RequestInfo, pods
 
 def _eviction_delete_options(eviction: Object, info: RequestInfo) -> DeleteOptions:
     given = eviction.get("deleteOptions") or {}
-    if given.get(_UNSAFE_DELETION):
+    if given.get(UNSAFE_OPTION):
         detail = "can not be set for pod eviction, try after removing the option"
         raise errors.invalid(
-            "Eviction", info.name, [field.invalid(f"deleteOptions.{_UNSAFE_DELETION}", True, detail)], group="policy"
+            "Eviction", info.name, [field.invalid(f"deleteOptions.{UNSAFE_OPTION}", True, detail)], group="policy"
         )
     options = parse_delete_options(given)
     return replace(options, dry_run=True) if is_dry_run(info) else options

@@ -1,6 +1,7 @@
-"""The csrcleaner controller, which deletes finished CertificateSigningRequests after an hour, pending ones after a day.
+"""Deletes finished CertificateSigningRequests after an hour, pending ones after a day.
 
-The periods match Kubernetes. Deleting a request does not invalidate its certificate.
+A PodCertificateRequest is deleted after 15 minutes in any state. The periods match Kubernetes. Deleting a request
+does not invalidate its certificate.
 """
 
 from __future__ import annotations
@@ -19,10 +20,12 @@ from kubus.runtime import cluster_time
 from kubus.runtime.objects import ResourceName
 
 if TYPE_CHECKING:
-    from kubus.api_types.certificates_v1 import CertificateSigningRequest
+    from kubus.api_types.certificates_v1 import CertificateSigningRequest, PodCertificateRequest
 
 FINISHED_RETENTION_S = 3600.0  # retention after approval, denial or failure
 PENDING_RETENTION_S = 24 * 3600.0
+POD_REQUESTS = "podcertificaterequests.certificates.k8s.io"
+POD_REQUEST_RETENTION_S = 15 * 60.0
 TIMER_MARGIN_S = 1.0  # margin so that the deadline has passed when the timer fires
 
 
@@ -69,3 +72,18 @@ class CsrCleanerController(Controller):
     async def compute_actions(self, key: str, failure: Failure | None) -> list[Action]:
         csr = self.requests.get(key)
         return [] if csr is None else reconcile(csr, self.clock.wall(), cluster_time.of_process().offset_s)
+
+
+class PodCertificateRequestCleaner(Controller):
+    name = "podcertificaterequestcleaner"
+    workers = 1
+
+    def register_watches(self) -> None:
+        self.requests = self.watch(ResourceName["PodCertificateRequest"](POD_REQUESTS))
+
+    async def compute_actions(self, key: str, failure: Failure | None) -> list[Action]:
+        request: PodCertificateRequest | None = self.requests.get(key)
+        if request is None:
+            return []
+        wait_s = parse_time(request["metadata"]["creationTimestamp"]) + POD_REQUEST_RETENTION_S - self.clock.wall()
+        return [RequeueAfter(wait_s + TIMER_MARGIN_S)] if wait_s > 0 else [Delete.of(POD_REQUESTS, request)]

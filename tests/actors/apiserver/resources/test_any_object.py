@@ -20,6 +20,7 @@ from kubus.actors.apiserver.resources.registry import REGISTRY
 from kubus.actors.apiserver.resources.resource import Resource
 from kubus.actors.apiserver.resources.validation.validation import validate_object, validate_status
 from kubus.actors.apiserver.serializer.decode import decode
+from kubus.api import features
 from kubus.api.errors import ApiError
 from tests.actors.apiserver.generators import run_generator_to_end
 from tests.actors.apiserver.resources.objects import NOW, UID
@@ -33,6 +34,12 @@ TEXTS = (
 )  # fmt: skip
 KINDS = [r for r in REGISTRY if not r.is_virtual]
 RARE = ("deletionTimestamp", "ownerReferences", "finalizers", "creationTimestamp", "labels", "annotations")
+
+
+@pytest.fixture(scope="module", autouse=True)
+def newest_version():
+    with features.using(features.FeatureSet.of(features.VERSIONS[-1])):
+        yield
 
 
 @pytest.fixture(scope="module")

@@ -7,7 +7,14 @@ from kubus.actors.apiserver.resources.registry import REGISTRY
 from tests.actors.apiserver.api_harness import with_api
 from tests.actors.apiserver.resources.documents import DOCUMENTS, path_of
 
-ELSEWHERE = {"CertificateSigningRequest"}  # needs a key; test_api_certificates has it
+# These need a key or a later Kubernetes version; test_api_certificates and tests/control_plane have them.
+ELSEWHERE = {
+    "CertificateSigningRequest",
+    "ClusterTrustBundle",
+    "DeviceTaintRule",
+    "PodCertificateRequest",
+    "StorageVersionMigration",
+}
 
 LOOKED_AFTER = {"CustomResourceDefinition", "APIService"}
 

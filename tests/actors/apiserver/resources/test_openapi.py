@@ -14,12 +14,13 @@ import pytest
 
 from kubus.actors.apiserver.resources.discovery.openapi import DocumentFormat, OpenApiDocuments
 from kubus.actors.apiserver.resources.discovery.openapi_schemas import INT_OR_STRING, KEYWORDS_FILE
-from kubus.actors.apiserver.resources.registry import REGISTRY
+from kubus.actors.apiserver.resources.registry import REGISTRY, build_registry
+from kubus.api.config import NetworkConfig
 from kubus.api.manifest_yaml import load_document
 from tests.actors.apiserver.generators import run_generator_to_end
 
 Object = dict[str, Any]
-DOCUMENTS = OpenApiDocuments(REGISTRY)
+DOCUMENTS = OpenApiDocuments(build_registry(NetworkConfig()))
 NEWER = {"shardSelector"}  # parameters that the client's release knows, and ours does not
 
 

@@ -3,10 +3,11 @@
 import orjson
 
 from kubus.actors.apiserver.resources.discovery.openapi import DocumentFormat, OpenApiDocuments
-from kubus.actors.apiserver.resources.registry import REGISTRY
+from kubus.actors.apiserver.resources.registry import build_registry
 from kubus.actors.apiserver.serializer.protobuf import wire
 from kubus.actors.apiserver.serializer.protobuf.catalog import find_message
 from kubus.actors.apiserver.serializer.protobuf.openapi_v2 import encode, encode_document_header
+from kubus.api.config import NetworkConfig
 from kubus.api.protobuf.wire import delimited
 from tests.actors.apiserver.generators import run_generator_to_end
 
@@ -54,7 +55,7 @@ def test_protobuf_document_survives_a_round_trip():
 
 
 def test_json_and_protobuf_documents_have_the_same_content():
-    documents = OpenApiDocuments(REGISTRY)
+    documents = OpenApiDocuments(build_registry(NetworkConfig()))
     written = orjson.loads(run_generator_to_end(documents.v2_document(DocumentFormat.V2)).decompress())
     made = read(run_generator_to_end(documents.v2_document(DocumentFormat.V2_PROTOBUF)).decompress())
     assert {one["name"] for one in made["definitions"]["additional_properties"]} == set(written["definitions"])
@@ -68,7 +69,11 @@ def test_json_and_protobuf_documents_have_the_same_content():
 
 def test_patch_operation_lists_field_validation_and_dry_run():
     """kubectl detects both features from the parameters of the kind's patch operation."""
-    made = read(run_generator_to_end(OpenApiDocuments(REGISTRY).v2_document(DocumentFormat.V2_PROTOBUF)).decompress())
+    made = read(
+        run_generator_to_end(
+            OpenApiDocuments(build_registry(NetworkConfig())).v2_document(DocumentFormat.V2_PROTOBUF)
+        ).decompress()
+    )
     path = "/apis/apps/v1/namespaces/{namespace}/deployments/{name}"
     patch = next(one["value"] for one in made["paths"]["path"] if one["name"] == path)["patch"]
     own = [one["parameter"]["non_body_parameter"] for one in patch["parameters"] if "parameter" in one]

@@ -11,6 +11,7 @@ import yaml
 from cryptography.hazmat.primitives.ciphers import Cipher, algorithms, modes
 
 from kubus.actors.apiserver.authentication.config_files import InvalidConfigurationError
+from kubus.actors.apiserver.request.call import Identity
 from kubus.actors.apiserver.resources.registry import REGISTRY
 from kubus.actors.apiserver.serializer.protobuf.encode import encode as protobuf
 from kubus.actors.apiserver.storage.encryption.client import EncryptingStateClient
@@ -19,6 +20,7 @@ from kubus.actors.apiserver.storage.encryption.keyring import MANAGED_CONFIG_FIL
 from kubus.actors.apiserver.storage.encryption.reencryption import reencrypt_page
 from kubus.actors.apiserver.storage.stored import encode_stored
 from kubus.actors.state.messages import Put, Txn
+from kubus.api import features
 from kubus.runtime.clock import ManualClock
 from tests.actors.apiserver import states
 from tests.actors.apiserver.api_harness import on_every_state, serving
@@ -150,6 +152,45 @@ async def test_rewriting_stores_everything_with_the_first_key_and_can_be_repeate
             assert done == expected
         assert (await stored(beneath, b"/registry/secrets/default/s7")).startswith(b"k8s:enc:aesgcm:v1:gcm:")
         assert len((await api.must("GET", SECRETS))["items"]) == 450
+
+
+@in_loop
+async def test_update_without_a_change_is_written_only_if_the_key_is_outdated(tmp_path):
+    keys = keyring(tmp_path, IDENTITY)
+    async with states.opened() as beneath, serving(EncryptingStateClient(beneath, keys)) as api:
+        created = await api.must("POST", SECRETS, SECRET)
+        write(tmp_path, AESGCM, IDENTITY)
+        keys.reload()
+        rewritten = await api.must("PUT", f"{SECRETS}/one", created)
+        assert (await stored(beneath)).startswith(b"k8s:enc:aesgcm:v1:gcm:")
+        assert await api.must("PUT", f"{SECRETS}/one", rewritten) == rewritten
+
+
+@features.using(features.FeatureSet.of("1.37"))
+@in_loop
+async def test_unsafe_deletion_needs_its_verb_and_removes_only_unreadable_objects(tmp_path):
+    unsafe = {"ignoreStoreReadErrorWithClusterBreakingPotential": True}
+    rbac, metadata = "/apis/rbac.authorization.k8s.io/v1", {"metadata": {"name": "deleter"}}
+    rules = [{"verbs": ["delete"], "apiGroups": [""], "resources": ["secrets"]}]
+    binding = {"roleRef": {"kind": "ClusterRole", "name": "deleter"}, "subjects": [{"kind": "User", "name": "ann"}]}
+    async with states.opened() as beneath, serving(EncryptingStateClient(beneath, keyring(tmp_path, AESGCM))) as api:
+        await api.must("POST", f"{rbac}/clusterroles", metadata | {"rules": rules})
+        await api.must("POST", f"{rbac}/clusterrolebindings", metadata | binding)
+        await api.must("POST", SECRETS, SECRET)
+        await beneath.txn(Txn([], [Put(KEY + b"-copy", await stored(beneath))]))
+        _, denied = await api.call("DELETE", f"{SECRETS}/one-copy", unsafe, identity=Identity("ann"))
+        assert "cannot unsafe-delete-ignore-read-errors" in denied["message"]
+        for path, options, code in [
+            ("/one", unsafe, 409),
+            ("", unsafe, 422),
+            ("/one-copy", {}, 500),
+            ("/one-copy", unsafe | {"gracePeriodSeconds": 0}, 422),
+            ("/one-copy", unsafe | {"dryRun": ["All"]}, 200),
+            ("/one-copy", unsafe, 200),
+            ("/one-copy", unsafe, 404),
+        ]:
+            assert (await api.call("DELETE", SECRETS + path, options))[0] == code
+        assert len((await api.must("GET", SECRETS))["items"]) == 1
 
 
 @in_loop

@@ -11,6 +11,7 @@ from kubus.actors.kubelet.pods.resize import (
     with_resources,
 )
 from kubus.actors.kubelet.status.container_status import TerminationReason
+from kubus.api import features
 from tests.actors.kubelet.sample_pods import container, instance, pod, runtime
 
 
@@ -109,7 +110,8 @@ def test_resource_claims_are_preserved_after_a_restart() -> None:
     assert of(state.pod_with_allocated_resources(made))["resources"]["claims"] == [{"name": "gpu"}]
 
 
-def test_sidecars_are_resized_but_init_containers_are_not() -> None:
+@features.using(features.FeatureSet.of("1.35"))
+def test_without_the_gate_sidecars_are_resized_but_init_containers_are_not() -> None:
     made = pod(container("web"), inits=(container("s", restartPolicy="Always"), container("i")))
     assert set(desired_resources(made)) == {"web", "s"}
     given = with_resources(made, {"s": {"requests": {"cpu": "1"}}})

@@ -7,16 +7,16 @@ and Denied conditions. The `status` subresource can add the Failed condition and
 
 import base64
 import binascii
-import re
-from collections.abc import Iterator
 
 from cryptography import x509
+from cryptography.exceptions import UnsupportedAlgorithm
 
 from kubus.actors.apiserver.resources.kinds.status_strategy import StatusSubresourceStrategy
 from kubus.actors.apiserver.resources.validation import field
 from kubus.api import names
 from kubus.api.errors import Cause
 from kubus.api.meta import Object, rfc3339
+from kubus.api.pem import pem_blocks
 from kubus.runtime import cluster_time
 
 GROUP = "certificates.k8s.io"
@@ -33,7 +33,13 @@ KEY_USAGES = frozenset(
     )
 )  # fmt: skip
 _APPROVAL_CONDITION_TYPES = (APPROVED, DENIED)
-_PEM_BOUNDARY_PATTERN = re.compile(rb"-----(BEGIN|END) ([A-Z0-9 ]{1,100})-----")
+X509_ERRORS = (
+    ValueError,
+    UnsupportedAlgorithm,
+    x509.InvalidVersion,
+    x509.DuplicateExtension,
+    x509.UnsupportedGeneralNameType,
+)
 
 
 class CertificateSigningRequestStrategy(StatusSubresourceStrategy):
@@ -122,21 +128,10 @@ def parse_csr(encoded: str) -> x509.CertificateSigningRequest:
         pem = base64.b64decode(encoded, validate=True)
     except binascii.Error as error:
         raise ValueError(f"must be base64: {error}") from error
-    name, block = next(_pem_blocks(pem), (b"", b""))
+    name, block = next(pem_blocks(pem), (b"", b""))
     if name not in (b"CERTIFICATE REQUEST", b"NEW CERTIFICATE REQUEST"):
         raise ValueError("PEM block type must be CERTIFICATE REQUEST")
     return x509.load_pem_x509_csr(block)
-
-
-def _pem_blocks(pem: bytes) -> Iterator[tuple[bytes, bytes]]:
-    """Yield (type, block) for each PEM block in a single pass, so unterminated blocks cannot cause quadratic time."""
-    name, start = b"", 0
-    for mark in _PEM_BOUNDARY_PATTERN.finditer(pem):
-        if mark[1] == b"BEGIN":
-            name, start = mark[2], mark.start()
-        elif mark[2] == name:
-            yield name, pem[start : mark.end()] + b"\n"
-            name = b""
 
 
 def _validate_csr(encoded: str) -> list[Cause]:
@@ -176,7 +171,7 @@ def _validate_conditions(obj: Object) -> list[Cause]:
 
 def _validate_certificate(encoded: str) -> list[Cause]:
     try:
-        blocks = list(_pem_blocks(base64.b64decode(encoded, validate=True)))
+        blocks = list(pem_blocks(base64.b64decode(encoded, validate=True)))
         if not blocks or any(name != b"CERTIFICATE" for name, _ in blocks):
             return [
                 field.invalid("status.certificate", "<certificate data>", "must contain CERTIFICATE PEM blocks only")

@@ -3,6 +3,7 @@
 from kubus.actors.apiserver.resources.kinds.pods.placement import merge_label_keys
 from kubus.actors.apiserver.resources.kinds.pods.pod_defaults import DEFAULT_GRACE_PERIOD_S, set_pod_defaults
 from kubus.actors.apiserver.resources.kinds.pods.pod_gates import fields_mutable_while_gated, validate_gated_pod_update
+from kubus.actors.apiserver.resources.kinds.pods.pod_level_resources import complete_pod_level_resources
 from kubus.actors.apiserver.resources.kinds.pods.pod_spec import (
     APPARMOR_PREFIX,
     MIRROR_ANNOTATION,
@@ -59,7 +60,14 @@ class PodStrategy(StatusSubresourceStrategy):
         merge_label_keys(spec, metadata.get("labels") or {})
         if "annotations" in metadata:
             _copy_apparmor_annotations(metadata["annotations"], spec)
+        if "resources" in spec and features.enabled("PodLevelResourcesFixDefaulting"):
+            complete_pod_level_resources(spec)
         obj["status"] = initial_pod_status(obj)  # admission may have added resources or scheduling gates
+
+    def prepare_for_update(self, obj: Object, old: Object) -> None:
+        if "resources" in old["spec"] and features.enabled("PodLevelResourcesFixDefaulting"):
+            obj["spec"].setdefault("resources", old["spec"]["resources"])  # an older client drops the field
+        super().prepare_for_update(obj, old)
 
     def initial_status(self, obj: Object) -> Object:
         return {"phase": "Pending"}

@@ -47,7 +47,11 @@ def set_pod_defaults(obj: Object) -> None:
             if spec.get("hostNetwork"):
                 for port in container.get("ports") or ():
                     port.setdefault("hostPort", port.get("containerPort", 0))
-    if "resources" in spec and features.enabled("PodLevelResources"):
+    if (
+        "resources" in spec
+        and features.enabled("PodLevelResources")
+        and not features.enabled("PodLevelResourcesFixDefaulting")
+    ):
         default_pod_level_resources(spec)
 
 

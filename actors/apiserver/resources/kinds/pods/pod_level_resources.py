@@ -6,6 +6,7 @@ from kubus.api.errors import Cause
 from kubus.api.meta import Object
 from kubus.api.objects.quota.amounts import Amounts, amounts, to_resource_list
 from kubus.api.objects.quota.pod_resources import pod_limits, pod_requests
+from kubus.api.quantity import parse_quantity
 
 _CONTAINER_LISTS = ("initContainers", "containers")
 
@@ -24,6 +25,30 @@ def default_pod_level_resources(spec: Object) -> None:
     if limits := limits | (resources.get("limits") or {}):
         totals = {name: total for name, total in total_requests.items() if name in ("cpu", "memory")}
         resources["limits"], resources["requests"] = limits, limits | totals | requests
+
+
+def complete_pod_level_resources(spec: Object) -> None:
+    """Default the resources of an admitted Pod. It also gets each limit that all of its containers have."""
+    resources = spec.get("resources") or {}
+    if not resources.get("limits") and not resources.get("requests"):
+        return
+    default_pod_level_resources(spec)
+    containers = [container for kind in _CONTAINER_LISTS for container in spec.get(kind) or ()]
+    own_limits = [(container.get("resources") or {}).get("limits") or {} for container in containers]
+    try:
+        totals = to_resource_list(_container_requests(spec))
+        requests = {name: totals[name] for name in ("cpu", "memory") if name in totals} | resources.get("requests", {})
+        total_limits = to_resource_list(pod_limits({"spec": {kind: spec.get(kind) for kind in _CONTAINER_LISTS}}))
+        limits = {
+            name: max(total, requests[name], key=parse_quantity)
+            for name, total in total_limits.items()
+            if name in requests and all(name in own for own in own_limits)
+        }
+    except ValueError:
+        return  # validation reports the invalid quantity
+    resources["requests"] = requests
+    if limits:
+        resources["limits"] = limits | resources.get("limits", {})
 
 
 def _container_huge_pages(spec: Object) -> Amounts:

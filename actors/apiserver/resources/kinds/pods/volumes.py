@@ -1,5 +1,10 @@
 """Validation for Pod volumes, volume mounts and volume devices. `volume_sources` validates each volume type."""
 
+from kubus.actors.apiserver.resources.kinds.access.pod_certificates import (
+    PATH_FIELDS,
+    validate_pod_certificate_projection,
+)
+from kubus.actors.apiserver.resources.kinds.access.trust_bundles import validate_trust_bundle_projection
 from kubus.actors.apiserver.resources.kinds.pods.resource_lists import validate_non_negative_quantity
 from kubus.actors.apiserver.resources.kinds.storage.volume_sources import (
     validate_iscsi_interface,
@@ -18,6 +23,10 @@ _DOWNWARD_API_FIELDS = (
     "metadata.namespace",
     "metadata.uid",
 )
+_CERTIFICATE_SOURCE_RULES = {
+    "clusterTrustBundle": validate_trust_bundle_projection,
+    "podCertificate": validate_pod_certificate_projection,
+}
 _RECURSIVE_READ_ONLY = ("Disabled", "IfPossible", "Enabled")
 _MOUNT_PROPAGATION_MODES = ("None", "HostToContainer", "Bidirectional")
 
@@ -85,6 +94,11 @@ def _validate_projected_sources(sources: list[dict] | None, path: str) -> list[C
         for name, part in source.items():
             if name == "downwardAPI":
                 causes += _validate_downward_api_files(part, f"{at}.{name}")
+            elif name in _CERTIFICATE_SOURCE_RULES:
+                causes += _CERTIFICATE_SOURCE_RULES[name](part, f"{at}.{name}")
+                for file in filter(None, map(part.get, ("path", *PATH_FIELDS))):
+                    causes += [field.invalid(path, file, "conflicting duplicate paths")] if file in taken else []
+                    taken.add(file)
             for item in part.get("items") or ():
                 file = item.get("path", "")
                 if file and file in taken:

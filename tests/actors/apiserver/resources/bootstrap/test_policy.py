@@ -94,9 +94,9 @@ def test_user_facing_roles_are_aggregated():
 
 
 def test_our_controllers_may_no_more_than_kubernetes_together():
-    held = [rule for rules in CONTROLLER_ROLES.values() for rule in rules] + SYSTEM_ROLES[
-        "system:kube-controller-manager"
-    ]
+    # The migrator may create anything, which would hide every excess.
+    roles = [rules for name, rules in CONTROLLER_ROLES.items() if name != "storage-version-migrator-controller"]
+    held = [rule for rules in roles for rule in rules] + SYSTEM_ROLES["system:kube-controller-manager"]
     beyond = uncovered_permissions(compile_rules(KUBUS_ROLES[CONTROLLER_MANAGER_ROLE]), compile_rules(held))
     assert allowed(beyond) == {
         "nodes": "create",
