@@ -34,10 +34,8 @@ def whole(newest, monkeypatch: pytest.MonkeyPatch) -> Space:
     return whole
 
 
-def migrate(whole: Space, plural: str = "widgets") -> Object:
-    whole.create(
-        MIGRATIONS, {"metadata": {"name": plural}, "spec": {"resource": {"group": "example.com", "resource": plural}}}
-    )
+def migrate(whole: Space, plural: str = "widgets", group: str = "example.com") -> Object:
+    whole.create(MIGRATIONS, {"metadata": {"name": plural}, "spec": {"resource": {"group": group, "resource": plural}}})
     whole.api.cluster.advance(5)
     return whole.get(MIGRATIONS, plural)
 
@@ -51,6 +49,7 @@ def test_migration_rewrites_all_objects_and_prunes_the_stored_versions(whole: Sp
     assert condition(crd, "StorageMigrating").items() >= {("status", "False"), ("observedGeneration", 2)}
     with pytest.raises(Refused, match="Success condition cannot be set to false"):
         whole.patch(MIGRATIONS, "widgets", {"status": {"conditions": None}}, "status")
+    assert true_conditions(migrate(whole, "configmaps", "")) == {"Succeeded"}
     assert condition(migrate(whole, "gadgets"), "Failed")["message"] == "resource not found"
 
 

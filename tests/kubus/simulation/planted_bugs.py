@@ -65,8 +65,8 @@ BUGS = {
     ),
     "a StatefulSet replaces all Pods at once": Edit(
         f"{CONTROLLERS}.workloads.statefulset.reconcile",
-        "resolve_int_or_percent(given or 1,",
-        'resolve_int_or_percent(given or "100%",',
+        'rolling = strategy.get("rollingUpdate") or {}',
+        'rolling = (strategy.get("rollingUpdate") or {}) | {"maxUnavailable": "100%"}',
     ),
     "the garbage collector trusts its cache": Edit(
         f"{CONTROLLERS}.garbage_collector.controller",

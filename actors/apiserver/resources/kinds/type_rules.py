@@ -100,6 +100,7 @@ UNCHECKED_FIELDS = frozenset({
     "core.ScaleIOVolumeSource.secretRef",
     "discovery.ForZone.name",
     "events.Event.series",
+    "meta.GroupResource.group",
     "resource.Counter.value",
     "resource.DeviceCapacity.value",
 })  # fmt: skip
