@@ -90,8 +90,7 @@ async def _import_into_docker(data_dir: Path, archive: Path) -> list[str]:
         from kubus.node.images.import_check import image_ids_by_name
 
         with _add_node_name_to_errors(node):
-            image_ids = await asyncio.to_thread(image_ids_by_name, archive)
-            await images.load(archive, image_ids)
+            image_ids = await images.load(archive, await asyncio.to_thread(image_ids_by_name, archive))
         names += image_ids
         records_dir = data_dir / "nodes" / node / PULL_RECORDS_DIR
         PullRecords(records_dir).record_imported_images(image_ids)

@@ -99,8 +99,15 @@ class TestRunningCluster:
         curl = ("curl", "-s", "--max-time", "3", f"http://{NODE_ADDRESS}:8088/")
         eventually(lambda: cluster.run(*curl).stdout == "hello\n", "the host port responds")
 
-    def test_an_image_volume_is_mounted(self, space: Space):
-        assert "nobody" in space.run(script("cat /image/etc/passwd", {"/image": {"image": {"reference": IMAGE}}}))
+    def test_an_image_volume_is_mounted_or_an_event_names_the_storage_driver(
+        self, cluster: DockerCluster, space: Space
+    ):
+        reader = script("cat /image/etc/passwd", {"/image": {"image": {"reference": IMAGE}}})
+        if cluster.docker.run("info", "--format", "{{.Driver}}") == "overlay2\n":
+            assert "nobody" in space.run(reader)
+        else:
+            space.start(reader)
+            eventually(lambda: "overlay2 storage driver" in json.dumps(space.list("events")), "an Event is recorded")
 
     def test_a_probe_that_times_out_is_killed(self, cluster: DockerCluster, space: Space):
         probe = {"exec": {"command": ["sleep", "777"]}, "timeoutSeconds": 1, "periodSeconds": 600}

@@ -15,6 +15,7 @@ from tests.cluster import Cluster, undeclared_paths
 from tests.docker_daemon import DockerCluster, DockerDaemon, docker_cluster, docker_search_path, running_docker
 from tests.ingress import fetch_through_ingress
 from tests.pages import examples
+from tests.polling import eventually
 from tests.terminal import Terminal
 from tests.tour import run_tour
 
@@ -60,7 +61,7 @@ def test_the_tour_runs_on_docker_and_a_purge_removes_only_what_kubus_created(tmp
         assert "-P FORWARD DROP" in before["iptables"]
 
         terminal = Terminal(cluster, tmp_path)
-        start, build_and_run, _ = examples("docker.md", "Run Pods in Docker")
+        start, dockerfile, build_and_run, _ = examples("docker.md", "Run Pods in Docker")
         terminal.type(start)
         run_tour(terminal)
         terminal.type("kubectl config set-context --current --namespace web")
@@ -69,10 +70,11 @@ def test_the_tour_runs_on_docker_and_a_purge_removes_only_what_kubus_created(tmp
         assert cluster.get("node", "w1")["status"]["nodeInfo"]["containerRuntimeVersion"].startswith("docker://")
 
         (tmp_path / "site").mkdir()
-        (tmp_path / "site" / "Dockerfile").write_text(USER_DOCKERFILE.replace("3600", "7200") + "VOLUME /cache\n")
-        (tmp_path / "own" / "busybox").rename(tmp_path / "site" / "busybox")
+        (tmp_path / "site" / "Dockerfile").write_text(dockerfile + "\nVOLUME /cache\n")
+        (tmp_path / "site" / "index.html").write_text("hello")
         outputs = [terminal.type(line) for line in build_and_run.splitlines()]
         assert outputs[-1].count("_web_site_") == 2
+        eventually(lambda: terminal.type("kubectl exec site -- wget -qO- localhost:8080") == "hello", "it responds")
         before["images"] += docker.run("images", "--format", "{{.Repository}}:{{.Tag}} {{.ID}}", "site").splitlines()
 
         assert undeclared_paths(cluster.data_dir) == []
@@ -86,14 +88,15 @@ def test_containerd_imports_from_docker_and_from_pipes(real_cluster: Cluster, tm
     try:
         with running_docker(namespace, has_bridge=False) as docker:
             build_user_image(docker, tmp_path / "site", "site:1")
-            image_id = json.loads(docker.run("inspect", "site:1"))[0]["Id"]
             terminal = Terminal(real_cluster, tmp_path)
             selected = docker.environment(real_cluster.environment())
             terminal.type("export " + " ".join(f"{name}='{selected[name]}'" for name in ("DOCKER_HOST", "PATH")))
+            (saved,) = json.loads(terminal.type("docker save site:1 | tar -xO manifest.json"))
+            image_id = Path(saved["Config"]).name  # Docker's own ID differs with the containerd image store
             (imports,) = examples("docker.md", "Copy images to a cluster with containerd")
             for line in (*imports.splitlines(), "kubus image import <(docker save site:1)"):
                 assert terminal.type(line) == "docker.io/library/site:1\n"
-                assert image_id.removeprefix("sha256:")[:12] in terminal.type("kubus image list | grep library/site:1")
+                assert image_id[:12] in terminal.type("kubus image list | grep library/site:1")
                 terminal.type("kubus image remove --force site:1")
             assert "`docker save absent:latest` failed" in terminal.type("! kubus image import absent 2>&1")
             truncated = terminal.type("! docker save site:1 2>/dev/null | head -c 100000 | kubus image import - 2>&1")

@@ -9,7 +9,7 @@ import asyncio
 import base64
 import contextlib
 import hashlib
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
@@ -101,26 +101,28 @@ class DockerImages:
                 self._write_record(name, details["Id"])
             return details
 
-    async def load(self, archive: Path, image_ids: Mapping[str, str]) -> None:
-        """Load an image archive into Docker. `image_ids` maps each image name in the archive to its image ID.
+    async def load(self, archive: Path, image_ids: Mapping[str, Collection[str]]) -> dict[str, str]:
+        """Load an archive into Docker, and return each name's image ID. `image_ids` has each name's possible IDs.
 
         Raises RuntimeRejectedError, and loads nothing, if the archive would overwrite a tag that Kubus did not add.
         """
-        replaced, new_names = {}, []
-        for name, image_id in image_ids.items():
+        replaced, loaded = {}, {}
+        for name, possible_ids in image_ids.items():
             current = await self.inspect(name)
             if current is None or self.is_tagged_by_kubus(name, current["Id"]):
-                new_names.append(name)
                 replaced[name] = current["Id"] if current is not None else ""
-            elif current["Id"] != image_id:
+            elif current["Id"] in possible_ids:
+                loaded[name] = current["Id"]
+            else:
                 raise RuntimeRejectedError(
                     f"Docker has another image named {name}, which Kubus did not create; "
                     "use a different name, or replace the image with `docker load`"
                 )
         unnamed = await self._unnamed_image_ids()
         await self._engine.follow_progress("/images/load", {"quiet": 1}, archive)
-        for name in new_names:
-            await self._record_kubus_tag(name, replaced[name], unnamed)
+        for name, previous_id in replaced.items():
+            loaded[name] = await self._record_kubus_tag(name, previous_id, unnamed)
+        return {name: loaded[name] for name in image_ids}
 
     async def pull(self, reference: str, auth: ImageAuth | None) -> str:
         """Pull an image and return its ID. Raises ImagePullError or RuntimeUnreachableError.

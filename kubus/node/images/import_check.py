@@ -110,20 +110,24 @@ def _save_docker_image(name: str, output: IO[bytes]) -> None:
         raise ArchiveError(f"{name} is not a file, and `docker save {command[-1]}` failed: {reason}")
 
 
-def image_ids_by_name(archive: Path) -> dict[str, str]:
-    """Return the ID of each image that Docker would load from a verified archive. Raises ArchiveError, OSError."""
+def image_ids_by_name(archive: Path) -> dict[str, set[str]]:
+    """Return the IDs that Docker can give each image of a verified archive. Raises ArchiveError, OSError.
+
+    The ID is the digest of the image's config, or of its manifest if Docker uses the containerd image store.
+    """
     with archive.open("rb") as file:
         contents = _ArchiveContents(TarReader(file, str(archive)))
     if "manifest.json" not in contents.files:
         raise ArchiveError("the archive is not in Docker's format; load it with `docker load` instead")
-    ids = {}
+    ids: dict[str, set[str]] = {}
     if "oci-layout" in contents.files:  # Docker's containerd image store takes the names from the index
         for entry in contents.decode("index.json", _Manifest).manifests or ():
             if name := (entry.annotations or {}).get(NAME_ANNOTATIONS[0]):
-                ids[full_name_of(name)] = entry.digest
+                ids[full_name_of(name)] = {entry.digest}
     for image in contents.decode("manifest.json", list[_DockerImage]):
         digest = hashlib.sha256(contents.files.get(normalize_member_path(image.config), b"")).hexdigest()
-        ids |= dict.fromkeys(map(full_name_of, image.repo_tags or ()), f"sha256:{digest}")
+        for name in image.repo_tags or ():
+            ids.setdefault(full_name_of(name), set()).add(f"sha256:{digest}")
     return ids
 
 
