@@ -10,7 +10,7 @@ import time
 from collections.abc import Callable
 from pathlib import Path
 
-from kubus.containerd import importer
+from kubus.containerd import importer, registry_logins
 from kubus.containerd.image_sharing import pull_records_of_node
 from kubus.containerd.image_store import ImageStore
 from kubus.containerd.paths import ContainerdPaths
@@ -52,7 +52,8 @@ async def _pull_image(reference: str, node: ContainerdPaths) -> Image:
         auths: list[ImageAuth | None] = [*docker_credentials(reference), None]
         for auth in auths:
             try:
-                await store.pull(reference, auth)
+                logins = [auth] if auth else registry_logins.for_image(node, reference)
+                await registry_logins.pull_with_any(store.pull, reference, logins)
                 break
             except ImagePullError as error:
                 if auth is None:

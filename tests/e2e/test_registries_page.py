@@ -8,6 +8,7 @@ from pathlib import Path
 
 import pytest
 
+from tests import containerd_config
 from tests.actors.kubelet.containerd.images import private_registry
 from tests.actors.kubelet.containerd.images.private_registry import program  # noqa: F401 - a fixture
 from tests.cluster import NODE_ADDRESS, Cluster
@@ -83,6 +84,7 @@ def test_first_node_and_added_node_pull_with_every_setting(cluster: Cluster):
     for node in ("w1", "w2"):
         eventually(lambda node=node: has_succeeded(node), f"the Pod on {node} has run all images", 60)
         assert sorted(cluster.kubectl("logs", node, "--all-containers").split()) == sorted(IMAGES)
-    readable = [path for path in cluster.data_dir.glob("nodes/*/containerd/config.toml") if path.stat().st_mode & 0o077]
-    assert readable == []
+    logins = cluster.data_dir.glob("nodes/*/containerd/registry-logins.json")
+    assert [path.stat().st_mode & 0o077 for path in logins] == [0, 0]
+    containerd_config.check_running_node(cluster.data_dir)
     assert private_registry.PASSWORD not in cluster.log_of("containerd@w1")

@@ -10,16 +10,17 @@ import contextlib
 import functools
 import os
 import subprocess
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-from kubus.actors.kubelet.containerd.config import MachineFeatures, render_config, render_credentials
-from kubus.actors.kubelet.containerd.oci import crun
+from kubus.actors.kubelet.containerd.config import MachineFeatures, render_config
+from kubus.actors.kubelet.containerd.oci import crun, spec_edits
 from kubus.actors.kubelet.containerd.paths import ContainerdPaths, containerd_paths
 from kubus.actors.kubelet.containerd.registries import NodeRegistries
 from kubus.actors.kubelet.runtime.runtime import RuntimeUnreachableError
 from kubus.api.config import ClusterConfig
-from kubus.containerd import handlers, snapshotter
+from kubus.containerd import handlers, registry_logins, snapshotter
 from kubus.node.machine import (
     CNI_PLUGINS,
     cni_search_path,
@@ -84,11 +85,12 @@ def prepare_directories_and_config(
         private.chmod(0o711)  # non-root Pods must traverse it; the subdirectories are stricter
     handlers.delete_seccomp_cache(paths)
     machine = detect_machine_features(paths, handler)
-    credentials = render_credentials(machine, registries.credentials() if registries else {})
-    write_if_changed(paths.config, render_config(paths, machine) + credentials, 0o600)
+    handlers.save_handlers(paths.handlers_file, machine.handlers)
+    machine = replace(machine, handlers=spec_edits.wrap_handlers(machine.handlers, paths, has_cgroups=machine.cgroups))
+    write_if_changed(paths.config, render_config(paths, machine), 0o600)
     if registries is not None:
         registries.write_hosts_files(paths.registry_hosts)
-    handlers.save_handlers(paths.handlers_file, machine.handlers)
+        registry_logins.save(paths, registries.logins())
 
 
 def containerd_process_spec(data_dir: Path, run_dir: Path, node: str, config: ClusterConfig) -> dict[str, Any]:

@@ -1,8 +1,8 @@
 """Rendering of containerd's config.toml for one node.
 
-containerd 1.6 and 1.7 use format version 2, and containerd 2.x uses version 3. Every path that would be shared with
-another containerd on the machine is overridden. containerd only logs unknown plugins, so one list of disabled plugins
-works for all versions. An invalid key in a known plugin stops containerd from starting, and its log names the key.
+Each release gets its own format version and keys, because containerd ignores a key that it does not know. Every path
+that would be shared with another containerd on the machine is overridden. containerd accepts unknown names among the
+disabled plugins, so one list works for all versions.
 """
 
 import json
@@ -15,6 +15,7 @@ from kubus.containerd.handlers import OciRuntime, OciRuntimes
 from kubus.containerd.snapshotter import OVERLAYFS
 from kubus.node.images.image_names import PAUSE_IMAGE
 
+FORMAT_VERSIONS = {2: (0, 0), 3: (2, 0), 4: (2, 3)}  # the first release that gets each version of the format
 RUNC_SHIM_TYPE = "io.containerd.runc.v2"  # the shim for all runc-compatible runtimes
 
 # Unneeded plugins. Each costs memory or startup time, and the snapshotters log errors on most file systems.
@@ -26,6 +27,7 @@ DISABLED_PLUGINS = (
     "io.containerd.snapshotter.v1.erofs",
     "io.containerd.snapshotter.v1.zfs",
     "io.containerd.internal.v1.restart",
+    "io.containerd.monitor.container.v1.restart",
     "io.containerd.internal.v1.tracing",
     "io.containerd.tracing.processor.v1.otlp",
     "io.containerd.nri.v1.nri",
@@ -53,33 +55,32 @@ class MachineFeatures:
 
 def render_config(paths: ContainerdPaths, machine: MachineFeatures) -> str:
     """Return containerd's config.toml."""
-    version = 3 if machine.containerd_version >= (2, 0) else 2
+    version = max(number for number, release in FORMAT_VERSIONS.items() if machine.containerd_version >= release)
     tree: dict[str, Any] = {
         "version": version,
         "root": str(paths.root),
         "state": str(paths.state_dir),
         "disabled_plugins": list(DISABLED_PLUGINS),
         "imports": [],
-        "grpc": {"address": str(paths.socket)},
-        "metrics": {"address": ""},
         "debug": {"level": "warn"},
         "timeouts": {'"io.containerd.timeout.bolt.open"': METADATA_LOCK_WAIT},
     }
-    plugins = _plugin_tables_v3(paths, machine) if version == 3 else _plugin_tables_v2(paths, machine)
+    plugins = _plugin_tables_v3(paths, machine) if version >= 3 else _plugin_tables_v2(paths, machine)
     return (
         "# Regenerated at each start: edits are lost.\n"
         + to_toml(tree)
-        + "".join(_render_toml_table(*item) for item in plugins)
+        + "".join(_render_toml_table(*item) for item in (*_server_tables(paths, version), *plugins))
     )
 
 
-def render_credentials(machine: MachineFeatures, credentials: Mapping[str, Mapping[str, str]]) -> str:
-    """Return the tables of config.toml that hold the user name and password for each registry host."""
-    plugin = "io.containerd.cri.v1.images" if machine.containerd_version >= (2, 0) else "io.containerd.grpc.v1.cri"
-    return "".join(
-        _render_toml_table(f'plugins."{plugin}".registry.configs.{to_toml_value(host)}.auth', values)
-        for host, values in credentials.items()
-    )
+def _server_tables(paths: ContainerdPaths, version: int) -> list[tuple[str, dict[str, Any]]]:
+    if version < 4:
+        return [("grpc", {"address": str(paths.socket)})]
+    # In format 4, the address of the shims' socket no longer follows that of gRPC, and defaults to the system's.
+    return [
+        ("plugins.'io.containerd.server.v1.grpc'", {"address": str(paths.socket)}),
+        ("plugins.'io.containerd.server.v1.ttrpc'", {"address": f"{paths.socket}.ttrpc"}),
+    ]
 
 
 def _render_toml_table(path: str, values: Mapping[str, Any]) -> str:
@@ -89,7 +90,6 @@ def _render_toml_table(path: str, values: Mapping[str, Any]) -> str:
 def _common_cri_settings(paths: ContainerdPaths, machine: MachineFeatures) -> dict[str, Any]:
     return {
         "restrict_oom_score_adj": not machine.may_lower_oom_score,
-        **({} if machine.cgroups else {"disable_cgroup": True}),
         "disable_apparmor": not machine.apparmor,
         "netns_mounts_under_state_dir": True,
         "max_container_log_line_size": MAX_LOG_LINE_BYTES,
@@ -126,6 +126,7 @@ def _plugin_tables_v2(paths: ContainerdPaths, machine: MachineFeatures) -> list[
             cri,
             {
                 **_common_cri_settings(paths, machine),
+                **({} if machine.cgroups else {"disable_cgroup": True}),
                 "sandbox_image": PAUSE_IMAGE,
                 "max_concurrent_downloads": PARALLEL_DOWNLOADS,
                 "stream_server_address": "127.0.0.1",

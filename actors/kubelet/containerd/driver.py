@@ -42,7 +42,6 @@ from kubus.actors.kubelet.runtime.runtime import (
     ExecResult,
     Image,
     ImageAuth,
-    ImagePullError,
     NamespaceMode,
     NotInRuntimeError,
     PortMapping,
@@ -59,6 +58,7 @@ from kubus.actors.kubelet.runtime.runtime import (
     Seccomp,
 )
 from kubus.api.config import NodeConfig, cluster_config_from_settings, node_config_from_settings
+from kubus.containerd import registry_logins
 from kubus.containerd.call import READ_TIMEOUT_S, Call
 from kubus.containerd.errors import conflicting_sandbox_id
 from kubus.containerd.handlers import CRUN, OciRuntimes, choose_userns_handler, load_handlers
@@ -446,16 +446,13 @@ class ContainerdDriver(LinuxDriver):
         return await self._images.status(reference)
 
     async def pull_image(self, reference: str, auth: ImageAuth | None = None) -> str:
-        if auth is None or self._is_external:  # the registry hosts of an external containerd are unknown
+        if self._is_external:  # the registry hosts of an external containerd are unknown
             return await self._node_images.pull(reference, auth)
-        # Without a server address, containerd offers the credentials to mirrors too. It accepts only one address.
-        errors = []
-        for server in self._pull_secret_servers(reference):
-            try:
-                return await self._node_images.pull(reference, replace(auth, server_address=server))
-            except ImagePullError as error:
-                errors.append(error)
-        raise errors[0]
+        if auth is None:
+            auths = registry_logins.for_image(self.paths, reference)
+        else:  # without a server address, containerd would offer the credentials to mirrors too
+            auths = [replace(auth, server_address=server) for server in self._pull_secret_servers(reference)]
+        return await registry_logins.pull_with_any(self._node_images.pull, reference, auths)
 
     async def images(self) -> Sequence[Image]:
         return await self._images.list()

@@ -8,6 +8,7 @@ from kubus.actors.kubelet.containerd.config import to_toml, to_toml_value
 from kubus.api import registries
 from kubus.api.config import ClusterConfig, RegistryConfig
 from kubus.node.images.image_names import full_repository_of
+from kubus.node.records import ImageAuth
 from kubus.runtime.system.files import write_if_changed
 from kubus.runtime.system.output_files import own_file_predicate_by_prefix
 
@@ -62,13 +63,22 @@ class NodeRegistries:
             self._registries.setdefault(registries.DEFAULT_LOCAL_REGISTRY, RegistryConfig())
         self._files = registries.read_stored_files(data_dir) if config.registries or config.registry_proxy else {}
 
-    def credentials(self) -> dict[str, dict[str, str]]:
-        """Return the user name and password for each host that containerd connects to."""
-        return {
-            urlsplit(url).netloc: {"username": registry.username, "password": self._password(registry.password_file)}
+    def logins(self) -> dict[str, list[ImageAuth]]:
+        """Return the credentials for each registry's mirrors and for the registry, in containerd's order."""
+        urls = {
+            host: registries.registry_url(host, registry)
             for host, registry in self._registries.items()
-            if registry.username
-            for url in self._registry_urls_to_try(registries.registry_url(host, registry))
+            if host != registries.ANY_REGISTRY
+        }
+        accounts = {urlsplit(url).netloc: self._registries[host] for host, url in urls.items()}
+        return {
+            host: [
+                ImageAuth(account.username, self._password(account.password_file), server_address=route)
+                for url in (*registry.mirrors, urls.get(host, ""))
+                if (account := accounts.get(urlsplit(url).netloc)) and account.username
+                for route in self._registry_urls_to_try(url)
+            ]
+            for host, registry in self._registries.items()
         }
 
     def proxy_environment(self) -> dict[str, str]:

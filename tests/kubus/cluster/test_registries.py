@@ -7,7 +7,6 @@ import msgspec
 import pytest
 from click.testing import CliRunner
 
-from kubus.actors.kubelet.containerd.config import MachineFeatures, render_credentials
 from kubus.actors.kubelet.containerd.registries import NodeRegistries, pull_secret_servers
 from kubus.api.config import ClusterConfig
 from kubus.api.registries import STORED_FILES
@@ -16,6 +15,8 @@ from kubus.cluster.keys import machine_bundle
 from kubus.cluster.keys.generation import prepare_keys
 from kubus.cluster.up.plan import load_cluster
 from kubus.cluster.up.registries import store_registry_files
+from kubus.containerd import registry_logins
+from kubus.containerd.paths import containerd_paths
 from kubus.runtime.config import ConfigError
 
 NODES = """
@@ -67,12 +68,33 @@ def test_invalid_settings_are_rejected(tmp_path, text, error):
     assert "hunter2" not in str(raised.value)
 
 
-@pytest.mark.parametrize(("version", "plugin"), [((1, 6), "grpc.v1.cri"), ((2, 1), "cri.v1.images")])
-def test_password_reaches_containerd_unchanged_and_is_not_in_the_config(tmp_path, version, plugin):
+def logins_for(config, data_dir, node: str, image: str) -> list[tuple[str, str, str]]:
+    paths = containerd_paths(data_dir, node)
+    paths.base_dir.mkdir(parents=True, exist_ok=True)
+    registry_logins.save(paths, NodeRegistries(config, node, data_dir).logins())
+    return [(auth.server_address, auth.username, auth.password) for auth in registry_logins.for_image(paths, image)]
+
+
+def test_each_source_of_an_image_gets_only_its_own_login(tmp_path):
+    config = prepare(
+        tmp_path,
+        """registries:
+  a.example: {mirrors: ['https://open.example', 'http://localhost:7000'], username: a, password_file: password}
+  b.example: {}
+  'localhost:7000': {username: mirror, password_file: password}
+  '*': {mirrors: ['http://localhost:7000']}
+""",
+    )
+    mirror = ("http://localhost:7000", "mirror", PASSWORD)
+    assert logins_for(config, tmp_path, "w1", "a.example/app") == [mirror, ("https://a.example", "a", PASSWORD)]
+    assert logins_for(config, tmp_path, "w1", "b.example/app") == []
+    assert logins_for(config, tmp_path, "w2", "app") == [("http://localhost:61001", *mirror[1:]), mirror]
+    assert logins_for(prepare(tmp_path, ""), tmp_path, "w1", "a.example/app") == []
+
+
+def test_password_reaches_containerd_unchanged_and_is_not_in_the_config(tmp_path):
     config = prepare(tmp_path, PRIVATE.replace("private.example", "docker.io"))
-    text = render_credentials(MachineFeatures(version, (), True), NodeRegistries(config, "w1", tmp_path).credentials())
-    hosts = tomllib.loads(text)["plugins"][f"io.containerd.{plugin}"]["registry"]["configs"]
-    assert hosts == {"registry-1.docker.io": {"auth": {"username": "me", "password": PASSWORD}}}
+    assert logins_for(config, tmp_path, "w1", "nginx") == [("https://registry-1.docker.io", "me", PASSWORD)]
     assert b"[grpc]" not in msgspec.json.encode(config) and (tmp_path / STORED_FILES).stat().st_mode & 0o777 == 0o600
 
 
@@ -105,7 +127,7 @@ def test_machine_without_the_files_uses_the_copies_in_its_bundle(tmp_path):
     worker.mkdir()
     machine_bundle.unpack_bundle(worker, config, ["w1"], bundle)
     store_registry_files(config, worker, notes.append)
-    assert NodeRegistries(config, "w1", worker).credentials()["private.example"]["password"] == PASSWORD
+    assert NodeRegistries(config, "w1", worker).logins()["private.example"][-1].password == PASSWORD
     assert len(notes) == 1 and "using the copy" in notes[0]
 
 

@@ -1,5 +1,6 @@
 """containerd's configuration and places, without a containerd."""
 
+import contextlib
 import subprocess
 import sys
 import tomllib
@@ -7,12 +8,15 @@ from pathlib import Path
 
 import pytest
 
-from kubus.actors.kubelet.containerd.child import containerd_env
+from kubus.actors.kubelet.containerd.child import containerd_env, containerd_version
 from kubus.actors.kubelet.containerd.config import DISABLED_PLUGINS, MachineFeatures, render_config, to_toml_value
 from kubus.actors.kubelet.runtime import pause_profile
 from kubus.containerd.paths import SOCKET_PATH_MAX, ContainerdPaths, containerd_paths
 from kubus.node.images.image_names import PAUSE_IMAGE
 from kubus.node.machine import CAP_SYS_RESOURCE, has_capability, parse_version
+from tests.containerd_config import ignored_keys
+from tests.programs import system_programs
+from tests.real_tier import need_real
 
 PLACES = ContainerdPaths(Path("/data"), "w1", "0a1b2c3d")
 V16 = MachineFeatures((1, 6), ("/usr/lib/cni",), may_lower_oom_score=False, apparmor=False)
@@ -51,6 +55,25 @@ def test_version_3_of_the_format_for_containerd_2():
     assert runtime["restrict_oom_score_adj"] is False
     assert runtime["cni"]["bin_dir"] == "/opt/cni/bin"
     assert runtime["containerd"]["runtimes"]["runc"]["runtime_type"] == "io.containerd.runc.v2"
+
+
+def test_version_4_of_the_format_moves_both_sockets_into_plugins():
+    tree = tomllib.loads(render_config(PLACES, MachineFeatures((2, 3), ["/usr/lib/cni"], True)))
+    assert tree["version"] == 4 and tree.keys().isdisjoint({"grpc", "ttrpc", "metrics"})
+    assert tree["plugins"]["io.containerd.server.v1.grpc"] == {"address": str(PLACES.socket)}
+    assert tree["plugins"]["io.containerd.server.v1.ttrpc"] == {"address": f"{PLACES.socket}.ttrpc"}
+    assert tree["plugins"]["io.containerd.cri.v1.runtime"]["cni"]["bin_dirs"] == ["/usr/lib/cni"]
+
+
+@pytest.mark.real
+@pytest.mark.parametrize("selection", [contextlib.nullcontext, system_programs])
+def test_the_installed_containerd_ignores_only_a_planted_key(tmp_path, selection):
+    need_real()
+    with selection():
+        machine = MachineFeatures(containerd_version("containerd"), ["/usr/lib/cni"], True, cgroups=False)
+        text = render_config(PLACES, machine).replace("disable_apparmor", "planted = true\ndisable_apparmor")
+        (tmp_path / "config.toml").write_text(text)
+        assert [key[-1] for key in ignored_keys(tmp_path / "config.toml")] == ["planted"]
 
 
 @pytest.mark.parametrize("text", ['a"b', "back\\slash", "tab\tnewline\n", "ümläut", "\x7f", "{}[]#="])

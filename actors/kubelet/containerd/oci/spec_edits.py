@@ -1,0 +1,52 @@
+"""Wrapper scripts that edit a container's OCI spec where containerd has no setting for what the node needs.
+
+- Mount flags. containerd gives each writable bind mount the option `rw`, for which runc 1.2 and later clear the flags
+  of the source, such as noexec and even read-only. Without the option, all releases of runc keep these flags.
+- No cgroups. Since 2.0, containerd gives every container a cgroup, which a user without delegated cgroups cannot
+  create. The script renames the two properties, and runtimes must ignore unknown properties. It also answers `ps` with
+  the container's first process: runtimes need a cgroup for that command, and a restarted containerd discards every
+  container for which it gets no process.
+
+The patterns cannot match inside JSON strings, where quotation marks are escaped.
+"""
+
+import os
+import shlex
+from dataclasses import replace
+
+from kubus.actors.kubelet.containerd.oci.crun_script import write_wrapper_script
+from kubus.containerd.handlers import RUNC, OciRuntime, OciRuntimes
+from kubus.containerd.paths import ContainerdPaths
+
+KEEP_MOUNT_FLAGS = r's/\("options":\["rbind","[a-z]*"\),"rw"/\1/g'
+IGNORE_CGROUPS = 's/"cgroupsPath":"/"noCgroupsPath":"/g; s/"resources":{/"noResources":{/g'
+EDIT_SCRIPT = """#!/bin/sh
+# Regenerated at each start of the cluster: edits are lost.
+last=
+for word; do
+  if [ "$last" = --bundle ]; then sed -i {edits} "$word/config.json" || exit; fi
+  last=$word
+done
+"""
+PS_SCRIPT = """case "$*" in *" ps --format json $last")
+  echo "[$(cat {bundles}"/$last/init.pid" 2>/dev/null)]"; exit ;;
+esac
+"""
+
+
+def wrap_handlers(handlers: OciRuntimes, paths: ContainerdPaths, *, has_cgroups: bool) -> OciRuntimes:
+    """Write a script for each handler that needs one, and return handlers that run these scripts."""
+    return replace(handlers, all=tuple(_wrap(handler, paths, has_cgroups=has_cgroups) for handler in handlers.all))
+
+
+def _wrap(handler: OciRuntime, paths: ContainerdPaths, *, has_cgroups: bool) -> OciRuntime:
+    edits = ([KEEP_MOUNT_FLAGS] if handler.name == RUNC else []) + ([] if has_cgroups else [IGNORE_CGROUPS])
+    if not edits:
+        return handler
+    text = EDIT_SCRIPT.format(edits=shlex.quote("; ".join(edits)))
+    if not has_cgroups:
+        text += PS_SCRIPT.format(bundles=shlex.quote(str(paths.bundles_dir)))
+    script = paths.base_dir / f"{handler.name}-with-edits"
+    write_wrapper_script(script, f'{text}exec {shlex.quote(handler.program or handler.name)} "$@"\n')
+    # In a data directory that is mounted with noexec, only the plain runtime can run.
+    return replace(handler, program=str(script)) if os.access(script, os.X_OK) else handler
