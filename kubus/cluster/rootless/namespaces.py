@@ -172,12 +172,20 @@ def _create_namespaces(data_dir: Path, say: Callable[[str], None]) -> None:
     atomic_write(data_dir / ROOTLESS_DIR / RECORD_FILE, msgspec.json.encode(started))
 
 
+def rootlesskit_options() -> list[str]:
+    """Return the options for the installed RootlessKit. Releases before 2.0 reject `--print-semver`."""
+    command = [find_program("rootlesskit") or "rootlesskit", "--print-semver=major"]
+    major = subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, check=False).stdout.strip()
+    # To preserve the addresses of remote clients, release 3 would add its own packet marks and routes to the node's.
+    return [*ROOTLESSKIT_OPTIONS, *(["--source-ip-transparent=false"] if major.isdigit() and int(major) >= 3 else [])]
+
+
 def _start_rootlesskit(data_dir: Path, *, has_cgroup: bool) -> int:
     """Start RootlessKit as a daemon, and return the ID of the idle process in its namespaces."""
     directory, log_path = data_dir / ROOTLESS_DIR, data_dir / LOG_FILE
     fits = len(os.fsencode(directory / ROOTLESSKIT_STATE_DIR)) <= MAX_STATE_DIR_BYTES
     state_dir = (directory if fits else Path("/proc/self/cwd")) / ROOTLESSKIT_STATE_DIR
-    options = [f"--state-dir={state_dir}", *ROOTLESSKIT_OPTIONS, *(["--cgroupns"] if has_cgroup else [])]
+    options = [f"--state-dir={state_dir}", *rootlesskit_options(), *(["--cgroupns"] if has_cgroup else [])]
     idle = ["sh", "-c", IDLE_SCRIPT, _process_label(data_dir)]
     log_path.parent.mkdir(exist_ok=True)
     with (

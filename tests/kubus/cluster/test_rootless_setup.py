@@ -148,3 +148,12 @@ def test_a_directory_that_is_not_a_data_directory_keeps_its_rootless_subdirector
         namespaces.ensure_started(tmp_path, print)
     namespaces.discard_if_unused(tmp_path)
     assert (tmp_path / "rootless/notes").read_text() == "mine"
+
+
+@pytest.mark.processes
+@pytest.mark.parametrize(("script", "has_option"), [("echo Usage; exit 1", False), ("echo 2", False), ("echo 3", True)])
+def test_only_rootlesskit_3_gets_the_option_for_source_addresses(tmp_path, monkeypatch, script: str, has_option: bool):
+    (tmp_path / "rootlesskit").write_text(f"#!/bin/sh\n{script}\n")
+    (tmp_path / "rootlesskit").chmod(0o755)
+    monkeypatch.setenv("PATH", str(tmp_path))
+    assert ("--source-ip-transparent=false" in namespaces.rootlesskit_options()) == has_option
