@@ -15,7 +15,7 @@ from pathlib import Path
 import pytest
 
 from kubus.testing import network
-from tests import installed, traces
+from tests import installed, programs, traces
 from tests.cluster import Cluster
 from tests.docker_daemon import DockerDaemon, running_docker
 from tests.e2e.ci_guide import dev_container, gitlab_commands
@@ -44,6 +44,9 @@ class Container:
         path = installed.search_path(wheel=True)
         places = {sys.prefix, sys.base_prefix, *(str(Path(each).parent) for each in path.split(":")[:2])}
         places |= {"/usr", "/etc/alternatives", str(Path(subprocess.getoutput(f"PATH={path} which kubectl")).resolve())}
+        if current := programs.current_directory():
+            places.add(str(current))
+            options = (*options, f"--env=CNI_PATH={os.environ['CNI_PATH']}")
         mounts = [f"--volume={place}:{place}:ro" for place in sorted(places - {"/", "/tmp"})]
         options = (*options, *mounts, f"--env=PATH={path}", "--env=HOME=/root", "--workdir=/root")
         self._docker = docker

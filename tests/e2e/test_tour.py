@@ -1,16 +1,23 @@
-"""Tests the README's example application with kubectl on real containerd."""
+"""Tests the README's example application with kubectl on the machine's own containerd and HAProxy.
+
+In CI, those are old releases. test_readme.py runs the tour on the current ones.
+"""
 
 import json
 import re
+from collections.abc import Iterator
 
 import pytest
 
-from tests.cluster import Cluster
+from tests.cluster import RESTARTING_CONFIG, Cluster
+from tests.conftest import brought_up
 from tests.pages import ROOT
 from tests.polling import eventually
 from tests.processes import kill_container, processes_of
+from tests.programs import system_programs
+from tests.real_tier import need_real
 from tests.terminal import Terminal
-from tests.tour import DEPLOYMENT
+from tests.tour import DEPLOYMENT, check_ingress
 
 pytestmark = [pytest.mark.real, pytest.mark.timeout(300)]
 
@@ -19,9 +26,16 @@ WEB = ("-n", "web")
 
 
 @pytest.fixture(scope="module")
-def terminal(real_cluster: Cluster, tmp_path_factory: pytest.TempPathFactory) -> Terminal:
+def own_real_cluster() -> Iterator[Cluster]:
+    need_real()
+    with system_programs():
+        yield from brought_up(real=True, config=RESTARTING_CONFIG)
+
+
+@pytest.fixture(scope="module")
+def terminal(own_real_cluster: Cluster, tmp_path_factory: pytest.TempPathFactory) -> Terminal:
     """A terminal in which the tour's example application has been deployed and is ready."""
-    made = Terminal(real_cluster, tmp_path_factory.mktemp("tour"))
+    made = Terminal(own_real_cluster, tmp_path_factory.mktemp("tour"))
     for line in DEPLOYMENT[:4]:
         made.type(line)
     return made
@@ -116,6 +130,10 @@ def test_the_cluster_ip_answers_from_another_pod_with_all_three(web):
     answers = web.kubectl(*WEB, "logs", "caller").split("\n")
     assert {answer.removeprefix("Hello from ") for answer in answers if answer} == names(pods(web))
     web.kubectl(*WEB, "delete", "pod", "caller")
+
+
+def test_the_application_responds_through_an_ingress(terminal: Terminal):
+    check_ingress(terminal)
 
 
 def test_the_containers_of_a_pod_share_their_network(web):
