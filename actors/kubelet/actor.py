@@ -16,6 +16,7 @@ from collections.abc import Collection
 from typing import Any
 
 from kubus.actors.kubelet.images.registry_relay import RegistryRelay
+from kubus.actors.kubelet.messages import CheckSandboxReply, CheckSandboxRequest
 from kubus.actors.kubelet.node import debug_endpoints
 from kubus.actors.kubelet.node.machine import detect_machine, node_addresses, simulated_machine
 from kubus.actors.kubelet.node.node import Machine
@@ -45,6 +46,8 @@ from kubus.api.monitoring.collectors import ProcessMetrics, RestClientMetrics
 from kubus.api.monitoring.zpages import ZPages
 from kubus.api.registries import relay_ports
 from kubus.api.simulated_nodes import kubelet_by_simulated_node
+from kubus.bus import Context
+from kubus.node.verified_runtimes import can_verify, record_path
 from kubus.runtime.actor import Actor
 from kubus.runtime.clock import ClusterClock, wall_clock_jumps
 from kubus.runtime.http_server import StartableServer
@@ -106,6 +109,7 @@ class KubeletActor(Actor):
             port=self._port.port if self._port is not None else KUBELET_PORT,
             isolation=None if self._simulated else NetworkIsolation(self.client, proxies, self.log),
             turns=self._turns,
+            sandbox_check_record=record_path(self._config, self.setup.data_dir) if can_verify(self._config) else None,
             sync_queue=SyncQueue(status_writes, self.spawn) if self._simulated else None,
         )
         machine = self._detect_machine()
@@ -118,6 +122,7 @@ class KubeletActor(Actor):
         HostPathRemovalHandler(self.setup.data_dir / "volumes").register(self.server)
         if not self._simulated:
             VolumeStoreHandlers(self._kubelets[self.setup.node].store).register(self.server)
+            self.server.register(CheckSandboxRequest, self._check_sandbox)
         self._router = self._create_node_router(api)
         if ports := relay_ports(self._cluster, self.setup.node):
             self.spawn(RegistryRelay(self.setup.data_dir, self.log).run(ports), "registry relay")
@@ -232,6 +237,9 @@ class KubeletActor(Actor):
         return detect_machine(node_fs, config, overrides, self._config.address, dual_stack=dual_stack)
 
     # -- event handlers
+
+    async def _check_sandbox(self, request: CheckSandboxRequest, context: Context) -> CheckSandboxReply:
+        return await self._kubelets[self.setup.node].check_sandbox(force=request.force)
 
     def _pod_changed(self, key: str, old: dict[str, Any] | None, new: dict[str, Any] | None) -> None:
         if old is not None and new is not None and old["spec"].get("nodeName") != new["spec"].get("nodeName"):

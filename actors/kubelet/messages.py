@@ -207,6 +207,21 @@ class NodeRequest(Request, frozen=True, array_like=True, gc=False):
     accept: str = ""
 
 
+class CheckSandboxReply(Record, frozen=True, array_like=True, gc=False):
+    problem: str = ""  # empty if the node can run Pods
+    is_pending: bool = False  # the problem may be temporary, so the caller should ask again
+
+
+class CheckSandboxRequest(Request, frozen=True, array_like=True, gc=False):
+    """A request to start and remove a sandbox with a network, unless this machine and runtime have passed before."""
+
+    method: ClassVar[str] = "kubelet.check_sandbox"
+    roles: ClassVar[frozenset[str]] = frozenset({"cli"})
+    reply: ClassVar[type[Record]] = CheckSandboxReply
+
+    force: bool = False  # start the sandbox even if they have passed
+
+
 class RemoveVolumeRequest(Request, frozen=True, array_like=True, gc=False):
     """A request to remove a deleted hostPath PersistentVolume's directory, if any. Errors: BAD_REQUEST, FAILED."""
 

@@ -3,6 +3,7 @@
 errors, records  the exceptions and records of a container runtime
 paths            a node's directories and cgroups
 machine          detection of CNI plugins, busybox and capabilities
+verified_runtimes  remembers the runtimes on which a test sandbox has started
 mounting         tmpfs, overlay and bind mounts
 system_logs      the Pod logs in /var/log
 grpc_channel     gRPC channels to containerd and to kubelet plugins

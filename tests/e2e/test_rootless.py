@@ -4,6 +4,7 @@ import json
 
 import pytest
 
+from tests import containerd_config
 from tests.cluster import undeclared_paths
 from tests.e2e.ci_guide import github_commands
 from tests.ordinary_user import UserSession, user_session
@@ -17,6 +18,37 @@ def container_ids(session: UserSession) -> list[str]:
     return session.type("kubectl -n web get pods -o jsonpath='{..containerStatuses[*].containerID}'").split()
 
 
+def check_special_pods(session: UserSession) -> None:
+    """Check that runc works too, and that the Pods that cannot run get an Event with the reason."""
+    container = {
+        "name": "c",
+        "image": "kubus.local/toolbox",
+        "command": ["id"],
+        "resources": {"limits": {"cpu": "10m"}},
+    }
+    proc_reader = {"command": ["cat", "/host/1/stat"], "volumeMounts": [{"name": "proc", "mountPath": "/host"}]}
+    common = {"restartPolicy": "Never", "containers": [container]}
+    specs = {
+        "runc": {"runtimeClassName": "runc", "securityContext": {"runAsUser": 65536}},
+        "proc": {"volumes": [{"name": "proc", "hostPath": {"path": "/proc"}}], "containers": [container | proc_reader]},
+        "pid": {"hostPID": True},
+        "user": {"securityContext": {"runAsUser": 65537}},
+    }
+    objects = [
+        {"apiVersion": "node.k8s.io/v1", "kind": "RuntimeClass", "metadata": {"name": "runc"}, "handler": "runc"}
+    ]
+    for name, spec in specs.items():
+        objects.append({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name}, "spec": common | spec})
+    session.type(f"echo '{' '.join(map(json.dumps, objects))}' | kubectl create -f -")
+    session.type("kubectl wait --for=jsonpath='{.status.phase}'=Succeeded pod/runc pod/proc --timeout=50s")
+
+    def are_reported() -> bool:
+        events = session.type("kubectl get events --field-selector reason=UnsupportedWithoutRoot")
+        return "does not support hostPID" in events and "user ID 65537 is above 65536" in events
+
+    eventually(are_reported, "Events name the limits")
+
+
 def test_an_ordinary_user_runs_the_tour_and_the_purge_leaves_nothing():
     up, *checks, purge = github_commands()
     with user_session(wheel=True) as session:
@@ -25,6 +57,8 @@ def test_an_ordinary_user_runs_the_tour_and_the_purge_leaves_nothing():
             session.type(line)
         run_tour(session)
         check_ingress(session)
+        containerd_config.check_running_node(session.data_dir)
+        check_special_pods(session)
         assert undeclared_paths(session.data_dir) == []
         before = container_ids(session)
         assert all(each.startswith("containerd://") for each in before)

@@ -25,6 +25,7 @@ from kubus.actors.kubelet.eviction.ranking import is_critical
 from kubus.actors.kubelet.images.images import ImagePuller
 from kubus.actors.kubelet.logs.rotation import run_rotation_loop
 from kubus.actors.kubelet.logs.termination_message import with_termination_message
+from kubus.actors.kubelet.messages import CheckSandboxReply
 from kubus.actors.kubelet.node.machine import has_apparmor
 from kubus.actors.kubelet.node.node import Machine, NodeObservation, allocatable, initial_taints
 from kubus.actors.kubelet.node.node_admission import NodeAdmission
@@ -32,6 +33,7 @@ from kubus.actors.kubelet.node.node_network import NodeNetwork
 from kubus.actors.kubelet.node.paths import KubeletPaths
 from kubus.actors.kubelet.node.registration import NodeRegistration, ignore_event
 from kubus.actors.kubelet.node.runtime_health import RuntimeHealth
+from kubus.actors.kubelet.node.sandbox_check import SandboxCheck
 from kubus.actors.kubelet.node.shared import BY_NODE_INDEX, SharedDependencies
 from kubus.actors.kubelet.plugins.plugin import CSI, DEVICE, DRA, PluginHandler
 from kubus.actors.kubelet.plugins.watcher import PluginWatcher
@@ -41,6 +43,7 @@ from kubus.actors.kubelet.pods.config.static_pods import StaticPods, is_mirror
 from kubus.actors.kubelet.pods.events import field_path
 from kubus.actors.kubelet.pods.kuberuntime.backoff import restart_backoff
 from kubus.actors.kubelet.pods.kuberuntime.container_spec import NodeSettings
+from kubus.actors.kubelet.pods.kuberuntime.rootless_limits import detect_rootless_limits
 from kubus.actors.kubelet.pods.kuberuntime.starter import ContainerStarter
 from kubus.actors.kubelet.pods.kuberuntime.terminator import ContainerTerminator
 from kubus.actors.kubelet.pods.node_pods import NodePods
@@ -147,8 +150,10 @@ class NodeKubelet:
         self._admission = NodeAdmission(
             self._node, machine, lambda: self.pods, self._node_info_for_admission, shared.spawn
         )
+        record = shared.sandbox_check_record
+        self._sandbox_check = SandboxCheck(driver, self.pleg, self._owner, record, shared.log) if record else None
         self._network = NodeNetwork(
-            name, driver.ensure_network, lambda: self.registration.node, lambda: self.pleg.reachable,
+            name, self._set_up_network, lambda: self.registration.node, lambda: self.pleg.reachable,
             self._on_network_changed, shared.log,
         )  # fmt: skip
         self.writer = StatusWriter(shared.api, shared.status_writes, shared.log)
@@ -231,6 +236,11 @@ class NodeKubelet:
         self.registration.schedule_status_update()
         self.pods.sync_all()
 
+    async def check_sandbox(self, *, force: bool) -> CheckSandboxReply:
+        if self._sandbox_check is None:
+            return CheckSandboxReply()
+        return await self._sandbox_check.run_on_request(self._network, force=force)
+
     def inspect(self) -> dict[str, Any]:
         return {
             "pods": len(self.pods),
@@ -243,6 +253,11 @@ class NodeKubelet:
         }
 
     # -- parts ------------------------------------------------------------------------------------------------------
+
+    async def _set_up_network(self, pod_cidrs: Sequence[str]) -> None:
+        await self.driver.ensure_network(pod_cidrs)
+        if self._sandbox_check is not None:
+            await self._sandbox_check.run_before_ready()
 
     def _local_storage_node_labels(self) -> dict[str, str]:
         """Return the Node labels that identify the directory of local volumes, or that mark it as unavailable."""
@@ -266,6 +281,7 @@ class NodeKubelet:
             cluster_domain=cluster_domain_of(shared.cluster, shared.config),
             host_ips=self._machine.addresses,
             seccomp_default=shared.config.kubelet.seccomp_default,
+            rootless=None if self._is_simulated else detect_rootless_limits(),
         )
         starter = ContainerStarter(
             driver, self.pleg, images, files, self._paths, node, self.record_pod_event,

@@ -27,6 +27,7 @@ class NodeNetwork:
     ):
         """`is_reachable` checks the container runtime. `changed` is called when the Pod network's error changes."""
         self.fault = WAITING_FOR_POD_CIDR_MESSAGE  # why the network is not ready; empty when it is
+        self.failures = 0  # consecutive attempts that the runtime or the kernel has rejected
         self._name, self._ensure_network, self._node = name, make, node
         self._is_reachable, self._on_change, self._log = is_reachable, changed, log
         self._due = asyncio.Event()
@@ -77,6 +78,7 @@ class NodeNetwork:
                 self._due.set()
 
     def _set_network_error(self, fault: str) -> None:
+        self.failures = self.failures + 1 if fault else 0
         if fault != self.fault:
             self.fault = fault
             self._log.info("pod network status changed", node=self._name, fault=fault)

@@ -47,4 +47,5 @@ class SharedDependencies:
     port: int = KUBELET_PORT  # the HTTPS port
     isolation: NetworkIsolation | None = None  # None on simulated nodes, which have no network traffic
     turns: TaskThrottle = field(default_factory=TaskThrottle)  # throttles Pod workers
+    sandbox_check_record: Path | None = None  # remembers that a test sandbox has started; None disables the test
     sync_queue: SyncQueue | None = None  # None with a real node

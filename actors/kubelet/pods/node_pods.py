@@ -15,6 +15,7 @@ from kubus.actors.kubelet.pods.kuberuntime.observed import PodRuntime
 from kubus.actors.kubelet.pods.pleg import Pleg
 from kubus.actors.kubelet.pods.pod_workers.dependencies import WorkerDependencies
 from kubus.actors.kubelet.pods.pod_workers.pod_worker import PodWorker
+from kubus.actors.kubelet.runtime.runtime_specs import TEST_SANDBOX_UID
 
 ORPHAN_CHECK_INTERVAL_S = 10.0  # interval between checks for orphans
 
@@ -164,6 +165,8 @@ class NodePods:
         return self._has_synced() and self._deps.pleg.synced.is_set()
 
     def _terminate_orphan(self, uid: str, key: tuple[str, str] = UNKNOWN_POD) -> None:
+        if uid == TEST_SANDBOX_UID:  # `SandboxCheck` removes it
+            return
         pod = placeholder_pod_for_orphan(uid, self._deps.pleg, key)
         self._deps.log.info("cleaning up an orphaned pod", uid=uid, pod=pods.key(pod))
         self._add_worker(pod).mark_deleted()

@@ -6,6 +6,8 @@ from dataclasses import dataclass, field
 
 from kubus.api.machine.resolver import Dns
 
+TEST_SANDBOX_UID = "00000000-0000-0000-0000-000000000001"  # of the sandbox with which a kubelet tests its runtime
+
 # The paths of /proc and /sys that Kubernetes hides from, or makes read-only in, a container with procMount Default.
 MASKED_PATHS = (
     "/proc/asound",

@@ -44,6 +44,9 @@ def command(config: Path | None, data_dir: Path, output: str) -> None:
     keys and certificates are checked too, and its Docker daemon if it uses one. While that cluster runs, the firewall
     is also checked.
 
+    Each local node of a running cluster starts a test sandbox with a network. Without a running cluster, a temporary
+    cluster does so, unless a sandbox has started before with the same kernel and programs.
+
     The exit status is 1 if this machine cannot run real nodes. Simulated nodes run on any machine.
     """
     from kubus.cluster.keys import key_checks
@@ -68,6 +71,10 @@ def command(config: Path | None, data_dir: Path, output: str) -> None:
     checks = doctor.evaluate_machine(machine_facts.gather_facts(data_dir, ports, resolver, dual_stack=dual_stack))
     if (wanted := cluster if config else recorded) is not None:
         checks += _docker_checks(wanted, data_dir)
+    if doctor.can_run_containers(checks):
+        from kubus.cli.lifecycle.doctor_sandbox import check_machine, check_running_cluster
+
+        checks += check_running_cluster(data_dir.absolute()) if is_up else check_machine(wanted or cluster, data_dir)
     checks += key_checks.run_credential_checks(data_dir.absolute(), datetime.datetime.now(datetime.UTC))
     if is_up:
         checks += [doctor.Check("firewall", doctor.Verdict.DEGRADED, each) for each in _firewall_problems(data_dir)]

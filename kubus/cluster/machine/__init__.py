@@ -1,6 +1,7 @@
 """Checks and setup of the local machine.
 
 machine_facts, doctor     gather facts about the machine and evaluate them
+sandbox_check             asks the kubelets to start a test sandbox
 collisions                finds routes that overlap the cluster's CIDRs
 install, kubectl          install missing programs
 runtime_choice, simulate  fall back to simulated nodes

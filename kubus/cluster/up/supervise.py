@@ -2,6 +2,7 @@
 
 import asyncio
 import math
+import os
 import time
 from collections.abc import Callable, Collection
 from contextlib import closing
@@ -31,6 +32,7 @@ from kubus.cluster.up.pool_nodes import is_pool_node, node_names, without_pool_n
 from kubus.cluster.up.readiness import NotReadyError, ReadinessWaiter
 from kubus.cluster.up.records import FORK_IN_PROGRESS_DIR
 from kubus.cluster.up.report import ProgressReport
+from kubus.node.verified_runtimes import can_verify, record_path
 from kubus.runtime.clock import SystemClock
 from kubus.runtime.forkserver.link import ForkServerClient
 from kubus.runtime.supervisor.events import AnnounceLifecycleChange
@@ -298,6 +300,7 @@ async def _run_readiness_checks(
         server = kubeconfig.server_url(cluster.data_dir, config, up_options.here)
         report.note(f"API ready after {api_after_s:.2f} s at {server}")
         names = node_names(without_pool_nodes(config), up_options.here)
+        await _check_sandboxes(up_options, cluster, observer, deadline)
         await readiness.wait_for_nodes(names)
         await _wait_until_serving(observer, deadline)
         count = len(names) + await _wait_for_pools(up_options, readiness, nodes, report)
@@ -312,6 +315,19 @@ async def _run_readiness_checks(
             "kubeconfig": path,
         }
         report.ready(facts)
+
+
+async def _check_sandboxes(
+    up_options: UpOptions, cluster: ClusterSettings, observer: _StartupObserver, deadline: float
+) -> None:
+    """Raise NotReadyError if a node cannot start a sandbox on a machine or runtime that has not passed before."""
+    for name, node in local_nodes(without_pool_nodes(up_options.config), up_options.here).items():
+        if can_verify(node) and not os.path.exists(record_path(node, cluster.data_dir)):
+            from kubus.cluster.machine.sandbox_check import find_problem, remedy_for  # few starts need it
+
+            await _wait_until_serving(observer, deadline, [f"kubelet@{name}"])
+            if problem := await find_problem(cluster.run_dir, name, deadline):
+                raise NotReadyError(f"node {name} cannot run Pods: {problem}\nTo fix this, {remedy_for(problem)}.")
 
 
 async def _apply_manifests(

@@ -7,6 +7,7 @@ from pathlib import Path
 from kubus.actors.kubelet.environment.environment import expand_variables_in_list
 from kubus.actors.kubelet.pods import pod as pods
 from kubus.actors.kubelet.pods import qos
+from kubus.actors.kubelet.pods.kuberuntime.rootless_limits import RootlessLimits
 from kubus.actors.kubelet.pods.kuberuntime.security import (
     check_non_root,
     container_security,
@@ -48,6 +49,7 @@ class NodeSettings:
     cluster_domain: str = "cluster.local"
     host_ips: Sequence[str] = ()
     seccomp_default: bool = False  # use RuntimeDefault for containers without a seccomp profile
+    rootless: RootlessLimits | None = None
 
 
 def log_directory(logs_root: Path, pod: pods.Pod) -> Path:

@@ -92,6 +92,12 @@ class ContainerStarter:
         self._node, self._record_event, self._clock = node, record_event, clock
         self._slots, self._counts, self._log = slots, counts, log
         self._logs_dir = paths.logs
+        self._rootless = node.rootless
+
+    def check_supported(self, pod: pods.Pod) -> None:
+        """Raise RootlessLimitError if this node cannot create the Pod's volumes or its sandbox."""
+        if self._rootless:
+            self._rootless.check_pod(pod)
 
     async def start_sandbox(self, pod: pods.Pod, attempt: int) -> SandboxStatus:
         fault = "" if pods.is_host_network(pod) else self._network_fault()
@@ -189,6 +195,8 @@ class ContainerStarter:
             spec = await run_in_thread_if(
                 is_large_data(pod), self._build_container_spec, pod, container, start, ips, image, env, target
             )
+            if self._rootless:
+                self._rootless.check_ids(spec.security, image.user)
             devices = await self._files.container_devices(pod, container)
             async with self._slots.hold_slot(CREATE_CONTAINER_PRIORITY):
                 runtime_id = await self._driver.create_container(sandbox.sandbox.id, devices.apply_to(spec))

@@ -11,6 +11,7 @@ from collections.abc import Callable
 from kubus.actors.kubelet.pods import pod as pods
 from kubus.actors.kubelet.pods.kuberuntime.compute import PodActions, backoff_key, exit_time_s
 from kubus.actors.kubelet.pods.kuberuntime.observed import has_exited
+from kubus.actors.kubelet.pods.kuberuntime.rootless_limits import RootlessLimitError
 from kubus.actors.kubelet.pods.kuberuntime.starter import RETRY_DELAY_S, StartError
 from kubus.actors.kubelet.pods.kuberuntime.terminator import GracePeriod
 from kubus.actors.kubelet.pods.pod_workers.dependencies import INTERMEDIATE_STATUS_DELAY_S, WorkerDependencies
@@ -94,12 +95,15 @@ class PodSync:
         self.files_are_stale = False
         ready, pause_s = False, RETRY_DELAY_S
         try:
+            self._deps.starter.check_supported(self._state.pod)
             outdated = await self._deps.files.prepare(self._state.pod)
             trigger_if_armed("kubelet.files-made")
             ready = True
             self.refresh_at_s = self._deps.clock.wall() + VOLUME_UPDATE_RETRY_DELAY_S if outdated else None
             for failure in outdated or ():
                 self._deps.record_event(self._state.pod, "Warning", "FailedMount", str(failure))
+        except RootlessLimitError as error:
+            self._deps.record_event(self._state.pod, "Warning", "UnsupportedWithoutRoot", str(error))
         except ClaimNotReadyError as error:
             self._deps.record_event(
                 self._state.pod, "Warning", "FailedMount", f"Unable to attach or mount volumes: {error}"

@@ -1,0 +1,62 @@
+"""Explains why a Pod cannot run in a rootless cluster, where the container runtime would only report an errno."""
+
+from dataclasses import dataclass
+from pathlib import Path
+
+from kubus.actors.kubelet.environment.downward import ConfigError
+from kubus.actors.kubelet.pods import pod as pods
+from kubus.actors.kubelet.pods.kuberuntime.security import sandbox_security
+from kubus.actors.kubelet.runtime.runtime import ContainerSecurity
+from kubus.runtime.system.user_namespace import is_rootless
+
+
+class RootlessLimitError(ConfigError):
+    """A Pod needs something that a rootless cluster cannot provide."""
+
+
+@dataclass(frozen=True, slots=True)
+class RootlessLimits:
+    """The highest IDs in the cluster's user namespace. RootlessKit maps IDs from 0 without gaps."""
+
+    max_user_id: int
+    max_group_id: int
+
+    def check_pod(self, pod: pods.Pod) -> None:
+        """Raise RootlessLimitError if the Pod's volumes or its sandbox cannot be created."""
+        if pod["spec"].get("hostPID"):
+            raise RootlessLimitError(
+                "a rootless cluster does not support hostPID, because only root can mount /proc for the host's "
+                "processes; remove hostPID and mount /proc as a hostPath volume, or run Kubus as root"
+            )
+        if pod["spec"].get("hostUsers") is False:
+            raise RootlessLimitError(
+                "a rootless cluster does not support hostUsers: false; remove that field, or run Kubus as root"
+            )
+        self.check_ids(sandbox_security(pod))
+        for container in (*pods.init_containers(pod), *pods.containers(pod)):  # their user may own the Pod's token
+            self.check_ids(ContainerSecurity(run_as_user=(container.get("securityContext") or {}).get("runAsUser")))
+
+    def check_ids(self, security: ContainerSecurity, image_user: str = "") -> None:
+        """Raise RootlessLimitError if a process would have an ID that does not exist in the user namespace."""
+        user = security.run_as_user
+        if user is None and image_user.isdecimal():
+            user = int(image_user)
+        group = max([security.run_as_group or 0, *security.supplemental_groups])
+        for kind, requested, highest, file in (
+            ("user", user or 0, self.max_user_id, "/etc/subuid"),
+            ("group", group, self.max_group_id, "/etc/subgid"),
+        ):
+            if requested > highest:
+                raise RootlessLimitError(
+                    f"{kind} ID {requested} is above {highest}, the highest in this rootless cluster; use a lower ID, "
+                    f"or give the cluster's user at least {requested} subordinate IDs in {file} and reboot"
+                )
+
+
+def detect_rootless_limits() -> RootlessLimits | None:
+    """Return the limits of this process's user namespace, or None if the cluster is not rootless."""
+    return RootlessLimits(_highest_id("uid_map"), _highest_id("gid_map")) if is_rootless() else None
+
+
+def _highest_id(map_name: str) -> int:
+    return sum(map(int, Path("/proc/self", map_name).read_text().split()[2::3])) - 1
