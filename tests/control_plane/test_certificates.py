@@ -5,6 +5,7 @@ import re
 
 import pytest
 
+from kubus.actors.apiserver.resources.kinds.pods.volumes import validate_volumes
 from kubus.actors.controller_manager.auth.certificates import cleaner
 from kubus.actors.kubelet.environment.pod_certificates import generate_key
 from tests.conformance.access import Object, Refused
@@ -72,8 +73,7 @@ def test_bundle_needs_distinct_cas_and_permission_to_attest(newest):
     assert ann.create(BUNDLES, trust_bundle("b", certificate()))["spec"] == valid["spec"]
 
 
-def test_invalid_projections_are_rejected(newest):
-    space, _ = newest
+def test_invalid_projections_are_rejected():
     for source, message in [
         ({"clusterTrustBundle": {"path": "ca"}}, "either name or signerName must be specified"),
         ({"clusterTrustBundle": {"name": "a", "path": "../ca"}}, "must not contain '..'"),
@@ -82,8 +82,8 @@ def test_invalid_projections_are_rejected(newest):
         ({"podCertificate": SOURCE | {"keyType": "RSA512"}}, 'Unsupported value: "RSA512"'),
         ({"podCertificate": SOURCE | {"maxExpirationSeconds": 5}}, "maxExpirationSeconds must be >= 3600"),
     ]:
-        with refused(message):
-            space.create("pods", pod_with({"podCertificate": SOURCE}, source))
+        causes = validate_volumes(pod_with({"podCertificate": SOURCE}, source)["spec"]["volumes"], "volumes")
+        assert any(message in cause.message for cause in causes), causes
 
 
 def test_node_requests_certificates_only_for_the_volumes_of_its_pods(newest, monkeypatch: pytest.MonkeyPatch):

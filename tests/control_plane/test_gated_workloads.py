@@ -2,6 +2,9 @@
 
 import pytest
 
+from kubus.actors.apiserver.resources.registry import REGISTRY
+from kubus.actors.apiserver.resources.validation import walk
+from kubus.api import features
 from tests.conformance.access import Refused
 from tests.conformance.control_plane.workloads import deployment
 from tests.conformance.pods import container, pod
@@ -66,6 +69,15 @@ def test_pod_level_resources_are_defaulted_from_the_admitted_containers(newest):
     name = space.start(pod(*containers, resources={"requests": {"memory": "8Mi"}}))
     updated = space.patch("pods", name, {"spec": {"resources": None}})
     assert updated["spec"]["resources"] == {"requests": {"cpu": "200m", "memory": "8Mi"}, "limits": {"cpu": "200m"}}
+
+
+@pytest.mark.parametrize(("version", "is_valid"), [("1.36", False), ("1.37", True)])
+def test_selinux_mount_option_is_valid_with_its_gate(version: str, is_valid: bool):
+    with features.using(features.FeatureSet.of(version)):
+        causes = walk.validate_spec_and_data(
+            REGISTRY.builtin("pods"), pod(container(None), securityContext={"seLinuxChangePolicy": "MountOption"})
+        )
+    assert (causes == []) == is_valid
 
 
 def test_claim_is_in_use_while_its_pod_waits_for_a_required_csi_driver(newest):

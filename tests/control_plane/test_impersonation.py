@@ -24,7 +24,8 @@ def allow_listing_pods_as_reader(whole: Space) -> None:
     grant(whole, "reader", "*", "", "*")
 
 
-def test_both_the_identity_and_the_request_need_permission(space: Space, whole: Space):
+def test_both_the_identity_and_the_request_need_permission(newest):
+    space, whole = newest
     allow_listing_pods_as_reader(whole)
     grant(whole, DEPUTY, "impersonate:user-info", AUTHENTICATION, "groups")
     assert acting_as(space, "reader", group="staff").list("pods") == []
@@ -43,7 +44,8 @@ def test_both_the_identity_and_the_request_need_permission(space: Space, whole: 
     assert acting_as(space, "reader").list("secrets") == []
 
 
-def test_pod_can_act_only_as_its_own_node(space: Space, whole: Space):
+def test_pod_can_act_only_as_its_own_node(newest):
+    space, whole = newest
     grant(whole, DEPUTY, "impersonate:associated-node", AUTHENTICATION, "nodes")
     grant(whole, DEPUTY, "impersonate-on:associated-node:get", "", "nodes")
     name = space.start(pod(container(None), nodeName="w1"))

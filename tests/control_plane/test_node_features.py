@@ -14,7 +14,8 @@ def add_node_without_features(whole: Space) -> None:
     whole.create("nodes", {"metadata": {"name": "old", "labels": {"old": "yes"}}, "status": status})
 
 
-def test_pod_waits_until_a_node_declares_its_feature(space: Space, whole: Space):
+def test_pod_waits_until_a_node_declares_its_feature(newest):
+    space, whole = newest
     assert RESTART_ALL_CONTAINERS in whole.get("nodes", "w1")["status"]["declaredFeatures"]
     add_node_without_features(whole)
     rules = [{"action": "RestartAllContainers", "exitCodes": {"operator": "In", "values": [1]}}]
@@ -29,7 +30,8 @@ def test_pod_waits_until_a_node_declares_its_feature(space: Space, whole: Space)
     assert space.get("pods", "restarts")["spec"]["nodeName"] == "old"
 
 
-def test_init_container_is_resized_only_on_a_node_that_supports_it(space: Space, whole: Space):
+def test_init_container_is_resized_only_on_a_node_that_supports_it(newest):
+    space, whole = newest
     add_node_without_features(whole)
     init = container(["sleep", "1000"], "init", resources={"requests": {"cpu": "100m"}})
     for node in ("old", "w1"):

@@ -16,11 +16,19 @@ from kubus.actors.apiserver.resources.kinds.status_strategy import validate_cond
 from kubus.actors.apiserver.resources.kinds.storage import storage, volume_sources
 from kubus.actors.apiserver.resources.validation import field
 from kubus.actors.apiserver.resources.validation.metadata import validate_labels, validate_template_metadata
-from kubus.api import names
+from kubus.api import features, names
+from kubus.api.errors import Cause
 
 _LABEL, _SUBDOMAIN = field.rule_from_name_check(names.dns_label), field.rule_from_name_check(names.dns_subdomain)
 _QUALIFIED_NAME_RULE = field.rule_from_name_check(names.qualified_name)
 _USER_ID_RULE = field.range_rule(0, containers.MAX_USER_ID)
+
+
+def _validate_selinux_change_policy(policy: str, path: str) -> list[Cause]:
+    return field.one_of(
+        path, policy, ("MountOption", "Recursive") if features.enabled("SELinuxMount") else ("Recursive",)
+    )
+
 
 TYPE_RULES: dict[str, field.ValidationRule] = {
     **volume_sources.VOLUME_SOURCE_RULES,
@@ -60,7 +68,7 @@ TYPE_RULES: dict[str, field.ValidationRule] = {
     "core.PodSecurityContext.supplementalGroups": containers.validate_group_ids,
     "core.PodSecurityContext.fsGroupChangePolicy": field.enum_rule("Always", "OnRootMismatch"),
     "core.PodSecurityContext.supplementalGroupsPolicy": field.enum_rule("Merge", "Strict"),
-    "core.PodSecurityContext.seLinuxChangePolicy": field.enum_rule("Recursive"),  # MountOption needs SELinuxMount
+    "core.PodSecurityContext.seLinuxChangePolicy": _validate_selinux_change_policy,
     "core.PodSpec.nodeName": _SUBDOMAIN,
     "core.PodSpec.preemptionPolicy": field.enum_rule("Never", "PreemptLowerPriority"),
     "core.PodSpec.priorityClassName": _SUBDOMAIN,
