@@ -50,7 +50,7 @@ _VALUE_HELP = (
 _SEARCH_LABEL = "_?[a-z0-9]([-_a-z0-9]*[a-z0-9])?"
 _SEARCH_PATTERN = rf"{_SEARCH_LABEL}(\.{_SEARCH_LABEL})*"
 _SEARCH_HELP = (
-    "a lowercase RFC 1123 subdomain must consist of lower case alphanumeric characters, '-', '_' or '.', and must "
+    "a lowercase RFC 1123 subdomain must consist of lower case alphanumeric characters, '_', '-' or '.', and must "
     "start and end with an alphanumeric character"
 )
 _HTTP_PATH = r"[A-Za-z0-9/\-._~%!$&'()*+,;=:]+"
@@ -87,7 +87,7 @@ def _regex_error(help_text: str, pattern: str, *examples: str) -> str:
 
 
 def _too_long_message(limit: int) -> str:
-    return f"must be no more than {limit} bytes"
+    return f"must be no more than {limit} characters"
 
 
 def _utf8_length(value: str) -> int:
@@ -104,7 +104,9 @@ def dns_label(name: str, prefix: bool = False) -> list[str]:
         return []
     name = _mask_trailing_dash(name, prefix)
     wrong = [_too_long_message(DNS_LABEL_MAX)] if _utf8_length(name) > DNS_LABEL_MAX else []
-    if len(name) <= LONGEST_JUDGED and not _is_label(name):
+    if len(name) <= LONGEST_JUDGED and "." in name and _is_subdomain(name):
+        wrong.append("must not contain dots")
+    elif len(name) <= LONGEST_JUDGED and not _is_label(name):
         wrong.append(_regex_error("a lowercase RFC 1123 label " + _LABEL_HELP, _LABEL_PATTERN, "my-name", "123-abc"))
     return wrong
 
@@ -129,6 +131,11 @@ def dns_label_1035(name: str, prefix: bool = False) -> list[str]:
     return wrong
 
 
+def kind_name(kind: str) -> list[str]:
+    wrong = dns_label_1035(kind.lower())
+    return [f"may have mixed case, but should otherwise match: {','.join(wrong)}"] if wrong else []
+
+
 def path_segment(name: str, prefix: bool = False) -> list[str]:
     """Validate a name that only has to be a URL path segment, such as the name of an RBAC object."""
     if not prefix and name in (".", ".."):
@@ -138,11 +145,23 @@ def path_segment(name: str, prefix: bool = False) -> list[str]:
 
 def qualified_name(name: str) -> tuple[str, ...]:
     """Validate a label or annotation key: a name with an optional DNS subdomain prefix and slash."""
-    return _qualified_name_cached(name) if len(name) <= LONGEST_CACHED else _validate_qualified_name(name)
+    wrong = _qualified_name_cached(name) if len(name) <= LONGEST_CACHED else _validate_qualified_name(name)
+    return wrong and _reword_label_errors(wrong)
 
 
 def label_value(value: str) -> tuple[str, ...]:
-    return _label_value_cached(value) if len(value) <= LONGEST_CACHED else _validate_label_value(value)
+    wrong = _label_value_cached(value) if len(value) <= LONGEST_CACHED else _validate_label_value(value)
+    return wrong and _reword_label_errors(wrong)
+
+
+def _reword_label_errors(messages: tuple[str, ...]) -> tuple[str, ...]:
+    """Apply the wording of the cluster's version to messages from the caches, which all versions share."""
+    if not features.enabled("LabelErrorsCountBytes"):
+        return messages
+    return tuple(
+        re.sub(" characters$", " bytes", message).replace("a qualified name", "a valid label key")
+        for message in messages
+    )
 
 
 def _validate_qualified_name(name: str) -> tuple[str, ...]:

@@ -1,5 +1,7 @@
 """The APIService kind, which assigns a group version to this API server or to a Service in the cluster."""
 
+import base64
+
 from kubus.actors.apiserver.resources.columns.cells import AGE_COLUMN, NAME_COLUMN, computed_column
 from kubus.actors.apiserver.resources.kinds.status_strategy import StatusSubresourceStrategy
 from kubus.actors.apiserver.resources.resource import Resource
@@ -43,6 +45,8 @@ class APIServiceStrategy(StatusSubresourceStrategy):
             causes.append(field.invalid("metadata.name", obj["metadata"].get("name"), detail))
         if group:
             causes += field.to_causes("spec.group", group, names.dns_subdomain(group))
+        elif version != "v1":
+            causes.append(field.required("spec.group", "only v1 may have an empty group and it better be legacy kube"))
         causes += field.to_causes("spec.version", version, names.dns_label_1035(version))
         for name, most in MAX_PRIORITY.items():
             value = spec.get(name, 0)
@@ -50,20 +54,14 @@ class APIServiceStrategy(StatusSubresourceStrategy):
                 causes.append(field.invalid(f"spec.{name}", value, f"must be positive and less than {most}"))
         return causes + _validate_service_reference(spec)
 
-    def validate_update(self, obj: Object, old: Object) -> list[Cause]:
-        return [
-            field.immutable(f"spec.{name}", obj["spec"].get(name))
-            for name in ("group", "version")
-            if obj["spec"].get(name) != old["spec"].get(name)
-        ]
-
 
 def _validate_service_reference(spec: Object) -> list[Cause]:
     service = spec.get("service")
     if service is None:
         causes = []
         if spec.get("caBundle"):
-            causes.append(field.invalid("spec.caBundle", "...", "local APIServices may not have a caBundle"))
+            size = f"{len(base64.b64decode(spec['caBundle']))} bytes"
+            causes.append(field.invalid("spec.caBundle", size, "local APIServices may not have a caBundle"))
         if spec.get("insecureSkipTLSVerify"):
             detail = "local APIServices may not have insecureSkipTLSVerify"
             causes.append(field.invalid("spec.insecureSkipTLSVerify", True, detail))
@@ -71,7 +69,9 @@ def _validate_service_reference(spec: Object) -> list[Cause]:
     causes = [field.required(f"spec.service.{name}") for name in ("namespace", "name") if not service.get(name)]
     port = service.get("port", 443)
     if not 0 < port < 65536:
-        causes.append(field.invalid("spec.service.port", port, "port is not valid: must be between 1 and 65535"))
+        causes.append(
+            field.invalid("spec.service.port", port, "port is not valid: must be between 1 and 65535, inclusive")
+        )
     if spec.get("insecureSkipTLSVerify") and spec.get("caBundle"):
         detail = "may not be true if caBundle is present"
         causes.append(field.invalid("spec.insecureSkipTLSVerify", True, detail))

@@ -123,6 +123,8 @@ class Strategy:
     requires_qualified_finalizers = True  # finalizer names must be standard or domain-qualified
     has_slow_validation = False  # validation may be slow and must then run outside the event loop
     ratchets = False  # `validate_update` replaces `validate` on updates and checks only what changed
+    reports_update_errors_first = False  # the errors of `validate_update` precede those of `validate`
+    kind_in_errors: tuple[str, str] | None = None  # (group, kind), if errors do not name the resource's own
     defaults_status_separately = False  # a status patch may leave the stored spec as it is; see `default_status`
 
     def default(self, obj: dict) -> None:

@@ -5,7 +5,7 @@ from kubus.actors.apiserver.resources.kinds.pods.pod_warnings import DEPRECATED_
 from kubus.actors.apiserver.resources.kinds.pods.resource_lists import round_up_quantities, validate_quantity
 from kubus.actors.apiserver.resources.kinds.status_strategy import StatusSubresourceStrategy
 from kubus.actors.apiserver.resources.resource import Strategy
-from kubus.actors.apiserver.resources.validation import field
+from kubus.actors.apiserver.resources.validation import field, go_structs
 from kubus.actors.apiserver.resources.validation.metadata import validate_finalizers
 from kubus.api import names
 from kubus.api.errors import Cause
@@ -18,18 +18,20 @@ class RuntimeClassStrategy(Strategy):
     allow_create_on_update = True
 
     def validate(self, obj: Object) -> list[Cause]:
-        causes = field.validate_required_name("handler", obj.get("handler"), names.dns_label)
+        causes = field.validate_name("handler", obj.get("handler"), names.dns_label)
         tolerations, at = (obj.get("scheduling") or {}).get("tolerations") or [], "scheduling.tolerations"
         identities = (frozenset(item for item in one.items() if item[0] != "tolerationSeconds") for one in tolerations)
-        causes += [field.duplicate(f"{at}[{i}]", tolerations[i]) for i in field.duplicate_indexes(identities)]
-        return causes + validate_tolerations(tolerations, at)
+        causes += validate_tolerations(tolerations, f"{at}.tolerations")  # Kubernetes repeats the field's name
+        for i in field.duplicate_indexes(identities):
+            causes.append(field.duplicate(f"{at}[{i}]", go_structs.format_struct(tolerations[i], "core_v1.Toleration")))
+        return causes
 
     def warnings(self, obj: Object) -> list[str]:
         chosen = (obj.get("scheduling") or {}).get("nodeSelector") or ()
         return [f"scheduling.nodeSelector: {DEPRECATED_LABELS[key]}" for key in chosen if key in DEPRECATED_LABELS]
 
     def validate_update(self, obj: Object, old: Object) -> list[Cause]:
-        return field.validate_immutable_fields(obj, old, ("handler",))
+        return go_structs.validate_immutable_fields(obj, old, "node_v1.RuntimeClass", ("handler",))
 
 
 NAMESPACE_NAME_LABEL = "kubernetes.io/metadata.name"
@@ -107,7 +109,7 @@ class NodeStrategy(StatusSubresourceStrategy):
 
     def validate(self, obj: Object) -> list[Cause]:
         spec = obj["spec"]
-        causes = validate_taints(spec.get("taints"), "spec.taints")
+        causes = validate_taints(spec.get("taints"), "metadata.taints")  # the path that Kubernetes reports
         blocks = spec.get("podCIDRs") or []
         for i, block in enumerate(blocks):
             causes += field.to_causes(f"spec.podCIDRs[{i}]", block, names.cidr(block))
@@ -142,7 +144,10 @@ class NodeStrategy(StatusSubresourceStrategy):
     def validate_status_update(self, obj: Object, old: Object) -> list[Cause]:
         addresses = obj["status"].get("addresses") or []
         repeated = field.duplicate_indexes((one.get("type"), one.get("address")) for one in addresses)
-        causes = [field.duplicate(f"status.addresses[{i}]", addresses[i]) for i in repeated]
+        causes = [
+            field.duplicate(f"status.addresses[{i}]", go_structs.format_struct(addresses[i], "core_v1.NodeAddress"))
+            for i in repeated
+        ]
         return causes + self._validate_capacity(obj["status"])
 
 

@@ -1,7 +1,7 @@
 """Validation and conversion for Events. events.k8s.io/v1 Events are stored as core/v1."""
 
 from kubus.actors.apiserver.resources.resource import Conversion, Strategy
-from kubus.actors.apiserver.resources.validation import field
+from kubus.actors.apiserver.resources.validation import field, go_structs
 from kubus.api import names
 from kubus.api.errors import Cause
 from kubus.api.meta import Object
@@ -16,8 +16,8 @@ _CORE_FIELD_NAMES = {  # events.k8s.io/v1 field -> core/v1 field
     "deprecatedLastTimestamp": "lastTimestamp", "deprecatedCount": "count",
 }  # fmt: skip
 _IMMUTABLE_FIELDS = (  # in events.k8s.io/v1, by their core/v1 names
-    "action", "count", "eventTime", "firstTimestamp", "involvedObject", "lastTimestamp", "message", "reason", "related",
-    "reportingComponent", "reportingInstance", "source", "type",
+    "involvedObject", "reason", "message", "source", "firstTimestamp", "lastTimestamp", "count", "type", "eventTime",
+    "action", "related", "reportingComponent", "reportingInstance",
 )  # fmt: skip
 _DEPRECATED_FIELDS = ("count", "firstTimestamp", "lastTimestamp", "source")
 _EVENTS_V1_FIELD_NAMES = {core: new for new, core in _CORE_FIELD_NAMES.items()}
@@ -58,6 +58,7 @@ class EventsV1Strategy(Strategy):
     """The strategy for events.k8s.io/v1 Events. As in Kubernetes, most errors use the field names of core/v1."""
 
     allow_create_on_update = True
+    kind_in_errors = ("", "Event")
 
     def validate(self, obj: Object) -> list[Cause]:
         causes, series = _validate_core_event(_to_core_event(obj), "reportingController"), obj.get("series")
@@ -70,13 +71,19 @@ class EventsV1Strategy(Strategy):
     def validate_create(self, obj: Object) -> list[Cause]:
         event = _to_core_event(obj)
         causes = [field.invalid(name, "", "needs to be unset") for name in _DEPRECATED_FIELDS if event.get(name)]
-        return causes + field.one_of("type", event.get("type", ""), _EVENT_TYPES)
+        if (kind := event.get("type", "")) not in _EVENT_TYPES:
+            causes.insert(0, field.invalid("type", "", f"has invalid value: {kind[: field.MAX_VALUE_CHARS]}"))
+        return causes
 
     def validate_update(self, obj: Object, old: Object) -> list[Cause]:
         """Reject changes to any field other than the series and the metadata."""
         event, before = _to_core_event(obj), _to_core_event(old)
         changed = (name for name in _IMMUTABLE_FIELDS if (event.get(name) or None) != (before.get(name) or None))
-        return [field.immutable(name, event.get(name)) for name in changed]
+        paths = {"reportingComponent": "reportingController"}
+        return [
+            field.immutable(paths.get(name, name), go_structs.format_field(event, "core_v1.Event", name))
+            for name in changed
+        ]
 
 
 def _validate_core_event(event: Object, controller_path: str) -> list[Cause]:
@@ -88,7 +95,9 @@ def _validate_core_event(event: Object, controller_path: str) -> list[Cause]:
     causes = [] if is_allowed else [field.invalid("involvedObject.namespace", other, "does not match event.namespace")]
     if not event.get("eventTime"):
         return causes
-    causes += field.validate_required_name(controller_path, event.get("reportingComponent"), names.qualified_name)
+    if not event.get("reportingComponent"):
+        causes.append(field.required(controller_path))
+    causes += field.validate_name(controller_path, event.get("reportingComponent"), names.qualified_name)
     for name in ("reportingInstance", "action", "reason"):
         if not event.get(name):
             causes.append(field.required(name))

@@ -30,14 +30,13 @@ def validate_conditions(conditions: list[Object] | None, path: str) -> list[Caus
 
 def _validate_condition(condition: Object, at: str) -> list[Cause]:
     kind, reason, message = (condition.get(name, "") for name in ("type", "reason", "message"))
-    causes = [] if kind else [field.required(f"{at}.type", "must be set")]
-    causes += field.to_causes(f"{at}.type", kind, names.qualified_name(kind))
+    causes = field.to_causes(f"{at}.type", kind, names.qualified_name(kind))
     causes += field.one_of(f"{at}.status", condition.get("status", ""), _CONDITION_STATUSES)
     causes += field.non_negative(f"{at}.observedGeneration", condition.get("observedGeneration"))
     if not condition.get("lastTransitionTime"):
-        causes.append(field.required(f"{at}.lastTransitionTime", "must be set"))
+        causes.append(field.required(f"{at}.lastTransitionTime"))
     if not reason:
-        causes.append(field.required(f"{at}.reason", "must be set"))
+        causes.append(field.required(f"{at}.reason"))
     elif len(reason) > MAX_REASON_CHARS:
         causes.append(field.too_long(f"{at}.reason", MAX_REASON_CHARS))
     elif not _is_valid_reason(reason):

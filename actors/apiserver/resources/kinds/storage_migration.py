@@ -3,7 +3,7 @@
 import re
 
 from kubus.actors.apiserver.resources.kinds.status_strategy import StatusSubresourceStrategy, validate_conditions
-from kubus.actors.apiserver.resources.validation import field
+from kubus.actors.apiserver.resources.validation import field, go_structs
 from kubus.api import names
 from kubus.api.errors import Cause
 from kubus.api.meta import Object, true_conditions
@@ -26,7 +26,7 @@ class StorageVersionMigrationStrategy(StatusSubresourceStrategy):
         return causes + (field.to_causes("spec.resource.group", group, names.dns_subdomain(group)) if group else [])
 
     def validate_update(self, obj: Object, old: Object) -> list[Cause]:
-        return field.validate_immutable_fields(obj, old, ("spec",))
+        return go_structs.validate_immutable_fields(obj, old, "storagemigration_v1.StorageVersionMigration", ("spec",))
 
     def validate_status_update(self, obj: Object, old: Object) -> list[Cause]:
         version, conditions = obj["status"].get("resourceVersion", ""), obj["status"].get("conditions")

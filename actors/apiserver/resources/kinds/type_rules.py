@@ -70,7 +70,7 @@ TYPE_RULES: dict[str, field.ValidationRule] = {
     "core.PodSecurityContext.supplementalGroupsPolicy": field.enum_rule("Merge", "Strict"),
     "core.PodSecurityContext.seLinuxChangePolicy": _validate_selinux_change_policy,
     "core.PodSpec.nodeName": _SUBDOMAIN,
-    "core.PodSpec.preemptionPolicy": field.enum_rule("Never", "PreemptLowerPriority"),
+    "core.PodSpec.preemptionPolicy": placement.validate_preemption_policy,
     "core.PodSpec.priorityClassName": _SUBDOMAIN,
     "core.PodSpec.runtimeClassName": _SUBDOMAIN,
     "core.PodSpec.serviceAccountName": _SUBDOMAIN,
@@ -94,8 +94,34 @@ TYPE_RULES: dict[str, field.ValidationRule] = {
     "networking.IngressTLS.secretName": _SUBDOMAIN,
 }
 
-# Kubernetes neither requires nor validates these fields, in spite of their schema or type.
+# Of these fields of a type, only the first one that is set is validated. The kind's strategy rejects the others.
+UNION_MEMBERS = {
+    "core.PersistentVolumeSpec": volume_sources.PERSISTENT_VOLUME_TYPES,
+    "core.Volume": volume_sources.POD_VOLUME_TYPES,
+}
+
+# The traversal skips these fields, in spite of their schema or type.
 UNCHECKED_FIELDS = frozenset({
+    # The rule of an enclosing type or the strategy validates these.
+    "autoscaling.HorizontalPodAutoscalerSpec.metrics",
+    "core.AppArmorProfile.type",
+    "core.SeccompProfile.type",
+    "core.NodeSelectorRequirement.key",
+    "core.NodeSelectorRequirement.operator",
+    "core.PodSchedulingGate.name",
+    "core.PodSpec.volumes",
+    "core.ContainerResizePolicy.resourceName",
+    "core.ContainerResizePolicy.restartPolicy",
+    "core.HTTPHeader.name",
+    "core.NodeSpec.taints",
+    "core.ResourceClaim.name",
+    "core.ScopeSelector.matchExpressions",
+    "core.Volume.name",
+    "meta.LabelSelectorRequirement.key",
+    "meta.LabelSelectorRequirement.operator",
+    "networking.HTTPIngressPath.backend",
+    "resource.AllocationResult.nodeSelector",
+    # Kubernetes neither requires nor validates these.
     "autoscaling.MetricIdentifier.selector",
     "batch.JobTemplateSpec.metadata",
     "core.PersistentVolumeClaim.metadata",

@@ -22,22 +22,37 @@ GO_TYPES = {
 }
 
 
+# Go's JSON encoder escapes the characters that are special in HTML and JavaScript.
+_JSON_ESCAPES = {ord(char): f"\\u{ord(char):04x}" for char in "<>&\u2028\u2029"}
+_STRING_ESCAPES = dict(zip('\a\b\f\n\r\t\v"\\', 'abfnrtv"\\', strict=True))
+
+
+class Formatted(str):
+    """A value that is already formatted for an error message."""
+
+
 def required(path: str, detail: str = "") -> Cause:
     return Cause("FieldValueRequired", "Required value" + (f": {detail}" if detail else ""), path)
 
 
 def invalid(path: str, value: Any, detail: str) -> Cause:
-    return Cause("FieldValueInvalid", f"Invalid value: {format_value(value)}: {detail}", path)
+    return Cause("FieldValueInvalid", f"Invalid value: {format_value(value)}" + (f": {detail}" if detail else ""), path)
 
 
 def not_supported(path: str, value: Any, supported: Iterable[str], *, keep_order: bool = False) -> Cause:
     """Return the error for a value that is not one of the supported values."""
-    names = ", ".join(f'"{name}"' for name in (supported if keep_order else sorted(supported)))
+    names = ", ".join(map(go_quote, supported if keep_order else sorted(supported)))
     return Cause("FieldValueNotSupported", f"Unsupported value: {format_value(value)}: supported values: {names}", path)
 
 
-def duplicate(path: str, value: Any) -> Cause:
-    return Cause("FieldValueDuplicate", f"Duplicate value: {format_value(value)}", path)
+def duplicate(path: str, value: Any, detail: str = "") -> Cause:
+    return Cause(
+        "FieldValueDuplicate", f"Duplicate value: {format_value(value)}" + (f": {detail}" if detail else ""), path
+    )
+
+
+def internal(path: str, detail: str) -> Cause:
+    return Cause("InternalError", f"Internal error: {detail}", path)
 
 
 def forbidden(path: str, detail: str) -> Cause:
@@ -65,8 +80,33 @@ def immutable(path: str, value: Any) -> Cause:
 
 
 def format_value(value: Any) -> str:
-    """Format a value as JSON for an error message, truncated to MAX_VALUE_CHARS."""
-    return format_truncated(lambda part: (part if isinstance(part, bytes) else orjson.dumps(part)).decode(), value)
+    """Format a value for an error message, truncated to MAX_VALUE_CHARS. Use `go_structs` for a struct."""
+    if type(value) is Formatted:
+        return value
+    if type(value) is float:
+        return go_format(value)
+    return format_truncated(go_quote if isinstance(value, str) else go_json, value)
+
+
+def go_json(value: Any, option: int = orjson.OPT_SORT_KEYS) -> str:
+    """Format a value like Go's JSON encoder."""
+    return (value if isinstance(value, bytes) else orjson.dumps(value, option=option)).decode().translate(_JSON_ESCAPES)
+
+
+def go_quote(text: str) -> str:
+    """Format a string like Go's %q verb."""
+    if text.isprintable():
+        return '"' + text.replace("\\", "\\\\").replace('"', '\\"') + '"'
+    return f'"{"".join(map(_escape_character, text))}"'
+
+
+def _escape_character(char: str) -> str:
+    if char in _STRING_ESCAPES:
+        return "\\" + _STRING_ESCAPES[char]
+    if char.isprintable():
+        return char
+    code = ord(char)
+    return f"\\x{code:02x}" if code < 0x80 else f"\\u{code:04x}" if code <= 0xFFFF else f"\\U{code:08x}"
 
 
 def format_truncated(form: Callable[[Any], str], value: Any) -> str:
@@ -81,6 +121,8 @@ def go_format(value: Any) -> str:
         return f"map[{' '.join(f'{name}:{go_format(value[name])}' for name in sorted(value))}]"
     if type(value) is list:
         return f"[{' '.join(map(go_format, value))}]"
+    if type(value) is float:
+        return repr(value).removesuffix(".0")
     return "<nil>" if value is None else str(value).lower() if type(value) is bool else str(value)
 
 
@@ -95,29 +137,20 @@ def truncate_value(value: Any, room: Iterator[int]) -> Any:
     return value
 
 
-def one_of(path: str, value: Any, supported: Iterable[str]) -> list[Cause]:
-    """Validate that the value is one of `supported`."""
-    return [] if value in supported else [not_supported(path, value, supported)]
+def one_of(path: str, value: Any, supported: Iterable[str], *, keep_order: bool = False) -> list[Cause]:
+    """Validate that the value is one of `supported`. The error sorts them, unless `keep_order` is set."""
+    return [] if value in supported else [not_supported(path, value, supported, keep_order=keep_order)]
 
 
-def validate_required_enum(path: str, value: Any, supported: Iterable[str]) -> list[Cause]:
+def validate_required_enum(path: str, value: Any, supported: Iterable[str], *, keep_order: bool = False) -> list[Cause]:
     """Validate that the value is set and is one of `supported`."""
-    if value in (None, ""):
-        return [required(path, "supported values: " + ", ".join(f'"{name}"' for name in sorted(supported)))]
-    return one_of(path, value, supported)
+    return [required(path)] if value in (None, "") else one_of(path, value, supported, keep_order=keep_order)
 
 
 def non_negative(path: str, value: int | None) -> list[Cause]:
     if value is not None and value < 0:
         return [invalid(path, value, "must be greater than or equal to 0")]
     return []
-
-
-def validate_immutable_fields(
-    obj: dict[str, Any], old: dict[str, Any], names: Iterable[str], prefix: str = ""
-) -> list[Cause]:
-    """Return an error for each of the fields in `names` that changed. `prefix` starts their paths."""
-    return [immutable(prefix + name, obj.get(name)) for name in names if obj.get(name) != old.get(name)]
 
 
 def validate_range(path: str, value: int, low: int, high: int) -> list[Cause]:
@@ -143,14 +176,19 @@ def validate_items(path: str, items: Sequence[Any], most: int, check: Callable[[
 
 
 def validate_unique_items(
-    path: str, items: Sequence[Any], most: int, check: Callable[[Any, str], list[Cause]], key: Callable[[Any], Any]
+    path: str,
+    items: Sequence[Any],
+    most: int,
+    check: Callable[[Any, str], list[Cause]],
+    key: Callable[[Any], Any],
+    key_path: str = "",
 ) -> list[Cause]:
-    """Validate the length of a list and each of its items, and report items with duplicate keys."""
+    """Validate the length of a list and each of its items, and report duplicate keys at `key_path` in the item."""
     causes = validate_items(path, items, most, check)
     if len(items) > most:
         return causes
     keys = [key(item) for item in items]
-    return causes + [duplicate(f"{path}[{i}]", keys[i]) for i in duplicate_indexes(keys)]
+    return causes + [duplicate(f"{path}[{i}]{key_path}", keys[i]) for i in duplicate_indexes(keys)]
 
 
 def to_causes(path: str, value: Any, details: Iterable[str]) -> list[Cause]:
@@ -161,6 +199,11 @@ def to_causes(path: str, value: Any, details: Iterable[str]) -> list[Cause]:
 def validate_required_name(path: str, value: str | None, check: Callable[[str], Iterable[str]]) -> list[Cause]:
     """Validate that a required name is set and passes the format check `check`, such as `names.dns_label`."""
     return to_causes(path, value, check(value)) if value else [required(path)]
+
+
+def validate_name(path: str, value: str | None, check: Callable[[str], Iterable[str]]) -> list[Cause]:
+    """Validate a name with a format check. A missing name gets the errors of an empty one."""
+    return to_causes(path, value or "", check(value or ""))
 
 
 def rule_from_name_check(check: Callable[[Any], Iterable[str]]) -> ValidationRule:

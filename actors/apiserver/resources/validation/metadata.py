@@ -6,7 +6,7 @@ from typing import Any
 import orjson
 
 from kubus.actors.apiserver.resources.resource import Resource
-from kubus.actors.apiserver.resources.validation import field
+from kubus.actors.apiserver.resources.validation import field, go_structs
 from kubus.api import names
 from kubus.api.errors import Cause
 
@@ -57,7 +57,9 @@ def validate_object_meta(
         causes = _validate_updated_generate_name(resource, metadata.get("generateName"), old["metadata"], is_status)
     causes += _validate_namespace(metadata, resource.namespaced)
     if metadata.get("generation", 0) < 0:
-        causes.append(field.invalid("metadata.generation", metadata["generation"], "must be non-negative"))
+        causes.append(
+            field.invalid("metadata.generation", metadata["generation"], "must be greater than or equal to 0")
+        )
     if "labels" in metadata:
         causes += validate_labels(metadata["labels"], "metadata.labels")
     if "annotations" in metadata:
@@ -89,8 +91,8 @@ def _validate_updated_generate_name(resource: Resource, prefix: str | None, old:
     if not prefix or prefix == old.get("generateName"):
         return []
     is_lax = is_status or resource.custom is not None or resource.plural in _LAX_GENERATE_NAME_RESOURCES
-    check = names.path_segment if is_lax else resource.strategy.validate_name
-    return field.to_causes("metadata.generateName", prefix, check(prefix, True))
+    wrong = names.path_segment(prefix, True) + ([] if is_lax else resource.strategy.validate_name(prefix, True))
+    return field.to_causes("metadata.generateName", prefix, wrong)
 
 
 def _validate_namespace(metadata: dict, namespaced: bool) -> list[Cause]:
@@ -132,15 +134,15 @@ def validate_owner_references(owners: list[dict] | None, path: str) -> list[Caus
             causes.append(field.invalid(f"{path}.apiVersion", api_version, "version must not be empty"))
         for name in ("kind", "name", "uid"):
             if not owner.get(name):
-                causes.append(field.invalid(f"{path}.{name}", "", f"{name} must not be empty"))
+                causes.append(field.invalid(f"{path}.{name}", "", "must not be empty"))
         if (api_version, owner.get("kind")) in BANNED_OWNERS:
             causes.append(field.invalid(path, owner["kind"], "is disallowed from being an owner"))
         if owner.get("controller"):
-            controllers.append(owner.get("name", ""))
+            controllers.append(f"{owner.get('kind', '')}/{owner.get('name', '')}")
     if len(controllers) > 1:
         detail = "Only one reference can have Controller set to true. Found"
         shown = f'{detail} "true" in references for {controllers[0]} and {controllers[1]}'
-        causes.append(field.invalid(path, owners, shown))
+        causes.append(field.invalid(path, go_structs.format_struct(owners, "meta_v1.OwnerReference"), shown))
     return causes
 
 
@@ -149,7 +151,10 @@ def validate_template_metadata(metadata: dict[str, Any], path: str) -> list[Caus
     causes = validate_annotations(metadata.get("annotations"), f"{path}.annotations")
     causes += validate_labels(metadata.get("labels"), f"{path}.labels")
     others = [name for name, value in metadata.items() if name not in ("annotations", "labels") and value is not None]
-    return causes + [field.forbidden(f"{path}.{name}", "cannot be set") for name in others]
+    # Kubernetes derives these paths from the Go names, by changing only the first letter.
+    return causes + [
+        field.forbidden(f"{path}.{name[0]}{go_structs.go_name(name)[1:]}", "cannot be set") for name in others
+    ]
 
 
 def validate_finalizers(finalizers: list[str] | None, path: str, requires_domain: bool = True) -> list[Cause]:
@@ -159,9 +164,9 @@ def validate_finalizers(finalizers: list[str] | None, path: str, requires_domain
         causes += field.to_causes(path, finalizer, names.qualified_name(finalizer))
         if requires_domain and _is_unqualified_finalizer(finalizer):
             detail = "name is neither a standard finalizer name nor is it fully qualified"
-            causes.append(field.invalid(f"{path}[{i}]", finalizer, detail))
+            causes.append(field.invalid(path if path == "spec.finalizers" else f"{path}[{i}]", finalizer, detail))
     if finalizers and "orphan" in finalizers and "foregroundDeletion" in finalizers:
-        detail = 'finalizer "orphan" and "foregroundDeletion" cannot be both set'
+        detail = "finalizer orphan and foregroundDeletion cannot be both set"
         causes.append(field.invalid(path, finalizers, detail))
     return causes
 
@@ -189,7 +194,8 @@ def _validate_metadata_update(metadata: dict, old: dict) -> list[Cause]:
         added = sorted({*(metadata.get("finalizers") or ())} - {*(old.get("finalizers") or ())})
         if added:
             detail = "no new finalizers can be added if the object is being deleted, found new finalizers "
-            causes.append(field.forbidden("metadata.finalizers", detail + field.format_value(added)))
+            quoted = field.format_truncated(lambda finalizers: ", ".join(map(field.go_quote, finalizers)), added)
+            causes.append(field.forbidden("metadata.finalizers", f"{detail}[]string{{{quoted}}}"))
     if metadata.get("generation", 0) < old.get("generation", 0):
         detail = "must not be decremented"
         causes.append(field.invalid("metadata.generation", metadata.get("generation"), detail))

@@ -10,7 +10,7 @@ import re
 from collections.abc import Callable
 
 from kubus.actors.apiserver.resources.resource import Resource
-from kubus.actors.apiserver.resources.validation import walk
+from kubus.actors.apiserver.resources.validation import field, walk
 from kubus.actors.apiserver.resources.validation.metadata import validate_object_meta
 from kubus.api import errors
 from kubus.api.errors import Cause
@@ -28,8 +28,9 @@ def validate_object(resource: Resource, obj: Object, old: Object | None = None) 
         causes += _merge_schema_and_strategy_causes(walk.validate_spec_and_data(resource, obj), strategy.validate(obj))
         causes += strategy.validate_create(obj)
     else:
-        causes += _validate_with_ratcheting(_validate_spec_and_data, resource, obj, old)
-        causes += strategy.validate_update(obj, old)
+        of_content = _validate_with_ratcheting(_validate_spec_and_data, resource, obj, old)
+        of_change = strategy.validate_update(obj, old)
+        causes += of_change + of_content if strategy.reports_update_errors_first else of_content + of_change
     _raise_if_invalid(resource, obj, causes)
 
 
@@ -50,7 +51,13 @@ def _merge_schema_and_strategy_causes(schema_causes: list[Cause], strategy_cause
     if not schema_causes:
         return strategy_causes
     named = {cause.field for cause in strategy_causes}
-    return [cause for cause in schema_causes if cause.field not in named] + strategy_causes
+    # A missing struct is reported through its missing fields, because Go decodes it as an empty one.
+    parents = {path.rpartition(".")[0] for path in named}
+    return [
+        cause
+        for cause in schema_causes
+        if cause.field not in named and not (cause.field in parents and cause == field.required(cause.field))
+    ] + strategy_causes
 
 
 def _validate_with_ratcheting(
@@ -91,6 +98,5 @@ def _raise_if_invalid(resource: Resource, obj: Object, causes: list[Cause]) -> N
     if not causes:
         return
     name = (obj.get("metadata") or {}).get("name") or (obj.get("metadata") or {}).get("generateName", "")
-    raise errors.invalid(
-        resource.kind, name[:MAX_NAME_CHARS_IN_ERROR], list(dict.fromkeys(causes)), group=resource.group
-    )
+    group, kind = resource.strategy.kind_in_errors or (resource.group, resource.kind)
+    raise errors.invalid(kind, name[:MAX_NAME_CHARS_IN_ERROR] if kind else "", list(dict.fromkeys(causes)), group=group)

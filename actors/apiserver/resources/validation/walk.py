@@ -9,7 +9,7 @@ from functools import cache
 from typing import Any
 
 from kubus.actors.apiserver.resources import schema
-from kubus.actors.apiserver.resources.kinds.type_rules import TYPE_RULES, UNCHECKED_FIELDS
+from kubus.actors.apiserver.resources.kinds.type_rules import TYPE_RULES, UNCHECKED_FIELDS, UNION_MEMBERS
 from kubus.actors.apiserver.resources.resource import Resource
 from kubus.actors.apiserver.resources.schema.memo import memoize_pod_spec_check
 from kubus.actors.apiserver.resources.schema.shapes import (
@@ -46,6 +46,14 @@ def validate_status(resource: Resource, obj: dict[str, Any]) -> list[Cause]:
         step := _compile_validator(shape.resolve_fields().fields["status"].shape, False)
     ):
         step(obj.get("status") or {}, "status", causes)
+    return causes
+
+
+def validate_volume(volume: dict[str, Any], path: str) -> list[Cause]:
+    """Validate a Pod's volume. The traversal of a Pod skips volumes, because its mounts depend on their validity."""
+    causes: list[Cause] = []
+    shape = schema.current().schema_for_definition("io.k8s.api.core.v1.Volume")
+    _compile_object_validator(shape, True, ())(volume, path, causes)
     return causes
 
 
@@ -96,7 +104,18 @@ def _compile_object_validator(struct: ObjectSchema, enforces_required: bool, ski
         if rule is not None:
             causes += rule(value, path)
 
+    if type_name in UNION_MEMBERS:
+        return _skip_surplus_members(validate_fields, UNION_MEMBERS[type_name])
     return _skip_valid_pod_specs(validate_fields) if isinstance(struct, PodSpecSchema) else validate_fields
+
+
+def _skip_surplus_members(validate: Validator, members: tuple[str, ...]) -> Validator:
+    def validate_first_member(value: dict[str, Any], path: str, causes: list[Cause]) -> None:
+        if surplus := [name for name in members if name in value][1:]:
+            value = {name: part for name, part in value.items() if name not in surplus}
+        validate(value, path, causes)
+
+    return validate_first_member
 
 
 def _skip_valid_pod_specs(validate: Validator) -> Validator:

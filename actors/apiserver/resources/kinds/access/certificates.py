@@ -138,7 +138,7 @@ def _validate_csr(encoded: str) -> list[Cause]:
     try:
         good = parse_csr(encoded).is_signature_valid
     except ValueError as error:
-        return [field.invalid("spec.request", encoded, str(error))]
+        return [field.invalid("spec.request", encoded or None, str(error))]
     return [] if good else [field.invalid("spec.request", encoded, "the signature does not match the public key")]
 
 

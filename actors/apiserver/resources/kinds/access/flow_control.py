@@ -4,7 +4,6 @@ The objects named `exempt` and `catch-all` are mandatory, and changes to them ar
 """
 
 import math
-import re
 
 from kubus.actors.apiserver.resources.kinds.status_strategy import StatusSubresourceStrategy
 from kubus.actors.apiserver.resources.validation import field
@@ -19,7 +18,12 @@ DEFAULT_CONCURRENCY_SHARES = 30
 DEFAULT_QUEUES, DEFAULT_HAND_SIZE, DEFAULT_QUEUE_LENGTH = 64, 8, 50
 MAX_QUEUES = 10_000_000
 MAX_HAND_ENTROPY_BITS = 60  # hash bits available for shuffle sharding
-VERBS = frozenset(("get", "list", "create", "update", "patch", "delete", "deletecollection", "watch", "proxy", "*"))
+VERBS = frozenset(("get", "list", "create", "update", "patch", "delete", "deletecollection", "watch", "proxy"))
+_EMPTY_LIST_DETAILS = {
+    "apiGroups": "resource rules must supply at least one api group",
+    "resources": "resource rules must supply at least one resource",
+}
+_LIST_NOUNS = {"apiGroups": "api groups", "nonResourceURLs": "non-resource URLs"}
 
 
 class FlowSchemaStrategy(StatusSubresourceStrategy):
@@ -31,7 +35,10 @@ class FlowSchemaStrategy(StatusSubresourceStrategy):
     def validate(self, obj: Object) -> list[Cause]:
         spec, name = obj.get("spec") or {}, obj["metadata"].get("name", "")
         precedence = spec.get("matchingPrecedence", 0)
-        causes = field.validate_range("spec.matchingPrecedence", precedence, 1, MAX_PRECEDENCE)
+        causes = []
+        if not 0 < precedence <= MAX_PRECEDENCE:
+            detail = "must be a positive value" if precedence <= 0 else f"must not be greater than {MAX_PRECEDENCE}"
+            causes.append(field.invalid("spec.matchingPrecedence", precedence, detail))
         if precedence == 1 and name != EXEMPT:
             detail = "only the schema named 'exempt' may have matchingPrecedence 1"
             causes.append(field.invalid("spec.matchingPrecedence", precedence, detail))
@@ -117,20 +124,29 @@ def _validate_policy_rule(rule: Object, at: str) -> list[Cause]:
             causes += _validate_wildcard_list(one, here, "namespaces")
         else:
             for j, namespace in enumerate(namespaces):
-                causes += field.to_causes(f"{here}.namespaces[{j}]", namespace, names.dns_label(namespace))
+                intro = "each member of this list must be '*' or a DNS-1123 label; "
+                details = [intro + detail for detail in names.dns_label(namespace)]
+                causes += field.to_causes(f"{here}.namespaces[{j}]", namespace, details)
     for i, one in enumerate(rule.get("nonResourceRules") or ()):
         here = f"{at}.nonResourceRules[{i}]"
         causes += _validate_wildcard_list(one, here, "verbs", VERBS)
         causes += _validate_wildcard_list(one, here, "nonResourceURLs")
         for j, path in enumerate(one.get("nonResourceURLs") or ()):
-            if path != "*" and (
-                not path.startswith("/") or re.search(r"[* ]|//", path.removesuffix("*" if path.endswith("/*") else ""))
-            ):
-                detail = (
-                    "must start with a slash, contain no spaces or double slashes, and have * only as a trailing /*"
-                )
+            if "*" not in one["nonResourceURLs"] and (detail := _url_error(path)):
                 causes.append(field.invalid(f"{here}.nonResourceURLs[{j}]", path, detail))
     return causes
+
+
+def _url_error(path: str) -> str:
+    """Return why a non-resource URL is invalid, or "" if it is valid."""
+    checks = (
+        (not path, "must not be empty"),
+        (not path.startswith("/"), "must start with slash"),
+        (" " in path, "must not contain white-space"),
+        ("//" in path, "must not contain double slash"),
+        ("*" in path.removesuffix("/*"), "wildcard can only do suffix matching"),
+    )
+    return next((detail for is_violated, detail in checks if is_violated), "")
 
 
 def _validate_subject(subject: Object, at: str) -> list[Cause]:
@@ -139,18 +155,22 @@ def _validate_subject(subject: Object, at: str) -> list[Cause]:
     if causes:
         return causes
     part = kind[:1].lower() + kind[1:]
-    for other in ("user", "group", "serviceAccount"):
-        if other != part and subject.get(other) is not None:
-            causes.append(field.forbidden(f"{at}.{other}", f"{other} is forbidden when subject kind is '{kind}'"))
     given = subject.get(part)
     if given is None:
         causes.append(field.required(f"{at}.{part}", f"{part} is required when subject kind is '{kind}'"))
     else:
-        needed = ("namespace", "name") if kind == "ServiceAccount" else ("name",)
-        causes += [field.required(f"{at}.{part}.{name}") for name in needed if not given.get(name)]
-        for name, check in (("namespace", names.dns_label), ("name", names.dns_subdomain)):
-            if kind == "ServiceAccount" and (value := given.get(name)) and (name, value) != ("name", "*"):
-                causes += field.to_causes(f"{at}.{part}.{name}", value, check(value))
+        if not (name := given.get("name")):
+            causes.append(field.required(f"{at}.{part}.name"))
+        elif kind == "ServiceAccount" and name != "*":
+            causes += field.validate_name(f"{at}.{part}.name", name, names.dns_subdomain)
+        if kind == "ServiceAccount" and not given.get("namespace"):
+            causes.append(field.required(f"{at}.{part}.namespace", "must specify namespace for service account"))
+        elif kind == "ServiceAccount":
+            causes += field.validate_name(f"{at}.{part}.namespace", given["namespace"], names.dns_label)
+    for other in ("serviceAccount", "user", "group"):
+        if other != part and subject.get(other) is not None:
+            detail = f"{other} is forbidden when subject kind is not '{other[0].upper()}{other[1:]}'"
+            causes.append(field.forbidden(f"{at}.{other}", detail))
     return causes
 
 
@@ -158,22 +178,32 @@ def _validate_wildcard_list(rule: Object, at: str, name: str, allowed: frozenset
     """Validate that a list is not empty and that `*`, if present, is its only item."""
     values = rule.get(name) or []
     if not values:
-        return [field.required(f"{at}.{name}", f"{name} must contain at least one value")]
+        return [
+            field.required(f"{at}.{name}", _EMPTY_LIST_DETAILS.get(name, f"{name} must contain at least one value"))
+        ]
     if "*" in values and len(values) > 1:
-        return [field.invalid(f"{at}.{name}", values, f"if '*' is present, must not specify other {name}")]
-    if allowed is not None and not allowed.issuperset(values):
+        return [
+            field.invalid(
+                f"{at}.{name}", values, f"if '*' is present, must not specify other {_LIST_NOUNS.get(name, name)}"
+            )
+        ]
+    if allowed is not None and values != ["*"] and not allowed.issuperset(values):
         return [field.not_supported(f"{at}.{name}", values, allowed)]
     return []
 
 
 def _validate_concurrency_shares(part: Object, at: str) -> list[Cause]:
-    causes = field.non_negative(f"{at}.nominalConcurrencyShares", part.get("nominalConcurrencyShares"))
+    causes = []
+    if (shares := part.get("nominalConcurrencyShares") or 0) < 0:
+        causes.append(field.invalid(f"{at}.nominalConcurrencyShares", shares, "must be a non-negative integer"))
     return causes + field.validate_range(f"{at}.lendablePercent", part.get("lendablePercent") or 0, 0, 100)
 
 
 def _validate_limited_priority_level(limited: Object, at: str) -> list[Cause]:
     causes = _validate_concurrency_shares(limited, at)
-    causes += field.non_negative(f"{at}.borrowingLimitPercent", limited.get("borrowingLimitPercent"))
+    if (percent := limited.get("borrowingLimitPercent") or 0) < 0:
+        detail = "if specified, must be a non-negative integer"
+        causes.append(field.invalid(f"{at}.borrowingLimitPercent", percent, detail))
     response = limited.get("limitResponse") or {}
     kind, queuing = response.get("type", ""), response.get("queuing")
     if kind == "Reject":
@@ -182,7 +212,7 @@ def _validate_limited_priority_level(limited: Object, at: str) -> list[Cause]:
             causes.append(field.forbidden(f"{at}.limitResponse.queuing", detail))
     elif kind == "Queue":
         if queuing is None:
-            detail = "must not be empty if limited.limitResponse.type is Queue"
+            detail = "must not be empty if limited.limitResponse.type is Limited"
             causes.append(field.required(f"{at}.limitResponse.queuing", detail))
         else:
             causes += _validate_queuing(queuing, f"{at}.limitResponse.queuing")

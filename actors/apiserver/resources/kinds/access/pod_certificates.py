@@ -13,7 +13,7 @@ from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
 from kubus.actors.apiserver.resources.kinds.access.certificates import X509_ERRORS, validate_signer_name
 from kubus.actors.apiserver.resources.kinds.status_strategy import StatusSubresourceStrategy, validate_conditions
 from kubus.actors.apiserver.resources.kinds.storage.volume_sources import validate_file_path
-from kubus.actors.apiserver.resources.validation import field
+from kubus.actors.apiserver.resources.validation import field, go_structs
 from kubus.actors.apiserver.resources.validation.metadata import MAX_ANNOTATIONS_BYTES
 from kubus.api import names
 from kubus.api.errors import Cause
@@ -68,7 +68,7 @@ class PodCertificateRequestStrategy(StatusSubresourceStrategy):
         return causes + _validate_stub_request(base64.b64decode(spec.get("stubPKCS10Request") or ""))
 
     def validate_update(self, obj: Object, old: Object) -> list[Cause]:
-        return field.validate_immutable_fields(obj, old, ("spec",))
+        return go_structs.validate_immutable_fields(obj, old, "certificates_v1.PodCertificateRequest", ("spec",))
 
     def validate_status_update(self, obj: Object, old: Object) -> list[Cause]:
         status, before = obj["status"], old.get("status") or {}

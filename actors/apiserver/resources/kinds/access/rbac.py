@@ -1,7 +1,8 @@
 """Validation for Roles, ClusterRoles and their bindings. Privilege escalation is checked elsewhere."""
 
+from kubus.actors.apiserver.resources.kinds.pods.placement import validate_label_selector
 from kubus.actors.apiserver.resources.resource import Strategy
-from kubus.actors.apiserver.resources.validation import field
+from kubus.actors.apiserver.resources.validation import field, go_structs
 from kubus.api import names
 from kubus.api.errors import Cause
 from kubus.api.meta import Object
@@ -54,6 +55,11 @@ class ClusterRoleStrategy(RoleStrategy):
         if aggregation is not None and not aggregation.get("clusterRoleSelectors"):
             detail = "at least one clusterRoleSelector required if aggregationRule is non-nil"
             causes.append(field.required("aggregationRule.clusterRoleSelectors", detail))
+        for i, selector in enumerate((aggregation or {}).get("clusterRoleSelectors") or ()):
+            if validate_label_selector(selector, ""):
+                causes.append(
+                    field.invalid(f"aggregationRule.clusterRoleSelectors[{i}]", None, "invalid label selector.")
+                )
         return causes
 
 
@@ -64,8 +70,8 @@ class RoleBindingStrategy(_RbacStrategy):
     needs_namespaces = False
 
     def default(self, obj: Object) -> None:
-        if "roleRef" in obj:
-            obj["roleRef"]["apiGroup"] = obj["roleRef"].get("apiGroup") or GROUP
+        role = obj.setdefault("roleRef", {})
+        role["apiGroup"] = role.get("apiGroup") or GROUP
         for subject in obj.get("subjects") or ():
             if subject.get("kind") in ("User", "Group"):
                 subject["apiGroup"] = subject.get("apiGroup") or GROUP
@@ -73,7 +79,7 @@ class RoleBindingStrategy(_RbacStrategy):
     def validate(self, obj: Object) -> list[Cause]:
         role = obj.get("roleRef") or {}
         causes = field.one_of("roleRef.apiGroup", role.get("apiGroup", ""), (GROUP,))
-        causes += field.one_of("roleRef.kind", role.get("kind", ""), self.role_kinds)
+        causes += field.one_of("roleRef.kind", role.get("kind", ""), self.role_kinds, keep_order=True)
         causes += field.validate_required_name("roleRef.name", role.get("name"), names.path_segment)
         for i, subject in enumerate(obj.get("subjects") or ()):
             causes += self._validate_subject(subject, f"subjects[{i}]")
@@ -92,12 +98,13 @@ class RoleBindingStrategy(_RbacStrategy):
         elif kind in ("User", "Group"):
             causes += field.one_of(f"{at}.apiGroup", subject.get("apiGroup"), (GROUP,))
         else:
-            causes.append(field.not_supported(f"{at}.kind", kind, ("ServiceAccount", "User", "Group")))
+            causes.append(field.not_supported(f"{at}.kind", kind, ("ServiceAccount", "User", "Group"), keep_order=True))
         return causes
 
     def validate_update(self, obj: Object, old: Object) -> list[Cause]:
         if obj.get("roleRef") != old.get("roleRef"):
-            return [field.invalid("roleRef", obj.get("roleRef"), "cannot change roleRef")]
+            role = go_structs.format_struct(obj.get("roleRef"), "rbac_v1.RoleRef")
+            return [field.invalid("roleRef", role, "cannot change roleRef")]
         return []
 
 

@@ -6,7 +6,7 @@ from kubus.actors.apiserver.resources.kinds.pods.placement import (
     validate_match_expression,
 )
 from kubus.actors.apiserver.resources.resource import Strategy
-from kubus.actors.apiserver.resources.validation import field
+from kubus.actors.apiserver.resources.validation import field, go_structs
 from kubus.api.errors import Cause
 from kubus.api.meta import Object
 
@@ -19,6 +19,8 @@ class AccessReviewStrategy(Strategy):
     A self review is about the requesting user. A local review is limited to one namespace.
     """
 
+    kind_in_errors = ("authorization.k8s.io", "")
+
     def __init__(self, is_self_review: bool = False, is_local_review: bool = False) -> None:
         self.is_self_review = is_self_review
         self.is_local_review = is_local_review
@@ -28,7 +30,7 @@ class AccessReviewStrategy(Strategy):
         given = [name for name in ("resourceAttributes", "nonResourceAttributes") if spec.get(name) is not None]
         if len(given) == 2:
             detail = "cannot be specified in combination with resourceAttributes"
-            causes.append(field.invalid("spec.nonResourceAttributes", spec[given[1]], detail))
+            causes.append(_non_resource_error(spec[given[1]], detail))
         if not given:
             detail = "exactly one of nonResourceAttributes or resourceAttributes must be specified"
             causes.append(field.invalid("spec.resourceAttributes", None, detail))
@@ -40,7 +42,10 @@ class AccessReviewStrategy(Strategy):
             if name not in _SERVER_SET_METADATA and value is not None
         }
         if metadata:
-            causes.append(field.invalid("metadata", metadata, "must be empty"))
+            detail = "must be empty except for namespace" if self.is_local_review else "must be empty"
+            causes.append(
+                field.invalid("metadata", go_structs.format_struct(obj["metadata"], "meta_v1.ObjectMeta"), detail)
+            )
         if self.is_local_review:
             causes += _validate_local_review(spec, obj["metadata"].get("namespace", ""))
         for name in ("fieldSelector", "labelSelector"):
@@ -54,7 +59,7 @@ def _validate_local_review(spec: Object, namespace: str) -> list[Cause]:
         at = "spec.resourceAttributes.namespace"
         causes.append(field.invalid(at, resource.get("namespace", ""), "must match metadata.namespace"))
     if path is not None:
-        causes.append(field.invalid("spec.nonResourceAttributes", path, "disallowed on this kind of request"))
+        causes.append(_non_resource_error(path, "disallowed on this kind of request"))
     return causes
 
 
@@ -75,11 +80,12 @@ def _validate_selector(attributes: Object, name: str) -> list[Cause]:
 
 def _validate_requirement(term: Object, at: str, is_label: bool) -> list[Cause]:
     """Validate a selector requirement. Unknown operators are allowed because a newer client may send them."""
-    key, causes = term.get("key", ""), list[Cause]()
+    causes = validate_match_expression(term, at, LABEL_OPERATORS) if term.get("operator") in LABEL_OPERATORS else []
     if is_label:
-        causes += validate_label_requirement(term, at)
-    elif not key:
-        causes.append(field.required(f"{at}.key", "must be specified"))
-    return causes + (
-        validate_match_expression(term, at, LABEL_OPERATORS) if term.get("operator") in LABEL_OPERATORS else []
-    )
+        return causes + validate_label_requirement(term, at)
+    return causes if term.get("key") else [field.required(f"{at}.key", "must be specified"), *causes]
+
+
+def _non_resource_error(attributes: Object, detail: str) -> Cause:
+    shown = go_structs.format_struct(attributes, "authorization_v1.NonResourceAttributes")
+    return field.invalid("spec.nonResourceAttributes", shown, detail)

@@ -150,9 +150,9 @@ def _validate_variables(spec: Object) -> list[Cause]:
     for i, variable in enumerate(variables):
         at, name = f"spec.variables[{i}]", variable.get("name", "")
         if not name:
-            causes.append(field.required(f"{at}.name", "name is required"))
+            causes.append(field.required(f"{at}.name", "name is not specified"))
         elif not _CEL_IDENTIFIER_PATTERN.fullmatch(name) or name in _CEL_RESERVED:
-            causes.append(field.invalid(f"{at}.name", name, "name is not a valid CEL identifier"))
+            causes.append(field.invalid(f"{at}.name", name, "must be a valid CEL identifier"))
         if name in seen:
             causes.append(field.duplicate(f"{at}.name", name))
         readable = _variables_in_scope(variable.get("expression") or "", every, seen - {name})
@@ -176,9 +176,9 @@ def _validate_validation_rule(validation: Object, at: str, known: DeclaredVariab
     message, expression = validation.get("message"), (validation.get("expression") or "").strip()
     if message is not None:
         if not message.strip():
-            causes.append(field.invalid(f"{at}.message", message, "message must be non-empty if specified"))
+            causes.append(field.invalid(f"{at}.message", message, "must be non-empty if specified"))
         elif "\n" in message.strip():
-            causes.append(field.invalid(f"{at}.message", message, "message must not contain line breaks"))
+            causes.append(field.invalid(f"{at}.message", message, "must not contain line breaks"))
     elif "\n" in expression:
         detail = "message must be specified if expression contains line breaks"
         causes.append(field.required(f"{at}.message", detail))
@@ -198,9 +198,7 @@ def _validate_audit_annotations(annotations: list[Object], policy_name: str, kno
         return [field.too_many("spec.auditAnnotations", len(annotations), MAX_AUDIT_ANNOTATIONS)]
     for i, annotation in enumerate(annotations):
         at, key = f"spec.auditAnnotations[{i}]", annotation.get("key", "")
-        causes += field.validate_required_name(
-            f"{at}.key", key, lambda key: names.qualified_name(f"{policy_name}/{key}")
-        )
+        causes += field.validate_name(f"{at}.key", f"{policy_name}/{key}", names.qualified_name)
         if key in seen:
             causes.append(field.duplicate(f"{at}.key", key))
         seen.add(key)
@@ -229,7 +227,7 @@ def _validate_mutation(mutation: Object, at: str, known: DeclaredVariables) -> l
 def _validate_expression(part: Object, at: str, wanted: tuple[str, ...], known: DeclaredVariables) -> list[Cause]:
     expression = part.get("expression") or ""
     if not expression.strip():
-        return [field.required(at, "expression is not specified")]
+        return [field.required(at, f"{at.rpartition('.')[2]} is not specified")]
     return rules.validate_expression(expression, at, wanted, *known)
 
 
@@ -263,7 +261,7 @@ def _validate_validation_actions(actions: list[str]) -> list[Cause]:
 
 def validate_param_kind(param_kind: Object, at: str) -> list[Cause]:
     causes = field.validate_required_name(f"{at}.apiVersion", param_kind.get("apiVersion"), _api_version_errors)
-    return causes + field.validate_required_name(f"{at}.kind", param_kind.get("kind", "").lower(), names.dns_label_1035)
+    return causes + field.validate_required_name(f"{at}.kind", param_kind.get("kind"), names.kind_name)
 
 
 def _api_version_errors(api_version: str) -> list[str]:

@@ -75,16 +75,16 @@ def validate_match_conditions(
         causes.append(field.too_many(at, len(conditions or ()), MAX_MATCH_CONDITIONS))
     seen: set[str] = set()
     for i, condition in enumerate(conditions or ()):
-        name = condition.get("name", "")
-        causes += field.validate_required_name(f"{at}[{i}].name", name, names.qualified_name)
-        if name in seen:
-            causes.append(field.duplicate(f"{at}[{i}].name", name))
-        seen.add(name)
         expression = condition.get("expression") or ""
         if expression.strip():
             causes += validate_expression(expression, f"{at}[{i}].expression", BOOL, extra_variable_names)
         else:
             causes.append(field.required(f"{at}[{i}].expression"))
+        name = condition.get("name", "")
+        causes += field.validate_required_name(f"{at}[{i}].name", name, names.qualified_name)
+        if name in seen:
+            causes.append(field.duplicate(f"{at}[{i}].name", name))
+        seen.add(name)
     return causes
 
 

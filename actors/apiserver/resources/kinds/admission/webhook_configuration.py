@@ -59,7 +59,10 @@ class WebhookConfigurationStrategy(GenerationStrategy):
             causes += rules.validate_rule(rule, f"{at}.rules[{i}]")
         causes += field.one_of(f"{at}.failurePolicy", hook.get("failurePolicy", "Fail"), rules.FAILURE_POLICIES)
         causes += field.one_of(f"{at}.matchPolicy", hook.get("matchPolicy", "Equivalent"), rules.MATCH_POLICIES)
-        causes += field.validate_required_enum(f"{at}.sideEffects", hook.get("sideEffects"), SIDE_EFFECTS)
+        if hook.get("sideEffects") is None:
+            causes.append(field.required(f"{at}.sideEffects", f"must specify one of {', '.join(SIDE_EFFECTS)}"))
+        else:
+            causes += field.one_of(f"{at}.sideEffects", hook["sideEffects"], SIDE_EFFECTS)
         timeout = hook.get("timeoutSeconds", DEFAULT_TIMEOUT_S)
         if not MIN_TIMEOUT_S <= timeout <= MAX_TIMEOUT_S:
             detail = f"the timeout value must be between {MIN_TIMEOUT_S} and {MAX_TIMEOUT_S} seconds"
@@ -67,9 +70,11 @@ class WebhookConfigurationStrategy(GenerationStrategy):
         if self._mutating:
             policy = hook.get("reinvocationPolicy", "Never")
             causes += field.one_of(f"{at}.reinvocationPolicy", policy, rules.REINVOCATION_POLICIES)
+        causes += validate_client_config(hook.get("clientConfig") or {}, f"{at}.clientConfig")
         causes += rules.validate_match_conditions(hook.get("matchConditions"), f"{at}.matchConditions")
-        causes += _validate_review_versions(hook.get("admissionReviewVersions") or [], f"{at}.admissionReviewVersions")
-        return causes + validate_client_config(hook.get("clientConfig") or {}, f"{at}.clientConfig")
+        return causes + _validate_review_versions(
+            hook.get("admissionReviewVersions") or [], f"{at}.admissionReviewVersions"
+        )
 
 
 def validate_client_config(config: Object, at: str) -> list[Cause]:
@@ -95,7 +100,7 @@ def _validate_webhook_name(name: str, at: str) -> list[Cause]:
     if not name:
         return [field.required(at)]
     causes = field.to_causes(at, name, names.dns_subdomain(name))
-    if name.count(".") + 1 < MIN_NAME_SEGMENTS:
+    if not causes and name.count(".") + 1 < MIN_NAME_SEGMENTS:
         causes.append(field.invalid(at, name, "should be a domain with at least three segments separated by dots"))
     return causes
 
@@ -124,26 +129,25 @@ def _validate_url(url: str, at: str) -> list[Cause]:
     if not host:
         causes.append(field.invalid(at, parts.netloc, f"host must be specified{form}"))
     if parts.username is not None:
-        causes.append(field.invalid(at, "", f"user information is not permitted in the URL{form}"))
+        causes.append(field.invalid(at, "", "user information is not permitted in the URL"))
     if parts.fragment:
-        causes.append(field.invalid(at, parts.fragment, f"fragments are not permitted in the URL{form}"))
+        causes.append(field.invalid(at, parts.fragment, "fragments are not permitted in the URL"))
     if parts.query:
-        causes.append(field.invalid(at, parts.query, f"query parameters are not permitted in the URL{form}"))
+        causes.append(field.invalid(at, parts.query, "query parameters are not permitted in the URL"))
     return causes
 
 
 def _validate_service_reference(service: Object, at: str) -> list[Cause]:
-    causes: list[Cause] = []
-    for name, what in (("name", "service name is required"), ("namespace", "service namespace is required")):
-        if not service.get(name):
-            causes.append(field.required(f"{at}.{name}", what))
+    causes = [field.required(f"{at}.{name}") for name in ("name", "namespace") if not service.get(name)]
     port = service.get("port", HTTPS_PORT)
-    causes += field.to_causes(f"{at}.port", port, names.port_number(port))
+    causes += field.to_causes(
+        f"{at}.port", port, [f"port is not valid: {detail}" for detail in names.port_number(port)]
+    )
     path = service.get("path")
     if path in (None, "", "/"):
         return causes
     if not path.startswith("/"):
-        return [*causes, field.invalid(f"{at}.path", path, "must start with a '/'")]
+        causes.append(field.invalid(f"{at}.path", path, "must start with a '/'"))
     steps = path[1:].removesuffix("/").split("/")
     for i, step in enumerate(steps):
         if not step:

@@ -3,6 +3,7 @@
 from kubus.actors.apiserver.resources.kinds.devices.device_common import (
     MAX_CONFIGURATIONS,
     MAX_REQUESTS,
+    key_path,
     validate_configuration,
     validate_dns_label,
     validate_fully_qualified_name,
@@ -10,6 +11,7 @@ from kubus.actors.apiserver.resources.kinds.devices.device_common import (
     validate_toleration,
 )
 from kubus.actors.apiserver.resources.validation import field
+from kubus.api import features
 from kubus.api.errors import Cause
 from kubus.api.meta import Object
 from kubus.api.names import dns_subdomain
@@ -45,7 +47,12 @@ def validate_claim(spec: Object, path: str) -> list[Cause]:
     devices, path = spec.get("devices") or {}, f"{path}.devices"
     known = request_names(spec)
     causes = field.validate_unique_items(
-        f"{path}.requests", devices.get("requests") or [], MAX_REQUESTS, _validate_request, _request_name
+        f"{path}.requests",
+        devices.get("requests") or [],
+        MAX_REQUESTS,
+        _validate_request,
+        _request_name,
+        key_path("name"),
     )
     causes += field.validate_items(
         f"{path}.constraints",
@@ -70,12 +77,15 @@ def _validate_request(request: Object, path: str) -> list[Cause]:
     causes = validate_dns_label(_request_name(request), f"{path}.name")
     if exactly is None and not alternatives:
         return [*causes, field.required(path, _ONE_REQUEST_TYPE_MESSAGE)]
-    if exactly is not None and alternatives:
-        return [*causes, field.invalid(path, None, f"{_ONE_REQUEST_TYPE_MESSAGE}, but multiple fields are set")]
-    if exactly is not None:
-        return causes + _validate_device_request_fields(exactly, f"{path}.exactly")
     at = f"{path}.firstAvailable"
-    return causes + field.validate_unique_items(at, alternatives, MAX_SUBREQUESTS, _validate_subrequest, _request_name)
+    causes += field.validate_unique_items(
+        at, alternatives, MAX_SUBREQUESTS, _validate_subrequest, _request_name, key_path("name")
+    )
+    if exactly is not None:
+        causes += _validate_device_request_fields(exactly, f"{path}.exactly")
+        if alternatives:
+            causes.append(field.invalid(path, None, f"{_ONE_REQUEST_TYPE_MESSAGE}, but multiple fields are set"))
+    return causes
 
 
 def _validate_subrequest(part: Object, path: str) -> list[Cause]:
@@ -102,6 +112,8 @@ def _validate_constraint(constraint: Object, path: str, known: RequestNames) -> 
     for name in ("matchAttribute", "distinctAttribute"):
         if constraint.get(name) is not None:
             return causes + validate_fully_qualified_name(constraint[name], f"{path}.{name}")
+    if not features.enabled("DRAConsumableCapacity"):
+        return [*causes, field.required(f"{path}.matchAttribute")]
     detail = 'exactly one of "matchAttribute" or "distinctAttribute" is required, but multiple fields are set'
     return [*causes, field.required(path, detail)]
 

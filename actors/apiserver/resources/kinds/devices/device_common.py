@@ -9,7 +9,7 @@ import orjson
 
 from kubus.actors.apiserver.resources.kinds.storage.volume_sources import validate_driver_name
 from kubus.actors.apiserver.resources.validation import field
-from kubus.api import names
+from kubus.api import features, names
 from kubus.api.errors import Cause
 from kubus.api.meta import Object
 
@@ -23,6 +23,11 @@ MAX_IDENTIFIER_CHARS = 32
 _TAINT_EFFECTS = ("NoExecute", "NoSchedule", "None")
 _TOLERATION_OPERATORS = ("Equal", "Exists")
 _QUALIFIED_NAME_RULE = field.rule_from_name_check(names.qualified_name)
+
+
+def key_path(name: str) -> str:
+    """Return the path, within a list item, at which a duplicate key is reported."""
+    return "" if features.enabled("DeclarativeDeviceValidation") else f".{name}"
 
 
 def validate_dns_label(name: str, path: str) -> list[Cause]:
@@ -56,6 +61,8 @@ def validate_fully_qualified_name(name: str, path: str) -> list[Cause]:
     causes = validate_qualified_name(name, path)
     if "/" not in name:
         detail = "a fully qualified name must be a domain and a name separated by a slash"
+        if not features.enabled("DeclarativeDeviceValidation"):
+            detail = "must include a domain"
         causes.append(field.invalid(path, name, detail))
     return causes
 
@@ -74,7 +81,7 @@ def _validate_selector(selector: Object, path: str) -> list[Cause]:
     if cel is None:
         return [field.required(f"{path}.cel")]
     expression, path = cel.get("expression", ""), f"{path}.cel.expression"
-    if not expression:
+    if not expression and features.enabled("DeclarativeDeviceValidation"):
         return [field.required(path)]
     from kubus.actors.apiserver.resources.kinds.devices import (
         device_selectors,  # imported lazily because it loads CEL

@@ -4,6 +4,7 @@ import re
 from functools import partial
 
 from kubus.actors.apiserver.resources.kinds.devices.device_common import (
+    key_path,
     validate_binding_conditions,
     validate_dns_label,
     validate_pool_name,
@@ -13,8 +14,8 @@ from kubus.actors.apiserver.resources.kinds.devices.device_common import (
 from kubus.actors.apiserver.resources.kinds.pods.placement import validate_node_selector
 from kubus.actors.apiserver.resources.kinds.storage.volume_sources import validate_driver_name
 from kubus.actors.apiserver.resources.schema import quantities
-from kubus.actors.apiserver.resources.validation import field
-from kubus.api import names
+from kubus.actors.apiserver.resources.validation import field, go_structs
+from kubus.api import features, names
 from kubus.api.errors import Cause
 from kubus.api.meta import Object
 from kubus.api.quantity import EXACT
@@ -69,7 +70,9 @@ def validate_slice(spec: Object) -> list[Cause]:
         causes.append(field.invalid("spec", "", "only one of `sharedCounters` or `devices` is allowed"))
     most = MAX_ADVANCED_DEVICES if any(map(_has_taints_counters_or_list_attributes, devices)) else MAX_DEVICES
     check = partial(_validate_device, has_node_selection=bool(spec.get("perDeviceNodeSelection")))
-    causes += field.validate_unique_items("spec.devices", devices, most, check, lambda device: device.get("name", ""))
+    causes += field.validate_unique_items(
+        "spec.devices", devices, most, check, lambda device: device.get("name", ""), key_path("name")
+    )
     at, sets = "spec.sharedCounters", spec.get("sharedCounters") or []
     return causes + field.validate_unique_items(
         at, sets, MAX_COUNTER_SETS, partial(_validate_counters, key="name"), lambda one: one.get("name", "")
@@ -157,8 +160,12 @@ def _validate_attribute(attribute: Object, path: str) -> list[Cause]:
         if name in ("strings", "versions"):
             for i, value in enumerate(attribute[name]):
                 causes += _validate_attribute_value(value, f"{path}.{name}[{i}]", is_version=name == "versions")
-    if len(attribute) != 1:
-        causes.append(field.invalid(path, attribute or "", "exactly one value must be specified"))
+    detail = "exactly one value must be specified"
+    if len(attribute) > 1:
+        causes.append(field.invalid(path, go_structs.format_struct(attribute, "resource_v1.DeviceAttribute"), detail))
+    elif not attribute:
+        is_declarative = features.enabled("DeclarativeDeviceValidation")
+        causes.append(field.invalid(path, "", detail) if is_declarative else field.required(path, detail))
     return causes
 
 

@@ -23,7 +23,7 @@ from kubus.actors.apiserver.resources.kinds.devices.device_common import (
 from kubus.actors.apiserver.resources.kinds.pods.placement import validate_node_selector
 from kubus.actors.apiserver.resources.kinds.status_strategy import validate_conditions
 from kubus.actors.apiserver.resources.kinds.storage.volume_sources import validate_driver_name
-from kubus.actors.apiserver.resources.validation import field
+from kubus.actors.apiserver.resources.validation import field, go_structs
 from kubus.api.errors import Cause
 from kubus.api.meta import Object
 
@@ -63,9 +63,10 @@ def validate_claim_status(obj: Object, old: Object) -> list[Cause]:
         causes.append(field.forbidden(at, detail))
     if allocation is None:
         return causes
-    if (known := before.get("allocation")) is not None:
-        changed = allocation != known
-        return [*causes, field.immutable(f"{path}.allocation", allocation)] if changed else causes
+    if before.get("allocation") is not None:
+        return causes + go_structs.validate_immutable_fields(
+            status, before, "resource_v1.ResourceClaimStatus", ("allocation",), "status."
+        )
     return causes + _validate_allocation(allocation, f"{path}.allocation", request_names(obj.get("spec") or {}))
 
 

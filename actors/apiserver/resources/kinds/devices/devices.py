@@ -11,7 +11,7 @@ from kubus.actors.apiserver.resources.kinds.devices.device_status import validat
 from kubus.actors.apiserver.resources.kinds.pods.resource_lists import is_extended_resource
 from kubus.actors.apiserver.resources.kinds.status_strategy import StatusSubresourceStrategy
 from kubus.actors.apiserver.resources.resource import Strategy
-from kubus.actors.apiserver.resources.validation import field
+from kubus.actors.apiserver.resources.validation import field, go_structs
 from kubus.api.errors import Cause
 from kubus.api.meta import Object, rfc3339
 from kubus.runtime import cluster_time
@@ -48,7 +48,8 @@ class ResourceClaimStrategy(StatusSubresourceStrategy):
         return validate_claim(obj["spec"], "spec")
 
     def validate_update(self, obj: Object, old: Object) -> list[Cause]:
-        return field.validate_immutable_fields(obj, old, ("spec",))
+        causes = go_structs.validate_immutable_fields(obj, old, "resource_v1.ResourceClaim", ("spec",))
+        return causes and self.validate(obj) + causes
 
     def validate_status_update(self, obj: Object, old: Object) -> list[Cause]:
         return validate_claim_status(obj, old)
@@ -64,10 +65,13 @@ class ResourceClaimTemplateStrategy(Strategy):
         return validate_claim(obj["spec"]["spec"], "spec.spec")
 
     def validate_update(self, obj: Object, old: Object) -> list[Cause]:
-        return field.validate_immutable_fields(obj, old, ("spec",))
+        causes = go_structs.validate_immutable_fields(obj, old, "resource_v1.ResourceClaimTemplate", ("spec",))
+        return causes and self.validate(obj) + causes
 
 
 class ResourceSliceStrategy(StatusSubresourceStrategy):
+    reports_update_errors_first = True
+
     def default(self, obj: Object) -> None:
         spec = obj.setdefault("spec", {})
         spec.setdefault("pool", {}).setdefault("generation", 0)
@@ -82,7 +86,10 @@ class ResourceSliceStrategy(StatusSubresourceStrategy):
         return validate_slice(obj["spec"])
 
     def validate_update(self, obj: Object, old: Object) -> list[Cause]:
-        causes = field.validate_immutable_fields(obj["spec"], old["spec"], ("driver", "nodeName"), "spec.")
-        return causes + field.validate_immutable_fields(
-            obj["spec"].get("pool") or {}, old["spec"].get("pool") or {}, ("name",), "spec.pool."
+        spec, before = obj["spec"], old["spec"]
+        causes = go_structs.validate_immutable_fields(
+            spec["pool"], before.get("pool") or {}, "resource_v1.ResourcePool", ("name",), "spec.pool."
+        )
+        return causes + go_structs.validate_immutable_fields(
+            spec, before, "resource_v1.ResourceSliceSpec", ("driver", "nodeName"), "spec."
         )

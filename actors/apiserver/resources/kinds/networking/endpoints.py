@@ -5,7 +5,7 @@ import ipaddress
 from kubus.actors.apiserver.resources.kinds.pods.probes import PROTOCOLS
 from kubus.actors.apiserver.resources.kinds.status_strategy import GenerationStrategy
 from kubus.actors.apiserver.resources.resource import Strategy
-from kubus.actors.apiserver.resources.validation import field
+from kubus.actors.apiserver.resources.validation import field, go_structs
 from kubus.api import names
 from kubus.api.errors import Cause
 from kubus.api.meta import Object
@@ -25,7 +25,7 @@ def validate_endpoint_ip(address: str, path: str) -> list[Cause]:
         return field.to_causes(path, address, wrong)
     ip = ipaddress.ip_address(names.unambiguous_address(address))
     for is_special, what in (
-        (ip.is_unspecified, "may not be unspecified"),
+        (ip.is_unspecified, f"may not be unspecified ({address})"),
         (ip.is_loopback, "may not be in the loopback range (127.0.0.0/8, ::1/128)"),
         (ip.is_link_local, "may not be in the link-local range (169.254.0.0/16, fe80::/10)"),
         (
@@ -63,7 +63,10 @@ class EndpointsStrategy(Strategy):
                 causes.append(field.required(at, "must specify `addresses` or `notReadyAddresses`"))
             for kind in ("addresses", "notReadyAddresses"):
                 for j, address in enumerate(subset.get(kind) or ()):
-                    causes += validate_endpoint_ip(address.get("ip", ""), f"{at}.{kind}[{j}].ip")
+                    ip, path = address.get("ip", ""), f"{at}.{kind}[{j}].ip"
+                    causes += validate_endpoint_ip(ip, path)
+                    if names.ip_address(ip) and names.parsed_address(ip) is None:
+                        causes.append(field.invalid(path, ip, "must be a valid IP address"))
             for j, port in enumerate(subset.get("ports") or ()):
                 causes += _validate_port(port, f"{at}.ports[{j}]", True)
                 if len(subset["ports"]) > 1 and not port.get("name"):
@@ -109,6 +112,8 @@ class EndpointSliceStrategy(GenerationStrategy):
             if kind == "FQDN":
                 causes += field.to_causes(path, address, _fqdn_errors(address))
                 continue
+            if kind not in _ADDRESS_TYPES:
+                continue
             wrong = validate_endpoint_ip(address, path)
             if not wrong and (":" in names.unambiguous_address(address)) != (kind == "IPv6"):
                 wrong = [field.invalid(path, address, f"must be an {kind} address")]
@@ -116,7 +121,7 @@ class EndpointSliceStrategy(GenerationStrategy):
         return causes + (_validate_hints(endpoint["hints"], f"{at}.hints") if "hints" in endpoint else [])
 
     def validate_update(self, obj: Object, old: Object) -> list[Cause]:
-        return field.validate_immutable_fields(obj, old, ("addressType",))
+        return go_structs.validate_immutable_fields(obj, old, "discovery_v1.EndpointSlice", ("addressType",))
 
 
 def _validate_hints(hints: Object, path: str) -> list[Cause]:

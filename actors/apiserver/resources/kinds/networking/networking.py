@@ -3,7 +3,7 @@
 from kubus.actors.apiserver.resources.kinds.networking.service import validate_ingress_load_balancer
 from kubus.actors.apiserver.resources.kinds.pods.probes import PROTOCOLS, validate_port
 from kubus.actors.apiserver.resources.kinds.status_strategy import GenerationStrategy, StatusSubresourceStrategy
-from kubus.actors.apiserver.resources.validation import field
+from kubus.actors.apiserver.resources.validation import field, go_structs
 from kubus.api import names
 from kubus.api.errors import Cause
 from kubus.api.meta import Object
@@ -126,7 +126,9 @@ class IngressClassStrategy(GenerationStrategy):
         return causes if parameters is None else causes + _validate_class_parameters(parameters, "spec.parameters")
 
     def validate_update(self, obj: Object, old: Object) -> list[Cause]:
-        return field.validate_immutable_fields(obj.get("spec") or {}, old.get("spec") or {}, ("controller",), "spec.")
+        return go_structs.validate_immutable_fields(
+            obj.get("spec") or {}, old.get("spec") or {}, "networking_v1.IngressClassSpec", ("controller",), "spec."
+        )
 
     def default(self, obj: Object) -> None:
         if (parameters := obj.setdefault("spec", {}).get("parameters")) is not None:
@@ -168,7 +170,7 @@ class NetworkPolicyStrategy(StatusSubresourceStrategy):
             detail = "may not specify more than two policyTypes"
             return [*causes, field.invalid("spec.policyTypes", spec["policyTypes"], detail)]
         for i, kind in enumerate(spec["policyTypes"]):
-            causes += field.one_of(f"spec.policyTypes[{i}]", kind, ("Ingress", "Egress"))
+            causes += field.one_of(f"spec.policyTypes[{i}]", kind, ("Ingress", "Egress"), keep_order=True)
         for direction, peers in (("ingress", "from"), ("egress", "to")):
             for i, rule in enumerate(spec.get(direction) or ()):
                 at = f"spec.{direction}[{i}]"
@@ -180,7 +182,7 @@ class NetworkPolicyStrategy(StatusSubresourceStrategy):
 
 
 def _validate_policy_port(port: Object, at: str) -> list[Cause]:
-    causes = field.one_of(f"{at}.protocol", port.get("protocol", "TCP"), PROTOCOLS)
+    causes = field.one_of(f"{at}.protocol", port.get("protocol", "TCP"), PROTOCOLS, keep_order=True)
     if port.get("port") is not None:
         causes += validate_port(port["port"], f"{at}.port")
     return causes if port.get("endPort") is None else causes + _validate_end_port(port, f"{at}.endPort")
@@ -191,7 +193,7 @@ def _validate_end_port(port: Object, at: str) -> list[Cause]:
     if not isinstance(first, int):
         what = "not specified" if first is None else "non-numeric"
         return [field.invalid(at, end, f"may not be specified when `port` is {what}")]
-    below = [field.invalid(at, end, "must be greater than or equal to `port`")] if end < first else []
+    below = [field.invalid(at, first, "must be greater than or equal to `port`")] if end < first else []
     return below + field.to_causes(at, end, names.port_number(end))
 
 
@@ -200,18 +202,20 @@ def _validate_policy_peer(peer: Object, at: str) -> list[Cause]:
     selects = [name for name in ("podSelector", "namespaceSelector") if peer.get(name) is not None]
     if block is None and not selects:
         return [field.required(at, "must specify a peer")]
-    if block is not None and selects:
-        return [field.forbidden(at, "may not specify both ipBlock and another peer")]
     if block is None:
         return []
-    causes: list[Cause] = []
-    whole = block.get("cidr", "")
-    for i, text in enumerate([whole, *(block.get("except") or ())]):
-        where = f"{at}.ipBlock.cidr" if i == 0 else f"{at}.ipBlock.except[{i - 1}]"
+    causes = _validate_ip_block(block, f"{at}.ipBlock")
+    return [*causes, field.forbidden(at, "may not specify both ipBlock and another peer")] if selects else causes
+
+
+def _validate_ip_block(block: Object, at: str) -> list[Cause]:
+    if causes := field.validate_required_name(f"{at}.cidr", block.get("cidr"), names.legacy_cidr):
+        return causes
+    for i, text in enumerate(block.get("except") or ()):
         wrong = names.legacy_cidr(text)
-        causes += field.to_causes(where, text, wrong)
-        if i and not wrong and not names.legacy_cidr(whole) and not _is_strict_subnet(text, whole):
-            causes.append(field.invalid(where, text, "must be a strict subset of `cidr`"))
+        if not wrong and not _is_strict_subnet(text, block["cidr"]):
+            wrong = ["must be a strict subset of `cidr`"]
+        causes += field.to_causes(f"{at}.except[{i}]", text, wrong)
     return causes
 
 

@@ -11,7 +11,7 @@ from kubus.actors.apiserver.resources.kinds.networking import service_families
 from kubus.actors.apiserver.resources.kinds.networking.endpoints import validate_endpoint_ip
 from kubus.actors.apiserver.resources.kinds.pods.probes import PROTOCOLS, validate_port
 from kubus.actors.apiserver.resources.kinds.status_strategy import StatusSubresourceStrategy
-from kubus.actors.apiserver.resources.validation import field
+from kubus.actors.apiserver.resources.validation import field, go_structs
 from kubus.actors.apiserver.resources.validation.metadata import validate_labels
 from kubus.api import features, names
 from kubus.api.errors import Cause
@@ -44,7 +44,7 @@ def validate_ingress_load_balancer(obj: Object) -> list[Cause]:
 def validate_service_load_balancer(obj: Object) -> list[Cause]:
     points = _load_balancer_ingress(obj)
     if points and obj["spec"].get("type") != "LoadBalancer":
-        return [field.forbidden(_LOAD_BALANCER_INGRESS_PATH, 'may only be used when `spec.type` is "LoadBalancer"')]
+        return [field.forbidden(_LOAD_BALANCER_INGRESS_PATH, "may only be used when `spec.type` is 'LoadBalancer'")]
     causes = validate_ingress_load_balancer(obj)
     for i, point in enumerate(points):
         mode, at = point.get("ipMode"), f"{_LOAD_BALANCER_INGRESS_PATH}[{i}].ipMode"
@@ -71,7 +71,7 @@ def _validate_load_balancer_ingress(point: Object, at: str) -> list[Cause]:
 HEADLESS_CLUSTER_IP = "None"
 _SERVICE_TYPES = ("ClusterIP", "NodePort", "LoadBalancer", "ExternalName")
 _TYPES_WITH_NODE_PORTS = ("NodePort", "LoadBalancer")
-_TRAFFIC_DISTRIBUTIONS = ("PreferClose", "PreferSameNode", "PreferSameZone")
+_TRAFFIC_DISTRIBUTIONS = ("PreferClose", "PreferSameZone", "PreferSameNode")
 _CLIENT_IP_TIMEOUT_S = 10800  # three hours, as Kubernetes documents
 _MAX_CLIENT_IP_TIMEOUT_S = 86400
 
@@ -269,8 +269,8 @@ def _validate_cluster_ips(spec: dict, families: Sequence[str]) -> list[Cause]:
     if spec["type"] == "ExternalName":
         return [
             field.forbidden(f"spec.{name}", "may not be set for ExternalName services")
-            for name in ("clusterIP", "clusterIPs", "ipFamilies", "ipFamilyPolicy")
-            if name in spec
+            for name in ("clusterIPs", "ipFamilies", "ipFamilyPolicy")
+            if name in spec or (name == "clusterIPs" and single)
         ]
     causes = []
     if single == HEADLESS_CLUSTER_IP and spec["type"] in _TYPES_WITH_NODE_PORTS:
@@ -302,7 +302,8 @@ def _validate_ports(spec: dict) -> list[Cause]:
         causes += validate_port(port.get("targetPort", 0), f"{at}.targetPort")
         identity = (port.get("protocol"), number)
         if identity in seen:
-            causes.append(field.duplicate(at, {"protocol": identity[0], "port": number}))
+            key = {"protocol": identity[0], "port": number}
+            causes.append(field.duplicate(at, go_structs.format_struct(key, "core_v1.ServicePort")))
         seen.add(identity)
         causes += _validate_node_port(spec, port, at, seen_node_ports)
     return causes
@@ -348,7 +349,7 @@ def _validate_load_balancer(spec: dict) -> list[Cause]:
         causes += field.to_causes("spec.loadBalancerClass", kind, names.qualified_name(kind))
     if (distribution := spec.get("trafficDistribution")) is not None:
         supported = _TRAFFIC_DISTRIBUTIONS if features.enabled("PreferSameTrafficDistribution") else ("PreferClose",)
-        causes += field.one_of("spec.trafficDistribution", distribution, supported)
+        causes += field.one_of("spec.trafficDistribution", distribution, supported, keep_order=True)
     return causes
 
 
@@ -363,6 +364,12 @@ def _validate_session_affinity(spec: dict) -> list[Cause]:
 
 def _validate_traffic_policies(spec: dict) -> list[Cause]:
     causes = []
+    if spec.get("loadBalancerSourceRanges") and spec["type"] != "LoadBalancer":
+        causes.append(
+            field.forbidden("spec.LoadBalancerSourceRanges", "may only be used when `type` is 'LoadBalancer'")
+        )
+    for i, source in enumerate(spec.get("loadBalancerSourceRanges") or ()):
+        causes += field.to_causes(f"spec.LoadBalancerSourceRanges[{i}]", source, names.legacy_cidr(source.strip()))
     external, internal = spec.get("externalTrafficPolicy"), spec.get("internalTrafficPolicy")
     if external and not _is_externally_accessible(spec):
         detail = "may only be set for externally-accessible services"
@@ -375,12 +382,6 @@ def _validate_traffic_policies(spec: dict) -> list[Cause]:
     if check and (spec["type"] != "LoadBalancer" or external != "Local"):
         detail = "may only be set when `type` is 'LoadBalancer' and `externalTrafficPolicy` is 'Local'"
         causes.append(field.invalid("spec.healthCheckNodePort", check, detail))
-    if spec.get("loadBalancerSourceRanges") and spec["type"] != "LoadBalancer":
-        causes.append(
-            field.forbidden("spec.LoadBalancerSourceRanges", "may only be used when `type` is 'LoadBalancer'")
-        )
-    for i, source in enumerate(spec.get("loadBalancerSourceRanges") or ()):
-        causes += field.to_causes(f"spec.LoadBalancerSourceRanges[{i}]", source, names.legacy_cidr(source.strip()))
     return causes
 
 

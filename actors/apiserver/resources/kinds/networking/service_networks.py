@@ -8,7 +8,7 @@ import ipaddress
 
 from kubus.actors.apiserver.resources.kinds.status_strategy import StatusSubresourceStrategy
 from kubus.actors.apiserver.resources.resource import Strategy
-from kubus.actors.apiserver.resources.validation import field
+from kubus.actors.apiserver.resources.validation import field, go_structs
 from kubus.api import names
 from kubus.api.errors import Cause
 from kubus.api.meta import Object
@@ -40,28 +40,33 @@ class IPAddressStrategy(Strategy):
         return causes
 
     def validate_update(self, obj: Object, old: Object) -> list[Cause]:
-        return field.validate_immutable_fields(obj.get("spec") or {}, old.get("spec") or {}, ("parentRef",), "spec.")
+        return go_structs.validate_immutable_fields(
+            obj.get("spec") or {}, old.get("spec") or {}, "networking_v1.IPAddressSpec", ("parentRef",), "spec."
+        )
 
 
 class ServiceCIDRStrategy(StatusSubresourceStrategy):
     tracks_generation = False
+    ratchets = True
 
     def validate(self, obj: Object) -> list[Cause]:
         cidrs, at = (obj.get("spec") or {}).get("cidrs") or [], "spec.cidrs"
         if not cidrs:
             return [field.required(at, "at least one CIDR required")]
         if len(cidrs) > MAX_CIDRS:
-            return [field.too_many(at, len(cidrs), MAX_CIDRS)]
+            return [field.invalid(at, cidrs, f"may only hold up to {MAX_CIDRS} values")]
         causes = [cause for i, text in enumerate(cidrs) for cause in _validate_cidr(text, f"{at}[{i}]")]
         if not causes and len({":" in text for text in cidrs}) < len(cidrs):
-            causes.append(
-                field.invalid(at, cidrs, "may specify no more than one IP for each IP family, i.e IPv4 and IPv6")
-            )
+            detail = "may specify no more than one IP for each IP family, i.e 192.168.0.0/24 and 2001:db8::/64"
+            causes.append(field.invalid(at, cidrs, detail))
         return causes
 
     def validate_update(self, obj: Object, old: Object) -> list[Cause]:
         cidrs, before = ((one.get("spec") or {}).get("cidrs") or [] for one in (obj, old))
-        return [] if cidrs[: len(before)] == before else [field.immutable("spec.cidrs", cidrs)]
+        if not len(before) <= len(cidrs) <= MAX_CIDRS:
+            return [field.immutable("spec.cidrs", cidrs or None)]
+        causes = [field.immutable(f"spec.cidrs[{i}]", cidrs[i]) for i, cidr in enumerate(before) if cidrs[i] != cidr]
+        return causes or (self.validate(obj) if cidrs != before else [])
 
 
 def _validate_cidr(text: str, at: str) -> list[Cause]:

@@ -5,7 +5,7 @@ from functools import partial
 from kubus.actors.apiserver.resources.kinds.pods import probes, resource_lists, volumes
 from kubus.actors.apiserver.resources.kinds.storage.volume_sources import validate_file_path, validate_relative_path
 from kubus.actors.apiserver.resources.schema import quantities
-from kubus.actors.apiserver.resources.validation import field
+from kubus.actors.apiserver.resources.validation import field, go_structs
 from kubus.api import features, names
 from kubus.api.errors import Cause
 from kubus.api.meta import Object
@@ -27,6 +27,7 @@ _ENV_FIELD_PATHS = (
     "metadata.name", "metadata.namespace", "metadata.uid", "spec.nodeName", "spec.serviceAccountName", "status.hostIP",
     "status.hostIPs", "status.podIP", "status.podIPs",
 )  # fmt: skip
+_SEVERAL_SOURCES_MESSAGE = "may not have more than one field specified at a time"
 _RESIZE_POLICIES = ("NotRequired", "RestartContainer")
 _RESOURCE_FIELDS = tuple(
     f"{kind}.{name}" for kind in ("limits", "requests") for name in ("cpu", "memory", "ephemeral-storage")
@@ -44,9 +45,8 @@ _CPU_DIVISORS = ("1m", "1")
 _BYTE_DIVISORS = ("1", *(f"1{unit}" for unit in "kMGTPE"), *(f"1{unit}i" for unit in "KMGTPE"))
 
 
-def validate_containers(spec: Object, path: str) -> list[Cause]:
-    """Validate the regular, init and ephemeral containers of a Pod spec."""
-    mounted = {volume.get("name", ""): volume for volume in spec.get("volumes") or ()}
+def validate_containers(spec: Object, mounted: dict[str, Object], path: str) -> list[Cause]:
+    """Validate the regular, init and ephemeral containers of a Pod spec. `mounted` has its valid volumes by name."""
     claims = [claim.get("name", "") for claim in spec.get("resourceClaims") or ()]
     causes: list[Cause] = []
     if not spec.get("containers"):
@@ -57,6 +57,8 @@ def validate_containers(spec: Object, path: str) -> list[Cause]:
         for i, container in enumerate(spec.get(kind) or ()):
             at = f"{path}.{kind}[{i}]"
             causes += _validate_container(container, mounted, at, spec)
+            if kind == "containers" or (kind == "initContainers" and container.get("restartPolicy") == "Always"):
+                causes += probes.validate_probes_and_hooks(container, at, spec)  # forbidden in other containers
             causes += resource_lists.validate_requirements(container.get("resources"), f"{at}.resources", claims)
             causes += _validate_restart_policy(container, at)
             name = container.get("name", "")
@@ -82,14 +84,15 @@ def _validate_container(container: Object, mounted: dict[str, dict], path: str, 
     if not image:
         causes.append(field.required(f"{path}.image"))
     policy = container.get("terminationMessagePolicy", "")
-    causes += field.validate_required_enum(f"{path}.terminationMessagePolicy", policy, _TERMINATION_POLICIES)
+    causes += field.validate_required_enum(
+        f"{path}.terminationMessagePolicy", policy, _TERMINATION_POLICIES, keep_order=True
+    )
     causes += field.validate_required_enum(
         f"{path}.imagePullPolicy", container.get("imagePullPolicy", ""), _PULL_POLICIES
     )
     causes += validate_ports(container.get("ports"), f"{path}.ports")
     causes += _validate_env(container, mounted, path)
     causes += volumes.validate_mounts(container, mounted, path)
-    causes += probes.validate_probes_and_hooks(container, path, spec)
     causes += _validate_resize_policy(container.get("resizePolicy"), f"{path}.resizePolicy", spec)
     causes += _validate_security_context(container.get("securityContext"), f"{path}.securityContext")
     if spec.get("hostUsers") is False and container.get("volumeDevices"):
@@ -109,15 +112,10 @@ def _validate_resize_policy(policies: list[dict] | None, path: str, spec: Object
         if name in seen:
             causes.append(field.duplicate(at, name))
         seen.add(name)
-        if name not in ("cpu", "memory"):
-            causes.append(
-                field.required(at) if not name else field.not_supported(f"{at}.resourceName", name, ("cpu", "memory"))
-            )
-        causes += field.validate_required_enum(f"{at}.restartPolicy", restart, _RESIZE_POLICIES)
-        if spec.get("restartPolicy") == "Never" and restart == "RestartContainer":
-            causes.append(
-                field.invalid(f"{at}.restartPolicy", restart, "must be 'NotRequired' when `restartPolicy` is 'Never'")
-            )
+        causes += field.validate_required_enum(path, name, ("cpu", "memory"))
+        causes += field.validate_required_enum(path, restart, _RESIZE_POLICIES)
+        if spec.get("restartPolicy") == "Never" and restart != "NotRequired":
+            causes.append(field.invalid(path, restart, "must be 'NotRequired' when `restartPolicy` is 'Never'"))
     return causes
 
 
@@ -174,13 +172,14 @@ def _validate_env(container: Object, mounted: dict[str, dict], path: str) -> lis
         if prefix := source.get("prefix"):
             causes += field.to_causes(f"{at}.prefix", prefix, names.env_name(prefix))
         given = [kind for kind in ("configMapRef", "secretRef") if kind in source]
-        if len(given) != 1:
-            detail = "must specify one of: `configMapRef` or `secretRef`" if not given else "may not have both"
-            causes.append(field.invalid(at, "", detail))
+
         for kind in given:
             causes += field.validate_required_name(
                 f"{at}.{kind}.name", source[kind].get("name"), partial(names.dns_subdomain, prefix=True)
             )
+        if len(given) != 1:
+            detail = _SEVERAL_SOURCES_MESSAGE if given else "must specify one of: `configMapRef` or `secretRef`"
+            causes.append(field.invalid(f"{path}.envFrom", "", detail))
     return causes
 
 
@@ -188,21 +187,22 @@ def _validate_env_source(variable: Object, mounted: dict[str, dict], at: str) ->
     source = variable["valueFrom"]
     given = [kind for kind in _ENV_VAR_SOURCES if kind in source]
     if not given:
-        return [field.invalid(at, "", "must specify one of: " + ", ".join(f"`{kind}`" for kind in _ENV_VAR_SOURCES))]
+        *others, last = (f"`{kind}`" for kind in _ENV_VAR_SOURCES)
+        return [field.invalid(at, "", f"must specify one of: {', '.join(others)} or {last}")]
     causes = []
-    if variable.get("value"):
-        causes.append(field.invalid(at, "", "may not be specified when `value` is not empty"))
-    if len(given) > 1:
-        causes.append(field.invalid(at, "", "may not have more than one field specified at a time"))
     for kind in given:
         reference = source[kind]
         if kind == "fieldRef":
             causes += volumes.validate_field_selector(reference, f"{at}.fieldRef", _ENV_FIELD_PATHS)
         elif kind in ("configMapKeyRef", "secretKeyRef"):
-            causes += field.validate_required_name(f"{at}.{kind}.name", reference.get("name"), names.dns_subdomain)
+            causes += field.validate_name(f"{at}.{kind}.name", reference.get("name"), names.dns_subdomain)
             causes += field.validate_required_name(f"{at}.{kind}.key", reference.get("key"), names.config_key)
         elif kind == "fileKeyRef":
             causes += _validate_file_key_selector(reference, mounted, f"{at}.{kind}")
+    if variable.get("value"):
+        causes.append(field.invalid(at, "", "may not be specified when `value` is not empty"))
+    elif len(given) > 1:
+        causes.append(field.invalid(at, "", _SEVERAL_SOURCES_MESSAGE))
     return causes
 
 
@@ -231,7 +231,8 @@ def validate_resource_field(reference: Object, at: str) -> list[Cause]:
     supported = _CPU_DIVISORS if name == "cpu" else _BYTE_DIVISORS
     if divisor == "0" or quantities.canonicalize(divisor) in supported:
         return []
-    detail = f"only divisor's values {', '.join(supported)} are supported with the {name} resource"
+    listed = (" and " if name == "cpu" else ", ").join(supported)
+    detail = f"only divisor's values {listed} are supported with the {name} resource"
     return [field.invalid(f"{at}.divisor", resource, detail)]
 
 
@@ -256,22 +257,26 @@ def _validate_security_context(security: Object | None, path: str) -> list[Cause
     if security.get("allowPrivilegeEscalation") is False:
         if security.get("privileged"):
             detail = "cannot set `allowPrivilegeEscalation` to false and `privileged` to true"
-            causes.append(field.invalid(path, security, detail))
+            causes.append(field.invalid(path, go_structs.format_struct(security, "core_v1.SecurityContext"), detail))
         if "CAP_SYS_ADMIN" in ((security.get("capabilities") or {}).get("add") or ()):
             detail = "cannot set `allowPrivilegeEscalation` to false and `capabilities.Add` CAP_SYS_ADMIN"
-            causes.append(field.invalid(path, security, detail))
+            causes.append(field.invalid(path, go_structs.format_struct(security, "core_v1.SecurityContext"), detail))
     return causes
 
 
 def _validate_security_profile(profile: Object, kind: str, path: str, check: field.ValidationRule) -> list[Cause]:
-    causes = field.validate_required_enum(f"{path}.type", profile.get("type", ""), _PROFILE_TYPES)
+    if profile.get("type"):
+        causes = field.one_of(f"{path}.type", profile["type"], _PROFILE_TYPES)
+    else:
+        causes = [field.required(f"{path}.type", f"type is required when {kind[0].lower()}{kind[1:]}Profile is set")]
     at, local = f"{path}.localhostProfile", profile.get("localhostProfile")
     if profile.get("type") == "Localhost" and local is None:
         causes.append(field.required(at, f"must be set when {kind} type is Localhost"))
     elif profile.get("type") == "Localhost":
         causes += check(local, at)
-    elif local is not None:
-        causes.append(field.invalid(at, local, f"can only be set when {kind} type is Localhost"))
+    elif local is not None and (kind == "seccomp" or not causes):
+        shown = go_structs.format_struct(profile, "core_v1.SeccompProfile") if kind == "seccomp" else local
+        causes.append(field.invalid(at, shown, f"can only be set when {kind} type is Localhost"))
     return causes
 
 

@@ -32,7 +32,7 @@ def validate_operating_system(spec: Object, path: str) -> list[Cause]:
     if not spec.get("os"):
         return causes
     name = spec["os"].get("name", "")
-    causes += field.validate_required_enum(f"{path}.os.name", name, _OS_NAMES)
+    causes += field.one_of(f"{path}.os", name, _OS_NAMES) if name else [field.required(f"{path}.os.name")]
     if name == "linux":
         for at, security in _security_contexts(spec, path):
             if "windowsOptions" in security:

@@ -1,6 +1,6 @@
 """Validation for label and node selectors, affinity, taints, tolerations and topology spread constraints."""
 
-from kubus.actors.apiserver.resources.validation import field
+from kubus.actors.apiserver.resources.validation import field, go_structs
 from kubus.actors.apiserver.resources.validation.metadata import validate_labels
 from kubus.api import features, names
 from kubus.api.errors import Cause
@@ -9,7 +9,7 @@ from kubus.api.meta import Object
 _NODE_OPERATORS = ("In", "NotIn", "Exists", "DoesNotExist", "Gt", "Lt")
 LABEL_OPERATORS = ("In", "NotIn", "Exists", "DoesNotExist")
 _TAINT_EFFECTS = ("NoSchedule", "PreferNoSchedule", "NoExecute")
-_TOLERATION_OPERATORS = ("", "Equal", "Exists")
+_TOLERATION_OPERATORS = ("Equal", "Exists")
 _WHEN_UNSATISFIABLE_VALUES = ("DoNotSchedule", "ScheduleAnyway")
 REQUIRED_TERMS = "requiredDuringSchedulingIgnoredDuringExecution"
 PREFERRED_TERMS = "preferredDuringSchedulingIgnoredDuringExecution"
@@ -119,8 +119,8 @@ def _validate_pod_affinity(affinity: Object, path: str) -> list[Cause]:
 
 def _validate_pod_affinity_term(term: Object, at: str) -> list[Cause]:
     causes = []
-    for i, namespace in enumerate(term.get("namespaces") or ()):
-        causes += field.to_causes(f"{at}.namespaces[{i}]", namespace, names.dns_label(namespace))
+    for namespace in term.get("namespaces") or ():
+        causes += field.to_causes(f"{at}.namespace", namespace, names.dns_label(namespace))
     selector, keys, others = term.get("labelSelector"), term.get("matchLabelKeys"), term.get("mismatchLabelKeys")
     causes += _validate_label_keys(keys, f"{at}.matchLabelKeys", selector)
     causes += _validate_label_keys(others, f"{at}.mismatchLabelKeys", selector)
@@ -131,16 +131,16 @@ def _validate_pod_affinity_term(term: Object, at: str) -> list[Cause]:
             causes.append(field.invalid(f"{at}.matchLabelKeys[{i}]", key, detail))
     key = term.get("topologyKey", "")
     if not key:
-        return [*causes, field.required(f"{at}.topologyKey", "can not be empty")]
+        causes.append(field.required(f"{at}.topologyKey", "can not be empty"))
     return causes + field.to_causes(f"{at}.topologyKey", key, names.qualified_name(key))
 
 
 def _validate_label_keys(keys: list[str] | None, at: str, selector: Object | None) -> list[Cause]:
     if not keys:
         return []
-    causes = (
-        [] if selector is not None else [field.forbidden(at, "must not be specified when labelSelector is not set")]
-    )
+    if selector is None:
+        return [field.forbidden(at, "must not be specified when labelSelector is not set")]
+    causes = []
     for i, key in enumerate(keys):
         causes += field.to_causes(f"{at}[{i}]", key, names.qualified_name(key))
     return causes
@@ -199,15 +199,16 @@ def validate_tolerations(tolerations: list[dict] | None, path: str) -> list[Caus
         if toleration.get("tolerationSeconds") is not None and effect != "NoExecute":
             detail = "effect must be 'NoExecute' when `tolerationSeconds` is set"
             causes.append(field.invalid(f"{at}.effect", effect, detail))
-        causes += field.one_of(f"{at}.operator", operator, _TOLERATION_OPERATORS)
+        causes += field.one_of(f"{at}.operator", operator or "Equal", _TOLERATION_OPERATORS)
         if operator == "Exists" and toleration.get("value"):
             detail = "value must be empty when `operator` is 'Exists'"
-            causes.append(field.invalid(f"{at}.operator", toleration, detail))
+            causes.append(field.invalid(f"{at}.operator", toleration["value"], detail))
         elif operator in ("", "Equal"):
             value = toleration.get("value", "")
-            causes += field.to_causes(f"{at}.value", value, names.label_value(value))
+            if wrong := names.label_value(value):
+                causes.append(field.invalid(f"{at}.operator", value, ";".join(wrong)))
         if effect:
-            causes += field.one_of(f"{at}.effect", effect, _TAINT_EFFECTS)
+            causes += field.one_of(f"{at}.effect", effect, _TAINT_EFFECTS, keep_order=True)
     return causes
 
 
@@ -224,7 +225,7 @@ def _validate_topology_spread(constraints: list[dict] | None, path: str) -> list
         causes += field.one_of(f"{at}.whenUnsatisfiable", when, _WHEN_UNSATISFIABLE_VALUES)
         if constraint.get("minDomains", 1) <= 0:
             causes.append(field.invalid(f"{at}.minDomains", constraint["minDomains"], "must be greater than zero"))
-        elif "minDomains" in constraint and when != "DoNotSchedule":
+        if "minDomains" in constraint and when != "DoNotSchedule":
             detail = f"can only use minDomains if whenUnsatisfiable=DoNotSchedule, not {when}"
             causes.append(field.invalid(f"{at}.minDomains", constraint["minDomains"], detail))
         pair = (constraint.get("topologyKey", ""), when)
@@ -259,9 +260,14 @@ def validate_taints(taints: list[dict] | None, path: str) -> list[Cause]:
         at, key = f"{path}[{i}]", taint.get("key", "")
         causes += field.to_causes(f"{at}.key", key, names.qualified_name(key))
         causes += field.to_causes(f"{at}.value", taint.get("value", ""), names.label_value(taint.get("value", "")))
-        causes += field.validate_required_enum(f"{at}.effect", taint.get("effect", ""), _TAINT_EFFECTS)
+        causes += field.validate_required_enum(f"{at}.effect", taint.get("effect", ""), _TAINT_EFFECTS, keep_order=True)
         identity = (key, taint.get("effect"))
         if identity in seen:
-            causes.append(field.duplicate(at, {"key": key, "effect": taint.get("effect")}))
+            detail = "taints must be unique by key and effect pair"
+            causes.append(field.duplicate(at, go_structs.format_struct(taint, "core_v1.Taint"), detail))
         seen.add(identity)
     return causes
+
+
+def validate_preemption_policy(policy: str, path: str) -> list[Cause]:
+    return field.validate_required_enum(path, policy, ("PreemptLowerPriority", "Never"), keep_order=True)

@@ -22,7 +22,7 @@ from kubus.actors.apiserver.resources.kinds.pods.pod_warnings import name_warnin
 from kubus.actors.apiserver.resources.kinds.pods.resource_lists import semantically_equal
 from kubus.actors.apiserver.resources.kinds.pods.volumes import validate_image_and_ephemeral_volumes
 from kubus.actors.apiserver.resources.kinds.status_strategy import StatusSubresourceStrategy, copy_field_from_old
-from kubus.actors.apiserver.resources.validation import field
+from kubus.actors.apiserver.resources.validation import field, go_structs
 from kubus.api import features
 from kubus.api.errors import Cause
 from kubus.api.meta import Object, deep_copy
@@ -166,7 +166,7 @@ def _validate_deadline_update(spec: dict, before: dict) -> list[Cause]:
     if was is not None and after is None:
         return [field.invalid(path, after, "must not update from a positive integer to nil value")]
     if was is not None and after > was:
-        return [field.invalid(path, after, f"must be less than or equal to previous value {was}")]
+        return [field.invalid(path, after, "must be less than or equal to previous value")]
     return []
 
 
@@ -195,7 +195,7 @@ def _validate_container_count(spec: dict, before: dict) -> list[Cause]:
 def _revert_mutable_fields(spec: dict, before: dict) -> dict:
     """Return the new Pod spec with its mutable fields set to their old values, for comparison with the old spec."""
     frozen = dict(spec)
-    for name in ("activeDeadlineSeconds", "tolerations"):
+    for name in ("activeDeadlineSeconds", "schedulingGates", "tolerations"):
         copy_field_from_old(frozen, before, name)
     for kind in ("containers", "initContainers"):
         if kind in spec and kind in before:
@@ -207,12 +207,6 @@ def _revert_mutable_fields(spec: dict, before: dict) -> dict:
         for name in fields_mutable_while_gated(spec, before):
             copy_field_from_old(frozen, before, name)
     return frozen
-
-
-def _changed_spec_fields_suffix(after: dict, before: dict) -> str:
-    """Return an error message suffix that lists the changed spec fields."""
-    changed = [name for name in sorted({*after, *before}) if after.get(name) != before.get(name)]
-    return "; changed: " + ", ".join(f"spec.{name}" for name in changed)
 
 
 def _copy_apparmor_annotations(annotations: dict[str, str], spec: Object) -> None:
@@ -236,12 +230,15 @@ def _validate_annotations_update(obj: Object, old: Object) -> list[Cause]:
 def _validate_spec_update(spec: Object, before: Object) -> list[Cause]:
     if spec == before:
         return []
+    if causes := _validate_container_count(spec, before):
+        return causes[:1]
     causes = _validate_deadline_update(spec, before)
     causes += _validate_tolerations_update(spec.get("tolerations") or [], before.get("tolerations") or [])
-    causes += _validate_container_count(spec, before) + validate_gated_pod_update(spec, before)
-    if causes or semantically_equal(frozen := _revert_mutable_fields(spec, before), before):
+    causes += validate_gated_pod_update(spec, before)
+    if semantically_equal(frozen := _revert_mutable_fields(spec, before), before):
         return causes
-    return [field.forbidden("spec", _FORBIDDEN_UPDATE_MESSAGE + _changed_spec_fields_suffix(frozen, before))]
+    diff = go_structs.format_diff(before, frozen, "core_v1.PodSpec")
+    return [*causes, field.forbidden("spec", f"{_FORBIDDEN_UPDATE_MESSAGE}\n{diff}")]
 
 
 def _container_names(spec: Object, kind: str) -> list[str]:
@@ -268,7 +265,7 @@ def validate_resize(spec: Object, before: Object) -> list[Cause]:
     else:
         causes += _validate_resized_resources(after, was, "spec.resources")
     if not causes and qos_class(spec) != qos_class(before):
-        return [field.invalid("spec", qos_class(spec), "Pod QOS Class may not change as a result of resizing")]
+        return [field.invalid("spec", qos_class(before), "Pod QOS Class may not change as a result of resizing")]
     return causes
 
 

@@ -149,7 +149,7 @@ def _set_http_get_defaults(action: Object) -> None:
 
 
 def set_volume_defaults(volume: Object) -> None:
-    if len(volume) == 1 and "name" in volume:
+    if volume.keys() <= {"name"}:
         volume["emptyDir"] = {}
     for name in _VOLUME_TYPES_WITH_FILE_MODE:
         if name in volume:

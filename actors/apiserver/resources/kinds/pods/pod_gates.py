@@ -5,7 +5,7 @@ Preferred node affinity can change freely.
 """
 
 from kubus.actors.apiserver.resources.kinds.pods.placement import REQUIRED_TERMS
-from kubus.actors.apiserver.resources.validation import field
+from kubus.actors.apiserver.resources.validation import field, go_structs
 from kubus.api.errors import Cause
 from kubus.api.meta import Object
 
@@ -29,7 +29,7 @@ def validate_gated_pod_update(spec: Object, before: Object) -> list[Cause]:
 
 def fields_mutable_while_gated(spec: Object, before: Object) -> list[str]:
     """Return the spec fields of a gated Pod that may change, subject to `validate_gated_pod_update`."""
-    names = ["schedulingGates", "nodeSelector"]
+    names = ["nodeSelector"]
     return [*names, "affinity"] if _inter_pod_affinity(spec) == _inter_pod_affinity(before) else names
 
 
@@ -42,7 +42,7 @@ def _validate_node_selector_update(spec: Object, before: Object) -> list[Cause]:
     if (before.get("nodeSelector") or {}).items() <= selector.items():
         return []
     detail = "only additions to spec.nodeSelector are allowed (no mutations or deletions)"
-    return [field.invalid("spec.nodeSelector", selector, detail)]
+    return [field.invalid("spec.nodeSelector", selector or None, detail)]
 
 
 def _validate_node_affinity_update(spec: Object, before: Object) -> list[Cause]:
@@ -51,12 +51,13 @@ def _validate_node_affinity_update(spec: Object, before: Object) -> list[Cause]:
     if not old:
         return []
     if len(terms) != len(old):
+        shown = go_structs.format_struct(terms or None, "core_v1.NodeSelectorTerm")
         return [
-            field.invalid(_TERMS_PATH, terms, "no additions/deletions to non-empty NodeSelectorTerms list are allowed")
+            field.invalid(_TERMS_PATH, shown, "no additions/deletions to non-empty NodeSelectorTerms list are allowed")
         ]
     detail = "only additions are allowed (no mutations or deletions)"
     return [
-        field.invalid(f"{_TERMS_PATH}[{i}]", term, detail)
+        field.invalid(f"{_TERMS_PATH}[{i}]", go_structs.format_struct(term, "core_v1.NodeSelectorTerm"), detail)
         for i, (term, was) in enumerate(zip(terms, old, strict=True))
         if not _only_adds_selector_requirements(term, was)
     ]

@@ -24,7 +24,8 @@ def default_pod_level_resources(spec: Object) -> None:
     limits = {name: str(total) for name, total in total_limits.items() if name not in requests}
     if limits := limits | (resources.get("limits") or {}):
         totals = {name: total for name, total in total_requests.items() if name in ("cpu", "memory")}
-        resources["limits"], resources["requests"] = limits, limits | totals | requests
+        supported = {name: limit for name, limit in limits.items() if _is_pod_level_resource(name)}
+        resources["limits"], resources["requests"] = limits, supported | totals | requests
 
 
 def complete_pod_level_resources(spec: Object) -> None:
@@ -60,13 +61,11 @@ def validate_pod_level_resources(spec: Object, path: str) -> list[Cause]:
     resources = spec.get("resources")
     if not resources:
         return []
-    causes = resource_lists.validate_requirements(resources, path)
-    for kind in ("limits", "requests"):
-        for name in resources.get(kind) or ():
-            if not _is_pod_level_resource(name):
-                causes.append(field.not_supported(f"{path}.{kind}[{name}]", name, ("cpu", "hugepages-", "memory")))
+    causes = []
     if resources.get("claims"):
         causes.append(field.forbidden(f"{path}.claims", "claims may not be set for Resources at pod-level"))
+    claims = [claim.get("name", "") for claim in spec.get("resourceClaims") or ()]
+    causes += resource_lists.validate_requirements(resources, path, claims, _validate_resource_name)
     try:
         return causes + _validate_container_sums_fit_pod_resources(spec, resources, path)
     except ValueError:
@@ -88,7 +87,7 @@ def _validate_container_sums_fit_pod_resources(spec: Object, resources: Object, 
     for i, container in enumerate(spec.get("containers") or ()):
         for name, own in amounts((container.get("resources") or {}).get("limits")).items():
             if name in bounds and own.value > bounds[name].value:
-                at = f"{path.removesuffix('.resources')}.containers[{i}].resources.limits[{name}]"
+                at = f"{path}.containers[{i}][{name}].limits"
                 causes.append(
                     field.invalid(at, str(own), f"must be less than or equal to pod limits of {bounds[name]}")
                 )
@@ -102,3 +101,10 @@ def _container_requests(spec: Object) -> Amounts:
 
 def _is_pod_level_resource(name: str) -> bool:
     return name in ("cpu", "memory") or name.startswith("hugepages-")
+
+
+def _validate_resource_name(name: str, path: str) -> list[Cause]:
+    causes = resource_lists.validate_resource_name(name, path)
+    if causes or _is_pod_level_resource(name):
+        return causes
+    return [field.not_supported(path, name, ("cpu", "hugepages-", "memory"))]

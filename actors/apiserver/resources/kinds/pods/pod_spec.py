@@ -9,7 +9,7 @@ from kubus.actors.apiserver.resources.kinds.pods.pod_level_resources import vali
 from kubus.actors.apiserver.resources.kinds.pods.volumes import validate_volumes
 from kubus.actors.apiserver.resources.kinds.storage.volume_sources import validate_relative_path
 from kubus.actors.apiserver.resources.schema.memo import memoize_pod_spec_check
-from kubus.actors.apiserver.resources.validation import field
+from kubus.actors.apiserver.resources.validation import field, go_structs, walk
 from kubus.actors.apiserver.resources.validation.metadata import validate_annotations, validate_labels
 from kubus.api import names
 from kubus.api.errors import Cause
@@ -43,10 +43,14 @@ def validate_pod_spec(spec: Object, path: str = "spec") -> list[Cause]:
 
 @memoize_pod_spec_check
 def _validate_pod_spec(spec: Object, path: str) -> list[Cause]:
-    causes = validate_volumes(spec.get("volumes"), f"{path}.volumes")
-    causes += containers.validate_containers(spec, path)
-    causes += field.validate_required_enum(f"{path}.restartPolicy", spec.get("restartPolicy", ""), _RESTART_POLICIES)
-    causes += field.validate_required_enum(f"{path}.dnsPolicy", spec.get("dnsPolicy", ""), _DNS_POLICIES)
+    volumes, causes = validate_volumes(spec.get("volumes"), f"{path}.volumes", walk.validate_volume)
+    causes += containers.validate_containers(spec, volumes, path)
+    causes += field.validate_required_enum(
+        f"{path}.restartPolicy", spec.get("restartPolicy", ""), _RESTART_POLICIES, keep_order=True
+    )
+    causes += field.validate_required_enum(
+        f"{path}.dnsPolicy", spec.get("dnsPolicy", ""), _DNS_POLICIES, keep_order=True
+    )
     causes += _validate_dns_config(spec, path)
     causes += validate_scheduling_constraints(spec, path)
     causes += _validate_security_context(spec, path)
@@ -87,7 +91,9 @@ def _validate_resource_claims(claims: list[dict] | None, path: str) -> list[Caus
         if len(given) != 1:
             few = "must specify one of: `resourceClaimName`, `resourceClaimTemplateName`"
             many = "at most one of `resourceClaimName` or `resourceClaimTemplateName` may be specified"
-            causes.append(field.invalid(at, claim, many if given else few))
+            causes.append(
+                field.invalid(at, go_structs.format_struct(claim, "core_v1.PodResourceClaim"), many if given else few)
+            )
         for one in given:
             causes += field.to_causes(f"{at}.{one}", claim[one], names.dns_subdomain(claim[one]))
     return causes
@@ -117,6 +123,8 @@ def _validate_dns_config(spec: Object, path: str) -> list[Cause]:
     config, at = spec.get("dnsConfig") or {}, f"{path}.dnsConfig"
     servers, searches = config.get("nameservers") or [], config.get("searches") or []
     causes = []
+    if spec.get("dnsPolicy") == "None" and "dnsConfig" not in spec:
+        return [field.required(at, "must provide `dnsConfig` when `dnsPolicy` is None")]
     if spec.get("dnsPolicy") == "None" and not servers:
         detail = "must provide at least one DNS nameserver when `dnsPolicy` is None"
         causes.append(field.required(f"{at}.nameservers", detail))
@@ -145,7 +153,7 @@ def _validate_security_context(spec: Object, path: str) -> list[Cause]:
     causes = _validate_sysctls(spec, f"{path}.securityContext.sysctls")
     if spec.get("shareProcessNamespace") and spec.get("hostPID"):
         detail = "ShareProcessNamespace and HostPID cannot both be enabled"
-        causes.append(field.invalid(f"{path}.shareProcessNamespace", True, detail))
+        causes.append(field.invalid(f"{path}.securityContext.shareProcessNamespace", True, detail))
     if spec.get("hostUsers") is False:
         for name in ("hostNetwork", "hostPID", "hostIPC"):
             if spec.get(name):
@@ -168,16 +176,18 @@ def validate_template(template: Object | None, path: str) -> list[Cause]:
     if not template:
         return [field.required(path)]
     metadata = template.get("metadata") or {}
-    causes = validate_labels(metadata.get("labels"), f"{path}.metadata.labels")
-    causes += validate_annotations(metadata.get("annotations"), f"{path}.metadata.annotations")
+    causes = validate_labels(metadata.get("labels"), f"{path}.labels")
+    causes += validate_annotations(metadata.get("annotations"), f"{path}.annotations")
     spec = template.get("spec")
     if spec is None:
         return [*causes, field.required(f"{path}.spec.containers")]
+
+    causes += validate_pod_annotations(metadata.get("annotations"), spec, f"{path}.annotations")
+    causes += validate_pod_spec(spec, f"{path}.spec")
     if spec.get("ephemeralContainers"):
         detail = "ephemeral containers not allowed in pod template"
         causes.append(field.forbidden(f"{path}.spec.ephemeralContainers", detail))
-    causes += validate_pod_annotations(metadata.get("annotations"), spec, f"{path}.metadata.annotations")
-    return causes + validate_pod_spec(spec, f"{path}.spec")
+    return causes
 
 
 def _validate_sysctls(spec: Object, path: str) -> list[Cause]:

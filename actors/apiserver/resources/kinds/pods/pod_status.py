@@ -79,7 +79,7 @@ def _validate_pod_and_host_ips(status: Object, before: Object) -> list[Cause]:
             wrong = [field.invalid(f"status.{name}", addresses, "may specify no more than one IP for each IP family")]
         causes += wrong
     if status.get("hostIPs") and (first := status["hostIPs"][0].get("ip", "")) != status.get("hostIP", ""):
-        causes.append(field.invalid("status.hostIPs[0].ip", first, "must be equal to `hostIP`"))
+        causes.insert(0, field.invalid("status.hostIPs[0].ip", first, "must be equal to `hostIP`"))
     return causes
 
 
@@ -142,12 +142,14 @@ def _requested_resource_names(container: Object) -> set[str]:
 
 def _validate_claim_statuses(spec: Object, status: Object) -> list[Cause]:
     causes: list[Cause] = []
-    unused = {claim.get("name") for claim in spec.get("resourceClaims") or ()}
+    declared, seen = {claim.get("name") for claim in spec.get("resourceClaims") or ()}, set[str]()
     for i, claim in enumerate(status.get("resourceClaimStatuses") or ()):
         at, name = f"status.resourceClaimStatuses[{i}].name", claim.get("name", "")
-        if name not in unused:
-            causes.append(field.invalid(at, name, "must match the name of an entry in `spec.resourceClaims`, once"))
-        unused.discard(name)
+        if name not in declared:
+            causes.append(field.invalid(at, name, "must match the name of an entry in `spec.resourceClaims`"))
+        if name in seen:
+            causes.append(field.duplicate(at, name))
+        seen.add(name)
         if (generated := claim.get("resourceClaimName")) is not None:
             causes += field.to_causes(at, generated, names.dns_subdomain(generated))
     extended, at = status.get("extendedResourceClaimStatus"), "status.extendedResourceClaimStatus"

@@ -83,8 +83,8 @@ def _validate_handler(handler: Object, path: str, supported: tuple[str, ...]) ->
     given = [name for name in supported if name in handler]
     if not given:
         return [field.required(path, "must specify a handler type")]
-    causes = [field.forbidden(f"{path}.{name}", "may not specify more than 1 handler type") for name in given[1:]]
-    name = given[0]
+    surplus = [field.forbidden(f"{path}.{name}", "may not specify more than 1 handler type") for name in given[1:]]
+    causes, name = list[Cause](), given[0]
     action, at = handler[name], f"{path}.{name}"
     if name == "exec" and not action.get("command"):
         causes.append(field.required(f"{at}.command"))
@@ -92,16 +92,16 @@ def _validate_handler(handler: Object, path: str, supported: tuple[str, ...]) ->
         causes += _validate_http_get(action, at)
     if name in ("tcpSocket", "grpc"):
         causes += validate_port(action.get("port", 0), f"{at}.port")
-    return causes
+    return causes + surplus
 
 
 def _validate_http_get(action: Object, at: str) -> list[Cause]:
     causes = [] if action.get("path") else [field.required(f"{at}.path")]
     causes += validate_port(action.get("port", 0), f"{at}.port")
     causes += field.one_of(f"{at}.scheme", action.get("scheme", ""), _HTTP_SCHEMES)
-    for i, header in enumerate(action.get("httpHeaders") or ()):
+    for header in action.get("httpHeaders") or ():
         name = header.get("name", "")
-        causes += field.to_causes(f"{at}.httpHeaders[{i}].name", name, names.http_header_name(name))
+        causes += field.to_causes(f"{at}.httpHeaders", name, names.http_header_name(name))
     return causes
 
 

@@ -130,13 +130,18 @@ def validate_overhead(amounts: dict[str, str], path: str) -> list[Cause]:
     return validate_requirements({"limits": amounts}, path)
 
 
-def validate_requirements(resources: Object | None, path: str, claims: Iterable[str] = ()) -> list[Cause]:
+def validate_requirements(
+    resources: Object | None,
+    path: str,
+    claims: Iterable[str] = (),
+    validate_name: field.ValidationRule = validate_container_resource_name,
+) -> list[Cause]:
     """Validate a container's resources. `claims` lists the names in the Pod's spec.resourceClaims."""
     if not resources:
         return []
     limits, requests = resources.get("limits") or {}, resources.get("requests") or {}
-    causes = _validate_resource_list(limits, f"{path}.limits", validate_container_resource_name)
-    causes += _validate_resource_list(requests, f"{path}.requests", validate_container_resource_name)
+    causes = _validate_resource_list(limits, f"{path}.limits", validate_name)
+    causes += _validate_resource_list(requests, f"{path}.requests", validate_name)
     causes += _validate_huge_pages(limits, requests, path)
     causes += _validate_claim_references(resources.get("claims"), f"{path}.claims", sorted(claims))
     for name, request in requests.items():

@@ -1,15 +1,18 @@
 """Validation for Pod volumes, volume mounts and volume devices. `volume_sources` validates each volume type."""
 
+import re
+from dataclasses import replace
+
 from kubus.actors.apiserver.resources.kinds.access.pod_certificates import (
     PATH_FIELDS,
     validate_pod_certificate_projection,
 )
 from kubus.actors.apiserver.resources.kinds.access.trust_bundles import validate_trust_bundle_projection
-from kubus.actors.apiserver.resources.kinds.pods.resource_lists import validate_non_negative_quantity
 from kubus.actors.apiserver.resources.kinds.storage.volume_sources import (
+    POD_VOLUME_TYPES,
     validate_iscsi_interface,
-    validate_path_no_backsteps,
     validate_relative_path,
+    validate_single_type,
 )
 from kubus.actors.apiserver.resources.validation import field
 from kubus.api import names
@@ -31,31 +34,37 @@ _RECURSIVE_READ_ONLY = ("Disabled", "IfPossible", "Enabled")
 _MOUNT_PROPAGATION_MODES = ("None", "HostToContainer", "Bidirectional")
 
 
-def validate_volumes(volumes: list[dict] | None, path: str) -> list[Cause]:
+_DOWNWARD_API_ITEM_PATTERN = re.compile(r"(?<=\.downwardAPI)\.items\[\d+]")  # Kubernetes omits it from paths
+_SELECTABLE_POD_FIELDS = frozenset({
+    *_DOWNWARD_API_FIELDS, "spec.nodeName", "spec.restartPolicy", "spec.schedulerName", "spec.serviceAccountName",
+    "status.hostIP", "status.hostIPs", "status.phase", "status.podIP", "status.podIPs",
+})  # fmt: skip
+
+
+def validate_volumes(
+    volumes: list[dict] | None, path: str, validate_fields: field.ValidationRule
+) -> tuple[dict[str, Object], list[Cause]]:
+    """Return the valid volumes by name, and the errors of the others. Containers can mount only the valid ones."""
     causes: list[Cause] = []
-    seen: set[str] = set()
+    valid: dict[str, Object] = {}
     for i, volume in enumerate(volumes or ()):
         at, name = f"{path}[{i}]", volume.get("name", "")
-        if not name:
-            causes.append(field.required(f"{at}.name"))
-        else:
-            causes += field.to_causes(f"{at}.name", name, names.dns_label(name))
-        if name in seen:
-            causes.append(field.duplicate(f"{at}.name", name))
-        seen.add(name)
-        causes += _validate_source(volume, at)
-    return causes
+        types = [kind for kind in POD_VOLUME_TYPES if kind in volume]
+        wrong = validate_fields(volume, at) + (_validate_source(volume, types[0], at) if types else [])
+        wrong += validate_single_type(types, at) + field.validate_required_name(f"{at}.name", name, names.dns_label)
+        if name in valid:
+            wrong.append(field.duplicate(f"{at}.name", name))
+        if not wrong:
+            valid[name] = volume
+        causes += [replace(cause, field=_DOWNWARD_API_ITEM_PATTERN.sub("", cause.field)) for cause in wrong]
+    return valid, causes
 
 
-def _validate_source(volume: Object, at: str) -> list[Cause]:
-    sources = [name for name in volume if name != "name"]
-    if not sources:
-        return [field.required(at, "must specify a volume type")]
-    causes = [field.forbidden(f"{at}.{name}", "may not specify more than 1 volume type") for name in sources[1:]]
-    name = sources[0]
+def _validate_source(volume: Object, name: str, at: str) -> list[Cause]:
+    causes: list[Cause] = []
     source, where = volume[name], f"{at}.{name}"
-    if name == "emptyDir" and source.get("sizeLimit") is not None:
-        causes += validate_non_negative_quantity(source["sizeLimit"], f"{where}.sizeLimit")
+    if name == "emptyDir" and (source.get("sizeLimit") or "").startswith("-"):
+        causes.append(field.forbidden(f"{where}.sizeLimit", "SizeLimit field must be a valid resource quantity"))
     elif name == "downwardAPI":
         causes += _validate_downward_api_files(source, where)
     elif name == "projected":
@@ -89,8 +98,7 @@ def _validate_projected_sources(sources: list[dict] | None, path: str) -> list[C
     taken: set[str] = set()
     for i, source in enumerate(sources or ()):
         at = f"{path}.sources[{i}]"
-        if len(source) > 1:
-            causes.append(field.forbidden(at, "may not specify more than 1 volume type per source"))
+
         for name, part in source.items():
             if name == "downwardAPI":
                 causes += _validate_downward_api_files(part, f"{at}.{name}")
@@ -104,6 +112,8 @@ def _validate_projected_sources(sources: list[dict] | None, path: str) -> list[C
                 if file and file in taken:
                     causes.append(field.invalid(path, part.get("name", file), "conflicting duplicate paths"))
                 taken.add(file)
+        if len(source) > 1:
+            causes.append(field.forbidden(at, "may not specify more than 1 volume type per source"))
     return causes
 
 
@@ -111,10 +121,13 @@ def _validate_downward_api_files(source: Object, path: str) -> list[Cause]:
     causes = []
     for i, item in enumerate(source.get("items") or ()):
         at = f"{path}.items[{i}]"
-        if ("fieldRef" in item) == ("resourceFieldRef" in item):
+        if "fieldRef" not in item and "resourceFieldRef" not in item:
             causes.append(field.required(at, "one of fieldRef and resourceFieldRef is required"))
         elif "fieldRef" in item:
             causes += validate_field_selector(item["fieldRef"], f"{at}.fieldRef", _DOWNWARD_API_FIELDS)
+            if "resourceFieldRef" in item:
+                detail = "fieldRef and resourceFieldRef can not be specified simultaneously"
+                causes.append(field.invalid(at, "resource", detail))
         elif not item["resourceFieldRef"].get("containerName"):
             causes.append(field.required(f"{at}.resourceFieldRef.containerName"))
     return causes
@@ -132,6 +145,9 @@ def validate_field_selector(selector: Object, at: str, supported: tuple[str, ...
     if name in ("metadata.annotations", "metadata.labels") and subscript.endswith("']"):
         key = subscript[:-2].lower() if name == "metadata.annotations" else subscript[:-2]
         return field.to_causes(at, key, names.qualified_name(key))
+    if path != "spec.host" and path not in _SELECTABLE_POD_FIELDS:
+        detail = f"error converting fieldPath: field label not supported: {path[: field.MAX_VALUE_CHARS]}"
+        return [field.invalid(f"{at}.fieldPath", path, detail)]
     return field.one_of(f"{at}.fieldPath", "spec.nodeName" if path == "spec.host" else path, supported)
 
 
@@ -144,29 +160,30 @@ def validate_mounts(container: Object, volumes: dict[str, dict], path: str) -> l
         at, name, where = f"{path}.volumeMounts[{i}]", mount.get("name", ""), mount.get("mountPath", "")
         if not name:
             causes.append(field.required(f"{at}.name"))
-        elif name not in volumes:
+        if name not in volumes:
             causes.append(field.not_found(f"{at}.name", name))
-        elif name in devices:
+        if name in devices:
             causes.append(field.invalid(f"{at}.name", name, "must not already exist in volumeDevices"))
         if not where:
             causes.append(field.required(f"{at}.mountPath"))
         elif where in seen:
             causes.append(field.invalid(f"{at}.mountPath", where, "must be unique"))
         seen.add(where)
-        causes += _validate_mount_options(mount, at)
+        causes += _validate_mount_options(mount, f"{path}.volumeMounts", i)
         privileged = (container.get("securityContext") or {}).get("privileged")
         if mount.get("mountPropagation") == "Bidirectional" and not privileged:
             detail = "Bidirectional mount propagation is available only to privileged containers"
-            causes.append(field.forbidden(f"{at}.mountPropagation", detail))
+            causes.append(field.forbidden(f"{path}.volumeMounts.mountPropagation", detail))
     return causes + _validate_volume_devices(container, volumes, path, seen)
 
 
-def _validate_mount_options(mount: Object, at: str) -> list[Cause]:
+def _validate_mount_options(mount: Object, at: str, index: int) -> list[Cause]:
+    """Validate the options of a mount. As in Kubernetes, most paths lack the mount's index."""
     causes = validate_relative_path(mount.get("subPath", ""), f"{at}.subPath")
     causes += validate_relative_path(mount.get("subPathExpr", ""), f"{at}.subPathExpr")
     if mount.get("subPath") and mount.get("subPathExpr"):
         detail = "subPathExpr and subPath are mutually exclusive"
-        causes.append(field.invalid(f"{at}.subPathExpr", mount["subPathExpr"], detail))
+        causes.append(field.invalid(f"{at}[{index}].subPathExpr", mount["subPathExpr"], detail))
     if "mountPropagation" in mount:
         causes += field.one_of(f"{at}.mountPropagation", mount["mountPropagation"], _MOUNT_PROPAGATION_MODES)
     if "recursiveReadOnly" in mount:
@@ -197,7 +214,7 @@ def _validate_volume_devices(container: Object, volumes: dict[str, dict], path: 
         at, name = f"{path}.volumeDevices[{i}]", device.get("name", "")
         if not name:
             causes.append(field.required(f"{at}.name"))
-        elif name not in volumes:
+        if name not in volumes:
             causes.append(field.not_found(f"{at}.name", name))
         elif not volumes[name].keys() & {"persistentVolumeClaim", "ephemeral"}:
             detail = "can only use volume source type of PersistentVolumeClaim or Ephemeral for block mode"
@@ -209,7 +226,8 @@ def _validate_volume_devices(container: Object, volumes: dict[str, dict], path: 
         if where in taken:
             causes.append(field.invalid(f"{at}.devicePath", where, "must be unique"))
         if where in mounted:
-            causes.append(field.invalid(f"{at}.devicePath", where, "must not already exist in volumeMounts"))
-        causes += validate_path_no_backsteps(where, f"{at}.devicePath")
+            causes.append(field.invalid(f"{at}.devicePath", where, "must not already exist as a path in volumeMounts"))
+        if ".." in where.split("/"):
+            causes.append(field.invalid(f"{at}.devicePath", where, "can not contain backsteps ('..')"))
         taken.add(where)
     return causes

@@ -5,7 +5,7 @@ from kubus.actors.apiserver.resources.kinds.status_strategy import StatusSubreso
 from kubus.actors.apiserver.resources.kinds.storage.storage import validate_parameters, validate_pv_spec
 from kubus.actors.apiserver.resources.kinds.storage.volume_sources import validate_driver_name, validate_token_lifetime
 from kubus.actors.apiserver.resources.resource import Strategy
-from kubus.actors.apiserver.resources.validation import field
+from kubus.actors.apiserver.resources.validation import field, go_structs
 from kubus.api import features, names
 from kubus.api.errors import Cause
 from kubus.api.meta import Object
@@ -13,7 +13,11 @@ from kubus.api.meta import Object
 _FS_GROUP_POLICIES = ("ReadWriteOnceWithFSType", "File", "None")
 _LIFECYCLE_MODES = ("Persistent", "Ephemeral")
 _MAX_NODE_ID = 256
-_IMMUTABLE_DRIVER_FIELDS = ("attachRequired", "volumeLifecycleModes")
+# with the paths that Kubernetes reports
+_IMMUTABLE_DRIVER_FIELDS = {
+    "attachRequired": "spec.attachedRequired",
+    "volumeLifecycleModes": "spec.volumeLifecycleModes",
+}
 _MIN_ALLOCATABLE_UPDATE_PERIOD_S = 10
 _MAX_ERROR_MESSAGE_BYTES = 1024
 _FORBIDDEN_INLINE_VOLUME_FIELDS = ("capacity", "claimRef", "nodeAffinity", "storageClassName")
@@ -37,7 +41,7 @@ class CSIDriverStrategy(Strategy):
         spec = obj["spec"]
         causes = field.one_of("spec.fsGroupPolicy", spec["fsGroupPolicy"], _FS_GROUP_POLICIES)
         for mode in spec["volumeLifecycleModes"]:
-            causes += field.one_of("spec.volumeLifecycleModes", mode, _LIFECYCLE_MODES)
+            causes += field.one_of("spec.volumeLifecycleModes", mode, _LIFECYCLE_MODES, keep_order=True)
         period = spec.get("nodeAllocatableUpdatePeriodSeconds")
         if period is not None and period < _MIN_ALLOCATABLE_UPDATE_PERIOD_S:
             detail = f"must be greater than or equal to {_MIN_ALLOCATABLE_UPDATE_PERIOD_S} seconds"
@@ -52,7 +56,12 @@ class CSIDriverStrategy(Strategy):
         ]
 
     def validate_update(self, obj: Object, old: Object) -> list[Cause]:
-        return field.validate_immutable_fields(obj["spec"], old["spec"], _IMMUTABLE_DRIVER_FIELDS, "spec.")
+        spec, before = obj["spec"], old["spec"]
+        return [
+            field.immutable(path, spec[name])
+            for name, path in _IMMUTABLE_DRIVER_FIELDS.items()
+            if spec[name] != before.get(name)
+        ]
 
     def prepare_for_update(self, obj: Object, old: Object) -> None:
         if obj["spec"] != old["spec"]:
@@ -85,14 +94,15 @@ class CSINodeStrategy(Strategy):
     def validate_update(self, obj: Object, old: Object) -> list[Cause]:
         """Reject changes to a driver's nodeID and topologyKeys. Drivers may be added and removed."""
         before = {item["name"]: item for item in old["spec"]["drivers"]}
+        fixed = ["nodeID", "topologyKeys"] + (
+            [] if features.enabled("MutableCSINodeAllocatableCount") else ["allocatable"]
+        )
         causes = []
-        for i, driver in enumerate(obj["spec"]["drivers"]):
-            known = before.get(driver.get("name", ""))
-            if known is not None and not features.enabled("MutableCSINodeAllocatableCount"):
-                causes += [field.immutable("CSINodeDriver", driver)] if driver != known else []
-            elif known is not None:
-                causes += field.validate_immutable_fields(
-                    driver, known, ("nodeID", "topologyKeys"), f"spec.drivers[{i}]."
+        for driver in obj["spec"]["drivers"]:
+            known = before.get(driver.get("name", ""), driver)
+            if any(driver.get(name) != known.get(name) for name in fixed):
+                causes.append(
+                    field.immutable("spec.drivers", go_structs.format_struct(driver, "storage_v1.CSINodeDriver"))
                 )
         return causes
 
@@ -101,11 +111,13 @@ class CSIStorageCapacityStrategy(Strategy):
     allow_unconditional_update = False
 
     def validate(self, obj: Object) -> list[Cause]:
-        causes = field.validate_required_name("storageClassName", obj.get("storageClassName"), names.dns_subdomain)
+        causes = field.validate_name("storageClassName", obj.get("storageClassName"), names.dns_subdomain)
         return causes + validate_non_negative_quantity(obj.get("capacity") or "0", "capacity")
 
     def validate_update(self, obj: Object, old: Object) -> list[Cause]:
-        return field.validate_immutable_fields(obj, old, ("nodeTopology", "storageClassName"))
+        return go_structs.validate_immutable_fields(
+            obj, old, "storage_v1.CSIStorageCapacity", ("nodeTopology", "storageClassName")
+        )
 
 
 class VolumeAttachmentStrategy(StatusSubresourceStrategy):
@@ -120,18 +132,24 @@ class VolumeAttachmentStrategy(StatusSubresourceStrategy):
 
     def validate(self, obj: Object) -> list[Cause]:
         spec = obj["spec"]
-        causes = validate_driver_name(spec.get("attacher", ""), "spec.attacher")
-        causes += field.validate_required_name("spec.nodeName", spec.get("nodeName"), names.dns_subdomain)
+        causes = [] if spec.get("attacher") else [field.required("spec.attacher")]
         name, inline = ((spec.get("source") or {}).get(part) for part in ("persistentVolumeName", "inlineVolumeSpec"))
         if (name is None) == (inline is None):
             error = field.required if name is None else field.forbidden
-            return [
-                *causes,
-                error("spec.source", "must specify exactly one of inlineVolumeSpec and persistentVolumeName"),
-            ]
-        if inline is not None:
-            return causes + _validate_inline_volume(inline, "spec.source.inlineVolumeSpec")
-        return causes + field.validate_required_name("spec.source.persistentVolumeName", name, names.dns_subdomain)
+            causes.append(error("spec.source", "must specify exactly one of inlineVolumeSpec and persistentVolumeName"))
+        elif inline is not None:
+            causes += _validate_inline_volume(inline, "spec.source.inlineVolumeSpec")
+        elif not name:
+            causes.append(
+                field.required("spec.source.persistentVolumeName", "must specify non empty persistentVolumeName")
+            )
+        return causes + field.validate_name("spec.nodeName", spec.get("nodeName"), names.dns_subdomain)
+
+    def validate_create(self, obj: Object) -> list[Cause]:
+        causes = validate_driver_name(obj["spec"].get("attacher", ""), "spec.attacher")
+        if (name := (obj["spec"].get("source") or {}).get("persistentVolumeName")) is not None:
+            causes += field.validate_name("spec.source.persistentVolumeName", name, names.dns_subdomain)
+        return causes
 
     def validate_status_update(self, obj: Object, old: Object) -> list[Cause]:
         causes = []
@@ -143,7 +161,7 @@ class VolumeAttachmentStrategy(StatusSubresourceStrategy):
         return causes
 
     def validate_update(self, obj: Object, old: Object) -> list[Cause]:
-        return field.validate_immutable_fields(obj, old, ("spec",))
+        return go_structs.validate_immutable_fields(obj, old, "storage_v1.VolumeAttachment", ("spec",))
 
 
 class VolumeAttributesClassStrategy(Strategy):
@@ -154,7 +172,8 @@ class VolumeAttributesClassStrategy(Strategy):
         return causes + validate_parameters(obj.get("parameters") or {})
 
     def validate_update(self, obj: Object, old: Object) -> list[Cause]:
-        return field.validate_immutable_fields(obj, old, ("driverName", "parameters"))
+        changed = (name for name in ("driverName", "parameters") if obj.get(name) != old.get(name))
+        return [field.forbidden(name, f"updates to {name} are forbidden.") for name in changed]
 
 
 def _validate_topology_keys(keys: list[str], at: str) -> list[Cause]:

@@ -11,11 +11,15 @@ from kubus.actors.apiserver.resources.kinds.pods.resource_lists import (
     semantically_equal,
     validate_non_negative_quantity,
 )
-from kubus.actors.apiserver.resources.kinds.status_strategy import StatusSubresourceStrategy
-from kubus.actors.apiserver.resources.kinds.storage.volume_sources import validate_iscsi_interface
+from kubus.actors.apiserver.resources.kinds.status_strategy import StatusSubresourceStrategy, copy_field_from_old
+from kubus.actors.apiserver.resources.kinds.storage.volume_sources import (
+    PERSISTENT_VOLUME_TYPES,
+    validate_iscsi_interface,
+    validate_single_type,
+)
 from kubus.actors.apiserver.resources.resource import Strategy
 from kubus.actors.apiserver.resources.schema import quantities
-from kubus.actors.apiserver.resources.validation import field
+from kubus.actors.apiserver.resources.validation import field, go_structs
 from kubus.api import names
 from kubus.api.errors import Cause
 from kubus.api.meta import Object, rfc3339
@@ -89,9 +93,10 @@ def _validate_allowed_topologies(terms: list[Object]) -> list[Cause]:
         path, requirements = f"allowedTopologies[{i}].matchLabelExpressions", dict[str, frozenset[str]]()
         for j, expression in enumerate(term.get("matchLabelExpressions") or ()):
             at, key, values = f"{path}[{j}]", expression.get("key", ""), expression.get("values") or ()
-            causes += field.to_causes(f"{at}.key", key, names.qualified_name(key))
+
             causes += [] if values else [field.required(f"{at}.values")]
             causes += [field.duplicate(f"{at}.values[{k}]", values[k]) for k in field.duplicate_indexes(values)]
+            causes += field.to_causes(f"{at}.key", key, names.qualified_name(key))
             causes += [field.duplicate(f"{at}.key", key)] if key in requirements else []
             requirements[key] = frozenset(values)
         if frozenset(requirements.items()) in seen:
@@ -102,12 +107,8 @@ def _validate_allowed_topologies(terms: list[Object]) -> list[Cause]:
 
 def validate_pv_spec(spec: Object, path: str) -> list[Cause]:
     """Validate the spec of a PersistentVolume or the inlineVolumeSpec of a VolumeAttachment."""
-    causes = _validate_access_mode(spec, path)
-    sources = [name for name in spec if name not in _NON_SOURCE_FIELDS]
-    if not sources:
-        causes.append(field.required(path, "must specify a volume type"))
-    causes += [field.forbidden(f"{path}.{name}", "may not specify more than 1 volume type") for name in sources[1:]]
-    return causes
+    causes = _validate_access_mode(spec, path) if spec.get("accessModes") else [field.required(f"{path}.accessModes")]
+    return causes + validate_single_type([name for name in PERSISTENT_VOLUME_TYPES if name in spec], path)
 
 
 def set_pvc_defaults(claim: Object) -> None:
@@ -124,7 +125,7 @@ def _requested_storage(spec: Object) -> str | None:
 
 
 def _revert_mutable_claim_fields(obj: Object, old: Object) -> tuple[Object, Object]:
-    """Return the new and the old spec of an updated PVC without their mutable fields, so that they can be compared."""
+    """Return the new and the old spec of an updated PVC, with the same values in their mutable fields."""
     spec, before = dict(obj["spec"]), dict(old["spec"])
     normalize_data_sources(before, before)
     mutable = [] if before.get("volumeName") else ["volumeName"]
@@ -137,8 +138,7 @@ def _revert_mutable_claim_fields(obj: Object, old: Object) -> tuple[Object, Obje
         requests = {**(resources.get("requests") or {}), "storage": _requested_storage(before)}
         spec["resources"] = {**resources, "requests": requests}
     for name in mutable:
-        spec.pop(name, None)
-        before.pop(name, None)
+        copy_field_from_old(spec, before, name)
     return spec, before
 
 
@@ -170,9 +170,9 @@ def validate_data_source(spec: Object, path: str = "spec") -> list[Cause]:
         return causes
     if reference.get("namespace"):
         detail = "may not be specified when dataSourceRef.namespace is specified"
-        causes.append(field.invalid(path, f"{path}.dataSource", detail))
+        causes.append(field.invalid(path, {}, detail))
     elif (*_group_and_kind(source), source.get("name")) != (*_group_and_kind(reference), reference.get("name")):
-        causes.append(field.invalid(path, f"{path}.dataSource", "must match dataSourceRef"))
+        causes.append(field.invalid(path, {}, "must match dataSourceRef"))
     return causes
 
 
@@ -229,14 +229,18 @@ class PersistentVolumeClaimStrategy(StatusSubresourceStrategy):
         is_upgrade = annotated is None and "storageClassName" not in old["spec"] and spec.get("storageClassName") == was
         if (annotated or "") != (was or "") and not is_upgrade:
             causes.append(field.immutable(f"metadata.annotations.{_BETA_CLASS_ANNOTATION}", annotated or ""))
-        if not semantically_equal(*_revert_mutable_claim_fields(obj, old)):
+        frozen, before = _revert_mutable_claim_fields(obj, old)
+        if not semantically_equal(frozen, before):
+            diff = go_structs.format_diff(before, frozen, "core_v1.PersistentVolumeClaimSpec")
             detail = "spec is immutable after creation except resources.requests and volumeAttributesClassName"
-            causes.append(field.forbidden("spec", f"{detail} for bound claims"))
+            causes.append(field.forbidden("spec", f"{detail} for bound claims\n{diff}"))
         size, previous = (quantities.amount(_requested_storage(one["spec"]) or "0") for one in (obj, old))
         # A request may shrink again after a failed expansion, but a volume cannot shrink.
         if size < previous and size <= quantities.amount((status.get("capacity") or {}).get("storage", "0")):
             detail = "field can not be less than status.capacity"
             causes.append(field.forbidden("spec.resources.requests.storage", detail))
+        if spec["volumeMode"] != before.get("volumeMode"):
+            causes.append(field.immutable("volumeMode", spec["volumeMode"]))
         name = "volumeAttributesClassName"
         if old["spec"].get(name) and not spec.get(name) and "currentVolumeAttributesClassName" in status:
             detail = "update to an empty value is forbidden when status.currentVolumeAttributesClassName is not nil"
@@ -299,7 +303,7 @@ class PersistentVolumeStrategy(StatusSubresourceStrategy):
         causes, capacity = validate_pv_spec(spec, "spec"), spec.get("capacity")
         if not capacity:
             causes.append(field.required("spec.capacity"))
-        elif capacity.keys() != {"storage"}:
+        if not capacity or capacity.keys() != {"storage"}:
             causes.append(field.not_supported("spec.capacity", capacity, ("storage",)))
         elif quantities.amount(capacity["storage"]) <= 0:
             causes.append(field.invalid("spec.capacity[storage]", capacity["storage"], "must be greater than zero"))
@@ -324,23 +328,25 @@ class PersistentVolumeStrategy(StatusSubresourceStrategy):
 
     def validate_update(self, obj: Object, old: Object) -> list[Cause]:
         causes = []
-        if obj["spec"]["volumeMode"] != old["spec"].get("volumeMode", "Filesystem"):
-            causes.append(field.immutable("volumeMode", obj["spec"]["volumeMode"]))
-        affinity = obj["spec"].get("nodeAffinity")
-        if old["spec"].get("nodeAffinity") not in (None, affinity):
-            detail = "field is immutable, except for updating from beta label to GA"
-            causes.append(field.invalid("spec.nodeAffinity", affinity, detail))
         after, before = (
             {name: part for name, part in o["spec"].items() if name not in _NON_SOURCE_FIELDS} for o in (obj, old)
         )
         if "csi" in after and "csi" in before and "controllerExpandSecretRef" not in before["csi"]:
             after["csi"] = {name: part for name, part in after["csi"].items() if name != "controllerExpandSecretRef"}
+        if after != before:
+            diff = go_structs.format_diff(before, after, "core_v1.PersistentVolumeSource")
+            detail = f"spec.persistentvolumesource is immutable after creation\n{diff}"
+            causes.append(field.forbidden("spec.persistentvolumesource", detail))
+        if obj["spec"]["volumeMode"] != old["spec"].get("volumeMode", "Filesystem"):
+            causes.append(field.immutable("volumeMode", obj["spec"]["volumeMode"]))
+        affinity = obj["spec"].get("nodeAffinity")
+        if old["spec"].get("nodeAffinity") not in (None, affinity):
+            detail = "field is immutable, except for updating from beta label to GA"
+            shown = go_structs.format_struct(affinity, "core_v1.VolumeNodeAffinity")
+            causes.append(field.invalid("nodeAffinity", shown, detail))
         if "volumeAttributesClassName" in old["spec"] and "volumeAttributesClassName" not in obj["spec"]:
             detail = "update from non-nil value to nil is forbidden"
             causes.append(field.forbidden("spec.volumeAttributesClassName", detail))
-        if after != before:
-            detail = "spec.persistentvolumesource is immutable after creation"
-            causes.append(field.forbidden("spec.persistentvolumesource", detail))
         return causes
 
 
@@ -359,7 +365,9 @@ class StorageClassStrategy(Strategy):
 
     def validate_update(self, obj: Object, old: Object) -> list[Cause]:
         return [
-            field.forbidden(name, f"updates to {name} are forbidden.")
+            field.immutable(name, obj[name])
+            if name == "volumeBindingMode"
+            else field.forbidden(name, f"updates to {name} are forbidden.")
             for name in _IMMUTABLE_STORAGE_CLASS_FIELDS
             if obj.get(name) != old.get(name)
         ]

@@ -18,6 +18,21 @@ MAX_ISCSI_INTERFACE_CHARS = 64  # the volume name and the portal form an iSCSI i
 MAX_QUOBYTE_TENANT_CHARS = 64
 MIN_TOKEN_LIFETIME_S, MAX_TOKEN_LIFETIME_S = 600, 2**32
 
+# If a volume has several types, the first one in this order counts, and the others are forbidden.
+POD_VOLUME_TYPES = (
+    "emptyDir", "hostPath", "gitRepo", "gcePersistentDisk", "awsElasticBlockStore", "secret", "nfs", "iscsi",
+    "glusterfs", "flocker", "persistentVolumeClaim", "rbd", "cinder", "cephfs", "quobyte", "downwardAPI", "fc",
+    "flexVolume", "configMap", "azureFile", "vsphereVolume", "photonPersistentDisk", "portworxVolume", "azureDisk",
+    "storageos", "projected", "scaleIO", "csi", "ephemeral", "image",
+)  # fmt: skip
+PERSISTENT_VOLUME_TYPES = (
+    "hostPath", "gcePersistentDisk", "awsElasticBlockStore", "glusterfs", "flocker", "nfs", "rbd", "quobyte", "cephfs",
+    "iscsi", "cinder", "fc", "flexVolume", "azureFile", "vsphereVolume", "photonPersistentDisk", "portworxVolume",
+    "azureDisk", "scaleIO", "local", "storageos", "csi",
+)  # fmt: skip
+_TYPE_NAMES_IN_ERRORS = {"cephfs": "cephFS", "downwardAPI": "downwarAPI"}  # as Kubernetes spells them
+_AZURE_BLOB_URI = "https://{account-name}.blob.core.windows.net/{container-name}/{disk-name}.vhd"
+_AZURE_MANAGED_URI = "/subscriptions/{sub-id}/resourcegroups/{group-name}/providers/microsoft.compute/disks/{disk-id}"
 _HOST_PATH_TYPES = ("", "DirectoryOrCreate", "Directory", "FileOrCreate", "File", "Socket", "CharDevice", "BlockDevice")
 _ISCSI_NAME_PATTERNS = {
     "iqn": re.compile(r"iqn\.\d{4}-\d\d\.[A-Za-z0-9.-]+:[^,;*&$|\s]+\Z").match,
@@ -27,11 +42,20 @@ _ISCSI_NAME_PATTERNS = {
 _is_host_and_port = re.compile(r"(\[[^][]*]|[^][:]*):[^][:]*").fullmatch
 
 
+def validate_single_type(types: list[str], path: str) -> list[Cause]:
+    """Validate that a volume sets exactly one type. `types` lists those that it sets."""
+    if not types:
+        return [field.required(path, "must specify a volume type")]
+    surplus = (_TYPE_NAMES_IN_ERRORS.get(name, name) for name in types[1:])
+    return [field.forbidden(f"{path}.{name}", "may not specify more than 1 volume type") for name in surplus]
+
+
 def validate_driver_name(name: str, path: str) -> list[Cause]:
     """Validate the name of a CSI or DRA driver."""
+    causes = [] if name else [field.required(path)]
     if len(name) > MAX_DRIVER_NAME_CHARS:
-        return [field.too_long(path, MAX_DRIVER_NAME_CHARS)]
-    return field.validate_required_name(path, name, lambda text: names.dns_subdomain(text.lower()))
+        causes.append(field.too_long(path, MAX_DRIVER_NAME_CHARS))
+    return causes + field.to_causes(path, name, names.dns_subdomain(name.lower()))
 
 
 def validate_file_path(path: str, at: str) -> list[Cause]:
@@ -43,9 +67,8 @@ def validate_file_path(path: str, at: str) -> list[Cause]:
 
 
 def validate_relative_path(path: str, at: str) -> list[Cause]:
-    if path.startswith("/"):
-        return [field.invalid(at, path, "must be a relative path")]
-    return validate_path_no_backsteps(path, at)
+    causes = [field.invalid(at, path, "must be a relative path")] if path.startswith("/") else []
+    return causes + validate_path_no_backsteps(path, at)
 
 
 def validate_path_no_backsteps(path: str, at: str) -> list[Cause]:
@@ -143,8 +166,8 @@ def _validate_quobyte_tenant(tenant: str, at: str) -> list[Cause]:
 
 
 def _validate_azure_disk(source: Object, at: str) -> list[Cause]:
-    uri, prefix = source.get("diskURI", ""), "/subscriptions/" if source.get("kind") == "Managed" else "https://"
-    return [] if uri.startswith(prefix) else [field.not_supported(f"{at}.diskURI", uri, (f"{prefix}...",))]
+    uri, form = source.get("diskURI", ""), _AZURE_MANAGED_URI if source.get("kind") == "Managed" else _AZURE_BLOB_URI
+    return [] if uri.startswith(form.partition("{")[0]) else [field.not_supported(f"{at}.diskURI", uri, (form,))]
 
 
 _NAME_REQUIRED = field.required_fields_rule("name")
@@ -197,7 +220,7 @@ _OTHER_RULES: dict[str, field.ValidationRule] = {
     "KeyToPath.mode": _validate_file_mode,
     "KeyToPath.path": validate_file_path,
     "LocalVolumeSource.path": validate_path_no_backsteps,
-    "NFSVolumeSource.path": _validate_absolute_path,
+    "NFSVolumeSource": lambda source, at: _validate_absolute_path(source.get("path", ""), f"{at}.path"),
     "ProjectedVolumeSource.defaultMode": _validate_file_mode,
     "QuobyteVolumeSource.registry": _validate_quobyte_registry,
     "QuobyteVolumeSource.tenant": _validate_quobyte_tenant,

@@ -10,7 +10,7 @@ from kubus.actors.apiserver.resources.kinds.pods.resource_lists import semantica
 from kubus.actors.apiserver.resources.kinds.status_strategy import StatusSubresourceStrategy
 from kubus.actors.apiserver.resources.kinds.workloads.job_policies import validate_job_policies
 from kubus.actors.apiserver.resources.kinds.workloads.job_status import COMPLETIONS_SOFT_LIMIT, validate_status
-from kubus.actors.apiserver.resources.validation import field
+from kubus.actors.apiserver.resources.validation import field, go_structs
 from kubus.api import features, names, selectors
 from kubus.api.errors import Cause
 from kubus.api.meta import Object
@@ -69,13 +69,13 @@ class JobStrategy(StatusSubresourceStrategy):
         spec = obj["spec"]
         causes, selector = validate_job_spec(spec, "spec"), spec.get("selector")
         labels = (spec["template"].get("metadata") or {}).get("labels") or {}
+        if not spec.get("manualSelector") and selector is not None:
+            causes = _validate_generated_selector(selector, labels, _generated_labels(obj["metadata"])) + causes
         if selector is None:
             causes.append(field.required("spec.selector"))
-        elif not validate_label_selector(selector, "") and not selectors.matches(selector, labels):
+        if not validate_label_selector(selector, "") and not selectors.matches(selector, labels):
             detail = "`selector` does not match template `labels`"
-            causes.append(field.invalid("spec.template.metadata.labels", labels, detail))
-        if not spec.get("manualSelector"):
-            causes += _validate_generated_selector(selector or {}, labels, _generated_labels(obj["metadata"]))
+            causes.append(field.invalid("spec.template.metadata.labels", labels or None, detail))
         return causes + _validate_indexed_hostnames(obj["metadata"].get("name", ""), spec)
 
     def validate_update(self, obj: Object, old: Object) -> list[Cause]:
@@ -88,14 +88,14 @@ class JobStrategy(StatusSubresourceStrategy):
         if not is_mutable or _immutable_template_fields(spec["template"]) != _immutable_template_fields(
             before["template"]
         ):
-            fixed.append("template")
+            fixed.insert(1, "template")
         if before.get("completionMode") != "Indexed":
-            fixed.append("completions")
+            fixed.insert(0, "completions")
         elif spec.get("completions") not in (before.get("completions"), spec.get("parallelism")):
             detail = "can only be modified in tandem with spec.parallelism"
             return [field.invalid("spec.completions", spec.get("completions"), detail)]
         return [
-            field.immutable(f"spec.{name}", spec.get(name))
+            field.immutable(f"spec.{name}", go_structs.format_field(spec, "batch_v1.JobSpec", name))
             for name in fixed
             if not semantically_equal(spec.get(name), before.get(name))
         ]
@@ -159,7 +159,7 @@ def validate_job_spec(spec: Object, path: str) -> list[Cause]:
     for name in _NUMERIC_SPEC_FIELDS:
         causes += field.non_negative(f"{path}.{name}", spec.get(name))
     mode = spec.get("completionMode", "NonIndexed")
-    causes += field.one_of(f"{path}.completionMode", mode, ("NonIndexed", "Indexed"))
+    causes += field.one_of(f"{path}.completionMode", mode, ("NonIndexed", "Indexed"), keep_order=True)
     if mode == "Indexed" and spec.get("completions") is None:
         causes.append(field.required(f"{path}.completions", "when completion mode is Indexed"))
     if mode == "Indexed" and (spec.get("parallelism") or 0) > MAX_INDEXED_PARALLELISM:
@@ -169,12 +169,14 @@ def validate_job_spec(spec: Object, path: str) -> list[Cause]:
         causes += field.to_causes(f"{path}.managedBy", manager, names.domain_prefixed_path(manager))
         if len(manager) > MAX_MANAGED_BY_CHARS:
             causes.append(field.too_long(f"{path}.managedBy", MAX_MANAGED_BY_CHARS))
-    causes += validate_template(spec.get("template"), f"{path}.template")
+    causes += validate_job_policies(spec, path) + validate_template(spec.get("template"), f"{path}.template")
     policy = ((spec.get("template") or {}).get("spec") or {}).get("restartPolicy", "Always")
     where = f"{path}.template.spec.restartPolicy"
     if policy == "Always":
         causes.append(field.required(where, 'valid values: "OnFailure", "Never"'))
-    return causes + validate_job_policies(spec, path)
+    else:
+        causes += field.one_of(where, policy, ("OnFailure", "Never"), keep_order=True)
+    return causes
 
 
 class CronJobStrategy(StatusSubresourceStrategy):
@@ -220,9 +222,15 @@ class CronJobStrategy(StatusSubresourceStrategy):
 def _validate_job_template(job: Object, path: str) -> list[Cause]:
     causes = validate_job_spec(job, path)
     if (selector := job.get("selector")) is not None:
-        causes.append(field.invalid(f"{path}.selector", selector, "`selector` will be auto-generated"))
+        causes.append(
+            field.invalid(
+                f"{path}.selector",
+                go_structs.format_struct(selector, "meta_v1.LabelSelector"),
+                "`selector` will be auto-generated",
+            )
+        )
     if job.get("manualSelector"):
-        causes.append(field.not_supported(f"{path}.manualSelector", True, ("nil", "false")))
+        causes.append(field.not_supported(f"{path}.manualSelector", True, ("nil", "false"), keep_order=True))
     return causes
 
 
@@ -246,13 +254,19 @@ def _generated_labels(metadata: Object) -> dict[str, str]:
 
 def _validate_generated_selector(selector: dict, labels: dict[str, str], generated: dict[str, str]) -> list[Cause]:
     """Validate that a Job's selector and Pod template labels agree with the labels that the API server generates."""
-    causes = [
-        field.invalid(f"spec.template.metadata.labels[{key}]", labels.get(key, ""), f"must be '{value}'")
-        for key, value in generated.items()
-        if labels.get(key) != value
-    ]
+    causes = []
+    for key, value in generated.items():
+        at, detail = f"spec.template.metadata.labels[{key}]", f"must be '{value}'"
+        if labels.get(key) != value:
+            causes.append(field.invalid(at, labels, detail) if key in labels else field.required(at, detail))
     if not validate_label_selector(selector, "") and not selectors.matches(selector, generated):
-        causes.append(field.invalid("spec.selector", selector, "`selector` not auto-generated"))
+        causes.append(
+            field.invalid(
+                "spec.selector",
+                go_structs.format_struct(selector, "meta_v1.LabelSelector"),
+                "`selector` not auto-generated",
+            )
+        )
     return causes
 
 

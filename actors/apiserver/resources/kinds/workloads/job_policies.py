@@ -55,7 +55,7 @@ def _validate_per_index_limits(spec: Object, path: str) -> list[Cause]:
 
 def _validate_restart_policy_is_never(spec: Object, path: str, name: str) -> list[Cause]:
     policy = ((spec.get("template") or {}).get("spec") or {}).get("restartPolicy", "Always")
-    if policy in ("Never", "Always"):  # Always is rejected separately for every Job
+    if policy != "OnFailure":  # the other values except Never are rejected for every Job
         return []
     detail = f'only "Never" is supported when {name} is specified'
     return [field.invalid(f"{path}.template.spec.restartPolicy", policy, detail)]
@@ -63,7 +63,7 @@ def _validate_restart_policy_is_never(spec: Object, path: str, name: str) -> lis
 
 def _validate_failure_rule(spec: Object, rule: Object, at: str) -> list[Cause]:
     action, codes, conditions = rule.get("action"), rule.get("onExitCodes"), rule.get("onPodConditions") or []
-    causes = field.validate_required_enum(f"{at}.action", action, _FAILURE_POLICY_ACTIONS)
+    causes = _validate_enum(f"{at}.action", action, _FAILURE_POLICY_ACTIONS)
     if action == "FailIndex" and spec.get("backoffLimitPerIndex") is None:
         causes.append(field.invalid(f"{at}.action", action, "requires the backoffLimitPerIndex to be set"))
     if codes is not None:
@@ -73,7 +73,7 @@ def _validate_failure_rule(spec: Object, rule: Object, at: str) -> list[Cause]:
     for i, pattern in enumerate(conditions):
         kind = pattern.get("type", "")
         causes += field.to_causes(f"{at}.onPodConditions[{i}].type", kind, names.qualified_name(kind))
-        causes += field.validate_required_enum(
+        causes += _validate_enum(
             f"{at}.onPodConditions[{i}].status", pattern.get("status", "True"), _CONDITION_STATUSES
         )
     if codes is not None and conditions:
@@ -87,7 +87,7 @@ def _validate_failure_rule(spec: Object, rule: Object, at: str) -> list[Cause]:
 
 def _validate_exit_code(spec: Object, codes: Object, at: str) -> list[Cause]:
     operator, values, container = codes.get("operator"), codes.get("values") or [], codes.get("containerName")
-    causes = field.validate_required_enum(f"{at}.operator", operator, ("In", "NotIn"))
+    causes = _validate_enum(f"{at}.operator", operator, ("In", "NotIn"))
     template = (spec.get("template") or {}).get("spec") or {}
     known = {one.get("name") for kind in ("containers", "initContainers") for one in template.get(kind) or ()}
     if container is not None and container not in known:
@@ -146,3 +146,9 @@ def _validate_success_rule(rule: Object, completions: int, at: str) -> list[Caus
 def _invalid_combination_cause(at: str, detail: str) -> Cause:
     """Return a validation error for an invalid combination of Job fields, without a field value in its message."""
     return Cause("FieldValueInvalid", f"Invalid value: {detail}", at)
+
+
+def _validate_enum(path: str, value: str | None, supported: tuple[str, ...]) -> list[Cause]:
+    if value:
+        return field.one_of(path, value, supported)
+    return [field.required(path, f"valid values: [{' '.join(map(field.go_quote, supported))}]")]

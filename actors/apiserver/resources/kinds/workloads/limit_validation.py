@@ -57,7 +57,8 @@ def _validate_min_default_max(item: LimitRangeItem, name: str, at: str) -> list[
         ("default", default, high, f"default value {default} is greater than max value {high}"),
     ):
         if smaller is not None and larger is not None and quantities.amount(smaller) > quantities.amount(larger):
-            causes.append(field.invalid(f"{at}.{part}[{name}]", item[part][name], detail))
+            shown = item[part][name] if part != "default" else low if detail.startswith("min") else high
+            causes.append(field.invalid(f"{at}.{part}[{name}]", shown, detail))
     if (
         default
         and requested

@@ -2,6 +2,7 @@
 
 from typing import Any
 
+from kubus.actors.apiserver.resources.kinds.pods.placement import validate_preemption_policy
 from kubus.actors.apiserver.resources.kinds.pods.resource_lists import is_standard_quota_resource, round_up_quantities
 from kubus.actors.apiserver.resources.kinds.status_strategy import StatusSubresourceStrategy
 from kubus.actors.apiserver.resources.kinds.workloads.limit_validation import LIMIT_LISTS, validate_limit_range_item
@@ -12,7 +13,7 @@ from kubus.actors.apiserver.resources.kinds.workloads.scaling_rules import (
 )
 from kubus.actors.apiserver.resources.kinds.workloads.workloads import validate_int_or_percent
 from kubus.actors.apiserver.resources.resource import Strategy
-from kubus.actors.apiserver.resources.validation import field
+from kubus.actors.apiserver.resources.validation import field, go_structs
 from kubus.api import features, names
 from kubus.api.errors import Cause
 from kubus.api.meta import Object
@@ -66,21 +67,24 @@ def _has_conflicting_scopes(scopes: list[str]) -> bool:
 def _validate_scope_selector(selector: Object, hard: list[str]) -> list[Cause]:
     at, terms = "spec.scopeSelector.matchExpressions", selector.get("matchExpressions") or []
     causes: list[Cause] = []
-    _, uncounted = _unsupported_scope_errors(at, selector)
+    if not terms:
+        return causes
+    shown = go_structs.format_struct(selector, "core_v1.ScopeSelector")
+    _, uncounted = _unsupported_scope_errors(at, shown)
     for term in terms:
         scope, operator, values = term.get("scopeName", ""), term.get("operator", ""), term.get("values") or []
         if scope not in _QUOTA_SCOPES:
             causes.append(field.invalid(f"{at}.scopeName", scope, "unsupported scope"))
         causes += _validate_scope_resources(scope, hard, uncounted)
         if scope in _EXISTS_ONLY_SCOPES and operator != "Exists":
-            detail = "must be 'Exist' when scope is any of ResourceQuotaScopeTerminating, " + (
+            detail = "must be 'Exists' when scope is any of ResourceQuotaScopeTerminating, " + (
                 "ResourceQuotaScopeNotTerminating, ResourceQuotaScopeBestEffort, ResourceQuotaScopeNotBestEffort or "
                 "ResourceQuotaScopeCrossNamespacePodAffinity"
             )
             causes.append(field.invalid(f"{at}.operator", operator, detail))
         causes += _validate_scope_values(operator, values, at)
     if _has_conflicting_scopes([term.get("scopeName", "") for term in terms]):
-        causes.append(field.invalid(at, selector, "conflicting scopes"))
+        causes.append(field.invalid(at, shown, "conflicting scopes"))
     return causes
 
 
@@ -119,7 +123,8 @@ class PodDisruptionBudgetStrategy(StatusSubresourceStrategy):
         for name in ("minAvailable", "maxUnavailable"):
             causes += validate_int_or_percent(spec.get(name), f"spec.{name}", 100)
         if spec.get("minAvailable") is not None and spec.get("maxUnavailable") is not None:
-            causes.append(field.invalid("spec", spec, "minAvailable and maxUnavailable cannot be both set"))
+            shown = go_structs.format_struct(spec, "policy_v1.PodDisruptionBudgetSpec")
+            causes.insert(0, field.invalid("spec", shown, "minAvailable and maxUnavailable cannot be both set"))
         if (policy := spec.get("unhealthyPodEvictionPolicy")) is not None:
             causes += field.one_of("spec.unhealthyPodEvictionPolicy", policy, ("IfHealthyBudget", "AlwaysAllow"))
         return causes
@@ -133,6 +138,8 @@ class PodDisruptionBudgetStrategy(StatusSubresourceStrategy):
 
 
 class PriorityClassStrategy(Strategy):
+    ratchets = True
+
     def default(self, obj: Object) -> None:
         obj.setdefault("value", 0)
         obj.setdefault("preemptionPolicy", "PreemptLowerPriority")
@@ -154,14 +161,14 @@ class PriorityClassStrategy(Strategy):
         elif value > HIGHEST_USER_PRIORITY:
             detail = f"maximum allowed value of a user defined priority is {HIGHEST_USER_PRIORITY}"
             causes.append(field.forbidden("value", detail))
-        return causes + field.one_of("preemptionPolicy", obj["preemptionPolicy"], ("Never", "PreemptLowerPriority"))
+        return causes + validate_preemption_policy(obj["preemptionPolicy"], "preemptionPolicy")
 
     def validate_update(self, obj: Object, old: Object) -> list[Cause]:
-        return [
-            field.immutable(name, obj.get(name))
-            for name in ("value", "preemptionPolicy")
-            if obj.get(name, 0) != old.get(name, 0)
-        ]
+        is_changed = obj["value"] != old.get("value", 0)
+        causes = [field.forbidden("value", "may not be changed in an update.")] if is_changed else []
+        return causes + go_structs.validate_immutable_fields(
+            obj, old, "scheduling_v1.PriorityClass", ("preemptionPolicy",)
+        )
 
 
 class ResourceQuotaStrategy(StatusSubresourceStrategy):
@@ -244,7 +251,7 @@ class HorizontalPodAutoscalerStrategy(StatusSubresourceStrategy):
             causes.append(field.invalid("spec.minReplicas", least, f"must be greater than or equal to {lowest}"))
         if most < 1:
             causes.append(field.invalid("spec.maxReplicas", most, "must be greater than 0"))
-        elif most < least:
+        if most < least:
             causes.append(field.invalid("spec.maxReplicas", most, "must be greater than or equal to `minReplicas`"))
         target = spec.get("scaleTargetRef") or {}
         causes += validate_object_reference(target, "spec.scaleTargetRef")

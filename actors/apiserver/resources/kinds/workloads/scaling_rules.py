@@ -10,8 +10,8 @@ from kubus.api.meta import Object
 MAX_STABILIZATION_WINDOW_S = 3600
 MAX_PERIOD_S = 1800
 _METRIC_SOURCES = {
-    "ContainerResource": "containerResource", "External": "external", "Object": "object", "Pods": "pods",
-    "Resource": "resource",
+    "Object": "object", "External": "external", "Pods": "pods", "Resource": "resource",
+    "ContainerResource": "containerResource",
 }  # fmt: skip
 _TARGET_TYPES = ("AverageValue", "Utilization", "Value")
 
@@ -23,20 +23,18 @@ def validate_path_segment_name(name: str, path: str, missing: str = "") -> list[
 
 def validate_metric(metric: Object, at: str) -> list[Cause]:
     kind = metric.get("type", "")
-    if not kind:
-        return [field.required(f"{at}.type", "must specify a metric source type")]
-    if kind not in _METRIC_SOURCES:
-        return [field.not_supported(f"{at}.type", kind, _METRIC_SOURCES)]
-    wanted = _METRIC_SOURCES[kind]
-    causes = [
-        field.forbidden(f"{at}.{name}", "must populate the given metric source only")
-        for name in _METRIC_SOURCES.values()
-        if name != wanted and metric.get(name) is not None
-    ]
-    source = metric.get(wanted)
-    if source is None:
-        return [*causes, field.required(f"{at}.{wanted}", "must populate information for the given metric source")]
-    return causes + _validate_metric_source(wanted, source, f"{at}.{wanted}")
+    causes = [] if kind else [field.required(f"{at}.type", "must specify a metric source type")]
+    causes += field.one_of(f"{at}.type", kind, _METRIC_SOURCES)
+    wanted, given = (
+        _METRIC_SOURCES.get(kind),
+        [name for name in _METRIC_SOURCES.values() if metric.get(name) is not None],
+    )
+    if given:
+        causes += _validate_metric_source(given[0], metric[given[0]], f"{at}.{given[0]}")
+    if wanted and wanted not in given:
+        causes.append(field.required(f"{at}.{wanted}", "must populate information for the given metric source"))
+    surplus = [name for name in given if name != wanted] if len(given) > 1 else []
+    return causes + [field.forbidden(f"{at}.{name}", "must populate the given metric source only") for name in surplus]
 
 
 def _validate_metric_source(name: str, source: Object, at: str) -> list[Cause]:
@@ -52,10 +50,10 @@ def _validate_metric_source(name: str, source: Object, at: str) -> list[Cause]:
         return (
             causes + _validate_metric_target(target, f"{at}.target") + _validate_resource_target(target, f"{at}.target")
         )
-    metric = (source.get("metric") or {}).get("name", "")
-    causes += validate_path_segment_name(metric, f"{at}.metric.name", "must specify a metric name")
     if name == "object":
         causes += validate_object_reference(source.get("describedObject") or {}, f"{at}.describedObject")
+    metric = (source.get("metric") or {}).get("name", "")
+    causes += validate_path_segment_name(metric, f"{at}.metric.name", "must specify a metric name")
     causes += _validate_metric_target(target, f"{at}.target")
     value, average = target.get("value"), target.get("averageValue")
     if name == "pods" and average is None:
@@ -75,9 +73,9 @@ def _validate_metric_source(name: str, source: Object, at: str) -> list[Cause]:
 
 def _validate_metric_target(target: Object, at: str) -> list[Cause]:
     kind = target.get("type", "")
-    if not kind:
-        return [field.required(f"{at}.type", "must specify a metric target type")]
-    causes = field.one_of(f"{at}.type", kind, _TARGET_TYPES)
+    causes = [] if kind else [field.required(f"{at}.type", "must specify a metric target type")]
+    if kind not in _TARGET_TYPES:
+        causes.append(field.invalid(f"{at}.type", kind, "must be either Utilization, Value, or AverageValue"))
     for name in ("value", "averageValue"):
         if target.get(name) is not None and quantities.amount(target[name]) <= 0:
             causes.append(field.invalid(f"{at}.{name}", target[name], "must be positive"))

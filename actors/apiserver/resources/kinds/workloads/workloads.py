@@ -15,7 +15,7 @@ from kubus.actors.apiserver.resources.kinds.pods.resource_lists import semantica
 from kubus.actors.apiserver.resources.kinds.status_strategy import GenerationStrategy, StatusSubresourceStrategy
 from kubus.actors.apiserver.resources.kinds.storage.storage import set_pvc_defaults
 from kubus.actors.apiserver.resources.resource import Strategy
-from kubus.actors.apiserver.resources.validation import field
+from kubus.actors.apiserver.resources.validation import field, go_structs
 from kubus.api import features, names, selectors
 from kubus.api.errors import Cause
 from kubus.api.meta import Object
@@ -33,15 +33,20 @@ def validate_selector(spec: Object, kind: str) -> list[Cause]:
     labels = ((spec.get("template") or {}).get("metadata") or {}).get("labels")
     detail = "`selector` does not match template `labels`"
     if selector is None:
-        return [field.required("spec.selector"), field.invalid("spec.template.metadata.labels", labels, detail)]
+        missing = [] if kind == "daemonset" else [field.required("spec.selector")]
+        return [*missing, field.invalid("spec.template.metadata.labels", labels, detail)]
     causes = validate_label_selector(selector, "spec.selector")
     if not selector.get("matchLabels") and not selector.get("matchExpressions"):
-        causes.append(field.invalid("spec.selector", selector, f"empty selector is invalid for {kind}"))
+        causes.append(_invalid_selector_error(selector, f"empty selector is invalid for {kind}"))
     elif causes and kind != "daemonset":
-        causes.append(field.invalid("spec.selector", selector, "invalid label selector"))
+        causes.append(_invalid_selector_error(selector, "" if kind == "statefulset" else "invalid label selector"))
     if not causes and not selectors.matches(selector, labels or {}):
         causes.append(field.invalid("spec.template.metadata.labels", labels, detail))
     return causes
+
+
+def _invalid_selector_error(selector: Object, detail: str) -> Cause:
+    return field.invalid("spec.selector", go_structs.format_struct(selector, "meta_v1.LabelSelector"), detail)
 
 
 def validate_restart_always_template(template: Object | None, kind: str) -> list[Cause]:
@@ -82,6 +87,7 @@ class WorkloadStrategy(StatusSubresourceStrategy):
     kind = ""
     selector_kind = ""
     has_replicas = True
+    replica_counts: tuple[str, ...] = ("fullyLabeledReplicas", "readyReplicas", "availableReplicas")  # in the status
     defaults_missing_template = True  # not a pointer in the Go type, so a missing template is validated as an empty one
     is_collision_count_monotonic = False
     warns_about_pod_names = True  # warn if the name, which Pod names are based on, is not a DNS label
@@ -121,7 +127,10 @@ class WorkloadStrategy(StatusSubresourceStrategy):
         return []
 
     def validate_update(self, obj: Object, old: Object) -> list[Cause]:
-        return field.validate_immutable_fields(obj["spec"], old["spec"], ("selector",), "spec.")
+        selector = obj["spec"].get("selector")
+        return (
+            [] if selector == old["spec"].get("selector") else [_invalid_selector_error(selector, "field is immutable")]
+        )
 
     def warnings(self, obj: Object) -> list[str]:
         named = name_warnings(obj["metadata"].get("name", ""), _NAME_USAGE_TEXT) if self.warns_about_pod_names else []
@@ -140,7 +149,7 @@ class WorkloadStrategy(StatusSubresourceStrategy):
                 causes += field.non_negative(f"status.{name}", value)
         before = (old.get("status") or {}).get("collisionCount")
         if self.is_collision_count_monotonic and before is not None and (status.get("collisionCount") or 0) < before:
-            count = status.get("collisionCount")
+            count = status.get("collisionCount") or 0
             causes.append(field.invalid("status.collisionCount", count, "cannot be decremented"))
         return causes + self._validate_replica_counts(status)
 
@@ -150,24 +159,21 @@ class WorkloadStrategy(StatusSubresourceStrategy):
         replicas = status.get("replicas", 0)
         if not self.has_replicas:
             return []
-        for name in (
-            "readyReplicas",
-            "availableReplicas",
-            "fullyLabeledReplicas",
-            "updatedReplicas",
-            "currentReplicas",
-        ):
-            if replicas >= 0 and status.get(name, 0) > replicas:
-                causes.append(field.invalid(f"status.{name}", status[name], "cannot be greater than status.replicas"))
-        if 0 <= status.get("readyReplicas", 0) < status.get("availableReplicas", 0):
-            detail = "cannot be greater than readyReplicas"
-            causes.append(field.invalid("status.availableReplicas", status["availableReplicas"], detail))
+        for name in self.replica_counts:
+            if status.get(name, 0) > replicas:
+                causes.append(
+                    field.invalid(f"status.{name}", status.get(name, 0), "cannot be greater than status.replicas")
+                )
+        if status.get("readyReplicas", 0) < status.get("availableReplicas", 0):
+            detail = f"cannot be greater than {'status.' if self.kind == 'StatefulSet' else ''}readyReplicas"
+            causes.append(field.invalid("status.availableReplicas", status.get("availableReplicas", 0), detail))
         return causes
 
 
 class DeploymentStrategy(WorkloadStrategy):
     kind, selector_kind = "ReplicaSet", "deployment"
     is_collision_count_monotonic = True
+    replica_counts = ("updatedReplicas", "readyReplicas", "availableReplicas")
 
     def set_spec_defaults(self, spec: Object) -> None:
         strategy = spec.setdefault("strategy", {})
@@ -186,7 +192,7 @@ class DeploymentStrategy(WorkloadStrategy):
         causes = self._validate_strategy(spec["strategy"])
         deadline = spec.get("progressDeadlineSeconds", 600)
         causes += field.non_negative("spec.progressDeadlineSeconds", deadline)
-        if 0 <= deadline <= spec.get("minReadySeconds", 0):
+        if deadline <= spec.get("minReadySeconds", 0):
             detail = "must be greater than minReadySeconds"
             causes.append(field.invalid("spec.progressDeadlineSeconds", deadline, detail))
         return causes
@@ -199,7 +205,13 @@ class DeploymentStrategy(WorkloadStrategy):
             detail = "may not be specified when strategy `type` is 'Recreate'"
             return [field.forbidden(f"{path}.rollingUpdate", detail)]
         if strategy["type"] != "RollingUpdate":
-            return [field.not_supported(f"{path}.type", strategy["type"], ("Recreate", "RollingUpdate"))]
+            return [
+                field.not_supported(
+                    path,
+                    go_structs.format_struct(strategy, "apps_v1.DeploymentStrategy"),
+                    ("Recreate", "RollingUpdate"),
+                )
+            ]
         rolling, path = rolling or {}, f"{path}.rollingUpdate"
         unavailable, surge = rolling.get("maxUnavailable"), rolling.get("maxSurge")
         causes = validate_int_or_percent(unavailable, f"{path}.maxUnavailable", 100)
@@ -237,7 +249,7 @@ class ReplicationControllerStrategy(WorkloadStrategy):
         labels = ((spec.get("template") or {}).get("metadata") or {}).get("labels") or {}
         if not selector.items() <= labels.items():
             detail = "`selector` does not match template `labels`"
-            return [field.invalid("spec.template.metadata.labels", labels, detail)]
+            return [field.invalid("spec.template.metadata.labels", labels or None, detail)]
         return []
 
     def validate_update(self, obj: Object, old: Object) -> list[Cause]:
@@ -246,6 +258,7 @@ class ReplicationControllerStrategy(WorkloadStrategy):
 
 class DaemonSetStrategy(WorkloadStrategy):
     kind, selector_kind, has_replicas = "DaemonSet", "daemonset", False
+    reports_update_errors_first = True
     warns_about_pod_names = False
     is_collision_count_monotonic = True
     counts = ("currentNumberScheduled", "desiredNumberScheduled", "numberMisscheduled", "numberReady")
@@ -262,8 +275,11 @@ class DaemonSetStrategy(WorkloadStrategy):
 
     def validate_spec(self, spec: Object) -> list[Cause]:
         strategy, path = spec["updateStrategy"], "spec.updateStrategy"
+        if strategy["type"] == "OnDelete":
+            return []
         if strategy["type"] != "RollingUpdate":
-            return field.one_of(f"{path}.type", strategy["type"], ("OnDelete", "RollingUpdate"))
+            shown = go_structs.format_struct(strategy, "apps_v1.DaemonSetUpdateStrategy")
+            return [field.not_supported(path, shown, ("RollingUpdate", "OnDelete"), keep_order=True)]
         causes, rolling = [], strategy["rollingUpdate"]
         for name in ("maxUnavailable", "maxSurge"):
             causes += validate_int_or_percent(rolling.get(name), f"{path}.rollingUpdate.{name}", 100)
@@ -300,6 +316,7 @@ class StatefulSetStrategy(WorkloadStrategy):
     warns_about_pod_names = False
     is_collision_count_monotonic = True
     counts = ("availableReplicas", "replicas")
+    replica_counts = ("readyReplicas", "currentReplicas", "updatedReplicas", "availableReplicas")
     _MUTABLE = (
         "replicas", "ordinals", "template", "updateStrategy", "revisionHistoryLimit",
         "persistentVolumeClaimRetentionPolicy", "minReadySeconds",
@@ -334,7 +351,7 @@ class StatefulSetStrategy(WorkloadStrategy):
         if claims:
             volumes = [volume for volume in pod.get("volumes") or () if volume.get("name") not in claims]
             made = ({"name": name, "persistentVolumeClaim": {"claimName": name}} for name in dict.fromkeys(claims))
-            pod["volumes"] = [*volumes, *made]
+            pod["volumes"] = [*made, *volumes]
         return {**template, "spec": pod}
 
     def validate_spec(self, spec: Object) -> list[Cause]:
@@ -342,7 +359,9 @@ class StatefulSetStrategy(WorkloadStrategy):
         if (policy := spec["podManagementPolicy"]) not in ("OrderedReady", "Parallel"):
             causes.append(field.invalid("spec.podManagementPolicy", policy, "must be 'OrderedReady' or 'Parallel'"))
         for name, value in spec["persistentVolumeClaimRetentionPolicy"].items():
-            causes += field.one_of(f"spec.persistentVolumeClaimRetentionPolicy.{name}", value, ("Retain", "Delete"))
+            causes += field.one_of(
+                f"spec.persistentVolumeClaimRetentionPolicy.{name}", value, ("Retain", "Delete"), keep_order=True
+            )
         causes += field.non_negative("spec.ordinals.start", (spec.get("ordinals") or {}).get("start"))
         if name := spec.get("serviceName"):
             causes += field.to_causes("spec.serviceName", name, names.dns_label(name))
@@ -359,10 +378,12 @@ class StatefulSetStrategy(WorkloadStrategy):
                 causes += [field.invalid(at, unavailable, "cannot be 0")] if _is_zero_or_unset(unavailable) else []
             return causes
         if strategy["type"] != "OnDelete":
-            return [field.invalid(path, strategy, "must be 'RollingUpdate' or 'OnDelete'")]
+            shown = go_structs.format_struct(strategy, "apps_v1.StatefulSetUpdateStrategy")
+            return [field.invalid(path, shown, "must be 'RollingUpdate' or 'OnDelete'")]
         if rolling is None:
             return []
-        return [field.invalid(f"{path}.rollingUpdate", rolling, "only allowed for updateStrategy 'RollingUpdate'")]
+        shown = go_structs.format_struct(rolling, "apps_v1.RollingUpdateStatefulSetStrategy")
+        return [field.invalid(f"{path}.rollingUpdate", shown, "only allowed for updateStrategy 'RollingUpdate'")]
 
     def warnings(self, obj: Object) -> list[str]:
         found = super().warnings(obj)
@@ -396,7 +417,7 @@ class ControllerRevisionStrategy(Strategy):
         return causes
 
     def validate_update(self, obj: Object, old: Object) -> list[Cause]:
-        return field.validate_immutable_fields(obj, old, ("data",))
+        return go_structs.validate_immutable_fields(obj, old, "apps_v1.ControllerRevision", ("data",))
 
 
 class PodTemplateStrategy(GenerationStrategy):
