@@ -148,11 +148,14 @@ def unsupported_media_type(message: str) -> ApiError:
 def invalid(kind: str, name: str, causes: Sequence[Cause], group: str = "") -> ApiError:
     """Return a 422 error that lists up to MAX_CAUSES causes in both the message and the details."""
     causes = causes[:MAX_CAUSES]
-    messages = [f"{cause.field}: {cause.message}" if cause.field else cause.message for cause in causes]
-    what = messages[0] if len(messages) == 1 else "[" + ", ".join(messages) + "]"
     qualified = f"{kind}.{group}" if group else kind
     details = _resource_details(qualified, name, causes=[cause.to_dict() for cause in causes])
-    return ApiError(422, "Invalid", f'{qualified} "{name}" is invalid: {what}', details)
+    return ApiError(422, "Invalid", f'{qualified} "{name}" is invalid: {format_causes(causes)}', details)
+
+
+def format_causes(causes: Sequence[Cause]) -> str:
+    messages = [f"{cause.field}: {cause.message}" if cause.field else cause.message for cause in causes]
+    return messages[0] if len(messages) == 1 else "[" + ", ".join(messages) + "]"
 
 
 def too_many_requests(message: str, retry_after_s: int = 1, causes: Sequence[Cause] = ()) -> ApiError:

@@ -53,6 +53,8 @@ def parse_quantity(value: str | int | float) -> Decimal:
 def _parse_number_and_suffix(text: str) -> tuple[Decimal, str]:
     found = _QUANTITY_REGEX.fullmatch(text) if len(text) <= LONGEST else None
     if found is None:
+        if len(text) <= LONGEST and re.fullmatch(r"[+-]?\d+\.?\d*[eEinumkKMGTP]+[-+]?\d*", text):
+            raise BadQuantity("unable to parse quantity's suffix")
         raise BadQuantity(f"quantities must match the regular expression '{PATTERN}'")
     return Decimal(found[1]), found[2] or ""
 

@@ -124,6 +124,8 @@ class _LabelSelectorParser:
         found = [self._parse_requirement()]
         while self._peek() == ",":
             self._next_token()
+            if not self._peek():
+                raise SelectorError("found '', expected: identifier after ','")
             found.append(self._parse_requirement())
         if self._peek():
             raise SelectorError(f"found '{self._peek()}', expected: ',' or 'end of string'")
@@ -139,39 +141,39 @@ class _LabelSelectorParser:
             return Requirement(key, "exists")
         self._next_token()
         if operator in ("=", "=="):
-            return Requirement(key, "in", frozenset((self._parse_value(),)))
+            return Requirement(key, "in", frozenset((self._parse_value(key),)))
         if operator == "!=":
-            return Requirement(key, "notin", frozenset((self._parse_value(),)))
+            return Requirement(key, "notin", frozenset((self._parse_value(key),)))
         if operator in (">", "<"):
             return Requirement(key, "gt" if operator == ">" else "lt", frozenset((self._parse_integer(),)))
         if operator in ("in", "notin"):
-            return Requirement(key, operator, self._parse_value_set())
+            return Requirement(key, operator, self._parse_value_set(key))
         raise self._parse_error(f"found '{operator}', expected: in, notin, =, ==, !=, gt, lt")
 
     def _parse_key(self) -> str:
         key = self._next_token()
-        self._raise_if_invalid(key, names.qualified_name(key))
+        self._raise_if_invalid("<nil>", key, names.qualified_name(key))
         return key
 
-    def _parse_value(self) -> str:
+    def _parse_value(self, key: str, index: int = 0) -> str:
         if self._peek() in ("", ","):
             return ""
         value = self._next_token()
-        self._raise_if_invalid(value, names.label_value(value))
+        self._raise_if_invalid(f"values[{index}][{key}]", value, names.label_value(value))
         return value
 
     def _parse_integer(self) -> str:
         value = self._next_token()
         if not re.fullmatch(r"-?\d{1,19}", value):
-            raise self._parse_error(f"{value!r} is not an integer")
+            self._raise_if_invalid("values[0]", value, ["for 'Gt', 'Lt' operators, the value must be an integer"])
         return value
 
-    def _parse_value_set(self) -> frozenset[str]:
+    def _parse_value_set(self, key: str) -> frozenset[str]:
         if (token := self._next_token()) != "(":
             raise self._parse_error(f"found '{token}' expected: '('")
-        values = []
+        values: list[str] = []
         while True:
-            values.append("" if self._peek() in (",", ")") else self._parse_value())
+            values.append("" if self._peek() in (",", ")") else self._parse_value(key, len(values)))
             token = self._next_token()
             if token == ")":
                 return frozenset(values)
@@ -186,9 +188,9 @@ class _LabelSelectorParser:
         self._at += 1
         return token
 
-    def _raise_if_invalid(self, word: str, wrong: Sequence[str]) -> None:
+    def _raise_if_invalid(self, path: str, word: str, wrong: Sequence[str]) -> None:
         if wrong:
-            raise self._parse_error(f"{word[:256]!r}: {'; '.join(wrong)}")
+            raise self._parse_error(f'{path}: Invalid value: "{word[:256]}": {"; ".join(wrong)}')
 
     def _parse_error(self, why: str) -> SelectorError:
         return SelectorError(f"unable to parse requirement: {why}")

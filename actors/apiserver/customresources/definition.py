@@ -149,8 +149,9 @@ def _validate_names(given: Object, path: str, are_required: bool) -> list[Cause]
         if not value:
             causes += [field.required(where)] if are_required else []
             continue
-        form = value.lower() if name in ("kind", "listKind") else value
-        causes += field.to_causes(where, value, names.dns_label_1035(form))
+        causes += field.validate_name(
+            where, value, names.kind_name if name in ("kind", "listKind") else names.dns_label_1035
+        )
     for name in ("shortNames", "categories"):
         for i, value in enumerate(given.get(name) or ()):
             causes += field.to_causes(f"{path}.{name}[{i}]", value, names.dns_label_1035(value))
@@ -166,16 +167,17 @@ def _validate_conversion(spec: Object) -> list[Cause]:
     causes = field.validate_required_enum(f"{where}.strategy", strategy, ("None", "Webhook"))
     webhook = conversion.get("webhook")
     if strategy != "Webhook":
-        if webhook:
-            detail = "should not be set when strategy is not set to Webhook"
-            causes.append(field.forbidden(f"{where}.webhook", detail))
+        for name, path in (("clientConfig", "webhookClientConfig"), ("conversionReviewVersions",) * 2):
+            if name in (webhook or ()):
+                detail = "should not be set when strategy is not set to Webhook"
+                causes.append(field.forbidden(f"{where}.{path}", detail))
         return causes
     client = (webhook or {}).get("clientConfig")
     if not client:
-        return [*causes, field.required(f"{where}.webhook.clientConfig", "required when strategy is set to Webhook")]
-    causes += validate_client_config(client, f"{where}.webhook.clientConfig")
+        return [*causes, field.required(f"{where}.webhookClientConfig", "required when strategy is set to Webhook")]
+    causes += validate_client_config(client, f"{where}.webhookClientConfig")
     versions = (webhook or {}).get("conversionReviewVersions") or []
-    review = f"{where}.webhook.conversionReviewVersions"
+    review = f"{where}.conversionReviewVersions"
     if not versions:
         causes.append(field.required(review))
     elif "v1" not in versions and "v1beta1" not in versions:

@@ -1,5 +1,7 @@
 """Validate the versions of a CRD: names, schemas, defaults, printer columns, selectable fields and subresources."""
 
+from dataclasses import replace
+
 import orjson
 
 from kubus.actors.apiserver.customresources import columns
@@ -45,12 +47,16 @@ def _validate_default_value(schema: StructuralSchema, path: str, causes: list[Ca
     if unknown:
         detail = "must not have unknown fields"
         causes.append(field.invalid(where, orjson.loads(schema.default_bytes), detail))
-        return
-    found: list[Cause] = []
-    schema.validate(value, where, found)
-    causes += found
+    relative: list[Cause] = []
+    schema.validate(orjson.loads(schema.default_bytes), "", relative)
+    causes += [
+        replace(cause, field=where if cause.field in ("", "<nil>") else f"{where}.{cause.field}") for cause in relative
+    ]
 
 
+# If all versions agree on one of these fields, its errors use the v1beta1 field path.
+_SHAREABLE_FIELDS = ("subresources", "additionalPrinterColumns", "selectableFields")
+_SIMPLE_PATH_MESSAGE = "must be a simple json path starting with ."
 MAX_SELECTABLE_FIELDS = 8  # upstream limit; a selector reads each field from every object
 
 
@@ -65,18 +71,26 @@ def validate_versions(spec: Object) -> list[Cause]:
         causes.append(field.invalid("spec.versions", [version.get("name") for version in versions], detail))
     schemas = [(version.get("schema") or {}).get("openAPIV3Schema") for version in versions]
     shared = all(one == schemas[0] for one in schemas)  # errors in a shared schema use the v1beta1 field path
+    common = [
+        name for name in _SHAREABLE_FIELDS if all(version.get(name) == versions[0].get(name) for version in versions)
+    ]
     for i, (version, schema) in enumerate(zip(versions, schemas, strict=True)):
         where = f"spec.versions[{i}]"
         if not schema:
-            causes.append(field.required(f"{where}.schema.openAPIV3Schema", "schemas are required"))
+            causes.append(field.required(f"{where}.schema.openAPIV3Schema"))
             continue
         if not shared or i == 0:
             path = "spec.validation.openAPIV3Schema" if shared else f"{where}.schema.openAPIV3Schema"
             causes += validate_schema(schema, path, _has_status_subresource(versions if shared else [version]))
-        causes += _validate_subresources(version.get("subresources") or {}, f"{where}.subresources")
-        causes += _validate_columns(version.get("additionalPrinterColumns") or [], f"{where}.additionalPrinterColumns")
-        causes += _validate_selectable_fields(
-            version.get("selectableFields") or [], schema, f"{where}.selectableFields"
+        subresources, printed, selectable = (
+            f"spec.{name}" if name in common else f"{where}.{name}" for name in _SHAREABLE_FIELDS
+        )
+        causes += _validate_subresources(version.get("subresources") or {}, subresources)
+        causes += _validate_columns(version.get("additionalPrinterColumns") or [], printed)
+        causes += (
+            _validate_selectable_fields(version.get("selectableFields") or [], schema, selectable) or [],
+            schema,
+            f"{where}.selectableFields",
         )
     return causes
 
@@ -89,19 +103,20 @@ def validate_schema(schema: Object, path: str, has_status: bool = False) -> list
     """Validate the structure of a schema and, if that is valid, its defaults and CEL rules."""
     if not isinstance(schema, dict):
         return [field.invalid(path, schema, "must be a schema")]
-    causes = structural.validate_structural(schema, path) + keywords.validate_keywords(schema, path, has_status)
-    if causes:
+    causes = keywords.validate_keywords(schema, path, has_status)
+    if not keywords.has_unsupported_keywords(causes):
+        causes = structural.validate_structural(schema, path) + causes
+    structural_schema = None if causes else StructuralSchema(schema, root=True)
+    if structural_schema is not None:
+        causes = validate_defaults(structural_schema, path)
+    if not structural.has_rules(schema):
         return causes
-    structural_schema = StructuralSchema(schema, root=True)
-    causes = validate_defaults(structural_schema, path)
-    if structural.has_rules(schema):
-        # Imported lazily because it loads CEL.
-        from kubus.actors.apiserver.customresources.schema import rule_checks
+    from kubus.actors.apiserver.customresources.schema import rule_checks  # imported lazily because it loads CEL
 
-        causes += rule_checks.validate_rules(structural_schema, path)
-        if not causes:
-            causes = rule_checks.validate_defaults_against_rules(structural_schema, path)
-    return causes
+    if causes or structural_schema is None:
+        return causes + rule_checks.validate_rule_fields(schema, path)
+    causes = rule_checks.validate_rules(structural_schema, path)
+    return causes or rule_checks.validate_defaults_against_rules(structural_schema, path)
 
 
 def _validate_version_names(versions: list[Object]) -> list[Cause]:
@@ -141,7 +156,7 @@ def _validate_subresources(subresources: Object, where: str) -> list[Cause]:
         try:
             parse_simple_path(path)
         except JsonPathError:
-            causes.append(field.invalid(f"{where}.scale.{name}", path, "should be a simple json path"))
+            causes.append(field.invalid(f"{where}.scale.{name}", path, _SIMPLE_PATH_MESSAGE))
             continue
         if not path.startswith(roots):
             wanted = " or ".join(root[:-1] for root in roots)
@@ -156,17 +171,22 @@ def _validate_columns(given: list[Object], where: str) -> list[Cause]:
         at = f"{where}[{i}]"
         if not column.get("name"):
             causes.append(field.required(f"{at}.name"))
-        causes += field.validate_required_enum(f"{at}.type", column.get("type"), columns.COLUMN_TYPES)
-        if column.get("format"):
-            causes += field.one_of(f"{at}.format", column["format"], columns.COLUMN_FORMATS)
+        for name, supported in (("type", columns.COLUMN_TYPES), ("format", columns.COLUMN_FORMATS)):
+            detail = f"must be one of {','.join(sorted(supported))}"
+            if column.get(name) and column[name] not in supported:
+                causes.append(field.invalid(f"{at}.{name}", column[name], detail))
+            elif name == "type" and not column.get(name):
+                causes.append(field.required(f"{at}.type", detail))
         path = column.get("jsonPath", "")
         if not path:
-            causes.append(field.required(f"{at}.jsonPath"))
+            causes.append(field.required(f"{at}.JSONPath"))
             continue
         try:
             compile_path(path)
         except JsonPathError as error:
-            causes.append(field.invalid(f"{at}.jsonPath", path, str(error)))
+            causes.append(
+                field.invalid(f"{at}.JSONPath", path, str(error) if path.startswith(".") else _SIMPLE_PATH_MESSAGE)
+            )
     return causes
 
 

@@ -86,6 +86,7 @@ class ApiCall:
         "body",
         "content_type",
         "encoding",
+        "error_warnings",
         "identity",
         "impersonation_constraint",
         "impersonator",
@@ -131,6 +132,7 @@ class ApiCall:
         self.others = others
         self.audit_id = ""  # identifies the request in the audit log and to the client
         self.annotations: dict[str, str] = {}  # audit annotations
+        self.error_warnings: list[str] | None = None  # sent if the request fails after they were recorded
         self.response_headers = b""  # additional response header lines, already encoded
         self.impersonator: Identity | None = None  # the real user if `identity` is impersonated
         self.impersonation_constraint = ""  # the verb that allowed a constrained impersonation
@@ -140,6 +142,11 @@ class ApiCall:
         self.encoding: ResponseEncoding | None = None  # response encoding; None for JSON as stored
         self.task: asyncio.Task[None] | None = None  # the task that handles the request, if known
         self.trigger: Trigger | None = None  # the watch event that made a controller send this request
+
+    def add_error_warnings(self, warnings: Sequence[str]) -> None:
+        """Record warnings for an error response, such as an unknown field that may explain a missing one."""
+        if warnings:
+            self.error_warnings = list(dict.fromkeys([*(self.error_warnings or ()), *warnings]))
 
     def header(self, name: str) -> str:
         """Return a request header from `others`, the headers without a dedicated attribute, or "" if it is absent."""

@@ -113,6 +113,7 @@ class RequestHandler:
             response = error_response(errors.timeout("the client disconnected while the request was queued"))
         except errors.ApiError as error:
             response = error_response(error)
+            response.warnings = call.error_warnings
         except BusError as error:
             response = error_response(api_error_from_bus(error, is_write=call.method not in ("GET", "HEAD")))
         except ValueError as error:
@@ -389,6 +390,7 @@ class RequestHandler:
         _check_accept_header(call, info, resource)
         if resource.custom is not None and not _is_schema_ready(resource, call):
             await resource.custom.shape.compile_in_thread(is_write=True)
+        call.add_error_warnings([resource.warning] if resource.warning else ())
         response = await self._run_verb_handler(verb, call, info, resource)
         if resource.warning:
             self.metrics.deprecated.record_request(resource, info.subresource)

@@ -5,6 +5,7 @@ Python's `int` also accepts whitespace, underscores, non-ASCII digits and unboun
 
 import re
 
+from kubus.actors.apiserver.resources.validation.field import format_value
 from kubus.api import errors
 
 _INT64 = re.compile(r"[+-]?[0-9]{1,19}", re.ASCII)
@@ -34,11 +35,17 @@ def require_port(text: str) -> int:
     return number
 
 
-def parse_int_param(name: str, text: str) -> int | None:
+def integer_error_message(function: str, text: str) -> str:
+    """Return the error of a function of Go's strconv package for an invalid integer."""
+    reason = "value out of range" if text.isascii() and text.isdigit() else "invalid syntax"
+    return f"strconv.{function}: parsing {format_value(text)}: {reason}"
+
+
+def parse_int_param(text: str) -> int | None:
     """Parse an integer parameter, or return None if it is empty. Raises ApiError (BadRequest) if it is invalid."""
     if not text:
         return None
     number = parse_int64(text)
     if number is None:
-        raise errors.bad_request(f'{name}: Invalid value: "{text[:64]}": must be a 64-bit integer')
+        raise errors.bad_request(integer_error_message("ParseInt", text))
     return number

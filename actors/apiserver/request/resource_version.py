@@ -6,9 +6,10 @@ revision.
 
 import asyncio
 
-from kubus.actors.apiserver.request.integers import parse_int64
+from kubus.actors.apiserver.request.integers import integer_error_message, parse_int64
 from kubus.actors.apiserver.request.server import Server
 from kubus.actors.apiserver.resources.resource import Resource
+from kubus.actors.apiserver.resources.validation import field
 from kubus.api import errors
 
 REVISION_WAIT_TIMEOUT_S = 3.0  # wait for a revision that the cache has not reached, as in Kubernetes
@@ -40,7 +41,8 @@ async def wait_for_revision(server: Server, revision: int, resource: Resource | 
 def parse_resource_version(text: str) -> int:
     revision = parse_int64(text)
     if revision is None or revision < 0 or not text.isdigit():
-        raise errors.bad_request(f'resourceVersion: Invalid value: "{text[:64]}": must be an unsigned integer')
+        cause = field.invalid("resourceVersion", text, integer_error_message("ParseUint", text))
+        raise errors.bad_request(f"invalid resource version: {cause.field}: {cause.message}")
     return revision
 
 

@@ -9,6 +9,7 @@ from typing import Any
 from kubus.actors.apiserver.resources import schema
 from kubus.actors.apiserver.resources.resource import Resource
 from kubus.actors.apiserver.resources.schema.shapes import DecodeReport, TypeMismatchError
+from kubus.actors.apiserver.resources.validation.field import format_value
 from kubus.actors.apiserver.serializer import body as bodies
 from kubus.api import errors
 from kubus.api.errors import ApiError
@@ -19,6 +20,7 @@ FIELD_VALIDATIONS = (IGNORE, WARN, STRICT)
 JSON_MEDIA = ("application/json", "")
 YAML_MEDIA = ("application/yaml",)
 MAX_STRICT_ERRORS = 100  # maximum number of field errors or warnings in one response
+_SCHEME_NAME = "pkg/api/legacyscheme/scheme.go:30"  # how kube-apiserver names its registry of kinds
 SUMMARY_BYTES = 30  # how much of an unparsable body the error message quotes
 
 
@@ -113,7 +115,7 @@ def _check_type_meta(data: Any, api_version: str, kind: str) -> None:
 def kind_mismatch_message(api_version: str, found: str, wanted: str) -> str:
     """Return the error message for a request body that has the kind `found` instead of the kind `wanted`."""
     if schema.schema_for_kind(api_version, found) is None:
-        return f'no kind "{found}" is registered for version "{api_version}"'
+        return f'no kind "{found}" is registered for version "{api_version}" in scheme "{_SCHEME_NAME}"'
     return f"converting ({api_version.rpartition('/')[2]}.{found}) to ({wanted}): unknown conversion"
 
 
@@ -155,7 +157,7 @@ def normalize_or_raise_mismatch(
     else:
         report = DecodeReport(keeps_empty=keeps_empty)
         data = shape.check_and_normalize(data, "", kind, report)
-        strict = [f'unknown field "{path}"' for path in report.unknown] + duplicates
+        strict = [f"unknown field {format_value(path)}" for path in report.unknown] + duplicates
     if shape is not None and "metadata" in shape.fields and "metadata" not in data:
         data["metadata"] = {}
     if not strict or field_validation == IGNORE:

@@ -14,6 +14,7 @@ import orjson
 from kubus.actors.apiserver.request.call import ApiResponse, LargeResponse
 from kubus.actors.apiserver.resources.columns.table import to_table
 from kubus.actors.apiserver.resources.resource import Resource
+from kubus.actors.apiserver.resources.validation import field
 from kubus.actors.apiserver.serializer.negotiation import METADATA, METADATA_LIST, OBJECT, TABLE, NegotiatedFormat
 from kubus.actors.apiserver.storage.cache.entry import BOOKMARK, encode_event
 from kubus.api import errors
@@ -57,7 +58,8 @@ class Representation:
         self.clock = clock
         self.include = query.get("includeObject") or "Metadata"
         if wanted.form == TABLE and self.include not in INCLUDE_OBJECT:
-            raise errors.bad_request(f"includeObject must be one of {', '.join(INCLUDE_OBJECT)}")
+            cause = field.invalid("includeObject", self.include, "must be 'Metadata', 'Object', 'None', or empty")
+            raise errors.bad_request(f"Unable to convert to Table as requested: {cause.field}: {cause.message}")
         self.is_plain = wanted.form == OBJECT and resource.conversion is None
         self.content_type = wanted.content_type
         own = "" if self.is_plain else f"{resource.api_version}/{self.include}/{wanted.version}"

@@ -144,7 +144,7 @@ def read_delete_options(call: ApiCall, info: RequestInfo) -> DeleteOptions:
     """Parse DeleteOptions from the request body, or from the query if there is no body."""
     given, query = decode_delete_options(call.body, call.content_type), info.query
     if not given:
-        given = {"gracePeriodSeconds": parse_int_param("gracePeriodSeconds", query.get("gracePeriodSeconds", ""))}
+        given = {"gracePeriodSeconds": parse_int_param(query.get("gracePeriodSeconds", ""))}
         if "propagationPolicy" in query:
             given["propagationPolicy"] = query["propagationPolicy"]
         given |= {name: is_true(query[name]) for name in ("orphanDependents", UNSAFE_OPTION) if name in query}

@@ -59,7 +59,8 @@ def parse_delete_options(given: Object) -> DeleteOptions:
         detail = "orphanDependents and deletionPropagation cannot be both set"
         causes.append(field.invalid("propagationPolicy", propagation, detail))
     if propagation is not None and propagation not in _FINALIZER_BY_POLICY:
-        causes.append(field.not_supported("propagationPolicy", propagation, sorted(_FINALIZER_BY_POLICY)))
+        supported = ("Foreground", "Background", "Orphan", "nil")
+        causes.append(field.not_supported("propagationPolicy", propagation, supported, keep_order=True))
     if any(value != "All" for value in dry_run or ()):
         causes.append(field.not_supported("dryRun", dry_run, ["All"]))
     is_unsafe = bool(given.get(UNSAFE_OPTION)) and features.enabled("AllowUnsafeMalformedObjectDeletion")

@@ -15,6 +15,7 @@ The revision of a list depends on resourceVersionMatch, the limit, and resourceV
 
 import base64
 import binascii
+import re
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
@@ -34,7 +35,11 @@ from kubus.actors.apiserver.serializer.representation import Representation
 from kubus.actors.apiserver.storage.cache.entry import Entry
 from kubus.actors.apiserver.storage.cache.lookup import read_page
 from kubus.actors.apiserver.storage.cache.resource_cache import ResourceCache
-from kubus.actors.apiserver.storage.cache.selection import Selection, parse_selectors
+from kubus.actors.apiserver.storage.cache.selection import (
+    Selection,
+    build_selection,
+    parse_selector_syntax,
+)
 from kubus.actors.apiserver.verbs.write_requests import invalid_options_error
 from kubus.actors.state.messages import COMPACTED, FUTURE_REVISION, Range
 from kubus.api import errors
@@ -45,6 +50,7 @@ VERSION_MATCH_PARAM = "resourceVersionMatch"
 ANY_REVISION = -1  # in a continue token, means to continue at the latest revision
 NOT_OLDER_THAN = "NotOlderThan"
 TOKEN_VERSION = "kubus/v1"  # continue tokens of another version get 410, as in Kubernetes
+_INVALID_TOKEN_MESSAGE = "invalid continue token: continue key is not valid"
 MAX_LIMIT = 2**31  # upper bound for `limit`; far larger than any list
 DATASTORE_PAGE_SIZE = 500  # keys per datastore request when a selector makes a page need several
 
@@ -79,10 +85,13 @@ async def handle_list(server: Server, call: ApiCall, info: RequestInfo, resource
 def parse_list_options(server: Server, info: RequestInfo, resource: Resource) -> Selection:
     """Validate the options of a list or deletecollection request, and return its selectors. Raises ApiError."""
     query = info.query
+    for name in ("timeoutSeconds", "limit"):  # lists only validate the former, and use the server's request timeout
+        parse_int_param(query.get(name, ""))
+    labels, fields = parse_selector_syntax(query)
     _validate_list_options(
         info, query.get("resourceVersion", ""), query.get(VERSION_MATCH_PARAM, ""), query.get("continue", "")
     )
-    return parse_selectors(resource, query, server.cache.selectable_fields(resource))
+    return build_selection(resource, query, labels, fields, server.cache.selectable_fields(resource))
 
 
 def storage_prefix(resource: Resource, namespace: str) -> bytes:
@@ -93,10 +102,7 @@ def storage_prefix(resource: Resource, namespace: str) -> bytes:
 async def find_page(server: Server, info: RequestInfo, resource: Resource, selection: Selection) -> ListPage:
     """Return the page of objects that a list request selects."""
     query = info.query
-    limit = min(max(parse_int_param("limit", query.get("limit", "")) or 0, 0), MAX_LIMIT)
-    parse_int_param(
-        "timeoutSeconds", query.get("timeoutSeconds", "")
-    )  # validated only; lists use the server's request timeout
+    limit = min(max(parse_int_param(query.get("limit", "")) or 0, 0), MAX_LIMIT)
     version, match = query.get("resourceVersion", ""), query.get("resourceVersionMatch", "")
     token = query.get("continue", "")
     prefix = storage_prefix(resource, info.namespace)
@@ -198,7 +204,7 @@ def _validate_list_options(info: RequestInfo, version: str, match: str, token: s
     if match and token:
         causes.append(forbidden(VERSION_MATCH_PARAM, "resourceVersionMatch is forbidden when continue is provided"))
     if match not in ("", EXACT, NOT_OLDER_THAN):
-        causes.append(not_supported(VERSION_MATCH_PARAM, match, ("", EXACT, NOT_OLDER_THAN)))
+        causes.append(not_supported(VERSION_MATCH_PARAM, match, (EXACT, NOT_OLDER_THAN, ""), keep_order=True))
     if match == EXACT and version == "0":
         causes.append(
             forbidden(VERSION_MATCH_PARAM, 'resourceVersionMatch "exact" is forbidden for resourceVersion "0"')
@@ -217,11 +223,15 @@ def _encode_continue_token(revision: int, key: bytes) -> str:
 
 
 def _decode_continue_token(token: str, prefix: bytes) -> tuple[int, bytes]:
+    if illegal := re.search(r"[^\w=-]|.\Z" if len(token) % 4 == 1 else r"[^\w=-]", token, re.ASCII):
+        raise errors.bad_request(f"{_INVALID_TOKEN_MESSAGE}: illegal base64 data at input byte {illegal.start()}")
     try:
         found = orjson.loads(base64.urlsafe_b64decode(token + "=" * (-len(token) % 4)))
+        if not found.get("v"):
+            raise errors.bad_request(f"{_INVALID_TOKEN_MESSAGE}: server does not recognize this encoded version ")
         version, revision, start = found["v"], found["rv"], found["start"].encode()
     except (binascii.Error, ValueError, KeyError, TypeError, AttributeError):
-        raise errors.bad_request("continue key is not valid: it could not be decoded") from None
+        raise errors.bad_request(f"{_INVALID_TOKEN_MESSAGE}: it could not be decoded") from None
     if version != TOKEN_VERSION:
         raise errors.gone("continue key has an unsupported version; start a new list")
     if (
@@ -229,5 +239,5 @@ def _decode_continue_token(token: str, prefix: bytes) -> tuple[int, bytes]:
         or not (revision == ANY_REVISION or 0 < revision <= MAX_INT64)
         or not start.startswith(prefix)
     ):
-        raise errors.bad_request("continue key is not valid: it belongs to another list")
+        raise errors.bad_request(f"{_INVALID_TOKEN_MESSAGE}: it belongs to another list")
     return revision, start

@@ -13,6 +13,7 @@ from kubus.actors.apiserver.admission.plugins import resource_quota
 from kubus.actors.apiserver.authorization.rules import Attributes
 from kubus.actors.apiserver.flowcontrol.disconnects import hold_unless_client_leaves
 from kubus.actors.apiserver.request.call import ApiCall, ApiResponse
+from kubus.actors.apiserver.request.integers import integer_error_message, parse_int64
 from kubus.actors.apiserver.request.offload import offload_if_large, offload_if_large_or_slow
 from kubus.actors.apiserver.request.request_info import RequestInfo
 from kubus.actors.apiserver.request.server import Server
@@ -107,6 +108,7 @@ async def handle_regular_patch(server: Server, call: ApiCall, info: RequestInfo,
     def build_object(current: Object) -> Object:
         patched, new_warnings = patch(resource, current, call.body, call.content_type, field_validation(call, info))
         warnings[:] = new_warnings
+        call.add_error_warnings(new_warnings)
         check_name(resource, info, patched)
         return patched
 
@@ -273,9 +275,11 @@ def check_preconditions(resource: Resource, obj: Object, entry: Entry, old: Obje
         )
     version = resource_version_of(metadata)
     if version and version != str(entry.revision):
+        if parse_int64(version) is None or not version.isdigit():
+            raise errors.bad_request(integer_error_message("ParseUint", version))
         raise errors.conflict(resource.group_resource, metadata["name"])
     if not version and not resource.strategy.allow_unconditional_update:
         cause = errors.Cause(
             "FieldValueInvalid", "Invalid value: 0: must be specified for an update", "metadata.resourceVersion"
         )
-        raise errors.invalid(resource.kind, metadata["name"], [cause], group=resource.group)
+        raise errors.invalid(resource.plural, metadata["name"], [cause], group=resource.group)

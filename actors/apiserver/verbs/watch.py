@@ -47,7 +47,7 @@ async def handle_watch(server: Server, call: ApiCall, info: RequestInfo, resourc
     initial = _parse_send_initial_events(info)
     version = query.get("resourceVersion", "")
     timeout_s = _watch_timeout_s(query.get("timeoutSeconds", ""))
-    parse_int_param("limit", query.get("limit", ""))  # validated only
+    parse_int_param(query.get("limit", ""))  # validated only
     bookmarks = is_true(query.get("allowWatchBookmarks"))
     if version in ("", "0") or initial:
         await wait_for_version(server, version, resource)
@@ -189,5 +189,5 @@ def _parse_send_initial_events(info: RequestInfo) -> bool | None:
 
 
 def _watch_timeout_s(text: str) -> float:
-    seconds = parse_int_param("timeoutSeconds", text) or 0
+    seconds = parse_int_param(text) or 0
     return float(seconds) if seconds > 0 else MIN_TIMEOUT_S * (1 + environment.random().random())

@@ -139,9 +139,11 @@ async def read_body_as_kind(
 ) -> DecodedBody:
     """Decode the request body as a kind, also accepting its `older` API version. Raises ApiError if it is invalid."""
     body, media = call.body, call.content_type
-    return await offload_if_large(
+    obj, warnings = await offload_if_large(
         len(body), decode_as_kind, group, version, kind, body, media, field_validation(call, info), older
     )
+    call.add_error_warnings(warnings)
+    return obj, warnings
 
 
 async def read_apply_configuration(call: ApiCall, info: RequestInfo, api_version: str, kind: str) -> DecodedBody:

@@ -47,7 +47,7 @@ def test_a_malformed_label_selector_is_refused(text):
         ("a..b/c=d", "prefix part a lowercase RFC 1123 subdomain"),  # a match of characters alone would let it pass
         (f"{'a' * 64}=b", "name part must be no more than 63 bytes"),
         (f"a={'b' * 64}", "must be no more than 63 bytes"),
-        ("a/b/c=d", "a qualified name must consist of"),
+        ("a/b/c=d", "a valid label key must consist of"),
     ],
 )
 def test_keys_and_values_of_a_query_are_those_of_labels(text, why):

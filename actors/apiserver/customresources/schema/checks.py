@@ -20,6 +20,8 @@ ValueCheck = Callable[[Any, str], Cause | None]
 _SCALARS = (str, int, float, bool)
 _STRING_KEYWORDS = ("maxLength", "minLength", "pattern")  # Kubernetes reports only the first of these that fails
 _TYPE_NAMES = {str: "string", bool: "boolean", int: "integer", float: "number", dict: "object", list: "array"}
+_VALUE_FORMATS = {bool: "", dict: "", int: "int64", float: "float64"}
+_NUMBER_FORMATS = ("int32", "int64", "float", "double")
 _INTEGER_RANGES = {"int32": (-(2**31), 2**31 - 1), "int64": (-(2**63), 2**63 - 1)}
 
 
@@ -28,9 +30,12 @@ def type_name(value: Any) -> str:
     return _TYPE_NAMES.get(type(value), "null")
 
 
-def wrong_type_cause(value: Any, wanted: str, path: str) -> Cause:
+def wrong_type_cause(value: Any, wanted: str, path: str, format_name: str = "") -> Cause:
+    """Return a type error. For a schema with a known format, Kubernetes names formats instead of types."""
     found = type_name(value)
-    message = f'Invalid value: "{found}": {path or "<nil>"} in body must be of type {wanted}: "{found}"'
+    if type(value) in _VALUE_FORMATS and (format_name in formats.KNOWN_FORMATS or format_name in _NUMBER_FORMATS):
+        wanted, found = format_name, _VALUE_FORMATS[type(value)]
+    message = f'Invalid value: "{found}": {path} in body must be of type {wanted}: "{found}"'
     return Cause("FieldValueTypeInvalid", message, path or "<nil>")
 
 
@@ -200,9 +205,9 @@ _CHECK_FACTORIES: dict[str, Callable[[dict[str, Any]], ValueCheck]] = {
     "minLength": _compile_min_length,
     "pattern": _compile_pattern_check,
     "format": _compile_format,
-    "enum": _compile_enum,
     "maxItems": lambda schema: _compile_max_count(schema["maxItems"], list),
     "minItems": lambda schema: _compile_min_count(schema["minItems"], list, "items"),
+    "enum": _compile_enum,
     "maxProperties": lambda schema: _compile_max_count(schema["maxProperties"], dict),
     "minProperties": lambda schema: _compile_min_count(schema["minProperties"], dict, "properties"),
 }

@@ -1,6 +1,5 @@
 """Prune and validate the apiVersion, kind and metadata of embedded objects (x-kubernetes-embedded-resource)."""
 
-from kubus.actors.apiserver.customresources.schema.checks import wrong_type_cause
 from kubus.actors.apiserver.resources import schema
 from kubus.actors.apiserver.resources.schema.shapes import DecodeReport, ObjectSchema, TypeMismatchError
 from kubus.actors.apiserver.resources.validation import field
@@ -33,32 +32,33 @@ def prune_metadata(value: Object, prefix: str, unknown: list[str]) -> None:
     unknown += report.unknown
 
 
+def decoding_error(value: Object, prefix: str) -> Cause | None:
+    """Return the error of an embedded object whose apiVersion, kind or metadata has the wrong type."""
+    for name in ("apiVersion", "kind"):
+        if type(value.get(name, "")) is not str:
+            return field.invalid(prefix + name, value[name], "must be a string")
+    try:
+        if value.get("metadata") is not None:
+            object_meta_schema().check_and_normalize(value["metadata"], "", "ObjectMeta", DecodeReport())
+    except TypeMismatchError as error:
+        return field.invalid(prefix + "metadata", value["metadata"], str(error))
+    return None
+
+
 def validate_embedded(value: Object, prefix: str, causes: list[Cause]) -> None:
     """Append errors in the apiVersion, kind and metadata of an embedded object to `causes`."""
-    for name, check in (("apiVersion", _api_version_errors), ("kind", _kind_errors)):
-        given = value.get(name)
-        if given is not None and type(given) is not str:
-            causes.append(wrong_type_cause(given, "string", prefix + name))
-        elif not given:
-            causes.append(field.required(prefix + name))
-        else:
-            causes += field.to_causes(prefix + name, given, check(given))
-    metadata = value.get("metadata") or {}
-    try:
-        object_meta_schema().check_and_normalize(metadata, "metadata", "ObjectMeta.metadata", DecodeReport())
-    except TypeMismatchError as error:
-        causes.append(field.invalid(prefix + "metadata", value["metadata"], str(error)))
+    if cause := decoding_error(value, prefix):
+        causes.append(cause)
         return
-    causes += _validate_object_meta(metadata, f"{prefix}metadata")
+    causes += [field.required(prefix + name) for name in ("apiVersion", "kind") if name not in value]
+    for name, check in (("apiVersion", _api_version_errors), ("kind", names.kind_name)):
+        if (given := value.get(name)) is not None:
+            causes += field.to_causes(prefix + name, given, check(given) if given else ["must not be empty"])
+    causes += _validate_object_meta(value.get("metadata") or {}, f"{prefix}metadata")
 
 
 def _api_version_errors(text: str) -> list[str]:
     return [] if text.count("/") <= 1 else [f"unexpected GroupVersion string: {text}"]
-
-
-def _kind_errors(kind: str) -> list[str]:
-    wrong = names.dns_label_1035(kind.lower())
-    return [f"may have mixed case, but should otherwise match: {','.join(wrong)}"] if wrong else []
 
 
 def _validate_object_meta(metadata: Object, at: str) -> list[Cause]:

@@ -92,9 +92,14 @@ def _check_type(schema: Schema, path: str, causes: list[Cause]) -> None:
         causes.append(field.forbidden(f"{path}.type", "type cannot be set to null, use nullable as an alternative"))
 
 
+def has_unsupported_keywords(causes: list[Cause]) -> bool:
+    """Return whether the errors of `validate_keywords` make Kubernetes skip the rules for structural schemas."""
+    return any(cause.message.endswith((" is not supported", "not an array", "true or undefined")) for cause in causes)
+
+
 def _check_unsupported_keywords(schema: Schema, path: str, causes: list[Cause]) -> None:
     for name in _UNSUPPORTED_KEYWORDS:
-        if schema.get(name) or (name in ("additionalItems", "$ref") and schema.get(name) is not None):
+        if schema.get(name) or (name in ("additionalItems", "dependencies", "$ref") and schema.get(name) is not None):
             causes.append(field.forbidden(f"{path}.{name}", f"{name} is not supported"))
     if isinstance(schema.get("items"), list):
         causes.append(field.forbidden(f"{path}.items", "items must be a schema object and not an array"))
@@ -132,7 +137,7 @@ def _check_list_type(schema: Schema, path: str, causes: list[Cause]) -> None:
     if list_type is None:
         return
     is_list = _require_type(schema, "array", LIST_TYPE, path, causes)
-    causes += field.one_of(f"{path}.{LIST_TYPE}", list_type, LIST_TYPES)
+    causes += field.one_of(f"{path}.{LIST_TYPE}", list_type, LIST_TYPES, keep_order=True)
     items = schema.get("items")
     if list_type == "map":
         _check_map_list(schema, keys, path, causes)
@@ -149,7 +154,7 @@ def _check_set_items(items: Schema, path: str, causes: list[Cause]) -> None:
     if items.get("type") == "array" and items.get(LIST_TYPE, "atomic") != "atomic":
         causes.append(field.invalid(f"{path}.items.{LIST_TYPE}", items[LIST_TYPE], detail))
     if items.get("type") == "object" and items.get(MAP_TYPE) != "atomic":
-        causes.append(field.invalid(f"{path}.items.{MAP_TYPE}", items.get(MAP_TYPE), detail))
+        causes.append(field.invalid(f"{path}.items.{MAP_TYPE}", items.get(LIST_TYPE), detail))
 
 
 def _check_map_list(schema: Schema, keys: list[str], path: str, causes: list[Cause]) -> None:
@@ -179,7 +184,7 @@ def _check_list_map_key(key: str, schema: Schema, items: Schema, path: str, caus
     where, this = f"{path}.items.properties[{key}]", f"this property is in {LIST_KEYS}, so it"
     if schema.get("type") in ("array", "object"):
         detail = f"must be a scalar type if parent array's {LIST_TYPE} is map"
-        causes.append(field.invalid(f"{where}.type", schema["type"], detail))
+        causes.append(field.invalid(f"{where}.type", items["type"], detail))
     if key not in (items.get("required") or ()) and schema.get("default") is None:
         causes.append(field.required(f"{where}.default", f"{this} must have a default or be a required property"))
     if schema.get("nullable"):

@@ -3,6 +3,7 @@
 These checks run once, when a CRD is written. `rules` evaluates the rules on objects.
 """
 
+from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
@@ -17,41 +18,55 @@ from kubus.actors.apiserver.customresources.schema.rules import (
     RuleEvaluation,
     compile_schema_rules,
 )
-from kubus.actors.apiserver.customresources.schema.structural_schema import UNSET, StructuralSchema
+from kubus.actors.apiserver.customresources.schema.structural_schema import MAX_CAUSES, UNSET, StructuralSchema
 from kubus.actors.apiserver.resources.validation import field as causes_
+from kubus.actors.apiserver.resources.validation import go_structs
 from kubus.api.errors import Cause
 from kubus.cel import declared, literal_checks, tree, typecheck
 from kubus.cel.cost import cost
 from kubus.cel.cost.ranges import MAX
 from kubus.cel.declared import MAX_REQUEST_BYTES, Declared
+from kubus.cel.environment import Environment
 from kubus.cel.errors import CompileError
 
 RULE_COST_LIMIT = 10_000_000  # upstream limit on the estimated cost of one rule over all values that it may run on
 SCHEMA_COST_LIMIT = 100_000_000  # limit on the total estimated cost of a schema's rules
 REASONS = ("FieldValueInvalid", "FieldValueForbidden", "FieldValueRequired", "FieldValueDuplicate")
 
+_MAX_REPORTED_COSTS = 4  # Kubernetes names only the most expensive rules
 _REPORTED_COST_FRACTION = 100  # if the schema limit is exceeded, report each rule that uses over 1/100 of it
 
 
 @dataclass(slots=True)
 class _RuleErrorsAndCosts:
+    field_errors: list[Cause]
     causes: list[Cause] = field(default_factory=list)
     costs: list[tuple[str, int]] = field(default_factory=list)
 
 
 def validate_rules(schema: StructuralSchema, path: str) -> list[Cause]:
     """Validate the CEL rules of the schema at the field path `path`."""
-    found = _RuleErrorsAndCosts()
+    found = _RuleErrorsAndCosts(validate_rule_fields(schema.source, path)[:MAX_CAUSES])
     _validate_rules_recursively(schema, path, 1, "", found)
     total = min(MAX, sum(one for _, one in found.costs))
     if total > SCHEMA_COST_LIMIT:
-        for where, one in found.costs:
+        for where, one in sorted(found.costs, key=lambda entry: -entry[1])[:_MAX_REPORTED_COSTS]:
             if one > SCHEMA_COST_LIMIT // _REPORTED_COST_FRACTION:
-                detail = "contributed to estimated rule & messageExpression cost total exceeding cost limit for entire "
+                detail = "contributed to estimated rule cost total exceeding cost limit for entire "
                 found.causes.append(causes_.forbidden(where, detail + "OpenAPIv3 schema"))
-        name = "x-kubernetes-validations estimated rule & messageExpression cost total for entire OpenAPIv3 schema"
+        name = "x-kubernetes-validations estimated rule cost total for entire OpenAPIv3 schema"
         found.causes.append(causes_.forbidden(path, _over_budget_message(name, total, SCHEMA_COST_LIMIT)))
-    return found.causes
+    return found.field_errors + found.causes
+
+
+def validate_rule_fields(schema: Mapping[str, Any], path: str, depth: int = 0) -> list[Cause]:
+    """Validate the parts of a schema's rules that need no compilation. The schema does not have to be structural."""
+    causes: list[Cause] = []
+    for inner, where in structural.child_schemas(dict(schema), path) if depth < structural.MAX_NESTING else ():
+        causes += validate_rule_fields(inner, where, depth + 1)
+    for i, rule in enumerate(schema.get(structural.VALIDATIONS_KEYWORD) or ()):
+        _check_rule_fields(rule, f"{path}.{structural.VALIDATIONS_KEYWORD}[{i}]", schema, causes)
+    return causes
 
 
 def validate_defaults_against_rules(schema: StructuralSchema, path: str) -> list[Cause]:
@@ -73,14 +88,10 @@ def _validate_rules_recursively(
     """Validate the rules of a schema and of its nested schemas.
 
     `times` is the maximum number of values that the schema applies to, or None if only the request size limits it.
-    `uncorrelatable` is the path of an enclosing list or atomic map in which old values cannot be matched to new ones.
+    `uncorrelatable` is the path of an enclosing list in which old values cannot be matched to new ones.
     """
-    rules = schema.source.get(structural.VALIDATIONS_KEYWORD) or ()
-    if rules:
-        _check_schema_rules(schema, list(rules), path, times, uncorrelatable, found)
-    lost = uncorrelatable or (path if schema.map_type == "atomic" else "")
     for name, inner in schema.properties.items():
-        _validate_rules_recursively(inner, f"{path}.properties[{name}]", times, lost, found)
+        _validate_rules_recursively(inner, f"{path}.properties[{name}]", times, uncorrelatable, found)
     if isinstance(schema.additional, StructuralSchema):
         within = _multiply_cardinality(times, schema.source.get("maxProperties"))
         _validate_rules_recursively(schema.additional, f"{path}.additionalProperties", within, uncorrelatable, found)
@@ -89,6 +100,8 @@ def _validate_rules_recursively(
         _validate_rules_recursively(
             schema.items, f"{path}.items", _multiply_cardinality(times, schema.source.get("maxItems")), lost, found
         )
+    if rules := schema.source.get(structural.VALIDATIONS_KEYWORD):
+        _check_schema_rules(schema, rules, path, times, uncorrelatable, found)
 
 
 def _multiply_cardinality(times: int | None, most: int | None) -> int | None:
@@ -103,28 +116,32 @@ def _check_schema_rules(
     uncorrelatable: str,
     found: _RuleErrorsAndCosts,
 ) -> None:
+    if any(error.field.startswith(f"{path}.") for error in found.field_errors):
+        return  # Kubernetes does not compile the rules of a schema that has other errors
     own = cel_type_for_schema(schema)
     if own.kind == declared.DYN and not schema.source.get(structural.INT_OR_STRING):
-        where = f"{path}.type"
-        found.causes.append(causes_.required(where, "must not be empty for x-kubernetes-validations"))
+        detail = (
+            "internal error: failed to construct type information for x-kubernetes-validations rules: "
+            "unable to convert structural schema to CEL declarations"
+        )
+        found.causes.append(causes_.internal(f"{path}.{structural.VALIDATIONS_KEYWORD}", detail))
         return
     if times is None:
         times = MAX_REQUEST_BYTES // (own.smallest_bytes + 1)
     for i, rule in enumerate(rules):
         where = f"{path}.{structural.VALIDATIONS_KEYWORD}[{i}]"
-        _check_rule_fields(rule, where, schema, found.causes)
         _check_rule(rule, where, own, times, uncorrelatable, found)
 
 
-def _check_rule_fields(rule: dict[str, Any], where: str, schema: StructuralSchema, causes: list[Cause]) -> None:
+def _check_rule_fields(rule: dict[str, Any], where: str, schema: Mapping[str, Any], causes: list[Cause]) -> None:
     message = rule.get("message", "")
     if not (rule.get("rule") or "").strip():
         causes.append(causes_.required(f"{where}.rule", "rule is not specified"))
     if message and not message.strip():
-        detail = "message must be non-empty if specified"
+        detail = "must be non-empty if specified"
         causes.append(causes_.invalid(f"{where}.message", message, detail))
     elif _has_newlines(message.strip()):
-        causes.append(causes_.invalid(f"{where}.message", message, "message must not contain line breaks"))
+        causes.append(causes_.invalid(f"{where}.message", message, "must not contain line breaks"))
     elif _has_newlines((rule.get("rule") or "").strip()) and not message:
         detail = "message must be specified if rule contains line breaks"
         causes.append(causes_.required(f"{where}.message", detail))
@@ -133,27 +150,25 @@ def _check_rule_fields(rule: dict[str, Any], where: str, schema: StructuralSchem
         causes.append(causes_.required(f"{where}.messageExpression", detail))
     if "reason" in rule:
         causes += causes_.one_of(f"{where}.reason", rule["reason"], REASONS)
-    if path := rule.get("fieldPath"):
-        causes += _validate_field_path(path, f"{where}.fieldPath", schema)
+    if (path := rule.get("fieldPath")) and not _is_field_of_schema(path, schema):
+        causes.append(causes_.invalid(f"{where}.fieldPath", path, "must be a valid path"))
 
 
 def _has_newlines(text: str) -> bool:
     return "\n" in text or "\r" in text
 
 
-def _validate_field_path(path: str, where: str, schema: StructuralSchema) -> list[Cause]:
-    """Validate that a rule's fieldPath refers to a field of the schema."""
+def _is_field_of_schema(path: str, schema: Mapping[str, Any]) -> bool:
     try:
         steps = parse_simple_path(path)
-    except JsonPathError as error:
-        return [causes_.invalid(where, path, f"fieldPath must be a valid path: {error}")]
+    except JsonPathError:
+        return False
     for step in steps:
-        inner = schema.properties.get(step, schema.additional)
-        if not isinstance(inner, StructuralSchema):
-            detail = f"fieldPath must be a valid path: does not refer to a valid field: {step}"
-            return [causes_.invalid(where, path, detail)]
+        inner = (schema.get("properties") or {}).get(step, schema.get("additionalProperties"))
+        if not isinstance(inner, dict):
+            return False
         schema = inner
-    return []
+    return True
 
 
 def _check_rule(
@@ -166,36 +181,45 @@ def _check_rule(
 ) -> None:
     old = Declared(declared.OPTIONAL, element=own) if rule.get("optionalOldSelf") else own
     env = typecheck.checking_environment({SELF: own, OLD_SELF: old})
-    for name, wanted, word in (("rule", "BOOL", "bool"), ("messageExpression", "STRING", "string")):
+    for name in ("rule", "messageExpression"):
         text = (rule.get(name) or "").strip()
         if not text:
             continue
-        try:
-            program = env.compile(text)
-            serialized = program.serialized()
-        except CompileError as error:
-            found.causes.append(causes_.invalid(f"{where}.{name}", text, f"compilation failed: {error}"))
-            continue
-        dynamic = (SELF, OLD_SELF) if own.kind == declared.DYN else ()
-        if program.result_type() not in (wanted, "DYN") or literal_checks.has_dynamic_result(serialized, dynamic):
-            detail = f"cel expression must evaluate to a {word}"
-            found.causes.append(causes_.invalid(f"{where}.{name}", text, detail))
-            continue
-        if wrong := literal_checks.find_error(text, serialized, dynamic):
-            found.causes.append(causes_.invalid(f"{where}.{name}", text, f"compilation failed: {wrong}"))
-            continue
-        uses_old = OLD_SELF in tree.identifiers(serialized)
+        serialized, error = _compile_expression(env, name, text, own)
+        if error:
+            shown = go_structs.format_struct(rule, "apiextensions_v1.ValidationRule")
+            found.causes.append(causes_.invalid(f"{where}.{name}", shown, error))
+        uses_old = not error and OLD_SELF in tree.identifiers(serialized)
         if name == "rule" and rule.get("optionalOldSelf") is not None and not uses_old:
             detail = "may not be set if oldSelf is not used in rule"
             found.causes.append(causes_.invalid(f"{where}.optionalOldSelf", rule["optionalOldSelf"], detail))
         if name == "rule" and uses_old and uncorrelatable:
             detail = f"oldSelf cannot be used on the uncorrelatable portion of the schema within {uncorrelatable}"
             found.causes.append(causes_.invalid(f"{where}.rule", text, detail))
+        if error:
+            return
         estimated = cost.estimate(serialized, {SELF: own})  # oldSelf has the same sizes
         if name == "rule":
             _check_cost("estimated rule cost", estimated * times, f"{where}.{name}", found)
         else:
             _check_cost("estimated messageExpression cost", estimated, f"{where}.{name}", found)
+
+
+def _compile_expression(env: Environment, name: str, text: str, own: Declared) -> tuple[bytes, str]:
+    """Compile the field `name` of a rule, and return the serialized program or else an error message."""
+    failure = "compilation failed" if name == "rule" else f"{name} compilation failed"
+    try:
+        program = env.compile(text)
+        serialized = program.serialized()
+    except CompileError as error:
+        return b"", f"{failure}: {error}"
+    dynamic = (SELF, OLD_SELF) if own.kind == declared.DYN else ()
+    subject, wanted = ("cel expression", "BOOL") if name == "rule" else (name, "STRING")
+    if program.result_type() not in (wanted, "DYN") or literal_checks.has_dynamic_result(serialized, dynamic):
+        return b"", f"{subject} must evaluate to a {wanted.lower()}"
+    if wrong := literal_checks.find_error(text, serialized, dynamic):
+        return b"", f"{failure}: {wrong}"
+    return serialized, ""
 
 
 def _check_cost(name: str, total: int, where: str, found: _RuleErrorsAndCosts) -> None:

@@ -15,6 +15,7 @@ from kubus.actors.apiserver.customresources.schema import structural
 from kubus.actors.apiserver.customresources.schema.declare import ValueConverter, make_json_to_cel_converter
 from kubus.actors.apiserver.customresources.schema.structural_schema import UNSET, StructuralSchema, json_equal
 from kubus.actors.apiserver.resources.validation import field
+from kubus.api import features
 from kubus.api.errors import Cause
 from kubus.api.meta import Object
 from kubus.cel import environment, tree
@@ -78,7 +79,7 @@ class SchemaRules:
     def __init__(self, schema: StructuralSchema, rules: tuple[Rule, ...]) -> None:
         self.schema = schema
         self.rules = rules
-        self.kind = schema.wanted if schema.types else ""
+        self.kind = schema.source.get("type", "")
         self._convert: ValueConverter | None = make_json_to_cel_converter(schema) if rules else None
         self.fields = {
             name: one for name, inner in schema.properties.items() if (one := compile_schema_rules(inner)) is not None
@@ -118,7 +119,7 @@ class SchemaRules:
                 self.items.evaluate_rules(part, f"{path}[{i}]", past, run, is_same)
 
     def _evaluate_child_rules(self, value: Object, path: str, old: Any, run: "RuleEvaluation", is_same: bool) -> None:
-        before = old if type(old) is dict and self.schema.map_type != "atomic" else {}
+        before = old if type(old) is dict else {}
         prefix = path + "." if path else ""
         for name, part in value.items():
             inner = self.fields.get(name)
@@ -194,7 +195,7 @@ class RuleEvaluation:
                 field.invalid(where, subject.kind, f"{detail}: {field.format_value(rule.message_source)}")
             )
             return
-        self.causes.append(_failure_cause(rule, where, subject.value, message))
+        self.causes.append(_failure_cause(rule, where, subject, message))
 
     def _failure_message(self, rule: Rule, variables: Object) -> str:
         """Return a failed rule's message, from messageExpression if possible. Raises OutOfBudget, CostExceeded."""
@@ -228,11 +229,13 @@ def _join_path(path: str, more: str) -> str:
     return more.removeprefix(".") if path == "<nil>" else path + (more if more.startswith("[") else "." + more[1:])
 
 
-def _failure_cause(rule: Rule, path: str, value: Any, detail: str) -> Cause:
+def _failure_cause(rule: Rule, path: str, subject: ValidatedField, detail: str) -> Cause:
+    shows_value = features.enabled("RuleErrorsShowValues")
+    value = subject.value if shows_value else subject.kind
     make = _REASONS.get(rule.reason)
     if make is not None:
         return make(path, value, detail)
-    if type(value) in (dict, list) or rule.message_program is not None:
+    if shows_value and (type(value) in (dict, list) or rule.message_program is not None):
         return Cause("FieldValueInvalid", f"Invalid value: {detail}", path)
     return field.invalid(path, value, detail)
 

@@ -13,9 +13,9 @@ from typing import TYPE_CHECKING, Any
 import orjson
 
 from kubus.actors.apiserver.customresources.schema import structural
-from kubus.actors.apiserver.customresources.schema.embedded import object_meta_schema
+from kubus.actors.apiserver.customresources.schema.embedded import decoding_error, object_meta_schema
 from kubus.actors.apiserver.customresources.schema.structural_schema import StructuralSchema
-from kubus.actors.apiserver.resources.schema.shapes import DecodeReport, Field
+from kubus.actors.apiserver.resources.schema.shapes import DecodeReport, Field, TypeMismatchError
 
 if TYPE_CHECKING:
     from kubus.actors.apiserver.customresources.schema.rules import SchemaRules
@@ -90,6 +90,9 @@ class CustomResourceSchema:
                 metadata, "metadata", "ObjectMeta.metadata", report
             )
         self.schema.prune(value, "", report.unknown)
+        for schema, part, at in () if report.keeps_empty else self.schema.parts_with_extensions(value, ""):
+            if schema.embedded and type(part) is dict and (cause := decoding_error(part, f"{at}.")):
+                raise TypeMismatchError(f"{cause.field}: {cause.message}")
         # Earlier releases stored untyped objects in full, so they are pruned only from new objects.
         if not report.keeps_empty and value.get("metadata", {}).keys().isdisjoint(("uid", "resourceVersion")):
             for where, untyped in self.objects_without_schema(value).items():

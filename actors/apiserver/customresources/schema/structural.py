@@ -41,7 +41,7 @@ def validate_structural(schema: Schema, path: str) -> list[Cause]:
     """Return all violations of the structural schema rules."""
     causes: list[Cause] = []
     _check_structure(schema, path, _ROOT, causes, 0)
-    return causes
+    return sorted(causes, key=lambda cause: f"{cause.field}: {cause.message}")
 
 
 def child_schemas(schema: Schema, path: str) -> Iterator[tuple[Schema, str]]:
@@ -63,11 +63,11 @@ def logical_subschemas(schema: Schema, path: str) -> Iterator[tuple[Schema, str]
         yield schema["not"], f"{path}.not"
 
 
-def has_rules(schema: Any) -> bool:
+def has_rules(schema: Any, depth: int = 0) -> bool:
     """Return whether a schema or any nested schema has CEL rules."""
     if schema.get(VALIDATIONS_KEYWORD):
         return True
-    return any(has_rules(inner) for inner, _ in child_schemas(schema, ""))
+    return depth <= MAX_NESTING and any(has_rules(inner, depth + 1) for inner, _ in child_schemas(schema, ""))
 
 
 def _check_depth(path: str, causes: list[Cause], depth: int) -> bool:

@@ -8,6 +8,7 @@ Updates use validation ratcheting (KEP-4008): unchanged values are not validated
 by property name, map key, or the keys of a list of type map. Items of other lists have no old value.
 """
 
+from collections import Counter
 from collections.abc import Callable, Iterator, Mapping
 from itertools import chain, takewhile
 from typing import Any
@@ -61,8 +62,8 @@ class StructuralSchema:
 
     __slots__ = (
         "additional", "checks", "default_bytes", "defaulted", "embedded", "fits", "is_closed", "items", "junctions",
-        "list_keys", "list_type", "map_type", "nullable", "preserve", "properties", "required", "root", "source",
-        "types", "wanted",
+        "list_keys", "list_type", "nullable", "preserve", "properties", "required", "root", "source",
+        "types", "wanted", "has_extensions",
     )  # fmt: skip
 
     def __init__(self, source: Mapping[str, Any], inside: bool = False, root: bool = False) -> None:
@@ -79,7 +80,6 @@ class StructuralSchema:
         self.required: tuple[str, ...] = tuple(source.get("required") or ())
         self.list_type: str = source.get(structural.LIST_TYPE) or "atomic"
         self.list_keys: tuple[str, ...] = tuple(source.get(structural.LIST_KEYS) or ())
-        self.map_type: str = source.get(structural.MAP_TYPE) or "granular"
         self.default_bytes = orjson.dumps(source["default"]) if "default" in source else b""
         self.properties = {
             name: StructuralSchema(one, inside) for name, one in (source.get("properties") or {}).items()
@@ -90,6 +90,12 @@ class StructuralSchema:
         )
         self.is_closed = extra is False  # other properties are errors, instead of being pruned
         self.items = StructuralSchema(items, inside) if isinstance(items, dict) else None
+        children = (*self.properties.values(), self.additional, self.items)
+        self.has_extensions: bool = (
+            self.embedded
+            or self.list_type != "atomic"
+            or any(isinstance(child, StructuralSchema) and child.has_extensions for child in children)
+        )
         self.checks = compile_value_checks(dict(source))
         has_junctors = source.get("not") is not None or any(map(source.get, structural.JUNCTORS))
         self.junctions = _LogicalSubschemas(source) if has_junctors else None
@@ -109,62 +115,89 @@ class StructuralSchema:
 
     def validate(self, value: Any, path: str, causes: list[Cause], old: Any = UNSET) -> None:
         """Append the validation errors of a value to `causes`. Parts that equal `old` are skipped."""
+        self.validate_constraints(value, path, causes, old)
+        self.validate_extensions(value, path, causes, old)
+
+    def validate_extensions(self, value: Any, path: str, causes: list[Cause], old: Any) -> None:
+        """Append the errors of embedded resources, and then those of list types."""
+        parts = list(self.parts_with_extensions(value, path, old))
+        for schema, part, at in parts:
+            if schema.embedded and type(part) is dict and len(causes) <= MAX_CAUSES:
+                validate_embedded(part, f"{at}." if at else "", causes)
+        for schema, part, at in parts:
+            if type(part) is list and schema.list_type != "atomic" and len(causes) <= MAX_CAUSES:
+                schema._validate_unique_items(part, at, causes)
+
+    def parts_with_extensions(
+        self, value: Any, path: str, old: Any = UNSET
+    ) -> Iterator[tuple["StructuralSchema", Any, str]]:
+        """Yield the schema, value and path of each changed embedded resource, set and list of type map."""
+        if not self.has_extensions or (old is not UNSET and json_equal(value, old)):
+            return
+        if self.embedded or self.list_type != "atomic":
+            yield self, value, path
+        if type(value) is dict:
+            before = old if type(old) is dict else {}
+            for name, part in value.items():
+                if isinstance(schema := self.properties.get(name, self.additional), StructuralSchema):
+                    at = f"{path}[{name}]" if schema is self.additional else f"{path}.{name}" if path else name
+                    yield from schema.parts_with_extensions(part, at, before.get(name, UNSET))
+        elif type(value) is list and self.items is not None:
+            for i, (part, past) in enumerate(self._items_with_old_values(value, old)):
+                yield from self.items.parts_with_extensions(part, f"{path}[{i}]", past)
+
+    def validate_constraints(self, value: Any, path: str, causes: list[Cause], old: Any = UNSET) -> None:
+        """Append the errors of the OpenAPI keywords, in the order in which Kubernetes checks them."""
         if len(causes) > MAX_CAUSES or (old is not UNSET and json_equal(value, old)):
             return
         if value is None:
             if not self.nullable and self.types:
                 causes.append(wrong_type_cause(value, self.wanted, path))
-            elif self.source.get("enum"):
+            if self.source.get("enum"):
                 causes += [cause for check in self.checks if (cause := check(value, path))]
             return
         if not self.has_type(value):
-            causes.append(wrong_type_cause(value, self.wanted, path))
-            return
+            causes.append(wrong_type_cause(value, self.wanted, path, self.source.get("format", "")))
+        if self.junctions is not None:
+            self.junctions.validate(value, path, causes)
+        if type(value) is list and self.items is not None:
+            for i, (part, past) in enumerate(self._items_with_old_values(value, old)):
+                self.items.validate_constraints(part, f"{path}[{i}]", causes, past)
         for check in self.checks:
             if cause := check(value, path):
                 causes.append(cause)
-        if self.junctions is not None:
-            self.junctions.validate(value, path, causes)
         if type(value) is dict:
             self._validate_object(value, path, causes, old)
-        elif type(value) is list:
-            self._validate_list(value, path, causes, old)
 
     def _validate_object(self, value: dict[str, Any], path: str, causes: list[Cause], old: Any) -> None:
         prefix = path + "." if path else ""
-        for name in self.required:
-            if name not in value:
-                causes.append(field.required(prefix + name))
-        if self.embedded:
-            validate_embedded(value, prefix, causes)
         before = old if type(old) is dict else {}
         for name, part in value.items():
             schema = self.properties.get(name, self.additional)
             if isinstance(schema, StructuralSchema):
-                schema.validate(part, prefix + name, causes, before.get(name, UNSET))
+                schema.validate_constraints(part, prefix + name, causes, before.get(name, UNSET))
             elif self.is_closed:
                 causes.append(field.invalid(path, name, f"{prefix}{name} in body is a forbidden property"))
+        causes += [field.required(prefix + name) for name in self.required if name not in value]
 
-    def _validate_list(self, value: list[Any], path: str, causes: list[Cause], old: Any) -> None:
-        if self.list_type != "atomic":
-            self._validate_unique_items(value, path, causes)
-        if self.items is None:
-            return
+    def _items_with_old_values(self, value: list[Any], old: Any) -> Iterator[tuple[Any, Any]]:
         before = self.index_by_list_map_key(old) if self.list_type == "map" and type(old) is list else {}
-        for i, part in enumerate(value):
-            past = before.get(self.list_map_key(part), UNSET) if before else UNSET
-            self.items.validate(part, f"{path}[{i}]", causes, past)
+        return ((part, before.get(self.list_map_key(part), UNSET) if before else UNSET) for part in value)
 
     def _validate_unique_items(self, value: list[Any], path: str, causes: list[Cause]) -> None:
-        seen: set[Any] = set()
+        for i, part in enumerate(value) if self.list_type == "map" else ():
+            if part is not None and type(part) is not dict:
+                causes.append(field.invalid(f"{path}[{i}]", part, "must be an object for an array of list-type map"))
+                return
+        seen: Counter[Any] = Counter()
         for i, part in enumerate(value):
             identity = self.list_item_uniqueness_key(part)
-            if identity in seen:
+            if seen[identity] == 1:  # only the first duplicate is reported
                 shown = part
                 if self.list_type == "map" and type(part) is dict:
-                    shown = {key: part.get(key) for key in self.list_keys}
+                    shown = {key: part[key] for key in self.list_keys if key in part}
                 causes.append(field.duplicate(f"{path}[{i}]", shown))
-            seen.add(identity)
+            seen[identity] += 1
 
     def list_item_uniqueness_key(self, part: Any) -> Any:
         """Return the key that must be unique among the items of a list of type set or map."""
@@ -193,6 +226,10 @@ class StructuralSchema:
         elif type(value) is list and self.items is not None:
             for i, part in enumerate(value):
                 self.items.prune(part, f"{path}[{i}]", unknown, keeps)
+        elif type(value) is list and self.types and not keeps:  # the wrong type, which validation reports
+            for where, untyped in _nonempty_objects(value, path):
+                unknown += [f"{where}.{name}" for name in untyped]
+                untyped.clear()
 
     def _prune_object(self, value: dict[str, Any], path: str, unknown: list[str], keeps: bool) -> None:
         prefix = path + "." if path else ""
@@ -375,7 +412,7 @@ class _LogicalSubschemas:
 
 def _errors_of(schema: StructuralSchema, value: Any, path: str) -> list[Cause]:
     causes: list[Cause] = []
-    schema.validate(value, path, causes)
+    schema.validate_constraints(value, path, causes)
     return causes
 
 

@@ -15,6 +15,7 @@ from kubus.actors.apiserver.resources.apply.request import APPLY_MEDIA_TYPE as A
 from kubus.actors.apiserver.resources.patch import json_patch, strategic
 from kubus.actors.apiserver.resources.resource import Resource
 from kubus.actors.apiserver.resources.schema.shapes import ObjectSchema, TypeMismatchError
+from kubus.actors.apiserver.resources.validation import field
 from kubus.actors.apiserver.serializer import body as bodies
 from kubus.actors.apiserver.serializer import decode
 from kubus.api import errors
@@ -80,7 +81,7 @@ def apply_patch_for_kind(
             _copy_without_managed_fields(current), _require_json_object({} if data is None else data), shape
         )
         patched["kind"], patched["apiVersion"] = kind, api_version  # a patch cannot change these
-    return _decode_patched_object(patched, api_version, kind, field_validation, problems, media == JSON_PATCH)
+    return _decode_patched_object(patched, api_version, kind, field_validation, problems, media, patch)
 
 
 def _copy_without_managed_fields(obj: dict[str, Any]) -> dict[str, Any]:
@@ -132,7 +133,7 @@ def _apply_strategic_patch(current: dict[str, Any], patch: dict[str, Any], shape
     try:
         return strategic.strategic_merge(current, patch, shape)
     except strategic.PatchMergeError as error:
-        raise _unprocessable_error(str(error)) from error
+        raise ApiError(422, "Invalid", str(error)) from error
     except strategic.InvalidPatchError as error:
         raise errors.bad_request(str(error)) from error
 
@@ -163,32 +164,30 @@ def _apply_json_patch(current: dict[str, Any], operations: list[dict[str, Any] |
     try:
         return json_patch.apply_json_patch(current, [operation or {} for operation in operations])
     except json_patch.JsonPatchError as error:
-        raise _unprocessable_error(str(error)) from error
-
-
-def _unprocessable_error(why: str) -> ApiError:
-    return ApiError(422, "Invalid", f"the server rejected our request due to an error in our request: {why}")
+        raise ApiError(422, "Invalid", "the server rejected our request due to an error in our request", {}) from error
 
 
 def _decode_patched_object(
-    patched: Any, api_version: str, kind: str, field_validation: str, problems: list[str], may_be_deeper: bool
+    patched: Any, api_version: str, kind: str, field_validation: str, problems: list[str], media: str, patch: bytes
 ) -> tuple[dict[str, Any], list[str]]:
-    """Decode a patch result and return (object, warnings). Raises ApiError (Invalid) if it does not match the kind.
-
-    `may_be_deeper` is false for a merge, whose result nests no deeper than the object or the patch.
-    """
+    """Decode a patch result and return (object, warnings). Raises ApiError (Invalid) if it does not match the kind."""
     try:
         if type(patched) is not dict:
             raise TypeMismatchError(f"the patch result is not a {kind} object")
         if "apiVersion" not in patched:
             raise errors.bad_request("the patch removes the apiVersion of the object, which must be kept")
-        found = patched["apiVersion"], patched.setdefault("kind", kind)
+        if patched.get("kind") in (None, ""):
+            patched["kind"] = kind
+        found = patched["apiVersion"], patched["kind"]
         if found != (api_version, kind):
             raise TypeMismatchError(decode.kind_mismatch_message(str(found[0]), str(found[1]), kind))
-        if may_be_deeper:
+        if media == JSON_PATCH:  # the result of a merge nests no deeper than the object or the patch
             bodies.check_depth(patched)
         return decode.normalize_or_raise_mismatch(patched, api_version, kind, field_validation, problems)
     except (TypeMismatchError, bodies.MalformedBodyError) as error:
-        shown = orjson.dumps(orjson.dumps(patched).decode()).decode()
+        if media == STRATEGIC_PATCH:
+            shown = field.go_quote(field.format_truncated(field.go_format, _parse_patch(patch, False)[0]))
+        else:
+            shown = orjson.dumps(orjson.dumps(patched, option=orjson.OPT_SORT_KEYS).decode()).decode()
         cause = Cause("FieldValueInvalid", f"Invalid value: {shown}: {error}", "patch")
         raise errors.invalid("", "", [cause]) from error

@@ -17,6 +17,7 @@ PATCH_DIRECTIVE = "$patch"
 RETAIN_KEYS = "$retainKeys"
 DELETE_FROM_LIST_PREFIX = "$deleteFromPrimitiveList/"
 SET_ELEMENT_ORDER_PREFIX = "$setElementOrder/"
+_RETAIN_KEYS_MESSAGE = "invalid patch format of retainKeys"
 
 
 class InvalidPatchError(ValueError):
@@ -77,10 +78,10 @@ def _apply_retain_keys(original: dict[str, Any], patch: dict[str, Any]) -> None:
         return
     retained = patch.pop(RETAIN_KEYS)
     if type(retained) is not list or not all(type(key) is str for key in retained):
-        raise InvalidPatchError("$retainKeys must be a list of keys")
+        raise InvalidPatchError(_RETAIN_KEYS_MESSAGE)
     retained = set(retained)
-    if missing := [k for k in patch if k not in retained and not k.startswith("$") and patch[k] is not None]:
-        raise InvalidPatchError(f"patch contains keys that are not in its $retainKeys list: {', '.join(missing)}")
+    if any(key not in retained and not key.startswith("$") and patch[key] is not None for key in patch):
+        raise InvalidPatchError(_RETAIN_KEYS_MESSAGE)
     for key in [key for key in original if key not in retained]:
         del original[key]
 
@@ -139,6 +140,8 @@ def _apply_list_directives(original: list[dict], patch: list[dict], key: str) ->
             replace = True  # the items without a directive replace the whole list
         elif PATCH_DIRECTIVE not in item:
             changes.append(item)
+        elif directive == "merge":
+            raise PatchMergeError("merging lists cannot yet be specified in the patch")
         else:
             raise _unknown_directive_error(directive, item)
     if replace:

@@ -27,6 +27,8 @@ _GO_JSON_TYPE_NAMES: dict[type, str] = {
 _match_time = re.compile(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\dZ").fullmatch
 _match_microtime = re.compile(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{6}Z").fullmatch
 _RFC3339 = re.compile(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?(Z|[+-]\d\d:\d\d)").fullmatch
+_TIME_LAYOUT, _MICROTIME_LAYOUT = "2006-01-02T15:04:05Z07:00", "2006-01-02T15:04:05.000000Z07:00"
+_LAYOUT_ELEMENT_PATTERNS = {"2006": r"\d{4}", ".000000": r"\.\d{6}", "Z07:00": r"Z|[+-]\d\d:\d\d"}
 _ZERO_TIME = datetime.min.replace(tzinfo=UTC)  # Go serializes it as null
 
 
@@ -49,7 +51,7 @@ class ScalarTypeError(ValueError):
 def scalar_type_error(value: Any, go_type: str) -> ScalarTypeError:
     """Return the error for a value that cannot be decoded into the Go type `go_type`."""
     kind = _GO_JSON_TYPE_NAMES.get(type(value), "null")
-    if kind == "number" and go_type not in ("string", "bool") and not go_type.startswith(("[", "map", "v1.")):
+    if kind == "number" and go_type not in ("string", "bool") and not go_type.startswith(("[", "map", "v")):
         return ScalarTypeError(f"number {value}", go_type)
     return ScalarTypeError(kind, go_type)
 
@@ -113,7 +115,7 @@ def _is_int_or_string(value: Any) -> bool:
 
 def _normalize_int_or_string(value: Any) -> Any:
     if not _is_int_or_string(value):
-        raise scalar_type_error(value, "intstr.IntOrString" if type(value) is not int else "int32")
+        raise scalar_type_error(value, "int32")
     return value
 
 
@@ -149,21 +151,31 @@ def _is_canonical_quantity(value: Any) -> bool:
 
 
 def _normalize_quantity(value: Any) -> str:
-    if type(value) not in (str, int, float):
-        raise scalar_type_error(value, "resource.Quantity")
     try:
-        return quantities.canonicalize(value if type(value) is str else repr(value))
+        return quantities.canonicalize(str(value) if type(value) in (str, int, float) else "")
     except quantities.BadQuantity as error:
         raise ScalarTypeError(str(error)) from error
 
 
-def parse_time(value: Any) -> datetime:
+def _time_syntax_error(text: str, layout: str) -> ScalarTypeError:
+    """Return the error that names the first element of a Go time layout that a text does not match."""
+    rest = text
+    for element in re.findall(r"Z07:00|\.?\d+|.", layout):
+        pattern = _LAYOUT_ELEMENT_PATTERNS.get(element, r"\d\d" if element.isdigit() else element)
+        if element == "05" and layout == _TIME_LAYOUT:
+            pattern += r"(\.\d+)?"
+        if (parsed := re.match(pattern, rest)) is None:
+            return ScalarTypeError(f'parsing time "{text}" as "{layout}": cannot parse "{rest}" as "{element}"')
+        rest = rest[parsed.end() :]
+    return ScalarTypeError(f'parsing time "{text}": extra text: "{rest}"')
+
+
+def parse_time(value: Any, layout: str = _TIME_LAYOUT) -> datetime:
     """Parse an RFC 3339 timestamp and convert it to UTC. Raises ScalarTypeError."""
     if type(value) is not str:
-        raise scalar_type_error(value, "v1.Time")
+        raise scalar_type_error(value, "string")
     if not _RFC3339(value):
-        layout = "2006-01-02T15:04:05Z07:00"
-        raise ScalarTypeError(f'parsing time "{value}" as "{layout}": cannot parse "{value}" as "2006"')
+        raise _time_syntax_error(value, layout)
     try:
         return datetime.fromisoformat(value).astimezone(UTC)
     except (ValueError, OverflowError) as error:
@@ -191,11 +203,9 @@ def _is_canonical_microtime(value: Any) -> bool:
 
 
 def _normalize_microtime(value: Any) -> str | None:
-    moment = parse_time(value)
-    if len(fraction := _RFC3339(value)[1] or "") != len(".000000"):  # type: ignore[index]
-        rest = value[len("2006-01-02T15:04:05") :] if len(fraction) < len(".000000") else fraction[7:]
-        layout = "2006-01-02T15:04:05.000000Z07:00"
-        raise ScalarTypeError(f'parsing time "{value}" as "{layout}": cannot parse "{rest}" as ".000000"')
+    moment = parse_time(value, _MICROTIME_LAYOUT)
+    if not re.search(r"\.\d{6}\D", value):
+        raise _time_syntax_error(value, _MICROTIME_LAYOUT)
     return None if moment == _ZERO_TIME else moment.replace(tzinfo=None).isoformat(timespec="microseconds") + "Z"
 
 

@@ -194,7 +194,7 @@ class ObjectSchema:
 
     def check_and_normalize(self, value: Any, path: str, field: str, report: DecodeReport) -> dict:
         if type(value) is not dict:
-            raise TypeMismatchError(scalar_type_error(value, f"v1.{self.go_name}").message_for_field(field))
+            raise TypeMismatchError(scalar_type_error(value, _go_type(self)).message_for_field(field))
         fields, omitted = self.resolve_fields().fields, self.omitted
         names = [self.go_name, *field.split(".")[1:]]
         tries_fast_path = len(names) <= _MAX_FAST_PATH_DEPTH
@@ -284,9 +284,9 @@ class MapSchema:
 
     def check_and_normalize(self, value: Any, path: str, field: str, report: DecodeReport) -> dict:
         if type(value) is not dict:
-            raise TypeMismatchError(
-                scalar_type_error(value, f"map[string]{_go_type(self.value)}").message_for_field(field)
-            )
+            is_resource_list = self.value is SCALAR_SCHEMAS["quantity"]
+            go_type = "v1.ResourceList" if is_resource_list else f"map[string]{_go_type(self.value)}"
+            raise TypeMismatchError(scalar_type_error(value, go_type).message_for_field(field))
         inner = self.value
         return {
             key: inner.value_for_null()
@@ -320,6 +320,8 @@ class SchemaUnion:
     def check_and_normalize(self, value: Any, path: str, field: str, report: DecodeReport) -> Any:
         if type(value) not in (dict, list) and isinstance(self.other, ListSchema):
             return None
+        if type(value) not in (dict, bool) and isinstance(self.other, ScalarSchema):
+            raise TypeMismatchError("boolean or JSON schema expected")
         shape = self.schema if type(value) is dict else self.other
         return shape.check_and_normalize(value, path, field, DecodeReport(keeps_empty=report.keeps_empty))
 
@@ -342,7 +344,7 @@ def _go_type(shape: CompiledSchema) -> str:
     if isinstance(shape, ScalarSchema):
         return {"bytes": "[]uint8", "any": "interface {}"}.get(shape.leaf.name, shape.leaf.name)
     if isinstance(shape, ObjectSchema):
-        return f"v1.{shape.go_name}"
+        return ".".join(shape.name.split(".")[-2:])
     return "[]..." if isinstance(shape, ListSchema) else "map[string]..."
 
 

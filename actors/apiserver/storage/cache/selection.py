@@ -45,14 +45,31 @@ def parse_selectors(resource: Resource, query: Mapping[str, str], source: Fields
 
     Raises ApiError (BadRequest) for an invalid selector or an unsupported field.
     """
+    return build_selection(resource, query, *parse_selector_syntax(query), source)
+
+
+def parse_selector_syntax(
+    query: Mapping[str, str],
+) -> tuple[selectors.Selector, tuple[selectors.FieldRequirement, ...]]:
+    """Return the label selector and the field selector of a query. Raises ApiError (BadRequest)."""
+    try:
+        labels = selectors.parse_label_selector(query.get("labelSelector", ""))
+        return labels, selectors.parse_field_selector(query.get("fieldSelector", ""))
+    except selectors.SelectorError as error:
+        raise errors.bad_request(str(error)) from error
+
+
+def build_selection(
+    resource: Resource,
+    query: Mapping[str, str],
+    labels: selectors.Selector,
+    fields: tuple[selectors.FieldRequirement, ...],
+    source: Fields,
+) -> Selection:
+    """Combine the parsed selectors of a query. Raises ApiError (BadRequest) for an unsupported field."""
     label_text, field_text = query.get("labelSelector", ""), query.get("fieldSelector", "")
     if not label_text and not field_text:
         return MATCH_ALL
-    try:
-        labels = selectors.parse_label_selector(label_text)
-        fields = selectors.parse_field_selector(field_text)
-    except selectors.SelectorError as error:
-        raise errors.bad_request(str(error)) from error
     for required in fields:
         if required.field not in resource.selectable_fields and required.field not in COMMON_FIELDS:
             raise errors.bad_request(_unknown_field_message(resource, required.field))

@@ -8,6 +8,7 @@ from kubus.actors.apiserver.request.request_info import RequestInfo
 from kubus.actors.apiserver.request.server import Server
 from kubus.actors.apiserver.resources.resource import Resource
 from kubus.actors.apiserver.resources.schema import fill_zero_values
+from kubus.actors.apiserver.resources.validation import field
 from kubus.actors.apiserver.storage.cache.entry import Entry
 from kubus.actors.apiserver.storage.store import Write
 from kubus.actors.apiserver.verbs.create import check_namespace
@@ -52,12 +53,12 @@ def _validate_binding(binding: Object, name: str, metadata: Object) -> None:
     if metadata.get("name", "") != name:
         raise errors.bad_request("name in URL does not match name in Binding object")
     if target.get("kind") not in (None, "", "Node"):
-        message = f'Unsupported value: "{target["kind"]}": supported values: "Node"'
-        causes.append(Cause("FieldValueNotSupported", message, "target.kind"))
+        causes.append(field.not_supported("target.kind", target["kind"], ("Node", "<empty>"), keep_order=True))
     if not target.get("name"):
         causes.append(Cause("FieldValueRequired", "Required value", "target.name"))
     if causes:
-        raise errors.invalid("Binding", name, causes)
+        details = errors.invalid("Binding", name, causes).details
+        raise errors.ApiError(422, "Invalid", errors.format_causes(causes), details)
 
 
 def _assign_node(pod: Object, binding: Object, now: str) -> None:

@@ -66,6 +66,9 @@ def _eviction_delete_options(eviction: Object, info: RequestInfo) -> DeleteOptio
         raise errors.invalid(
             "Eviction", info.name, [field.invalid(f"deleteOptions.{UNSAFE_OPTION}", True, detail)], group="policy"
         )
+    if is_dry_run(info) and given.get("dryRun") not in (None, ["All"]):
+        in_body = field.format_truncated(field.go_format, given["dryRun"])
+        raise errors.bad_request(f"Non-matching dry-run options in request and content: [All] and {in_body}")
     options = parse_delete_options(given)
     return replace(options, dry_run=True) if is_dry_run(info) else options
 

@@ -117,7 +117,7 @@ def _validate_timestamp_param(text: str) -> str:
 
 
 def _parse_int_param(query: dict[str, str], name: str, least: int) -> int | None:
-    number = parse_int_param(name, query.get(name, ""))
+    number = parse_int_param(query.get(name, ""))
     if number is not None and number < least:
         raise _invalid_option_error(
             name, f"Invalid value: {number}: must be greater than or equal to {least}", "FieldValueInvalid"

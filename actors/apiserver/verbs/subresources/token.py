@@ -93,7 +93,10 @@ async def _resolve_bound_object(
     has_group = api_version.count("/") == 1 and not api_version.startswith("/")
     plural = None if has_group else BINDABLE_KINDS.get(kind)
     if plural is None:
-        raise errors.bad_request(f"cannot bind token for serviceaccount to object of type {kind}")
+        group_version = api_version if "/" in api_version else f"/{api_version}"
+        raise errors.bad_request(f"cannot bind token to object of type {group_version}, Kind={kind}")
+    if not name:
+        raise errors.bad_request("Name parameter required.")
     resource = server.registry.builtin(plural)
     entry = await server.store.read(resource.key(info.namespace, name))
     if entry is None:
@@ -101,8 +104,8 @@ async def _resolve_bound_object(
     obj = entry.content()
     uid = obj["metadata"]["uid"]
     if reference.get("uid") and reference["uid"] != uid:
-        reason = f"the UID in the bound object reference ({reference['uid']}) does not match the UID in record ({uid})"
-        raise errors.conflict(plural, name, reason)
+        reason = f"the UID in the bound object reference ({reference['uid']}) does not match the UID in record"
+        raise errors.conflict(kind, name, f"{reason}. The object might have been deleted and then recreated")
     if kind != "Pod":
         return {"kind": kind, "name": name, "uid": uid}, None
     spec = obj.get("spec") or {}

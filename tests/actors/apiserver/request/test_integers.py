@@ -19,7 +19,7 @@ def test_non_integer_text_is_rejected(text):
     assert parse_int64(text) is None
     if text:
         with pytest.raises(ApiError, match="must be a 64-bit integer"):
-            parse_int_param("limit", text)
+            parse_int_param(text)
 
 
 @pytest.mark.parametrize(("text", "port"), [("80", 80), ("65535", 65535), ("65536", None), ("0", None), ("+80", None),

@@ -111,7 +111,7 @@ def test_v1_uses_v2_defaults_and_validation():
     strategy.default(obj)
     assert (obj["spec"]["minReplicas"], obj["spec"]["targetCPUUtilizationPercentage"]) == (1, 80)
     obj["spec"]["maxReplicas"] = 0
-    assert [cause.field for cause in strategy.validate(obj)] == ["spec.maxReplicas"]
+    assert [cause.field for cause in strategy.validate(obj)] == ["spec.maxReplicas"] * 2
 
 
 def test_v1_and_v2_have_the_same_table_cells():

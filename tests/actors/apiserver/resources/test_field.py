@@ -14,7 +14,7 @@ def test_a_short_value_is_quoted_whole(value):
     assert format_value(value) == orjson.dumps(value).decode()
 
 
-@pytest.mark.parametrize("value", ["é" * LONG, list(range(LONG)), [[]] * LONG, {"a": {str(i): i for i in range(LONG)}}])
+@pytest.mark.parametrize("value", ["é" * LONG, list(range(LONG)), [[]] * LONG, {f"{i:06}": [i] for i in range(LONG)}])
 def test_long_value_is_truncated(value):
     assert format_value(value) == orjson.dumps(value).decode()[:MAX_VALUE_CHARS] + "..."
 

@@ -178,7 +178,7 @@ class TestUpdates:
         assert "immutable" in refusal("IPAddress", address, spec__parentRef__name="c")["spec.parentRef"]
         network = created("ServiceCIDR", "{metadata: {name: x}, spec: {cidrs: [10.1.1.0/24]}}")
         updated("ServiceCIDR", network, spec__cidrs=["10.1.1.0/24", "2001:db8::/64"])
-        assert "immutable" in refusal("ServiceCIDR", network, spec__cidrs=["10.1.2.0/24"])["spec.cidrs"]
+        assert "immutable" in refusal("ServiceCIDR", network, spec__cidrs=["10.1.2.0/24"])["spec.cidrs[0]"]
 
     def test_a_claim_may_be_bound_and_grow(self):
         old = created("PersistentVolumeClaim", CLAIM)

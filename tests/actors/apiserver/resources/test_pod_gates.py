@@ -50,7 +50,7 @@ def test_gated_pod_placement_can_be_narrowed(before: Object | None, after: Objec
         ({"affinity": {"nodeAffinity": on([SSD], [ZONE])}}, TERMS, "no additions/deletions to non-empty"),
         ({"affinity": None}, TERMS, "no additions/deletions to non-empty"),
         ({"affinity": {"nodeAffinity": on([ZONE])}}, f"{TERMS}[0]", "only additions are allowed"),
-        ({"affinity": {"nodeAffinity": on([SSD]), "podAffinity": WITH_WEB}}, "spec", "changed: spec.affinity"),
+        ({"affinity": {"nodeAffinity": on([SSD]), "podAffinity": WITH_WEB}}, "spec", '+  "PodAffinity": {'),
         ({"nodeSelector": {"disk": "hdd"}}, "spec.nodeSelector", "only additions to spec.nodeSelector are allowed"),
         (
             {"schedulingGates": [{"name": "a/b"}, {"name": "x/y"}]},

@@ -137,7 +137,7 @@ ZERO, UNORDERED, ELSEWHERE = {**CODES, "values": [0]}, {**CODES, "values": [2, 1
             "CronJob",
             cron(manualSelector=True),
             "spec.jobTemplate.spec.manualSelector",
-            'supported values: "false", "nil"',
+            'supported values: "nil", "false"',
         ),
         ("ControllerRevision", {"metadata": {"name": "x"}, "data": [1]}, "data", "data must be a valid JSON object"),
         ("ResourceQuota", quota("X"), "spec.scopes", "unsupported scope"),

@@ -125,7 +125,7 @@ class TestPod:
         assert found["spec"].startswith(
             "Forbidden: pod updates may not change fields other than `spec.containers[*].image`"
         )
-        assert found["spec"].endswith("changed: spec.nodeName")
+        assert '- "NodeName": "",\n+ "NodeName": "n",' in found["spec"]
 
     def test_gates_may_be_lifted(self):
         old = created(
