@@ -11,6 +11,16 @@ MAX_MEMORY_BYTES = 1 << 20  # limit per compiled pattern, far above any handwrit
 CACHED_PATTERNS = 512
 
 
+_GO_MESSAGES = {  # by RE2's message
+    "invalid perl operator": "invalid or unsupported Perl syntax",
+    "invalid repetition size": "invalid repeat count",
+    "bad repetition operator": "invalid nested repetition operator",
+    "missing )": "missing closing )",
+    "missing ]": "missing closing ]",
+    "no argument for repetition operator": "missing argument to repetition operator",
+}
+
+
 class BadPattern(ValueError):
     """The regular expression is invalid or too large."""
 
@@ -28,4 +38,6 @@ def compile_pattern(pattern: str) -> Any:
     except re2.error as error:
         reason = error.args[0] if error.args else ""
         text = reason.decode("utf-8", "replace") if isinstance(reason, bytes) else str(reason)
+        problem, _, fragment = text.partition(": ")
+        text = _GO_MESSAGES.get(problem, problem) + (f": `{fragment}`" if fragment else "")
         raise BadPattern(f"error parsing regexp: {text}") from error

@@ -2,6 +2,8 @@
 
 from kubus.cel.values import type_of
 
+INSTANTIATION_FAILURE = "program instantiation failed"  # starts the errors that Go finds when it folds constants
+
 
 class CelError(ValueError):
     """The base class of errors in an expression or its input."""

@@ -12,7 +12,8 @@ from kubus.api import features
 from kubus.api.patterns import BadPattern, compile_pattern
 from kubus.cel import tree
 from kubus.cel.compiler.lexer import tokenize
-from kubus.cel.errors import EvaluationError
+from kubus.cel.compiler.syntax import SourceError, to_compile_error
+from kubus.cel.errors import INSTANTIATION_FAILURE, EvaluationError
 from kubus.cel.evaluation.conversions import CONVERSIONS
 from kubus.cel.library import formatting, times
 from kubus.cel.values import MISSING, Uint
@@ -77,12 +78,22 @@ def _unavailable_function_errors(source: str, parsed: tree.Tree, allowed: Collec
         if namespace not in allowed and (
             name in _EXTENSION_FUNCTIONS.get(namespace, ()) or (has_math and namespace == "math")
         ):
-            yield f"undeclared reference to '{namespace}': Kubernetes does not have {namespace}.{name}() here"
+            yield _undeclared_call_error(source, namespace, name)
     for change, pattern in _LATER_LIBRARIES.items():
         if change not in allowed and not features.enabled(change) and (match := pattern.search(code)):
             yield f"undeclared reference to '{match[match.lastindex or 0]}' (in container '')"
     if any(call.function == "sign" and call.HasField("target") for call in calls):
         yield "found no matching overload for 'sign' as a method; write sign(quantity)"
+
+
+def _undeclared_call_error(source: str, namespace: str, name: str) -> str:
+    """Return the errors for the calls of a library function, at its namespace and at its opening parenthesis."""
+    tokens, errors = [*tokenize(source)], []
+    for i, token in enumerate(tokens):
+        if [part.text for part in tokens[i : i + 4]] == [namespace, ".", name, "("]:
+            for word, at in ((namespace, token), (name, tokens[i + 3])):
+                errors.append(SourceError(at.offset, f"undeclared reference to '{word}' (in container '')"))
+    return str(to_compile_error(source, errors))
 
 
 def _conversion_and_format_errors(parsed: tree.Tree) -> Iterator[str]:
@@ -96,7 +107,7 @@ def _conversion_and_format_errors(parsed: tree.Tree) -> Iterator[str]:
                 if (text := _string_literal_value(call.target)) is not None:
                     formatting.check_format(text, [_FORMAT_SAMPLES.get(kind, MISSING) for kind in kinds])
         except EvaluationError as error:
-            yield str(error)
+            yield str(error) if call.function == "format" else f"{INSTANTIATION_FAILURE}: {error}"
 
 
 def _constant_value(node: Any) -> Any:
@@ -158,21 +169,19 @@ def find_invalid_literal(serialized: bytes) -> str:
         if node.DESCRIPTOR.name != "Call" or node.function not in _LITERAL_PARSERS or not node.args:
             continue
         text = _string_literal_value(node.args[0 if node.HasField("target") else -1])
-        if text is not None and not _is_valid_literal(node.function, text):
-            return f"invalid {node.function} argument"
+        try:
+            if text is None or _LITERAL_PARSERS[node.function](text) is not None:
+                continue
+        except (BadPattern, EvaluationError) as error:
+            if node.function in ("find", "findAll"):
+                return f"{INSTANTIATION_FAILURE}: {error}"
+        return f"invalid {node.function} argument"
     return ""
 
 
 def _string_literal_value(node: Any) -> str | None:
     constant = node.const_expr
     return constant.string_value if constant.WhichOneof("kind") == "string_value" else None
-
-
-def _is_valid_literal(function: str, text: str) -> bool:
-    try:
-        return _LITERAL_PARSERS[function](text) is not None
-    except (BadPattern, EvaluationError):
-        return False
 
 
 # Former names, kept for compatibility.

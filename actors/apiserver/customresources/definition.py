@@ -15,7 +15,7 @@ from kubus.actors.apiserver.resources.kinds.status_strategy import StatusSubreso
 from kubus.actors.apiserver.resources.resource import Resource
 from kubus.actors.apiserver.resources.resource_builders import define_resource
 from kubus.actors.apiserver.resources.validation import field
-from kubus.api import names
+from kubus.api import features, names
 from kubus.api.errors import Cause
 from kubus.api.loop_budget import LoopBudgetExceededError, has_loop_budget
 from kubus.api.meta import Object
@@ -25,6 +25,7 @@ GROUP_VERSION = f"{GROUP}/v1"
 CLEANUP_FINALIZER = "customresourcecleanup.apiextensions.k8s.io"
 _SCOPES = ("Cluster", "Namespaced")
 
+MAX_FORMAT_WARNINGS = 20  # each is a response header
 MAX_VALID_SPECS = 4_096  # size of the cache of specs with valid versions; more than most clusters have
 _VALID_SPECS: set[bytes] = set()  # SHA-256 digests of those specs
 # limits on spec size and on schemas with CEL rules for validating on the event loop (about 20 ms)
@@ -97,6 +98,17 @@ class CustomResourceDefinitionStrategy(StatusSubresourceStrategy):
             if spec.get("scope") != before.get("scope"):
                 causes.append(field.immutable("spec.scope", spec.get("scope")))
         return causes + _validate_stored_versions(obj)
+
+    def warnings(self, obj: Object) -> list[str]:
+        ignored = (
+            version_checks.unrecognized_formats(obj["spec"]) if features.enabled("UnrecognizedFormatWarnings") else ()
+        )
+        return [f"unrecognized format {field.format_value(name)}" for name in ignored[:MAX_FORMAT_WARNINGS]]
+
+    def update_warnings(self, obj: Object, old: Object) -> list[str]:
+        warnings = [] if obj["spec"] == old["spec"] else self.warnings(obj)
+        known = self.warnings(old) if warnings else ()
+        return [warning for warning in warnings if warning not in known]
 
     def validate_status_update(self, obj: Object, old: Object) -> list[Cause]:
         return _validate_names((obj.get("status") or {}).get("acceptedNames") or {}, "status.acceptedNames", False)

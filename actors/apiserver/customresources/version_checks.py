@@ -6,7 +6,7 @@ import orjson
 
 from kubus.actors.apiserver.customresources import columns
 from kubus.actors.apiserver.customresources.jsonpath import JsonPathError, compile_path, parse_simple_path
-from kubus.actors.apiserver.customresources.schema import keywords, structural
+from kubus.actors.apiserver.customresources.schema import formats, keywords, structural
 from kubus.actors.apiserver.customresources.schema.structural_schema import StructuralSchema
 from kubus.actors.apiserver.resources.validation import field
 from kubus.api import names
@@ -50,7 +50,9 @@ def _validate_default_value(schema: StructuralSchema, path: str, causes: list[Ca
     relative: list[Cause] = []
     schema.validate(orjson.loads(schema.default_bytes), "", relative)
     causes += [
-        replace(cause, field=where if cause.field in ("", "<nil>") else f"{where}.{cause.field}") for cause in relative
+        replace(cause, field=where if cause.field in ("", "<nil>") else f"{where}.{cause.field}")
+        for cause in relative
+        if " must be of type integer,string: " not in cause.message  # Kubernetes checks this only in objects
     ]
 
 
@@ -87,11 +89,7 @@ def validate_versions(spec: Object) -> list[Cause]:
         )
         causes += _validate_subresources(version.get("subresources") or {}, subresources)
         causes += _validate_columns(version.get("additionalPrinterColumns") or [], printed)
-        causes += (
-            _validate_selectable_fields(version.get("selectableFields") or [], schema, selectable) or [],
-            schema,
-            f"{where}.selectableFields",
-        )
+        causes += _validate_selectable_fields(version.get("selectableFields") or [], schema, selectable)
     return causes
 
 
@@ -103,19 +101,19 @@ def validate_schema(schema: Object, path: str, has_status: bool = False) -> list
     """Validate the structure of a schema and, if that is valid, its defaults and CEL rules."""
     if not isinstance(schema, dict):
         return [field.invalid(path, schema, "must be a schema")]
-    causes = keywords.validate_keywords(schema, path, has_status)
-    if not keywords.has_unsupported_keywords(causes):
-        causes = structural.validate_structural(schema, path) + causes
-    structural_schema = None if causes else StructuralSchema(schema, root=True)
+    of_keywords = keywords.validate_keywords(schema, path, has_status)
+    is_supported = not keywords.has_unsupported_keywords(of_keywords)
+    causes = structural.validate_structural(schema, path) if is_supported else []
+    structural_schema = StructuralSchema(schema, root=True) if is_supported and not causes else None
     if structural_schema is not None:
         causes = validate_defaults(structural_schema, path)
     if not structural.has_rules(schema):
-        return causes
+        return causes + of_keywords
     from kubus.actors.apiserver.customresources.schema import rule_checks  # imported lazily because it loads CEL
 
     if causes or structural_schema is None:
-        return causes + rule_checks.validate_rule_fields(schema, path)
-    causes = rule_checks.validate_rules(structural_schema, path)
+        return causes + of_keywords + rule_checks.validate_rule_fields(schema, path)
+    causes = rule_checks.validate_rules(structural_schema, path, of_keywords)
     return causes or rule_checks.validate_defaults_against_rules(structural_schema, path)
 
 
@@ -225,3 +223,16 @@ def _selectable_path_error(steps: list[str], schema: Object) -> str | None:
     if schema.get("type") not in ("string", "boolean", "integer"):
         return "must point to a field of type string, boolean or integer"
     return None
+
+
+def unrecognized_formats(spec: Object) -> list[str]:
+    """Return the formats in a CRD's schemas that validation ignores."""
+    waiting = [(version.get("schema") or {}).get("openAPIV3Schema") or {} for version in spec.get("versions") or ()]
+    ignored: dict[str, None] = {}
+    for schema in waiting:
+        if schema.get("format") and not formats.is_recognized(schema["format"], schema.get("type", "")):
+            ignored[schema["format"]] = None
+        waiting += [
+            inner for inner, _ in (*structural.child_schemas(schema, ""), *structural.logical_subschemas(schema, ""))
+        ]
+    return [*ignored]

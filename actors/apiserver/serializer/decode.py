@@ -8,7 +8,7 @@ from typing import Any
 
 from kubus.actors.apiserver.resources import schema
 from kubus.actors.apiserver.resources.resource import Resource
-from kubus.actors.apiserver.resources.schema.shapes import DecodeReport, TypeMismatchError
+from kubus.actors.apiserver.resources.schema.shapes import DecodeReport, ObjectSchema, TypeMismatchError
 from kubus.actors.apiserver.resources.validation.field import format_value
 from kubus.actors.apiserver.serializer import body as bodies
 from kubus.api import errors
@@ -103,7 +103,10 @@ def _check_type_meta(data: Any, api_version: str, kind: str) -> None:
     for name, value in (("kind", found_kind), ("apiVersion", found_version)):
         if type(value) is not str:
             raise errors.bad_request(f"couldn't get version/kind; json parse error: {name} must be a string")
-    if found_kind != kind:
+    if found_kind != kind or (
+        schema.schema_for_kind(found_version, kind) is None
+        and isinstance(schema.schema_for_kind(api_version, kind), ObjectSchema)
+    ):
         raise _cannot_handle_error(
             found_version, found_kind, kind, kind_mismatch_message(found_version, found_kind, kind)
         )
@@ -115,7 +118,7 @@ def _check_type_meta(data: Any, api_version: str, kind: str) -> None:
 def kind_mismatch_message(api_version: str, found: str, wanted: str) -> str:
     """Return the error message for a request body that has the kind `found` instead of the kind `wanted`."""
     if schema.schema_for_kind(api_version, found) is None:
-        return f'no kind "{found}" is registered for version "{api_version}" in scheme "{_SCHEME_NAME}"'
+        return f'no kind {format_value(found)} is registered for version "{api_version}" in scheme "{_SCHEME_NAME}"'
     return f"converting ({api_version.rpartition('/')[2]}.{found}) to ({wanted}): unknown conversion"
 
 

@@ -34,9 +34,10 @@ async def serve_review(server: Server, call: ApiCall, info: RequestInfo, resourc
     check_namespace(resource, info, metadata)
     for name in _SYSTEM_METADATA:
         metadata.pop(name, None)
-    if causes := resource.strategy.validate(obj):
-        raise errors.invalid(resource.kind, "", causes, group=resource.group)
     track_create(obj, field_manager_for_request(server, call, info, resource))
+    if causes := resource.strategy.validate(obj):
+        raise errors.invalid("", "", causes, group=resource.group)
+
     status = reviewer(server, call, info, obj)
     fill_zero_values(obj)["status"] = status if isinstance(status, dict) else await status
     return object_response(obj, 201, warnings)

@@ -204,7 +204,7 @@ class ObjectUpdate:
         attrs = self._attrs
         size = attrs.size_bytes = max(len(entry.body), self._body_bytes)
         obj = await offload_if_large(size, make, stored)
-        check_preconditions(resource, obj, entry, stored, check_uid=self._uid_is_precondition)
+        check_preconditions(resource, obj, entry, stored, check_uid=self._uid_is_precondition, dry_run=self._dry_run)
         attrs.annotations.clear()
         self._charges = []
         old = await offload_if_large(size, self._prepare_for_update, obj, stored)
@@ -263,14 +263,18 @@ class ObjectUpdate:
         return []
 
 
-def check_preconditions(resource: Resource, obj: Object, entry: Entry, old: Object, *, check_uid: bool = True) -> None:
+def check_preconditions(
+    resource: Resource, obj: Object, entry: Entry, old: Object, *, check_uid: bool = True, dry_run: bool = False
+) -> None:
     """Raise ApiError if the object's UID or resourceVersion does not match the stored object."""
     metadata = obj["metadata"]
     uid = metadata.get("uid")
     if check_uid and uid and uid != old["metadata"].get("uid"):
+        key = entry.key.decode().removeprefix("/registry" if dry_run else "")
         raise errors.conflict(
             resource.group_resource,
             metadata["name"],
+            f"StorageError: invalid object, Code: 4, Key: {key}, ResourceVersion: 0, AdditionalErrorMsg: "
             f"Precondition failed: UID in precondition: {uid}, UID in object meta: {old['metadata'].get('uid', '')}",
         )
     version = resource_version_of(metadata)

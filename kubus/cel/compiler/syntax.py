@@ -66,7 +66,7 @@ def to_compile_error(source: str, errors: Sequence[SourceError]) -> CompileError
     for error in sorted(errors[:MAX_REPORTED_ERRORS], key=lambda error: error.offset):
         start = source.rfind("\n", 0, error.offset) + 1
         number, column = source.count("\n", 0, start) + 1, error.offset - start
-        lines.append(f"ERROR: <input>:{number}:{column + 1}: {error}")
+        lines.append(f"ERROR: <input>:{number}:{column + 1 if source else 0}: {error}")
         line = source[start:].partition("\n")[0].replace("\t", " ")
         if source and len(line) <= MAX_QUOTED_CHARS:
             dots = "".join("." if char.isascii() else "\N{FULLWIDTH FULL STOP}" for char in line[:column])

@@ -3,7 +3,7 @@
 from decimal import Decimal
 from typing import Any
 
-from kubus.api.quantity import parse_quantity
+from kubus.api.quantity import parse_quantity, parse_uncapped
 from kubus.cel import opaque
 from kubus.cel.library.declarations import BOOL, DOUBLE, INT, QUANTITY, STRING, declare, function, method, succeeds
 
@@ -19,6 +19,7 @@ def _to_decimal(value: Any) -> Decimal:
 
 
 def parse(text: str) -> Any:
+    parse_uncapped(text)  # fails with Kubernetes' message
     return _to_quantity(parse_quantity(text))
 
 

@@ -7,8 +7,6 @@ validation, for example "spec.replicas in body should be less than or equal to 1
 from collections.abc import Callable
 from typing import Any
 
-import orjson
-
 from kubus.actors.apiserver.customresources.schema import formats
 from kubus.actors.apiserver.resources.validation import field
 from kubus.api import features
@@ -21,7 +19,6 @@ _SCALARS = (str, int, float, bool)
 _STRING_KEYWORDS = ("maxLength", "minLength", "pattern")  # Kubernetes reports only the first of these that fails
 _TYPE_NAMES = {str: "string", bool: "boolean", int: "integer", float: "number", dict: "object", list: "array"}
 _VALUE_FORMATS = {bool: "", dict: "", int: "int64", float: "float64"}
-_NUMBER_FORMATS = ("int32", "int64", "float", "double")
 _INTEGER_RANGES = {"int32": (-(2**31), 2**31 - 1), "int64": (-(2**63), 2**63 - 1)}
 
 
@@ -33,7 +30,7 @@ def type_name(value: Any) -> str:
 def wrong_type_cause(value: Any, wanted: str, path: str, format_name: str = "") -> Cause:
     """Return a type error. For a schema with a known format, Kubernetes names formats instead of types."""
     found = type_name(value)
-    if type(value) in _VALUE_FORMATS and (format_name in formats.KNOWN_FORMATS or format_name in _NUMBER_FORMATS):
+    if type(value) in _VALUE_FORMATS and format_name and formats.is_recognized(format_name, wanted):
         wanted, found = format_name, _VALUE_FORMATS[type(value)]
     message = f'Invalid value: "{found}": {path} in body must be of type {wanted}: "{found}"'
     return Cause("FieldValueTypeInvalid", message, path or "<nil>")
@@ -167,7 +164,7 @@ def _compile_format(schema: dict[str, Any]) -> ValueCheck:
 
 def _compile_enum(schema: dict[str, Any]) -> ValueCheck:
     allowed = schema["enum"]
-    texts = [one if type(one) is str else orjson.dumps(one).decode() for one in allowed]
+    texts = [one if type(one) is str else field.format_value(one) for one in allowed]
     exact = {(type(one) is bool, one) for one in allowed if type(one) in _SCALARS}
 
     def check_enum(value: Any, path: str) -> Cause | None:

@@ -1,6 +1,7 @@
 """Prune and validate the apiVersion, kind and metadata of embedded objects (x-kubernetes-embedded-resource)."""
 
 from kubus.actors.apiserver.resources import schema
+from kubus.actors.apiserver.resources.apply.managers import validate_entries
 from kubus.actors.apiserver.resources.schema.shapes import DecodeReport, ObjectSchema, TypeMismatchError
 from kubus.actors.apiserver.resources.validation import field
 from kubus.actors.apiserver.resources.validation.metadata import (
@@ -22,6 +23,8 @@ def object_meta_schema() -> ObjectSchema:
 
 def prune_metadata(value: Object, prefix: str, unknown: list[str]) -> None:
     """Normalize the metadata of an embedded object. Metadata with wrong types is left for validation to report."""
+    if value["metadata"] is None:
+        value["metadata"] = {}
     report = DecodeReport()
     try:
         value["metadata"] = object_meta_schema().check_and_normalize(
@@ -70,10 +73,7 @@ def _validate_object_meta(metadata: Object, at: str) -> list[Cause]:
         causes += field.to_causes(f"{at}.generateName", prefix, names.path_segment(prefix + "a"))
     if metadata.get("generation", 0) < 0:
         causes.append(field.invalid(f"{at}.generation", metadata["generation"], "must be greater than or equal to 0"))
-    for i, entry in enumerate(metadata.get("managedFields") or ()):
-        where = f"{at}.managedFields[{i}]"
-        causes += field.validate_required_enum(f"{where}.operation", entry.get("operation"), ("Apply", "Update"))
-        causes += field.one_of(f"{where}.fieldsType", entry.get("fieldsType", "FieldsV1"), ("FieldsV1",))
+    causes += validate_entries(metadata.get("managedFields"), f"{at}.managedFields")
     causes += validate_labels(metadata.get("labels"), f"{at}.labels")
     causes += validate_annotations(metadata.get("annotations"), f"{at}.annotations")
     causes += validate_owner_references(metadata.get("ownerReferences"), f"{at}.ownerReferences")

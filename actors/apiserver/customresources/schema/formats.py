@@ -184,6 +184,20 @@ _CHECKS_BY_FORMAT: dict[str, Callable[[str], bool]] = {
 KNOWN_FORMATS = frozenset(_CHECKS_BY_FORMAT)
 
 
+_NUMBER_FORMATS = {"integer": ("int32", "int64"), "number": ("float", "double")}
+
+
+def is_recognized(name: str, schema_type: str) -> bool:
+    """Return whether Kubernetes keeps a format for validation. It warns about the other formats, and ignores them."""
+    if schema_type != "string" and not features.enabled("CustomResourceIntegerRanges"):
+        return True
+    if schema_type not in ("", "string"):
+        return name in _NUMBER_FORMATS.get(schema_type, ())
+    if name.startswith("k8s-") and not features.enabled("CustomResourceNameFormats"):
+        return False
+    return name in KNOWN_FORMATS or name == "password"
+
+
 def has_format(text: str, name: str) -> bool:
     """Return whether the string is valid in the format `name`, which must be in KNOWN_FORMATS."""
     if name.startswith("k8s-") and not features.enabled("CustomResourceNameFormats"):

@@ -131,22 +131,18 @@ def _require_type(schema: Schema, wanted: str, by: str, path: str, causes: list[
 
 def _check_list_type(schema: Schema, path: str, causes: list[Cause]) -> None:
     list_type, keys = schema.get(LIST_TYPE), schema.get(LIST_KEYS) or []
+    items = schema.get("items")
+    if list_type is not None:
+        if _require_type(schema, "array", LIST_TYPE, path, causes) and list_type == "set" and isinstance(items, dict):
+            _check_set_items(items, path, causes)
+        causes += field.one_of(f"{path}.{LIST_TYPE}", list_type, LIST_TYPES, keep_order=True)
     if keys and list_type != "map":
         where, detail = f"{path}.{LIST_TYPE}", f"must be map if {LIST_KEYS} is non-empty"
         causes.append(field.required(where, detail) if list_type is None else field.invalid(where, list_type, detail))
-    if list_type is None:
-        return
-    is_list = _require_type(schema, "array", LIST_TYPE, path, causes)
-    causes += field.one_of(f"{path}.{LIST_TYPE}", list_type, LIST_TYPES, keep_order=True)
-    items = schema.get("items")
     if list_type == "map":
         _check_map_list(schema, keys, path, causes)
-    if not isinstance(items, dict) or list_type == "atomic":
-        return
-    if items.get("nullable"):
+    if list_type in ("map", "set") and isinstance(items, dict) and items.get("nullable"):
         causes.append(field.forbidden(f"{path}.items.nullable", f"cannot be nullable when {LIST_TYPE} is {list_type}"))
-    if list_type == "set" and is_list:
-        _check_set_items(items, path, causes)
 
 
 def _check_set_items(items: Schema, path: str, causes: list[Cause]) -> None:

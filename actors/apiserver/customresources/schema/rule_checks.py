@@ -3,7 +3,7 @@
 These checks run once, when a CRD is written. `rules` evaluates the rules on objects.
 """
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
@@ -27,7 +27,7 @@ from kubus.cel.cost import cost
 from kubus.cel.cost.ranges import MAX
 from kubus.cel.declared import MAX_REQUEST_BYTES, Declared
 from kubus.cel.environment import Environment
-from kubus.cel.errors import CompileError
+from kubus.cel.errors import INSTANTIATION_FAILURE, CompileError
 
 RULE_COST_LIMIT = 10_000_000  # upstream limit on the estimated cost of one rule over all values that it may run on
 SCHEMA_COST_LIMIT = 100_000_000  # limit on the total estimated cost of a schema's rules
@@ -44,9 +44,11 @@ class _RuleErrorsAndCosts:
     costs: list[tuple[str, int]] = field(default_factory=list)
 
 
-def validate_rules(schema: StructuralSchema, path: str) -> list[Cause]:
-    """Validate the CEL rules of the schema at the field path `path`."""
-    found = _RuleErrorsAndCosts(validate_rule_fields(schema.source, path)[:MAX_CAUSES])
+def validate_rules(schema: StructuralSchema, path: str, keyword_errors: Sequence[Cause] = ()) -> list[Cause]:
+    """Return `keyword_errors`, followed by the errors in the CEL rules of the schema at the field path `path`."""
+    found = _RuleErrorsAndCosts([*keyword_errors, *validate_rule_fields(schema.source, path)])
+    if len(found.field_errors) > MAX_CAUSES:
+        return found.field_errors
     _validate_rules_recursively(schema, path, 1, "", found)
     total = min(MAX, sum(one for _, one in found.costs))
     if total > SCHEMA_COST_LIMIT:
@@ -218,7 +220,7 @@ def _compile_expression(env: Environment, name: str, text: str, own: Declared) -
     if program.result_type() not in (wanted, "DYN") or literal_checks.has_dynamic_result(serialized, dynamic):
         return b"", f"{subject} must evaluate to a {wanted.lower()}"
     if wrong := literal_checks.find_error(text, serialized, dynamic):
-        return b"", f"{failure}: {wrong}"
+        return b"", wrong if wrong.startswith(INSTANTIATION_FAILURE) else f"{failure}: {wrong}"
     return serialized, ""
 
 

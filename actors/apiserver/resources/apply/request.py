@@ -119,13 +119,13 @@ def _check_type_meta(data: Any, api_version: str, kind: str) -> None:
     if type(data) is not dict:
         raise errors.bad_request("error decoding YAML: an applied configuration must be an object")
     given_version, given_kind = data.get("apiVersion") or "", data.get("kind") or ""
-    if given_version != api_version:
+    if given_version != api_version and schema.schema_for_kind(str(given_version), kind) is not None:
         raise errors.bad_request(
             "Incorrect version specified in apply patch. "
             f"Specified patch version: {given_version}, expected: {api_version}"
         )
-    if given_kind != kind:
-        raise errors.bad_request(f"invalid object type: {_format_gvk(api_version, given_kind)}")
+    if (given_version, given_kind) != (api_version, kind):
+        raise errors.bad_request(f"invalid object type: {_format_gvk(str(given_version), given_kind)}")
     metadata = data.get("metadata")
     if type(metadata) is dict and metadata.get(tracking.MANAGED_FIELDS) is not None:
         raise errors.bad_request("metadata.managedFields must be nil")
@@ -152,13 +152,17 @@ def _type_mismatch_error(
 ) -> ApiError:
     """Return a 400 error that lists type errors. Kubernetes returns 500, a known bug (kubernetes#139253)."""
     wrong = list(islice(type_errors(shape, merge_type, config), decode.MAX_STRICT_ERRORS)) if shape else []
-    if isinstance(error, ApiError) and not wrong:
-        return error
-    wrong = wrong or list(error.args)
-    reason = wrong[0] if len(wrong) == 1 else "\n  ".join(["errors:", *wrong])
     metadata = config.get("metadata")
     name, namespace = (metadata.get(key) or "" for key in ("name", "namespace")) if type(metadata) is dict else ("", "")
-    what = f"{namespace}/{name}; {_format_gvk(config['apiVersion'], config['kind'])}"
+    gvk = _format_gvk(config["apiVersion"], config["kind"])
+    what = f"{namespace}/{name}; {gvk}"
+    if isinstance(error, ApiError) and not wrong:
+        if shape is None or error.code != 400:
+            return error
+        reason = f"unable to convert unstructured object to {gvk}: {error.__cause__}"  # such as a malformed quantity
+        return errors.bad_request(f"failed to convert new object ({what}) to proper version: {reason}")
+    wrong = wrong or list(error.args)
+    reason = wrong[0] if len(wrong) == 1 else "\n  ".join(["errors:", *wrong])
     return errors.bad_request(f"failed to create typed patch object ({what}): {reason}")
 
 

@@ -123,6 +123,10 @@ class NodeStrategy(StatusSubresourceStrategy):
             causes.append(field.invalid("status.nodeInfo.swap.capacity", swap, "must be greater than zero"))
         return causes + self._validate_capacity(status)
 
+    def warnings(self, obj: Object) -> list[str]:
+        is_set = obj["spec"].get("externalID")
+        return ["spec.externalID: this field is deprecated, and is unused by Kubernetes"] if is_set else []
+
     def _validate_capacity(self, status: Object) -> list[Cause]:
         causes = []
         for kind in ("capacity", "allocatable"):

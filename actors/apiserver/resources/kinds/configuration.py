@@ -53,7 +53,7 @@ class ConfigMapStrategy(Strategy):
                 causes += field.to_causes(f"binaryData[{key}]", key, wrong)
             size += _base64_decoded_size(value or "")
         if size > MAX_DATA_BYTES:
-            causes.append(field.too_long("", MAX_DATA_BYTES))
+            causes.append(field.too_long("[]", MAX_DATA_BYTES))
         return causes
 
     def validate_update(self, obj: Object, old: Object) -> list[Cause]:

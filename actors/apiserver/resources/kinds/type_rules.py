@@ -46,7 +46,7 @@ TYPE_RULES: dict[str, field.ValidationRule] = {
     "flowcontrol.FlowSchemaStatus.conditions": validate_flow_control_conditions,
     "flowcontrol.PriorityLevelConfigurationStatus.conditions": validate_flow_control_conditions,
     "apiregistration.APIServiceCondition": lambda condition, at: field.one_of(
-        f"{at}.status", condition.get("status", ""), ("False", "True", "Unknown")
+        f"{at}.status", condition.get("status", ""), ("True", "False", "Unknown"), keep_order=True
     ),
     # Resource names and quantities
     "core.PodSpec.overhead": resource_lists.validate_overhead,
@@ -103,6 +103,7 @@ UNION_MEMBERS = {
 # The traversal skips these fields, in spite of their schema or type.
 UNCHECKED_FIELDS = frozenset({
     # The rule of an enclosing type or the strategy validates these.
+    "apps.StatefulSetSpec.volumeClaimTemplates",
     "autoscaling.HorizontalPodAutoscalerSpec.metrics",
     "core.AppArmorProfile.type",
     "core.SeccompProfile.type",
@@ -121,6 +122,7 @@ UNCHECKED_FIELDS = frozenset({
     "meta.LabelSelectorRequirement.operator",
     "networking.HTTPIngressPath.backend",
     "resource.AllocationResult.nodeSelector",
+    "resource.CELDeviceSelector.expression",
     # Kubernetes neither requires nor validates these.
     "autoscaling.MetricIdentifier.selector",
     "batch.JobTemplateSpec.metadata",

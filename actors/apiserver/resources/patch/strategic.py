@@ -11,7 +11,7 @@ from typing import Any
 import orjson
 
 from kubus.actors.apiserver.resources.schema.shapes import CompiledSchema, Field, ListSchema, MapSchema, ObjectSchema
-from kubus.actors.apiserver.resources.validation.field import format_truncated, go_format
+from kubus.actors.apiserver.resources.validation.field import GO_TYPES, format_truncated, go_format
 
 PATCH_DIRECTIVE = "$patch"
 RETAIN_KEYS = "$retainKeys"
@@ -100,7 +100,7 @@ def _item_type(original: list, patch: list) -> type | None:
     """Return the Python type that the items of a list and its patch share, or None if empty. Raises PatchMergeError."""
     types = {type(item) for item in (*original, *patch)}
     if len(types) > 1:
-        raise PatchMergeError("list element types are not identical")
+        raise PatchMergeError(f"list element types are not identical: {format_truncated(go_format, [original, patch])}")
     if list in types:
         raise PatchMergeError("lists of lists are not supported")
     return next(iter(types), None)
@@ -176,6 +176,10 @@ def _apply_set_element_order(original: dict[str, Any], patch: dict[str, Any], sh
         order, key = patch.pop(directive), directive.removeprefix(SET_ELEMENT_ORDER_PREFIX)
         field = _field_schema(shape, key)
         lists = [order, *(side[key] for side in (original, patch) if key in side)]
+        for side in (original, patch) if type(order) is list else ():
+            if type(side.get(key, [])) is not list:
+                received = GO_TYPES.get(type(side[key]), "nil")
+                raise InvalidPatchError(f"expected a {GO_TYPES[list]}, but received a {received}")
         is_list = shape is None or (field is not None and isinstance(field.shape, ListSchema))
         if not is_list or any(type(each) is not list for each in lists):
             raise InvalidPatchError(f"{directive} and {key} must be lists")

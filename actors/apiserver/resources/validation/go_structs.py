@@ -32,6 +32,7 @@ _INITIALISM_PATTERN = re.compile(
 _GO_NAMES = {  # by JSON name, or by the start of the type name and the JSON name
     "cephfs": "CephFS", "chapAuthDiscovery": "DiscoveryCHAPAuth", "chapAuthSession": "SessionCHAPAuth",
     "diskURI": "DataDiskURI", "storageos": "StorageOS", "wwids": "WWIDs", "Glusterfs.endpoints": "EndpointsName",
+    "PhotonPersistentDisk.pdID": "PdID",
     "RBD.image": "RBDImage", "RBD.monitors": "CephMonitors", "RBD.pool": "RBDPool", "RBD.user": "RadosUser",
     "DeviceAttribute.bool": "BoolValue", "DeviceAttribute.int": "IntValue", "DeviceAttribute.string": "StringValue",
     "DeviceAttribute.version": "VersionValue",
@@ -55,6 +56,7 @@ _FIELD_ORDERS = {
         securityContext imagePullSecrets hostname subdomain setHostnameAsFQDN affinity schedulerName tolerations
         hostAliases priorityClassName priority preemptionPolicy dnsConfig readinessGates runtimeClassName overhead""",
     "SecurityContext": "capabilities privileged seLinuxOptions windowsOptions runAsUser runAsGroup",
+    "ServicePort": "name protocol appProtocol",
     "VolumeMount": "name readOnly recursiveReadOnly",
     "VolumeSource": """hostPath emptyDir gcePersistentDisk awsElasticBlockStore gitRepo secret nfs iscsi glusterfs
         persistentVolumeClaim rbd quobyte flexVolume cinder cephfs flocker downwardAPI fc azureFile configMap

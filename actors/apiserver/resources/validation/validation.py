@@ -99,4 +99,4 @@ def _raise_if_invalid(resource: Resource, obj: Object, causes: list[Cause]) -> N
         return
     name = (obj.get("metadata") or {}).get("name") or (obj.get("metadata") or {}).get("generateName", "")
     group, kind = resource.strategy.kind_in_errors or (resource.group, resource.kind)
-    raise errors.invalid(kind, name[:MAX_NAME_CHARS_IN_ERROR] if kind else "", list(dict.fromkeys(causes)), group=group)
+    raise errors.invalid(kind, name[:MAX_NAME_CHARS_IN_ERROR], list(dict.fromkeys(causes)), group=group)

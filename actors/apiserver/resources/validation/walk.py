@@ -49,12 +49,16 @@ def validate_status(resource: Resource, obj: dict[str, Any]) -> list[Cause]:
     return causes
 
 
-def validate_volume(volume: dict[str, Any], path: str) -> list[Cause]:
-    """Validate a Pod's volume. The traversal of a Pod skips volumes, because its mounts depend on their validity."""
-    causes: list[Cause] = []
-    shape = schema.current().schema_for_definition("io.k8s.api.core.v1.Volume")
-    _compile_object_validator(shape, True, ())(volume, path, causes)
-    return causes
+def type_rule(type_name: str) -> field.ValidationRule:
+    """Return the rules of a core/v1 type, for a strategy that validates a field that the traversal skips."""
+
+    def validate(value: dict[str, Any], path: str) -> list[Cause]:
+        causes: list[Cause] = []
+        shape = schema.current().schema_for_definition(f"io.k8s.api.core.v1.{type_name}")
+        _compile_object_validator(shape, True, ())(value, path, causes)
+        return causes
+
+    return validate
 
 
 def _compile_validator(shape: CompiledSchema, enforces_required: bool) -> Validator | None:

@@ -42,7 +42,7 @@ PDB_VIOLATION_MESSAGE = "Cannot evict pod as it would violate the pod's disrupti
 
 
 async def handle_eviction(server: Server, call: ApiCall, info: RequestInfo, pods: Resource) -> ApiResponse:
-    eviction, _ = await read_body_as_kind(call, info, "policy", "v1", "Eviction", older="policy/v1beta1")
+    eviction, warnings = await read_body_as_kind(call, info, "policy", "v1", "Eviction", older="policy/v1beta1")
     check_namespace(pods, info, eviction["metadata"])
     name = eviction["metadata"].get("name")
     if name != info.name:
@@ -56,7 +56,7 @@ async def handle_eviction(server: Server, call: ApiCall, info: RequestInfo, pods
     for attempts_left in reversed(range(MAX_ATTEMPTS)):
         if await _try_evict(server, call, info, pods, options, attempts_left):
             break
-    return success_response(code=201, warnings=attrs.warnings)
+    return success_response(code=201, warnings=warnings + attrs.warnings)
 
 
 def _eviction_delete_options(eviction: Object, info: RequestInfo) -> DeleteOptions:

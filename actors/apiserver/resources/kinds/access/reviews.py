@@ -19,8 +19,6 @@ class AccessReviewStrategy(Strategy):
     A self review is about the requesting user. A local review is limited to one namespace.
     """
 
-    kind_in_errors = ("authorization.k8s.io", "")
-
     def __init__(self, is_self_review: bool = False, is_local_review: bool = False) -> None:
         self.is_self_review = is_self_review
         self.is_local_review = is_local_review

@@ -12,7 +12,7 @@ from kubus.api.meta import Object
 VALIDATION_REASONS = ("Forbidden", "Invalid", "RequestEntityTooLarge")
 VALIDATION_ACTIONS = ("Audit", "Deny", "Warn")
 PATCH_TYPES = ("ApplyConfiguration", "JSONPatch")
-PARAM_NOT_FOUND_ACTIONS = ("Allow", "Deny")
+PARAM_NOT_FOUND_ACTIONS = ("Deny", "Allow")
 MAX_AUDIT_ANNOTATIONS = 20
 MAX_AUDIT_EXPRESSION_BYTES = 5 * 1024
 MAX_VARIABLES = 1000  # per policy; not an upstream limit, but the type checker fails at a few thousand
@@ -153,8 +153,6 @@ def _validate_variables(spec: Object) -> list[Cause]:
             causes.append(field.required(f"{at}.name", "name is not specified"))
         elif not _CEL_IDENTIFIER_PATTERN.fullmatch(name) or name in _CEL_RESERVED:
             causes.append(field.invalid(f"{at}.name", name, "must be a valid CEL identifier"))
-        if name in seen:
-            causes.append(field.duplicate(f"{at}.name", name))
         readable = _variables_in_scope(variable.get("expression") or "", every, seen - {name})
         seen.add(name)
         causes += _validate_expression(variable, f"{at}.expression", (), (names_known, readable, mutates))
@@ -235,16 +233,16 @@ def _validate_param_ref(reference: Object | None, at: str) -> list[Cause]:
     if reference is None:
         return []
     name, selector = reference.get("name"), reference.get("selector")
-    causes: list[Cause] = []
+    causes = field.validate_name(f"{at}.name", name, names.path_segment)
     if name and selector is not None:
         detail = "name and selector are mutually exclusive"
         causes += [field.forbidden(f"{at}.name", detail), field.forbidden(f"{at}.selector", detail)]
     elif not name and selector is None:
         causes.append(field.required(at, "one of name or selector must be specified"))
-    elif name:
-        causes += field.to_causes(f"{at}.name", name, names.path_segment(name))
     action = reference.get("parameterNotFoundAction")
-    return causes + field.validate_required_enum(f"{at}.parameterNotFoundAction", action, PARAM_NOT_FOUND_ACTIONS)
+    return causes + field.validate_required_enum(
+        f"{at}.parameterNotFoundAction", action, PARAM_NOT_FOUND_ACTIONS, keep_order=True
+    )
 
 
 def _validate_validation_actions(actions: list[str]) -> list[Cause]:

@@ -101,11 +101,13 @@ def validate_expression(
     `variables` are the policy's variables. `mutates` is set for the variables and mutations of a mutating policy.
     """
     from kubus.actors.apiserver.admission.policies.declared_inputs import check_expression
-    from kubus.cel.errors import CompileError  # imported lazily because it loads CEL
+    from kubus.cel.errors import INSTANTIATION_FAILURE, CompileError  # imported lazily because it loads CEL
 
     try:
         made = check_expression(expression, extra_variable_names, variables, mutates)
     except CompileError as error:
+        if str(error).startswith(INSTANTIATION_FAILURE):
+            return [field.internal(at, str(error))]
         return [field.invalid(at, expression, f"compilation failed: {error}")]
     if not wanted or not made or made in wanted:
         return []

@@ -115,6 +115,8 @@ def _validate_resource_reference(reference: Object, at: str) -> list[Cause]:
 
 
 class IngressClassStrategy(GenerationStrategy):
+    reports_update_errors_first = True
+
     def validate(self, obj: Object) -> list[Cause]:
         spec = obj.get("spec") or {}
         controller, parameters = spec.get("controller", ""), spec.get("parameters")
@@ -141,7 +143,7 @@ def _validate_class_parameters(parameters: Object, at: str) -> list[Cause]:
     if scope == "Namespace" and namespace is None:
         causes.append(field.required(f"{at}.namespace", "`parameters.scope` is set to 'Namespace'"))
     elif scope == "Namespace":
-        causes += field.validate_required_name(f"{at}.namespace", namespace, names.dns_label)
+        causes += field.validate_name(f"{at}.namespace", namespace, names.dns_label)
     elif scope == "Cluster" and namespace is not None:
         causes.append(field.forbidden(f"{at}.namespace", "`parameters.scope` is set to 'Cluster'"))
     return causes

@@ -141,8 +141,7 @@ class ServiceStrategy(StatusSubresourceStrategy):
             spec.setdefault("externalTrafficPolicy", "Cluster")
         if kind != "ExternalName":
             spec.setdefault("internalTrafficPolicy", "Cluster")
-        elif spec.get("internalTrafficPolicy") in ("Cluster", "Local"):
-            del spec["internalTrafficPolicy"]
+
         if kind == "LoadBalancer":
             spec.setdefault("allocateLoadBalancerNodePorts", True)
             set_default_ip_modes(obj)
@@ -155,11 +154,13 @@ class ServiceStrategy(StatusSubresourceStrategy):
 
     def prepare_for_create(self, obj: Object) -> None:
         super().prepare_for_create(obj)
+        _drop_unused_traffic_policy(obj["spec"])
         _sync_cluster_ips(obj["spec"], None)
         service_families.default_ip_families(obj["spec"], {}, self._families)
 
     def prepare_for_update(self, obj: Object, old: Object) -> None:
         super().prepare_for_update(obj, old)
+        _drop_unused_traffic_policy(obj["spec"])
         spec, before = obj["spec"], old["spec"]
         _sync_cluster_ips(spec, before)
         if needs_cluster_ip(spec) and needs_cluster_ip(before):
@@ -187,6 +188,17 @@ class ServiceStrategy(StatusSubresourceStrategy):
         causes += _validate_load_balancer(spec)
         return causes + _validate_annotations(obj["metadata"].get("annotations") or {}, spec)
 
+    def validate_create(self, obj: Object) -> list[Cause]:
+        """Reject ports with different protocols that share a node port, unless they also share their number."""
+        causes, first_users = [], dict[int, Object]()
+        for i, port in enumerate(
+            obj["spec"].get("ports") or () if obj["spec"]["type"] in _TYPES_WITH_NODE_PORTS else ()
+        ):
+            first = first_users.setdefault(number := port.get("nodePort", 0), port)
+            if number and all(first.get(name) != port.get(name) for name in ("port", "protocol")):
+                causes.append(field.invalid(f"spec.ports[{i}].nodePort", number, "provided port is already allocated"))
+        return causes
+
     def validate_update(self, obj: Object, old: Object) -> list[Cause]:
         spec, before = obj["spec"], old["spec"]
         causes = []
@@ -200,6 +212,11 @@ class ServiceStrategy(StatusSubresourceStrategy):
         if needs_cluster_ip(spec) and needs_cluster_ip(before):
             causes += service_families.validate_ip_families_update(spec, before)
         return causes
+
+
+def _drop_unused_traffic_policy(spec: Object) -> None:
+    if spec["type"] == "ExternalName" and spec.get("internalTrafficPolicy") in ("Cluster", "Local"):
+        del spec["internalTrafficPolicy"]
 
 
 def _sync_cluster_ips(spec: dict, before: dict | None) -> None:

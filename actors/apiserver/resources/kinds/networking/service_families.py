@@ -93,6 +93,8 @@ def validate_ip_families_update(spec: Object, before: Object) -> list[Cause]:
 
     The primary IP and family are immutable. Removing the secondary ones requires the policy SingleStack.
     """
+    if (causes := _validate_family_list(spec) + _validate_cluster_ips(spec)) and not _validate_cluster_ips(before):
+        return causes  # Kubernetes does not compare malformed values with the old ones
     causes = []
     # headless Services may change their families
     is_headless = spec.get("clusterIPs") == before.get("clusterIPs") == [_HEADLESS_CLUSTER_IP]

@@ -148,10 +148,10 @@ class PodStrategy(StatusSubresourceStrategy):
         is_static = MIRROR_ANNOTATION in (old["metadata"].get("annotations") or {})
         if subresource == "resize":
             if is_static:
-                return [field.forbidden("", "static pods cannot be resized")]
+                return [field.forbidden("[]", "static pods cannot be resized")]
             return validate_resize(obj["spec"], old["spec"])
         if is_static:
-            return [field.forbidden("", "static pods do not support ephemeral containers")]
+            return [field.forbidden("[]", "static pods do not support ephemeral containers")]
         current = {one.get("name"): one for one in obj["spec"].get("ephemeralContainers") or ()}
         if all(current.get(one.get("name")) == one for one in old["spec"].get("ephemeralContainers") or ()):
             return []
@@ -248,9 +248,9 @@ def _container_names(spec: Object, kind: str) -> list[str]:
 def validate_resize(spec: Object, before: Object) -> list[Cause]:
     """Validate an update through pods/resize, which can change CPU and memory values but cannot remove them."""
     if (before.get("os") or {}).get("name") == "windows":
-        return [field.forbidden("", "windows pods cannot be resized")]
+        return [field.forbidden("[]", "windows pods cannot be resized")]
     if before.get("resources") and not features.enabled(_POD_LEVEL_RESIZE):
-        return [field.forbidden("", "pods with pod-level resources cannot be resized")]
+        return [field.forbidden("[]", "pods with pod-level resources cannot be resized")]
     causes: list[Cause] = []
     for kind in _RESIZABLE_LISTS:
         if len(spec.get(kind) or ()) != len(before.get(kind) or ()):

@@ -43,7 +43,7 @@ def validate_pod_spec(spec: Object, path: str = "spec") -> list[Cause]:
 
 @memoize_pod_spec_check
 def _validate_pod_spec(spec: Object, path: str) -> list[Cause]:
-    volumes, causes = validate_volumes(spec.get("volumes"), f"{path}.volumes", walk.validate_volume)
+    volumes, causes = validate_volumes(spec.get("volumes"), f"{path}.volumes", walk.type_rule("Volume"))
     causes += containers.validate_containers(spec, volumes, path)
     causes += field.validate_required_enum(
         f"{path}.restartPolicy", spec.get("restartPolicy", ""), _RESTART_POLICIES, keep_order=True

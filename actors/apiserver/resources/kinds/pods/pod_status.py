@@ -50,7 +50,7 @@ def validate_pod_status(pod: Object, old: Object) -> list[Cause]:
     causes = field.non_negative("status.observedGeneration", status.get("observedGeneration"))
     for i, condition in enumerate(status.get("conditions") or ()):
         at, kind = f"status.conditions[{i}]", condition.get("type", "")
-        causes += field.to_causes(f"{at}.type", kind, names.qualified_name(kind))
+        causes += field.to_causes(f"{at}.Type", kind, names.qualified_name(kind))
         causes += field.non_negative(f"{at}.observedGeneration", condition.get("observedGeneration"))
     if nominated := status.get("nominatedNodeName"):
         causes += field.to_causes("status.nominatedNodeName", nominated, names.dns_subdomain(nominated))

@@ -40,7 +40,8 @@ def validate_probes_and_hooks(container: Object, path: str, spec: Object) -> lis
         handler = (container.get("lifecycle") or {}).get(name)
         if handler is not None:
             causes += _validate_handler(handler, f"{path}.lifecycle.{name}", _HOOK_HANDLERS)
-            causes += _validate_sleep_action(handler.get("sleep"), f"{path}.lifecycle.{name}.sleep", spec)
+            if handler.keys() == {"sleep"}:
+                causes += _validate_sleep_action(handler.get("sleep"), f"{path}.lifecycle.{name}.sleep", spec)
     signal = (container.get("lifecycle") or {}).get("stopSignal")
     return causes if signal is None else causes + _validate_stop_signal(signal, f"{path}.lifecycle.stopSignal", spec)
 

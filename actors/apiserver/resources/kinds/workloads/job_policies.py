@@ -5,7 +5,7 @@ from kubus.actors.apiserver.resources.kinds.workloads.job_status import (
     parse_intervals,
     validate_max_failed_indexes,
 )
-from kubus.actors.apiserver.resources.validation import field
+from kubus.actors.apiserver.resources.validation import field, go_structs
 from kubus.api import names
 from kubus.api.errors import Cause
 from kubus.api.meta import Object
@@ -109,7 +109,11 @@ def _validate_exit_code(spec: Object, codes: Object, at: str) -> list[Cause]:
 def _validate_success_policy(spec: Object, policy: Object, at: str) -> list[Cause]:
     rules = policy.get("rules") or []
     if spec.get("completionMode") != "Indexed":
-        return [_invalid_combination_cause(at, "requires indexed completion mode")]
+        return [
+            field.invalid(
+                at, go_structs.format_struct(policy, "batch_v1.SuccessPolicy"), "requires indexed completion mode"
+            )
+        ]
     causes: list[Cause] = []
     if not rules:
         detail = "at least one rules must be specified when the successPolicy is specified"

@@ -8,6 +8,7 @@ from collections.abc import Callable
 from typing import NamedTuple
 
 from kubus.actors.apiserver.resources.validation import field
+from kubus.api import features
 from kubus.api.errors import Cause
 from kubus.api.meta import Object, parse_time
 
@@ -197,7 +198,7 @@ def validate_status(job: Object, old: Object) -> list[Cause]:
         for rule in _STATUS_RULES
         if not changed.isdisjoint(rule.triggers) and rule.is_violated(status)
     ]
-    causes += _validate_finished_job_timestamps(status, changed) + _validate_indexes(status, changed)
+    causes = _validate_indexes(status, changed) + causes + _validate_finished_job_timestamps(status, changed)
     return causes + _validate_status_does_not_regress(status, before)
 
 
@@ -242,7 +243,7 @@ def _validate_indexes(status: _JobStatus, changed: set[str]) -> list[Cause]:
         try:
             runs.append(parse_intervals(status.fields.get(name) or "", completions))
         except InvalidIndexesError as error:
-            if name in changed:
+            if name in changed and (name == "completedIndexes" or "backoffLimitPerIndex" in status.spec):
                 causes.append(_invalid_status_cause(status, name, f"error parsing {name}: {error}"))
     if len(runs) == 2 and (index := _first_common_index(*runs)) is not None:
         causes.append(
@@ -294,4 +295,6 @@ def _validate_start_time(status: _JobStatus, before: _JobStatus) -> list[Cause]:
     resumes = before.has_conditions("Suspended") and not status.has_conditions("Suspended")
     if not began or began == now or status.spec.get("suspend") or resumes:
         return []
+    if not features.enabled("MutableSchedulingDirectivesForSuspendedJobs"):
+        return [field.required("status.startTime", "startTime cannot be removed for unsuspended job")]
     return [field.invalid("status.startTime", now, "field is immutable for unsuspended job once set")]

@@ -15,7 +15,7 @@ from kubus.actors.apiserver.resources.kinds.pods.resource_lists import semantica
 from kubus.actors.apiserver.resources.kinds.status_strategy import GenerationStrategy, StatusSubresourceStrategy
 from kubus.actors.apiserver.resources.kinds.storage.storage import set_pvc_defaults
 from kubus.actors.apiserver.resources.resource import Strategy
-from kubus.actors.apiserver.resources.validation import field, go_structs
+from kubus.actors.apiserver.resources.validation import field, go_structs, walk
 from kubus.api import features, names, selectors
 from kubus.api.errors import Cause
 from kubus.api.meta import Object
@@ -366,6 +366,12 @@ class StatefulSetStrategy(WorkloadStrategy):
         if name := spec.get("serviceName"):
             causes += field.to_causes("spec.serviceName", name, names.dns_label(name))
         return causes
+
+    def validate_create(self, obj: Object) -> list[Cause]:
+        """Validate the claim templates, which are immutable."""
+        validate = walk.type_rule("PersistentVolumeClaim")
+        claims = enumerate(obj["spec"].get("volumeClaimTemplates") or ())
+        return [cause for i, claim in claims for cause in validate(claim, f"spec.volumeClaimTemplates[{i}]")]
 
     @staticmethod
     def _validate_strategy(strategy: Object, path: str) -> list[Cause]:
