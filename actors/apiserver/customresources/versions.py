@@ -78,6 +78,10 @@ class ServedVersion:
         return self._conversion.storage_version
 
     @property
+    def has_conversion_webhook(self) -> bool:
+        return self._conversion.convert is not None
+
+    @property
     def fields(self) -> Fields:
         """The fields that field selectors can use."""
         return {**self._stored.fields, **self._fields}

@@ -64,7 +64,9 @@ EVENT_FIELDS: Mapping[str, FieldReader] = {
     ),
     "source": _event_source,
 }  # fmt: skip
-EVENTS_V1_FIELDS: Mapping[str, FieldReader] = field_readers(
-    "regarding.kind", "regarding.namespace", "regarding.name", "regarding.uid", "regarding.apiVersion",
-    "regarding.resourceVersion", "regarding.fieldPath", "reason", "type", "reportingController",
-)  # fmt: skip
+# Selectors read the stored object, which is a core/v1 Event.
+EVENTS_V1_FIELDS: Mapping[str, FieldReader] = {
+    name.replace("involvedObject.", "regarding.").replace("reportingComponent", "reportingController"): read
+    for name, read in EVENT_FIELDS.items()
+    if name != "source"
+}

@@ -2,6 +2,10 @@
 
 A delete is an update of the latest version. `deletion.mark_for_deletion` determines whether the object is removed or
 only marked, and one transaction applies that and releases the object's allocations.
+
+As in Kubernetes, a Pod is marked in a separate write even without a grace period, because controllers recognize a
+deleted Pod by its deletionTimestamp. If the server stops between the two writes, the kubelet or the Pod garbage
+collector removes the Pod.
 """
 
 import asyncio
@@ -114,9 +118,10 @@ async def delete_object(
 
     `record_reason(obj, now)` may record the reason for the deletion in the object.
     """
-    resource = attrs.resource
+    resource, awaits_removal = attrs.resource, False
 
     async def build_write(obj: dict[str, Any], entry: Entry) -> Write:
+        nonlocal awaits_removal
         check_preconditions(resource, obj, options)
         attrs.warnings.clear()
         attrs.annotations.clear()
@@ -124,14 +129,37 @@ async def delete_object(
         allocations, now = allocation_keys_of(resource, obj), server.clock.wall()
         if record_reason is not None:
             record_reason(obj, now)
+        was_terminating = "deletionTimestamp" in obj["metadata"]
         left = mark_for_deletion(resource, obj, options, now)
-        if left is not None:
-            return Write(left)
+        awaits_removal = left is None and resource.group_resource == "pods" and not (was_terminating or options.dry_run)
+        if left is not None or awaits_removal:
+            return Write(obj)
         return Write(None, releases=allocations, last=obj if "deletionTimestamp" in obj["metadata"] else None)
 
-    return await server.store.update(
+    entry, stays = await server.store.update(
         resource, attrs.namespace, attrs.name, build_write, dry_run=options.dry_run, call=call
     )
+    return (await _remove_marked_pod(server, attrs, entry, call), False) if awaits_removal else (entry, stays)
+
+
+async def _remove_marked_pod(server: Server, attrs: AdmissionAttributes, marked: Entry, call: ApiCall | None) -> Entry:
+    """Remove a Pod that has just been marked with a grace period of 0, unless another client has already removed it."""
+    uid = marked.content()["metadata"]["uid"]
+
+    async def build_write(pod: dict[str, Any], entry: Entry) -> Write:
+        if pod["metadata"]["uid"] != uid:
+            raise errors.not_found("pods", attrs.name)
+        if "deletionTimestamp" not in pod["metadata"]:  # the cache lags, and the store retries with the latest version
+            raise errors.conflict("pods", attrs.name)
+        return Write(None)
+
+    try:
+        removed, _ = await server.store.update(attrs.resource, attrs.namespace, attrs.name, build_write, call=call)
+    except errors.ApiError as error:
+        if error.reason != "NotFound":
+            raise
+        return marked
+    return removed
 
 
 async def _to_request_version(resource: Resource, obj: dict[str, Any], entry: Entry) -> dict[str, Any]:

@@ -11,6 +11,7 @@ from kubus.actors.apiserver.request.request_info import RequestInfo, is_true
 from kubus.actors.apiserver.request.server import Server
 from kubus.actors.apiserver.resources.apply.request import (
     apply_configuration,
+    check_versions_of_managers,
     custom_resource_apply_error,
     empty_object,
     is_apply_content_type,
@@ -73,6 +74,8 @@ async def _apply_to_existing(
     force = is_true(info.query.get("force"))
 
     def build_object(current: Object) -> Object:
+        if resource.custom is not None and not resource.custom.has_conversion_webhook:
+            check_versions_of_managers(current)
         return apply_configuration(current, config, field_manager_for_request(server, call, info, resource), force)
 
     updating = update.ObjectUpdate(server, call, info, resource, is_tracked=True)

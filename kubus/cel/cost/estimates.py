@@ -255,6 +255,7 @@ OF_OVERLOADS: Mapping[str, Estimate] = {
     "starts_with_string": _string_traversal_estimator(1),
     "ends_with_string": _string_traversal_estimator(1),
     "in_list": lambda args: Call(args[1].size),
+    # As in Kubernetes, only the method has an estimate. The function `matches(text, pattern)` counts as one call.
     "matches_string": lambda args: Call(_estimate_regex_find(args).cost),
     "contains_string": _estimate_contains,
     "add_string": _estimate_concatenation,
@@ -270,14 +271,11 @@ OF_OVERLOADS: Mapping[str, Estimate] = {
         _estimate_comparison,
     ),
 }
-_MATCHES_OVERLOADS = frozenset({"matches", "matches_string"})
 
 
 def estimate_call(function: str, overload: str, args: list[Argument]) -> Call:
     """Return the estimated cost and result size of a call to one overload of a CEL function."""
-    estimate = OF_FUNCTIONS.get(function) or OF_OVERLOADS.get(
-        "matches_string" if overload in _MATCHES_OVERLOADS else overload
-    )
+    estimate = OF_FUNCTIONS.get(function) or OF_OVERLOADS.get(overload)
     return Call(ONE) if estimate is None else estimate(args)
 
 

@@ -1,0 +1,102 @@
+"""Behavior of the Kubernetes API server that the test suites of operators rely on."""
+
+from tests.actors.apiserver.api_harness import Api, with_api
+from tests.polling import until
+
+EVENTS = "/apis/events.k8s.io/v1/namespaces/default/events"
+PODS = "/api/v1/namespaces/default/pods"
+DEFINITIONS = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
+RULES = "x-kubernetes-validations"
+
+
+def lamps(version: str = "v1") -> str:
+    return f"/apis/example.com/{version}/lamps"
+
+
+def lamp(spec: dict, version: str = "v1") -> dict:
+    return {"apiVersion": f"example.com/{version}", "kind": "Lamp", "metadata": {"name": "a"}, "spec": spec}
+
+
+async def define_lamps(api: Api, *specs: dict) -> None:
+    """Create a CRD with one version for each schema of the spec. The last version is stored."""
+    versions = [
+        {"name": f"v{number}", "served": True, "storage": number == len(specs)}
+        | {"schema": {"openAPIV3Schema": {"type": "object", "properties": {"spec": {"type": "object"} | spec}}}}
+        for number, spec in enumerate(specs, 1)
+    ]
+    spec = {"group": "example.com", "scope": "Cluster", "names": {"plural": "lamps", "kind": "Lamp"}}
+    await api.must(
+        "POST", DEFINITIONS, {"metadata": {"name": "lamps.example.com"}, "spec": spec | {"versions": versions}}
+    )
+    await until(lambda: api.server.registry.lookup("example.com", "v1", "lamps"))
+
+
+@with_api()
+async def test_events_are_selected_by_the_field_names_of_their_group(api):
+    for name in ("bell", "horn"):
+        event = {"metadata": {"name": name}, "eventTime": "2020-01-02T03:04:05.000000Z", "type": "Normal"}
+        event |= {"reason": "Rang", "action": "Ring", "reportingController": name, "reportingInstance": "a"}
+        await api.must("POST", EVENTS, event | {"regarding": {"kind": name, "name": name, "uid": name}})
+
+    async def selected(selector: str) -> list[str]:
+        listed = await api.must("GET", f"{EVENTS}?fieldSelector={selector}")
+        return [event["metadata"]["name"] for event in listed["items"]]
+
+    for path in ("regarding.kind", "regarding.name", "regarding.uid", "reportingController"):
+        assert await selected(f"{path}=bell") == ["bell"]
+    await api.must("DELETE", f"{EVENTS}?fieldSelector=regarding.name!=bell")
+    assert await selected("") == ["bell"]
+
+
+@with_api()
+async def test_pod_without_a_grace_period_is_marked_before_it_is_removed(api):
+    await api.post("/api/v1/namespaces/default/serviceaccounts", {"metadata": {"name": "default"}})
+    for node, query in (("", ""), ("n1", "?gracePeriodSeconds=0")):
+        spec = {"nodeName": node, "containers": [{"name": "c", "image": "x"}]}
+        created = await api.must("POST", PODS, {"metadata": {"name": "a"}, "spec": spec})
+        watch = await api.watch(f"{PODS}?watch=1&resourceVersion={created['metadata']['resourceVersion']}")
+        await api.must("DELETE", f"{PODS}/a{query}")
+        for expected in ("MODIFIED", "DELETED"):
+            kind, pod = await watch.next()
+            assert kind == expected and "deletionTimestamp" in pod["metadata"]
+        await watch.close()
+
+
+@with_api()
+async def test_pattern_can_repeat_unicode_classes(api):
+    await define_lamps(
+        api, {"properties": {"host": {"type": "string", "pattern": r"^[\p{L}\p{S}]{1,63}\.\p{L}{2,63}$"}}}
+    )
+    assert (await api.post(lamps(), lamp({"host": "é.1"})))[0] == 422
+    await api.must("POST", lamps(), lamp({"host": "é.рф"}))
+
+
+@with_api()
+async def test_matches_as_a_function_accepts_a_text_of_unknown_length(api):
+    rule = {"rule": "matches(url(self).getEscapedPath(), '^/docs/[a-z]+$')"}
+    await define_lamps(api, {"properties": {"link": {"type": "string", "maxLength": 200, RULES: [rule]}}})
+    assert (await api.post(lamps(), lamp({"link": "https://example.com/a"})))[0] == 422
+    await api.must("POST", lamps(), lamp({"link": "https://example.com/docs/a"}))
+
+
+@with_api()
+async def test_transition_rule_below_an_atomic_map_is_enforced(api):
+    watts = {"type": "integer", RULES: [{"rule": "self >= oldSelf"}]}
+    await define_lamps(api, {"x-kubernetes-map-type": "atomic", "properties": {"watts": watts}})
+    await api.must("POST", lamps(), lamp({"watts": 5}))
+    assert [(await api.patch(f"{lamps()}/a", {"spec": {"watts": watts}}))[0] for watts in (4, 6)] == [422, 200]
+
+
+@with_api()
+async def test_apply_fails_if_the_version_of_a_manager_lacks_a_field(api):
+    fields = {"watts": {"type": "integer"}}
+    await define_lamps(api, {"properties": fields}, {"properties": fields | {"color": {"type": "string"}}})
+
+    async def apply(version: str) -> tuple[int, dict]:
+        path = f"{lamps(version)}/a?fieldManager={version}"
+        return await api.call("PATCH", path, lamp({"watts": 5}, version), content_type="application/apply-patch+yaml")
+
+    assert [(await apply(version))[0] for version in ("v1", "v2")] == [201, 200]
+    await api.patch(f"{lamps('v2')}/a", {"spec": {"color": "white"}})
+    status, error = await apply("v2")
+    assert (status, error["message"]) == (500, ".spec.color: field not declared in schema")
