@@ -170,7 +170,7 @@ def _matches_regex(text: str, pattern: str) -> bool:
     try:
         return compile_pattern(pattern).search(text) is not None
     except BadPattern as error:
-        raise EvaluationError(f"error parsing regexp: {error}") from error
+        raise EvaluationError(str(error)) from error
 
 
 def _split_string(text: Any, separator: Any) -> list[str]:

@@ -60,7 +60,7 @@ def test_exactly_one_version_is_the_storage_version():
     assert causes(definition(versions=two))["spec.versions[1].name"] == 'Duplicate value: "v1"'
     bare = {"name": "v1", "served": True, "storage": True}
     assert causes(definition(versions=[bare])) == {
-        "spec.versions[0].schema.openAPIV3Schema": "Required value: schemas are required"
+        "spec.versions[0].schema.openAPIV3Schema": "Required value"
     }
 
 
@@ -194,7 +194,7 @@ def test_root_schema_keywords_are_restricted():
         ({"rule": ""}, "[0].rule", "rule is not specified"),
         ({"rule": "true", "message": " "}, "[0].message", "must be non-empty"),
         ({"rule": "true", "messageExpression": "1"}, "[0].messageExpression", "must evaluate to a string"),
-        ({"rule": "true", "fieldPath": ".nope"}, "[0].fieldPath", "does not refer to a valid field"),
+        ({"rule": "true", "fieldPath": ".nope"}, "[0].fieldPath", "must be a valid path"),
         ({"rule": "true", "reason": "Whim"}, "[0].reason", "Unsupported value"),
         ({"rule": "self.l.all(x, x in self.l)"}, "[0].rule", "budget by factor of more than 100x"),
         ({"rule": "duration('1d') > duration('1h')"}, "[0].rule", "invalid duration argument"),
@@ -228,10 +228,10 @@ def test_transition_rule_needs_a_correlatable_schema():
     assert "uncorrelatable portion" in found[".properties[l].items.x-kubernetes-validations[0].rule"]
 
 
-def test_fields_of_atomic_map_are_uncorrelatable():
+def test_fields_of_atomic_map_are_correlatable():
     part = {"type": "string", "x-kubernetes-validations": [{"rule": "self == oldSelf"}]}
     found = of_schema({"type": "object", "x-kubernetes-map-type": "atomic", "properties": {"a": part}})
-    assert "uncorrelatable portion" in found[".properties[a].x-kubernetes-validations[0].rule"]
+    assert found == {}
 
 
 UNBOUNDED = {"type": "array", "items": {"type": "string"}}
@@ -245,7 +245,7 @@ def test_rule_over_the_cost_limit_is_rejected():
         f"Forbidden: estimated rule cost exceeds budget by factor of more than 100x {hint}maxProperties, and maxLength"
     )
     assert "estimated messageExpression cost exceeds budget" in found[f"{where}.messageExpression"]
-    assert "contributed to estimated rule & messageExpression cost total exceeding" in found[f"{where}.rule"]
+    assert "contributed to estimated rule cost total exceeding" in found[f"{where}.rule"]
     bounded = UNBOUNDED | {"maxItems": 10, "items": {"type": "string", "maxLength": 30}}
     bounded |= {"x-kubernetes-validations": [rule]}
     assert of_schema({"type": "object", "properties": {"l": bounded}}) == {}

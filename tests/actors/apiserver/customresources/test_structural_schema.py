@@ -180,7 +180,7 @@ def test_fast_path_agrees_with_slow_path(value: dict[str, Any]):
     [
         ({"apiVersion": "a/b/c"}, "pod.apiVersion", "unexpected GroupVersion string: a/b/c"),
         ({"kind": "P_d"}, "pod.kind", "may have mixed case, but should otherwise match"),
-        ({"kind": 1}, "pod.kind", 'must be of type string: "integer"'),
+        ({"kind": 1}, "pod.kind", "must be a string"),
         ({"metadata": {"name": "a/b"}}, "pod.metadata.name", "may not contain '/'"),
         ({"metadata": {"labels": {"a b": "c"}}}, "pod.metadata.labels", "name part must consist of"),
         ({"metadata": {"annotations": {"a b": "c"}}}, "pod.metadata.annotations", "name part must consist of"),

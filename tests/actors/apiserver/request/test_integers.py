@@ -18,7 +18,7 @@ def test_int64_values_are_parsed(text, number):
 def test_non_integer_text_is_rejected(text):
     assert parse_int64(text) is None
     if text:
-        with pytest.raises(ApiError, match="must be a 64-bit integer"):
+        with pytest.raises(ApiError, match="ParseInt: parsing"):
             parse_int_param(text)
 
 

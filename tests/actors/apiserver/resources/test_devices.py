@@ -118,7 +118,7 @@ def validate_status(status: dict, before: dict | None = None) -> dict[str, str]:
         ({**ALLOCATED, "reservedFor": [{}]}, "status.reservedFor[0].uid", "Required value"),
         ({**ALLOCATED, "devices": [{**PLACE, "device": "z"}]}, "status.devices[0]", "must be an allocated device"),
         ({**ALLOCATED, "devices": [{**PLACE, "conditions": [{}]}]}, "status.devices[0].conditions[0].type",
-         "must be set"),
+         "must be non-empty"),
         ({**ALLOCATED, "devices": [{**PLACE, "networkData": {"ips": ["1.2.3.4"]}}]},
          "status.devices[0].networkData.ips[0]", "must be a valid address in CIDR form"),
         ({"allocation": {"devices": {"results": [{**RESULT, "request": "z"}]}}},

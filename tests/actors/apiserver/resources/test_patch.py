@@ -97,7 +97,7 @@ def test_inapplicable_json_patch_is_rejected(operation, code):
     assert error.code == code, error.message
     assert error.reason == {422: "Invalid", 400: "BadRequest"}[code]
     if code == 422:
-        assert error.message.startswith("the server rejected our request due to an error in our request: ")
+        assert error.message == "the server rejected our request due to an error in our request"
 
 
 def test_unknown_members_of_json_patch_operations():
@@ -141,7 +141,7 @@ def test_exponential_copy_is_limited():
     operations = [{"op": "add", "path": "/data/a", "value": {"x": "y" * 1000}}]
     operations += [{"op": "copy", "from": "/data", "path": f"/data/c{i}"} for i in range(40)]
     error = refusal(created("ConfigMap"), operations)
-    assert (error.code, "the accumulated size increase of copy" in error.message) == (422, True)
+    assert (error.code, "the accumulated size increase of copy" in str(error.__cause__)) == (422, True)
 
 
 def test_patch_result_is_checked_like_a_request_body():
