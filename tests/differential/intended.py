@@ -14,7 +14,7 @@ HEADING = "## Intended differences from Kubernetes"
 INTRODUCTION = """\
 Kubus implements Kubernetes 1.36, and is compared with Kubernetes 1.34. The following table lists the intended
 differences, which the comparison tests ignore. The table is not a list of all differences: the long API comparisons
-tolerate a small rate of other differences, and do not fail if only the details of an error differ. See the
+tolerate a small rate of other differences, including those in the details of errors. See the
 [measured rates](../reference/kubernetes-agreement.md).
 This section is generated from `tests/differential/intended.yaml`.
 """

@@ -26,7 +26,18 @@ from kubus.testing import network
 from tests.cluster import Cluster
 from tests.differential import intended
 from tests.differential.api.cases import APPLY, DRY_RUN, PATCHES, PROTOBUF, TABLE, Case, Generator, Json, edited
-from tests.differential.api.comparison import CLASSES, RESULT, VERDICT, Response, compare, content
+from tests.differential.api.comparison import (
+    CLASSES,
+    ERROR_PATH,
+    MAX_ERROR_PATH_SHARE,
+    MAX_WORDING_SHARE,
+    RESULT,
+    VERDICT,
+    WORDING,
+    Response,
+    compare,
+    content,
+)
 from tests.differential.reference import Reference, entered
 from tests.polling import eventually
 
@@ -105,6 +116,13 @@ class Campaign:
     def total(self, letters: str = "") -> int:
         """Return the number of cases in some classes, or of all cases."""
         return sum(counts[name] for counts in self.counts.values() for name in letters or ["cases"])
+
+    def check_errors(self, kinds: str = ".*") -> None:
+        """Assert that few errors differ for the kinds that match a pattern. Older references have other wordings."""
+        counts = sum((counts for kind, counts in self.counts.items() if re.fullmatch(kinds, kind)), Counter[str]())
+        if self.servers[1].get("/version")["minor"] == "34":
+            for letter, share in ((ERROR_PATH, MAX_ERROR_PATH_SHARE), (WORDING, MAX_WORDING_SHARE)):
+                assert counts[letter] <= share * counts["cases"], describe(self.records, letter)
 
     def table(self) -> str:
         columns = ("cases", "rejected", *CLASSES)

@@ -22,6 +22,8 @@ CLASSES = {
     "v": "the difference is listed in intended.yaml",
 }
 VERDICT, RESULT = "cab", "dmz"
+ERROR_PATH, WORDING = "e", "f"
+MAX_ERROR_PATH_SHARE, MAX_WORDING_SHARE = 0.01, 0.03  # of all requests, beside a reference with the wording of 1.34
 
 # What each server generates or is configured with: these texts, the values of these fields unless the request set them,
 # and these fields as a whole.

@@ -21,3 +21,4 @@ def test_verdicts_and_results_agree_for_a_fresh_seed():
     assert run.total("c") == 0
     assert run.total(VERDICT) <= MAX_VERDICT_SHARE * run.total()
     assert run.total(VERDICT + RESULT) <= MAX_RESULT_SHARE * run.total()
+    run.check_errors()

@@ -21,3 +21,4 @@ def test_schemas_values_and_expressions_agree():
     # The differences on the limitations page and in docs/internals/cel.md account for about 0.3% of the verdicts.
     assert campaign.total(VERDICT) <= 0.005 * campaign.total(), report
     assert campaign.total(VERDICT + RESULT) <= 0.01 * campaign.total(), report
+    campaign.check_errors("Schema|Value")

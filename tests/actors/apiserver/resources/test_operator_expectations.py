@@ -1,5 +1,7 @@
 """Behavior of the Kubernetes API server that the test suites of operators rely on."""
 
+import orjson
+
 from tests.actors.apiserver.api_harness import Api, with_api
 from tests.polling import until
 
@@ -100,3 +102,29 @@ async def test_apply_fails_if_the_version_of_a_manager_lacks_a_field(api):
     await api.patch(f"{lamps('v2')}/a", {"spec": {"color": "white"}})
     status, error = await apply("v2")
     assert (status, error["message"]) == (500, ".spec.color: field not declared in schema")
+
+
+@with_api()
+async def test_rejected_custom_object_gets_ordered_errors_and_its_warnings(api):
+    tags = {"type": "array", "maxItems": 1, "x-kubernetes-list-type": "set", "items": {"type": "string", "enum": ["a"]}}
+    await define_lamps(api, {"required": ["watts"], "properties": {"watts": {"type": "integer"}, "tags": tags}})
+    response = await api.raw("POST", lamps(), lamp({"wats": 5, "tags": ["a", "a", 1]}))
+    assert [f"{cause['field']}: {cause['message']}" for cause in orjson.loads(response.body)["details"]["causes"]] == [
+        'spec.tags[2]: Invalid value: "integer": spec.tags[2] in body must be of type string: "integer"',
+        'spec.tags[2]: Unsupported value: 1: supported values: "a"',
+        "spec.tags: Too many: 3: must have at most 1 item",
+        "spec.watts: Required value",
+        'spec.tags[1]: Duplicate value: "a"',
+    ]
+    assert response.warnings == ['unknown field "spec.wats"']
+
+
+@with_api()
+async def test_new_unrecognized_format_gets_a_warning(api):
+    await define_lamps(api, {"properties": {"old": {"type": "string", "format": "color"}}})
+    definition = await api.must("GET", f"{DEFINITIONS}/lamps.example.com")
+    del definition["metadata"]["resourceVersion"]
+    fields = definition["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"]
+    fields |= {"new": {"type": "string", "format": "url"}, "count": {"type": "integer", "format": "int32"}}
+    response = await api.raw("PUT", f"{DEFINITIONS}/lamps.example.com", definition)
+    assert (response.status, response.warnings) == (200, ['unrecognized format "url"'])
