@@ -59,9 +59,7 @@ def test_exactly_one_version_is_the_storage_version():
     two = [version(), version(storage=False)]
     assert causes(definition(versions=two))["spec.versions[1].name"] == 'Duplicate value: "v1"'
     bare = {"name": "v1", "served": True, "storage": True}
-    assert causes(definition(versions=[bare])) == {
-        "spec.versions[0].schema.openAPIV3Schema": "Required value"
-    }
+    assert causes(definition(versions=[bare])) == {"spec.versions[0].schema.openAPIV3Schema": "Required value"}
 
 
 def listed(list_type: str) -> dict[str, Any]:

@@ -32,7 +32,7 @@ def test_a_body_without_metadata_gets_an_empty_one():
     [
         (
             b'{"kind":"Pod","apiVersion":"v2"}',
-            "the API version in the data (v2) does not match the expected API version (v1)",
+            'no kind "Pod" is registered for version "v2"',
         ),
         (b'{"kind":"ConfigMap","apiVersion":"v1"}', 'ConfigMap in version "v1" cannot be handled as a Pod'),
         (b'{"kind":"Nope","apiVersion":"v1"}', 'no kind "Nope" is registered for version "v1"'),

@@ -14,7 +14,7 @@ import yaml
 
 from kubus.actors.apiserver.resources.validation import go_structs
 from kubus.api import features, names
-from tests.actors.apiserver.api_harness import serving
+from tests.actors.apiserver.api_harness import serving, with_api
 from tests.actors.apiserver.resources.verdicts import Object, with_changes
 from tests.actors.apiserver.states import MemoryState
 
@@ -71,3 +71,12 @@ def test_large_struct_and_its_diff_are_truncated():
     diff = go_structs.format_diff(old, new, "core_v1.PodSpec")
     assert '-   "Name": "a0",' in diff and '+   "Name": "b0",' in diff and "a99" not in diff
     assert go_structs.format_struct(new, "core_v1.PodSpec")[go_structs.MAX_TEXT_CHARS :] == "..."
+
+
+@with_api()
+async def test_body_in_another_version_of_the_kind_is_rejected(api):
+    path = "/apis/autoscaling/v2/namespaces/default/horizontalpodautoscalers"
+    body = {"apiVersion": "autoscaling/v1", "kind": "HorizontalPodAutoscaler"}
+    assert "the API version in the data (autoscaling/v1) does not match" in (await api.post(path, body))[1]["message"]
+    _, error = await api.call("PATCH", f"{path}/a?fieldManager=a", body, content_type="application/apply-patch+yaml")
+    assert "Specified patch version: autoscaling/v1, expected: autoscaling/v2" in error["message"]

@@ -218,7 +218,7 @@ def test_invalid_service_is_rejected(spec, field, expected):
         ("Namespace", "{metadata: {name: a, namespace: b}}", "metadata.namespace", "not allowed on this type"),
         ("ConfigMap", "{metadata: {name: x}, data: {a b: c}}", "data[a b]", "a valid config key must consist of"),
         ("ConfigMap", "{metadata: {name: x}, data: {a: ''}, binaryData: {a: ''}}", "data[a]", "duplicate of key present in binaryData"),
-        ("ConfigMap", {"metadata": {"name": "x"}, "data": {"a": "x" * (1 << 20), "b": "x"}}, "", "Too long"),
+        ("ConfigMap", {"metadata": {"name": "x"}, "data": {"a": "x" * (1 << 20), "b": "x"}}, "[]", "Too long"),
         ("Secret", "{metadata: {name: x}, data: {..a: ''}}", "data[..a]", "must not start with '..'"),
         ("Secret", "{metadata: {name: x}, type: kubernetes.io/tls}", "data[tls.crt]", "Required value"),
         ("Secret", "{metadata: {name: x}, type: kubernetes.io/dockerconfigjson, data: {.dockerconfigjson: e3s=}}", "data[.dockerconfigjson]", "<secret contents redacted>"),

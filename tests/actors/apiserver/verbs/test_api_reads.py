@@ -345,7 +345,7 @@ async def test_watch_pinned_to_a_node_sees_its_pods_only(api):
     await api.must("POST", PODS, pod("b"))
     await api.must("POST", f"{PODS}/b/binding", {"metadata": {"name": "b"}, "target": {"kind": "Node", "name": "w1"}})
     await api.must("DELETE", f"{PODS}/b?gracePeriodSeconds=0")
-    assert await watch.names(2) == [("ADDED", "b"), ("DELETED", "b")]
+    assert await watch.names(3) == [("ADDED", "b"), ("MODIFIED", "b"), ("DELETED", "b")]
     await watch.close()
     assert sum(cache.watcher_count for cache in api.cache) == 0
 

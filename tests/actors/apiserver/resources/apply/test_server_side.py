@@ -215,8 +215,8 @@ def test_quantities_are_compared_by_value():
     [
         (b"[]", "error decoding YAML: an applied configuration must be an object"),
         (b"{", "error decoding YAML"),
-        (b"kind: Pod", "Incorrect version specified in apply patch. Specified patch version: , expected: v1"),
-        (b"{apiVersion: v2, kind: Pod}", "Specified patch version: v2, expected: v1"),
+        (b"kind: Pod", "invalid object type: /, Kind=Pod"),
+        (b"{apiVersion: v2, kind: Pod}", "invalid object type: /v2, Kind=Pod"),
         (b"{apiVersion: v1, kind: Node}", "invalid object type: /v1, Kind=Node"),
         (b"{apiVersion: v1, kind: Pod, metadata: {managedFields: []}}", "metadata.managedFields must be nil"),
         (
