@@ -85,6 +85,9 @@ class CustomResourceVersion(Protocol):
     """
 
     @property
+    def has_conversion_webhook(self) -> bool: ...
+
+    @property
     def scale(self) -> ScaleSubresource | None: ...
 
     @property
