@@ -210,6 +210,8 @@ def parse_field_selector(text: str) -> tuple[FieldRequirement, ...]:
         if term in ("", "=", "==", "!="):  # Kubernetes ignores a term without a field and a value
             continue
         match = re.match(r"^((?:[^=!\\]|\\.)+)(==|!=|=)((?:[^=\\]|\\.)*)$", term)
+        if match is None and re.fullmatch(r"[^=]+==?[^=]+=.*", term):
+            raise SelectorError(f"invalid field selector: unescaped character in value: {ord('=')}")
         if match is None:
             raise SelectorError(f"invalid selector: '{text[:256]}'; can't understand '{term[:256]}'")
         field, operator, value = match.groups()

@@ -6,6 +6,7 @@ a different kind, is Invalid. Server-side apply is in `apply`.
 """
 
 import contextlib
+import re
 from typing import Any
 
 import orjson
@@ -186,8 +187,13 @@ def _decode_patched_object(
         return decode.normalize_or_raise_mismatch(patched, api_version, kind, field_validation, problems)
     except (TypeMismatchError, bodies.MalformedBodyError) as error:
         if media == STRATEGIC_PATCH:
-            shown = field.go_quote(field.format_truncated(field.go_format, _parse_patch(patch, False)[0]))
+            shown = field.go_quote(field.format_truncated(_format_strategic_patch, _parse_patch(patch, False)[0]))
         else:
             shown = orjson.dumps(orjson.dumps(patched, option=orjson.OPT_SORT_KEYS).decode()).decode()
         cause = Cause("FieldValueInvalid", f"Invalid value: {shown}: {error}", "patch")
         raise errors.invalid("", "", [cause]) from error
+
+
+def _format_strategic_patch(patch: Any) -> str:
+    """Format a patch without the directives that Kubernetes removes from it while it merges."""
+    return re.sub(r"\$retainKeys:\[[^]]*] |\$patch:replace ", "", field.go_format(patch))

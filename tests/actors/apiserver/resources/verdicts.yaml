@@ -145,6 +145,7 @@
     spec: {type: LoadBalancer, externalTrafficPolicy: Local, ports: [{name: a, port: 80, nodePort: 30777}]}
   status: {loadBalancer: {ingress: [{hostname: a.b}]}}
   cases:
+    - [create, {spec.ports: [{name: a, port: 1, nodePort: 30777}, {name: b, port: 2, protocol: UDP, nodePort: 30777}]}, "spec.ports[1].nodePort"]
     - [update, {spec.externalTrafficPolicy: Cluster}, {spec.healthCheckNodePort: null}]
     - [update, {spec.externalTrafficPolicy: null, spec.healthCheckNodePort: null}, {spec.healthCheckNodePort: null}]
     - [update, {spec.externalTrafficPolicy: Cluster, spec.healthCheckNodePort: 30778}, spec.healthCheckNodePort]
@@ -335,6 +336,7 @@
       matchConstraints: {resourceRules: [{apiGroups: [a.b], apiVersions: [v1], operations: [CREATE], resources: [things]}]}
       validations: [{expression: "true"}]
   cases:
+    - [create, {spec.variables: [{name: a, expression: "1"}, {name: a, expression: "1"}]}, {spec.variables.1.name: a}]
     - [create, {spec.matchConstraints.resourceRules.0.apiVersions: [""]}, "spec.matchConstraints.resourceRules[0].apiVersions[0]"]
     - [create, {spec.matchConstraints.resourceRules.0.resources: ["*", things]}, "spec.matchConstraints.resourceRules[0].resources"]
     - [create, {spec.matchConstraints.resourceRules.0.resourceNames: [a, a]}, "spec.matchConstraints.resourceRules[0].resourceNames[1]"]
