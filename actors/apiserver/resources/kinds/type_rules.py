@@ -116,6 +116,7 @@ UNCHECKED_FIELDS = frozenset({
     "core.HTTPHeader.name",
     "core.NodeSpec.taints",
     "core.ResourceClaim.name",
+    "resource.ResourceClaimSpec.devices",
     "core.ScopeSelector.matchExpressions",
     "core.Volume.name",
     "meta.LabelSelectorRequirement.key",

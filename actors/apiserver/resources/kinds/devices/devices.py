@@ -70,8 +70,6 @@ class ResourceClaimTemplateStrategy(Strategy):
 
 
 class ResourceSliceStrategy(StatusSubresourceStrategy):
-    reports_update_errors_first = True
-
     def default(self, obj: Object) -> None:
         spec = obj.setdefault("spec", {})
         spec.setdefault("pool", {}).setdefault("generation", 0)
