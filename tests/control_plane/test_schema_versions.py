@@ -64,6 +64,14 @@ def test_an_empty_creation_timestamp_is_null_before_1_34(old, new):
         assert created["template"]["metadata"] == expected
 
 
+def test_gated_fields_of_token_requests_and_csi_nodes_are_dropped(new):
+    request = {"spec": {"attestations": {"admissionReviewAPIGroups": ["apps"]}}}
+    path = "/api/v1/namespaces/default/serviceaccounts/default/token"
+    assert "attestations" not in new.json("POST", path, request, fieldValidation="Strict")["spec"]
+    node = {"metadata": {"name": "a"}, "spec": {}, "status": {"storageHealth": [{"name": "b"}]}}
+    assert not new.json("POST", "/apis/storage.k8s.io/v1/csinodes", node, fieldValidation="Strict").get("status")
+
+
 def test_openapi_has_the_fields_of_the_version(old, new):
     urls = set()
     for api, version in ((new, "v1.37.0"), (old, "v1.33.0")):
@@ -72,6 +80,8 @@ def test_openapi_has_the_fields_of_the_version(old, new):
         assert v2["info"]["version"] == v3["info"]["version"] == version
         for definitions in (v2["definitions"], v3["components"]["schemas"]):
             assert ("hostnameOverride" in definitions["io.k8s.api.core.v1.PodSpec"]["properties"]) == (api is new)
+            operator = definitions["io.k8s.api.core.v1.Toleration"]["properties"]["operator"]
+            assert ("Gt" in operator["enum"]) == (api is new)
     assert len(urls) == 2, "kubectl caches a document by its URL"
 
 

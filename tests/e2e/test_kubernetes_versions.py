@@ -31,8 +31,10 @@ def test_cluster_is_upgraded_and_downgraded_only_without_loss(request, tmp_path)
     (upgrade,) = pages.examples("versions.md", "Upgrade or downgrade a cluster")
     cluster.kubus(*pages.words_of(start), "--port", "0", "--nodes", "1")
     assert served_minor(cluster) == "33"
+    assert "hostnameOverride" not in cluster.kubectl("explain", "pod.spec")
     for command in upgrade.splitlines():
         cluster.kubus(*pages.words_of(command))
+    assert "hostnameOverride" in cluster.kubectl("explain", "pod.spec")
     cluster.apply(POD)
     cluster.kubus("snapshot", "save", str(tmp_path / "snapshot"))
     cluster.kubus("down")

@@ -54,7 +54,7 @@ from kubus.runtime.process.logging import get_logger
 from kubus.runtime.system.files import atomic_write
 from kubus.thread_safety import prepared
 
-CACHE_FORMAT_VERSION = 11  # increment whenever the content of the documents changes, to invalidate caches
+CACHE_FORMAT_VERSION = 12  # increment whenever the content of the documents changes, to invalidate caches
 HASH_CHARS = 32
 
 LOG = get_logger("apiserver.openapi")

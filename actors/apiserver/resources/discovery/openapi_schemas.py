@@ -17,6 +17,10 @@ from kubus.api.meta import Object
 
 _OMITTED_KEYWORDS = ("type", "enum", "properties", "items", "additionalProperties", "oneOf", "$ref")
 KEYWORDS_FILE = Path(__file__).with_name("openapi_keywords.yaml")
+_ADDED_ENUM_VALUES = (  # the values in KEYWORDS_FILE that older versions lack, with the change that added them
+    ("TolerationOperatorEnum", "core.Toleration.operator", ("Gt", "Lt")),
+    ("DeviceTaintEffectEnum", "resource.DeviceTaint.effect", ("None",)),
+)
 INT_OR_STRING = "io.k8s.apimachinery.pkg.util.intstr.IntOrString"
 DEFINITIONS_PER_STEP = 20  # definitions processed before yielding to the event loop
 
@@ -40,6 +44,9 @@ def collect_definitions(names: Iterable[str], is_v2: bool) -> Steps[Object]:
     full, found, waiting = read_definitions(OPENAPI_FILE, features.current().version), {}, list(names)
     keywords = load_document(KEYWORDS_FILE.read_bytes())
     enums = {field: enum["values"] for enum in keywords["enums"] for field in enum["fields"]}
+    for change, field, added in _ADDED_ENUM_VALUES:
+        if not features.enabled(change):
+            enums[field] = [value for value in enums[field] if value not in added]
     while waiting:
         name = waiting.pop()
         if name in found or name not in full:

@@ -34,6 +34,7 @@ async def create_token(server: Server, call: ApiCall, info: RequestInfo, account
         detail = "must match the service account name if specified"
         raise _invalid_request_error(field.invalid("metadata.name", metadata["name"], detail))
     request.setdefault("spec", {}).setdefault("expirationSeconds", DEFAULT_LIFETIME_S)
+    request["spec"].pop("attestations", None)  # of the gate APIServerWebhookAuthenticationToken, which is always off
     track_create(
         request, field_manager_for_request(server, call, info, accounts)._replace(api_version=request["apiVersion"])
     )

@@ -9,12 +9,14 @@ same name, and it does not show that the effect is correct.
 import re
 from collections.abc import Iterator
 from pathlib import Path
+from typing import Any
 
 import pytest
 import yaml
 
 from kubus.actors.apiserver.resources import schema
 from kubus.actors.apiserver.resources.registry import REGISTRY
+from kubus.actors.apiserver.resources.schema.gated_fields import drop_disabled_fields
 from kubus.actors.apiserver.resources.schema.shapes import CompiledSchema, ListSchema, MapSchema, ObjectSchema
 from kubus.actors.apiserver.resources.unsupported import (
     BUILTIN_PROVISIONER,
@@ -23,6 +25,7 @@ from kubus.actors.apiserver.resources.unsupported import (
     unsupported_field_warnings,
 )
 from kubus.actors.controller_manager.volumes.persistent_volume.provisioner import PROVISIONER
+from kubus.api import features
 from tests.actors.apiserver.api_harness import pod, with_account, with_api
 
 ROOT = Path(__file__).resolve().parents[4]
@@ -52,13 +55,7 @@ EFFECT_IN_STRATEGY = {
     "PodAffinityTerm.mismatchLabelKeys": "pods/placement.py",
 }
 READ_WITHOUT_NAME = ("DeviceAttribute.int",)  # the scheduler reads whichever value an attribute has
-# Kubernetes drops or rejects these fields too.
-DISABLED = """
-    PodSpec.schedulingGroup VolumeProjection.clusterTrustBundle VolumeProjection.podCertificate NodeSpec.configSource
-    Endpoint.deprecatedTopology LeaseSpec.preferredHolder CSIDriverSpec.preventPodSchedulingIfMissing
-    Device.nodeAllocatableResourceMappings DeviceAttribute.bools DeviceAttribute.ints DeviceAttribute.strings
-    CustomResourceDefinitionSpec.preserveUnknownFields
-"""
+DISABLED = "CustomResourceDefinitionSpec.preserveUnknownFields"  # Kubernetes rejects it too
 
 
 def string_literals(path: Path) -> set[str]:
@@ -108,6 +105,38 @@ def warned_fields() -> Iterator[str]:
         yield f"{struct.go_name}.{name}"
 
 
+def with_every_field(shape: CompiledSchema) -> Any:
+    if isinstance(shape, ListSchema):
+        return [with_every_field(shape.item)]
+    if isinstance(shape, MapSchema):
+        return {"key": with_every_field(shape.value)}
+    if isinstance(shape, ObjectSchema) and shape.go_name != "JSONSchemaProps":  # which is recursive
+        return {name: with_every_field(field.shape) for name, field in shape.resolve_fields().fields.items()}
+    return "value"
+
+
+def fields_in(shape: CompiledSchema, value: Any) -> Iterator[str]:
+    if isinstance(shape, ListSchema):
+        yield from fields_in(shape.item, value[0])
+    elif isinstance(shape, MapSchema):
+        yield from fields_in(shape.value, value["key"])
+    elif isinstance(value, dict):
+        for name, part in value.items():
+            yield f"{shape.go_name}.{name}"
+            yield from fields_in(shape.fields[name].shape, part)
+
+
+def dropped_fields() -> set[str]:
+    """Return Type.field for each field that the default feature gates remove from every kind."""
+    sent, kept = set(), set()
+    for resource, (struct, *_) in kinds().items():
+        if resource != POD_SPEC:
+            sent.update(fields_in(struct, obj := with_every_field(struct)))
+            drop_disabled_fields(resource, obj, None)
+            kept.update(fields_in(struct, obj))
+    return sent - kept
+
+
 def reviewed_fields() -> set[str]:
     return {*" ".join([*FOR_OTHER_PROGRAMS.values(), DISABLED]).split(), *EFFECT_IN_STRATEGY, *READ_WITHOUT_NAME}
 
@@ -115,9 +144,12 @@ def reviewed_fields() -> set[str]:
 def test_every_field_has_an_effect_or_a_warning():
     sources = [path for top in ("actors", "kubus/api") for path in (ROOT / top).rglob("*.py")]
     read = {name for path in sources if not NOT_AN_EFFECT.search(str(path)) for name in string_literals(path)}
-    remaining = set(fields(reviewed_fields() | set(warned_fields())))
-    assert len(remaining) > 900
-    assert sorted(name for name in remaining if name.partition(".")[2] not in read) == []
+    covered = reviewed_fields() | set(warned_fields())
+    for version in features.VERSIONS:
+        with features.using(features.FeatureSet.of(version)):
+            remaining = set(fields(covered)) - dropped_fields()
+        assert len(remaining) > 900
+        assert sorted(name for name in remaining if name.partition(".")[2] not in read) == [], version
 
 
 def test_reviewed_lists_are_current():

@@ -21,7 +21,12 @@ func main() {
 	gates := map[string][]stage{}
 	for name, specs := range feature.DefaultMutableFeatureGate.GetAllVersioned() {
 		for _, spec := range specs {
-			next := stage{spec.Version.String(), string(spec.PreRelease), spec.Default, spec.LockToDefault}
+			since := spec.Version
+			// By default, a version stays compatible with the one before it.
+			if minimum := spec.MinCompatibilityVersion; minimum != nil && minimum.AtLeast(since) {
+				since = minimum.AddMinor(1)
+			}
+			next := stage{since.String(), string(spec.PreRelease), spec.Default, spec.LockToDefault}
 			gates[string(name)] = append(gates[string(name)], next)
 		}
 	}
