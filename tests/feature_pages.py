@@ -45,6 +45,8 @@ def table(header: list[str], rows: list[list[str]]) -> str:
 
 def reference_page() -> str:
     def cell(gate: tables.Gate, version: str) -> str:
+        if gate.stage(version) and gate.lacks_api(version):
+            return "not supported"
         return gate.stage(version) and f"{gate.stage(version)}, {'on' if gate.default(version) else 'off'}"
 
     gates = [gate for gate in tables.read_gates().values() if gate.support == "switch"]

@@ -120,3 +120,22 @@ def test_downgrade_keeps_workloads_and_names_what_it_would_lose(start_cluster):
     default.patch(DEPLOYMENTS, "web", {"spec": {"replicas": 2}})
     cluster.settle()
     assert default.get(DEPLOYMENTS, "web")["status"]["availableReplicas"] == 2
+
+
+@pytest.mark.parametrize(("before", "after"), [("1.33", "1.34"), ("1.34", "1.33")])
+def test_other_serialization_of_templates_starts_no_rollout(start_cluster, before, after):
+    """Up to 1.33, a Pod template has `creationTimestamp: null`."""
+    cluster = start_cluster(nodes=1, kubernetes_version=before)
+    resources = (DEPLOYMENTS, "apps/v1/statefulsets", "apps/v1/daemonsets")
+    for resource in resources:
+        spaces_of(cluster)[0].create(resource, DEPLOYMENT)
+    cluster.settle()
+    restart_with(cluster, kubernetes_version=after)
+    default, _ = spaces_of(cluster)
+    for resource in resources:
+        default.patch(resource, "web", {"spec": {"revisionHistoryLimit": 3}})
+    (replica_set,) = default.list("apps/v1/replicasets")
+    default.delete("apps/v1/replicasets", replica_set["metadata"]["name"])
+    cluster.settle()
+    assert [obj["metadata"]["name"] for obj in default.list("apps/v1/replicasets")] == [replica_set["metadata"]["name"]]
+    assert len(default.list("apps/v1/controllerrevisions")) == 2

@@ -12,6 +12,7 @@ from kubus.actors.apiserver.resources.apply.field_set import EMPTY_SET, Fields, 
 from kubus.actors.apiserver.resources.resource import Resource
 from kubus.actors.apiserver.resources.schema import gated_fields
 from kubus.actors.apiserver.resources.schema.shapes import DecodeReport, ObjectSchema
+from kubus.api import features
 from kubus.api.meta import Object, deep_copy
 from kubus.runtime import environment
 
@@ -97,7 +98,17 @@ def reset_fields(resource: Resource, subresource: str) -> Fields:
         return found
     if subresource == "status":
         return _SPEC
+    if subresource == "ephemeralcontainers" and not features.enabled("EphemeralContainersOwnSpec"):
+        return _all_but_ephemeral_containers()
     return _STATUS if not subresource and "status" in resource.subresources else EMPTY_SET
+
+
+def _all_but_ephemeral_containers() -> Fields:
+    pod = schema.schema_for_kind("v1", "Pod")
+    spec = pod.resolve_fields().fields["spec"].shape if isinstance(pod, ObjectSchema) else None
+    assert isinstance(spec, ObjectSchema)
+    others = (f"spec.{name}" for name in spec.resolve_fields().fields if name != "ephemeralContainers")
+    return from_dotted_paths("metadata", "status", *others)
 
 
 def generate_name(prefix: str, choose: random.Random) -> str:
@@ -226,7 +237,8 @@ def prepare_for_update(
     for name in ("uid", "deletionGracePeriodSeconds"):
         if name in before:
             metadata.setdefault(name, before[name])
-    gated_fields.drop_disabled_fields(resource.group_resource, obj, old)
+    if (resource.group_resource, subresource) != ("pods", "status") or features.enabled("PodStatusDropsGatedFields"):
+        gated_fields.drop_disabled_fields(resource.group_resource, obj, old)
     if subresource == "status":
         resource.strategy.prepare_for_status_update(obj, old)
     elif subresource in PARTIAL_SUBRESOURCES:

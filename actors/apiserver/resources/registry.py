@@ -316,6 +316,8 @@ def _adapt(resource: Resource, network: NetworkConfig) -> Resource:
         return replace(resource, strategy=ServiceStrategy(IP_FAMILIES))
     if resource.kind == "Endpoints" and not features.enabled("EndpointsDeprecation"):
         return replace(resource, warning="")
+    if resource.kind == "ResourceQuota" and not features.enabled("QuotaAgeLast"):
+        return replace(resource, columns=(NAME_COLUMN, AGE_COLUMN, *resource.columns[1:-1]))
     subresources = {
         name: subresource
         for name, subresource in resource.subresources.items()

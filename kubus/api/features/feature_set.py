@@ -94,6 +94,8 @@ def _check_gates(feature_set: FeatureSet) -> None:
         possible = {"switch": is_enabled, "on": True, "off": False, "internal": gate.default(version)}
         if is_enabled != possible[gate.support]:
             raise FeatureError(f"{refusal} in Kubus")
+        if is_enabled and gate.lacks_api(version):
+            raise FeatureError(f"{refusal}, because Kubus does not serve the API that it has in Kubernetes {version}")
     for name, gate in gates.items():
         for needed in gate.needs:
             if {name, needed} & settings.keys() and feature_set.enabled(name) and not feature_set.enabled(needed):

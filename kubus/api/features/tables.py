@@ -21,6 +21,11 @@ class Gate(NamedTuple):
     def default(self, version: str) -> bool:
         return state_in(version, self.history).endswith("+")
 
+    def lacks_api(self, version: str) -> bool:
+        """Return whether the gate needs an API that Kubus does not serve in a version, such as an alpha API."""
+        states = [state_in(version, api.history) for api in read_apis() if api.gate == self.name]
+        return bool(states) and not any(states)
+
 
 class Api(NamedTuple):
     group_version: str

@@ -7,6 +7,7 @@ from msgspec.structs import replace
 
 from kubus.api.addresses import nodes_of_role
 from kubus.api.config import ClusterConfig, ControllerConfig, KubeletConfig
+from kubus.cluster.up.kubernetes_version import with_version
 from kubus.cluster.up.plan import load_cluster, with_absolute_paths
 from kubus.runtime.config import ConfigError
 from kubus.simulation.setup import SIMULATED_ROLES, default_config, with_fixed_defaults
@@ -31,7 +32,7 @@ def built_in_config(nodes: int, control_plane_nodes: int) -> ClusterConfig:
 
 def load_config(path: Path, warn: Callable[[str], None]) -> ClusterConfig:
     """Read a cluster's config, and replace its container runtimes with the simulated one. Raises ConfigError."""
-    config = with_absolute_paths(load_cluster(path).value)
+    config = with_absolute_paths(with_version(load_cluster(path).value))
     if omitted := {role for node in config.nodes.values() for role in node.roles}.difference(SIMULATED_ROLES):
         warn(f"these roles are not simulated: {', '.join(sorted(omitted))}")
     nodes = {

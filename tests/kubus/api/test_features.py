@@ -13,6 +13,7 @@ from kubus.cel import literal_checks
 from kubus.cel.environment import dynamic_environment
 from kubus.cluster.up.kubernetes_version import resolve_version, version_of
 from kubus.cluster.up.records import write_config_records
+from tests.actors.apiserver.resources.objects import created, refused
 from tests.pages import ROOT
 
 
@@ -30,6 +31,7 @@ from tests.pages import ROOT
         ("1.33", {"DRADeviceTaints": True}, {}, "DRADeviceTaints needs DynamicResourceAllocation"),
         ("1.33", {}, {"resource.k8s.io/v1beta1": True}, "needs the feature gate DynamicResourceAllocation"),
         ("1.37", {}, {"storage.k8s.io/v1beta1": True}, "cannot switch the API storage.k8s.io/v1beta1"),
+        ("1.33", {"MutatingAdmissionPolicy": True}, {}, "does not serve the API that it has in Kubernetes 1.33"),
         ("1.33", {}, {"apps/v1": False}, "cannot switch the API apps/v1"),
     ],
 )  # fmt: skip
@@ -90,3 +92,42 @@ def test_ambiguous_address_is_accepted_without_the_gate_and_read_as_decimal_ipv4
         assert not names.legacy_ip_address(address) and names.legacy_ip_address(f"{address}.4")
     service = {"spec": {"type": "LoadBalancer"}, "status": {"loadBalancer": {"ingress": [{"ip": address}]}}}
     assert load_balancer_ips(service, IPV4) == ("10.1.2.3",)
+
+
+POD = "{metadata: {name: x}, spec: {containers: [{name: c, image: i, %s}], %s}}"
+TEMPLATE = "selector: {matchLabels: {a: b}}, template: {metadata: {labels: {a: b}}, spec: {containers: [{name: c}]}}"
+
+
+@pytest.mark.parametrize(
+    ("kind", "text", "accepting", "rejecting"),
+    [
+        ("Pod", POD % ("lifecycle: {preStop: {sleep: {seconds: 0}}}", ""), "1.33", "1.32"),
+        ("Pod", POD % ("", "dnsConfig: {searches: [_a.b]}"), "1.33", "1.32"),
+        ("Pod", POD % ("restartPolicy: Never", ""), "1.35", "1.33"),
+        ("Service", "{metadata: {name: 1a}, spec: {ports: [{port: 1}]}}", "1.36", "1.35"),
+        (
+            "Service",
+            "{metadata: {name: a}, spec: {ports: [{port: 1}], trafficDistribution: PreferSameNode}}",
+            "1.34",
+            "1.33",
+        ),
+        ("StatefulSet", f"{{metadata: {{name: a}}, spec: {{{TEMPLATE}}}}}", "1.33", "1.34"),
+        (
+            "HorizontalPodAutoscaler",
+            "{metadata: {name: a}, spec: {maxReplicas: 1, scaleTargetRef: {kind: a, name: b}}}",
+            "1.33",
+            "1.34",
+        ),
+        (
+            "NetworkPolicy",
+            "{metadata: {name: a}, spec: {egress: [{to: [{ipBlock: {cidr: 10.1.2.3/16}}]}]}}",
+            "1.35",
+            "1.36",
+        ),
+    ],
+)
+def test_validation_follows_the_version_and_shares_no_result(kind, text, accepting, rejecting):
+    with features.using(FeatureSet(accepting)):
+        created(kind, text)
+    with features.using(FeatureSet(rejecting)):
+        assert refused(kind, text)

@@ -221,6 +221,8 @@ def _build_api_resource(resource: Resource) -> dict[str, Any]:
 def _storage_version_hash(resource: Resource) -> str:
     """Return the storageVersionHash, which storage migrators compare to detect a new storage version."""
     group, _, version = resource.stored_api_version.rpartition("/")
+    if group == "apiextensions.k8s.io":  # Kubernetes stores CRDs in a version that it does not serve
+        version = "v1beta1"
     digest = hashlib.sha256(f"{group}/{version}/{resource.kind}".encode()).digest()
     return base64.b64encode(digest[:STORAGE_HASH_BYTES]).decode()
 

@@ -2,7 +2,7 @@
 
 The replicas of a workload have the same Pod spec, and an update checks the same spec several times. A value is
 identified by the SHA-256 digest of its JSON, which takes a small fraction of the time of a traversal in Python. Only
-successes are remembered, and the outcome of a check must depend on nothing but the value.
+successes are remembered, and the outcome of a check must depend on nothing but the value and the feature gates.
 """
 
 import re
@@ -13,11 +13,13 @@ from typing import Any, TypeVar
 
 import orjson
 
+from kubus.api import features
+
 POD_SPEC_DEFINITION = "io.k8s.api.core.v1.PodSpec"
 MAX_RESULTS = 8192  # for all checks together; about 1.5 MB
 
 _find_token_volume_name = re.compile(rb'"kube-api-access-[a-z0-9]{5}"').search
-_passed: set[tuple[int, bytes]] = set()
+_passed: set[tuple[int, bytes, features.FeatureSet]] = set()
 _check_ids = count()
 
 _Finding = TypeVar("_Finding")
@@ -54,13 +56,13 @@ class PassedValues:
         self._id = next(_check_ids)
 
     def __contains__(self, digest: bytes) -> bool:
-        return (self._id, digest) in _passed
+        return (self._id, digest, features.current()) in _passed
 
     def add(self, digest: bytes) -> None:
         if len(_passed) >= MAX_RESULTS:
             _passed.clear()
         if digest:
-            _passed.add((self._id, digest))
+            _passed.add((self._id, digest, features.current()))
 
 
 def memoize_predicate(check: Callable[[Any], bool], digest_of: Callable[[Any], bytes]) -> Callable[[Any], bool]:

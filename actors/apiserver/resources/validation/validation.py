@@ -11,6 +11,7 @@ from collections.abc import Callable
 
 from kubus.actors.apiserver.resources.resource import Resource
 from kubus.actors.apiserver.resources.validation import field, walk
+from kubus.actors.apiserver.resources.validation.later_rules import of_current_version
 from kubus.actors.apiserver.resources.validation.metadata import validate_object_meta
 from kubus.api import errors
 from kubus.api.errors import Cause
@@ -95,6 +96,8 @@ def validate_subresource(resource: Resource, part: str, obj: Object, old: Object
 
 
 def _raise_if_invalid(resource: Resource, obj: Object, causes: list[Cause]) -> None:
+    if causes and resource.custom is None:
+        causes = of_current_version(resource.kind, causes)
     if not causes:
         return
     name = (obj.get("metadata") or {}).get("name") or (obj.get("metadata") or {}).get("generateName", "")

@@ -52,7 +52,7 @@ async def create_token(server: Server, call: ApiCall, info: RequestInfo, account
         raise errors.not_found(accounts.group_resource, info.name)
     account = entry.content()
     metadata, uid = request["metadata"], account["metadata"]["uid"]
-    if metadata.setdefault("uid", uid) != uid and features.enabled("TokenRequestServiceAccountUIDValidation"):
+    if features.enabled("TokenRequestServiceAccountUIDValidation") and metadata.setdefault("uid", uid) != uid:
         reason = (
             f"the UID in the token request ({metadata['uid']}) does not match the UID of the service account ({uid})"
         )

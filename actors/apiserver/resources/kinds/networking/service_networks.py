@@ -9,7 +9,7 @@ import ipaddress
 from kubus.actors.apiserver.resources.kinds.status_strategy import StatusSubresourceStrategy
 from kubus.actors.apiserver.resources.resource import Strategy
 from kubus.actors.apiserver.resources.validation import field, go_structs
-from kubus.api import names
+from kubus.api import features, names
 from kubus.api.errors import Cause
 from kubus.api.meta import Object
 
@@ -48,6 +48,13 @@ class IPAddressStrategy(Strategy):
 class ServiceCIDRStrategy(StatusSubresourceStrategy):
     tracks_generation = False
     ratchets = True
+
+    def initial_status(self, obj: Object) -> Object:
+        return {} if features.enabled("ServiceCIDRStatusFieldWiping") else obj.get("status") or {}
+
+    def prepare_for_update(self, obj: Object, old: Object) -> None:
+        if features.enabled("ServiceCIDRStatusFieldWiping"):
+            super().prepare_for_update(obj, old)
 
     def validate(self, obj: Object) -> list[Cause]:
         cidrs, at = (obj.get("spec") or {}).get("cidrs") or [], "spec.cidrs"
