@@ -103,10 +103,26 @@ def render_wrapper_script(workarounds: CrunWorkarounds, program: str, busybox: s
             *branches,
             "esac",
             f'crun={readonly}; [ -s "$crun" ] || crun={shlex.quote(program)}',
-            'exec "$crun" "$@"',
-            "",
+            render_runtime_call('"$crun"', paths),
         ]
     )
+
+
+def render_runtime_call(runtime: str, paths: ContainerdPaths) -> str:
+    """Return the end of a wrapper script, in which `$last` is the last argument. `runtime` is a shell word.
+
+    A restarted containerd 2 discards each container for which `ps` lists no process, together with its exit code. That
+    would affect containers that exited while the cluster was stopped, and all containers that have no cgroup. For
+    these, the script lists the container's first process.
+    """
+    bundles = shlex.quote(str(paths.bundles_dir))
+    return f"""case "$*" in *" ps --format json $last")
+  pids=$({runtime} "$@" 2>/dev/null) || pids=
+  case $pids in *[0-9]*) ;; *) pids="[$(cat {bundles}"/$last/init.pid" 2>/dev/null)]" ;; esac
+  echo "$pids"; exit ;;
+esac
+exec {runtime} "$@"
+"""
 
 
 def _bundle_patch_script_lines(workarounds: CrunWorkarounds, paths: ContainerdPaths) -> list[str]:

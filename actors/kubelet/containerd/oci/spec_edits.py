@@ -3,9 +3,7 @@
 - Mount flags. containerd gives each writable bind mount the option `rw`, for which runc 1.2 and later clear the flags
   of the source, such as noexec and even read-only. Without the option, all releases of runc keep these flags.
 - No cgroups. Since 2.0, containerd gives every container a cgroup, which a user without delegated cgroups cannot
-  create. The script renames the two properties, and runtimes must ignore unknown properties. It also answers `ps` with
-  the container's first process: runtimes need a cgroup for that command, and a restarted containerd discards every
-  container for which it gets no process.
+  create. The script renames the two properties, and runtimes must ignore unknown properties.
 
 The patterns cannot match inside JSON strings, where quotation marks are escaped.
 """
@@ -14,7 +12,7 @@ import os
 import shlex
 from dataclasses import replace
 
-from kubus.actors.kubelet.containerd.oci.crun_script import write_wrapper_script
+from kubus.actors.kubelet.containerd.oci.crun_script import render_runtime_call, write_wrapper_script
 from kubus.containerd.handlers import RUNC, OciRuntime, OciRuntimes
 from kubus.containerd.paths import ContainerdPaths
 
@@ -28,10 +26,6 @@ for word; do
   last=$word
 done
 """
-PS_SCRIPT = """case "$*" in *" ps --format json $last")
-  echo "[$(cat {bundles}"/$last/init.pid" 2>/dev/null)]"; exit ;;
-esac
-"""
 
 
 def wrap_handlers(handlers: OciRuntimes, paths: ContainerdPaths, *, has_cgroups: bool) -> OciRuntimes:
@@ -44,9 +38,7 @@ def _wrap(handler: OciRuntime, paths: ContainerdPaths, *, has_cgroups: bool) -> 
     if not edits:
         return handler
     text = EDIT_SCRIPT.format(edits=shlex.quote("; ".join(edits)))
-    if not has_cgroups:
-        text += PS_SCRIPT.format(bundles=shlex.quote(str(paths.bundles_dir)))
     script = paths.base_dir / f"{handler.name}-with-edits"
-    write_wrapper_script(script, f'{text}exec {shlex.quote(handler.program or handler.name)} "$@"\n')
+    write_wrapper_script(script, text + render_runtime_call(shlex.quote(handler.program or handler.name), paths))
     # In a data directory that is mounted with noexec, only the plain runtime can run.
     return replace(handler, program=str(script)) if os.access(script, os.X_OK) else handler

@@ -53,6 +53,7 @@ from kubus.runtime.system import deletion
 from tests import polling
 from tests.actors.kubelet.containerd.node import POD_CIDR, TOOLBOX, Node, container, running_node, sandbox, until_up
 from tests.actors.kubelet.containerd.registry import PASSWORD, USER, registry
+from tests.processes import processes_of
 from tests.speed import check_in_benchmark
 
 pytestmark = pytest.mark.real
@@ -730,6 +731,34 @@ def test_leftovers_of_a_killed_containerd_are_removed_for_each_handler(node):
             await driver.ensure_network([POD_CIDR])
             assert [record for record in left.values() if record.exists()] == []
 
+    asyncio.run(scenario())
+
+
+@pytest.mark.parametrize("handler", HANDLER_NAMES)
+def test_the_exit_code_of_a_container_that_exits_while_containerd_is_down_is_kept(node, handler):
+    """Otherwise a Job that completes while the cluster is stopped would run again."""
+
+    async def scenario():
+        async with node.driver() as driver:
+            if handler not in {runtime.name for runtime in driver.handlers.all}:
+                pytest.skip(driver.handlers.why)
+            sandbox_id = await driver.run_sandbox(sandbox(node, "unseen", runtime_handler=handler))
+            script = f"until [ -e /signals/{handler} ]; do sleep 0.05; done; exit 7"
+            spec = container("unseen", "c", "sh", "-c", script, mounts=[Mount(str(signals), "/signals")])
+            container_id = await driver.create_container(sandbox_id, spec)
+            await driver.start_container(container_id)
+            node.kill()
+            (signals / handler).touch()
+            await polling.until(lambda: not processes_of(container_id))
+            node.start()
+        async with node.driver() as driver:
+            await driver.stop_container(container_id, 5)  # returns once containerd has handled the exit
+            exit_code = (await driver.container_status(container_id)).exit_code
+            await gone(driver, sandbox_id)
+            assert exit_code == 7
+
+    signals = node.data_dir / "signals"
+    signals.mkdir(exist_ok=True)
     asyncio.run(scenario())
 
 
