@@ -28,7 +28,7 @@ pytestmark = [pytest.mark.real, pytest.mark.timeout(400)]
 
 # `--privileged` fails on a machine that lacks CAP_SYS_RESOURCE. These options and REMOUNT_SCRIPT give the same rights.
 PRIVILEGED = (
-    *("--cap-add=ALL", "--cap-drop=SYS_RESOURCE", "--device-cgroup-rule=a *:* rwm"),
+    *("--cap-add=ALL", "--device-cgroup-rule=a *:* rwm"),
     *(f"--security-opt={kind}=unconfined" for kind in ("seccomp", "systempaths", "apparmor")),
 )
 REMOUNT_SCRIPT = "for each in $(awk '$2 ~ /^.sys/ {print $2}' /proc/mounts); do mount -o remount,bind,rw $each; done"
@@ -44,6 +44,8 @@ class Container:
         path = installed.search_path(wheel=True)
         places = {sys.prefix, sys.base_prefix, *(str(Path(each).parent) for each in path.split(":")[:2])}
         places |= {"/usr", "/etc/alternatives", str(Path(subprocess.getoutput(f"PATH={path} which kubectl")).resolve())}
+        if docker.run("version", "--format", "{{.Server.Version}}").startswith("20."):
+            options = (*options, "--cap-drop=SYS_RESOURCE")  # later releases limit ALL to the daemon's capabilities
         if current := programs.current_directory():
             places.add(str(current))
             options = (*options, f"--env=CNI_PATH={os.environ['CNI_PATH']}")
