@@ -46,9 +46,14 @@ def find_error(
     With `has_objects`, map literals may stand for objects.
     """
     parsed = tree.parse(serialized)
-    errors = [*_unavailable_function_errors(source, parsed, allowed), *_conversion_and_format_errors(parsed)]
+    if unavailable := next(_unavailable_function_errors(source, parsed, allowed), ""):
+        return unavailable
+    errors = [*_invalid_literal_errors(parsed), *_conversion_and_format_errors(parsed)]
     errors += () if has_objects else _mixed_type_literal_errors(parsed, dynamic)
-    return find_invalid_literal(serialized) or next(iter(errors), "")
+    compile_errors = [error for error in errors if isinstance(error, SourceError)]
+    if compile_errors and not has_objects:  # rewriting the objects has shifted the offsets
+        return str(to_compile_error(source, compile_errors))
+    return str(errors[0]) if errors else ""
 
 
 def has_dynamic_result(serialized: bytes, dynamic: Collection[str]) -> bool:
@@ -96,8 +101,8 @@ def _undeclared_call_error(source: str, namespace: str, name: str) -> str:
     return str(to_compile_error(source, errors))
 
 
-def _conversion_and_format_errors(parsed: tree.Tree) -> Iterator[str]:
-    """Yield an error message for each invalid type conversion of a constant and each invalid format string."""
+def _conversion_and_format_errors(parsed: tree.Tree) -> Iterator[SourceError | str]:
+    """Yield an error for each invalid type conversion of a constant and each invalid format string."""
     for node in _iter_subexpressions(parsed.root):
         call = node.call_expr
         try:
@@ -107,7 +112,10 @@ def _conversion_and_format_errors(parsed: tree.Tree) -> Iterator[str]:
                 if (text := _string_literal_value(call.target)) is not None:
                     formatting.check_format(text, [_FORMAT_SAMPLES.get(kind, MISSING) for kind in kinds])
         except EvaluationError as error:
-            yield str(error) if call.function == "format" else f"{INSTANTIATION_FAILURE}: {error}"
+            if call.function == "format":
+                yield SourceError(parsed.offsets[node.id], str(error))
+            else:
+                yield f"{INSTANTIATION_FAILURE}: {error}"
 
 
 def _constant_value(node: Any) -> Any:
@@ -124,7 +132,7 @@ def _constant_value(node: Any) -> Any:
     return MISSING
 
 
-def _mixed_type_literal_errors(parsed: tree.Tree, dynamic: Collection[str]) -> Iterator[str]:
+def _mixed_type_literal_errors(parsed: tree.Tree, dynamic: Collection[str]) -> Iterator[SourceError]:
     """Yield errors for list and map literals with mixed types. The arguments of `format` are exempt."""
     nodes = list(_iter_subexpressions(parsed.root))
     exempt = {inner.id for node in nodes if node.call_expr.function == "format" for inner in _iter_subexpressions(node)}
@@ -137,10 +145,11 @@ def _mixed_type_literal_errors(parsed: tree.Tree, dynamic: Collection[str]) -> I
             [entry.map_key for entry in entries],
             [entry.value for entry in entries if not entry.optional_entry],
         ):
-            kinds = ("dyn" if _is_dynamic(one, dynamic) else _type_name(parsed.types.get(one.id)) for one in group)
+            kinds = ["dyn" if _is_dynamic(one, dynamic) else _type_name(parsed.types.get(one.id)) for one in group]
             known = [kind for kind in dict.fromkeys(kinds) if "?" not in kind]
             if len(known) > 1:
-                yield f"expected type '{known[0]}' but found '{known[1]}'"
+                offset = parsed.offsets[group[kinds.index(known[1])].id]
+                yield SourceError(offset, f"expected type '{known[0]}' but found '{known[1]}'")
 
 
 def _type_name(kind: Any) -> str:
@@ -165,18 +174,23 @@ _LITERAL_PARSERS: dict[str, Callable[[str], Any]] = {
 
 def find_invalid_literal(serialized: bytes) -> str:
     """Return the error for the first invalid duration, timestamp or regex literal, or "" if there is none."""
-    for node in tree.nodes(tree.parse(serialized).root):
+    return str(next(_invalid_literal_errors(tree.parse(serialized)), ""))
+
+
+def _invalid_literal_errors(parsed: tree.Tree) -> Iterator[SourceError | str]:
+    for node in tree.nodes(parsed.root):
         if node.DESCRIPTOR.name != "Call" or node.function not in _LITERAL_PARSERS or not node.args:
             continue
-        text = _string_literal_value(node.args[0 if node.HasField("target") else -1])
+        argument = node.args[0 if node.HasField("target") else -1]
+        text = _string_literal_value(argument)
         try:
             if text is None or _LITERAL_PARSERS[node.function](text) is not None:
                 continue
         except (BadPattern, EvaluationError) as error:
             if node.function in ("find", "findAll"):
-                return f"{INSTANTIATION_FAILURE}: {error}"
-        return f"invalid {node.function} argument"
-    return ""
+                yield f"{INSTANTIATION_FAILURE}: {error}"
+                continue
+        yield SourceError(parsed.offsets[argument.id], f"invalid {node.function} argument")
 
 
 def _string_literal_value(node: Any) -> str | None:

@@ -21,7 +21,12 @@ _SCALAR_FIELD_TYPES = {
     "bool": _Field.TYPE_BOOL,
 }
 _MESSAGE_FIELDS: dict[str, tuple[tuple[str, int, str], ...]] = {  # (field, number, type); a type with * is repeated
-    "Checked": (("references", 2, "ReferenceEntry*"), ("types", 3, "TypeEntry*"), ("expr", 4, "Expr")),
+    "Checked": (
+        ("references", 2, "ReferenceEntry*"), ("types", 3, "TypeEntry*"), ("expr", 4, "Expr"),
+        ("source_info", 5, "SourceInfo"),
+    ),
+    "SourceInfo": (("positions", 4, "PositionEntry*"),),
+    "PositionEntry": (("key", 1, "int64"), ("value", 2, "int32")),
     "ReferenceEntry": (("key", 1, "int64"), ("value", 2, "Reference")),
     "Reference": (("name", 1, "string"), ("overload_id", 3, "string*")),
     "TypeEntry": (("key", 1, "int64"), ("value", 2, "Type")),
@@ -84,15 +89,16 @@ _NODE_KINDS = ("const_expr", "ident_expr", "select_expr", "call_expr", "list_exp
 
 
 class Tree:
-    """A checked AST: its root, and the candidate overloads and the type of each node, keyed by node ID."""
+    """A checked AST: its root, and the candidate overloads, type and source offset of each node, keyed by node ID."""
 
-    __slots__ = ("overloads", "root", "types")
+    __slots__ = ("offsets", "overloads", "root", "types")
 
     def __init__(self, serialized: bytes) -> None:
         checked = CheckedExpr.FromString(serialized)
         self.root = checked.expr
         self.overloads = {entry.key: tuple(entry.value.overload_id) for entry in checked.references}
         self.types = {entry.key: entry.value for entry in checked.types}
+        self.offsets = {entry.key: entry.value for entry in checked.source_info.positions}
 
 
 @lru_cache(maxsize=256)

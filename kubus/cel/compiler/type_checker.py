@@ -96,6 +96,7 @@ class _TypeChecker:
 
     def _visit(self, node: Node, out: Any) -> Type:
         out.id = self._last_id = self._last_id + 1
+        self._checked.source_info.positions.add(key=out.id, value=node.offset)
         match node.kind:
             case Kind.CONSTANT:
                 field, type_ = _CONSTANTS[type(node.value)]
