@@ -8,10 +8,16 @@ from kubus.node.errors import ContainerRuntimeError, NotInRuntimeError, RuntimeR
 _NOT_READY_MESSAGES = ("server is not initialized yet", "error reading from server: EOF", "ttrpc: server closed")
 
 
+class AlreadyExistsError(RuntimeRejectedError):
+    """containerd already has the blob, snapshot or image that a call would create."""
+
+
 def error_from_grpc_status(code: str, details: str) -> ContainerRuntimeError:
     """Return the exception for a gRPC status. `code` is the status name, such as NOT_FOUND."""
     if code == "NOT_FOUND":
         return NotInRuntimeError(details)
+    if code == "ALREADY_EXISTS":
+        return AlreadyExistsError(details)
     if code == "UNAVAILABLE" or any(text in details for text in _NOT_READY_MESSAGES):
         return RuntimeUnreachableError(f"containerd is unreachable: {_connection_error_cause(details)}")
     if code == "DEADLINE_EXCEEDED":

@@ -15,17 +15,15 @@ import os
 from collections.abc import AsyncIterator
 from pathlib import Path
 
-from kubus.containerd import importer
+from kubus.containerd import exporter, importer
 from kubus.containerd.paths import ContainerdPaths, containerd_paths
 from kubus.node.errors import RuntimeRejectedError
 from kubus.node.images.pull_records import PullRecords
 from kubus.node.paths import PULL_RECORDS_DIR
 from kubus.runtime.process.logging import get_logger
-from kubus.runtime.system import command
 from kubus.runtime.system.files import sync_trees
 
 LOG = get_logger("kubelet.images")
-LIST_TIMEOUT_S = 20.0  # containerd responds from memory, unless its node is lost
 LOCK_POLL_INTERVAL_S = 0.05
 EXPORTED_ARCHIVE_GLOB = "image-*.tar"  # in DATA/nodes
 
@@ -93,7 +91,7 @@ async def _copy_image(
 ) -> bool:
     archive = node.base_dir / "inherited.tar"
     try:
-        await importer.export_archive(source.socket, name, archive)
+        await exporter.export_archive(source.socket, name, archive)
         async with track_write(name):
             await importer.import_archive(node.socket, archive)
     except RuntimeRejectedError as error:
@@ -120,7 +118,7 @@ async def export_images_no_other_node_has(node: ContainerdPaths) -> None:
 
 async def _export_image(name: str, node: ContainerdPaths) -> None:
     partial = node.base_dir / "bequeathed.tar"
-    await importer.export_archive(node.socket, name, partial)
+    await exporter.export_archive(node.socket, name, partial)
     with partial.open("rb") as file:
         os.fsync(file.fileno())
     partial.rename(
@@ -138,10 +136,7 @@ async def _imported_images_of_node(node: ContainerdPaths) -> tuple[ContainerdPat
 
 
 async def _list_image_names(node: ContainerdPaths) -> set[str]:
-    try:
-        return set((await importer.run_ctr_images(node.socket, "list", "--quiet", timeout_s=LIST_TIMEOUT_S)).split())
-    except command.CommandError as error:
-        raise importer.ImageExportError(f"cannot list the images of node {node.node}: {error}") from error
+    return set(await exporter.list_image_sizes(node.socket))
 
 
 def _other_running_nodes(node: ContainerdPaths) -> list[ContainerdPaths]:

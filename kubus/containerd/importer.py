@@ -1,32 +1,39 @@
-"""Importing image archives into containerd, including the built-in pause and toolbox images.
+"""Imports image archives into containerd, including the built-in pause and toolbox images.
 
-`ctr` performs the import into the k8s.io namespace. containerd's CRI plugin learns of the image through an event, so it
-lists the image slightly later.
+An import stores the blobs and unpacks the layers under a lease, and records the names last. An import that fails or is
+killed therefore never replaces a working image with one that cannot start. containerd's transfer service is not used,
+because 1.6 lacks it, and by default it unpacks only for overlayfs.
 """
 
 import asyncio
 import contextlib
-import platform
-from collections.abc import Awaitable, Callable
+import secrets
+import tarfile
+from collections.abc import Awaitable, Callable, Mapping
 from contextlib import AbstractAsyncContextManager
 from pathlib import Path
+from typing import TYPE_CHECKING
 
-from kubus.containerd.paths import CONTAINERD_NAMESPACE
-from kubus.containerd.snapshotter import import_options, recorded_snapshotter
-from kubus.node.errors import RuntimeRejectedError
-from kubus.node.images.archive import (
-    TOOLBOX_IMAGE,
-    ArchiveError,
-    go_architecture,
-)
+from kubus.containerd.call import METADATA_TIMEOUT_S, connect
+from kubus.containerd.content import to_descriptor, write_blob
+from kubus.containerd.errors import AlreadyExistsError
+from kubus.containerd.image_store import ImageStore
+from kubus.containerd.leases import hold_lease
+from kubus.containerd.proto import images_pb2
+from kubus.containerd.snapshots import Snapshots
+from kubus.containerd.snapshotter import recorded_snapshotter
+from kubus.node.errors import ContainerRuntimeError, RuntimeRejectedError
+from kubus.node.images.archive import TOOLBOX_IMAGE, ArchiveError, Blob
+from kubus.node.images.archive_reader import ArchivedImage, ArchiveReader
 from kubus.node.images.builtin import archive_path, build_pause_archive, build_toolbox_archive
-from kubus.node.images.image_names import PAUSE_IMAGE
-from kubus.runtime.system import command
+from kubus.node.images.image_names import PAUSE_IMAGE, is_valid_reference
+from kubus.node.images.manifests import chain_id, native_platform
 
-IMPORT_TIMEOUT_S = 300.0  # an archive of some GiB on a slow disk
-IMAGE_LISTED_TIMEOUT_S = 5.0  # for the CRI to list an imported image, which normally takes milliseconds
+if TYPE_CHECKING:
+    from kubus.containerd.rpc import Connection
+
 IMAGE_LISTED_POLL_INTERVAL_S = 0.01
-
+REFERENCE_LABEL = "containerd.io/gc.ref"  # the garbage collector follows the labels with this prefix, not manifests
 
 TrackImageWrite = Callable[[str], AbstractAsyncContextManager[None]]
 
@@ -35,40 +42,78 @@ class ImageImportError(RuntimeRejectedError):
     """An archive could not be imported."""
 
 
-class ImageExportError(RuntimeRejectedError):
-    """An image could not be written to an archive."""
+async def import_archive(socket: Path, archive: Path, *, snapshotter: str = "", has_cri: bool = True) -> list[str]:
+    """Import an uncompressed OCI or Docker archive, and return its image names. Raises ImageImportError.
 
-
-async def run_ctr_images(socket: Path, *arguments: str, timeout_s: float = IMPORT_TIMEOUT_S) -> str:
-    """Run a subcommand of `ctr images` and return its output. Raises CommandError."""
-    options = ("--address", str(socket), "--namespace", CONTAINERD_NAMESPACE)
-    return await command.run("ctr", *options, "images", *arguments, deadline_s=timeout_s)
-
-
-async def import_archive(socket: Path, archive: Path) -> list[str]:
-    """Import an OCI or Docker archive into containerd and return its image names. Raises ImageImportError."""
+    `snapshotter` defaults to the one that is recorded for the socket. If containerd has its CRI plugin, the call
+    returns only when Pods can use the images.
+    """
     try:
-        version = await command.run("ctr", "--version", deadline_s=IMPORT_TIMEOUT_S)
-        options = import_options(recorded_snapshotter(socket), version)
-        output = await run_ctr_images(socket, "import", *options, str(archive))
-        return parse_imported_names(output)
-    except command.CommandError as error:
-        is_foreign = "filtered out" in str(error)  # ctr found no manifest for this platform
-        reason = f"the archive has no image for linux/{go_architecture(platform.machine())}" if is_foreign else error
-        raise ImageImportError(f"can't import {archive}: {reason}") from error
+        with archive.open("rb") as file:
+            reader = await asyncio.to_thread(ArchiveReader, file, "the archive")
+            images = await asyncio.to_thread(_native_images, reader)
+            async with connect(socket, f"kubus-import-{secrets.token_hex(8)}") as connection, hold_lease(connection):
+                snapshots = Snapshots(connection, snapshotter or recorded_snapshotter(socket))
+                for image in dict.fromkeys(images.values()):
+                    await _store_image(connection, snapshots, reader, image)
+                for name, image in images.items():
+                    await _name_image(connection, name, image.blobs.manifests[0])
+                for name in filter(is_valid_reference, images) if has_cri else ():
+                    await _wait_until_listed(ImageStore(connection.call), name, images[name].blobs.config.digest)
+    except (ArchiveError, ContainerRuntimeError, OSError, tarfile.TarError) as error:
+        raise ImageImportError(f"can't import {archive}: {error}") from error
+    return list(images)
 
 
-async def export_archive(socket: Path, image: str, archive: Path) -> None:
-    """Export an image from containerd to an archive. Raises ImageExportError."""
+def _native_images(reader: ArchiveReader) -> dict[str, ArchivedImage]:
+    images = {}
+    for name, image in reader.images().items():
+        if image is None:
+            raise ArchiveError(f"{reader.label} has no image for {native_platform()} under the name {name}")
+        images[name] = image
+    return images
+
+
+async def _store_image(
+    connection: "Connection", snapshots: Snapshots, reader: ArchiveReader, image: ArchivedImage
+) -> None:
+    """Store an image's blobs and unpack its layers. Each blob is written after everything that it refers to."""
+
+    async def store(blob: Blob, labels: Mapping[str, str]) -> None:
+        with reader.open(blob.path) as file:
+            await write_blob(connection, blob, file, labels)
+
+    for layer in image.blobs.layers:  # an export needs the blob even if the layer is already unpacked
+        await store(layer, {})
+    top = ""
+    for layer, diff_id in zip(image.blobs.file_system_layers, image.diff_ids, strict=True):
+        parent, top = top, chain_id(top, diff_id)
+        if not await snapshots.retain(top):
+            await snapshots.unpack(layer, diff_id, parent)
+    await store(image.blobs.config, {f"{REFERENCE_LABEL}.snapshot.{snapshots.snapshotter}": top} if top else {})
+    children = [image.blobs.config, *image.blobs.layers]
+    for manifest in reversed(image.blobs.manifests):
+        await store(manifest, {f"{REFERENCE_LABEL}.content.{child.digest}": child.digest for child in children})
+        children = [manifest]
+
+
+async def _name_image(connection: "Connection", name: str, target: Blob) -> None:
+    record = images_pb2.Image(name=name, target=to_descriptor(target))
     try:
-        await run_ctr_images(socket, "export", str(archive), image)
-    except command.CommandError as error:
-        raise ImageExportError(f"can't export {image}: {error}") from error
+        await connection.call("Images.Create", images_pb2.CreateImageRequest(image=record), METADATA_TIMEOUT_S)
+    except AlreadyExistsError:
+        update = images_pb2.UpdateImageRequest(image=record, update_mask={"paths": ["target"]})
+        await connection.call("Images.Update", update, METADATA_TIMEOUT_S)
 
 
-def parse_imported_names(output: str) -> list[str]:
-    """Parse the image names from the output of `ctr images import`."""
-    return [words[1] for words in map(str.split, output.splitlines()) if len(words) > 1 and words[0] == "unpacking"]
+async def _wait_until_listed(store: ImageStore, name: str, image_id: str) -> None:
+    """Wait for the CRI plugin, which learns of an image through an event and sends none of its own."""
+    try:
+        async with asyncio.timeout(METADATA_TIMEOUT_S):
+            while (image := await store.status(name)) is None or image.id != image_id:  # noqa: ASYNC110
+                await asyncio.sleep(IMAGE_LISTED_POLL_INTERVAL_S)
+    except TimeoutError as error:
+        raise RuntimeRejectedError(f"{name} was stored, but containerd's CRI does not list it") from error
 
 
 async def ensure_built_in_images(
@@ -83,25 +128,18 @@ async def ensure_built_in_images(
     async def import_if_missing(image: str, build: Callable[[Path], Path | None]) -> None:
         if not await is_present(image):
             async with track_write(image):
-                await _import_builtin_image(image, build, socket, folder, is_present)
+                await _import_builtin_image(image, build, socket, folder)
 
     await asyncio.gather(
         import_if_missing(PAUSE_IMAGE, build_pause_archive), import_if_missing(TOOLBOX_IMAGE, build_toolbox_archive)
     )
 
 
-async def _import_builtin_image(
-    image: str,
-    build: Callable[[Path], Path | None],
-    socket: Path,
-    folder: Path,
-    is_present: Callable[[str], Awaitable[bool]],
-) -> None:
+async def _import_builtin_image(image: str, build: Callable[[Path], Path | None], socket: Path, folder: Path) -> None:
     cached = archive_path(folder, image)
     if cached.exists():  # built by `kubus up`; rebuilding would allocate 6 MB, of which malloc keeps a part
         with contextlib.suppress(ImageImportError):  # rebuild a damaged archive
             await import_archive(socket, cached)
-            await _wait_until_image_is_listed(image, is_present)
             return
     try:
         path = await asyncio.to_thread(build, folder)
@@ -109,13 +147,3 @@ async def _import_builtin_image(
         raise ImageImportError(str(error)) from error
     if path is not None:
         await import_archive(socket, path)
-        await _wait_until_image_is_listed(image, is_present)
-
-
-async def _wait_until_image_is_listed(image: str, is_present: Callable[[str], Awaitable[bool]]) -> None:
-    try:
-        async with asyncio.timeout(IMAGE_LISTED_TIMEOUT_S):
-            while not await is_present(image):  # noqa: ASYNC110 - containerd has no event for it
-                await asyncio.sleep(IMAGE_LISTED_POLL_INTERVAL_S)
-    except TimeoutError as error:
-        raise ImageImportError(f"{image} was imported, but containerd's CRI does not list it") from error

@@ -6,18 +6,23 @@ with `RuntimeUnreachableError` and the channel reconnects by itself. A call that
 
 import asyncio
 import contextlib
-from collections.abc import AsyncGenerator, Iterable, Sequence
+from collections.abc import AsyncGenerator, AsyncIterable
 from pathlib import Path
+from types import ModuleType
 from typing import Any
 
+from google.protobuf.descriptor import ServiceDescriptor
 from google.protobuf.message import Message
 
 from kubus.containerd.errors import error_from_grpc_status
 from kubus.containerd.paths import CONTAINERD_NAMESPACE
 from kubus.containerd.proto import (
     containers_pb2,
+    content_pb2,
     cri_pb2,
+    diff_pb2,
     events_pb2,
+    images_pb2,
     leases_pb2,
     snapshots_pb2,
     tasks_pb2,
@@ -25,31 +30,34 @@ from kubus.containerd.proto import (
 from kubus.node.errors import RuntimeUnreachableError
 from kubus.node.grpc_channel import RpcError, create_method_stubs, open_channel
 
-_SERVICES = (
-    (cri_pb2, "RuntimeService"),
-    (cri_pb2, "ImageService"),
-    (events_pb2, "Events"),
-    (tasks_pb2, "Tasks"),
-    (containers_pb2, "Containers"),
-    (snapshots_pb2, "Snapshots"),
-    (leases_pb2, "Leases"),
-)
+
+def _services(*modules: ModuleType) -> list[ServiceDescriptor]:
+    return [service for module in modules for service in module.DESCRIPTOR.services_by_name.values()]
+
+
+_CRI_SERVICES = _services(cri_pb2)
+_CONTAINER_SERVICES = _services(events_pb2, tasks_pb2, containers_pb2, snapshots_pb2, leases_pb2)
+_IMAGE_SERVICES = _services(content_pb2, diff_pb2, images_pb2)
 
 
 def method_names() -> list[str]:
-    """Return the names of the methods that `Connection.call` supports by default."""
-    services = (module.DESCRIPTOR.services_by_name[name] for module, name in _SERVICES)
+    """Return the unqualified method names of the services that the kubelet's driver calls, for its failpoints."""
+    services = (*_CRI_SERVICES, *_CONTAINER_SERVICES)
     return list(dict.fromkeys(method.name for service in services for method in service.methods))
 
 
 class Connection:
-    """A gRPC connection to containerd. `extra_services` lists extra gRPC services. `lease` is a containerd lease ID."""
+    """A gRPC connection to containerd. `lease` is the ID of the containerd lease that holds what the calls create.
 
-    def __init__(self, socket: Path, lease: str = "", extra_services: Sequence[tuple[Any, str]] = ()):
-        self.socket = socket
+    A CRI method is called by its name, such as "PullImage". containerd's own services share method names, so their
+    methods are always qualified, as in "Leases.Delete".
+    """
+
+    def __init__(self, socket: Path, lease: str = ""):
+        self.socket, self.lease = socket, lease
         self._channel = open_channel(str(socket))
-        services = (module.DESCRIPTOR.services_by_name[name] for module, name in (*_SERVICES, *extra_services))
-        self._methods = create_method_stubs(self._channel, services)
+        self._methods = create_method_stubs(self._channel, _CRI_SERVICES)
+        self._methods |= create_method_stubs(self._channel, (*_CONTAINER_SERVICES, *_IMAGE_SERVICES), qualified=True)
         self._metadata = (
             ("containerd-namespace", CONTAINERD_NAMESPACE),
             *((("containerd-lease", lease),) if lease else ()),
@@ -62,9 +70,9 @@ class Connection:
         except RpcError as error:
             raise error_from_grpc_status(error.code().name, error.details() or "") from error
 
-    async def stream(self, method: str, request: Message) -> AsyncGenerator[Any, None]:
+    async def stream(self, method: str, request: Message, timeout_s: float | None = None) -> AsyncGenerator[Any, None]:
         """Yield the responses of a streaming method. Raises ContainerRuntimeError if the stream fails."""
-        call = self._methods[method](request, metadata=self._metadata)
+        call = self._methods[method](request, timeout=timeout_s, metadata=self._metadata)
         try:
             async for item in call:
                 yield item
@@ -73,15 +81,15 @@ class Connection:
         finally:
             call.cancel()
 
-    async def send_all(self, method: str, requests: Iterable[Message]) -> None:
+    async def send_all(self, method: str, requests: AsyncIterable[Message], timeout_s: float) -> None:
         """Call a streaming method that responds to each request. Raises ContainerRuntimeError.
 
         Each request waits for the previous response. If a write meets the end of the call, gRPC replaces containerd's
         status with "Internal error from Core".
         """
-        call = self._methods[method](metadata=self._metadata)
+        call = self._methods[method](timeout=timeout_s, metadata=self._metadata)
         try:
-            for request in requests:
+            async for request in requests:
                 with contextlib.suppress(asyncio.InvalidStateError):  # the call has ended, and `read` raises its status
                     await call.write(request)
                 if not isinstance(await call.read(), Message):

@@ -10,7 +10,6 @@ from pathlib import Path
 
 from kubus.containerd.paths import ContainerdPaths
 from kubus.node import mounting
-from kubus.node.machine import parse_version
 from kubus.runtime.system import deletion
 from kubus.runtime.system.files import write_if_changed
 
@@ -53,11 +52,3 @@ def recorded_snapshotter(socket: Path) -> str:
         return socket.with_name(RECORD_FILE).read_text()
     except FileNotFoundError:
         return OVERLAYFS
-
-
-def import_options(snapshotter: str, ctr_version: str) -> tuple[str, ...]:
-    """Return the options with which `ctr images import` unpacks for a snapshotter.
-
-    They avoid containerd 2's transfer service, which unpacks only for overlayfs and reports abbreviated names.
-    """
-    return ("--snapshotter", snapshotter, *(("--local",) if parse_version(ctr_version) >= (2, 0) else ()))

@@ -10,7 +10,7 @@ import time
 from collections.abc import Callable
 from pathlib import Path
 
-from kubus.containerd import importer, registry_logins
+from kubus.containerd import exporter, registry_logins
 from kubus.containerd.image_sharing import pull_records_of_node
 from kubus.containerd.image_store import ImageStore
 from kubus.containerd.paths import ContainerdPaths
@@ -83,6 +83,6 @@ async def _export_image(image: Image, node: ContainerdPaths, scratch_dir: Path) 
     name = f"{image.id.replace(':', '-')}.{boot_id()}"  # archives from an earlier boot may not have been synced
     archive, cached = scratch_dir / name, node.builds_dir / "bases" / name
     if not link_from_cache(cached, archive):
-        await importer.export_archive(node.socket, (image.tags or image.digests)[0], archive)
+        await exporter.export_archive(node.socket, (image.tags or image.digests)[0], archive)
         add_to_cache(archive, cached)
     return archive

@@ -125,7 +125,7 @@ async def import_archive(data_dir: Path, archive: Path, sockets: Sequence[Path] 
 @asynccontextmanager
 async def connect_to_containerd(paths: ContainerdPaths) -> AsyncIterator[Call]:
     """Connect to a node's containerd and yield a function for gRPC calls. Runtime errors become ImageCommandError."""
-    from kubus.containerd.rpc import Connection  # slow to import; `kubus image import` skips it
+    from kubus.containerd.rpc import Connection  # slow to import, and Docker nodes do not need it
 
     connection = Connection(paths.socket)
     try:

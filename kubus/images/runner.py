@@ -12,7 +12,6 @@ from asyncio.subprocess import DEVNULL, PIPE, STDOUT
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import replace
-from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from types import TracebackType
 from typing import Any
@@ -33,7 +32,6 @@ from kubus.runtime.linux.sockets import listener_pid
 from kubus.runtime.system import command, deletion, network_namespace
 from kubus.runtime.system.command import find_program
 
-LEASE_LIFETIME = timedelta(days=1)  # lease lifetime, which bounds how long a killed build's resources remain
 READ_BYTES = 64 * 1024
 QUOTED_LINES, QUOTED_BYTES = 10, 4000  # of a failed command's output, in the error
 RESOLV_CONF_PATH = "/etc/resolv.conf"
@@ -127,7 +125,7 @@ class CommandRunner:
         libc.unshare_mounts()
         network_namespace.enter_namespace(f"/proc/{listener_pid(node.socket)}/ns/net")
         self._node, self._snapshots = node, SnapshotClient(node.socket, self._name)
-        await self._snapshots.open(datetime.now(UTC) + LEASE_LIFETIME)
+        await self._snapshots.open()
         return node
 
     def _runtime_command(self, node: ContainerdPaths, bundle: Path) -> list[str]:

@@ -37,13 +37,16 @@ def open_channel(socket: str) -> aio.Channel:
     return aio.insecure_channel(f"unix://{socket}", options=_CHANNEL_OPTIONS)
 
 
-def create_method_stubs(channel: aio.Channel, services: Iterable[ServiceDescriptor]) -> MethodStubs:
-    """Return the services' callable stubs by `Service.Method`, and by `Method` for the last service that has it."""
+def create_method_stubs(
+    channel: aio.Channel, services: Iterable[ServiceDescriptor], *, qualified: bool = False
+) -> MethodStubs:
+    """Return the services' callable stubs by `Method`, or by `Service.Method` if `qualified` is set."""
     stubs: MethodStubs = {}
     for service in services:
         for method in service.methods:
-            stub = _create_stub(channel, f"/{service.full_name}/{method.name}", method)
-            stubs[method.name] = stubs[f"{service.name}.{method.name}"] = stub
+            name = f"{service.name}.{method.name}" if qualified else method.name
+            assert name not in stubs, f"several services have the method {name}"
+            stubs[name] = _create_stub(channel, f"/{service.full_name}/{method.name}", method)
     return stubs
 
 

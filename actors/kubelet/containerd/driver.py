@@ -1,8 +1,8 @@
 """The kubelet's `RuntimeDriver` for containerd.
 
-It uses the CRI for Pods and images, containerd's event stream for container exits (1.6 has no CRI events), `ctr` for
-archives, and the kernel for Pod cgroups and networking. It only caches data that it can query again, so it recovers
-from a restart of the kubelet or of containerd.
+It uses the CRI for Pods and images, containerd's event stream for container exits (1.6 has no CRI events), and the
+kernel for Pod cgroups and networking. It only caches data that it can query again, so it recovers from a restart
+of the kubelet or of containerd.
 
 Calls raise RuntimeUnreachableError immediately while containerd is down, and also when they time out. The next `list`
 shows whether a timed-out call took effect.
@@ -122,11 +122,13 @@ async def stop_with_signal(call: Call, container_id: str, name: str, grace_s: fl
     then calls StopContainer in case the container is still running. Raises NotInRuntimeError if the container is gone.
     """
     await call(
-        "Kill", tasks_pb2.KillRequest(container_id=container_id, signal=signal_number(name)), SIGNAL_CALL_TIMEOUT_S
+        "Tasks.Kill",
+        tasks_pb2.KillRequest(container_id=container_id, signal=signal_number(name)),
+        SIGNAL_CALL_TIMEOUT_S,
     )
     with contextlib.suppress(TimeoutError, NotInRuntimeError):
         async with asyncio.timeout(grace_s):
-            await call("Wait", tasks_pb2.WaitRequest(container_id=container_id), None)
+            await call("Tasks.Wait", tasks_pb2.WaitRequest(container_id=container_id), None)
 
 
 # Call timeouts. A healthy containerd needs about 1 % of each, but a machine that swaps is much slower.
@@ -156,7 +158,7 @@ OPERATION_LABELS = {
     "UpdateContainerResources": "update_container",
     "ReopenContainerLog": "reopen_container_log",
     "ExecSync": "exec_sync",
-    "Exec": "exec",
+    "Tasks.Exec": "exec",
     "Attach": "attach",
     "ListContainerStats": "list_container_stats",
     "ListImages": "list_images",
@@ -216,10 +218,10 @@ class ContainerdDriver(LinuxDriver):
 
     async def _call(self, method: str, request: Any, timeout_s: float | None) -> Any:
         """Call a gRPC method of containerd. Failpoints before and after the call let tests crash the kubelet."""
-        trigger_if_armed(f"containerd.{method}")
+        trigger_if_armed(_failpoint_name(method))
         with self.operations.timed(OPERATION_LABELS.get(method, "")):
             reply = await self._connection.call(method, request, timeout_s)
-        trigger_if_armed(f"containerd.{method}.done")
+        trigger_if_armed(f"{_failpoint_name(method)}.done")
         return reply
 
     async def _call_surviving_crash(
@@ -227,10 +229,10 @@ class ContainerdDriver(LinuxDriver):
     ) -> Any:
         """Call containerd over a connection that stays open if the kubelet dies, so that the call completes."""
         assert self._surviving_connection is not None, "the containerd driver was called before `open`"
-        trigger_if_armed(f"containerd.{method}")
+        trigger_if_armed(_failpoint_name(method))
         with self.operations.timed(OPERATION_LABELS.get(method, "")):
             reply = await self._surviving_connection.call(method, request, timeout_s or LONG_OPERATION_TIMEOUT_S)
-        trigger_if_armed(f"containerd.{method}.done")
+        trigger_if_armed(f"{_failpoint_name(method)}.done")
         return reply
 
     @functools.cached_property
@@ -470,6 +472,10 @@ class ContainerdDriver(LinuxDriver):
 
     async def events(self) -> AsyncGenerator[RuntimeEvent, None]:
         return await subscribe(self._connection)
+
+
+def _failpoint_name(method: str) -> str:
+    return f"containerd.{method.rpartition('.')[2]}"
 
 
 def _propagate_readonly_to_mounts(config: cri.ContainerConfig) -> None:

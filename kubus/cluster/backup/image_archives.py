@@ -8,26 +8,12 @@ from typing import Any
 
 import msgspec
 
+from kubus.node.images.manifests import NAME_ANNOTATION, Descriptor, Manifest
 from kubus.thread_safety import prepared
 
 INDEX_FILE = "index.json"
 BLOBS_PREFIX = "blobs/sha256/"
-NAME_ANNOTATION = "io.containerd.image.name"
 MAX_MANIFEST_BYTES = 4 << 20  # the limit of registries; larger blobs are only hashed
-
-
-class _Descriptor(msgspec.Struct):
-    digest: str
-    annotations: dict[str, str] | None = None
-    urls: list[str] | None = None  # of a layer that may not be distributed with its image
-
-
-class _Manifest(msgspec.Struct):
-    """The manifest of an image, or an index of manifests."""
-
-    manifests: list[_Descriptor] | None = None
-    config: _Descriptor | None = None
-    layers: list[_Descriptor] | None = None
 
 
 class _ChunkReader(io.RawIOBase):
@@ -73,7 +59,7 @@ def _read_intact_blobs(chunks: Iterable[bytes]) -> Iterator[tuple[str, bytes]]:
                 yield f"sha256:{digest.hexdigest()}", head if head.lstrip().startswith(b"{") else b""
 
 
-def _is_complete(image: _Descriptor, blobs: Mapping[str, bytes]) -> bool:
+def _is_complete(image: Descriptor, blobs: Mapping[str, bytes]) -> bool:
     if image.digest not in blobs:
         return False
     manifest = _decode(blobs[image.digest])
@@ -83,5 +69,5 @@ def _is_complete(image: _Descriptor, blobs: Mapping[str, bytes]) -> bool:
     return all(blob.digest in blobs or blob.urls for blob in (manifest.config, *(manifest.layers or ())))
 
 
-def _decode(content: bytes) -> _Manifest:
-    return msgspec.json.decode(content, type=prepared(_Manifest))
+def _decode(content: bytes) -> Manifest:
+    return msgspec.json.decode(content, type=prepared(Manifest))

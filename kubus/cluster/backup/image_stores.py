@@ -1,9 +1,10 @@
-"""Lists, exports and imports the container images of this machine's nodes with `ctr`.
+"""Lists, exports and imports the container images of this machine's nodes.
 
 If a node's containerd is not running, a temporary one without the CRI and without a container runtime serves its image
 store. For reading it gets a copy of the metadata, so it cannot disturb containers that outlived the cluster.
 """
 
+import asyncio
 import contextlib
 import os
 import shutil
@@ -17,19 +18,18 @@ from typing import IO
 
 from kubus.api.machine.state_inventory import PENDING_IMAGES, image_origin
 from kubus.containerd import snapshotter
-from kubus.containerd.paths import CONTAINERD_NAMESPACE, ContainerdPaths
+from kubus.containerd.paths import ContainerdPaths
+from kubus.node.errors import ContainerRuntimeError
 from kubus.runtime.linux import libc
 from kubus.runtime.system.command import find_program
 
 CHUNK_BYTES = 1 << 20
 START_TIMEOUT_S = 60.0  # containerd may have to be read from a cold, slow disk
-LIST_TIMEOUT_S = 30.0
 POLL_INTERVAL_S = 0.02
 # In the data directory: images that a removed node left for the next new one.
 PENDING_IMAGE_ARCHIVES_GLOB = PENDING_IMAGES.pattern
 _METADATA_DB_PATH = "io.containerd.metadata.v1.bolt/meta.db"
 _CONTENT_STORE_PATH = "io.containerd.content.v1.content"
-_BYTES_PER_UNIT = {"B": 1, "KiB": 2**10, "MiB": 2**20, "GiB": 2**30, "TiB": 2**40}
 _CONTAINERD_CONFIG = """version = 2
 imports = []
 disabled_plugins = [
@@ -44,45 +44,46 @@ class ImageStoreError(Exception):
     """Images could not be listed, exported or imported. The message is for the user."""
 
 
-def parse_image_listing(listing: str) -> dict[str, int]:
-    """Return the sizes of the user's images by name, given the output of `ctr images list`."""
-    images = {}
-    for row in listing.splitlines()[1:]:
-        name, _, _, amount, unit, *_ = row.split()
-        # The CRI also names each image by its ID. Pull records are ignored, so that a restore needs no registry.
-        if not name.startswith("sha256:") and not image_origin(name).is_recreatable:
-            images[name] = max(0, round(float(amount) * _BYTES_PER_UNIT[unit])) if unit in _BYTES_PER_UNIT else 0
-    return images
-
-
 def list_images(address: Path) -> dict[str, int]:
-    return parse_image_listing(_run_ctr(address, "list", timeout_s=LIST_TIMEOUT_S))
+    """Return the sizes of the user's images by name. Pulled images count too, so that a restore needs no registry."""
+    from kubus.containerd import exporter  # a simulated cluster needs no client
+
+    with _translate_errors():
+        sizes = asyncio.run(exporter.list_image_sizes(address))
+    return {name: size for name, size in sizes.items() if not image_origin(name).is_recreatable}
 
 
 def export_images(address: Path, names: Sequence[str]) -> Iterator[bytes]:
     """Yield one OCI archive of the images, in chunks."""
-    command = _ctr_command(address, "export", "-", *names)
-    with tempfile.TemporaryFile() as errors, subprocess.Popen(command, stdout=subprocess.PIPE, stderr=errors) as ctr:
-        assert ctr.stdout is not None
-        while chunk := ctr.stdout.read(CHUNK_BYTES):
+    from kubus.containerd import exporter
+
+    chunks = exporter.stream_archive(address, names)
+    with _translate_errors(), asyncio.Runner() as runner:
+        while (chunk := runner.get_loop().run_until_complete(anext(chunks, None))) is not None:
             yield chunk
-        if ctr.wait():
-            raise ImageStoreError(f"cannot export {', '.join(names)}: {_last_line(errors)}")
 
 
 def import_images(paths: ContainerdPaths, archives: Sequence[Path]) -> None:
     """Import OCI archives into a stopped node."""
+    from kubus.containerd import importer
+
     paths.root.mkdir(mode=0o711, parents=True, exist_ok=True)
     name = snapshotter.choose_snapshotter(paths.root)
-    options = snapshotter.import_options(
-        name, subprocess.check_output([_require_program("ctr"), "--version"], text=True)
-    )
     with (
+        _translate_errors(),
         tempfile.TemporaryDirectory(prefix="kubus-") as scratch,
         _temporary_containerd(paths.root, Path(scratch)) as address,
     ):
         for archive in archives:
-            _run_ctr(address, "import", *options, str(archive))
+            asyncio.run(importer.import_archive(address, archive, snapshotter=name, has_cri=False))
+
+
+@contextlib.contextmanager
+def _translate_errors() -> Iterator[None]:
+    try:
+        yield
+    except ContainerRuntimeError as error:
+        raise ImageStoreError(str(error)) from error
 
 
 @contextlib.contextmanager
@@ -105,7 +106,7 @@ def has_image_store(paths: ContainerdPaths) -> bool:
 
 
 def is_containerd_installed() -> bool:
-    return all(map(find_program, ("containerd", "ctr")))
+    return find_program("containerd") is not None
 
 
 @contextlib.contextmanager
@@ -137,20 +138,6 @@ def _temporary_containerd(root: Path, scratch: Path) -> Iterator[Path]:
 def _accepts_connections(address: Path) -> bool:
     with socket.socket(socket.AF_UNIX) as probe:
         return probe.connect_ex(str(address)) == 0
-
-
-def _run_ctr(address: Path, *words: str, timeout_s: float | None = None) -> str:
-    try:
-        done = subprocess.run(_ctr_command(address, *words), capture_output=True, text=True, timeout=timeout_s)
-    except subprocess.TimeoutExpired as error:
-        raise ImageStoreError(f"containerd at {address} did not respond within {timeout_s:g} s") from error
-    if done.returncode:
-        raise ImageStoreError(f"ctr images {words[0]} failed: {done.stderr.strip()}")
-    return done.stdout
-
-
-def _ctr_command(address: Path, *words: str) -> list[str]:
-    return [_require_program("ctr"), "--address", str(address), "--namespace", CONTAINERD_NAMESPACE, "images", *words]
 
 
 def _require_program(name: str) -> str:

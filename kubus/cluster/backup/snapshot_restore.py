@@ -207,7 +207,7 @@ def _check_snapshot_fits_machine(plan: RestorePlan) -> None:
         raise RestoreError(f"{data_dir / VOLUMES} is not empty; move its content away, or use another --data-dir")
     if plan.image_nodes and not image_stores.is_containerd_installed():
         raise RestoreError(
-            f"{file} contains images, and importing them needs containerd and ctr. Install containerd (`kubus doctor` "
+            f"{file} contains images, and importing them needs containerd. Install it (`kubus doctor` "
             "shows how), or restore with --no-images"
         )
 

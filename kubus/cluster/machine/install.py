@@ -46,7 +46,7 @@ def _program_prerequisite(name: str, purpose: str, package: str, *, optional: bo
 
 PREREQUISITES = (
     _program_prerequisite("containerd", "run containers", "containerd"),
-    _program_prerequisite("ctr", "load image archives", "containerd"),
+    _program_prerequisite("ctr", "read containerd's default OCI spec", "containerd"),
     _program_prerequisite("runc", "start container processes", "runc"),
     _program_prerequisite("crun", "start containers three times faster than runc", "crun", optional=True),
     _program_prerequisite("nft", "set up the rules for Services and the Pod network", "nftables"),

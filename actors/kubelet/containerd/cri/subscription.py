@@ -35,7 +35,7 @@ async def subscribe(connection: EventConnection) -> AsyncGenerator[RuntimeEvent,
     """
     marker = f"/kubus/{uuid.uuid4().hex}"
     filters = [f'topic=="{topic}"' for topic in (*EVENT_TOPICS, marker)]
-    stream = connection.stream("Subscribe", events_pb2.SubscribeRequest(filters=filters))
+    stream = connection.stream("Events.Subscribe", events_pb2.SubscribeRequest(filters=filters))
     try:
         async with asyncio.timeout(SUBSCRIBE_TIMEOUT_S):
             early = await _wait_until_subscription_is_active(connection, stream, marker)
@@ -59,7 +59,7 @@ async def _wait_until_subscription_is_active(
         next_event = asyncio.ensure_future(anext(stream))
         try:
             while not next_event.done():
-                await connection.call("Publish", publish, SUBSCRIBE_TIMEOUT_S)
+                await connection.call("Events.Publish", publish, SUBSCRIBE_TIMEOUT_S)
                 await asyncio.wait([next_event], timeout=MARKER_PUBLISH_INTERVAL_S)
         finally:
             if not next_event.done():

@@ -28,20 +28,22 @@ class ImageLayers:
         """Pin an image's layers as the snapshot `key`, and return their directories, topmost first. Idempotent."""
         with contextlib.suppress(NotInRuntimeError):
             mounts_request = snapshots.MountsRequest(snapshotter=self.snapshotter, key=key)
-            return layer_directories((await self._call("Mounts", mounts_request, SNAPSHOT_CALL_TIMEOUT_S)).mounts)
+            return layer_directories(
+                (await self._call("Snapshots.Mounts", mounts_request, SNAPSHOT_CALL_TIMEOUT_S)).mounts
+            )
         request = snapshots.ViewSnapshotRequest(
             snapshotter=self.snapshotter,
             key=key,
             parent=await self._fetch_chain_id(image_id),
             labels={GC_ROOT_LABEL: "kubus"},
         )
-        return layer_directories((await self._call("View", request, SNAPSHOT_CALL_TIMEOUT_S)).mounts)
+        return layer_directories((await self._call("Snapshots.View", request, SNAPSHOT_CALL_TIMEOUT_S)).mounts)
 
     async def release(self, key: str) -> None:
         """Remove the read-only image snapshot that `create_view` created under `key`. Idempotent."""
         with contextlib.suppress(NotInRuntimeError):
             await self._call(
-                "Remove",
+                "Snapshots.Remove",
                 snapshots.RemoveSnapshotRequest(snapshotter=self.snapshotter, key=key),
                 SNAPSHOT_CALL_TIMEOUT_S,
             )

@@ -40,12 +40,12 @@ async def delete_stale_leases(call: Call, socket: Path) -> list[str]:
     to a previous process.
     """
     begun_ns = _containerd_start_ns(socket)
-    found = await call("List", leases.ListRequest(), LEASE_DELETION_TIMEOUT_S)
+    found = await call("Leases.List", leases.ListRequest(), LEASE_DELETION_TIMEOUT_S)
     stale = [lease.id for lease in found.leases if lease.created_at.ToNanoseconds() < begun_ns]
     for owner_id in stale:
         with contextlib.suppress(NotInRuntimeError):  # it has expired
             await call(
-                "Delete", leases.DeleteRequest(id=owner_id, sync=owner_id == stale[-1]), LEASE_DELETION_TIMEOUT_S
+                "Leases.Delete", leases.DeleteRequest(id=owner_id, sync=owner_id == stale[-1]), LEASE_DELETION_TIMEOUT_S
             )
     return stale
 
@@ -66,7 +66,7 @@ async def delete_unused_network_namespaces(call: Call, paths: ContainerdPaths, s
         if not unused:
             return
         with contextlib.suppress(NotInRuntimeError):  # the sandbox was removed meanwhile
-            found = await call("Get", containers_pb2.GetContainerRequest(id=sandbox_id), READ_TIMEOUT_S)
+            found = await call("Containers.Get", containers_pb2.GetContainerRequest(id=sandbox_id), READ_TIMEOUT_S)
             unused = {path for path in unused if path.name.encode() not in found.container.spec.value}
     for path in unused:
         try:
@@ -86,9 +86,11 @@ async def delete_leaked_tasks(call: Call, selector: cri.ContainerFilter) -> list
     deleted = []
     for container_id in [item.id for item in listed.containers if item.state != cri.CONTAINER_RUNNING]:
         with contextlib.suppress(NotInRuntimeError):  # there is no task, or its process has exited
-            await call("Kill", tasks_pb2.KillRequest(container_id=container_id, signal=signal.SIGKILL), READ_TIMEOUT_S)
+            await call(
+                "Tasks.Kill", tasks_pb2.KillRequest(container_id=container_id, signal=signal.SIGKILL), READ_TIMEOUT_S
+            )
         with contextlib.suppress(NotInRuntimeError):
-            await call("Wait", tasks_pb2.WaitRequest(container_id=container_id), READ_TIMEOUT_S)
+            await call("Tasks.Wait", tasks_pb2.WaitRequest(container_id=container_id), READ_TIMEOUT_S)
             await call("Tasks.Delete", tasks_pb2.DeleteTaskRequest(container_id=container_id), READ_TIMEOUT_S)
             deleted.append(container_id)
     return deleted
@@ -138,7 +140,7 @@ class OrphanedShimCleaner:
 
     async def _is_known_to_containerd(self, owner_id: str) -> bool:
         try:
-            await self._call("Get", containers_pb2.GetContainerRequest(id=owner_id), READ_TIMEOUT_S)
+            await self._call("Containers.Get", containers_pb2.GetContainerRequest(id=owner_id), READ_TIMEOUT_S)
         except NotInRuntimeError:
             return False
         return True

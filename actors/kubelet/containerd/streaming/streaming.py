@@ -166,7 +166,9 @@ class ContainerdStreams:
             self._running.pop(command.name, None)
 
     async def _build_process_spec(self, container_id: str, command: Sequence[str], tty: bool) -> AnyMessage:
-        response = await self._call("Get", containers_pb2.GetContainerRequest(id=container_id), CALL_TIMEOUT_S)
+        response = await self._call(
+            "Containers.Get", containers_pb2.GetContainerRequest(id=container_id), CALL_TIMEOUT_S
+        )
         try:
             document = process_spec(response.container.spec.value, command, tty)
         except ValueError as error:
@@ -222,18 +224,18 @@ class ExecProcess:
             terminal=tty,
             spec=spec,
         )
-        await self._call("Exec", request, CALL_TIMEOUT_S)
+        await self._call("Tasks.Exec", request, CALL_TIMEOUT_S)
         if self.is_cleanup_started:
             return
         self.start_waiting_for_exit()
         fifos.open_input()
         start = tasks_pb2.StartRequest(**self._container_and_exec_ids)
-        await self._call_surviving_crash("Start", start, EXEC_START_TIMEOUT_S)
+        await self._call_surviving_crash("Tasks.Start", start, EXEC_START_TIMEOUT_S)
 
     def start_waiting_for_exit(self) -> None:
         """Start waiting for the process to exit."""
         self._exit = asyncio.ensure_future(
-            self._call("Wait", tasks_pb2.WaitRequest(**self._container_and_exec_ids), None)
+            self._call("Tasks.Wait", tasks_pb2.WaitRequest(**self._container_and_exec_ids), None)
         )
 
     async def read(self) -> OutputChunk | None:
@@ -250,13 +252,13 @@ class ExecProcess:
         except BrokenPipeError:
             return
         await self._call(
-            "CloseIO", tasks_pb2.CloseIORequest(**self._container_and_exec_ids, stdin=True), CALL_TIMEOUT_S
+            "Tasks.CloseIO", tasks_pb2.CloseIORequest(**self._container_and_exec_ids, stdin=True), CALL_TIMEOUT_S
         )
 
     async def resize(self, width: int, height: int) -> None:
         if self._tty and width and height:
             request = tasks_pb2.ResizePtyRequest(**self._container_and_exec_ids, width=width, height=height)
-            await self._call("ResizePty", request, CALL_TIMEOUT_S)
+            await self._call("Tasks.ResizePty", request, CALL_TIMEOUT_S)
 
     async def wait(self) -> int:
         assert self._exit is not None, "the exec process must be started before it is waited for"
@@ -300,7 +302,7 @@ class ExecProcess:
                 container_id=self._container_id, exec_id=self._exec_id, signal=signal.SIGKILL
             )
             with contextlib.suppress(ContainerRuntimeError):  # it never started or has already exited
-                await self._call("Kill", request, CALL_TIMEOUT_S)
+                await self._call("Tasks.Kill", request, CALL_TIMEOUT_S)
             if self._exit is not None:
                 await asyncio.wait([self._exit], timeout=EXEC_KILL_TIMEOUT_S)
         if self._exit is not None:
@@ -309,5 +311,7 @@ class ExecProcess:
                 await self._exit
         with contextlib.suppress(ContainerRuntimeError):
             await self._call(
-                "DeleteProcess", tasks_pb2.DeleteProcessRequest(**self._container_and_exec_ids), EXEC_KILL_TIMEOUT_S
+                "Tasks.DeleteProcess",
+                tasks_pb2.DeleteProcessRequest(**self._container_and_exec_ids),
+                EXEC_KILL_TIMEOUT_S,
             )

@@ -237,13 +237,6 @@ def test_images_that_wait_for_the_next_node_of_a_pool_are_included(stopped, kubu
     assert not Path("without/nodes").exists()
 
 
-def test_the_listing_of_ctr_is_reduced_to_the_images_of_the_user():
-    rest = "application/vnd.oci.image.manifest.v1+json sha256:48 2.0 MiB linux/amd64 io.cri-containerd.image=managed"
-    names = ("docker.io/library/mine:1", "kubus.local/pause:1", "sha256:0137")
-    listing = "\n".join(["REF TYPE DIGEST SIZE PLATFORMS LABELS", *(f"{name} {rest}" for name in names)])
-    assert image_stores.parse_image_listing(listing) == {"docker.io/library/mine:1": 2 << 20}
-
-
 def test_a_purge_in_a_script_lists_the_volumes_and_does_not_prompt(stopped, kubus, tmp_path):
     data_dir = stopped()
     (tmp_path / "disk").mkdir()

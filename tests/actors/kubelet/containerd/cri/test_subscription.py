@@ -26,7 +26,7 @@ class FakeContainerd:
         self.queue: asyncio.Queue[events_pb2.Envelope | None] = asyncio.Queue()
 
     async def call(self, method, request, timeout_s):
-        assert method == "Publish"
+        assert method == "Events.Publish"
         self.published += 1
         if self.published <= self.deaf_for:
             return

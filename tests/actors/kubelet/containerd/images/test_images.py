@@ -7,9 +7,7 @@ from pathlib import Path
 import pytest
 
 from kubus.actors.kubelet.runtime.runtime import Container, ContainerState, Image
-from kubus.containerd.importer import parse_imported_names
 from kubus.containerd.paths import containerd_paths
-from kubus.containerd.snapshotter import import_options
 from kubus.images.image_commands import (
     ImageCommandError,
     ImageListRow,
@@ -79,12 +77,6 @@ def test_archives_are_built_once(tmp_path):
     assert sorted(tmp_path.iterdir()) == sorted(paths)
 
 
-def test_imported_image_names_are_read_from_ctr():
-    printed = "unpacking kubus.local/pause:1 (sha256:bcf)...done\nunpacking docker.io/library/x:1 (sha256:1)...done\n"
-    assert parse_imported_names(printed) == ["kubus.local/pause:1", "docker.io/library/x:1"]
-    assert parse_imported_names("") == []
-
-
 def made_of(image_id: str, image: str) -> Container:
     return Container("c1", "s1", "uid", "web", "shop", "main", 0, ContainerState.EXITED, image, image_id, 0)
 
@@ -130,11 +122,3 @@ def test_images_are_removed_unless_in_use():
                 await driver.remove_sandbox(sandbox_id)
 
         asyncio.run(main())
-
-
-@pytest.mark.parametrize(
-    ("version", "options"),
-    [("containerd 1.6.20~ds1", ()), ("containerd v1.7.27", ()), ("containerd/v2 2.1.9+unknown", ("--local",))],
-)
-def test_containerd_2_imports_without_the_transfer_service(version, options):
-    assert import_options("native", f"ctr github.com/containerd/{version}\n") == ("--snapshotter", "native", *options)
