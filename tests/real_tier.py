@@ -48,8 +48,9 @@ def install_missing() -> str:
             return f"{programs.VARIABLE} names {directory}, which .ci/current-programs has not created"
         try:
             install.install_missing(print)
-            if find_program("curl") is None:  # the tests send requests with curl, as users do
-                install.install_first_available(["curl"], print)
+            for program in ("curl", "conntrack"):  # the tests send requests and inspect connections with them
+                if find_program(program) is None:
+                    install.install_first_available([program], print)
         except (install.InstallError, OSError) as error:
             return str(error)
     return ""

@@ -7,13 +7,13 @@ a fixed delay are not supported, because many kernels lack netem.
 """
 
 import asyncio
+import json
 import os
-import re
 import shlex
 import sys
 from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from kubus.chaos.faults import PartitionFault, ThrottleFault
 from kubus.cluster.node_network.desired_state import INTERFACE, NodeNetwork, NodeNetworks
@@ -30,7 +30,6 @@ with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as sender:
     for _ in range(8):
         sender.sendto(bytes(1000), (address, int(port)))
 """
-PACKET_COUNT_PATTERN = re.compile(r"(?:packets|overlimits) (\d+)")
 
 Command = Sequence[str]
 
@@ -98,7 +97,15 @@ async def has_affected_packets(changes: Sequence[LinkChange]) -> bool:
     for change in changes:
         await run(*change.send_test_packets)
     printed = [await run(*change.read_counters) for change in changes]
-    return all(any(int(count) for count in PACKET_COUNT_PATTERN.findall(text)) for text in printed)
+    return all(_has_counted_packets(json.loads(text)) for text in printed)
+
+
+def _has_counted_packets(counters: Any) -> bool:
+    """Return whether nft's rule has dropped a packet, or tc's queue has delayed one."""
+    if isinstance(counters, list):
+        return any(queue.get("overlimits") for queue in counters)
+    statements = (statement for entry in counters["nftables"] if "rule" in entry for statement in entry["rule"]["expr"])
+    return any(statement["counter"]["packets"] for statement in statements if "counter" in statement)
 
 
 def _test_packet_command(link: str, address: str, inside: Command) -> Command:
@@ -113,7 +120,7 @@ def _link_change_for_partition(table: str, interface: str, inside: Command, test
     return LinkChange(
         (*inside, nft, f"table netdev {table} {{ {chain} }}"),
         (*inside, nft, "delete", "table", "netdev", table),
-        (*inside, nft, "list", "table", "netdev", table),
+        (*inside, nft, "--json", "list", "table", "netdev", table),
         test_command,
     )
 
@@ -124,7 +131,7 @@ def _link_change_for_throttling(interface: str, kbit_s: int, inside: Command, te
     return LinkChange(
         (*inside, tc, "qdisc", "replace", "dev", interface, "root", "tbf", *queue.split()),
         (*inside, tc, "qdisc", "delete", "dev", interface, "root"),
-        (*inside, tc, "-s", "qdisc", "show", "dev", interface),
+        (*inside, tc, "-json", "-s", "qdisc", "show", "dev", interface),
         test_command,
     )
 

@@ -5,6 +5,7 @@ pair. The address of such a namespace is unique, because it is derived from the 
 """
 
 import ipaddress
+import socket
 import subprocess
 from dataclasses import dataclass
 
@@ -46,7 +47,7 @@ def create_namespace_with_veth(name: str) -> Namespace:
     for number in range(MAX_VETH_PAIRS):
         here, there = VETH_NETWORK[2 * number], VETH_NETWORK[2 * number + 1]
         host_veth = f"kubus-test{number}"
-        if _run_ip_unless_exists("link", "add", host_veth, "type", "veth", "peer", "name", "uplink", "netns", name):
+        if _try_create_veth_pair(host_veth, name):
             _run_ip("address", "add", f"{here}/31", "dev", host_veth)
             _run_ip("link", "set", host_veth, "up")
             _run_ip("-n", name, "address", "add", f"{there}/31", "dev", "uplink")
@@ -63,13 +64,24 @@ def _create_namespace(name: str) -> None:
     _run_ip("-n", name, "link", "set", "lo", "up")
 
 
-def _run_ip_unless_exists(*words: str) -> bool:
-    done = subprocess.run(["ip", *words], capture_output=True, text=True, timeout=20, check=False)
-    if done.returncode and "File exists" not in done.stderr:
-        raise NamespaceError(f"ip {' '.join(words)}: {done.stderr.strip()}")
-    return done.returncode == 0
+def _try_create_veth_pair(host_veth: str, namespace: str) -> bool:
+    """Create a veth pair, or return False if another test cluster has its name."""
+    if _has_link(host_veth):
+        return False
+    try:
+        _run_ip("link", "add", host_veth, "type", "veth", "peer", "name", "uplink", "netns", namespace)
+    except NamespaceError:
+        if _has_link(host_veth):  # another process was faster
+            return False
+        raise
+    return True
+
+
+def _has_link(name: str) -> bool:
+    return any(link == name for _, link in socket.if_nameindex())
 
 
 def _run_ip(*words: str) -> None:
-    if not _run_ip_unless_exists(*words):
-        raise NamespaceError(f"ip {' '.join(words)}: the resource already exists")
+    done = subprocess.run(["ip", *words], capture_output=True, text=True, timeout=20, check=False)
+    if done.returncode:
+        raise NamespaceError(f"ip {' '.join(words)}: {done.stderr.strip()}")

@@ -142,8 +142,8 @@ class SystemdCgroups(Cgroups):
             try:
                 _call_systemd("StartTransientUnit", "ssa(sv)a(sa(sv))", *arguments)
                 return
-            except OSError as error:
-                if "already loaded" not in str(error):
+            except OSError:
+                if not _is_unit_loaded(_unit_name(cgroup)):
                     raise
         _call_systemd("SetUnitProperties", "sba(sv)", _unit_name(cgroup), "true", *_busctl_arguments(wanted))
 
@@ -154,6 +154,14 @@ def _unit_name(cgroup: str) -> str:
 
 def _busctl_arguments(wanted: Sequence[Property]) -> list[str]:
     return [str(len(wanted)), *(word for item in wanted for word in item)]
+
+
+def _is_unit_loaded(name: str) -> bool:
+    try:
+        _call_systemd("GetUnit", "s", name)
+    except OSError:
+        return False
+    return True
 
 
 def _call_systemd(method: str, signature: str, *arguments: str) -> None:

@@ -2,18 +2,47 @@
 
 The kernel picks a flow's endpoint on its first packet. A TCP client notices a dead endpoint and reconnects, but a UDP
 client may keep sending to it forever. A flow that began before its rule existed likewise never gets an endpoint. After
-a change of the rules, flows to anything other than a current endpoint are therefore deleted. Without the `conntrack`
-tool, stale flows are left to time out.
+a change of the rules, flows to anything other than a current endpoint are therefore deleted.
+
+The entries are read and deleted over netlink. The constants come from linux/netfilter/nfnetlink_conntrack.h.
 """
 
+import asyncio
+import contextlib
+import os
 import re
 import socket
-from collections.abc import Collection, Iterable, Mapping
+import struct
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from typing import NamedTuple
 
 import psutil
 
-from kubus.runtime.system.command import CommandError, run
+from kubus.api.machine.nftables import (
+    ERROR,
+    FAMILY_HEAD,
+    HEAD,
+    NETLINK_NETFILTER,
+    REPLY_TIMEOUT_S,
+    REQUEST,
+    encode_attribute,
+    parse_attributes,
+)
+from kubus.runtime.linux.sockets import open_netlink
+from kubus.runtime.system.command import CommandError
+
+_GET, _DELETE = 1 << 8 | 1, 1 << 8 | 2  # the ctnetlink subsystem and its messages
+_ACKNOWLEDGE, _DUMP = 0x4, 0x300  # request flags
+_DONE = 3  # NLMSG_DONE
+_NESTED = 0x8000  # NLA_F_NESTED
+_ORIGINAL, _REPLY, _ID, _ZONE = 1, 2, 12, 18  # attributes of an entry
+_ADDRESSES, _TRANSPORT = 1, 2  # attributes of a tuple
+_PROTOCOL, _SOURCE_PORT, _DESTINATION_PORT = 1, 2, 3
+_ADDRESS_ATTRIBUTES = {socket.AF_INET: (1, 2), socket.AF_INET6: (3, 4)}  # source and destination
+_FAMILIES = {"ipv4": socket.AF_INET, "ipv6": socket.AF_INET6}
+_UDP = bytes([socket.IPPROTO_UDP])
+_UDP_ATTRIBUTE = encode_attribute(_PROTOCOL, _UDP)
+_RECEIVE_BYTES = 65536  # the kernel sends at most half as much in one datagram
 
 # Captures the original destination address and port, and the source address and port of the reply.
 _CONNTRACK_LINE_PATTERN = re.compile(r"\bdst=(\S+) sport=\d+ dport=(\d+) .*?\bsrc=(\S+) dst=\S+ sport=(\d+)")
@@ -44,7 +73,7 @@ def local_addresses() -> set[str]:
 
 
 def parse_flows(listing: str) -> list[Flow]:
-    """Parse the output of `conntrack -L`."""
+    """Parse the output of `conntrack -L`. Kubus no longer calls this function, but releases have made it public."""
     found = map(_CONNTRACK_LINE_PATTERN.search, listing.splitlines())
     return [Flow(match[1], int(match[2]), (match[3], int(match[4]))) for match in found if match]
 
@@ -62,24 +91,62 @@ def find_stale_flows(flows: Iterable[Flow], current: EndpointsByFrontend, node_i
 
 
 async def delete_stale_flows(current: EndpointsByFrontend, families: Iterable[str] = ("ipv4",)) -> int:
-    """Delete stale flows and return how many distinct ones there were. Raises CommandError if `conntrack` fails.
+    """Delete stale flows and return how many distinct ones there were. Raises CommandError if the kernel refuses.
 
     `families` contains "ipv4", "ipv6" or both.
     """
-    count = 0
-    for family in families:
-        listing = await run("conntrack", "-L", "-p", "udp", "-f", family)
-        for flow in find_stale_flows(parse_flows(listing), current, local_addresses()):
-            await _delete_flow(flow)
-            count += 1
-    return count
-
-
-async def _delete_flow(flow: Flow) -> None:
-    original = ("--orig-dst", flow.ip, "--orig-port-dst", str(flow.port))
-    reply = ("--reply-src", flow.endpoint[0], "--reply-port-src", str(flow.endpoint[1]))
     try:
-        await run("conntrack", "-D", "-p", "udp", *original, *reply)
-    except CommandError as error:
-        if "0 flow entries" not in str(error):  # the flow has already expired
-            raise
+        return sum([await asyncio.to_thread(_delete_stale_flows, current, _FAMILIES[name]) for name in families])
+    except OSError as error:
+        raise CommandError(f"conntrack: {error}") from error
+
+
+def _delete_stale_flows(current: EndpointsByFrontend, family: socket.AddressFamily) -> int:
+    node_ips = local_addresses()
+    with open_netlink(NETLINK_NETFILTER) as netlink:
+        netlink.settimeout(REPLY_TIMEOUT_S)
+        stale = {
+            key: flow for key, flow in _udp_entries(netlink, family) if find_stale_flows([flow], current, node_ips)
+        }
+        for key in stale:
+            with contextlib.suppress(FileNotFoundError):  # the entry has expired
+                list(_request(netlink, _DELETE, _ACKNOWLEDGE, family, key))
+    return len(set(stale.values()))
+
+
+def _udp_entries(netlink: socket.socket, family: socket.AddressFamily) -> Iterator[tuple[bytes, Flow]]:
+    """Yield the attributes that identify each UDP entry, and its flow."""
+    for message in _request(netlink, _GET, _DUMP, family):
+        if _UDP_ATTRIBUTE not in message:  # spares parsing the TCP entries, which can number hundreds of thousands
+            continue
+        entry = parse_attributes(message)
+        original, reply = parse_attributes(entry[_ORIGINAL]), parse_attributes(entry[_REPLY])
+        if parse_attributes(original[_TRANSPORT])[_PROTOCOL] == _UDP:
+            # A deletion without a tuple would flush the whole table.
+            key = encode_attribute(_ORIGINAL | _NESTED, entry[_ORIGINAL])
+            key += b"".join(encode_attribute(kind, entry[kind]) for kind in (_ID, _ZONE) if kind in entry)
+            yield key, Flow(*_source_and_destination(original, family)[1], _source_and_destination(reply, family)[0])
+
+
+def _source_and_destination(direction: Mapping[int, bytes], family: socket.AddressFamily) -> list[tuple[str, int]]:
+    addresses, ports = parse_attributes(direction[_ADDRESSES]), parse_attributes(direction[_TRANSPORT])
+    return [
+        (socket.inet_ntop(family, addresses[address]), int.from_bytes(ports[port], "big"))
+        for address, port in zip(_ADDRESS_ATTRIBUTES[family], (_SOURCE_PORT, _DESTINATION_PORT), strict=True)
+    ]
+
+
+def _request(netlink: socket.socket, message: int, flags: int, family: int, attributes: bytes = b"") -> Iterator[bytes]:
+    """Send a request, and yield the attributes of each entry in the response. Raises OSError."""
+    body = FAMILY_HEAD.pack(family, 0, 0) + attributes
+    netlink.send(HEAD.pack(HEAD.size + len(body), message, REQUEST | flags, 0, 0) + body)
+    while True:
+        datagram, offset = netlink.recv(_RECEIVE_BYTES), 0
+        while offset < len(datagram):
+            size, kind, *_ = HEAD.unpack_from(datagram, offset)
+            if kind in (ERROR, _DONE):
+                if code := -struct.unpack_from("=i", datagram, offset + HEAD.size)[0]:
+                    raise OSError(code, os.strerror(code))
+                return
+            yield datagram[offset + HEAD.size + FAMILY_HEAD.size : offset + size]
+            offset += size + -size % 4

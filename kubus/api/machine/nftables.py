@@ -36,7 +36,7 @@ def has_drop_policy(table: str, chain: str) -> bool:
 
 def generation() -> int:
     """Return a number that changes with each change to the ruleset. Raises OSError if the query fails."""
-    return int.from_bytes(_parse_attributes(_netlink_request(GET_GENERATION, b"", 0)).get(GENERATION_ID, b""), "big")
+    return int.from_bytes(parse_attributes(_netlink_request(GET_GENERATION, b"", 0)).get(GENERATION_ID, b""), "big")
 
 
 def can_rewrite_packets() -> bool:
@@ -47,7 +47,7 @@ def can_rewrite_packets() -> bool:
 
 def _chain_attribute(table: str, chain: str, attribute: int, default: int, family: int) -> int:
     """Return an integer attribute of a chain, or `default` if the attribute or the chain does not exist."""
-    found = _parse_attributes(
+    found = parse_attributes(
         _netlink_request(GET_CHAIN, _string_attribute(TABLE, table) + _string_attribute(NAME, chain), family)
     )
     return int.from_bytes(found[attribute], "big") if attribute in found else default
@@ -69,11 +69,14 @@ def _netlink_request(message: int, attributes: bytes, family: int) -> bytes:
 
 
 def _string_attribute(kind: int, text: str) -> bytes:
-    value = text.encode() + b"\0"
+    return encode_attribute(kind, text.encode() + b"\0")
+
+
+def encode_attribute(kind: int, value: bytes) -> bytes:
     return ATTRIBUTE.pack(ATTRIBUTE.size + len(value), kind) + value + bytes(-len(value) % 4)
 
 
-def _parse_attributes(data: bytes) -> dict[int, bytes]:
+def parse_attributes(data: bytes) -> dict[int, bytes]:
     found = {}
     while len(data) >= ATTRIBUTE.size:
         size, kind = ATTRIBUTE.unpack_from(data)

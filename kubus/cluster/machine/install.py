@@ -1,7 +1,7 @@
 """The programs that a real node needs, and their installation with apt-get for `--install-missing`.
 
 Debian's containerd package starts a system containerd. Kubus neither uses nor stops it, because it runs its own with a
-separate socket, root and state. Optional programs (crun, conntrack, haproxy) are installed if they are available, and
+separate socket, root and state. Optional programs (crun and haproxy) are installed if they are available, and
 never cause a failure.
 
 An ordinary user installs through sudo. A failure, such as no apt, no sudo, no network or a locked package database,
@@ -50,9 +50,6 @@ PREREQUISITES = (
     _program_prerequisite("runc", "start container processes", "runc"),
     _program_prerequisite("crun", "start containers three times faster than runc", "crun", optional=True),
     _program_prerequisite("nft", "set up the rules for Services and the Pod network", "nftables"),
-    _program_prerequisite(
-        "conntrack", "clear UDP connection tracking entries of deleted Pods", "conntrack", optional=True
-    ),
     _program_prerequisite("haproxy", "serve Ingresses", "haproxy", optional=True),
     _program_prerequisite("ip", "create the bridge of the Pod network", "iproute2"),
     Prerequisite(
@@ -89,20 +86,17 @@ PACKAGE_MANAGERS = {
     "apt-get": PackageManager("install", {}),
     "dnf": PackageManager(
         "install",
-        {"busybox-static": "busybox", "conntrack": "conntrack-tools", "iproute2": "iproute", "uidmap": "shadow-utils"},
+        {"busybox-static": "busybox", "iproute2": "iproute", "uidmap": "shadow-utils"},
     ),
     "pacman": PackageManager(
         "-S",
         {
             "busybox-static": "busybox",
-            "conntrack": "conntrack-tools",
             "containernetworking-plugins": "cni-plugins",
             "uidmap": "shadow",
         },
     ),
-    "apk": PackageManager(
-        "add", {"conntrack": "conntrack-tools", "containernetworking-plugins": "cni-plugins", "uidmap": "shadow-subids"}
-    ),
+    "apk": PackageManager("add", {"containernetworking-plugins": "cni-plugins", "uidmap": "shadow-subids"}),
 }
 
 

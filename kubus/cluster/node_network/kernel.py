@@ -116,7 +116,8 @@ def _connect_node_to_bridge(wanted: NodeNetworks, node: NodeNetwork, *, has_veth
 
 def _has_default_route(node: NodeNetwork) -> bool:
     """Return whether a node's namespace has a default route, which shows that its network setup has finished."""
-    return "default" in _run_unchecked("ip", ["-netns", node.namespace.name, "route", "show", "default"]).stdout
+    routes = _run_unchecked("ip", ["-json", "-netns", node.namespace.name, "route", "show", "default"])
+    return routes.returncode == 0 and bool(json.loads(routes.stdout or "[]"))
 
 
 def _create_or_attach_namespace(wanted: NodeNetworks, node: NodeNetwork) -> None:

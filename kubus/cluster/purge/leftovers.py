@@ -75,10 +75,10 @@ def find_machine_resources(
         mounts=mount_points(),
         links=_list_links(),
         namespaces=[path.name for path in _list_directory(NETNS_DIRECTORY)],
-        addresses=_list_addresses(),
-        routes=_list_routes(),
-        tables=_list_nftables_tables(),
-        iptables_rules=_iptables_rules(),
+        addresses=list_addresses(),
+        routes=list_routes(),
+        tables=list_nftables_tables(),
+        iptables_rules=list_iptables_rules(),
         cgroups=[str(path) for top, inside in cgroups for path in deletion.cgroup_tree(top, inside=inside)],
         slices=sorted({top.name for top, inside in cgroups if inside.name.endswith(SLICE_SUFFIX)}),
         shim_sockets=_shim_sockets(nodes),
@@ -135,7 +135,7 @@ def _list_links() -> list[Link]:
     ]
 
 
-def _list_addresses() -> list[tuple[str, str]]:
+def list_addresses() -> list[tuple[str, str]]:
     printed = _command_output("ip", "-j", "address", "show")
     return [
         (f"{found['local']}/{found['prefixlen']} dev {link['ifname']}", found.get("label") or str(found.get("metric")))
@@ -145,18 +145,18 @@ def _list_addresses() -> list[tuple[str, str]]:
     ]
 
 
-def _list_routes() -> list[tuple[str, str]]:
+def list_routes() -> list[tuple[str, str]]:
     printed = _command_output("ip", "-j", "route", "show")
     return [(item["dst"], str(item.get("protocol", ""))) for item in json.loads(printed or "[]")]
 
 
-def _list_nftables_tables() -> list[tuple[str, str]]:
+def list_nftables_tables() -> list[tuple[str, str]]:
     printed = _command_output("nft", "-j", "list", "tables")
     entries = json.loads(printed)["nftables"] if printed else []
     return [(entry["table"]["family"], entry["table"]["name"]) for entry in entries if "table" in entry]
 
 
-def _iptables_rules() -> list[str]:
+def list_iptables_rules() -> list[str]:
     rules = [
         f"{table} {line}"
         for table in ("filter", "nat")

@@ -7,6 +7,7 @@ import contextlib
 import errno
 import os
 import signal
+import socket
 import subprocess
 import time
 from collections.abc import Callable, Sequence
@@ -14,6 +15,7 @@ from dataclasses import dataclass
 from enum import Enum
 from pathlib import Path
 
+from kubus.cluster.purge import leftovers
 from kubus.cluster.purge.data_files import remove_data_dir, remove_except_disks
 from kubus.cluster.purge.leftovers import PROGRAM_TIMEOUT_S
 from kubus.runtime.supervisor.process import start_time
@@ -87,8 +89,34 @@ def _execute(action: PurgeAction) -> None:
         assert action.inside is not None, "the plan bounds every mount and tree"
         remove = deletion.unmount if action.verb is ActionKind.UNMOUNT else remove_except_disks
         remove(Path(action.target), inside=action.inside)
-    else:
+        return
+    try:
         _HANDLER_BY_KIND[action.verb](action.target)
+    except RemovalError:
+        if _still_exists(action):  # an earlier action may have removed it, as a link takes its routes with it
+            raise
+
+
+def _still_exists(action: PurgeAction) -> bool:
+    match action.verb:
+        case ActionKind.DELETE_NAMESPACE:
+            return (leftovers.NETNS_DIRECTORY / action.target).exists()
+        case ActionKind.DELETE_LINK:
+            return any(name == action.target for _, name in socket.if_nameindex())
+        case ActionKind.DELETE_ADDRESS:
+            return any(address == action.target for address, _ in leftovers.list_addresses())
+        case ActionKind.DELETE_ROUTE:
+            return any(network == action.target for network, _ in leftovers.list_routes())
+        case ActionKind.DELETE_TABLE:
+            return tuple(action.target.split()) in leftovers.list_nftables_tables()
+        case ActionKind.DELETE_RULE:
+            return action.target in leftovers.list_iptables_rules()
+        case ActionKind.STOP_SLICE:
+            try:
+                _run_command("systemctl", "is-active", "--quiet", action.target)
+            except RemovalError:
+                return False
+    return True
 
 
 def _run_command(*command: str) -> None:
@@ -96,9 +124,7 @@ def _run_command(*command: str) -> None:
     if program is None:
         raise RemovalError(f"{command[0]} is not installed")
     response = subprocess.run([program, *command[1:]], capture_output=True, text=True, timeout=PROGRAM_TIMEOUT_S)
-    # "No such process" is the error for a missing route.
-    gone = ("Cannot find device", "No such file or directory", "does not exist", "Bad rule", "No such process")
-    if response.returncode and not any(words in response.stderr for words in gone):
+    if response.returncode:
         raise RemovalError(response.stderr.strip())
 
 

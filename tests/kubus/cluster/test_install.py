@@ -62,10 +62,6 @@ def test_apt_may_not_remove_a_conflicting_package(monkeypatch):
     assert "--no-remove" in calls[0]
 
 
-def test_conntrack_is_installed():
-    assert "conntrack" in install.packages_of(install.PREREQUISITES)
-
-
 class Distribution:
     """A machine whose PATH has only a fake apt. Its kubectl packages have the given minor versions."""
 

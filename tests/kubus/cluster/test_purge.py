@@ -15,6 +15,8 @@ from kubus.containerd.paths import ContainerdPaths
 from kubus.runtime.names import InvalidNameError
 from kubus.runtime.system.deletion import NotOwnedError
 from kubus.runtime.system.mountinfo import parse_mountinfo
+from tests.actors.kubelet.containerd.node import own_network
+from tests.real_tier import need_real
 
 NOBODY = 65534
 DATA = Path("/var/lib/kubus")
@@ -235,3 +237,19 @@ def test_only_this_clusters_addresses_and_routes_are_removed():
     ours = ["10.96.0.10/32 dev lo", "10.0.0.200/32 dev lo", "fd00::c8/128 dev eth0"]
     assert targets(found, ActionKind.DELETE_ADDRESS) == ours
     assert targets(found, ActionKind.DELETE_ROUTE) == ["10.244.1.0/24"]
+
+
+@pytest.mark.real
+def test_only_a_resource_that_remains_is_a_failure():
+    need_real()
+    absent = {
+        ActionKind.DELETE_LINK: "absent",
+        ActionKind.DELETE_ADDRESS: "192.0.2.9/32 dev lo",
+        ActionKind.DELETE_ROUTE: "192.0.2.0/24",
+        ActionKind.DELETE_TABLE: "ip absent",
+        ActionKind.DELETE_RULE: "filter -A FORWARD -i absent -j ACCEPT",
+    }
+    with own_network():
+        assert execute_actions([PurgeAction(*action) for action in absent.items()]) == []
+        (failure,) = execute_actions([PurgeAction(ActionKind.DELETE_LINK, "lo")])
+    assert failure.startswith("delete link lo: ")

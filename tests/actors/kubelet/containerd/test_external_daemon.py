@@ -120,14 +120,25 @@ def systemd(tmp_path, monkeypatch):
 echo "$6 $8" >> {tmp_path}/asked
 path= name=; for part in $(echo "${{8%.slice}}" | tr - ' '); do name=$name${{name:+-}}$part path=$path/$name.slice; done
 case $6 in
-  StartTransientUnit) mkdir {root}$path || {{ echo "Unit $8 was already loaded" >&2; exit 1; }} ;;
+  StartTransientUnit) mkdir {root}$path || {{ echo "Unit $8 already exists." >&2; exit 1; }} ;;
   StopUnit) rm -r {root}$path ;;
-  SetUnitProperties) test -d {root}$path ;;
+  GetUnit|SetUnitProperties) test -d {root}$path ;;
 esac
 """)
     (tmp_path / "busctl").chmod(0o755)
     monkeypatch.setenv("PATH", f"{tmp_path}{os.pathsep}{os.environ['PATH']}")
     return root
+
+
+@pytest.mark.processes
+def test_a_loaded_slice_is_updated_whatever_systemd_calls_the_conflict(systemd, tmp_path, monkeypatch):
+    slices = SystemdCgroups("/kubus-x", systemd)
+    monkeypatch.setattr(slices, "_cgroup_exists", lambda cgroup: False)
+    (systemd / "loaded.slice").mkdir()
+    slices._create_or_update_slice("/loaded.slice", Resources())
+    assert (tmp_path / "asked").read_text().endswith("SetUnitProperties loaded.slice\n")
+    with pytest.raises(OSError, match="rejected StartTransientUnit"):
+        slices._create_or_update_slice("/no.slice/no-parent.slice", Resources())
 
 
 @pytest.mark.processes
