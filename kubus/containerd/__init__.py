@@ -11,6 +11,7 @@ unsynced_images      protects images from a power loss
 paths                the files and sockets of a node's containerd
 snapshotter          selects a snapshotter that works on the data directory's file system
 handlers             selects between runc and crun
+containers           converts the CRI's container listing
 container_processes  finds the processes of containers without cgroups
 
 Only `rpc` loads gRPC, which starts threads. The other modules can be imported before a fork.

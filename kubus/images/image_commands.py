@@ -12,11 +12,9 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from kubus.actors.kubelet.containerd.cri import replies
-from kubus.actors.kubelet.eviction.garbage_collection import image_ids_in_use
-from kubus.actors.kubelet.runtime.runtime import Container
 from kubus.containerd import image_sharing, importer
 from kubus.containerd.call import READ_TIMEOUT_S, Call
+from kubus.containerd.containers import parse_container
 from kubus.containerd.image_store import ImageStore
 from kubus.containerd.paths import ContainerdPaths, containerd_paths
 from kubus.containerd.proto import cri_pb2 as cri
@@ -27,7 +25,7 @@ from kubus.node.images.archive import ArchiveError
 from kubus.node.images.image_names import PAUSE_IMAGE
 from kubus.node.images.pull_records import PullRecords
 from kubus.node.paths import PULL_RECORDS_DIR
-from kubus.node.records import Image
+from kubus.node.records import Container, Image, image_ids_in_use
 
 if TYPE_CHECKING:
     from kubus.actors.kubelet.docker.images import DockerImages
@@ -184,7 +182,7 @@ async def remove_images(data_dir: Path, names: Sequence[str], *, force: bool = F
 async def _fetch_image_in_use_reason(call: Call, wanted: Mapping[str, Image]) -> str:
     """Return a message if one of the `wanted` images is in use on the node, or else an empty string."""
     reply = await call("ListContainers", cri.ListContainersRequest(), READ_TIMEOUT_S)
-    return image_in_use_reason(wanted, [replies.parse_container(message) for message in reply.containers])
+    return image_in_use_reason(wanted, [parse_container(message) for message in reply.containers])
 
 
 def image_in_use_reason(wanted: Mapping[str, Image], containers: Sequence[Container]) -> str:

@@ -14,11 +14,12 @@ from pathlib import Path
 from typing import Any
 
 from kubus.actors.kubelet.pods.kuberuntime.observed import PodRuntime, has_exited
-from kubus.actors.kubelet.runtime.runtime import Container, ContainerRuntimeError, Image, ImagePullError, RuntimeDriver
+from kubus.actors.kubelet.runtime.runtime import ContainerRuntimeError, Image, ImagePullError, RuntimeDriver
 from kubus.actors.kubelet.stats.usage import DiskUsage
 from kubus.api.machine.state_inventory import BUILT_IN_IMAGES
 from kubus.node.images.image_names import with_default_tag
 from kubus.node.images.pull_records import PullRecords
+from kubus.node.records import image_ids_in_use
 
 MIN_IMAGE_AGE_S = 120.0  # Kubernetes' imageMinimumGCAge: an image may have been pulled for a pod that is about to start
 KEPT_IMAGES_REPORT_INTERVAL_S = 300.0  # more frequent Events would use up the Node's rate limit for Events
@@ -152,9 +153,3 @@ class ImageGC:
             if image is not None:
                 found.add(image.id)
         return found
-
-
-def image_ids_in_use(containers: Iterable[Container], images: Iterable[Image]) -> set[str]:
-    """Return the IDs of the images that the containers use. Containers can refer to them by tag or digest."""
-    names = {name for container in containers for name in (container.image_id, container.image)}
-    return names | {image.id for image in images if not names.isdisjoint((*image.tags, *image.digests))}

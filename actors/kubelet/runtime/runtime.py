@@ -38,11 +38,27 @@ from kubus.node.errors import (
     RuntimeRejectedError,
     RuntimeUnreachableError,
 )
-from kubus.node.records import HandlerFeatures, Image, ImageAuth
+from kubus.node.records import (
+    CONTAINER_NAME_LABEL,
+    POD_NAME_LABEL,
+    POD_NAMESPACE_LABEL,
+    POD_UID_LABEL,
+    Container,
+    ContainerState,
+    HandlerFeatures,
+    Image,
+    ImageAuth,
+)
 from kubus.runtime.histograms import DurationHistograms
 
-# The specs and errors are part of this interface, so they are re-exported.
+# The specs, shared records and errors are part of this interface, so they are re-exported.
 __all__ = [
+    "CONTAINER_NAME_LABEL",
+    "POD_NAMESPACE_LABEL",
+    "POD_NAME_LABEL",
+    "POD_UID_LABEL",
+    "Container",
+    "ContainerState",
     "ContainerRuntimeError",
     "ContainerSecurity",
     "ContainerSpec",
@@ -65,12 +81,6 @@ __all__ = [
     "Seccomp",
 ]
 
-# These labels and annotations match the upstream kubelet, so that tools such as crictl understand them. A restarted
-# kubelet uses the annotations to adopt running containers.
-POD_NAME_LABEL = "io.kubernetes.pod.name"
-POD_NAMESPACE_LABEL = "io.kubernetes.pod.namespace"
-POD_UID_LABEL = "io.kubernetes.pod.uid"
-CONTAINER_NAME_LABEL = "io.kubernetes.container.name"
 
 CONTAINER_HASH = "io.kubernetes.container.hash"
 RESTART_COUNT = "io.kubernetes.container.restartCount"
@@ -78,13 +88,6 @@ TERMINATION_MESSAGE_PATH = "io.kubernetes.container.terminationMessagePath"
 TERMINATION_MESSAGE_POLICY = "io.kubernetes.container.terminationMessagePolicy"
 POD_TERMINATION_GRACE_PERIOD = "io.kubernetes.pod.terminationGracePeriod"
 OWNER_ANNOTATION = "kubus.dev/owner"  # identifies the creating kubelet, because an external containerd can be shared
-
-
-class ContainerState(enum.Enum):
-    CREATED = "created"
-    RUNNING = "running"
-    EXITED = "exited"
-    UNKNOWN = "unknown"
 
 
 @dataclass(frozen=True, slots=True)
@@ -108,24 +111,6 @@ class SandboxStatus:
     sandbox: PodSandbox
     ips: Sequence[str] = ()
     host_network: bool = False
-
-
-@dataclass(frozen=True, slots=True)
-class Container:
-    """A container summary, as returned by `list`. Use `container_status` for the exit code and times."""
-
-    id: str
-    sandbox_id: str
-    pod_uid: str
-    pod_name: str
-    pod_namespace: str
-    name: str
-    attempt: int
-    state: ContainerState
-    image: str
-    image_id: str
-    created_ns: int
-    annotations: Mapping[str, str] = field(default_factory=dict)
 
 
 OOM_KILLED = "OOMKilled"  # the status reason after the kernel's OOM killer killed a process

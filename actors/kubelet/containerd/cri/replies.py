@@ -2,13 +2,7 @@
 
 from google.protobuf.message import DecodeError
 
-from kubus.actors.kubelet.containerd.cri.requests import REQUESTED_IMAGE_ANNOTATION
 from kubus.actors.kubelet.runtime.runtime import (
-    POD_NAME_LABEL,
-    POD_NAMESPACE_LABEL,
-    POD_UID_LABEL,
-    Container,
-    ContainerState,
     ContainerStats,
     ContainerStatus,
     EventKind,
@@ -20,15 +14,10 @@ from kubus.actors.kubelet.runtime.runtime import (
     RuntimeStatus,
     SandboxStatus,
 )
+from kubus.containerd.containers import parse_container
 from kubus.containerd.errors import was_start_cancelled_before_process_ran
 from kubus.containerd.proto import cri_pb2 as cri
 from kubus.containerd.proto import events_pb2, task_events_pb2
-
-_CONTAINER_STATE_FROM_CRI = {
-    cri.CONTAINER_CREATED: ContainerState.CREATED,
-    cri.CONTAINER_RUNNING: ContainerState.RUNNING,
-    cri.CONTAINER_EXITED: ContainerState.EXITED,
-}
 
 
 def parse_pod_sandbox(message: cri.PodSandbox | cri.PodSandboxStatus) -> PodSandbox:
@@ -51,23 +40,6 @@ def parse_sandbox_status(message: cri.PodSandboxStatus) -> SandboxStatus:
         sandbox=parse_pod_sandbox(message),
         ips=() if host_network else tuple(ip for ip in ips if ip),
         host_network=host_network,
-    )
-
-
-def parse_container(message: cri.Container) -> Container:
-    return Container(
-        id=message.id,
-        sandbox_id=message.pod_sandbox_id,
-        pod_uid=message.labels.get(POD_UID_LABEL, ""),
-        pod_name=message.labels.get(POD_NAME_LABEL, ""),
-        pod_namespace=message.labels.get(POD_NAMESPACE_LABEL, ""),
-        name=message.metadata.name,
-        attempt=message.metadata.attempt,
-        state=_CONTAINER_STATE_FROM_CRI.get(message.state, ContainerState.UNKNOWN),
-        image=message.image.annotations.get(REQUESTED_IMAGE_ANNOTATION) or message.image.image,
-        image_id=message.image_ref,
-        created_ns=message.created_at,
-        annotations=dict(message.annotations),
     )
 
 

@@ -15,6 +15,7 @@ from kubus.actors.kubelet.runtime.runtime import (
     Seccomp,
 )
 from kubus.actors.kubelet.runtime.runtime_specs import MASKED_PATHS, READONLY_PATHS
+from kubus.containerd.containers import REQUESTED_IMAGE_ANNOTATION
 from kubus.containerd.proto import cri_pb2 as cri
 
 _CRI_NAMESPACE_MODES = {
@@ -35,7 +36,6 @@ _CRI_PROFILE_TYPES = {
 _CRI_PROTOCOLS = {"TCP": cri.TCP, "UDP": cri.UDP, "SCTP": cri.SCTP}
 
 USER_NAMESPACE_SIZE = 1 << 16  # size of the ID range of a Pod's user namespace
-REQUESTED_IMAGE_ANNOTATION = "io.kubus.image"  # image spec annotation with the reference from the Pod spec
 
 
 def sandbox_config(spec: SandboxSpec, cgroup_parent: str, default_seccomp: Seccomp) -> cri.PodSandboxConfig:
