@@ -48,14 +48,19 @@ class Store:
 
         asyncio.run(run())
 
-    def file_of(self, name: str) -> bytes:
-        """Return /file of an unpacked image, after a garbage collection."""
-
-        async def run() -> bytes:
+    def collect_garbage(self) -> None:
+        async def run() -> None:
             async with connect(self.socket, "test") as connection:
                 assert await leases.list_leases(connection) == []
                 await leases.create_lease(connection)
                 await leases.delete_lease(connection, "test", collect_garbage=True)
+
+        asyncio.run(run())
+
+    def file_of(self, name: str) -> bytes:
+        """Return /file of an unpacked image, after a garbage collection."""
+
+        async def run() -> bytes:
             async with connect(self.socket) as connection:
                 layers = ImageLayers(connection.call)
                 layers.snapshotter = snapshotter.recorded_snapshotter(self.socket)
@@ -64,9 +69,11 @@ class Store:
                 finally:
                     await layers.release("view")
 
+        self.collect_garbage()
         return asyncio.run(run())
 
     def files(self) -> set[Path]:
+        self.collect_garbage()
         return {*self.paths.root.glob("*/blobs/sha256/*"), *self.paths.root.glob("*/snapshots/*")}
 
 
