@@ -122,7 +122,8 @@ path= name=; for part in $(echo "${{8%.slice}}" | tr - ' '); do name=$name${{nam
 case $6 in
   StartTransientUnit) mkdir {root}$path || {{ echo "Unit $8 already exists." >&2; exit 1; }} ;;
   StopUnit) rm -r {root}$path ;;
-  GetUnit|SetUnitProperties) test -d {root}$path ;;
+  GetUnit) test -e {root}$path ;;
+  SetUnitProperties) test -d {root}$path ;;
 esac
 """)
     (tmp_path / "busctl").chmod(0o755)
