@@ -6,6 +6,8 @@ leases               protect unfinished work from containerd's garbage collector
 content, snapshots   read and write blobs; unpack layers and compute diffs
 importer, exporter   copy images from and to archives
 image_store          looks up, pulls and removes images through the CRI
+registries, toml     write the mirrors and certificates of registries
+registry_logins      the credentials for pulls
 image_sharing        passes imported images on to new nodes
 unsynced_images      protects images from a power loss
 paths                the files and sockets of a node's containerd

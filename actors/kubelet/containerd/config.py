@@ -5,14 +5,14 @@ that would be shared with another containerd on the machine is overridden. conta
 disabled plugins, so one list works for all versions.
 """
 
-import json
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Any
 
 from kubus.actors.kubelet.containerd.paths import ContainerdPaths
 from kubus.containerd.handlers import OciRuntime, OciRuntimes
 from kubus.containerd.snapshotter import OVERLAYFS
+from kubus.containerd.toml import to_toml, to_toml_table
 from kubus.node.images.image_names import PAUSE_IMAGE
 
 FORMAT_VERSIONS = {2: (0, 0), 3: (2, 0), 4: (2, 3)}  # the first release that gets each version of the format
@@ -69,7 +69,7 @@ def render_config(paths: ContainerdPaths, machine: MachineFeatures) -> str:
     return (
         "# Regenerated at each start: edits are lost.\n"
         + to_toml(tree)
-        + "".join(_render_toml_table(*item) for item in (*_server_tables(paths, version), *plugins))
+        + "".join(to_toml_table(*item) for item in (*_server_tables(paths, version), *plugins))
     )
 
 
@@ -81,10 +81,6 @@ def _server_tables(paths: ContainerdPaths, version: int) -> list[tuple[str, dict
         ("plugins.'io.containerd.server.v1.grpc'", {"address": str(paths.socket)}),
         ("plugins.'io.containerd.server.v1.ttrpc'", {"address": f"{paths.socket}.ttrpc"}),
     ]
-
-
-def _render_toml_table(path: str, values: Mapping[str, Any]) -> str:
-    return f"\n[{path}]\n" + "".join(f"{key} = {to_toml_value(value)}\n" for key, value in values.items())
 
 
 def _common_cri_settings(paths: ContainerdPaths, machine: MachineFeatures) -> dict[str, Any]:
@@ -164,16 +160,3 @@ def _cni_settings(paths: ContainerdPaths, machine: MachineFeatures) -> dict[str,
     has_list = machine.containerd_version >= (2, 1)  # 2.4 no longer reads `bin_dir`
     plugins = {"bin_dirs": list(machine.cni_bin_dirs)} if has_list else {"bin_dir": machine.cni_bin_dirs[0]}
     return {**plugins, "conf_dir": str(paths.cni_conf), "max_conf_num": 1}
-
-
-def to_toml(tree: Mapping[str, Any]) -> str:
-    """Render a minimal subset of TOML: scalars followed by one level of tables."""
-    scalars = {key: value for key, value in tree.items() if not isinstance(value, Mapping)}
-    tables = {key: value for key, value in tree.items() if isinstance(value, Mapping)}
-    head = "".join(f"{key} = {to_toml_value(value)}\n" for key, value in scalars.items())
-    return head + "".join(_render_toml_table(key, value) for key, value in tables.items())
-
-
-def to_toml_value(value: Any) -> str:
-    """Render a TOML string, integer, boolean or array. The syntax is JSON's, except that DEL must also be escaped."""
-    return json.dumps(value, ensure_ascii=False).replace("\x7f", "\\u007F")

@@ -29,7 +29,6 @@ from kubus.actors.kubelet.containerd.paths import ContainerdPaths, containerd_pa
 from kubus.actors.kubelet.containerd.recovery import crash_cleanup
 from kubus.actors.kubelet.containerd.recovery.crash_cleanup import OrphanedShimCleaner
 from kubus.actors.kubelet.containerd.recovery.detached_calls import CrashSurvivingConnection
-from kubus.actors.kubelet.containerd.registries import pull_secret_servers
 from kubus.actors.kubelet.containerd.streaming.streaming import ContainerdStreams, exec_sync
 from kubus.actors.kubelet.devices import cdi
 from kubus.actors.kubelet.network import network_repair
@@ -65,6 +64,7 @@ from kubus.containerd.handlers import CRUN, OciRuntimes, choose_userns_handler, 
 from kubus.containerd.image_store import ImageStore
 from kubus.containerd.proto import cri_pb2 as cri
 from kubus.containerd.proto import tasks_pb2
+from kubus.containerd.registries import pull_secret_servers
 from kubus.containerd.snapshotter import recorded_snapshotter
 from kubus.node.mounting import is_readonly
 from kubus.runtime.actor import Setup

@@ -7,7 +7,6 @@ from collections.abc import Collection
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from kubus.actors.kubelet.containerd.registries import is_generated_directory
 from kubus.actors.state.snapshots.archive import StoredFile
 from kubus.api.config import ClusterConfig
 from kubus.api.machine import state_inventory
@@ -23,6 +22,7 @@ from kubus.api.machine.state_inventory import (
 )
 from kubus.cluster.compose import local_nodes
 from kubus.cluster.up.records import CONFIG_RECORD
+from kubus.containerd.registries import is_generated_directory
 from kubus.runtime.system.output_files import PARTIAL_SUFFIX
 
 MAX_FILE_BYTES = 32 << 20  # a file must fit into one frame of the archive; a larger one is named as left out

@@ -7,7 +7,6 @@ import msgspec
 import pytest
 from click.testing import CliRunner
 
-from kubus.actors.kubelet.containerd.registries import NodeRegistries, pull_secret_servers
 from kubus.api.config import ClusterConfig
 from kubus.api.registries import STORED_FILES
 from kubus.cli.main import kubus
@@ -17,6 +16,7 @@ from kubus.cluster.up.plan import load_cluster
 from kubus.cluster.up.registries import store_registry_files
 from kubus.containerd import registry_logins
 from kubus.containerd.paths import containerd_paths
+from kubus.containerd.registries import NodeRegistries, pull_secret_servers
 from kubus.runtime.config import ConfigError
 
 NODES = """

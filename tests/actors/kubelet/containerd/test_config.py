@@ -9,9 +9,10 @@ from pathlib import Path
 import pytest
 
 from kubus.actors.kubelet.containerd.child import containerd_env, containerd_version
-from kubus.actors.kubelet.containerd.config import DISABLED_PLUGINS, MachineFeatures, render_config, to_toml_value
+from kubus.actors.kubelet.containerd.config import DISABLED_PLUGINS, MachineFeatures, render_config
 from kubus.actors.kubelet.runtime import pause_profile
 from kubus.containerd.paths import SOCKET_PATH_MAX, ContainerdPaths, containerd_paths
+from kubus.containerd.toml import to_toml_value
 from kubus.node.images.image_names import PAUSE_IMAGE
 from kubus.node.machine import CAP_SYS_RESOURCE, has_capability, parse_version
 from tests.containerd_config import ignored_keys

@@ -4,9 +4,9 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import quote, urlsplit
 
-from kubus.actors.kubelet.containerd.config import to_toml, to_toml_value
 from kubus.api import registries
 from kubus.api.config import ClusterConfig, RegistryConfig
+from kubus.containerd.toml import to_toml, to_toml_value
 from kubus.node.images.image_names import full_repository_of
 from kubus.node.records import ImageAuth
 from kubus.runtime.system.files import write_if_changed
