@@ -281,14 +281,19 @@ class SchedulerActor(Actor):
     async def _bind_claims_then_pod(self, decision: BindDecision) -> None:
         """Bind a Pod's PVCs and reserve its devices, and then bind the Pod to its node."""
         plugin = claim_conflicts.NAME
+        nominates = features.enabled("NominatedNodeNameForExpectation")
         try:
             self.elector.fence()
+            if nominates:  # tells autoscalers and the next leader that the node is needed
+                await self._write_nomination(decision.pod, decision.node)
             if decision.claims:
                 with self._scheduler_metrics.volumes_s.timed():
                     await self._claims.bind(decision.key, decision.pod, decision.node, decision.claims)
             plugin = device_claims.NAME
             await self._reserve_devices(decision)
         except (BindingError, NotLeader, BusError) as error:
+            if nominates and self.elector.is_leader:
+                await self._write_nomination(decision.pod, None)
             self.core.drop_pending_device_allocations(decision.devices, self.clock.monotonic())
             self._handle_binding_failure(decision, error)
             message = f'running PreBind plugin "{plugin}": {error}'
@@ -381,13 +386,16 @@ class SchedulerActor(Actor):
 
     async def _clear_nomination(self, key: str) -> None:
         pod = self._pods.get(key)
-        if pod is None or not (pod.get("status") or {}).get("nominatedNodeName"):
-            return
-        metadata, patch = pod["metadata"], {"status": {"nominatedNodeName": None}}
+        if pod is not None and (pod.get("status") or {}).get("nominatedNodeName"):
+            await self._write_nomination(pod, None)
+
+    async def _write_nomination(self, pod: Object, node: str | None) -> None:
+        metadata = pod["metadata"]
+        patch = {"metadata": {"uid": metadata["uid"]}, "status": {"nominatedNodeName": node}}
         try:
             await self.api.patch("pods", metadata["name"], patch, metadata["namespace"], subresource="status")
         except (ApiError, BusError) as error:
-            self.log.debug("could not clear nominatedNodeName", pod=key, error=str(error))
+            self.log.debug("could not write nominatedNodeName", pod=key_of(pod), error=str(error))
 
     async def _report_unschedulable(self, decision: NotScheduledDecision) -> None:
         """Report an unscheduled Pod in its status and an Event. This is best effort; the next attempt reports again."""

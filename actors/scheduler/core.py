@@ -454,7 +454,7 @@ class SchedulerCore:
         if nominated == before:
             return
         self._nominations.remove(key)
-        if nominated:
+        if nominated and not self.cache.is_assumed(key):  # an assumed Pod already holds its capacity
             priority = new["spec"].get("priority") or 0
             requirements = self._requirements_of(new, self.volume_limits.volume_request_for_pod(new))
             self._nominations.put(key, Nomination(nominated, priority, requirements))

@@ -135,3 +135,23 @@ def test_pods_prefer_the_node_with_the_most_storage(start_cluster: StartCluster)
     space.api.cluster.advance(10)  # the scheduler's longest backoff
     claims = space.list("persistentvolumeclaims")
     assert [claim["metadata"]["annotations"]["volume.kubernetes.io/selected-node"] for claim in claims] == ["w2", "w2"]
+
+
+def test_pod_is_nominated_and_counted_once_while_its_volume_is_provisioned(newest):
+    space, whole = newest
+    slow = {"metadata": {"name": "slow"}, "provisioner": DRIVER, "volumeBindingMode": "WaitForFirstConsumer"}
+    whole.create("storage.k8s.io/v1/storageclasses", slow)
+    half = str(int(whole.get("nodes", "w1")["status"]["allocatable"]["cpu"]) / 2)
+    spec = {"accessModes": ["ReadWriteOnce"], "storageClassName": "slow", "resources": {"requests": {"storage": "1Gi"}}}
+    volumes = [{"name": "v", "ephemeral": {"volumeClaimTemplate": {"spec": spec}}}]
+    for _ in range(2):
+        space.start(pod(container(None, resources={"requests": {"cpu": half}}), volumes=volumes))
+        space.api.cluster.advance(10)
+    assert [waiting["status"].get("nominatedNodeName") for waiting in space.list("pods")] == ["w1", "w1"]
+
+    whole.patch("nodes", "w1", {"spec": {"unschedulable": True}})
+    for claim in space.list("persistentvolumeclaims"):  # as a provisioner reports failure
+        change = {"metadata": {"annotations": {"volume.kubernetes.io/selected-node": None}}}
+        space.patch("persistentvolumeclaims", claim["metadata"]["name"], change)
+    space.settle()
+    assert [waiting["status"].get("nominatedNodeName") for waiting in space.list("pods")] == [None, None]
