@@ -6,6 +6,7 @@ import re
 import pytest
 
 from kubus.actors.apiserver.resources.kinds.pods.volumes import validate_volumes
+from kubus.actors.apiserver.resources.validation import walk
 from kubus.actors.controller_manager.auth.certificates import cleaner
 from kubus.actors.kubelet.environment.pod_certificates import generate_key
 from tests.conformance.access import Object, Refused
@@ -82,7 +83,8 @@ def test_invalid_projections_are_rejected():
         ({"podCertificate": SOURCE | {"keyType": "RSA512"}}, 'Unsupported value: "RSA512"'),
         ({"podCertificate": SOURCE | {"maxExpirationSeconds": 5}}, "maxExpirationSeconds must be >= 3600"),
     ]:
-        causes = validate_volumes(pod_with({"podCertificate": SOURCE}, source)["spec"]["volumes"], "volumes")
+        volumes = pod_with({"podCertificate": SOURCE}, source)["spec"]["volumes"]
+        _, causes = validate_volumes(volumes, "volumes", walk.type_rule("Volume"))
         assert any(message in cause.message for cause in causes), causes
 
 
