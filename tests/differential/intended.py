@@ -12,13 +12,13 @@ Suite = Literal["api", "scenarios", "node"]
 
 HEADING = "## Intended differences from Kubernetes"
 INTRODUCTION = """\
-Kubus implements Kubernetes 1.36, and is compared with Kubernetes 1.34. The following table lists the intended
+Kubus is compared with the real programs at the same Kubernetes version. The following table lists the intended
 differences, which the comparison tests ignore. The table is not a list of all differences: the long API comparisons
 tolerate a small rate of other differences, including those in the details of errors. See the
 [measured rates](../reference/kubernetes-agreement.md).
 This section is generated from `tests/differential/intended.yaml`.
 """
-REASONS = {"version": "Changed after 1.34", "upstream-bug": "Upstream bug"}
+REASONS = {"upstream-bug": "Upstream bug"}
 
 
 class Difference(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
@@ -26,7 +26,7 @@ class Difference(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
     id: str
     suite: Suite
-    reason: Literal["version", "upstream-bug"]
+    reason: Literal["upstream-bug"]
     summary: str
     evidence: str
     patterns: tuple[str, ...] = ()

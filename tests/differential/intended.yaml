@@ -1,122 +1,14 @@
-# The reviewed list of intended differences between Kubus (Kubernetes 1.36) and the reference (Kubernetes 1.34).
+# The reviewed list of intended differences between Kubus and the reference, at the same Kubernetes version.
 # After a change, run `python -m tests.reference` to regenerate the last section of the limitations page.
 #
 #   id        a unique name, by which a test can refer to the entry
 #   suite     the comparison that observes the difference: api, scenarios or node
-#   reason    version (Kubernetes changed after 1.34) or upstream-bug (Kubus does not share the bug)
+#   reason    upstream-bug (Kubus does not share the bug)
 #   summary   one sentence for users about what Kubus does
 #   evidence  the feature gate or the upstream source file in which the reason was checked
 #   patterns  regular expressions, searched in the suite's description of a difference
 
 # API server. A difference is described as "CLASS KIND VERB CHANGE => DETAIL"; see api/comparison.py.
-
-- id: hostname-override
-  suite: api
-  reason: version
-  summary: Pods can set `hostnameOverride`.
-  evidence: Feature gate `HostnameOverride`
-  patterns: [hostnameOverride]
-
-- id: container-restart-rules
-  suite: api
-  reason: version
-  summary: Containers can set `restartPolicy` and `restartPolicyRules`.
-  evidence: Feature gate `ContainerRestartRules`
-  patterns: [restartPolicyRules, '[cC]ontainers(\.\d+\.|\[\d+]\.| = \[.*")restartPolicy\b']
-
-- id: env-files
-  suite: api
-  reason: version
-  summary: Environment variables can use `fileKeyRef`.
-  evidence: Feature gate `EnvFiles`
-  patterns: [fileKeyRef]
-
-- id: image-volumes
-  suite: api
-  reason: version
-  summary: Pods can have `image` volumes.
-  evidence: Feature gate `ImageVolume`
-  patterns: ['volumes(\.\d+\.|\[\d+]\.| = .*")image("?: \{|\.| = )']
-
-- id: resource-health
-  suite: api
-  reason: version
-  summary: Container statuses can have `allocatedResourcesStatus`.
-  evidence: Feature gate `ResourceHealthStatus`
-  patterns: [allocatedResourcesStatus]
-
-- id: pod-level-resize
-  suite: api
-  reason: version
-  summary: Pods with Pod-level resources can be resized.
-  evidence: Feature gate `InPlacePodLevelResourcesVerticalScaling`
-  patterns: [pod-level resources cannot be resized]
-
-- id: terminating-replicas
-  suite: api
-  reason: version
-  summary: Deployments and ReplicaSets have `status.terminatingReplicas`.
-  evidence: Feature gate `DeploymentReplicaSetTerminatingReplicas`
-  patterns: [terminatingReplicas]
-
-- id: suspended-job-resources
-  suite: api
-  reason: version
-  summary: The container resources of a suspended Job can be changed.
-  evidence: Feature gate `MutablePodResourcesForSuspendedJobs`
-  patterns: ['^a Job (?!create)\S+ spec.template.spec.\w*[cC]ontainers.0.resources']
-
-- id: autoscaler-tolerance
-  suite: api
-  reason: version
-  summary: The scaling rules of a HorizontalPodAutoscaler can set `tolerance`.
-  evidence: Feature gate `HPAConfigurableTolerance`
-  patterns: ['^. HorizontalPodAutoscaler .*\btolerance\b']
-
-- id: mutable-attach-limits
-  suite: api
-  reason: version
-  summary: The attach limit of a CSINode can change, and CSIDrivers and VolumeAttachments have the fields that this feature needs.
-  evidence: Feature gate `MutableCSINodeAllocatableCount`
-  patterns: [nodeAllocatableUpdatePeriodSeconds, errorCode, '^a CSINode (?!create)\S+ spec.drivers.0.allocatable.*immutable']
-
-- id: device-features
-  suite: api
-  reason: version
-  summary: DRA supports extended resources, device taints, partitionable devices, consumable capacity and binding conditions.
-  evidence: Feature gates `DRAExtendedResource`, `DRADeviceTaints`, `DRAPartitionableDevices`, `DRAConsumableCapacity` and `DRADeviceBindingConditions`
-  patterns:
-    - extendedResource
-    - '^. ResourceClaim\w* .*(tolerations|capacity|distinctAttribute|shareID|consumedCapacity|binding\w*Conditions|allocationTimestamp)'
-    - '^. ResourceSlice .*(taints|Counters|perDeviceNodeSelection|bind(ing|sTo)|allowMultiple|requestPolicy|devices\.\d+\.(node|allNodes))'
-
-- id: strict-addresses
-  suite: api
-  reason: version
-  summary: IP addresses with leading zeros, IPv4-mapped IPv6 addresses and CIDRs with host bits are rejected.
-  evidence: Feature gate `StrictIPCIDRValidation`
-  patterns: ['^[be] .*(010\.1\.2\.3|::ffff:10\.1\.2\.3|10\.1\.2\.3/16)"\]? =>']
-
-- id: relaxed-service-names
-  suite: api
-  reason: version
-  summary: The name of a Service can start with a digit.
-  evidence: Feature gate `RelaxedServiceNameValidation`
-  patterns: ['^a Service \S+ metadata.(name|generateName) = "\d']
-
-- id: custom-resource-integer-ranges
-  suite: api
-  reason: version
-  summary: Custom resource fields with the format `int32` are checked against the range of a 32-bit integer.
-  evidence: kubernetes/kubernetes pull request 136582
-  patterns: ['^b Widget .*with format int32']
-
-- id: custom-resource-name-formats
-  suite: api
-  reason: version
-  summary: Custom resource fields with the formats `k8s-short-name` and `k8s-long-name` are checked.
-  evidence: "`pkg/apiserver/validation/formats.go` in apiextensions-apiserver enables them for compatibility version 1.34"
-  patterns: ['^b (Schema|Value) .*must be of type k8s-']
 
 - id: custom-resource-numbers
   suite: api
@@ -341,20 +233,6 @@
   evidence: "`FindMatchingVolume` in `k8s.io/component-helpers/storage/volume/pv_helpers.go` returns it unchecked"
 
 # Nodes. A difference is described as "STAGE: only in SIDE: FACT"; see node/campaign.py.
-
-- id: last-state-of-deleted-pod
-  suite: node
-  reason: version
-  summary: The containers of a deleted Pod keep their `lastState`.
-  evidence: Feature gate `RestartAllContainersOnContainerExits`, in `pkg/kubelet/kubelet_pods.go`
-  patterns: ['^deleted: only in kubus: status\.\w+\[\d+]\.lastState\.']
-
-- id: resize-events
-  suite: node
-  reason: version
-  summary: The kubelet records the Event `ResizeStarted` for a resize that it accepts, and `ResizeInfeasible` or `ResizeDeferred` for one that it cannot apply.
-  evidence: Later versions record them in `pkg/kubelet/allocation/allocation_manager.go`; kubelet 1.34.3 does not
-  patterns: ['only in kubus: event (Normal ResizeStarted|Warning Resize(Infeasible|Deferred))']
 
 - id: conditions-of-deleted-pending-pod
   suite: node

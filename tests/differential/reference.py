@@ -7,6 +7,7 @@ The Kubernetes programs come from conda-forge's `kubernetes-server` and `kuberne
 import contextlib
 import ctypes
 import datetime
+import functools
 import http.client
 import os
 import secrets
@@ -25,6 +26,8 @@ from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 
+from kubus.api import features
+from kubus.api.features import tables
 from tests import etcd_programs, ports
 
 VERSION = "1.34"
@@ -56,6 +59,44 @@ def need(name: str) -> str:
             pytest.fail(reason)
         pytest.skip(reason)
     return program
+
+
+@functools.cache
+def _version_of(program: str) -> str:
+    output = subprocess.run([program, "--version"], capture_output=True, text=True, check=True).stdout
+    return features.parse_version(output.split()[-1])
+
+
+def feature_set(switch: str = "") -> features.FeatureSet:
+    """Return the version of the installed reference, with which Kubus runs beside it.
+
+    With `switch` "on" or "off", every gate that both can set has that value. "on" also enables the beta APIs.
+    """
+    version = _version_of(need("kube-apiserver"))
+    table = tables.read_gates()
+    gates = {
+        gate.name: switch == "on"
+        for gate in table.values()
+        if switch
+        and gate.support == "switch"
+        and gate.stage(version) not in ("", "locked")
+        and not any(table[name].lacks_api(version) for name in (gate.name, *gate.needs))
+    }
+    if switch == "off" and features.FeatureSet(version).enabled("DynamicResourceAllocation"):
+        gates.pop("DynamicResourceAllocation", None)  # without its API, the other gates of DRA would not be compared
+    optional = tables.optional_apis(version)
+    return features.FeatureSet.of(version, gates, {api.group_version: True for api in optional if switch == "on"})
+
+
+def feature_flags(settings: features.FeatureSet, program: str) -> list[str]:
+    flags = {"feature-gates": settings.gates, "runtime-config": settings.runtime_config * (program == "kube-apiserver")}
+    return [f"--{flag}={name}={str(value).lower()}" for flag, pairs in flags.items() for name, value in pairs]
+
+
+def with_features(config: str, settings: features.FeatureSet) -> str:
+    """Return a config of Kubus with the same version, gates and APIs as the reference."""
+    keys = {"feature_gates": dict(settings.gates), "runtime_config": dict(settings.runtime_config)}
+    return yaml.safe_dump(yaml.safe_load(config) | {"kubernetes_version": settings.version} | keys)
 
 
 @contextlib.contextmanager

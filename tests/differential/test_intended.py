@@ -15,7 +15,7 @@ def test_entries_have_unique_ids_evidence_and_valid_patterns():
 
 
 def test_an_entry_applies_only_to_its_suite():
-    description = 'a Pod create spec.hostnameOverride = "a" => Forbidden'
-    assert intended.match("api", description).id == "hostname-override"
+    description = "b Service create => provided port is not in the valid range"
+    assert intended.match("api", description).id == "node-port-range-in-dry-run"
     assert intended.match("scenarios", description) is None
     assert intended.match("api", 'a Pod create spec.hostname = "a" => Forbidden') is None

@@ -12,8 +12,7 @@ from tests.cluster import Cluster
 POD = "{apiVersion: v1, kind: Pod, metadata: {name: a}, spec: {hostnameOverride: b, containers: [{name: c, image: d}]}}"
 SUITE = """
 def test_version(kubus_cluster):
-    node = kubus_cluster.list("nodes")[0]
-    assert node["status"]["nodeInfo"]["kubeletVersion"] == f"v{kubus_cluster.kubernetes_version}.0+kubus"
+    assert f"v{kubus_cluster.kubernetes_version}.0+kubus" in kubus_cluster.kubectl("get", "nodes")
     print("ran on", kubus_cluster.kubernetes_version)
 """
 

@@ -124,8 +124,8 @@ class _ConvertingStrategy(Strategy):
         self._modify(self._stable.prepare_for_create, obj)
 
     def prepare_for_update(self, obj: Object, old: Object) -> None:
-        self._modify(self._drop_fields, obj, old)
         self._modify(self._stable.prepare_for_update, obj, old)
+        self._modify(self._drop_fields, obj, old)
 
     def prepare_for_status_update(self, obj: Object, old: Object) -> None:
         self._modify(self._stable.prepare_for_status_update, obj, old)

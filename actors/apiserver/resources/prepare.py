@@ -98,17 +98,7 @@ def reset_fields(resource: Resource, subresource: str) -> Fields:
         return found
     if subresource == "status":
         return _SPEC
-    if subresource == "ephemeralcontainers" and not features.enabled("EphemeralContainersOwnSpec"):
-        return _all_but_ephemeral_containers()
     return _STATUS if not subresource and "status" in resource.subresources else EMPTY_SET
-
-
-def _all_but_ephemeral_containers() -> Fields:
-    pod = schema.schema_for_kind("v1", "Pod")
-    spec = pod.resolve_fields().fields["spec"].shape if isinstance(pod, ObjectSchema) else None
-    assert isinstance(spec, ObjectSchema)
-    others = (f"spec.{name}" for name in spec.resolve_fields().fields if name != "ephemeralContainers")
-    return from_dotted_paths("metadata", "status", *others)
 
 
 def generate_name(prefix: str, choose: random.Random) -> str:
@@ -237,6 +227,8 @@ def prepare_for_update(
     for name in ("uid", "deletionGracePeriodSeconds"):
         if name in before:
             metadata.setdefault(name, before[name])
+    if resource.group_resource == "resourceslices.resource.k8s.io":  # a dropped field increments its generation too
+        resource.strategy.prepare_for_update(obj, old)
     if (resource.group_resource, subresource) != ("pods", "status") or features.enabled("PodStatusDropsGatedFields"):
         gated_fields.drop_disabled_fields(resource.group_resource, obj, old)
     if subresource == "status":

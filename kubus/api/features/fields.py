@@ -81,8 +81,10 @@ def drop_disabled(
 
 
 def drop_unless_in_use(obj: Mapping[str, Any], paths: Sequence[FieldPath], old: Mapping[str, Any] | None) -> None:
-    if not any(holders_of(old, path) for path in paths):
-        for path in paths:
+    """Drop the fields of one feature. Its use in the old status does not allow new use outside the status."""
+    used_parts = {path[0] for path in paths if holders_of(old, path)}
+    for path in paths:
+        if not (used_parts if path[0] == "status" else used_parts - {"status"}):
             for holder in holders_of(obj, path):
                 del holder[path[-1]]
 

@@ -21,7 +21,10 @@ from urllib.parse import urlencode, urlsplit
 
 import yaml
 
+from kubus.actors.apiserver.resources.beta_versions import enabled_beta_versions
+from kubus.actors.apiserver.resources.registry import REGISTRY
 from kubus.actors.apiserver.serializer.protobuf import encode
+from kubus.api import features
 from kubus.testing import network
 from tests.cluster import Cluster
 from tests.differential import intended
@@ -38,7 +41,7 @@ from tests.differential.api.comparison import (
     compare,
     content,
 )
-from tests.differential.reference import Reference, entered
+from tests.differential.reference import VERSION, Reference, entered, feature_flags, feature_set, with_features
 from tests.polling import eventually
 
 NAMESPACE = "differ"
@@ -88,12 +91,25 @@ class Server:
         return self.receive().json()
 
 
+def served_forms(obj: Json) -> list[Json]:
+    """Return an object in v1 and in each beta version, as far as the cluster serves them."""
+    resource = REGISTRY.by_kind(obj["apiVersion"], obj["kind"])
+    if resource is None:
+        return [obj]
+    stable = [obj] if features.current().serves(resource.api_version, resource.plural) else []
+    return stable + [
+        beta.conversion.from_stored(obj) for beta in enabled_beta_versions(REGISTRY) if beta.kind == obj["kind"]
+    ]
+
+
 class Campaign:
     """Runs the cases. `counts` has the number of cases by kind and class, and `records` describes those that differ."""
 
     def __init__(self, servers: Sequence[Server]) -> None:
         self.servers = servers
         self.plan = yaml.load(Path(__file__).with_name("seeds.yaml").read_text(), yaml.CSafeLoader)
+        self.plan["seeds"] = [obj for seed in self.plan["seeds"] for obj in served_forms(seed)]
+        self.plan["fixtures"] = [obj for fixture in self.plan["fixtures"] for obj in served_forms(fixture)[:1]]
         self.counts: dict[str, Counter[str]] = defaultdict(Counter)
         self.records: list[Json] = []
         self._documents: dict[str, Json] = {}
@@ -224,6 +240,11 @@ class Campaign:
         yield from self._store(seed, new, own)
         urls = [own, *(f"{own}/{part['name'].partition('/')[2]}" for part in parts)]
         stored = {at: [server.get(at) for server in self.servers] for at in urls}
+        if [obj["kind"] for obj in stored[own]] == ["Status"] * 2 and features.current() != features.FeatureSet(
+            VERSION
+        ):
+            print(f"both servers reject the seed {own} with this version and these gates")
+            return
         assert [obj["kind"] for obj in stored[own]] == [seed["kind"]] * 2, f"the seed was not stored: {stored[own]}"
         yield from (Case("update", "PUT", at, stored[at], DRY_RUN) for at in urls)
         yield from (Case("table", "GET", at, headers=TABLE) for at in urls)
@@ -255,15 +276,17 @@ class Campaign:
 
 
 @contextlib.contextmanager
-def started() -> Iterator[Campaign]:
+def started(switch: str = "") -> Iterator[Campaign]:
     """Start both API servers, as root in a network namespace of their own, and yield a campaign against them."""
     with contextlib.ExitStack() as stack:
         if os.geteuid() == 0:
             namespace = network.plain(f"kubus-test-{os.getpid()}-differential")
             stack.callback(namespace.remove)
             stack.enter_context(entered(namespace.name))
-        reference = stack.enter_context(Reference())
-        cluster = Cluster(real=False, config=CONFIG)
+        settings = feature_set(switch)
+        stack.enter_context(features.using(settings))  # for the Protobuf definitions
+        reference = stack.enter_context(Reference(flags={"kube-apiserver": feature_flags(settings, "kube-apiserver")}))
+        cluster = Cluster(real=False, config=with_features(CONFIG, settings))
         stack.callback(cluster.forget)
         stack.callback(cluster.purge)
         cluster.up()
@@ -292,12 +315,13 @@ def main() -> None:
     parser.add_argument("--classes", default=VERDICT + RESULT, help="the classes to print and to replay")
     parser.add_argument("--log", type=Path, help="write each case that differs to this file, as a line of JSON")
     parser.add_argument("--replay", type=Path, help="send only the cases in this log, from the same seed and count")
+    parser.add_argument("--gates", choices=("on", "off"), default="", help="set every gate that both servers can set")
     parser.add_argument("--table", action="store_true", help="print the counts for each kind")
     args, only = parser.parse_args(), None
     if args.replay:
         logged = map(json.loads, args.replay.read_text().splitlines())
         only = {record["id"] for record in logged if record["class"] in args.classes}
-    with started() as campaign:
+    with started(args.gates) as campaign:
         try:
             campaign.run(args.seed, args.count, args.kinds, only)
         finally:

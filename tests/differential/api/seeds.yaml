@@ -175,7 +175,7 @@ fixtures:
         - {expression: "size(variables.data) <= int(params.data.most)", messageExpression: "'over ' + params.data.most", reason: Forbidden}
         - {expression: "isIP(object.data.address) && ip(object.data.address).isGlobalUnicast()"}
         - {expression: "quantity(object.data.amount).isLessThan(quantity('1Gi'))", message: too much}
-        - {expression: "variables.data.all(k, v, k.matches('^[a-z]+$') && v.trim() == v)"}
+        - {expression: "variables.data.all(k, k.matches('^[a-z]+$') && variables.data[k].trim() == variables.data[k])"}
   - apiVersion: admissionregistration.k8s.io/v1
     kind: ValidatingAdmissionPolicyBinding
     metadata: {name: guard}

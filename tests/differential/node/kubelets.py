@@ -27,7 +27,7 @@ from kubus.node.images import builtin
 from kubus.node.machine import CGROUP_ROOT
 from tests.cluster import NODE_ADDRESS, STARTUP_TIMEOUT_S, Cluster
 from tests.conformance.access import Api
-from tests.differential.reference import need
+from tests.differential.reference import feature_set, need
 from tests.polling import eventually
 from tests.real_tier import need_real
 
@@ -35,7 +35,7 @@ SIDES = ("kubus", "reference")  # the Nodes are named node-kubus and node-refere
 REFERENCE_NODE = "node-reference"
 CLUSTER_DNS = "10.96.0.10"
 RESOLV_CONF = "nameserver 192.0.2.53\nsearch example.test\noptions timeout:1\n"
-# These gates are off in 1.34 and on in 1.36. With them, the features are compared instead of listed as differences.
+# These gates are off in 1.34 and on in 1.36. Both sides enable them, so that their features are compared.
 FEATURE_GATES = ("ContainerRestartRules", "EnvFiles", "HostnameOverride")
 # The values that the kubelet requires. It reads them from files that cover the real parameters.
 KERNEL_PARAMETERS = {
@@ -79,6 +79,8 @@ def _cluster_config(directory: Path) -> str:
     return yaml.safe_dump(
         {
             "name": "nodes",
+            "kubernetes_version": feature_set().version,
+            "feature_gates": dict.fromkeys(FEATURE_GATES, True),
             "apiserver": {"bind": NODE_ADDRESS, "kubelet_certificate_authority": str(directory / "kubelet-ca.crt")},
             "nodes": {
                 "m1": {"roles": ["state", "apiserver", "controller-manager"]},

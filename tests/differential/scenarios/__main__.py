@@ -21,6 +21,7 @@ def _arguments() -> argparse.Namespace:
     parser.add_argument("--shrink", type=int, default=campaign.SHRUNK, help="number of differences to shrink")
     parser.add_argument("--attempts", type=int, default=ATTEMPTS, help="runs in which a difference must occur")
     parser.add_argument("--concurrency", type=int, default=campaign.CONCURRENCY, help="scenarios that run at a time")
+    parser.add_argument("--gates", choices=("on", "off"), default="", help="set every gate that both sides can set")
     arguments = parser.parse_args()
     for name in arguments.names:
         if name not in ("written", *catalog.WRITTEN) and name.partition(":")[0] not in catalog.GENERATORS:
@@ -57,7 +58,7 @@ def main() -> int:
             print(name, *(f"  {index}: {json.dumps(step)}" for index, step in enumerate(steps)), sep="\n")
         return 0
     signal.signal(signal.SIGTERM, signal.default_int_handler)  # stops the clusters, as Ctrl-C does
-    with clusters.started() as endpoints:
+    with clusters.started(arguments.gates) as endpoints:
         return asyncio.run(_compare(endpoints, arguments))
 
 

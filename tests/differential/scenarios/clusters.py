@@ -23,7 +23,7 @@ import orjson
 from kubus.testing import network
 from tests.cluster import Cluster
 from tests.conformance.access import MERGE, Api
-from tests.differential.reference import Reference, entered
+from tests.differential.reference import Reference, entered, feature_flags, feature_set, with_features
 from tests.differential.scenarios.steps import RESOURCES, Object, Resource
 from tests.polling import until
 
@@ -45,15 +45,10 @@ controllers:
   node_monitor_period_s: 1
   node_monitor_grace_period_s: 86400
 """
-# These gates are off in 1.34 and on in 1.36. With them, the features are compared instead of listed as differences.
-FEATURE_GATES = (
-    "--feature-gates=DeploymentReplicaSetTerminatingReplicas=true,PodTopologyLabelsAdmission=true,"
-    "ClearingNominatedNodeNameAfterBinding=true"
-)
 REFERENCE_FLAGS = {
-    "kube-apiserver": [FEATURE_GATES, "--enable-priority-and-fairness=false"],
+    "kube-scheduler": [],
+    "kube-apiserver": ["--enable-priority-and-fairness=false"],
     "kube-controller-manager": [
-        FEATURE_GATES,
         "--node-monitor-period=1s",
         "--node-monitor-grace-period=24h",
         "--node-startup-grace-period=24h",
@@ -76,15 +71,17 @@ class Endpoint(NamedTuple):
 
 
 @contextlib.contextmanager
-def started() -> Iterator[tuple[Endpoint, Endpoint]]:
+def started(switch: str = "") -> Iterator[tuple[Endpoint, Endpoint]]:
     """Start Kubus and the reference. As root, they and the calling thread use a new network namespace."""
     with contextlib.ExitStack() as stack:
         if os.geteuid() == 0:
             namespace = network.plain(f"kubus-test-{os.getpid()}-scenarios")
             stack.callback(namespace.remove)
             stack.enter_context(entered(namespace.name))
-        reference = stack.enter_context(Reference(controllers=True, scheduler=True, flags=REFERENCE_FLAGS))
-        cluster = Cluster(real=False, config=KUBUS_CONFIG)
+        settings = feature_set(switch)
+        flags = {program: [*own, *feature_flags(settings, program)] for program, own in REFERENCE_FLAGS.items()}
+        reference = stack.enter_context(Reference(controllers=True, scheduler=True, flags=flags))
+        cluster = Cluster(real=False, config=with_features(KUBUS_CONFIG, settings))
         stack.callback(cluster.forget)
         stack.callback(cluster.purge)
         cluster.up()

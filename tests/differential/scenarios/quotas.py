@@ -121,7 +121,7 @@ def _change_pod(rng: Random, creation: Step) -> list[Step]:
         # See quota-after-resize in the list of intended differences. The response is still compared.
         [uncompared(patch("Pod", name, resized, "resize")), delete("Pod", name, grace=0)],
     )
-    return rng.choice(changes[:-1] if has_pod_resources else changes)  # see pod-level-resize in the same list
+    return rng.choice(changes[:-1] if has_pod_resources else changes)  # such a Pod cannot be resized before 1.36
 
 
 def _claim(rng: Random, name: str) -> Step:

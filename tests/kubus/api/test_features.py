@@ -4,11 +4,13 @@ import re
 
 import pytest
 
+from kubus.actors.apiserver.resources.schema.gated_fields import drop_disabled_fields
 from kubus.actors.proxy.nftables.family import IPV4
 from kubus.actors.proxy.service import load_balancer_ips
 from kubus.api import features, names
 from kubus.api.config import ClusterConfig
 from kubus.api.features import FeatureError, FeatureSet, tables
+from kubus.api.features.fields import drop_disabled
 from kubus.cel import literal_checks
 from kubus.cel.environment import dynamic_environment
 from kubus.cluster.up.kubernetes_version import resolve_version, version_of
@@ -104,6 +106,7 @@ TEMPLATE = "selector: {matchLabels: {a: b}}, template: {metadata: {labels: {a: b
         ("Pod", POD % ("lifecycle: {preStop: {sleep: {seconds: 0}}}", ""), "1.33", "1.32"),
         ("Pod", POD % ("", "dnsConfig: {searches: [_a.b]}"), "1.33", "1.32"),
         ("Pod", POD % ("restartPolicy: Never", ""), "1.35", "1.33"),
+        ("Pod", POD % ("", "initContainers: [{name: i, image: i, restartPolicy: Never}]"), "1.34", "1.33"),
         ("Service", "{metadata: {name: 1a}, spec: {ports: [{port: 1}]}}", "1.36", "1.35"),
         (
             "Service",
@@ -131,3 +134,18 @@ def test_validation_follows_the_version_and_shares_no_result(kind, text, accepti
         created(kind, text)
     with features.using(FeatureSet(rejecting)):
         assert refused(kind, text)
+
+
+def test_gated_field_in_the_old_status_does_not_keep_one_in_the_spec():
+    old = {"status": {"resize": "Proposed"}}
+    pod = {"spec": {"containers": [{"resizePolicy": [{}]}]}, "status": {"resize": "Deferred"}}
+    with features.using(FeatureSet("1.32")):
+        drop_disabled("pods", pod, old)
+    assert pod == {"spec": {"containers": [{}]}, "status": {"resize": "Deferred"}}
+
+
+def test_deallocation_drops_the_status_of_the_device():
+    device = {"driver": "a", "pool": "b", "device": "c"}
+    claim, old = {"status": {"devices": [device]}}, {"status": {"allocation": {"devices": {"results": [device]}}}}
+    drop_disabled_fields("resourceclaims.resource.k8s.io", claim, old)
+    assert claim == {"status": {}}

@@ -34,6 +34,7 @@ _PERMISSION_GATES = (
     ("KubeletFineGrainedAuthz", "system:kubelet-api-admin", "", "nodes/configz nodes/healthz nodes/pods", ""),
     ("KubeletServiceAccountTokenForCredentialProviders", "system:node", "", "serviceaccounts", ""),
     ("MultiCIDRServiceAllocator", "system:node-proxier", "networking.k8s.io", "servicecidrs", ""),
+    ("RbacClaimsForUsers", "edit view", _DRA_GROUP, "", ""),
     ("RbacNodeMetrics", "system:monitoring", "", "nodes/metrics", ""),
     ("RbacEventsGroup", "edit view system:node", "events.k8s.io", "", ""),
     ("RbacVolumeControllers", f"{_CONTROLLER}pvc-protection-controller", "", "persistentvolumeclaims/status", ""),
@@ -53,6 +54,8 @@ def for_current_features(roles: dict[str, list[Rule]]) -> dict[str, list[Rule]]:
     if not features.enabled("RbacVolumeControllers"):
         for name in roles.keys() & _FORMER_SERVICE_READERS:
             roles[name] = [*roles[name], policy_rule("get", "services")]
+    if _SCHEDULER in roles and features.enabled(_DRA) and not features.enabled("RbacSchedulerFinalizers"):
+        roles[_SCHEDULER] = [*roles[_SCHEDULER], policy_rule("get list patch watch", "pods/finalizers")]
     return roles
 
 

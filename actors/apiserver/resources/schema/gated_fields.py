@@ -38,6 +38,9 @@ def _drop_pod_fields(spec: Object, old: Object) -> None:
             del container["lifecycle"]["stopSignal"]
             if not container["lifecycle"]:
                 del container["lifecycle"]
+    if not feature_set.enabled("ContainerRestartRules") and feature_set.enabled("DropsInitRestartPolicies"):
+        for container in () if _init_containers_with_policy(old) else _init_containers_with_policy(spec):
+            del container["restartPolicy"]
     if not feature_set.enabled("ImageVolume") and not holders_of(old, ("volumes", "image")):
         _drop_image_volumes(spec, containers)
     if not feature_set.enabled("ProcMountType") and all(
@@ -45,6 +48,15 @@ def _drop_pod_fields(spec: Object, old: Object) -> None:
     ):
         for context in _container_fields(spec, "securityContext", "procMount"):
             context["procMount"] = "Default"
+
+
+def _init_containers_with_policy(spec: Object) -> list[Object]:
+    """Return the init containers that have a restart policy and are not sidecars."""
+    return [
+        container
+        for container in spec.get("initContainers") or ()
+        if container.get("restartPolicy", "Always") != "Always"
+    ]
 
 
 def _container_fields(spec: Object, *path: str) -> list[Object]:

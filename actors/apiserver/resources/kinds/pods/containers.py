@@ -187,7 +187,9 @@ def _validate_env_source(variable: Object, mounted: dict[str, dict], at: str) ->
     source = variable["valueFrom"]
     given = [kind for kind in _ENV_VAR_SOURCES if kind in source]
     if not given:
-        *others, last = (f"`{kind}`" for kind in _ENV_VAR_SOURCES)
+        *others, last = (
+            f"`{kind}`" for kind in _ENV_VAR_SOURCES if kind != "fileKeyRef" or features.enabled("EnvFiles")
+        )
         return [field.invalid(at, "", f"must specify one of: {', '.join(others)} or {last}")]
     causes = []
     for kind in given:

@@ -140,6 +140,8 @@ class PodStrategy(StatusSubresourceStrategy):
                     copy_field_from_old(container, wanted, "resizePolicy")
             if features.enabled(_POD_LEVEL_RESIZE) and (spec.get("resources") or given.get("resources")):
                 spec["resources"] = given.get("resources") or {}
+        if not features.enabled("PodSubresourcesManageFields"):
+            copy_field_from_old(obj["metadata"], old["metadata"], "managedFields")
         obj["spec"], obj["status"] = spec, old.get("status") or {}
         if spec != old["spec"] and self.tracks_generation:
             obj["metadata"]["generation"] = old["metadata"].get("generation", 0) + 1
