@@ -121,7 +121,12 @@ class OrphanedShimCleaner:
         """Remove the shim and OCI bundle that remain of a deleted container, if any. Raises ContainerRuntimeError."""
         if self._predates_containerd(self._bundles / owner_id) and not await self._is_known_to_containerd(owner_id):
             await self._kill_shim_and_delete_state(owner_id)
-        _remove_dead_socket(shim_socket(self._paths.socket, owner_id))  # left by a killed shim
+        address = shim_socket(self._paths.socket, owner_id)
+        _remove_dead_socket(address)  # left by a killed shim
+        # containerd 2 never shuts down the shim of a Pod whose pause container has exited before the other containers.
+        if address.exists() and not await self._is_known_to_containerd(owner_id):
+            await self._kill_shim_and_delete_state(owner_id)
+            address.unlink(missing_ok=True)
 
     async def clean_up_unknown_containers(self, known: Collection[str]) -> list[str]:
         """Remove the shims and files of containers unknown to containerd. Return the IDs. Raises

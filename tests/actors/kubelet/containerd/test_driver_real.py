@@ -53,7 +53,7 @@ from kubus.runtime.system import deletion
 from tests import polling
 from tests.actors.kubelet.containerd.node import POD_CIDR, TOOLBOX, Node, container, running_node, sandbox, until_up
 from tests.actors.kubelet.containerd.registry import PASSWORD, USER, registry
-from tests.processes import processes_of
+from tests.processes import command_of, processes_of
 from tests.speed import check_in_benchmark
 
 pytestmark = pytest.mark.real
@@ -759,6 +759,23 @@ def test_the_exit_code_of_a_container_that_exits_while_containerd_is_down_is_kep
 
     signals = node.data_dir / "signals"
     signals.mkdir(exist_ok=True)
+    asyncio.run(scenario())
+
+
+def test_the_shim_ends_with_a_sandbox_whose_pause_container_exited_first(node):
+    async def scenario():
+        async with node.driver() as driver:
+            sandbox_id = await driver.run_sandbox(sandbox(node, "early"))
+            await driver.start_container(await driver.create_container(sandbox_id, container("early", "c", *FOREVER)))
+            pause = psutil.Process(processes_of(sandbox_id)[0])
+            shim = pause.ppid()
+            assert SHIM_PROGRAM in command_of(shim)
+            pause.kill()
+            await polling.until(lambda: not (driver.paths.bundles_dir / sandbox_id).exists(), "its task is deleted")
+            await gone(driver, sandbox_id)
+            await polling.until(lambda: sandbox_id not in command_of(shim), "the shim exits")
+            assert not shim_socket(driver.socket, sandbox_id).exists()
+
     asyncio.run(scenario())
 
 
