@@ -146,9 +146,7 @@ ON_DEMAND_CONTROLLERS = (
     OnDemandController(
         "kubus.actors.controller_manager.ingress.controller:IngressController",
         (
-            ControllerStartTrigger(
-                ingress.RESOURCE, lambda found: ingress.class_of(found) in ("", ingress.CLASS_NAME), needs_spec=True
-            ),
+            ControllerStartTrigger(ingress.RESOURCE),
             # The controller deletes its Service if no Ingress uses it.
             ControllerStartTrigger("services", lambda service: key_of(service) == ingress.KEY),
         ),

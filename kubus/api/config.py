@@ -435,6 +435,9 @@ class ClusterConfig(msgspec.Struct, forbid_unknown_fields=True, frozen=True):
     # Run the built-in [Ingress controller](../guides/ingress.md) when an Ingress needs it. If not set, true.
     # Releases up to 0.3.0 reject this key.
     ingress_controller: bool | msgspec.UnsetType = msgspec.UNSET
+    # Further Ingress classes that the built-in controller serves, such as `nginx`, unless another controller has an
+    # IngressClass of that name. Releases up to 0.5.0 reject this key.
+    ingress_classes: list[str] | msgspec.UnsetType = msgspec.UNSET
     # The [Kubernetes version](../guides/versions.md), such as "1.33". If not set, a cluster keeps its version, and a
     # new one gets the default. Releases up to 0.5.0 reject this key.
     kubernetes_version: str | float | msgspec.UnsetType = msgspec.UNSET

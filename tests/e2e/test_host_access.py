@@ -139,16 +139,22 @@ def rule(host: str, *paths: tuple[str, str, str]) -> dict:
     return {"host": host, "http": {"paths": listed}}
 
 
-def create_tls_secret(cluster: Cluster, directory: Path, host: str, key_type: str) -> str:
+def create_tls_secret(cluster: Cluster, directory: Path, host: str, key_type: str, is_opaque: bool = False) -> str:
     """Create a Secret with a self-signed certificate that is named after its host, and return the certificate file."""
     certificate, key = str(directory / f"{host}.crt"), str(directory / f"{host}.key")
     subject = ("-subj", f"/CN={host}", "-addext", f"subjectAltName=DNS:{host}")
     cluster.run("openssl", "req", "-x509", "-nodes", "-newkey", key_type, *subject, "-keyout", key, "-out", certificate)
-    cluster.kubectl("create", "secret", "tls", host, "--cert", certificate, "--key", key)
+    if is_opaque:
+        cluster.kubectl("create", "secret", "generic", host, f"--from-file=tls.crt={certificate},tls.key={key}")
+    else:
+        cluster.kubectl("create", "secret", "tls", host, "--cert", certificate, "--key", key)
     return certificate
 
 
 def test_ingress_runs_only_while_it_is_needed(cluster: Cluster, tmp_path: Path):
+    cluster.kubectl("create", "ingress", "published", "--class=nginx", "--rule=/=web:80")
+    eventually(lambda: "add nginx to ingress_classes" in cluster.kubectl("describe", "ingress"), "an Event")
+    cluster.kubectl("delete", "ingress/published")
     assert haproxies(cluster) == []
     (create,), (verify,) = examples("ingress.md", "Create an Ingress"), examples("ingress.md", "TLS")
     assert cluster.run("sh", "-ec", f"cd {tmp_path}\n{create}\n{verify}").stdout.endswith("hello\nhello\n")
@@ -177,12 +183,14 @@ def test_ingress_runs_only_while_it_is_needed(cluster: Cluster, tmp_path: Path):
 
 
 def test_ingress_routes_by_host_and_path_and_isolates_bad_input(cluster: Cluster, tmp_path: Path):
-    certificate = create_tls_secret(cluster, tmp_path, "own.test", "rsa:2048")
+    certificate = create_tls_secret(cluster, tmp_path, "own.test", "rsa:2048", is_opaque=True)
     create_tls_secret(cluster, tmp_path, "weak.test", "rsa:512")
+    cluster.kubectl("create", "service", "externalname", "alias", "--external-name=web.default.svc.cluster.local")
     syntax = '/a }\n  http-request deny # "${HOME}" \'\\'
     rules = [
         rule("own.test", ("Prefix", "/api/", "web"), ("Exact", "/api/exact", "missing"), ("Exact", syntax, "web")),
         rule("own.test", ("Prefix", "/down", "missing")),
+        rule("alias.example", ("Prefix", "/", "alias")),
         rule("*.test", ("Exact", "/", "web")),
     ]
     tls = [{"hosts": [host], "secretName": host} for host in ("weak.test", "own.test")]
@@ -205,6 +213,7 @@ def test_ingress_routes_by_host_and_path_and_isolates_bad_input(cluster: Cluster
         ("own.test", "/apis"): "no rule",
         ("own.test", "/api/exact"): "503",
         ("own.test", "/api/exact/more"): "404",
+        ("alias.example", "/"): "200",
         ("any.test", "/"): "200",
         ("two.labels.test", "/"): "no rule",
         ("test", "/"): "no rule",

@@ -1,8 +1,9 @@
 """The Ingress controller, which publishes a routing table for the proxies and updates the status of Ingresses.
 
-The controller serves the class `kubus` and every IngressClass that names it as the controller. It also serves Ingresses
-without a class if one of its classes is the default, or if no other controller has an IngressClass. When the last such
-Ingress is deleted, the controller deletes its Service, which frees ports 80 and 443 and stops HAProxy.
+The controller serves the class `kubus`, the config's `ingress_classes`, and every IngressClass that names it as the
+controller. It also serves Ingresses without a class if one of its classes is the default, or if no other controller
+has an IngressClass. When the last such Ingress is deleted, the controller deletes its Service, which frees ports 80
+and 443 and stops HAProxy.
 """
 
 import datetime
@@ -36,6 +37,8 @@ DEFAULT_CLASS_ANNOTATION = "ingressclass.kubernetes.io/is-default-class"
 CA_SECRET_NAME = "kubus-ingress-ca"
 CA_SECRET_KEY = f"{contract.NAMESPACE}/{CA_SECRET_NAME}"
 TLS_SECRET_TYPE = "kubernetes.io/tls"
+# Helm's releases are large, and tokens are many. Neither holds a certificate or passwords.
+USABLE_SECRETS = "type!=helm.sh/release.v1,type!=kubernetes.io/service-account-token"
 RESYNC_PERIOD_S = 1800.0  # renews the default certificate, and repeats warnings before their Events expire
 _BY_SERVICE = "ingress backend"
 
@@ -56,9 +59,7 @@ class IngressController(Controller):
         self.ingresses = self.watch(INGRESSES, lambda key, old, new: [contract.KEY])
         self.classes = self.watch(INGRESS_CLASSES, lambda key, old, new: [contract.KEY])
         self.services = self.watch("services", self._keys_affected_by_service_or_secret)
-        self.secrets = self.watch(
-            "secrets", self._keys_affected_by_service_or_secret, field_selector=f"type={TLS_SECRET_TYPE}"
-        )
+        self.secrets = self.watch("secrets", self._keys_affected_by_service_or_secret, field_selector=USABLE_SECRETS)
         self.slices = self.watch(ENDPOINT_SLICES, self._keys_affected_by_slice)
         self.caches.index(self.slices, _BY_SERVICE, lambda found: [service_key_of_slice(found)])
 
@@ -69,18 +70,20 @@ class IngressController(Controller):
         return [contract.KEY for found in (old, new) if found and service_key_of_slice(found) in self._headless]
 
     async def compute_actions(self, key: str, failure: Failure | None) -> list[Action]:
-        served = served_ingresses(self.ingresses.list(), self.classes.list())
+        served = served_ingresses(self.ingresses.list(), self.classes.list(), self.context.config.ingress_classes or ())
         if self.context.config.ingress_controller is False:
             served = []
         service, secret = self.services.get(contract.KEY), self.secrets.get(contract.KEY)
         released = self._clear_status_of_unserved_ingresses(served, service)
         if served:
-            return [*released, *self._actions_for_ingresses(served, service, secret)]
-        return released + [
-            Delete.of(resource, found)
-            for resource, found in (("secrets", secret), ("services", service))
-            if found is not None and not is_terminating(found)
+            return [*released, *self._actions_for_ingresses(served, service, secret), RequeueAfter(RESYNC_PERIOD_S)]
+        deletions = [
+            Delete.of(resource, obj)
+            for resource, obj in (("secrets", secret), ("services", service))
+            if obj is not None and not is_terminating(obj)
         ]
+        warnings = self._new_warnings(MergedIngresses())
+        return [*released, *warnings, *deletions, *([RequeueAfter(RESYNC_PERIOD_S)] if self._reported else [])]
 
     def _clear_status_of_unserved_ingresses(self, served: list[Object], service: Object | None) -> list[Action]:
         """Return actions that clear the status of the Ingresses that are no longer served, and record an Event."""
@@ -111,7 +114,7 @@ class IngressController(Controller):
         if self.classes.get(contract.CLASS_NAME) is None:
             actions.append(Create(INGRESS_CLASSES, _ingress_class(), failed=failed))
         actions += _status_updates(served, service)
-        return [*self._new_warnings(served, merged), *actions, RequeueAfter(RESYNC_PERIOD_S)]
+        return [*self._new_warnings(merged), *actions]
 
     def _merge_ingress_routes(self, served: list[Object]) -> MergedIngresses:
         """Merge the Ingresses into one routing table, and remember which Services and Secrets they reference."""
@@ -131,16 +134,29 @@ class IngressController(Controller):
 
         return merge_ingresses(served, ObjectLookups(find_service, find_slices, find_secret))
 
-    def _new_warnings(self, served: list[Object], merged: MergedIngresses) -> list[Action]:
+    def _new_warnings(self, merged: MergedIngresses) -> list[Action]:
         if self.clock.monotonic() - self._reported_at_s >= RESYNC_PERIOD_S:
             self._reported, self._reported_at_s = set(), self.clock.monotonic()
         current = {
-            (ingress["metadata"]["uid"], warning): EmitEvent(ingress, "Warning", "NotFullyServed", warning)
-            for ingress in served
-            for warning in merged.warnings[key_of(ingress)]
+            (ingress["metadata"]["uid"], warning): EmitEvent(ingress, "Warning", reason, warning)
+            for ingress in self.ingresses.list()
+            for reason, warning in self._warnings_of(ingress, merged)
         }
         reported, self._reported = self._reported, set(current)
         return [event for identity, event in current.items() if identity not in reported]
+
+    def _warnings_of(self, ingress: Object, merged: MergedIngresses) -> list[tuple[str, str]]:
+        """Return the reason and message of each warning for an Ingress."""
+        if key_of(ingress) in merged.warnings:
+            return [("NotFullyServed", warning) for warning in merged.warnings[key_of(ingress)]]
+        name = contract.class_of(ingress)
+        if not name or self.classes.get(name) or self.context.config.ingress_controller is False:
+            return []
+        message = (
+            f"no IngressClass is named {name}; for the built-in controller to serve this Ingress, "
+            f"add {name} to ingress_classes in the cluster config, or use the class {contract.CLASS_NAME}"
+        )
+        return [("UnknownIngressClass", message)]
 
 
 def _status_updates(served: list[Object], service: Object | None) -> list[Action]:
@@ -155,12 +171,14 @@ def _status_updates(served: list[Object], service: Object | None) -> list[Action
     return [Batch(tuple(patches), tolerant=True)] if patches else []
 
 
-def served_ingresses(ingresses: Iterable[Object], classes: Iterable[Object]) -> list[Object]:
+def served_ingresses(
+    ingresses: Iterable[Object], classes: Iterable[Object], more_names: Iterable[str] = ()
+) -> list[Object]:
     """Return the Ingresses that the built-in controller serves."""
     by_name = {each["metadata"]["name"]: each for each in classes}
     own = {name for name, each in by_name.items() if each["spec"].get("controller") == CONTROLLER_NAME}
     foreign = by_name.keys() - own
-    names = own | ({contract.CLASS_NAME} - foreign)
+    names = own | ({contract.CLASS_NAME, *more_names} - foreign)
     annotations = (by_name[name]["metadata"].get("annotations") or {} for name in own)
     if not foreign or any(each.get(DEFAULT_CLASS_ANNOTATION) == "true" for each in annotations):
         names.add("")
@@ -173,10 +191,10 @@ def _publish_routing_table(
     published = contract.decode_routing_table(secret)
     hosts = {route.host for route in merged.routes}
     pem = certificates.ensure_default_certificate(published.default_pem if published else "", ca, hosts, now)
-    table = contract.RoutingTable(tuple(merged.routes), tuple(merged.certificates), pem)
+    table = contract.RoutingTable(tuple(merged.routes), tuple(merged.certificates), pem, merged.dns_address)
     if table == published:
         return []
-    # The Secret has the TLS type, which requires these two keys, so that one informer sees all relevant Secrets.
+    # The Secret has the TLS type, which requires these two keys, because 0.5.0 watches no other type.
     data = {"tls.crt": "", "tls.key": "", **contract.encode_routing_table(table)}
     if secret is None:
         return [Create("secrets", _tls_secret(contract.NAME, data), failed=failed)]

@@ -9,18 +9,13 @@ from dataclasses import dataclass, field
 
 import msgspec
 
+from kubus.actors.controller_manager.ingress.annotations import ParsedAnnotations
 from kubus.actors.controller_manager.ingress.certificates import InvalidCertificateError, pem_of_secret
+from kubus.api import cluster_dns
 from kubus.api.meta import Object, key_of
 from kubus.api.names import unambiguous_address
 from kubus.api.objects.ingress import MAX_PATH_BYTES, MAX_ROUTING_TABLE_BYTES, Certificate, Route
 
-FOREIGN_ANNOTATION_PREFIXES = (
-    "nginx.ingress.kubernetes.io/",
-    "ingress.kubernetes.io/",
-    "traefik.ingress.kubernetes.io/",
-    "haproxy.org/",
-    "nginx.org/",
-)
 MAX_MERGED_BYTES = MAX_ROUTING_TABLE_BYTES // 2  # leaves room for the default certificate
 
 Addresses = tuple[tuple[str, int], ...]
@@ -32,7 +27,7 @@ class ObjectLookups:
 
     service: Callable[[str], Object | None]
     endpoint_slices: Callable[[str], Iterable[Object]]  # takes the key of their Service
-    tls_secret: Callable[[str], Object | None]
+    secret: Callable[[str], Object | None]
 
 
 @dataclass(slots=True)
@@ -40,6 +35,7 @@ class MergedIngresses:
     routes: list[Route] = field(default_factory=list)  # in order of precedence
     certificates: list[Certificate] = field(default_factory=list)
     warnings: dict[str, list[str]] = field(default_factory=dict)  # by Ingress key
+    dns_address: str = ""
 
 
 def merge_ingresses(ingresses: Iterable[Object], lookups: ObjectLookups) -> MergedIngresses:
@@ -49,7 +45,7 @@ def merge_ingresses(ingresses: Iterable[Object], lookups: ObjectLookups) -> Merg
     for ingress in sorted(ingresses, key=lambda each: (each["metadata"]["creationTimestamp"], key_of(each))):
         parsed = _ParsedIngress(ingress, lookups, owners)
         merged.warnings[parsed.key] = parsed.warnings
-        added = len(msgspec.json.encode([parsed.routes, parsed.default_routes, parsed.certificates]))
+        added = _encoded_size([*parsed.routes, *parsed.default_routes, *parsed.certificates])
         if size + added > MAX_MERGED_BYTES:
             parsed.warnings.append(
                 f"the Ingress is not served, because the rules and certificates of all Ingresses would exceed "
@@ -62,11 +58,31 @@ def merge_ingresses(ingresses: Iterable[Object], lookups: ObjectLookups) -> Merg
         merged.certificates += parsed.certificates
         defaults += parsed.default_routes
     merged.routes = sorted([*merged.routes, *defaults], key=_route_sort_key)  # stable, so a default backend comes last
+    merged.dns_address = _dns_address(lookups)
     return merged
+
+
+def _dns_address(lookups: ObjectLookups) -> str:
+    return cluster_dns.address_of(lookups.service(cluster_dns.DNS_SERVICE_KEY))
+
+
+def _encoded_size(entries: Iterable[Route | Certificate]) -> int:
+    """Stop counting above the limit, because every route repeats the options of its Ingress, however large."""
+    size = 0
+    for entry in entries:
+        if (size := size + len(msgspec.json.encode(entry)) + 1) > MAX_MERGED_BYTES:
+            break
+    return size
 
 
 def _route_sort_key(route: Route) -> tuple[bool, bool, int, bool]:
     return not route.host, route.host.startswith("*"), -len(route.path), not route.is_exact
+
+
+@dataclass(frozen=True, slots=True)
+class _ExternalName:
+    name: str
+    port: int
 
 
 class _ParsedIngress:
@@ -79,23 +95,22 @@ class _ParsedIngress:
         self.routes: list[Route] = []
         self.default_routes: list[Route] = []
         self.certificates: list[Certificate] = []
-        self.warnings: list[str] = []
+        annotations = ingress["metadata"].get("annotations") or {}
+        self._annotations = ParsedAnnotations(annotations, self._namespace, lookups.secret)
+        self.warnings = list(self._annotations.warnings)
         spec = ingress.get("spec") or {}
         rules = spec.get("rules") or ()
         hosts = list(dict.fromkeys(rule.get("host") or "" for rule in rules))
+        self._tls_hosts = {host for tls in spec.get("tls") or () for host in tls.get("hosts") or hosts}
         for rule in rules:
             for path in (rule.get("http") or {}).get("paths") or ():
                 self._add_path(rule.get("host") or "", path)
         if backend := spec.get("defaultBackend"):
-            addresses = self._resolve_backend(backend)
             claimed = [host for host in hosts or [""] if self._claim_route("the default backend", host)]
-            self.default_routes = [Route(host, "", False, addresses) for host in claimed]
+            self.default_routes = [self._route(host, "", backend) for host in claimed]
         for tls in spec.get("tls") or ():
             if tls.get("secretName"):
                 self._add_certificate(tls["secretName"], tls.get("hosts") or list(filter(None, hosts)))
-        annotations = ingress["metadata"].get("annotations") or {}
-        if ignored := sorted(name for name in annotations if name.startswith(FOREIGN_ANNOTATION_PREFIXES)):
-            self.warnings.append(f"annotations for other Ingress controllers have no effect: {', '.join(ignored)}")
 
     def _claim_route(self, subject: str, host: str, variant: str = "") -> bool:
         """Reserve a host's path, default backend or certificate. If it is taken, add a warning and return False."""
@@ -109,13 +124,25 @@ class _ParsedIngress:
 
     def _add_path(self, host: str, path: Object) -> None:
         is_exact, text = path.get("pathType") == "Exact", path.get("path") or "/"
-        text = text if is_exact else text.rstrip("/")
+        is_regex = self._annotations.uses_regex and not is_exact
+        claimed_text = text if is_exact else text.rstrip("/")
+        text = text if is_regex else claimed_text
         if len(text.encode()) > MAX_PATH_BYTES:
             self.warnings.append(f"a path of host {host or '*'} is ignored, because it exceeds {MAX_PATH_BYTES} bytes")
-        elif self._claim_route(f"the path {text or '/'}", host, "Exact" if is_exact else "Prefix"):
-            self.routes.append(Route(host, text, is_exact, self._resolve_backend(path["backend"])))
+        elif self._claim_route(f"the path {claimed_text or '/'}", host, "Exact" if is_exact else "Prefix"):
+            self.routes.append(self._route(host, text, path["backend"], is_exact=is_exact, is_regex=is_regex))
 
-    def _resolve_backend(self, backend: Object) -> Addresses:
+    def _route(self, host: str, path: str, backend: Object, *, is_exact: bool = False, is_regex: bool = False) -> Route:
+        options = self._annotations.options
+        has_tls = not self._tls_hosts.isdisjoint((host, f"*.{host.partition('.')[2]}"))
+        if has_tls and self._annotations.redirects_tls_hosts:
+            options = msgspec.structs.replace(options, redirects_to_https=True)
+        target = () if options.redirect else self._resolve_backend(backend)
+        if isinstance(target, _ExternalName):
+            return Route(host, path, is_exact, (), (target.name, target.port), is_regex, options)
+        return Route(host, path, is_exact, target, None, is_regex, options)
+
+    def _resolve_backend(self, backend: Object) -> Addresses | _ExternalName:
         """Return the cluster IP of a backend's Service, or its ready endpoints if the Service is headless."""
         if not (reference := backend.get("service")):
             return self._unavailable_backend("resource backends are not supported")
@@ -124,11 +151,14 @@ class _ParsedIngress:
         if service is None:
             return self._unavailable_backend(f"Service {key} does not exist")
         spec = service["spec"]
-        if spec.get("type") == "ExternalName":
-            return self._unavailable_backend(f"Service {key} has the unsupported type ExternalName")
         attribute, value = ("name", wanted["name"]) if wanted.get("name") else ("port", wanted.get("number"))
         tcp_ports = (port for port in spec.get("ports") or () if (port.get("protocol") or "TCP") == "TCP")
         port = next((port for port in tcp_ports if port.get(attribute) == value), None)
+        if spec.get("type") == "ExternalName" and (port or attribute == "port"):  # such a Service need not list ports
+            if not _dns_address(self._lookups):
+                return self._unavailable_backend(f"the cluster has no DNS Service that could resolve Service {key}")
+            number = port.get("targetPort") if port else value
+            return _ExternalName(spec["externalName"], number if isinstance(number, int) else (port or {})["port"])
         if port is None:
             return self._unavailable_backend(f"Service {key} has no TCP port {value}")
         if spec.get("clusterIP") != "None":
@@ -141,10 +171,10 @@ class _ParsedIngress:
 
     def _add_certificate(self, secret_name: str, hosts: list[str]) -> None:
         key = f"{self._namespace}/{secret_name}"
-        secret = self._lookups.tls_secret(key)
+        secret = self._lookups.secret(key)
         try:
             if secret is None:
-                raise InvalidCertificateError("no Secret of type kubernetes.io/tls has this name")
+                raise InvalidCertificateError("the Secret does not exist")
             if not hosts:
                 raise InvalidCertificateError("the Ingress lists no hosts for it")
             pem = pem_of_secret(secret)

@@ -1,17 +1,40 @@
 """Renders a routing table as HAProxy's configuration.
 
-Hosts and paths come from users. The rules compare them in hexadecimal, so that HAProxy never reads user input as
-configuration syntax. Only the certificate list needs hosts as text, and it accepts nothing but DNS names.
+Hosts, paths and annotations come from users. The rules contain them only in hexadecimal, so that HAProxy never reads
+them as configuration syntax. The exceptions are numbers, IP addresses and DNS names, which are checked here.
 """
 
 import ipaddress
 import re
 from collections.abc import Iterable, Sequence
+from urllib.parse import unquote_to_bytes
+
+import msgspec
 
 from kubus.api.addresses import Address
-from kubus.api.objects.ingress import MAX_PATH_BYTES, Route
+from kubus.api.objects.ingress import MAX_PATH_BYTES, AccessRules, Route
 
 TLS_HOST = re.compile(r"(\*\.)?[a-z0-9][a-z0-9.-]{0,252}")
+DNS_NAME = re.compile(r"[a-z0-9][a-z0-9.-]{0,253}")
+BUFFER_BYTES = 48 * 1024  # holds 32 kB of headers, and those that HAProxy adds
+KEEP_ALIVE_S = 30
+MAX_REGEX_STEPS = 100_000  # a pattern that backtracks more does not match, so that it cannot stall other Ingresses
+# HAProxy runs in the node's network namespace. An external name must not expose what only the node can reach.
+NODE_LOCAL_NETWORKS = "0.0.0.0/8 127.0.0.0/8 169.254.0.0/16"
+# As in ingress-nginx, the certificate of a backend is not verified.
+SERVER_OPTIONS = {
+    "HTTPS": " ssl verify none sni var(txn.name) alpn http/1.1",
+    "GRPC": " proto h2",
+    "GRPCS": " ssl verify none sni var(txn.name) alpn h2",
+}
+# A backend may read /%61dmin, //admin and /x/../admin as /admin. On a host with access rules, the first two therefore
+# match the rules of /admin, and the third is refused.
+PATH_NORMALIZATION = (
+    "  http-request set-var(txn.normal) path,url_dec,regsub(/+,/,g)",
+    f"  http-request set-var(txn.normal_hex) var(txn.normal),bytes(0,{MAX_PATH_BYTES + 1}),hex",
+    "  acl is_ambiguous var(txn.normal) -m reg /[.][.]?(/|;|$)",
+    "  acl is_ambiguous path -m reg %(00|.?$|.?[^0-9A-Fa-f])",
+)
 
 # Each request gets its own backend connection, so that the Service's rules balance requests and not only clients.
 PREAMBLE = f"""\
@@ -22,14 +45,20 @@ global
   hard-stop-after 5m
   ssl-load-extra-files none
   ssl-default-bind-options ssl-min-ver TLSv1.2
+  tune.bufsize {BUFFER_BYTES}
+.if version_atleast(2.6)
+  httpclient.ssl.verify none  # the client is unused, and would load all CA certificates at each start
+.endif
 defaults
   mode http
   balance roundrobin
   option http-server-close
+  option idle-close-on-response  # a replaced process tells a client before it closes the connection
   option redispatch
   retries 2
   timeout connect 5s
   timeout http-request 30s
+  timeout http-keep-alive {KEEP_ALIVE_S}s
   timeout client 5m
   timeout server 5m
   timeout tunnel 1h
@@ -50,19 +79,31 @@ frontend ingress
 """
 
 
-def render_config(routes: Sequence[Route], http_fd: int, https_fd: int, certificate_list: str) -> str:
+def render_config(
+    routes: Sequence[Route], http_fd: int, https_fd: int, certificate_list: str, dns_address: str = ""
+) -> str:
     """Return the configuration for two inherited listening sockets. Raises ValueError for an invalid address."""
-    backends = {each: f"backend{number}" for number, each in enumerate(dict.fromkeys(r.addresses for r in routes))}
+    backends = {key: f"backend{number}" for number, key in enumerate(dict.fromkeys(map(_backend_key, routes)))}
     lines = [f"  bind fd@{http_fd}", f"  bind fd@{https_fd} ssl crt-list {certificate_list} alpn h2,http/1.1"]
+    if strict_hosts := sorted({route.host for route in routes if route.options.access or route.options.rewrite_target}):
+        lines += PATH_NORMALIZATION
+        lines += [f"  http-request deny status 400 if {_host_condition(host)} is_ambiguous" for host in strict_hosts]
     lines += [
-        f"  use_backend {backends[route.addresses]} if {condition}"
+        f"  use_backend {backends[_backend_key(route)]} if {_host_condition(route.host)} {condition}"
         for route in routes
-        for condition in _route_acl_conditions(route)
+        for condition in _path_conditions(route)
     ]
-    for addresses, name in backends.items():
-        lines.append(f"backend {name}")
-        lines += [f"  server s{number} {_backend_server_address(*address)}" for number, address in enumerate(addresses)]
+    for route, name in backends.items():
+        lines += _backend_section(name, route)
+    if dns_address and any(route.external for route in routes):
+        lines += ["resolvers cluster", f"  nameserver dns {_backend_server_address(dns_address, 53)}"]
+        lines.append("  accepted_payload_size 4096")
     return PREAMBLE + "\n".join(lines) + "\n"
+
+
+def render_readiness_check(descriptor: int) -> str:
+    """Return a section that answers on a socket which only one process has."""
+    return f"frontend readiness\n  bind fd@{descriptor}\n  http-request return status 200\n"
 
 
 def render_certificate_list(default_file: str, files: Iterable[tuple[str, Sequence[str]]]) -> str:
@@ -72,17 +113,114 @@ def render_certificate_list(default_file: str, files: Iterable[tuple[str, Sequen
     return "\n".join(lines) + "\n"
 
 
-def _route_acl_conditions(route: Route) -> list[str]:
-    """Return the HAProxy ACL conditions for an Ingress route. A request matches if any one of them is true."""
-    host = _acl_match("wildcard" if route.host.startswith("*") else "host", "str", route.host) if route.host else "TRUE"
+def _host_condition(host: str) -> str:
+    return _acl_match("wildcard" if host.startswith("*") else "host", "str", host.encode()) if host else "TRUE"
+
+
+def _path_conditions(route: Route) -> list[str]:
+    """Return the HAProxy ACL conditions for a route's path. A request matches if any one of them is true."""
+    if route.is_regex:
+        samples = ("path", "var(txn.normal)") if route.options.access else ("path",)
+        return [f"{{ {sample} -m reg {_path_pattern(route)} }}" for sample in samples]
     if not route.path:
-        return [host]
-    exact = f"{host} {_acl_match('path', 'str', route.path)}"
-    return [exact] if route.is_exact else [exact, f"{host} {_acl_match('path', 'beg', route.path + '/')}"]
+        return [""]
+    forms = [("path", route.path.encode())]
+    if route.options.access:
+        forms.append(("normal_hex", unquote_to_bytes(route.path)))
+    exact = [_acl_match(variable, "str", path) for variable, path in forms]
+    return exact if route.is_exact else exact + [_acl_match(variable, "beg", path + b"/") for variable, path in forms]
 
 
-def _acl_match(variable: str, method: str, value: str) -> str:
-    return f"{{ var(txn.{variable}) -m {method} {value.encode().hex().upper()} }}"
+def _path_pattern(route: Route) -> str:
+    pattern = route.path.replace("\0", r"\x00") if route.is_regex else ""  # a NUL would end the word
+    return _escape(f"(*LIMIT_MATCH={MAX_REGEX_STEPS})(?i)^{pattern}")
+
+
+def _acl_match(variable: str, method: str, value: bytes) -> str:
+    # Without -i, HAProxy stores the value in a tree, in which a prefix of several kB matches unrelated paths.
+    return f"{{ var(txn.{variable}) -i -m {method} {value.hex().upper()} }}"
+
+
+def _escape(text: str) -> str:
+    """Return one configuration word that stands for the text."""
+    return "".join(f"\\x{byte:02x}" for byte in text.encode())
+
+
+def _backend_key(route: Route) -> Route:
+    """Return a route without what only selects requests, so that routes with equal behavior share a section."""
+    path = route.path if route.options.rewrite_target else ""
+    return msgspec.structs.replace(route, host="", path=path, is_exact=False)
+
+
+def _backend_section(name: str, route: Route) -> list[str]:
+    options, rules = route.options, []
+    if options.redirects_to_https:  # first, so that no client is asked for a password over HTTP
+        rules.append("http-request redirect code 308 location https://%[var(txn.name)]%[pathq] unless { ssl_fc }")
+    if options.access:
+        rules += _access_rules(name, options.access)
+    if options.redirect:
+        code, url = options.redirect
+        location = _escape(url.replace("%", "%%").replace("$request_uri", "%[pathq]"))
+        rules.append(f"http-request redirect code {code} location {location}")
+    if options.app_root:
+        rules.append(f"http-request redirect location {_escape(options.app_root.replace('%', '%%'))} if {{ path / }}")
+    if options.rewrite_target and route.path:  # as in ingress-nginx, not for a default backend
+        target = _escape("/" + options.rewrite_target.replace("%", "%%").replace("$", "\\"))
+        rules.append(f"http-request replace-path {_path_pattern(route)} {target}")
+        rules.append(r"http-request replace-path ^/+(.*) /\1")
+    addresses = route.addresses
+    if route.external:
+        rules += _external_name_rules(route.external[0])
+        addresses = (("0.0.0.0", route.external[1]),)  # stands for the address that set-dst has set
+    rules += [
+        f"server s{number} {_backend_server_address(*address)}{SERVER_OPTIONS.get(options.protocol, '')}"
+        for number, address in enumerate(addresses)
+    ]
+    lines = [f"backend {name}", *(f"  {rule}" for rule in rules)]
+    if options.access and options.access.users:
+        lines.append(f"userlist {name}")
+        lines += [f"  user {_escape(user)} password {_escape(digest)}" for user, digest in options.access.users]
+    return lines
+
+
+def _access_rules(user_list: str, access: AccessRules) -> list[str]:
+    if access.refuses_all:
+        message = r"Kubus cannot enforce the access rules of this Ingress. Its Events give the reason.\n"
+        return [f'http-request deny content-type text/plain string "{message}"']
+    rules = []
+    for name, condition, sources in (
+        ("allowed", "unless", access.allowed_sources),
+        ("denied", "if", access.denied_sources),
+    ):
+        if sources:
+            rules += [f"acl {name} src {_network(source)}" for source in sources]
+            rules.append(f"http-request deny {condition} {name}")
+    if access.users:
+        realm = _escape(access.realm or "Authentication Required")
+        rules.append(f"http-request auth realm {realm} unless {{ http_auth({user_list}) }}")
+        rules.append("http-request del-header Authorization")
+    return rules
+
+
+def _network(cidr: str) -> str:
+    network = ipaddress.ip_network(cidr)
+    return f"{ipaddress.ip_address(network.network_address.packed)}/{network.prefixlen}"  # drops an IPv6 zone
+
+
+def _external_name_rules(name: str) -> list[str]:
+    """Resolve the name for each request. A server with a name would have no address for a moment after a reload."""
+    if not DNS_NAME.fullmatch(name):
+        raise ValueError(f"{name!r} is not a DNS name")
+    try:
+        lookup = f"set-var(txn.target) ipv4({ipaddress.IPv4Address(name)})"
+    except ValueError:
+        lookup = f"do-resolve(txn.target,cluster,ipv4) str({name.rstrip('.')})"
+    return [
+        f"http-request {lookup}",
+        "http-request deny status 503 unless { var(txn.target) -m found }",
+        f"http-request deny status 403 if {{ var(txn.target) -m ip {NODE_LOCAL_NETWORKS} }}",
+        "http-request set-dst var(txn.target)",
+    ]
 
 
 def _backend_server_address(host: str, port: int) -> str:

@@ -1,8 +1,8 @@
 """The contract between the built-in Ingress controller and the proxies, which run HAProxy.
 
 The controller merges all Ingresses into one routing table and stores it in a Secret. The proxies can read only this
-Secret, so a node receives the TLS keys that Ingresses use and no other Secrets. The controller also creates a
-LoadBalancer Service without a selector, whose endpoint on each node is the local HAProxy.
+Secret, so a node receives the TLS keys and password hashes that Ingresses use and no other Secrets. The controller
+also creates a LoadBalancer Service without a selector, whose endpoint on each node is the local HAProxy.
 """
 
 import base64
@@ -20,17 +20,42 @@ NAMESPACE, NAME = "kube-system", "kubus-ingress"  # of both the Service and the 
 KEY = f"{NAMESPACE}/{NAME}"
 PORTS = {"http": 80, "https": 443}
 ROUTING_TABLE_KEY = "routes.json.zlib"  # the key in the Secret's data
-MAX_PATH_BYTES = 4096  # HAProxy's buffer of 16 KiB must hold the path in hexadecimal
+MAX_PATH_BYTES = 4096  # HAProxy's buffer must hold the path in hexadecimal
 MAX_ROUTING_TABLE_BYTES = 1_000_000  # before compression, so that the table always fits in a Secret of 1 MiB
+BACKEND_PROTOCOLS = ("HTTP", "HTTPS", "GRPC", "GRPCS")
 
 
-class Route(msgspec.Struct, frozen=True):
+class AccessRules(msgspec.Struct, frozen=True, omit_defaults=True):
+    """The conditions that a request must meet, all of them."""
+
+    refuses_all: bool = False
+    allowed_sources: tuple[str, ...] = ()  # CIDRs; empty allows all
+    denied_sources: tuple[str, ...] = ()
+    users: tuple[tuple[str, str], ...] = ()  # names and crypt(3) hashes; empty requires no password
+    realm: str = ""
+
+
+class RouteOptions(msgspec.Struct, frozen=True, omit_defaults=True):
+    """What the annotations of an Ingress request."""
+
+    access: AccessRules | None = None
+    redirects_to_https: bool = False
+    redirect: tuple[int, str] | None = None  # the status, and a URL that may contain $request_uri
+    app_root: str = ""  # where to redirect requests for /
+    rewrite_target: str = ""  # the new path, in which $1 to $9 stand for the groups of the route's path
+    protocol: str = "HTTP"  # one of BACKEND_PROTOCOLS
+
+
+class Route(msgspec.Struct, frozen=True, omit_defaults=True):
     """A rule that sends matching requests to the addresses of a backend."""
 
     host: str  # a name, a wildcard such as *.example.com, or "" for all hosts
     path: str
     is_exact: bool  # otherwise `path` is a prefix of path elements
-    addresses: tuple[tuple[str, int], ...]  # empty if the backend is unavailable
+    addresses: tuple[tuple[str, int], ...]  # empty if the backend is unavailable or external
+    external: tuple[str, int] | None = None  # the name and port of an ExternalName Service
+    is_regex: bool = False  # `path` is a regular expression for the start of the path, in any case
+    options: RouteOptions = RouteOptions()
 
 
 class Certificate(msgspec.Struct, frozen=True):
@@ -43,6 +68,7 @@ class RoutingTable(msgspec.Struct, frozen=True):
     routes: tuple[Route, ...]  # the first matching route applies
     certificates: tuple[Certificate, ...]
     default_pem: str  # the certificate and key for all other hosts
+    dns_address: str = ""  # of the server that resolves external names
 
 
 def class_of(ingress: Object) -> str:

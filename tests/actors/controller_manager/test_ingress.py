@@ -28,7 +28,15 @@ SLICE = {
     "ports": [{"name": "http", "port": 8080}],
     "endpoints": [{"addresses": ["10.244.0.5"]}, {"addresses": ["10.244.0.6"], "conditions": {"ready": False}}],
 }
+APACHE_MD5_USER = b"apache:$apr1$abcdefgh$0123456789abcdefghijkl"
+# The password of both is "secret".
+USERS = b"""ada:$2y$05$abcdefghijklmnopqrstuuOQiyCxlgf/oeuTqixKmWdcYUh4Hjl0a
+$bob#:$5$abc$qsg6EHbUzHQzF1POlD7zUwBINSELQxypPaeDcZe6vH0
+"""
 SECRETS = {
+    "shop/users": {"data": {"auth": base64.b64encode(USERS + APACHE_MD5_USER).decode()}},
+    "shop/apache": {"data": {"auth": base64.b64encode(APACHE_MD5_USER).decode()}},
+    "office/users": {"data": {"auth": base64.b64encode(USERS).decode()}},
     "shop/good": CA,
     "shop/other": OTHER_CA,
     "shop/mismatched": {"data": {**CA["data"], "tls.key": OTHER_CA["data"]["tls.key"]}},
@@ -49,6 +57,10 @@ def ingress(name: str, *rules: Object, year: int = 2030, annotations: Object | N
     created = f"{year}-01-01T00:00:00Z"
     metadata = {"name": name, "namespace": "shop", "creationTimestamp": created, "annotations": annotations}
     return {"metadata": metadata, "spec": {"rules": list(rules), **spec}}
+
+
+def nginx(**annotations: str) -> Object:
+    return {f"nginx.ingress.kubernetes.io/{name.replace('_', '-')}": value for name, value in annotations.items()}
 
 
 def merge(*ingresses: Object) -> MergedIngresses:
@@ -92,7 +104,7 @@ def test_older_ingress_wins_a_conflict():
     ("to", "reason"),
     [
         (backend("missing"), "Service shop/missing does not exist"),
-        (backend("external"), "ExternalName"),
+        (backend("external"), "no DNS Service"),
         (backend(name="web", number=53), "no TCP port 53"),
         ({"resource": {"kind": "Bucket", "name": "b"}}, "resource backends"),
     ],
@@ -102,10 +114,54 @@ def test_unusable_backend_gets_a_warning_and_no_addresses(to: Object, reason: st
     assert merged.routes[0].addresses == () and reason in merged.warnings["shop/a"][0]
 
 
-def test_annotations_of_other_controllers_get_a_warning():
-    annotations = {"nginx.ingress.kubernetes.io/auth-type": "basic", "example.org/team": "a"}
-    (warning,) = merge(ingress("a", rule("a.test"), annotations=annotations)).warnings["shop/a"]
-    assert warning.endswith("no effect: nginx.ingress.kubernetes.io/auth-type")
+@pytest.mark.parametrize(
+    "annotations",
+    [
+        nginx(proxy_body_size="8m"),
+        nginx(enable_global_auth="false"),
+        nginx(configuration_snippet='more_set_headers "X-Frame-Options: DENY";'),
+        nginx(rewrite_target="/$host"),
+        nginx(permanent_redirect="https://a.test/\r\nSet-Cookie: x"),
+        nginx(backend_protocol="FCGI"),
+        nginx(use_regex="yes"),
+    ],
+)
+def test_annotations_that_are_not_applied_get_a_warning(annotations: Object):
+    merged = merge(ingress("a", rule("a.test"), annotations=annotations | {"example.org/author": "a"}))
+    (warning,), (name,) = merged.warnings["shop/a"], annotations
+    assert "no effect" in warning and name in warning and "example.org" not in warning
+    assert merged.routes == [Route("a.test", "", False, WEB)]
+
+
+@pytest.mark.parametrize(
+    "annotations",
+    [
+        nginx(auth_type="basic"),
+        nginx(auth_secret="users"),
+        nginx(auth_type="digest", auth_secret="users"),
+        *(nginx(auth_type="basic", auth_secret=name) for name in ("missing", "apache", "good", "office/users")),
+        nginx(auth_url="http://login.test/"),
+        nginx(auth_tls_secret="shop/good"),
+        nginx(allowlist_source_range="10.0.0.0/8,office"),
+        nginx(server_snippet="allow 10.0.0.1; deny all;"),
+        {"ingress.kubernetes.io/whitelist-source-range": "10.0.0.0/8"},
+        {"traefik.ingress.kubernetes.io/router.middlewares": "shop-login@kubernetescrd"},
+        {"alb.ingress.kubernetes.io/inbound-cidrs": "10.0.0.0/8"},
+        {"haproxy.org/allow-list": "10.0.0.0/8"},
+        {"nginx.org/basic-auth-secret": "users"},
+    ],
+)
+def test_access_rules_that_cannot_be_enforced_refuse_all_requests(annotations: Object):
+    merged = merge(ingress("a", rule("a.test", "/x"), defaultBackend=backend(), annotations=annotations))
+    assert [route.options.access.refuses_all for route in merged.routes] == [True, True]
+    assert merged.warnings["shop/a"][0].startswith("all requests are refused")
+
+
+def test_configured_classes_are_served_unless_another_controller_has_them():
+    ingresses = [ingress("a", ingressClassName="nginx")]
+    other = {"metadata": {"name": "nginx"}, "spec": {"controller": "k8s.io/ingress-nginx"}}
+    assert served_ingresses(ingresses, [], ["nginx"]) == ingresses
+    assert served_ingresses(ingresses, [other], ["nginx"]) == []
 
 
 def test_oversized_ingress_does_not_displace_others():
