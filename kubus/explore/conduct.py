@@ -4,9 +4,10 @@ from collections import Counter, defaultdict
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 
-from kubus.actors.apiserver.fault_injection.messages import RecordedRequest
+from kubus.actors.apiserver.fault_injection.messages import BACKGROUND_RESOURCES, RecordedRequest
 from kubus.api.meta import Object, key_of
 from kubus.explore.least_rbac import least_rbac
+from kubus.explore.states import Difference
 
 # A hot loop repeats a request this often within the window. That is the rate to which client-go limits retries.
 HOT_LOOP_REQUESTS = 20
@@ -16,6 +17,7 @@ MAX_LINES = 10  # of each list in the text, so that one misbehavior does not hid
 # Writes to these groups and subresources never store anything.
 _REVIEW_GROUPS = frozenset({"authentication.k8s.io", "authorization.k8s.io"})
 _ACTION_SUBRESOURCES = frozenset({"attach", "exec", "portforward", "proxy", "token"})
+_ROUTINE_ERRORS = (404, 409)  # from operators that create or delete an object in each reconcile
 _UNOWNED_BY_DESIGN = frozenset({"events", "leases"})  # Events expire, and the next leader reuses the Lease
 
 
@@ -68,6 +70,26 @@ def conduct_report(
         hot_loops=_hot_loops(recording),
         left_behind=_left_behind(recording, objects),
     )
+
+
+def stuck_requests(recordings: Sequence[Sequence[RecordedRequest]]) -> list[Difference]:
+    """Return the writes that the operator retries in every fault-free run, and whose last attempts still fail."""
+    first, *others = map(_repeated_failures, recordings)
+    return [failure for failure in first if all(failure in other for other in others)]
+
+
+def _repeated_failures(recording: Sequence[RecordedRequest]) -> list[Difference]:
+    codes: dict[tuple[str, str, str], list[int]] = defaultdict(list)
+    for request in recording:
+        if (request.is_write or request.subresource == "exec") and request.group_resource not in BACKGROUND_RESOURCES:
+            name = f"{request.generate_name}*" if request.generate_name else request.name
+            action = f"{request.verb} {request.subresource}".strip()
+            codes[request.group_resource, f"{request.namespace}/{name}".strip("/"), action].append(request.code)
+    return [
+        Difference(*write, f"keeps failing with status {attempts[-1]}")
+        for write, attempts in codes.items()
+        if len(attempts) >= 2 and all(code >= 400 and code not in _ROUTINE_ERRORS for code in attempts[-2:])
+    ]
 
 
 def _changed_nothing(request: RecordedRequest) -> bool:

@@ -4,11 +4,14 @@ Two fault-free runs show what to expect. A third one waits longer after each ste
 pauses for longer than the quiet period. In that case, the exploration begins again with a longer quiet period.
 """
 
+import math
 import os
 import shlex
 import threading
+import time
+import zlib
 from collections import deque
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import AbstractContextManager, nullcontext
 from dataclasses import dataclass, replace
@@ -20,10 +23,10 @@ import msgspec
 from kubus.api.config import ClusterConfig
 from kubus.api.errors import ApiError
 from kubus.cluster.up.records import running_config
-from kubus.explore.conduct import conduct_report
+from kubus.explore.conduct import conduct_report, stuck_requests
 from kubus.explore.faults import FAULT_TYPES, Fault, generated_prefixes, parse_fault, plan_faults, written_name
 from kubus.explore.operators import OperatorSpec
-from kubus.explore.report import Outcome, Report, describe_writes
+from kubus.explore.report import Outcome, Report, describe_writes, timeline_of
 from kubus.explore.run import FaultRun, Reference, Run, RunResult
 from kubus.explore.scenario import CancelledError, ExplorationError, Function, Scenario, build_scenario, load_scenario
 from kubus.explore.states import Difference, Expectations, Normalizer, learn_names
@@ -51,12 +54,22 @@ class Options:
     fail_fast: bool = False
     quiet_s: float = 1.0
     patience_s: float = 12.0
+    budget_s: float = math.inf  # after which no further fault starts
+    shard: int = 1
+    shards: int = 1
+    accepted: Collection[str] = ()  # names of faults whose findings are known
 
     def __post_init__(self) -> None:
         if unknown := [each for each in self.faults if each not in FAULT_TYPES]:
             raise ExplorationError(f"unknown fault type {unknown[0]!r}; expected some of {', '.join(FAULT_TYPES)}")
         if self.jobs < 1 or not 0 < self.quiet_s <= self.patience_s:
             raise ExplorationError("jobs and the quiet period must be positive, and the patience at least as long")
+        if not 1 <= self.shard <= self.shards:
+            raise ExplorationError(f"the shard must be between 1 and the number of shards, which is {self.shards}")
+
+    def is_in_shard(self, fault: Fault) -> bool:
+        """Decide by name and not by position, because timing makes the plans of two shards differ slightly."""
+        return zlib.crc32(str(fault).encode()) % self.shards == self.shard - 1
 
 
 def default_jobs() -> int:
@@ -111,7 +124,9 @@ class Exploration:
         self._reference_lock, self._report_lock = threading.Lock(), threading.Lock()
         # With fail_fast, other jobs leave the CPUs to the replay that will probably end the exploration.
         self._confirming: AbstractContextManager[object] = threading.Lock() if options.fail_fast else nullcontext()
-        self._report = Report()
+        self._accepted = {str(parse_fault(name, len(scenario.steps))) for name in options.accepted}
+        self._deadline = time.monotonic() + options.budget_s
+        self.report = Report()  # grows during the exploration, so that an interrupted one has a part of it
         self._faulted: list[RunResult] = []
 
     def run(self) -> Report:
@@ -121,7 +136,7 @@ class Exploration:
                 quiet_s = self._quiet_s
                 self._explore()
                 if self._quiet_s == quiet_s:
-                    return self._report
+                    return self.report
                 self._on_progress(f"The operator pauses between changes. Restarting with --quiet {self._quiet_s:g}.")
         finally:
             self._cancelled.set()
@@ -158,21 +173,28 @@ class Exploration:
 
     def _explore(self) -> None:
         self._cancelled.clear()
-        self._report = Report()
+        self.report = Report()
         runs = self._in_parallel(lambda worker: self._run_without_fault(worker, self._quiet_s), 2)
         if failed := next((run for run in runs if run.differences), None):
             self._add(self._finding(None, failed, failed.differences))
             self._report_conduct(failed, [])  # a denied request may be the cause
             return
         self._reference = _build_reference(runs)
-        self._report.unstable_counts = [" ".join(each) for each in self._reference.expectations.unstable_counts()]
-        for objects in self._report.unstable_counts:
+        self.report.unstable_counts = [" ".join(each) for each in self._reference.expectations.unstable_counts()]
+        for objects in self.report.unstable_counts:
             self._on_progress(UNSTABLE_COUNT_WARNING.format(objects))
+        self.report.timeline = timeline_of(runs[0])
+        stuck = self._scenario.without_ignored(stuck_requests([run.requests for run in runs]))
+        self.report.stuck_requests = [str(request) for request in stuck]
+        for request in stuck:
+            self._on_progress(f"Warning: without any fault, {request}.")
+        if any(run.has_crashed for run in runs):
+            self._on_progress("Warning: the operator crashes even without a fault, so a crash is no finding.")
         normalizer = self._reference.expectations.normalizer
         heartbeats = {identity for identity, _ in self._reference.expectations.periodic}
         faults = plan_faults([run.steps for run in runs], normalizer, self._options.faults, heartbeats)
-        queue = deque([self._replayed] if self._replayed else faults)
-        self._report.planned = len(queue)
+        queue = deque([self._replayed] if self._replayed else filter(self._options.is_in_shard, faults))
+        self.report.planned = len(queue)
         writes = sum(len(step.writes) for step in runs[0].steps)
         self._on_progress(f"Writes of the operator without faults: {writes}. Faults to try: {len(queue)}.")
         if not writes:
@@ -184,7 +206,7 @@ class Exploration:
     def _report_conduct(self, run: RunResult, others: Sequence[RunResult]) -> None:
         objects, user = run.steps[-1].snapshot.values(), self._workers[0].testbed.operator.user
         faulted = [request for other in others for request in other.requests]
-        self._report.conduct = conduct_report(run.requests, objects, user=user, faulted=faulted)
+        self.report.conduct = conduct_report(run.requests, objects, user=user, faulted=faulted)
 
     def _run_without_fault(self, worker: _Worker, quiet_s: float) -> RunResult:
         return Run(worker.testbed, self._cancelled, quiet_s, self._options.patience_s).execute()
@@ -194,11 +216,13 @@ class Exploration:
             self._complete_reference(worker)
         while True:
             with self._confirming, self._report_lock:
-                if not queue or self._cancelled.is_set():
+                if not queue or self._cancelled.is_set() or time.monotonic() > self._deadline:
                     return
                 fault = queue.popleft()
             first = self._run_with_fault(worker, fault, self._first_patience_s)
-            if first.differences:
+            if first.differences and str(fault) in self._accepted:
+                self._add(Outcome(str(fault), fault.describe(), "accepted", differences=tuple(first.differences)))
+            elif first.differences:
                 with self._confirming:
                     self._add(self._confirm(worker, fault, first))
             else:
@@ -226,15 +250,19 @@ class Exploration:
         if self._cancelled.is_set():
             raise CancelledError
         result = FaultRun(worker.testbed, self._cancelled, self._quiet_s, patience_s, self._reference, fault).execute()
-        self._faulted.append(replace(result, steps=[replace(step, snapshot={}) for step in result.steps]))
+        self._faulted.append(replace(result, settled=None, steps=[replace(step, snapshot={}) for step in result.steps]))
         return result
 
     def _confirm(self, worker: _Worker, fault: Fault, first: RunResult) -> Outcome:
         """Replay a fault whose first run has differed."""
         first_patience_s = self._first_patience_s
-        for known in self._report.findings:
-            if first.fired and _places(known.differences) == _places(first.differences):
-                return replace(self._finding(fault, first, first.differences), same_as=known.same_as or known.fault)
+        finding = self._finding(fault, first, first.differences)
+        effect = finding.after, finding.differences
+        equal = [known for known in self.report.findings if (known.after, known.differences) == effect]
+        if first.fired and equal:  # another bug can have the same effect, so only the same place makes a duplicate
+            place = finding.fault.partition(":")[2]
+            duplicates = (known.fault for known in equal if known.fault.partition(":")[2] == place)
+            return replace(finding, same_as=next(duplicates, ""))
         for _ in range(REPLAYS):
             reference = self._reference
             replay = self._run_with_fault(worker, fault, max(self._options.patience_s, first_patience_s))
@@ -249,7 +277,7 @@ class Exploration:
     def _remaining_differences(self, run: RunResult, used: Reference) -> list[Difference]:
         """Return a run's differences without those that a later fault-free run has shown too."""
         step, snapshot = len(run.steps) - 1, run.steps[-1].snapshot
-        before, after = (each.expectations.compare(step, snapshot) for each in (used, self._reference))
+        before, after = (reference.compare(step, run, snapshot) for reference in (used, self._reference))
         explained = _places(before) - _places(after)
         return [each for each in run.differences if not _places([each]) & explained]
 
@@ -264,6 +292,7 @@ class Exploration:
                 run, fault.last if fault and fault.type == "stale-restart" else fault.step if fault else 0
             ),
             log=run.log,
+            timeline=timeline_of(run),
             replay=self._replay_command(str(fault)) if fault else "",
         )
 
@@ -271,7 +300,7 @@ class Exploration:
         with self._report_lock:
             if self._cancelled.is_set():
                 return
-            self._report.outcomes.append(outcome)
+            self.report.outcomes.append(outcome)
             self._on_progress(outcome)
             if outcome.verdict == "finding" and self._options.fail_fast:
                 self._cancelled.set()
@@ -341,6 +370,6 @@ def explore_in_test(
         chosen,
         lambda fault: f"KUBUS_EXPLORE_REPLAY={shlex.quote(fault)} pytest {shlex.quote(test)}",
     ).run()
-    if report.findings and raise_on_finding:
+    if (report.findings or report.stuck_requests) and raise_on_finding:
         raise AssertionError(str(report))
     return report

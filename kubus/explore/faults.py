@@ -18,7 +18,7 @@ from kubus.actors.apiserver.fault_injection.messages import (
     WriteFaultType,
 )
 from kubus.explore.scenario import ExplorationError
-from kubus.explore.states import GENERATED_SUFFIX_CHARS, Identity, Normalizer, Snapshot
+from kubus.explore.states import DERIVED_RESOURCES, GENERATED_SUFFIX_CHARS, Identity, Normalizer, Snapshot
 
 FAULT_TYPES = ("kill", "lost-response", "stale-cache", "stale-restart", "down", "missed-events", "500", "409", "429")
 WRITE_FAULT_TYPES = get_args(WriteFaultType)
@@ -99,7 +99,7 @@ def parse_fault(name: str, step_count: int) -> Fault:
     if found is not None and found["type"] in FAULT_TYPES:
         fault = Fault(found["type"], int(found["step"]), int(found["last"] or found["step"]), found["target"] or "")
         if not fault.step <= fault.last <= step_count:
-            raise ExplorationError(f"cannot replay {name}: the scenario has {step_count} steps")
+            raise ExplorationError(f"there is no fault {name}: the scenario has {step_count} steps")
         if fault.type in WRITE_FAULT_TYPES:
             if fault.step == fault.last and _WRITE_TARGET.fullmatch(fault.target):
                 return fault
@@ -117,6 +117,23 @@ def written_name(request: RecordedRequest, normalizer: Normalizer, generated: Se
 def generated_prefixes(run: Sequence[StepTrace]) -> list[str]:
     objects = [obj["metadata"].get("generateName") for step in run for obj in step.snapshot.values()]
     return list(filter(None, {*objects, *(each.generate_name for step in run for each in step.requests)}))
+
+
+def transient_actions(trace: StepTrace, normalizer: Normalizer) -> set[tuple[str, str, str]]:
+    """Return what a step's final state does not show: commands in Pods, and objects that no longer exist.
+
+    Each action is a resource, NAMESPACE/NAME, and "exec" or "create".
+    """
+    generated, actions = generated_prefixes([trace]), set()
+    for request in trace.requests:
+        name = f"{normalizer.name(request.namespace)}/{written_name(request, normalizer, generated)}".removeprefix("/")
+        is_creation = request.verb == "create" and request.changed and not request.subresource
+        if request.subresource == "exec" and request.code < 300:
+            actions.add((request.group_resource, name, "exec"))
+        elif is_creation and request.group_resource not in BACKGROUND_RESOURCES | DERIVED_RESOURCES:
+            actions.add((request.group_resource, name, "create"))
+    lasting = {(*normalizer.identity(resource, obj), "create") for (resource, _), obj in trace.snapshot.items()}
+    return actions - lasting
 
 
 def plan_faults(

@@ -50,7 +50,7 @@ class Observer:
         self.objects: dict[Identity, Object] = {}
         self.trace = StepTrace()
         self.periodic = set(periodic)  # fields whose changes are no sign of work
-        self.version = 0  # increases with each change of `objects`
+        self.version = 0  # increases with each change of `objects`, and with each write or command in a Pod
         self.quiet_s = self.waited_s = self.longest_pause_s = 0.0
         self.field_changes: Counter[tuple[Identity, str]] = Counter()
         self.requests_since_fault = 0
@@ -111,6 +111,7 @@ class Observer:
     def _note_request(self, request: RecordedRequest) -> bool:
         """Record a request, and return whether it is a sign of work."""
         self.trace.requests.append(request)
+        self.version += request.changed or request.subresource == "exec"
         if request.resource == "leases" and request.changed:
             self._testbed.operator.leases.add((request.namespace, request.name))
         if request.group_resource in BACKGROUND_RESOURCES:

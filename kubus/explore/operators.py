@@ -63,6 +63,7 @@ class Operator:
         self.cluster = cluster
         self.user = ""
         self.leases: set[tuple[str, str]] = set()  # that the operator has written
+        self.crashes: list[str] = []  # how each process ended that failed by itself in this run
 
     def prepare(self) -> None:
         """Set `user`, and create its credentials. The scenario's setup has run."""
@@ -176,6 +177,8 @@ class _Command(Operator):
         self._exited_at = self._exited_at or time.monotonic()
         if time.monotonic() >= self._exited_at + RESTART_DELAYS_S[min(self._exits, len(RESTART_DELAYS_S) - 1)]:
             self._exits += 1
+            if status := self._process.returncode:
+                self.crashes.append(f"exited with status {status}" if status > 0 else f"was ended by signal {-status}")
             self.kill()
             self.start()
             return True
@@ -229,6 +232,7 @@ class _Actor(Operator):
     def restart_if_exited(self) -> bool:
         if not self._pid or psutil.pid_exists(self._pid):
             return False
+        self.crashes.append("crashed")
         self._pid = self._wait_for_process(other_than=self._pid)
         return True
 

@@ -13,7 +13,8 @@ from kubus.explore.states import Difference
 MAX_DIFFERENCES = 10
 WRITES_BEFORE_FAULT, MAX_WRITES = 8, 25
 
-Verdict = Literal["passed", "finding", "not triggered", "not reproduced"]
+Verdict = Literal["passed", "finding", "accepted", "not triggered", "not reproduced"]
+Timeline = tuple[tuple[tuple[float, str], ...], ...]  # for each step, the time and description of each write
 
 
 @dataclass(frozen=True)
@@ -28,7 +29,8 @@ class Outcome:
     writes: tuple[str, ...] = ()
     log: str = ""
     replay: str = ""
-    same_as: str = ""  # an earlier finding with the same differences
+    same_as: str = ""  # an earlier finding with the same differences, from a fault in the same write or watch
+    timeline: Timeline = ()
 
     def __str__(self) -> str:
         if self.verdict != "finding":
@@ -54,6 +56,8 @@ class Report:
     planned: int = 0
     conduct: ConductReport | None = None
     unstable_counts: list[str] = field(default_factory=list)  # objects whose number differs between fault-free runs
+    stuck_requests: list[str] = field(default_factory=list)  # writes that keep failing without any fault
+    timeline: Timeline = ()  # of a fault-free run
 
     @property
     def findings(self) -> list[Outcome]:
@@ -68,6 +72,8 @@ class Report:
         result = f"{self.planned} fault{'s' * (self.planned != 1)}: {', '.join(parts)}"
         if self.unstable_counts:
             result += f" (warning: the number of {', '.join(self.unstable_counts)} varies even without a fault)"
+        if self.stuck_requests:
+            result += f" (the operator is stuck even without a fault: {'; '.join(self.stuck_requests)})"
         return result
 
     def as_json(self) -> dict[str, Any]:
@@ -75,25 +81,51 @@ class Report:
             {"fault": each.fault, "verdict": each.verdict, "differences": [str(one) for one in each.differences]}
             for each in self.outcomes
         ]
-        return {"planned": self.planned, "outcomes": outcomes, "unstable_counts": self.unstable_counts}
+        return {
+            "planned": self.planned,
+            "outcomes": outcomes,
+            "unstable_counts": self.unstable_counts,
+            "stuck_requests": self.stuck_requests,
+        }
 
     def __str__(self) -> str:
         return "\n".join([*(str(each) for each in self.outcomes if each.verdict != "passed"), self.summary()])
 
 
 def describe_writes(result: RunResult, fault_step: int) -> tuple[str, ...]:
-    """Return the operator's writes around the fault, one on each line."""
+    """Return the operator's writes around the fault, one on each line.
+
+    Of many writes, only those remain that failed, or that concern the resource of the fault or of a difference.
+    """
     writes = [
-        (step, request)
-        for step, trace in enumerate(result.steps)
-        for request in trace.requests
-        if request.is_write and request.group_resource not in BACKGROUND_RESOURCES
+        (step, request) for step, trace in enumerate(result.steps) for request in trace.requests if _is_shown(request)
     ]
+    total = len(writes)
+    if total > WRITES_BEFORE_FAULT:
+        resources = {difference.resource for difference in result.differences}
+        resources |= {request.group_resource for _, request in writes if request.fault}
+        writes = [
+            (step, request)
+            for step, request in writes
+            if request.code >= 300 or (request.changed and request.group_resource in resources)
+        ] or writes
     faulted = [number for number, (_, request) in enumerate(writes) if request.fault]
     start = max(0, (faulted[0] if faulted else sum(step < fault_step for step, _ in writes)) - WRITES_BEFORE_FAULT)
     lines = [f"step {step}: {_describe_write(request)}" for step, request in writes[start : start + MAX_WRITES]]
     later = len(writes) - start - len(lines)
-    return (*[f"({start} earlier writes)"] * (start > 0), *lines, *[f"({later} later writes)"] * (later > 0))
+    omitted = [f"({total - len(writes)} writes of other resources or without a change)"] * (total > len(writes))
+    return (*[f"({start} earlier writes)"] * (start > 0), *lines, *[f"({later} later writes)"] * (later > 0), *omitted)
+
+
+def timeline_of(result: RunResult) -> Timeline:
+    return tuple(
+        tuple((request.time, _describe_write(request)) for request in trace.requests if _is_shown(request))
+        for trace in result.steps
+    )
+
+
+def _is_shown(request: RecordedRequest) -> bool:
+    return request.is_write and request.group_resource not in BACKGROUND_RESOURCES
 
 
 def _describe_write(request: RecordedRequest) -> str:

@@ -11,7 +11,7 @@ from concurrent.futures import ThreadPoolExecutor, wait
 from dataclasses import dataclass, field
 
 from kubus.actors.apiserver.fault_injection.messages import ALL_RESOURCES, InjectRequest, RecordedRequest, WatchFault
-from kubus.explore.faults import AFTER_WRITE, WRITE_FAULT_TYPES, Fault, StepTrace
+from kubus.explore.faults import AFTER_WRITE, WRITE_FAULT_TYPES, Fault, StepTrace, transient_actions
 from kubus.explore.observer import Observer
 from kubus.explore.scenario import Action, ActionError, CancelledError, ExplorationError
 from kubus.explore.states import Difference, Expectations, Identity, Normalizer, Snapshot
@@ -37,6 +37,8 @@ class RunResult:
     longest_pause_s: float = 0.0  # between two changes within a step
     periodic: set[tuple[Identity, str]] = field(default_factory=set)
     log: str = ""
+    has_crashed: bool = False
+    settled: tuple[int, Snapshot] | None = None  # the last step and state that were as expected
 
     @property
     def requests(self) -> list[RecordedRequest]:
@@ -53,6 +55,24 @@ class Reference:
     def watched(self, step: int) -> frozenset[str]:
         return frozenset.intersection(*(run.steps[step].watched for run in self.runs))
 
+    def compare(self, step: int, run: RunResult, snapshot: Snapshot) -> list[Difference]:
+        """Return how the state and the actions of a run's step differ from those of all fault-free runs."""
+        differences = self.expectations.compare(step, snapshot, run.settled)
+        if (run.settled[0] + 1 if run.settled else 0) != step:  # the operator has missed a step, or repeats one
+            return differences
+        normalizer = self.expectations.normalizer
+        expected = set.intersection(*(transient_actions(other.steps[step], normalizer) for other in self.runs))
+        if expected:
+            since_step = StepTrace(
+                [request for trace in run.steps[step:] for request in trace.requests], snapshot=snapshot
+            )
+            differing = {(difference.resource, difference.name) for difference in differences}
+            missing = sorted(
+                action for action in expected - transient_actions(since_step, normalizer) if action[:2] not in differing
+            )
+            differences += [Difference(*action, "happens only without the fault") for action in missing]
+        return differences
+
 
 class Run:
     """A run without faults. A step ends after `quiet_s`, and a failing check is repeated for `patience_s`."""
@@ -68,11 +88,13 @@ class Run:
         self._is_down = True
         self._started_at = 0.0
         self._exits = 0
+        self._crash_log = ""
 
     def execute(self) -> RunResult:
         """Raises ExplorationError if the scenario cannot run, and CancelledError."""
         self._testbed.begin_run(self._cancelled)
         try:
+            self._operator.crashes.clear()
             self._observer = self._create_observer()
             for step in range(len(self._scenario.steps) + 1):
                 self._observer.trace = trace = StepTrace()
@@ -83,11 +105,16 @@ class Run:
                     break
             else:
                 self._result.differences = self._run_checks()
-            self._result.log = self._operator.log() if self._result.differences else ""
+            self._result.has_crashed = bool(self._operator.crashes)
+            self._result.differences += self._unexpected_crashes()
+            self._result.log = (self._crash_log or self._operator.log()) if self._result.differences else ""
         finally:
             self._testbed.end_run()
         self._result.longest_pause_s, self._result.periodic = self._observer.longest_pause_s, self._observer.periodic
         return self._result
+
+    def _unexpected_crashes(self) -> list[Difference]:
+        return []
 
     def _create_observer(self) -> Observer:
         return Observer(self._testbed, Normalizer(), ())
@@ -145,6 +172,8 @@ class Run:
             self._start_operator()
         elif self._operator.restart_if_exited():
             self._exits += 1
+            if self._operator.crashes and not self._crash_log:
+                self._crash_log = self._operator.log()
             if self._exits <= MAX_EXITS_AT_STARTUP:  # after that, an operator in a crash loop may count as quiet
                 observer.has_operator_started, self._started_at = False, time.monotonic()
         is_late = self._exits > MAX_EXITS_AT_STARTUP or time.monotonic() > self._started_at + STARTUP_TIMEOUT_S
@@ -185,11 +214,15 @@ class FaultRun(Run):
         self._reference = reference
         self._fault = fault
         self._is_active = False  # whether the operator is down, or its watch is delayed
-        self._settled: tuple[int, Snapshot] | None = None
 
     def _create_observer(self) -> Observer:
         expectations = self._reference.expectations
         return Observer(self._testbed, expectations.normalizer, expectations.periodic)
+
+    def _unexpected_crashes(self) -> list[Difference]:
+        if not self._result.fired or any(run.has_crashed for run in self._reference.runs):
+            return []
+        return self._scenario.without_ignored(Difference("operator", "", "", how) for how in self._operator.crashes[:1])
 
     def _handle_failed_start(self) -> None:
         self._observer.has_operator_started = True  # the comparison shows what the operator has left undone
@@ -307,7 +340,7 @@ class FaultRun(Run):
                 continue
             if not differences:
                 if observer.quiet_s >= self._needed_quiet_s(step) or is_overdue:
-                    self._settled = step, dict(observer.objects)
+                    result.settled = step, dict(observer.objects)
                     return True
             elif observer.quiet_s >= self._patience_s or is_overdue:
                 if deadline is None and (delay_s := observer.announced_delay_s()):
@@ -323,11 +356,11 @@ class FaultRun(Run):
 
     def _compare(self, step: int) -> list[Difference]:
         expectations, fault = self._reference.expectations, self._fault
-        differences = expectations.compare(step, self._observer.objects, self._settled)
+        differences = self._reference.compare(step, self._result, self._observer.objects)
         has_skipped_step = fault.step < fault.last <= step and fault.type != "stale-restart"
         if has_skipped_step:
             differences = expectations.without_retained_claims(step, differences)
-        return [each for each in differences if not any(rule.matches(each) for rule in self._scenario.ignore)]
+        return self._scenario.without_ignored(differences)
 
     def _needed_quiet_s(self, step: int) -> float:
         """Return for how long the expected state must last, which depends on what the operator may still do."""

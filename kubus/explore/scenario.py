@@ -7,7 +7,7 @@ import signal
 import subprocess
 import threading
 import time
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
@@ -21,7 +21,7 @@ from kubus.cluster.client.manifests import parse_manifest
 from kubus.explore.guardian import guard_process_group
 from kubus.explore.states import Difference
 from kubus.runtime.user_files.documents import MANIFESTS, Document, KeyPath, Rules, parse_document
-from kubus.runtime.user_files.files import UserFileError, base_directory, log_warning, read_bytes, shorten
+from kubus.runtime.user_files.files import UserFileError, base_directory, decode_text, log_warning, read_bytes, shorten
 from kubus.testing.cluster import Cluster
 from kubus.thread_safety import prepared
 
@@ -99,6 +99,9 @@ class Scenario:
     checks: Sequence[Action]
     ignore: Sequence[IgnoreRule] = ()
 
+    def without_ignored(self, differences: Iterable[Difference]) -> list[Difference]:
+        return [difference for difference in differences if not any(rule.matches(difference) for rule in self.ignore)]
+
     def describe_step(self, step: int) -> str:
         return f"step {step} ({self.steps[step - 1].description})" if step else "the start of the operator"
 
@@ -106,7 +109,7 @@ class Scenario:
 class _Target(msgspec.Struct, forbid_unknown_fields=True, kw_only=True):
     resource: str
     name: str
-    namespace: str | None = "default"  # null for a cluster-scoped resource
+    namespace: str | None = "default"  # ignored for a cluster-scoped resource
 
 
 class _Patch(_Target, forbid_unknown_fields=True, kw_only=True):
@@ -126,6 +129,17 @@ def load_scenario(path: Path) -> Scenario:
         raise ExplorationError(str(error)) from error
     except _InvalidEntryError as error:
         raise ExplorationError(str(document.error(error.place, str(error)))) from error
+
+
+def load_fault_names(path: Path) -> list[str]:
+    """Read a file with one fault on each line, and comments after `#`. Raises ExplorationError."""
+    try:
+        lines = decode_text(read_bytes(path, allow_pipe=True), str(path)).splitlines()
+    except OSError as error:
+        raise ExplorationError(f"{path}: {error.strerror}") from error
+    except UserFileError as error:
+        raise ExplorationError(str(error)) from error
+    return [name for line in lines if (name := line.partition("#")[0].strip())]
 
 
 def _is_setting(place: KeyPath) -> bool:
@@ -183,14 +197,20 @@ def _parse_entry(entry: Function | Mapping[str, Any], directory: Path) -> Action
 
 
 def _patch(patch: _Patch, cluster: Cluster) -> None:
-    cluster._with_api(
-        lambda api: api.patch(patch.resource, patch.name, patch.merge, patch.namespace, subresource=patch.subresource)
+    cluster._with_resource(
+        patch.resource,
+        patch.namespace,
+        lambda api, resource, scope: api.patch(resource, patch.name, patch.merge, scope, subresource=patch.subresource),
     )
 
 
 def _delete(target: _Target, cluster: Cluster) -> None:
     # As with kubectl, the dependents of a Job are deleted too.
-    cluster._with_api(lambda api: api.delete(target.resource, target.name, target.namespace, propagation="Background"))
+    cluster._with_resource(
+        target.resource,
+        target.namespace,
+        lambda api, resource, scope: api.delete(resource, target.name, scope, propagation="Background"),
+    )
 
 
 def _run_command(command: _ShellCommand, cluster: Cluster, cancelled: threading.Event) -> None:

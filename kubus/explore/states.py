@@ -270,7 +270,7 @@ class Expectations:
                     yield Difference(*other, other_path, f"should equal {path} of {' '.join(identity)}")
 
     def _replaced(self, step: int, snapshot: Snapshot, earlier_step: int, earlier: Snapshot) -> Iterator[Difference]:
-        """Yield the objects and Secret values that last from one step to the other only in the fault-free runs."""
+        """Yield the objects and Secret values that last from one step to the other only with or without the fault."""
         kept = self._kept(earlier, snapshot)
         expected = [self._kept(run[earlier_step], run[step]) for run in self._runs]
         for identity, path in sorted(expected[0]):
@@ -280,6 +280,15 @@ class Expectations:
                 yield Difference(*identity, "", "was deleted and created again, but survives without the fault")
             elif kept[identity, ""]:
                 yield Difference(*identity, path, "has changed, but keeps its value without the fault")
+        if step != earlier_step + 1:  # the steps that an operator has missed may cancel each other
+            return
+        for (identity, path), count in sorted(kept.items()):
+            if count <= max(counts[identity, path] for counts in expected) or (identity, path) in self.periodic:
+                continue
+            if not path:
+                yield Difference(*identity, "", "survives, but is replaced without the fault")
+            elif expected[0][identity, ""] and (identity, path) in self._varying:  # a fixed value is compared anyway
+                yield Difference(*identity, path, "keeps its value, but gets a new one without the fault")
 
     def _kept(self, before: Snapshot, after: Snapshot) -> dict[tuple[Identity, str], int]:
         counts: dict[tuple[Identity, str], int] = defaultdict(int)

@@ -23,7 +23,7 @@ from kubus.actors.apiserver.fault_injection.messages import (
 )
 from kubus.explore import testbed
 from kubus.explore.operators import OperatorSpec
-from kubus.explore.scenario import ExplorationError, Scenario
+from kubus.explore.scenario import ExplorationError, Scenario, build_scenario
 from kubus.testing.cluster import Cluster
 from tests import installed
 from tests.pages import examples, words_of
@@ -75,11 +75,15 @@ def test_the_command_finds_a_crash_between_two_writes(tmp_path):
     (tmp_path / "my_operator.py").write_text(BUGGY)
     words = words_of(command)
     words[2:2] = ["--jobs", "2", "--patience", "1", "--rbac", "rbac.yaml", "--json", "result.json"]
+    words[2:2] = ["--junit", "junit.xml", "--html", "report.html", "--accepted", "accepted.txt"]
+    (tmp_path / "accepted.txt").write_bytes(b"\xef\xbb\xbf# known\r\ndown:1  # a comment\r\n")
     done = kubus(tmp_path, *words)
     assert done.returncode == 1, done.stdout + done.stderr
     assert "secrets default/password-*: 2 objects, expected 1" in done.stdout
     replay = shlex.split(done.stdout.partition("Replay:\n")[2].splitlines()[0])
     assert replay[replay.index("--replay") + 1] == "kill:1:create:secrets:default/password-*:1"
+    for name in ("junit.xml", "report.html"):
+        assert "2 objects, expected 1" in (tmp_path / name).read_text()
     assert "secrets" in (tmp_path / "rbac.yaml").read_text()
     assert "finding" in [each["verdict"] for each in json.loads((tmp_path / "result.json").read_text())["outcomes"]]
 
@@ -108,6 +112,27 @@ def test_a_correct_operator_passes_in_pytest(cluster, tmp_path, monkeypatch):
     cluster.clean()
     runpy.run_path("example.py")["test_operator_survives_crashes"](cluster)
     assert cluster.objects("secrets", "default") == []
+
+
+def test_steps_find_the_version_and_scope_of_a_custom_resource(cluster, tmp_path):
+    definition = yaml.safe_load("""
+      apiVersion: apiextensions.k8s.io/v1
+      kind: CustomResourceDefinition
+      metadata: {name: queues.example.com}
+      spec:
+        group: example.com
+        scope: Cluster
+        names: {kind: Queue, plural: queues}
+        versions: [{name: v1beta1, served: true, storage: true, schema: {openAPIV3Schema: {type: object}}}]
+    """)
+    cluster.apply([definition, {"apiVersion": "example.com/v1beta1", "kind": "Queue", "metadata": {"name": "q"}}])
+    target = {"resource": "queues.example.com", "name": "q"}
+    steps = [{"patch": target | {"merge": {"metadata": {"labels": {"a": "b"}}}}}, {"delete": target}]
+    patch, delete = build_scenario(tmp_path, steps=steps).steps
+    patch.perform(cluster, threading.Event())
+    assert cluster.get("queues", "q")["metadata"]["labels"] == {"a": "b"}
+    delete.perform(cluster, threading.Event())
+    assert cluster.objects("queues") == []
 
 
 def test_an_operator_that_cannot_start_is_reported_with_its_output(cluster):

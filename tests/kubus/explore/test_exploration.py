@@ -4,8 +4,10 @@ import contextlib
 import itertools
 import threading
 from collections.abc import Callable, Iterator
+from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from types import SimpleNamespace
+from xml.etree import ElementTree
 
 import orjson
 import pytest
@@ -20,6 +22,7 @@ from kubus.explore import exploration, observer, run
 from kubus.explore.exploration import NO_WRITES_WARNING, Exploration, Options
 from kubus.explore.operators import Operator, OperatorSpec
 from kubus.explore.report import Report
+from kubus.explore.report_files import render_html, render_junit
 from kubus.explore.scenario import Action, ExplorationError, IgnoreRule, Scenario
 
 SPEC = OperatorSpec(["operator"])
@@ -76,8 +79,10 @@ class FakeTestbed(Operator):
         requests, changes, self._requests, self._changes = self._requests, self._changes, [], []
         return RecordingReply(self._revision, requests, changes, self.watched, 0, self.is_blocked, self._has_fired)
 
-    def send(self, verb: str, **outcome) -> None:
-        self._requests.append(RecordedRequest(self.now, verb, "", "configmaps", "", "default", "a", **outcome))
+    def send(self, verb: str, name: str = "a", subresource: str = "", **outcome) -> None:
+        self._requests.append(
+            RecordedRequest(self.now, verb, "", "configmaps", subresource, "default", name, **outcome)
+        )
 
     def write(self, annotations: dict[str, str]) -> bool:
         if self._has_fault:
@@ -96,14 +101,16 @@ class FakeTestbed(Operator):
 
 @pytest.fixture
 def explore(monkeypatch) -> Callable[..., Report]:
-    def explore(script, checks=(), *, step=None, ignore=(), fault="500", watches=True, on_progress=str) -> Report:
+    def explore(
+        script, checks=(), *, step=None, ignore=(), fault="500", watches=True, on_progress=str, **more
+    ) -> Report:
         scenario = Scenario([], [Action("step", step)] if step else [], checks, ignore)
         testbed = FakeTestbed(script, scenario)
         testbed.watched *= watches
         monkeypatch.setattr(exploration, "Testbed", lambda *arguments: testbed)
-        for module in (observer, run):
+        for module in (exploration, observer, run):
             monkeypatch.setattr(module, "time", SimpleNamespace(sleep=testbed.sleep, monotonic=lambda: testbed.now))
-        options = Options(faults=[fault])
+        options = Options(faults=fault.split(), **more)
         return Exploration(scenario, SPEC, lambda: SimpleNamespace(end=list), options, str, on_progress).run()
 
     return explore
@@ -245,3 +252,78 @@ def test_each_started_cluster_is_removed_if_it_is_unsuitable():
     with pytest.raises(ExplorationError, match="needs one API server process"):
         Exploration(Scenario([], [], []), SPEC, start_cluster, Options(jobs=1), str).run()
     assert running == []
+
+
+@pytest.mark.parametrize(
+    ("always", "ignore", "verdict"),
+    [(False, [], "finding"), (False, [IgnoreRule("operator")], "passed"), (True, [], "passed")],
+)
+def test_a_crash_after_a_fault_is_a_finding_even_if_the_restart_repairs_the_state(explore, always, ignore, verdict):
+    def script(api):
+        if not api.write({"state": "done"}) or always:
+            api.crashes.append("exited with status 2")
+            yield 0.1
+            api.write({"state": "done"})
+
+    assert explore(script, ignore=ignore).outcomes[0].verdict == verdict
+
+
+@pytest.mark.parametrize("subresource", ["", "exec"])
+@pytest.mark.parametrize("is_skipped", [False, True])
+def test_a_skipped_action_that_leaves_no_object_is_a_finding(explore, subresource, is_skipped):
+    def script(api):
+        is_retry = not api.write({"state": "done"}) and api.write({"state": "done"})
+        yield 0.5
+        if not (is_retry and is_skipped):
+            api.send("create", "backup", subresource, changed=not subresource)
+
+    (outcome,) = explore(script, replay="500:0:patch:configmaps:default/a:1").outcomes
+    message = f"configmaps default/backup: {subresource or 'create'}: happens only without the fault"
+    assert [str(difference) for difference in outcome.differences] == [message] * is_skipped
+
+
+@pytest.mark.parametrize(
+    ("codes", "is_stuck"), [([422, 422], True), ([422], False), ([422, 422, 200], False), ([409] * 3, False)]
+)
+def test_an_operator_that_is_stuck_without_a_fault_is_reported(explore, codes, is_stuck):
+    def script(api):
+        for code in codes:
+            api.send("create", "b", code=code)
+            yield 0.1
+
+    assert ("configmaps default/b: create: keeps failing with status 422" in explore(script).summary()) == is_stuck
+
+
+def give_up_after_an_error(api):
+    for number in range(3):
+        if not api.write({"state": str(number)}):
+            return
+        yield 0.1
+
+
+def test_only_faults_in_the_same_write_are_reported_as_duplicates(explore):
+    findings = explore(give_up_after_an_error, fault="500 429").findings
+    originals = [f"500:0:patch:configmaps:default/a:{number}" for number in (1, 2, 3)]
+    assert [finding.fault for finding in findings if not finding.same_as] == originals
+    assert [finding.same_as for finding in findings if finding.same_as] == originals
+
+
+def test_shards_divide_the_faults_and_a_budget_ends_them(explore):
+    def faults(**options):
+        return [outcome.fault for outcome in explore(give_up_after_an_error, fault="500 429", **options).outcomes]
+
+    everything = faults()
+    parts = [faults(shard=number, shards=3) for number in (1, 2, 3)]
+    assert sorted(itertools.chain(*parts)) == sorted(everything) and everything not in parts
+    assert faults(budget_s=10) == everything[:1]
+
+
+def test_reports_keep_the_operators_output_as_text_and_skip_accepted_findings(explore):
+    report = explore(give_up_after_an_error, accepted=["500:0:patch:configmaps:default/a:2"])
+    assert report.summary() == "3 faults: 2 findings, 1 accepted"
+    report.outcomes[0] = replace(report.outcomes[0], log="\x1b[31m<script>\0]]>")
+    suite = ElementTree.fromstring(render_junit(report).encode())
+    assert [suite.get(name) for name in ("tests", "failures", "skipped")] == ["3", "2", "1"]
+    assert " <script>]]>" in suite.findtext("testcase/failure")
+    page = render_html(report)
+    assert "&lt;script&gt;" in page and "<mark>patch configmaps default/a (500)  &lt;- 500</mark>" in page

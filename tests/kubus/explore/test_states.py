@@ -76,6 +76,21 @@ def test_a_recreated_object_and_a_new_password_are_differences():
     assert "data.password: has changed" in differences(run, [snapshot(first), snapshot(rotated)])[0]
 
 
+def test_a_missed_replacement_and_a_missed_rotation_are_differences():
+    first = secret("db")
+
+    def replacement():
+        return [snapshot(secret("db")), snapshot(secret("db"))]
+
+    def rotation():
+        return [snapshot(first), snapshot(first | {"data": secret("db")["data"]})]
+
+    unchanged = [snapshot(first)] * 2
+    assert differences(replacement, replacement()) == differences(rotation, rotation()) == []
+    assert differences(replacement, unchanged) == ["secrets db: survives, but is replaced without the fault"]
+    assert "data.password: keeps its value" in differences(rotation, unchanged)[0]
+
+
 def test_a_random_value_must_equal_its_copy():
     def run(copy: str = ""):
         value = random_text()
