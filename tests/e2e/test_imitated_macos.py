@@ -7,7 +7,7 @@ import pytest
 
 from tests import installed
 from tests.cluster import Cluster
-from tests.e2e.test_explore import FIXED
+from tests.e2e.password_operator import FIXED
 from tests.envtest.control_plane import ControlPlane, create_assets, programs_in
 from tests.pages import ROOT, examples
 

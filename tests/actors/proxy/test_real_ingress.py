@@ -26,7 +26,7 @@ from kubus.api.cluster_dns import DNS_SERVICE_KEY
 from kubus.api.objects.ingress import MAX_PATH_BYTES, RoutingTable, decode_routing_table, encode_routing_table
 from kubus.runtime.clock import ManualClock
 from kubus.runtime.system.command import find_program
-from tests.actors.controller_manager.test_ingress import CA, NOW, SECRETS, backend, ingress, nginx, rule
+from tests.actors.controller_manager.ingresses import CA, NOW, SECRETS, backend, ingress, nginx, rule
 from tests.actors.kubelet.containerd.node import own_network
 from tests.polling import eventually
 from tests.real_tier import need_real
