@@ -33,6 +33,11 @@ def _relayed_urls(url: str, relays: dict[int, int]) -> list[str]:
     return [parts._replace(netloc=f"{parts.hostname}:{relay}").geturl(), url] if relay else [url]
 
 
+def _path_settings(url: str) -> dict[str, bool]:
+    """containerd appends /v2 to a mirror's path. That is wrong for /v2/PROJECT, as Harbor's proxy caches have."""
+    return {"override_path": True} if "/v2/" in urlsplit(url).path.rstrip("/") else {}
+
+
 def is_generated_directory(directory: Path) -> bool:
     """Return whether a registry's directory has only files that are generated from the config."""
     hosts = directory / HOSTS_FILE
@@ -130,7 +135,8 @@ class NodeRegistries:
             tables |= dict.fromkeys(relayed, self._tls_settings(host, files))
         # containerd 1.6 rejects a file without the table `host`.
         sections: dict[str, Any] = {"host": {}} | {
-            f"host.{to_toml_value(url)}": {"capabilities": PULL_CAPABILITIES, **tls} for url, tls in tables.items()
+            f"host.{to_toml_value(url)}": {"capabilities": PULL_CAPABILITIES, **_path_settings(url), **tls}
+            for url, tls in tables.items()
         }
         return HEADER + to_toml(server | sections), files
 

@@ -158,3 +158,10 @@ def test_files_that_the_user_added_to_a_generated_directory_are_kept(tmp_path):
     assert write_hosts(config, "w1", tmp_path) == hosts
     assert write_hosts(prepare(tmp_path, ""), "w1", tmp_path) == {}
     assert [path.name for path in directory.iterdir()] == ["ca.crt"]
+
+
+@pytest.mark.parametrize(("path", "is_api_root"), [("", False), ("/v2/", False), ("/cache", False), ("/v2/hub", True)])
+def test_a_mirror_with_a_project_path_gets_no_further_v2(tmp_path, path, is_api_root):
+    url = f"https://harbor.example{path}"
+    config = prepare(tmp_path, f"registries: {{docker.io: {{mirrors: ['{url}']}}}}")
+    assert write_hosts(config, "w1", tmp_path)["docker.io"]["host"][url].get("override_path", False) is is_api_root
