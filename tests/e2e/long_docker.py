@@ -12,6 +12,7 @@ import pytest
 
 from kubus.actors.kubelet.docker.driver import FAILPOINTS
 from kubus.node.images.archive import build_image_archive, list_busybox_applets, toolbox_image
+from kubus.node.images.image_names import full_name_of
 from kubus.node.machine import find_busybox
 from tests.actors.kubelet.containerd.images import private_registry
 from tests.actors.kubelet.containerd.images.private_registry import program  # noqa: F401 - a fixture
@@ -33,7 +34,8 @@ def image_archive(name: str, version: str) -> bytes:
     busybox = find_busybox()
     assert busybox is not None
     image = toolbox_image(platform.machine(), busybox.read_bytes(), list_busybox_applets(busybox))
-    return build_image_archive(replace(image, name=name, env=(*image.env, f"VERSION={version}")))
+    # Docker's containerd image store takes the name in an archive literally, and other tools write full names.
+    return build_image_archive(replace(image, name=full_name_of(name), env=(*image.env, f"VERSION={version}")))
 
 
 def write_archive(directory: Path, name: str, version: str) -> str:
