@@ -25,6 +25,7 @@ def test_verdicts_and_results_agree(run):
     run.run(SEED, COUNT)
     assert run.total() > COUNT
     assert run.total(VERDICT + RESULT) == 0, campaign.describe(run.records)
+    run.check_errors()
 
 
 @pytest.mark.processes
