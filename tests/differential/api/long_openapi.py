@@ -9,20 +9,15 @@ from tests.differential.api.campaign import started
 from tests.differential.api.cases import Case
 
 KEYWORDS = ("type", "format", "enum")
-# Values that the 1.36 API documents and 1.34 does not have.
-ADDED_VALUES = {
-    "io.k8s.api.core.v1.Toleration.operator": {"Gt", "Lt"},
-    "io.k8s.api.resource.v1.DeviceTaint.effect": {"None"},
-}
 
 
 def keywords_by_field(path: str, schema: dict[str, Any]) -> Iterator[tuple[str, dict[str, Any]]]:
     found = {keyword: schema[keyword] for keyword in KEYWORDS if keyword in schema}
     if "enum" in found:
-        found["enum"] = set(found["enum"]) | ADDED_VALUES.get(path, set())
+        found["enum"] = set(found["enum"])
     if schema.get("default"):  # Kubus does not publish zero values as defaults
         found["default"] = schema["default"]
-    yield path, found
+    yield path, found | {"fields": set(schema.get("properties", ())), "required": set(schema.get("required", ()))}
     children = schema.get("properties", {}) | {
         key: schema[key] for key in ("items", "additionalProperties") if key in schema
     }

@@ -18,6 +18,8 @@ from kubus.api.meta import Object
 _OMITTED_KEYWORDS = ("type", "enum", "properties", "items", "additionalProperties", "oneOf", "$ref")
 KEYWORDS_FILE = Path(__file__).with_name("openapi_keywords.yaml")
 _ADDED_ENUM_VALUES = (  # the values in KEYWORDS_FILE that older versions lack, with the change that added them
+    ("QuotaScopeEnum", "core.ResourceQuotaSpec.scopes", ("VolumeAttributesClass",)),
+    ("QuotaScopeEnum", "core.ScopedResourceSelectorRequirement.scopeName", ("VolumeAttributesClass",)),
     ("TolerationOperatorEnum", "core.Toleration.operator", ("Gt", "Lt")),
     ("DeviceTaintEffectEnum", "resource.DeviceTaint.effect", ("None",)),
 )
@@ -42,21 +44,31 @@ def definition_names_by_kind(resources: Iterable[Resource]) -> dict[str, str]:
 def collect_definitions(names: Iterable[str], is_v2: bool) -> Steps[Object]:
     """Return the named Kubernetes OpenAPI definitions and all definitions that they reference, sorted by name."""
     full, found, waiting = read_definitions(OPENAPI_FILE, features.current().version), {}, list(names)
-    keywords = load_document(KEYWORDS_FILE.read_bytes())
-    enums = {field: enum["values"] for enum in keywords["enums"] for field in enum["fields"]}
-    for change, field, added in _ADDED_ENUM_VALUES:
-        if not features.enabled(change):
-            enums[field] = [value for value in enums[field] if value not in added]
+    enums, defaults = _read_keywords()
     while waiting:
         name = waiting.pop()
         if name in found or name not in full:
             continue
         made = to_openapi_schema(msgspec.json.decode(full[name]), V2_REF_PREFIX if is_v2 else V3_REF_PREFIX, waiting)
-        _add_missing_openapi_keywords(name, made, enums, {} if is_v2 else keywords["defaults"])
+        _add_missing_openapi_keywords(name, made, enums, {} if is_v2 else defaults)
         found[name] = _to_v2_schema(made) if is_v2 else made
         if len(found) % DEFINITIONS_PER_STEP == 0:
             yield
     return dict(sorted(found.items()))
+
+
+def _read_keywords() -> tuple[dict[str, list[str]], Object]:
+    """Return the enums and the defaults that the cluster's version publishes, by field."""
+    keywords = load_document(KEYWORDS_FILE.read_bytes())
+    enums = {field: enum["values"] for enum in keywords["enums"] for field in enum["fields"]}
+    for change, field, added in _ADDED_ENUM_VALUES:
+        if not features.enabled(change):
+            enums[field] = [value for value in enums[field] if value not in added]
+    if not features.enabled("ReinvocationPolicyWithoutEnum"):
+        enums["admissionregistration.MutatingWebhook.reinvocationPolicy"] = ["IfNeeded", "Never"]
+    if not features.enabled("PublishedReplicasDefault"):
+        del keywords["defaults"]["core.ReplicationControllerSpec.replicas"]
+    return enums, keywords["defaults"]
 
 
 def _add_missing_openapi_keywords(name: str, definition: Object, enums: dict[str, list[str]], defaults: Object) -> None:
