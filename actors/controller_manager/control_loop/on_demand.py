@@ -28,7 +28,6 @@ class ControllerStartTrigger(NamedTuple):
 
     resource: str
     predicate: Callable[[Object], bool] = _match_any_object
-    needs_spec: bool = False  # cache full objects for `predicate`
     gate: str = ""  # a feature gate without which the trigger is ignored
 
 
@@ -51,7 +50,7 @@ async def wait_for_start_trigger(triggers: tuple[ControllerStartTrigger, ...], c
 
 
 def _watch_trigger(caches: SharedInformers, trigger: ControllerStartTrigger, seen: asyncio.Event) -> None:
-    informer = caches.informer(trigger.resource, metadata_only=not trigger.needs_spec)
+    informer = caches.informer(trigger.resource, metadata_only=True)
 
     def on_object_changed(key: str, old: Object | None, new: Object | None) -> None:
         if new is not None and not seen.is_set() and trigger.predicate(new):
