@@ -4,6 +4,7 @@ import argparse
 import re
 import subprocess
 import sys
+from pathlib import Path
 
 from kubus.api.features.tables import read_gates
 from tests.apigen import decisions, inputs, outputs
@@ -29,15 +30,19 @@ def main() -> int:
     mode = parser.add_mutually_exclusive_group()
     mode.add_argument("--add", type=parse_release, metavar="RELEASE", help="first pin the Go modules of this release")
     mode.add_argument("--check", action="store_true", help="write nothing; fail if a file or a gate is out of date")
+    parser.add_argument("--gates", type=Path, metavar="FILE", help="versioned_feature_list.yaml of the newest release")
     arguments = parser.parse_args()
+    if arguments.add and not arguments.gates:
+        parser.error("--add needs --gates")
+    upstream_gates = inputs.read_gate_list(arguments.gates) if arguments.gates else {}
 
     *_, previous, newest = releases = load_releases(arguments.add)
     changed = outputs.changed_files(outputs.render_files(releases))
-    gates = list(decisions.outdated_gates(newest.version, inputs.reflect_gates(), read_gates()))
+    gates = list(decisions.outdated_gates(newest.version, upstream_gates, read_gates()))
     if arguments.check:
         inputs.check_go_programs()
         problems = [*(f"out of date: {path.relative_to(outputs.ROOT)}" for path in changed), *gates]
-        print("\n".join(problems) or "The generated files and the feature gates are up to date.")
+        print("\n".join(problems) or "The generated files are up to date.")
         return int(bool(problems))
     outputs.write_files(changed)
     print(f"Updated {len(changed)} files. Changes from {previous.version} to {newest.version}:")

@@ -30,15 +30,21 @@ def outdated_gates(
 ) -> Iterator[str]:
     """Yield the gates whose last entry in `gates.txt` is not their state in `version`, with the entry to add."""
     for name, history in sorted(upstream.items()):
-        released = [entry for entry in history if _as_numbers(entry["version"]) <= _as_numbers(version)]
+        released = [entry for entry in history if _applies(entry, _as_numbers(version))]
         if name in _META_GATES or not released:
             continue
         entry = released[-1]
-        state = ("locked" if entry["locked"] else entry["stage"].lower() or "stable") + "+" * entry["default"]
+        stage = "stable" if entry["preRelease"] == "GA" else entry["preRelease"].lower()
+        state = ("locked" if entry["lockToDefault"] else stage) + "+" * entry["default"]
         if name not in table:
             yield f"new gate {name} {version}:{state}"
         elif table[name].history[-1].partition(":")[2] != state:
             yield f"changed gate {name} {version}:{state}"
+
+
+def _applies(entry: Mapping[str, Any], version: list[int]) -> bool:
+    """By default, a version stays compatible with the one before it."""
+    return _as_numbers(entry["version"]) <= version and _as_numbers(entry.get("minCompatibilityVersion", "0")) < version
 
 
 def _as_numbers(version: str) -> list[int]:

@@ -5,7 +5,6 @@
 
 import json
 import os
-import re
 import subprocess
 import sys
 import tempfile
@@ -14,10 +13,11 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
+import yaml
+
 GO_DIRECTORY = Path(__file__).with_name("go")
 REQUIREMENTS = Path(__file__).with_name("requirements.txt")
 GO_VERSION = "1.26.0"
-GATE_PINS = "gates"
 GO_MODULES = ("api", "apiextensions-apiserver", "apimachinery", "client-go", "kube-aggregator")
 UNOPTIMIZED = "-gcflags=k8s.io/...=-N -l -dwarf=false"  # the programs run once, so only the build time matters
 
@@ -112,21 +112,18 @@ def reflect_structs(version: str) -> dict[str, list[GoField]]:
     return {definition_name(name): [GoField(**field) for field in fields] for name, fields in structs.items()}
 
 
-def reflect_gates() -> dict[str, list[dict[str, Any]]]:
-    """Return the history of each feature gate of the newest version."""
-    return json.loads(run_go("run", GATE_PINS, UNOPTIMIZED, "./gates"))
+def read_gate_list(path: Path) -> dict[str, list[dict[str, Any]]]:
+    """Return the history of each feature gate in the `versioned_feature_list.yaml` of a Kubernetes release."""
+    try:
+        return {gate["name"]: gate["versionedSpecs"] for gate in yaml.safe_load(path.read_bytes())}
+    except (KeyError, TypeError, yaml.YAMLError) as error:
+        raise InputError(f"{path} is not a list of feature gates: {error}") from error
 
 
 def pin_release(release: str) -> None:
     """Pin the Go modules of a Kubernetes release such as "1.37.3"."""
     version, module_version = release.rpartition(".")[0], "v0" + release.removeprefix("1")
     _write_pins(version, [f"require k8s.io/{name} {module_version}" for name in GO_MODULES], "./structs")
-    if version == pinned_versions()[-1]:
-        # k8s.io/kubernetes requires its sibling modules at v0.0.0, so a dependent has to select their release.
-        module_file = run_go("list", version, "-m", "-f={{.GoMod}}", f"k8s.io/kubernetes@v{release}").decode().strip()
-        siblings = re.findall(r"(k8s\.io/\S+) v0\.0\.0$", Path(module_file).read_text(), re.MULTILINE)
-        replacements = [f"replace {name} v0.0.0 => {name} {module_version}" for name in siblings]
-        _write_pins(GATE_PINS, [f"require k8s.io/kubernetes v{release}", *replacements], "./gates")
 
 
 def _write_pins(pins: str, directives: list[str], program: str) -> None:
@@ -142,4 +139,3 @@ def check_go_programs() -> None:
     if unformatted := subprocess.check_output(["gofmt", "-l", GO_DIRECTORY], text=True).split():
         raise InputError(f"gofmt would change {', '.join(unformatted)}")
     run_go("vet", pinned_versions()[-1], UNOPTIMIZED, "./structs")
-    run_go("vet", GATE_PINS, UNOPTIMIZED, "./gates")

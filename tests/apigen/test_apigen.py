@@ -4,11 +4,12 @@ import importlib
 import json
 
 import pytest
+import yaml
 
 from kubus.actors.apiserver.resources.schema.definitions import COMPACT_FILE, KINDS_RECORD, read_definitions
 from kubus.api.features.tables import VERSIONS, Gate
 from tests.apigen import decisions, inputs, outputs, protos, schemas, typed_dicts
-from tests.apigen.inputs import GoField, InputError, Release
+from tests.apigen.inputs import GoField, InputError, Release, read_gate_list
 
 BOX = "io.k8s.api.core.v1.Box"
 
@@ -52,10 +53,12 @@ def test_changed_kinds_and_fields_are_listed():
     assert list(decisions.changed_kinds(Release("1.36", {}, {}), after)) == ["new kind v1/Box"]
 
 
-def test_gates_that_differ_from_the_table_are_listed():
-    beta = {"version": "1.9", "stage": "BETA", "default": True, "locked": False}
-    locked = {"version": "1.37", "stage": "", "default": True, "locked": True}
+def test_gates_that_differ_from_the_table_are_listed(tmp_path):
+    beta = {"version": "1.9", "preRelease": "Beta", "default": True, "lockToDefault": False}
+    locked = {"version": "1.37", "preRelease": "GA", "default": True, "lockToDefault": True}
     upstream = {"Added": [beta], "Promoted": [beta, locked], "Planned": [beta, locked | {"version": "1.38"}]}
     table = {name: Gate(name, "on", ["1.32:beta+"], [], []) for name in ("Promoted", "Planned")}
-    listed = list(decisions.outdated_gates("1.37", upstream, table))
+    path = tmp_path / "gates.yaml"
+    path.write_text(yaml.safe_dump([{"name": name, "versionedSpecs": specs} for name, specs in upstream.items()]))
+    listed = list(decisions.outdated_gates("1.37", read_gate_list(path), table))
     assert listed == ["new gate Added 1.37:beta+", "changed gate Promoted 1.37:locked+"]
