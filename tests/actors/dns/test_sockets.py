@@ -15,6 +15,7 @@ from kubus.actors.dns.upstream_response import Reply
 from kubus.actors.dns.wire import NOERROR, A, encode_question
 from kubus.api.addresses import Address
 from tests.actors.kubelet.containerd.node import own_network
+from tests.polling import eventually
 from tests.real_tier import need_real
 
 QUESTION = encode_question(("www", "test"), A)
@@ -86,4 +87,7 @@ def test_upstream_server_may_have_a_link_local_address():
     with own_network():
         for words in ("link add there type bridge", "link set there up", "address add fe80::53/64 dev there nodad"):
             subprocess.run(["ip", *words.split()], check=True, timeout=10)
+        # The kernel adds the route after the command has returned, and drops packets until then.
+        show_route = ["ip", "-6", "route", "show", "table", "local", "fe80::53"]
+        eventually(lambda: subprocess.check_output(show_route), "the address has a local route")
         assert asyncio.run(query_over_ipv6()).rcode == NOERROR
