@@ -223,7 +223,9 @@ def _describe_blocking_chain(chain: Object, bridge: str) -> str:
     matches = [f"iifname {bridge}", *([f"oifname {bridge}"] if chain["hook"] == "forward" else [])]
     remedy = "; ".join(f"nft insert rule {place} {match} accept" for match in matches)
     if chain["table"] == "firewalld":
-        remedy = f"firewall-cmd --zone=trusted --add-interface={bridge}"
+        # A runtime change is lost at the next reload or boot, and a permanent change takes effect only then.
+        change = f"--zone=trusted --add-interface={bridge}"
+        remedy = f"firewall-cmd {change}; firewall-cmd --permanent {change}"
     return (
         f"the firewall (nftables chain {place}) blocks Pods from {BLOCKED_TRAFFIC[chain['hook']]}; "
         f"to allow them, run `{remedy}`"

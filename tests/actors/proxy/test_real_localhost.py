@@ -12,7 +12,7 @@ import pytest
 import structlog
 
 from kubus.actors.proxy import localhost
-from kubus.actors.proxy.firewall import blocking_chains, missing_iptables_rules
+from kubus.actors.proxy.firewall import Firewall, blocking_chains, missing_iptables_rules
 from kubus.api.config import ClusterConfig, NetworkConfig, NodeConfig, ProxyConfig
 from kubus.runtime.system.command import run
 from tests.actors.control_plane import until
@@ -185,6 +185,16 @@ def test_nftables_chain_blocks_pods_if_it_drops_by_default_without_a_rule_for_th
     subprocess.run(["nft", "-f", "-"], input=table, text=True, check=True)
     listed = subprocess.run(["nft", "--json", "list", "table", "inet", "own"], capture_output=True, check=True)
     assert bool(blocking_chains(json.loads(listed.stdout)["nftables"], "10.244.0.0/16", "kbr-1")) == is_blocking
+
+
+def test_advice_for_firewalld_changes_its_runtime_and_permanent_configuration():
+    table = "table inet firewalld { chain filter_INPUT { type filter hook input priority 10; reject; }; }\n"
+    subprocess.run(["nft", "-f", "-"], input=table, text=True, check=True)
+    (problem,) = asyncio.run(Firewall("1", ["10.244.0.0/16"], ["kbr-1"], list, structlog.get_logger()).repair())
+    assert problem.split("`")[1].split("; ") == [
+        "firewall-cmd --zone=trusted --add-interface=kbr-1",
+        "firewall-cmd --permanent --zone=trusted --add-interface=kbr-1",
+    ]
 
 
 ACCEPT = "-A INPUT -i br -m comment --comment kubus-1 -j ACCEPT"
