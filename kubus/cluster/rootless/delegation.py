@@ -7,6 +7,8 @@ run in a child cgroup. The same applies to the root cgroup of a container.
 
 import contextlib
 import os
+import pwd
+import shlex
 import subprocess
 import time
 from pathlib import Path
@@ -20,6 +22,7 @@ PROCESSES_CGROUP = "init"  # the child cgroup for processes that are not in a Po
 SYSTEMD_TIMEOUT_S = 5.0  # until systemd has moved a process; it normally takes milliseconds
 POLL_INTERVAL_S = 0.01
 MAX_MOVE_PASSES = 10  # a process may fork while the others are being moved
+LINGER_DIR = Path("/var/lib/systemd/linger")  # has a file for each user whose systemd instance outlives their sessions
 SYSTEMD_MANAGER = ("org.freedesktop.systemd1", "/org/freedesktop/systemd1", "org.freedesktop.systemd1.Manager")
 
 
@@ -61,6 +64,19 @@ def create_and_join_cgroup(instance: str) -> Path:
         cgroup.rmdir()
         raise
     return cgroup
+
+
+def logout_notice(cgroup: Path) -> str:
+    """Return a notice if systemd kills a cluster's cgroup when the user's last session ends, or an empty string."""
+    if not cgroup.parent.match("user@*.service"):
+        return ""
+    user = pwd.getpwuid(os.getuid()).pw_name  # systemd starts an instance only for a user with a name
+    if os.path.exists(LINGER_DIR / user):
+        return ""
+    return (
+        "systemd will stop this cluster and its containers when you log out. To keep them running, run "
+        f"`sudo loginctl enable-linger {shlex.quote(user)}`."
+    )
 
 
 def join(cgroup: Path) -> None:

@@ -166,6 +166,8 @@ def _create_namespaces(data_dir: Path, say: Callable[[str], None]) -> None:
     started = Namespaces(str(data_dir), process.boot_id(), pid, process.start_time(pid), str(cgroup or ""))
     if cgroup is not None:
         delegation.enable_controllers_for_children(cgroup)
+        if notice := delegation.logout_notice(cgroup):
+            say(notice)
     _enter_namespaces(started, started.kinds)
     _prepare_file_systems(started)
     host_loopback.install_rules()

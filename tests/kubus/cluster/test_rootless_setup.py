@@ -2,6 +2,7 @@
 
 import dataclasses
 import os
+import pwd
 import socket
 import subprocess
 from pathlib import Path
@@ -128,6 +129,16 @@ def test_limits_need_three_delegated_controllers(tmp_path, monkeypatch, controll
     (subtree / "cgroup.procs").touch()
     (subtree / "cgroup.controllers").write_text(controllers)
     assert delegation.why_limits_unavailable() == obstacle
+
+
+def test_a_user_without_lingering_is_warned_that_a_logout_stops_the_cluster(tmp_path, monkeypatch):
+    monkeypatch.setattr(delegation, "LINGER_DIR", tmp_path)
+    monkeypatch.setattr(pwd, "getpwuid", lambda uid: pwd.struct_passwd(("ada", "x", uid, uid, "", "/", "/bin/sh")))
+    cgroup = Path("/sys/fs/cgroup/user.slice/user-1000.slice/user@1000.service/kubus-1")
+    assert "`sudo loginctl enable-linger ada`" in delegation.logout_notice(cgroup)
+    assert delegation.logout_notice(Path("/sys/fs/cgroup/system.slice/runner.service/kubus-1")) == ""
+    (tmp_path / "ada").touch()
+    assert delegation.logout_notice(cgroup) == ""
 
 
 @pytest.mark.skipif(not Path("/proc/net/tcp").exists(), reason="only Linux has this file")
