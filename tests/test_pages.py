@@ -5,6 +5,7 @@ Other tests run the examples through `tests.pages`, mostly on clusters.
 
 import base64
 import re
+import runpy
 import shlex
 import shutil
 import subprocess
@@ -165,6 +166,17 @@ def test_machine_script_finds_the_readme_commands_or_fails(tmp_path: Path):
         (tmp_path / "README.md").write_text((ROOT / "README.md").read_text().replace(phrase, "reworded"))
         result = subprocess.run([tmp_path / ".ci/machine", "print"], capture_output=True, text=True)
         assert result.returncode != 0 and "README.md has no" in result.stderr
+
+
+@pytest.mark.processes
+def test_machine_script_rejects_an_unknown_mode():
+    result = subprocess.run([ROOT / ".ci/machine", "test"], capture_output=True, text=True)
+    assert result.returncode == 2 and "the mode must be" in result.stderr
+
+
+def test_machine_script_finds_the_packages_to_download(capsys: pytest.CaptureFixture):
+    runpy.run_path(str(ROOT / "tests/machines/packages.py"))
+    assert {"containerd", "crun", "nftables"} <= set(capsys.readouterr().out.split())
 
 
 def test_relative_links_lead_to_files():
