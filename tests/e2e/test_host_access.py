@@ -209,7 +209,6 @@ def test_ingress_routes_by_host_and_path_and_isolates_bad_input(cluster: Cluster
         ("OWN.test:80", "/api/?query"): "200",
         ("own.test", "/api"): "302",
         ("own.test", "/down/" + "x" * 10_000): "503",
-        ("other.test, own.test", "/api/"): "no rule",
         ("own.test", "/apis"): "no rule",
         ("own.test", "/api/exact"): "503",
         ("own.test", "/api/exact/more"): "404",
@@ -219,6 +218,7 @@ def test_ingress_routes_by_host_and_path_and_isolates_bad_input(cluster: Cluster
         ("test", "/"): "no rule",
     }
     assert {request: status_of(*request) for request in expected} == expected
+    assert status_of("other.test, own.test", "/api/") in ("no rule", "400")  # HAProxy 3 refuses the header itself
     assert "cannot use the certificate in Secret default/weak.test" in cluster.kubus("status").stderr
     assert "Service default/missing does not exist" in cluster.kubectl("describe", "ingress", "paths")
 

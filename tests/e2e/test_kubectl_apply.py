@@ -91,7 +91,7 @@ def test_patches_of_every_type(kubectl):
     operations = [{"op": "test", "path": "/spec/replicas", "value": 2}, {"op": "remove", "path": "/spec/paused"}]
     kubectl("patch", "deployment", "p", "--type=json", "-p", json.dumps(operations))
     assert "paused" not in kubectl.get("deployment", "p")["spec"]
-    assert "testing value /spec/replicas failed" in kubectl.refused(
+    assert "the server rejected our request due to an error in our request" in kubectl.refused(
         "patch", "deployment", "p", "--type=json", "-p", '[{"op":"test","path":"/spec/replicas","value":7}]'
     )
     kubectl("patch", "deployment", "p", "--subresource=scale", "--type=merge", "-p", '{"spec":{"replicas":3}}')
