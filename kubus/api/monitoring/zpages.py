@@ -48,7 +48,7 @@ class ZPages:
             names_kind = (options.get("g"), options.get("as")) == (GROUP, kind) and options.get("v") in VERSIONS
             if media_type in (JSON, YAML) and names_kind:
                 document = self._build_object(kind, options["v"])
-                encode = orjson.dumps if media_type == JSON else msgspec.yaml.encode
+                encode = orjson.dumps if media_type == JSON else _encode_yaml
                 return Response(200, encode(document), media_type)
         refusal = errors.not_acceptable(f"only the following media types are accepted: {JSON}, {YAML}, text/plain")
         return Response(refusal.code, orjson.dumps(refusal.status()), JSON)
@@ -89,3 +89,9 @@ class ZPages:
             for name, value in sorted(msgspec.structs.asdict(self._config).items())
             if isinstance(value, str | int | float)
         }
+
+
+def _encode_yaml(document: object) -> bytes:
+    from kubus.runtime.user_files.writing import dump_api_yaml  # most actors never load a YAML library
+
+    return dump_api_yaml(document).encode()
