@@ -24,7 +24,7 @@ from tests.kubus.cluster.backup.snapshots import SECRET, SECRET_KEY, configure, 
 
 # Every other key that accepts text must be declared in CONFIG_KEYS. The keys of a pool's node are those of any node.
 NOT_FILES = {
-    "": "name balancer.bind controllers.disabled.* proxy.healthz_bind_address",
+    "": "name balancer.bind controllers.disabled.* proxy.healthz_bind_address ingress_classes.* kubernetes_version",
     "apiserver.": "bind extra_names.* authentication.config.* audit.policy.*",
     "apiserver.oidc.": "issuer_url client_id username_claim username_prefix groups_claim groups_prefix "
     "required_claims.* signing_algs.*",
