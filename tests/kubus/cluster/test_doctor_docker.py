@@ -13,6 +13,7 @@ from click.testing import CliRunner
 
 from kubus.actors.kubelet.docker import daemon
 from kubus.cli import main
+from kubus.cli.lifecycle import doctor_sandbox
 from kubus.cluster.machine import doctor, machine_facts
 from kubus.cluster.up.plan import load_cluster
 from kubus.cluster.up.records import write_config_records
@@ -28,6 +29,7 @@ def directory(tmp_path_factory: pytest.TempPathFactory, monkeypatch: pytest.Monk
     monkeypatch.setenv("DOCKER_HOST", f"unix://{path}/socket")
     monkeypatch.setattr(machine_facts, "gather_facts", lambda *arguments, **options: None)
     monkeypatch.setattr(doctor, "evaluate_machine", lambda facts: [])
+    monkeypatch.setattr(doctor_sandbox, "check_machine", lambda *arguments: [])  # the fake daemon runs no sandbox
     monkeypatch.setattr(daemon, "is_root", lambda: True)
     return path
 
