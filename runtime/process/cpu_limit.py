@@ -8,6 +8,7 @@ call into C finishes first. Limited work must have no important side effects, ex
 import _weakrefset
 import asyncio
 import ctypes
+import gc
 import signal
 import threading
 import types
@@ -23,6 +24,7 @@ from kubus.runtime.linux.processes import thread_cpu_s
 T = TypeVar("T")
 UNLIMITED_S = float("inf")
 TIMER_RETRY_S = 0.001
+OLDEST_GENERATION = 2
 WEAKREF_MODULES = frozenset({weakref.__file__, _weakrefset.__file__})
 
 
@@ -44,11 +46,14 @@ class CpuLimit:
         self._is_armed = False
         self._deferrals = 0
         self._is_overdue = False
+        self._collection_began_s: float | None = None
 
     def __enter__(self) -> "CpuLimit":
         if threading.current_thread() is threading.main_thread():
             if signal.getsignal(signal.SIGPROF) is not _on_timer:
                 signal.signal(signal.SIGPROF, _on_timer)
+                if _exempt_full_collection not in gc.callbacks:
+                    gc.callbacks.append(_exempt_full_collection)
             CpuLimit._running = self
             self.renew()
         return self
@@ -99,10 +104,26 @@ class CpuLimit:
             self.raise_if_exceeded()
 
 
+def _exempt_full_collection(phase: str, info: dict[str, int]) -> None:
+    """Extend the limit by the time of a full garbage collection, which depends on the heap and not on the work."""
+    limit = CpuLimit._running
+    if (
+        limit is None
+        or info["generation"] < OLDEST_GENERATION
+        or threading.get_ident() != threading.main_thread().ident
+    ):
+        return
+    if phase == "start":
+        limit._collection_began_s = environment.cpu_time()
+    elif limit._collection_began_s is not None:
+        limit._ends_s += environment.cpu_time() - limit._collection_began_s
+        limit._collection_began_s = None
+
+
 def _on_timer(_: int, frame: types.FrameType | None) -> None:
     if CpuLimit._running is None:
         return
-    if _is_in_finalizer(frame):
+    if CpuLimit._running._collection_began_s is not None or _is_in_finalizer(frame):
         signal.setitimer(signal.ITIMER_PROF, TIMER_RETRY_S)
     else:
         CpuLimit._running.raise_if_exceeded()
@@ -112,7 +133,7 @@ def _is_in_finalizer(frame: types.FrameType | None) -> bool:
     """Return whether a finalizer or weak reference callback is running, where Python would discard an exception."""
     while frame is not None:
         code = frame.f_code
-        if code.co_name == "__del__" or code.co_filename in WEAKREF_MODULES:
+        if code.co_name in ("__del__", _exempt_full_collection.__name__) or code.co_filename in WEAKREF_MODULES:
             return True
         frame = frame.f_back
     return False

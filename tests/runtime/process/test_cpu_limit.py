@@ -1,6 +1,7 @@
 """Only the work that exceeds its CPU limit is interrupted."""
 
 import asyncio
+import gc
 import threading
 import time
 
@@ -122,3 +123,19 @@ def test_work_in_a_thread_is_interrupted_from_outside():
         assert await asyncio.to_thread(work, SHORT_S) == "done"
 
     asyncio.run(main())
+
+
+def test_a_full_garbage_collection_does_not_count_against_the_limit():
+    class SlowGarbage:
+        def __del__(self):
+            work(2 * SHORT_S)
+
+    garbage = SlowGarbage()
+    garbage.cycle = garbage
+    gc.collect()  # moves it to the oldest generation
+    with CpuLimit(SHORT_S):
+        del garbage
+        gc.collect()
+        assert work(PART_S) == "done"
+        with pytest.raises(CpuLimitExceededError):
+            work(LONG_S)
