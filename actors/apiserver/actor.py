@@ -1,6 +1,6 @@
 """The API server actor, which serves the Kubernetes REST API and is the only client of the datastore.
 
-Serves     api.request and api.stream (messages.py), and HTTPS on the address in the cluster config
+Serves     api.request, api.batch and api.stream (messages.py), and HTTPS on the address in the cluster config
 Calls      state.range, state.txns, state.txn, state.revision, state.watch (or an external etcd); kubelet.logs
 Publishes  apiserver.requests, a sample of the completed requests
 
@@ -47,6 +47,7 @@ from kubus.actors.apiserver.http.server import (
 )
 from kubus.actors.apiserver.messages import (
     DATASTORE_READINESS_CHECK,
+    ApiBatchRequest,
     ApiRequest,
     ApiStreamRequest,
     MetricsRequest,
@@ -204,6 +205,7 @@ class ApiServerActor(Actor):
         identities = BusIdentities(config)
         bus_handler = BusRequestHandler(self._handler, identities)
         self.server.register(ApiRequest, bus_handler.handle_request)
+        self.server.register(ApiBatchRequest, bus_handler.handle_batch)
         self.server.register(ApiStreamRequest, bus_handler.handle_stream)
         FaultInjectionMethods(self._server, self._handler).register(self.server)
         self.server.register(WaitForAccessRequest, partial(wait_for_access, self._server, identities))

@@ -10,6 +10,7 @@ from typing import ClassVar
 from kubus.bus.record import ANYONE, Empty, Record, Request
 
 STATUS = "status"
+MAX_BATCH_ITEMS = 64  # as many requests as an API server starts in one event loop iteration
 UNKNOWN_RESOURCE = "unknown_resource"  # error kind of apiserver.history_object
 DATASTORE_READINESS_CHECK = "etcd-readiness"  # a /readyz check; if it fails, another API server may still work
 
@@ -46,6 +47,20 @@ class ApiRequest(Request, frozen=True, array_like=True, gc=False):
     accept: str = "application/json"
     body: bytes = b""
     trigger: Trigger | None = None  # recorded in the object history if the sender is the controller manager
+
+
+class ApiBatchReply(Record, frozen=True, array_like=True, gc=False):
+    replies: list[ApiReply | None]
+
+
+class ApiBatchRequest(Request, frozen=True, array_like=True, gc=False):
+    """Up to 64 bindings, Pod status patches or Lease renewals. A request whose reply is null must be sent alone."""
+
+    method: ClassVar[str] = "api.batch"
+    roles: ClassVar[frozenset[str]] = frozenset({"scheduler", "kubelet"})
+    reply: ClassVar[type[Record]] = ApiBatchReply
+
+    requests: list[ApiRequest]
 
 
 class ApiChunk(Record, frozen=True, array_like=True, gc=False):

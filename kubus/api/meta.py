@@ -40,7 +40,7 @@ def _format_rfc3339(wall_s: int) -> str:
 
 def rfc3339_micro(wall_s: float) -> str:
     """Format a Unix time as a `metav1.MicroTime`."""
-    return datetime.fromtimestamp(wall_s, UTC).strftime("%Y-%m-%dT%H:%M:%S.%fZ")
+    return datetime.fromtimestamp(wall_s, UTC).isoformat(timespec="microseconds").replace("+00:00", "Z")
 
 
 def go_duration(seconds: float) -> str:

@@ -6,7 +6,7 @@ from collections.abc import Callable
 from typing import Any
 from unittest.mock import patch
 
-from kubus.actors.apiserver.messages import ApiRequest
+from kubus.actors.apiserver.messages import ApiBatchRequest, ApiRequest
 from kubus.api.errors import ApiError
 from kubus.bus import BusError, Client, Empty, RemoteError, Server, Unavailable, ipc_endpoint
 from kubus.bus.address import node_of
@@ -64,6 +64,7 @@ class ChaosHost:
 
     def is_blocked(self, sender: str, endpoint: str, request: object) -> bool:
         """Return whether a request is work of a stuck actor. Its Lease is still renewed."""
+        request = request.requests[0] if isinstance(request, ApiBatchRequest) else request
         if sender in self.stuck and isinstance(request, ApiRequest):
             return request.verb != "GET" and "/leases" not in request.path
         return any(endpoint == self._cluster.directory.work(actor) for actor in self.stuck)

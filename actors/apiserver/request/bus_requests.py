@@ -10,8 +10,18 @@ from http import HTTPStatus
 import orjson
 
 from kubus.actors.apiserver.authentication.bus_identity import BusIdentities
-from kubus.actors.apiserver.messages import STATUS, ApiChunk, ApiReply, ApiRequest, ApiStreamRequest
+from kubus.actors.apiserver.messages import (
+    MAX_BATCH_ITEMS,
+    STATUS,
+    ApiBatchReply,
+    ApiBatchRequest,
+    ApiChunk,
+    ApiReply,
+    ApiRequest,
+    ApiStreamRequest,
+)
 from kubus.actors.apiserver.monitoring.health import is_health_path
+from kubus.actors.apiserver.request.batches import Batch
 from kubus.actors.apiserver.request.call import TEXT, ApiCall, ApiResponse, StreamResponse, error_response
 from kubus.actors.apiserver.request.handler import RequestHandler
 from kubus.actors.apiserver.request.request_info import parse_request_info
@@ -34,23 +44,21 @@ class BusRequestHandler:
 
     async def handle_request(self, request: ApiRequest, context: Context) -> ApiReply:
         self._reject_if_stopping(request.path)
-        call = self._build_api_call(context, request.verb, request.path, request.query)
-        call.content_type = request.content_type
-        call.accept = request.accept
-        call.body = request.body
-        call.over_bus = True
-        if request.trigger is not None and context.role == "controller-manager":
-            call.trigger = request.trigger
+        call = self._call_for(request, context)
         response = await self._handler.handle(call)
         response = (
             await _read_whole_stream(response, call)
             if isinstance(response, StreamResponse)
             else _ensure_status_body(response)
         )
-        headers = dict(response.headers)
-        if response.warnings:
-            headers["Warning"] = "\n".join(response.warnings)
-        return ApiReply(response.status, response.content_type, response.body, headers)
+        return _as_reply(response)
+
+    async def handle_batch(self, batch: ApiBatchRequest, context: Context) -> ApiBatchReply:
+        if not 0 < len(batch.requests) <= MAX_BATCH_ITEMS:
+            raise Refused(f"a batch must have 1 to {MAX_BATCH_ITEMS} requests")
+        self._reject_if_stopping(batch.requests[0].path)
+        responses = await Batch(self._handler, [self._call_for(request, context) for request in batch.requests]).run()
+        return ApiBatchReply([response and _as_reply(response) for response in responses])
 
     async def handle_stream(self, request: ApiStreamRequest, context: Context) -> AsyncIterator[ApiChunk]:
         self._reject_if_stopping(request.path)
@@ -76,12 +84,29 @@ class BusRequestHandler:
         if self._handler.stopping and not is_health_path(path):
             raise Overloaded("the API server is stopping", {"retry_after_ms": STOPPING_RETRY_MS})
 
+    def _call_for(self, request: ApiRequest, context: Context) -> ApiCall:
+        call = self._build_api_call(context, request.verb, request.path, request.query)
+        call.content_type = request.content_type
+        call.accept = request.accept
+        call.body = request.body
+        call.over_bus = True
+        if request.trigger is not None and context.role == "controller-manager":
+            call.trigger = request.trigger
+        return call
+
     def _build_api_call(self, context: Context, method: str, path: str, query: str) -> ApiCall:
         identity = self._identities.for_sender(context.sender, context.role)
         if identity is None:
             raise Refused(f"bus sender {context.sender} is not mapped to an API user")
         agent = USER_AGENT_OF_ROLE.get(context.role, context.role)
         return ApiCall(identity, method, path, query, accept="application/json", user_agent=agent)
+
+
+def _as_reply(response: ApiResponse) -> ApiReply:
+    headers = dict(response.headers)
+    if response.warnings:
+        headers["Warning"] = "\n".join(response.warnings)
+    return ApiReply(response.status, response.content_type, response.body, headers)
 
 
 def _ensure_status_body(response: ApiResponse) -> ApiResponse:

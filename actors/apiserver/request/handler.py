@@ -10,7 +10,7 @@ import asyncio
 import contextlib
 from collections.abc import Awaitable, Callable
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, TypeVar
 
 from kubus.actors.apiserver.authorization.authorizer import authorization_attributes
 from kubus.actors.apiserver.flowcontrol.disconnects import hold_unless_client_leaves, was_cancelled_by_disconnect
@@ -68,6 +68,9 @@ _STREAMING_SUBRESOURCES = frozenset({"log", "exec", "attach", "portforward", "pr
 MAX_ENCODING_THREADS = 2  # concurrent threads that encode large responses as YAML or Protobuf
 DRAIN_TIMEOUT_S = 2.0  # how long bus requests may take at shutdown, after HTTPS has drained
 
+_Result = TypeVar("_Result")
+_Work = Callable[[RequestPacer, tuple[str, str]], Awaitable[_Result]]  # takes the pacer and the flow of the request
+
 
 class RequestHandler:
     """The handler of all API requests, whether they arrive over HTTPS or over Kubus' message bus."""
@@ -79,7 +82,7 @@ class RequestHandler:
         readiness_checks: Callable[[], dict[str, str]],
         publish_sample: Callable[[dict[str, Any]], None] | None = None,
     ) -> None:
-        self._server = server
+        self.server = server
         self._publish_sample = publish_sample
         self._next_sample_at = 0.0
         self.metrics = metrics
@@ -100,7 +103,7 @@ class RequestHandler:
 
     async def handle(self, call: ApiCall) -> ApiResponse | StreamResponse:
         """Handle an API request and return its response. Errors other than cancellation become error responses."""
-        info, trail, began = None, None, self._server.clock.monotonic()
+        info, trail, began = None, None, self.server.clock.monotonic()
         try:
             info = parse_request_info(call.method, call.raw_path, call.query)
             if self.auditor is not None:
@@ -127,7 +130,7 @@ class RequestHandler:
             trail.record_response(response)
         if call.encoding is not None:
             response = await self._encode_response(response, call.encoding)
-        self._record_metrics(call, info, response, began)
+        self.record_metrics(call, info, response, began)
         return response
 
     async def _encode_response(
@@ -152,13 +155,13 @@ class RequestHandler:
                 trail = self.auditor.begin(call, parse_request_info(call.method, call.raw_path, call.query))
                 if trail is not None:
                     trail.record_response(response)
-        self._record_metrics(call, None, response, self._server.clock.monotonic())
+        self.record_metrics(call, None, response, self.server.clock.monotonic())
         return response
 
-    def _record_metrics(
+    def record_metrics(
         self, call: ApiCall, info: RequestInfo | None, response: ApiResponse | StreamResponse, began: float
     ) -> None:
-        now = self._server.clock.monotonic()
+        now = self.server.clock.monotonic()
         size_bytes = response.size_bytes if isinstance(response, ApiResponse) else None
         self.metrics.record_response(info, response.status, now - began, size_bytes)
         if self._publish_sample is not None and now >= self._next_sample_at:
@@ -195,9 +198,13 @@ class RequestHandler:
     def _dispatch_without_faults(self, call: ApiCall, info: RequestInfo) -> Awaitable[ApiResponse | StreamResponse]:
         if info.is_resource and (info.verb == "watch" or info.subresource in _STREAMING_SUBRESOURCES):
             return self._handle_streaming_request(call, info)
+        return self.run_with_limits(call, info, lambda pacer, flow: self._authorize_and_route(call, info))
+
+    def run_with_limits(self, call: ApiCall, info: RequestInfo, work: _Work[_Result]) -> Awaitable[_Result]:
+        """Return an awaitable that does a non-streaming request's work when it is that request's turn."""
         if may_be_heartbeat(call, info) and self.gate.enter_as_heartbeat(call, info):
-            return self._handle_heartbeat(call, info)
-        return self._handle_with_flow_control(call, info)
+            return self._handle_heartbeat(call, info, work)
+        return self._handle_with_flow_control(call, info, work)
 
     async def preauthorize(self, call: ApiCall) -> bool:
         """Authorize a request without running it. Return False if it is malformed. Raises ApiError if it is denied."""
@@ -207,12 +214,12 @@ class RequestHandler:
             return False
         if call.identity is ANONYMOUS and info.path not in nonresource.PUBLIC_PATHS:
             self._check_anonymous_allowed(info.path)
-        await self._server.authorizer.check_with_webhooks(call.identity, authorization_attributes(info))
+        await self.server.authorizer.check_with_webhooks(call.identity, authorization_attributes(info))
         return True
 
     def _check_anonymous_allowed(self, path: str) -> None:
         """Raise ApiError (Unauthorized) unless anonymous requests are enabled for this path."""
-        paths = self._server.anonymous_paths
+        paths = self.server.anonymous_paths
         if paths is not None and path not in paths:
             raise errors.unauthorized()
 
@@ -225,7 +232,7 @@ class RequestHandler:
             return
         call.encoding, call.accept = encoding, encoding.accept
 
-    async def _handle_with_flow_control(self, call: ApiCall, info: RequestInfo) -> ApiResponse | StreamResponse:
+    async def _handle_with_flow_control(self, call: ApiCall, info: RequestInfo, work: _Work[_Result]) -> _Result:
         """Handle a non-streaming request under the in-flight limit, its timeout, and API Priority and Fairness."""
         limits, gate = self.in_flight, self.gate
         is_read = call.method in _READ_METHODS
@@ -237,9 +244,10 @@ class RequestHandler:
                 if not request.seated:
                     await gate.wait(request)
                 try:
+                    flow = request.level.name, call.identity.user
                     if not self.pacer.try_start():
-                        await self.pacer.wait((request.level.name, call.identity.user))
-                    return await self._authorize_and_route(call, info)
+                        await self.pacer.wait(flow)
+                    return await work(self.pacer, flow)
                 finally:
                     gate.release(request)
             except asyncio.CancelledError as cancelled:
@@ -249,9 +257,9 @@ class RequestHandler:
         finally:
             limits.release(is_read)
 
-    async def _handle_heartbeat(self, call: ApiCall, info: RequestInfo) -> ApiResponse | StreamResponse:
+    async def _handle_heartbeat(self, call: ApiCall, info: RequestInfo, work: _Work[_Result]) -> _Result:
         """Handle a Lease request or a health check, which shares no queue or limit with ordinary requests."""
-        pacer, authorizer, user = self._heartbeat_pacer, self._server.authorizer, call.identity.user
+        pacer, authorizer, user = self._heartbeat_pacer, self.server.authorizer, call.identity.user
         limits = self._lease_requests if info.is_resource else self._health_checks
         limits.admit(user)
         try:
@@ -261,7 +269,7 @@ class RequestHandler:
                     if info.path not in nonresource.PUBLIC_PATHS:  # a denied request must not take a place in the queue
                         await authorizer.check_with_webhooks(call.identity, authorization_attributes(info))
                     await pacer.wait((info.resource, user))
-                return await self._authorize_and_route(call, info)
+                return await work(pacer, (info.resource, user))
             except asyncio.CancelledError as cancelled:
                 raise self.deadlines.timeout_error_if_overdue(task, cancelled) from None
             finally:
@@ -310,7 +318,7 @@ class RequestHandler:
 
     def _authorize_and_route(self, call: ApiCall, info: RequestInfo) -> Awaitable[ApiResponse | StreamResponse]:
         """Authorize a request and return an awaitable that handles it. Raises ApiError if it is denied."""
-        server = self._server
+        server = self.server
         if not info.is_resource:
             return self._handle_nonresource(call, info)
         if server.authorizer.has_webhooks:
@@ -319,12 +327,12 @@ class RequestHandler:
         return self._route_resource_request(call, info)
 
     async def _authorize_with_webhooks(self, call: ApiCall, info: RequestInfo) -> ApiResponse | StreamResponse:
-        await self._server.authorizer.check_with_webhooks(call.identity, authorization_attributes(info))
+        await self.server.authorizer.check_with_webhooks(call.identity, authorization_attributes(info))
         return await self._route_resource_request(call, info)
 
     def _route_resource_request(self, call: ApiCall, info: RequestInfo) -> Awaitable[ApiResponse | StreamResponse]:
         """Return an awaitable that handles an authorized resource request."""
-        server = self._server
+        server = self.server
         if server.aggregator is not None and info.group:
             extension_server = server.aggregator.extension_server_for(info.group, info.version)
             if extension_server is not None:
@@ -341,7 +349,7 @@ class RequestHandler:
         self, verb: VerbHandler, call: ApiCall, info: RequestInfo, resource: Resource
     ) -> Awaitable[ApiResponse | StreamResponse]:
         """Return an awaitable that runs a verb handler. A write of a large object first waits for memory."""
-        server = self._server
+        server = self.server
         if (
             call.method in _READ_METHODS
             or info.subresource in _STREAMING_SUBRESOURCES
@@ -359,7 +367,7 @@ class RequestHandler:
         )
 
     async def _handle_nonresource(self, call: ApiCall, info: RequestInfo) -> ApiResponse | StreamResponse:
-        server = self._server
+        server = self.server
         if info.path not in nonresource.PUBLIC_PATHS:
             await server.authorizer.check_with_webhooks(call.identity, authorization_attributes(info))
         extension_server = nonresource.extension_server_for(server, info.path)
@@ -375,7 +383,7 @@ class RequestHandler:
         An unknown resource is looked up again, because its CRD may have just been established through another API
         server.
         """
-        server = self._server
+        server = self.server
         if resource is None and call.identity.is_builtin:
             resource = server.registry.internal.get((info.group, info.version, info.resource))
         if resource is None and "." in info.group:
@@ -399,7 +407,7 @@ class RequestHandler:
         return response
 
     def _report_internal_error(self, call: ApiCall, error: Exception) -> ApiResponse:
-        self._server.log.error(
+        self.server.log.error(
             "request failed", method=call.method, path=call.raw_path, error=repr(error), exc_info=error
         )
         return error_response(errors.internal(f"{type(error).__name__} while handling the request"))

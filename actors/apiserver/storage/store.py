@@ -89,6 +89,15 @@ class Write:
     size_bytes: int = 0
 
 
+@dataclass(slots=True)
+class Replacement:
+    """A compare-and-swap transaction that has been started."""
+
+    replaced: Entry
+    value: bytes
+    reply: "asyncio.Future[TxnReply]"
+
+
 UpdateFunction = Callable[[dict[str, Any], Entry], Awaitable[Write]]
 
 
@@ -223,6 +232,24 @@ class Store:
                 return done, value is not None
             newest = True
         raise errors.conflict(resource.group_resource, name, "the object is being changed too often; try again")
+
+    def start_replacement(self, entry: Entry, obj: dict[str, Any]) -> Replacement:
+        """Start to replace a small object that does not expire and affects no other request. This needs no task."""
+        value = encode_stored(obj)
+        txn = Txn([Compare(entry.key, "mod", "=", entry.revision)], [Put(entry.key, value)], [])
+        return Replacement(entry, value, asyncio.ensure_future(self._state.txn(txn)))
+
+    def finish_replacement(
+        self, resource: Resource, write: Replacement, reply: TxnReply, call: ApiCall
+    ) -> Entry | None:
+        """Return the stored object, or None if another write came first."""
+        if not reply.result.succeeded:
+            return None
+        entry = Entry.from_stored(write.replaced.key, write.value, reply.revision)
+        if self.history is not None:
+            self.history.record(resource, entry, write.replaced, call)
+        self._cache.remember_written_object(entry)
+        return entry
 
     async def _uses_outdated_key(self, key: bytes) -> bool:
         """An update without a change still re-encrypts an object. Storage version migration relies on this."""

@@ -179,7 +179,7 @@ class ObjectUpdate:
     async def _update_with_retries(self, make: Any) -> Entry:
         server, info, resource = self._server, self._info, self._resource
 
-        build_write = partial(self._build_write, make)
+        build_write = partial(self.build_write, make)
 
         for _ in range(ALLOCATION_ATTEMPTS):
             try:
@@ -197,7 +197,8 @@ class ObjectUpdate:
                 return entry
         raise errors.internal(f"no free address was found for {resource.group_resource} {info.name}")
 
-    async def _build_write(self, make: Any, current: Object, entry: Entry) -> Write:
+    async def build_write(self, make: Any, current: Object, entry: Entry) -> Write:
+        """Admit and validate `make(current)`. If nothing changes, the object of the result is `current` itself."""
         resource = self._resource
         conversion = resource.conversion
         stored = current if conversion is None else conversion.from_stored(current)

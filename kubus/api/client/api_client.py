@@ -30,6 +30,7 @@ from kubus.api.client.list_watch import (  # noqa: F401 - earlier releases defin
     Item,
     ListWatch,
 )
+from kubus.api.client.request_batcher import BATCHED_FLOWS, RequestBatcher
 from kubus.api.client.request_window import RequestWindow
 from kubus.api.client.trigger import current_trigger
 from kubus.api.errors import ApiError
@@ -48,6 +49,7 @@ MAX_LEASE_REQUESTS_IN_FLIGHT = 512  # renews the Leases of 5,000 Nodes on time e
 # server has done the work.
 MAX_QUEUE_TIME_FRACTION = 0.75
 STREAM_BYTES_PER_ITERATION = 1 << 20  # about 500 watch events, whose handlers block the event loop for under 0.1 s
+MAX_BATCHED_BYTES = 16 << 10  # the API server would decline a larger request in a batch
 
 PATCH_TYPES = {
     "json": "application/json-patch+json",
@@ -94,6 +96,7 @@ class ApiClient:
         self._requests = RequestWindow(MAX_REQUESTS_IN_FLIGHT)
         self._lease_requests = RequestWindow(MAX_LEASE_REQUESTS_IN_FLIGHT)
         self._manager = role_of(client.sender)
+        self._batcher, self._batched_flows = RequestBatcher(self._servers), BATCHED_FLOWS.get(self._manager, ())
         self.answers: Counter[tuple[str, int]] = Counter()  # response counts by HTTP method and status code
         self.durations = DurationHistograms()  # by HTTP method
         self.is_leader: Callable[[], bool] = lambda: False  # set by a LeaderElector that uses this client
@@ -302,9 +305,12 @@ class ApiClient:
             needs_leadership = verb != "GET" and window is self._requests and self.is_leader()
             timeout_s -= await _wait_for_slot(window, flow, timeout_s * MAX_QUEUE_TIME_FRACTION)
         try:
-            if needs_leadership and not self.is_leader():
-                raise Overloaded(f"{verb} {resource}: the request was not sent, because leadership was lost meanwhile")
-            reply: ApiReply = await self._servers.request(request, timeout_s, repeat=verb == "GET")
+            if needs_leadership:
+                self._check_leadership(flow)
+            if flow in self._batched_flows and len(encoded) <= MAX_BATCHED_BYTES:
+                reply = await self._request_in_batch(request, flow, timeout_s)
+            else:
+                reply = await self._servers.request(request, timeout_s, repeat=verb == "GET")
         finally:
             window.release(flow)
         self.durations.observe(time.perf_counter() - began_s, verb)
@@ -312,6 +318,19 @@ class ApiClient:
         if reply.status >= 300:
             raise ApiError.from_status(orjson.loads(reply.body) if reply.body else {}, reply.status)
         return decode(reply.body) if reply.body else {}
+
+    async def _request_in_batch(self, request: ApiRequest, flow: tuple[str, str], timeout_s: float) -> ApiReply:
+        loop = asyncio.get_running_loop()
+        deadline_s, was_leader = loop.time() + timeout_s, self.is_leader()
+        if reply := await self._batcher.add(request, deadline_s):
+            return reply
+        if was_leader:
+            self._check_leadership(flow)
+        return await self._servers.request(request, deadline_s - loop.time(), repeat=False)
+
+    def _check_leadership(self, flow: tuple[str, str]) -> None:
+        if not self.is_leader():
+            raise Overloaded(f"{' '.join(flow)}: the request was not sent, because leadership was lost meanwhile")
 
     async def stream(self, path: str, query: str = "", *, unhurried: bool = False) -> AsyncIterator[bytes]:
         """Yield the chunks of a streaming response. Raises ApiError if the server rejects or aborts the request."""

@@ -10,7 +10,7 @@ from random import Random
 
 import orjson
 
-from kubus.actors.apiserver.messages import ApiChunk, ApiRequest
+from kubus.actors.apiserver.messages import ApiBatchRequest, ApiChunk, ApiRequest
 from kubus.api import errors
 from kubus.bus import DeadlineExceeded, frames
 from kubus.bus.frames import MessageKind
@@ -19,6 +19,7 @@ from kubus.bus.record import encode
 Message = list[bytes]  # ends with the header and the body
 Deliver = Callable[[Message], None]
 
+CALL_METHODS = (ApiRequest.method, ApiBatchRequest.method)
 MAX_REQUEST_DELAY_S = 3.0
 MAX_WATCH_DELAY_S = 7.0
 EXPIRY_PROBABILITY = 0.4  # that a delayed watch ends with status 410, so that its client must list again
@@ -42,7 +43,7 @@ class ApiMessageFaults:
             return
         kind, message_id, *fields = frames.unpack(message[-2])
         loop, random = asyncio.get_running_loop(), self._random
-        is_call = kind == MessageKind.REPLY or (kind == MessageKind.REQUEST and fields[0] == ApiRequest.method)
+        is_call = kind == MessageKind.REPLY or (kind == MessageKind.REQUEST and fields[0] in CALL_METHODS)
         if message_id in self._held and kind in (MessageKind.ITEM, MessageKind.END, MessageKind.ERROR):
             self._held[message_id].append(message)
         elif kind == MessageKind.ITEM and random.random() < sum(self.watch_rates):

@@ -85,8 +85,9 @@ def test_worker_keys_grant_access_only_to_the_api():
     work_methods = {name: roles for name, roles in methods.items() if not name.startswith(on_control)}
     api = {"api.request", "api.stream", "api.wait_for_access"}
     assert len(work_methods) > 20 and {name for name, roles in work_methods.items() if roles == ANYONE} == api
-    on_its_own_machine = {"kubelet": {"proxy.isolate"}, "proxy": set[str]()}  # which that proxy sees to
-    for role, near in on_its_own_machine.items():
+    # The API authorizes each item of a batch, and a proxy accepts only the kubelet of its own machine.
+    further_methods = {"kubelet": {"api.batch", "proxy.isolate"}, "proxy": set[str]()}
+    for role, near in further_methods.items():
         assert {name for name, roles in work_methods.items() if role in roles} == near
 
 

@@ -21,30 +21,43 @@ from kubus.actors.apiserver.verbs.write_requests import (
 from kubus.api import errors, features
 from kubus.api.errors import Cause
 from kubus.api.meta import Object, now_rfc3339, set_condition
+from kubus.runtime.clock import Clock
 
 
 async def handle_binding(server: Server, call: ApiCall, info: RequestInfo, pods: Resource) -> ApiResponse:
     """Bind the Pod that the URL path or the Binding names. `pods` is the Pod resource."""
+    binding, attrs = await read_binding(server, call, info, pods)
+    await admit_subresource_body(server.hooks, attrs, binding)
+
+    async def build_write(pod: Object, entry: Entry) -> Write:
+        return Write(bind_pod(pod, binding, server.clock))
+
+    await server.store.update(pods, info.namespace, attrs.name, build_write, dry_run=attrs.dry_run, call=call)
+    return success_response(code=201, warnings=attrs.warnings)
+
+
+async def read_binding(
+    server: Server, call: ApiCall, info: RequestInfo, pods: Resource
+) -> tuple[Object, AdmissionAttributes]:
+    """Decode and validate a Binding, and run the built-in admission plugin on it. Raises ApiError."""
     binding, _ = await read_body_as_kind(call, info, "", "v1", "Binding")
     metadata = binding.setdefault("metadata", {})
     check_namespace(pods, info, metadata)
     name = info.name or metadata.get("name", "")
     _validate_binding(binding, name, metadata)
-    dry_run = is_dry_run(info)
     attrs = AdmissionAttributes(
-        server, call.identity, pods, info.namespace, name, "binding", dry_run=dry_run,
+        server, call.identity, pods, info.namespace, name, "binding", dry_run=is_dry_run(info),
         options=admission_options("CreateOptions", info), annotations=call.annotations,
     )  # fmt: skip
     taints_and_topology.copy_topology_labels(attrs, binding, binding["target"]["name"])
-    await admit_subresource_body(server.hooks, attrs, binding)
+    return binding, attrs
 
-    async def build_write(pod: Object, entry: Entry) -> Write:
-        _assign_node(pod, binding, now_rfc3339(server.clock))
-        fill_zero_values({**pod, "spec": {}})  # in place; the stored spec already has its zero values
-        return Write(pod)
 
-    await server.store.update(pods, info.namespace, name, build_write, dry_run=dry_run, call=call)
-    return success_response(code=201, warnings=attrs.warnings)
+def bind_pod(pod: Object, binding: Object, clock: Clock) -> Object:
+    """Apply a Binding to a stored Pod in place, and return the Pod."""
+    _assign_node(pod, binding, now_rfc3339(clock))
+    fill_zero_values({**pod, "metadata": {}, "spec": {}})  # in place; the other parts already have their zero values
+    return pod
 
 
 def _validate_binding(binding: Object, name: str, metadata: Object) -> None:
