@@ -50,7 +50,9 @@ def check_machine(config: ClusterConfig, data_dir: Path) -> list[Check]:
                 return [Check(NAME, Verdict.OK, "has started before with this kernel and these programs")]
             try:
                 return [_check_temporary_cluster(_runtime_settings(name, node, data_dir))]
-            except (OSError, network.NamespaceError, subprocess.TimeoutExpired, CommandFailedError) as error:
+            except subprocess.TimeoutExpired as error:
+                return [_failure(f"a temporary cluster did not respond within {error.timeout:g} s")]
+            except (OSError, network.NamespaceError, CommandFailedError) as error:
                 return [Check(NAME, Verdict.DEGRADED, f"the temporary cluster for this check failed: {error}")]
     return []
 

@@ -2,11 +2,14 @@
 
 import dataclasses
 import json
+import subprocess
 
 import pytest
 from click.testing import CliRunner
 
+from kubus.api.config import ClusterConfig, NodeConfig
 from kubus.cli import main
+from kubus.cli.lifecycle import doctor_sandbox
 from kubus.cluster.machine.doctor import CAP_SYS_RESOURCE, Verdict, can_run_containers, evaluate_machine, table_rows
 from kubus.cluster.machine.install import PREREQUISITES, apt_error_message, format_missing_prerequisites, packages_of
 from kubus.cluster.machine.machine_facts import KERNEL_FEATURES, MachineFacts, cgroup_state, gather_facts
@@ -183,3 +186,13 @@ def test_apt_error_message_is_passed_on():
     )
     assert apt_error_message("last line\n", "") == "last line"
     assert apt_error_message("", "") == "no reason given"
+
+
+def test_a_temporary_cluster_that_hangs_is_a_failure(monkeypatch, tmp_path):
+    def hang(runtime):
+        raise subprocess.TimeoutExpired("kubus", 90)
+
+    monkeypatch.setattr(doctor_sandbox, "_check_temporary_cluster", hang)
+    monkeypatch.setattr(doctor_sandbox, "record_path", lambda node, data_dir: tmp_path / "missing")
+    config = ClusterConfig(nodes={"w1": NodeConfig(roles=["kubelet"], runtime="containerd")})
+    assert [check.verdict for check in doctor_sandbox.check_machine(config, tmp_path)] == [Verdict.MISSING]
