@@ -15,6 +15,7 @@ import pytest
 import yaml
 
 from kubus.api.config import ClusterConfig
+from kubus.cluster.up.kubernetes_version import with_version
 from kubus.runtime.messages import InspectRequest
 from kubus.simulation.cluster import PERIODIC_PREFIXES, InProcessCluster
 from kubus.simulation.world.process import EPOCH_S
@@ -37,7 +38,7 @@ def start_cluster(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatc
     with contextlib.ExitStack() as stack:
 
         def start(config: str = "", **options: Any) -> InProcessCluster:
-            parsed = msgspec.convert(yaml.safe_load(config), ClusterConfig) if config else None
+            parsed = with_version(msgspec.convert(yaml.safe_load(config), ClusterConfig)) if config else None
             clusters.append(InProcessCluster(seed=SEED, config=parsed, **options))
             return stack.enter_context(clusters[-1])
 

@@ -13,6 +13,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from msgspec.structs import replace
 
 from kubus.api.config import ApiServerConfig, ClusterConfig, NodeConfig, StateConfig
+from kubus.api.features import DEFAULT_VERSION
 from kubus.cluster.keys.pki import CA_LIFETIME_DAYS, KEY_MODE, RenewalOptions, ensure_pki, private_key_pem
 from kubus.runtime.config import ConfigError
 from kubus.simulation.world.process import EPOCH_S
@@ -34,6 +35,7 @@ def default_config(nodes: int, control_plane_nodes: int) -> ClusterConfig:
         | {f"w{number + 1}": worker for number in range(nodes)},
         state=STATE,
         apiserver=ApiServerConfig(history_size_mb=0),
+        kubernetes_version=DEFAULT_VERSION,
     )
 
 

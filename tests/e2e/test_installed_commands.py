@@ -45,7 +45,7 @@ def cluster() -> Iterator[Cluster]:
 
 def test_version_prints_the_release():
     own, kubernetes, _ = kubus("version").splitlines()
-    assert own.startswith("kubus ") and kubernetes == "kubernetes v1.36"
+    assert own.startswith("kubus ") and kubernetes == "kubernetes v1.37"
     assert installed.is_editable() or own == f"kubus {metadata.version('kubus')}"
     assert kubus("--version") == kubus("version")
 

@@ -4,10 +4,12 @@ from pathlib import Path
 
 import pytest
 
+from tests.differential import reference
 from tests.envtest import contract
-from tests.envtest.control_plane import programs_in
+from tests.envtest.control_plane import create_assets, programs_in
 
 
 @pytest.mark.parametrize("name", contract.RECORDERS)
-def test_a_client_sees_what_the_real_programs_show(name: str, assets: Path, tmp_path: Path):
+def test_a_client_sees_what_the_real_programs_show(name: str, tmp_path: Path):
+    assets = create_assets(tmp_path, "--kubernetes-version", reference.VERSION)
     assert contract.RECORDERS[name](programs_in(assets), tmp_path) == contract.expected(name)

@@ -22,12 +22,12 @@ from kubus.runtime import environment
 __all__ = ["DEFAULT_VERSION", "UNRECORDED_VERSION", "VERSIONS", "FeatureError", "FeatureSet", "activate", "current",
            "enabled", "parse_version", "using"]  # fmt: skip
 
-DEFAULT_VERSION = "1.36"  # of a new cluster
+DEFAULT_VERSION = VERSIONS[-1]  # of a new cluster
 UNRECORDED_VERSION = "1.36"  # of a cluster whose saved config names none; releases up to 0.5.0 had only this version
 
 
 class _Active:
-    feature_set = FeatureSet(UNRECORDED_VERSION)
+    feature_set = FeatureSet(DEFAULT_VERSION)
 
 
 def current() -> FeatureSet:

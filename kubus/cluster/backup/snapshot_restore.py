@@ -243,7 +243,7 @@ def _merge_saved_config(config: ClusterConfig, set_keys: tuple[KeyPath, ...], fo
     try:
         saved = read_saved_config(found)
     except RestoreError:  # saved by an etcd client or another release, so there is nothing to compare
-        return config
+        return with_version(config)  # the newest version serves the objects of every version
     config = with_version(with_saved_ports_and_cidrs(config, set_keys, saved), existing=version_of(saved))
     if is_older(version_of(config), version_of(saved)):
         raise RestoreError(

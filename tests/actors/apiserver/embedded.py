@@ -25,6 +25,7 @@ from kubus.actors.apiserver.resources.registry import REGISTRY
 from kubus.actors.apiserver.storage.cache.channel import MAX_DELAY_S
 from kubus.actors.apiserver.storage.stored import encode_stored
 from kubus.actors.state.messages import Put, Txn
+from kubus.api import features
 from kubus.api.client import ApiClient
 from kubus.api.config import ClusterConfig, NetworkConfig
 from kubus.api.meta import Object, deep_copy, key_of
@@ -75,7 +76,7 @@ class EmbeddedApiServer:
         self._thread: ThreadPoolExecutor | None = None
         self._admin = ApiClient(_Connection(self, None), ["embedded"])
         _open_servers.append(self)
-        self._run(self._start())
+        self._run(self._start(features.current()))
         for name in namespaces:
             self.put("namespaces", {"metadata": {"name": name}})
 
@@ -168,7 +169,8 @@ class EmbeddedApiServer:
             self._watches.remove(chunks)
             sender.cancel()
 
-    async def _start(self) -> None:
+    async def _start(self, feature_set: features.FeatureSet) -> None:
+        features.activate(feature_set)
         config = ClusterConfig(nodes={}, network=DUAL_STACK)
         api = Api(self._state, config, self.clock)
         api.server.admission = ADMISSION

@@ -54,9 +54,7 @@ def test_code_and_tables_name_the_same_gates():
     } | changes.keys() <= used
 
 
-def test_only_a_new_cluster_gets_the_default_version(tmp_path, monkeypatch):
-    monkeypatch.setattr(features, "DEFAULT_VERSION", "1.37")
-
+def test_only_a_new_cluster_gets_the_default_version(tmp_path):
     def start(requested: str | None = None, is_from_bundle: bool = False, **keys: object) -> str:
         config = resolve_version(ClusterConfig({}, **keys), tmp_path, requested, is_from_bundle=is_from_bundle)
         write_config_records(tmp_path, config, (), None)

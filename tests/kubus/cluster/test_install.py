@@ -115,7 +115,7 @@ def test_the_kubectl_package_is_preferred(distribution: Distribution):
 
 def test_an_old_kubectl_is_installed_with_a_warning(distribution: Distribution):
     distribution.offer("kubernetes-client", 20)
-    assert "kubectl 1.20 is outside the supported range 1.35 to 1.37" in distribution.up("--install-missing")
+    assert "kubectl 1.20 is outside the supported range 1.36 to 1.38" in distribution.up("--install-missing")
     assert distribution.installed() == ["kubernetes-client"]
 
 

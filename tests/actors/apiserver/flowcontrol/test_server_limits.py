@@ -166,7 +166,7 @@ async def test_metrics_include_server_gauges(api):
         api.metrics.register(collector)
     assert (await api.get("/api/v1/namespaces/default/endpoints"))[0] == 200
     text = (await api.get("/metrics"))[1].decode()
-    assert 'git_version="v1.36.0"' in text and 'aggregator_unavailable_apiservice{name="v1.a.example"} 1.0' in text
+    assert 'git_version="v1.37.0"' in text and 'aggregator_unavailable_apiservice{name="v1.a.example"} 1.0' in text
     outdated = 'group="",removed_release="",resource="endpoints",subresource="",version="v1"'
     assert f"apiserver_requested_deprecated_apis{{{outdated}}} 1.0" in text
     levels = (await api.get("/metrics/slis"))[1].decode()

@@ -159,7 +159,7 @@ def test_api_service_takes_over_the_metrics_api():
             assert (await api.get(f"{METRICS}/nodes"))[0] == 503
             groups = await api.must("GET", "/apis")
             (group,) = [group for group in groups["groups"] if group["name"] == "metrics.k8s.io"]
-            assert len(group["versions"]) == 1
+            assert [entry["version"] for entry in group["versions"]] == ["v1", "v1beta1"]
             await api.must("DELETE", f"{API_SERVICES}/v1beta1.metrics.k8s.io")
             api.kubelets.stats = _nothing
             assert (await api.get(f"{METRICS}/nodes"))[0] == 200

@@ -6,6 +6,7 @@ import base64
 import pytest
 
 from kubus.actors.apiserver.resources.kinds.pods.pod_defaults import default_pull_policy
+from kubus.api import features
 from tests.actors.apiserver.resources.objects import created, decoded, loaded, resource
 
 
@@ -245,6 +246,7 @@ def test_quality_of_service(resources, qos):
         ("{requests: {memory: 1Gi}}", {"memory": "1Gi"}, "Burstable"),
     ],
 )
+@features.using(features.FeatureSet("1.36"))  # before PodLevelResourcesFixDefaulting
 def test_pod_level_resources_get_defaults(whole, requests, qos):
     containers = "[{name: a, image: i, resources: {requests: {cpu: 200m}}}, {name: b, image: i}]"
     pod = created("Pod", f"{{metadata: {{name: x}}, spec: {{resources: {whole}, containers: {containers}}}}}")

@@ -5,6 +5,7 @@ from typing import Any
 import pytest
 
 from kubus.actors.apiserver.resources.prepare import prepare_for_update
+from kubus.api import features
 from tests.actors.apiserver.resources.objects import created, decoded, loaded, refused, resource
 
 CONTAINER = "containers: [{name: c, image: i, lifecycle: {stopSignal: SIGUSR1}}]"
@@ -43,12 +44,14 @@ def at(value: Any, path: str) -> Any:
         ("ResourceSlice", SLICE, "spec.devices.0.attributes.a", {"string": "x"}),
     ],
 )  # fmt: skip
+@features.using(features.FeatureSet("1.36"))
 def test_gated_field_is_dropped(kind, text, path, left):
     made = created(kind, text)
     assert at(made, path) == left
     assert "dataSourceRef" not in made.get("spec", {})
 
 
+@features.using(features.FeatureSet("1.36"))
 def test_stored_gated_field_is_kept():
     text = SET % CONTAINER
     old = created("StatefulSet", text)

@@ -90,7 +90,7 @@ def test_daemon_and_stateful_sets():
     }
     assert spec_of("StatefulSet", STATEFUL_SET, "selector", "template", "volumeClaimTemplates") == {
         "serviceName": "s", "replicas": 1, "podManagementPolicy": "OrderedReady", "revisionHistoryLimit": 10,
-        "updateStrategy": {"type": "RollingUpdate", "rollingUpdate": {"partition": 0}},
+        "updateStrategy": {"type": "RollingUpdate", "rollingUpdate": {"partition": 0, "maxUnavailable": 1}},
         "persistentVolumeClaimRetentionPolicy": {"whenDeleted": "Retain", "whenScaled": "Retain"},
     }  # fmt: skip
 

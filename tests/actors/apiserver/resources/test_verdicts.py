@@ -4,6 +4,7 @@ import asyncio
 from collections.abc import Awaitable, Callable
 
 from kubus.actors.apiserver.resources.prepare import prepare_for_create
+from kubus.api import features
 from tests.actors.apiserver.api_harness import Api, serving, with_account
 from tests.actors.apiserver.resources.objects import NOW, UID, created, decoded, resource
 from tests.actors.apiserver.resources.verdicts import TABLE, Object, find_mismatches, with_changes
@@ -29,6 +30,7 @@ async def store_without_validation(api: Api, obj: Object) -> None:
     await api.server.barrier.wait_until_fresh()
 
 
+@features.using(features.FeatureSet("1.36"))  # 1.37 allows the SELinux policy MountOption
 def test_changes_get_the_verdicts_of_kubernetes():
     async def check(api: Api) -> None:
         assert [line for entry in TABLE for line in await find_mismatches(entry, api.call)] == []

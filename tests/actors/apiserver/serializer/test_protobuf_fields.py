@@ -28,6 +28,7 @@ FULL = {
 ZERO = FULL | {"string": "", "bool": False, "int32": 0, "int64": 0, "double": 0, "quantity": "0"}
 SCHEMAS_WITHIN = "JSONSchemaProps"  # what is `any` in the schema of a schema has a form in Protobuf: test_documents
 TYPES = ("kind", "apiVersion")  # of claim templates: known by their place, and not in Protobuf
+EMPTY_STRUCT_FIELDS = ("status", "all", "single", "basic")  # the schema does not show that they have no fields
 KINDS = [resource for resource in REGISTRY if resource.verbs != GET_LIST_VERBS]
 
 
@@ -45,8 +46,9 @@ def filled(shape: CompiledSchema, leaves: dict[str, Any], within: tuple[str, ...
     for name, field in shape.resolve_fields().fields.items():
         if name not in TYPES or "kind" not in shape.fields or "spec" not in shape.fields:
             made[name] = filled(field.shape, leaves, (*within, shape.name))
-    if shape.go_name == "CustomResourceSubresources":
-        made["status"] = {}  # the schema does not show that it has no fields
+    for name in EMPTY_STRUCT_FIELDS:
+        if made.get(name) == leaves["any"]:
+            made[name] = {}
     return {name: value for name, value in made.items() if value is not None}
 
 

@@ -70,5 +70,5 @@ async def test_health_and_version_responses_match_kubernetes(api):
     assert (await api.raw("GET", "/healthz")).body == b"ok"
     assert (await api.raw("GET", "/readyz?verbose")).body == b"[+]ping ok\nreadyz check passed\n"
     version = (await api.raw("GET", "/version")).body
-    assert version.startswith(b'{\n  "major": "1",\n  "minor": "36",\n  "emulationMajor": "1",')
+    assert version.startswith(b'{\n  "major": "1",\n  "minor": "37",\n  "emulationMajor": "1",')
     assert version.endswith(b'"\n}')

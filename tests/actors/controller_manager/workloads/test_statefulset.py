@@ -8,7 +8,7 @@ from kubus.actors.controller_manager.workloads.history import template_of
 from kubus.actors.controller_manager.workloads.statefulset import reconcile as stateful_sets
 from kubus.actors.controller_manager.workloads.statefulset.controller import StatefulSetController
 from kubus.actors.controller_manager.workloads.statefulset.identity import ordinal_of, revision_of
-from kubus.api import errors
+from kubus.api import errors, features
 from kubus.api.meta import deep_copy
 from tests.actors.controller_manager.objects import Object, claim_spec, metadata, stateful_set, template
 from tests.actors.controller_manager.simulation import Simulation
@@ -216,6 +216,7 @@ def test_revision_name_collision_is_resolved():
 
 
 @pytest.mark.parametrize("rolling", [{"partition": 0}, {"partition": 0, "maxUnavailable": 1}])
+@features.using(features.FeatureSet("1.36"))  # MaxUnavailableStatefulSet replaces all unavailable Pods at once
 def test_parallel_update_stops_at_a_broken_pod_while_old_pods_are_not_available_yet(rolling):
     strategy = {"type": "RollingUpdate", "rollingUpdate": rolling}
     world = World(0, stateful_set(3, podManagementPolicy="Parallel", updateStrategy=strategy), {})

@@ -45,7 +45,7 @@ def test_http_hook_succeeds_with_any_status_code(status: int) -> None:
     remark, (request,) = run({}, f"HTTP/1.1 {status} X\r\n\r\n".encode())
     assert remark == ""
     assert request[""] == "GET /stop HTTP/1.1"
-    assert request["User-Agent"] == "kube-lifecycle/1.36"
+    assert request["User-Agent"] == "kube-lifecycle/1.37"
 
 
 def test_an_http_hook_sends_its_headers() -> None:

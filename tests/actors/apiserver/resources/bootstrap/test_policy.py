@@ -18,6 +18,7 @@ from kubus.actors.apiserver.resources.bootstrap.policy import (
 )
 from kubus.actors.apiserver.resources.bootstrap.system_objects import ensure_system_objects
 from kubus.actors.apiserver.resources.bootstrap.system_roles import SYSTEM_ROLES
+from kubus.api import features
 from tests.actors.apiserver.api_harness import with_api
 
 FACTS = yaml.safe_load((Path(__file__).parent / "kubernetes_policy.yaml").read_text())
@@ -51,6 +52,7 @@ def made(*kinds: str) -> dict[str, dict]:
     return {full_name(obj): obj for obj in policy.default_roles_and_bindings() if obj["kind"] in kinds}
 
 
+@features.using(features.FeatureSet("1.36"))
 def test_roles_are_kubernetes_own():
     found = {name: allowed(role["rules"]) for name, role in made("Role", "ClusterRole").items()}
     assert set(found) - set(FACTS["roles"]) == {
@@ -65,6 +67,7 @@ def test_roles_are_kubernetes_own():
         assert found[name] == facts, name
 
 
+@features.using(features.FeatureSet("1.36"))
 def test_bindings_are_kubernetes_own():
     found = {}
     for name, binding in made("RoleBinding", "ClusterRoleBinding").items():
