@@ -28,6 +28,7 @@ from tests.differential import intended
 
 DOCS = Path(__file__).resolve().parents[1] / "docs" / "reference"
 LIMITATIONS = next(DOCS.parent.glob("*/limitations.md"))
+AGREEMENT = DOCS / "kubernetes-agreement.md"
 
 CONFIGURATION = """\
 # Configuration
@@ -210,4 +211,5 @@ def pages() -> dict[str, str]:
 if __name__ == "__main__":
     for name, text in pages().items():
         (DOCS / name).write_text(text)
-    LIMITATIONS.write_text(intended.with_section(feature_pages.with_section(LIMITATIONS.read_text())))
+    LIMITATIONS.write_text(feature_pages.with_section(LIMITATIONS.read_text()))
+    AGREEMENT.write_text(intended.with_section(AGREEMENT.read_text()))

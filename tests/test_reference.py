@@ -4,7 +4,7 @@ import pytest
 
 from tests import feature_pages
 from tests.differential import intended
-from tests.reference import DOCS, LIMITATIONS, pages
+from tests.reference import AGREEMENT, DOCS, LIMITATIONS, pages
 
 
 @pytest.mark.parametrize("name", ["configuration.md", "commands.md", "methods.md", "feature-gates.md"])
@@ -18,6 +18,11 @@ def test_every_key_of_the_config_is_explained():
     assert [row[0] for row in rows if len(row) < 4 and row[1] != "object"] == []
 
 
-def test_limitations_page_lists_the_intended_differences():
+def test_limitations_page_lists_the_gates():
     page = LIMITATIONS.read_text()
-    assert page == intended.with_section(feature_pages.with_section(page)), "regenerate it: python -m tests.reference"
+    assert page == feature_pages.with_section(page), "regenerate it: python -m tests.reference"
+
+
+def test_agreement_page_lists_the_upstream_bugs():
+    page = AGREEMENT.read_text()
+    assert page == intended.with_section(page), "regenerate it: python -m tests.reference"

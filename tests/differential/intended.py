@@ -10,15 +10,11 @@ import yaml
 
 Suite = Literal["api", "scenarios", "node"]
 
-HEADING = "## Intended differences from Kubernetes"
+HEADING = "## Upstream bugs"
 INTRODUCTION = """\
-Kubus is compared with the real programs at the same Kubernetes version. The following table lists the intended
-differences, which the comparison tests ignore. The table is not a list of all differences: the long API comparisons
-tolerate a small rate of other differences, including those in the details of errors. See the
-[measured rates](../reference/kubernetes-agreement.md).
-This section is generated from `tests/differential/intended.yaml`.
+Kubus does not reproduce the following bugs of Kubernetes, and the comparisons ignore these intended differences. The
+table is generated from `tests/differential/intended.yaml`.
 """
-REASONS = {"upstream-bug": "Upstream bug"}
 
 
 class Difference(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
@@ -47,12 +43,10 @@ def match(suite: Suite, description: str) -> Difference | None:
 
 
 def section() -> str:
-    rows = [f"| {each.summary} | {REASONS[each.reason]} | {each.evidence} |" for each in load()]
-    return "\n".join(
-        [HEADING, "", INTRODUCTION, "| Behavior of Kubus | Reason | Evidence |", "|---|---|---|", *rows, ""]
-    )
+    rows = [f"| {each.summary} | {each.evidence} |" for each in load()]
+    return "\n".join([HEADING, "", INTRODUCTION, "| Behavior of Kubus | Evidence of the bug |", "|---|---|", *rows, ""])
 
 
 def with_section(page: str) -> str:
-    """Return the limitations page with the current list as its last section."""
+    """Return the agreement page with the current list as its last section."""
     return f"{page.partition(HEADING)[0].rstrip()}\n\n{section()}"

@@ -1,5 +1,5 @@
 # The reviewed list of intended differences between Kubus and the reference, at the same Kubernetes version.
-# After a change, run `python -m tests.reference` to regenerate the last section of the limitations page.
+# After a change, run `python -m tests.reference` to regenerate the last section of the agreement page.
 #
 #   id        a unique name, by which a test can refer to the entry
 #   suite     the comparison that observes the difference: api, scenarios or node
