@@ -15,6 +15,7 @@ PARTS = {
     "kubernetes": ["-m", "tests.bench.bench_kubernetes"],
     "envtest": ["-m", "tests.bench.bench_envtest"],
     "large": ["-m", "tests.bench.bench_large"],
+    "release": ["-m", "tests.bench.bench_release"],
     "limits": ["-m", "tests.bench.bench_limits"],
     "overload": ["-m", "tests.bench.bench_overload"],
     "bus": ["-m", "tests.bench.bench_bus"],
