@@ -6,6 +6,7 @@ deleted Node is registered again.
 
 import asyncio
 import contextlib
+import math
 from collections.abc import Callable
 from typing import Any
 
@@ -37,7 +38,7 @@ STATUS_REPORT_INTERVAL_S = 300.0  # interval for rewriting an unchanged status
 MAX_RETRY_S = 5.0
 # Renewals are due at multiples of this time. The nodes of one process then renew their Leases in batches, which share
 # wake-ups, datastore messages and disk syncs.
-RENEWAL_TICK_S = 0.1
+RENEWAL_TICK_S = 0.5
 # Maximum wait for the runtime and network before the first status. It grows with the nodes of the process, because they
 # get their podCIDRs one after the other.
 STARTUP_WAIT_TIMEOUT_S, STARTUP_WAIT_PER_NODE_S = 10.0, 0.03
@@ -157,7 +158,8 @@ class NodeRegistration:
                 retries.record_success()
                 self._limiter.forget("lease")
                 pause_s = self._config.lease_renew_s * environment.random().uniform(0.96, 1.04)
-                pause_s += -(self._clock.monotonic() + pause_s) % min(RENEWAL_TICK_S, self._config.lease_renew_s / 10)
+                tick_s = min(RENEWAL_TICK_S, self._config.lease_renew_s / 10)
+                pause_s -= math.remainder(self._clock.monotonic() + pause_s, tick_s)
             except (ApiError, BusError) as error:
                 retries.record_failure(error, node=self.name)
                 pause_s = self._limiter.delay_s("lease")
