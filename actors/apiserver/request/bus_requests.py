@@ -58,7 +58,7 @@ class BusRequestHandler:
             raise Refused(f"a batch must have 1 to {MAX_BATCH_ITEMS} requests")
         self._reject_if_stopping(batch.requests[0].path)
         responses = await Batch(self._handler, [self._call_for(request, context) for request in batch.requests]).run()
-        return ApiBatchReply([response and _as_reply(response) for response in responses])
+        return ApiBatchReply([_as_reply(response) if response else None for response in responses])
 
     async def handle_stream(self, request: ApiStreamRequest, context: Context) -> AsyncIterator[ApiChunk]:
         self._reject_if_stopping(request.path)

@@ -5,8 +5,9 @@ import asyncio
 import orjson
 import pytest
 
-from kubus.actors.apiserver.messages import MAX_BATCH_ITEMS, ApiBatchRequest, ApiRequest
+from kubus.actors.apiserver.messages import MAX_BATCH_ITEMS, ApiBatchRequest, ApiRequest, HistoryRequest
 from kubus.api.client import ApiClient
+from kubus.api.config import ApiServerConfig
 from kubus.bus import Refused
 from kubus.simulation.cluster import InProcessCluster
 
@@ -18,7 +19,7 @@ SCHEDULER, KUBELET = "scheduler@m1", "kubelet@w1"
 
 @pytest.fixture(scope="module")
 def cluster():
-    with InProcessCluster(nodes=2) as cluster:
+    with InProcessCluster(nodes=2, apiserver=ApiServerConfig()) as cluster:
         cluster.advance(15)  # each Lease has been renewed
         for actor in (SCHEDULER, KUBELET, "kubelet@w2", "controller-manager@m1"):
             cluster.stop_actor(actor)
@@ -83,6 +84,12 @@ def test_each_binding_has_its_own_result_and_revision(cluster):
     pods = [get(cluster, f"{PODS}/{name}") for name in (first, second, gated, dry)]
     assert [pod["spec"].get("nodeName") for pod in pods] == ["w1", "w2", None, None]
     assert len({pod["metadata"]["resourceVersion"] for pod in pods}) == 4
+    record, _ = send(cluster, "cli", HistoryRequest(f"/registry/pods/default/{second}".encode())).records
+    assert (record.user, record.path, orjson.loads(record.body)) == (
+        "system:kube-scheduler",
+        binding(second).path,
+        pods[1],
+    )
 
 
 def test_what_is_rejected_alone_has_no_effect_in_a_batch(cluster):

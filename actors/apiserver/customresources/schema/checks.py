@@ -131,7 +131,7 @@ def _compile_pattern_check(schema: dict[str, Any]) -> ValueCheck:
     search = compile_pattern(text).search
 
     def check_pattern(value: Any, path: str) -> Cause | None:
-        if type(value) is not str or search(value):
+        if type(value) is not str or search(value.encode()):  # for a str, RE2 would also convert the offsets
             return None
         return invalid_value_cause(value, path, f"should match '{text}'")
 
