@@ -2,10 +2,14 @@
 
 import base64
 import contextlib
+import http.client
 import json
 import subprocess
 import sys
+import threading
+from collections import Counter
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import psutil
@@ -13,6 +17,7 @@ import pytest
 from cryptography import x509
 
 from kubus.runtime.system.command import find_program
+from kubus.runtime.system.network_namespace import enter_namespace
 from tests.cluster import NODE_ADDRESS, Cluster
 from tests.conftest import brought_up
 from tests.ingress import fetch_through_ingress, ingress_port
@@ -245,6 +250,36 @@ def test_ingress_reloads_refuse_no_request(cluster: Cluster):
         assert set(client.communicate()[0].splitlines()) == {"web"}
     stop.unlink()
     eventually(lambda: len(haproxies(cluster)) == 1, "the previous processes have exited")
+    cluster.kubectl("delete", "ingress/web", "ingress/changing")
+    cluster.kubectl("wait", "--for=delete", "service/kubus-ingress", "-n", "kube-system")
+
+
+@pytest.mark.long
+@pytest.mark.timeout(600)
+def test_keep_alive_clients_lose_no_request_in_100_ingress_changes(cluster: Cluster):
+    fetch_through_ingress(runner(cluster), "web", PORT)
+    is_done = threading.Event()
+
+    def send_requests(address: str) -> Counter[bytes]:
+        enter_namespace(Path("/var/run/netns", cluster.namespace))
+        bodies = Counter[bytes]()
+        with contextlib.closing(http.client.HTTPConnection(address, timeout=60)) as connection:  # it never retries
+            while not is_done.is_set():
+                connection.request("GET", "/", headers={"Host": "web.localhost"})
+                bodies[connection.getresponse().read()] += 1
+        return bodies
+
+    with ThreadPoolExecutor(4) as pool:
+        clients = [pool.submit(send_requests, address) for address in ("127.0.0.1", NODE_ADDRESS) * 2]
+        try:
+            for number in range(100):
+                cluster.apply(ingress("changing", {"rules": [rule(f"h{number}.test", ("Prefix", "/", "web"))]}))
+                header = f"Host: h{number}.test"
+                eventually(lambda h=header: fetch(cluster, "http://127.0.0.1/", "-H", h) == "web\n", "HAProxy reloads")
+        finally:
+            is_done.set()
+    assert [set(client.result()) for client in clients] == [{b"web\n"}] * 4
+    print(sum(client.result().total() for client in clients), "requests")
     cluster.kubectl("delete", "ingress/web", "ingress/changing")
     cluster.kubectl("wait", "--for=delete", "service/kubus-ingress", "-n", "kube-system")
 

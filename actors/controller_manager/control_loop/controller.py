@@ -156,9 +156,13 @@ class Controller:
         """Return the object that gets the Event for a failed reconcile. By default, search the caches in order."""
         return next(filter(None, (informer.get(key) for informer in self._informers)), None)
 
-    def cache(self, resource: ResourceName[ObjectT] | str, *, field_selector: str = "") -> Informer[ObjectT]:
+    def cache(
+        self, resource: ResourceName[ObjectT] | str, *, field_selector: str = "", metadata_only: bool = False
+    ) -> Informer[ObjectT]:
         """Return the shared informer for a resource whose changes do not trigger a reconcile."""
-        informer: Informer[Any] = self.caches.informer(str(resource), field_selector=field_selector)
+        informer: Informer[Any] = self.caches.informer(
+            str(resource), field_selector=field_selector, metadata_only=metadata_only
+        )
         if informer not in self._informers:
             self._informers.append(informer)
         return informer

@@ -9,6 +9,8 @@ import ipaddress
 import re
 from collections.abc import Callable, Mapping
 
+from msgspec.structs import replace
+
 from kubus.api.meta import Object
 from kubus.api.objects.ingress import BACKEND_PROTOCOLS, MAX_PATH_BYTES, AccessRules, RouteOptions
 
@@ -23,6 +25,8 @@ RESTRICTING_SNIPPET = re.compile(r"\b(deny|reject|internal|auth|auth_\w+|ssl_ver
 TRUE_VALUES = ("1", "t", "T", "true", "True", "TRUE")  # as in Go's strconv.ParseBool
 FALSE_VALUES = ("0", "f", "F", "false", "False", "FALSE")
 REDIRECT_CODES = ("301", "302", "303", "307", "308")
+# cert-manager can add such a path to an Ingress. The CA that requests it has no password.
+ACME_CHALLENGE_PATH = re.compile(r"/\.well-known/acme-challenge(/[\w-]*)?")
 
 _PATH_CHARACTER = r"[A-Za-z0-9._~!&'()*+,;=:@/%-]"
 REWRITE_TARGET = re.compile(rf"(?!https?://)({_PATH_CHARACTER}|\$[1-9])+")
@@ -44,18 +48,33 @@ class ParsedAnnotations:
         self._refusals: list[str] = []
         self.warnings: list[str] = []
         rewrite_target = self._read_matching("rewrite-target", REWRITE_TARGET, "a path, which may contain $1 to $9")
-        self.uses_regex = self._read_flag("use-regex") or bool(rewrite_target)
-        self.redirects_tls_hosts = self._read_flag("ssl-redirect")
+        self._uses_regex = self._read_flag("use-regex")
+        self.app_root = self._read_matching("app-root", APP_ROOT, "a path")
+        self._redirects_tls_hosts = self._read_flag("ssl-redirect")
         self.options = RouteOptions(
             rewrite_target=rewrite_target,
             redirect=self._read_redirect("temporal", "302") or self._read_redirect("permanent", "301"),
-            app_root=self._read_matching("app-root", APP_ROOT, "a path"),
             redirects_to_https=self._read_flag("force-ssl-redirect"),
             protocol=self._read_choice("backend-protocol", BACKEND_PROTOCOLS) or "HTTP",
             access=self._read_access_rules(),  # last, because it examines the annotations that remain
         )
         if self._unread:
             self.warnings.append(f"these annotations have no effect: {', '.join(sorted(self._unread))}")
+
+    def makes_regex(self, path: str) -> bool:
+        return self._uses_regex or self.options.rewrite_target not in ("", path)
+
+    def options_for(self, path: str, *, has_tls: bool) -> RouteOptions:
+        """Return the options for a path as the Ingress spells it."""
+        options = self.options
+        if has_tls and self._redirects_tls_hosts:
+            options = replace(options, redirects_to_https=True)
+        if options.rewrite_target == path:  # many Ingresses have the target / for the path /, and expect no rewrite
+            options = replace(options, rewrite_target="")
+        if ACME_CHALLENGE_PATH.fullmatch(path):
+            access = options.access and replace(options.access, users=())
+            options = replace(options, redirects_to_https=False, access=access)
+        return options
 
     def _read(self, name: str) -> str:
         return self._unread.pop(NGINX_PREFIX + name, "")
@@ -100,9 +119,11 @@ class ParsedAnnotations:
         return rules if rules != AccessRules() else None
 
     def _read_networks(self, name: str) -> tuple[str, ...]:
+        if NGINX_PREFIX + name not in self._unread:
+            return ()
         value = self._read(name)
         try:
-            return tuple(str(ipaddress.ip_network(part.strip(), strict=False)) for part in value.split(",") if value)
+            return tuple(str(ipaddress.ip_network(part.strip(), strict=False)) for part in value.split(","))
         except ValueError:
             self._refusals.append(f"{NGINX_PREFIX}{name} is not a comma-separated list of addresses and CIDRs")
             return ()
@@ -124,6 +145,10 @@ class ParsedAnnotations:
         elif not all(entries):
             self.warnings.append(f"some users in Secret {name} have an unsupported password hash; {remedy}")
         return tuple({entry[1]: entry[2] for entry in reversed(entries) if entry}.items())  # the first entry counts
+
+
+def is_canary(ingress: Object) -> bool:
+    return (ingress["metadata"].get("annotations") or {}).get(NGINX_PREFIX + "canary") in TRUE_VALUES
 
 
 def _may_restrict_access(annotation: str, value: str) -> bool:

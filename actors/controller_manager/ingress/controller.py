@@ -24,12 +24,19 @@ from kubus.actors.controller_manager.control_loop.actions import (
 from kubus.actors.controller_manager.control_loop.controller import Controller
 from kubus.actors.controller_manager.endpoints.slices import ENDPOINT_SLICES, service_key_of_slice
 from kubus.actors.controller_manager.ingress import certificates
-from kubus.actors.controller_manager.ingress.routing import MergedIngresses, ObjectLookups, merge_ingresses
+from kubus.actors.controller_manager.ingress.routing import (
+    MergedIngresses,
+    ObjectLookups,
+    merge_ingresses,
+    referenced_secrets,
+)
 from kubus.actors.controller_manager.load_balancer.reconcile import ingress_ips, load_balancer_ingress
 from kubus.actors.controller_manager.objects.pods import is_terminating
 from kubus.api.cluster_dns import OWNER, OWNER_LABEL
+from kubus.api.errors import none_if_not_found
 from kubus.api.meta import Object, key_of
 from kubus.api.objects import ingress as contract
+from kubus.runtime.informer import Informer
 
 INGRESSES, INGRESS_CLASSES = contract.RESOURCE, "ingressclasses.networking.k8s.io"
 CONTROLLER_NAME = "kubus.io/ingress"
@@ -37,8 +44,6 @@ DEFAULT_CLASS_ANNOTATION = "ingressclass.kubernetes.io/is-default-class"
 CA_SECRET_NAME = "kubus-ingress-ca"
 CA_SECRET_KEY = f"{contract.NAMESPACE}/{CA_SECRET_NAME}"
 TLS_SECRET_TYPE = "kubernetes.io/tls"
-# Helm's releases are large, and tokens are many. Neither holds a certificate or passwords.
-USABLE_SECRETS = "type!=helm.sh/release.v1,type!=kubernetes.io/service-account-token"
 RESYNC_PERIOD_S = 1800.0  # renews the default certificate, and repeats warnings before their Events expire
 _BY_SERVICE = "ingress backend"
 
@@ -59,12 +64,39 @@ class IngressController(Controller):
         self.ingresses = self.watch(INGRESSES, lambda key, old, new: [contract.KEY])
         self.classes = self.watch(INGRESS_CLASSES, lambda key, old, new: [contract.KEY])
         self.services = self.watch("services", self._keys_affected_by_service_or_secret)
-        self.secrets = self.watch("secrets", self._keys_affected_by_service_or_secret, field_selector=USABLE_SECRETS)
+        self.secrets = self.watch(
+            "secrets", self._keys_affected_by_service_or_secret, field_selector=f"type={TLS_SECRET_TYPE}"
+        )
+        # Secrets of other types can be many and large, so only those that an Ingress names are read and kept.
+        self._secret_metadata: Informer = self.cache("secrets", metadata_only=True)
+        self._secret_metadata.on_change(self._on_secret_metadata_changed)
+        self._other_secrets: dict[str, Object] = {}
         self.slices = self.watch(ENDPOINT_SLICES, self._keys_affected_by_slice)
         self.caches.index(self.slices, _BY_SERVICE, lambda found: [service_key_of_slice(found)])
 
     def _keys_affected_by_service_or_secret(self, key: str, old: Object | None, new: Object | None) -> Iterable[str]:
         return [contract.KEY] if key in self._referenced else []
+
+    def _on_secret_metadata_changed(self, key: str, old: Object | None, new: Object | None) -> None:
+        if key in self._referenced:
+            self.triggers.enqueue([contract.KEY], None)
+
+    async def _read_other_secrets(self, served: list[Object]) -> None:
+        """Read the referenced Secrets that do not have the TLS type, if they are new or have changed."""
+        keys = {key for ingress in served for key in referenced_secrets(ingress)}
+        self._referenced |= keys  # before the first read, so that a change during a read causes another reconcile
+        secrets = {}
+        for key in sorted(keys):
+            if self.secrets.get(key) or not (listed := self._secret_metadata.get(key)):
+                continue
+            metadata, secret = listed["metadata"], self._other_secrets.get(key)
+            if secret is None or secret["metadata"]["resourceVersion"] != metadata["resourceVersion"]:
+                secret = await none_if_not_found(
+                    self.context.api.get("secrets", metadata["name"], metadata["namespace"])
+                )
+            if secret is not None:
+                secrets[key] = secret
+        self._other_secrets = secrets
 
     def _keys_affected_by_slice(self, key: str, old: Object | None, new: Object | None) -> Iterable[str]:
         return [contract.KEY for found in (old, new) if found and service_key_of_slice(found) in self._headless]
@@ -73,6 +105,7 @@ class IngressController(Controller):
         served = served_ingresses(self.ingresses.list(), self.classes.list(), self.context.config.ingress_classes or ())
         if self.context.config.ingress_controller is False:
             served = []
+        await self._read_other_secrets(served)
         service, secret = self.services.get(contract.KEY), self.secrets.get(contract.KEY)
         released = self._clear_status_of_unserved_ingresses(served, service)
         if served:
@@ -130,7 +163,7 @@ class IngressController(Controller):
 
         def find_secret(key: str) -> Object | None:
             self._referenced.add(key)
-            return self.secrets.get(key)
+            return self.secrets.get(key) or self._other_secrets.get(key)
 
         return merge_ingresses(served, ObjectLookups(find_service, find_slices, find_secret))
 

@@ -4,21 +4,32 @@ An exact host takes precedence over a wildcard, and a wildcard over a rule witho
 path wins, and an Exact path wins over a Prefix. If two Ingresses claim the same path or TLS host, the older one wins.
 """
 
+import re
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
 
 import msgspec
+from msgspec.structs import replace
 
-from kubus.actors.controller_manager.ingress.annotations import ParsedAnnotations
+from kubus.actors.controller_manager.ingress.annotations import NGINX_PREFIX, ParsedAnnotations, is_canary
 from kubus.actors.controller_manager.ingress.certificates import InvalidCertificateError, pem_of_secret
 from kubus.api import cluster_dns
 from kubus.api.meta import Object, key_of
 from kubus.api.names import unambiguous_address
-from kubus.api.objects.ingress import MAX_PATH_BYTES, MAX_ROUTING_TABLE_BYTES, Certificate, Route
+from kubus.api.objects.ingress import (
+    MAX_PATH_BYTES,
+    MAX_ROUTING_TABLE_BYTES,
+    Certificate,
+    Route,
+    RouteOptions,
+    refusal_for,
+)
 
-MAX_MERGED_BYTES = MAX_ROUTING_TABLE_BYTES // 2  # leaves room for the default certificate
+MAX_MERGED_BYTES = MAX_ROUTING_TABLE_BYTES // 2
+MAX_REFUSAL_BYTES = MAX_ROUTING_TABLE_BYTES // 3  # the rest of the table is for the default certificate
 
 Addresses = tuple[tuple[str, int], ...]
+Rank = tuple[int, ...]  # the matching route with the lowest rank applies
 
 
 @dataclass(frozen=True, slots=True)
@@ -39,27 +50,62 @@ class MergedIngresses:
 
 
 def merge_ingresses(ingresses: Iterable[Object], lookups: ObjectLookups) -> MergedIngresses:
-    merged, size = MergedIngresses(), 0
+    merged, size, refusal_size = MergedIngresses(), 0, 0
     owners: dict[tuple[str, ...], str] = {}
-    defaults: list[Route] = []
-    for ingress in sorted(ingresses, key=lambda each: (each["metadata"]["creationTimestamp"], key_of(each))):
-        parsed = _ParsedIngress(ingress, lookups, owners)
+    ranked: list[tuple[Rank, Route]] = []
+    annotated = [(ingress, _parse_annotations(ingress, lookups)) for ingress in sorted(ingresses, key=_seniority)]
+    regex_hosts = {  # by namespace, so that no other tenant can change what a protected path matches
+        (ingress["metadata"]["namespace"], host)
+        for ingress, annotations in annotated
+        for host, path in _paths_of(ingress)
+        if annotations.makes_regex(path.get("path") or "/")
+    }
+    for ingress, annotations in annotated:
+        parsed = _ParsedIngress(ingress, annotations, lookups, owners, regex_hosts)
         merged.warnings[parsed.key] = parsed.warnings
-        added = _encoded_size([*parsed.routes, *parsed.default_routes, *parsed.certificates])
-        if size + added > MAX_MERGED_BYTES:
-            parsed.warnings.append(
-                f"the Ingress is not served, because the rules and certificates of all Ingresses would exceed "
-                f"{MAX_MERGED_BYTES} bytes; remove some, or install another Ingress controller"
-            )
+        added = _encoded_size([*(route for _, route in parsed.routes), *parsed.certificates])
+        if size + added <= MAX_MERGED_BYTES:
+            size += added
+            owners |= dict.fromkeys(parsed.claims, parsed.key)
+            ranked += parsed.routes
+            merged.certificates += parsed.certificates
             continue
-        size += added
-        owners |= dict.fromkeys(parsed.claims, parsed.key)
-        merged.routes += parsed.routes
-        merged.certificates += parsed.certificates
-        defaults += parsed.default_routes
-    merged.routes = sorted([*merged.routes, *defaults], key=_route_sort_key)  # stable, so a default backend comes last
+        parsed.warnings.append(
+            f"the Ingress is not served, because the rules and certificates of all Ingresses would exceed "
+            f"{MAX_MERGED_BYTES} bytes; remove some, or install another Ingress controller"
+        )
+        refusals = [(rank, refusal_for(route)) for rank, route in parsed.routes if route.options.access]
+        if refusal_size + (added := _encoded_size(route for _, route in refusals)) <= MAX_REFUSAL_BYTES:
+            refusal_size += added
+            ranked += refusals
+        else:
+            parsed.warnings.append("its paths are too many to refuse, so other Ingresses may serve them to all clients")
+    merged.routes = [route for _, route in sorted(ranked, key=lambda entry: entry[0])]
     merged.dns_address = _dns_address(lookups)
     return merged
+
+
+def referenced_secrets(ingress: Object) -> list[str]:
+    """Return the keys of the Secrets that the merge may look up for an Ingress."""
+    metadata, prefix = ingress["metadata"], f"{ingress['metadata']['namespace']}/"
+    names = [tls.get("secretName") for tls in (ingress.get("spec") or {}).get("tls") or ()]
+    names.append((metadata.get("annotations") or {}).get(NGINX_PREFIX + "auth-secret", "").strip().removeprefix(prefix))
+    return [prefix + name for name in names if name]
+
+
+def _seniority(ingress: Object) -> tuple[bool, str, str]:
+    """A canary comes last. Its weight has no effect, so it would otherwise take all requests from a newer Ingress."""
+    return is_canary(ingress), ingress["metadata"]["creationTimestamp"], key_of(ingress)
+
+
+def _parse_annotations(ingress: Object, lookups: ObjectLookups) -> ParsedAnnotations:
+    metadata = ingress["metadata"]
+    return ParsedAnnotations(metadata.get("annotations") or {}, metadata["namespace"], lookups.secret)
+
+
+def _paths_of(ingress: Object) -> list[tuple[str, Object]]:
+    rules = (ingress.get("spec") or {}).get("rules") or ()
+    return [(rule.get("host") or "", path) for rule in rules for path in (rule.get("http") or {}).get("paths") or ()]
 
 
 def _dns_address(lookups: ObjectLookups) -> str:
@@ -75,8 +121,8 @@ def _encoded_size(entries: Iterable[Route | Certificate]) -> int:
     return size
 
 
-def _route_sort_key(route: Route) -> tuple[bool, bool, int, bool]:
-    return not route.host, route.host.startswith("*"), -len(route.path), not route.is_exact
+def _rank(host: str, path: str, *, is_exact: bool = False, is_default: bool = False) -> Rank:
+    return not host, host.startswith("*"), -len(path), not is_exact, is_default
 
 
 @dataclass(frozen=True, slots=True)
@@ -88,26 +134,35 @@ class _ExternalName:
 class _ParsedIngress:
     """The routes, certificates and warnings of one Ingress, without hosts and paths that an older Ingress serves."""
 
-    def __init__(self, ingress: Object, lookups: ObjectLookups, owners: dict[tuple[str, ...], str]) -> None:
+    def __init__(
+        self,
+        ingress: Object,
+        annotations: ParsedAnnotations,
+        lookups: ObjectLookups,
+        owners: dict[tuple[str, ...], str],
+        regex_hosts: set[tuple[str, str]],
+    ) -> None:
         self.key, self._namespace = key_of(ingress), ingress["metadata"]["namespace"]
         self._lookups, self._owners = lookups, owners
         self.claims: set[tuple[str, ...]] = set()
-        self.routes: list[Route] = []
-        self.default_routes: list[Route] = []
+        self.routes: list[tuple[Rank, Route]] = []
         self.certificates: list[Certificate] = []
-        annotations = ingress["metadata"].get("annotations") or {}
-        self._annotations = ParsedAnnotations(annotations, self._namespace, lookups.secret)
+        self._annotations, self._regex_hosts = annotations, regex_hosts
         self.warnings = list(self._annotations.warnings)
         spec = ingress.get("spec") or {}
         rules = spec.get("rules") or ()
         hosts = list(dict.fromkeys(rule.get("host") or "" for rule in rules))
         self._tls_hosts = {host for tls in spec.get("tls") or () for host in tls.get("hosts") or hosts}
-        for rule in rules:
-            for path in (rule.get("http") or {}).get("paths") or ():
-                self._add_path(rule.get("host") or "", path)
+        if annotations.app_root:
+            for host in hosts or [""]:
+                self._add_root_redirect(host)
+        for host, path in _paths_of(ingress):
+            self._add_path(host, path)
         if backend := spec.get("defaultBackend"):
             claimed = [host for host in hosts or [""] if self._claim_route("the default backend", host)]
-            self.default_routes = [self._route(host, "", backend) for host in claimed]
+            for host in claimed:
+                route = Route(host, "", False, (), options=self._options(host, ""))
+                self.routes.append((_rank(host, "", is_default=True), self._with_backend(route, backend)))
         for tls in spec.get("tls") or ():
             if tls.get("secretName"):
                 self._add_certificate(tls["secretName"], tls.get("hosts") or list(filter(None, hosts)))
@@ -122,25 +177,39 @@ class _ParsedIngress:
             self.claims.add(claim)
         return is_new
 
-    def _add_path(self, host: str, path: Object) -> None:
-        is_exact, text = path.get("pathType") == "Exact", path.get("path") or "/"
-        is_regex = self._annotations.uses_regex and not is_exact
-        claimed_text = text if is_exact else text.rstrip("/")
-        text = text if is_regex else claimed_text
-        if len(text.encode()) > MAX_PATH_BYTES:
-            self.warnings.append(f"a path of host {host or '*'} is ignored, because it exceeds {MAX_PATH_BYTES} bytes")
-        elif self._claim_route(f"the path {claimed_text or '/'}", host, "Exact" if is_exact else "Prefix"):
-            self.routes.append(self._route(host, text, path["backend"], is_exact=is_exact, is_regex=is_regex))
+    def _add_root_redirect(self, host: str) -> None:
+        if self._claim_route("the path /", host, "Exact"):
+            options = replace(self._options(host, "/"), redirect=(302, self._annotations.app_root))
+            self.routes.append((_rank(host, "/", is_exact=True), Route(host, "/", True, (), options=options)))
 
-    def _route(self, host: str, path: str, backend: Object, *, is_exact: bool = False, is_regex: bool = False) -> Route:
-        options = self._annotations.options
+    def _add_path(self, host: str, path: Object) -> None:
+        path_type, text = path.get("pathType"), path.get("path") or "/"
+        is_exact, follows_nginx = path_type == "Exact", path_type == "ImplementationSpecific"
+        has_regex_host = (self._namespace, host) in self._regex_hosts
+        is_regex = has_regex_host if follows_nginx else self._annotations.makes_regex(text) and not is_exact
+        claimed_text = text if is_exact else text.rstrip("/")
+        route = Route(host, text if is_regex else claimed_text, is_exact, (), None, is_regex, self._options(host, text))
+        rank = _rank(host, route.path, is_exact=is_exact)
+        if follows_nginx and route.options.access and not is_regex and not text.endswith("/"):
+            route = replace(route, path=re.escape(text), is_regex=True)  # there, /admin also protects /admin.php
+        if len(route.path.encode()) > MAX_PATH_BYTES:
+            self.warnings.append(
+                f"a path of host {host or '*'} is not served, because it exceeds {MAX_PATH_BYTES} bytes"
+            )
+            if route.options.access:
+                self.routes.append((rank, refusal_for(route)))
+        elif self._claim_route(f"the path {claimed_text or '/'}", host, "Exact" if is_exact else "Prefix"):
+            self.routes.append((rank, self._with_backend(route, path["backend"])))
+
+    def _options(self, host: str, path: str) -> RouteOptions:
         has_tls = not self._tls_hosts.isdisjoint((host, f"*.{host.partition('.')[2]}"))
-        if has_tls and self._annotations.redirects_tls_hosts:
-            options = msgspec.structs.replace(options, redirects_to_https=True)
-        target = () if options.redirect else self._resolve_backend(backend)
+        return self._annotations.options_for(path, has_tls=has_tls)
+
+    def _with_backend(self, route: Route, backend: Object) -> Route:
+        target = () if route.options.redirect else self._resolve_backend(backend)
         if isinstance(target, _ExternalName):
-            return Route(host, path, is_exact, (), (target.name, target.port), is_regex, options)
-        return Route(host, path, is_exact, target, None, is_regex, options)
+            return replace(route, external=(target.name, target.port))
+        return replace(route, addresses=target)
 
     def _resolve_backend(self, backend: Object) -> Addresses | _ExternalName:
         """Return the cluster IP of a backend's Service, or its ready endpoints if the Service is headless."""

@@ -18,7 +18,8 @@ TLS_HOST = re.compile(r"(\*\.)?[a-z0-9][a-z0-9.-]{0,252}")
 DNS_NAME = re.compile(r"[a-z0-9][a-z0-9.-]{0,253}")
 BUFFER_BYTES = 48 * 1024  # holds 32 kB of headers, and those that HAProxy adds
 KEEP_ALIVE_S = 30
-MAX_REGEX_STEPS = 100_000  # a pattern that backtracks more does not match, so that it cannot stall other Ingresses
+MAX_REGEX_STEPS = 100_000  # a match is abandoned at this limit, so that it cannot stall other Ingresses
+PROTECTED_PATH_SAMPLES = ("path", "var(txn.normal)")
 # HAProxy runs in the node's network namespace. An external name must not expose what only the node can reach.
 NODE_LOCAL_NETWORKS = "0.0.0.0/8 127.0.0.0/8 169.254.0.0/16"
 # As in ingress-nginx, the certificate of a backend is not verified.
@@ -64,6 +65,8 @@ defaults
   timeout tunnel 1h
 backend not_found
   http-request return status 404 content-type text/plain string "No Ingress rule matches this request.\\n"
+backend undecided
+  http-request deny content-type text/plain string "The pattern of a protected path is too costly for this request.\\n"
 frontend ingress
   default_backend not_found
   http-request del-header Forwarded
@@ -88,11 +91,10 @@ def render_config(
     if strict_hosts := sorted({route.host for route in routes if route.options.access or route.options.rewrite_target}):
         lines += PATH_NORMALIZATION
         lines += [f"  http-request deny status 400 if {_host_condition(host)} is_ambiguous" for host in strict_hosts]
-    lines += [
-        f"  use_backend {backends[_backend_key(route)]} if {_host_condition(route.host)} {condition}"
-        for route in routes
-        for condition in _path_conditions(route)
-    ]
+    for route in routes:
+        name, host = backends[_backend_key(route)], _host_condition(route.host)
+        lines += [f"  use_backend {name} if {host} {condition}" for condition in _path_conditions(route)]
+        lines += [f"  use_backend undecided if {host} {condition}" for condition in _undecided_conditions(route)]
     for route, name in backends.items():
         lines += _backend_section(name, route)
     if dns_address and any(route.external for route in routes):
@@ -120,7 +122,7 @@ def _host_condition(host: str) -> str:
 def _path_conditions(route: Route) -> list[str]:
     """Return the HAProxy ACL conditions for a route's path. A request matches if any one of them is true."""
     if route.is_regex:
-        samples = ("path", "var(txn.normal)") if route.options.access else ("path",)
+        samples = PROTECTED_PATH_SAMPLES if route.options.access else ("path",)
         return [f"{{ {sample} -m reg {_path_pattern(route)} }}" for sample in samples]
     if not route.path:
         return [""]
@@ -131,9 +133,24 @@ def _path_conditions(route: Route) -> list[str]:
     return exact if route.is_exact else exact + [_acl_match(variable, "beg", path + b"/") for variable, path in forms]
 
 
+def _undecided_conditions(route: Route) -> list[str]:
+    """Return the conditions under which a request that did not match a protected pattern must not try other routes.
+
+    HAProxy reports an abandoned match as a mismatch. A request therefore continues only if the negation matches.
+    """
+    if not (route.is_regex and route.options.access):
+        return []
+    any_start = "(?s:.*?)" if "|" in route.path else ""  # ^ anchors only the first alternative
+    negation = _bounded_pattern(rf"(?!{any_start}(?:^{route.path}\E))")
+    return [f"!{{ {sample} -m reg {negation} }}" for sample in PROTECTED_PATH_SAMPLES]
+
+
 def _path_pattern(route: Route) -> str:
-    pattern = route.path.replace("\0", r"\x00") if route.is_regex else ""  # a NUL would end the word
-    return _escape(f"(*LIMIT_MATCH={MAX_REGEX_STEPS})(?i)^{pattern}")
+    return _bounded_pattern(route.path if route.is_regex else "")
+
+
+def _bounded_pattern(pattern: str) -> str:
+    return _escape(f"(*LIMIT_MATCH={MAX_REGEX_STEPS})(?i)^{pattern}".replace("\0", r"\x00"))  # a NUL ends a word
 
 
 def _acl_match(variable: str, method: str, value: bytes) -> str:
@@ -162,8 +179,6 @@ def _backend_section(name: str, route: Route) -> list[str]:
         code, url = options.redirect
         location = _escape(url.replace("%", "%%").replace("$request_uri", "%[pathq]"))
         rules.append(f"http-request redirect code {code} location {location}")
-    if options.app_root:
-        rules.append(f"http-request redirect location {_escape(options.app_root.replace('%', '%%'))} if {{ path / }}")
     if options.rewrite_target and route.path:  # as in ingress-nginx, not for a default backend
         target = _escape("/" + options.rewrite_target.replace("%", "%%").replace("$", "\\"))
         rules.append(f"http-request replace-path {_path_pattern(route)} {target}")
@@ -185,7 +200,7 @@ def _backend_section(name: str, route: Route) -> list[str]:
 
 def _access_rules(user_list: str, access: AccessRules) -> list[str]:
     if access.refuses_all:
-        message = r"Kubus cannot enforce the access rules of this Ingress. Its Events give the reason.\n"
+        message = r"Kubus cannot enforce the access rules of this Ingress. See its Events, and kubus status.\n"
         return [f'http-request deny content-type text/plain string "{message}"']
     rules = []
     for name, condition, sources in (

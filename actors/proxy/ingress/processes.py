@@ -24,7 +24,7 @@ from kubus.actors.proxy.ingress.haproxy_config import (
     render_readiness_check,
 )
 from kubus.api.machine.network import IP_FREEBIND
-from kubus.api.objects.ingress import PORTS, Certificate, Route, RoutingTable
+from kubus.api.objects.ingress import PORTS, AccessRules, Certificate, Route, RouteOptions, RoutingTable, refusal_for
 from kubus.runtime.clock import Clock
 from kubus.runtime.linux.files import anonymous_file
 from kubus.runtime.system.command import CommandError, find_program
@@ -116,9 +116,14 @@ class HaproxyProcesses:
             listener.close()
 
     def _without_rejected_parts(self, table: RoutingTable) -> RoutingTable:
-        routes = tuple(route for route in table.routes if not (route.is_regex and route.path in self.rejected))
+        routes = []
+        for route in table.routes:
+            if not (route.is_regex and route.path in self.rejected):
+                routes.append(route)
+            elif route.options.access:
+                routes.append(refusal_for(route))
         certificates = tuple(certificate for certificate in table.certificates if certificate not in self.rejected)
-        return replace(table, routes=routes, certificates=certificates)
+        return replace(table, routes=tuple(routes), certificates=certificates)
 
     async def _find_rejected(self, parts: Sequence[Part], default_pem: str) -> None:
         if not parts or not (reason := await self._check(parts, default_pem)):
@@ -131,7 +136,10 @@ class HaproxyProcesses:
 
     async def _check(self, parts: Sequence[Part], default_pem: str) -> str:
         """Return HAProxy's reason for rejecting any of the parts, or "" if they are valid."""
-        routes = tuple(Route("", part, False, (), is_regex=True) for part in parts if isinstance(part, str))
+        protected = RouteOptions(AccessRules(refuses_all=True))  # such a route has the pattern in all its forms
+        routes = tuple(
+            Route("", part, False, (), is_regex=True, options=protected) for part in parts if isinstance(part, str)
+        )
         table = RoutingTable(routes, tuple(part for part in parts if isinstance(part, Certificate)), default_pem)
         with contextlib.closing(self._launch(table, None)) as process:
             try:

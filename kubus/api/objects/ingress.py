@@ -6,6 +6,7 @@ also creates a LoadBalancer Service without a selector, whose endpoint on each n
 """
 
 import base64
+import re
 import zlib
 
 import msgspec
@@ -22,6 +23,7 @@ PORTS = {"http": 80, "https": 443}
 ROUTING_TABLE_KEY = "routes.json.zlib"  # the key in the Secret's data
 MAX_PATH_BYTES = 4096  # HAProxy's buffer must hold the path in hexadecimal
 MAX_ROUTING_TABLE_BYTES = 1_000_000  # before compression, so that the table always fits in a Secret of 1 MiB
+MAX_REFUSED_PREFIX_CHARS = 64  # keeps a refusal small, because it must fit where its route does not
 BACKEND_PROTOCOLS = ("HTTP", "HTTPS", "GRPC", "GRPCS")
 
 
@@ -41,7 +43,6 @@ class RouteOptions(msgspec.Struct, frozen=True, omit_defaults=True):
     access: AccessRules | None = None
     redirects_to_https: bool = False
     redirect: tuple[int, str] | None = None  # the status, and a URL that may contain $request_uri
-    app_root: str = ""  # where to redirect requests for /
     rewrite_target: str = ""  # the new path, in which $1 to $9 stand for the groups of the route's path
     protocol: str = "HTTP"  # one of BACKEND_PROTOCOLS
 
@@ -69,6 +70,17 @@ class RoutingTable(msgspec.Struct, frozen=True):
     certificates: tuple[Certificate, ...]
     default_pem: str  # the certificate and key for all other hosts
     dns_address: str = ""  # of the server that resolves external names
+
+
+def refusal_for(route: Route) -> Route:
+    """Return a route that refuses at least the requests of a protected route that cannot be served.
+
+    If the protected route were only left out, its requests would match another route, often with the same backend.
+    """
+    prefix = re.split(r"[^A-Za-z0-9/_-]|.[?*{]", route.path, maxsplit=1)[0][:MAX_REFUSED_PREFIX_CHARS]
+    if route.is_regex and "|" in re.sub(r"\\.|\([^][()\\]*\)", "", route.path):
+        prefix = ""  # an alternative outside a simple group can start with anything
+    return Route(route.host, prefix, False, (), is_regex=True, options=RouteOptions(AccessRules(refuses_all=True)))
 
 
 def class_of(ingress: Object) -> str:

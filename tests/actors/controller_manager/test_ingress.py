@@ -110,6 +110,7 @@ def test_annotations_that_are_not_applied_get_a_warning(annotations: Object):
         nginx(auth_url="http://login.test/"),
         nginx(auth_tls_secret="shop/good"),
         nginx(allowlist_source_range="10.0.0.0/8,office"),
+        nginx(allowlist_source_range=""),
         nginx(server_snippet="allow 10.0.0.1; deny all;"),
         {"ingress.kubernetes.io/whitelist-source-range": "10.0.0.0/8"},
         {"traefik.ingress.kubernetes.io/router.middlewares": "shop-login@kubernetescrd"},
@@ -129,6 +130,26 @@ def test_configured_classes_are_served_unless_another_controller_has_them():
     other = {"metadata": {"name": "nginx"}, "spec": {"controller": "k8s.io/ingress-nginx"}}
     assert served_ingresses(ingresses, [], ["nginx"]) == ingresses
     assert served_ingresses(ingresses, [other], ["nginx"]) == []
+
+
+def test_oversized_protected_ingress_refuses_its_paths_before_an_open_route():
+    rules = [rule("a.test", f"/{'x' * 4000}{number}") for number in range(200)]
+    huge = ingress("a", *rules, annotations=nginx(allowlist_source_range="10.0.0.0/8"))
+    *refusals, last = merge(huge, ingress("b", rule("a.test", "/" + "x" * 100))).routes
+    assert {(route.path, route.options.access.refuses_all) for route in refusals} == {("/" + "x" * 63, True)}
+    assert last.addresses == WEB
+
+
+@pytest.mark.parametrize(("namespace", "is_regex"), [("shop", True), ("office", False)])
+def test_regular_expressions_spread_over_a_host_only_within_their_namespace(namespace: str, is_regex: bool):
+    other = ingress("a", rule("a.test"), annotations=nginx(use_regex="true"))
+    other["metadata"]["namespace"] = namespace
+    assert merge(other, ingress("b", rule("a.test", "/a+", "ImplementationSpecific"))).routes[0].is_regex is is_regex
+
+
+def test_older_canary_does_not_take_the_requests_of_its_main_ingress():
+    canary = ingress("a", rule("a.test", to=backend("headless")), year=2020, annotations=nginx(canary="true"))
+    assert merge(canary, ingress("b", rule("a.test"))).routes == [Route("a.test", "", False, WEB)]
 
 
 def test_oversized_ingress_does_not_displace_others():

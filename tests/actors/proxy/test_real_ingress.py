@@ -3,17 +3,20 @@
 import asyncio
 import base64
 import contextlib
+import datetime
 import http.client
 import http.server
 import itertools
 import json
 import random
-import socket
+import re
 import socketserver
 import ssl
 import subprocess
+import sys
 import threading
 from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
 
 import dns.message
 import dns.rrset
@@ -25,15 +28,18 @@ from kubus.actors.proxy.ingress.processes import MAX_DRAINING_PROCESSES, MIN_DRA
 from kubus.api.cluster_dns import DNS_SERVICE_KEY
 from kubus.api.objects.ingress import MAX_PATH_BYTES, RoutingTable, decode_routing_table, encode_routing_table
 from kubus.runtime.clock import ManualClock
-from kubus.runtime.system.command import find_program
-from tests.actors.controller_manager.ingresses import CA, NOW, SECRETS, backend, ingress, nginx, rule
+from tests.actors.controller_manager.ingresses import SECRETS, backend, ingress, nginx, rule
 from tests.actors.kubelet.containerd.node import own_network
 from tests.polling import eventually
 from tests.real_tier import need_real
 
 pytestmark = pytest.mark.real
 
+# gRPC opens sockets in threads that it shares within a process, and those may be in another network namespace.
+GRPC_PROGRAM = Path(__file__).with_name("grpc_calls.py")
 ADDRESS = "192.0.2.1"
+NOW = datetime.datetime.now(datetime.UTC)  # gRPC clients always verify the certificate
+CA = {"data": certificates.create_ca(NOW)}
 PEM = certificates.ensure_default_certificate("", CA, ["a.localhost"], NOW)
 RECORDS = {"outside.test.": ADDRESS, "loopback.test.": "127.0.0.1"}
 SERVICES = {
@@ -43,15 +49,6 @@ SERVICES = {
     f"shop/{name}": {"spec": {"type": "ExternalName", "externalName": name}}
     for name in ("outside.test", "loopback.test", "unknown.test", ADDRESS)
 }
-# An HTTP/2 server, which reports the protocol of each request.
-HTTP2_CONFIG = """
-frontend h2
-  mode http
-  timeout client 1m
-  bind :81 proto h2
-  bind :444 ssl crt {pem} alpn h2
-  http-request return content-type text/plain lf-string "HTTP/%[fc_http_major] TLS=%[ssl_fc]"
-"""
 
 
 class Echo(http.server.BaseHTTPRequestHandler):
@@ -85,6 +82,7 @@ class Proxy:
     def serve(self, *ingresses):
         merged = merge_ingresses(ingresses, ObjectLookups(SERVICES.get, lambda key: [], SECRETS.get))
         table = RoutingTable(tuple(merged.routes), tuple(merged.certificates), PEM, merged.dns_address)
+        self.warnings = merged.warnings
         assert self.processes.reap() == []
         asyncio.run(self.processes.serve(decode_routing_table({"data": encode_routing_table(table)})))
         return self.processes.table == table
@@ -184,6 +182,49 @@ def test_bad_patterns_affect_no_other_route(proxy):
     assert [proxy.get(path).status for path in ("/oook", "/" + "a" * 100 + "!", "/")] == [200, 404, 404]
 
 
+def test_a_protected_path_that_cannot_be_matched_does_not_reach_an_open_route(proxy):
+    cases = {  # the pattern, a request that it may cover, and the status of /public
+        "invalid": ("/admin(/|$)(.*", "/Admin/x", 200),
+        "optional": ("/admins?[", "/admin", 200),
+        "alternative": ("/admin|/private(", "/private", 403),
+        "comment": ("/admin(?x)#", "/admin", 200),
+        "costly": ("/((a+)+$|a*!)", "/" + "a" * 100 + "!", 200),
+        "costly-decoded": ("/((a+)+$|a*!)", "/" + "%61" * 100 + "!", 200),
+        "costly-unanchored": ("/x|((a+)+$|a*!)", "/b/" + "a" * 100 + "!", 200),
+        "deep": ("/(a|b)*c", "/" + "ab" * 10_000 + "c", 200),
+        "long": ("/" + "y" * MAX_PATH_BYTES, "/" + "y" * MAX_PATH_BYTES, 200),
+    }
+    annotations = nginx(use_regex="true", allowlist_source_range="10.0.0.0/8")
+    protected = ingress("a", *(rule(host, case[0]) for host, case in cases.items()), annotations=annotations)
+    proxy.serve(protected, ingress("open", rule("")))
+    for host, (_, path, status) in cases.items():
+        assert [proxy.get(sent, host).status for sent in (path, "/public" * 1000)] == [403, status], host
+        assert proxy.get(path, "other").status == 200
+
+
+def test_paths_mean_what_they_mean_in_ingress_nginx(proxy):
+    login, own_type = nginx(auth_type="basic", auth_secret="users"), "ImplementationSpecific"
+    challenge = "/.well-known/acme-challenge/token"
+    proxy.serve(
+        ingress("same", rule("plain"), annotations=nginx(rewrite_target="/")),
+        ingress("regex", rule("regex", "/.*", own_type), annotations=nginx(use_regex="true")),
+        ingress("login", rule("plain", "/a+b", own_type), rule("regex", "/a+b", own_type), annotations=login),
+        ingress("root", rule("root", "/app"), annotations=nginx(app_root="/app")),
+        ingress("acme", rule("acme"), rule("acme", challenge), annotations=login | nginx(force_ssl_redirect="true")),
+    )
+    assert json.loads(proxy.get("/site.css", "plain").body)["path"] == "/site.css"
+    expected = {
+        ("/a+b.php", "plain"): 401,
+        ("/aab", "plain"): 200,
+        ("/aab", "regex"): 401,
+        ("/", "root"): 302,
+        (challenge, "acme"): 200,
+        (f"{challenge}2", "acme"): 308,
+        (f"{challenge}/../../..", "acme"): 400,
+    }
+    assert {sent: proxy.get(*sent).status for sent in expected} == expected
+
+
 def test_redirects(proxy):
     cases = {
         "moved": (nginx(permanent_redirect="https://b.test/%41$request_uri"), 301, "https://b.test/%41/?q"),
@@ -207,22 +248,24 @@ def test_external_names_are_resolved_and_cannot_name_the_nodes_loopback(proxy):
     assert {name: proxy.get(host=name).status for name in expected} == expected
 
 
-def test_backend_protocols(proxy, tmp_path):
-    ports = {"https": 443, "grpc": 81, "grpcs": 444}
+def test_https_backend(proxy):
+    proxy.serve(ingress("a", rule("a.test", to=backend(number=443)), annotations=nginx(backend_protocol="https")))
+    assert proxy.get().status == 200
+
+
+def test_grpc_streams_and_statuses_pass_with_and_without_tls(proxy, tmp_path):
     proxy.serve(
         *(
-            ingress(name, rule(name, to=backend(number=port)), annotations=nginx(backend_protocol=name))
-            for name, port in ports.items()
+            ingress(
+                name, rule("a.localhost", f"/{name}", to=backend(number=port)), annotations=nginx(backend_protocol=name)
+            )
+            for name, port in (("grpc", 81), ("grpcs", 444))
         )
     )
-    assert proxy.get(host="https").status == 200
-    (tmp_path / "config").write_text(HTTP2_CONFIG.format(pem=tmp_path / "pem"))
-    with subprocess.Popen([find_program("haproxy"), "-db", "-n", "20", "-f", tmp_path / "config"]) as server:
-        try:
-            eventually(lambda: socket.create_connection((ADDRESS, 444)).close() is None, "the backend listens")
-            assert [proxy.get(host=name).body for name in ("grpc", "grpcs")] == ["HTTP/2 TLS=0", "HTTP/2 TLS=1"]
-        finally:
-            server.kill()
+    (tmp_path / "ca").write_bytes(base64.b64decode(CA["data"]["tls.crt"]))
+    targets = [f"{ADDRESS}:{proxy.processes.ports[name]}" for name in ("http", "https")]
+    output = subprocess.check_output([sys.executable, "-P", GRPC_PROGRAM, *targets], cwd=tmp_path, text=True)
+    assert output.splitlines() == ["[1, 1000000, 0] NOT_FOUND no more"] * 4
 
 
 def test_32_kb_of_headers_pass(proxy):
@@ -250,6 +293,30 @@ def test_routing_agrees_with_a_model(proxy, seed):
         ["test", "a.test", "c.test", "b.a.test", "c.a.test"], paths, ["", "/", "b", "/b"]
     ):
         assert proxy.get(path + suffix, host).getheader("Location") == model(host, path + suffix), (host, path, suffix)
+
+
+@pytest.mark.parametrize("seed", [0, *(pytest.param(seed, marks=pytest.mark.long) for seed in range(1, 10))])
+def test_a_full_table_with_patterns_and_access_rules_agrees_with_a_model(proxy, seed):
+    chance = random.Random(seed)
+    hosts = [".".join(["h" * 63] * 3 + [f"{number:061}"]) for number in range(40)]  # of the maximum length
+    paths = ["/" + "/".join(words) for size in (1, 2, 3) for words in itertools.product(["a", "ab", "b+"], repeat=size)]
+    ingresses, rules = [], []
+    for number, (host, path) in enumerate(chance.sample(list(itertools.product(hosts, paths)), 1400)):
+        is_regex, is_denied, name = chance.random() < 0.3, chance.random() < 0.3 and number < 1000, f"{number:04}"
+        annotations = nginx(temporal_redirect=f"http://rule/{name}", use_regex=str(is_regex))
+        annotations |= nginx(denylist_source_range="127.0.0.1") if is_denied else {}
+        ingresses.append(ingress(name, rule(host, path), annotations=annotations))
+        pattern = f"(?i){path}" if is_regex else f"{re.escape(path)}(/|$)"
+        rules.append((-len(path), name, host, pattern, 403 if is_denied else f"http://rule/{name}"))
+    proxy.serve(*ingresses)
+    served = sorted(entry for entry in rules if not proxy.warnings[f"shop/{entry[1]}"])
+    assert 1000 < len(served) < len(rules)
+    for _ in range(300):
+        host = chance.choice(hosts)
+        path = "/" + "/".join(chance.choices(["a", "A", "ab", "bb", "b+", "a" * 5000], k=chance.randint(1, 4)))
+        results = (result for *_, name, pattern, result in served if name == host and re.match(pattern, path))
+        response = proxy.get(path, host)
+        assert (response.getheader("Location") or response.status) == next(results, 404), (host, path)
 
 
 def numbered(number):
