@@ -10,4 +10,5 @@ redaction         keeps Secret values out of test output
 clean_state       resets the running cluster between tests
 launched_cluster  starts and purges a cluster through the command line
 network           a network namespace for a cluster that runs containers
+pull_proxy        lets the nodes in that namespace pull images
 """

@@ -35,6 +35,7 @@ from kubus.runtime.objects import Object
 from kubus.testing import failure_report, network, pod_access, waiting
 from kubus.testing.clean_state import CleanState
 from kubus.testing.launched_cluster import POLL_S, CommandFailedError, LaunchedCluster
+from kubus.testing.pull_proxy import PullProxy, with_pull_proxy
 from kubus.testing.redaction import format_object
 from kubus.testing.resource_names import request_resource
 
@@ -95,13 +96,20 @@ class Cluster(connection.Cluster):
         self._is_rootless = self.real and os.geteuid() != 0
         if self._is_rootless:  # its API server listens on the host
             wanted = with_overrides(wanted, port=0)
+        is_isolated = self.real and not self._is_rootless
+        self._pull_proxy: PullProxy | None = None
         self._launched = LaunchedCluster(
-            lambda address: adapt_config_for_tests(wanted, address, real=self.real),
-            network.create_namespace_with_veth if self.real and not self._is_rootless else None,
+            lambda address: adapt_config_for_tests(
+                with_pull_proxy(wanted, address) if is_isolated else wanted, address, real=self.real
+            ),
+            network.create_namespace_with_veth if is_isolated else None,
             rootless=self._is_rootless,
         )
         self.kubeconfig = self._launched.data_dir / "kubeconfig"
         try:
+            if self._launched.network:
+                self._pull_proxy = PullProxy(wanted, self._launched.network.path)
+                self._pull_proxy.open_ports()
             lines = self._launched.up().splitlines()
             self.fallback_reason = next((line for line in lines if line.endswith(FALLBACK_NOTICE)), "")
             self.real = self.real and not self.fallback_reason
@@ -312,6 +320,8 @@ class Cluster(connection.Cluster):
     def clean(self) -> None:
         """Reset the cluster to its baseline. Raises ResetTimeoutError or BusError."""
         self._writer.run(lambda client: self._get_clean_state(client).restore())
+        if self._pull_proxy:
+            self._pull_proxy.open_ports()
         self._mark_start_of_test()
 
     def end(self) -> None:
@@ -324,6 +334,8 @@ class Cluster(connection.Cluster):
         try:
             self._launched.purge()
         finally:
+            if self._pull_proxy:
+                self._pull_proxy.close()
             self._launched.forget()
 
     def _connect_again(self) -> "Cluster":

@@ -8,6 +8,7 @@ import ipaddress
 import socket
 import subprocess
 from dataclasses import dataclass
+from pathlib import Path
 
 LOOPBACK_ADDRESS = "192.0.2.1"  # the machine's address in a plain namespace, at which Pods reach the API server
 VETH_NETWORK = ipaddress.IPv4Network("198.18.0.0/15")  # reserved for network benchmarks (RFC 2544)
@@ -25,9 +26,13 @@ class Namespace:
     name: str
     address: str = LOOPBACK_ADDRESS
 
+    @property
+    def path(self) -> Path:
+        return Path("/var/run/netns", self.name)
+
     def inside(self, command: list[str]) -> list[str]:
         """Wrap a command so that it runs in this namespace."""
-        return ["nsenter", f"--net=/var/run/netns/{self.name}", *command]
+        return ["nsenter", f"--net={self.path}", *command]
 
     def remove(self) -> None:
         """Delete the namespace, which also deletes its veth pair."""

@@ -46,10 +46,10 @@ class RegistryRelay:
                     self._log.info("no registry or proxy listens on the machine's localhost", problem=str(error))
                     return
                 with contextlib.closing(server):
-                    await asyncio.gather(_forward_bytes(client, server), _forward_bytes(server, client))
+                    await asyncio.gather(forward_bytes(client, server), forward_bytes(server, client))
 
 
-async def _forward_bytes(source: SocketConnection, destination: SocketConnection) -> None:
+async def forward_bytes(source: SocketConnection, destination: SocketConnection) -> None:
     try:
         while data := await source.read():
             await destination.write(data)

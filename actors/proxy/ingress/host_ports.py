@@ -13,10 +13,10 @@ def occupied_node_ports(service: dict[str, Any]) -> frozenset[tuple[str, int]]:
     if not service or has_pool_addresses(service):
         return frozenset()
     pairs = ((ip, port.port) for port in service_ports(service) for ip in port.load_balancer_ips)
-    return frozenset(pair for pair in pairs if _has_listener(*pair))
+    return frozenset(pair for pair in pairs if has_listener(*pair))
 
 
-def _has_listener(ip: str, port: int) -> bool:
+def has_listener(ip: str, port: int) -> bool:
     with socket.socket() as probe:
         probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         try:

@@ -102,6 +102,14 @@ def push(port: int, archive: bytes, repository: str, tag: str) -> str:
     return digest
 
 
+def create_credentials(directory: Path, address: str) -> None:
+    """Write the certificate, the key and the password of a private registry."""
+    request = "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes -keyout tls.key -out tls.crt"
+    names = ["-subj", "/CN=registry", "-addext", f"subjectAltName=IP:{address}"]
+    subprocess.run([*request.split(), *names], cwd=directory, check=True, capture_output=True)
+    (directory / "password").write_text(f"{PASSWORD}\n")
+
+
 def push_images(registry_program: str, directory: Path, repositories: Iterable[str]) -> None:
     """Store an image in each repository. Its container prints the repository's name."""
     busybox = LayerEntry(Path(shutil.which("busybox") or "").read_bytes(), mode=0o755)
