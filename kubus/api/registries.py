@@ -30,17 +30,29 @@ def registry_url(host: str, registry: RegistryConfig) -> str:
     return f"{'http' if is_plain else 'https'}://{'registry-1.docker.io' if host == 'docker.io' else host}"
 
 
+def registry_urls(host: str, registry: RegistryConfig) -> list[str]:
+    """Return the URLs to try for a registry. A name under `localhost` without a TLS setting may use either protocol."""
+    url = registry_url(host, registry)
+    may_be_plain = registry.plain_http is None and registry_url("localhost", registry).startswith("http:")
+    return [f"http://{host}", url] if may_be_plain and is_under_localhost(url) else [url]
+
+
+def is_under_localhost(url: str) -> bool:
+    return (urlsplit(url).hostname or "").endswith(".localhost")
+
+
 def loopback_port(url: str) -> int:
     """Return the port of a URL on localhost, or 0 for any other URL."""
     parts = urlsplit(url)
-    return (parts.port or (443 if parts.scheme == "https" else 80)) if parts.hostname in LOOPBACK_HOSTS else 0
+    is_local = parts.hostname in LOOPBACK_HOSTS or is_under_localhost(url)
+    return (parts.port or (443 if parts.scheme == "https" else 80)) if is_local else 0
 
 
 def loopback_ports(config: ClusterConfig) -> list[int]:
     """Return the ports on the machine's localhost that nodes connect to when they pull images."""
     urls = [f"http://{DEFAULT_LOCAL_REGISTRY}", *([config.registry_proxy.url] if config.registry_proxy else [])]
     for host, registry in (config.registries or {}).items():
-        urls += [registry_url(host, registry), *registry.mirrors]
+        urls += [*registry_urls(host, registry), *registry.mirrors]
     return sorted({loopback_port(url) for url in urls} - {0})
 
 

@@ -24,11 +24,25 @@ def pull_secret_servers(config: ClusterConfig, node: str, reference: str) -> lis
     """Return the URLs at which containerd reaches an image's registry. They exclude the registry's mirrors."""
     host, relays = full_repository_of(reference).partition("/")[0], registries.relay_ports(config, node)
     configured = config.registries or {}
-    url = registries.registry_url(host, configured.get(host, RegistryConfig()))
-    return _relayed_urls(url, relays) if host in (*configured, registries.DEFAULT_LOCAL_REGISTRY) else [url]
+    registry = configured.get(host, RegistryConfig())
+    if host not in (*configured, registries.DEFAULT_LOCAL_REGISTRY):
+        return [registries.registry_url(host, registry)]
+    return _routes_to_registry(host, registry, relays)
+
+
+def _routes_to_registry(host: str, registry: RegistryConfig, relays: dict[int, int]) -> list[str]:
+    *guesses, url = registries.registry_urls(host, registry)
+    # Plain HTTP that the user did not request stays on loopback, even if a hosts file maps the name elsewhere.
+    return [route for candidate in (*map(_on_localhost, guesses), url) for route in _relayed_urls(candidate, relays)]
+
+
+def _on_localhost(url: str) -> str:
+    return urlsplit(url)._replace(netloc=f"localhost:{registries.loopback_port(url)}").geturl()
 
 
 def _relayed_urls(url: str, relays: dict[int, int]) -> list[str]:
+    if url.startswith("http:") and registries.is_under_localhost(url):  # not every resolver knows these names
+        return [*_relayed_urls(_on_localhost(url), relays), url]
     parts, relay = urlsplit(url), relays.get(registries.loopback_port(url))
     return [parts._replace(netloc=f"{parts.hostname}:{relay}").geturl(), url] if relay else [url]
 
@@ -64,7 +78,7 @@ class NodeRegistries:
         self._config = config
         self._relays = registries.relay_ports(config, node)
         self._registries = dict(config.registries or {})
-        if self._relays:
+        if self._relays or registries.ANY_REGISTRY in self._registries:  # no mirror has this machine's images
             self._registries.setdefault(registries.DEFAULT_LOCAL_REGISTRY, RegistryConfig())
         self._files = registries.read_stored_files(data_dir) if config.registries or config.registry_proxy else {}
 
@@ -81,7 +95,11 @@ class NodeRegistries:
                 ImageAuth(account.username, self._password(account.password_file), server_address=route)
                 for url in (*registry.mirrors, urls.get(host, ""))
                 if (account := accounts.get(urlsplit(url).netloc)) and account.username
-                for route in self._registry_urls_to_try(url)
+                for route in (
+                    _routes_to_registry(host, registry, self._relays)
+                    if url == urls.get(host)
+                    else self._registry_urls_to_try(url)
+                )
             ]
             for host, registry in self._registries.items()
         }
@@ -130,7 +148,7 @@ class NodeRegistries:
         }
         server: dict[str, Any] = {}
         if host != registries.ANY_REGISTRY:
-            *relayed, url = self._registry_urls_to_try(registries.registry_url(host, registry))
+            *relayed, url = _routes_to_registry(host, registry, self._relays)
             server = {"server": url, **self._tls_settings(host, files)}
             tables |= dict.fromkeys(relayed, self._tls_settings(host, files))
         # containerd 1.6 rejects a file without the table `host`.

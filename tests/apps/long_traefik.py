@@ -1,10 +1,63 @@
-"""Traefik serves an Ingress from a Pod, behind a LoadBalancer Service."""
+"""Traefik serves an Ingress and a Gateway from a Pod, behind a LoadBalancer Service."""
 
+import os
 from collections.abc import Callable
 from pathlib import Path
 
+import yaml
+
 from tests.cluster import Cluster
+from tests.pages import examples
 from tests.polling import eventually
+
+GATEWAY_GROUP = "gateway.networking.k8s.io"
+GATEWAY_KINDS = {
+    "gatewayclasses": "GatewayClass",
+    "backendtlspolicies": "BackendTLSPolicy",
+    **{f"{kind.lower()}s": kind for kind in ("Gateway", "HTTPRoute", "GRPCRoute", "TLSRoute", "ReferenceGrant")},
+}
+
+
+def gateway_crds() -> str:
+    """Return the file $KUBUS_GATEWAY_CRDS, or CRDs without schemas, because conda-forge lacks the published ones."""
+    if path := os.environ.get("KUBUS_GATEWAY_CRDS"):
+        return Path(path).read_text()
+    schema = {"openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": True}}
+    versions = [
+        {"name": name, "served": True, "storage": name == "v1", "schema": schema, "subresources": {"status": {}}}
+        for name in ("v1", "v1beta1")
+    ]
+    crds = []
+    for plural, kind in GATEWAY_KINDS.items():
+        metadata = {"name": f"{plural}.{GATEWAY_GROUP}", "annotations": {"api-approved.kubernetes.io": "unapproved"}}
+        scope = "Cluster" if kind == "GatewayClass" else "Namespaced"
+        spec = {"group": GATEWAY_GROUP, "scope": scope, "names": {"plural": plural, "kind": kind}, "versions": versions}
+        crds.append(
+            {
+                "apiVersion": "apiextensions.k8s.io/v1",
+                "kind": "CustomResourceDefinition",
+                "metadata": metadata,
+                "spec": spec,
+            }
+        )
+    return yaml.safe_dump_all(crds)
+
+
+def test_gateway_api_recipe(cluster: Cluster, build_image: Callable[[str], None], tmp_path: Path) -> None:
+    build_image("traefik")
+    traefik, install, route, request = examples("gateway-api.md")
+    (tmp_path / "standard-install.yaml").write_text(gateway_crds())
+    (tmp_path / "traefik.yaml").write_text(traefik.replace("traefik:v3.7", "apps.test/traefik:1"))
+    (tmp_path / "route.yaml").write_text(route)
+    assert cluster.run("sh", "-ec", f"cd {tmp_path}\n{install}\n{request}", limit_s=300).stdout.endswith("\nshop\n")
+    address = cluster.get("-n", "gateway", "gateway/web")["status"]["addresses"][0]["value"]
+    curl = ("curl", "-sS", "--noproxy", "*", "-m", "5", "-H", "Host: shop.localhost", f"{address}:8000")
+    assert cluster.run(*curl).stdout == "shop\n"
+    cluster.kubectl("delete", "httproute/shop")
+    eventually(lambda: cluster.run(*curl).stdout == "404 page not found\n", "the route to be removed")
+    cluster.kubectl("delete", "pod/shop", "service/shop", "--now")
+    for name in ("traefik.yaml", "standard-install.yaml"):
+        cluster.kubectl("delete", "-f", str(tmp_path / name), limit_s=120)
 
 
 def test_ingress_follows_the_pods_of_its_service(cluster: Cluster, build_image: Callable[[str], None]) -> None:

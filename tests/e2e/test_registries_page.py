@@ -2,7 +2,6 @@
 
 import contextlib
 import json
-import subprocess
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -30,14 +29,18 @@ registries:
     key_file: tls.key
     username: {private_registry.USER}
     password_file: password
-  "{PLAIN}": {{plain_http: true}}
-  "localhost:5000": {{}}
+  "{PLAIN}": {{plain_http: true, mirrors: ["http://{PLAIN}/v2/empty"]}}
+  "registry.localhost:5000": {{}}
+  ordered.test:
+    mirrors: ["http://{NODE_ADDRESS}:1", "http://{PLAIN}/v2/empty", "http://{PLAIN}/v2/z", "http://{PLAIN}/v2/a"]
   proxied.test: {{plain_http: true}}
 registry_proxy: {{url: "http://{PROXY}", no_proxy: [{NODE_ADDRESS}]}}
 """
 # Each repository is pulled through one kind of setting.
 IMAGES = {
     "local": "localhost:5000/local:1",
+    "named": "registry.localhost:5000/named:1",
+    "z/ordered": "ordered.test/ordered:1",
     "private": f"{PRIVATE}/private:1",
     "plain": f"{PLAIN}/plain:1",
     "library/mirrored": "mirrored:1",
@@ -48,11 +51,8 @@ IMAGES = {
 
 @pytest.fixture
 def cluster(program: str, tmp_path: Path) -> Iterator[Cluster]:  # noqa: F811
-    request = "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes -keyout tls.key -out tls.crt"
-    names = ["-subj", "/CN=registry", "-addext", f"subjectAltName=IP:{NODE_ADDRESS}"]
-    subprocess.run([*request.split(), *names], cwd=tmp_path, check=True, capture_output=True)
-    (tmp_path / "password").write_text(f"{private_registry.PASSWORD}\n")
-    private_registry.push_images(program, tmp_path, IMAGES)
+    private_registry.create_credentials(tmp_path, NODE_ADDRESS)
+    private_registry.push_images(program, tmp_path, [*IMAGES, "a/ordered", "ordered"])
     made = Cluster(real=True)
     made.config.unlink()
     made.config = tmp_path / "cluster.yaml"

@@ -165,3 +165,28 @@ def test_a_mirror_with_a_project_path_gets_no_further_v2(tmp_path, path, is_api_
     url = f"https://harbor.example{path}"
     config = prepare(tmp_path, f"registries: {{docker.io: {{mirrors: ['{url}']}}}}")
     assert write_hosts(config, "w1", tmp_path)["docker.io"]["host"][url].get("override_path", False) is is_api_root
+
+
+@pytest.mark.parametrize(
+    ("setting", "urls"),
+    [
+        ("", ["http://localhost:7000", "https://a.localhost:7000"]),
+        ("plain_http: true", ["http://localhost:7000", "http://a.localhost:7000"]),
+        ("plain_http: false", ["https://a.localhost:7000"]),
+        ("ca_file: ca.pem", ["https://a.localhost:7000"]),
+    ],
+)
+def test_a_name_under_localhost_needs_no_resolver_unless_it_has_tls(tmp_path, setting, urls):
+    config = prepare(
+        tmp_path, f"registries: {{'a.localhost:7000': {{username: me, password_file: password, {setting}}}}}"
+    )
+    hosts = write_hosts(config, "w1", tmp_path)["a.localhost:7000"]
+    assert [*hosts["host"], hosts["server"]] == pull_secret_servers(config, "w1", "a.localhost:7000/app") == urls
+    assert [login[0] for login in logins_for(config, tmp_path, "w1", "a.localhost:7000/app")] == urls
+
+
+@pytest.mark.parametrize("node", ["w1", "w2"])
+def test_wildcard_mirrors_skip_listed_registries_and_the_local_one(tmp_path, node):
+    hosts = write_hosts(prepare(tmp_path, "registries: {'*': {mirrors: ['http://m']}, a.example: {}}"), node, tmp_path)
+    is_mirrored = {name: "http://m" in settings["host"] for name, settings in hosts.items()}
+    assert is_mirrored == {"_default": True, "a.example": False, "localhost:5000": False}
