@@ -10,7 +10,7 @@ import shlex
 from pathlib import Path
 
 _COMMAND_PATTERN = re.compile(r"`(kubus|kubectl) ([^`\n]+)`(?! there\b| on (?!this )| \(pid )")
-_WITHOUT_CLUSTER = {"list", "examples", "version", "completion", "envtest", "explore", "config", "--help"}
+_WITHOUT_CLUSTER = {"list", "examples", "version", "completion", "envtest", "kind", "explore", "config", "--help"}
 _SELECTING_OPTIONS = {"--name", "--data-dir", "--kubeconfig", "--context"}
 
 

@@ -9,7 +9,7 @@ import math
 import re
 import types
 import typing
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, Generic, NoReturn, TypeVar
@@ -43,26 +43,74 @@ class LoadedConfig(Generic[T]):
         return _build_config_error(Document(self.source, lines=self.lines), tuple(place), problem)
 
 
-def load(path: Path, kind: type[T]) -> LoadedConfig[T]:
-    """Load a YAML file as the msgspec.Struct type `kind`. Raises ConfigError."""
+def load(path: Path, kind: type[T], describe_foreign: Callable[[object], str] = lambda _: "") -> LoadedConfig[T]:
+    """Load a YAML file as the msgspec.Struct type `kind`. Raises ConfigError.
+
+    `describe_foreign` gets the file's content, and returns an error message if the file is another program's.
+    """
     try:
         content = read_bytes(path, MAX_SETTINGS_BYTES, allow_pipe=True)
     except UserFileError as error:
         raise ConfigError(str(error)) from error
     except OSError as error:
         raise ConfigError(f"{path}: {error.strerror}") from error
-    return parse(content, str(path), kind)
+    document = _parse_document(content, str(path))
+    if problem := describe_foreign(document.value):
+        raise ConfigError(f"{path}: {problem}")
+    return _convert_document(document, kind)
 
 
 def parse(content: bytes, source: str, kind: type[T]) -> LoadedConfig[T]:
     """Parse YAML as the type `kind`. `source` is the file name for error messages. Raises ConfigError."""
+    return _convert_document(_parse_document(content, source), kind)
+
+
+def parse_as_go(content: bytes, source: str, kind: type[T]) -> LoadedConfig[T]:
+    """Like `parse`, for a Go program's file: a string accepts any scalar, and null selects a key's default."""
+    document = _parse_document(content, source)
+    document.value = _with_go_scalars(document.value, kind, (), document)
+    return _convert_document(document, kind)
+
+
+def _with_go_scalars(value: Any, kind: Any, place: KeyPath, document: Document) -> Any:
+    if kind is str and not isinstance(value, dict | list):
+        return "" if value is None else document.spellings.get(place, value)
+    item_kind = (typing.get_args(kind) or (Any,))[-1]
+    if isinstance(value, list):
+        return [_with_go_scalars(item, item_kind, (*place, index), document) for index, item in enumerate(value)]
+    if not isinstance(value, dict):
+        return value
+    fields = {info.encode_name: info.type for info in msgspec.structs.fields(kind)} if _is_struct(kind) else {}
+    return {
+        key: _with_go_scalars(item, fields.get(key, item_kind), (*place, key), document)
+        for key, item in value.items()
+        if item is not None or key not in fields
+    }
+
+
+def from_value(value: Any, source: str, kind: type[T]) -> LoadedConfig[T]:
+    """Convert a generated config. Its keys count as set, but have no line numbers. Raises ConfigError."""
+    return _convert_document(Document(source, value, dict.fromkeys(_key_paths(value, ()), 0)), kind)
+
+
+def _key_paths(value: Any, place: KeyPath) -> Iterator[KeyPath]:
+    yield place
+    for key, item in value.items() if isinstance(value, dict) else ():
+        yield from _key_paths(item, (*place, key))
+
+
+def _convert_document(document: Document, kind: type[T]) -> LoadedConfig[T]:
+    return LoadedConfig(_convert_to_type(document.value, kind, (), document), document.source, document.lines)
+
+
+def _parse_document(content: bytes, source: str) -> Document:
     try:
         document = parse_document(content, source, SETTINGS)
         if document.duplicates:
             raise document.duplicates[0].error(source)
     except UserFileError as error:
         raise ConfigError(str(error)) from error
-    return LoadedConfig(_convert_to_type(document.value, kind, (), document), source, document.lines)
+    return document
 
 
 def _convert_to_type(value: Any, kind: Any, place: KeyPath, document: Document) -> Any:

@@ -14,6 +14,12 @@ ONE_MACHINE = "e2e/long_following_advice.py"
 MACHINES = "e2e/long_following_advice_on_machines.py"
 
 FOLLOWED = {
+    "kubus/kind/test_commands.py::test_a_missing_program_is_installed_without_starting_another_cluster": [
+        "cli/program/kind_lifecycle.py:report_obstacle"
+    ],
+    "kubus/kind/test_commands.py::test_up_recognizes_the_configs_of_kind_and_k3d": [
+        "cluster/up/plan.py:_describe_foreign_config"
+    ],
     "kubus/cluster/test_purge_command.py::test_a_purge_that_is_killed_at_any_step_can_be_repeated": [
         "runtime/supervisor/datadir.py:check_not_being_purged"
     ],
@@ -143,7 +149,7 @@ NO_REMEDY = [
     "cli/lifecycle/list.py:command",
     "cli/lifecycle/snapshot.py:_print_save_summary",
     "cli/lifecycle/snapshot.py:trigger",
-    "cli/lifecycle/up.py:_enter_node_namespaces_and_cgroup",
+    "cli/lifecycle/up.py:enter_node_namespaces_and_cgroup",
     "cli/nodes/member.py:_run_with_bus_client",
     "cli/nodes/node.py:_warn_about_local_volumes",
     "cluster/exits.py:EXIT_STATUS_HELP",

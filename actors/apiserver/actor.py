@@ -157,6 +157,8 @@ class ApiServerActor(Actor):
                 self.cache,
                 self.clock,
                 config.apiserver.service_account_extend_token_expiration,
+                issuer=config.apiserver.service_account_issuer or "",
+                audiences=config.apiserver.api_audiences or (),
             ),
             data_dir=data_dir,
             cache_dir=data_dir / "cache",

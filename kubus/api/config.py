@@ -105,7 +105,9 @@ class ApiServerConfig(msgspec.Struct, forbid_unknown_fields=True, frozen=True):
     encryption_provider_config: str = ""
     admission: AccessConfig | None = None  # An AdmissionConfiguration with cluster-wide Pod Security settings.
     # Optional admission plugins to enable.
-    enable_admission_plugins: list[Literal["AlwaysPullImages", "DenyServiceExternalIPs"]] = []
+    enable_admission_plugins: list[
+        Literal["AlwaysPullImages", "DenyServiceExternalIPs", "OwnerReferencesPermissionEnforcement"]
+    ] = []
     # Extend the ServiceAccount tokens that Pods get by default to one year, for clients that never reload them.
     service_account_extend_token_expiration: bool = True
     audit: AuditConfig | None = None
@@ -123,6 +125,12 @@ class ApiServerConfig(msgspec.Struct, forbid_unknown_fields=True, frozen=True):
     # Megabytes of disk space in which each API server process records writes for `kubus history`. If not set, 64.
     # 0 turns the history off and deletes it.
     history_size_mb: int | msgspec.UnsetType = msgspec.UNSET
+    # Issuer of ServiceAccount tokens. If not set, https://kubernetes.default.svc.DOMAIN. A change invalidates existing
+    # tokens. Releases up to 0.5.0 reject this key.
+    service_account_issuer: str | msgspec.UnsetType = msgspec.UNSET
+    # Audiences that the API server accepts, and that tokens get by default. If not set, tokens get the issuer.
+    # Releases up to 0.5.0 reject this key.
+    api_audiences: list[str] | msgspec.UnsetType = msgspec.UNSET
 
 
 class BalancerConfig(msgspec.Struct, forbid_unknown_fields=True, frozen=True):
@@ -445,6 +453,8 @@ class ClusterConfig(msgspec.Struct, forbid_unknown_fields=True, frozen=True):
     feature_gates: dict[str, bool] | msgspec.UnsetType = msgspec.UNSET
     # Beta APIs to serve, such as resource.k8s.io/v1beta2: true. Releases up to 0.5.0 reject this key.
     runtime_config: dict[str, bool] | msgspec.UnsetType = msgspec.UNSET
+    # The name under which `kubus kind` created the cluster. Releases up to 0.5.0 reject this key.
+    kind_name: str | msgspec.UnsetType = msgspec.UNSET
 
     @property
     def feature_set(self) -> features.FeatureSet:

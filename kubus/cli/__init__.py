@@ -5,7 +5,7 @@ lifecycle/        start, stop and back up a cluster
 debugging/        inspect a cluster and inject faults
 nodes/            manage nodes, datastore members, bundles and images
 keys/             manage certificates, kubeconfigs and encryption at rest
-program/          examples, version and shell completion
+program/          replacements for kind and envtest, examples, version and shell completion
 shared_options    shared options, output and error exits
 parameter_types   validated names and paths
 admin_lock        the lock that administrative commands take

@@ -23,7 +23,7 @@ COMMAND_GROUPS = {  # subpackage -> its heading in `kubus --help`, and its comma
     ),
     "nodes": ("Node Commands", ("node", "member", "bundle", "image")),
     "keys": ("Key Commands", ("kubeconfig", "certs", "encryption")),
-    "program": ("Other Commands", ("envtest", "examples", "version", "completion")),
+    "program": ("Other Commands", ("kind", "envtest", "examples", "version", "completion")),
 }
 COMMANDS = {name: folder for folder, (_, names) in COMMAND_GROUPS.items() for name in names}
 # Commands that users know from kind, k3d and minikube. An alias runs its equivalent, and a suggestion only names it.

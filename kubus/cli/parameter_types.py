@@ -49,3 +49,4 @@ class KubernetesVersionType(click.ParamType):
 KUBERNETES_VERSION = KubernetesVersionType()
 NODE_NAME = NameType(names.parse_node_name)
 ACTOR_NAME = NameType(names.parse_actor_name)
+OPTIONAL_PATH = click.Path(readable=False)  # for the flags of kind, in which an empty value selects the default

@@ -6,6 +6,7 @@ other record of it, so a name cannot outlive its data.
 
 import contextlib
 import os
+import zlib
 from pathlib import Path
 
 from kubus.runtime.advice import address_commands, data_dir_selection
@@ -31,6 +32,19 @@ def data_dir_for(name: str) -> Path:
 def cluster_name(data_dir: Path) -> str:
     """Return the name of the named cluster in `data_dir`, or an empty string for any other data directory."""
     return data_dir.name if data_dir.parent.name == CLUSTERS_DIRECTORY else ""
+
+
+def name_for_kind(name: str) -> str:
+    """Return the Kubus name of a cluster of `kubus kind`. kind also allows dots and longer names."""
+    try:
+        return parse_cluster_name(f"kind-{name}")
+    except InvalidNameError:
+        return f"kind-{name.replace('.', '-')[:18]}-{zlib.crc32(name.encode()):08x}"
+
+
+def kind_name(data_dir: Path, configured: str) -> str:
+    """Return the config's `kind_name`, or "" if `data_dir` has a fork or a restored copy of that cluster."""
+    return configured if configured and cluster_name(data_dir) == name_for_kind(configured) else ""
 
 
 def find_clusters() -> dict[str, Path]:

@@ -83,7 +83,7 @@ def build_config(values: Values, *, has_controllers: bool) -> dict[str, Any]:
         "name": "envtest",
         "kubernetes_version": feature_set.version,
         "feature_gates": dict(feature_set.gates),
-        "runtime_config": _runtime_config(values, feature_set, has_controllers=has_controllers),
+        "runtime_config": select_apis(values, feature_set, has_controllers=has_controllers),
         "nodes": nodes,
         "network": {"service_cidr": _service_cidrs(values), "node_ports": _node_ports(values)},
         "apiserver": _apiserver_config(values, has_controllers=has_controllers),
@@ -158,7 +158,7 @@ def _audit_config(values: Values) -> dict[str, Any] | None:
     }
 
 
-def _runtime_config(values: Values, feature_set: FeatureSet, *, has_controllers: bool) -> dict[str, bool]:
+def select_apis(values: Values, feature_set: FeatureSet, *, has_controllers: bool) -> dict[str, bool]:
     """Return the settings of optional APIs. Every other setting must agree with the version. Raises StartError."""
     switches, optional = values.switches("runtime-config"), optional_apis(feature_set.version)
     served = {

@@ -95,14 +95,19 @@ async def _import_into_docker(data_dir: Path, archive: Path) -> list[str]:
     return names
 
 
-async def import_archive(data_dir: Path, archive: Path, sockets: Sequence[Path] = ()) -> list[str]:
-    """Import an OCI or Docker archive into every node and return the image names. Raises ImageCommandError."""
+async def import_archive(
+    data_dir: Path, archive: Path, sockets: Sequence[Path] = (), only: Sequence[str] = ()
+) -> list[str]:
+    """Import an archive into every node, or `only` into some, and return the image names. Raises ImageCommandError."""
     if not archive.is_file():
         raise ImageCommandError(f"{archive} is not a file")
     names: list[str] = []
     begun_ns = time.time_ns() - FILE_TIME_LAG_NS
     async with image_sharing.lock_imported_images(data_dir):
         nodes = [] if sockets else find_containerd_nodes(data_dir, allow_docker_only=True)
+        nodes = [paths for paths in nodes if not only or paths.node in only]
+        if stopped := set(only) - {paths.node for paths in nodes} - _docker_images_by_node(data_dir).keys():
+            raise ImageCommandError(f"no containerd is running on {', '.join(sorted(stopped))}")
         names += [] if sockets else await _import_into_docker(data_dir, archive)
         for socket in sockets or [paths.socket for paths in nodes]:
             try:
@@ -206,7 +211,7 @@ def image_list_rows(node: str, images: Sequence[Image]) -> list[ImageListRow]:
     return sorted(rows, key=lambda row: (row.node, row.name))
 
 
-def import_archive_sync(data_dir: Path, source: str) -> list[str]:
+def import_archive_sync(data_dir: Path, source: str, only: Sequence[str] = ()) -> list[str]:
     """Import an archive, a pipe ("-" for stdin) or a Docker image into every node. Raises ImageCommandError."""
     from kubus.node.images import import_check  # `kubus up` needs no decompressors
 
@@ -214,7 +219,7 @@ def import_archive_sync(data_dir: Path, source: str) -> list[str]:
         import_check.check_import_source(source)
         find_containerd_nodes(data_dir, allow_docker_only=True)  # fails before a large archive is read
         with scratch_directory(data_dir) as scratch:
-            return asyncio.run(import_archive(data_dir, import_check.read_import_source(source, scratch)))
+            return asyncio.run(import_archive(data_dir, import_check.read_import_source(source, scratch), only=only))
     except (ArchiveError, OSError) as error:
         raise ImageCommandError(str(error)) from error
 

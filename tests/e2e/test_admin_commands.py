@@ -49,13 +49,18 @@ UNLOCKED = {
         "snapshot verify",
         "image list", "kubeconfig", "certs check-expiration", "encryption status", "examples", "version", "completion",
         "list", "history", "time show",
+        "kind get clusters", "kind get nodes", "kind get kubeconfig", "kind export kubeconfig", "kind export logs",
     ),
     "they only restart or disturb actors, which every command must tolerate": ("restart", "kill", "chaos", "ui"),
     "they only write API objects, as kubectl does": ("node cordon", "node uncordon", "node drain"),
     "containerd serializes their changes": ("image build", "image import", "image remove"),
     "it sends any bus request, for debugging": ("call",),
     "the supervisor serializes advances": ("time advance",),
-    "it uses no cluster": ("envtest",),
+    "they use no cluster": ("envtest", "kind install", "kind convert", "kind version"),
+    "they run the code of up, down and image import, with its locks": (
+        "kind create cluster", "kind delete cluster", "kind delete clusters", "kind load docker-image",
+        "kind load image-archive",
+    ),
     "it starts its own temporary clusters": ("explore",),
     "it runs any other program": ("shell",),
 }  # fmt: skip
@@ -86,6 +91,15 @@ INPUTS = {
     "bundle create": {"config"},
     "image build": {"folder", "file"},
     "image import": {"archive"},
+    # These edit only their own kubeconfig entries and files; see tests/kubus/kind/test_commands.py.
+    "kind create cluster": {"config", "kubeconfig"},
+    "kind delete cluster": {"kubeconfig"},
+    "kind delete clusters": {"kubeconfig"},
+    "kind export kubeconfig": {"kubeconfig"},
+    "kind export logs": {"directory"},
+    "kind install": {"directory"},
+    "kind convert": {"config"},
+    "kind load image-archive": {"archive"},
     "examples": {"directory"},  # it only creates files that do not exist
     "envtest": {"directory"},  # it replaces only its own files; see test_other_programs_are_not_overwritten
 }

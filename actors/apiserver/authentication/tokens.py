@@ -52,13 +52,22 @@ class ServiceAccountTokens:
     """The signer and verifier of ServiceAccount tokens. `issuer` is also the default audience."""
 
     def __init__(
-        self, private_key: bytes, public_key: bytes, domain: str, cache: WatchCache, clock: Clock, extends: bool = True
+        self,
+        private_key: bytes,
+        public_key: bytes,
+        domain: str,
+        cache: WatchCache,
+        clock: Clock,
+        extends: bool = True,
+        *,
+        issuer: str = "",
+        audiences: Sequence[str] = (),
     ) -> None:
         """Load the signing keys. If `extends` is true, Pod tokens stay valid beyond their requested lifetime."""
         self.keys = TokenKeys(private_key, public_key)
-        self.issuer = f"https://kubernetes.default.svc.{domain}"
-        self.audiences: tuple[str, ...] = (self.issuer, "kubernetes.default.svc", "api")
-        self.default_audiences = [self.issuer]
+        self.issuer = issuer or f"https://kubernetes.default.svc.{domain}"
+        self.audiences: tuple[str, ...] = tuple(audiences) or (self.issuer, "kubernetes.default.svc", "api")
+        self.default_audiences = list(audiences) or [self.issuer]
         self._cache = cache
         self._clock = clock
         self._extends = extends

@@ -101,7 +101,7 @@ def command(data_dir: Path, purge: bool, only: NodeName | None, timeout: float, 
     cluster. An interrupted purge can be run again.
     """
     data_dir = data_dir.absolute()
-    _check_lock_is_own(data_dir)
+    check_lock_is_own(data_dir)
     if not purge:
         if only is not None:
             fail("--only requires --purge; to run only some nodes, use `kubus up --only NODE`", exits.USAGE)
@@ -119,10 +119,10 @@ def command(data_dir: Path, purge: bool, only: NodeName | None, timeout: float, 
         with admin_lock(data_dir, Scope.MACHINE):
             _purge_node(data_dir, only)
     else:
-        _purge_cluster(data_dir, timeout, yes=yes)
+        purge_cluster(data_dir, timeout, yes=yes)
 
 
-def _check_lock_is_own(data_dir: Path) -> None:
+def check_lock_is_own(data_dir: Path) -> None:
     """Exit if the lock belongs to another cluster's supervisor, as it does in a copy that `cp -al` made."""
     from kubus.api.machine.data_dir_location import original_sharing
 
@@ -171,7 +171,7 @@ def _print_plan(data_dir: Path, node: NodeName | None) -> None:
     echo("Nothing was changed.")
 
 
-def _purge_cluster(data_dir: Path, timeout_s: float, *, yes: bool) -> None:
+def purge_cluster(data_dir: Path, timeout_s: float, *, yes: bool) -> None:
     is_ordinary_user = not is_root()  # joining a user namespace changes the user ID to 0
     join_cluster_namespaces(data_dir, files_only=True)
     confirm_deletion(data_dir, yes=yes)

@@ -15,6 +15,7 @@ from kubus.runtime.system.user_namespace import is_rootless
 if TYPE_CHECKING:
     from kubus.api.config import ClusterConfig
     from kubus.cluster.up.report import ConsoleReport
+    from kubus.runtime.config import LoadedConfig
 
 
 @click.command("up")
@@ -96,8 +97,9 @@ def command(
     from_bundle = _read_bundle(bundle) if config is None and bundle is not None else None
     recorded_path = last_config_path(data_dir) if config is None and from_bundle is None else None
     try:
+        path = config or recorded_path
         requested = with_absolute_paths(
-            from_bundle[0] if from_bundle else _load_config(config or recorded_path, data_dir, port, nodes, report)
+            from_bundle[0] if from_bundle else with_machine_defaults(load_cluster(path), data_dir, port, nodes, report)
         )
         requested = resolve_version(requested, data_dir, kubernetes_version, is_from_bundle=from_bundle is not None)
         supported = choose_runtime(requested, data_dir, install_missing=install_missing, report=report.note)
@@ -119,7 +121,7 @@ def command(
     up_options = UpOptions(
         wanted, data_dir, begun, detached=detach, here=here, join=join, bundle=bundle, requested_config=unsupported
     )
-    _enter_node_namespaces_and_cgroup(wanted, data_dir, report.note)
+    enter_node_namespaces_and_cgroup(wanted, data_dir, report.note)
     if detach:
         from kubus.cluster.up.detach import run_detached
 
@@ -147,17 +149,16 @@ def _add_named_context_after_startup(data_dir: Path, report: "ConsoleReport") ->
         report.on_running = lambda: add_named_cluster_context(data_dir, report.note)
 
 
-def _load_config(
-    path: Path | None, data_dir: Path, port: int | None, nodes: int | None, report: "ConsoleReport"
+def with_machine_defaults(
+    loaded: "LoadedConfig[ClusterConfig]", data_dir: Path, port: int | None, nodes: int | None, report: "ConsoleReport"
 ) -> "ClusterConfig":
-    """Load the cluster config, and choose the ports, CIDRs and process count that it omits. Raises ConfigError."""
+    """Choose the ports, CIDRs and process count that a config omits. Raises ConfigError."""
     from kubus.cluster.up.apiserver_processes import with_default_processes
     from kubus.cluster.up.free_settings import PortAndCidrReservations, with_free_ports_and_cidrs
-    from kubus.cluster.up.plan import client_port_section, load_cluster, with_overrides
+    from kubus.cluster.up.plan import client_port_section, with_overrides
     from kubus.cluster.up.pool_nodes import node_names
     from kubus.runtime.system.cpu_cores import usable_cores
 
-    loaded = load_cluster(path)
     config = with_overrides(loaded.value, port=port)
     if ("apiserver", "processes") not in loaded.lines:
         config = with_default_processes(config, nodes or len(node_names(config)), usable_cores())
@@ -166,7 +167,7 @@ def _load_config(
     return with_free_ports_and_cidrs(config, set_keys, data_dir, reservations, report.note)
 
 
-def _enter_node_namespaces_and_cgroup(config: "ClusterConfig", data_dir: Path, report: Callable[[str], None]) -> None:
+def enter_node_namespaces_and_cgroup(config: "ClusterConfig", data_dir: Path, report: Callable[[str], None]) -> None:
     """Enter the namespaces and cgroup in which the nodes will run, and report the features that Pods will lack."""
     from kubus.cluster.machine import confinement
     from kubus.cluster.machine.simulate import has_real_nodes

@@ -23,7 +23,7 @@ from kubus.api.addresses import (
 from kubus.api.config import ClusterConfig
 from kubus.cluster.keys import kubeconfig_merge
 from kubus.cluster.keys.pki_files import ADMIN_RSA, PkiPaths
-from kubus.cluster.named_clusters import cluster_name
+from kubus.cluster.named_clusters import cluster_name, kind_name
 from kubus.runtime.system.files import make_directory, write_if_changed
 from kubus.runtime.user_files.files import UserFileError, decode_text
 from kubus.runtime.user_files.writing import dump_yaml
@@ -42,7 +42,9 @@ def path(data_dir: Path) -> Path:
 
 
 def context_name(data_dir: Path, config: ClusterConfig) -> str:
-    """Return the name of the cluster's context: kubus-NAME for a named cluster, and otherwise the config's `name`."""
+    """Return the cluster's context: kind-NAME or kubus-NAME for a named cluster, and otherwise the config's `name`."""
+    if name := kind_name(Path(data_dir), config.kind_name or ""):
+        return f"kind-{name}"
     name = cluster_name(Path(data_dir))
     return f"kubus-{name}" if name else config.name
 
@@ -66,13 +68,18 @@ def api_server_urls(data_dir: Path, config: ClusterConfig) -> dict[str, str]:
 
 
 def build_kubeconfig(
-    pki: PkiPaths, server: str, cluster: str, user: str = "admin", others: Mapping[str, str] | None = None
+    pki: PkiPaths,
+    server: str,
+    cluster: str,
+    user: str = "admin",
+    others: Mapping[str, str] | None = None,
+    login: str = "",
 ) -> str:
     """Return a kubeconfig as YAML, with the PKI's certificate and key for `user` embedded.
 
-    `others` holds the URLs, by node, of servers that get a separate context.
+    `others` holds the URLs, by node, of servers that get a separate context. `login` names the user's entry.
     """
-    login = f"{cluster}-{user}"
+    login = login or f"{cluster}-{user}"
     urls = {cluster: server, **{f"{cluster}-{node}": url for node, url in (others or {}).items()}}
     # A cluster that an earlier release is still running has no RSA key yet.
     pair = ADMIN_RSA if user == "admin" and pki.crt(ADMIN_RSA).exists() else user
@@ -113,12 +120,14 @@ def with_user_credentials(administrators: str, user: str, certificate: bytes, ke
 
 def render(data_dir: Path, config: ClusterConfig, here: Collection[str] = ()) -> str:
     """Return the administrator's kubeconfig for this machine. Raises EndpointUnknownError, OSError."""
-    others = api_server_urls(data_dir, config) if len(nodes_of_role(config, "apiserver")) > 1 else {}
+    is_kind = kind_name(Path(data_dir), config.kind_name or "")  # kind has one cluster, user and context of one name
+    others = api_server_urls(data_dir, config) if len(nodes_of_role(config, "apiserver")) > 1 and not is_kind else {}
     return build_kubeconfig(
         PkiPaths(Path(data_dir) / "pki"),
         server_url(data_dir, config, here),
         context_name(data_dir, config),
         others=others,
+        login=context_name(data_dir, config) if is_kind else "",
     )
 
 

@@ -59,11 +59,11 @@ def current_context(text: str) -> str:
     return str(parse_kubeconfig(text).get("current-context") or "")
 
 
-def merge(existing: str, own: str) -> str:
+def merge(existing: str, own: str, *, select: bool = False) -> str:
     """Return the kubeconfig `existing` with the entries of `own`. Raises MergeError.
 
     Entries that Kubus wrote earlier are updated and keep the fields that the user added. The current context changes
-    only if there is none. Comments move to the top of the file.
+    only if there is none, or with `select`. Comments move to the top of the file.
     """
     before = parse_kubeconfig(existing)
     comments = "".join(f"{comment}\n" for comment in find_comments(existing))
@@ -85,7 +85,7 @@ def merge(existing: str, own: str) -> str:
             for key, value in _get_yaml_value(entry, field).value:
                 _set_yaml_value(_get_yaml_value(old, field), key.value, value)
     for name in ("apiVersion", "kind", "current-context"):
-        if not before.get(name):
+        if not before.get(name) or (select and name == "current-context"):
             _set_yaml_value(root, name, _get_yaml_value(own_root, name))
     return comments + dump_nodes(root)
 

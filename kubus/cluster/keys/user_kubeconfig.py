@@ -2,7 +2,7 @@
 
 import json
 import os
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from pathlib import Path
 
 from kubus.api.machine.data_dir_location import is_original, is_vacated, previous_path
@@ -37,6 +37,16 @@ def merge_context(data_dir: Path, text: str, output: Path, report: Reporter) -> 
     report(f"Merged the context {context} into {output}.")
     if kubeconfig_merge.current_context(merged) != context:
         report(f"To use it, run `kubectl config use-context {context}`.")
+    _record_merge(data_dir, output, report)
+
+
+def merge_and_select_context(data_dir: Path, text: str, output: Path, report: Reporter) -> None:
+    """Merge the kubeconfig `text` into `output`, and make its context current. Raises KubeconfigUpdateError."""
+    _update_file(output, lambda existing: kubeconfig_merge.merge(existing, text, select=True), report)
+    _record_merge(data_dir, output, report)
+
+
+def _record_merge(data_dir: Path, output: Path, report: Reporter) -> None:
     if cluster_name(data_dir):
         try:
             files = sorted({*_merged_kubeconfig_paths(data_dir), str(output.resolve())})
@@ -55,18 +65,18 @@ def add_named_cluster_context(data_dir: Path, report: Reporter) -> None:
     if output.resolve() == kubeconfig.path(data_dir).resolve():
         return
     try:
-        merge_context(data_dir, _render_admin_kubeconfig(data_dir), output, report)
+        merge_context(data_dir, render_admin_kubeconfig(data_dir), output, report)
     except (KubeconfigUpdateError, OSError) as error:
         report(f"Warning: the cluster's context was not added to your kubeconfig: {error}")
 
 
-def remove_named_cluster_context(data_dir: Path, report: Reporter) -> None:
-    """Remove a named cluster's entries from the user's kubeconfig files. A failure is reported but not raised."""
+def remove_named_cluster_context(data_dir: Path, report: Reporter, files: Sequence[str] = ()) -> None:
+    """Remove a named cluster's entries from `files`, or from those it was merged into. A failure is only reported."""
     try:
         if (old := previous_path(data_dir)) and not is_vacated(old, data_dir) and is_original(old, data_dir):
             return  # a copy has the name and the CA of its original, which still needs the context
-        outputs = [Path(name) for name in _merged_kubeconfig_paths(data_dir) if os.path.isfile(name)]
-        own = _render_admin_kubeconfig(data_dir) if outputs else ""
+        outputs = [Path(name) for name in files or _merged_kubeconfig_paths(data_dir) if os.path.isfile(name)]
+        own = render_admin_kubeconfig(data_dir) if outputs else ""
     except (KubeconfigUpdateError, OSError, ValueError) as error:
         report(f"Warning: the cluster's context was not removed from your kubeconfig: {error}")
         return
@@ -77,7 +87,7 @@ def remove_named_cluster_context(data_dir: Path, report: Reporter) -> None:
             report(f"Warning: the cluster's context was not removed: {error}")
 
 
-def _render_admin_kubeconfig(data_dir: Path) -> str:
+def render_admin_kubeconfig(data_dir: Path) -> str:
     if (config := recorded_config(data_dir)) is None:
         raise KubeconfigUpdateError(f"{data_dir} has no recorded config")
     try:

@@ -34,7 +34,7 @@ def with_supported_runtime(
     if sys.platform == "linux" and os.geteuid() != 0 and data_dir is not None:
         obstacle = _start_rootless(config, data_dir, install_missing, report)
     else:
-        obstacle = _why_real_nodes_cannot_run(install_missing, report)
+        obstacle = why_real_nodes_cannot_run(install_missing, report)
     if not obstacle:
         return config
     report(f"{obstacle[:1].upper()}{obstacle[1:]}. {FALLBACK_NOTICE}")
@@ -46,7 +46,7 @@ def _start_rootless(config: ClusterConfig, data_dir: Path, install_missing: bool
     from kubus.cluster.rootless import namespaces, prerequisites
 
     is_existing = os.path.exists(data_dir / ROOTLESS_DIR) and os.path.exists(data_dir / CONFIG_RECORD)
-    obstacle = prerequisites.describe_root_only_setting(config) or _why_real_nodes_cannot_run(install_missing, report)
+    obstacle = prerequisites.describe_root_only_setting(config) or why_real_nodes_cannot_run(install_missing, report)
     if not is_existing and _is_simulated_cluster(data_dir):
         return obstacle or KEEPS_SIMULATED_NODES_MESSAGE
     if not obstacle:
@@ -71,10 +71,10 @@ def _is_simulated_cluster(data_dir: Path) -> bool:
 
 def explain_real_nodes_unavailable() -> str:
     """Return why this user cannot run real nodes on this machine and how to fix it, or an empty string."""
-    return _why_real_nodes_cannot_run(False, lambda message: None)
+    return why_real_nodes_cannot_run(False, lambda message: None)
 
 
-def _why_real_nodes_cannot_run(install_missing: bool, report: Callable[[str], None]) -> str:
+def why_real_nodes_cannot_run(install_missing: bool, report: Callable[[str], None]) -> str:
     if sys.platform != "linux":
         return "real nodes need Linux"
     from kubus.cluster.machine import confinement, install

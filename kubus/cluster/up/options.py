@@ -19,3 +19,4 @@ class UpOptions:
     joining: tuple[str, ...] = ()  # the state actors that join
     bundle: Path | None = None  # the bundle file with this machine's credentials
     requested_config: ClusterConfig | None = None  # the requested config, if this machine cannot run it unchanged
+    min_ready_timeout_s: float = 0.0  # extends the time that the cluster has to become ready

@@ -40,12 +40,25 @@ def load_cluster(path: Path | None) -> LoadedConfig[ClusterConfig]:
         loaded = parse(packaged.read_bytes(), f"configs/{packaged.name}", ClusterConfig)
     else:
         assert path is not None, "the config has no path, although it is not the built-in default"
-        loaded = load(path, ClusterConfig)
+        return validated_cluster(load(path, ClusterConfig, _describe_foreign_config), base_directory(path))
+    # The user has set no key, so `kubus up` may choose other ports.
+    return replace(validated_cluster(loaded, Path()), lines={})
+
+
+def _describe_foreign_config(content: object) -> str:
+    """Return what to do with a config of kind or k3d, or "" for any other file."""
+    group = str(content.get("apiVersion")).partition("/")[0] if isinstance(content, dict) else ""
+    if group in ("kind.x-k8s.io", "kind.sigs.k8s.io"):
+        return "this is a kind config; start it with `kubus kind create cluster --config FILE`"
+    if group == "k3d.io":
+        return "this is a k3d config; use --nodes for its agents, and see docs/guides/kind.md for its other settings"
+    return ""
+
+
+def validated_cluster(loaded: LoadedConfig[ClusterConfig], base: Path) -> LoadedConfig[ClusterConfig]:
+    """Validate a config, resolve its paths against `base`, and add the settings it implies. Raises ConfigError."""
     check(loaded)
-    if packaged is not None:
-        loaded = replace(loaded, lines={})  # the user has set no key, so `kubus up` may choose other ports
-    elif path is not None:
-        loaded = replace(loaded, value=_resolve_config_relative_paths(loaded.value, base_directory(path)))
+    loaded = replace(loaded, value=_resolve_config_relative_paths(loaded.value, base))
     return replace(
         loaded, value=with_dns_role(with_pool_network_settings(_disable_own_network_if_multi_machine(loaded.value)))
     )

@@ -114,7 +114,7 @@ def test_a_copy_keeps_the_context_of_the_original(tmp_path, monkeypatch):
     (original / "admin").mkdir()
     (original / user_kubeconfig.MERGE_RECORD).write_text(f'["{tmp_path}/config"]')
     (tmp_path / "config").touch()
-    monkeypatch.setattr(user_kubeconfig, "_render_admin_kubeconfig", str)
+    monkeypatch.setattr(user_kubeconfig, "render_admin_kubeconfig", str)
     monkeypatch.setattr(user_kubeconfig, "_update_file", lambda path, *_: edited.append(path))
     copy = shutil.copytree(original, tmp_path / "backup/kubus-clusters/dev")
     for data_dir, expected in ((copy, []), (original, [tmp_path / "config"])):

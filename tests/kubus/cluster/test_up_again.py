@@ -19,7 +19,7 @@ class Machine:
 
     def __init__(self, data_dir: Path, monkeypatch: pytest.MonkeyPatch) -> None:
         self.lacks, self._data_dir = "real nodes need containerd", data_dir
-        monkeypatch.setattr(runtime_choice, "_why_real_nodes_cannot_run", lambda install, report: self.lacks)
+        monkeypatch.setattr(runtime_choice, "why_real_nodes_cannot_run", lambda install, report: self.lacks)
         monkeypatch.setattr(os, "geteuid", lambda: 0)  # an ordinary user's cluster would keep its simulated nodes
         monkeypatch.setattr(bringup, "serve", self._serve)
 

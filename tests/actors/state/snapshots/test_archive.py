@@ -204,7 +204,7 @@ def test_killed_restore_does_not_start_and_can_be_repeated(tmp_path, monkeypatch
 def test_a_restore_prints_why_the_cluster_cannot_be_rootless(tmp_path, monkeypatch):
     file = save(tmp_path / "s", a_core())
     monkeypatch.setattr(os, "geteuid", lambda: 1000)
-    monkeypatch.setattr(runtime_choice, "_why_real_nodes_cannot_run", lambda *_: "real nodes need containerd")
+    monkeypatch.setattr(runtime_choice, "why_real_nodes_cannot_run", lambda *_: "real nodes need containerd")
     options = ["--config", "single", "--data-dir", str(tmp_path / "data")]
     done = CliRunner().invoke(main.kubus, ["snapshot", "restore", str(file), *options])
     assert "Real nodes need containerd. The restored cluster will start with simulated nodes." in done.output

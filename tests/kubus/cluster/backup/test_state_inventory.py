@@ -25,9 +25,10 @@ from tests.kubus.cluster.backup.snapshots import SECRET, SECRET_KEY, configure, 
 # Every other key that accepts text must be declared in CONFIG_KEYS. The keys of a pool's node are those of any node.
 NOT_FILES = {
     "": "name balancer.bind controllers.disabled.* proxy.healthz_bind_address ingress_classes.* kubernetes_version",
-    "apiserver.": "bind extra_names.* authentication.config.* audit.policy.*",
+    "apiserver.": "bind extra_names.* authentication.config.* audit.policy.* service_account_issuer api_audiences.*",
     "apiserver.oidc.": "issuer_url client_id username_claim username_prefix groups_claim groups_prefix "
     "required_claims.* signing_algs.*",
+    "kind_": "name",
     "dns.": "address upstreamNameservers.* stubDomains.*.*",
     "load_balancer.": "addresses.* class",
     "network.": "pod_cidr service_cidr node_ports node_port_addresses.* domain bridge node_cidr",

@@ -1,0 +1,326 @@
+"""`kubus kind`: kind's command line. Scripts read its output, so the lines that they match are the same as kind's."""
+
+import os
+import shlex
+import sys
+from collections.abc import Sequence
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+import click
+
+from kubus.cli.parameter_types import OPTIONAL_PATH, PathType
+from kubus.cli.program.kind_conventions import QUIET_KEY, KindGroup, log
+from kubus.cli.shared_options import DATA_DIR_KEY, echo_data, join_cluster_namespaces
+from kubus.kind import KindError
+from kubus.runtime import release
+
+if TYPE_CHECKING:
+    from kubus.kind.translation import Translation
+
+KIND_VERSION = "0.32.0"  # the release whose command line this is; scripts compare it with a minimum
+SCRIPT_HEADER = b"#!/bin/sh\n# Created by Kubus as a replacement for kind.\n"
+
+
+def _reject_internal(context: click.Context, _: click.Parameter, is_internal: bool) -> None:
+    if is_internal and not context.resilient_parsing:
+        raise KindError(
+            "--internal: the nodes are not on a Docker network; set networking.apiServerAddress to an address that "
+            "the client can reach, and omit the flag"
+        )
+
+
+def _parse_wait(context: click.Context, parameter: click.Parameter, text: str) -> float:
+    from kubus.cli.debugging.time import parse_duration_s
+
+    return 0.0 if text == "0" else parse_duration_s(context, parameter, text)
+
+
+name_option = click.option(
+    "--name", "-n", envvar="KIND_CLUSTER_NAME", show_envvar=True, callback=lambda _, __, name: name or "kind",
+    help="Name of the cluster. Default: kind.",
+)  # fmt: skip
+new_name_option = click.option(
+    "--name", "-n", envvar="KIND_CLUSTER_NAME", show_envvar=True, default="",
+    help="Name of the cluster. Default: the name in the config, or kind.",
+)  # fmt: skip
+config_option = click.option("--config", type=OPTIONAL_PATH, default="", help="A kind config, or - for standard input.")
+image_option = click.option(
+    "--image", default="", help="A node image, such as kindest/node:v1.33.1. Its tag selects the Kubernetes version."
+)
+kubeconfig_option = click.option(
+    "--kubeconfig", type=OPTIONAL_PATH, default="", help="The file to update instead of $KUBECONFIG or ~/.kube/config."
+)
+internal_option = click.option("--internal", is_flag=True, hidden=True, expose_value=False, callback=_reject_internal)
+nodes_option = click.option(
+    "--nodes", "node_lists", multiple=True, help="Nodes that get the images, separated by commas. Default: all."
+)
+
+
+@click.group("kind", cls=KindGroup)
+@click.version_option(KIND_VERSION, message="kind version %(version)s")
+def command() -> None:
+    """Manage clusters with kind's commands and config files."""
+
+
+@command.command("install")
+@click.argument("directory", type=PathType(file_okay=False))
+@click.option("--install-missing", is_flag=True, help="Also install the prerequisites of real nodes, with apt.")
+def install(directory: Path, install_missing: bool) -> None:
+    """Install this command as DIRECTORY/kind. Another program of that name is never overwritten."""
+    from kubus.runtime.system.output_files import own_file_predicate_by_prefix, write_output_file
+
+    # With -P, a Python file in the working directory cannot shadow a module.
+    script = f'exec {shlex.quote(sys.executable)} -P -m kubus.cli.main kind "$@"\n'
+    path = directory.absolute() / "kind"
+    try:
+        directory.mkdir(parents=True, exist_ok=True)
+        write_output_file(path, SCRIPT_HEADER + os.fsencode(script), own_file_predicate_by_prefix(SCRIPT_HEADER), 0o755)
+    except OSError as error:
+        raise KindError(f"{path} was not written: {error.strerror}") from error
+    if install_missing:
+        from kubus.cluster.machine import kubectl, runtime_choice
+
+        if obstacle := runtime_choice.why_real_nodes_cannot_run(True, log):
+            raise KindError(obstacle)
+        kubectl.install_if_missing(log)
+    echo_data(str(path))
+
+
+@command.command("version")
+def version() -> None:
+    """Print the version of kind that this command follows, and the version of Kubus."""
+    echo_data(KIND_VERSION if click.get_current_context().meta.get(QUIET_KEY) else _version_line())
+
+
+def _version_line() -> str:
+    machine = os.uname().machine
+    architecture = {"x86_64": "amd64", "aarch64": "arm64"}.get(machine, machine)
+    return f"kind v{KIND_VERSION} kubus{release.VERSION} {sys.platform}/{architecture}"
+
+
+@command.command("convert")
+@new_name_option
+@config_option
+@image_option
+def convert(name: str, config: str, image: str) -> None:
+    """Print the Kubus config for a kind config, and start nothing."""
+    from kubus.runtime.user_files.writing import dump_yaml
+
+    echo_data(dump_yaml(_translate(name, config, image).settings), nl=False)
+
+
+def _translate(name: str, config: str, image: str) -> "Translation":
+    from kubus.kind import schema, translation
+    from kubus.runtime.config import ConfigError
+    from kubus.runtime.user_files.files import MAX_SETTINGS_BYTES, UserFileError, read_bytes
+
+    try:
+        cluster = schema.DEFAULT_CLUSTER
+        if config == "-":
+            cluster = schema.parse_cluster(sys.stdin.buffer.read(MAX_SETTINGS_BYTES + 1), "standard input")
+        elif config:
+            cluster = schema.parse_cluster(read_bytes(Path(config), MAX_SETTINGS_BYTES, allow_pipe=True), config)
+        translated = translation.translate(cluster, name, image, os.environ)
+    except (ConfigError, UserFileError) as error:
+        raise KindError(str(error)) from error
+    except OSError as error:
+        raise KindError(f"{error.filename}: {error.strerror}") from error
+    for warning in translated.warnings:
+        log(f"WARNING: {warning}")
+    return translated
+
+
+@command.group("create")
+def create() -> None:
+    """Create a cluster."""
+
+
+@create.command("cluster")
+@new_name_option
+@config_option
+@image_option
+@kubeconfig_option
+@click.option("--retain", is_flag=True, help="Keep the cluster and its logs if it fails to start.")
+@click.option(
+    "--wait", "duration", default="0", callback=_parse_wait, help="Allow the nodes at least this long, such as 5m."
+)
+def create_cluster(name: str, config: str, image: str, kubeconfig: str, retain: bool, duration: float) -> None:
+    """Create a cluster, wait until its nodes are ready, and make the context kind-NAME current."""
+    from kubus.cli.program import kind_lifecycle
+
+    try:
+        translated = _translate(name, config, image)
+        kind_lifecycle.create_cluster(translated.name, translated.loaded, kubeconfig, duration, retain=retain)
+    except KindError as error:
+        raise KindError(f"failed to create cluster: {error}") from error
+    selection = f" --kubeconfig {shlex.quote(kubeconfig)}" if kubeconfig else ""
+    log(f"You can now use your cluster with:\n\nkubectl cluster-info --context kind-{translated.name}{selection}")
+
+
+@command.group("delete")
+def delete() -> None:
+    """Delete clusters."""
+
+
+@delete.command("cluster")
+@name_option
+@kubeconfig_option
+def delete_cluster(name: str, kubeconfig: str) -> None:
+    """Delete a cluster with its volumes and its context. It is not an error if the cluster does not exist."""
+    from kubus.cli.program import kind_lifecycle
+
+    log(f'Deleting cluster "{name}" ...')
+    kind_lifecycle.delete_cluster(name, kubeconfig)
+
+
+@delete.command("clusters")
+@click.argument("names", nargs=-1)
+@click.option("--all", "-A", "is_all", is_flag=True, help="Delete all clusters that this command created.")
+@kubeconfig_option
+def delete_clusters(names: Sequence[str], is_all: bool, kubeconfig: str) -> None:
+    """Delete several clusters."""
+    from kubus.cli.program import kind_lifecycle
+    from kubus.kind import clusters
+
+    if not names and not is_all:
+        raise KindError("no cluster names provided")
+    deleted, failures = [], []
+    for name in clusters.cluster_names() if is_all else names:
+        try:
+            kind_lifecycle.delete_cluster(name, kubeconfig)
+            deleted.append(name)
+        except KindError as error:
+            failures.append(str(error))
+    log(f"Deleted clusters: {kind_lifecycle.quoted_list(deleted)}")
+    if failures:
+        raise KindError("\n".join(failures))
+
+
+@command.group("get")
+def get() -> None:
+    """Print clusters, nodes or a kubeconfig."""
+
+
+@get.command("clusters")
+def get_clusters() -> None:
+    """List the clusters that this command created."""
+    from kubus.kind import clusters
+
+    _print_names(clusters.cluster_names(), "No kind clusters found.")
+
+
+@get.command("nodes")
+@name_option
+@click.option("--all-clusters", "-A", is_flag=True, help="List the nodes of all clusters.")
+def get_nodes(name: str, all_clusters: bool) -> None:
+    """List the nodes of a cluster."""
+    from kubus.kind import clusters
+
+    if all_clusters:
+        nodes = [node for cluster in clusters.cluster_names() for node in clusters.node_names(cluster)]
+        _print_names(nodes, "No kind nodes for any cluster.")
+    else:
+        _print_names(clusters.node_names(name), f'No kind nodes found for cluster "{name}".')
+
+
+def _print_names(names: list[str], if_none: str) -> None:
+    echo_data("\n".join(names) or if_none, err=not names)
+
+
+@get.command("kubeconfig")
+@name_option
+@internal_option
+def get_kubeconfig(name: str) -> None:
+    """Print the administrator's kubeconfig."""
+    from kubus.cli.program import kind_lifecycle
+
+    echo_data(kind_lifecycle.render_kubeconfig(name))
+
+
+@command.group("export")
+def export() -> None:
+    """Export a kubeconfig or logs."""
+
+
+@export.command("kubeconfig")
+@name_option
+@kubeconfig_option
+@internal_option
+def export_kubeconfig(name: str, kubeconfig: str) -> None:
+    """Add the context kind-NAME to your kubeconfig, and make it current."""
+    from kubus.cli.program import kind_lifecycle
+
+    kind_lifecycle.export_kubeconfig(name, kubeconfig)
+
+
+@export.command("logs")
+@click.argument("directory", type=PathType(file_okay=False), required=False)
+@name_option
+def export_logs(directory: Path | None, name: str) -> None:
+    """Copy the logs of all actors and Pods to DIRECTORY, or to a new temporary directory."""
+    import tempfile
+
+    from kubus.kind import clusters
+
+    if not clusters.exists(name):
+        raise KindError(f'unknown cluster "{name}"')
+    directory = directory or Path(tempfile.mkdtemp(prefix="kind-logs-"))
+    directory.mkdir(parents=True, exist_ok=True)
+    log(f'Exporting logs for cluster "{name}" to:')
+    echo_data(str(directory))
+    join_cluster_namespaces(clusters.data_dir_of(name))
+    clusters.export_logs(name, directory, _version_line())
+
+
+@command.group("load")
+def load() -> None:
+    """Load images into the nodes."""
+
+
+@load.command("docker-image")
+@click.argument("names", nargs=-1, required=True)
+@name_option
+@nodes_option
+def load_docker_image(names: Sequence[str], name: str, node_lists: Sequence[str]) -> None:
+    """Load images from Docker, or from the program that $KIND_EXPERIMENTAL_PROVIDER names."""
+    from kubus.kind.local_images import saved_images
+
+    data_dir, nodes = _select_nodes(name, node_lists)
+    with saved_images(names, data_dir) as archives:
+        _import_archives(data_dir, nodes, archives)
+
+
+@load.command("image-archive")
+@click.argument("archive", nargs=-1, required=True, type=PathType(exists=True, dir_okay=False))
+@name_option
+@nodes_option
+def load_image_archive(archive: Sequence[Path], name: str, node_lists: Sequence[str]) -> None:
+    """Load all images of OCI or Docker archives."""
+    _import_archives(*_select_nodes(name, node_lists), archive)
+
+
+def _select_nodes(name: str, node_lists: Sequence[str]) -> tuple[Path, list[str]]:
+    from kubus.kind import clusters
+
+    if not (nodes := clusters.node_names(name)):
+        raise KindError(f'no nodes found for cluster "{name}"')
+    selected = [node for names in node_lists for node in names.split(",") if node]
+    for node in selected:
+        if node not in nodes:
+            raise KindError(f'unknown node: "{node}"')
+    return clusters.data_dir_of(name), selected or nodes
+
+
+def _import_archives(data_dir: Path, nodes: list[str], archives: Sequence[Path]) -> None:
+    click.get_current_context().meta[DATA_DIR_KEY] = data_dir
+    join_cluster_namespaces(data_dir)
+    from kubus.images import image_commands
+
+    for archive in archives:
+        try:
+            images = image_commands.import_archive_sync(data_dir, str(archive.absolute()), nodes)
+        except image_commands.ImageCommandError as error:
+            raise KindError(f"failed to load image: {error}") from error
+        for image in images:
+            log(f'Image: "{image}" loaded into {", ".join(nodes)}')

@@ -1,0 +1,155 @@
+"""Creates and deletes the clusters of `kubus kind` with the code of `kubus up` and `kubus down`.
+
+That code joins the namespaces of a rootless cluster, which a process cannot leave. It therefore runs in a child.
+"""
+
+import contextlib
+import io
+import os
+import sys
+import time
+import traceback
+from collections.abc import Callable
+from pathlib import Path
+
+import click
+
+from kubus.api.config import ClusterConfig
+from kubus.cli.program.kind_conventions import VERBOSITY_KEY, log
+from kubus.cli.shared_options import DATA_DIR_KEY, choose_runtime, fail
+from kubus.cluster import exits, named_clusters
+from kubus.cluster.keys import kubeconfig, user_kubeconfig
+from kubus.cluster.up.report import ConsoleReport, PipeReport
+from kubus.kind import KindError, clusters
+from kubus.runtime.config import ConfigError, LoadedConfig
+
+STOP_TIMEOUT_S = 60.0  # the default of `kubus down`
+
+
+class _KindReport(ConsoleReport):
+    def actor(self, name: str, what: str, detail: str) -> None:
+        if what != "serving" or click.get_current_context().meta.get(VERBOSITY_KEY):
+            super().actor(name, what, detail)
+
+    def ready(self, facts: dict[str, str]) -> None:
+        self.note(f" Ready after {facts['seconds']}s: {facts['server']}, {facts['nodes']}")
+
+
+def create_cluster(name: str, loaded: LoadedConfig[ClusterConfig], output: str, wait_s: float, *, retain: bool) -> None:
+    """Start a cluster and make its context current. After a failure, delete it unless `retain` is set."""
+    data_dir = clusters.data_dir_of(name)
+    named_clusters.create_clusters_directory(data_dir)
+    try:
+        data_dir.mkdir(0o700)  # of two concurrent commands, only one owns the directory and may delete it
+    except FileExistsError:
+        raise KindError(f'node(s) already exist for a cluster with the name "{name}"') from None
+    log(f'Creating cluster "{name}" ...')
+    try:
+        if not _succeeds_in_child(data_dir, lambda: _start(loaded, data_dir, wait_s)):
+            raise KindError(f"its files are in {data_dir}" if retain else "use --retain to keep its logs")
+        export_kubeconfig(name, output)
+    except (KindError, KeyboardInterrupt):
+        if not retain:
+            delete_cluster(name, "")
+        raise
+
+
+def _start(loaded: LoadedConfig[ClusterConfig], data_dir: Path, wait_s: float) -> None:
+    begun = time.monotonic()
+    from kubus.cli.lifecycle import up
+    from kubus.cluster.machine.runtime_choice import FALLBACK_NOTICE
+    from kubus.cluster.up.bringup import serve
+    from kubus.cluster.up.detach import run_detached
+    from kubus.cluster.up.kubernetes_version import with_version
+    from kubus.cluster.up.options import UpOptions
+    from kubus.cluster.up.plan import with_absolute_paths
+
+    report = _KindReport(sys.stderr)
+    report.data_dir = data_dir
+    try:
+        config = with_version(with_absolute_paths(up.with_machine_defaults(loaded, data_dir, None, None, report)))
+    except ConfigError as error:
+        fail(str(error))
+
+    def report_obstacle(message: str) -> None:
+        installation = "kubus kind install DIRECTORY --install-missing"
+        log(message.removesuffix(FALLBACK_NOTICE).replace("kubus up --install-missing", installation))
+
+    if choose_runtime(config, data_dir, install_missing=False, report=report_obstacle) is not config:
+        fail("this machine cannot run containers")  # a suite for kind must not pass on simulated nodes
+    up.enter_node_namespaces_and_cgroup(config, data_dir, report.note)
+    options = UpOptions(config, data_dir, begun, detached=True, min_ready_timeout_s=wait_s)
+
+    def serve_with_log(pipe: PipeReport) -> int:
+        sys.stderr = sys.__stderr__  # --quiet does not apply to the supervisor's log
+        return serve(options, pipe)
+
+    raise SystemExit(run_detached(serve_with_log, report))
+
+
+def delete_cluster(name: str, output: str) -> None:
+    """Delete a cluster if it exists, with its entries in the kubeconfig `output` and those that it was exported to."""
+    from kubus.cli.lifecycle import down
+    from kubus.cluster.purge import purge
+
+    if not clusters.exists(name):
+        return
+    data_dir, nodes = clusters.data_dir_of(name), clusters.node_names(name)
+    try:
+        purge.check_can_purge(data_dir)
+    except purge.PurgeError as error:
+        raise KindError(f'failed to delete cluster "{name}": {error}') from error
+    down.check_lock_is_own(data_dir)
+    if kubeconfig.path(data_dir).exists():
+        listed = [output] if output else os.environ.get("KUBECONFIG", "").split(os.pathsep)
+        copies = list(filter(None, listed)) or [str(user_kubeconfig.default_kubeconfig())]
+        user_kubeconfig.remove_named_cluster_context(data_dir, log, copies)
+
+    def purge_quietly() -> None:
+        with contextlib.redirect_stdout(io.StringIO()):
+            down.purge_cluster(data_dir, STOP_TIMEOUT_S, yes=True)
+
+    if not _succeeds_in_child(data_dir, purge_quietly):
+        raise KindError(f'failed to delete cluster "{name}"')
+    if nodes:
+        log(f"Deleted nodes: {quoted_list(nodes)}")
+
+
+def quoted_list(names: list[str]) -> str:
+    return "[" + " ".join(f'"{name}"' for name in names) + "]"
+
+
+def render_kubeconfig(name: str) -> str:
+    if not clusters.node_names(name):
+        raise KindError(f'could not locate any control plane nodes for cluster named "{name}"; select one with --name')
+    try:
+        return user_kubeconfig.render_admin_kubeconfig(clusters.data_dir_of(name))
+    except user_kubeconfig.KubeconfigUpdateError as error:
+        raise KindError(str(error)) from error
+
+
+def export_kubeconfig(name: str, output: str) -> None:
+    path = Path(output) if output else user_kubeconfig.default_kubeconfig()
+    try:
+        user_kubeconfig.merge_and_select_context(clusters.data_dir_of(name), render_kubeconfig(name), path, log)
+    except user_kubeconfig.KubeconfigUpdateError as error:
+        raise KindError(str(error).replace("--output", "--kubeconfig")) from error
+    log(f'Set kubectl context to "kind-{name}"')
+
+
+def _succeeds_in_child(data_dir: Path, work: Callable[[], None]) -> bool:
+    """Call a function that reports its own errors and exits, as commands do."""
+    sys.stderr.flush()
+    if pid := os.fork():
+        return os.waitpid(pid, 0)[1] == 0
+    status = exits.FAILURE
+    try:
+        click.get_current_context().meta[DATA_DIR_KEY] = data_dir
+        work()
+        status = exits.OK
+    except SystemExit as end:
+        status = exits.FAILURE if end.code else exits.OK
+    except Exception:  # noqa: BLE001 - the last frame of this process
+        traceback.print_exc()
+    finally:
+        os._exit(status)

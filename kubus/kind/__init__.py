@@ -1,0 +1,15 @@
+"""kind's command line and config format on Kubus (`kubus kind`). A kind config becomes a Kubus config.
+
+schema        the config format v1alpha4
+draft         the Kubus config under construction, with the warnings and rejections
+translation   nodes, networking, the version and feature gates
+kubeadm       applies kubeadm patches, and translates the result
+settings      the Kubus key for each kubeadm setting and component flag
+containerd    registry settings from containerd patches
+clusters      finds the clusters, and exports their logs
+local_images  saves images from Docker, Podman or nerdctl
+"""
+
+
+class KindError(Exception):
+    """A command of `kubus kind` failed. The message is for the user."""

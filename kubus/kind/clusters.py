@@ -1,0 +1,77 @@
+"""Finds the clusters that `kubus kind` created, and exports their logs."""
+
+import contextlib
+import re
+import shutil
+from collections.abc import Iterator
+from pathlib import Path
+
+from kubus.cluster import named_clusters
+from kubus.cluster.up.records import CONFIG_RECORD, recorded_config_if_readable
+from kubus.kind import KindError
+from kubus.runtime.system.output_files import open_output_file
+
+EXPORT_MARKER = "kind-version.txt"  # kind writes this file too
+
+
+def check_name(name: str) -> None:
+    if not re.fullmatch(r"[a-z0-9.-]+", name):
+        raise KindError(f"{name!r} is not a valid cluster name; use lower-case letters, digits, '.' and '-'")
+
+
+def data_dir_of(name: str) -> Path:
+    """Return the data directory for a cluster name. Raises KindError."""
+    check_name(name)
+    return named_clusters.data_dir_for(named_clusters.name_for_kind(name))
+
+
+def cluster_names() -> list[str]:
+    return sorted(filter(None, map(_kind_name, named_clusters.find_clusters().values())))
+
+
+def _kind_name(data_dir: Path) -> str:
+    config = recorded_config_if_readable(data_dir)
+    return named_clusters.kind_name(data_dir, config.kind_name or "") if config else ""
+
+
+def exists(name: str) -> bool:
+    """Return whether there is a cluster, or the remains of a failed start. Raises KindError for a foreign cluster."""
+    data_dir = data_dir_of(name)
+    if (data_dir / CONFIG_RECORD).exists() and _kind_name(data_dir) != name:
+        raise KindError(f"{data_dir} contains a cluster that this command did not create; use another name")
+    return data_dir.exists()
+
+
+def node_names(name: str) -> list[str]:
+    """Return the names of a cluster's Nodes, or [] if there is no such cluster."""
+    config = recorded_config_if_readable(data_dir_of(name)) if exists(name) else None
+    return [node for node, section in config.nodes.items() if "kubelet" in section.roles] if config else []
+
+
+def export_logs(name: str, directory: Path, version: str) -> None:
+    """Copy the logs into one directory per node. Only an earlier export is overwritten. Raises OSError."""
+    is_export = (directory / EXPORT_MARKER).is_file()
+    directory.mkdir(parents=True, exist_ok=True)
+    for source, target in _log_files(name):
+        (directory / target).parent.mkdir(parents=True, exist_ok=True)
+        with (
+            contextlib.suppress(FileNotFoundError),  # the log was rotated, or its Pod was deleted
+            source.open("rb") as log,
+            open_output_file(directory / target, lambda _: is_export, 0o644) as copy,
+        ):
+            shutil.copyfileobj(log, copy)
+    with open_output_file(directory / EXPORT_MARKER, lambda _: True, 0o644) as marker:
+        marker.write(f"{version}\n".encode())
+
+
+def _log_files(name: str) -> Iterator[tuple[Path, Path]]:
+    """Yield each log file with its path in the export."""
+    data_dir = data_dir_of(name)
+    for path in filter(Path.is_file, sorted(data_dir.glob("logs/*"))):
+        actor = re.fullmatch(r"(.+)@(.+?)(\.log(?:\.\d+)?)", path.name)
+        yield path, Path(actor[2], actor[1] + actor[3]) if actor else Path(path.name)
+    for node in node_names(name):
+        logs = data_dir / "nodes" / node / "logs"
+        for path in sorted(logs.glob("pods/*/*/*")):
+            if path.is_file() and not path.is_symlink():
+                yield path, node / path.relative_to(logs)

@@ -1,0 +1,170 @@
+"""Applies the kubeadm patches of a kind config, and translates the resulting documents.
+
+As in kind, each node gets the cluster's patches and then its own. The first control-plane node reads InitConfiguration,
+and its other documents apply to the whole cluster. Every other node reads only its JoinConfiguration.
+"""
+
+from collections.abc import Iterator, Sequence
+from typing import Any
+
+from kubus.api.quantity import parse_quantity
+from kubus.kind import schema, settings
+from kubus.kind.draft import Draft, Settings, assign, host_file, merged, mount_source
+from kubus.kind.settings import APISERVER_FLAG, CLUSTER, KUBELET, PROXY
+from kubus.runtime.user_files.documents import SETTINGS, parse_document, parse_documents
+
+INIT, JOIN = "InitConfiguration", "JoinConfiguration"
+API_VERSIONS = {
+    **dict.fromkeys((CLUSTER, INIT, JOIN), ("kubeadm.k8s.io/v1beta3", "kubeadm.k8s.io/v1beta4")),
+    KUBELET: ("kubelet.config.k8s.io/v1beta1",),
+    PROXY: ("kubeproxy.config.k8s.io/v1alpha1",),
+}
+FLAG_SECTIONS = ("extraArgs", "kubeletExtraArgs")
+AUDIT_LOG = f"{APISERVER_FLAG}audit-log-path"
+VOLUMES = f"{CLUSTER}.apiServer.extraVolumes"
+
+Mounts = Sequence[tuple[str, str]]
+
+
+def translate_patches(draft: Draft, cluster: schema.Cluster, nodes: Sequence[Settings], mounts: Mounts) -> None:
+    """Add the patches' settings to the draft and to `nodes`. `mounts` are those of the first control-plane node."""
+    first = [node.role for node in cluster.nodes].index("control-plane")
+    common = _patched(draft, _empty_documents(), cluster, "")
+    patched = [_patched(draft, common, node, f"nodes[{index}].") for index, node in enumerate(cluster.nodes)]
+    shared = {kind: patched[first][kind] for kind in (CLUSTER, KUBELET, PROXY)}
+    for index, (node, documents) in enumerate(zip(nodes, patched, strict=True)):
+        own = INIT if index == first else JOIN
+        for kind, document in documents.items():
+            if kind != own and document not in (common[kind], shared.get(kind)):
+                draft.warn(f"nodes[{index}]: {kind}", "has no effect, as in kind, because this node does not read it")
+        values = dict(_named_values(shared | documents[own]))
+        volumes: Mounts = []
+        with draft.translating(VOLUMES):
+            volumes = _volumes(values.pop(VOLUMES, []))
+        for name, value in values.items():
+            with draft.translating(name):
+                if name in settings.FILES or name == AUDIT_LOG:
+                    path = settings.text(value)
+                    _translate_file(draft, name, mount_source(path, volumes) or path, mounts)
+                else:
+                    _translate_value(draft, node, name, value)
+        with draft.translating("kubeReserved"):
+            _add_reservations(node["kubelet"])
+        node["taints"] = [*node["taints"], *node.pop("registered_taints", ())]
+    audit = draft.config["apiserver"].get("audit", {})
+    if audit and not {"policy_file", "log_file"} <= audit.keys():
+        draft.warn("audit flags", "have no effect, as in kind, without both audit-policy-file and audit-log-path")
+        del draft.config["apiserver"]["audit"]
+
+
+def _empty_documents() -> Settings:
+    """Return the sections of kind's documents that a JSON patch can expect to exist."""
+    components: Settings = {name: {"extraArgs": {}} for name in ("apiServer", "controllerManager", "scheduler")}
+    components["apiServer"]["certSANs"] = []
+    return {
+        CLUSTER: components | {"networking": {}},
+        KUBELET: {"evictionHard": {}},
+        PROXY: {"conntrack": {}},
+        **{kind: {"nodeRegistration": {"kubeletExtraArgs": {}}} for kind in (INIT, JOIN)},
+    }
+
+
+def _patched(draft: Draft, documents: Settings, owner: schema.Cluster | schema.Node, prefix: str) -> Settings:
+    documents = dict(documents)
+    for index, text in enumerate(owner.kubeadm_config_patches):
+        with draft.translating(place := f"{prefix}kubeadmConfigPatches[{index}]"):
+            for document in parse_documents(text, "patch", SETTINGS):
+                document.warn_about_duplicates(lambda warning: draft.warn("kubeadmConfigPatches", warning))
+                patch = _with_flag_maps(document.value or {})
+                if not isinstance(patch, dict):
+                    raise ValueError("expected a map with the key kind")
+                patch.pop("metadata", None)
+                if patch and _matches(draft, place, kind := str(patch.pop("kind", "")), patch.pop("apiVersion", "")):
+                    documents[kind] = merged(documents[kind], patch)
+    for index, target in enumerate(owner.json_patches):
+        with draft.translating(place := f"{prefix}kubeadmConfigPatchesJSON6902[{index}]"):
+            if _matches(draft, place, target.kind, f"{target.group}/{target.version}".strip("/")):
+                documents[target.kind] = _apply_json_patch(documents[target.kind], target.patch)
+    return documents
+
+
+def _matches(draft: Draft, place: str, kind: str, api_version: Any) -> bool:
+    if kind in API_VERSIONS and api_version in ("", *API_VERSIONS[kind]):
+        return True
+    target = f"{api_version} {kind or 'document without a kind'}".strip()
+    draft.warn(place, f"has no effect, as in kind, which has no {target} for this Kubernetes version")
+    return False
+
+
+def _with_flag_maps(value: Any, key: str = "") -> Any:
+    """Return a copy in which the flags are maps, as in kubeadm's v1beta3. In v1beta4 they are lists."""
+    if isinstance(value, dict):
+        return {name: _with_flag_maps(item, name) for name, item in value.items()}
+    if not isinstance(value, list):
+        return value
+    if key not in FLAG_SECTIONS:
+        return [_with_flag_maps(item) for item in value]
+    if not all(isinstance(flag, dict) and flag.keys() == {"name", "value"} for flag in value):
+        raise ValueError(f"each item of {key} needs a name and a value")
+    flags = {settings.text(flag["name"]): flag["value"] for flag in value}
+    if len(flags) < len(value):
+        raise ValueError(f"{key} repeats a flag; give each flag once")
+    return flags
+
+
+def _apply_json_patch(document: Settings, text: str) -> Settings:
+    from kubus.actors.apiserver.resources.patch.json_patch import apply_json_patch  # rarely needed
+
+    operations = parse_document(text, "patch", SETTINGS).value
+    if not isinstance(operations, list) or not all(isinstance(item, dict) and item.get("path") for item in operations):
+        raise ValueError("expected a list of operations, each with a path")
+    for operation in operations:
+        parent, _, last = str(operation["path"]).rpartition("/")
+        if last == "-" and parent.endswith(FLAG_SECTIONS):
+            ((name, value),) = _with_flag_maps([operation.get("value")], "extraArgs").items()
+            operation.update(path=f"{parent}/{name}", value=value)
+    return dict(_with_flag_maps(apply_json_patch(_with_flag_maps(document), operations)))
+
+
+def _named_values(section: Settings, prefix: str = "") -> Iterator[tuple[str, Any]]:
+    for key, value in section.items():
+        name = prefix + key
+        if isinstance(value, dict) and name not in settings.RULES and name not in settings.WITHOUT_EFFECT:
+            yield from _named_values(value, f"{name}.")
+        else:
+            yield name, value
+
+
+def _volumes(value: Any) -> Mounts:
+    try:
+        return [(settings.text(volume["hostPath"]), settings.text(volume["mountPath"])) for volume in value]
+    except (KeyError, TypeError):
+        raise ValueError("expected a list of volumes with hostPath and mountPath") from None
+
+
+def _translate_file(draft: Draft, name: str, node_path: str, mounts: Mounts) -> None:
+    if name != AUDIT_LOG:
+        assign(draft.config, settings.FILES[name], host_file(node_path, mounts))
+        return
+    assign(draft.config, "apiserver.audit.log_file", path := mount_source(node_path, mounts))
+    if not path:
+        draft.warn(name, "is not in extraMounts, so the log is logs/audit.log in the cluster's data directory")
+
+
+def _translate_value(draft: Draft, node: Settings, name: str, value: Any) -> None:
+    if name in settings.RULES:
+        key, convert = settings.RULES[name]
+        assign(node if key.startswith("node.") else draft.config, key.removeprefix("node."), convert(value))
+    elif name in settings.WITHOUT_EFFECT:
+        draft.warn(name, f"has no effect, because {settings.WITHOUT_EFFECT[name]}")
+    elif name not in settings.FIXED:
+        raise ValueError(next(advice for start, advice in settings.ALTERNATIVES.items() if name.startswith(start)))
+    elif settings.text(value) not in settings.FIXED[name]:
+        raise ValueError(f"Kubus cannot change it; use {settings.FIXED[name][0]}, or remove it")
+
+
+def _add_reservations(kubelet: Settings) -> None:
+    """Kubus has one reservation. Both of Kubernetes' are subtracted from the node's allocatable resources."""
+    for resource, amount in kubelet.pop("kube_reserved", {}).items():
+        reserved = kubelet.setdefault("system_reserved", {})
+        reserved[resource] = f"{parse_quantity(amount) + parse_quantity(reserved.get(resource, '0')):f}"

@@ -1,0 +1,239 @@
+"""The Kubus key for each kubeadm setting and component flag. A setting that is in no table is rejected.
+
+A conversion raises ValueError for a value that Kubus cannot provide. A key that begins with `node.` belongs to the
+node's section of the config.
+"""
+
+from collections.abc import Callable
+from typing import Any
+
+from kubus.envtest import features, flags
+
+Rule = tuple[str, Callable[[Any], Any]]
+
+CLUSTER, KUBELET, PROXY = "ClusterConfiguration", "KubeletConfiguration", "KubeProxyConfiguration"
+APISERVER_FLAG = f"{CLUSTER}.apiServer.extraArgs."
+CONTROLLER_FLAG = f"{CLUSTER}.controllerManager.extraArgs."
+SCHEDULER_FLAG = f"{CLUSTER}.scheduler.extraArgs."
+KUBELET_FLAG = "nodeRegistration.kubeletExtraArgs."
+DEBUG_VERBOSITY = 4  # the level of debug messages in Kubernetes' logging conventions
+
+
+def text(value: Any) -> str:
+    if isinstance(value, dict | list):
+        raise ValueError("expected a single value")
+    return str(value).lower() if isinstance(value, bool) else str(value)
+
+
+def number(value: Any) -> int:
+    if not text(value).removeprefix("-").isdecimal():
+        raise ValueError(f"expected an integer, got {value!r}")
+    return int(value)
+
+
+def boolean(value: Any) -> bool:
+    if text(value).lower() not in ("true", "false"):
+        raise ValueError(f"expected true or false, got {value!r}")
+    return text(value).lower() == "true"
+
+
+def seconds(value: Any) -> float:
+    from kubus.actors.apiserver.request.deadlines import parse_duration_s  # slow to import, and rarely needed
+
+    if (duration_s := parse_duration_s(text(value))) is None:
+        raise ValueError(f"expected a duration such as 1m30s, got {value!r}")
+    return duration_s
+
+
+def items(value: Any) -> list[str]:
+    """Convert a list, or a flag with commas."""
+    parts = map(text, value) if isinstance(value, list) else text(value).split(",")
+    return [part.strip() for part in parts if part.strip()]
+
+
+def pairs(value: Any) -> dict[str, str]:
+    """Convert a map, or a flag such as a=b,c=d or memory.available<1Gi."""
+    if isinstance(value, dict):
+        return {key: text(item) for key, item in value.items()}
+    parts = (item.partition("=" if "=" in item else "<") for item in items(value))
+    return {key.strip(): item.strip() for key, _, item in parts}
+
+
+def switches(value: Any) -> dict[str, bool]:
+    return {key: boolean(item or True) for key, item in pairs(value).items()}
+
+
+def _taints(value: Any) -> list[dict[str, str]]:
+    if isinstance(value, list):
+        return [pairs(taint) for taint in value]
+    parts = (item.rpartition(":") for item in items(value))
+    return [
+        {"key": key, "effect": effect} | ({"value": content} if content else {})
+        for pair, _, effect in parts
+        for key, _, content in [pair.partition("=")]
+    ]
+
+
+def _optional_plugins(value: Any) -> list[str]:
+    try:
+        return features.select_admission_plugins(flags.Values({"enable-admission-plugins": [text(value)]}))[0]
+    except flags.StartError as error:
+        raise ValueError(f"{str(error).partition(': ')[2]}; remove it from the list") from error
+
+
+def _disabled_controllers(value: Any) -> list[str]:
+    names = items(value)
+    if "*" not in names:
+        raise ValueError("Kubus can only disable controllers; write *,-NAME")
+    return [name[1:].removesuffix("-controller") for name in names if name.startswith("-")]
+
+
+_APISERVER_FLAGS: dict[str, Rule] = {
+    "runtime-config": ("runtime_config", switches),
+    "service-node-port-range": ("network.node_ports", text),
+    "enable-admission-plugins": ("apiserver.enable_admission_plugins", _optional_plugins),
+    "service-account-issuer": ("apiserver.service_account_issuer", text),
+    "api-audiences": ("apiserver.api_audiences", items),
+    "service-account-extend-token-expiration": ("apiserver.service_account_extend_token_expiration", boolean),
+    "oidc-issuer-url": ("apiserver.oidc.issuer_url", text),
+    "oidc-client-id": ("apiserver.oidc.client_id", text),
+    "oidc-username-claim": ("apiserver.oidc.username_claim", text),
+    "oidc-username-prefix": ("apiserver.oidc.username_prefix", text),
+    "oidc-groups-claim": ("apiserver.oidc.groups_claim", text),
+    "oidc-groups-prefix": ("apiserver.oidc.groups_prefix", text),
+    "oidc-required-claim": ("apiserver.oidc.required_claims", pairs),
+    "oidc-signing-algs": ("apiserver.oidc.signing_algs", items),
+    "audit-log-maxage": ("apiserver.audit.max_age_days", number),
+    "audit-log-maxbackup": ("apiserver.audit.max_backups", number),
+    "audit-log-maxsize": ("apiserver.audit.max_size_mb", number),
+    "event-ttl": ("apiserver.event_ttl_s", lambda value: round(seconds(value))),
+    "max-requests-inflight": ("apiserver.max_requests_inflight", number),
+    "shutdown-delay-duration": ("apiserver.shutdown_delay_s", seconds),
+}
+_CONTROLLER_FLAGS: dict[str, Rule] = {
+    "controllers": ("controllers.disabled", _disabled_controllers),
+    "node-monitor-period": ("controllers.node_monitor_period_s", seconds),
+    "node-monitor-grace-period": ("controllers.node_monitor_grace_period_s", seconds),
+    "horizontal-pod-autoscaler-sync-period": ("controllers.horizontal_pod_autoscaler_sync_period_s", seconds),
+    "node-cidr-mask-size": ("network.node_cidr_mask", number),
+    "node-cidr-mask-size-ipv4": ("network.node_cidr_mask", number),
+    "node-cidr-mask-size-ipv6": ("network.node_cidr_mask_ipv6", number),
+}
+_LEADER_FLAGS: dict[str, Rule] = {
+    "leader-elect-lease-duration": ("controllers.lease_duration_s", seconds),
+    "leader-elect-renew-deadline": ("controllers.renew_deadline_s", seconds),
+    "leader-elect-retry-period": ("controllers.retry_period_s", seconds),
+}
+_COMMON_FLAGS: dict[str, Rule] = {
+    "feature-gates": ("feature_gates", switches),
+    "v": ("log", lambda value: {"level": "debug"} if number(value) >= DEBUG_VERBOSITY else {}),
+}
+# The field of KubeletConfiguration, the equivalent flag if there is one, the key under `kubelet`, and the conversion.
+_KUBELET_SETTINGS: list[tuple[str, str, str, Callable[[Any], Any]]] = [
+    ("maxPods", "max-pods", "max_pods", number),
+    ("podPidsLimit", "pod-max-pids", "podPidsLimit", number),
+    ("systemReserved", "system-reserved", "system_reserved", pairs),
+    ("kubeReserved", "kube-reserved", "kube_reserved", pairs),  # `kubeadm` adds it to system_reserved
+    ("evictionHard", "eviction-hard", "eviction_hard", pairs),
+    ("evictionSoft", "eviction-soft", "eviction_soft", pairs),
+    ("evictionSoftGracePeriod", "eviction-soft-grace-period", "eviction_soft_grace_period_s",
+     lambda value: {signal: seconds(period) for signal, period in pairs(value).items()}),
+    ("evictionMinimumReclaim", "eviction-minimum-reclaim", "eviction_minimum_reclaim", pairs),
+    ("evictionPressureTransitionPeriod", "eviction-pressure-transition-period",
+     "eviction_pressure_transition_period_s", seconds),
+    ("imageGCHighThresholdPercent", "image-gc-high-threshold", "image_gc_high_threshold_percent", number),
+    ("imageGCLowThresholdPercent", "image-gc-low-threshold", "image_gc_low_threshold_percent", number),
+    ("allowedUnsafeSysctls", "allowed-unsafe-sysctls", "allowed_unsafe_sysctls", items),
+    ("seccompDefault", "seccomp-default", "seccompDefault", boolean),
+    ("clusterDNS", "cluster-dns", "clusterDNS", items),
+    ("clusterDomain", "cluster-domain", "clusterDomain", text),
+    ("nodeStatusUpdateFrequency", "node-status-update-frequency", "status_period_s", seconds),
+    ("shutdownGracePeriod", "", "shutdown_grace_period_s", seconds),
+    ("shutdownGracePeriodCriticalPods", "", "shutdown_grace_period_critical_pods_s", seconds),
+    ("crashLoopBackOff.maxContainerRestartPeriod", "", "max_container_restart_period_s", seconds),
+]  # fmt: skip
+_FLAGS = {
+    APISERVER_FLAG: _APISERVER_FLAGS,
+    CONTROLLER_FLAG: _CONTROLLER_FLAGS | _LEADER_FLAGS,
+    SCHEDULER_FLAG: _LEADER_FLAGS,
+    KUBELET_FLAG: {flag: (f"node.kubelet.{key}", convert) for _, flag, key, convert in _KUBELET_SETTINGS if flag},
+}
+
+RULES: dict[str, Rule] = {
+    **{prefix + flag: rule for prefix, rules in _FLAGS.items() for flag, rule in (rules | _COMMON_FLAGS).items()},
+    **{f"{KUBELET}.{name}": (f"node.kubelet.{key}", convert) for name, _, key, convert in _KUBELET_SETTINGS},
+    f"{KUBELET_FLAG}node-labels": ("node.labels", pairs),
+    f"{KUBELET_FLAG}register-with-taints": ("node.registered_taints", _taints),  # `kubeadm` adds them to `taints`
+    f"{KUBELET}.featureGates": ("feature_gates", switches),
+    f"{PROXY}.featureGates": ("feature_gates", switches),
+    f"{PROXY}.nodePortAddresses": ("network.node_port_addresses", items),
+    f"{CLUSTER}.apiServer.certSANs": ("apiserver.extra_names", items),
+    f"{CLUSTER}.networking.dnsDomain": ("network.domain", text),
+    f"{CLUSTER}.networking.podSubnet": ("network.pod_cidr", text),
+    f"{CLUSTER}.networking.serviceSubnet": ("network.service_cidr", text),
+    "nodeRegistration.name": ("node.name", text),
+    "nodeRegistration.taints": ("node.taints", _taints),
+}
+
+# Flags that name a file on the node.
+FILES = {
+    f"{APISERVER_FLAG}audit-policy-file": "apiserver.audit.policy_file",
+    f"{APISERVER_FLAG}oidc-ca-file": "apiserver.oidc.ca_file",
+    f"{APISERVER_FLAG}authentication-config": "apiserver.authentication.config_file",
+    f"{APISERVER_FLAG}authorization-config": "apiserver.authorization.config_file",
+    f"{APISERVER_FLAG}admission-control-config-file": "apiserver.admission.config_file",
+    f"{APISERVER_FLAG}encryption-provider-config": "apiserver.encryption_provider_config",
+}
+
+# Settings that Kubus cannot change, with the values that describe what it does.
+FIXED = {
+    f"{APISERVER_FLAG}authorization-mode": ("Node,RBAC", "RBAC,Node"),
+    f"{APISERVER_FLAG}allow-privileged": ("true",),
+    f"{APISERVER_FLAG}audit-log-format": ("json",),
+    f"{APISERVER_FLAG}service-account-key-file": ("/etc/kubernetes/pki/sa.pub",),
+    f"{APISERVER_FLAG}service-account-signing-key-file": ("/etc/kubernetes/pki/sa.key",),
+    **{f"{prefix}profiling": ("false",) for prefix in (APISERVER_FLAG, CONTROLLER_FLAG, SCHEDULER_FLAG)},
+    f"{KUBELET_FLAG}authorization-mode": ("Webhook",),
+    f"{KUBELET_FLAG}authentication-token-webhook": ("true",),
+    f"{KUBELET_FLAG}fail-swap-on": ("false",),
+    f"{KUBELET}.failSwapOn": ("false",),
+    f"{PROXY}.mode": ("nftables", "iptables"),
+    f"{PROXY}.conntrack.maxPerCore": ("0",),
+}
+
+_METRICS = "Kubus always serves this component's metrics on its node's address"
+_CERTIFICATE = "the cluster's CA signs the kubelets' serving certificates without a CertificateSigningRequest"
+_CGROUPS = "Kubus manages the cgroups itself"
+_NO_KUBEADM = "Kubus does not run kubeadm"
+_NO_ETCD = "Kubus has its own datastore"
+# Settings that tune a part of kind that Kubus does not have. They are accepted with a warning.
+WITHOUT_EFFECT = {
+    f"{CONTROLLER_FLAG}bind-address": _METRICS,
+    f"{SCHEDULER_FLAG}bind-address": _METRICS,
+    f"{PROXY}.metricsBindAddress": _METRICS,
+    f"{KUBELET}.serverTLSBootstrap": _CERTIFICATE,
+    f"{KUBELET_FLAG}rotate-server-certificates": _CERTIFICATE,
+    f"{KUBELET}.cgroupDriver": _CGROUPS,
+    f"{KUBELET_FLAG}cgroup-driver": _CGROUPS,
+    f"{KUBELET}.failCgroupV1": _CGROUPS,
+    f"{CLUSTER}.etcd.local.dataDir": _NO_ETCD,
+    f"{CLUSTER}.etcd.local.extraArgs.unsafe-no-fsync": _NO_ETCD,
+    f"{CLUSTER}.imageRepository": "the control plane needs no images",
+    f"{CLUSTER}.apiServer.timeoutForControlPlane": _NO_KUBEADM,
+    "nodeRegistration.ignorePreflightErrors": _NO_KUBEADM,
+    "timeouts": _NO_KUBEADM,
+}
+
+# What to do instead of a rejected setting, by the beginning of its name.
+ALTERNATIVES = {
+    f"{CLUSTER}.etcd": "Kubus has its own datastore; remove it, and set state.etcd if you need the etcd API",
+    f"{CLUSTER}.dns": "Kubus has its own DNS server; remove it, and use Kubus' dns settings",
+    f"{CLUSTER}.kubernetesVersion": "select the version with the tag of the node image instead",
+    f"{CLUSTER}.controlPlaneEndpoint": "use networking.apiServerAddress and apiServer.certSANs instead",
+    f"{SCHEDULER_FLAG}config": "Kubus' scheduler has no profiles; run your scheduler in a Pod instead",
+    f"{APISERVER_FLAG}authorization-webhook": "use the flag authorization-config instead",
+    f"{APISERVER_FLAG}anonymous-auth": "set anonymous in the file of the flag authentication-config instead",
+    f"{APISERVER_FLAG}audit-webhook": "Kubus has no audit webhook; use the flag audit-log-path instead",
+    f"{APISERVER_FLAG}max-mutating-requests-inflight": "Kubus has one limit; add it to max-requests-inflight",
+    "": "Kubus has no equivalent; remove it, or keep kind for the tests that need it",
+}

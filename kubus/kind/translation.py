@@ -1,0 +1,256 @@
+"""Translates a kind config into a Kubus config. Every setting is translated, reported in a warning, or rejected."""
+
+import ipaddress
+import os
+import re
+from collections import Counter
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+
+import msgspec
+
+from kubus.api import features
+from kubus.api.config import ClusterConfig
+from kubus.cluster.named_clusters import name_for_kind
+from kubus.cluster.up.plan import validated_cluster
+from kubus.kind import KindError, clusters, kubeadm, schema, settings
+from kubus.kind.draft import Draft, Settings, assign, merged
+from kubus.runtime.config import LoadedConfig, from_value
+from kubus.runtime.user_files.documents import read_settings
+
+SETTINGS_VARIABLE = "KUBUS_KIND_SETTINGS"
+CONTROL_PLANE = "node-role.kubernetes.io/control-plane"
+NOT_FOR_LOAD_BALANCERS = "node.kubernetes.io/exclude-from-external-load-balancers"
+NODE_API_PORT = 6443  # of the API server inside a node of kind
+LOCAL_REGISTRY = "localhost:5001"  # the address in kind's guide to local registries
+HOSTS_DIRECTORY = "/etc/containerd/certs.d"  # kind's containerd reads it without a patch
+DUAL_STACK_CIDRS = {"pod_cidr": "10.244.0.0/16,fd00:10:244::/56", "service_cidr": "10.96.0.0/16,fd00:10:96::/112"}
+NODE_IMAGE = re.compile(r"(?:.+/)?kindest/node(?:-a\w+64)?:(v[0-9][^@]*)(?:@sha256:\w+)?")
+NO_DOCKER_NETWORK = "the nodes are not containers on a network; unset it, and reach containers at their published ports"
+NO_DNS_SEARCH = "Pods inherit this machine's search domains; remove it, and set dnsConfig in the Pods"
+UNSUPPORTED_VARIABLES = {
+    "KIND_EXPERIMENTAL_DOCKER_NETWORK": NO_DOCKER_NETWORK,
+    "KIND_EXPERIMENTAL_PODMAN_NETWORK": NO_DOCKER_NETWORK,
+}
+
+
+@dataclass(frozen=True)
+class Translation:
+    name: str
+    settings: Settings  # the content of an equivalent file for `kubus up`
+    loaded: LoadedConfig[ClusterConfig]
+    warnings: list[str]
+
+
+def translate(cluster: schema.Cluster, name: str, image: str, variables: Mapping[str, str]) -> Translation:
+    """Raises KindError with all rejected settings, ConfigError, or the errors of `read_settings`."""
+    name = name or cluster.name or "kind"
+    clusters.check_name(name)
+    cluster = msgspec.structs.replace(cluster, nodes=cluster.nodes or [schema.Node()])
+    control_planes = [node for node in cluster.nodes if node.role == "control-plane"]
+    if not control_planes:
+        raise KindError("must have at least one control-plane node")
+    draft = Draft(_base_config(name, cluster))
+    endpoint = draft.config.setdefault("balancer" if len(control_planes) > 1 else "apiserver", {})
+    _translate_images(draft, cluster, image)
+    _translate_networking(draft, cluster.networking, endpoint)
+    nodes = _translate_nodes(draft, cluster, name, endpoint)
+    with draft.translating("runtimeConfig"):
+        draft.config["runtime_config"] = settings.switches(cluster.runtime_config)
+    kubeadm.translate_patches(draft, cluster, nodes, _mounts(control_planes[:1]))
+    _add_nodes(draft, len(control_planes), nodes)
+    _translate_containerd(draft, cluster)
+    _normalize_addresses(draft, endpoint)
+    _check_features(draft)
+    _check_variables(draft, variables)
+    if draft.rejections:
+        raise KindError("\n  ".join(["Kubus cannot apply these settings:", *draft.rejections]))
+    config, base = {key: value for key, value in draft.config.items() if value != {}}, Path.cwd()
+    if path := variables.get(SETTINGS_VARIABLE):
+        additions = read_settings(Path(path), warn=draft.warnings.append).value or {}
+        if not isinstance(additions, dict) or "kind_name" in additions:
+            raise KindError(f"{path}: expected a map of Kubus' config keys, other than kind_name")
+        config, base = merged(config, additions), Path(path).absolute().parent
+    source = "the translated config" + (f" with {path}" if path else "")
+    return Translation(name, config, validated_cluster(from_value(config, source, ClusterConfig), base), draft.warnings)
+
+
+def _base_config(name: str, cluster: schema.Cluster) -> Settings:
+    return {
+        "name": name_for_kind(name),
+        "kind_name": name,
+        "feature_gates": dict(cluster.feature_gates),
+        "apiserver": {},
+        "network": {},
+        "registries": {LOCAL_REGISTRY: {}},
+        # kind has neither, so suites install their own, with which the built-in ones would compete.
+        "ingress_controller": False,
+        "load_balancer": {"enabled": False},
+    }
+
+
+def _translate_images(draft: Draft, cluster: schema.Cluster, override: str) -> None:
+    images = {"--image": override} if override else {f"nodes[{i}].image": n.image for i, n in enumerate(cluster.nodes)}
+    versions = set()
+    for image, place in {image: place for place, image in reversed(images.items()) if image}.items():
+        with draft.translating(place):
+            if not (match := NODE_IMAGE.fullmatch(image)):
+                example = f"kindest/node:v{features.DEFAULT_VERSION}.0"
+                raise ValueError(f"Kubus runs no node image, and cannot infer a version from {image}; use {example}")
+            versions.add(features.parse_version(match[1]))
+    if len(versions) > 1:
+        draft.reject("nodes[].image", "all nodes have the same Kubernetes version in Kubus; select one with --image")
+    elif versions and not all(images.values()):
+        draft.warn("nodes[].image", "the version also applies to the nodes that name no image")
+    draft.config["kubernetes_version"] = min(versions, default=features.DEFAULT_VERSION)
+
+
+def _translate_networking(draft: Draft, networking: schema.Networking, endpoint: Settings) -> None:
+    if networking.disable_default_cni:
+        reason = "Kubus cannot use another CNI plugin; remove it, because its own network enforces NetworkPolicies"
+        draft.reject("networking.disableDefaultCNI", reason)
+    if networking.ip_family == "ipv6":
+        draft.reject("networking.ipFamily", "Kubus has no IPv6-only clusters; use dual")
+    if networking.kube_proxy_mode in ("ipvs", "none"):
+        draft.reject("networking.kubeProxyMode", "Kubus always runs its own proxy; use nftables, or remove it")
+    elif networking.kube_proxy_mode == "iptables":
+        draft.warn("networking.kubeProxyMode", "Kubus implements Services with nftables")
+    if networking.dns_search is not None:
+        draft.reject("networking.dnsSearch", NO_DNS_SEARCH)
+    for key, cidrs in (("pod_cidr", networking.pod_subnet), ("service_cidr", networking.service_subnet)):
+        if cidrs or networking.ip_family == "dual":
+            draft.config["network"][key] = cidrs or DUAL_STACK_CIDRS[key]
+    if networking.api_server_address:
+        endpoint["bind"] = networking.api_server_address
+    if networking.api_server_port not in (0, -1):  # both mean any free port
+        endpoint["port"] = networking.api_server_port
+
+
+def _normalize_addresses(draft: Draft, endpoint: Settings) -> None:
+    """Clear the host bits of the subnets, as Go does, and put the API's address into its certificate."""
+    network = draft.config["network"]
+    for key, place in (("pod_cidr", "networking.podSubnet"), ("service_cidr", "networking.serviceSubnet")):
+        with draft.translating(place):
+            if subnets := [ipaddress.ip_network(cidr, strict=False) for cidr in settings.items(network.get(key, ""))]:
+                if subnets[0].version != 4:
+                    raise ValueError("IPv4 is always the primary family in Kubus; list an IPv4 subnet first")
+                network[key] = ",".join(map(str, subnets))
+    names = [*draft.config["apiserver"].pop("extra_names", ()), *([endpoint["bind"]] if "bind" in endpoint else [])]
+    if names:
+        assign(draft.config, "apiserver.extra_names", list(dict.fromkeys(names)))
+
+
+def _translate_nodes(draft: Draft, cluster: schema.Cluster, name: str, endpoint: Settings) -> list[Settings]:
+    nodes, counts = [], Counter[str]()
+    for index, node in enumerate(cluster.nodes):
+        counts[node.role] += 1
+        section: Settings = {
+            "name": f"{name}-{node.role}{counts[node.role] if counts[node.role] > 1 else ''}",
+            "roles": ["kubelet", "proxy"],
+            "own_network": True,
+            "labels": dict(node.labels),
+            "taints": [],
+            # As in kind, a nearly full disk on a CI machine neither evicts Pods nor removes loaded images.
+            "kubelet": {
+                "image_gc_high_threshold_percent": 100,
+                "eviction_hard": {"nodefs.available": "0%", "nodefs.inodesFree": "0%", "imagefs.available": "0%"},
+            },
+        }
+        if node.role == "control-plane" and len(cluster.nodes) > 1:
+            section["labels"][NOT_FOR_LOAD_BALANCERS] = ""
+            section["taints"] = [{"key": CONTROL_PLANE, "effect": "NoSchedule"}]
+        for number, mount in enumerate(node.extra_mounts):
+            with draft.translating(f"nodes[{index}].extraMounts[{number}]"):
+                section.setdefault("mounts", []).append(_translate_mount(mount))
+        for number, mapping in enumerate(node.extra_port_mappings):
+            with draft.translating(f"nodes[{index}].extraPortMappings[{number}]"):
+                if node.role == "control-plane" and mapping.container_port == NODE_API_PORT:
+                    _translate_api_port(mapping, endpoint)
+                else:
+                    section.setdefault("port_mappings", []).append(_translate_port(mapping))
+        nodes.append(section)
+    return nodes
+
+
+def _translate_mount(mount: schema.Mount) -> Settings:
+    if mount.selinux_relabel:
+        raise ValueError("Kubus does not support selinuxRelabel; remove it, and label the files with chcon")
+    if not mount.host_path:
+        raise ValueError("hostPath is empty")
+    return {
+        "host_path": os.path.abspath(mount.host_path),
+        "node_path": os.path.normpath(mount.container_path),
+        "read_only": mount.read_only,
+    }
+
+
+def _translate_port(mapping: schema.PortMapping) -> Settings:
+    return {
+        "node_port": mapping.container_port,
+        "host_port": 0 if mapping.host_port == -1 else mapping.host_port,
+        "address": mapping.listen_address or "0.0.0.0",
+        "protocol": mapping.protocol.upper() or "TCP",
+    }
+
+
+def _translate_api_port(mapping: schema.PortMapping, endpoint: Settings) -> None:
+    wanted: Settings = {"bind": mapping.listen_address or "0.0.0.0"}
+    wanted |= {"port": mapping.host_port} if mapping.host_port > 0 else {}
+    if any(endpoint.setdefault(key, value) != value for key, value in wanted.items()):
+        raise ValueError("the API server has one address; keep only networking.apiServerAddress and apiServerPort")
+
+
+def _add_nodes(draft: Draft, control_plane_count: int, sections: Sequence[Settings]) -> None:
+    """The control plane runs outside the Nodes' network namespaces, where clients reach it on localhost."""
+    roles = ["state", "apiserver", "scheduler", "controller-manager"]
+    nodes = draft.config["nodes"] = {f"m{index + 1}": {"roles": list(roles)} for index in range(control_plane_count)}
+    for section in sections:
+        if (name := section.pop("name")) in nodes:
+            draft.reject("nodeRegistration.name", f"the name {name} is taken; give each node a different one")
+        nodes[name] = section
+    if control_plane_count > 1:
+        nodes["m1"]["roles"].append("balancer")
+
+
+def _mounts(nodes: Sequence[schema.Node]) -> list[tuple[str, str]]:
+    """As in kind, a relative path starts at the working directory."""
+    return [(os.path.abspath(mount.host_path), mount.container_path) for node in nodes for mount in node.extra_mounts]
+
+
+def _translate_containerd(draft: Draft, cluster: schema.Cluster) -> None:
+    if cluster.containerd_json_patches:
+        draft.reject("containerdConfigPatchesJSON6902", "write the registry settings as containerdConfigPatches")
+    mounts = _mounts(cluster.nodes)
+    if mounts or cluster.containerd_config_patches:
+        from kubus.kind import containerd  # loads the TOML parser
+
+        containerd.translate_hosts_files(draft, HOSTS_DIRECTORY, mounts)
+        containerd.translate_patches(draft, cluster.containerd_config_patches, mounts)
+        containerd.reject_unread_files(draft, mounts)
+
+
+def _check_features(draft: Draft) -> None:
+    try:
+        feature_set = features.FeatureSet.of(draft.config["kubernetes_version"], draft.config["feature_gates"])
+    except features.FeatureError as error:
+        draft.reject("featureGates", f"{error}; remove the gate, or select another version with --image")
+        return
+    if switches := draft.config.pop("runtime_config", None):
+        from kubus.envtest import flags, options  # loads the API server's resources
+
+        values = flags.Values({"runtime-config": [f"{name}={is_on}" for name, is_on in switches.items()]})
+        try:
+            draft.config["runtime_config"] = options.select_apis(values, feature_set, has_controllers=True)
+        except flags.StartError as error:
+            draft.reject("runtimeConfig", f"{str(error).removeprefix('--runtime-config: ')}; remove the entry")
+        for warning in options.find_warnings(values):
+            draft.warn("runtimeConfig", warning.removeprefix("--runtime-config: "))
+
+
+def _check_variables(draft: Draft, variables: Mapping[str, str]) -> None:
+    for name, reason in UNSUPPORTED_VARIABLES.items():
+        if variables.get(name):
+            draft.reject(f"${name}", reason)
+    if variables.get(name := "KIND_EXPERIMENTAL_CONTAINERD_SNAPSHOTTER"):
+        draft.warn(f"${name}", "has no effect, because Kubus chooses the snapshotter that suits the file system")

@@ -1,0 +1,167 @@
+"""The commands of `kubus kind` that need no running cluster. tests/e2e/test_kind.py covers the others."""
+
+import os
+from pathlib import Path
+
+import pytest
+import yaml
+from click.testing import CliRunner, Result
+
+from kubus.cli.main import kubus
+from kubus.cluster import named_clusters
+from kubus.cluster.keys import kubeconfig
+from kubus.cluster.keys.generation import prepare_keys
+from kubus.cluster.machine import kubectl, runtime_choice
+from kubus.cluster.up.plan import load_cluster
+from kubus.cluster.up.records import running_config, write_config_records
+from kubus.kind import clusters, schema, translation
+from kubus.runtime.config import ConfigError
+from kubus.runtime.supervisor.datadir import DataDir
+
+OTHER_KUBECONFIG = """
+clusters: [{name: work, cluster: {server: 'https://work.example'}}]
+users: [{name: work, user: {token: secret}}]
+contexts: [{name: work, context: {cluster: work, user: work}}]
+current-context: work
+"""
+
+
+@pytest.fixture(autouse=True)
+def home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("KUBUS_DATA_HOME", str(tmp_path))
+    monkeypatch.setenv("KUBECONFIG", str(tmp_path / "config"))
+    monkeypatch.delenv("KIND_CLUSTER_NAME", raising=False)
+
+
+def kind(line: str, status: int = 0, **options) -> Result:
+    result = CliRunner().invoke(kubus, ["kind", *line.split()], catch_exceptions=False, **options)
+    assert result.exit_code == status, result.output
+    return result
+
+
+def stopped_cluster(name: str, data_dir: Path | None = None) -> Path:
+    data_dir = data_dir or clusters.data_dir_of(name)
+    DataDir(data_dir).close()
+    write_config_records(data_dir, translation.translate(schema.DEFAULT_CLUSTER, name, "", {}).loaded.value, (), None)
+    return data_dir
+
+
+@pytest.mark.parametrize(
+    ("line", "status", "message"),
+    [
+        ("get clusters", 0, "No kind clusters found."),
+        ("get nodes", 0, 'No kind nodes found for cluster "kind".'),
+        ("-v 3 --name a get nodes", 0, '"a"'),
+        ("get nodes -n=a -v=3 -A=false", 0, '"a"'),
+        ("get nodes -A", 0, "any cluster"),
+        ("delete cluster", 0, 'Deleting cluster "kind" ...'),
+        ("delete clusters a b", 0, 'Deleted clusters: ["a" "b"]'),
+        ("delete clusters", 1, "ERROR: no cluster names provided"),
+        ("delete cluster -n ../kubus", 1, "not a valid cluster name"),
+        ("get kubeconfig", 1, "could not locate any control plane nodes"),
+        ("get kubeconfig --internal", 1, "apiServerAddress"),
+        ("export logs", 1, 'unknown cluster "kind"'),
+        ("load docker-image a", 1, 'no nodes found for cluster "kind"'),
+        ("create", 1, "ERROR"),
+        ("create cluster --wait 5", 1, "not a duration"),
+        ("create cluster --unknown", 1, "--unknown"),
+        ("create cluster --config absent", 1, "failed to create cluster: absent: No such file"),
+        ("create cluster --image kindest/node:v1.20.0", 1, "use one of"),
+        ("build node-image", 1, "--image"),
+    ],
+)
+def test_messages_go_to_standard_error_unless_quiet(line: str, status: int, message: str):
+    result = kind(line, status)
+    assert message in result.stderr and result.stdout == ""
+    assert kind(f"{line} -q", status).output == kind(f"--quiet {line}", status).output == ""
+    assert os.listdir() == []
+
+
+def test_version_has_the_fields_that_scripts_read():
+    program, version, _, _ = kind("version").stdout.split()
+    assert (program, version) == ("kind", f"v{kind('version -q').stdout.strip()}")
+    assert kind("--version").stdout == f"kind version {version[1:]}\n"
+
+
+def test_the_flag_overrides_the_variable_which_overrides_the_config():
+    def name(flags: str, **variables: str) -> str:
+        config = "{kind: Cluster, apiVersion: kind.x-k8s.io/v1alpha4, name: file}"
+        return yaml.safe_load(kind(f"convert --config - {flags}", input=config, env=variables).stdout)["kind_name"]
+
+    assert [name(""), name("", KIND_CLUSTER_NAME="a"), name("-n b", KIND_CLUSTER_NAME="a")] == ["file", "a", "b"]
+
+
+def test_only_own_clusters_are_listed_and_deleted():
+    names = ["a-name-that-is-too-long-for-kubus", "v1-33", "v1.33"]
+    for name in names:
+        stopped_cluster(name)
+    copy = stopped_cluster("v1-33", named_clusters.data_dir_for("kind-copy"))
+    assert kind("get clusters").stdout.split() == names
+    assert kind("get nodes -A").stdout.split() == [f"{name}-control-plane" for name in names]
+    assert 'unknown node: "w1"' in kind("load docker-image a -n v1.33 --nodes w1", 1).stderr
+    assert "already exist" in kind("create cluster -n copy", 1).stderr
+    assert "did not create" in kind("delete cluster -n copy", 1).stderr
+    assert kubeconfig.context_name(copy, running_config(copy)) == "kubus-kind-copy"
+
+
+def test_an_export_keeps_the_users_entries_and_files():
+    data_dir = stopped_cluster("a")
+    prepare_keys(data_dir, running_config(data_dir), ())
+    Path("config").write_text(OTHER_KUBECONFIG)
+    kind("export kubeconfig -n a")
+    merged = yaml.safe_load(Path("config").read_text())
+    assert merged["current-context"] == "kind-a"
+    for section in ("clusters", "users", "contexts"):
+        assert [entry["name"] for entry in merged[section]] == ["work", "kind-a"]
+
+    (data_dir / "logs/supervisor.log").write_text("log")
+    for file, content, line in (
+        ("notes", "mine", "export kubeconfig -n a --kubeconfig notes"),
+        ("config", OTHER_KUBECONFIG.replace("work", "kind-a"), "export kubeconfig -n a"),
+        ("supervisor.log", "mine", "export logs -n a ."),
+        ("kind", "mine", "install ."),
+    ):
+        Path(file).write_text(content)
+        kind(line, 1)
+        assert Path(file).read_text() == content
+    for _ in range(2):
+        kind("export logs -n a logs")
+        kind("install bin")
+    assert Path("logs/supervisor.log").read_text() == "log" and os.access("bin/kind", os.X_OK)
+
+
+@pytest.mark.processes
+def test_nodes_are_never_simulated_and_only_retain_keeps_a_failed_cluster(monkeypatch: pytest.MonkeyPatch):
+    monkeypatch.setattr(runtime_choice, "why_real_nodes_cannot_run", lambda *_: "real nodes need containerd")
+    kind("create cluster", 1)
+    assert os.listdir() == []
+    kind("create cluster --retain", 1)
+    assert clusters.exists("kind")
+    kind("delete cluster")
+    assert os.listdir() == []
+
+
+def test_up_recognizes_the_configs_of_kind_and_k3d():
+    Path("k3d.yaml").write_text("{apiVersion: k3d.io/v1alpha5, kind: Simple, agents: 2}")
+    with pytest.raises(ConfigError, match="k3d config; use --nodes"):
+        load_cluster(Path("k3d.yaml"))
+    Path("kind.yaml").write_text("{kind: Cluster, apiVersion: kind.x-k8s.io/v1alpha4}")
+    with pytest.raises(ConfigError, match="kubus kind create cluster --config"):
+        load_cluster(Path("kind.yaml"))
+    Path("kubus.yaml").write_text(kind("convert --config kind.yaml").stdout)
+    assert "kind-control-plane" in load_cluster(Path("kubus.yaml")).value.nodes
+
+
+@pytest.mark.processes
+def test_a_missing_program_is_installed_without_starting_another_cluster(monkeypatch: pytest.MonkeyPatch, capfd):
+    def obstacle(install_missing: bool, _) -> str:
+        return "" if install_missing else "run `kubus up --install-missing`"
+
+    installations = []
+    monkeypatch.setattr(runtime_choice, "why_real_nodes_cannot_run", obstacle)
+    monkeypatch.setattr(kubectl, "install_if_missing", installations.append)
+    with pytest.raises(SystemExit):
+        kubus.main(["kind", "create", "cluster"])
+    kind(capfd.readouterr().err.split("`")[1].removeprefix("kubus kind"))
+    assert installations and os.listdir() == ["DIRECTORY"]
