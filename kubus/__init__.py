@@ -1,13 +1,36 @@
-"""The public Python API of Kubus.
+"""Kubus is Kubernetes in Python. Each component of a cluster is a process, called an actor.
 
-Use `connect` to control a running cluster, and subclass `Actor` to add a component to one. An actor reaches the
-Kubernetes API through `ApiClient`, `Informer` and `WorkQueue`.
+Start a cluster with the command `kubus up --detach`, and use it with kubectl or any Kubernetes client. This package
+adds three ways to use it from Python.
 
-A request that the Kubernetes API rejects raises `ApiError`. A failed call on the message bus raises a subclass of
-`BusError`, of which `Unavailable`, `Overloaded` and `DeadlineExceeded` are transient.
+Control a running cluster. `connect` returns a `Cluster`, which calls, kills and observes actors:
+
+    import kubus
+
+    with kubus.connect() as cluster:
+        print(cluster.call("state@m1", "state.status")["revision"])
+
+Add a component, such as an operator. Subclass `Actor`, and list the class under a node's `actors` in the config. It
+reaches the Kubernetes API through `ApiClient`, `Informer` and `WorkQueue`:
+
+    class Greeter(kubus.Actor):
+        @kubus.method
+        async def greet(self, name: str) -> str:
+            self.publish("greeted", {"name": name})
+            return f"hello {name}"
+
+Test with pytest. The fixture `kubus_cluster` starts a temporary cluster, and resets it before each test:
+
+    def test_app(kubus_cluster):
+        kubus_cluster.apply("app.yaml")
+        kubus_cluster.wait()
+
+A request that the Kubernetes API rejects raises `ApiError`. A failed call to an actor raises a `BusError`.
+`Unavailable`, `Overloaded` and `DeadlineExceeded` are transient, but a call that timed out may have taken effect.
 
 The names in `__all__` are stable across releases. `kubus.api_types` has the types of Kubernetes objects, for use with
-`ResourceName`. All other submodules are internal. See docs/guides/python.md for examples.
+`ResourceName`. All other submodules are internal. In the repository, see docs/guides/python.md and
+docs/reference/python-api.md.
 """
 
 # Each name is imported on first use, which keeps `import kubus` fast. `__init__.pyi` lists them for type checkers.

@@ -1,43 +1,26 @@
-"""Check that the tests listed in conformance.md exist and name their upstream test, and that the counts add up."""
+"""Check that the tests listed in coverage.yaml exist and name their upstream test, and that the counts add up."""
 
 import ast
 import functools
 import re
-from collections import Counter
 from collections.abc import Iterator
 from pathlib import Path
-from typing import NamedTuple
+
+import msgspec
+import yaml
 
 TESTS = Path(__file__).resolve().parent
 PAGE = TESTS.parent / "docs" / "reference" / "conformance.md"
-ROW = re.compile(r"\| (?P<name>.+?) \| (?P<state>covered|not covered) \| (?P<shown>.+) \|")
-COUNTS = re.compile(r"Covered: (\d+)\. Not covered: (\d+)\. Listed: (\d+)\.")
-SUMMARY = re.compile(r"\| (?:\[(?P<area>[a-z-]+)\]\(#[a-z-]+\)|All listed tests [^|]+) \| (\d+) \| (\d+) \| (\d+) \|")
 
 
-class Row(NamedTuple):
-    area: str
-    name: str
-    is_covered: bool
-    shown: str
-
-    @property
-    def tests(self) -> list[tuple[str, str]]:
-        """Return the (file, function) of each test that the row cites."""
-        return re.findall(r"`([\w/]+\.py)::(\w+)`", self.shown)
+class Row(msgspec.Struct, forbid_unknown_fields=True):
+    name: str  # of the upstream test
+    tests: list[str]  # as FILE::FUNCTION
 
 
-def sections() -> dict[str, list[str]]:
-    parts = re.split(r"^## (.+)$", PAGE.read_text(), flags=re.M)
-    return dict(zip(parts[1::2], (text.strip().splitlines() for text in parts[2::2]), strict=True))
-
-
-ROWS = [
-    Row(area, found["name"], found["state"] == "covered", found["shown"])
-    for area, lines in sections().items()
-    for found in map(ROW.fullmatch, lines)
-    if found
-]
+@functools.cache
+def rows_by_area() -> dict[str, list[Row]]:
+    return msgspec.convert(yaml.safe_load((TESTS / "conformance/coverage.yaml").read_text()), dict[str, list[Row]])
 
 
 @functools.cache
@@ -78,7 +61,7 @@ def names_it(words: set[str], name: str) -> bool:
 def wrong_with(row: Row) -> Iterator[str]:
     if not row.tests:
         yield f"{row.name}: no test is named"
-    for path, function in row.tests:
+    for path, function in (test.split("::") for test in row.tests):
         if not (TESTS / path).is_file() or function not in functions(path):
             yield f"{row.name}: there is no {path}::{function}"
         elif not names_it(functions(path)[function], row.name):
@@ -86,31 +69,11 @@ def wrong_with(row: Row) -> Iterator[str]:
 
 
 def test_covered_rows_name_existing_tests():
-    assert ROWS
-    assert [wrong for row in ROWS if row.is_covered for wrong in wrong_with(row)] == []
-
-
-def test_uncovered_rows_have_a_reason_and_no_test():
-    uncovered = [row for row in ROWS if not row.is_covered]
-    assert [row.name for row in uncovered if row.tests or not row.shown.endswith(".")] == []
-    files = [path.relative_to(TESTS).as_posix() for path in sorted((TESTS / "conformance").rglob("test_*.py"))]
-    named = set().union(*(words for path in files for words in functions(path).values()))
-    assert [row.name for row in uncovered if names_it(named, row.name)] == [], "tested, but listed as not covered"
-
-
-def test_every_line_of_a_table_is_understood():
-    lines = [line for text in sections().values() for line in text if line.startswith("|")]
-    heads = 2 * len(sections())
-    assert len(lines) - heads == len(ROWS)
+    assert [wrong for rows in rows_by_area().values() for row in rows for wrong in wrong_with(row)] == []
 
 
 def test_the_counts_add_up():
-    covered = Counter(row.area for row in ROWS if row.is_covered)
-    total = Counter(row.area for row in ROWS)
-    counted = {area: (covered[area], total[area] - covered[area], total[area]) for area in sections()}
-    for area, lines in sections().items():
-        (counts,) = (found.groups() for found in map(COUNTS.fullmatch, lines) if found)
-        assert tuple(map(int, counts)) == counted[area], area
-    counted[""] = (covered.total(), total.total() - covered.total(), total.total())
-    summary = [found for found in map(SUMMARY.fullmatch, PAGE.read_text().splitlines()) if found]
-    assert {found["area"] or "": tuple(map(int, found.groups()[1:])) for found in summary} == counted
+    counts = {area: len(rows) for area, rows in rows_by_area().items()}
+    assert {area: int(count) for area, count in re.findall(r"\| (sig-\S+) \| (\d+) \|", PAGE.read_text())} == counts
+    for page in (PAGE, TESTS.parent / "README.md"):
+        assert f"cover {sum(counts.values())} of the" in page.read_text()

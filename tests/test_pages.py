@@ -92,9 +92,7 @@ CONFIGS = [(each.page, config) for each in all_examples() if (config := config_o
 
 def test_examples_are_found():
     assert sum(len(commands(page)) for page in PAGES) > 100
-    assert {"README.md", "access.md", "keys.md", "machines.md", "networking.md", "nodes.md"} <= {
-        at for at, _ in CONFIGS
-    }
+    assert {"tour.md", "access.md", "keys.md", "machines.md", "networking.md", "nodes.md"} <= {at for at, _ in CONFIGS}
 
 
 @pytest.mark.parametrize(("page", "config"), CONFIGS, ids=[f"{at}-{'-'.join(each)}" for at, each in CONFIGS])

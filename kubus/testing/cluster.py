@@ -80,7 +80,7 @@ Result = TypeVar("Result")
 
 
 class Cluster(connection.Cluster):
-    """A `kubus.Cluster` for tests. See docs/guides/python.md.
+    """A `kubus.Cluster` for tests. See docs/reference/python-api.md.
 
     real        whether containers run; if false, the nodes are simulated
     kubeconfig  the path of a kubeconfig for any Kubernetes client

@@ -1,4 +1,4 @@
-"""docs/guides/disaster-recovery.md on four machines: two of three control-plane machines are lost, and both return."""
+"""docs/guides/backup.md on four machines: two of three control-plane machines are lost, and both return."""
 
 import json
 import re
@@ -15,9 +15,9 @@ from tests.real_tier import need_real
 pytestmark = [pytest.mark.real, pytest.mark.timeout(900)]
 
 CONFIG, BEGIN, GROW, JOIN, *_ = (each.replace("10.0.0.", "10.77.0.") for each in examples("machines.md"))
-(STATUS,) = examples("disaster-recovery.md", "Check the datastore")
-(RESET,) = examples("disaster-recovery.md", "Reset the cluster")
-(REGROW,) = examples("disaster-recovery.md", "Grow to three members again")
+(STATUS,) = examples("backup.md", "Check the datastore")
+(RESET,) = examples("backup.md", "Reset the cluster")
+(REGROW,) = examples("backup.md", "Grow to three members again")
 LOST = ("m1", "m3")
 LIMIT_S = 90.0
 

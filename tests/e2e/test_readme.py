@@ -1,4 +1,4 @@
-"""Follows the README from top to bottom as root, with the wheel, in one shell.
+"""Follows the README and the rest of its tour from top to bottom as root, with the wheel, in one shell.
 
 A block that starts with a file name is saved. Every line of any other block runs as written and must succeed, except
 for the commands in NOT_RUN.
@@ -17,6 +17,7 @@ from tests.polling import eventually
 from tests.real_tier import need_real
 from tests.terminal import Machine, Terminal
 
+BLOCKS = [*examples("README.md"), *examples("tour.md")]
 FILE_NAME = re.compile(r"# (\w+\.\w+)\n")
 
 # The test has no internet access, and its environment already contains the wheel and pytest. `.ci/machine` runs the
@@ -107,7 +108,7 @@ def test_readme_works_from_top_to_bottom(machine: Machine):
     shutil.copy(ROOT / "setup.cfg", clone)  # which disables the pytest plugin
     terminal = Terminal(machine, clone)
     terminal.type(f"export HOME={home}")
-    for block in examples("README.md"):
+    for block in BLOCKS:
         if file_name := FILE_NAME.match(block):
             (terminal.folder / file_name[1]).write_text(f"{block}\n")
             continue
@@ -119,12 +120,12 @@ def test_readme_works_from_top_to_bottom(machine: Machine):
 
 
 def test_every_block_and_expectation_is_used():
-    parts = PART.finditer((ROOT / "README.md").read_text())
+    parts = PART.finditer((ROOT / "README.md").read_text() + (ROOT / "docs/getting-started/tour.md").read_text())
     assert [part["fenced"] for part in parts if part["fenced"] and not part["language"]] == [], "these would not run"
-    lines = "\n".join(examples("README.md")).splitlines()
+    lines = "\n".join(BLOCKS).splitlines()
     assert set(NOT_RUN) <= {command for line in lines for command in line.split(" && ")}
     assert [start for start in OUTPUTS if not any(runnable_part(line).startswith(start) for line in lines)] == []
 
 
 def test_command_that_blocks_is_alone_in_its_block():
-    assert [block for block in examples("README.md") if "until Ctrl-C" in block and "\n" in block] == []
+    assert [block for block in BLOCKS if "until Ctrl-C" in block and "\n" in block] == []

@@ -3,11 +3,12 @@
 import builtins
 import pkgutil
 import re
+import textwrap
 
 import kubus
-from tests.pages import PAGES, ROOT
+from tests.pages import PAGES, PART, ROOT, examples
 
-GUIDE = ROOT / "docs/guides/python.md"
+REFERENCE = ROOT / "docs/reference/python-api.md"
 DOTTED_NAME = re.compile(r"(?<![\w./-])(?:kubus|bus(?=\.[A-Z]))(?:\.[A-Za-z_]\w*)+")
 NOT_PYTHON = {"conf", "dev", "internal", "io", "local", "node"}  # domains, labels and files, such as kubus.local
 RAISED = re.compile(r"\b(?:[Rr]aises?|catch(?:es)?)\s+(?:an?\s+)?\[?`([A-Z][a-z]\w+)`")
@@ -37,7 +38,13 @@ def test_raised_exceptions_are_public_or_built_in():
     assert [name for name in names if not is_exception(getattr(kubus, name, getattr(builtins, name, None)))] == []
 
 
-def test_guide_lists_exactly_the_public_exceptions():
-    table = GUIDE.read_text().partition("### Exceptions")[2].partition("\n#")[0]
+def test_reference_lists_exactly_the_public_exceptions():
+    table = REFERENCE.read_text().partition("## Exceptions")[2].partition("\n#")[0]
     public = {name for name in kubus.__all__ if is_exception(getattr(kubus, name))}
     assert set(re.findall(r"^\| `(\w+)", table, re.M)) == public
+
+
+def test_examples_of_the_package_help_are_excerpts_of_the_tested_guide():
+    blocks = [textwrap.dedent(part["indented"] or "").strip() for part in PART.finditer(kubus.__doc__)]
+    guide = "\n".join(examples("python.md"))
+    assert [block in guide for block in blocks if block] == [True] * 3

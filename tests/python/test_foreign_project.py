@@ -1,6 +1,6 @@
 """Runs the documented Python examples from the wheel, in projects whose directory names collide with Kubus' own.
 
-Each block of python.md that starts with a file name becomes that file. The README's examples form a second project,
+Each block of python.md that starts with a file name becomes that file. The tour's examples form a second project,
 which an ordinary user runs. KUBUS_PYTHONS="python3.12 python3.14" repeats the tests with these interpreters.
 """
 
@@ -87,7 +87,7 @@ def blocks() -> dict[str, str]:
 
 def readme_project() -> dict[str, str]:
     """Return the files that the README describes under "Custom actors and tests"."""
-    actor, config, _, test, _ = examples("README.md", "Custom actors and tests")
+    actor, config, _, test, _ = examples("tour.md", "Custom actors and tests")
     return {
         "greeter.py": actor,
         "cluster.yaml": config,

@@ -1,0 +1,1053 @@
+# The upstream conformance tests that Kubus covers, by area, each with the tests that check the same behavior.
+# Paths are relative to tests/. Upstream uses some names more than once. See docs/reference/conformance.md.
+
+sig-api-machinery:
+- name: Priority and Fairness FlowSchema API
+  tests:
+  - conformance/control_plane/test_lives.py::test_resource_supports_all_verbs
+  - conformance/control_plane/test_lives.py::test_status_subresource_is_read_patched_and_updated
+- name: Priority and Fairness PriorityLevelConfiguration API
+  tests:
+  - conformance/control_plane/test_lives.py::test_resource_supports_all_verbs
+  - conformance/control_plane/test_lives.py::test_status_subresource_is_read_patched_and_updated
+- name: Admission webhook, list mutating webhooks
+  tests:
+  - conformance/control_plane/processes/test_webhooks.py::test_admission_webhook_list_mutating_webhooks
+- name: Admission webhook, list validating webhooks
+  tests:
+  - conformance/control_plane/processes/test_webhooks.py::test_admission_webhook_list_validating_webhooks
+- name: Admission webhook, update mutating webhook
+  tests:
+  - conformance/control_plane/processes/test_webhooks.py::test_admission_webhook_update_mutating_webhook
+- name: Validating Admission webhook, create and update validating webhook configuration with matchConditions
+  tests:
+  - conformance/control_plane/processes/test_webhooks.py::test_match_conditions_are_stored
+- name: Admission webhook, deny attach
+  tests:
+  - conformance/control_plane/processes/test_webhooks.py::test_admission_webhook_deny_attach
+- name: Admission webhook, deny custom resource create and delete
+  tests:
+  - conformance/control_plane/processes/test_webhooks.py::test_admission_webhook_deny_custom_resource_create_and_delete
+- name: Admission webhook, deny custom resource definition
+  tests:
+  - conformance/control_plane/processes/test_webhooks.py::test_admission_webhook_deny_custom_resource_definition
+- name: Admission webhook, honor timeout
+  tests:
+  - conformance/control_plane/processes/test_webhooks.py::test_admission_webhook_honor_timeout
+- name: Admission webhook, discovery document
+  tests:
+  - conformance/control_plane/processes/test_webhooks.py::test_admission_webhook_discovery_document
+- name: Admission webhook, ordered mutation
+  tests:
+  - conformance/control_plane/processes/test_webhooks.py::test_admission_webhook_ordered_mutation
+- name: Admission webhook, mutate custom resource
+  tests:
+  - conformance/control_plane/processes/test_webhooks.py::test_admission_webhook_mutate_custom_resource
+- name: Admission webhook, mutate custom resource with different stored version
+  tests:
+  - conformance/control_plane/processes/test_webhooks.py::test_custom_resources_are_mutated_whatever_is_stored
+- name: Admission webhook, mutate custom resource with pruning
+  tests:
+  - conformance/control_plane/processes/test_webhooks.py::test_what_the_schema_lacks_is_pruned_after_mutation
+- name: Mutating Admission webhook, mutating webhook excluding object with specific name
+  tests:
+  - conformance/control_plane/processes/test_webhooks.py::test_all_but_one_name_is_mutated
+- name: Admission webhook, admission control not allowed on webhook configuration objects
+  tests:
+  - conformance/control_plane/processes/test_webhooks.py::test_configurations_are_out_of_reach
+- name: Admission webhook, fail closed
+  tests:
+  - conformance/control_plane/processes/test_webhooks.py::test_admission_webhook_fail_closed
+- name: Aggregated Discovery Interface
+  tests:
+  - conformance/control_plane/test_discovery.py::test_aggregated_discovery_interface
+- name: Aggregated Discovery Interface CRDs
+  tests:
+  - conformance/control_plane/test_discovery.py::test_aggregated_discovery_interface_crds
+- name: Aggregated Discovery Endpoint Accept Headers
+  tests:
+  - conformance/control_plane/test_discovery.py::test_aggregated_discovery_endpoint_accept_headers
+- name: aggregator-supports-the-sample-apiserver
+  tests:
+  - conformance/control_plane/processes/test_aggregator.py::test_aggregator_supports_the_sample_apiserver
+- name: Custom Resource Definition Conversion Webhook, conversion custom resource
+  tests:
+  - conformance/control_plane/processes/test_conversion.py::test_custom_resource_definition_conversion_webhook_conversion_custom_resource
+- name: Custom Resource Definition, watch
+  tests:
+  - conformance/control_plane/test_definitions.py::test_custom_resource_definition_watch
+- name: Custom Resource Definition, create
+  tests:
+  - conformance/control_plane/test_definitions.py::test_custom_resource_definition_create
+- name: Custom Resource Definition, status sub-resource
+  tests:
+  - conformance/control_plane/test_definitions.py::test_custom_resource_definition_status_sub_resource
+- name: Custom Resource Definition, list
+  tests:
+  - conformance/control_plane/test_definitions.py::test_custom_resource_definition_list
+- name: Custom Resource Definition, defaulting
+  tests:
+  - conformance/control_plane/test_definitions.py::test_defaults_come_to_new_objects_and_to_stored_ones
+- name: custom-resource-definition-field-selectors-list-watch-register-informers
+  tests:
+  - conformance/control_plane/processes/test_conversion.py::test_custom_resource_definition_field_selectors_list_watch_register_informers
+- name: Custom Resource OpenAPI Publish, stop serving version
+  tests:
+  - conformance/control_plane/test_published_schemas.py::test_custom_resource_openapi_publish_stop_serving_version
+- name: Custom Resource OpenAPI Publish, version rename
+  tests:
+  - conformance/control_plane/test_published_schemas.py::test_custom_resource_openapi_publish_version_rename
+- name: Custom Resource OpenAPI Publish, with x-kubernetes-preserve-unknown-fields at root
+  tests:
+  - conformance/control_plane/processes/test_kubectl_schemas.py::test_custom_resource_openapi_publish_with_preserve_unknown_fields_at_root
+- name: Custom Resource OpenAPI Publish, with x-kubernetes-preserve-unknown-fields in embedded object
+  tests:
+  - conformance/control_plane/processes/test_kubectl_schemas.py::test_anything_in_a_nested_object
+- name: Custom Resource OpenAPI Publish, with validation schema
+  tests:
+  - conformance/control_plane/processes/test_kubectl_schemas.py::test_custom_resource_openapi_publish_with_validation_schema
+- name: Custom Resource OpenAPI Publish, with x-kubernetes-preserve-unknown-fields in object
+  tests:
+  - conformance/control_plane/processes/test_kubectl_schemas.py::test_custom_resource_openapi_publish_with_preserve_unknown_fields_in_object
+- name: Custom Resource OpenAPI Publish, varying groups
+  tests:
+  - conformance/control_plane/test_published_schemas.py::test_custom_resource_openapi_publish_varying_groups
+- name: Custom Resource OpenAPI Publish, varying versions
+  tests:
+  - conformance/control_plane/test_published_schemas.py::test_custom_resource_openapi_publish_varying_versions
+- name: Discovery, confirm the groupVerion and a resourcefrom each apiGroup
+  tests:
+  - conformance/control_plane/test_discovery.py::test_discovery_confirm_the_group_verion_and_a_resourcefrom_each_api_group
+- name: Server side field validation, valid CR with validation schema
+  tests:
+  - conformance/control_plane/test_field_validation.py::test_server_side_field_validation_valid_cr_with_validation_schema
+- name: Server side field validation, unknown fields CR fails validation
+  tests:
+  - conformance/control_plane/test_field_validation.py::test_server_side_field_validation_unknown_fields_cr_fails_validation
+- name: Server side field validation, typed object
+  tests:
+  - conformance/control_plane/test_field_validation.py::test_server_side_field_validation_typed_object
+  - conformance/control_plane/test_field_validation.py::test_unknown_field_is_dropped_with_a_warning_by_default
+- name: Server side field validation, unknown metadata
+  tests:
+  - conformance/control_plane/test_field_validation.py::test_server_side_field_validation_unknown_metadata
+- name: Server side field validation, typed unknown metadata
+  tests:
+  - conformance/control_plane/test_field_validation.py::test_server_side_field_validation_typed_unknown_metadata
+- name: Garbage Collector, delete deployment, propagation policy background
+  tests:
+  - conformance/control_plane/test_garbage.py::test_a_deployment_in_the_background
+- name: Garbage Collector, delete replication controller, propagation policy background
+  tests:
+  - conformance/control_plane/test_garbage.py::test_a_controller_in_the_background
+- name: Garbage Collector, delete replication controller, after owned pods
+  tests:
+  - conformance/control_plane/test_garbage.py::test_garbage_collector_delete_replication_controller_after_owned_pods
+- name: Garbage Collector, dependency cycle
+  tests:
+  - conformance/control_plane/test_garbage.py::test_garbage_collector_dependency_cycle
+- name: Garbage Collector, multiple owners
+  tests:
+  - conformance/control_plane/test_garbage.py::test_garbage_collector_multiple_owners
+- name: Garbage Collector, delete deployment, propagation policy orphan
+  tests:
+  - conformance/control_plane/test_garbage.py::test_garbage_collector_delete_deployment_propagation_policy_orphan
+- name: MutatingAdmissionPolicy
+  tests:
+  - conformance/control_plane/test_lives.py::test_resource_supports_all_verbs
+  - conformance/control_plane/test_policies.py::test_mutating_admission_policy
+- name: MutatingAdmissionPolicy API
+  tests:
+  - conformance/control_plane/test_lives.py::test_resource_supports_all_verbs
+- name: Namespace, apply finalizer to a namespace
+  tests:
+  - conformance/control_plane/test_namespaces.py::test_namespace_apply_finalizer_to_a_namespace
+- name: Namespace, apply changes to a namespace status
+  tests:
+  - conformance/control_plane/test_namespaces.py::test_namespace_apply_changes_to_a_namespace_status
+- name: namespace-deletion-removes-pods
+  tests:
+  - conformance/control_plane/test_namespaces.py::test_namespace_deletion_removes_pods
+- name: Ordered Namespace Deletion
+  tests:
+  - conformance/control_plane/test_namespaces.py::test_ordered_namespace_deletion
+- name: ResourceQuota, apply changes to a ResourceQuota status
+  tests:
+  - conformance/control_plane/test_quotas.py::test_resource_quota_apply_changes_to_a_resource_quota_status
+- name: ResourceQuota, object count quota, pod
+  tests:
+  - conformance/control_plane/test_quotas.py::test_resource_quota_object_count_quota_pod
+- name: ResourceQuota, object count quota, replicaSet
+  tests:
+  - conformance/control_plane/test_quotas.py::test_resource_quota_object_count_quota_replica_set
+- name: ResourceQuota, object count quota, secret
+  tests:
+  - conformance/control_plane/test_quotas.py::test_resource_quota_object_count_quota_secret
+- name: ResourceQuota, object count quota, resourcequotas
+  tests:
+  - conformance/control_plane/test_quotas.py::test_resource_quota_object_count_quota_resourcequotas
+- name: ResourceQuota, manage lifecycle of a ResourceQuota
+  tests:
+  - conformance/control_plane/test_quotas.py::test_resource_quota_manage_lifecycle_of_a_resource_quota
+- name: API metadata HTTP return
+  tests:
+  - conformance/control_plane/test_discovery.py::test_api_metadata_http_return
+- name: ValidatingAdmissionPolicy
+  tests:
+  - conformance/control_plane/test_policies.py::test_expressions_have_variables
+- name: ValidatingAdmissionPolicy API
+  tests:
+  - conformance/control_plane/test_lives.py::test_resource_supports_all_verbs
+  - conformance/control_plane/test_lives.py::test_status_subresource_is_read_patched_and_updated
+- name: ValidatingadmissionPolicyBinding API
+  tests:
+  - conformance/control_plane/test_lives.py::test_resource_supports_all_verbs
+- name: ValidatingAdmissionPolicy
+  tests:
+  - conformance/control_plane/test_policies.py::test_a_deployment_is_validated
+- name: watch-configmaps-closed-and-restarted
+  tests:
+  - conformance/control_plane/test_watches.py::test_watch_configmaps_closed_and_restarted
+- name: watch-configmaps-label-changed
+  tests:
+  - conformance/control_plane/test_watches.py::test_watch_configmaps_label_changed
+- name: watch-consistency
+  tests:
+  - conformance/control_plane/test_watches.py::test_watch_consistency
+- name: Confirm a server version
+  tests:
+  - conformance/control_plane/test_discovery.py::test_confirm_a_server_version
+sig-apps:
+- name: ControllerRevision, resource lifecycle
+  tests:
+  - conformance/control_plane/test_daemon_sets.py::test_controller_revision_resource_lifecycle
+- name: CronJob Suspend
+  tests:
+  - conformance/control_plane/test_cron_jobs.py::test_cron_job_suspend
+- name: CronJob ForbidConcurrent
+  tests:
+  - conformance/control_plane/test_cron_jobs.py::test_cron_job_forbid_concurrent
+- name: CronJob ReplaceConcurrent
+  tests:
+  - conformance/control_plane/test_cron_jobs.py::test_cron_job_replace_concurrent
+- name: CronJob AllowConcurrent
+  tests:
+  - conformance/control_plane/test_cron_jobs.py::test_cron_job_allow_concurrent
+- name: CronJob API Operations
+  tests:
+  - conformance/control_plane/test_lives.py::test_resource_supports_all_verbs
+  - conformance/control_plane/test_lives.py::test_status_subresource_is_read_patched_and_updated
+- name: DaemonSet, list and delete a collection of DaemonSets
+  tests:
+  - conformance/control_plane/test_workloads.py::test_workload_supports_all_verbs
+- name: DaemonSet-FailedPodCreation
+  tests:
+  - conformance/control_plane/test_daemon_sets.py::test_daemon_set_failed_pod_creation
+- name: DaemonSet-Rollback
+  tests:
+  - conformance/control_plane/test_daemon_sets.py::test_a_rollback_leaves_those_alone_that_never_changed
+- name: DaemonSet-NodeSelection
+  tests:
+  - conformance/control_plane/test_daemon_sets.py::test_daemon_set_node_selection
+- name: DaemonSet-Creation
+  tests:
+  - conformance/control_plane/test_daemon_sets.py::test_daemon_set_creation
+- name: DaemonSet-RollingUpdate
+  tests:
+  - conformance/control_plane/test_daemon_sets.py::test_daemon_set_rolling_update
+- name: DaemonSet, status sub-resource
+  tests:
+  - conformance/control_plane/test_workloads.py::test_status_subresource_is_read_patched_and_updated
+- name: Deployment RevisionHistoryLimit
+  tests:
+  - conformance/control_plane/test_workloads.py::test_deployment_revision_history_limit
+- name: Deployment Proportional Scaling
+  tests:
+  - conformance/control_plane/test_workloads.py::test_deployment_proportional_scaling
+- name: Deployment, completes the lifecycle of a Deployment
+  tests:
+  - conformance/control_plane/test_workloads.py::test_deployment_completes_the_lifecycle_of_a_deployment
+- name: Deployment, status sub-resource
+  tests:
+  - conformance/control_plane/test_workloads.py::test_status_is_writable_while_a_controller_updates_it
+- name: 'PodDisruptionBudget: list and delete collection'
+  tests:
+  - conformance/control_plane/test_workloads.py::test_workload_supports_all_verbs
+- name: 'PodDisruptionBudget: block an eviction until the PDB is updated to allow it'
+  tests:
+  - conformance/control_plane/test_workloads.py::test_a_budget_keeps_pods_until_it_allows_an_eviction
+- name: 'PodDisruptionBudget: create, update, patch, and delete object'
+  tests:
+  - conformance/control_plane/test_workloads.py::test_workload_supports_all_verbs
+- name: Jobs, orphan pods, re-adoption
+  tests:
+  - conformance/control_plane/test_jobs.py::test_jobs_orphan_pods_re_adoption
+- name: Ensure pod failure policy allows to ignore failure matching on the DisruptionTarget condition
+  tests:
+  - conformance/control_plane/test_jobs.py::test_an_evicted_pod_is_no_failure_of_its_job
+- name: Verify Pod Failure policy allows to fail job early on exit code.
+  tests:
+  - conformance/test_sig_apps_jobs.py::test_verify_pod_failure_policy_allows_to_fail_job_early_on_exit_code
+- name: Jobs, apply changes to status
+  tests:
+  - conformance/control_plane/test_jobs.py::test_jobs_apply_changes_to_status
+- name: Ensure Pods of an Indexed Job get a unique index.
+  tests:
+  - conformance/test_sig_apps_jobs.py::test_ensure_pods_of_an_indexed_job_get_a_unique_index
+- name: Jobs, active pods, graceful termination
+  tests:
+  - conformance/control_plane/test_jobs.py::test_jobs_active_pods_graceful_termination
+- name: Ensure that all indexes are executed for an indexed job with backoffLimitPerIndex despite some failing
+  tests:
+  - conformance/control_plane/test_jobs.py::test_each_index_has_its_tries
+- name: Jobs, manage lifecycle
+  tests:
+  - conformance/control_plane/test_workloads.py::test_workload_supports_all_verbs
+- name: Mark indexes as failed when the FailIndex action is matched in podFailurePolicy
+  tests:
+  - conformance/test_sig_apps_jobs.py::test_an_index_fails_at_once
+- name: Ensure that job with successPolicy succeededCount rule succeeded even when some indexes remain pending
+  tests:
+  - conformance/test_sig_apps_jobs.py::test_some_indexes_are_enough
+- name: Ensure that job with successPolicy succeededIndexes rule succeeded even when some indexes remain pending
+  tests:
+  - conformance/test_sig_apps_jobs.py::test_some_indexes_are_enough
+- name: Replica Set, adopt matching pods and release non matching pods
+  tests:
+  - conformance/control_plane/test_workloads.py::test_pods_are_adopted_and_released
+- name: ReplicaSet, list and delete a collection of ReplicaSets
+  tests:
+  - conformance/control_plane/test_workloads.py::test_replica_set_list_and_delete_a_collection_of_replica_sets
+- name: ReplicaSet, status sub-resource
+  tests:
+  - conformance/control_plane/test_workloads.py::test_status_is_writable_while_a_controller_updates_it
+- name: Replication Controller, adopt matching pods
+  tests:
+  - conformance/control_plane/test_workloads.py::test_pods_are_adopted_and_released
+- name: Replication Controller, get and update ReplicationController scale
+  tests:
+  - conformance/control_plane/test_workloads.py::test_replication_controller_get_and_update_replication_controller_scale
+- name: Replication Controller, run basic image
+  tests:
+  - conformance/test_sig_network.py::test_replication_controller_run_basic_image
+- name: Replication Controller, check for issues like exceeding allocated quota
+  tests:
+  - conformance/control_plane/test_workloads.py::test_replication_controller_check_for_issues_like_exceeding_allocated_quota
+- name: Replication Controller, lifecycle
+  tests:
+  - conformance/control_plane/test_workloads.py::test_replication_controller_lifecycle
+- name: StatefulSet, Burst Scaling
+  tests:
+  - conformance/control_plane/test_stateful_sets.py::test_stateful_set_burst_scaling
+- name: StatefulSet, Scaling
+  tests:
+  - conformance/control_plane/test_stateful_sets.py::test_stateful_set_scaling
+- name: StatefulSet, Recreate Failed Pod
+  tests:
+  - conformance/control_plane/test_stateful_sets.py::test_stateful_set_recreate_failed_pod
+- name: StatefulSet, list, patch and delete a collection of StatefulSets
+  tests:
+  - conformance/control_plane/test_workloads.py::test_workload_supports_all_verbs
+- name: StatefulSet, Rolling Update with Partition
+  tests:
+  - conformance/control_plane/test_stateful_sets.py::test_stateful_set_rolling_update_with_partition
+- name: StatefulSet, status sub-resource
+  tests:
+  - conformance/control_plane/test_workloads.py::test_status_subresource_is_read_patched_and_updated
+sig-architecture:
+- name: Conformance tests minimum number of nodes.
+  tests:
+  - conformance/control_plane/processes/test_kubectl.py::test_conformance_tests_minimum_number_of_nodes
+sig-auth:
+- name: CertificateSigningRequest API
+  tests:
+  - conformance/control_plane/test_lives.py::test_resource_supports_all_verbs
+  - conformance/control_plane/test_lives.py::test_status_subresource_is_read_patched_and_updated
+- name: OIDC Discovery (ServiceAccountIssuerDiscovery)
+  tests:
+  - conformance/control_plane/test_service_accounts.py::test_oidc_discovery_is_served_to_service_accounts
+  - conformance/test_sig_auth_pods.py::test_oidc_discovery_service_account_issuer_discovery
+- name: Service account tokens auto mount optionally
+  tests:
+  - conformance/test_sig_auth_pods.py::test_service_account_tokens_auto_mount_optionally
+- name: ServiceAccount, create and review token
+  tests:
+  - conformance/control_plane/test_service_accounts.py::test_service_account_create_and_review_token
+- name: RootCA ConfigMap test
+  tests:
+  - conformance/control_plane/test_service_accounts.py::test_root_ca_config_map_test
+- name: Service Account Tokens Must AutoMount
+  tests:
+  - conformance/test_sig_auth_pods.py::test_service_account_tokens_must_auto_mount
+- name: ServiceAccount lifecycle test
+  tests:
+  - conformance/control_plane/test_service_accounts.py::test_service_account_lifecycle_test
+- name: ServiceAccount, update a ServiceAccount
+  tests:
+  - conformance/control_plane/test_service_accounts.py::test_service_account_update_a_service_account
+- name: SubjectReview, API Operations
+  tests:
+  - conformance/control_plane/test_service_accounts.py::test_subject_review_api_operations
+sig-cli:
+- name: Kubectl, guestbook application
+  tests:
+  - conformance/test_sig_cli_pods.py::test_kubectl_guestbook_application
+- name: Kubectl, cluster info
+  tests:
+  - conformance/control_plane/processes/test_kubectl.py::test_kubectl_cluster_info
+- name: Kubectl, describe pod or rc
+  tests:
+  - conformance/control_plane/processes/test_kubectl.py::test_kubectl_describe_pod_or_rc
+- name: Kubectl, label update
+  tests:
+  - conformance/control_plane/processes/test_kubectl.py::test_kubectl_label_update
+- name: Kubectl, patch to annotate
+  tests:
+  - conformance/control_plane/processes/test_kubectl.py::test_kubectl_patch_to_annotate
+- name: Kubectl, replace
+  tests:
+  - conformance/control_plane/processes/test_kubectl.py::test_kubectl_replace
+- name: Kubectl, run pod
+  tests:
+  - conformance/control_plane/processes/test_kubectl.py::test_kubectl_run_pod
+- name: Kubectl, version
+  tests:
+  - conformance/control_plane/processes/test_kubectl.py::test_kubectl_version
+- name: Kubectl, proxy socket
+  tests:
+  - conformance/control_plane/processes/test_kubectl.py::test_kubectl_proxy_socket
+- name: Kubectl, proxy port zero
+  tests:
+  - conformance/control_plane/processes/test_kubectl.py::test_kubectl_proxy_port_zero
+- name: Kubectl, replication controller
+  tests:
+  - conformance/control_plane/processes/test_kubectl.py::test_a_replication_controller_is_created_and_scaled
+- name: Kubectl, scale replication controller
+  tests:
+  - conformance/control_plane/processes/test_kubectl.py::test_a_replication_controller_is_created_and_scaled
+- name: Kubectl, logs
+  tests:
+  - conformance/test_sig_cli_pods.py::test_kubectl_logs
+sig-instrumentation:
+- name: New Event resource lifecycle, testing a list of events
+  tests:
+  - conformance/control_plane/test_events.py::test_new_event_resource_lifecycle_testing_a_list_of_events
+- name: New Event resource lifecycle, testing a single event
+  tests:
+  - conformance/control_plane/test_events.py::test_new_event_resource_lifecycle_testing_a_single_event
+- name: Event, manage lifecycle of an Event
+  tests:
+  - conformance/control_plane/test_events.py::test_event_manage_lifecycle_of_an_event
+sig-network:
+- name: kubernetes.default Endpoints and EndpointSlices
+  tests:
+  - conformance/test_sig_network.py::test_kubernetes_default_endpoints_and_endpoint_slices
+- name: DNS, cluster
+  tests:
+  - conformance/test_sig_network_names.py::test_dns_cluster
+- name: DNS, for ExternalName Services
+  tests:
+  - conformance/test_sig_network_names.py::test_dns_for_external_name_services
+- name: DNS, resolve the hostname
+  tests:
+  - conformance/test_sig_network_names.py::test_pod_with_hostname_and_subdomain_resolves
+- name: DNS, resolve the subdomain
+  tests:
+  - conformance/test_sig_network_names.py::test_pod_with_hostname_and_subdomain_resolves
+- name: DNS, services
+  tests:
+  - conformance/test_sig_network_names.py::test_cluster_ip_and_headless_services_resolve
+- name: DNS, cluster
+  tests:
+  - conformance/test_sig_network_names.py::test_the_clusters_own_services
+- name: DNS, PQDN for services
+  tests:
+  - conformance/test_sig_network_names.py::test_cluster_ip_and_headless_services_resolve
+- name: DNS, custom dnsConfig
+  tests:
+  - conformance/test_sig_network.py::test_dns_custom_dns_config
+- name: EndpointSlice, creation/deletion
+  tests:
+  - conformance/control_plane/test_services.py::test_endpoint_slice_creation_deletion
+- name: EndpointSlice, multiple IPs, multiple ports
+  tests:
+  - conformance/test_sig_network.py::test_endpoint_slice_multiple_ips_multiple_ports
+- name: EndpointSlice, single IP, multiple ports
+  tests:
+  - conformance/test_sig_network.py::test_endpoint_slice_single_ip_multiple_ports
+- name: EndpointSlice API
+  tests:
+  - conformance/control_plane/test_lives.py::test_resource_supports_all_verbs
+- name: EndpointSlice Mirroring
+  tests:
+  - conformance/control_plane/test_services.py::test_endpoint_slice_mirroring
+- name: Endpoint resource lifecycle
+  tests:
+  - conformance/control_plane/test_services.py::test_endpoint_resource_lifecycle
+- name: Endpoints, "empty" Service
+  tests:
+  - conformance/control_plane/test_services.py::test_endpoints_empty_service
+- name: IngressClass API
+  tests:
+  - conformance/control_plane/test_lives.py::test_resource_supports_all_verbs
+- name: Networking, intra pod http
+  tests:
+  - conformance/test_sig_network.py::test_networking_intra_pod_http
+- name: Networking, intra pod udp
+  tests:
+  - conformance/test_sig_network.py::test_networking_intra_pod_udp
+- name: Networking, intra pod http, from node
+  tests:
+  - conformance/test_sig_network.py::test_networking_intra_pod_http_from_node
+- name: Proxy, validate Proxy responses
+  tests:
+  - conformance/test_sig_network.py::test_every_method_goes_through
+- name: Proxy, validate ProxyWithPath responses
+  tests:
+  - conformance/test_sig_network.py::test_every_method_goes_through
+- name: Proxy through apiserver to a Service
+  tests:
+  - conformance/test_sig_network.py::test_proxy_through_apiserver_to_a_service
+- name: Service endpoint latency, thresholds
+  tests:
+  - conformance/control_plane/test_services.py::test_service_endpoint_latency_thresholds
+- name: IPAddress API
+  tests:
+  - conformance/control_plane/test_lives.py::test_resource_supports_all_verbs
+- name: ServiceCIDR API
+  tests:
+  - conformance/control_plane/test_lives.py::test_resource_supports_all_verbs
+  - conformance/control_plane/test_lives.py::test_status_subresource_is_read_patched_and_updated
+- name: Service, change type, ClusterIP to ExternalName
+  tests:
+  - conformance/test_sig_network_names.py::test_service_changes_to_external_name
+- name: Service, change type, ExternalName to ClusterIP
+  tests:
+  - conformance/test_sig_network_names.py::test_external_name_changes_to_service
+- name: Service, change type, ExternalName to NodePort
+  tests:
+  - conformance/test_sig_network_names.py::test_external_name_changes_to_service
+- name: Service, change type, NodePort to ExternalName
+  tests:
+  - conformance/test_sig_network_names.py::test_service_changes_to_external_name
+- name: Service, NodePort Service
+  tests:
+  - conformance/test_sig_network_names.py::test_service_node_port_service
+- name: Service, NodePort type, session affinity to None
+  tests:
+  - conformance/test_sig_network_names.py::test_session_affinity_is_switched_on_and_off
+- name: Service, ClusterIP type, session affinity to None
+  tests:
+  - conformance/test_sig_network_names.py::test_session_affinity_is_switched_on_and_off
+- name: Service, complete ServiceStatus lifecycle
+  tests:
+  - conformance/control_plane/test_services.py::test_service_complete_service_status_lifecycle
+- name: Find Kubernetes Service in default Namespace
+  tests:
+  - conformance/control_plane/test_services.py::test_find_kubernetes_service_in_default_namespace
+- name: Service, endpoints
+  tests:
+  - conformance/control_plane/test_services.py::test_service_endpoints
+- name: Service, should serve endpoints on same port and different protocols.
+  tests:
+  - conformance/test_sig_network.py::test_service_should_serve_endpoints_on_same_port_and_different_protocols
+- name: Service, endpoints with multiple ports
+  tests:
+  - conformance/control_plane/test_services.py::test_service_endpoints_with_multiple_ports
+sig-node:
+- name: ConfigMap, from environment field with various prefixes
+  tests:
+  - conformance/test_sig_node_environment.py::test_container_has_the_expected_environment
+- name: ConfigMap, from environment variables
+  tests:
+  - conformance/test_sig_node_environment.py::test_container_has_the_expected_environment
+- name: ConfigMap, with empty-key
+  tests:
+  - conformance/control_plane/test_objects.py::test_an_empty_key_is_refused
+- name: ConfigMap lifecycle
+  tests:
+  - conformance/control_plane/test_objects.py::test_resource_supports_all_verbs
+- name: ConfigMap Update
+  tests:
+  - conformance/control_plane/test_objects.py::test_resource_supports_all_verbs
+- name: Pod Lifecycle, post start exec hook
+  tests:
+  - conformance/test_sig_node_hooks.py::test_a_hook_is_called
+- name: Pod Lifecycle, post start http hook
+  tests:
+  - conformance/test_sig_node_hooks.py::test_a_hook_is_called
+- name: Pod Lifecycle, prestop exec hook
+  tests:
+  - conformance/test_sig_node_hooks.py::test_a_hook_is_called
+- name: Pod Lifecycle, prestop http hook
+  tests:
+  - conformance/test_sig_node_hooks.py::test_a_hook_is_called
+- name: Container Runtime, TerminationMessage, from log output of succeeding container
+  tests:
+  - conformance/test_sig_node_containers.py::test_termination_message_is_reported
+- name: Container Runtime, TerminationMessage, from file of succeeding container
+  tests:
+  - conformance/test_sig_node_containers.py::test_termination_message_is_reported
+- name: Container Runtime, TerminationMessage, from container's log output of failing container
+  tests:
+  - conformance/test_sig_node_containers.py::test_termination_message_is_reported
+- name: Container Runtime, TerminationMessagePath, non-root user and non-default path
+  tests:
+  - conformance/test_sig_node_containers.py::test_termination_message_is_reported
+- name: Container Runtime, Restart Policy, Pod Phases
+  tests:
+  - conformance/test_sig_node_containers.py::test_container_runtime_restart_policy_pod_phases
+- name: Containers, with command
+  tests:
+  - conformance/test_sig_node_environment.py::test_container_has_the_expected_environment
+- name: Containers, with command and arguments
+  tests:
+  - conformance/test_sig_node_environment.py::test_container_has_the_expected_environment
+- name: Containers, without command and arguments
+  tests:
+  - conformance/test_sig_node_environment.py::test_containers_without_command_and_arguments
+- name: DownwardAPI, environment for CPU and memory limits and requests
+  tests:
+  - conformance/test_sig_node_environment.py::test_container_has_the_expected_environment
+- name: DownwardAPI, environment for host ip
+  tests:
+  - conformance/test_sig_node_environment.py::test_addresses_and_names
+- name: DownwardAPI, environment for hostIPs
+  tests:
+  - conformance/test_sig_node_environment.py::test_addresses_and_names
+- name: DownwardAPI, environment for name, namespace and ip
+  tests:
+  - conformance/test_sig_node_environment.py::test_addresses_and_names
+- name: Ephemeral Container, update ephemeral containers
+  tests:
+  - conformance/test_sig_node_pods.py::test_ephemeral_container_update_ephemeral_containers
+- name: Ephemeral Container Creation
+  tests:
+  - conformance/test_sig_node_pods.py::test_ephemeral_container_creation
+- name: Image Volume
+  tests:
+  - conformance/test_sig_node_containers.py::test_image_volume
+- name: init-container-starts-app-restartalways-pod
+  tests:
+  - conformance/test_sig_node_containers.py::test_init_containers_of_a_pod_that_always_restarts
+- name: init-container-starts-app-restartnever-pod
+  tests:
+  - conformance/test_sig_node_containers.py::test_init_containers_of_a_pod_that_never_restarts
+- name: init-container-fails-stops-app-restartnever-pod
+  tests:
+  - conformance/test_sig_node_containers.py::test_a_failed_init_container_ends_a_pod_that_never_restarts
+- name: init-container-fails-stops-app-restartalways-pod
+  tests:
+  - conformance/test_sig_node_containers.py::test_a_failing_init_container_is_restarted_in_a_pod_that_always_restarts
+- name: Kubelet, log output, default
+  tests:
+  - conformance/test_sig_node_containers.py::test_kubelet_log_output_default
+- name: Kubelet, failed pod, delete
+  tests:
+  - conformance/test_sig_node_containers.py::test_a_pod_that_always_fails
+- name: Kubelet, failed pod, terminated reason
+  tests:
+  - conformance/test_sig_node_containers.py::test_a_pod_that_always_fails
+- name: Kubelet, pod with read only root file system
+  tests:
+  - conformance/test_sig_node_containers.py::test_kubelet_pod_with_read_only_root_file_system
+- name: Kubelet, managed etc hosts
+  tests:
+  - conformance/test_sig_node_containers.py::test_kubelet_managed_etc_hosts
+- name: lease API should be available
+  tests:
+  - conformance/control_plane/test_objects.py::test_resource_supports_all_verbs
+  - conformance/control_plane/test_objects.py::test_watch_reports_changes_of_an_object
+- name: Pod Eviction, Toleration limits
+  tests:
+  - conformance/control_plane/test_taints.py::test_pod_eviction_toleration_limits
+- name: Taint, Pod Eviction on taint removal
+  tests:
+  - conformance/control_plane/test_taints.py::test_taint_pod_eviction_on_taint_removal
+- name: Node, resource lifecycle
+  tests:
+  - conformance/control_plane/test_objects.py::test_resource_supports_all_verbs
+- name: In-place Pod Resize, guaranteed pods with multiple containers, net increase
+  tests:
+  - conformance/test_sig_node_pods.py::test_in_place_pod_resize_guaranteed_pods_with_multiple_containers_net_increase
+- name: In-place Pod Resize, read and replace endpoints
+  tests:
+  - conformance/test_sig_node_pods.py::test_in_place_pod_resize_read_and_replace_endpoints
+- name: PodTemplate, delete a collection
+  tests:
+  - conformance/control_plane/test_objects.py::test_resource_supports_all_verbs
+- name: PodTemplate lifecycle
+  tests:
+  - conformance/control_plane/test_objects.py::test_resource_supports_all_verbs
+- name: Pods Generation, graceful delete
+  tests:
+  - conformance/test_sig_node_pods.py::test_a_set_generation_is_ignored_and_a_graceful_deletion_counts
+- name: Pods Generation, 500 updates
+  tests:
+  - conformance/test_sig_node_pods.py::test_pods_generation_500_updates
+- name: Pods Generation, updates
+  tests:
+  - conformance/test_sig_node_pods.py::test_pods_generation_updates
+- name: Pods, QOS
+  tests:
+  - conformance/test_sig_node_pods.py::test_a_pod_has_its_hosts_address
+- name: Pods, update
+  tests:
+  - conformance/test_sig_node_pods.py::test_pods_update
+- name: Pods, delete a collection
+  tests:
+  - conformance/test_sig_node_pods.py::test_pods_delete_a_collection
+- name: Pods, assigned hostip
+  tests:
+  - conformance/test_sig_node_pods.py::test_a_pod_has_its_hosts_address
+- name: Pods, patching status
+  tests:
+  - conformance/test_sig_node_pods.py::test_pods_patching_status
+- name: Pods, completes the lifecycle of a Pod and the PodStatus
+  tests:
+  - conformance/test_sig_node_pods.py::test_pods_completes_the_lifecycle_of_a_pod_and_the_pod_status
+- name: Pods, remote command execution over websocket
+  tests:
+  - conformance/test_sig_node_pods.py::test_pods_remote_command_execution_over_websocket
+- name: Pods, prestop hook
+  tests:
+  - conformance/test_sig_node_hooks.py::test_a_hook_is_called
+- name: Pod liveness probe, using http endpoint, failure
+  tests:
+  - conformance/test_sig_node_probes.py::test_a_container_that_is_not_restarted
+- name: Pod liveness probe, using grpc call, success
+  tests:
+  - conformance/test_sig_node_probes.py::test_a_container_that_is_not_restarted
+- name: Pod liveness probe, using local file, no restart
+  tests:
+  - conformance/test_sig_node_probes.py::test_a_container_that_is_not_restarted
+- name: Pod liveness probe, using tcp socket, no restart
+  tests:
+  - conformance/test_sig_node_probes.py::test_a_container_that_is_not_restarted
+- name: Pod liveness probe, using grpc call, failure
+  tests:
+  - conformance/test_sig_node_probes.py::test_a_container_whose_liveness_probe_fails_is_restarted
+- name: Pod liveness probe, using http endpoint, multiple restarts (slow)
+  tests:
+  - conformance/test_sig_node_probes.py::test_pod_liveness_probe_using_http_endpoint_multiple_restarts_slow
+- name: Pod readiness probe, failure
+  tests:
+  - conformance/test_sig_node_probes.py::test_a_container_that_is_not_restarted
+- name: Pod with the deleted RuntimeClass is rejected.
+  tests:
+  - conformance/test_sig_node_security.py::test_a_runtime_class_that_does_not_exist
+- name: Pod with the non-existing RuntimeClass is rejected.
+  tests:
+  - conformance/test_sig_node_security.py::test_a_runtime_class_that_does_not_exist
+- name: Can schedule a pod requesting existing RuntimeClass.
+  tests:
+  - conformance/test_sig_node_security.py::test_can_schedule_a_pod_requesting_existing_runtime_class
+- name: Secrets, pod environment from source
+  tests:
+  - conformance/test_sig_node_environment.py::test_container_has_the_expected_environment
+- name: Secrets, pod environment field
+  tests:
+  - conformance/test_sig_node_environment.py::test_container_has_the_expected_environment
+- name: Secrets, with empty-key
+  tests:
+  - conformance/control_plane/test_objects.py::test_an_empty_key_is_refused
+- name: Security Context, privileged=false.
+  tests:
+  - conformance/test_sig_node_security.py::test_a_container_is_held_to_its_security_context
+- name: Security Context, readOnlyRootFilesystem=false.
+  tests:
+  - conformance/test_sig_node_security.py::test_a_container_is_held_to_its_security_context
+- name: Security Context, test RunAsGroup at container level
+  tests:
+  - conformance/test_sig_node_security.py::test_a_container_is_held_to_its_security_context
+- name: Security Context, test RunAsGroup at pod level
+  tests:
+  - conformance/test_sig_node_security.py::test_a_container_is_held_to_its_security_context
+- name: Security Context, allowPrivilegeEscalation=false.
+  tests:
+  - conformance/test_sig_node_security.py::test_a_container_is_held_to_its_security_context
+- name: Sysctls, reject invalid sysctls
+  tests:
+  - conformance/test_sig_node_security.py::test_sysctls_reject_invalid_sysctls
+- name: Sysctl, test sysctls
+  tests:
+  - conformance/test_sig_node_security.py::test_a_container_is_held_to_its_security_context
+- name: Environment variables, expansion
+  tests:
+  - conformance/test_sig_node_environment.py::test_container_has_the_expected_environment
+- name: Environment variables, command argument expansion
+  tests:
+  - conformance/test_sig_node_environment.py::test_container_has_the_expected_environment
+- name: Environment variables, command expansion
+  tests:
+  - conformance/test_sig_node_environment.py::test_container_has_the_expected_environment
+- name: VolumeSubpathEnvExpansion, subpath expansion
+  tests:
+  - conformance/test_sig_node_environment.py::test_volume_subpath_env_expansion_subpath_expansion
+- name: VolumeSubpathEnvExpansion, subpath test writes
+  tests:
+  - conformance/test_sig_node_environment.py::test_volume_subpath_env_expansion_subpath_test_writes
+- name: VolumeSubpathEnvExpansion, subpath ready from failed state
+  tests:
+  - conformance/test_sig_node_environment.py::test_volume_subpath_env_expansion_subpath_ready_from_failed_state
+- name: CRUD operations for deviceclasses
+  tests:
+  - conformance/control_plane/test_objects.py::test_resource_supports_all_verbs
+- name: CRUD operations for resourceclaims
+  tests:
+  - conformance/control_plane/test_objects.py::test_resource_supports_all_verbs
+- name: CRUD operations for resourceclaimtemplates
+  tests:
+  - conformance/control_plane/test_objects.py::test_resource_supports_all_verbs
+- name: CRUD operations for resoureslices
+  tests:
+  - conformance/control_plane/test_objects.py::test_resource_supports_all_verbs
+sig-scheduling:
+- name: LimitRange, resources
+  tests:
+  - conformance/control_plane/test_scheduling.py::test_limit_range_resources
+- name: LimitRange, list, patch and delete a LimitRange by collection
+  tests:
+  - conformance/control_plane/test_scheduling.py::test_limit_range_list_patch_and_delete_a_limit_range_by_collection
+- name: Scheduler, node selector not matching
+  tests:
+  - conformance/control_plane/test_scheduling.py::test_scheduler_node_selector_not_matching
+- name: Scheduling, HostPort and Protocol match, HostIPs different but one is default HostIP (0.0.0.0)
+  tests:
+  - conformance/control_plane/test_scheduling.py::test_a_port_of_all_addresses_is_taken
+- name: Pod preemption verification
+  tests:
+  - conformance/control_plane/test_scheduling.py::test_pod_preemption_verification
+- name: Scheduler, Verify PriorityClass endpoints
+  tests:
+  - conformance/control_plane/test_scheduling.py::test_scheduler_verify_priority_class_endpoints
+- name: Scheduler, Basic Preemption
+  tests:
+  - conformance/control_plane/test_scheduling.py::test_a_more_important_pod_takes_the_place_of_the_least
+- name: Scheduler, Preemption for critical pod
+  tests:
+  - conformance/control_plane/test_scheduling.py::test_scheduler_preemption_for_critical_pod
+- name: Verify the DisruptionTarget condition is added to the preempted pod
+  tests:
+  - conformance/control_plane/test_scheduling.py::test_verify_the_disruption_target_condition_is_added_to_the_preempted_pod
+sig-storage:
+- name: CSIDriver, lifecycle
+  tests:
+  - conformance/control_plane/test_objects.py::test_resource_supports_all_verbs
+- name: CSIInlineVolumes should support Pods with inline volumes
+  tests:
+  - conformance/control_plane/test_objects.py::test_csiinline_volumes_should_support_pods_with_inline_volumes
+- name: CSINode, lifecycle
+  tests:
+  - conformance/control_plane/test_objects.py::test_resource_supports_all_verbs
+- name: CSIStorageCapacity API
+  tests:
+  - conformance/control_plane/test_objects.py::test_resource_supports_all_verbs
+  - conformance/control_plane/test_objects.py::test_watch_reports_changes_of_an_object
+- name: ConfigMap Volume, text data, binary data
+  tests:
+  - conformance/test_sig_storage_files.py::test_container_has_the_expected_files
+- name: ConfigMap Volume, create, update and delete
+  tests:
+  - conformance/test_sig_storage_files.py::test_changes_reach_the_volumes_of_a_pod
+- name: ConfigMap Volume, without mapping
+  tests:
+  - conformance/test_sig_storage_files.py::test_container_has_the_expected_files
+- name: ConfigMap Volume, without mapping, non-root user
+  tests:
+  - conformance/test_sig_storage_files.py::test_container_has_the_expected_files
+- name: ConfigMap Volume, without mapping, volume mode set
+  tests:
+  - conformance/test_sig_storage_files.py::test_container_has_the_expected_files
+- name: ConfigMap Volume, with mapping
+  tests:
+  - conformance/test_sig_storage_files.py::test_container_has_the_expected_files
+- name: ConfigMap Volume, with mapping, volume mode set
+  tests:
+  - conformance/test_sig_storage_files.py::test_container_has_the_expected_files
+- name: ConfigMap Volume, with mapping, non-root user
+  tests:
+  - conformance/test_sig_storage_files.py::test_container_has_the_expected_files
+- name: ConfigMap Volume, multiple volume maps
+  tests:
+  - conformance/test_sig_storage_files.py::test_container_has_the_expected_files
+- name: ConfigMap Volume, update
+  tests:
+  - conformance/test_sig_storage_files.py::test_changes_reach_the_volumes_of_a_pod
+- name: DownwardAPI volume, CPU limits
+  tests:
+  - conformance/test_sig_storage_files.py::test_container_has_the_expected_files
+- name: DownwardAPI volume, memory limits
+  tests:
+  - conformance/test_sig_storage_files.py::test_container_has_the_expected_files
+- name: DownwardAPI volume, memory request
+  tests:
+  - conformance/test_sig_storage_files.py::test_container_has_the_expected_files
+- name: DownwardAPI volume, pod name
+  tests:
+  - conformance/test_sig_storage_files.py::test_container_has_the_expected_files
+- name: DownwardAPI volume, volume mode 0400
+  tests:
+  - conformance/test_sig_storage_files.py::test_container_has_the_expected_files
+- name: DownwardAPI volume, file mode 0400
+  tests:
+  - conformance/test_sig_storage_files.py::test_container_has_the_expected_files
+- name: DownwardAPI volume, update label
+  tests:
+  - conformance/test_sig_storage_files.py::test_changed_labels_and_annotations_reach_the_volume
+- name: EmptyDir, Shared volumes between containers
+  tests:
+  - conformance/test_sig_storage_files.py::test_empty_dir_shared_volumes_between_containers
+- name: EmptyDir, medium memory, volume mode 0644, non-root user
+  tests:
+  - conformance/test_sig_storage_files.py::test_container_has_the_expected_files
+- name: EmptyDir, medium default, volume mode 0666
+  tests:
+  - conformance/test_sig_storage_files.py::test_container_has_the_expected_files
+- name: EmptyDir, medium memory, volume mode 0666,, non-root user
+  tests:
+  - conformance/test_sig_storage_files.py::test_container_has_the_expected_files
+- name: EmptyDir, medium memory, volume mode 0777, non-root user
+  tests:
+  - conformance/test_sig_storage_files.py::test_container_has_the_expected_files
+- name: EmptyDir, medium default, volume mode 0644
+  tests:
+  - conformance/test_sig_storage_files.py::test_container_has_the_expected_files
+- name: EmptyDir, medium memory, volume mode 0644
+  tests:
+  - conformance/test_sig_storage_files.py::test_container_has_the_expected_files
+- name: EmptyDir, medium default, volume mode 0666
+  tests:
+  - conformance/test_sig_storage_files.py::test_container_has_the_expected_files
+- name: EmptyDir, medium memory, volume mode 0666
+  tests:
+  - conformance/test_sig_storage_files.py::test_container_has_the_expected_files
+- name: EmptyDir, medium default, volume mode 0777
+  tests:
+  - conformance/test_sig_storage_files.py::test_container_has_the_expected_files
+- name: EmptyDir, medium memory, volume mode 0777
+  tests:
+  - conformance/test_sig_storage_files.py::test_container_has_the_expected_files
+- name: EmptyDir, medium default, volume mode default
+  tests:
+  - conformance/test_sig_storage_files.py::test_container_has_the_expected_files
+- name: EmptyDir, medium memory, volume mode default
+  tests:
+  - conformance/test_sig_storage_files.py::test_container_has_the_expected_files
+- name: EmptyDir Wrapper Volume, Secret and ConfigMap volumes, no conflict
+  tests:
+  - conformance/test_sig_storage_files.py::test_container_has_the_expected_files
+- name: PersistentVolumes(Claims), lifecycle
+  tests:
+  - conformance/control_plane/test_objects.py::test_persistent_volumes_claims_lifecycle
+- name: Projected Volume, multiple projections
+  tests:
+  - conformance/test_sig_storage_files.py::test_container_has_the_expected_files
+- name: Projected Volume, ConfigMap, volume mode default
+  tests:
+  - conformance/test_sig_storage_files.py::test_container_has_the_expected_files
+- name: Projected Volume, ConfigMap, non-root user
+  tests:
+  - conformance/test_sig_storage_files.py::test_container_has_the_expected_files
+- name: Projected Volume, ConfigMap, mapped
+  tests:
+  - conformance/test_sig_storage_files.py::test_container_has_the_expected_files
+- name: Projected Volume, ConfigMap, mapped, volume mode 0400
+  tests:
+  - conformance/test_sig_storage_files.py::test_container_has_the_expected_files
+- name: Projected Volume, ConfigMap, mapped, non-root user
+  tests:
+  - conformance/test_sig_storage_files.py::test_container_has_the_expected_files
+- name: Projected Volume, ConfigMap, update
+  tests:
+  - conformance/test_sig_storage_files.py::test_changes_reach_the_volumes_of_a_pod
+- name: Projected Volume, DownwardAPI, CPU limits
+  tests:
+  - conformance/test_sig_storage_files.py::test_container_has_the_expected_files
+- name: Projected Volume, DownwardAPI, CPU request
+  tests:
+  - conformance/test_sig_storage_files.py::test_container_has_the_expected_files
+- name: Projected Volume, DownwardAPI, memory limits
+  tests:
+  - conformance/test_sig_storage_files.py::test_container_has_the_expected_files
+- name: Projected Volume, DownwardAPI, CPU limit, node allocatable
+  tests:
+  - conformance/test_sig_storage_files.py::test_a_limit_that_is_not_set_is_what_the_node_has
+- name: Projected Volume, DownwardAPI, memory limit, node allocatable
+  tests:
+  - conformance/test_sig_storage_files.py::test_a_limit_that_is_not_set_is_what_the_node_has
+- name: Projected Volume, DownwardAPI, pod name
+  tests:
+  - conformance/test_sig_storage_files.py::test_container_has_the_expected_files
+- name: Projected Volume, DownwardAPI, volume mode 0400
+  tests:
+  - conformance/test_sig_storage_files.py::test_container_has_the_expected_files
+- name: Projected Volume, DownwardAPI, volume mode 0400
+  tests:
+  - conformance/test_sig_storage_files.py::test_container_has_the_expected_files
+- name: Projected Volume, DownwardAPI, update annotation
+  tests:
+  - conformance/test_sig_storage_files.py::test_changed_labels_and_annotations_reach_the_volume
+- name: Projected Volume, DownwardAPI, update labels
+  tests:
+  - conformance/test_sig_storage_files.py::test_changed_labels_and_annotations_reach_the_volume
+- name: Projected Volume, Secrets, create, update delete
+  tests:
+  - conformance/test_sig_storage_files.py::test_changes_reach_the_volumes_of_a_pod
+- name: Project Volume, Secrets, non-root, custom fsGroup
+  tests:
+  - conformance/test_sig_storage_files.py::test_container_has_the_expected_files
+- name: Projected Volume, Secrets, volume mode 0400
+  tests:
+  - conformance/test_sig_storage_files.py::test_container_has_the_expected_files
+- name: Projected Volume, Secrets, mapped
+  tests:
+  - conformance/test_sig_storage_files.py::test_container_has_the_expected_files
+- name: Projected Volume, Secrets, mapped, multiple paths
+  tests:
+  - conformance/test_sig_storage_files.py::test_container_has_the_expected_files
+- name: Secrets Volume, create, update and delete
+  tests:
+  - conformance/test_sig_storage_files.py::test_changes_reach_the_volumes_of_a_pod
+- name: Secrets Volume, default
+  tests:
+  - conformance/test_sig_storage_files.py::test_container_has_the_expected_files
+- name: Secrets Volume, volume mode 0440, fsGroup 1001 and uid 1000
+  tests:
+  - conformance/test_sig_storage_files.py::test_container_has_the_expected_files
+- name: Secrets Volume, volume mode 0400
+  tests:
+  - conformance/test_sig_storage_files.py::test_container_has_the_expected_files
+- name: Secrets Volume, mapping
+  tests:
+  - conformance/test_sig_storage_files.py::test_container_has_the_expected_files
+- name: Secrets Volume, mapping, volume mode 0400
+  tests:
+  - conformance/test_sig_storage_files.py::test_container_has_the_expected_files
+- name: Secrets Volume, mapping multiple volume paths
+  tests:
+  - conformance/test_sig_storage_files.py::test_container_has_the_expected_files
+- name: Secrets Volume, immutability
+  tests:
+  - conformance/control_plane/test_objects.py::test_secrets_volume_immutability
+- name: StorageClass, lifecycle
+  tests:
+  - conformance/control_plane/test_objects.py::test_resource_supports_all_verbs
+- name: 'SubPath: Reading content from a configmap volume.'
+  tests:
+  - conformance/test_sig_storage_files.py::test_container_has_the_expected_files
+- name: 'SubPath: Reading content from a configmap volume.'
+  tests:
+  - conformance/test_sig_storage_files.py::test_container_has_the_expected_files
+- name: 'SubPath: Reading content from a downwardAPI volume.'
+  tests:
+  - conformance/test_sig_storage_files.py::test_container_has_the_expected_files
+- name: 'SubPath: Reading content from a secret volume.'
+  tests:
+  - conformance/test_sig_storage_files.py::test_container_has_the_expected_files
+- name: VolumeAttachment, apply changes to a volumeattachment status
+  tests:
+  - conformance/control_plane/test_objects.py::test_volume_attachment_apply_changes_to_a_volumeattachment_status
+- name: VolumeAttributesClass, lifecycle
+  tests:
+  - conformance/control_plane/test_objects.py::test_resource_supports_all_verbs
