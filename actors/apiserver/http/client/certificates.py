@@ -2,7 +2,8 @@
 
 OpenSSL rejects certificates that are common in Kubernetes clusters, such as a CA and a server with the same name and no
 key identifiers, a CA without a key usage, or a bundle that contains the server certificate itself. Chains are therefore
-built with `cryptography`. Only subjectAltName entries count as host names.
+built with `cryptography`. Its verifier applies the rules of the Web PKI, so `private_chains` checks the chains that it
+rejects. Only subjectAltName entries count as host names.
 """
 
 import datetime
@@ -14,9 +15,10 @@ from cryptography import x509
 from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
 from cryptography.utils import CryptographyDeprecationWarning
 from cryptography.x509 import verification
-from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
+from cryptography.x509.oid import NameOID
 
-_SERVER_AUTH_USAGES = {ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.ANY_EXTENDED_KEY_USAGE}
+from kubus.actors.apiserver.http.client.private_chains import SERVER_AUTH_USAGES, has_private_chain
+
 _BEGIN, _END = b"-----BEGIN CERTIFICATE-----", b"-----END CERTIFICATE-----"
 
 Certificates = Sequence[x509.Certificate]
@@ -73,7 +75,19 @@ def _build_verified_chain(
     store = verification.Store([*roots, *_certs_signed_by_x509_v1_roots([leaf, *others], roots)])
     policy = verification.PolicyBuilder().store(store).time(now)
     policy = policy.extension_policies(ca_policy=_CA_POLICY, ee_policy=_SERVER_POLICY)
-    policy.build_server_verifier(subject).verify(leaf, list(others))
+    try:
+        policy.build_server_verifier(subject).verify(leaf, list(others))
+    except verification.VerificationError:
+        if not (has_private_chain(leaf, others, roots, now) and _is_valid_for(leaf, subject)):
+            raise
+
+
+def _is_valid_for(leaf: x509.Certificate, subject: verification.Subject) -> bool:
+    (names, addresses), host = _subject_alt_names(leaf), str(subject.value).lower()
+    if isinstance(subject, verification.IPAddress):
+        return host in addresses
+    parent = host.partition(".")[2]
+    return any(name.lower() == host or (parent and name.lower() == f"*.{parent}") for name in names)
 
 
 def _certs_signed_by_x509_v1_roots(shown: Certificates, roots: Certificates) -> Iterable[x509.Certificate]:
@@ -155,7 +169,7 @@ def _format_time(moment: datetime.datetime) -> str:
 def _check_server_usage(
     policy: verification.Policy, one: x509.Certificate, usage: x509.ExtendedKeyUsage | None
 ) -> None:
-    if usage is not None and not _SERVER_AUTH_USAGES & set(usage):
+    if usage is not None and not SERVER_AUTH_USAGES & set(usage):
         raise _KeyUsageError
 
 

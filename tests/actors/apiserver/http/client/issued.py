@@ -9,7 +9,7 @@ from typing import Any
 
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes
-from cryptography.hazmat.primitives.asymmetric import ec
+from cryptography.hazmat.primitives.asymmetric import ec, ed25519
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 from cryptography.x509.oid import NameOID
 
@@ -65,12 +65,13 @@ def issue(
     if names and not ca:
         added.append(x509.SubjectAlternativeName([_general(one) for one in names]))
     for extension in added:
-        builder = builder.add_extension(extension, critical=False)
-    return Issued(builder.sign(key if by is None else by.key, hashes.SHA256()), key)
+        builder = builder.add_extension(extension, critical=not name)
+    signer = key if by is None else by.key
+    return Issued(builder.sign(signer, None if isinstance(signer, ed25519.Ed25519PrivateKey) else hashes.SHA256()), key)
 
 
 def _named(text: str) -> x509.Name:
-    return x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, text)])
+    return x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, text)] if text else [])
 
 
 def _general(text: str) -> x509.GeneralName:

@@ -99,6 +99,52 @@ def test_an_invalid_certificate_is_refused(roots, shown, host, expected):
     assert judge(roots, shown, host).startswith(expected)
 
 
+def under(root: Issued, *, intermediates: int = 0) -> tuple[list[Issued], list[Issued]]:
+    chain = [root]
+    for number in range(intermediates):
+        chain.append(issue(f"between {number}", chain[-1], ca=True))
+    return [root], [issue("hook", chain[-1]), *chain[1:]]
+
+
+# cert-manager's self-signed issuer writes this for a Certificate with only dnsNames.
+NAMELESS = issue("", None, usage(digital_signature=True, key_encipherment=True), ca=False)
+NAMELESS_CA = issue("", ca=True)
+WILDCARD = issue("", names=("*.Default.svc",))
+ONE_LEVEL_CA = issue("", None, x509.BasicConstraints(True, 1), names=())
+UNKNOWN_EXTENSION = x509.UnrecognizedExtension(x509.ObjectIdentifier("1.2.3"), b"\5\0")
+PRIVATE_CHAINS = {
+    "self-signed": ([NAMELESS], [NAMELESS], HOST, True),
+    "address": ([NAMELESS], [NAMELESS], "127.0.0.1", True),
+    "wildcard": ([WILDCARD], [WILDCARD], HOST, True),
+    "CA": (*under(NAMELESS_CA, intermediates=2), HOST, True),
+    "Ed25519 CA": (*under(issue("ca", ca=True, key=ed25519.Ed25519PrivateKey.generate())), HOST, True),
+    "path length": (*under(ONE_LEVEL_CA, intermediates=1), HOST, True),
+    "path too long": (*under(ONE_LEVEL_CA, intermediates=2), HOST, False),
+    "other host": ([NAMELESS], [NAMELESS], "other.default.svc", False),
+    "other address": ([NAMELESS], [NAMELESS], "127.0.0.2", False),
+    "two labels": ([WILDCARD], [WILDCARD], f"a.{HOST}", False),
+    "other key": ([NAMELESS, NAMELESS_CA], [issue("")], HOST, False),
+    "root from the server": ([CA], [issue("hook", NAMELESS_CA), NAMELESS_CA], HOST, False),
+    "cycle": ([CA], [issue("", NAMELESS_CA), NAMELESS_CA, issue("", ca=True, key=NAMELESS_CA.key)], HOST, False),
+    "not a CA": (*under(issue("", ca=False)), HOST, False),
+    "CA may not sign": (*under(issue("", None, usage(digital_signature=True), ca=True)), HOST, False),
+    "CA for clients": (*under(issue("", None, CLIENT, ca=True)), HOST, False),
+    "CA for other names": (
+        *under(issue("ca", None, x509.NameConstraints([x509.DNSName("a.test")], None), ca=True)),
+        HOST,
+        False,
+    ),
+    "expired CA": (*under(issue("", ca=True, days=(-3, -1))), HOST, False),
+    "expired": ([NAMELESS_CA], [issue("", NAMELESS_CA, days=(-3, -1))], HOST, False),
+    "critical extension": ([NAMELESS_CA], [issue("", NAMELESS_CA, UNKNOWN_EXTENSION)], HOST, False),
+}
+
+
+@pytest.mark.parametrize(("roots", "shown", "host", "is_trusted"), PRIVATE_CHAINS.values(), ids=list(PRIVATE_CHAINS))
+def test_chains_outside_the_web_pki_follow_the_rules_of_go(roots, shown, host, is_trusted):
+    assert (judge(roots, shown, host) == "") is is_trusted
+
+
 def test_version_1_ca_certificate_is_accepted():
     """Many a script has made one without extensions by `openssl x509 -req -signkey`."""
     old = issue_version_1("old")
