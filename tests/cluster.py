@@ -1,4 +1,4 @@
-"""A cluster of real processes for Kubus' own tests, which extends `kubus.testing` with queries for tests."""
+"""A cluster of real processes for Kubus' own tests, which extends `kubus.harness` with queries for tests."""
 
 from pathlib import Path
 from typing import Any
@@ -7,8 +7,8 @@ import kubus
 from kubus.api.machine import state_inventory
 from kubus.cli.lifecycle.status import build_status_document
 from kubus.cluster.time_advance.client import settle
-from kubus.testing import network
-from kubus.testing.launched_cluster import STARTUP_TIMEOUT_S, CommandFailedError, LaunchedCluster
+from kubus.harness import network
+from kubus.harness.launched_cluster import STARTUP_TIMEOUT_S, CommandFailedError, LaunchedCluster
 from tests import installed, kubectl_get
 
 __all__ = [

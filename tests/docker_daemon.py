@@ -14,7 +14,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from kubus.cluster.machine.disks import mount_points
-from kubus.testing.network import Namespace
+from kubus.harness.network import Namespace
 from tests import programs
 from tests.cluster import RESTARTING_CONFIG, Cluster
 from tests.polling import eventually

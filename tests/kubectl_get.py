@@ -7,7 +7,7 @@ kubectl for options that are not implemented here.
 import functools
 from typing import Any, NamedTuple
 
-from kubus.testing.launched_cluster import LaunchedCluster
+from kubus.harness.launched_cluster import LaunchedCluster
 from tests.conformance.access import Api
 
 DISCOVERY = "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList"

@@ -17,10 +17,10 @@ from pathlib import Path
 import psutil
 
 from kubus.cluster.machine.install import ROOTLESS_PREREQUISITES
+from kubus.harness import network
 from kubus.runtime.forkserver.path_access import expose_paths
 from kubus.runtime.linux import libc
 from kubus.runtime.system import deletion
-from kubus.testing import network
 from tests import installed
 from tests.pages import ROOT
 from tests.real_tier import need_program

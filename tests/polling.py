@@ -8,7 +8,7 @@ import inspect
 from collections.abc import Callable
 from typing import Any
 
-from kubus.testing.launched_cluster import eventually
+from kubus.harness.launched_cluster import eventually
 
 __all__ = ["eventually", "until"]
 

@@ -31,7 +31,7 @@ from kubus.explore.run import FaultRun, Reference, Run, RunResult
 from kubus.explore.scenario import CancelledError, ExplorationError, Function, Scenario, build_scenario, load_scenario
 from kubus.explore.states import Difference, Expectations, Normalizer, learn_names
 from kubus.explore.testbed import Testbed, adapt_config, start_cluster
-from kubus.testing.cluster import Cluster
+from kubus.harness.cluster import Cluster
 
 FIRST_PATIENCE_FACTOR = 3.0  # times the quiet period; only the replay of a difference waits for the full patience
 REPLAYS = 2  # a bug may need a race that the fault does not always provoke

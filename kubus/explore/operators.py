@@ -21,11 +21,11 @@ from kubus.containerd.container_processes import container_pids
 from kubus.containerd.paths import containerd_paths
 from kubus.explore.guardian import Guardian, guard_process_group
 from kubus.explore.scenario import ExplorationError
+from kubus.harness.clean_state import kill_pod_processes
+from kubus.harness.cluster import Cluster
+from kubus.harness.launched_cluster import eventually
 from kubus.runtime.user_files.documents import LARGE_SETTINGS, read_settings
 from kubus.runtime.user_files.writing import dump_yaml
-from kubus.testing.clean_state import kill_pod_processes
-from kubus.testing.cluster import Cluster
-from kubus.testing.launched_cluster import eventually
 
 DEFAULT_ACCOUNT = "default/kubus-explore"
 ADMIN_BINDING = "kubus-explore"

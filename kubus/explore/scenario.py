@@ -20,9 +20,9 @@ from kubus.api.meta import Object
 from kubus.cluster.client.manifests import parse_manifest
 from kubus.explore.guardian import guard_process_group
 from kubus.explore.states import Difference
+from kubus.harness.cluster import Cluster
 from kubus.runtime.user_files.documents import MANIFESTS, Document, KeyPath, Rules, parse_document
 from kubus.runtime.user_files.files import UserFileError, base_directory, decode_text, log_warning, read_bytes, shorten
-from kubus.testing.cluster import Cluster
 from kubus.thread_safety import prepared
 
 COMMAND_TIMEOUT_S = 600.0  # allows for an image build in the setup

@@ -15,9 +15,9 @@ from kubus.bus import Client, Request
 from kubus.explore.guardian import Guardian
 from kubus.explore.operators import CLASS_ROLE, OperatorSpec
 from kubus.explore.scenario import ActionError, ExplorationError, Scenario
-from kubus.testing.clean_state import CleanState
-from kubus.testing.cluster import Cluster
-from kubus.testing.launched_cluster import CommandFailedError
+from kubus.harness.clean_state import CleanState
+from kubus.harness.cluster import Cluster
+from kubus.harness.launched_cluster import CommandFailedError
 
 REQUEST_TIMEOUT_S = 60.0  # generous, because a busy machine must not end an exploration
 _REACTING_ROLES = ("state", "controller-manager", "scheduler", "kubelet")

@@ -1,14 +1,7 @@
 """The pytest plugin, which provides a cluster for tests.
 
-plugin            the `kubus_cluster` fixture and its options
-cluster           the object that the fixture returns
-waiting           the conditions of `wait`
-resource_names    resolves names such as `deploy` through API discovery
-pod_access        logs, exec and port forwarding
-failure_report    describes the cluster in the report of a failed test
-redaction         keeps Secret values out of test output
-clean_state       resets the running cluster between tests
-launched_cluster  starts and purges a cluster through the command line
-network           a network namespace for a cluster that runs containers
-pull_proxy        lets the nodes in that namespace pull images
+plugin   the `kubus_cluster` fixture and its options
+cluster  the object that the fixture returns
+
+The other modules are released names of modules in `kubus.harness`.
 """

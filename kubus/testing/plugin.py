@@ -75,7 +75,7 @@ class _ClusterManager:
 
     def get_clean_cluster(self) -> "Cluster":
         from kubus.bus.errors import BusError
-        from kubus.testing.clean_state import ResetTimeoutError
+        from kubus.harness.clean_state import ResetTimeoutError
 
         if self.cluster is not None:
             try:
@@ -94,9 +94,9 @@ class _ClusterManager:
 
     def _start_cluster(self) -> "Cluster":
         """Start the test cluster. Invalid options or missing prerequisites fail the test without a traceback."""
+        from kubus.harness.launched_cluster import CommandFailedError
         from kubus.runtime.config import ConfigError
         from kubus.testing.cluster import Cluster
-        from kubus.testing.launched_cluster import CommandFailedError
 
         try:
             config = _cluster_config_path(self._config)

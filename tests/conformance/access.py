@@ -20,7 +20,7 @@ from urllib.parse import urlencode, urlsplit
 
 import yaml
 
-from kubus.testing.launched_cluster import LaunchedCluster
+from kubus.harness.launched_cluster import LaunchedCluster
 from tests.polling import eventually
 
 CLONE_NEWNET = 0x40000000

@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 
 from kubus.api.machine.network import instance_id
+from kubus.harness import network
 from kubus.runtime.system.command import find_program
-from kubus.testing import network
 from tests import traces
 from tests.cluster import Cluster, undeclared_paths
 from tests.docker_daemon import DockerCluster, DockerDaemon, docker_cluster, docker_search_path, running_docker

@@ -14,7 +14,7 @@ from pathlib import Path
 
 import pytest
 
-from kubus.testing import network
+from kubus.harness import network
 from tests import installed, programs, traces
 from tests.cluster import Cluster
 from tests.docker_daemon import DockerDaemon, running_docker

@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from kubus.testing.launched_cluster import eventually
+from kubus.harness.launched_cluster import eventually
 
 ADDRESS = "192.0.2.2"
 IMAGE = "kubus.local/toolbox:latest"

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from kubus.actors.state.messages import KeyValue
-from kubus.testing.clean_state import CleanState, diff_from_baseline
+from kubus.harness.clean_state import CleanState, diff_from_baseline
 
 PODS, SETS, MAPS = "/registry/pods/default/", "/registry/apps/replicasets/default/", "/registry/configmaps/default/"
 

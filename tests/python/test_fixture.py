@@ -12,10 +12,10 @@ from typing import Any
 import pytest
 
 from kubus.bus import Unavailable
-from kubus.testing import failure_report
+from kubus.harness import failure_report
+from kubus.harness.pod_access import SimulatedNodeError
+from kubus.harness.redaction import Redactor
 from kubus.testing.cluster import Cluster
-from kubus.testing.pod_access import SimulatedNodeError
-from kubus.testing.redaction import Redactor
 from tests import installed
 from tests.polling import eventually
 from tests.python.widget_operator import ADMIN_BINDING, CRD, widget

@@ -8,10 +8,10 @@ from urllib.parse import urlsplit
 import pytest
 
 from kubus.api.config import ClusterConfig, RegistryProxyConfig
+from kubus.harness import network
+from kubus.harness.pull_proxy import PROXY_PORT, PullProxy, upstream_proxy
 from kubus.runtime.system.network_namespace import enter_namespace
-from kubus.testing import network
 from kubus.testing.cluster import Cluster
-from kubus.testing.pull_proxy import PROXY_PORT, PullProxy, upstream_proxy
 from tests.actors.kubelet.containerd.images import private_registry
 from tests.actors.kubelet.containerd.images.private_registry import program  # noqa: F401 - a fixture
 from tests.actors.kubelet.containerd.node import own_network

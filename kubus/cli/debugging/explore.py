@@ -90,8 +90,8 @@ def command(**given: Any) -> None:
     """
     from kubus.bus import BusError
     from kubus.explore.scenario import ExplorationError
+    from kubus.harness.clean_state import ResetTimeoutError
     from kubus.runtime.config import ConfigError
-    from kubus.testing.clean_state import ResetTimeoutError
 
     outputs = _requested_outputs(given)
     for output in outputs:
@@ -163,7 +163,7 @@ def _create_exploration(scenario: Path, words: tuple[str, ...], **given: Any) ->
     from kubus.explore.operators import OperatorSpec
     from kubus.explore.scenario import load_fault_names, load_scenario
     from kubus.explore.testbed import adapt_config, start_cluster
-    from kubus.testing.cluster import load_cluster_config
+    from kubus.harness.cluster import load_cluster_config
 
     operator = OperatorSpec(words, given["actor"], given["deployment"], given["service_account"], given["own_rbac"])
     real = given["real_nodes"] or bool(operator.deployment)

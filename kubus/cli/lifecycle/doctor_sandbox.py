@@ -15,11 +15,11 @@ from kubus.cli.shared_options import require_running_cluster
 from kubus.cluster.machine.doctor import Check, Verdict
 from kubus.cluster.machine.sandbox_check import find_problem, remedy_for
 from kubus.cluster.up.changes import RUNTIME_MARKERS
+from kubus.harness import network
+from kubus.harness.launched_cluster import STARTUP_TIMEOUT_S, CommandFailedError, LaunchedCluster
 from kubus.node.verified_runtimes import can_verify, record_path
 from kubus.runtime.supervisor.datadir import lock_holder_pid
 from kubus.runtime.system.user_namespace import is_root
-from kubus.testing import network
-from kubus.testing.launched_cluster import STARTUP_TIMEOUT_S, CommandFailedError, LaunchedCluster
 
 NAME = "Pod sandbox"
 TIMEOUT_S = 30.0  # a sandbox starts within a second, unless the runtime is down or the machine is overloaded

@@ -25,7 +25,7 @@ from kubus.actors.apiserver.resources.beta_versions import enabled_beta_versions
 from kubus.actors.apiserver.resources.registry import REGISTRY
 from kubus.actors.apiserver.serializer.protobuf import encode
 from kubus.api import features
-from kubus.testing import network
+from kubus.harness import network
 from tests.cluster import Cluster
 from tests.differential import intended
 from tests.differential.api.cases import APPLY, DRY_RUN, PATCHES, PROTOBUF, TABLE, Case, Generator, Json, edited

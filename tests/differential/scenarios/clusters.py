@@ -20,7 +20,7 @@ from typing import Any, NamedTuple
 import aiohttp
 import orjson
 
-from kubus.testing import network
+from kubus.harness import network
 from tests.cluster import Cluster
 from tests.conformance.access import MERGE, Api
 from tests.differential.reference import Reference, entered, feature_flags, feature_set, with_features

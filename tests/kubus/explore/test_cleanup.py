@@ -11,7 +11,7 @@ import pytest
 from kubus.explore import operators
 from kubus.explore.guardian import guard_process_group
 from kubus.explore.operators import OperatorSpec
-from kubus.testing.launched_cluster import LaunchedCluster
+from kubus.harness.launched_cluster import LaunchedCluster
 
 
 @pytest.mark.processes

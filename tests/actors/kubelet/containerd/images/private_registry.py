@@ -13,8 +13,8 @@ from pathlib import Path
 import pytest
 import yaml
 
+from kubus.harness.network import Namespace
 from kubus.node.images.archive import ImageDescription, LayerEntry, build_image_archive
-from kubus.testing.network import Namespace
 from tests.actors.kubelet.containerd.registry import blobs_of
 from tests.polling import eventually
 

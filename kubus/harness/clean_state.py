@@ -1,0 +1,291 @@
+"""Resets a running cluster to a saved baseline between tests, without restarting anything.
+
+New objects are deleted, and changed or deleted ones are restored. The changes are written directly to the datastore as
+new revisions. Caches and watches therefore follow, resourceVersions only increase, and leftover finalizers or broken
+webhooks cannot block the reset. A changed object keeps its UID, and a deleted one returns with a new UID.
+
+The reset leaves alone object status, objects owned by a baseline object, and node and leader Leases. It then waits
+until the controllers and kubelets are idle.
+"""
+
+import asyncio
+import contextlib
+import functools
+import json
+import os
+import re
+import signal
+import time
+import uuid
+from collections.abc import Collection, Iterator
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Any
+
+import msgspec
+
+from kubus.actors.apiserver.storage.client import BusStateClient
+from kubus.actors.apiserver.storage.stored import encode_stored
+from kubus.actors.state.messages import DeleteRange, KeyValue, Operation, Put, Range, Txn
+from kubus.bus.address import Directory
+from kubus.bus.client import Client
+from kubus.bus.errors import BusError
+from kubus.cluster.client.method_calls import MethodCaller
+from kubus.containerd.container_processes import container_pids
+from kubus.containerd.paths import containerd_paths
+from kubus.runtime.supervisor.datadir import ROOTLESS_DIR
+from kubus.runtime.system import deletion
+
+CGROUP_ROOT = Path("/sys/fs/cgroup")
+
+
+def kill_pod_processes(data_dir: Path, uids: Collection[str]) -> None:
+    """Kill all processes of these Pods, so that a reset does not wait for their grace periods."""
+    if not uids:
+        return
+    wanted = {f"pod{uid}" for uid in uids}
+    for node in (data_dir / "nodes").glob("*/"):
+        paths = containerd_paths(data_dir, node.name)
+        if (data_dir / ROOTLESS_DIR).exists():  # its cgroups, if it has any, are in another cgroup namespace
+            for pid in container_pids(paths, uids):
+                with contextlib.suppress(ProcessLookupError):
+                    os.kill(pid, signal.SIGKILL)
+            continue
+        cgroup = _cgroup_directory(paths.cgroup.lstrip("/"))
+        for directory, names, _ in os.walk(cgroup):
+            for name in wanted.intersection(names):
+                deletion.kill_cgroup(Path(directory) / name, inside=cgroup)
+
+
+def _cgroup_directory(cgroup: str) -> Path:
+    """Return a cgroup's directory. With cgroup v1, any hierarchy is used, because all list the same processes."""
+    places = (CGROUP_ROOT / cgroup, *(hierarchy / cgroup for hierarchy in sorted(CGROUP_ROOT.glob("*"))))
+    return next((place for place in places if place.is_dir()), CGROUP_ROOT / cgroup)
+
+
+OBJECT_KEY_RANGE = (b"/registry/", b"/registry0")
+LEASES_PREFIX = b"/registry/coordination.k8s.io/leases/"
+SYSTEM_LEASES_PREFIX = LEASES_PREFIX + b"kube-"  # in kube-system and kube-node-lease
+# objects that are never restored to their baseline value
+FREQUENTLY_CHANGING_PREFIXES = (LEASES_PREFIX, b"/registry/events/", b"/registry/events.k8s.io/events/")
+CUSTOM_OBJECT_KEY = re.compile(rb"/registry/[^/]+\.[^/]+(?<!\.k8s\.io)/")
+PODS_PREFIX = b"/registry/pods/"
+WORKLOAD_RESOURCES = (  # the resources that lead to dependent objects, named as in the controller manager's caches
+    "pods", "replicationcontrollers", "replicasets.apps", "deployments.apps", "statefulsets.apps", "daemonsets.apps",
+    "jobs.batch", "cronjobs.batch",
+)  # fmt: skip
+MAX_WRITES_PER_TXN = 100  # per transaction; the limit is 128
+RESET_TIMEOUT_S = 30.0  # time allowed for a reset; after that the cluster must be recreated
+# Initial and maximum polling interval; backing off leaves CPU time for the cleanup.
+POLL_INTERVAL_RANGE_S = (0.005, 0.04)
+INSPECT_TIMEOUT_S = 2.0  # timeout for inspecting an actor
+QUIET_PERIOD_S = 0.1  # time without changes after which a new cluster counts as initialized
+
+Objects = dict[bytes, KeyValue]
+
+
+class ResetTimeoutError(Exception):
+    """The cluster did not return to its baseline state in time."""
+
+
+@dataclass
+class BaselineDiff:
+    """The datastore writes and deletions that return a test cluster to its baseline objects."""
+
+    gone: list[bytes] = field(default_factory=list)
+    written: dict[bytes, bytes] = field(default_factory=dict)
+    pods: set[str] = field(default_factory=set)  # UIDs of the Pods in `gone`
+
+    def __bool__(self) -> bool:
+        return bool(self.gone or self.written)
+
+    def txns(self) -> Iterator[Txn]:
+        writes: list[Operation] = [DeleteRange(key) for key in self.gone]
+        writes += [Put(key, value) for key, value in self.written.items()]
+        for first in range(0, len(writes), MAX_WRITES_PER_TXN):
+            yield Txn([], writes[first : first + MAX_WRITES_PER_TXN])
+
+
+def diff_from_baseline(clean: Objects, now: Objects, *, resets_custom_objects: bool = False) -> BaselineDiff:
+    """Return the datastore changes that turn the current objects (`now`) back into the baseline objects (`clean`).
+
+    With `resets_custom_objects`, a custom object also loses its new status and dependents, which its operator wrote.
+    """
+    found = BaselineDiff()
+    exact = {key for key in clean if CUSTOM_OBJECT_KEY.match(key)} if resets_custom_objects else set()
+    staying = {uid for key in clean.keys() - exact if key in now and (uid := _uid_of_stored_value(now[key].value))}
+    for key, kv in sorted(now.items(), key=lambda item: item[1].create_revision):
+        if key in clean or key.startswith(SYSTEM_LEASES_PREFIX):
+            continue
+        content = _decode_object(kv.value)
+        if _owner_uids(content) & staying:
+            staying.add(_object_uid(content))
+            continue
+        found.gone.append(key)
+        if key.startswith(PODS_PREFIX):
+            found.pods.add(_object_uid(content))
+    for key, kv in clean.items():
+        if key in exact:
+            if key not in now or now[key].value != kv.value:
+                found.written[key] = kv.value
+        elif not key.startswith(FREQUENTLY_CHANGING_PREFIXES) and (
+            key not in now or now[key].mod_revision != kv.mod_revision
+        ):
+            value = _value_to_restore_baseline(kv.value, now[key].value if key in now else None)
+            if value is not None:
+                found.written[key] = value
+    return found
+
+
+def _value_to_restore_baseline(clean: bytes, now: bytes | None) -> bytes | None:
+    """Return the value that resets an object to the baseline, or None if it is unchanged or its owner recreates it."""
+    before = _decode_object(clean)
+    if not before:  # an encrypted value is restored byte for byte
+        return clean if clean != now else None
+    if now is None:
+        if _owner_uids(before):
+            return None
+        return encode_stored(before | {"metadata": before["metadata"] | {"uid": str(uuid.uuid4())}})
+    after = _decode_object(now)
+    if _desired_state(before) == _desired_state(after):
+        return None
+    metadata = dict(before["metadata"])
+    if "generation" in metadata:  # increment it, so that controllers notice the change
+        metadata["generation"] = after["metadata"].get("generation", metadata["generation"]) + 1
+    status = {"status": after["status"]} if "status" in after else {}
+    return encode_stored(before | {"metadata": metadata} | status)
+
+
+def _desired_state(content: dict[str, Any]) -> dict[str, Any]:
+    """Return an object's desired state, without status, managedFields and generation."""
+    metadata = {k: v for k, v in content["metadata"].items() if k not in ("managedFields", "generation")}
+    return {**{key: value for key, value in content.items() if key != "status"}, "metadata": metadata}
+
+
+def _decode_object(value: bytes) -> dict[str, Any]:
+    try:
+        found = json.loads(value)
+    except ValueError:
+        return {}
+    return found if isinstance(found, dict) and "metadata" in found else {}
+
+
+def _object_uid(content: dict[str, Any]) -> str:
+    return str(content.get("metadata", {}).get("uid", ""))
+
+
+@functools.lru_cache(maxsize=10_000)  # baseline objects are parsed repeatedly
+def _uid_of_stored_value(value: bytes) -> str:
+    return _object_uid(_decode_object(value))
+
+
+def _owner_uids(content: dict[str, Any]) -> set[str]:
+    return {owner["uid"] for owner in content.get("metadata", {}).get("ownerReferences") or ()}
+
+
+class CleanState:
+    """A saved baseline of the cluster's objects, which can be restored."""
+
+    def __init__(
+        self, client: Client, directory: Directory, data_dir: Path, *, resets_custom_objects: bool = False
+    ) -> None:
+        self._resets_custom_objects = resets_custom_objects
+        members = {name: directory.work(name) for name in directory.of_role("state")}
+        self._state = BusStateClient(client, members)
+        self._caller = MethodCaller(client, directory)
+        self._directory = directory
+        self._data_dir = data_dir
+        self._clean: Objects = {}
+
+    async def keep(self) -> None:
+        """Save the current objects as the baseline, once the cluster has stopped creating objects."""
+        deadline = time.monotonic() + RESET_TIMEOUT_S
+        seen = await self._read_objects()
+        while True:
+            await asyncio.sleep(QUIET_PERIOD_S)
+            now = await self._read_objects()
+            if (
+                not diff_from_baseline(seen, now)
+                and _has_default_objects_in_namespaces(now)
+                and await self._is_cluster_idle(now)
+            ):
+                self._clean = now
+                return
+            if time.monotonic() > deadline:
+                raise ResetTimeoutError(f"the cluster did not become idle within {RESET_TIMEOUT_S:.0f} s")
+            seen = now
+
+    async def restore(self) -> None:
+        """Restore the baseline and wait until the cluster is idle. Raises ResetTimeoutError or BusError."""
+        deadline = time.monotonic() + RESET_TIMEOUT_S
+        was_settled, pods = False, set[str]()
+        revision, now, diff, pause_s = 0, self._clean, BaselineDiff(), POLL_INTERVAL_RANGE_S[0]
+        while True:
+            if (latest := (await self._state.revision()).revision) != revision:
+                revision, now = latest, await self._read_objects()
+                diff = diff_from_baseline(self._clean, now, resets_custom_objects=self._resets_custom_objects)
+            if not diff and was_settled:
+                return
+            for txn in diff.txns():
+                await self._state.txn(txn)
+            self._clean = self._clean | {
+                key: msgspec.structs.replace(self._clean[key], value=value) for key, value in diff.written.items()
+            }
+            pods |= diff.pods
+            kill_pod_processes(self._data_dir, pods)
+            was_settled = not diff and await self._is_cluster_idle(now)
+            if time.monotonic() > deadline:
+                left = ", ".join(key.decode() for key in [*diff.gone, *diff.written][:5])
+                raise ResetTimeoutError(
+                    f"cluster reset timed out after {RESET_TIMEOUT_S:.0f} s: {left or 'Pods are still terminating'}"
+                )
+            if not was_settled:
+                await asyncio.sleep(pause_s)
+                pause_s = min(2 * pause_s, POLL_INTERVAL_RANGE_S[1])
+
+    async def _read_objects(self) -> Objects:
+        reply = await self._state.range(Range(*OBJECT_KEY_RANGE))
+        return {kv.key: kv for kv in reply.result.kvs}
+
+    async def _is_cluster_idle(self, now: Objects) -> bool:
+        """Return whether the controllers are synced and idle, and the kubelets run only the Pods that exist.
+
+        Kubelets may still have records of terminated Pods. The result is False while a killed actor is restarting.
+        """
+        try:
+            return await self._are_actors_idle(now)
+        except BusError:
+            return False
+
+    async def _are_actors_idle(self, now: Objects) -> bool:
+        managers = [await self._inspect_actor(name) for name in self._directory.of_role("controller-manager")]
+        if managers and not any(
+            manager.get("leader") and _is_controller_manager_idle(manager, now) for manager in managers
+        ):
+            return False
+        bound = sum(1 for key, kv in now.items() if key.startswith(PODS_PREFIX) and b'"nodeName":"' in kv.value)
+        kubelets = [await self._inspect_actor(name) for name in self._directory.of_role("kubelet")]
+        return sum(kubelet.get("pods", 0) - kubelet.get("ended", 0) for kubelet in kubelets) == bound
+
+    async def _inspect_actor(self, name: str) -> dict[str, Any]:
+        response = await self._caller.call(name, "control.inspect", {}, timeout_s=INSPECT_TIMEOUT_S)
+        return dict(response["state"])
+
+
+def _is_controller_manager_idle(manager: dict[str, Any], now: Objects) -> bool:
+    caches, controllers = manager.get("caches", {}), manager.get("controllers", {})
+    for resource in WORKLOAD_RESOURCES:
+        plural, _, group = resource.partition(".")
+        prefix = f"/registry/{group}/{plural}/" if group else f"/registry/{plural}/"
+        if resource not in caches and controllers:  # its controller is disabled
+            continue
+        if caches.get(resource, 0) != sum(1 for key in now if key.startswith(prefix.encode())):
+            return False
+    return not any(each.get("waiting") or each.get("working") for each in controllers.values())
+
+
+def _has_default_objects_in_namespaces(now: Objects) -> bool:
+    """Return whether each namespace has its default ServiceAccount and root CA ConfigMap."""
+    names = [key.rpartition(b"/")[2] for key in now if key.startswith(b"/registry/namespaces/")]
+    needed = (b"/registry/serviceaccounts/%s/default", b"/registry/configmaps/%s/kube-root-ca.crt")
+    return bool(names) and all(each % name in now for name in names for each in needed)

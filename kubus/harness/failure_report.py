@@ -1,0 +1,189 @@
+"""The description of the cluster in the report of a failed test. A section without content is omitted."""
+
+import asyncio
+import json
+import textwrap
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from pathlib import Path
+
+from kubus.api.client import ApiClient
+from kubus.api.errors import ApiError
+from kubus.api.meta import Object, key_of
+from kubus.bus import BusError
+from kubus.bus.address import role_of
+from kubus.cluster.client.actor_problems import BUILT_IN_ROLES
+from kubus.cluster.history.changes import FieldChange
+from kubus.cluster.history.revisions import Revision
+from kubus.harness.pod_access import read_log
+from kubus.harness.redaction import Redactor, format_object
+from kubus.harness.waiting import container_statuses, list_objects, unready_workloads
+
+API_TIMEOUT_S = 20.0  # for all requests together, because the test may have broken the API server
+# These limits keep a report to a few screens.
+MAX_ITEMS = 15
+MAX_OBJECT_LINES = 60
+MAX_REVISIONS = 25
+MAX_CHANGES = 4  # of one revision
+MAX_VALUE_LENGTH = 60
+MAX_LOGS = 5
+MAX_LOG_LINES = 20
+MAX_LOG_BYTES = 256 * 1024  # read from the end of an actor's log
+INCOMPLETE = "The report is incomplete"
+_ROUTINE_EVENTS = ("serving", "stopped", "request denied")  # the Actors section lists the denials that remain
+
+Sections = dict[str, list[str]]
+
+
+def format_report(sections: Sections, redactor: Redactor) -> str:
+    blocks = [
+        f"{title}:\n" + textwrap.indent(redactor.redact("\n".join(items)), "  ")
+        for title, items in sections.items()
+        if items
+    ]
+    return "\n\n".join(blocks)
+
+
+async def create_redactor(api: ApiClient) -> Redactor:
+    return Redactor(await list_objects(api, "secrets"))
+
+
+async def read_api_sections(api: ApiClient) -> tuple[Sections, Redactor]:
+    """Return the sections that describe API objects. If a request fails, return the complete ones and the error."""
+    sections: Sections = {}
+    redactor = Redactor(())
+    try:
+        async with asyncio.timeout(API_TIMEOUT_S):
+            redactor = await create_redactor(api)
+            sections["Custom resources"] = _first(await _describe_custom_resources(api), "objects")
+            sections["Not ready"] = _first(await unready_workloads(api), "objects")
+            sections["Warning Events"] = _describe_warnings(await list_objects(api, "events"))
+            sections |= await _read_failed_logs(api)
+    except (ApiError, BusError, TimeoutError) as error:
+        sections[INCOMPLETE] = [str(error) or "the API server did not respond"]
+    return sections, redactor
+
+
+def _first(items: Sequence[str], noun: str, limit: int = MAX_ITEMS) -> list[str]:
+    return [*items[:limit], f"... and {len(items) - limit} more {noun}"] if len(items) > limit else list(items)
+
+
+async def _describe_custom_resources(api: ApiClient) -> list[str]:
+    described = []
+    for crd in await list_objects(api, "customresourcedefinitions.apiextensions.k8s.io"):
+        # The storage version needs no conversion webhook, which may be the part that is broken.
+        versions = sorted((each for each in crd["spec"]["versions"] if each["served"]), key=lambda v: not v["storage"])
+        for version in versions[:1]:
+            resource = f"{crd['metadata']['name']}/{version['name']}"
+            try:
+                found = await list_objects(api, resource)
+            except ApiError as error:
+                described.append(f"# cannot list {resource}: {error.message}")
+                continue
+            described += ["\n".join(["---", *_shorten_object(each)]) for each in found]
+    return described
+
+
+def _shorten_object(found: Object) -> list[str]:
+    """Return an object's YAML. The status is shortened separately, so that a long spec does not displace it."""
+    lines = format_object(found).splitlines()
+    split = lines.index("status:") if "status:" in lines else len(lines)
+    return [line for part in (lines[:split], lines[split:]) for line in _first(part, "lines", MAX_OBJECT_LINES // 2)]
+
+
+def _describe_warnings(events: Iterable[Object]) -> list[str]:
+    warnings = [event for event in events if event.get("type") == "Warning"]
+    warnings.sort(key=lambda event: int(event["metadata"]["resourceVersion"]))
+    lines = []
+    for event in warnings[-MAX_ITEMS:]:
+        about = event.get("involvedObject") or {}
+        name = "/".join(filter(None, (about.get("namespace"), about.get("name"))))
+        count = event.get("count") or (event.get("series") or {}).get("count") or 1
+        repeats = f" ({count} times)" if count > 1 else ""
+        lines.append(f"{about.get('kind', '')} {name}: {event.get('reason', '')}: {event.get('message', '')}{repeats}")
+    return lines
+
+
+def _failed_containers(pod: Object) -> Iterator[tuple[str, bool]]:
+    """Yield each container that failed or is not ready, and whether the failure is in its previous instance."""
+    for status in container_statuses(pod):
+        state = status.get("state") or {}
+        if "terminated" in state:
+            if state["terminated"].get("exitCode"):
+                yield status["name"], False
+        elif "terminated" in (status.get("lastState") or {}):
+            yield status["name"], True
+        elif "running" in state and not status.get("ready"):
+            yield status["name"], False
+
+
+async def _read_failed_logs(api: ApiClient) -> Sections:
+    failed = [(pod, *found) for pod in await list_objects(api, "pods") for found in _failed_containers(pod)]
+    sections: Sections = {}
+    for pod, container, previous in failed[:MAX_LOGS]:
+        try:
+            log = await read_log(api, pod, container, previous=previous, tail=MAX_LOG_LINES)
+        except ApiError as error:
+            log = f"cannot read the log: {error.message}"
+        title = f"Log of Pod {key_of(pod)}, container {container}" + (" (previous instance)" if previous else "")
+        sections[title] = log.strip("\n").splitlines()
+    return sections
+
+
+def describe_history(revisions: Iterable[Revision], after_revision: int) -> list[str]:
+    """Return one line for each write after the datastore revision `after_revision`."""
+    lines = []
+    for each in revisions:
+        if int(each.resource_version) > after_revision:
+            resource = "/".join(filter(None, (each.resource, each.subresource)))
+            name = "/".join(filter(None, (each.namespace, each.name)))
+            time = each.time.strftime("%H:%M:%S.%f")[:-3] if each.time else ""
+            line = " ".join(filter(None, (time, each.author, each.event, resource, name)))
+            changes = _first([_describe_change(change) for change in each.changes], "fields", MAX_CHANGES)
+            lines.append(f"{line}: {', '.join(changes)}" if changes else line)
+    return lines
+
+
+def _describe_change(change: FieldChange) -> str:
+    value = json.dumps(change.new, ensure_ascii=False)
+    return f"{change.path}={value}" if len(value) <= MAX_VALUE_LENGTH else change.path
+
+
+def log_sizes(data_dir: Path) -> dict[str, int]:
+    sizes = {}
+    for path in (data_dir / "logs").glob("*@*.log"):
+        try:
+            sizes[path.stem] = path.stat().st_size
+        except FileNotFoundError:  # a pool has removed its node meanwhile
+            continue
+    return sizes
+
+
+def read_actor_logs(data_dir: Path, sizes_at_start: Mapping[str, int]) -> Sections:
+    """Return what custom actors logged during the test, and the warnings and errors of built-in actors."""
+    sections: Sections = {}
+    for name, size in sorted(log_sizes(data_dir).items()):
+        start = sizes_at_start.get(name, 0)
+        start = start if start <= size else 0  # the log was rotated
+        try:
+            with (data_dir / "logs" / f"{name}.log").open("rb") as log:
+                log.seek(max(start, size - MAX_LOG_BYTES))
+                lines = log.read().decode(errors="replace").splitlines()[1 if size - start > MAX_LOG_BYTES else 0 :]
+        except FileNotFoundError:
+            continue
+        is_custom = role_of(name) not in BUILT_IN_ROLES
+        entries = [entry for line in lines if (entry := _format_log_line(line, is_custom=is_custom))]
+        sections[f"Log of {name}"] = list(dict.fromkeys(reversed(entries)))[: MAX_LOG_LINES if is_custom else 5][::-1]
+    return sections
+
+
+def _format_log_line(line: str, *, is_custom: bool) -> str:
+    try:
+        fields = json.loads(line)
+        level, event = fields.pop("level"), fields.pop("event")
+    except (ValueError, LookupError, TypeError, AttributeError):  # the output of `print`, or of another program
+        return line.rstrip() if is_custom else ""
+    if event in _ROUTINE_EVENTS or not (is_custom or level in ("warning", "error", "critical")):
+        return ""
+    traceback = str(fields.pop("exception", "")).splitlines()[-MAX_LOG_LINES:]
+    details = [f"{key}={value}" for key, value in fields.items() if key not in ("actor", "timestamp")]
+    return "\n  ".join([" ".join([f"{level}: {event}", *details]), *traceback])

@@ -1,0 +1,219 @@
+"""Logs, exec and port forwarding for tests. They use the message bus, and so need neither kubectl nor a route."""
+
+import asyncio
+import contextlib
+import socket
+import threading
+from collections.abc import Iterator, Mapping, Sequence
+from pathlib import Path
+from typing import Any
+from urllib.parse import urlencode
+
+from kubus.actors.kubelet import messages as kubelet
+from kubus.api.client import ApiClient, path_of
+from kubus.api.meta import Object, key_of
+from kubus.bus import BusError, Client, Duplex
+from kubus.cluster.client.connection import create_blocking_client
+from kubus.harness.resource_names import find_resource
+from kubus.harness.waiting import check_pod
+
+CHUNK_BYTES = 64 * 1024
+OPEN_TIMEOUT_S = 30.0  # for the kubelet's first response, on a busy machine
+DEFAULT_CONTAINER_ANNOTATION = "kubectl.kubernetes.io/default-container"
+RESOURCE_BY_TYPE = {
+    "pod": "pods",
+    "service": "services",
+    "deployment": "deployments.apps",
+    "statefulset": "statefulsets.apps",
+    "daemonset": "daemonsets.apps",
+    "job": "jobs.batch",
+}
+
+PodTarget = str | Mapping[str, Any]
+
+
+class SimulatedNodeError(RuntimeError):
+    """The operation needs a running container, but the Pod's node is simulated."""
+
+
+async def find_pod(api: ApiClient, target: PodTarget, namespace: str) -> tuple[Object, Object]:
+    """Return the Pod for a name, a TYPE/NAME or an object, and the object that `target` names.
+
+    Of several Pods, a ready one is preferred. Raises ValueError, LookupError or ApiError.
+    """
+    if isinstance(target, str):
+        kind, _, name = target.rpartition("/")
+    else:
+        kind, name = target.get("kind", ""), target["metadata"]["name"]
+        namespace = target["metadata"].get("namespace") or namespace
+    resource = RESOURCE_BY_TYPE.get(kind.lower().removesuffix("s") or "pod")
+    if resource is None and (served := await find_resource(api, kind)):
+        resource = served.name
+    if resource is None or resource not in RESOURCE_BY_TYPE.values() or not name:
+        raise ValueError(f"{kind}/{name}: expected a Pod's name, or TYPE/NAME for one of {', '.join(RESOURCE_BY_TYPE)}")
+    found = await api.get(resource, name, namespace)
+    if resource == "pods":
+        return found, found
+    selector = found["spec"].get("selector") or {}
+    selector = _format_selector({"matchLabels": selector} if resource == "services" else selector)
+    pods = (await api.list("pods", namespace, label_selector=selector))["items"] if selector else []
+    if not pods:
+        raise LookupError(f"{found['kind']} {key_of(found)} has no Pods")
+    return min(pods, key=lambda pod: ("deletionTimestamp" in pod["metadata"], bool(check_pod(pod)))), found
+
+
+def _format_selector(selector: Object) -> str:
+    terms = [f"{key}={value}" for key, value in (selector.get("matchLabels") or {}).items()]
+    for each in selector.get("matchExpressions") or ():
+        key, operator = each["key"], each["operator"]
+        existence = {"Exists": key, "DoesNotExist": f"!{key}"}
+        terms.append(existence.get(operator) or f"{key} {operator.lower()} ({','.join(each['values'])})")
+    return ",".join(terms)
+
+
+def default_container(pod: Object) -> str:
+    annotations = pod["metadata"].get("annotations") or {}
+    return str(annotations.get(DEFAULT_CONTAINER_ANNOTATION) or pod["spec"]["containers"][0]["name"])
+
+
+async def read_log(api: ApiClient, pod: Object, container: str, *, previous: bool, tail: int | None) -> str:
+    query = {"container": container or default_container(pod), "previous": str(previous).lower()}
+    query |= {} if tail is None else {"tailLines": str(tail)}
+    path = path_of("pods", pod["metadata"]["namespace"], pod["metadata"]["name"], "log")
+    return b"".join([chunk async for chunk in api.stream(path, urlencode(query))]).decode(errors="replace")
+
+
+async def find_real_kubelet(api: ApiClient, pod: Object) -> str:
+    """Return the name of the kubelet actor that runs a Pod. Raises LookupError or SimulatedNodeError."""
+    node = pod["spec"].get("nodeName")
+    if not node:
+        raise LookupError(f"Pod {key_of(pod)} is not scheduled yet; call wait() first")
+    runtime = (await api.get("nodes", node))["status"]["nodeInfo"]["containerRuntimeVersion"]
+    if runtime.startswith(kubelet.SIMULATED_RUNTIME_NAME):
+        raise SimulatedNodeError(
+            f"Pod {key_of(pod)} runs no containers, because the node {node} is simulated; "
+            "use real nodes, or skip the test unless kubus_cluster.real is true"
+        )
+    return f"kubelet@{node}"
+
+
+async def run_in_container(
+    client: Client, endpoint: str, pod: Object, container: str, command: Sequence[str], stdin: str
+) -> tuple[int, str, str]:
+    """Return a command's exit status, stdout and stderr. Cancellation kills the command. Raises BusError."""
+    metadata = pod["metadata"]
+    request = kubelet.ExecStreamRequest(
+        metadata["namespace"], metadata["name"], container or default_container(pod), list(command), stdin=bool(stdin)
+    )
+    stdout, stderr = bytearray(), bytearray()
+    async with client.duplex(endpoint, request, timeout_s=OPEN_TIMEOUT_S) as stream:
+        sending = asyncio.create_task(_send_input(stream, stdin.encode()))
+        try:
+            async for item in stream:
+                if isinstance(item, kubelet.Output):
+                    (stderr if item.is_stderr else stdout).extend(item.data)
+                elif isinstance(item, kubelet.Exited):
+                    return item.exit_code, stdout.decode(errors="replace"), stderr.decode(errors="replace")
+        finally:
+            sending.cancel()
+    raise BusError("the kubelet closed the stream before the command exited")
+
+
+async def _send_input(stream: Duplex, data: bytes) -> None:
+    with contextlib.suppress(BusError):  # the reader of the stream gets the same error
+        for start in range(0, len(data), CHUNK_BYTES):
+            await stream.send(kubelet.Input(data[start : start + CHUNK_BYTES]))
+        stream.end()
+
+
+def container_port(pod: Object, named: Object, port: int | str) -> int:
+    """Return the number of a Pod's port. If `named` is a Service, `port` is one of its ports. Raises ValueError."""
+    if named["kind"] == "Service":
+        match = [each for each in named["spec"].get("ports") or () if port in (each["port"], each.get("name"))]
+        if not match:
+            raise ValueError(f"Service {key_of(named)} has no port {port!r}")
+        port = match[0]["targetPort"]
+    declared = [each for container in pod["spec"]["containers"] for each in container.get("ports") or ()]
+    number = next((each["containerPort"] for each in declared if each.get("name") == port), port)
+    if not isinstance(number, int) or not 0 < number < 2**16:
+        raise ValueError(f"Pod {key_of(pod)} has no port {port!r}")
+    return number
+
+
+@contextlib.contextmanager
+def forward_port(data_dir: Path, endpoint: str, pod: Object, port: int) -> Iterator[int]:
+    """Forward a free port at 127.0.0.1 to a Pod, and provide its number. A thread serves it while the test blocks."""
+    request = kubelet.TunnelRequest(pod["metadata"]["namespace"], pod["metadata"]["name"], port)
+    errors: list[str] = []
+    stop, stopped = socket.socketpair()
+
+    def serve() -> None:
+        with create_blocking_client(data_dir) as blocking:
+            blocking.run(lambda client: _serve_tunnels(client, endpoint, request, listener, stopped, errors))
+
+    with socket.create_server(("127.0.0.1", 0)) as listener, stopped:
+        number = listener.getsockname()[1]
+        thread = threading.Thread(target=serve, name="kubus-port-forward", daemon=True)
+        thread.start()
+        try:
+            yield number
+        except Exception as error:
+            if errors:  # the test's client only sees a closed connection
+                error.add_note(f"port forwarding to Pod {key_of(pod)} failed: {errors[-1]}")
+            raise
+        finally:
+            stop.close()
+            thread.join()
+
+
+async def _serve_tunnels(
+    client: Client,
+    endpoint: str,
+    request: kubelet.TunnelRequest,
+    listener: socket.socket,
+    stopped: socket.socket,
+    errors: list[str],
+) -> None:
+    async def relay(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        try:
+            async with client.duplex(endpoint, request, timeout_s=OPEN_TIMEOUT_S) as stream:
+                await _relay_connection(stream, reader, writer)
+        except (BusError, OSError) as error:
+            errors[:] = [str(error)]
+        finally:
+            writer.close()
+
+    tasks: set[asyncio.Task[None]] = set()
+
+    def accept(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        tasks.add(task := asyncio.create_task(relay(reader, writer)))
+        task.add_done_callback(tasks.discard)
+
+    server = await asyncio.start_server(accept, sock=listener)
+    stopped.setblocking(False)
+    await asyncio.get_running_loop().sock_recv(stopped, 1)
+    server.close()
+    for task in tasks:
+        task.cancel()
+    await asyncio.gather(*tasks, return_exceptions=True)
+
+
+async def _relay_connection(stream: Duplex, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+    async def upload() -> None:
+        with contextlib.suppress(BusError, OSError):  # the other direction reports the error
+            while data := await reader.read(CHUNK_BYTES):
+                await stream.send(kubelet.TunnelData(data))
+        stream.end()
+
+    uploading = asyncio.create_task(upload())
+    try:
+        is_connected = False
+        async for item in stream:
+            if item.data:
+                writer.write(item.data)
+                await writer.drain()
+            elif is_connected:  # the first empty chunk confirms the connection, and the second is its end
+                writer.write_eof()
+            is_connected = True
+    finally:
+        uploading.cancel()

@@ -1,0 +1,61 @@
+"""Resolves the names of resources as kubectl does, for the methods of the test cluster."""
+
+from collections.abc import Awaitable, Callable
+from http import HTTPStatus
+from typing import NamedTuple, TypeVar
+
+from kubus.api.client import ApiClient
+from kubus.api.errors import ApiError
+
+DISCOVERY_MEDIA_TYPE = "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList"
+
+Result = TypeVar("Result")
+
+
+class ServedResource(NamedTuple):
+    name: str  # PLURAL or PLURAL.GROUP
+    version: str
+    is_namespaced: bool
+
+
+async def find_resource(api: ApiClient, given: str) -> ServedResource | None:
+    """Look up `NAME[.GROUP][/VERSION]`, where NAME is a plural, singular, kind or short name.
+
+    Discovery lists built-in groups and preferred versions first, so those take precedence. A full name takes precedence
+    over a short name.
+    """
+    qualified, _, wanted_version = given.lower().partition("/")
+    name, _, wanted_group = qualified.partition(".")
+    by_short_name = None
+    for path in ("/api", "/apis"):
+        for entry in (await api.call("GET", path, accept=DISCOVERY_MEDIA_TYPE))["items"]:
+            group = (entry.get("metadata") or {}).get("name", "")
+            versions = [each for each in entry["versions"] if wanted_version in ("", each["version"])]
+            for version in versions if wanted_group in ("", group) else ():
+                for row in version.get("resources") or ():
+                    full_name = f"{row['resource']}.{group}".removesuffix(".")
+                    served = ServedResource(full_name, version["version"], row["scope"] == "Namespaced")
+                    kind = (row.get("responseKind") or {}).get("kind", "").lower()
+                    if name in (row["resource"], row.get("singularResource"), kind):
+                        return served
+                    if by_short_name is None and name in (row.get("shortNames") or ()):
+                        by_short_name = served
+    return by_short_name
+
+
+async def request_resource(
+    api: ApiClient, resource: str, namespace: str | None, send: Callable[[str, str | None], Awaitable[Result]]
+) -> Result:
+    """Call `send(resource, namespace)`. If that path is not served, repeat the call with the result of discovery.
+
+    Discovery comes second, because `wait` polls and most callers pass the exact name.
+    """
+    try:
+        return await send(resource, namespace)
+    except ApiError as error:
+        if error.code != HTTPStatus.NOT_FOUND or error.details.get("name"):
+            raise
+        served = await find_resource(api, resource)
+        if served is None:
+            raise
+    return await send(f"{served.name}/{served.version}", namespace if served.is_namespaced else None)
