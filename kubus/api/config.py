@@ -287,6 +287,23 @@ class KubeletConfig(msgspec.Struct, forbid_unknown_fields=True, frozen=True):
         return sum(group.shutdown_grace_period_s + SHUTDOWN_SLACK_S for group in self.shutdown_groups)
 
 
+class MountConfig(msgspec.Struct, forbid_unknown_fields=True, frozen=True):
+    """A file or directory of the machine that a node's hostPath volumes can reach despite `private_host_paths`."""
+
+    host_path: str  # Absolute path on the machine. If it does not exist, a directory is created at the first use.
+    node_path: str  # Absolute path under which volumes refer to it.
+    read_only: bool = False  # Mount it read-only in every container.
+
+
+class PortMappingConfig(msgspec.Struct, forbid_unknown_fields=True, frozen=True):
+    """A port of the machine that is forwarded to a node with `own_network`."""
+
+    node_port: int  # Port on the node: a Service's node port, a hostPort, or the port of a Pod with hostNetwork.
+    host_port: int = 0  # Port on the machine. 0 selects a free port at each start.
+    address: str = "127.0.0.1"  # IPv4 address of the machine at which the port is served. 0.0.0.0 means all addresses.
+    protocol: Literal["TCP", "UDP"] = "TCP"  # Protocol of the forwarded port.
+
+
 class NodeConfig(msgspec.Struct, forbid_unknown_fields=True, frozen=True):
     # Components that the node runs: state, apiserver, scheduler, controller-manager, kubelet, proxy, balancer, dns.
     roles: list[str] = []
@@ -315,6 +332,8 @@ class NodeConfig(msgspec.Struct, forbid_unknown_fields=True, frozen=True):
     # Socket of the Docker daemon for `runtime: docker`. If not set, the socket in DOCKER_HOST at the first start,
     # or /var/run/docker.sock.
     docker_socket: str | msgspec.UnsetType = msgspec.UNSET
+    mounts: list[MountConfig] | msgspec.UnsetType = msgspec.UNSET  # Paths of the machine that the node shares.
+    port_mappings: list[PortMappingConfig] | msgspec.UnsetType = msgspec.UNSET  # Ports that lead to the node.
 
 
 class PoolConfig(msgspec.Struct, forbid_unknown_fields=True, frozen=True):
@@ -453,6 +472,14 @@ class ClusterConfig(msgspec.Struct, forbid_unknown_fields=True, frozen=True):
     feature_gates: dict[str, bool] | msgspec.UnsetType = msgspec.UNSET
     # Beta APIs to serve, such as resource.k8s.io/v1beta2: true. Releases up to 0.5.0 reject this key.
     runtime_config: dict[str, bool] | msgspec.UnsetType = msgspec.UNSET
+    # Give each node its own file tree for hostPath and local volumes. If not set, they use the machine's files.
+    private_host_paths: bool | msgspec.UnsetType = msgspec.UNSET
+    # Show the actors as mirror Pods in kube-system. If not set, false.
+    mirror_pods: bool | msgspec.UnsetType = msgspec.UNSET
+    # Publish the API server's address and CA to everyone in the ConfigMap kube-public/cluster-info. If not set, false.
+    cluster_info: bool | msgspec.UnsetType = msgspec.UNSET
+    # The volumeBindingMode with which the StorageClass `standard` is created. If not set, Immediate.
+    volume_binding_mode: Literal["Immediate", "WaitForFirstConsumer"] | msgspec.UnsetType = msgspec.UNSET
     # The name under which `kubus kind` created the cluster. Releases up to 0.5.0 reject this key.
     kind_name: str | msgspec.UnsetType = msgspec.UNSET
 

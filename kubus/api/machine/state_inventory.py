@@ -89,6 +89,7 @@ DATA_DIRECTORY = (
     StatePath("nodes/*/containerd/root", "container images", saved=Saved.WITH_IMAGES),
     REGISTRY_HOSTS,
     StatePath("nodes/*/seccomp", "seccomp profiles", saved=Saved.AS_FILES),
+    StatePath("nodes/*/rootfs", "data of a node's hostPath and local volumes"),
     StatePath("nodes/*/plugins", "files of storage and device drivers"),
     *_recreatable("state of the container runtime", "nodes/*/containerd", "nodes/*/docker", "nodes/*/cni"),
     *_recreatable("ephemeral volumes and logs of Pods", "nodes/*/pods", "nodes/*/logs"),
@@ -222,6 +223,7 @@ MANIFESTS = FileKey("manifests.*")
 _NODE_KEYS = (
     FileKey("containerd_socket", Use.SOCKET, "kubelet"),
     FileKey("docker_socket", Use.SOCKET, "kubelet"),
+    FileKey("mounts.*.host_path", Use.OUTPUT, "kubelet"),
     FileKey("kubelet.resolvConf", role="kubelet"),
     FileKey("kubelet.pod_manifests", role="kubelet"),
 )

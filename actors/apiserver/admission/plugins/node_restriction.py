@@ -13,6 +13,7 @@ from kubus.actors.apiserver.authorization.pod_graph import MIRROR_POD_ANNOTATION
 from kubus.actors.apiserver.authorization.rules import Attributes
 from kubus.actors.apiserver.resources.kinds.access.certificates import parse_csr
 from kubus.api import errors
+from kubus.api.config import ClusterConfig
 from kubus.api.meta import Object
 
 AUDIENCE_VERB = "request-serviceaccounts-token-audience"
@@ -254,8 +255,20 @@ def _check_node_label_changes(attrs: AdmissionAttributes, obj: Object, before: d
     labels = obj["metadata"].get("labels") or {}
     changed = (key for key in labels.keys() | before.keys() if labels.get(key) != before.get(key))
     refused = sorted(key for key in changed if not _is_allowed_label(key))
+    if refused:  # the administrator, not the kubelet, has chosen the labels in the API server's config
+        configured = _configured_labels(attrs.deps.config, obj["metadata"].get("name", ""))
+        refused = [key for key in refused if (key, labels.get(key)) not in configured.items()]
     if refused:
         raise attrs.forbidden(f"is not allowed to {what}: {', '.join(refused)}")
+
+
+def _configured_labels(config: ClusterConfig, node: str) -> dict[str, str]:
+    if node in config.nodes:
+        return config.nodes[node].labels
+    group = node.rpartition("-")[0]
+    if group in config.nodes and config.nodes[group].count > 1:
+        return config.nodes[group].labels
+    return config.pools[group].node.labels if group in config.pools else {}
 
 
 def _is_allowed_label(key: str) -> bool:

@@ -86,7 +86,8 @@ class PersistentVolumeBinder(Controller):
 
     async def compute_actions(self, key: str, failure: Failure | None) -> list[Action]:
         if key == CLASS:
-            return [] if len(self.classes) else [provisioner.create_default_class()]
+            binding_mode = self.context.config.volume_binding_mode or "Immediate"
+            return [] if len(self.classes) else [provisioner.create_default_class(binding_mode)]
         if key.startswith(CLAIM):
             claim = self.claims.get(key.removeprefix(CLAIM))
             return [] if claim is None else reconcile_claim(claim, self._build_claim_context(claim))

@@ -27,7 +27,7 @@ IS_DEFAULT_CLASS_ANNOTATION = "storageclass.kubernetes.io/is-default-class"
 DELETABLE_HOST_PATH_ROOT = Path("/tmp")  # Kubernetes deletes user-created hostPath volumes only under this directory
 
 
-def create_default_class() -> Create:
+def create_default_class(binding_mode: str) -> Create:
     """Return the action that creates the default StorageClass."""
     metadata = {"name": DEFAULT_CLASS, "annotations": {IS_DEFAULT_CLASS_ANNOTATION: "true"}}
     obj = {
@@ -36,7 +36,7 @@ def create_default_class() -> Create:
         "metadata": metadata,
         "provisioner": PROVISIONER,
         "reclaimPolicy": "Delete",
-        "volumeBindingMode": "Immediate",
+        "volumeBindingMode": binding_mode,
         "allowVolumeExpansion": True,
     }
     return Create(CLASSES, obj, expected=False)

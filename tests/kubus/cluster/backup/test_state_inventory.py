@@ -32,7 +32,7 @@ NOT_FILES = {
     "dns.": "address upstreamNameservers.* stubDomains.*.*",
     "load_balancer.": "addresses.* class",
     "network.": "pod_cidr service_cidr node_ports node_port_addresses.* domain bridge node_cidr",
-    "nodes.*.": "roles.* actors.* labels.* taints.*.* address capacity.*",
+    "nodes.*.": "roles.* actors.* labels.* taints.*.* address capacity.* mounts.*.node_path port_mappings.*.address",
     "nodes.*.kubelet.": "eviction_hard.* eviction_soft.* eviction_minimum_reclaim.* system_reserved.* clusterDNS.* "
     "preloaded_images_verification_allowlist.* allowed_unsafe_sysctls.* clusterDomain",
     "registries.*.": "mirrors.* username",
