@@ -2,6 +2,7 @@
 
 import asyncio
 import json
+import re
 from collections.abc import Awaitable, Callable
 from typing import Any
 from urllib.parse import urlencode
@@ -23,6 +24,13 @@ MAX_EVENTS = 10  # the newest Events of an object
 MAX_REVISIONS = 30  # the newest revisions; `kubus history` prints older ones
 MAX_CHANGES = 12  # changed fields listed for each revision
 MAX_VALUE_LENGTH = 160  # characters of a changed value; the rest is cut off
+# Instructions for a terminal (ECMA-48), which a browser would display as text. A size limit can cut off the last one.
+_TERMINAL_CODES = re.compile(
+    r"\x1b\[[0-?]*[ -/]*[@-~]?"  # colors and cursor movements
+    r"|\x1b\][^\x07\x1b\n]*"  # window titles and the targets of links
+    r"|\x1b[ -/]*[0-~]"  # other escape sequences
+    r"|[\x00-\x08\x0b\x0c\x0e-\x1f\x7f]"
+)
 
 
 class DetailReader:
@@ -34,19 +42,23 @@ class DetailReader:
 
     async def recent_changes(self) -> Object:
         """Return the section with the latest revisions of all objects."""
-        return await _section(_revision_rows(recent_history(self._client, self._directory(), MAX_REVISIONS)))
+        history = recent_history(self._client, self._directory(), MAX_REVISIONS, conditions_by_type=True)
+        return await _section(_revision_rows(history))
 
     async def describe(self, resource: str, key: str) -> Object:
         """Return the panel's sections for the object `[NAMESPACE/]NAME`. Each section has `items` or an `error`."""
         namespace, _, name = key.rpartition("/")
-        history = object_history(self._client, self._directory(), resource, name, namespace, limit=MAX_REVISIONS)
+        history = object_history(
+            self._client, self._directory(), resource, name, namespace, limit=MAX_REVISIONS, conditions_by_type=True
+        )
         readers = {"history": _revision_rows(history), "events": self._events(resource, name, namespace)}
         if resource == "pods":
             readers |= {"findings": self._findings(name, namespace), "log": self._log(name, namespace)}
         return dict(zip(readers, await asyncio.gather(*map(_section, readers.values())), strict=True))
 
     async def _findings(self, name: str, namespace: str) -> list[Object]:
-        return [finding._asdict() for finding in diagnose_pod(await self._api.get("pods", name, namespace))]
+        findings = diagnose_pod(await self._api.get("pods", name, namespace))
+        return [{"summary": summary, "message": _plain_text(message)} for summary, message in findings]
 
     async def _log(self, name: str, namespace: str) -> list[Object]:
         source = log_source(await self._api.get("pods", name, namespace))
@@ -59,7 +71,7 @@ class DetailReader:
             urlencode({**query, "tailLines": LOG_LINES, "limitBytes": MAX_LOG_BYTES}),
             decode=lambda body: bytes(body).decode(errors="replace"),
         )
-        return [{**source._asdict(), "text": text or ""}]
+        return [{**source._asdict(), "text": _plain_text(text or "")}]
 
     async def _events(self, resource: str, name: str, namespace: str) -> list[Object]:
         escaped = name.replace("\\", "\\\\").replace(",", "\\,").replace("=", "\\=")
@@ -104,6 +116,11 @@ def revision_row(revision: Revision) -> Object:
     }
 
 
+def _plain_text(output: str) -> str:
+    """Remove terminal codes from a container's output, which termination messages and Events can also quote."""
+    return _TERMINAL_CODES.sub("", output)
+
+
 def _format_value(value: Any) -> str | None:
     if value is None:
         return None
@@ -124,6 +141,6 @@ def _event_row(event: Object) -> Object:
         "at": at,
         "warning": event.get("type") == "Warning",
         "reason": event.get("reason", ""),
-        "message": event.get("message", ""),
+        "message": _plain_text(event.get("message", "")),
         "count": series.get("count") or event.get("count") or 1,
     }

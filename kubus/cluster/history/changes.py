@@ -23,21 +23,42 @@ class FieldChange:
     new: Any
 
 
-def changed_fields(old: Object, new: Object) -> list[FieldChange]:
-    """Return the differences between two objects, except for the resourceVersion."""
-    return [change for change in _compare("", old, new) if change.path != "metadata.resourceVersion"]
+def changed_fields(old: Object, new: Object, *, conditions_by_type: bool = False) -> list[FieldChange]:
+    """Return the differences between two objects, except for the resourceVersion.
+
+    `conditions_by_type` gives paths for people, such as `status.conditions[Ready].status`, and ignores the order of
+    conditions. Scripts get the indexes, which are part of the public API.
+    """
+    changes = _compare("", old, new, conditions_by_type)
+    return [change for change in changes if change.path != "metadata.resourceVersion"]
 
 
-def _compare(path: str, old: Any, new: Any) -> Iterator[FieldChange]:
+def _index_by_type(conditions: Any) -> dict[str, Object] | None:
+    """Return conditions by their type, or None if the value is not a list of objects with distinct types."""
+    if not isinstance(conditions, list):
+        return None
+    by_type = {
+        item["type"]: item for item in conditions if isinstance(item, dict) and isinstance(item.get("type"), str)
+    }
+    return by_type if len(by_type) == len(conditions) else None
+
+
+def _compare(path: str, old: Any, new: Any, conditions_by_type: bool) -> Iterator[FieldChange]:
     if old == new:
         return
+    if conditions_by_type and path.endswith(".conditions"):
+        old_by_type, new_by_type = _index_by_type(old), _index_by_type(new)
+        if old_by_type is not None and new_by_type is not None:
+            for name in old_by_type | new_by_type:
+                yield from _compare(f"{path}[{name}]", old_by_type.get(name), new_by_type.get(name), True)
+            return
     if isinstance(old, dict) and isinstance(new, dict):
         for name in old | new:
             step = f".{name}" if _PLAIN_FIELD.fullmatch(name) else f"[{json.dumps(name)}]"
-            yield from _compare((path + step).removeprefix("."), old.get(name), new.get(name))
+            yield from _compare((path + step).removeprefix("."), old.get(name), new.get(name), conditions_by_type)
     elif isinstance(old, list) and isinstance(new, list) and len(old) == len(new):
         for index, (before, after) in enumerate(zip(old, new, strict=True)):
-            yield from _compare(f"{path}[{index}]", before, after)
+            yield from _compare(f"{path}[{index}]", before, after, conditions_by_type)
     else:
         yield FieldChange(path, old, new)
 

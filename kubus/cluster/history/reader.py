@@ -41,6 +41,7 @@ async def object_history(
     namespace: str | None = "default",
     *,
     show_secrets: bool = False,
+    conditions_by_type: bool = False,
     limit: int = DEFAULT_LIMIT,
 ) -> History:
     """Return the latest `limit` revisions of the objects that have had this name, oldest first.
@@ -60,7 +61,8 @@ async def object_history(
         found = await servers.search(request)  # the datastore's response to the last write may have been in flight
     records = with_current_state(current_timeline(found, current), current)
     related = await servers.with_previous(await servers.by_revision(map(trigger_revision, records)))
-    revisions = RevisionBuilder(related, show_secrets=show_secrets).of_one_object(records)
+    builder = RevisionBuilder(related, show_secrets=show_secrets, conditions_by_type=conditions_by_type)
+    revisions = builder.of_one_object(records)
     warnings = list(servers.warnings.values())
     if current.error:
         warnings.append(f"the current state of the object is unknown: {current.error}")
@@ -74,7 +76,12 @@ async def object_history(
 
 
 async def recent_history(
-    client: Client, directory: Directory, limit: int = 50, *, show_secrets: bool = False
+    client: Client,
+    directory: Directory,
+    limit: int = 50,
+    *,
+    show_secrets: bool = False,
+    conditions_by_type: bool = False,
 ) -> History:
     """Return the latest `limit` revisions of all objects, oldest first. Raises BusError if no API server responds."""
     _check_limit(limit)
@@ -82,7 +89,9 @@ async def recent_history(
     records = await servers.search(HistoryRequest(limit=limit))
     known = {record.revision: record for record in records}
     known |= await servers.by_revision(set(map(trigger_revision, records)) - known.keys())
-    builder = RevisionBuilder(await servers.with_previous(known), show_secrets=show_secrets)
+    builder = RevisionBuilder(
+        await servers.with_previous(known), show_secrets=show_secrets, conditions_by_type=conditions_by_type
+    )
     return History(map(builder.of_any_object, records), servers.warnings.values())
 
 

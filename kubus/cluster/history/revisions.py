@@ -6,6 +6,7 @@ caused it, and is reported in a note.
 
 import dataclasses
 import datetime
+import functools
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
@@ -116,7 +117,10 @@ def with_current_state(records: list[HistoryRecord], current: HistoryObjectReply
 class RevisionBuilder:
     """Converts records to revisions. `related` has the further records that they refer to, by revision."""
 
-    def __init__(self, related: Mapping[int, HistoryRecord], *, show_secrets: bool) -> None:
+    def __init__(
+        self, related: Mapping[int, HistoryRecord], *, show_secrets: bool, conditions_by_type: bool = False
+    ) -> None:
+        self._changed_fields = functools.partial(changed_fields, conditions_by_type=conditions_by_type)
         self._related = related
         self._mask = None if show_secrets else SecretMask()
 
@@ -155,7 +159,7 @@ class RevisionBuilder:
             verb=_verb(record),
             subresource=_subresource(record.path),
             object=new,
-            changes=changed_fields(old, new) if old is not None and new is not None else [],
+            changes=self._changed_fields(old, new) if old is not None and new is not None else [],
             trigger=self._cause(record),
             notes=tuple(notes),
         )
@@ -173,7 +177,7 @@ class RevisionBuilder:
         if source is None or (source.resource, *_namespace_and_name(source)) != (resource, namespace, name):
             return cause
         old, new = self._decode_previous(source), self._decode(source)
-        fields = tuple(change.path for change in changed_fields(old, new)) if old and new else ()
+        fields = tuple(change.path for change in self._changed_fields(old, new)) if old and new else ()
         return dataclasses.replace(cause, author=_author(source), verb=_verb(source), fields=fields)
 
     def _decode_previous(self, record: HistoryRecord) -> Object | None:

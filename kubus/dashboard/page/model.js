@@ -20,6 +20,7 @@ const DESCRIPTIONS = new Map([
 
 export const rows = Object.fromEntries(KINDS.map((kind) => [kind, new Map()]));
 export const podsByNode = new Map(); // the Pods of each node by key; unscheduled Pods have the node ""
+export const podCountsByTone = new Map(); // kept up to date, so that the header need not visit every Pod
 export const nodesWithChangedPods = new Set();
 export const selection = { resource: "", key: "" }; // an API object, or an actor if the resource is "actor"
 export const hooks = { onRow() {}, onReset() {}, onAnswer() {}, onSelect() {}, markStale() {} }; // set by page.js
@@ -60,6 +61,7 @@ function handleMessage(message) {
   if (message.whole) {
     for (const node of podsByNode.keys()) nodesWithChangedPods.add(node);
     podsByNode.clear();
+    podCountsByTone.clear();
     hooks.onReset();
   }
   for (const [kind, known] of Object.entries(rows)) {
@@ -76,7 +78,13 @@ function put(kind, key, row) {
   hooks.onRow(kind, key, row);
 }
 
+function countPod(pod, change) {
+  if (pod) podCountsByTone.set(podTone(pod), (podCountsByTone.get(podTone(pod)) ?? 0) + change);
+}
+
 function indexPod(key, old, pod) {
+  countPod(old, -1);
+  countPod(pod, 1);
   if (old && old.node !== pod?.node) {
     podsByNode.get(old.node).delete(key);
     if (!podsByNode.get(old.node).size) podsByNode.delete(old.node);

@@ -2,7 +2,7 @@
 
 import { drawDiagram } from "./diagram.js";
 import { find, pluralize, setAttribute, setText } from "./elements.js";
-import { connect, hooks, isDegraded, isSelected, isServing, rows } from "./model.js";
+import { connect, hooks, isDegraded, isSelected, isServing, nodeTone, podCountsByTone, rows } from "./model.js";
 import { drawPanel, handleAnswer, openSelection, refreshPanel } from "./panel.js";
 import { drawMessages, drawTables, tables } from "./tables.js";
 
@@ -23,9 +23,15 @@ function draw() {
   const changed = new Set(stale);
   stale.clear();
   const any = (...kinds) => kinds.some((kind) => changed.has(kind));
-  if (any("cluster", "actor", "remote", "node", "pod")) drawSummary();
+  if (any("cluster", "actor", "remote", "link", "node", "pod")) drawSummary();
   VIEWS.get(view)(any);
   drawPanel(any);
+}
+
+// Returns a text such as "20 Pods (1 failing, 2 not ready)".
+function describeCount(total, noun, countsByProblem) {
+  const problems = Object.entries(countsByProblem).filter(([, count]) => count).map(([problem, count]) => `${count} ${problem}`);
+  return pluralize(total, noun) + (problems.length ? ` (${problems.join(", ")})` : "");
 }
 
 function drawSummary() {
@@ -34,8 +40,13 @@ function drawSummary() {
   const degraded = [...rows.actor.values()].filter(isDegraded).length;
   const all = `${rows.actor.size} ${rows.remote.size ? "local actors" : "actors"}`;
   const actors = down ? `${down} of ${all} not serving` : degraded ? `${degraded} of ${all} degraded` : `All ${all} serving`;
-  setText(find("summary"), fault || `${actors}, ${pluralize(rows.node.size, "node")}, ${pluralize(rows.pod.size, "Pod")}`);
-  setAttribute(find("summary"), "class", `status ${fault || down ? "bad" : degraded ? "busy" : "good"}`);
+  const nodesDown = [...rows.node].filter(([name, node]) => nodeTone(name, node) === "bad").length;
+  const [failing, unready] = [podCountsByTone.get("bad"), podCountsByTone.get("busy")];
+  const nodes = describeCount(rows.node.size, "node", { down: nodesDown });
+  const pods = describeCount(rows.pod.size, "Pod", { failing, "not ready": unready });
+  const tone = fault || down || nodesDown || failing ? "bad" : degraded || unready ? "busy" : "good";
+  setText(find("summary"), fault || `${actors}, ${nodes}, ${pods}`);
+  setAttribute(find("summary"), "class", `status ${tone}`);
 }
 
 function showView() {

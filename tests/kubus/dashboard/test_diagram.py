@@ -142,3 +142,15 @@ def test_age_of_a_pod_is_in_cluster_time(page):
     page.get_by_role("button", name="Pod default/aged").click()
     page.locator("#details .facts div", has_text="Age5d").wait_for()
     page.keyboard.press("Escape")
+
+
+def test_header_is_green_only_while_all_nodes_and_pods_are_healthy(page):
+    show(page, cluster_rows(1, 1, 4))
+    for kind, key, row, tone, text in [
+        ("cluster", "", {}, "bad", "1 node, 4 Pods (1 failing, 1 not ready)"),
+        ("pod", "default/crashing", None, "busy", "1 node, 3 Pods (1 not ready)"),
+        ("pod", "default/pending", pod("w1", "Succeeded"), "good", "1 node, 3 Pods"),
+        ("node", "w1", NODE | {"ready": False}, "bad", "1 node (1 down), 3 Pods"),
+    ]:
+        page.put(kind, key, row)
+        assert page.get_by_text(f"All 8 actors serving, {text}", exact=True).get_attribute("class") == f"status {tone}"

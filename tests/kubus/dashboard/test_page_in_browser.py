@@ -128,6 +128,7 @@ def test_panel_explains_a_crashing_pod(page, cluster):
     panel = open_pod(page, "crashing", "#workers")
     panel.locator(".finding", has_text="Container c exited with code 3").wait_for()
     panel.locator("[data-section=log]", has_text="no output").wait_for()
+    panel.locator("[data-section=history]", has_text="status.conditions[Ready]").wait_for()
     check_geometry(page)
     check_with_axe(page, "light", "dark")
 
