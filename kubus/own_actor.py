@@ -3,8 +3,8 @@
 Other processes can call the methods that are decorated with `kubus.method`. For the Kubernetes API, an actor has the
 same tools as the built-in controllers: a client, informers, work queues and leader election.
 
-An unhandled exception exits the actor's process, and the supervisor restarts it. An invalid call is rejected with
-`RemoteError`, and transient connection errors are retried.
+An exception that neither a method's caller receives nor `Actor.reconcile` retries exits the actor's process, and the
+supervisor restarts it. An invalid call is rejected with `RemoteError`, and transient connection errors are retried.
 """
 
 import importlib
@@ -136,8 +136,9 @@ class Actor(RuntimeActor):
         """Call `work(key)` for each object in the informer and after each change, until canceled.
 
         Only one worker processes a key at a time. If `work` returns a number, the key is requeued after that many
-        seconds. After an API or bus error, it is retried with backoff. You can add keys to `queue` when related objects
-        change.
+        seconds. The key is retried with backoff after an API or bus error, and after a LookupError, TypeError,
+        ValueError, AttributeError or ArithmeticError, which a malformed object can cause. Any other exception exits the
+        actor. You can add keys to `queue` when related objects change.
         """
         queue = queue or WorkQueue(self.clock)
         informer.on_change(lambda key, old, new: queue.add(key))

@@ -102,6 +102,11 @@ class TransformingListerWatcher:
 
 
 class Informer(Generic[ObjectT]):
+    """A cache of one resource that a watch keeps up to date. A custom actor gets one from `Actor.informer`.
+
+    A key is `NAMESPACE/NAME`, or `NAME` for a cluster-scoped object. Objects share values, so never modify them.
+    """
+
     def __init__(
         self,
         source: ListerWatcher[ObjectT],
@@ -146,6 +151,7 @@ class Informer(Generic[ObjectT]):
             _add_to_index(keys_by_value, key, values(found))
 
     def by_index(self, name: str, value: str) -> builtins.list[ObjectT]:
+        """Return the objects that have a value in an index that `add_index` created."""
         keys = self._indexes[name][1].get(value)
         return [self._objects[key] for key in keys] if keys else []
 
@@ -153,6 +159,7 @@ class Informer(Generic[ObjectT]):
         return len(self._indexes[name][1].get(value, ()))
 
     def get(self, key: str) -> ObjectT | None:
+        """Return the cached object, or None."""
         return self._objects.get(key)
 
     def list(self) -> Collection[ObjectT]:

@@ -77,6 +77,7 @@ class WorkQueue:
         return key in self._dirty
 
     def add(self, key: Any) -> None:
+        """Queue a key, unless it is already waiting. A key that is being processed is queued again afterwards."""
         if self._closed or key in self._dirty:
             return
         self._cancel_timer(key)
@@ -91,6 +92,7 @@ class WorkQueue:
         if delay_s <= 0:
             self.add(key)
             return
+        """Queue a key, unless it is already waiting. A key that is being processed is queued again afterwards."""
         if self._closed or key in self._dirty:
             return
         due = self._clock.monotonic() + delay_s

@@ -113,6 +113,7 @@ class ApiClient:
         namespace: str | None = None,
         subresource: str | None = None,
     ) -> ObjectT:
+        """Return one object. Raises ApiError with code 404 if it does not exist."""
         return await self.call("GET", path_of(resource, namespace, name, subresource))
 
     @overload
@@ -221,6 +222,7 @@ class ApiClient:
         subresource: str | None = None,
         kind: Literal["json", "merge", "strategic"] = "merge",
     ) -> ObjectT:
+        """Patch an object, and return its new state. Raises ApiError."""
         path = path_of(resource, namespace, name, subresource)
         return await self.call("PATCH", path, body=patch, content_type=PATCH_TYPES[kind])
 

@@ -137,6 +137,7 @@ async def test_anonymous_requests_are_limited_to_configured_paths(api):
     api.server.anonymous_paths = frozenset({"/apis"})
     assert (await api.get("/apis", identity=ANONYMOUS))[0] == 403, "nobody has granted them anything"
     assert (await api.get("/api", identity=ANONYMOUS))[0] == 401
+    assert (await api.get("/version", identity=ANONYMOUS))[0] == 200, "this path is always open"
     api.server.anonymous_paths = None
     status, answer = await api.get("/api/v1/namespaces/default/pods", identity=ANONYMOUS)
     assert (status, 'User "system:anonymous" cannot list' in answer["message"]) == (403, True)

@@ -1,6 +1,7 @@
 """Tests for audit policy matching, audit events and log rotation."""
 
 import os
+from unittest import mock
 
 import orjson
 import pytest
@@ -314,3 +315,11 @@ def test_write_error_drops_only_the_events(tmp_path):
     writer.append(b"{}\n")
     writer.flush()
     assert (writer.written, writer.dropped) == (0, 1)
+
+
+@with_api()
+async def test_internal_error_has_no_panic_stage(api):
+    lines = audited(api, everything("Metadata"))
+    with mock.patch.object(api.server.registry, "lookup", side_effect=RuntimeError("bug")):
+        assert (await api.raw("GET", CMS)).status == 500
+    assert [line["stage"] for line in lines] == ["RequestReceived", "ResponseComplete"]

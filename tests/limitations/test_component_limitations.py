@@ -1,0 +1,96 @@
+"""Limitations of single components. If a test fails because one is gone, update limitations.md and coverage.yaml."""
+
+import asyncio
+from unittest import mock
+
+import dns.message
+import msgspec
+import pytest
+
+from kubus.actors.apiserver.authentication import jwt_issuers
+from kubus.actors.apiserver.storage.encryption import configuration
+from kubus.actors.controller_manager.volumes.persistent_volume.provisioner import unsupported_claim_reason
+from kubus.actors.dns.wire import parse_query
+from kubus.actors.kubelet.plugins.proto import csi_pb2
+from kubus.actors.kubelet.pods.isolation import NetworkIsolation
+from kubus.actors.proxy.nftables.model import Chain
+from kubus.actors.proxy.nftables.render import ProxyLocality, render_service
+from kubus.api.config import ApiServerConfig, ClusterConfig
+from kubus.bus import DeadlineExceeded
+from kubus.cluster.up.checks import check
+from kubus.runtime.config import ConfigError, parse
+from tests.actors.dns.objects import some_answers, some_records
+from tests.actors.proxy.objects import NODE, endpoint, endpoint_slice, service
+
+CONTROL_PLANE = "nodes:\n  m1: {roles: [state, apiserver]}\n"
+
+
+@pytest.mark.parametrize(
+    ("setting", "message"),
+    [
+        ("  w1: {roles: [kubelet], runtime: cri-o}", "runtime"),
+        ("  w1: {roles: [kubelet], kubelet: {cpuManagerPolicy: static}}", "cpuManagerPolicy"),
+        ("  w1: {roles: [kubelet], kubelet: {streamingConnectionIdleTimeout: 1m}}", "streamingConnectionIdleTimeout"),
+        ("apiserver: {enable_admission_plugins: [EventRateLimit]}", "EventRateLimit"),
+        ("apiserver: {enable_admission_plugins: [ImagePolicyWebhook]}", "ImagePolicyWebhook"),
+        ("network: {pod_cidr: 'fd00:1::/56', service_cidr: 'fd00:2::/112'}", "IPv4"),
+        ("proxy: {mode: ipvs}", "mode"),
+    ],
+)
+def test_setting_is_rejected(setting: str, message: str):
+    with pytest.raises(ConfigError, match=message):
+        check(parse((CONTROL_PLANE + setting).encode(), "cluster.yaml", ClusterConfig))
+
+
+def test_kms_v1_is_rejected():
+    provider = {"kms": {"apiVersion": "v1", "name": "vault", "endpoint": "unix:///kms.sock"}}
+    document = {"apiVersion": "apiserver.config.k8s.io/v1", "kind": "EncryptionConfiguration"}
+    with pytest.raises(configuration.InvalidConfigurationError, match="KMSv1"):
+        configuration.parse_rules(document | {"resources": [{"resources": ["secrets"], "providers": [provider]}]}, "a")
+
+
+@pytest.mark.parametrize(
+    "spec",
+    [
+        {"volumeMode": "Block"},
+        {"dataSource": {"kind": "PersistentVolumeClaim", "name": "a"}},
+        {"selector": {"matchLabels": {"a": "b"}}},
+        {"volumeAttributesClassName": "fast"},
+    ],
+)
+def test_default_provisioner_rejects_the_claim(spec: dict):
+    assert "not supported" in unsupported_claim_reason({"spec": spec})
+
+
+def test_kubelet_cannot_request_volume_statistics_from_a_driver():
+    assert "NodeGetVolumeStats" not in csi_pb2.DESCRIPTOR.services_by_name["Node"].methods_by_name
+
+
+def test_pod_starts_if_the_proxy_does_not_isolate_it():
+    client, log = mock.Mock(request=mock.AsyncMock(side_effect=DeadlineExceeded("no reply"))), mock.Mock()
+    pod, sandbox = {"metadata": {"namespace": "a", "name": "a"}}, mock.Mock(ips=["10.244.0.5"], host_network=False)
+    asyncio.run(NetworkIsolation(client, ["proxy"], log).apply_network_policies(pod, sandbox))
+    log.warning.assert_called_once()
+
+
+@pytest.mark.parametrize(
+    ("affinity", "endpoints", "has_chains"), [("None", 8, False), ("None", 9, True), ("ClientIP", 1, True)]
+)
+def test_service_needs_its_own_chains(affinity: str, endpoints: int, has_chains: bool):
+    slices = [endpoint_slice(*(endpoint(f"10.244.0.{number + 2}") for number in range(endpoints)))]
+    items = render_service(service(sessionAffinity=affinity), slices, ProxyLocality(NODE, "10.244.0.0/16"))
+    assert any(isinstance(item, Chain) for item in items) == has_chains
+
+
+def test_cluster_records_cannot_be_cached():
+    query = dns.message.make_query("web.shop.svc.cluster.local", "A").to_wire()
+    response = some_answers(some_records()).answer(parse_query(query), query[2:])
+    assert [records.ttl for records in dns.message.from_wire(query[:2] + response).answer] == [0]
+
+
+def test_egress_selector_is_rejected(tmp_path):
+    issuer = {"url": "https://login.example.com", "audiences": ["a"], "egressSelectorType": "cluster"}
+    document = {"apiVersion": "apiserver.config.k8s.io/v1", "kind": "AuthenticationConfiguration"}
+    config = msgspec.convert({"authentication": {"config": document | {"jwt": [{"issuer": issuer}]}}}, ApiServerConfig)
+    with pytest.raises(jwt_issuers.InvalidConfigurationError, match="egress selectors are not supported"):
+        jwt_issuers.load_authentication(config, tmp_path)
