@@ -3,6 +3,9 @@
 `kubus.runtime.config` loads it from YAML, and `kubus.cluster` turns it into child specs. An actor receives the whole
 config in `Setup.settings["cluster"]` and its node's section in `Setup.settings["node"]`. The comment on each field is
 its description in the configuration reference.
+
+A release rejects keys that it does not know. A new key therefore defaults to UNSET, which is not saved, and is listed
+in the rollback table of docs/guides/upgrades.md.
 """
 
 from typing import Any, Literal
@@ -126,10 +129,9 @@ class ApiServerConfig(msgspec.Struct, forbid_unknown_fields=True, frozen=True):
     # 0 turns the history off and deletes it.
     history_size_mb: int | msgspec.UnsetType = msgspec.UNSET
     # Issuer of ServiceAccount tokens. If not set, https://kubernetes.default.svc.DOMAIN. A change invalidates existing
-    # tokens. Releases up to 0.5.0 reject this key.
+    # tokens.
     service_account_issuer: str | msgspec.UnsetType = msgspec.UNSET
     # Audiences that the API server accepts, and that tokens get by default. If not set, tokens get the issuer.
-    # Releases up to 0.5.0 reject this key.
     api_audiences: list[str] | msgspec.UnsetType = msgspec.UNSET
 
 
@@ -188,7 +190,6 @@ class ControllerConfig(msgspec.Struct, forbid_unknown_fields=True, frozen=True):
     renew_deadline_s: float = 10.0  # Seconds after which a leader that cannot renew its Lease gives up leadership.
     retry_period_s: float = 2.0  # Seconds between attempts to acquire or renew the leader Lease.
     # Names of built-in controllers that do not run, such as `deployment`, so that another program can replace them.
-    # Releases up to 0.3.0 reject this key.
     disabled: list[str] | msgspec.UnsetType = msgspec.UNSET
 
 
@@ -360,7 +361,7 @@ class ProxyConfig(msgspec.Struct, forbid_unknown_fields=True, frozen=True):
     # Address of the proxy's health endpoint for load balancers. If empty, the endpoint is disabled.
     healthz_bind_address: str = "0.0.0.0:10256"
     # Serve node ports, load balancer ports and Ingress [at 127.0.0.1](../guides/networking.md#access-from-localhost).
-    # If not set, true. Releases up to 0.3.0 reject this key.
+    # If not set, true.
     localhost_ports: bool | msgspec.UnsetType = msgspec.UNSET
 
 
@@ -441,36 +442,33 @@ class ClusterConfig(msgspec.Struct, forbid_unknown_fields=True, frozen=True):
     # Linux user ID that the control plane and the DNS server run as when root starts the cluster. 0 means root. The ID
     # need not be in /etc/passwd. Defaults to 60643, or to root if that user cannot read a file that the config names.
     control_plane_user: int | None = None
-    # Settings for scheduled snapshots. Release 0.1.0 rejects this key, so Kubus saves it only if you set it.
+    # Settings for scheduled snapshots.
     snapshots: SnapshotsConfig | msgspec.UnsetType = msgspec.UNSET
     # The first user ID that [custom actors](../guides/python.md#users-and-permissions) run as. Each type of custom
-    # actor gets the next ID, and 0 means root. Defaults to 60706, or to root in a data directory that release 0.1.0
-    # created. Release 0.1.0 rejects this key.
+    # actor gets the next ID, and 0 means root. Defaults to 60706.
     custom_actor_user: int | msgspec.UnsetType = msgspec.UNSET
     # Serve the [metrics](../guides/monitoring.md#metrics-of-the-other-components) of the scheduler, controller manager,
-    # proxy and DNS server on their node's address. Defaults to true. Releases up to 0.2.0 reject this key.
+    # proxy and DNS server on their node's address. Defaults to true.
     component_metrics: bool | msgspec.UnsetType = msgspec.UNSET
     # [Settings of image registries](../guides/registries.md), by host and optional port. The key "*" sets mirrors for
-    # all registries that are not listed. Releases up to 0.3.0 reject this key.
+    # all registries that are not listed.
     registries: dict[str, RegistryConfig] | msgspec.UnsetType = msgspec.UNSET
-    # The proxy for image pulls. If not set, containerd inherits the proxy variables of `kubus up`. Releases up to 0.3.0
-    # reject this key.
+    # The proxy for image pulls. If not set, containerd inherits the proxy variables of `kubus up`.
     registry_proxy: RegistryProxyConfig | msgspec.UnsetType = msgspec.UNSET
     # Files and directories of manifests to [apply at each start](../guides/clusters.md#apply-manifests-at-start),
-    # absolute or relative to the config file. Releases up to 0.3.0 reject this key.
+    # absolute or relative to the config file.
     manifests: list[str] | msgspec.UnsetType = msgspec.UNSET
     # Run the built-in [Ingress controller](../guides/ingress.md) when an Ingress needs it. If not set, true.
-    # Releases up to 0.3.0 reject this key.
     ingress_controller: bool | msgspec.UnsetType = msgspec.UNSET
     # Further Ingress classes that the built-in controller serves, such as `nginx`, unless another controller has an
-    # IngressClass of that name. Releases up to 0.5.0 reject this key.
+    # IngressClass of that name.
     ingress_classes: list[str] | msgspec.UnsetType = msgspec.UNSET
     # The [Kubernetes version](../guides/versions.md), such as "1.33". If not set, a cluster keeps its version, and a
-    # new one gets the default. Releases up to 0.5.0 reject this key.
+    # new one gets the default.
     kubernetes_version: str | float | msgspec.UnsetType = msgspec.UNSET
-    # Values of [feature gates](feature-gates.md), by name. Releases up to 0.5.0 reject this key.
+    # Values of [feature gates](feature-gates.md), by name.
     feature_gates: dict[str, bool] | msgspec.UnsetType = msgspec.UNSET
-    # Beta APIs to serve, such as resource.k8s.io/v1beta2: true. Releases up to 0.5.0 reject this key.
+    # Beta APIs to serve, such as resource.k8s.io/v1beta2: true.
     runtime_config: dict[str, bool] | msgspec.UnsetType = msgspec.UNSET
     # Give each node its own file tree for hostPath and local volumes. If not set, they use the machine's files.
     private_host_paths: bool | msgspec.UnsetType = msgspec.UNSET
@@ -480,7 +478,7 @@ class ClusterConfig(msgspec.Struct, forbid_unknown_fields=True, frozen=True):
     cluster_info: bool | msgspec.UnsetType = msgspec.UNSET
     # The volumeBindingMode with which the StorageClass `standard` is created. If not set, Immediate.
     volume_binding_mode: Literal["Immediate", "WaitForFirstConsumer"] | msgspec.UnsetType = msgspec.UNSET
-    # The name under which `kubus kind` created the cluster. Releases up to 0.5.0 reject this key.
+    # The name under which `kubus kind` created the cluster.
     kind_name: str | msgspec.UnsetType = msgspec.UNSET
 
     @property

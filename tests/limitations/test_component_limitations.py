@@ -1,6 +1,7 @@
 """Limitations of single components. If a test fails because one is gone, update limitations.md and coverage.yaml."""
 
 import asyncio
+import re
 from unittest import mock
 
 import dns.message
@@ -19,8 +20,9 @@ from kubus.api.config import ApiServerConfig, ClusterConfig
 from kubus.bus import DeadlineExceeded
 from kubus.cluster.up.checks import check
 from kubus.runtime.config import ConfigError, parse
-from tests.actors.dns.objects import some_answers, some_records
+from tests.actors.dns.objects import some_answers
 from tests.actors.proxy.objects import NODE, endpoint, endpoint_slice, service
+from tests.pages import ROOT
 
 CONTROL_PLANE = "nodes:\n  m1: {roles: [state, apiserver]}\n"
 
@@ -84,7 +86,8 @@ def test_service_needs_its_own_chains(affinity: str, endpoints: int, has_chains:
 
 def test_cluster_records_cannot_be_cached():
     query = dns.message.make_query("web.shop.svc.cluster.local", "A").to_wire()
-    response = some_answers(some_records()).answer(parse_query(query), query[2:])
+    cache, _ = some_answers()
+    response = cache.answer(parse_query(query), query[2:])
     assert [records.ttl for records in dns.message.from_wire(query[:2] + response).answer] == [0]
 
 
@@ -94,3 +97,13 @@ def test_egress_selector_is_rejected(tmp_path):
     config = msgspec.convert({"authentication": {"config": document | {"jwt": [{"issuer": issuer}]}}}, ApiServerConfig)
     with pytest.raises(jwt_issuers.InvalidConfigurationError, match="egress selectors are not supported"):
         jwt_issuers.load_authentication(config, tmp_path)
+
+
+@pytest.mark.parametrize(
+    ("role", "used", "unused"),
+    [("scheduler", "nodes", "services"), ("kubelet", "restartCount", "allocatedResourcesStatus")],
+)
+def test_component_never_names_the_resource_or_field(role: str, used: str, unused: str):
+    source = "".join(path.read_text() for path in (ROOT / "actors" / role).rglob("*.py"))
+    assert re.findall(rf'"{used}"|\b{used.upper()}\b', source)
+    assert re.findall(rf'"{unused}"|\b{unused.upper()}\b', source) == []
