@@ -86,7 +86,7 @@ def test_service_needs_its_own_chains(affinity: str, endpoints: int, has_chains:
 
 def test_cluster_records_cannot_be_cached():
     query = dns.message.make_query("web.shop.svc.cluster.local", "A").to_wire()
-    cache, _ = some_answers()
+    cache = some_answers()
     response = cache.answer(parse_query(query), query[2:])
     assert [records.ttl for records in dns.message.from_wire(query[:2] + response).answer] == [0]
 

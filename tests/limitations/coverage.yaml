@@ -1,0 +1,162 @@
+# For each topic in docs/getting-started/limitations.md: the tests that fail when the limitation is gone, or why there
+# is none. If a topic makes several statements, its tests may cover only some. Paths are relative to tests/.
+# tests/test_manual.py compares this file with the page. The lists of gates and fields are compared with the code.
+
+tested:
+  Real nodes:
+  - limitations/test_component_limitations.py::test_setting_is_rejected
+  - actors/kubelet/docker/test_docker.py::test_an_old_daemon_is_rejected
+  Rootless clusters:
+  - kubus/cluster/test_rootless_setup.py::test_limits_need_three_delegated_controllers
+  - e2e/long_rootless.py::test_the_features_that_need_root_are_reported
+  Advancing time:
+  - kubus/cluster/test_time_advance.py::test_clusters_with_other_clocks_are_refused
+  Simulated nodes:
+  - limitations/test_cluster_limitations.py::test_simulated_node_runs_no_command
+  Package installation:
+  - kubus/cluster/test_install.py::test_other_distributions_get_their_own_package_names
+  Control plane:
+  - limitations/test_cluster_limitations.py::test_components_are_not_pods
+  Joining machines:
+  - limitations/test_cluster_limitations.py::test_kubeadm_finds_no_cluster_info
+  Add-ons:
+  - limitations/test_cluster_limitations.py::test_gateway_api_is_not_served
+  - actors/controller_manager/test_ingress.py::test_annotations_that_are_not_applied_get_a_warning
+  Settings:
+  - kubus/api/test_features.py::test_unsupported_setting_is_refused_by_name
+  Early stages of a feature:
+  - limitations/test_api_limitations.py::test_enabled_alpha_gate_has_its_latest_behavior
+  ContainerStopSignals:
+  - limitations/test_api_limitations.py::test_stop_signal_is_kept_without_its_gate
+  ResourceHealthStatus:
+  - limitations/test_component_limitations.py::test_component_never_names_the_resource_or_field
+  StrictIPCIDRValidation:
+  - limitations/test_api_limitations.py::test_pod_cidr_is_validated_strictly_without_the_gate
+  Controllers and APIs:
+  - limitations/test_api_limitations.py::test_pod_certificate_requests_have_no_beta_api
+  - limitations/test_cluster_limitations.py::test_nodes_have_no_ttl_annotation
+  Protocols:
+  - limitations/test_cluster_limitations.py::test_http2_is_not_spoken
+  API Priority and Fairness:
+  - actors/apiserver/flowcontrol/test_fairness.py::test_a_level_borrows_what_others_lend_and_no_more
+  OpenAPI:
+  - limitations/test_api_limitations.py::test_openapi_has_no_zero_defaults
+  Audit stages:
+  - actors/apiserver/monitoring/test_audit.py::test_internal_error_has_no_panic_stage
+  Stale ServiceAccount tokens:
+  - limitations/test_cluster_limitations.py::test_stale_token_is_not_counted
+  Admission plugins:
+  - limitations/test_component_limitations.py::test_setting_is_rejected
+  - actors/apiserver/admission/plugins/test_settings.py::test_invalid_admission_configuration_names_the_field
+  Custom resources:
+  - limitations/test_cluster_limitations.py::test_apply_drops_null_from_a_field_that_is_not_nullable
+  - actors/apiserver/customresources/test_rules.py::test_rules_are_skipped_inside_unchanged_values
+  Admission policies:
+  - limitations/test_api_limitations.py::test_policy_has_at_most_1000_variables
+  CEL:
+  - kubus/cel/test_runtime_cost.py::test_cheap_but_slow_evaluation_hits_the_time_limit
+  Large objects:
+  - actors/apiserver/request/test_offload.py::test_work_over_the_cpu_limit_times_out
+  - actors/apiserver/flowcontrol/test_memory_budget.py::test_every_write_of_a_large_object_waits_and_small_requests_do_not
+  Resource metrics:
+  - limitations/test_cluster_limitations.py::test_resource_metrics_are_served_without_metrics_server
+  Monitoring:
+  - limitations/test_cluster_limitations.py::test_components_are_not_pods
+  - limitations/test_cluster_limitations.py::test_etcd_metrics_are_absent
+  Configuration files:
+  - limitations/test_component_limitations.py::test_egress_selector_is_rejected
+  Anonymous requests:
+  - actors/apiserver/authentication/test_jwt_issuers.py::test_anonymous_requests_are_limited_to_configured_paths
+  Authorization webhooks:
+  - actors/apiserver/authorization/test_authorization.py::test_a_webhook_cannot_allow_an_escalation
+  Controller identity:
+  - limitations/test_cluster_limitations.py::test_controllers_have_no_service_accounts
+  Certificate authorities:
+  - kubus/cluster/test_machine_bundle.py::test_control_plane_bundle_has_the_ca_keys
+  Encryption at rest:
+  - limitations/test_component_limitations.py::test_kms_v1_is_rejected
+  Idle streams:
+  - limitations/test_component_limitations.py::test_setting_is_rejected
+  Docker:
+  - actors/kubelet/docker/test_docker.py::test_a_rootless_daemon_or_one_with_other_files_is_unsupported
+  - actors/kubelet/docker/test_docker.py::test_settings_that_docker_does_not_support_are_rejected
+  containerd 1.x:
+  - actors/kubelet/containerd/oci/test_cdi.py::test_devices_with_hooks_are_rejected
+  - actors/kubelet/pods/config/test_static_real.py::test_pod_gets_a_user_namespace_if_the_runtime_supports_it
+  CPU and memory pinning:
+  - limitations/test_component_limitations.py::test_setting_is_rejected
+  Kubelet directory:
+  - actors/kubelet/plugins/test_watcher.py::test_var_lib_kubelet_maps_to_a_directory_per_node
+  Host mounts:
+  - actors/kubelet/volumes/test_cluster_keys.py::test_keys_are_masked_when_a_parent_directory_is_mounted
+  Node annotations:
+  - limitations/test_cluster_limitations.py::test_nodes_have_no_ttl_annotation
+  Rejected Pods:
+  - limitations/test_cluster_limitations.py::test_rejected_pod_gets_no_container_statuses_after_a_change
+  Default topology spread:
+  - limitations/test_component_limitations.py::test_component_never_names_the_resource_or_field
+  - actors/scheduler/test_pods_near_pods.py::test_default_spread_is_a_preference_and_leaves_bare_pods_alone
+  Node pools:
+  - actors/controller_manager/nodes/test_node_pools.py::test_no_replacement_without_ready_majority
+  Image builds:
+  - actors/kubelet/containerd/images/test_build_settings.py::test_unsupported_setting_is_rejected
+  IP families:
+  - limitations/test_component_limitations.py::test_setting_is_rejected
+  Network ranges:
+  - kubus/cluster/test_changes.py::test_changing_cidrs_in_use_is_rejected
+  Service proxy:
+  - limitations/test_component_limitations.py::test_setting_is_rejected
+  LoadBalancer Services:
+  - actors/controller_manager/test_load_balancer.py::test_node_port_is_exclusive_until_released
+  NetworkPolicies:
+  - actors/proxy/test_policies.py::test_pods_without_their_own_ip_are_ignored
+  - actors/proxy/test_real_policies.py::test_default_deny_allows_only_node_traffic_and_replies
+  Isolation at Pod startup:
+  - limitations/test_component_limitations.py::test_pod_starts_if_the_proxy_does_not_isolate_it
+  Many Services with session affinity:
+  - limitations/test_component_limitations.py::test_service_needs_its_own_chains
+  Cluster DNS:
+  - limitations/test_component_limitations.py::test_cluster_records_cannot_be_cached
+  Default StorageClass:
+  - actors/controller_manager/volumes/test_local_volumes.py::test_a_claim_binds_without_a_pod_and_is_placed_with_the_first_one
+  ReadWriteMany:
+  - limitations/test_cluster_limitations.py::test_shared_volume_is_a_directory_with_node_affinity
+  PersistentVolumeClaim fields:
+  - limitations/test_component_limitations.py::test_default_provisioner_rejects_the_claim
+  Claim protection:
+  - actors/controller_manager/volumes/test_claim_protection.py::test_foreground_deletion_of_a_pod_that_owns_its_claim_finishes
+  Volume attachment:
+  - actors/controller_manager/volumes/test_attach_detach.py::test_a_shared_volume_is_attached_to_each_node
+  CSI drivers:
+  - limitations/test_component_limitations.py::test_kubelet_cannot_request_volume_statistics_from_a_driver
+  Snapshots:
+  - kubus/cluster/backup/test_snapshot_commands.py::test_without_flags_both_commands_list_what_is_left_out
+  Volume backups:
+  - kubus/cluster/backup/test_freezer.py::test_a_pod_is_paused_if_it_can_write_to_the_volume
+  etcd API:
+  - actors/state/etcd/test_etcd_api.py::test_health_and_authentication_are_answered_without_messages
+  - actors/state/etcd/test_etcd_api.py::test_member_reports_its_status
+  Config changes:
+  - kubus/cluster/test_changes.py::test_changing_the_storage_backend_is_rejected
+  - kubus/cluster/test_changes.py::test_renamed_control_plane_node_is_rejected
+  Object history:
+  - actors/apiserver/history/test_recorded_writes.py::test_events_and_lease_renewals_are_not_recorded
+  Forks:
+  - kubus/cluster/test_fork_plan.py::test_a_cluster_that_cannot_be_separated_is_refused
+  envtest:
+  - envtest/test_flags.py::test_an_invalid_key_file_is_refused
+  - envtest/test_flags.py::test_an_unsupported_flag_is_refused
+  Chaos testing:
+  - kubus/chaos/test_plan.py::test_network_faults_are_rejected_without_own_network_nodes
+untested:
+  Versions: It describes how Kubus is tested.
+  Beta APIs: No request is known whose result shows the difference.
+  User certificates: There is no interface for revocation that a test could call.
+  Bus and etcd ports: It needs thousands of real connections.
+  Custom actors: It needs real processes and cgroups.
+  crun 1.8: It is a property of that program.
+  Built and imported images: It needs containerd on several machines.
+  Very large NetworkPolicies: It depends on the machine's speed.
+  Upgrades: It limits a promise. The campaign `upgrade` tests what is promised.
+  Datastore recovery: Such a member looks like one that lags, so there is no result to assert.
+  pytest clusters: It needs real containers and another host.
