@@ -1,7 +1,7 @@
 """Generates the reference pages from the code. Run `python -m tests.reference` to rewrite them.
 
 The configuration page comes from the fields of `kubus.api.config` and their comments, the commands from click, and the
-bus methods from each role's messages. The last section of the limitations page comes from
+bus methods from each role's messages. The last section of the agreement page comes from
 `tests/differential/intended.yaml`. `test_reference` fails if a page is out of date.
 """
 

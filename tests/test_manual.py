@@ -6,9 +6,11 @@ import yaml
 
 from kubus.actors.apiserver.resources.bootstrap.policy import default_roles_and_bindings
 from kubus.api import features
-from tests.pages import ROOT
+from tests.pages import PAGES, ROOT
 
 DOCS = ROOT / "docs"
+HEADING = re.compile(r"^#+ (.+)", re.M)
+LINK = re.compile(r"\]\(([\w./-]+\.md)?(?:#([\w-]+))?\)")
 
 
 def test_each_limitation_names_its_tests_or_why_it_has_none():
@@ -28,3 +30,23 @@ def test_access_guide_lists_the_roles_that_kubus_adds():
             names |= {obj["metadata"]["name"] for obj in default_roles_and_bindings() if obj["kind"].endswith("Role")}
     listed = re.findall(r"^\| `(kubus:\S+)`", (DOCS / "guides/access.md").read_text(), re.M)
     assert set(listed) == {name for name in names if name.startswith("kubus:")}
+
+
+def test_links_lead_to_headings_and_reach_every_page():
+    anchors = {
+        page: {re.sub(r"[^\w -]", "", text.lower()).replace(" ", "-") for text in HEADING.findall(page.read_text())}
+        for page in PAGES
+    }
+    links = [
+        (page, (page.parent / path).resolve() if path else page, anchor)
+        for page in PAGES
+        for path, anchor in LINK.findall(page.read_text())
+    ]
+    assert [(page.name, anchor) for page, target, anchor in links if anchor and anchor not in anchors[target]] == []
+    assert set(DOCS.rglob("*.md")) - {target for page, target, _ in links if target != page} == set()
+
+
+def test_only_the_upgrade_guide_names_releases():
+    """The benchmarks may name the releases that they measured."""
+    release = re.compile(r"(?:Kubus|[Rr]eleases?(?:\s+up\s+to)?)\s+0\.\d+\.\d")
+    assert {page.name for page in PAGES if release.search(page.read_text())} - {"benchmarks.md"} == {"upgrades.md"}
