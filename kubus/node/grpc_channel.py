@@ -38,15 +38,18 @@ def open_channel(socket: str) -> aio.Channel:
 
 
 def create_method_stubs(
-    channel: aio.Channel, services: Iterable[ServiceDescriptor], *, qualified: bool = False
+    channel: aio.Channel, services: Iterable[ServiceDescriptor], *, qualified: bool = False, service_name: str = ""
 ) -> MethodStubs:
-    """Return the services' callable stubs by `Method`, or by `Service.Method` if `qualified` is set."""
+    """Return the services' callable stubs by `Method`, or by `Service.Method` if `qualified` is set.
+
+    `service_name` selects another version of the service that has the same messages.
+    """
     stubs: MethodStubs = {}
     for service in services:
         for method in service.methods:
             name = f"{service.name}.{method.name}" if qualified else method.name
             assert name not in stubs, f"several services have the method {name}"
-            stubs[name] = _create_stub(channel, f"/{service.full_name}/{method.name}", method)
+            stubs[name] = _create_stub(channel, f"/{service_name or service.full_name}/{method.name}", method)
     return stubs
 
 

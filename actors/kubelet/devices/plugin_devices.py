@@ -7,7 +7,7 @@ container gets the same devices after a container or kubelet restart.
 import asyncio
 from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import msgspec
 
@@ -20,6 +20,9 @@ from kubus.actors.kubelet.runtime.runtime import Device, Mount
 from kubus.api.quantity import to_integer
 from kubus.runtime.system.files import atomic_write, make_directory
 from kubus.thread_safety import prepared
+
+if TYPE_CHECKING:
+    from kubus.api_types.core_v1 import ResourceHealth, ResourceStatus
 
 
 class DeviceAllocation(msgspec.Struct, frozen=True):
@@ -58,6 +61,16 @@ class PluginDevices:
 
     def allocations_for_container(self, uid: str, container: str) -> list[DeviceAllocation]:
         return [allocation for allocation in self._allocations.get(uid, ()) if allocation.container == container]
+
+    def health(self, uid: str, container: str) -> Iterator["ResourceStatus"]:
+        for allocation in self.allocations_for_container(uid, container):
+            offered = self._plugins.get(allocation.resource)
+            healthy = offered.healthy_device_ids if offered is not None else set()
+            devices: list[ResourceHealth] = [
+                {"resourceID": name, "health": "Healthy" if name in healthy else "Unhealthy"}
+                for name in allocation.devices
+            ]
+            yield {"name": allocation.resource, "resources": devices}
 
     def release(self, uid: str) -> None:
         if self._allocations.pop(uid, None) is not None:

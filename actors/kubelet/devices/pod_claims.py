@@ -157,6 +157,11 @@ class PodClaims:
             if claim is not None:
                 yield claim, [item for item in claim.devices if any(_matches_request(item, one) for one in requested)]
 
+    def devices_of_request(self, pod: pods.Pod, claim_name: str, request: str) -> list[PreparedDevice]:
+        """Return the prepared devices for an entry of a container's `resources.claims`."""
+        claim = self._prepared.find_by_name(pods.namespace(pod), claim_names(pod).get(claim_name) or "")
+        return [device for device in claim.devices if _matches_request(device, request)] if claim else []
+
     def pod_uids_with_devices(self) -> Iterable[str]:
         """Return the UIDs of Pods that use prepared claims."""
         return self._prepared.pod_uids()

@@ -5,13 +5,16 @@
 
 from collections.abc import Mapping, Sequence
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from kubus.actors.kubelet.devices.container_devices import NO_DEVICES, ContainerDevices
 from kubus.actors.kubelet.pods import pod as pods
 from kubus.actors.kubelet.runtime.runtime import ContainerStatus, Device, Dns, ImageAuth, Mount
 from kubus.actors.kubelet.volumes.volumes import VolumeError
 from kubus.runtime.histograms import DurationHistograms
+
+if TYPE_CHECKING:
+    from kubus.api_types.core_v1 import ResourceStatus
 
 UNKNOWN_POD = ("unknown", "unknown")  # namespace and name
 
@@ -45,6 +48,10 @@ class PodFileManager:
 
     async def prepare_devices(self, pod: pods.Pod) -> None:
         """Prepare the Pod's devices. Raises `DevicePreparationError` or `BusError` on failure."""
+
+    def device_health(self, pod: pods.Pod) -> dict[str, list["ResourceStatus"]]:
+        """Return the `allocatedResourcesStatus` of each container that has devices."""
+        return {}
 
     async def release_devices(self, uid: str) -> None:
         """Release the Pod's devices after its processes have exited. Raises `PluginCallError` on failure."""

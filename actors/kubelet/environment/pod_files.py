@@ -40,6 +40,7 @@ from kubus.runtime.offload import is_large_data, run_in_thread_if
 
 if TYPE_CHECKING:
     from kubus.actors.kubelet.volumes.csi.csi_volumes import CsiVolumes
+    from kubus.api_types.core_v1 import ResourceStatus
 
 NODE_HOSTS_FILE = Path("/etc/hosts")
 TERMINATION_LOG_MODE = 0o666  # writable by any container user
@@ -170,6 +171,9 @@ class PodFiles(PodFileManager):
 
     async def prepare_devices(self, pod: pods.Pod) -> None:
         await self._node_devices.prepare(pod)
+
+    def device_health(self, pod: pods.Pod) -> dict[str, list["ResourceStatus"]]:
+        return self._node_devices.health(pod) if features.enabled("ResourceHealthStatus") else {}
 
     async def release_devices(self, uid: str) -> None:
         await self._node_devices.release(uid)

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any
 
 from kubus.actors.kubelet.devices.device_plugins import DevicePlugins
 from kubus.actors.kubelet.devices.dra_drivers import DraDrivers, ResourceSliceCleaner
+from kubus.actors.kubelet.devices.dra_health import DraHealth
 from kubus.actors.kubelet.devices.node_devices import NodeDevices
 from kubus.actors.kubelet.devices.plugin_devices import PluginDevices
 from kubus.actors.kubelet.devices.pod_claims import PodClaims
@@ -136,6 +137,9 @@ class NodeKubelet:
         self._csi: CsiVolumes | None = None  # None on simulated nodes
         self._pod_resources: PodResources | None = None  # None on simulated nodes
         self._dra_drivers = DraDrivers(self._on_dra_driver_registered)
+        self._dra_health = DraHealth(
+            self._dra_drivers, self._on_devices_changed, shared.spawn, shared.clock, shared.log
+        )
         self._slices: ResourceSliceCleaner | None = None  # None on simulated nodes
         self._device_plugins = DevicePlugins(self._paths, self._on_devices_changed, shared.spawn, shared.log)
         self._pull_records = None if shared.services is None else self._create_pull_records()
@@ -414,7 +418,7 @@ class NodeKubelet:
             self._find_pod,
             self._shared.clock,
         )
-        return NodeDevices(claims, plugin_devices)
+        return NodeDevices(claims, plugin_devices, self._dra_health)
 
     def _node(self) -> dict[str, Any] | None:
         return self._shared.nodes.get(self.name)
@@ -439,6 +443,8 @@ class NodeKubelet:
     def _on_dra_driver_registered(self, name: str) -> None:
         if self._slices is not None:
             self._slices.add_driver(name)
+        if features.enabled("ResourceHealthStatus"):
+            self._dra_health.watch(name)
         self.pods.sync_all()
 
     def _on_csi_driver_registered(self, name: str) -> None:

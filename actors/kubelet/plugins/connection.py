@@ -20,11 +20,13 @@ from kubus.runtime.linux.files import open_path
 class PluginConnection:
     """A connection to one plugin's Unix socket, for use as an async context manager."""
 
-    def __init__(self, socket: Path, messages: ModuleType):
+    def __init__(self, socket: Path, messages: ModuleType, service_name: str = ""):
         """Prepare a connection to `socket`. `messages` is the generated protobuf module with the plugin's services."""
         self._folder = -1
         self._channel = open_channel(self._shorten_socket_path(socket))
-        self._methods = create_method_stubs(self._channel, messages.DESCRIPTOR.services_by_name.values())
+        self._methods = create_method_stubs(
+            self._channel, messages.DESCRIPTOR.services_by_name.values(), service_name=service_name
+        )
 
     async def __aenter__(self) -> "PluginConnection":
         return self

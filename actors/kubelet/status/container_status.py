@@ -5,7 +5,7 @@ Data that the runtime has lost, through garbage collection or a machine failure,
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from kubus.actors.kubelet.pods import pod as pods
 from kubus.actors.kubelet.pods.kuberuntime.compute import HealthByContainerId, restart_count_of
@@ -17,6 +17,9 @@ from kubus.actors.kubelet.pods.kuberuntime.restart_rules import (
 from kubus.actors.kubelet.runtime.runtime import ContainerState, ContainerStatus
 from kubus.api import features
 from kubus.api.meta import rfc3339
+
+if TYPE_CHECKING:
+    from kubus.api_types.core_v1 import ResourceStatus
 
 NS_PER_S = 1_000_000_000
 CONTAINER_STATUS_UNKNOWN_STATE = {
@@ -61,6 +64,7 @@ class StatusInputs:
     waiting: Mapping[str, WaitingReason] = field(default_factory=dict)
     post_start_container: str = ""  # the container whose postStart hook is running
     resources: Mapping[str, Mapping[str, Any]] = field(default_factory=dict)  # resource status fields, by container
+    device_health: Mapping[str, list["ResourceStatus"]] = field(default_factory=dict)  # by container
     pod_level_resources: Mapping[str, Any] = field(default_factory=dict)  # Pod-level resource status fields
     more_conditions: Mapping[str, tuple[str, str]] = field(default_factory=dict)  # type -> (reason, message)
     finished: bool = False  # no container will be started again
@@ -157,6 +161,7 @@ def _build_container_status(
         **_volume_mounts(container, inputs),
         **_user_status_field(newest),
         **(inputs.resources.get(name) or _resource_status_from_spec(container)),
+        **({"allocatedResourcesStatus": inputs.device_health[name]} if name in inputs.device_health else {}),
     }
 
 

@@ -319,6 +319,7 @@ class PodWorker:
             waiting=self._pod_sync.waiting,
             post_start_container=self._pod_sync.post_start_container,
             resources=self._resizing.container_resource_statuses(self._deps.pleg.pod(self.uid)),
+            device_health=self._deps.files.device_health(self.pod),
             pod_level_resources=self._resizing.pod_level_status(),
             more_conditions=self._resizing.conditions,
             finished=self._state.is_terminated,

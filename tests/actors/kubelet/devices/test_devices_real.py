@@ -52,6 +52,9 @@ def test_container_gets_the_device_allocated_to_its_claim(real_cluster: Cluster)
             name = space.start(pod(has, container(SLEEP, "without"), resourceClaims=claims))
             space.read_until(name, lambda text: text == "gpu-0\nit is there\n", "it has the device", "c")
             assert driver.is_registered.is_set()
+            health = [{"name": "claim:g", "resources": [{"resourceID": "example.com/gpu=0", "health": "Unknown"}]}]
+            reported = lambda: space.get("pods", name)["status"]["containerStatuses"][0]  # noqa: E731
+            eventually(lambda: reported().get("allocatedResourcesStatus") == health, "its health is reported", 20)
             has, without = resources_of(real_cluster, space.name, name).containers
             assert [one.device_name for one in has.dynamic_resources[0].claim_resources] == ["gpu-0"]
             assert not without.dynamic_resources

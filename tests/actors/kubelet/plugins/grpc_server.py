@@ -19,9 +19,11 @@ class Refusal(Exception):
 
 
 @contextlib.asynccontextmanager
-async def serving(socket: Path, messages: ModuleType, answers: Mapping[str, Answer]) -> AsyncIterator[None]:
+async def serving(
+    socket: Path, messages: ModuleType, answers: Mapping[str, Answer], *other_services: grpc.GenericRpcHandler
+) -> AsyncIterator[None]:
     """Serve the services of a protobuf module. Methods without a handler are unimplemented."""
-    server = grpc.aio.server()
+    server = grpc.aio.server(handlers=other_services)
     for service in messages.DESCRIPTOR.services_by_name.values():
         methods = {method.name: _handler(method, answers[method.name]) for method in service.methods
                    if method.name in answers}  # fmt: skip
