@@ -12,6 +12,7 @@ quirks:
 from dataclasses import dataclass
 from typing import Any
 
+from kubus.api import features
 from kubus.cel import declared, tree
 from kubus.cel.cost.charges import LIST, MAP, STRUCT
 from kubus.cel.cost.estimates import Call, estimate_call
@@ -36,7 +37,7 @@ def estimate(serialized: bytes, variables: dict[str, Declared], bound: str = "")
     `bound` names the variable of a `cel.bind` that wraps the expression only for type checking. That wrapper is free.
     """
     parsed = tree.parse(serialized)
-    estimator = _CostEstimator(parsed, variables)
+    estimator = _create_estimator(parsed, variables)
     if bound:
         assert parsed.root.comprehension_expr.accu_var == bound, "the expression must be wrapped in cel.bind"
         return estimator.cost(parsed.root.comprehension_expr.result).most
@@ -46,7 +47,7 @@ def estimate(serialized: bytes, variables: dict[str, Declared], bound: str = "")
 def bounds(serialized: bytes, variables: dict[str, Declared]) -> Range:
     """Return the minimum and maximum cost of evaluating an expression."""
     parsed = tree.parse(serialized)
-    return _CostEstimator(parsed, variables).cost(parsed.root)
+    return _create_estimator(parsed, variables).cost(parsed.root)
 
 
 @dataclass(frozen=True, slots=True)
@@ -170,8 +171,7 @@ class _CostEstimator:
         self._push_local(loop.accu_var, self._local_variable_for_value(loop.accu_init))
         total = total + self.cost(loop.result)
         self._locals[loop.accu_var].pop()
-        self._set_size(node, self._size_of_node(loop.result))
-        self._set_entry_sizes(node, self._entry_sizes_of(loop.result))
+        self._copy_sizes(loop.result, node)
         return total
 
     def _push_local(self, name: str, local: _LocalVariable) -> None:
@@ -205,8 +205,7 @@ class _CostEstimator:
         costs = [self.cost(part) for part in parts]
         total = sum(costs, NOTHING)
         if call.function == "dyn":
-            self._set_size(node, self._size_of_node(parts[0]))
-            self._set_entry_sizes(node, self._entry_sizes_of(parts[0]))
+            self._copy_sizes(parts[0], node)
             return total + ONE
         if call.function in (_AND, _OR):
             return Range(costs[0].least, total.most)
@@ -291,11 +290,18 @@ class _CostEstimator:
         if (size := self._declared_size_at(self._path_of_node(node))) is not None:
             self._sizes[node.id] = size
             return size
-        if _is_scalar(_to_declared_type(self._types.get(node.id))):
+        if self._has_scalar_type(node):
             return ONE
         if node.HasField("ident_expr") and (local := self._find_local_variable(node.ident_expr.name)) is not None:
             return local.size
         return None
+
+    def _has_scalar_type(self, node: Any) -> bool:
+        return _is_scalar(_to_declared_type(self._types.get(node.id)))
+
+    def _copy_sizes(self, source: Any, node: Any) -> None:
+        self._set_size(node, self._size_of_node(source))
+        self._set_entry_sizes(node, self._entry_sizes_of(source))
 
     def _set_size(self, node: Any, size: Range | None) -> None:
         if size is not None:
@@ -311,6 +317,30 @@ class _CostEstimator:
         if node.HasField("ident_expr") and (local := self._find_local_variable(node.ident_expr.name)) is not None:
             return local.entries
         return None
+
+
+class _PathOnlyEstimator(_CostEstimator):
+    """The estimator before `CelElementSizeEstimates`, which takes the size of an element only from its path."""
+
+    def _entry_sizes_of(self, node: Any) -> None:
+        return None
+
+    def _copy_sizes(self, source: Any, node: Any) -> None:
+        """The results of `dyn` and `cel.bind` have no known size."""
+
+    def _local_variable_for_value(self, node: Any) -> _LocalVariable:
+        return _LocalVariable((), None, None)
+
+    def _has_scalar_type(self, node: Any) -> bool:
+        return _to_declared_type(self._types.get(node.id)).kind in _SCALAR_KINDS
+
+    def _record_comprehension_result_size(self, node: Any, loop: Any, turns: Range) -> None:
+        self._set_size(node, turns)
+
+
+def _create_estimator(parsed: tree.Tree, variables: dict[str, Declared]) -> _CostEstimator:
+    estimator = _CostEstimator if features.enabled("CelElementSizeEstimates") else _PathOnlyEstimator
+    return estimator(parsed, variables)
 
 
 def _resolve_path(found: Declared | None, steps: Path) -> Declared | None:

@@ -4,9 +4,12 @@ import pytest
 
 from kubus.actors.apiserver.customresources.schema.declare import cel_type_for_schema
 from kubus.actors.apiserver.customresources.schema.structural_schema import StructuralSchema
+from kubus.api import features
 from kubus.cel import typecheck
 from kubus.cel.cost import cost
 from kubus.cel.declared import Declared
+from tests.actors.apiserver.api_harness import with_api
+from tests.kubus.cel.versioned_costs import COSTS, DEFINITIONS_PATH, cost_in, definition_with, expected_costs
 
 PLAIN = typecheck.checking_environment({"authorizer": Declared("opaque", name="kubernetes.Authorizer")})
 
@@ -169,3 +172,14 @@ def test_an_optional_old_value_costs_one_lookup():
     environment = typecheck.checking_environment({"self": own, "oldSelf": Declared("optional", element=own)})
     program = environment.compile("oldSelf.hasValue() || self.contains('test')")
     assert cost.estimate(program.serialized(), {"self": own}) == 1 + 1 + 1 + 4
+
+
+@pytest.mark.parametrize("version", features.VERSIONS)
+def test_estimates_follow_the_kubernetes_version(version):
+    @with_api()
+    async def check(api):
+        costs = {rule: cost_in((await api.post(DEFINITIONS_PATH, definition_with(rule)))[1]) for rule in COSTS}
+        assert costs == expected_costs(version)
+
+    with features.using(features.FeatureSet(version)):
+        check()

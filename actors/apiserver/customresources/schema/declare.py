@@ -13,6 +13,7 @@ from typing import Any
 
 from kubus.actors.apiserver.customresources.schema import formats, structural
 from kubus.actors.apiserver.customresources.schema.structural_schema import StructuralSchema
+from kubus.api import features
 from kubus.cel import declared
 from kubus.cel.declared import ANYTHING, Declared
 from kubus.cel.environment import DURATION, TIMESTAMP
@@ -31,13 +32,7 @@ _TYPES_BY_FORMAT = {  # with the maximum and minimum length of the quoted string
     "duration": Declared(declared.DURATION, 32, len('"0"')),
 }
 _MAX_BYTES_PER_CHARACTER = 4  # UTF-8 maximum; converts maxLength to a bound in bytes
-_TYPE_META = {
-    "apiVersion": declared.ANY_STRING,
-    "kind": declared.ANY_STRING,
-    "metadata": Declared(
-        declared.OBJECT, smallest_bytes=2, fields={"name": declared.ANY_STRING, "generateName": declared.ANY_STRING}
-    ),
-}
+_MAX_NAME_LENGTHS = {"name": 253, "generateName": 252}  # a generated name has a suffix
 
 
 def cel_type_for_schema(schema: StructuralSchema) -> Declared:
@@ -49,7 +44,7 @@ def _optional_cel_type(schema: StructuralSchema) -> Declared | None:
     """Return the CEL type declaration, or None if the schema has no type. CEL rules cannot access such values."""
     source = schema.source
     if source.get(structural.INT_OR_STRING):
-        longest = source.get("maxLength")
+        longest = source.get("maxLength") if features.enabled("CelIntOrStringLength") else None
         return ANYTHING if longest is None else Declared(declared.DYN, max(longest, 0) * _MAX_BYTES_PER_CHARACTER)
     if schema.wanted == "string":
         return _cel_string_type(source)
@@ -80,8 +75,23 @@ def _cel_object_type(schema: StructuralSchema) -> Declared:
         if name in schema.required and not one.default_bytes:
             smallest += len(name) + made.smallest_bytes + len('"":,')
     if schema.root or schema.embedded:
-        fields |= _TYPE_META
+        fields |= _type_and_object_meta(schema)
     return Declared(declared.OBJECT, smallest_bytes=smallest, fields=fields)
+
+
+def _type_and_object_meta(schema: StructuralSchema) -> dict[str, Declared]:
+    """Return the implicit fields of a resource. As in Kubernetes, a schema that declares all four keeps its own."""
+    names = schema.properties["metadata"].properties if "metadata" in schema.properties else {}
+    explicit = (*map(schema.properties.get, ("apiVersion", "kind")), *map(names.get, _MAX_NAME_LENGTHS))
+    if all(field is not None and field.wanted == "string" for field in explicit):
+        return {}
+    fields = dict.fromkeys(_MAX_NAME_LENGTHS, declared.ANY_STRING)
+    if features.enabled("CelNameLength"):
+        for name, limit in _MAX_NAME_LENGTHS.items():
+            own_limit = names[name].source.get("maxLength", limit) if name in names else limit
+            fields[name] = _cel_string_type({"maxLength": min(limit, own_limit)})
+    metadata = Declared(declared.OBJECT, smallest_bytes=2, fields=fields)
+    return {"apiVersion": declared.ANY_STRING, "kind": declared.ANY_STRING, "metadata": metadata}
 
 
 def _cel_string_type(source: Any) -> Declared:
