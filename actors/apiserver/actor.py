@@ -72,6 +72,7 @@ from kubus.actors.apiserver.request.kubelets import BusKubeletClient
 from kubus.actors.apiserver.request.server import Server
 from kubus.actors.apiserver.resources.bootstrap.downgrade import prune_statuses
 from kubus.actors.apiserver.resources.bootstrap.endpoint_reconciler import EndpointReconciler, peer_api_servers
+from kubus.actors.apiserver.resources.bootstrap.identity_lease import IdentityLease
 from kubus.actors.apiserver.resources.bootstrap.kubernetes_service import is_reachable_from_pods
 from kubus.actors.apiserver.resources.bootstrap.system_objects import (
     ensure_system_objects,
@@ -232,6 +233,9 @@ class ApiServerActor(Actor):
             PolicyStatusController(self.cache, self._server.registry, self._write_as_apiserver).run(),
             "policy type checking",
         )
+        if self.name == self._first and features.enabled("APIServerIdentity"):
+            identity = IdentityLease(self.setup.node, self.cache, self.clock, self._write_as_apiserver)
+            self.spawn(identity.run(), "identity Lease")
         own = self._for_pods or Address(host, port)
         self.spawn(recreate_deleted_objects(self._server, self._handler, own), "bootstrap objects")
         if is_reachable_from_pods(own.host):

@@ -5,6 +5,7 @@ used, and without either the request is anonymous. An invalid token gets 401 eve
 """
 
 import asyncio
+import struct
 import zlib
 from collections.abc import AsyncIterator
 from itertools import count
@@ -36,6 +37,8 @@ from kubus.api import errors
 MIN_GZIP_BYTES = 128 << 10  # larger responses are compressed, as in Kubernetes
 GZIP_LEVEL = 1
 _GZIP_FORMAT = 16 + zlib.MAX_WBITS
+_GZIP_START = b"\x1f\x8b\x08\0\0\0\0\0\0\xff"  # a header without optional fields (RFC 1952)
+_LAST_DEFLATE_BLOCK = b"\x03\0"
 GZIP_HEADERS = b"content-encoding: gzip\r\nvary: accept-encoding\r\n"
 
 
@@ -77,6 +80,22 @@ async def compress_chunks(response: LargeResponse) -> AsyncIterator[bytes]:
     for piece in response.pieces():
         yield await asyncio.to_thread(compressor.compress, piece)
     yield compressor.flush()
+
+
+async def compress_stream(chunks: AsyncIterator[bytes]) -> AsyncIterator[bytes]:
+    """Yield a gzip stream in which a client can decode each chunk as soon as it arrives."""
+    checksum = size_bytes = 0
+    yield _GZIP_START
+    async for chunk in chunks:
+        checksum, size_bytes = zlib.crc32(chunk, checksum), size_bytes + len(chunk)
+        yield await asyncio.to_thread(_deflate, chunk) if len(chunk) > MIN_GZIP_BYTES else _deflate(chunk)
+    yield _LAST_DEFLATE_BLOCK + struct.pack("<II", checksum, size_bytes & 0xFFFFFFFF)
+
+
+def _deflate(chunk: bytes) -> bytes:
+    """Each chunk has its own compressor, so that an idle watch does not hold the 256 KiB of its state."""
+    compressor = zlib.compressobj(GZIP_LEVEL, zlib.DEFLATED, -zlib.MAX_WBITS)
+    return compressor.compress(chunk) + compressor.flush(zlib.Z_SYNC_FLUSH)
 
 
 MAX_AUDIT_ID_CHARS = 64  # a longer client-supplied Audit-ID is ignored, so that it cannot fill the log
@@ -145,7 +164,7 @@ class HttpDispatcher:
                 _encode_response_headers(response),
                 call.response_headers,
             )
-            await self._write_stream(connection, response, head)
+            await self._write_stream(connection, response, head, response.is_compressible and _accepts_gzip(request))
 
     async def preauthorize(self, connection: Connection, request: Request) -> bool:
         """Return whether the request is authorized based on its headers. `serve` reports any error later."""
@@ -244,13 +263,15 @@ class HttpDispatcher:
         finally:
             await response.close()
 
-    async def _write_stream(self, connection: Connection, response: StreamResponse, head: bytes) -> None:
+    async def _write_stream(
+        self, connection: Connection, response: StreamResponse, head: bytes, compresses: bool
+    ) -> None:
         whole = False
         try:
-            connection.begin_stream(response.status, response.content_type, head)
-            if response.push_to is not None:
+            connection.begin_stream(response.status, response.content_type, head + GZIP_HEADERS if compresses else head)
+            if response.push_to is not None and not compresses:
                 response.push_to(connection.push_chunk)
-            async for chunk in response.chunks:
+            async for chunk in compress_stream(response.chunks) if compresses else response.chunks:
                 await connection.write_chunk(chunk)
                 if connection.is_disconnected:
                     return

@@ -223,7 +223,7 @@ class StreamResponse:
     yielded.
     """
 
-    __slots__ = ("_on_close", "_release", "chunks", "content_type", "headers", "push_to", "status")
+    __slots__ = ("_on_close", "_release", "chunks", "content_type", "headers", "is_compressible", "push_to", "status")
 
     def __init__(
         self,
@@ -233,8 +233,10 @@ class StreamResponse:
         on_close: Callable[[], None] | None = None,
         push_to: Callable[[Callable[[bytes], bool]], None] | None = None,
         release: Callable[[], Awaitable[None]] | None = None,
+        is_compressible: bool = False,
     ) -> None:
         self.chunks = chunks
+        self.is_compressible = is_compressible
         self.content_type = content_type
         self.status = status
         self._on_close = [on_close] if on_close is not None else []

@@ -79,6 +79,7 @@ async def handle_watch(server: Server, call: ApiCall, info: RequestInfo, resourc
         representation.content_type,
         on_close=watcher.close,
         push_to=watcher.set_sink,
+        is_compressible=bool(initial and bookmarks) and features.enabled("WatchListCompression"),
     )
 
 

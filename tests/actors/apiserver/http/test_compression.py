@@ -8,8 +8,10 @@ import pytest
 
 from kubus.actors.apiserver.http import dispatch
 from kubus.actors.apiserver.serializer import representation
+from kubus.api import features
 from tests.actors.apiserver.api_harness import config_map, with_api
 from tests.actors.apiserver.http.peer import CMS, Peer
+from tests.polling import until
 
 NAMES = [f"cm-{number}" for number in range(9)]
 
@@ -76,3 +78,29 @@ async def test_response_is_not_compressed_unless_eligible(api):
     assert b"content-encoding" not in head
     peer.send(f"GET {CMS}/cm-0 HTTP/1.1\nAccept-Encoding: gzip\n\n")  # small
     assert b"content-encoding" not in (await peer.receive()).lower()
+
+
+@pytest.mark.parametrize(("version", "is_compressed"), [("1.36", False), ("1.37", True)])
+def test_streaming_list_is_compressed_without_delaying_events(version, is_compressed):
+    @with_api()
+    async def scenario(api):
+        peer = await filled(api)
+        query = "watch=1&sendInitialEvents=true&resourceVersionMatch=NotOlderThan&allowWatchBookmarks=true"
+        peer.send(f"GET {CMS}?{query} HTTP/1.1\nAccept-Encoding: gzip\n\n")
+
+        def body() -> bytes:
+            return unchunked(peer.transport.written.partition(b"\r\n\r\n")[2])
+
+        def events() -> list[bytes]:
+            return (zlib.decompressobj(31).decompress(body()) if is_compressed else body()).splitlines()
+
+        await until(lambda: len(events()) == len(NAMES) + 1)
+        assert (b"content-encoding: gzip" in peer.transport.written) == is_compressed
+        await api.must("POST", CMS, config_map("late"))
+        await until(lambda: b'"late"' in events()[-1])
+        api.cache.close_watches()
+        await until(lambda: peer.transport.written.endswith(b"\r\n0\r\n\r\n"))
+        assert not is_compressed or gzip.decompress(body()).splitlines() == events()
+
+    with features.using(features.FeatureSet(version)):
+        scenario()
