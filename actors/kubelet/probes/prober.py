@@ -15,6 +15,7 @@ from kubus.actors.kubelet.pods.kuberuntime.compute import ProbeHealth
 from kubus.actors.kubelet.pods.kuberuntime.observed import PodRuntime, is_running
 from kubus.actors.kubelet.probes.checks import ProbeResult, ProbeTarget
 from kubus.actors.kubelet.probes.probe import ContainerProbes, ProbeKind
+from kubus.api import features
 from kubus.runtime.background import spawn
 from kubus.runtime.clock import Clock
 from kubus.runtime.histograms import DurationHistograms
@@ -95,7 +96,8 @@ class Prober:
                     probes = ContainerProbes(container, self._clock.monotonic() - age_s)
                     before = recorded.get(container["name"])
                     if before and before.get("containerID", "").endswith("//" + container_id):
-                        probes.restore_state(bool(before.get("started")), bool(before.get("ready")))
+                        is_ready = before.get("ready") and not features.enabled("ChangeContainerStatusOnKubeletRestart")
+                        probes.restore_state(bool(before.get("started")), bool(is_ready))
                     of_pod[container_id] = _ProbedContainer(pod, ProbeTarget(container_id, container, ips), probes)
                     self._schedule_next_probe(of_pod[container_id])
         if of_pod:

@@ -5,6 +5,7 @@ CustomResourceDefinition rule that Kubernetes rejects is rejected here by the sa
 quirks:
 
 - Numbers that a schema declares and map keys have size 0, so comparing them is free.
+- An optional selection, such as `self.?name`, has no path and therefore no known size.
 - A path with an unknown first element is resolved from `self`. The elements of `has(self.a) ? self.a : []`
   therefore have the size of `self`, and so does the type name in `type(self.a) == string`.
 """
@@ -230,13 +231,11 @@ class _CostEstimator:
                 size = made.size if size is None else size | made.size
         if function == "_+_" and (one := self._entry_sizes_of(parts[0])) and (other := self._entry_sizes_of(parts[1])):
             self._set_entry_sizes(node, one | other)
-        if function in (_INDEX, "_[?_]"):
+        if function == _INDEX and self._type_of_node(parts[0]).kind != declared.OPTIONAL:
             of_list = self._container_kind(parts[0]) == declared.LIST
             self._paths[node.id] = self._child_path(parts[0], _ITEMS if of_list else _VALUES)
             entries = self._entry_sizes_of(parts[0])
             size = entries.value if entries else None
-        if function == "_?._":
-            self._paths[node.id] = (*self._path_of_node(parts[0]), parts[1].const_expr.string_value)
         self._set_size(node, size if size is not None else self._size_of_node(node))
         return cost
 
@@ -330,6 +329,9 @@ class _PathOnlyEstimator(_CostEstimator):
 
     def _local_variable_for_value(self, node: Any) -> _LocalVariable:
         return _LocalVariable((), None, None)
+
+    def _push_local(self, name: str, local: _LocalVariable) -> None:
+        super()._push_local(name, _LocalVariable(local.path or (name,), None, None))
 
     def _has_scalar_type(self, node: Any) -> bool:
         return _to_declared_type(self._types.get(node.id)).kind in _SCALAR_KINDS
