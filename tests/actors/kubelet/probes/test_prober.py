@@ -16,6 +16,7 @@ from kubus.actors.kubelet.probes.checks import ProbeResult, ProbeTarget, run_pro
 from kubus.actors.kubelet.probes.prober import Prober
 from kubus.actors.kubelet.runtime.runtime import ExecTimeoutError, RuntimeRejectedError, RuntimeUnreachableError
 from kubus.actors.kubelet.stats.metrics import ProbeMetrics
+from kubus.api import features
 from tests.actors.kubelet.sample_pods import container, instance, pod, runtime, sandbox
 from tests.sim.virtual_time import VirtualClock, run
 
@@ -272,3 +273,19 @@ def test_unhealthy_grpc_server_fails_the_probe(answer: bytes | None, expected: s
 
     outcome = asyncio.run(main())
     assert not outcome.passed and outcome.message.startswith(expected)
+
+
+@pytest.mark.parametrize(("version", "stays_ready"), [("1.34", False), ("1.35", True)])
+def test_readiness_after_a_kubelet_restart(version: str, stays_ready: bool) -> None:
+    async def main() -> None:
+        clock = VirtualClock(asyncio.get_running_loop())
+        prober = Prober(lambda *_: asyncio.Event().wait(), lambda uid: None, lambda *_: None, clock)
+        web = container("web", readinessProbe=EXEC)
+        status = {"name": "web", "containerID": "containerd://web-0", "started": True, "ready": True}
+        running = pod(web) | {"status": {"containerStatuses": [status]}}
+        with features.using(features.FeatureSet(version)):
+            prober.sync_pod_probes(running, runtime(instance(web)))
+        assert prober.health_by_container(running["metadata"]["uid"])["web-0"].ready == stays_ready
+        prober.forget(running["metadata"]["uid"])
+
+    run(main())
