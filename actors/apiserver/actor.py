@@ -75,6 +75,7 @@ from kubus.actors.apiserver.resources.bootstrap.endpoint_reconciler import Endpo
 from kubus.actors.apiserver.resources.bootstrap.identity_lease import IdentityLease
 from kubus.actors.apiserver.resources.bootstrap.kubernetes_service import is_reachable_from_pods
 from kubus.actors.apiserver.resources.bootstrap.system_objects import (
+    ensure_cluster_info,
     ensure_system_objects,
     recreate_deleted_objects,
     send_loopback_request,
@@ -191,6 +192,7 @@ class ApiServerActor(Actor):
         self.spawn(nodes.run(), "node key sync")
         await prune_statuses(self._server, self.dir / "kubernetes-version")
         await ensure_system_objects(self._server, self._handler, self._for_pods or self._https.address)
+        await ensure_cluster_info(self._server, self._handler, self._for_pods or self._https.address, pki / "ca.crt")
         await self._extensions.ensure_extension_auth_config_map(partial(send_loopback_request, self._handler))
         environment.current().freeze_heap()  # later garbage collections skip the objects created at startup
         await self._start_serving(config)

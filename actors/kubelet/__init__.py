@@ -2,6 +2,7 @@
 
 node/          the Node object and Lease, the Pod network, graceful node shutdown
 pods/          Pod admission, Pod workers, and starting and stopping containers
+actor_pods/    mirror Pods of the actors
 environment/   environment variables, files, hostnames and credentials for containers
 images/        image pulls and pull credentials
 volumes/, probes/, status/, logs/, eviction/, stats/, devices/

@@ -13,10 +13,10 @@ import asyncio
 import functools
 import socket
 from collections.abc import Collection
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from kubus.actors.kubelet.images.registry_relay import RegistryRelay
-from kubus.actors.kubelet.messages import CheckSandboxReply, CheckSandboxRequest
+from kubus.actors.kubelet.messages import BAD_REQUEST, CheckSandboxReply, CheckSandboxRequest
 from kubus.actors.kubelet.node import debug_endpoints
 from kubus.actors.kubelet.node.machine import detect_machine, node_addresses, simulated_machine
 from kubus.actors.kubelet.node.node import Machine
@@ -43,16 +43,20 @@ from kubus.api.config import ClusterConfig, NodeConfig, cluster_config_from_sett
 from kubus.api.machine.data_dir_location import owner_of
 from kubus.api.machine.own_address import own_address, wait_for_address_change
 from kubus.api.monitoring.collectors import ProcessMetrics, RestClientMetrics
+from kubus.api.monitoring.targets import is_actor_pod
 from kubus.api.monitoring.zpages import ZPages
 from kubus.api.registries import relay_ports
 from kubus.api.simulated_nodes import kubelet_by_simulated_node
-from kubus.bus import Context
+from kubus.bus import Context, RemoteError
 from kubus.node.verified_runtimes import can_verify, record_path
 from kubus.runtime.actor import Actor
 from kubus.runtime.clock import ClusterClock, wall_clock_jumps
 from kubus.runtime.http_server import StartableServer
 from kubus.runtime.informer import Informer, ListerWatcher
 from kubus.runtime.task_throttle import TaskThrottle
+
+if TYPE_CHECKING:
+    from kubus.actors.kubelet.actor_pods.sync import ActorPods
 
 # Limits on concurrent API writes. Without them, a process that simulates a thousand nodes overloads the API server
 # until requests time out and are all retried.
@@ -69,6 +73,7 @@ FAILPOINTS = (
 
 class KubeletActor(Actor):
     clock_type = ClusterClock
+    _actor_pods: "ActorPods | None" = None
 
     async def start(self) -> None:
         self._cluster: ClusterConfig = cluster_config_from_settings(self.setup.settings)
@@ -91,7 +96,7 @@ class KubeletActor(Actor):
         proxies = local_proxy_endpoints(self._cluster, self.setup.node, directory)
         self._turns = TaskThrottle()
         status_writes = WriteSlots(MAX_SIMULATED_STATUS_WRITES if self._simulated else MAX_CONCURRENT_STATUS_WRITES)
-        shared = SharedDependencies(
+        shared = self._shared = SharedDependencies(
             cluster=self._cluster,
             config=self._config,
             data_dir=self.setup.data_dir,
@@ -116,13 +121,7 @@ class KubeletActor(Actor):
         self._kubelets = {name: NodeKubelet(name, self._create_runtime_driver(name), machine, shared) for name in names}
         self._pods.on_change(self._pod_changed)
         self._nodes.on_change(self._on_node_changed)
-        self._container_handlers = ContainerHandlers(self._find_pod, self.clock)
-        self._container_handlers.register(self.server)
-        StreamHandlers(self._find_pod).register(self.server)
-        HostPathRemovalHandler(self.setup.data_dir / "volumes").register(self.server)
-        if not self._simulated:
-            VolumeStoreHandlers(self._kubelets[self.setup.node].store).register(self.server)
-            self.server.register(CheckSandboxRequest, self._check_sandbox)
+        self._register_handlers()
         self._router = self._create_node_router(api)
         if ports := relay_ports(self._cluster, self.setup.node):
             self.spawn(RegistryRelay(self.setup.data_dir, self.log).run(ports), "registry relay")
@@ -168,6 +167,32 @@ class KubeletActor(Actor):
         return [kubelet.driver for kubelet in self._kubelets.values()]
 
     # -- parts ------------------------------------------------------------------------------------------------------
+
+    def _register_handlers(self) -> None:
+        self._container_handlers = ContainerHandlers(self._find_pod, self.clock, self._find_actor_pods)
+        self._container_handlers.register(self.server)
+        StreamHandlers(self._find_pod).register(self.server)
+        filesystem = next(iter(self._kubelets.values())).filesystem
+        HostPathRemovalHandler(self.setup.data_dir / "volumes", filesystem).register(self.server)
+        if not self._simulated:
+            VolumeStoreHandlers(self._kubelets[self.setup.node].store).register(self.server)
+            self.server.register(CheckSandboxRequest, self._check_sandbox)
+
+    def _sync_actor_pods(self) -> None:
+        if self.setup.name != f"kubelet@{self.setup.node}":  # an additional process for simulated nodes
+            return
+        if self._actor_pods is None:
+            from kubus.actors.kubelet.actor_pods.sync import ActorPods
+
+            kubelet = next(iter(self._kubelets.values()))
+            addresses = kubelet.registration.machine.addresses
+            self._actor_pods = ActorPods(kubelet.name, addresses, self.setup, self.client, self._shared)
+            self.spawn(self._actor_pods.run(), "mirror Pods of actors")
+        self._actor_pods.schedule_sync()
+
+    def _find_actor_pods(self, key: str) -> "ActorPods | None":
+        pod = self._pods.get(key)
+        return self._actor_pods if pod is not None and is_actor_pod(pod) else None
 
     def _create_https_server(self, listener: socket.socket) -> StartableServer:
         """Create the kubelet's HTTPS server. It is called when the first client connects to the kubelet's port."""
@@ -249,11 +274,15 @@ class KubeletActor(Actor):
         kubelet = self._kubelets.get((found or {}).get("spec", {}).get("nodeName", ""))
         if kubelet is not None:
             kubelet.pod_changed(key, old, new)
+        if found is not None and is_actor_pod(found):
+            self._sync_actor_pods()
 
     def _on_node_changed(self, key: str, old: dict[str, Any] | None, new: dict[str, Any] | None) -> None:
         kubelet = self._kubelets.get(key)
         if kubelet is not None:
             kubelet.node_changed()
+        if self._cluster.mirror_pods and old is None:
+            self._sync_actor_pods()
 
     def _pods_on_node(self, node: str) -> list[dict[str, Any]]:
         return self._pods.by_index(BY_NODE_INDEX, node)
@@ -280,6 +309,10 @@ class KubeletActor(Actor):
 
     def _find_pod(self, key: str) -> PodLookupResult | None:
         cached = self._pods.get(key)
+        if cached is not None and is_actor_pod(cached):
+            raise RemoteError(
+                f"pod {key} shows a process of Kubus, and has no container to connect to", kind=BAD_REQUEST
+            )
         own = self._kubelets.get(cached["spec"]["nodeName"]) if cached is not None else None
         for kubelet in self._kubelets.values() if own is None else (own,):  # a static Pod may have no mirror Pod
             worker = kubelet.pods.find(key)

@@ -19,10 +19,13 @@ from kubus.runtime.supervisor.messages import (
     NO_SUCH_CHILD,
     NOT_RUNNING,
     SUPERVISOR_NAME,
+    ActorRuns,
     ChildStatus,
     KillReply,
     KillRequest,
     RestartRequest,
+    RunsReply,
+    RunsRequest,
     Status,
     StatusRequest,
     StopRequest,
@@ -46,12 +49,14 @@ class SupervisorControlServer:
         run_dir = supervisor.cluster.run_dir
         self._supervisor = supervisor
         self._started_at = supervisor.clock.monotonic()
+        self._started_s = supervisor.clock.wall()
         self._server = Server(SUPERVISOR_NAME, ipc_endpoint(run_dir, SUPERVISOR_NAME, "control"))
         self._publisher = Publisher(SUPERVISOR_NAME, ipc_endpoint(run_dir, SUPERVISOR_NAME, "events"))
         self._gateways: list[Server] = []
 
     def open(self) -> None:
         self._server.register(StatusRequest, self._handle_status)
+        self._server.register(RunsRequest, self._handle_runs)
         self._server.register(StopRequest, self._handle_stop)
         self._server.register(RestartRequest, self._handle_restart)
         self._server.register(KillRequest, self._handle_kill)
@@ -108,6 +113,15 @@ class SupervisorControlServer:
                 return (await self._supervisor.prober.probe(child.spec)).leader
         except TimeoutError:
             return None
+
+    def _handle_runs(self, request: RunsRequest, context: Context) -> RunsReply:
+        runs = self._supervisor.runs
+        actors = [
+            ActorRuns(name, child.spec.role, child.spec.node, child.health, child.reason, child.restarts, runs.of(name))
+            for name, child in self._supervisor.core.children.items()
+            if isinstance(child.spec.launch, ActorLaunchSpec)
+        ]
+        return RunsReply(self._started_s, actors)
 
     def _handle_stop(self, request: StopRequest, context: Context) -> Empty:
         asyncio.get_running_loop().call_soon(self._supervisor.stop)

@@ -55,6 +55,39 @@ class StatusRequest(Request, frozen=True, array_like=True, gc=False):
     memory: bool = True
 
 
+class Run(Record, frozen=True, array_like=True, gc=False):
+    """One process of an actor. Times are seconds since the Unix epoch. Offsets are bytes in the actor's log."""
+
+    started_s: float
+    log_start: int
+    exit_code: int | None = None  # None while it runs; 128 plus the number of a fatal signal
+    finished_s: float = 0.0
+    log_end: int = 0
+
+
+class ActorRuns(Record, frozen=True, array_like=True, gc=False):
+    name: str
+    role: str
+    node: str
+    health: str
+    reason: str
+    restarts: int
+    runs: list[Run]  # the last two, newest first
+
+
+class RunsReply(Record, frozen=True, array_like=True, gc=False):
+    started_s: float  # of the supervisor
+    actors: list[ActorRuns]
+
+
+class RunsRequest(Request, frozen=True, array_like=True, gc=False):
+    """A request for the health and the last runs of each actor, from which kubelets build mirror Pods."""
+
+    method: ClassVar[str] = "supervisor.runs"
+    roles: ClassVar[frozenset[str]] = frozenset({"cli", "kubelet"})
+    reply: ClassVar[type[Record]] = RunsReply
+
+
 class StopRequest(Request, frozen=True, array_like=True, gc=False):
     """A request to stop all children and exit. The reply is immediate. The data directory is unlocked on exit."""
 

@@ -33,11 +33,13 @@ from kubus.runtime.supervisor.journal import SupervisorLog
 from kubus.runtime.supervisor.messages import SUPERVISOR_NAME
 from kubus.runtime.supervisor.prober import Prober
 from kubus.runtime.supervisor.records import ChildRecorder
+from kubus.runtime.supervisor.runs import RunHistory
 from kubus.runtime.supervisor.spec import ActorLaunchSpec, ChildSpec, RestartPolicy
 from kubus.runtime.system.files import file_fingerprint
 from kubus.runtime.system.full_disk import full_disk_message
 
 FORK_SERVER_LOG_NAME = "warm-parent"
+START_ERROR_CODE = 128  # the exit code that Kubernetes reports for a process that could not be created
 LISTEN_TIMEOUT_S = 5.0  # timeout for an actor to start listening on the network
 KEY_COPY_INTERVAL_S = 1.0  # how soon confined actors learn of bus keys that were added or withdrawn
 MAX_EXIT_REASON_BYTES = 4096  # limit when reading an exit-reason file, which a custom actor controls
@@ -83,6 +85,7 @@ class Supervisor:
         self.stopped = asyncio.Event()
         self.prober = Prober(cluster.directory)
         self.records = ChildRecorder(cluster.data_dir)
+        self.runs = RunHistory(cluster.log_path, self.clock.wall)
         self.link: ForkServerClient | None = None
         self._observer = observer
         self._journal = SupervisorLog(cluster.log_path("supervisor"))
@@ -223,6 +226,7 @@ class Supervisor:
             case events.AnnounceLifecycleChange():
                 self._announce_change(action)
             case events.ChildRemoved(name):
+                self.runs.forget(name)
                 self._removals.pop(name).set_result(None)
             case events.AllStopped():
                 self.stopped.set()
@@ -249,8 +253,10 @@ class Supervisor:
                 self.records.add(name, pid)
                 self.handle_event(events.Forked(name, incarnation, pid))
             case warm.ForkFailed(name, incarnation, reason):
+                self.runs.record_exit(name, START_ERROR_CODE, 0)
                 self.handle_event(events.ForkFailed(name, incarnation, reason))
             case warm.Exited(name, pid, code, number):
+                self.runs.record_exit(name, code, number)
                 self._clean_up_child(name)
                 self.handle_event(events.Exited(name, pid, code, number, self._exit_reason(name, code)))
 
@@ -283,6 +289,7 @@ class Supervisor:
             if not await asyncio.to_thread(process.wait_for_exit, child.pid, child.started, 10.0):
                 self._journal.write("process did not exit after SIGKILL", "error", child=child.name, pid=child.pid)
             self._clean_up_child(child.name)
+            self.runs.record_exit(child.name, 0, signal.SIGKILL)
         self.handle_event(events.ForkServerLost(reason))
 
     def _fork_child(self, name: str, incarnation: int) -> None:
@@ -290,6 +297,7 @@ class Supervisor:
         launch, log_path, namespace = child.spec.launch, str(self.cluster.log_path(name)), child.spec.network_namespace
         assert self.link is not None, "cannot fork without a running fork server"
         self.prober.clean_up_after_exit(child.spec)
+        self.runs.record_start(name)
         if isinstance(launch, ActorLaunchSpec):
             setup = self._build_actor_setup(child.spec, launch)
             sandbox = launch.sandbox if child.spec.role in self.cluster.custom_users else None
@@ -356,6 +364,7 @@ class Supervisor:
             self.records.retry_failed_save()
             for name in await asyncio.to_thread(journal.rotate_logs, self.cluster.data_dir / "logs"):
                 self._journal.write("log rotated", log=name)
+                self.runs.record_log_rotation(name.removesuffix(".log"))
 
     def _start_background_task(self, coroutine: Any) -> asyncio.Task[Any]:
         task = self._loop.create_task(coroutine)

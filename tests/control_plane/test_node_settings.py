@@ -1,5 +1,6 @@
 """The settings with which the API objects of a cluster resemble those of kind."""
 
+from tests.actors.apiserver.api_harness import pod
 from tests.in_process import StartCluster, spaces_of
 
 CONTROL_PLANE = "node-role.kubernetes.io/control-plane"
@@ -15,3 +16,15 @@ def test_nodes_register_with_the_role_labels_of_the_config(start_cluster: StartC
     _, whole = spaces_of(start_cluster(NODES))
     assert whole.get("nodes", "first")["metadata"]["labels"][CONTROL_PLANE] == ""
     assert whole.get("nodes", "many-1")["metadata"]["labels"]["node-role.kubernetes.io/edge"] == ""
+
+
+def test_standard_binds_when_a_pod_uses_the_claim(start_cluster: StartCluster):
+    space, _ = spaces_of(start_cluster(NODES + "volume_binding_mode: WaitForFirstConsumer"))
+    spec = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}
+    space.create("persistentvolumeclaims", {"metadata": {"name": "data"}, "spec": spec})
+    space.settle()
+    assert space.get("persistentvolumeclaims", "data")["status"]["phase"] == "Pending"
+    space.create("pods", pod("user", volumes=[{"name": "data", "persistentVolumeClaim": {"claimName": "data"}}]))
+    space.settle()
+    assert space.get("persistentvolumeclaims", "data")["status"]["phase"] == "Bound"
+    assert space.get("pods", "user")["status"]["phase"] == "Running"

@@ -14,7 +14,7 @@ from kubus.actors.controller_manager.endpoints import components, legacy, mirror
 from kubus.actors.controller_manager.endpoints.addresses import selects_pods
 from kubus.actors.controller_manager.objects.pods import Pod, is_ready, is_terminal, is_terminating
 from kubus.api.meta import Object, key_of
-from kubus.api.monitoring.targets import NODE_ROLES
+from kubus.api.monitoring.targets import NODE_ROLES, is_actor_pod
 from kubus.api.selectors import from_labels
 
 SERVICES = "services"
@@ -46,6 +46,8 @@ class _ServiceEndpointsController(Controller):
             return actors
         selector = from_labels(service["spec"]["selector"])
         matching = select_by_labels(self.pods, namespace_of(service), selector)
+        if actors:  # their mirror Pods would be second endpoints
+            matching = [pod for pod in matching if not is_actor_pod(pod)]
         return sorted(matching, key=lambda pod: pod["metadata"]["name"]) + actors
 
     def _keys_affected_by_node(self, key: str, old: Object | None, new: Object | None) -> Iterable[str]:

@@ -27,6 +27,7 @@ from kubus.actors.kubelet.volumes.claims import CLAIMS, PvcResolver, claim_volum
 from kubus.actors.kubelet.volumes.cluster_keys import ClusterKeyMasker
 from kubus.actors.kubelet.volumes.csi.csi_volume import is_resize_pending
 from kubus.actors.kubelet.volumes.image_volumes import ImageVolumes
+from kubus.actors.kubelet.volumes.node_filesystem import NodeFilesystem
 from kubus.actors.kubelet.volumes.volumes import VolumeError, Volumes
 from kubus.api import features
 from kubus.api.cluster_dns import DNS_SERVICE_KEY as DNS_SERVICE
@@ -64,12 +65,13 @@ class PodFiles(PodFileManager):
         name_servers: NameServers = NameServers(),  # noqa: B008 - immutable
         keys: ClusterKeyMasker | None = None,
         certificates: PodCertificates | None = None,
+        filesystem: NodeFilesystem | None = None,
     ):
         self._paths, self._objects, self._tokens, self._services = paths, objects, tokens, services
         self._claims, self._csi, self._node_devices = claims, csi, node_devices
         self._domain, self._host_ips, self._allocatable = domain, host_ips, allocatable
         self._name_servers, self._certificates = name_servers, certificates
-        self._volumes = Volumes(paths, claims.location, log, keys)
+        self._volumes = Volumes(paths, claims.location, log, keys, filesystem)
         self._image_volumes = ImageVolumes(driver, paths)
         self._logs = SystemLogs(paths.logs)
         self._user_ids = UidRangeAllocator(paths, str(paths.root))
@@ -250,8 +252,8 @@ class PodFiles(PodFileManager):
         found = {}
         for volume, (claim, _) in claim_volumes(pod).items():
             location = self._claims.location(pods.uid(pod), volume)
-            if location is not None and not location.is_block:
-                found[volume] = (claim, location.path)
+            if location is not None and not location.is_block and self._volumes.exists(pod, {"name": volume}):
+                found[volume] = (claim, self._volumes.path(pod, {"name": volume}))
         return found
 
     @property

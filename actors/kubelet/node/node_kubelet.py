@@ -72,12 +72,13 @@ from kubus.actors.kubelet.volumes.claims import PvcResolver
 from kubus.actors.kubelet.volumes.cluster_keys import ClusterKeyMasker, create_cluster_key_masker
 from kubus.actors.kubelet.volumes.csi.attachments import VolumeAttachmentWaiter
 from kubus.actors.kubelet.volumes.csi.csi_node import CsiNode
+from kubus.actors.kubelet.volumes.node_filesystem import NodeFilesystem
 from kubus.actors.kubelet.volumes.store import VolumeStore
 from kubus.actors.kubelet.volumes.volume_metrics import VolumeMetrics
 from kubus.api import features
 from kubus.api.client.events import EventRecorder
 from kubus.api.config import SHUTDOWN_SLACK_S, SYSTEM_CRITICAL, KubeletConfig, PriorityGrace
-from kubus.api.monitoring.targets import format_node_targets
+from kubus.api.monitoring.targets import format_node_targets, is_actor_pod
 from kubus.api.objects.local_volumes import INSTANCE_LABEL, SIMULATED_STORE, STORE_LABEL
 from kubus.api.quantity import bytes_of, cpu_millis
 from kubus.node.images.pull_records import PullRecords, VerificationPolicy
@@ -129,6 +130,8 @@ class NodeKubelet:
         self._machine = machine
         self._paths = KubeletPaths(shared.data_dir / "nodes" / name)
         self.store = VolumeStore(self._paths)
+        is_private = shared.cluster.private_host_paths and shared.services is not None
+        self.filesystem = NodeFilesystem(self._paths, shared.config.mounts or ()) if is_private else None
         self._local_storage_node_labels()  # before anything else creates files in the node's directory
         self._owner = f"{shared.owner}/{name}"
         self._has_apparmor = shared.services is None or has_apparmor()
@@ -372,7 +375,11 @@ class NodeKubelet:
     def _mirror_pods(self) -> list[pods.Pod] | None:
         if not self._shared.pods.has_synced:
             return None
-        return [pod for pod in self._shared.pods.by_index(BY_NODE_INDEX, self.name) if is_mirror(pod)]
+        return [
+            pod
+            for pod in self._shared.pods.by_index(BY_NODE_INDEX, self.name)
+            if is_mirror(pod) and not is_actor_pod(pod)
+        ]
 
     def _record_node_event(self, kind: str, reason: str, message: str) -> None:
         node = self.registration.registered_node
@@ -397,7 +404,7 @@ class NodeKubelet:
             cluster_domain_of(shared.cluster, shared.config), self._machine.addresses, lambda: free, self.driver,
             self._csi, self._create_devices(), shared.log,
             name_servers(shared.cluster, self.name, shared.config), self._create_cluster_key_masker(),
-            certificates if features.enabled("PodCertificateRequest") else None,
+            certificates if features.enabled("PodCertificateRequest") else None, self.filesystem,
         )  # fmt: skip
 
     def _create_devices(self) -> NodeDevices:

@@ -1,9 +1,10 @@
 """The kubelet's handlers for container log and non-streaming exec requests that arrive over Kubus' message bus."""
 
 import asyncio
+import contextlib
 from collections.abc import AsyncGenerator, Callable
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from kubus.actors.kubelet.logs.file_watch import FileWatch
 from kubus.actors.kubelet.logs.reader import LogOptions, LogReader
@@ -25,6 +26,9 @@ from kubus.api.meta import parse_time
 from kubus.bus import Context, RemoteError, Server
 from kubus.runtime.clock import Clock
 
+if TYPE_CHECKING:
+    from kubus.actors.kubelet.actor_pods.sync import ActorPods
+
 EXIT_POLL_INTERVAL_S = 0.5  # how often to check the PLEG cache for the exit of a container that logs nothing
 POST_ROTATION_WAIT_S = 0.1  # the runtime can briefly keep writing to the old file after a rotation
 DEFAULT_CONTAINER_ANNOTATION = "kubectl.kubernetes.io/default-container"
@@ -34,14 +38,21 @@ PodLookup = Callable[[str], PodLookupResult | None]  # Pod key -> (Pod, getter f
 
 
 class ContainerHandlers:
-    def __init__(self, find: PodLookup, clock: Clock):
-        self._find, self._clock = find, clock
+    def __init__(
+        self, find: PodLookup, clock: Clock, find_actor_pods: "Callable[[str], ActorPods | None]" = lambda key: None
+    ):
+        self._find, self._clock, self._find_actor_pods = find, clock, find_actor_pods
 
     def register(self, server: Server) -> None:
         server.register(LogsRequest, self.logs)
         server.register(ExecRequest, self.exec)
 
     async def logs(self, request: LogsRequest, context: Context) -> AsyncGenerator[LogChunk, None]:
+        if actor_pods := self._find_actor_pods(f"{request.namespace}/{request.pod}"):
+            async with contextlib.aclosing(actor_pods.read_log(request, self._log_options(request))) as blocks:
+                async for data in blocks:
+                    yield LogChunk(data)
+            return
         pod, runtime_state, _ = find_pod(self._find, request.namespace, request.pod, request.uid)
         container = resolve_container(pod, request.container)
         status = _container_instance_for_logs(pod, container["name"], runtime_state(), request.previous)

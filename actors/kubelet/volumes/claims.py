@@ -60,6 +60,11 @@ class VolumeLocation:
     csi: CsiVolume | None = None
     name: str = ""
 
+    @property
+    def is_node_path(self) -> bool:
+        """Whether the path is the one that a hostPath or local PersistentVolume names."""
+        return self.csi is None and not self.if_lost
+
 
 def claim_volumes(pod: pods.Pod) -> dict[str, tuple[str, bool]]:
     """Return (PVC name, read-only) for each PVC and generic ephemeral volume of a Pod, by volume name."""

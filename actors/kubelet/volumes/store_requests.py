@@ -20,6 +20,7 @@ from kubus.actors.kubelet.messages import (
     RemoveVolumeRequest,
     VolumeCopies,
 )
+from kubus.actors.kubelet.volumes.node_filesystem import NodeFilesystem
 from kubus.actors.kubelet.volumes.store import VolumeStore
 from kubus.api.machine.volume_store import STORES, is_volume_name
 from kubus.bus import Context, Empty, RemoteError, Server
@@ -36,15 +37,18 @@ class HostPathRemovalHandler:
     request for the volumes of the default StorageClass.
     """
 
-    def __init__(self, volumes: Path):
+    def __init__(self, volumes: Path, filesystem: NodeFilesystem | None = None):
         """Create the handler. `volumes` is the directory that holds the volumes of the default StorageClass."""
-        self._volumes = volumes
+        self._volumes, self._filesystem = volumes, filesystem
 
     def register(self, server: Server) -> None:
         server.register(RemoveVolumeRequest, self.remove)
 
     async def remove(self, request: RemoveVolumeRequest, context: Context) -> Empty:
         path = Path(request.path)
+        if self._filesystem is not None:
+            await _remove_private_volume(self._filesystem, path)
+            return Empty()
         directory = path.parent.resolve()  # so that a symlink cannot escape the allowed directories
         # A restored cluster's PersistentVolumes have the paths of the original, whose data directory can be in /tmp.
         is_temporary = directory.is_relative_to(REMOVABLE_VOLUME_ROOT.resolve()) and not (directory / STORES).is_dir()
@@ -56,6 +60,18 @@ class HostPathRemovalHandler:
         except OSError as error:
             raise RemoteError(f"{path}: {error.strerror}", kind=FAILED) from error
         return Empty()
+
+
+async def _remove_private_volume(filesystem: NodeFilesystem, path: Path) -> None:
+    try:
+        parent = filesystem.resolve(str(path.parent))
+        if not parent.node_path.is_relative_to(REMOVABLE_VOLUME_ROOT):
+            raise NotOwnedError(path, "it is not a volume under /tmp")
+        if any(file.mount.source != filesystem.root for file in (parent, filesystem.resolve(str(path)))):
+            raise NotOwnedError(path, "it is mounted from the machine")
+        await asyncio.to_thread(remove_tree, parent.path / path.name, inside=filesystem.root)
+    except OSError as error:
+        raise RemoteError(f"{path}: {error.strerror}", kind=FAILED) from error
 
 
 def _remove_volume(path: Path, is_own: bool) -> None:

@@ -24,6 +24,7 @@ from kubus.actors.kubelet.volumes import atomic, content, image_volumes, ownersh
 from kubus.actors.kubelet.volumes.claims import VolumeLocation
 from kubus.actors.kubelet.volumes.cluster_keys import ClusterKeyMasker
 from kubus.actors.kubelet.volumes.content import Tokens
+from kubus.actors.kubelet.volumes.node_filesystem import NodeFile, NodeFilesystem
 from kubus.api.quantity import bytes_of
 from kubus.node import mounting
 from kubus.runtime.failpoint import trigger_if_armed
@@ -75,10 +76,18 @@ VolumeLocator = Callable[[str, str], VolumeLocation | None]  # (Pod UID, volume 
 
 
 class Volumes:
-    def __init__(self, paths: KubeletPaths, location_of: VolumeLocator, log: Any, keys: ClusterKeyMasker | None = None):
+    def __init__(
+        self,
+        paths: KubeletPaths,
+        location_of: VolumeLocator,
+        log: Any,
+        keys: ClusterKeyMasker | None = None,
+        filesystem: NodeFilesystem | None = None,
+    ):
         """Manage a node's Pod volumes. `keys` holds the directories to hide from Pods, or is None to hide nothing."""
         self._paths = paths
         self._keys = keys
+        self._filesystem = filesystem
         self._location_of = location_of
         self._log = log
         self._may_mount = True
@@ -121,6 +130,8 @@ class Volumes:
 
     def path(self, pod: pods.Pod, volume: dict[str, Any]) -> Path:
         """Return a volume's path on the node."""
+        if file := self._node_file(pod, volume):
+            return file.path
         if "hostPath" in volume:
             return self._paths.to_node_path(volume["hostPath"]["path"])
         for field, plugin in PLUGIN_NAME_BY_SOURCE.items():
@@ -131,6 +142,40 @@ class Volumes:
             return location.path
         source = next((name for name in volume if name != "name"), "none")
         raise ConfigError(f"volume source {source} is not supported on this node")
+
+    def _node_file(self, pod: pods.Pod, volume: dict[str, Any], subpath: str = "") -> NodeFile | None:
+        """Resolve a hostPath or local volume in the node's private file tree, if it has one. Raises ConfigError."""
+        if self._filesystem is None:
+            return None
+        location = self._location_of(pods.uid(pod), volume["name"])
+        if "hostPath" in volume:
+            path = volume["hostPath"]["path"]
+        elif location is not None and location.is_node_path:
+            path = location.path
+        else:
+            return None
+        try:
+            file = self._filesystem.resolve(path)
+            file = self._filesystem.resolve_subpath(file, subpath) if subpath else file
+            file.check_creatable()
+        except (OSError, ValueError) as error:
+            raise ConfigError(f"hostPath {path} cannot be used: {error}") from error
+        return file
+
+    def _nested_node_mounts(self, file: NodeFile, outer: Mount, container: pods.ContainerDict) -> Iterator[Mount]:
+        """Yield the node's mounts below a volume, except where the container mounts other volumes."""
+        assert self._filesystem is not None, "only a private file tree has mounts"
+        if outer.propagation is Propagation.BIDIRECTIONAL:  # they would propagate into the node's directory
+            return
+        base = Path(os.path.normpath(outer.container_path))
+        others = [path for path in map(_absolute_mount_path, container["volumeMounts"]) if base in Path(path).parents]
+        try:
+            for inner in self._filesystem.mounts_below(file):
+                target = base / inner.node_path.relative_to(file.node_path)
+                if not any(map(target.is_relative_to, others)):
+                    yield Mount(str(inner.path), str(target), outer.readonly or inner.is_readonly(), outer.propagation)
+        except OSError as error:
+            raise ConfigError(f"hostPath {file.node_path} cannot be used: {error}") from error
 
     def needs_mount_flags(self, pod: pods.Pod) -> bool:
         """Return whether one of a Pod's volumes has the noexec, nosuid or nodev flag on the host.
@@ -175,35 +220,46 @@ class Volumes:
             volume = volumes.get(wanted["name"])
             if volume is None:
                 raise ConfigError(f"volume {wanted['name']} of container {container['name']} is not in the pod")
-            location = self._location_of(pods.uid(pod), volume["name"])
-            if location is not None and location.is_block:
-                raise ConfigError(f"volume {wanted['name']} has volumeMode Block, but is specified in volumeMounts")
-            if location is not None:
-                _check_volume_data_exists(location)  # the runtime would create a missing directory
-            source = self.path(pod, volume)
             subpath = wanted.get("subPath") or expand_variables_or_raise(wanted.get("subPathExpr") or "", variables)
-            recursive = _should_mount_recursive_readonly(wanted) and source.is_dir()
-            if subpath or recursive:
-                target = self._paths.subpath(pods.uid(pod), volume["name"], container["name"], index)
-                try:
-                    mounting.bind_subpath(source, subpath or ".", target)
-                    if recursive:
-                        mounting.make_recursive_readonly(target)
-                except OSError as error:
-                    where = f'volumeMount "{wanted["name"]}" of container "{container["name"]}"'
-                    raise ConfigError(f"failed to prepare subPath for {where}: {error.strerror}") from error
-                trigger_if_armed("kubelet.subpath-mounted")
-                source = target
-            if recursive or "image" in volume:  # already read-only; the runtime would replace the mount's flags
-                wanted = {**wanted, "readOnly": False}
-            is_projected = not recursive and _is_projected(volume)
-            mounts.append(_build_mount(wanted, source, is_projected or (location is not None and location.readonly)))
-            if (
-                self._keys is not None
-                and ("hostPath" in volume or location is not None)
-                and not _is_privileged(container)
-            ):
-                mounts += self._keys.mounts_hiding_cluster_keys(source, mounts[-1].container_path)
+            mounts += self._mount_volume(pod, container, volume, index, subpath)
+        return mounts
+
+    def _mount_volume(
+        self, pod: pods.Pod, container: pods.ContainerDict, volume: dict[str, Any], index: int, subpath: str
+    ) -> list[Mount]:
+        """Return the mounts for one of a container's volumeMounts."""
+        wanted, location = container["volumeMounts"][index], self._location_of(pods.uid(pod), volume["name"])
+        if location is not None and location.is_block:
+            raise ConfigError(f"volume {wanted['name']} has volumeMode Block, but is specified in volumeMounts")
+        if location is not None:
+            _check_volume_data_exists(location)  # the runtime would create a missing directory
+        source, is_readonly = self.path(pod, volume), location is not None and location.readonly
+        if file := self._node_file(pod, volume, subpath):
+            is_readonly |= file.is_readonly(is_privileged=_is_privileged(container))
+            if subpath and not (file.path.is_relative_to(source) and source.exists()):
+                source = file.mount.source  # the subPath is in another mount, or the volume is still to be created
+            subpath = "/".join(file.path.relative_to(source).parts)
+        recursive = _should_mount_recursive_readonly(wanted) and source.is_dir()
+        if subpath or recursive:
+            target = self._paths.subpath(pods.uid(pod), volume["name"], container["name"], index)
+            try:
+                mounting.bind_subpath(source, subpath or ".", target)
+                if recursive:
+                    mounting.make_recursive_readonly(target)
+            except OSError as error:
+                where = f'volumeMount "{wanted["name"]}" of container "{container["name"]}"'
+                raise ConfigError(f"failed to prepare subPath for {where}: {error.strerror}") from error
+            trigger_if_armed("kubelet.subpath-mounted")
+            source = target
+        nested = (
+            list(self._nested_node_mounts(file, _build_mount(wanted, source, is_readonly), container)) if file else []
+        )
+        if recursive or "image" in volume:  # already read-only; the runtime would replace the mount's flags
+            wanted = {**wanted, "readOnly": False}
+        mounts = [_build_mount(wanted, source, is_readonly or (not recursive and _is_projected(volume))), *nested]
+        if self._keys is not None and ("hostPath" in volume or location is not None) and not _is_privileged(container):
+            for mount in list(mounts):
+                mounts += self._keys.mounts_hiding_cluster_keys(Path(mount.host_path), mount.container_path)
         return mounts
 
     def devices(self, pod: pods.Pod, container: pods.ContainerDict) -> list[Device]:
@@ -215,7 +271,9 @@ class Volumes:
                 raise ConfigError(
                     f"volume {wanted['name']} has volumeMode Filesystem, but is specified in volumeDevices"
                 )
-            found.append(Device(str(location.path), wanted["devicePath"], "r" if location.readonly else "rwm"))
+            file = self._node_file(pod, wanted)
+            is_readonly = location.readonly or (file is not None and file.mount.writers == "none")
+            found.append(Device(str((file or location).path), wanted["devicePath"], "r" if is_readonly else "rwm"))
         return found
 
     async def remove(self, uid: str) -> None:
@@ -246,7 +304,7 @@ class Volumes:
         location = self._location_of(pods.uid(pod), volume["name"])
         if location is not None:
             _check_volume_data_exists(location)
-            _check_host_path(location.path, location.kind)
+            _check_host_path(path, location.kind)
             return
         if "emptyDir" in volume:
             self._prepare_empty_dir(path, volume["emptyDir"] or {}, group, pod, sources)
@@ -269,10 +327,11 @@ class Volumes:
         if location is None or not location.is_owned:
             return ""
         security = pod["spec"].get("securityContext") or {}
-        group = None if location.readonly else security.get("fsGroup")
+        file = self._node_file(pod, {"name": volume})
+        group = None if location.readonly or (file and file.is_readonly()) else security.get("fsGroup")
         policy = security.get("fsGroupChangePolicy") or "Always"
         return ownership.apply_fs_group_on_first_mount(
-            self._paths, pods.uid(pod), location.name, location.path, group, policy
+            self._paths, pods.uid(pod), location.name, (file or location).path, group, policy
         )
 
     def _prepare_empty_dir(

@@ -10,10 +10,13 @@ from typing import NamedTuple
 
 from kubus.api.addresses import DNS, Address, is_loopback, nodes_gateway, nodes_of_role, parse_address
 from kubus.api.config import ClusterConfig, NodeConfig
+from kubus.api.meta import ReadOnlyObject
+from kubus.api.objects.drain import MIRROR
 
 NAMESPACE = "kube-system"
 # Kubelets report the targets of their node here, because the control plane's config lacks nodes that joined later.
 NODE_ANNOTATION = "kubus.io/metrics-targets"
+ACTOR_ANNOTATION = "kubus.io/actor"  # on the mirror Pod of an actor
 HEALTH_PATHS = frozenset({"/healthz", "/livez", "/readyz"})
 PORT_STEP = 100  # between components of one role that share an address and have no bus port
 
@@ -34,6 +37,14 @@ COMPONENT_BY_ROLE = {
     DNS: Component("kube-dns", 9153, {"k8s-app": "kube-dns"}),
 }
 NODE_ROLES = ("proxy", DNS)  # the roles that a kubelet may report
+
+
+def is_actor_pod(pod: ReadOnlyObject) -> bool:
+    """Return whether a Pod is the mirror Pod of an actor."""
+    metadata = pod["metadata"]
+    return metadata.get("namespace") == NAMESPACE and {ACTOR_ANNOTATION, MIRROR} <= set(
+        metadata.get("annotations") or ()
+    )
 
 
 def metrics_address(config: ClusterConfig, role: str, node: str) -> Address | None:

@@ -347,8 +347,13 @@ def _worker_template(config: Any, name: str | None) -> Any:
     if not workers:
         return None
     found = workers[name or next(iter(workers))]
-    labels = {key: value for key, value in found.labels.items() if key != POOL_LABEL}
-    return msgspec.structs.replace(found, count=1, labels=labels)
+    # The API server accepts a role label only for the nodes of the config with which it started.
+    labels = {
+        key: value
+        for key, value in found.labels.items()
+        if key != POOL_LABEL and not key.startswith("node-role.kubernetes.io/")
+    }
+    return msgspec.structs.replace(found, count=1, labels=labels, port_mappings=msgspec.UNSET)
 
 
 def _build_node_row(node: dict[str, Any], pods: list[dict[str, Any]]) -> dict[str, Any]:

@@ -92,7 +92,8 @@ def with_addresses(config: ClusterConfig, moved: AddressMap) -> ClusterConfig:
 def _without_unforked_settings(config: ClusterConfig) -> ClusterConfig:
     audit = config.apiserver.audit
     apiserver = replace(config.apiserver, audit=replace(audit, log_file="") if audit else None)
-    return replace(config, apiserver=apiserver, snapshots=msgspec.UNSET, manifests=msgspec.UNSET)
+    nodes = {name: replace(node, port_mappings=msgspec.UNSET) for name, node in config.nodes.items()}
+    return replace(config, nodes=nodes, apiserver=apiserver, snapshots=msgspec.UNSET, manifests=msgspec.UNSET)
 
 
 def config_warnings(config: ClusterConfig, data_dir: Path) -> list[str]:
@@ -105,6 +106,8 @@ def config_warnings(config: ClusterConfig, data_dir: Path) -> list[str]:
     warnings = [f"both clusters use {path}, which the config names" for path in sorted(files)]
     if config.snapshots and config.snapshots.enabled:
         warnings.append("the copy takes no scheduled snapshots")
+    if any(node.port_mappings for node in config.nodes.values()):
+        warnings.append("the copy's nodes have no port mappings")
     if config.manifests:
         warnings.append("the copy does not apply the config's manifests when it starts")
     return warnings

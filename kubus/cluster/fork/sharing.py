@@ -9,6 +9,7 @@ import msgspec
 from kubus.api.config import ClusterConfig
 from kubus.api.load_balancer import is_managed_by_kubus
 from kubus.api.meta import Object, key_of
+from kubus.api.monitoring.targets import is_actor_pod
 from kubus.api.objects import local_volumes
 from kubus.cluster.backup.inventory import PV_PREFIX
 from kubus.cluster.fork.addresses import AddressMap
@@ -45,7 +46,7 @@ def find_conflicts(values: Values, config: ClusterConfig, *, shares_network: boo
 
 def _pod_specs(values: Values) -> Iterator[tuple[str, Object]]:
     for _, pod in stored_objects(values, PODS):
-        if (pod.get("status") or {}).get("phase") not in TERMINAL_PHASES:
+        if (pod.get("status") or {}).get("phase") not in TERMINAL_PHASES and not is_actor_pod(pod):
             yield f"Pod {key_of(pod)}", pod["spec"]
     for _, job in stored_objects(values, CRON_JOBS):
         yield f"CronJob {key_of(job)}", job["spec"]["jobTemplate"]["spec"]["template"]["spec"]

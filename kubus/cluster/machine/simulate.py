@@ -40,6 +40,7 @@ def _simulated_node(node: NodeConfig) -> NodeConfig:
         runtime="simulated",
         containerd_socket="",
         docker_socket=msgspec.UNSET,
+        port_mappings=msgspec.UNSET,
         own_network=False,
         address=address,
     )

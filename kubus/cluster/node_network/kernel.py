@@ -58,12 +58,17 @@ def ensure_node_networks(wanted: NodeNetworks) -> None:
     IP_FORWARD.write_text("1")
     if wanted.gateway_ipv6:
         ipv6.enable_forwarding()
-    _run_command("nft", "-f", "-", text=masquerade_rules(wanted))
+    apply_rules(masquerade_rules(wanted))
     # an optimization; without kernel support, traffic uses the bridge
     _run_unchecked("nft", ["-f", "-"], text=node_forwarding_rules(wanted, _link_names()))
     for program in ("iptables", "ip6tables") if wanted.gateway_ipv6 else ("iptables",):
         if find_program(program) is not None:
             _open_firewall(program, wanted)
+
+
+def apply_rules(transaction: str) -> None:
+    """Run an nftables transaction. Raises NodeNetworkError."""
+    _run_command("nft", "-f", "-", text=transaction)
 
 
 def delete_veth_pair(node: NodeNetwork) -> None:

@@ -57,6 +57,7 @@ def _is_copy_of_node_template(node: NodeConfig, model: NodeConfig) -> bool:
     """Return whether a node's config is a copy of `model`. It may have other labels, fewer roles and a count of 1."""
     if not set(node.roles) <= set(model.roles) or node.count not in (1, model.count):
         return False
+    model = msgspec.structs.replace(model, port_mappings=msgspec.UNSET)  # a host port leads to one node
     return msgspec.structs.replace(node, roles=model.roles, count=model.count, labels=model.labels) == model
 
 

@@ -21,7 +21,7 @@ from kubus.api.addresses import (
     is_loopback,
     is_unspecified,
 )
-from kubus.api.config import ClusterConfig
+from kubus.api.config import ClusterConfig, PortMappingConfig
 from kubus.api.machine.free_port import NON_EPHEMERAL_PORTS, TRIES
 from kubus.cluster.compose import local_nodes
 from kubus.cluster.rootless.namespaces import ROOTLESSKIT_STATE_DIR
@@ -89,6 +89,22 @@ def _forward_port(address: Address) -> None:
     inside = connectable_address(address._replace(host=host))
     rule = {"parentIP": host, "parentPort": address.port, "childIP": inside.host, "childPort": address.port}
     _call_rootlesskit_api("POST", "/v1/ports", rule | {"proto": "tcp6" if ":" in host else "tcp4"})
+
+
+def forward_to_node(mapping: PortMappingConfig, node_address: str) -> int:
+    """Forward a port of the host to a node, and return its number. Raises OSError."""
+    rule = {"parentIP": mapping.address, "childIP": node_address, "childPort": mapping.node_port}
+    failure = None
+    for port in [mapping.host_port] if mapping.host_port else random.SystemRandom().sample(NON_EPHEMERAL_PORTS, TRIES):
+        try:
+            _call_rootlesskit_api(
+                "POST", "/v1/ports", rule | {"parentPort": port, "proto": f"{mapping.protocol.lower()}4"}
+            )
+        except PortForwardError as error:
+            failure = error
+        else:
+            return port
+    raise PortForwardError(str(failure))
 
 
 def forwarded_tcp_ports() -> set[int]:

@@ -6,12 +6,13 @@ killed, because they may hold ports. Keys and certificates are generated in a ch
 sockets are created last. Slow imports are placed where they overlap with other work.
 """
 
+import contextlib
 import errno
 import functools
 import gc
 import importlib
 import os
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Iterator
 from dataclasses import replace
 from pathlib import Path
 
@@ -55,6 +56,7 @@ from kubus.cluster.locking.machine_lock import LockError, machine_lock
 from kubus.cluster.machine.relocation import CopiedDataDirError, handle_moved_data_dir
 from kubus.cluster.machine.simulate import runs_containers
 from kubus.cluster.named_clusters import create_clusters_directory
+from kubus.cluster.node_network.desired_state import node_networks
 from kubus.cluster.up import after_reset, changes, control_plane_user, custom_users
 from kubus.cluster.up.changes import ConfigChangeError
 from kubus.cluster.up.dns_placement import nodes_without_dns_key, without_dns_role
@@ -141,17 +143,40 @@ def _serve_locked_data_dir(data_dir: DataDir, up_options: UpOptions, report: Pro
         link = ForkServerClient(
             data_dir.path / "logs" / "warm-parent.log", modules_to_preload(up_options.config, up_options.here)
         )
-    try:
-        up_options, composition, run_dir = _prepare_startup(data_dir.path, up_options, report)
-    except StartupError:
-        link.kill_before_attach()
-        raise
-    import asyncio
+    with contextlib.ExitStack() as stack:
+        try:
+            up_options, composition, run_dir = _prepare_startup(data_dir.path, up_options, report)
+            repair_ports = stack.enter_context(_forward_ports_to_nodes(data_dir.path, up_options, report))
+        except StartupError:
+            link.kill_before_attach()
+            raise
+        import asyncio
 
-    from kubus.cluster.up.supervise import run_supervisor
+        from kubus.cluster.up.supervise import run_supervisor
 
-    gc.collect(0)  # ends the delay of `python_gc.tune_for_command`, during which garbage would add to the memory use
-    return asyncio.run(run_supervisor(up_options, composition, data_dir.path, run_dir, link, report))
+        gc.collect(0)  # ends the delay of `python_gc.tune_for_command`, during which garbage adds to the memory use
+        return asyncio.run(run_supervisor(up_options, composition, data_dir.path, run_dir, link, report, repair_ports))
+
+
+@contextlib.contextmanager
+def _forward_ports_to_nodes(
+    data_dir: Path, up_options: UpOptions, report: ProgressReport
+) -> Iterator[Callable[[], None]]:
+    """Serve the nodes' `port_mappings`, and yield the function that repairs them. Raises StartupError."""
+    if (networks := node_networks(up_options.config, data_dir, up_options.here)) is None:
+        yield lambda: None
+        return
+    from kubus.cluster.node_network.kernel import NodeNetworkError
+    from kubus.cluster.node_network.port_mappings import PortMappings
+
+    with contextlib.closing(PortMappings(networks)) as mappings:
+        try:
+            mappings.open(up_options.config)
+        except (NodeNetworkError, OSError) as error:
+            raise StartupError(str(error)) from error
+        for forward in mappings.forwards:
+            report.note(str(forward))
+        yield mappings.repair
 
 
 def _prepare_startup(

@@ -5,13 +5,14 @@ before anything starts, instead of causing a node that never becomes Ready.
 """
 
 import ipaddress
+import os
 import re
 from collections.abc import Mapping, Sequence
 from decimal import Decimal
 from pathlib import Path
 
 from kubus.api import names
-from kubus.api.addresses import DNS, MAX_OWN_ACTORS, ROLES, roles_of
+from kubus.api.addresses import DNS, MAX_OWN_ACTORS, ROLES, has_node_networks, roles_of
 from kubus.api.config import EVICTION_SIGNALS, ClusterConfig, KubeletConfig, NodeConfig
 from kubus.api.quantity import parse_quantity
 from kubus.cluster.compose import uses_docker
@@ -50,6 +51,8 @@ def check_node(loaded: LoadedConfig[ClusterConfig], node: NodeConfig, place: Seq
     if node.runtime_handler and (node.runtime != "containerd" or node.containerd_socket):
         raise loaded.error([*place, "runtime_handler"], "allowed only if Kubus starts the node's containerd")
     _check_docker(loaded, place, node)
+    _check_mounts(loaded, [*place, "mounts"], node)
+    _check_port_mappings(loaded, [*place, "port_mappings"], node)
     _check_custom_actors(loaded, place, node)
     _check_labels(loaded, place, node.labels)
     for index, taint in enumerate(node.taints or ()):
@@ -75,6 +78,45 @@ def _check_docker(loaded: LoadedConfig[ClusterConfig], place: list[str], node: N
             if name != place[1] and uses_docker(other) and other.address == node.address:
                 problem = f"a machine can have only one Docker node, and {name} is on the same machine; use containerd"
                 raise loaded.error([*place, "runtime"], problem)
+
+
+def _check_mounts(loaded: LoadedConfig[ClusterConfig], place: list[str], node: NodeConfig) -> None:
+    if node.mounts and not (loaded.value.private_host_paths and "kubelet" in node.roles):
+        raise loaded.error(place, "allowed only for a node with a kubelet, and with `private_host_paths: true`")
+    taken = {"/", "/var/lib/kubelet"}
+    for index, mount in enumerate(node.mounts or ()):
+        for key, path in (("host_path", mount.host_path), ("node_path", mount.node_path)):
+            if not path.startswith("/") or "\0" in path:
+                raise loaded.error([*place, index, key], f"expected an absolute path, got {path!r}")
+        if ".." in mount.node_path.split("/") or mount.node_path.startswith("//"):
+            raise loaded.error([*place, index, "node_path"], "must not contain '..' or begin with '//'")
+        if (point := os.path.normpath(mount.node_path)) in taken:
+            raise loaded.error(
+                [*place, index, "node_path"], f"the node already has a mount at {point}; choose another path"
+            )
+        taken.add(point)
+
+
+def _check_port_mappings(loaded: LoadedConfig[ClusterConfig], place: list[str], node: NodeConfig) -> None:
+    if node.port_mappings and not (place[0] == "nodes" and node.own_network and has_node_networks(loaded.value)):
+        raise loaded.error(place, "allowed only for a node with `own_network` that is not in a pool")
+    others = [mapping for other in loaded.value.nodes.values() for mapping in other.port_mappings or ()]
+    for index, mapping in enumerate(node.port_mappings or ()):
+        for key, port, lowest in (("node_port", mapping.node_port, 1), ("host_port", mapping.host_port, 0)):
+            if not lowest <= port <= 65535:
+                raise loaded.error([*place, index, key], f"expected {lowest} to 65535, got {port}")
+        if ":" in mapping.address or not is_ip_address(mapping.address):
+            problem = f"expected an IPv4 address, such as 127.0.0.1 or 0.0.0.0, got {mapping.address!r}"
+            raise loaded.error([*place, index, "address"], problem)
+        addresses = [
+            other.address
+            for other in others
+            if (other.host_port, other.protocol) == (mapping.host_port, mapping.protocol)
+        ]
+        if mapping.host_port and sum(address in (mapping.address, "0.0.0.0") for address in addresses) > 1:
+            raise loaded.error(
+                [*place, index, "host_port"], f"{mapping.host_port} is mapped twice; choose another port"
+            )
 
 
 def _check_custom_actors(loaded: LoadedConfig[ClusterConfig], place: list[str], node: NodeConfig) -> None:

@@ -44,7 +44,7 @@ FORK_POLL_INTERVAL_S = 0.1  # another process's lock can only be polled
 
 
 async def repair_node_networks_periodically(
-    wanted: Callable[[], NodeNetworks | None], note: Callable[[str, str], None]
+    wanted: Callable[[], NodeNetworks | None], note: Callable[[str, str], None], repair_ports: Callable[[], None]
 ) -> None:
     """Restore the node networks after `ip netns delete`, `ip link delete` or `nft flush ruleset`, until canceled.
 
@@ -61,8 +61,10 @@ async def repair_node_networks_periodically(
 
         try:
             if kernel.are_networks_complete(networks):
+                await asyncio.to_thread(repair_ports)
                 continue
             await asyncio.to_thread(kernel.ensure_node_networks, networks)
+            await asyncio.to_thread(repair_ports)
             reported = ""
             note("node networks", "restored a missing namespace, link or rule of the node network")
         except (kernel.NodeNetworkError, OSError) as error:
@@ -85,6 +87,7 @@ async def run_supervisor(
     run_dir: Path,
     link: ForkServerClient,
     report: ProgressReport,
+    repair_ports: Callable[[], None],
 ) -> int:
     """Supervise the cluster until a stop is requested, and return the exit status."""
     config = up_options.config
@@ -115,7 +118,7 @@ async def run_supervisor(
     maintenance = {
         "renewing": renew_periodically(renew, SystemClock()),
         "machine changes": renew_after_machine_changes(renew, SystemClock(), follows_address=follows_address),
-        "networks of nodes": repair_node_networks_periodically(nodes.networks, supervisor.log_event),
+        "networks of nodes": repair_node_networks_periodically(nodes.networks, supervisor.log_event, repair_ports),
         "unfinished fork": _stop_if_fork_is_abandoned(supervisor),
         "resolver relay": _relay_to_host_resolver(nodes, supervisor),
     }

@@ -6,6 +6,7 @@ system:apiserver.
 """
 
 import asyncio
+from pathlib import Path
 
 import orjson
 
@@ -14,11 +15,17 @@ from kubus.actors.apiserver.request.call import AUTHENTICATED, SYSTEM_MASTERS_GR
 from kubus.actors.apiserver.request.handler import RequestHandler
 from kubus.actors.apiserver.request.server import Server
 from kubus.actors.apiserver.resources.apply.request import APPLY_MEDIA_TYPE
-from kubus.actors.apiserver.resources.bootstrap import kubernetes_service, policy, rbac_reconciliation, service_network
+from kubus.actors.apiserver.resources.bootstrap import (
+    cluster_info,
+    kubernetes_service,
+    policy,
+    rbac_reconciliation,
+    service_network,
+)
 from kubus.actors.apiserver.resources.registry import REGISTRY
 from kubus.actors.apiserver.resources.resource import Resource
 from kubus.actors.apiserver.storage.cache.entry import Entry
-from kubus.api.addresses import DNS, dns_address, dns_addresses, nodes_of_role
+from kubus.api.addresses import DNS, Address, connectable_address, dns_address, dns_addresses, nodes_of_role
 from kubus.api.cluster_dns import DNS_SERVICE_KEY, OWNER, OWNER_LABEL, addresses_of, is_builtin_dns
 from kubus.api.config import ClusterConfig
 from kubus.api.meta import Object
@@ -141,6 +148,27 @@ async def ensure_system_objects(server: Server, handler: RequestHandler, address
     for obj in kubernetes_service.build_service_and_endpoints(server.config, address):
         await _create_or_reconcile_object(server, handler, obj)
     await _ensure_dns_service(server, handler)
+
+
+async def ensure_cluster_info(server: Server, handler: RequestHandler, address: tuple[str, int], ca_file: Path) -> None:
+    """Write or delete kube-public/cluster-info and its role, as the config requires. Users' objects are left alone."""
+    is_enabled = server.config.cluster_info
+    ca_certificate = ca_file.read_bytes() if is_enabled else b""
+    for obj in cluster_info.build_objects(connectable_address(Address(*address)), ca_certificate):
+        entry = _find_stored_entry(server, obj)
+        stored = entry.decode() if entry is not None else None
+        try:
+            if stored is None:
+                if is_enabled:
+                    await _create_or_reconcile_object(server, handler, obj)
+            elif (stored["metadata"].get("labels") or {}).get(OWNER_LABEL) != OWNER:
+                continue
+            elif not is_enabled:
+                await _send_loopback_or_raise(handler, "DELETE", _object_path(obj), {}, accept=(200, 404))
+            elif stored.get("data") != obj.get("data"):
+                await _send_loopback_or_raise(handler, "PUT", _object_path(obj), obj, accept=(200, 404, 409))
+        except BootstrapError as error:  # such as from a webhook, which cannot run before the API server does
+            server.log.warning("cannot update cluster-info", why=str(error))
 
 
 async def _ensure_default_service_cidr(server: Server, handler: RequestHandler) -> None:

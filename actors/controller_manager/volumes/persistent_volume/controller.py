@@ -109,6 +109,8 @@ class PersistentVolumeBinder(Controller):
         nodes = {key_of(node): node for node in self.nodes.list() if has_real_kubelet(node)}
         if affinity:
             names = [name for name, node in nodes.items() if matches_selector(affinity, node)]
+        elif self.context.config.private_host_paths:  # each node has its own copy
+            names = list(nodes)
         else:
             names = sorted(filter(kubelets.is_on_this_machine, nodes), key=lambda name: not is_ready(nodes[name]))[:1]
         if nodes and not names:

@@ -1,5 +1,6 @@
 """Tests for RBAC, the Node authorizer, tokens, reviews, impersonation and escalation prevention."""
 
+import msgspec
 import pytest
 
 from kubus.actors.apiserver.authentication import x509
@@ -231,6 +232,16 @@ async def test_kubelet_writes_only_its_own_objects(api):
     assert (await api.post(PODS, pod("c", "w1"), identity=KUBELET))[0] == 403
     taint = {"spec": {"taints": [{"key": "a", "effect": "NoSchedule"}]}}
     assert (await api.patch("/api/v1/nodes/w1", taint, identity=KUBELET))[0] == 403
+
+
+@with_api()
+async def test_kubelet_sets_only_the_restricted_labels_of_its_config(api):
+    own, other = "node-role.kubernetes.io/edge", "node-role.kubernetes.io/control-plane"
+    nodes = {"w1": NodeConfig(labels={own: "a"}), "w2": NodeConfig(labels={other: ""})}
+    api.server.config = msgspec.structs.replace(api.server.config, nodes=nodes)
+    await api.must("POST", "/api/v1/nodes", {"metadata": {"name": "w1", "labels": {own: "a"}}}, identity=KUBELET)
+    for labels in ({own: "b"}, {own: None}, {other: ""}):
+        assert (await api.patch("/api/v1/nodes/w1", {"metadata": {"labels": labels}}, identity=KUBELET))[0] == 403
 
 
 @with_api()

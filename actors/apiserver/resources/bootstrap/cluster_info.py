@@ -1,0 +1,42 @@
+"""The ConfigMap kube-public/cluster-info and the role that lets anonymous clients read it, as kubeadm creates them."""
+
+import base64
+
+from kubus.actors.apiserver.resources.bootstrap.policy import API_VERSION, RBAC_GROUP
+from kubus.actors.apiserver.resources.bootstrap.rules import policy_rule
+from kubus.api.addresses import Address
+from kubus.api.cluster_dns import OWNER, OWNER_LABEL
+from kubus.api.meta import Object
+
+NAME = "cluster-info"
+ROLE = "kubeadm:bootstrap-signer-clusterinfo"
+KUBECONFIG = """\
+apiVersion: v1
+clusters:
+- cluster:
+    certificate-authority-data: {ca}
+    server: https://{address}
+  name: ""
+kind: Config
+"""
+
+
+def build_objects(address: Address, ca_certificate: bytes) -> list[Object]:
+    kubeconfig = KUBECONFIG.format(ca=base64.b64encode(ca_certificate).decode(), address=address)
+    metadata = {"namespace": "kube-public", "labels": {OWNER_LABEL: OWNER}}
+    rbac = {"apiVersion": API_VERSION, "metadata": {**metadata, "name": ROLE}}
+    return [
+        {
+            "apiVersion": "v1",
+            "kind": "ConfigMap",
+            "metadata": {**metadata, "name": NAME},
+            "data": {"kubeconfig": kubeconfig},
+        },
+        {**rbac, "kind": "Role", "rules": [policy_rule("get", "configmaps", "", NAME)]},
+        {
+            **rbac,
+            "kind": "RoleBinding",
+            "roleRef": {"apiGroup": RBAC_GROUP, "kind": "Role", "name": ROLE},
+            "subjects": [{"apiGroup": RBAC_GROUP, "kind": "User", "name": "system:anonymous"}],
+        },
+    ]

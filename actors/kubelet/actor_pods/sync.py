@@ -1,0 +1,92 @@
+"""Keeps the mirror Pods of actors in step with the supervisor. Changing or deleting a Pod does not affect its actor."""
+
+import asyncio
+import contextlib
+from collections.abc import AsyncGenerator, Sequence
+
+from kubus.actors.kubelet.actor_pods import logs, objects
+from kubus.actors.kubelet.logs.reader import LogOptions
+from kubus.actors.kubelet.messages import NOT_FOUND, LogsRequest
+from kubus.actors.kubelet.node.shared import BY_NODE_INDEX, SharedDependencies
+from kubus.actors.kubelet.pods import pod as pods
+from kubus.api.addresses import nodes_gateway
+from kubus.api.errors import ApiError
+from kubus.api.meta import Object
+from kubus.api.monitoring.targets import NAMESPACE, is_actor_pod
+from kubus.bus import BusError, Client, RemoteError
+from kubus.bus.address import ipc_endpoint
+from kubus.runtime.actor import Setup
+from kubus.runtime.retry_log import RetryLog
+from kubus.runtime.supervisor.messages import SUPERVISOR_NAME, ActorRuns, RunsReply, RunsRequest
+
+POLL_INTERVAL_S = 1.0  # until a Pod shows a change of its actor
+REQUEST_TIMEOUT_S = 5.0  # the supervisor responds from memory
+STALE_CACHE_REASONS = ("AlreadyExists", "Conflict", "NotFound")  # a watch event follows, and causes another sync
+
+
+class ActorPods:
+    def __init__(self, node: str, addresses: Sequence[str], setup: Setup, client: Client, shared: SharedDependencies):
+        self._node, self._addresses = node, addresses
+        self._setup, self._client, self._shared = setup, client, shared
+        self._wake = asyncio.Event()
+
+    def schedule_sync(self) -> None:
+        self._wake.set()
+
+    async def run(self) -> None:
+        """Sync until canceled. Without `mirror_pods`, only delete the Pods of an earlier config."""
+        retries = RetryLog(self._shared.log, "could not sync the mirror Pods of actors")
+        await self._shared.pods.synced()
+        while True:
+            self._wake.clear()
+            try:
+                await self._sync()
+            except (ApiError, BusError) as error:
+                retries.record_failure(error)
+            else:
+                retries.record_success()
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(POLL_INTERVAL_S):
+                    await self._wake.wait()
+
+    def read_log(self, request: LogsRequest, options: LogOptions) -> AsyncGenerator[bytes, None]:
+        async def fetch_actor() -> ActorRuns:
+            _, actors = await self._fetch_actors()
+            if request.pod not in actors:
+                raise RemoteError(f'pod "{request.pod}" is not on this node', kind=NOT_FOUND)
+            return actors[request.pod]
+
+        return logs.read_log(self._setup.data_dir / "logs", fetch_actor, request, options)
+
+    async def _fetch_actors(self) -> tuple[float, dict[str, ActorRuns]]:
+        """Return when the supervisor started, and this node's actors by Pod name."""
+        if not self._shared.cluster.mirror_pods:
+            return 0.0, {}
+        endpoint = ipc_endpoint(self._setup.run_dir, SUPERVISOR_NAME, "control")
+        reply: RunsReply = await self._client.request(endpoint, RunsRequest(), timeout_s=REQUEST_TIMEOUT_S)
+        return reply.started_s, objects.actors_by_pod_name(self._shared.cluster, self._setup.node, reply.actors)
+
+    async def _sync(self) -> None:
+        if (node := self._shared.nodes.get(self._node)) is None:
+            return
+        started_s, actors = await self._fetch_actors()
+        wanted = {name: objects.build_pod(name, actor, node, started_s) for name, actor in actors.items()}
+        present = {
+            pods.name(pod): pod for pod in self._shared.pods.by_index(BY_NODE_INDEX, self._node) if is_actor_pod(pod)
+        }
+        writes = (self._sync_pod(present.get(name), wanted.get(name), actors.get(name)) for name in wanted | present)
+        for error in await asyncio.gather(*writes, return_exceptions=True):
+            if error is not None and not (isinstance(error, ApiError) and error.reason in STALE_CACHE_REASONS):
+                raise error
+
+    async def _sync_pod(self, pod: Object | None, wanted: Object | None, actor: ActorRuns | None) -> None:
+        api, config = self._shared.api, self._shared.cluster
+        if pod is not None and objects.is_outdated(pod, wanted):
+            await api.delete("pods", pods.name(pod), NAMESPACE, uid=pod["metadata"]["uid"], grace_period_s=0)
+        elif wanted is not None and actor is not None:
+            pod = pod or await api.create("pods", wanted, NAMESPACE)
+            host_ip = self._addresses[0]
+            pod_ip = host_ip if actor.node == self._setup.node else nodes_gateway(config) or host_ip
+            status = objects.build_status(pod, actor, host_ip, pod_ip, self._shared.clock.wall())
+            if status != pod.get("status"):
+                await api.update("pods", {**pod, "status": status}, "status")
