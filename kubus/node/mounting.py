@@ -136,7 +136,7 @@ def _mount_overlay(layers: Sequence[str], target: Path, flags: int, extra_option
         raise failures[0]
 
 
-def bind_subpath(volume: Path, subpath: str, target: Path) -> None:
+def bind_subpath(volume: Path, subpath: str, target: Path, *, is_bidirectional: bool = False) -> None:
     """Bind-mount `subpath` of a volume onto `target`.
 
     A missing directory is created with its parent's mode. Raises `OSError` if a symlink leads outside the volume.
@@ -146,6 +146,8 @@ def bind_subpath(volume: Path, subpath: str, target: Path) -> None:
     try:
         _create_mount_target(target, is_directory=stat.S_ISDIR(os.fstat(handle).st_mode))
         libc.mount(f"/proc/self/fd/{handle}", target, MS_BIND | MS_REC)
+        if not is_bidirectional:  # otherwise, unmounting the copies of the mounts below it would unmount the originals
+            libc.mount("", target, MS_REC | libc.MS_SLAVE)
     finally:
         os.close(handle)
 

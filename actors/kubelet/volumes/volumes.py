@@ -243,7 +243,8 @@ class Volumes:
         if subpath or recursive:
             target = self._paths.subpath(pods.uid(pod), volume["name"], container["name"], index)
             try:
-                mounting.bind_subpath(source, subpath or ".", target)
+                is_bidirectional = wanted.get("mountPropagation") == "Bidirectional"
+                mounting.bind_subpath(source, subpath or ".", target, is_bidirectional=is_bidirectional)
                 if recursive:
                     mounting.make_recursive_readonly(target)
             except OSError as error:
