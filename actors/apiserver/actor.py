@@ -70,6 +70,7 @@ from kubus.actors.apiserver.request.handler import RequestHandler
 from kubus.actors.apiserver.request.key_rotation import KeyRotationHandler, PeerKeyFetcher
 from kubus.actors.apiserver.request.kubelets import BusKubeletClient
 from kubus.actors.apiserver.request.server import Server
+from kubus.actors.apiserver.resources.bootstrap import cluster_info
 from kubus.actors.apiserver.resources.bootstrap.downgrade import prune_statuses
 from kubus.actors.apiserver.resources.bootstrap.endpoint_reconciler import EndpointReconciler, peer_api_servers
 from kubus.actors.apiserver.resources.bootstrap.identity_lease import IdentityLease
@@ -166,7 +167,7 @@ class ApiServerActor(Actor):
             cache_dir=data_dir / "cache",
             static_tokens=StaticTokenAuthenticator(pki / "tokens.csv"),
             issuers=tuple(map(self._create_oidc_authenticator, access.issuers)),
-            anonymous_paths=access.anonymous_paths,
+            anonymous_paths=cluster_info.anonymous_paths(config, access.anonymous_paths),
             admission=load_admission_settings(config.apiserver, data_dir),
             kubelets=BusKubeletClient(self.client, directory, config, AddedNodes(self.setup.data_dir), nodes),
             components=BusComponentHealthChecker(self.client, directory, self.name, state, self.cache, self.clock),
@@ -191,9 +192,7 @@ class ApiServerActor(Actor):
         await nodes.sync_keys_to_disk()  # before accepting clients, so that nodes removed in the meantime are rejected
         self.spawn(nodes.run(), "node key sync")
         await prune_statuses(self._server, self.dir / "kubernetes-version")
-        await ensure_system_objects(self._server, self._handler, self._for_pods or self._https.address)
-        await ensure_cluster_info(self._server, self._handler, self._for_pods or self._https.address, pki / "ca.crt")
-        await self._extensions.ensure_extension_auth_config_map(partial(send_loopback_request, self._handler))
+        await self._ensure_initial_objects(pki)
         environment.current().freeze_heap()  # later garbage collections skip the objects created at startup
         await self._start_serving(config)
 
@@ -204,6 +203,11 @@ class ApiServerActor(Actor):
             self.spawn(self._backend.background_task, "compaction")
         for issuer in self._server.issuers:
             self.spawn(issuer.run(), "OIDC key fetch")
+
+    async def _ensure_initial_objects(self, pki: Path) -> None:
+        await ensure_system_objects(self._server, self._handler, self._for_pods or self._https.address)
+        await ensure_cluster_info(self._server, self._handler, self._for_pods or self._https.address, pki / "ca.crt")
+        await self._extensions.ensure_extension_auth_config_map(partial(send_loopback_request, self._handler))
 
     async def _start_serving(self, config: Any) -> None:
         """Start accepting requests, publish the URL of this server, and start the background controllers."""

@@ -13,7 +13,7 @@ from kubus.api.config import ClusterConfig, NodeConfig
 from kubus.bus import RemoteError
 from kubus.runtime.supervisor.messages import ActorRuns, Run
 from kubus.runtime.supervisor.runs import RunHistory
-from tests.actors.apiserver.api_harness import with_api
+from tests.in_process import StartCluster
 
 NODE = {"metadata": {"name": "a", "uid": "1"}}
 FIRST, SECOND = b'{"timestamp": "1970-01-01T00:00:10Z"}\n', b'{"timestamp": "1970-01-01T00:00:20.5Z"}\n'
@@ -37,15 +37,16 @@ def test_each_actor_has_one_pod(labelled: str, expected: list[str]):
     assert [" ".join(objects.actors_by_pod_name(config, node, actors)) for node in "abc"] == expected
 
 
-@with_api()
-async def test_the_status_follows_the_actor_and_is_written_once(api):
+def test_the_status_follows_the_actor_and_is_written_once(start_cluster: StartCluster):
+    cluster = start_cluster()
     running = actor("state@m1", Run(5.0, 0))
     crashed = replace(running, health="backoff", reason="exit code 3", restarts=1, runs=[Run(5.0, 0, 3, 6.0)])
-    path = "/api/v1/namespaces/kube-system/pods"
-    pod, seen = await api.must("POST", path, objects.build_pod("etcd-a", running, NODE, 1.0)), []
+    wanted = objects.build_pod("etcd-a", running, NODE, 1.0)
+    del wanted["metadata"]["ownerReferences"]  # the Node does not exist
+    pod, seen = cluster.run(cluster.api.create("pods", wanted, "kube-system")), []
     for state in (replace(running, health="waiting", runs=[]), running, replace(running, health="unhealthy"), crashed):
         status = objects.build_status(pod, state, "10.0.0.2", "10.0.0.1", 10.0)
-        pod = await api.must("PUT", f"{path}/etcd-a/status", {**pod, "status": status})
+        pod = cluster.run(cluster.api.update("pods", {**pod, "status": status}, "status"))
         assert objects.build_status(pod, state, "10.0.0.2", "10.0.0.1", 20.0) == pod["status"]
         (container,) = status["containerStatuses"]
         seen.append((container["ready"], container["state"].get("waiting", {}).get("reason")))

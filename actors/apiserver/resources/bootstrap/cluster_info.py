@@ -6,6 +6,7 @@ from kubus.actors.apiserver.resources.bootstrap.policy import API_VERSION, RBAC_
 from kubus.actors.apiserver.resources.bootstrap.rules import policy_rule
 from kubus.api.addresses import Address
 from kubus.api.cluster_dns import OWNER, OWNER_LABEL
+from kubus.api.config import ClusterConfig
 from kubus.api.meta import Object
 
 NAME = "cluster-info"
@@ -19,6 +20,13 @@ clusters:
   name: ""
 kind: Config
 """
+
+
+def anonymous_paths(config: ClusterConfig, configured: frozenset[str] | None) -> frozenset[str] | None:
+    """Return the paths that accept anonymous requests. An AuthenticationConfiguration takes precedence."""
+    if config.cluster_info and config.apiserver.authentication is None:
+        return frozenset({f"/api/v1/namespaces/kube-public/configmaps/{NAME}"})
+    return configured
 
 
 def build_objects(address: Address, ca_certificate: bytes) -> list[Object]:
