@@ -38,6 +38,7 @@ from kubus.bus import BusError
 
 RECONCILE_INTERVAL_S = 1.0  # interval between checks for changed APIServices, local versions and endpoints
 CHECK_INTERVAL_S = 30.0  # interval between availability checks of a healthy server
+FIRST_RETRY_S = 0.25  # after a failed check; the delay doubles up to CHECK_INTERVAL_S
 CHECK_TIMEOUT_S = 5.0  # the same as in Kubernetes
 
 ON_START, WHILE_SERVED = "onstart", "true"  # values of the automanaged label
@@ -160,6 +161,11 @@ class AvailabilityController:
             if is_available(known.api_service):
                 self.outages[known.name, reason] += 1
             self._aggregator.cache_discovery(known, None)
+            # A server behind an ExternalName Service starts without any change of an object.
+            known.retry_delay_s = min(2 * known.retry_delay_s or FIRST_RETRY_S, CHECK_INTERVAL_S)
+            known.check_at = self._server.clock.monotonic() + known.retry_delay_s
+        else:
+            known.retry_delay_s = 0.0
         now = now_rfc3339(self._server.clock)
 
         async def update_condition(current: Object, entry: Entry) -> Write:

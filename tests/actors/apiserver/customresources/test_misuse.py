@@ -1,6 +1,7 @@
 """Tests that a misbehaving extension API server affects only its own requests and does not break discovery."""
 
 import asyncio
+import socket
 import threading
 import time
 
@@ -205,3 +206,16 @@ def with_bad(behave, check) -> None:
 
     with m.serving(CONTEXT, serves_discovery(LIST, then=behave)) as server:
         asyncio.run(main(server.port))
+
+
+def test_an_unavailable_server_is_checked_again_before_the_regular_interval() -> None:
+    async def check(port: int) -> None:
+        async with serving() as api:
+            await behind(api, "late", port)
+            await api.extensions.availability.reconcile_once()
+            (service,) = api.extensions.aggregator.remote_api_services()
+            assert 0 < service.check_at <= api.server.clock.monotonic() + availability.FIRST_RETRY_S
+
+    with socket.socket() as not_listening:
+        not_listening.bind(("127.0.0.1", 0))
+        asyncio.run(check(not_listening.getsockname()[1]))
