@@ -175,8 +175,8 @@ class ApiServerActor(Actor):
             scrape_metrics=self._start_metrics_scraper(config).scrape,
         )
         self._extensions = ApiExtensions(self._server, pki)
-        publish = partial(self.publisher.publish, "apiserver.requests")
-        self._handler = RequestHandler(self._server, RequestMetrics(self.metrics), self._readiness_checks, publish)
+        publish, metrics = partial(self.publisher.publish, "apiserver.requests"), RequestMetrics(self.metrics)
+        self._handler = self._create_handler(self._server, metrics, self._readiness_checks, publish)
         self._audit = self._start_audit(config.apiserver.audit)
         dispatcher = HttpDispatcher(self._handler, self._server.authorizer, self._server.bearer, self.log, nodes)
         self._dispatcher = dispatcher
@@ -307,6 +307,9 @@ class ApiServerActor(Actor):
         await self._keyring.close()
         if self._backend.close is not None:
             await self._backend.close()
+
+    def _create_handler(self, *arguments: Any) -> RequestHandler:
+        return RequestHandler(*arguments)
 
     def _builtin_resources(self, config: ClusterConfig) -> Registry:
         return build_registry(config.network)

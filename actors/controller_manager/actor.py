@@ -86,7 +86,7 @@ class ControllerManagerActor(Actor):
         return {"leaderElection": self._runner is None or self.elector.is_leader}
 
     async def _run_as_leader(self) -> None:
-        self._runner = ControllerRunner(self._create_controller_context())
+        self._runner = ControllerRunner(self._create_controller_context(), self.setup.settings.get("only_controllers"))
         try:
             await self._runner.run()
         finally:

@@ -168,12 +168,23 @@ ON_DEMAND_CONTROLLERS = (
 )
 
 
+def controller_names() -> list[str]:
+    """Return the names of all controllers. This imports those that start on demand."""
+    on_demand = [load_controller_class(controller.target) for controller in ON_DEMAND_CONTROLLERS]
+    return [controller.name for controller in (*CONTROLLERS, *on_demand)]
+
+
 class ControllerRunner:
-    def __init__(self, context: ControllerContext):
+    def __init__(self, context: ControllerContext, only: list[str] | None = None):
+        """Create the controllers that the config does not disable. `only` restricts them further, by name."""
+        self._only = only
         self._context = context
         self._caches = context.caches
-        disabled = context.config.controllers.disabled or ()
-        self._controllers = [controller(context) for controller in CONTROLLERS if controller.name not in disabled]
+        self._controllers = [controller(context) for controller in CONTROLLERS if self._is_enabled(controller.name)]
+
+    def _is_enabled(self, name: str) -> bool:
+        disabled = self._context.config.controllers.disabled or ()
+        return name not in disabled and (self._only is None or name in self._only)
 
     async def run(self) -> None:
         """Run all controllers until cancelled. If one fails, all of them stop."""
@@ -187,6 +198,12 @@ class ControllerRunner:
                     group.create_task(self._run_on_demand_controller(one), name=one.target)
 
     async def _run_on_demand_controller(self, one: OnDemandController) -> None:
+        if self._only is not None:
+            if load_controller_class(one.target).name not in self._only:
+                return
+            for trigger in one.triggers:  # no other controller may cache the full objects that a predicate needs
+                if not trigger.gate:
+                    self._caches.informer(trigger.resource)
         if not one.is_configured(self._context.config):
             await wait_for_start_trigger(one.triggers, self._caches)
         controller = load_controller_class(one.target)(self._context)

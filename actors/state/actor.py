@@ -118,11 +118,16 @@ class StateActor(Actor):
         self.spawn(housekeeping.compact_periodically(config.compact_every_s), "compaction")
         self.spawn(housekeeping.free_compacted_history(), "pruning")
         self.spawn(self._publish_commit_events(service), "hints")
-        if config.etcd is not None:
+        await self._start_etcd_api(service, membership, cluster)
+
+    async def _start_etcd_api(
+        self, service: DatastoreService, membership: MembershipService, cluster: ClusterConfig
+    ) -> None:
+        if cluster.state.etcd is not None:
             # Imported late: gRPC must not be loaded before the fork, and most clusters do not use it.
             from kubus.actors.state.etcd.services import serve_etcd
 
-            self._etcd = await serve_etcd(self, service, membership, cluster, config.etcd)
+            self._etcd = await serve_etcd(self, service, membership, cluster, cluster.state.etcd)
 
     async def stop(self) -> None:
         if self._etcd is not None:

@@ -1,4 +1,4 @@
-"""The entry point of the executables: python -m kubus.envtest etcd|kube-apiserver [--controllers] -- FLAG...
+"""The entry point of the executables: python -m kubus.envtest etcd|kube-apiserver [--controllers[=LIST]] -- FLAG...
 
 envtest runs each program with `--help` before it starts it, so this module imports little until the flags are parsed.
 """
@@ -8,14 +8,15 @@ import importlib
 import os
 import sys
 
-from kubus.envtest import flags
+from kubus.envtest import flags, report
 
 EXIT_INVALID_FLAGS = 1  # as in kube-apiserver
 
 
 def main(arguments: list[str]) -> int:
     end = arguments.index("--")
-    program, has_controllers, words = arguments[0], "--controllers" in arguments[:end], arguments[end + 1 :]
+    program, words = arguments[0], arguments[end + 1 :]
+    selected = (arguments[1].partition("=")[2] or "all").split(",") if end > 1 else []
     if "--help" in words or "-h" in words:
         print(flags.format_help(program))
         return 0
@@ -35,9 +36,10 @@ def main(arguments: list[str]) -> int:
         importlib.import_module("kubus.runtime.process.logging")  # first, because it keeps structlog from loading rich
         from kubus.envtest import kube_apiserver
 
-        return kube_apiserver.run(values, parent, has_controllers=has_controllers)
+        return kube_apiserver.run(values, parent, selected)
     except flags.StartError as error:
         print(f"{program} (Kubus): {error}", file=sys.stderr)
+        report.append(report.FAILED, f"{program}: {error}")
         return EXIT_INVALID_FLAGS
 
 

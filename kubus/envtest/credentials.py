@@ -1,5 +1,6 @@
 """Provides the certificates and keys from the flags of `kube-apiserver` under the names that the actors expect."""
 
+import json
 import re
 import ssl
 from pathlib import Path
@@ -9,6 +10,7 @@ from cryptography.exceptions import UnsupportedAlgorithm
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 
+from kubus.actors.apiserver.aggregator.remote import FrontProxy
 from kubus.actors.apiserver.authentication.tokens import StaticTokenAuthenticator
 from kubus.api.config import ClusterConfig
 from kubus.envtest.flags import StartError, Values
@@ -25,8 +27,9 @@ def install(values: Values, data_dir: Path, config: ClusterConfig, *, has_contro
     deletion.remove_tree(pki, inside=data_dir)
     pki.mkdir(mode=0o700)
     _link_serving_certificate(values, pki)
+    _link_proxy_certificate(values, FrontProxy(pki))
     token_keys = _token_keys(values)
-    authorities = _client_authorities(values)
+    authorities = _read_authorities(values, "client-ca-file")
     if has_controllers or not authorities:  # the TLS context needs at least one CA
         authorities += _prepare_controllers(data_dir, config, token_keys)
     for name, content in {**token_keys, "ca.crt": authorities}.items():
@@ -46,23 +49,49 @@ def _link_serving_certificate(values: Values, pki: Path) -> None:
     else:
         directory = Path(values.required("cert-dir"))
         certificate, key = directory / "apiserver.crt", directory / "apiserver.key"
-    try:
-        ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER).load_cert_chain(certificate, key, password="")
-    except OSError as error:
-        raise StartError(f"cannot load the serving certificate {certificate} with the key {key}: {error}") from error
+    _check_key_pair("serving", certificate, key)
     (pki / "apiserver.crt").symlink_to(certificate.absolute())
     (pki / "apiserver.key").symlink_to(key.absolute())
 
 
-def _client_authorities(values: Values) -> bytes:
-    path = values.text("client-ca-file")
+def _link_proxy_certificate(values: Values, proxy: FrontProxy) -> None:
+    if not (values.text("proxy-client-cert-file") or values.text("proxy-client-key-file")):
+        return
+    certificate, key = Path(values.required("proxy-client-cert-file")), Path(values.required("proxy-client-key-file"))
+    _check_key_pair("proxy client", certificate, key)
+    proxy.certificate.symlink_to(certificate.absolute())
+    proxy.key.symlink_to(key.absolute())
+
+
+def _check_key_pair(purpose: str, certificate: Path, key: Path) -> None:
+    try:
+        ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER).load_cert_chain(certificate, key, password="")
+    except OSError as error:
+        raise StartError(f"cannot load the {purpose} certificate {certificate} with the key {key}: {error}") from error
+
+
+def read_request_header_settings(values: Values) -> dict[str, str]:
+    """Return the entries of the ConfigMap that tell aggregated API servers which proxy to trust. Raises StartError."""
+    authorities = _read_authorities(values, "requestheader-client-ca-file")
+    if not authorities:
+        return {}
+    suffixes = ["allowed-names", "username-headers", "group-headers", "extra-headers-prefix"]
+    if values.items("requestheader-uid-headers"):
+        suffixes.append("uid-headers")
+    names = [f"requestheader-{suffix}" for suffix in suffixes]
+    settings = {name: json.dumps(values.items(name), separators=(",", ":")) for name in names}
+    return settings | {"requestheader-client-ca-file": authorities.decode(errors="replace")}
+
+
+def _read_authorities(values: Values, flag: str) -> bytes:
+    path = values.text(flag)
     if not path:
         return b""
-    bundle = _read("client-ca-file", path)
+    bundle = _read(flag, path)
     try:
         ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER).load_verify_locations(path)
     except ssl.SSLError as error:
-        raise StartError(f"--client-ca-file: {path} contains no valid PEM certificate") from error
+        raise StartError(f"--{flag}: {path} contains no valid PEM certificate") from error
     return bundle if bundle.endswith(b"\n") else bundle + b"\n"
 
 

@@ -1,10 +1,11 @@
-"""The `etcd` program, which runs the state actor and serves a small HTTP endpoint at the client URL.
+"""The `etcd` program, which runs the state actor and serves the etcd API and a small HTTP endpoint at the client URL.
 
 The endpoint reports health as soon as the data directory is locked. envtest then starts `kube-apiserver`, so that both
 programs load their code at the same time. The API server becomes healthy only after the datastore has responded.
 """
 
 import contextlib
+import ipaddress
 import os
 import socket
 import threading
@@ -13,6 +14,7 @@ from pathlib import Path
 from urllib.parse import urlsplit
 
 from kubus.envtest import process
+from kubus.envtest.etcd_relay import HTTP2_PREFACE, EtcdRelay
 from kubus.envtest.flags import ETCD, KUBE_APISERVER, StartError, Values
 
 LOG_LEVELS = {"debug": "debug", "info": "info", "warn": "warning", "error": "error", "panic": "error", "fatal": "error"}
@@ -37,9 +39,15 @@ def run(values: Values, parent: int) -> int:
         process.RUN_DIR.mkdir(mode=0o700, exist_ok=True)
     except OSError as error:
         raise StartError(str(error)) from error
-    threading.Thread(target=_serve_http, args=(listener, data_dir), name="HTTP", daemon=True).start()
+    relay = EtcdRelay()
+    threading.Thread(target=_serve_http, args=(listener, data_dir, relay), name="HTTP", daemon=True).start()
     settings = {
-        "cluster": {"nodes": {process.NODE: {"roles": ["state"]}}, "log": {"level": LOG_LEVELS[level]}},
+        "cluster": {
+            "nodes": {process.NODE: {"roles": ["state"]}},
+            "log": {"level": LOG_LEVELS[level]},
+            "state": {"etcd": {"port": 0, "tls": False}},
+        },
+        "relay": relay,
         "parent": parent,
         "is_synced": not values.is_true("unsafe-no-fsync"),
     }
@@ -71,23 +79,27 @@ def parse_client_url(values: Values, flag: str) -> tuple[str, int]:
     raise StartError(f"--{flag}: expected one URL such as http://127.0.0.1:2379, but got {','.join(urls)!r}")
 
 
-def _serve_http(listener: socket.socket, data_dir: Path) -> None:
+def _serve_http(listener: socket.socket, data_dir: Path, relay: EtcdRelay) -> None:
     while True:
         with contextlib.suppress(ConnectionError):
             connection, _ = listener.accept()
-            threading.Thread(target=_respond, args=(connection, data_dir), daemon=True).start()
+            threading.Thread(target=_respond, args=(connection, data_dir, relay), daemon=True).start()
 
 
-def _respond(connection: socket.socket, data_dir: Path) -> None:
+def _respond(connection: socket.socket, data_dir: Path, relay: EtcdRelay) -> None:
     connection.settimeout(REQUEST_TIMEOUT_S)
     with contextlib.suppress(ConnectionError, TimeoutError), connection:
         request = b""
         while b"\r\n\r\n" not in request and len(request) < MAX_REQUEST_BYTES and (more := connection.recv(4096)):
             request += more
+        # The etcd API has no authentication, so it is not served to other machines.
+        if request.startswith(HTTP2_PREFACE) and ipaddress.ip_address(connection.getsockname()[0]).is_loopback:
+            relay.relay(connection, request)
+            return
         path = request.partition(b" ")[2].partition(b" ")[0].partition(b"?")[0].decode("latin-1")
         bodies = {"/health": b'{"health":"true","reason":""}', process.DATA_DIR_PATH: os.fsencode(data_dir)}
         status = b"200 OK" if path in bodies else b"501 Not Implemented"
-        body = bodies.get(path, b"Kubus' etcd serves only its kube-apiserver.\n")
+        body = bodies.get(path, b"Kubus' etcd serves only /health, and gRPC on a loopback address.\n")
         connection.sendall(
             b"HTTP/1.1 %b\r\nconnection: close\r\ncontent-length: %d\r\n\r\n%b" % (status, len(body), body)
         )

@@ -15,7 +15,7 @@ _SINGLE_MEMBER = "Has no effect, because the datastore has one member."
 FLAGS: dict[str, dict[str, tuple[str, str]]] = {
     ETCD: {
         "data-dir": (TEXT, "Directory for the data and sockets of etcd and kube-apiserver."),
-        "listen-client-urls": (LIST, "One HTTP URL at which to serve /health and kube-apiserver's requests."),
+        "listen-client-urls": (LIST, "One HTTP URL at which to serve /health and the etcd API."),
         "unsafe-no-fsync": (BOOL, "Do not wait until writes are on the disk."),
         "log-level": (TEXT, "debug, info, warn, error, panic or fatal."),
         "advertise-client-urls": (LIST, _SINGLE_MEMBER),
@@ -50,6 +50,15 @@ FLAGS: dict[str, dict[str, tuple[str, str]]] = {
         "service-account-signing-key-file": (TEXT, "File with the EC P-256 key that signs these tokens."),
         "service-account-extend-token-expiration": (BOOL, "Extend the default tokens of Pods (default true)."),
         "api-audiences": (LIST, "Audiences that ServiceAccount tokens may have (default: the issuer)."),
+        "proxy-client-cert-file": (TEXT, "Client certificate for requests to aggregated API servers."),
+        "proxy-client-key-file": (TEXT, "Private key of that certificate."),
+        "requestheader-client-ca-file": (TEXT, "CA bundle with which aggregated API servers verify that certificate."),
+        "requestheader-allowed-names": (LIST, "Common names that they accept."),
+        "requestheader-username-headers": (LIST, "Headers from which they read the user name."),
+        "requestheader-uid-headers": (LIST, "Headers from which they read the UID."),
+        "requestheader-group-headers": (LIST, "Headers from which they read the groups."),
+        "requestheader-extra-headers-prefix": (LIST, "Prefixes of the headers with further attributes."),
+        "enable-aggregator-routing": (BOOL, "Has no effect, because Kubus always connects to a Service's endpoints."),
         "authorization-mode": (LIST, "RBAC, and optionally Node."),
         "authorization-config": (TEXT, "File with an AuthorizationConfiguration."),
         "enable-admission-plugins": (LIST, "Admission plugins to enable in addition to the default ones."),
@@ -59,6 +68,8 @@ FLAGS: dict[str, dict[str, tuple[str, str]]] = {
         "service-cluster-ip-range": (TEXT, "IPv4 CIDR for Services, optionally followed by a comma and an IPv6 CIDR."),
         "service-node-port-range": (TEXT, "Port range for NodePort Services."),
         "emulated-version": (TEXT, "Kubernetes version, such as 1.33."),
+        "kubus-download-version": (TEXT, "The suite's DownloadBinaryAssetsVersion. Set by Kubus."),
+        "kubus-assets-directory": (TEXT, "The suite's BinaryAssetsDirectory. Set by Kubus."),
         "feature-gates": (LIST, "NAME=true|false pairs for the feature gates that Kubus supports."),
         "runtime-config": (LIST, "GROUP/VERSION=true|false pairs for the beta APIs that Kubus supports."),
         "encryption-provider-config": (TEXT, "File with an EncryptionConfiguration."),
@@ -90,6 +101,9 @@ class Values:
 
     def text(self, name: str, default: str = "") -> str:
         return self._given.get(name, [""])[-1] or default
+
+    def with_text(self, name: str, value: str) -> "Values":
+        return Values(self._given | {name: [value]})
 
     def required(self, name: str) -> str:
         if not self.text(name):

@@ -5,39 +5,51 @@ import os
 import sys
 import time
 from pathlib import Path
+from typing import Any
 
 import msgspec
 
 from kubus.api.config import ClusterConfig
 from kubus.cluster.compose import actor_names
-from kubus.envtest import controllers, credentials, options, process
+from kubus.envtest import components, controllers, credentials, options, process, report, requested_version
 from kubus.envtest.assets import CACHE_VARIABLE
 from kubus.envtest.etcd import parse_client_url
 from kubus.envtest.flags import ETCD, KUBE_APISERVER, StartError, Values
+from kubus.runtime import cluster_time
 from kubus.thread_safety import prepared
 
 ETCD_TIMEOUT_S = 20.0  # as long as envtest waits for a program
 ETCD_RETRY_S = 0.05
 
 
-def run(values: Values, parent: int, *, has_controllers: bool) -> int:
-    """Run the API server until SIGTERM, and return the exit status. Raises StartError."""
-    own = options.build_options(values, has_controllers=has_controllers)
-    config = msgspec.convert(options.build_config(values, has_controllers=has_controllers), prepared(ClusterConfig))
+def run(values: Values, parent: int, selected: list[str]) -> int:
+    """Run the API server and the selected components until SIGTERM, and return the exit status. Raises StartError."""
+    version_source = "set explicitly"
+    if report.VARIABLE in os.environ and not values.text("emulated-version"):
+        version, version_source = requested_version.select(values, os.environ)
+        values = values.with_text("emulated-version", version)
+    own = options.build_options(values, selected)
+    config = msgspec.convert(options.build_config(values, selected), prepared(ClusterConfig))
+    request_headers = credentials.read_request_header_settings(values)
     for warning in options.find_warnings(values):
         print(f"{KUBE_APISERVER} (Kubus): warning: {warning}", file=sys.stderr)
     cert_dir = Path(values.text("cert-dir")).absolute()
     data_dir = _request_data_dir(*parse_client_url(values, "etcd-servers"))
     try:
         process.lock(data_dir, KUBE_APISERVER)
-        credentials.install(values, data_dir, config, has_controllers=has_controllers)
+        credentials.install(values, data_dir, config, has_controllers=bool(selected))
         _link_schema_cache(data_dir)
         os.chdir(data_dir)
     except OSError as error:
         raise StartError(str(error)) from error
-    settings, actors = {"cluster": msgspec.to_builtins(config)}, actor_names(config)
-    children = controllers.start(actors, settings, data_dir / credentials.CONTROLLERS_DIR)
+    settings: dict[str, Any] = {"cluster": msgspec.to_builtins(config)}
+    actors = actor_names(config)
+    cluster_time.of_process().raise_offset(cluster_time.read_offset_s(data_dir))  # the children inherit it
+    children = controllers.start(
+        actors, settings | components.controller_settings(selected), data_dir / credentials.CONTROLLERS_DIR
+    )
     settings = {**settings, "parent": parent, "options": own, "children": children}
+    settings |= {"request_headers": request_headers, "version_source": version_source}
     try:
         return process.run_actor("kubus.envtest.server:EnvtestApiServer", process.APISERVER, settings, data_dir, actors)
     finally:

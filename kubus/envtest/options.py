@@ -11,7 +11,7 @@ from kubus.actors.apiserver.request.deadlines import parse_duration_s
 from kubus.actors.apiserver.resources.registry import METRICS_GROUP, REGISTRY
 from kubus.api.features import FeatureError, FeatureSet
 from kubus.api.features.tables import optional_apis
-from kubus.envtest import features, process
+from kubus.envtest import components, features, process
 from kubus.envtest.flags import StartError, Values
 
 WORKER, WORKER_COUNT = "w1", 3
@@ -25,7 +25,7 @@ OIDC_TEXT_FLAGS = ("issuer-url", "client-id", "username-claim", "username-prefix
 class Options(msgspec.Struct, frozen=True):
     """The settings of the API server that are not part of a cluster config."""
 
-    has_controllers: bool
+    components: list[str]
     enabled_plugins: list[str]
     disabled_plugins: list[str]
     allows_anonymous: bool
@@ -35,7 +35,7 @@ class Options(msgspec.Struct, frozen=True):
     advertised_address: str
 
 
-def build_options(values: Values, *, has_controllers: bool) -> Options:
+def build_options(values: Values, selected: list[str]) -> Options:
     """Return the options that the flags set. Raises StartError if a flag is invalid or unsupported."""
     enabled, disabled = features.select_admission_plugins(values)
     if not values.is_true("allow-privileged", default=True):
@@ -46,7 +46,7 @@ def build_options(values: Values, *, has_controllers: bool) -> Options:
     if not issuers:
         raise StartError("--service-account-issuer is required")
     return Options(
-        has_controllers=has_controllers,
+        components=selected,
         enabled_plugins=enabled,
         disabled_plugins=disabled,
         allows_anonymous=values.is_true("anonymous-auth", default=True),
@@ -68,14 +68,19 @@ def find_warnings(values: Values) -> list[str]:
         warnings.append("--service-account-issuer: Kubus accepts only the tokens of the first issuer")
     if not values.is_true("anonymous-auth", default=True):
         warnings.append("--anonymous-auth=false: the health and version endpoints still accept anonymous requests")
+    if values.text("requestheader-client-ca-file"):
+        warnings.append("--requestheader-client-ca-file: only aggregated API servers accept users from request headers")
     return warnings
 
 
-def build_config(values: Values, *, has_controllers: bool) -> dict[str, Any]:
+def build_config(values: Values, selected: list[str]) -> dict[str, Any]:
     """Return the cluster config that the flags describe, with absolute paths. Raises StartError."""
     nodes: dict[str, Any] = {process.NODE: {"roles": ["state", "apiserver"]}}
-    if has_controllers:
-        nodes[process.NODE]["roles"] += ["controller-manager", "scheduler"]
+    if set(selected) - {components.SCHEDULER}:
+        nodes[process.NODE]["roles"].append("controller-manager")
+    if components.includes(selected, components.SCHEDULER):
+        nodes[process.NODE]["roles"].append("scheduler")
+    if has_nodes := components.includes(selected, components.NODES):
         capacity = {"cpu": "32", "memory": "64Gi", "pods": "110"}
         nodes[WORKER] = {"roles": ["kubelet"], "runtime": "simulated", "count": WORKER_COUNT, "capacity": capacity}
     feature_set = features.select_gates(values)
@@ -83,10 +88,10 @@ def build_config(values: Values, *, has_controllers: bool) -> dict[str, Any]:
         "name": "envtest",
         "kubernetes_version": feature_set.version,
         "feature_gates": dict(feature_set.gates),
-        "runtime_config": select_apis(values, feature_set, has_controllers=has_controllers),
+        "runtime_config": select_apis(values, feature_set, has_nodes=has_nodes),
         "nodes": nodes,
         "network": {"service_cidr": _service_cidrs(values), "node_ports": _node_ports(values)},
-        "apiserver": _apiserver_config(values, has_controllers=has_controllers),
+        "apiserver": _apiserver_config(values, has_nodes=has_nodes),
         "dns": {"enabled": False},
         "log": {"level": "debug" if values.number("v") >= DEBUG_VERBOSITY else "info"},
         "component_metrics": False,
@@ -94,7 +99,7 @@ def build_config(values: Values, *, has_controllers: bool) -> dict[str, Any]:
     }
 
 
-def _apiserver_config(values: Values, *, has_controllers: bool) -> dict[str, Any]:
+def _apiserver_config(values: Values, *, has_nodes: bool) -> dict[str, Any]:
     port = values.number("secure-port", 6443)
     if not 0 < port <= MAX_PORT:
         raise StartError(f"--secure-port: expected a port from 1 to {MAX_PORT}, but got {port}")
@@ -104,7 +109,7 @@ def _apiserver_config(values: Values, *, has_controllers: bool) -> dict[str, Any
         "port": port,
         "oidc": _oidc_config(values),
         "authentication": _config_file(values, "authentication-config"),
-        "authorization": _authorization_config(values, has_controllers=has_controllers),
+        "authorization": _authorization_config(values, has_nodes=has_nodes),
         "admission": _config_file(values, "admission-control-config-file"),
         "encryption_provider_config": _path(values, "encryption-provider-config"),
         "service_account_extend_token_expiration": values.is_true(
@@ -117,7 +122,7 @@ def _apiserver_config(values: Values, *, has_controllers: bool) -> dict[str, Any
     }
 
 
-def _authorization_config(values: Values, *, has_controllers: bool) -> dict[str, Any] | None:
+def _authorization_config(values: Values, *, has_nodes: bool) -> dict[str, Any] | None:
     modes = list(dict.fromkeys(values.items("authorization-mode")))
     if values.text("authorization-config"):
         if modes:
@@ -128,7 +133,7 @@ def _authorization_config(values: Values, *, has_controllers: bool) -> dict[str,
             f"--authorization-mode: expected RBAC or Node,RBAC, but got {','.join(modes)!r}; "
             "for a webhook, use --authorization-config"
         )
-    if has_controllers and NODE not in modes:
+    if has_nodes and NODE not in modes:
         modes.insert(0, NODE)  # authorizes the simulated kubelet
     authorizers = [{"type": mode, "name": mode.lower()} for mode in modes]
     return {"config": {"apiVersion": API_VERSIONS[0], "kind": KIND, "authorizers": authorizers}}
@@ -158,14 +163,13 @@ def _audit_config(values: Values) -> dict[str, Any] | None:
     }
 
 
-def select_apis(values: Values, feature_set: FeatureSet, *, has_controllers: bool) -> dict[str, bool]:
+def select_apis(values: Values, feature_set: FeatureSet, *, has_nodes: bool) -> dict[str, bool]:
     """Return the settings of optional APIs. Every other setting must agree with the version. Raises StartError."""
     switches, optional = values.switches("runtime-config"), optional_apis(feature_set.version)
     served = {
         resource.api_version
         for resource in REGISTRY
-        if feature_set.serves(resource.api_version, resource.plural)
-        and (has_controllers or resource.group != METRICS_GROUP)
+        if feature_set.serves(resource.api_version, resource.plural) and (has_nodes or resource.group != METRICS_GROUP)
     }
     settings = {}
     if switches.get("api/beta", switches.get("api/all")):

@@ -3,24 +3,32 @@
 import asyncio
 import dataclasses
 import os
+from collections.abc import Awaitable
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from kubus.actors.apiserver.actor import ApiServerActor
 from kubus.actors.apiserver.aggregator import authentication_info
 from kubus.actors.apiserver.authentication.config_files import InvalidConfigurationError, load_configuration
 from kubus.actors.apiserver.monitoring.audit.policy import InvalidAuditPolicyError
+from kubus.actors.apiserver.request.call import ApiCall, ApiResponse, StreamResponse
+from kubus.actors.apiserver.request.handler import RequestHandler
+from kubus.actors.apiserver.request.request_info import RequestInfo
 from kubus.actors.apiserver.resources.bootstrap import kubernetes_service
 from kubus.actors.apiserver.resources.registry import METRICS_GROUP
 from kubus.actors.apiserver.resources.resource import Registry
 from kubus.api.config import ClusterConfig
 from kubus.api.machine.own_address import routed_address
 from kubus.api.meta import Object
-from kubus.envtest import process
+from kubus.envtest import components, process, report
 from kubus.envtest.controllers import Child
 from kubus.envtest.options import WORKER, WORKER_COUNT, Options
 from kubus.runtime.actor import CannotServe, Setup
 
+if TYPE_CHECKING:
+    from kubus.envtest.control_api import ControlApi
+
+CONTROL_PREFIX = "/kubus/v1/"
 SIGNAL_DELAY_S = 0.1  # lets the event loop handle a pending signal
 AGGREGATED_ROLES = ("admin", "edit", "view")
 _CLUSTER_ROLES_PREFIX = b"/registry/rbac.authorization.k8s.io/clusterroles/"
@@ -31,12 +39,32 @@ _COLLECTION_PATHS = {
 }
 
 
+class ControlledHandler(RequestHandler):
+    """A request handler that also serves the control API, whose code is loaded at its first use."""
+
+    def __init__(self, actor: ApiServerActor, *arguments: Any) -> None:
+        super().__init__(*arguments)
+        self._actor = actor
+        self._control: ControlApi | None = None
+
+    def _dispatch_request(self, call: ApiCall, info: RequestInfo) -> Awaitable[ApiResponse | StreamResponse]:
+        if call.raw_path.startswith(CONTROL_PREFIX):
+            from kubus.envtest.control_api import ControlApi
+
+            self._control = self._control or ControlApi(self._actor, self.server)
+            # This request bypasses the limits, because a cluster with a counted request in progress never settles.
+            return self._control.handle(call, call.raw_path.removeprefix(CONTROL_PREFIX))
+        if self._control is None:
+            return super()._dispatch_request(call, info)
+        return self._control.apply_faults(call, info, super()._dispatch_request)
+
+
 class EnvtestApiServer(ApiServerActor):
     def __init__(self, setup: Setup):
         super().__init__(setup)
         self._options: Options = setup.settings["options"]
         self._children: list[Child] = setup.settings["children"]
-        self._awaits_controllers = self._options.has_controllers
+        self._awaits_controllers = bool(self._options.components)
 
     async def start(self) -> None:
         process.stop_when_orphaned(self.setup.settings["parent"])
@@ -44,14 +72,23 @@ class EnvtestApiServer(ApiServerActor):
             asyncio.get_running_loop().add_reader(child.link, self._on_child_exit, child)
         try:
             await super().start()
-        except (InvalidConfigurationError, InvalidAuditPolicyError) as error:
+        except (InvalidConfigurationError, InvalidAuditPolicyError, CannotServe) as error:
+            report.append(report.FAILED, f"kube-apiserver: {error}")
             raise CannotServe(str(error)) from error
         for child in self._children:
             os.write(child.link, b"\n")
+        settings = self.setup.settings
+        report.append(report.STARTED, f"{settings['cluster']['kubernetes_version']} ({settings['version_source']})")
+
+    def _runs(self, component: str) -> bool:
+        return components.includes(self._options.components, component)
+
+    def _create_handler(self, *arguments: Any) -> RequestHandler:
+        return ControlledHandler(self, *arguments)
 
     def _builtin_resources(self, config: ClusterConfig) -> Registry:
         resources = super()._builtin_resources(config)
-        if self._options.has_controllers:
+        if self._runs(components.NODES):
             return resources
         return Registry(
             (resource for resource in resources if resource.group != METRICS_GROUP), resources.internal.values()
@@ -63,7 +100,7 @@ class EnvtestApiServer(ApiServerActor):
             server.admission,
             plugins=frozenset(options.enabled_plugins),
             disabled=frozenset(options.disabled_plugins),
-            has_quota_controller=options.has_controllers,
+            has_quota_controller=self._runs("resourcequota"),
         )
         server.tokens.issuer, server.tokens.audiences = options.issuer, tuple(options.audiences)
         server.tokens.default_audiences = options.audiences
@@ -73,7 +110,7 @@ class EnvtestApiServer(ApiServerActor):
             path = _COLLECTION_PATHS[obj["kind"]]
             if await self._write_as_apiserver("POST", path, obj) == 409:
                 await self._write_as_apiserver("PUT", f"{path}/{obj['metadata']['name']}", obj)
-        if not options.has_controllers:
+        if not self._runs("clusterrole-aggregation"):
             await self._empty_aggregated_roles()
         await super()._start_serving(config)
 
@@ -97,7 +134,10 @@ class EnvtestApiServer(ApiServerActor):
             "kind": "ConfigMap",
             "apiVersion": "v1",
             "metadata": {"name": authentication_info.NAME, "namespace": authentication_info.NAMESPACE},
-            "data": {"client-ca-file": (self.setup.data_dir / "pki" / "ca.crt").read_text()},
+            "data": {
+                "client-ca-file": (self.setup.data_dir / "pki" / "ca.crt").read_text(),
+                **self.setup.settings["request_headers"],
+            },
         }
 
     def _endpoint_objects(self) -> list[Object]:
@@ -117,10 +157,10 @@ class EnvtestApiServer(ApiServerActor):
 
     def _can_run_pods(self) -> bool:
         """Return whether the controllers have prepared the default namespace, and all simulated Nodes are Ready."""
-        if self.cache.get(b"/registry/serviceaccounts/", "default/default") is None:
+        if self._runs("serviceaccount") and self.cache.get(b"/registry/serviceaccounts/", "default/default") is None:
             return False
         nodes = [self.cache.get_content(b"/registry/nodes/", f"{WORKER}-{i}") for i in range(WORKER_COUNT)]
-        return all(map(_is_ready, nodes))
+        return not self._runs(components.NODES) or all(map(_is_ready, nodes))
 
     def _on_child_exit(self, child: Child) -> None:
         """Stop the API server, so that a suite does not continue without a controller."""

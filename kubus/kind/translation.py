@@ -241,7 +241,7 @@ def _check_features(draft: Draft) -> None:
 
         values = flags.Values({"runtime-config": [f"{name}={is_on}" for name, is_on in switches.items()]})
         try:
-            draft.config["runtime_config"] = options.select_apis(values, feature_set, has_controllers=True)
+            draft.config["runtime_config"] = options.select_apis(values, feature_set, has_nodes=True)
         except flags.StartError as error:
             draft.reject("runtimeConfig", f"{str(error).removeprefix('--runtime-config: ')}; remove the entry")
         for warning in options.find_warnings(values):

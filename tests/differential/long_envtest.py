@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 import yaml
 
+from tests.differential import reference
 from tests.envtest import contract
 from tests.envtest.control_plane import create_assets, programs_in, real_programs
 
@@ -19,7 +20,8 @@ HEADER = "# What a client sees with the real programs. Written by `python -m tes
 @pytest.mark.parametrize("name", contract.RECORDERS)
 def test_a_client_sees_the_same_as_with_the_real_programs(name: str, tmp_path: Path):
     real = contract.RECORDERS[name](real_programs(), tmp_path)
-    assert contract.RECORDERS[name](programs_in(create_assets(tmp_path)), tmp_path) == real
+    assets = create_assets(tmp_path, "--kubernetes-version", reference.VERSION)
+    assert contract.RECORDERS[name](programs_in(assets), tmp_path) == real
     assert contract.expected(name) == real
 
 

@@ -137,7 +137,7 @@ class ControlPlane:
         self.data_dir, self.cert_dir = (
             Path(tempfile.mkdtemp(prefix="k8s_test_framework_", dir=self.directory)) for _ in range(2)
         )
-        self.port, self._etcd_port, self._peer_port = ports.own_ports()[:3]
+        self.port, self.etcd_port, self._peer_port = ports.own_ports()[:3]
         self.processes: dict[str, subprocess.Popen[bytes]] = {}
         self.serving_ca, self._client_ca, signer = TinyCa(), TinyCa(), TinyCa()
         self.serving_ca.write_serving_pair(self.cert_dir / "apiserver")
@@ -164,14 +164,14 @@ class ControlPlane:
             time.sleep(POLL_INTERVAL_S / 2)
 
     def start_etcd(self) -> None:
-        self._start("etcd", self.etcd_flags(), http.client.HTTPConnection("127.0.0.1", self._etcd_port), "/health")
+        self._start("etcd", self.etcd_flags(), http.client.HTTPConnection("127.0.0.1", self.etcd_port), "/health")
 
     def start_apiserver(self) -> None:
         connection = http.client.HTTPSConnection("127.0.0.1", self.port, context=self._tls())
         self._start("kube-apiserver", self.apiserver_flags(), connection, "/healthz")
 
     def etcd_flags(self) -> list[str]:
-        url = f"http://127.0.0.1:{self._etcd_port}"
+        url = f"http://127.0.0.1:{self.etcd_port}"
         return [
             f"--advertise-client-urls={url}",
             f"--data-dir={self.data_dir}",
@@ -188,7 +188,7 @@ class ControlPlane:
             f"--cert-dir={self.cert_dir}",
             f"--client-ca-file={self.cert_dir}/client-cert-auth-ca.crt",
             "--disable-admission-plugins=ServiceAccount",
-            f"--etcd-servers=http://127.0.0.1:{self._etcd_port}",
+            f"--etcd-servers=http://127.0.0.1:{self.etcd_port}",
             *(["--insecure-port=0"] if self.has_flag("kube-apiserver", "insecure-port") else []),
             f"--secure-port={self.port}",
             f"--service-account-issuer=https://127.0.0.1:{self.port}/",

@@ -15,6 +15,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from kubus.api.config import ClusterConfig
 from kubus.envtest import assets as asset_files
 from kubus.envtest import credentials, etcd, features, flags, kube_apiserver, options
+from kubus.envtest.etcd_relay import EtcdRelay
 from tests import installed, pages
 from tests.envtest.control_plane import TIMEOUT_S, ControlPlane, key_pem, programs_in
 from tests.ports import own_ports
@@ -26,8 +27,8 @@ GUIDE = (pages.ROOT / "docs" / "guides" / "envtest.md").read_text()
 def translate(*words: str) -> tuple[options.Options, ClusterConfig]:
     values = flags.parse(flags.KUBE_APISERVER, [*REQUIRED, *words])
     own, config = (
-        options.build_options(values, has_controllers=False),
-        options.build_config(values, has_controllers=False),
+        options.build_options(values, []),
+        options.build_config(values, []),
     )
     return own, msgspec.convert(config, ClusterConfig)
 
@@ -135,7 +136,9 @@ def test_etcd_refuses_the_data_of_another_program(path: str, message: str, asset
 
 def test_the_api_server_refuses_a_directory_that_etcd_did_not_create(tmp_path: Path):
     with socket.create_server(("127.0.0.1", 0)) as listener:
-        server = threading.Thread(target=lambda: etcd._respond(listener.accept()[0], tmp_path), daemon=True)
+        server = threading.Thread(
+            target=lambda: etcd._respond(listener.accept()[0], tmp_path, EtcdRelay()), daemon=True
+        )
         server.start()
         with pytest.raises(flags.StartError, match="is not Kubus' etcd"):
             kube_apiserver._request_data_dir(*listener.getsockname())
@@ -225,14 +228,12 @@ def test_the_commands_of_the_guide_provide_the_programs(assets: Path, tmp_path: 
         "PATH": f"{tmp_path}{os.pathsep}{installed.search_path()}",
         "XDG_CACHE_HOME": str(assets.parents[2]),
     }
-    (plain,) = pages.examples("envtest.md", "Run a suite")
-    (with_controllers,) = pages.examples("envtest.md", "Run the built-in controllers")
-    for example, has_controllers in ((plain, False), (with_controllers, True)):
-        done = subprocess.run(
-            ["bash", "-ec", example], env=environment, cwd=tmp_path, capture_output=True, text=True, timeout=TIMEOUT_S
-        )
-        assert done.returncode == 0, done.stderr
-        assert "Client Version" in done.stdout and ("--controllers" in done.stdout) == has_controllers
+    (example,) = pages.examples("envtest.md", "Use the programs directly")
+    done = subprocess.run(
+        ["bash", "-ec", example], env=environment, cwd=tmp_path, capture_output=True, text=True, timeout=TIMEOUT_S
+    )
+    assert done.returncode == 0, done.stderr
+    assert "Client Version" in done.stdout and "--controllers" not in done.stdout
 
 
 def test_the_guide_lists_every_flag_and_admission_plugin():

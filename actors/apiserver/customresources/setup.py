@@ -32,7 +32,9 @@ class ApiExtensions:
         self.aggregator = Aggregator(server.registry, server.cache, proxy)
         server.aggregator = server.discovery.others = self.aggregator
         self.availability = AvailabilityController(server, server.registry, self.aggregator)
-        self._auth_config_map = authentication_info.build_config_map(pki / "ca.crt", proxy) if pki and proxy else None
+        self._auth_config_map = None
+        if pki and proxy and proxy.authority.exists():  # under envtest, the flags define this ConfigMap
+            self._auth_config_map = authentication_info.build_config_map(pki / "ca.crt", proxy)
 
     async def ensure_extension_auth_config_map(self, write: WriteFunction) -> None:
         """Create or update the ConfigMap with which extension API servers authenticate requests from this server.

@@ -43,11 +43,12 @@ def serve_time_advances(supervisor: Supervisor, config: ClusterConfig) -> None:
         if not 0 <= request.seconds < math.inf:
             raise RemoteError(f"time can only move forward by a finite amount, not {request.seconds}", kind=BAD_ADVANCE)
         _check_timeout(request.timeout_s)
-        from kubus.cluster.time_advance.stepper import TimeStepper  # few clusters are ever advanced
+        from kubus.cluster.time_advance.stepper import SteppedCluster, TimeStepper  # few clusters are ever advanced
 
+        cluster = SteppedCluster.of_supervisor(supervisor)
         async with (
             lock,
-            contextlib.aclosing(TimeStepper(supervisor, request.seconds, request.timeout_s).run()) as steps,
+            contextlib.aclosing(TimeStepper(cluster, request.seconds, request.timeout_s).run()) as steps,
         ):
             async for progress in steps:
                 yield progress
@@ -60,10 +61,10 @@ def serve_time_advances(supervisor: Supervisor, config: ClusterConfig) -> None:
                 kind=BAD_ADVANCE,
             )
         _check_timeout(request.timeout_s)
-        from kubus.cluster.time_advance.stepper import TimeStepper
+        from kubus.cluster.time_advance.stepper import SteppedCluster, TimeStepper
 
         async with lock:
-            await TimeStepper(supervisor, 0.0, request.timeout_s).settle()
+            await TimeStepper(SteppedCluster.of_supervisor(supervisor), 0.0, request.timeout_s).settle()
         yield Empty()
 
     supervisor.register(AdvanceTimeRequest, advance)

@@ -1,4 +1,4 @@
-"""Moves the actors of a simulated cluster from one due timer to the next. This code runs in the supervisor.
+"""Moves the actors of a simulated cluster from one due timer to the next.
 
 A step stores the new offset, sets it in all actors, and only then lets them fire their timers, so that no actor
 receives a message from its own future. The next step begins when the cluster is quiet.
@@ -7,8 +7,9 @@ receives a message from its own future. The next step begins when the cluster is
 import asyncio
 import time
 from collections import Counter
-from collections.abc import AsyncGenerator
-from typing import Any
+from collections.abc import AsyncGenerator, Callable
+from pathlib import Path
+from typing import Any, NamedTuple
 
 from kubus.api.supervisor_messages import BAD_ADVANCE, FAILED, NOT_QUIET, TimeProgress
 from kubus.bus import BusError, Client, RemoteError, Request
@@ -27,14 +28,30 @@ SETTLE_HORIZON_S = 1.5  # longer than the delays with which controllers batch an
 MAX_REPORTED = 8  # reasons or timers in an error message
 
 
+class SteppedCluster(NamedTuple):
+    data_dir: Path
+    run_dir: Path
+    # Returns the process IDs of the actors that are serving, and the phases of the others.
+    list_actors: Callable[[], tuple[dict[str, int], dict[str, str]]]
+
+    @classmethod
+    def of_supervisor(cls, supervisor: Supervisor) -> "SteppedCluster":
+        def list_actors() -> tuple[dict[str, int], dict[str, str]]:
+            children = supervisor.core.children
+            running = {name: child.pid for name, child in children.items() if child.phase is ChildPhase.SERVING}
+            return running, {name: child.phase.value for name, child in children.items() if name not in running}
+
+        return cls(supervisor.cluster.data_dir, supervisor.cluster.run_dir, list_actors)
+
+
 class TimeStepper:
     """One advance of the cluster's time, or one wait until the cluster has settled. Only one may run at a time."""
 
-    def __init__(self, supervisor: Supervisor, seconds: float, timeout_s: float) -> None:
-        self._supervisor, self._seconds, self._timeout_s = supervisor, seconds, timeout_s
+    def __init__(self, cluster: SteppedCluster, seconds: float, timeout_s: float) -> None:
+        self._cluster, self._seconds, self._timeout_s = cluster, seconds, timeout_s
         self._deadline = time.monotonic() + timeout_s
         try:
-            self._offset_s = self._initial_offset_s = cluster_time.read_offset_s(supervisor.cluster.data_dir)
+            self._offset_s = self._initial_offset_s = cluster_time.read_offset_s(cluster.data_dir)
         except (OSError, ValueError) as error:
             raise RemoteError(f"cannot read the cluster's time: {error}", kind=FAILED) from error
         self._client = Client(SUPERVISOR_NAME)
@@ -89,7 +106,7 @@ class TimeStepper:
 
     async def _step(self, to_s: float, request: ActivityRequest) -> dict[str, Activity]:
         if (offset_s := to_s - time.monotonic()) > self._offset_s:
-            path = self._supervisor.cluster.data_dir / cluster_time.OFFSET_FILE
+            path = self._cluster.data_dir / cluster_time.OFFSET_FILE
             try:
                 await asyncio.to_thread(atomic_write, path, f"{offset_s!r}\n")
             except OSError as error:
@@ -114,13 +131,8 @@ class TimeStepper:
 
     async def _request_from_all(self, request: ActivityRequest) -> dict[str, Activity]:
         """Send the offset to the actors that may not have it, and then request every actor's report."""
-        children = self._supervisor.core.children
-        running = {name: child.pid for name, child in children.items() if child.phase is ChildPhase.SERVING}
-        reports = {
-            name: Activity([f"is not serving ({child.phase.value}); see `kubus status`"])
-            for name, child in children.items()
-            if name not in running
-        }
+        running, phases = self._cluster.list_actors()
+        reports = {name: Activity([f"is not serving ({phase}); see `kubus status`"]) for name, phase in phases.items()}
         behind = [name for name, pid in running.items() if self._pids.get(name) != pid]
         responses = await asyncio.gather(*(self._request(name, SetTimeRequest(self._offset_s)) for name in behind))
         for name, response in zip(behind, responses, strict=True):
@@ -136,7 +148,7 @@ class TimeStepper:
         return reports | dict(zip(running, responses, strict=True))
 
     async def _request(self, name: str, request: Request) -> Any:
-        endpoint = ipc_endpoint(self._supervisor.cluster.run_dir, name, "control")
+        endpoint = ipc_endpoint(self._cluster.run_dir, name, "control")
         try:
             return await self._client.request(endpoint, request, timeout_s=REQUEST_TIMEOUT_S)
         except BusError as error:

@@ -1,0 +1,3 @@
+module kubus/kubustest
+
+go 1.21

@@ -1,0 +1,34 @@
+"""The file in which the control planes of a test command record that they ran, and its summary.
+
+Each line has a kind, a tab and a text. Parallel suites append to the file, each line with one write.
+"""
+
+import contextlib
+import os
+from collections import Counter
+
+VARIABLE = "KUBUS_ENVTEST_REPORT"  # the path of the file
+STARTED, FAILED, OTHER = "started", "failed", "other"
+
+
+def append(kind: str, text: str) -> None:
+    """Add a line, if this process belongs to a test command that is still running."""
+    if path := os.environ.get(VARIABLE):
+        with contextlib.suppress(FileNotFoundError), open(os.open(path, os.O_WRONLY | os.O_APPEND), "wb") as file:
+            file.write(os.fsencode(f"{kind}\t{' '.join(text.splitlines())}\n"))
+
+
+def summarize(content: str) -> tuple[list[str], bool]:
+    """Return the lines to print, and whether Kubus was used."""
+    counts = Counter(line.partition("\t")[::2] for line in content.splitlines())
+    lines = []
+    for (kind, text), count in sorted(counts.items()):
+        control_planes = f"{count} control plane{'s' * (count > 1)}"
+        if kind == STARTED:
+            lines.append(f"{control_planes} ran on Kubus as Kubernetes {text}")
+        elif kind == OTHER:
+            lines.append(f"warning: {control_planes} did not run on Kubus, because the suite selects {text}")
+        else:
+            lines.append(f"a control plane failed to start: {text}")
+    was_used = any(kind == STARTED for kind, _ in counts)
+    return lines if was_used else [*lines, "Kubus was not used: the command started no control plane on it"], was_used
