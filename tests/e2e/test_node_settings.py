@@ -7,6 +7,7 @@ import pytest
 
 from tests.e2e import node_settings
 from tests.ordinary_user import user_session
+from tests.polling import eventually
 from tests.terminal import Machine, Terminal
 
 pytestmark = [pytest.mark.real, pytest.mark.timeout(400)]
@@ -28,6 +29,17 @@ def terminal(tmp_path: Path) -> Iterator[Terminal]:
 
 def test_the_settings_work_for_root(terminal: Terminal):
     node_settings.check_all(terminal, node_settings.start(terminal))
+
+
+@pytest.mark.long
+def test_ports_survive_flushed_rules_and_a_restart(terminal: Terminal):
+    node_settings.start(terminal)
+    terminal.type("nft flush ruleset")
+    eventually(lambda: node_settings.fetch(terminal, "127.0.0.1:8080") == "hello\n", "the rules are restored")
+    machine = terminal.type(f"kubectl get {node_settings.SCHEDULER} -o jsonpath={{.status.podIP}}")
+    request = f"kubectl exec web -- timeout 2 wget -qO- http://{machine}:8081 || true"
+    eventually(lambda: terminal.type(request) == "hello\n", "a Pod reaches the port at the machine's address")
+    node_settings.check_restart(terminal)
 
 
 @pytest.mark.long

@@ -71,6 +71,15 @@ def apply_rules(transaction: str) -> None:
     _run_command("nft", "-f", "-", text=transaction)
 
 
+def enable_hairpin(node: NodeNetwork) -> None:
+    """Let the bridge send a packet back to the node that it came from. Raises NodeNetworkError.
+
+    With br_netfilter, a packet whose destination was translated to that node is bridged instead of routed.
+    """
+    if node.host_veth in _link_names():  # the node may have been removed
+        _run_ip_batch(f"link set {node.host_veth} type bridge_slave hairpin on")
+
+
 def delete_veth_pair(node: NodeNetwork) -> None:
     """Delete a node's veth pair. Raises NodeNetworkError.
 
