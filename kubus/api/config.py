@@ -478,7 +478,7 @@ class ClusterConfig(msgspec.Struct, forbid_unknown_fields=True, frozen=True):
     cluster_info: bool | msgspec.UnsetType = msgspec.UNSET
     # The volumeBindingMode with which the StorageClass `standard` is created. If not set, Immediate.
     volume_binding_mode: Literal["Immediate", "WaitForFirstConsumer"] | msgspec.UnsetType = msgspec.UNSET
-    # The name under which `kubus kind` created the cluster.
+    # The name under which [`kubus kind`](../guides/kind.md) created the cluster.
     kind_name: str | msgspec.UnsetType = msgspec.UNSET
 
     @property

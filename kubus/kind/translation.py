@@ -84,6 +84,10 @@ def _base_config(name: str, cluster: schema.Cluster) -> Settings:
         "apiserver": {},
         "network": {},
         "registries": {LOCAL_REGISTRY: {}},
+        "private_host_paths": True,
+        "mirror_pods": True,
+        "cluster_info": True,
+        "volume_binding_mode": "WaitForFirstConsumer",
         # kind has neither, so suites install their own, with which the built-in ones would compete.
         "ingress_controller": False,
         "load_balancer": {"enabled": False},
@@ -92,13 +96,15 @@ def _base_config(name: str, cluster: schema.Cluster) -> Settings:
 
 def _translate_images(draft: Draft, cluster: schema.Cluster, override: str) -> None:
     images = {"--image": override} if override else {f"nodes[{i}].image": n.image for i, n in enumerate(cluster.nodes)}
-    versions = set()
+    versions, example = set(), f"kindest/node:v{features.DEFAULT_VERSION}.0"
     for image, place in {image: place for place, image in reversed(images.items()) if image}.items():
         with draft.translating(place):
             if not (match := NODE_IMAGE.fullmatch(image)):
-                example = f"kindest/node:v{features.DEFAULT_VERSION}.0"
                 raise ValueError(f"Kubus runs no node image, and cannot infer a version from {image}; use {example}")
-            versions.add(features.parse_version(match[1]))
+            try:
+                versions.add(features.parse_version(match[1]))
+            except features.FeatureError as error:
+                raise ValueError(f"{error}, as in --image {example}") from error
     if len(versions) > 1:
         draft.reject("nodes[].image", "all nodes have the same Kubernetes version in Kubus; select one with --image")
     elif versions and not all(images.values()):
@@ -149,7 +155,7 @@ def _translate_nodes(draft: Draft, cluster: schema.Cluster, name: str, endpoint:
             "name": f"{name}-{node.role}{counts[node.role] if counts[node.role] > 1 else ''}",
             "roles": ["kubelet", "proxy"],
             "own_network": True,
-            "labels": dict(node.labels),
+            "labels": node.labels | ({CONTROL_PLANE: ""} if node.role == "control-plane" else {}),
             "taints": [],
             # As in kind, a nearly full disk on a CI machine neither evicts Pods nor removes loaded images.
             "kubelet": {
@@ -161,7 +167,9 @@ def _translate_nodes(draft: Draft, cluster: schema.Cluster, name: str, endpoint:
             section["labels"][NOT_FOR_LOAD_BALANCERS] = ""
             section["taints"] = [{"key": CONTROL_PLANE, "effect": "NoSchedule"}]
         for number, mount in enumerate(node.extra_mounts):
-            with draft.translating(f"nodes[{index}].extraMounts[{number}]"):
+            with draft.translating(place := f"nodes[{index}].extraMounts[{number}]"):
+                if mount.propagation == "None":
+                    draft.warn(f"{place}.propagation", "only the mountPropagation of each Pod limits propagation")
                 section.setdefault("mounts", []).append(_translate_mount(mount))
         for number, mapping in enumerate(node.extra_port_mappings):
             with draft.translating(f"nodes[{index}].extraPortMappings[{number}]"):
@@ -186,6 +194,10 @@ def _translate_mount(mount: schema.Mount) -> Settings:
 
 
 def _translate_port(mapping: schema.PortMapping) -> Settings:
+    if ":" in mapping.listen_address:
+        raise ValueError("Kubus maps only IPv4 ports; use the listenAddress 0.0.0.0 or 127.0.0.1")
+    if mapping.protocol.upper() not in ("", "TCP", "UDP"):
+        raise ValueError(f"Kubus cannot map the protocol {mapping.protocol}; use TCP or UDP")
     return {
         "node_port": mapping.container_port,
         "host_port": 0 if mapping.host_port == -1 else mapping.host_port,
@@ -211,6 +223,7 @@ def _add_nodes(draft: Draft, control_plane_count: int, sections: Sequence[Settin
         nodes[name] = section
     if control_plane_count > 1:
         nodes["m1"]["roles"].append("balancer")
+        draft.config["apiserver"]["port"] = 0  # clients use only the balancer's port
 
 
 def _mounts(nodes: Sequence[schema.Node]) -> list[tuple[str, str]]:

@@ -16,6 +16,7 @@ from tests.real_tier import why_not_real
 
 PACKAGES = ("traefik", "prometheus", "opentofu", "terraform-provider-kubernetes", "kubernetes-helm", "tilt")
 PROGRAMS = ("traefik", "prometheus", "tofu", "helm", "tilt")
+LINTERS = ("actionlint", "shellcheck")
 INSTALL_TIMEOUT_S = 900.0
 
 
@@ -23,7 +24,7 @@ INSTALL_TIMEOUT_S = 900.0
 def prefix(tmp_path_factory: pytest.TempPathFactory) -> Path:
     """The conda environment with the programs. It is in $KUBUS_APPS_PREFIX, or else in a temporary directory."""
     directory = Path(os.environ.get("KUBUS_APPS_PREFIX") or tmp_path_factory.mktemp("conda") / "apps")
-    if all((directory / "bin" / name).exists() for name in PROGRAMS):
+    if all((directory / "bin" / name).exists() for name in PROGRAMS + LINTERS):
         return directory
     command = [
         "micromamba",
@@ -35,11 +36,12 @@ def prefix(tmp_path_factory: pytest.TempPathFactory) -> Path:
         "-c",
         "conda-forge",
         *PACKAGES,
+        *LINTERS,
     ]
     if shutil.which("micromamba") is None:
         pytest.fail(
             f"micromamba is not installed. Install it, or set KUBUS_APPS_PREFIX to a conda environment with the "
-            f"conda-forge packages {', '.join(PACKAGES)}",
+            f"conda-forge packages {', '.join(PACKAGES + LINTERS)}",
             pytrace=False,
         )
     done = subprocess.run(command, capture_output=True, text=True, timeout=INSTALL_TIMEOUT_S)

@@ -10,6 +10,7 @@ import pytest
 
 from kubus.cluster.rootless import namespaces
 from tests.advice import commands_in
+from tests.e2e.kind_job import run_job
 from tests.ordinary_user import UserSession, user_session
 from tests.pages import examples
 from tests.polling import eventually
@@ -221,3 +222,9 @@ def test_the_pytest_fixture_runs_real_containers(session: UserSession):
     (session.home / "test_project.py").write_text(PROJECT_TESTS)
     assert "2 passed" in session.type("python -m pytest -q -p no:cacheprovider")
     assert session.processes() == []
+
+
+def test_a_job_for_kind_runs_and_leaves_nothing():
+    with user_session() as session:
+        run_job(session.terminal)
+        assert not session.data_dir.with_name("kubus-clusters").exists()

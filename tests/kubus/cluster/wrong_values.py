@@ -199,7 +199,8 @@ def main(top: Path, seed: int) -> None:
     machine, violations = Machine(top), []
     for module in pkgutil.walk_packages(kubus.cluster.__path__, "kubus.cluster."):
         importlib.import_module(module.name)  # once, and not in each command
-    importlib.import_module("kubus.images.build_command")
+    for name in ("images.build_command", "kind.translation", "kind.local_images", "cli.program.kind_lifecycle"):
+        importlib.import_module(f"kubus.{name}")
     gc.freeze()
     lines = list(command_lines(machine, random.Random(seed)))
     for words in lines:

@@ -1,0 +1,96 @@
+"""A CI job that uses Kubus as kind: the steps of the GitHub Action, and then a project's commands."""
+
+import json
+import re
+import shlex
+
+import jwt
+import yaml
+
+from tests.pages import ROOT, examples
+from tests.polling import eventually
+from tests.terminal import Terminal
+
+NODE = "dev-control-plane"
+PIP_STEP = "Install Kubus"
+POD = """
+apiVersion: v1
+kind: Pod
+metadata: {name: web}
+spec:
+  nodeSelector: {ingress-ready: "true", node-role.kubernetes.io/control-plane: ""}
+  volumes: [{name: site, hostPath: {path: /site}}]
+  containers:
+    - name: web
+      image: kubus.local/toolbox:latest
+      command: [sh, -c, "echo started; exec httpd -f -p 80 -h /site"]
+      ports: [{containerPort: 80, hostPort: 80}]
+      volumeMounts: [{name: site, mountPath: /site}]
+"""
+
+
+def action_scripts(inputs: dict[str, str], runner: str = "self-hosted") -> dict[str, str]:
+    """Return a command line for each step of the action, by name, that runs it as GitHub's runner does."""
+    action = yaml.safe_load((ROOT / "action.yml").read_text())
+    assert inputs.keys() <= action["inputs"].keys()
+    values = {name: spec.get("default", "") for name, spec in action["inputs"].items()} | inputs
+    scripts = {}
+    for step in action["runs"]["steps"]:
+        variables = [
+            f"{name}={values[re.fullmatch(r'[$]{{ inputs[.](.+) }}', expression)[1]]}"
+            for name, expression in step.get("env", {}).items()
+        ]
+        variables.append(f"RUNNER_ENVIRONMENT={runner}")
+        scripts[step["name"]] = shlex.join(["env", *variables, "bash", "-eo", "pipefail", "-c", step["run"]])
+    return scripts
+
+
+def run_job(terminal: Terminal) -> None:
+    """Create, use and delete the cluster `dev`. The caller checks what is left of it."""
+    run = terminal.type
+    (config,), (workflow,) = examples("kind.md", "Config files"), examples("ci.md", "Replace helm/kind-action")
+    _, action, *steps = yaml.safe_load(workflow)["jobs"]["test"]["steps"]
+    run(f"mkdir site runner && echo hello >site/index.html && echo {shlex.quote(config)} >kind.yaml")
+    # This network has no package index. tests/apps/long_kind_action.py runs the step with pip.
+    run('export RUNNER_TEMP=$PWD/runner GITHUB_PATH=$PWD/path; ln -s "$(dirname "$(which kubus)")/.." runner/kubus')
+    try:
+        for name, script in action_scripts(action["with"]).items():
+            if name != PIP_STEP:
+                run(script)
+        for step in steps:
+            run(f"(PATH=$(cat path):$PATH; {step['run']})")
+        run("export KIND_CLUSTER_NAME=dev")
+        _check_settings(terminal)
+        _check_images(terminal)
+        run(f"kubus kind export logs logs && grep started logs/{NODE}/pods/default_web_*/web/0.log")
+        run("kubus kind get kubeconfig >printed && kubus kind export kubeconfig --kubeconfig exported")
+    finally:
+        run("kubus kind delete cluster --name dev --kubeconfig printed")
+    assert "kind-dev" not in run("cat printed exported ~/.kube/config")
+    assert run("kubus kind get clusters") == ""
+
+
+def _check_settings(terminal: Terminal) -> None:
+    run = terminal.type
+    assert run("kubectl config current-context") == "kind-dev\n"
+    assert run("kubus kind get nodes") == f"{NODE}\n"
+    assert json.loads(run("kubectl get --raw /version"))["minor"] == "33"
+    run(f"echo {shlex.quote(POD)} | kubectl create --validate=false -f -")
+    run("kubectl wait --for=condition=Ready pod/web --timeout=55s")
+    request = "curl -s --max-time 5 --noproxy '*' http://127.0.0.1:8080/ || true"
+    eventually(lambda: run(request) == "hello\n", "the mapped port serves the mounted file")
+    token = run("kubectl exec web -- cat /var/run/secrets/kubernetes.io/serviceaccount/token")
+    claims = jwt.decode(token, options={"verify_signature": False})
+    assert (claims["iss"], claims["aud"]) == ("https://issuer.example", ["tests"])
+    review = json.dumps({"apiVersion": "authentication.k8s.io/v1", "kind": "TokenReview", "spec": {"token": token}})
+    assert json.loads(run(f"echo '{review}' | kubectl create --validate=false -o json -f -"))["status"]["authenticated"]
+
+
+def _check_images(terminal: Terminal) -> None:
+    """A script stands in for Docker's client, which the command only asks to save an image."""
+    run = terminal.type
+    run("for name in a b c; do kubus image build site $name:1 -o $name:1.tar; done")
+    run("""mkdir engine && printf '#!/bin/sh\\n[ $1 = save ] && cat $2.tar' >engine/docker && chmod +x engine/docker""")
+    run("PATH=$PWD/engine:$PATH kubus kind load docker-image a:1 b:1")
+    run(f"kubus kind load image-archive c:1.tar --nodes {NODE}")
+    assert re.findall(r"library/(\w):1", run("kubus image list --name kind-dev")) == ["a", "b", "c"]

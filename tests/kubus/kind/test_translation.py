@@ -1,0 +1,211 @@
+"""Each setting of a kind config is translated, reported in a warning, or rejected by name."""
+
+import contextlib
+import json
+from pathlib import Path
+
+import pytest
+
+from kubus.kind import KindError, schema, settings, translation
+from kubus.runtime.config import ConfigError
+from tests.pages import examples
+
+CRI = 'plugins."io.containerd.grpc.v1.cri"'
+
+
+def translate(text: str, image: str = "", **variables: str) -> translation.Translation:
+    content = f"kind: Cluster\napiVersion: kind.x-k8s.io/v1alpha4\n{text}".encode()
+    return translation.translate(schema.parse_cluster(content, "kind.yaml"), "", image, variables)
+
+
+def patches(*documents: str, key: str = "kubeadmConfigPatches") -> str:
+    return f"{key}: {json.dumps(documents)}\n"
+
+
+def apiserver_flags(flags: str) -> str:
+    return patches(f"{{kind: ClusterConfiguration, apiServer: {{extraArgs: {flags}}}}}")
+
+
+def containerd(*documents: str) -> str:
+    return patches(*documents, key="containerdConfigPatches")
+
+
+def test_nodes_have_kinds_names_and_only_a_single_node_is_untainted():
+    config = translate("name: a\nnodes: [{role: worker}, {}, {}, {role: worker}]").loaded.value
+    tainted = {name: bool(node.taints) for name, node in config.nodes.items() if "kubelet" in node.roles}
+    assert tainted == {"a-worker": False, "a-control-plane": True, "a-control-plane2": True, "a-worker2": False}
+    roles = [role for node in config.nodes.values() for role in node.roles]
+    assert (roles.count("apiserver"), roles.count("balancer")) == (2, 1)
+    assert translate("nodes:").loaded.value.nodes["kind-control-plane"].taints == []
+
+
+def test_unquoted_values_keep_their_spelling():
+    node = translate("name: 1.30\nnodes: [{}, {role: worker, labels: {a: true, b: 1.10, c: , d: no}, extraMounts: }]")
+    assert node.loaded.value.nodes["1.30-worker"].labels == {"a": "true", "b": "1.10", "c": "", "d": "no"}
+
+
+def test_the_image_flag_overrides_the_nodes_images():
+    nodes = "nodes: [{image: 'mirror.example:5000/kindest/node:v1.33.1@sha256:ab'}]"
+    assert translate(nodes).loaded.value.feature_set.version == "1.33"
+    assert translate(nodes, "kindest/node:v1.34.0").loaded.value.feature_set.version == "1.34"
+
+
+def test_only_requested_addresses_are_fixed():
+    loaded = translate("networking: {apiServerAddress: 0.0.0.0, apiServerPort: 7443, podSubnet: 10.9.1.0/16}").loaded
+    assert (loaded.value.apiserver.bind, loaded.value.apiserver.port) == ("0.0.0.0", 7443)
+    assert loaded.value.network.pod_cidr == "10.9.0.0/16"
+    assert ("network", "pod_cidr") in loaded.lines and ("network", "service_cidr") not in loaded.lines
+    assert len(translate("networking: {ipFamily: dual}").loaded.value.network.service_cidrs) == 2
+    mapped = translate("nodes: [{extraPortMappings: [{containerPort: 6443, hostPort: 7443}]}, {}, {}]")
+    assert mapped.loaded.value.balancer.port == 7443
+
+
+def test_each_node_reads_the_documents_that_kubeadm_would():
+    label = "{kind: %sConfiguration, nodeRegistration: {kubeletExtraArgs: {node-labels: 'from=%s'}}}"
+    first = patches(label % ("Init", "init"), "{kind: KubeletConfiguration, maxPods: 7}")
+    second = patches(label % ("Init", "unread"), "{kind: KubeletConfiguration, maxPods: 8}")
+    third = patches(label % ("Join", "own"))
+    nodes = f"nodes:\n- {first}- role: worker\n  {second}- role: worker\n  {third}"
+    result = translate(patches(label % ("Join", "common")) + nodes)
+    kubelets = [node for node in result.loaded.value.nodes.values() if "kubelet" in node.roles]
+    assert [node.labels["from"] for node in kubelets] == ["init", "common", "own"]
+    assert {node.kubelet.max_pods for node in kubelets} == {7}
+    assert [warning.split(":")[0] for warning in result.warnings] == ["nodes[1]"] * 2
+
+
+def test_reservations_and_taints_add_up():
+    flags = "{system-reserved: 'cpu=1', kube-reserved: 'cpu=500m,memory=1Ki', register-with-taints: 'a=b:NoExecute'}"
+    patch = f"{{kind: InitConfiguration, nodeRegistration: {{kubeletExtraArgs: {flags}}}}}"
+    node = translate(patches(patch) + "nodes: [{}, {role: worker}]").loaded.value.nodes["kind-control-plane"]
+    assert {key: float(amount) for key, amount in node.kubelet.system_reserved.items()} == {"cpu": 1.5, "memory": 1024}
+    assert node.taints[1:] == [{"key": "a", "value": "b", "effect": "NoExecute"}]
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        apiserver_flags("{event-ttl: 2m}"),
+        apiserver_flags("[{name: event-ttl, value: 2m}]"),
+        *(
+            f"kubeadmConfigPatchesJSON6902: [{{kind: ClusterConfiguration, patch: '[{{op: add, {operation}}}]'}}]"
+            for operation in (
+                "path: /apiServer/extraArgs/event-ttl, value: 2m",
+                "path: /apiServer/extraArgs/-, value: {name: event-ttl, value: 2m}",
+            )
+        ),
+    ],
+)
+def test_every_form_of_a_flag_is_read(text: str):
+    assert translate(text).loaded.value.apiserver.event_ttl_s == 120
+
+
+def test_files_are_found_through_volumes_and_mounts():
+    volumes = "{kind: ClusterConfiguration, apiServer: {extraVolumes: [{hostPath: /node, mountPath: /pod}]}}"
+    flags = apiserver_flags("{audit-policy-file: /pod/policy.yaml, audit-log-path: /node/logs/audit}")
+    mounts = "[{hostPath: audit, containerPath: /node}, {hostPath: /logs, containerPath: /node/logs/}]"
+    audit = translate(f"{flags}nodes:\n- extraMounts: {mounts}\n  {patches(volumes)}").loaded.value.apiserver.audit
+    assert (audit.policy_file, audit.log_file) == (str(Path.cwd() / "audit/policy.yaml"), "/logs/audit")
+
+
+def test_gates_and_apis_are_switched():
+    text = "featureGates: {DynamicResourceAllocation: true}\nruntimeConfig: {resource.k8s.io/v1beta2: true}"
+    feature_set = translate(text, "kindest/node:v1.33.0").loaded.value.feature_set
+    assert feature_set.serves("resource.k8s.io/v1beta2", "resourceclaims")
+
+
+def test_registries_come_from_patches_and_hosts_files(tmp_path: Path):
+    (tmp_path / "quay.io").mkdir()
+    (tmp_path / "quay.io/hosts.toml").write_text('[host."https://cache.example"]\nca = "ca.crt"')
+    text = containerd(
+        f'[{CRI}.registry.mirrors."docker.io"]\nendpoint = ["https://mirror.example"]',
+        f'[{CRI}.registry.mirrors."localhost:5005"]\nendpoint = ["http://kind-registry:5000"]',
+        f'[{CRI}.registry.mirrors."plain.example"]\nendpoint = ["http://plain.example"]',
+        f'[{CRI}.registry.configs."plain.example".tls]\ninsecure_skip_verify = true',
+    )
+    nodes = f"nodes: [{{extraMounts: [{{hostPath: {tmp_path}, containerPath: /etc/containerd/certs.d}}]}}]"
+    assert translate(text + nodes).settings["registries"] == {
+        "localhost:5001": {},
+        "docker.io": {"mirrors": ["https://mirror.example"]},
+        "localhost:5005": {"mirrors": [], "plain_http": True},
+        "plain.example": {"mirrors": [], "plain_http": True},
+        "quay.io": {"mirrors": ["https://cache.example"]},
+        "cache.example": {"ca_file": f"{tmp_path}/quay.io/ca.crt"},
+    }
+
+
+@pytest.mark.parametrize(
+    ("text", "message"),
+    [
+        ("networking: {disableDefaultCNI: true, kubeProxyMode: none}", "disableDefaultCNI: .*\n.*kubeProxyMode: "),
+        ("networking: {ipFamily: ipv6}", "ipFamily: .*use dual"),
+        ("networking: {dnsSearch: []}", "dnsSearch: .*dnsConfig"),
+        ("networking: {podSubnet: nonsense}", "podSubnet: "),
+        ("nodes: [{role: worker}]", "at least one control-plane"),
+        ("nodes: [{extraMount: []}]", "kind.yaml:3: .*did you mean extraMounts"),
+        ("nodes: [{image: 'custom:v1.33.0'}]", r"nodes\[0\].image: .*use kindest/node"),
+        ("nodes: [{image: 'kindest/node:v1.33.0'}, {image: 'kindest/node:v1.34.0'}]", "same Kubernetes version"),
+        ("nodes: [{extraMounts: [{hostPath: a, containerPath: /var/lib/kubelet/config.json}]}]", "pull Secret"),
+        ("nodes: [{labels: {a: 'b c'}}]", "not a valid label value"),
+        ("nodes: [{extraPortMappings: [{containerPort: 1, protocol: sctp}]}]", "extraPortMappings.*TCP or UDP"),
+        ("nodes: [{extraPortMappings: [{containerPort: 1, listenAddress: '::'}]}]", "extraPortMappings.*IPv4"),
+        ("featureGates: {Unheard: true}", "featureGates: .*Unheard"),
+        ("runtimeConfig: {apps/v1: false}", "runtimeConfig: .*apps/v1"),
+        (apiserver_flags("{unheard: a}"), "apiServer.extraArgs.unheard: "),
+        (apiserver_flags("{authorization-mode: AlwaysAllow}"), "use Node,RBAC"),
+        (apiserver_flags("{enable-admission-plugins: 'NodeRestriction,Unheard'}"), "have Unheard"),
+        (apiserver_flags("{oidc-ca-file: /ca.crt}"), "oidc-ca-file: .*extraMounts"),
+        (apiserver_flags("[{name: v, value: 1}, {name: v, value: 2}]"), "repeats a flag"),
+        (patches("{kind: InitConfiguration, skipPhases: [addon/coredns]}"), "skipPhases: "),
+        (patches("a: ["), r"kubeadmConfigPatches\[0\]: "),
+        (containerd("["), r"containerdConfigPatches\[0\]: "),
+        (containerd(f"[{CRI}.containerd.runtimes.gvisor]\nruntime_type = 'a'"), "gvisor.runtime_type: "),
+        (containerd(f"[{CRI}.registry.configs.a.auth]\npassword = 'hunter2'"), "auth.password: "),
+        ("containerdConfigPatchesJSON6902: ['[]']", "containerdConfigPatchesJSON6902: "),
+    ],
+)
+def test_a_rejection_names_the_setting(text: str, message: str):
+    with pytest.raises((KindError, ConfigError), match=message) as raised:
+        translate(text)
+    assert "hunter2" not in str(raised.value)
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        patches("{kind: ClusterConfiguration, apiVersion: kubeadm.k8s.io/v1beta2, networking: {dnsDomain: a}}"),
+        patches("{kind: KubeletConfiguration, cgroupDriver: systemd}"),
+        apiserver_flags("{audit-log-maxage: 1}"),
+        containerd(f"[{CRI}.registry]\nconfig_path = '/etc/containerd/certs.d'"),
+    ],
+)
+def test_a_setting_without_effect_gets_a_warning(text: str):
+    result = translate(text)
+    assert len(result.warnings) == 1 and result.settings == translate("").settings
+
+
+def test_the_documented_settings_override_the_translation(tmp_path: Path):
+    (file := tmp_path / "settings.yaml").write_text(*examples("kind.md", "Add Kubus settings"))
+    config = translate("", KUBUS_KIND_SETTINGS=str(file)).loaded.value
+    assert config.load_balancer.enabled and config.private_host_paths
+    assert config.registries.keys() == {"docker.io", "localhost:5001"}
+
+
+def test_a_docker_network_is_rejected():
+    with pytest.raises(KindError, match="KIND_EXPERIMENTAL_DOCKER_NETWORK"):
+        translate("", KIND_EXPERIMENTAL_DOCKER_NETWORK="shared")
+
+
+def test_every_rule_names_a_config_key_and_tolerates_a_wrong_type():
+    def as_patch(name: str, value: object) -> str:
+        kind, *keys = (f"InitConfiguration.{name}" if name[0].islower() else name).split(".")
+        for key in reversed(keys):
+            value = {key: value}
+        return patches(json.dumps({"kind": kind} | value))
+
+    for name in settings.RULES:
+        with contextlib.suppress(KindError, ConfigError):
+            translate(as_patch(name, [{"a": []}]))
+        try:
+            translate(as_patch(name, "1"))
+        except (KindError, ConfigError) as error:
+            assert "unknown key" not in str(error), name
