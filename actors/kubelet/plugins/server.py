@@ -34,8 +34,8 @@ async def serve_grpc(
     socket.unlink(missing_ok=True)
     directory = open_path(socket.parent)
     try:
-        short = len(os.fsencode(socket)) <= SOCKET_PATH_MAX
-        server.add_insecure_port(f"unix://{socket}" if short else f"unix:///proc/self/fd/{directory}/{socket.name}")
+        short = len(os.fsencode(socket)) <= SOCKET_PATH_MAX  # gRPC would count the slashes of unix:// too
+        server.add_insecure_port(f"unix:{socket}" if short else f"unix:///proc/self/fd/{directory}/{socket.name}")
         await server.start()
         yield
     finally:
