@@ -31,6 +31,10 @@ class _KindReport(ConsoleReport):
         if what != "serving" or click.get_current_context().meta.get(VERBOSITY_KEY):
             super().actor(name, what, detail)
 
+    def failed(self, message: str, status: int) -> None:
+        """The last line of a timeout says that the start continues, but `create_cluster` decides that."""
+        super().failed(message.rsplit("\n", 1)[0] if status == exits.NOT_READY else message, status)
+
     def ready(self, facts: dict[str, str]) -> None:
         self.note(f" Ready after {facts['seconds']}s: {facts['server']}, {facts['nodes']}")
 
