@@ -28,8 +28,8 @@ tested:
   - limitations/test_api_limitations.py::test_enabled_alpha_gate_has_its_latest_behavior
   ContainerStopSignals:
   - limitations/test_api_limitations.py::test_stop_signal_is_kept_without_its_gate
-  ResourceHealthStatus:
-  - limitations/test_component_limitations.py::test_component_never_names_the_resource_or_field
+  ChangeContainerStatusOnKubeletRestart:
+  - actors/kubelet/probes/test_prober.py::test_readiness_after_a_kubelet_restart
   StrictIPCIDRValidation:
   - limitations/test_api_limitations.py::test_pod_cidr_is_validated_strictly_without_the_gate
   Controllers and APIs:
@@ -94,7 +94,7 @@ tested:
   Rejected Pods:
   - limitations/test_cluster_limitations.py::test_rejected_pod_gets_no_container_statuses_after_a_change
   Default topology spread:
-  - limitations/test_component_limitations.py::test_component_never_names_the_resource_or_field
+  - limitations/test_component_limitations.py::test_scheduler_does_not_read_services
   - actors/scheduler/test_pods_near_pods.py::test_default_spread_is_a_preference_and_leaves_bare_pods_alone
   Node pools:
   - actors/controller_manager/nodes/test_node_pools.py::test_no_replacement_without_ready_majority

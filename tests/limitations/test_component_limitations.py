@@ -99,11 +99,7 @@ def test_egress_selector_is_rejected(tmp_path):
         jwt_issuers.load_authentication(config, tmp_path)
 
 
-@pytest.mark.parametrize(
-    ("role", "used", "unused"),
-    [("scheduler", "nodes", "services"), ("kubelet", "restartCount", "allocatedResourcesStatus")],
-)
-def test_component_never_names_the_resource_or_field(role: str, used: str, unused: str):
-    source = "".join(path.read_text() for path in (ROOT / "actors" / role).rglob("*.py"))
-    assert re.findall(rf'"{used}"|\b{used.upper()}\b', source)
-    assert re.findall(rf'"{unused}"|\b{unused.upper()}\b', source) == []
+def test_scheduler_does_not_read_services():
+    source = "".join(path.read_text() for path in (ROOT / "actors/scheduler").rglob("*.py"))
+    assert re.findall(r'"nodes"|\bNODES\b', source)
+    assert re.findall(r'"services"|\bSERVICES\b', source) == []

@@ -280,12 +280,13 @@ def test_readiness_after_a_kubelet_restart(version: str, stays_ready: bool) -> N
     async def main() -> None:
         clock = VirtualClock(asyncio.get_running_loop())
         prober = Prober(lambda *_: asyncio.Event().wait(), lambda uid: None, lambda *_: None, clock)
-        web = container("web", readinessProbe=EXEC)
+        web = container("web", readinessProbe=EXEC, startupProbe=EXEC)
         status = {"name": "web", "containerID": "containerd://web-0", "started": True, "ready": True}
         running = pod(web) | {"status": {"containerStatuses": [status]}}
         with features.using(features.FeatureSet(version)):
             prober.sync_pod_probes(running, runtime(instance(web)))
-        assert prober.health_by_container(running["metadata"]["uid"])["web-0"].ready == stays_ready
+        health = prober.health_by_container(running["metadata"]["uid"])["web-0"]
+        assert (health.started, health.ready) == (True, stays_ready)
         prober.forget(running["metadata"]["uid"])
 
     run(main())
