@@ -188,6 +188,37 @@ class TunnelRequest(Request, frozen=True, array_like=True, gc=False):
     uid: str = ""
 
 
+class ExecResponse(Record, frozen=True, array_like=False, gc=False):
+    """The result of the commands that match `exec`, in the Pods that match `pod`. `*` matches any text."""
+
+    exec: str  # the command's words, joined with spaces
+    pod: str = "*"
+    stdout: str = ""
+    stderr: str = ""
+    exit_code: int = 0
+
+
+class HttpResponse(Record, frozen=True, array_like=False):
+    """The response to the requests that match `http`, in the Pods that match `pod`. `*` matches any text."""
+
+    http: str  # such as GET /healthz
+    pod: str = "*"
+    port: int = 0  # 0 matches every port
+    status: int = 200
+    body: Any = ""  # anything but a string is sent as JSON
+
+
+class ScriptRequest(Request, frozen=True, array_like=True):
+    """A request to replace the responses of this kubelet's simulated Pods to commands and to HTTP requests."""
+
+    method: ClassVar[str] = "kubelet.script"
+    roles: ClassVar[frozenset[str]] = frozenset({"cli"})
+    reply: ClassVar[type[Record]] = Empty
+
+    exec: tuple[ExecResponse, ...] = ()
+    http: tuple[HttpResponse, ...] = ()
+
+
 class NodeReply(Record, frozen=True, array_like=True, gc=False):
     status: int
     content_type: str

@@ -17,7 +17,7 @@ MAX_LINES = 10  # of each list in the text, so that one misbehavior does not hid
 # Writes to these groups and subresources never store anything.
 _REVIEW_GROUPS = frozenset({"authentication.k8s.io", "authorization.k8s.io"})
 _ACTION_SUBRESOURCES = frozenset({"attach", "exec", "portforward", "proxy", "token"})
-_ROUTINE_ERRORS = (404, 409)  # from operators that create or delete an object in each reconcile
+ROUTINE_ERRORS = (404, 409)  # from operators that create or delete an object in each reconcile
 _UNOWNED_BY_DESIGN = frozenset({"events", "leases"})  # Events expire, and the next leader reuses the Lease
 
 
@@ -88,7 +88,7 @@ def _repeated_failures(recording: Sequence[RecordedRequest]) -> list[Difference]
     return [
         Difference(*write, f"keeps failing with status {attempts[-1]}")
         for write, attempts in codes.items()
-        if len(attempts) >= 2 and all(code >= 400 and code not in _ROUTINE_ERRORS for code in attempts[-2:])
+        if len(attempts) >= 2 and all(code >= 400 and code not in ROUTINE_ERRORS for code in attempts[-2:])
     ]
 
 

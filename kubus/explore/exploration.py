@@ -2,40 +2,74 @@
 
 Two fault-free runs show what to expect. A third one waits longer after each step, and shows whether the operator
 pauses for longer than the quiet period. In that case, the exploration begins again with a longer quiet period.
+
+With generated steps, each changed field is first tried without faults. Of the fields to which the operator reacts with
+the same writes, only the first gets faults.
 """
 
 import math
 import os
-import shlex
 import threading
 import time
 import zlib
 from collections import deque
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import AbstractContextManager, nullcontext
-from dataclasses import dataclass, replace
-from pathlib import Path
+from dataclasses import dataclass, field, replace
+from functools import partial
 from typing import Any
 
-import msgspec
-
-from kubus.api.config import ClusterConfig
 from kubus.api.errors import ApiError
-from kubus.cluster.up.records import running_config
 from kubus.explore.conduct import conduct_report, stuck_requests
-from kubus.explore.faults import FAULT_TYPES, Fault, generated_prefixes, parse_fault, plan_faults, written_name
+from kubus.explore.faults import (
+    CHANGE_STEP,
+    CREATION_STEP,
+    DEPENDENT_FAULT_TYPES,
+    FAULT_TYPES,
+    REVERSAL_STEP,
+    SCENARIO_FAULT_TYPES,
+    Fault,
+    generated_prefixes,
+    interleave,
+    parse_fault,
+    plan_faults,
+    reaction_to_change,
+    written_name,
+    written_objects,
+)
 from kubus.explore.operators import OperatorSpec
-from kubus.explore.report import Outcome, Report, describe_writes, timeline_of
-from kubus.explore.run import FaultRun, Reference, Run, RunResult
-from kubus.explore.scenario import CancelledError, ExplorationError, Function, Scenario, build_scenario, load_scenario
+from kubus.explore.report import Outcome, Report, Verdict, describe_writes, timeline_of
+from kubus.explore.run import (
+    MAX_ACTIVE_S,
+    STARTUP_TIMEOUT_S,
+    DependentRun,
+    FaultRun,
+    Reference,
+    Run,
+    RunResult,
+    Timing,
+    UpdateRun,
+)
+from kubus.explore.scenario import (
+    COMMAND_TIMEOUT_S,
+    CancelledError,
+    ExplorationError,
+    Scenario,
+    StepFailedError,
+    Variant,
+)
 from kubus.explore.states import Difference, Expectations, Normalizer, learn_names
-from kubus.explore.testbed import Testbed, adapt_config, start_cluster
+from kubus.explore.testbed import Testbed
+from kubus.explore.updates import DirectCreation, is_unusable
 from kubus.harness.cluster import Cluster
 
 FIRST_PATIENCE_FACTOR = 3.0  # times the quiet period; only the replay of a difference waits for the full patience
 REPLAYS = 2  # a bug may need a race that the fault does not always provoke
 PAUSE_MARGIN = 1.5  # the quiet period, relative to the operator's longest pause
+CHANGES_BUDGET_FRACTION = 0.5  # after which no further field is changed, so that time remains for faults
+# Faults of one group reach the same code in an operator: its error handling, or its recovery from an unknown outcome.
+_SIMILAR_FAULT_TYPES = {"429": "500", "lost-response": "kill"}
 UNSTABLE_COUNT_WARNING = (
     "Warning: the number of {} differs between fault-free runs, so Kubus can miss duplicates that a fault causes. "
     "Check whether the operator creates such an object again because its cache is stale."
@@ -49,7 +83,7 @@ NO_WRITES_WARNING = (
 @dataclass(frozen=True)
 class Options:
     jobs: int = 1
-    faults: Sequence[str] = FAULT_TYPES
+    faults: Sequence[str] | None = None  # by default, the types depend on whether the steps are generated
     replay: str = ""
     fail_fast: bool = False
     quiet_s: float = 1.0
@@ -58,14 +92,23 @@ class Options:
     shard: int = 1
     shards: int = 1
     accepted: Collection[str] = ()  # names of faults whose findings are known
+    startup_timeout_s: float = STARTUP_TIMEOUT_S
+    step_timeout_s: float = MAX_ACTIVE_S
+    command_timeout_s: float = COMMAND_TIMEOUT_S
 
     def __post_init__(self) -> None:
-        if unknown := [each for each in self.faults if each not in FAULT_TYPES]:
+        if unknown := [each for each in self.faults or () if each not in FAULT_TYPES]:
             raise ExplorationError(f"unknown fault type {unknown[0]!r}; expected some of {', '.join(FAULT_TYPES)}")
         if self.jobs < 1 or not 0 < self.quiet_s <= self.patience_s:
             raise ExplorationError("jobs and the quiet period must be positive, and the patience at least as long")
+        if not all(limit > 0 for limit in (self.startup_timeout_s, self.step_timeout_s, self.command_timeout_s)):
+            raise ExplorationError("timeouts must be positive")
         if not 1 <= self.shard <= self.shards:
             raise ExplorationError(f"the shard must be between 1 and the number of shards, which is {self.shards}")
+
+    def timing(self, quiet_s: float, patience_s: float = 0.0) -> Timing:
+        timeouts = self.startup_timeout_s, self.step_timeout_s, self.command_timeout_s
+        return Timing(quiet_s, patience_s or self.patience_s, *timeouts)
 
     def is_in_shard(self, fault: Fault) -> bool:
         """Decide by name and not by position, because timing makes the plans of two shards differ slightly."""
@@ -75,6 +118,16 @@ class Options:
 def default_jobs() -> int:
     """Return a number of clusters that keeps the CPUs busy, because a run mostly waits."""
     return min(2 * (os.cpu_count() or 1), 8)
+
+
+@dataclass
+class _Case:
+    """The main scenario or that of a changed field, with its fault-free runs."""
+
+    scenario: Scenario
+    quiet_s: float
+    reference: Reference
+    lock: threading.Lock = field(default_factory=threading.Lock)  # held while the reference grows
 
 
 class _Worker:
@@ -93,6 +146,8 @@ class _Worker:
         return self.created
 
     def close(self) -> None:
+        if self.created is not None:
+            self.created.operator.close()
         if self.cluster is not None:
             self.cluster.end()
         elif self.created is not None:
@@ -118,14 +173,25 @@ class Exploration:
         self._replay_command = replay_command
         self._on_progress = on_progress
         self._replayed = parse_fault(options.replay, len(scenario.steps)) if options.replay else None
+        if (
+            options.jobs > 1
+            and operator.installation
+            and not operator.sandbox
+            and operator.installation.service_ports()
+        ):
+            raise ExplorationError("without a sandbox, several jobs would share the operator's ports; use one job")
+        default_types = SCENARIO_FAULT_TYPES if scenario.variants is None else FAULT_TYPES
+        self._types = default_types if options.faults is None else options.faults
+        self._variants = _select_variants(scenario, self._replayed)
+        self._cases: dict[str, _Case] = {}  # by changed field, which is "" for the main scenario
         self._workers = [_Worker(self._create_testbed) for _ in range(options.jobs)]
         self._quiet_s = options.quiet_s
         self._cancelled = threading.Event()
-        self._reference_lock, self._report_lock = threading.Lock(), threading.Lock()
+        self._report_lock = threading.Lock()
         # With fail_fast, other jobs leave the CPUs to the replay that will probably end the exploration.
         self._confirming: AbstractContextManager[object] = threading.Lock() if options.fail_fast else nullcontext()
         self._accepted = {str(parse_fault(name, len(scenario.steps))) for name in options.accepted}
-        self._deadline = time.monotonic() + options.budget_s
+        self._began = time.monotonic()
         self.report = Report()  # grows during the exploration, so that an interrupted one has a part of it
         self._faulted: list[RunResult] = []
 
@@ -149,11 +215,14 @@ class Exploration:
         if isinstance(self._cluster, Cluster):
             return Testbed(self._cluster, self._scenario, self._operator)
         worker.cluster = self._cluster()
-        testbed = Testbed(worker.cluster, self._scenario, self._operator)
+        testbed = worker.created = Testbed(worker.cluster, self._scenario, self._operator)
         try:
             testbed.install_definitions()
         except ApiError as error:
             raise ExplorationError(f"the setup failed: {error}") from error
+        for note in testbed.operator.install():
+            if worker is self._workers[0]:
+                self._on_progress(note)
         return testbed
 
     def _in_parallel(self, work: Callable[[_Worker], Any], count: int) -> list[Any]:
@@ -174,125 +243,247 @@ class Exploration:
     def _explore(self) -> None:
         self._cancelled.clear()
         self.report = Report()
-        runs = self._in_parallel(lambda worker: self._run_without_fault(worker, self._quiet_s), 2)
+        runs = self._in_parallel(lambda worker: self._run_without_fault(worker, self._scenario, self._quiet_s), 2)
         if failed := next((run for run in runs if run.differences), None):
-            self._add(self._finding(None, failed, failed.differences))
+            case = _Case(self._scenario, self._quiet_s, _build_reference([failed]))
+            self._add(self._finding(case, None, failed, failed.differences))
             self._report_conduct(failed, [])  # a denied request may be the cause
             return
-        self._reference = _build_reference(runs)
-        self.report.unstable_counts = [" ".join(each) for each in self._reference.expectations.unstable_counts()]
+        main = _Case(self._scenario, self._quiet_s, _build_reference(runs))
+        self._cases = {"": main}
+        self._warn_about(main.reference)
+        if self._variants:
+            self._try_changes()
+        faults = self._plan()
+        if not self._cancelled.is_set():
+            self.report.planned += len(faults)
+            writes = sum(len(step.writes) for step in runs[0].steps)
+            self._on_progress(f"Writes of the operator without faults: {writes}. Faults to try: {len(faults)}.")
+            if not writes:
+                self._on_progress(NO_WRITES_WARNING)
+            self._work_through([partial(self._try_fault, fault) for fault in faults])
+        *earlier, last = main.reference.runs
+        changes = [case.reference.runs[0] for case in self._cases.values() if case is not main]
+        self._report_conduct(last, [*earlier, *changes, *self._faulted])
+
+    def _warn_about(self, reference: Reference) -> None:
+        self.report.unstable_counts = [" ".join(identity) for identity in reference.expectations.unstable_counts()]
         for objects in self.report.unstable_counts:
             self._on_progress(UNSTABLE_COUNT_WARNING.format(objects))
-        self.report.timeline = timeline_of(runs[0])
-        stuck = self._scenario.without_ignored(stuck_requests([run.requests for run in runs]))
+        stuck = self._scenario.without_ignored(stuck_requests([run.requests for run in reference.runs]))
         self.report.stuck_requests = [str(request) for request in stuck]
         for request in stuck:
             self._on_progress(f"Warning: without any fault, {request}.")
-        if any(run.has_crashed for run in runs):
+        if any(run.has_crashed for run in reference.runs):
             self._on_progress("Warning: the operator crashes even without a fault, so a crash is no finding.")
-        normalizer = self._reference.expectations.normalizer
-        heartbeats = {identity for identity, _ in self._reference.expectations.periodic}
-        faults = plan_faults([run.steps for run in runs], normalizer, self._options.faults, heartbeats)
-        queue = deque([self._replayed] if self._replayed else filter(self._options.is_in_shard, faults))
-        self.report.planned = len(queue)
-        writes = sum(len(step.writes) for step in runs[0].steps)
-        self._on_progress(f"Writes of the operator without faults: {writes}. Faults to try: {len(queue)}.")
-        if not writes:
-            self._on_progress(NO_WRITES_WARNING)
-        self._in_parallel(lambda worker: self._work(worker, queue), min(len(self._workers), len(queue) + 1))
-        *earlier, last = self._reference.runs
-        self._report_conduct(last, [*earlier, *self._faulted])
+
+    def _plan(self) -> list[Fault]:
+        if (replayed := self._replayed) is not None:
+            return [replayed] if replayed.type != "update" and replayed.changed_field in self._cases else []
+        normalizer = self._cases[""].reference.expectations.normalizer
+        fields: dict[frozenset[str], str] = {}
+        for name in (variant.field for variant in self._variants if variant.field in self._cases):
+            if reaction := reaction_to_change(self._cases[name].reference.runs[0].steps, normalizer):
+                fields.setdefault(reaction, name)
+        if set(self._types) - {"update"}:
+            self._work_through([partial(self._repeat_fault_free_run, self._cases[name]) for name in fields.values()])
+        faults = interleave([self._faults_of(name) for name in ("", *fields.values())])
+        if fields:  # a budget rarely covers all faults of so many scenarios
+            faults.sort(key=lambda fault: fault.type != "kill")
+        return list(filter(self._options.is_in_shard, faults))
+
+    def _faults_of(self, changed_field: str) -> list[Fault]:
+        reference = self._cases[changed_field].reference
+        heartbeats = {identity for identity, _ in reference.expectations.periodic}
+        runs, first_step = [run.steps for run in reference.runs], CHANGE_STEP if changed_field else 0
+        faults = plan_faults(runs, reference.expectations.normalizer, self._types, heartbeats)
+        return [replace(fault, changed_field=changed_field) for fault in faults if fault.step >= first_step]
 
     def _report_conduct(self, run: RunResult, others: Sequence[RunResult]) -> None:
         objects, user = run.steps[-1].snapshot.values(), self._workers[0].testbed.operator.user
         faulted = [request for other in others for request in other.requests]
         self.report.conduct = conduct_report(run.requests, objects, user=user, faulted=faulted)
 
-    def _run_without_fault(self, worker: _Worker, quiet_s: float) -> RunResult:
-        return Run(worker.testbed, self._cancelled, quiet_s, self._options.patience_s).execute()
+    def _run_without_fault(self, worker: _Worker, scenario: Scenario, quiet_s: float) -> RunResult:
+        return Run(worker.testbed, scenario, self._cancelled, self._options.timing(quiet_s)).execute()
 
-    def _work(self, worker: _Worker, queue: deque[Fault]) -> None:
-        if worker is self._workers[1 % len(self._workers)] and len(self._workers) > 1:
-            self._complete_reference(worker)
-        while True:
-            with self._confirming, self._report_lock:
-                if not queue or self._cancelled.is_set() or time.monotonic() > self._deadline:
-                    return
-                fault = queue.popleft()
-            first = self._run_with_fault(worker, fault, self._first_patience_s)
-            if first.differences and str(fault) in self._accepted:
-                self._add(Outcome(str(fault), fault.describe(), "accepted", differences=tuple(first.differences)))
-            elif first.differences:
-                with self._confirming:
-                    self._add(self._confirm(worker, fault, first))
-            else:
-                self._add(Outcome(str(fault), fault.describe(), "passed" if first.fired else "not triggered"))
+    def _work_through(self, tasks: Sequence[Callable[[_Worker], None]], budget_fraction: float = 1.0) -> int:
+        """Run tasks on all workers, and return how many have not started within this part of the budget."""
+        queue, deadline = deque(tasks), self._began + budget_fraction * self._options.budget_s
 
-    @property
-    def _first_patience_s(self) -> float:
-        return min(FIRST_PATIENCE_FACTOR * self._quiet_s, max(self._options.patience_s, self._quiet_s))
+        def work(worker: _Worker) -> None:
+            if worker in self._workers[1:2]:
+                self._complete_reference(worker, self._cases[""])
+            while True:
+                with self._confirming, self._report_lock:
+                    if not queue or self._cancelled.is_set() or time.monotonic() > deadline:
+                        return
+                    task = queue.popleft()
+                task(worker)
 
-    def _complete_reference(self, worker: _Worker) -> None:
+        self._in_parallel(work, min(len(self._workers), len(queue) + 1))
+        return len(queue)
+
+    def _try_changes(self) -> None:
+        self._on_progress(f"Fields to change: {', '.join(variant.field for variant in self._variants)}.")
+        self.report.planned = sum(len(self._comparisons(variant)) for variant in self._variants)
+        tasks = [partial(self._try_change, variant) for variant in self._variants]
+        if (skipped := self._work_through(tasks, CHANGES_BUDGET_FRACTION)) and not self._cancelled.is_set():
+            self._on_progress(f"Warning: the budget leaves no time for {skipped} of these fields.")
+
+    def _comparisons(self, variant: Variant) -> list[Fault]:
+        faults = [Fault("update", step, step, changed_field=variant.field) for step in (CHANGE_STEP, REVERSAL_STEP)]
+        if self._replayed:
+            return [fault for fault in faults if fault == self._replayed]
+        return list(filter(self._options.is_in_shard, faults)) if "update" in self._types else []
+
+    def _try_change(self, variant: Variant, worker: _Worker) -> None:
+        """Run the steps of a changed field as far as they are accepted, and compare them with direct creations."""
+        scenario, case, reason = variant.updated, None, ""
+        while case is None and len(scenario.steps) >= CHANGE_STEP:
+            try:
+                run = self._run_without_fault(worker, scenario, self._quiet_s)
+                case = self._cases[variant.field] = _Case(scenario, self._quiet_s, _build_reference([run]))
+            except StepFailedError as error:
+                scenario, reason = replace(scenario, steps=scenario.steps[: max(error.step - 1, 0)]), str(error)
+        for fault in self._comparisons(variant):
+            try:
+                if case is None or fault.step > len(scenario.steps):
+                    raise StepFailedError(fault.step, reason)
+                self._add(self._compare_update(worker, case, variant, fault))
+            except StepFailedError as error:
+                self._add(Outcome(str(fault), fault.describe(), "not triggered", reason=str(error)))
+
+    def _compare_update(self, worker: _Worker, case: _Case, variant: Variant, fault: Fault) -> Outcome:
+        """Raises StepFailedError if the changed sample cannot be created."""
+        main, updated = self._cases[""].reference, case.reference.runs[0].steps[: fault.step + 1]
+        if fault.step == len(case.scenario.steps) and (crash := self._confirm_crash(worker, case, fault)):
+            return crash
+        direct = list(main.runs)
+        if fault.step == CHANGE_STEP:
+            direct = [self._run_without_fault(worker, variant.direct, case.quiet_s)]
+            if is_unusable(direct[0].steps[CREATION_STEP], updated[CREATION_STEP], is_guess=variant.is_guess):
+                raise StepFailedError(CREATION_STEP, "the operator cannot use the generated value")
+        creation = DirectCreation([run.steps for run in direct], main.expectations)
+        differences = case.scenario.without_ignored(creation.compare(updated, updated[-1].snapshot))
+        if not differences or str(fault) in self._accepted:
+            verdict: Verdict = "accepted" if differences else "passed"
+            return Outcome(str(fault), fault.describe(), verdict, differences=tuple(differences))
+        if fault.step == CHANGE_STEP:  # the new value may add random names and fields
+            direct.append(self._run_without_fault(worker, variant.direct, FIRST_PATIENCE_FACTOR * case.quiet_s))
+            creation = DirectCreation([run.steps for run in direct], main.expectations)
+        scenario = replace(case.scenario, steps=case.scenario.steps[: fault.step])
+        timing = self._options.timing(case.quiet_s)
+        replay = UpdateRun(worker.testbed, scenario, self._cancelled, timing, creation).execute()
+        if not replay.differences:  # the operator was only slow, or the values are random
+            return Outcome(str(fault), fault.describe(), "passed")
+        finding = self._finding(case, fault, replay, replay.differences)
+        return replace(finding, fault_free_timeline=timeline_of(direct[0])[: CREATION_STEP + 1])
+
+    def _confirm_crash(self, worker: _Worker, case: _Case, fault: Fault) -> Outcome | None:
+        """Return a finding if the operator crashes in two runs with a changed field, but not with the sample."""
+        crash = case.scenario.without_ignored([Difference("operator", "", "", "crashed")])
+        is_usual = any(run.has_crashed for run in self._cases[""].reference.runs)
+        if not crash or is_usual or not case.reference.runs[0].has_crashed:
+            return None
+        self._repeat_fault_free_run(case, worker)
+        if not (replay := case.reference.runs[1]).has_crashed:
+            return None
+        return replace(
+            self._finding(case, fault, replay, crash),
+            description=f"the operator crashes when {fault.changed_field} changes",
+            verdict="accepted" if str(fault) in self._accepted else "finding",
+        )
+
+    def _try_fault(self, fault: Fault, worker: _Worker) -> None:
+        case = self._cases[fault.changed_field]
+        self._repeat_fault_free_run(case, worker)
+        first = self._run_with_fault(worker, case, fault, self._first_patience_s(case))
+        if first.differences and str(fault) in self._accepted:
+            self._add(Outcome(str(fault), fault.describe(), "accepted", differences=tuple(first.differences)))
+        elif first.differences:
+            with self._confirming:
+                self._add(self._confirm(worker, case, fault, first))
+        else:
+            self._add(Outcome(str(fault), fault.describe(), "passed" if first.fired else "not triggered"))
+
+    def _first_patience_s(self, case: _Case) -> float:
+        return min(FIRST_PATIENCE_FACTOR * case.quiet_s, max(self._options.patience_s, case.quiet_s))
+
+    def _repeat_fault_free_run(self, case: _Case, worker: _Worker) -> None:
+        """Add the second fault-free run, unless that has been done."""
+        if len(case.reference.runs) < 2:
+            run = self._run_without_fault(worker, case.scenario, case.quiet_s)
+            case.reference = _build_reference([*case.reference.runs, run])
+
+    def _complete_reference(self, worker: _Worker, case: _Case) -> None:
         """Add the third fault-free run, unless that has been done."""
-        with self._reference_lock:
-            if len(self._reference.runs) < 3 and not self._cancelled.is_set():
-                run = self._run_without_fault(worker, FIRST_PATIENCE_FACTOR * self._quiet_s)
-                differs = any(self._reference.expectations.compare(*each) for each in enumerate(_snapshots(run)))
-                if differs and run.longest_pause_s * PAUSE_MARGIN > self._quiet_s:
-                    self._quiet_s = round(run.longest_pause_s * PAUSE_MARGIN + 0.1, 1)
+        with case.lock:
+            if len(case.reference.runs) < 3 and not self._cancelled.is_set():
+                run = self._run_without_fault(worker, case.scenario, FIRST_PATIENCE_FACTOR * case.quiet_s)
+                differs = any(case.reference.expectations.compare(*step) for step in enumerate(_snapshots(run)))
+                longer_s = round(run.longest_pause_s * PAUSE_MARGIN + 0.1, 1)
+                if not differs or run.longest_pause_s * PAUSE_MARGIN <= case.quiet_s:
+                    case.reference = _build_reference([*case.reference.runs, run])
+                elif case is self._cases[""]:
+                    self._quiet_s = longer_s
                     self._cancelled.set()
-                else:
-                    self._reference = _build_reference([*self._reference.runs, run])
+                else:  # only the handling of this field pauses, so the results for the others stay valid
+                    runs = [self._run_without_fault(worker, case.scenario, longer_s) for _ in range(2)]
+                    case.reference, case.quiet_s = _build_reference([*runs, run]), longer_s
         if self._cancelled.is_set():
             raise CancelledError
 
-    def _run_with_fault(self, worker: _Worker, fault: Fault, patience_s: float) -> RunResult:
+    def _run_with_fault(self, worker: _Worker, case: _Case, fault: Fault, patience_s: float) -> RunResult:
         if self._cancelled.is_set():
             raise CancelledError
-        result = FaultRun(worker.testbed, self._cancelled, self._quiet_s, patience_s, self._reference, fault).execute()
+        run_type = DependentRun if fault.type in DEPENDENT_FAULT_TYPES else FaultRun
+        timing = self._options.timing(case.quiet_s, patience_s)
+        result = run_type(worker.testbed, case.scenario, self._cancelled, timing, case.reference, fault).execute()
         self._faulted.append(replace(result, settled=None, steps=[replace(step, snapshot={}) for step in result.steps]))
         return result
 
-    def _confirm(self, worker: _Worker, fault: Fault, first: RunResult) -> Outcome:
+    def _confirm(self, worker: _Worker, case: _Case, fault: Fault, first: RunResult) -> Outcome:
         """Replay a fault whose first run has differed."""
-        first_patience_s = self._first_patience_s
-        finding = self._finding(fault, first, first.differences)
+        first_patience_s = self._first_patience_s(case)
+        finding = self._finding(case, fault, first, first.differences)
         effect = finding.after, finding.differences
         equal = [known for known in self.report.findings if (known.after, known.differences) == effect]
-        if first.fired and equal:  # another bug can have the same effect, so only the same place makes a duplicate
-            place = finding.fault.partition(":")[2]
-            duplicates = (known.fault for known in equal if known.fault.partition(":")[2] == place)
+        if first.fired and equal:  # another bug can have the same effect, so only the same cause makes a duplicate
+            duplicates = (known.fault for known in equal if _cause(known.fault) == _cause(finding.fault))
             return replace(finding, same_as=next(duplicates, ""))
         for _ in range(REPLAYS):
-            reference = self._reference
-            replay = self._run_with_fault(worker, fault, max(self._options.patience_s, first_patience_s))
+            reference, quiet_s = case.reference, case.quiet_s
+            replay = self._run_with_fault(worker, case, fault, max(self._options.patience_s, first_patience_s))
             if replay.fired and not replay.differences and replay.longest_pause_s >= first_patience_s:
                 return Outcome(str(fault), fault.describe(), "passed")  # the operator was only slow
             if replay.fired and _places(replay.differences) & _places(first.differences):
-                self._complete_reference(worker)
-                if differences := self._remaining_differences(replay, reference):
-                    return self._finding(fault, replay, differences)
+                self._complete_reference(worker, case)
+                if case.quiet_s == quiet_s and (
+                    differences := _remaining_differences(replay, reference, case.reference)
+                ):
+                    return self._finding(case, fault, replay, differences)
         return Outcome(str(fault), fault.describe(), "not reproduced", differences=tuple(first.differences))
 
-    def _remaining_differences(self, run: RunResult, used: Reference) -> list[Difference]:
-        """Return a run's differences without those that a later fault-free run has shown too."""
-        step, snapshot = len(run.steps) - 1, run.steps[-1].snapshot
-        before, after = (reference.compare(step, run, snapshot) for reference in (used, self._reference))
-        explained = _places(before) - _places(after)
-        return [each for each in run.differences if not _places([each]) & explained]
+    def _finding(self, case: _Case, fault: Fault | None, run: RunResult, differences: Sequence[Difference]) -> Outcome:
+        fault_free = case.reference.runs[0]
+        written = written_objects([*fault_free.steps, *run.steps], case.reference.expectations.normalizer)
 
-    def _finding(self, fault: Fault | None, run: RunResult, differences: Sequence[Difference]) -> Outcome:
+        def is_consequence(difference: Difference) -> bool:
+            return bool(difference.name) and (difference.resource, difference.name) not in written
+
         return Outcome(
             fault=str(fault or ""),
             description=fault.describe() if fault else "a check fails without any fault",
             verdict="finding",
-            after=self._scenario.describe_step(len(run.steps) - 1),
-            differences=tuple(differences),
+            after=case.scenario.describe_step(len(run.steps) - 1),
+            differences=tuple(sorted(differences, key=is_consequence)),
             writes=describe_writes(
                 run, fault.last if fault and fault.type == "stale-restart" else fault.step if fault else 0
             ),
             log=run.log,
             timeline=timeline_of(run),
+            fault_free_timeline=timeline_of(fault_free),
             replay=self._replay_command(str(fault)) if fault else "",
         )
 
@@ -304,6 +495,28 @@ class Exploration:
             self._on_progress(outcome)
             if outcome.verdict == "finding" and self._options.fail_fast:
                 self._cancelled.set()
+
+
+def _select_variants(scenario: Scenario, replayed: Fault | None) -> list[Variant]:
+    variants = [
+        variant for variant in scenario.variants or () if not replayed or variant.field == replayed.changed_field
+    ]
+    if replayed and replayed.changed_field and not variants:
+        raise ExplorationError(f"there is no fault {replayed}: no generated step changes {replayed.changed_field}")
+    return variants
+
+
+def _cause(fault: str) -> tuple[str, str]:
+    fault_type, _, place = fault.partition(":")
+    return _SIMILAR_FAULT_TYPES.get(fault_type, fault_type), place
+
+
+def _remaining_differences(run: RunResult, used: Reference, current: Reference) -> list[Difference]:
+    """Return a run's differences without those that a later fault-free run has shown too."""
+    step, snapshot = len(run.steps) - 1, run.steps[-1].snapshot
+    before, after = (reference.compare(step, run, snapshot) for reference in (used, current))
+    explained = _places(before) - _places(after)
+    return [difference for difference in run.differences if not _places([difference]) & explained]
 
 
 def _places(differences: Sequence[Difference]) -> set[tuple[str, str, str]]:
@@ -323,53 +536,3 @@ def _build_reference(runs: Sequence[RunResult]) -> Reference:
     snapshots = [_snapshots(run) for run in runs]
     periodic = {field for run in runs for field in run.periodic}
     return Reference(runs, Expectations(snapshots, learn_names(snapshots, written), periodic))
-
-
-def explore_in_test(
-    cluster: Cluster,
-    command: Sequence[str | os.PathLike[str]] = (),
-    *,
-    actor: str = "",
-    deployment: str = "",
-    scenario: str | os.PathLike[str] | None = None,
-    setup: Sequence[Function | Mapping[str, Any]] = (),
-    steps: Sequence[Function | Mapping[str, Any]] = (),
-    checks: Sequence[Function | Mapping[str, Any]] = (),
-    ignore: Sequence[Mapping[str, str]] = (),
-    service_account: str = "",
-    own_rbac: bool = False,
-    disable_controllers: Sequence[str] = (),
-    raise_on_finding: bool = True,
-    **options: Any,
-) -> Report:
-    """Implement `kubus_cluster.explore`. See docs/guides/fault-exploration.md."""
-    __tracebackhide__ = True
-    if isinstance(command, str | os.PathLike):
-        raise TypeError('pass the command as a list, as in explore(["python", "my_operator.py"])')
-    actions = build_scenario(Path.cwd(), setup=setup, steps=steps, checks=checks, ignore=ignore)
-    if scenario is not None:
-        loaded = load_scenario(Path(scenario))
-        actions = Scenario(
-            [*loaded.setup, *actions.setup],
-            [*loaded.steps, *actions.steps],
-            [*loaded.checks, *actions.checks],
-            [*loaded.ignore, *actions.ignore],
-        )
-    operator = OperatorSpec([os.fspath(word) for word in command], actor, deployment, service_account, own_rbac)
-    options.setdefault("replay", os.environ.get("KUBUS_EXPLORE_REPLAY", ""))
-    chosen = Options(**options)
-    config: ClusterConfig = msgspec.structs.replace(
-        running_config(cluster.data_dir), kubernetes_version=cluster.kubernetes_version
-    )
-    adapted = adapt_config(config, operator, disable_controllers)
-    test = os.environ.get("PYTEST_CURRENT_TEST", "").rpartition(" (")[0]
-    report = Exploration(
-        actions,
-        operator,
-        cluster if adapted == config and chosen.jobs == 1 else lambda: start_cluster(adapted, real=cluster.real),
-        chosen,
-        lambda fault: f"KUBUS_EXPLORE_REPLAY={shlex.quote(fault)} pytest {shlex.quote(test)}",
-    ).run()
-    if (report.findings or report.stuck_requests) and raise_on_finding:
-        raise AssertionError(str(report))
-    return report

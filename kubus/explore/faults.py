@@ -17,12 +17,27 @@ from kubus.actors.apiserver.fault_injection.messages import (
     WriteFault,
     WriteFaultType,
 )
+from kubus.explore.dependents import edit_of, is_restorable
 from kubus.explore.scenario import ExplorationError
-from kubus.explore.states import DERIVED_RESOURCES, GENERATED_SUFFIX_CHARS, Identity, Normalizer, Snapshot
+from kubus.explore.states import (
+    DERIVED_RESOURCES,
+    GENERATED_SUFFIX_CHARS,
+    Identity,
+    Normalizer,
+    Snapshot,
+    without_generated_values,
+)
 
-FAULT_TYPES = ("kill", "lost-response", "stale-cache", "stale-restart", "down", "missed-events", "500", "409", "429")
+SCENARIO_FAULT_TYPES = (
+    "kill", "lost-response", "stale-cache", "stale-restart", "down", "missed-events", "500", "409", "429", "read-error",
+)  # fmt: skip
+DEPENDENT_FAULT_TYPES = ("deleted", "edited")  # not tried by default in a scenario, whose steps can do the same
+FAULT_TYPES = (*SCENARIO_FAULT_TYPES, *DEPENDENT_FAULT_TYPES, "update")
 WRITE_FAULT_TYPES = get_args(WriteFaultType)
-_FAULT_NAME = re.compile(r"(?P<type>[\w-]+):(?P<step>\d+)(?:-(?P<last>\d+))?(?::(?P<target>.+))?")
+REQUEST_FAULT_TYPES = (*WRITE_FAULT_TYPES, "read-error")
+_FAULT_NAME = re.compile(
+    r"(?P<type>[\w-]+):(?P<step>\d+)(?:-(?P<last>\d+))?(?::(?P<target>.+?))?(?:@(?P<field>[^:]+))?"
+)
 _WRITE_TARGET = re.compile(r"(\w+):([^:/]+)/?([^:]*):(?:([^/]*)/)?(.*):([1-9]\d*)")
 _WRITE_OUTCOMES = {
     "kill": "the operator is killed right after {}",
@@ -30,7 +45,9 @@ _WRITE_OUTCOMES = {
     "409": "{} conflicts with another client's write (409)",
     "429": "{} is throttled (429)",
     "500": "{} fails (500)",
+    "read-error": "{} fails (500)",
 }
+CREATION_STEP, CHANGE_STEP, REVERSAL_STEP = 1, 2, 3  # in the scenario of a changed field
 AFTER_WRITE = ":after-write"
 MAX_HEARTBEAT_WRITES = 3  # in each step; faults in the later repeats of a heartbeat show nothing new
 
@@ -56,11 +73,14 @@ class Fault:
     type: str
     step: int
     last: int
-    target: str = ""  # a write, or a watched resource
+    target: str = ""  # a request, a watched resource, or RESOURCE:NAME of a dependent object
+    changed_field: str = ""  # selects a generated scenario instead of the main one
 
     def __str__(self) -> str:
         steps = str(self.step) if self.step == self.last else f"{self.step}-{self.last}"
-        return ":".join(filter(None, (self.type, steps, self.target)))
+        return ":".join(filter(None, (self.type, steps, self.target))) + (
+            self.changed_field and f"@{self.changed_field}"
+        )
 
     @property
     def resource(self) -> str:
@@ -70,13 +90,16 @@ class Fault:
         found = _WRITE_TARGET.fullmatch(self.target)
         assert found is not None, "parse_fault validates the target"
         verb, resource, subresource, namespace, name, occurrence = found.groups("")
-        return WriteFault(
-            cast(WriteFaultType, self.type), verb, resource, subresource, namespace, name, int(occurrence)
-        )
+        fault_type = cast(WriteFaultType, "500" if self.type == "read-error" else self.type)
+        return WriteFault(fault_type, verb, resource, subresource, namespace, name, int(occurrence))
 
     def describe(self) -> str:
         steps = f"step {self.step}" if self.step == self.last else f"steps {self.step} to {self.last}"
-        if self.type in WRITE_FAULT_TYPES:
+        if self.type == "update":
+            return f"an update of {self.changed_field} ends in another state than creating the same spec directly"
+        if self.type in DEPENDENT_FAULT_TYPES:
+            return f"after {steps}, {self.target.replace(':', ' ', 1)} is {self.type} by another client"
+        if self.type in REQUEST_FAULT_TYPES:
             write = self.write()
             resource, name = f"{write.resource}/{write.subresource}".strip("/"), f"{write.namespace}/{write.name}"
             text = f"`{write.verb} {resource} {name.strip('/')}`" + f" number {write.occurrence}" * (
@@ -97,10 +120,17 @@ def parse_fault(name: str, step_count: int) -> Fault:
     """Return the fault with this name. Raises ExplorationError."""
     found = _FAULT_NAME.fullmatch(name)
     if found is not None and found["type"] in FAULT_TYPES:
-        fault = Fault(found["type"], int(found["step"]), int(found["last"] or found["step"]), found["target"] or "")
+        steps = int(found["step"]), int(found["last"] or found["step"])
+        fault = Fault(found["type"], *steps, found["target"] or "", found["field"] or "")
         if not fault.step <= fault.last <= step_count:
             raise ExplorationError(f"there is no fault {name}: the scenario has {step_count} steps")
-        if fault.type in WRITE_FAULT_TYPES:
+        if fault.type == "update":
+            if fault.changed_field and not fault.target and fault.last == fault.step in (CHANGE_STEP, REVERSAL_STEP):
+                return fault
+        elif fault.type in DEPENDENT_FAULT_TYPES:
+            if fault.step == fault.last and ":" in fault.target:
+                return fault
+        elif fault.type in REQUEST_FAULT_TYPES:
             if fault.step == fault.last and _WRITE_TARGET.fullmatch(fault.target):
                 return fault
         elif bool(fault.target) == (fault.type in ("stale-cache", "missed-events")):
@@ -119,17 +149,43 @@ def generated_prefixes(run: Sequence[StepTrace]) -> list[str]:
     return list(filter(None, {*objects, *(each.generate_name for step in run for each in step.requests)}))
 
 
+def _qualified_name(request: RecordedRequest, normalizer: Normalizer, generated: Sequence[str]) -> str:
+    return f"{normalizer.name(request.namespace)}/{written_name(request, normalizer, generated)}".removeprefix("/")
+
+
+def _request_target(request: RecordedRequest, normalizer: Normalizer, generated: Sequence[str]) -> str:
+    resource = f"{request.group_resource}/{request.subresource}".strip("/")
+    return f"{request.verb}:{resource}:{_qualified_name(request, normalizer, generated)}"
+
+
+def written_objects(run: Sequence[StepTrace], normalizer: Normalizer) -> set[Identity]:
+    generated = generated_prefixes(run)
+    return {
+        (write.group_resource, _qualified_name(write, normalizer, generated)) for step in run for write in step.writes
+    }
+
+
+def reaction_to_change(run: Sequence[StepTrace], normalizer: Normalizer) -> frozenset[str]:
+    """Return the distinct writes with which the operator handles the change of a field and its reversal."""
+    generated = generated_prefixes(run)
+    return frozenset(
+        _request_target(write, normalizer, generated) for step in run[CHANGE_STEP:] for write in step.writes
+    )
+
+
 def transient_actions(trace: StepTrace, normalizer: Normalizer) -> set[tuple[str, str, str]]:
     """Return what a step's final state does not show: commands in Pods, and objects that no longer exist.
 
-    Each action is a resource, NAMESPACE/NAME, and "exec" or "create".
+    Each action is a resource, NAMESPACE/NAME, and "create", "exec" or "exec COMMAND". A command counts both with and
+    without its words, because those may differ in each run.
     """
     generated, actions = generated_prefixes([trace]), set()
     for request in trace.requests:
-        name = f"{normalizer.name(request.namespace)}/{written_name(request, normalizer, generated)}".removeprefix("/")
+        name = _qualified_name(request, normalizer, generated)
         is_creation = request.verb == "create" and request.changed and not request.subresource
         if request.subresource == "exec" and request.code < 300:
-            actions.add((request.group_resource, name, "exec"))
+            command = without_generated_values(request.command)
+            actions |= {(request.group_resource, name, action) for action in ("exec", f"exec {command}".strip())}
         elif is_creation and request.group_resource not in BACKGROUND_RESOURCES | DERIVED_RESOURCES:
             actions.add((request.group_resource, name, "create"))
     lasting = {(*normalizer.identity(resource, obj), "create") for (resource, _), obj in trace.snapshot.items()}
@@ -147,9 +203,12 @@ def plan_faults(
     `heartbeats` are the objects that the operator writes continually.
     """
     faults = [fault for fault in _write_faults(runs, normalizer) if not _is_late_heartbeat(fault.write(), heartbeats)]
-    faults += _view_faults(runs[0])
-    by_type = [[fault for fault in faults if fault.type == each] for each in FAULT_TYPES if each in types]
-    return [fault for turn in itertools.zip_longest(*by_type) for fault in turn if fault is not None]
+    faults += [*_view_faults(runs[0]), *_read_faults(runs, normalizer), *_dependent_faults(runs[0], normalizer)]
+    return interleave([[fault for fault in faults if fault.type == name] for name in FAULT_TYPES if name in types])
+
+
+def interleave(groups: Sequence[Sequence[Fault]]) -> list[Fault]:
+    return [fault for turn in itertools.zip_longest(*groups) for fault in turn if fault is not None]
 
 
 def _is_late_heartbeat(write: WriteFault, heartbeats: Collection[Identity]) -> bool:
@@ -177,11 +236,41 @@ def _named_writes(
     for step, trace in enumerate(run):
         seen: Counter[str] = Counter()
         for write in trace.writes:
-            resource = f"{write.group_resource}/{write.subresource}".strip("/")
-            name = f"{normalizer.name(write.namespace)}/{written_name(write, normalizer, generated)}".removeprefix("/")
-            target = f"{write.verb}:{resource}:{name}"
+            target = _request_target(write, normalizer, generated)
             seen[target] += 1
             yield (step, f"{target}:{seen[target]}"), write
+
+
+def _read_faults(runs: Sequence[Sequence[StepTrace]], normalizer: Normalizer) -> Iterator[Fault]:
+    """Yield an error for the first of each step's equal reads. An operator may rightly exit if it cannot start."""
+
+    def reads(run: Sequence[StepTrace]) -> set[tuple[int, str]]:
+        generated = generated_prefixes(run)
+        return {
+            (step, _request_target(request, normalizer, generated))
+            for step, trace in enumerate(run[1:], 1)
+            for request in trace.requests
+            if request.verb in ("get", "list")
+            and request.resource
+            and request.group_resource not in BACKGROUND_RESOURCES
+        }
+
+    for step, target in sorted(set.intersection(*map(reads, runs))):
+        yield Fault("read-error", step, step, f"{target}:1")
+
+
+def _dependent_faults(run: Sequence[StepTrace], normalizer: Normalizer) -> Iterator[Fault]:
+    """Yield a deletion and an edit of each owned object, after the step in which the operator first creates it."""
+    seen = set()
+    for step, trace in enumerate(run):
+        created = {write.uid for write in trace.writes if write.code == 201}
+        for (resource, _), obj in sorted(trace.snapshot.items()):
+            target = ":".join(normalizer.identity(resource, obj))
+            if obj["metadata"].get("uid") in created and target not in seen and is_restorable(resource, obj):
+                seen.add(target)
+                yield Fault("deleted", step, step, target)
+                if edit_of(resource, obj):
+                    yield Fault("edited", step, step, target)
 
 
 def _view_faults(run: Sequence[StepTrace]) -> Iterator[Fault]:

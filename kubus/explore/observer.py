@@ -37,6 +37,7 @@ PERIODIC_CHANGES, PERIODIC_AFTER_S = 5, 4.0  # a field that changes this often i
 OPERATOR_POLL_RANGE_S = (0.5, 15.0)
 MAX_ANNOUNCED_DELAY_S = 90.0  # covers kopf's default retry delay and the default grace period of a Pod
 CRD_RESOURCE = "customresourcedefinitions.apiextensions.k8s.io"
+_API_SERVER_BUNDLE_PREFIX = "kubernetes.io:kube-apiserver-serving:"  # followed by a hash of each cluster's own CA
 _UNOBSERVED_RESOURCES = DERIVED_RESOURCES | {
     "apiservices.apiregistration.k8s.io",
     "flowschemas.flowcontrol.apiserver.k8s.io",
@@ -133,6 +134,8 @@ class Observer:
             return
         self.version += 1
         obj = orjson.loads(change.body) if change.body else None
+        if obj is not None:
+            self._testbed.operator.observe(change.resource, obj)
         if obj is not None and not _is_bootstrap_object(obj) and not self._testbed.operator.is_own_object(obj):
             self.objects[key] = obj
             return
@@ -152,6 +155,8 @@ class Observer:
 
 
 def _is_bootstrap_object(obj: Object) -> bool:
+    if obj["metadata"]["name"].startswith(_API_SERVER_BUNDLE_PREFIX):
+        return True
     return "kubernetes.io/bootstrapping" in (obj["metadata"].get("labels") or ())
 
 

@@ -5,10 +5,11 @@ import os
 import signal
 import subprocess
 import time
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
+from typing import NamedTuple
 
 import psutil
 
@@ -20,7 +21,9 @@ from kubus.cluster.client.method_calls import find_actor
 from kubus.containerd.container_processes import container_pids
 from kubus.containerd.paths import containerd_paths
 from kubus.explore.guardian import Guardian, guard_process_group
+from kubus.explore.pod_proxy import PodProxy
 from kubus.explore.scenario import ExplorationError
+from kubus.explore.stand_in.installation import Installation
 from kubus.harness.clean_state import kill_pod_processes
 from kubus.harness.cluster import Cluster
 from kubus.harness.launched_cluster import eventually
@@ -46,6 +49,8 @@ class OperatorSpec:
     deployment: str = ""
     service_account: str = ""
     own_rbac: bool = False
+    installation: Installation | None = None  # the command stands in for its Deployment
+    sandbox: bool = False
 
     def __post_init__(self) -> None:
         if sum(map(bool, (self.command, self.actor, self.deployment))) != 1:
@@ -54,7 +59,7 @@ class OperatorSpec:
             raise ExplorationError("only a command can run as a given ServiceAccount")
 
     def create(self, cluster: Cluster) -> "Operator":
-        return (_Command if self.command else _Actor if self.actor else _Deployment)(self, cluster)
+        return (Command if self.command else _Actor if self.actor else _Deployment)(self, cluster)
 
 
 class Operator:
@@ -64,6 +69,21 @@ class Operator:
         self.user = ""
         self.leases: set[tuple[str, str]] = set()  # that the operator has written
         self.crashes: list[str] = []  # how each process ended that failed by itself in this run
+        self.service_ports: dict[str, int] = {}  # the loopback ports of its webhooks, by NAMESPACE/SERVICE:PORT
+        self.proxy: PodProxy | None = None
+
+    def install(self) -> list[str]:
+        """Create the objects that all runs share, and return notes for the user."""
+        return []
+
+    def observe(self, resource: str, obj: Object) -> None:
+        """Take note of a new or changed object."""
+        if self.proxy is not None and resource in ("pods", "services"):
+            self.proxy.note_address(obj)
+
+    def close(self) -> None:
+        if self.proxy is not None:
+            self.proxy.close()
 
     def prepare(self) -> None:
         """Set `user`, and create its credentials. The scenario's setup has run."""
@@ -93,7 +113,7 @@ class Operator:
         return ""
 
     def _grant_all_permissions(self) -> None:
-        if self.spec.own_rbac or self.spec.service_account:
+        if self.spec.own_rbac or self.spec.service_account or self.spec.installation:
             return
         group = "rbac.authorization.k8s.io"
         binding = {"apiVersion": f"{group}/v1", "kind": "ClusterRoleBinding", "metadata": {"name": ADMIN_BINDING}}
@@ -107,21 +127,23 @@ class Operator:
             _delete_if_exists(self.cluster, "leases.coordination.k8s.io", name, namespace)
 
 
-class _Command(Operator):
+class Command(Operator):
     def __init__(self, spec: OperatorSpec, cluster: Cluster) -> None:
         super().__init__(spec, cluster)
         self._process: subprocess.Popen[bytes] | None = None
         self._guardian: Guardian | None = None
         self._kubeconfig = cluster.data_dir / "admin" / "operator.kubeconfig"
         self._log = cluster.data_dir / "admin" / "operator.log"
+        self._account = spec.service_account or DEFAULT_ACCOUNT
+        self._server = self._token = ""
         self._exits = 0
         self._exited_at: float | None = None
         self._children: tuple[float, list[int]] = (0.0, [])
 
     def prepare(self) -> None:
-        namespace, name = _split_name(self.spec.service_account or DEFAULT_ACCOUNT)
+        namespace, name = _split_name(self._account)
         self.user, self._exits = f"system:serviceaccount:{namespace}:{name}", 0
-        if not self.spec.service_account:
+        if self._account == DEFAULT_ACCOUNT and not self.spec.service_account:
             self.cluster.apply({"apiVersion": "v1", "kind": "ServiceAccount", "metadata": {"name": name}})
         self._grant_all_permissions()
         request = {"spec": {"expirationSeconds": TOKEN_LIFETIME_S}}
@@ -132,7 +154,8 @@ class _Command(Operator):
         except ApiError as error:
             raise ExplorationError(f"{error.message}; create the ServiceAccount in the scenario's setup") from error
         config = read_settings(self.cluster.kubeconfig, LARGE_SETTINGS).value
-        config["users"][0]["user"] = {"token": issued["status"]["token"]}
+        self._server, self._token = config["clusters"][0]["cluster"]["server"], issued["status"]["token"]
+        config["users"][0]["user"] = {"token": self._token}
         config["contexts"][0]["context"]["namespace"] = namespace
         self._kubeconfig.write_text(dump_yaml(config))
         self._log.write_text("")
@@ -142,10 +165,22 @@ class _Command(Operator):
         # In a Pod, client libraries would prefer the cluster that the Pod runs in.
         inherited = {key: value for key, value in os.environ.items() if not key.startswith("KUBERNETES_SERVICE_")}
         environment = inherited | {"KUBECONFIG": str(self._kubeconfig), "KUBUS_DATA_DIR": str(self.cluster.data_dir)}
+        self._launch(command, environment | (self.proxy.variables() if self.proxy else {}))
+
+    def _launch(self, command: Sequence[str], variables: Mapping[str, str]) -> None:
+        self._spawn(command, variables)
+
+    def _spawn(self, command: Sequence[str], environment: Mapping[str, str], descriptors: Sequence[int] = ()) -> None:
         try:
             with self._log.open("ab") as log:
                 self._process = subprocess.Popen(
-                    command, env=environment, stdin=subprocess.DEVNULL, stdout=log, stderr=log, start_new_session=True
+                    command,
+                    env=environment,
+                    stdin=subprocess.DEVNULL,
+                    stdout=log,
+                    stderr=log,
+                    start_new_session=True,
+                    pass_fds=descriptors,
                 )
         except OSError as error:
             raise ExplorationError(f"cannot start the operator {command[0]}: {error.strerror}") from error
@@ -262,16 +297,16 @@ class _Deployment(Operator):
         if not cluster.real:
             raise ExplorationError(f"a Deployment cannot run on simulated nodes. {cluster.fallback_reason}".strip())
         self._namespace, self._name = _split_name(spec.deployment)
-        self._labels: dict[str, str] = {}
+        self._deployment: Object = {}
+        self._ended_pods: set[str] = set()  # UIDs of those that have crashed, or that `kill` has ended
         self._pids: tuple[float, list[int]] = (0.0, [])
 
     def prepare(self) -> None:
         try:
-            spec = self.cluster.get("deployments.apps", self._name, self._namespace)["spec"]
+            self._deployment = self.cluster.get("deployments.apps", self._name, self._namespace)
         except ApiError as error:
             raise ExplorationError(f"{error.message}; apply the Deployment in the scenario's setup") from error
-        self._labels = spec["template"]["metadata"]["labels"]
-        account = spec["template"]["spec"].get("serviceAccountName") or "default"
+        account = self._deployment["spec"]["template"]["spec"].get("serviceAccountName") or "default"
         self.user = f"system:serviceaccount:{self._namespace}:{account}"
         self._grant_all_permissions()
 
@@ -279,14 +314,14 @@ class _Deployment(Operator):
         self._scale(1)
 
     def kill(self) -> None:
-        if not self._labels:
+        if not self._deployment:
             return
         self._scale(0)
         eventually(self._kill_pods, f"the Pods of {self._name} are gone", 60.0)
         self._expire_leases()
 
     def release(self) -> None:
-        self._labels = {}
+        self._deployment = {}
 
     def pids(self) -> list[int]:
         if time.monotonic() > self._pids[0] + CHILDREN_REFRESH_S:
@@ -296,18 +331,25 @@ class _Deployment(Operator):
         return self._pids[1]
 
     def is_own_object(self, obj: Object) -> bool:
-        metadata = obj["metadata"]
-        if metadata.get("namespace") != self._namespace:
-            return False
-        if obj["kind"] == "Deployment":
-            return bool(metadata["name"] == self._name)
-        return obj["kind"] in ("Pod", "ReplicaSet") and self._labels.items() <= (metadata.get("labels") or {}).items()
+        return belongs_to_deployment(obj, self._deployment)
+
+    def observe(self, resource: str, obj: Object) -> None:
+        if resource != "pods" or not self.is_own_object(obj) or obj["metadata"].get("deletionTimestamp"):
+            return
+        if obj["metadata"]["uid"] not in self._ended_pods and (crash := _find_crash(obj)):
+            self._ended_pods.add(obj["metadata"]["uid"])
+            self.crashes.append(f"exited with status {crash.status}")
 
     def log(self) -> str:
         try:
-            return "\n".join(self.cluster.logs(pod, tail=LOG_LINES) for pod in self._pods())
+            return "\n".join(map(self._pod_log, self._pods()))
         except ApiError as error:
             return error.message
+
+    def _pod_log(self, pod: Object) -> str:
+        if crash := _find_crash(pod):
+            return self.cluster.logs(pod, container=crash.container, previous=crash.is_previous, tail=LOG_LINES)
+        return self.cluster.logs(pod, tail=LOG_LINES)
 
     def _scale(self, replicas: int) -> None:
         patch = {"spec": {"replicas": replicas}}
@@ -318,10 +360,36 @@ class _Deployment(Operator):
 
     def _kill_pods(self) -> bool:
         pods = self._pods()
+        self._ended_pods.update(pod["metadata"]["uid"] for pod in pods)
         kill_pod_processes(self.cluster.data_dir, [pod["metadata"]["uid"] for pod in pods])
         for pod in pods:
             _delete_if_exists(self.cluster, "pods", pod["metadata"]["name"], self._namespace)
         return not pods
+
+
+class _Crash(NamedTuple):
+    container: str
+    status: int
+    is_previous: bool  # whether the kubelet has moved on to the container's next instance
+
+
+def _find_crash(pod: Object) -> _Crash | None:
+    for container in pod.get("status", {}).get("containerStatuses", ()):
+        for state in ("state", "lastState"):
+            if status := container.get(state, {}).get("terminated", {}).get("exitCode"):
+                return _Crash(container["name"], status, state == "lastState")
+    return None
+
+
+def belongs_to_deployment(obj: Object, deployment: Object) -> bool:
+    """Return whether an object is the Deployment, or one of its ReplicaSets or Pods."""
+    metadata, name = obj["metadata"], deployment["metadata"]["name"]
+    if metadata.get("namespace") != deployment["metadata"]["namespace"]:
+        return False
+    if obj["kind"] == "Deployment":
+        return bool(metadata["name"] == name)
+    labels = deployment["spec"]["template"]["metadata"]["labels"]
+    return obj["kind"] in ("Pod", "ReplicaSet") and labels.items() <= (metadata.get("labels") or {}).items()
 
 
 def _delete_if_exists(cluster: Cluster, resource: str, name: str, namespace: str) -> None:

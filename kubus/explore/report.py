@@ -2,13 +2,15 @@
 
 import textwrap
 from collections import Counter
+from collections.abc import Collection
 from dataclasses import dataclass, field
+from fnmatch import fnmatchcase
 from typing import Any, Literal
 
 from kubus.actors.apiserver.fault_injection.messages import BACKGROUND_RESOURCES, RecordedRequest
-from kubus.explore.conduct import ConductReport
+from kubus.explore.conduct import ROUTINE_ERRORS, ConductReport
 from kubus.explore.run import RunResult
-from kubus.explore.states import Difference
+from kubus.explore.states import Difference, Identity
 
 MAX_DIFFERENCES = 10
 WRITES_BEFORE_FAULT, MAX_WRITES = 8, 25
@@ -31,10 +33,12 @@ class Outcome:
     replay: str = ""
     same_as: str = ""  # an earlier finding with the same differences, from a fault in the same write or watch
     timeline: Timeline = ()
+    fault_free_timeline: Timeline = ()
+    reason: str = ""  # why a generated change could not be compared
 
     def __str__(self) -> str:
         if self.verdict != "finding":
-            return f"{self.verdict}: {self.fault}"
+            return f"{self.verdict}: {self.fault}" + (self.reason and f" ({self.reason})")
         if self.same_as:
             return f"FINDING: {self.fault} has the same effect as {self.same_as}"
         differences = [str(each) for each in self.differences[:MAX_DIFFERENCES]]
@@ -57,7 +61,6 @@ class Report:
     conduct: ConductReport | None = None
     unstable_counts: list[str] = field(default_factory=list)  # objects whose number differs between fault-free runs
     stuck_requests: list[str] = field(default_factory=list)  # writes that keep failing without any fault
-    timeline: Timeline = ()  # of a fault-free run
 
     @property
     def findings(self) -> list[Outcome]:
@@ -95,25 +98,25 @@ class Report:
 def describe_writes(result: RunResult, fault_step: int) -> tuple[str, ...]:
     """Return the operator's writes around the fault, one on each line.
 
-    Of many writes, only those remain that failed, or that concern the resource of the fault or of a difference.
+    Of many writes, only those remain that failed, or that concern the object of the fault or of a difference.
     """
     writes = [
         (step, request) for step, trace in enumerate(result.steps) for request in trace.requests if _is_shown(request)
     ]
     total = len(writes)
     if total > WRITES_BEFORE_FAULT:
-        resources = {difference.resource for difference in result.differences}
-        resources |= {request.group_resource for _, request in writes if request.fault}
+        objects = {(difference.resource, difference.name) for difference in result.differences}
+        objects |= {(request.group_resource, _name_of(request)) for _, request in writes if request.fault}
         writes = [
             (step, request)
             for step, request in writes
-            if request.code >= 300 or (request.changed and request.group_resource in resources)
+            if request.fault or _is_relevant(request, objects, is_before_fault=step < fault_step)
         ] or writes
     faulted = [number for number, (_, request) in enumerate(writes) if request.fault]
     start = max(0, (faulted[0] if faulted else sum(step < fault_step for step, _ in writes)) - WRITES_BEFORE_FAULT)
     lines = [f"step {step}: {_describe_write(request)}" for step, request in writes[start : start + MAX_WRITES]]
     later = len(writes) - start - len(lines)
-    omitted = [f"({total - len(writes)} writes of other resources or without a change)"] * (total > len(writes))
+    omitted = [f"({total - len(writes)} unrelated writes)"] * (total > len(writes))
     return (*[f"({start} earlier writes)"] * (start > 0), *lines, *[f"({later} later writes)"] * (later > 0), *omitted)
 
 
@@ -124,12 +127,23 @@ def timeline_of(result: RunResult) -> Timeline:
     )
 
 
+def _is_relevant(request: RecordedRequest, objects: Collection[Identity], *, is_before_fault: bool) -> bool:
+    if any(request.group_resource == resource and fnmatchcase(_name_of(request), name) for resource, name in objects):
+        return request.changed or request.code >= 300 or request.subresource == "exec"
+    return request.code >= 300 and request.code not in ROUTINE_ERRORS and not is_before_fault
+
+
 def _is_shown(request: RecordedRequest) -> bool:
-    return request.is_write and request.group_resource not in BACKGROUND_RESOURCES
+    is_action = request.is_write or request.subresource == "exec" or bool(request.fault)
+    return is_action and request.group_resource not in BACKGROUND_RESOURCES
+
+
+def _name_of(request: RecordedRequest) -> str:
+    return f"{request.namespace}/{request.name or request.generate_name}".strip("/")
 
 
 def _describe_write(request: RecordedRequest) -> str:
     resource = f"{request.group_resource}/{request.subresource}".strip("/")
-    name = f"{request.namespace}/{request.name or request.generate_name}".strip("/")
-    note = "" if request.changed or request.code >= 300 else ", no change"
+    name = _name_of(request) + (request.command and f" -- {request.command}")
+    note = "" if request.changed or request.code >= 300 or request.command else ", no change"
     return f"{request.verb} {resource} {name} ({request.code}{note})" + f"  <- {request.fault}" * bool(request.fault)

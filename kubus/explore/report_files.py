@@ -49,13 +49,13 @@ def render_html(report: Report) -> str:
     lines = [
         f'<html lang="en"><meta charset="utf-8"><title>Fault exploration</title><style>{STYLE}</style>',
         f"<h1>Fault exploration</h1><p>{html.escape(report.summary())}</p>",
-        *(_finding_section(finding, report) for finding in report.findings),
+        *(_finding_section(finding) for finding in report.findings),
     ]
     return _UNPRINTABLE.sub("", HTML_HEADER + "\n".join(lines) + "\n")
 
 
-def _finding_section(finding: Outcome, report: Report) -> str:
-    steps = itertools.zip_longest(report.timeline[: len(finding.timeline)], finding.timeline, fillvalue=())
+def _finding_section(finding: Outcome) -> str:
+    steps = itertools.zip_longest(finding.fault_free_timeline[: len(finding.timeline)], finding.timeline, fillvalue=())
     rows = [
         f"<tr><th>{step}</th>{_timeline_cell(expected, actual)}{_timeline_cell(actual, expected)}</tr>"
         for step, (expected, actual) in enumerate(steps)

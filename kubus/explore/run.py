@@ -11,11 +11,14 @@ from concurrent.futures import ThreadPoolExecutor, wait
 from dataclasses import dataclass, field
 
 from kubus.actors.apiserver.fault_injection.messages import ALL_RESOURCES, InjectRequest, RecordedRequest, WatchFault
-from kubus.explore.faults import AFTER_WRITE, WRITE_FAULT_TYPES, Fault, StepTrace, transient_actions
+from kubus.api.meta import Object
+from kubus.explore.dependents import edit_of
+from kubus.explore.faults import AFTER_WRITE, REQUEST_FAULT_TYPES, Fault, StepTrace, transient_actions
 from kubus.explore.observer import Observer
-from kubus.explore.scenario import Action, ActionError, CancelledError, ExplorationError
+from kubus.explore.scenario import Action, ActionError, CancelledError, ExplorationError, Scenario, StepFailedError
 from kubus.explore.states import Difference, Expectations, Identity, Normalizer, Snapshot
 from kubus.explore.testbed import Testbed
+from kubus.explore.updates import DirectCreation, records_history
 
 BRIEF_QUIET_S = 0.1  # ends a step whose state is as expected
 RECOVERY_QUIET_FRACTION = 0.5  # of the quiet period; replaces BRIEF_QUIET_S in the step of the fault
@@ -24,9 +27,18 @@ MAX_DELAY_FACTOR = 3.0  # times the quiet period; a longer delay would drive the
 STARTUP_TIMEOUT_S = 90.0  # until the operator's first request; allows for `go run` and an image pull
 MAX_EXITS_AT_STARTUP = 3
 MAX_ACTIVE_S = 30.0  # in addition to the quiet periods, for which one step may keep changing objects
-MAX_POLLING_ACTIVE_S = 120.0  # the same for an operator without watches, which may make one change in each poll
+POLLING_ACTIVE_FACTOR = 4  # extends that for an operator without watches, which may make one change in each poll
 CHECK_INTERVAL_S = 1.0
 WAITING_STEP_S = 1.0  # a step that takes longer may be waiting for the operator
+
+
+@dataclass(frozen=True)
+class Timing:
+    quiet_s: float  # ends a step without faults
+    patience_s: float  # for which a state may differ, or a check may fail
+    startup_timeout_s: float
+    step_timeout_s: float
+    command_timeout_s: float
 
 
 @dataclass
@@ -70,20 +82,23 @@ class Reference:
             missing = sorted(
                 action for action in expected - transient_actions(since_step, normalizer) if action[:2] not in differing
             )
+            has_words = {action[:2] for action in missing if action[2].startswith("exec ")}
+            missing = [action for action in missing if action[2] != "exec" or action[:2] not in has_words]
             differences += [Difference(*action, "happens only without the fault") for action in missing]
         return differences
 
 
 class Run:
-    """A run without faults. A step ends after `quiet_s`, and a failing check is repeated for `patience_s`."""
+    """A run without faults."""
 
-    def __init__(self, testbed: Testbed, cancelled: threading.Event, quiet_s: float, patience_s: float) -> None:
+    def __init__(self, testbed: Testbed, scenario: Scenario, cancelled: threading.Event, timing: Timing) -> None:
         self._testbed = testbed
         self._operator = testbed.operator
-        self._scenario = testbed.scenario
+        self._scenario = scenario
         self._cancelled = cancelled
-        self._quiet_s = quiet_s
-        self._patience_s = patience_s
+        self._quiet_s = timing.quiet_s
+        self._patience_s = timing.patience_s
+        self._timing = timing
         self._result = RunResult()
         self._is_down = True
         self._started_at = 0.0
@@ -92,7 +107,7 @@ class Run:
 
     def execute(self) -> RunResult:
         """Raises ExplorationError if the scenario cannot run, and CancelledError."""
-        self._testbed.begin_run(self._cancelled)
+        self._testbed.begin_run(self._cancelled, self._timing.command_timeout_s)
         try:
             self._operator.crashes.clear()
             self._observer = self._create_observer()
@@ -107,7 +122,7 @@ class Run:
                 self._result.differences = self._run_checks()
             self._result.has_crashed = bool(self._operator.crashes)
             self._result.differences += self._unexpected_crashes()
-            self._result.log = (self._crash_log or self._operator.log()) if self._result.differences else ""
+            self._result.log = self._crash_log or (self._operator.log() if self._result.differences else "")
         finally:
             self._testbed.end_run()
         self._result.longest_pause_s, self._result.periodic = self._observer.longest_pause_s, self._observer.periodic
@@ -124,19 +139,24 @@ class Run:
         try:
             self._perform(step)
         except ActionError as error:
-            raise ExplorationError(f"step {step} failed without any fault: {error}") from error
+            log = (
+                f"\nThe operator's last output was:\n{self._operator.log()}" if "calling webhook" in str(error) else ""
+            )
+            raise StepFailedError(step, f"step {step} failed without any fault: {error}{log}") from error
         observer, deadline = self._observer, None
         observer.begin_wait()
         while observer.quiet_s < self._quiet_s or observer.is_poll_due() or self._is_delayed(deadline):
             self._poll()
             if deadline is None and observer.announced_delay_s():
                 deadline = time.monotonic() + observer.announced_delay_s()
-            active_s = MAX_ACTIVE_S if observer.reply.watched else MAX_POLLING_ACTIVE_S
+            active_s = self._timing.step_timeout_s * (1 if observer.reply.watched else POLLING_ACTIVE_FACTOR)
             if observer.waited_s > active_s + self._quiet_s and not observer.quiet_s and observer.field_changes:
                 (resource, name), _ = observer.field_changes.most_common(1)[0][0]
+                cause = f"{resource} {name} keeps changing (--step-timeout)"
                 where = self._scenario.describe_step(step)
-                raise ExplorationError(
-                    f"the cluster does not become quiet after {where}: {resource} {name} keeps changing"
+                raise StepFailedError(
+                    step,
+                    f"the cluster does not become quiet after {where}: {cause}",
                 )
         return True
 
@@ -152,7 +172,7 @@ class Run:
             self._start_operator(faults)
 
     def _perform_action(self, action: Action) -> None:
-        action.perform(self._testbed.cluster, self._cancelled)
+        action.perform(self._testbed.cluster, self._cancelled, self._timing.command_timeout_s)
 
     def _start_operator(self, faults: InjectRequest | None = None) -> None:
         self._observer.poll()  # the last requests of the previous process
@@ -176,12 +196,15 @@ class Run:
                 self._crash_log = self._operator.log()
             if self._exits <= MAX_EXITS_AT_STARTUP:  # after that, an operator in a crash loop may count as quiet
                 observer.has_operator_started, self._started_at = False, time.monotonic()
-        is_late = self._exits > MAX_EXITS_AT_STARTUP or time.monotonic() > self._started_at + STARTUP_TIMEOUT_S
+        is_late = (
+            self._exits > MAX_EXITS_AT_STARTUP or time.monotonic() > self._started_at + self._timing.startup_timeout_s
+        )
         if is_late and not observer.has_operator_started and not self._is_down:
             self._handle_failed_start()
 
     def _handle_failed_start(self) -> None:
-        problem = "keeps exiting" if self._exits else f"sent no request within {STARTUP_TIMEOUT_S:g} s"
+        timeout_s = self._timing.startup_timeout_s
+        problem = "keeps exiting" if self._exits else f"sent no request within {timeout_s:g} s (--startup-timeout)"
         raise ExplorationError(f"the operator {problem}. Its last output was:\n{self._operator.log()}")
 
     def _run_checks(self) -> list[Difference]:
@@ -190,7 +213,7 @@ class Run:
             failures = []
             for check in self._scenario.checks:
                 try:
-                    check.perform(self._testbed.cluster, self._cancelled)
+                    check.perform(self._testbed.cluster, self._cancelled, self._timing.command_timeout_s)
                 except ActionError as error:
                     failures.append(Difference("", "", "check failed", str(error)))
             if not failures or self._observer.waited_s >= self._patience_s:
@@ -204,13 +227,13 @@ class FaultRun(Run):
     def __init__(
         self,
         testbed: Testbed,
+        scenario: Scenario,
         cancelled: threading.Event,
-        quiet_s: float,
-        patience_s: float,
+        timing: Timing,
         reference: Reference,
         fault: Fault,
     ) -> None:
-        super().__init__(testbed, cancelled, quiet_s, patience_s)
+        super().__init__(testbed, scenario, cancelled, timing)
         self._reference = reference
         self._fault = fault
         self._is_active = False  # whether the operator is down, or its watch is delayed
@@ -254,7 +277,7 @@ class FaultRun(Run):
 
     def _perform_with_fault(self, step: int) -> None:
         fault, faults = self._fault, None
-        if step == fault.step and fault.type in WRITE_FAULT_TYPES:
+        if step == fault.step and fault.type in REQUEST_FAULT_TYPES:
             faults = InjectRequest(write=fault.write())
         elif step == fault.step and fault.type == "down":
             self._take_operator_down()
@@ -326,7 +349,7 @@ class FaultRun(Run):
         observer, result = self._observer, self._result
         observer.begin_wait()
         version, differences, deadline = -1, list[Difference](), None
-        active_s = MAX_ACTIVE_S if self._reference.watched(step) else MAX_POLLING_ACTIVE_S
+        active_s = self._timing.step_timeout_s * (1 if self._reference.watched(step) else POLLING_ACTIVE_FACTOR)
         while True:
             self._poll()
             result.fired = result.fired or observer.reply.fired
@@ -371,6 +394,64 @@ class FaultRun(Run):
             return BRIEF_QUIET_S
         if not self._result.fired:
             return self._quiet_s
-        if fault.type in WRITE_FAULT_TYPES and not observer.requests_since_fault:
+        if fault.type in REQUEST_FAULT_TYPES and not observer.requests_since_fault:
             return min(RETRY_QUIET_FACTOR * self._quiet_s, self._patience_s)
         return RECOVERY_QUIET_FRACTION * self._quiet_s
+
+
+class DependentRun(FaultRun):
+    """Deletes or edits one of the operator's objects after a step, and ends when that object is as before.
+
+    Other objects are not compared, because the operator may rightly restart Pods or record the repair.
+    """
+
+    def _run_step(self, step: int) -> bool:
+        should_continue = super()._run_step(step)
+        if step < self._fault.step or self._result.differences:
+            return should_continue
+        normalizer = self._reference.expectations.normalizer
+        for (resource, _), obj in self._observer.objects.items():
+            if ":".join(normalizer.identity(resource, obj)) == self._fault.target:
+                self._disturb(resource, obj)
+                self._settle(step)
+                break
+        return False
+
+    def _perform_with_fault(self, step: int) -> None:
+        self._perform(step)
+
+    def _disturb(self, resource: str, obj: Object) -> None:
+        patch = edit_of(resource, obj) if self._fault.type == "edited" else None
+        if patch or self._fault.type == "deleted":
+            self._result.fired = self._testbed.disturb(resource, obj, patch)
+
+    def _compare(self, step: int) -> list[Difference]:
+        if not self._result.fired:
+            return super()._compare(step)
+        return self._scenario.without_ignored(
+            difference
+            for difference in self._reference.expectations.compare(step, self._observer.objects)
+            if f"{difference.resource}:{difference.name}" == self._fault.target and not records_history(difference)
+        )
+
+
+class UpdateRun(Run):
+    """A run without faults whose last step must end in the same state as a direct creation."""
+
+    def __init__(
+        self, testbed: Testbed, scenario: Scenario, cancelled: threading.Event, timing: Timing, direct: DirectCreation
+    ) -> None:
+        super().__init__(testbed, scenario, cancelled, timing)
+        self._direct = direct
+
+    def _run_checks(self) -> list[Difference]:
+        observer, version, differences = self._observer, -1, list[Difference]()
+        observer.begin_wait()
+        while True:
+            if version != observer.version:
+                version = observer.version
+                differences = self._scenario.without_ignored(self._direct.compare(self._result.steps, observer.objects))
+            is_overdue = observer.waited_s > self._timing.step_timeout_s + self._patience_s
+            if not differences or observer.quiet_s >= self._patience_s or is_overdue:
+                return differences
+            self._poll()

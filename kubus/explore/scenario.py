@@ -15,6 +15,7 @@ from typing import Any
 
 import msgspec
 
+from kubus.actors.kubelet.messages import ExecResponse, HttpResponse
 from kubus.api.errors import ApiError
 from kubus.api.meta import Object
 from kubus.cluster.client.manifests import parse_manifest
@@ -28,7 +29,7 @@ from kubus.thread_safety import prepared
 COMMAND_TIMEOUT_S = 600.0  # allows for an image build in the setup
 CANCELLATION_POLL_S = 0.2
 MAX_OUTPUT_CHARS = 2000  # of a failed command
-SECTIONS = ("setup", "steps", "checks", "ignore")
+SECTIONS = ("setup", "steps", "checks", "ignore", "responses")
 
 Function = Callable[[Cluster], object]
 
@@ -41,6 +42,14 @@ class _InvalidEntryError(ExplorationError):
     def __init__(self, section: str, index: int, problem: str) -> None:
         super().__init__(f"entry {index + 1} of {section}: {problem}")
         self.place = (section, index)
+
+
+class StepFailedError(ExplorationError):
+    """A step failed without any fault."""
+
+    def __init__(self, step: int, message: str) -> None:
+        super().__init__(message)
+        self.step = step
 
 
 class ActionError(Exception):
@@ -63,13 +72,13 @@ class Action:
     work: Function | _ShellCommand
     objects: Sequence[Object] = ()  # that the action applies
 
-    def perform(self, cluster: Cluster, cancelled: threading.Event) -> None:
+    def perform(self, cluster: Cluster, cancelled: threading.Event, timeout_s: float = COMMAND_TIMEOUT_S) -> None:
         """Raises ActionError if the work fails or returns False, and CancelledError."""
         if cancelled.is_set():
             raise CancelledError
         try:
             if isinstance(self.work, _ShellCommand):
-                _run_command(self.work, cluster, cancelled)
+                _run_command(self.work, cluster, cancelled, timeout_s)
             elif self.work(cluster) is False:
                 raise ActionError(f"{self.description}: returned False")
         except (ApiError, AssertionError, LookupError) as error:
@@ -98,12 +107,24 @@ class Scenario:
     steps: Sequence[Action]
     checks: Sequence[Action]
     ignore: Sequence[IgnoreRule] = ()
+    responses: Sequence[ExecResponse | HttpResponse] = ()
+    variants: "Sequence[Variant] | None" = None  # set if the steps are generated
 
     def without_ignored(self, differences: Iterable[Difference]) -> list[Difference]:
         return [difference for difference in differences if not any(rule.matches(difference) for rule in self.ignore)]
 
     def describe_step(self, step: int) -> str:
         return f"step {step} ({self.steps[step - 1].description})" if step else "the start of the operator"
+
+
+@dataclass(frozen=True)
+class Variant:
+    """The scenarios for one changed field of a sample."""
+
+    field: str
+    updated: Scenario  # creates the sample, changes the field, and changes it back
+    direct: Scenario  # creates the changed sample
+    is_guess: bool = False
 
 
 class _Target(msgspec.Struct, forbid_unknown_fields=True, kw_only=True):
@@ -168,13 +189,42 @@ def build_scenario(directory: Path, **sections: Sequence[Function | Mapping[str,
     for section, entries in sections.items():
         for index, entry in enumerate(entries):
             try:
-                is_rule = section == "ignore"
-                parsed[section].append(
-                    msgspec.convert(entry, prepared(IgnoreRule)) if is_rule else _parse_entry(entry, directory)
-                )
+                if section == "ignore":
+                    parsed[section].append(msgspec.convert(entry, prepared(IgnoreRule)))
+                elif section == "responses":
+                    parsed[section].append(_parse_response(entry))
+                else:
+                    parsed[section].append(_parse_entry(entry, directory))
             except (OSError, ValueError) as error:
                 raise _InvalidEntryError(section, index, str(error)) from error
     return Scenario(**parsed)
+
+
+def apply_action(objects: Sequence[Object]) -> Action:
+    names = ", ".join(f"{obj['kind']} {obj['metadata']['name']}" for obj in objects)
+    return Action(f"apply {names}", lambda cluster: cluster.apply(objects), objects)
+
+
+def missing_namespaces(objects: Sequence[Object]) -> list[Object]:
+    """Return the Namespaces that the objects name but do not define."""
+    defined = {"default", *(obj["metadata"]["name"] for obj in objects if obj["kind"] == "Namespace")}
+    names = {obj["metadata"].get("namespace") or "default" for obj in objects} - defined
+    return [{"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": name}} for name in sorted(names)]
+
+
+def _parse_response(entry: object) -> ExecResponse | HttpResponse:
+    if not isinstance(entry, Mapping) or ("exec" in entry) == ("http" in entry):
+        raise ValueError("expected either `exec: COMMAND` or `http: METHOD PATH`")
+    kind: Any = ExecResponse if "exec" in entry else HttpResponse
+    if unknown := [key for key in entry if key not in kind.__struct_fields__]:
+        raise ValueError(f"unknown key {shorten(str(unknown[0]))}; expected {', '.join(kind.__struct_fields__)}")
+    response: ExecResponse | HttpResponse = msgspec.convert(entry, prepared(kind))
+    for key, (lowest, highest) in {"exit_code": (0, 255), "port": (0, 65535), "status": (200, 599)}.items():
+        if not lowest <= entry.get(key, lowest) <= highest:
+            raise ValueError(f"{key} must be between {lowest} and {highest}")
+    if not re.fullmatch(r"\*|[A-Z*]+ [/*][^\s?]*", entry.get("http", "*")):
+        raise ValueError("http must be a method and a path without a query, such as GET /healthz")
+    return response
 
 
 def _parse_entry(entry: Function | Mapping[str, Any], directory: Path) -> Action:
@@ -182,9 +232,7 @@ def _parse_entry(entry: Function | Mapping[str, Any], directory: Path) -> Action
         return Action(getattr(entry, "__name__", "function"), entry)
     kind, value = next(iter(entry.items())) if isinstance(entry, Mapping) and len(entry) == 1 else ("", None)
     if kind == "apply" and value != "" and isinstance(value, str | os.PathLike | Mapping | list):
-        objects = parse_manifest(value if isinstance(value, Mapping | list) else directory / value)
-        names = ", ".join(f"{each['kind']} {each['metadata']['name']}" for each in objects)
-        return Action(f"apply {names}", lambda cluster: cluster.apply(objects), objects)
+        return apply_action(parse_manifest(value if isinstance(value, Mapping | list) else directory / value))
     if kind == "patch":
         patch = msgspec.convert(value, prepared(_Patch))
         return Action(f"patch {patch.resource} {patch.name}", partial(_patch, patch))
@@ -213,7 +261,7 @@ def _delete(target: _Target, cluster: Cluster) -> None:
     )
 
 
-def _run_command(command: _ShellCommand, cluster: Cluster, cancelled: threading.Event) -> None:
+def _run_command(command: _ShellCommand, cluster: Cluster, cancelled: threading.Event, timeout_s: float) -> None:
     with subprocess.Popen(
         cluster._launched.inside(["sh", "-c", command.text]),
         cwd=command.directory,
@@ -225,7 +273,7 @@ def _run_command(command: _ShellCommand, cluster: Cluster, cancelled: threading.
     ) as process:
         try:
             with contextlib.closing(guard_process_group(process.pid)):
-                output = _wait_for_output(process, cancelled)
+                output = _wait_for_output(process, cancelled, timeout_s)
         except (AssertionError, CancelledError):
             with contextlib.suppress(ProcessLookupError):  # the whole group has just exited
                 os.killpg(process.pid, signal.SIGKILL)
@@ -234,12 +282,12 @@ def _run_command(command: _ShellCommand, cluster: Cluster, cancelled: threading.
         raise AssertionError(f"exit status {process.returncode}\n{output[-MAX_OUTPUT_CHARS:]}".strip())
 
 
-def _wait_for_output(process: "subprocess.Popen[bytes]", cancelled: threading.Event) -> str:
-    deadline = time.monotonic() + COMMAND_TIMEOUT_S
+def _wait_for_output(process: "subprocess.Popen[bytes]", cancelled: threading.Event, timeout_s: float) -> str:
+    deadline = time.monotonic() + timeout_s
     while not cancelled.is_set():
         try:
             return process.communicate(timeout=CANCELLATION_POLL_S)[0].decode(errors="replace")
         except subprocess.TimeoutExpired:
             if time.monotonic() > deadline:
-                raise AssertionError(f"timed out after {COMMAND_TIMEOUT_S:g} s") from None
+                raise AssertionError(f"timed out after {timeout_s:g} s (--command-timeout)") from None
     raise CancelledError

@@ -28,7 +28,7 @@ DERIVED_RESOURCES = frozenset({"endpoints", "endpointslices.discovery.k8s.io", "
 GENERATED_SUFFIX_CHARS = 5
 MIN_RANDOM_CHARS = 8  # shorter values can be equal by chance
 MAX_SHOWN_CHARS = 100
-MISSING = "is missing"
+MISSING, UNSET = "is missing", "not set"
 _IGNORED_PATH = re.compile(
     r"metadata\.(uid|resourceVersion|generation|managedFields|creationTimestamp|deletionGracePeriodSeconds)$"
     r"|metadata\.annotations\.(deployment\.kubernetes\.io/|.*/touch-dummy$)"
@@ -102,6 +102,10 @@ class Normalizer:
             if not _is_old_replica_set(key[0], obj):
                 state[identities[key]].append(_object_fields(key[0], obj, scrub))
         return {identity: sorted(group, key=lambda fields: sorted(fields.items())) for identity, group in state.items()}
+
+
+def without_generated_values(text: str) -> str:
+    return _IP.sub("<IP>", _UID.sub("<UID>", TIMESTAMP.sub("<time>", text)))
 
 
 def _is_old_replica_set(resource: str, obj: Object) -> bool:
@@ -185,13 +189,13 @@ class Expectations:
         self.periodic = frozenset(periodic)
         self._runs = runs
         self._states = [[normalizer.state(snapshot) for snapshot in step] for step in zip(*runs, strict=True)]
-        self._varying = set(periodic)
+        self.varying = set(periodic)
         for states in self._states:
             for identity in {identity for state in states for identity in state}:
                 groups = [state[identity] for state in states if identity in state]
                 for path in {path for group in groups for fields in group for path in fields}:
                     if len({frozenset(fields.get(path) for fields in group) for group in groups}) > 1:
-                        self._varying.add((identity, path))
+                        self.varying.add((identity, path))
 
     def unstable_counts(self) -> list[Identity]:
         """Return the objects of which the fault-free runs have different numbers."""
@@ -248,7 +252,7 @@ class Expectations:
                 path
                 for path in sorted({*fields, *other})
                 if fields.get(path) != other.get(path)
-                and ((identity, path) not in self._varying or (path not in fields and all(path in x for x in allowed)))
+                and ((identity, path) not in self.varying or (path not in fields and all(path in x for x in allowed)))
             ]
 
         for fields in group:
@@ -259,7 +263,7 @@ class Expectations:
     def _broken_copies(self, step: int, state: State) -> Iterator[Difference]:
         """Yield the random values that equal another field in all fault-free runs, but not in this state."""
         copies: dict[tuple[str, ...], list[tuple[Identity, str]]] = defaultdict(list)
-        for identity, path in sorted(self._varying - self.periodic):
+        for identity, path in sorted(self.varying - self.periodic):
             values = tuple(_comparable_value(each, identity, path) for each in self._states[step])
             if all(values) and len(set(values)) == len(values):
                 copies[values].append((identity, path))
@@ -287,7 +291,7 @@ class Expectations:
                 continue
             if not path:
                 yield Difference(*identity, "", "survives, but is replaced without the fault")
-            elif expected[0][identity, ""] and (identity, path) in self._varying:  # a fixed value is compared anyway
+            elif expected[0][identity, ""] and (identity, path) in self.varying:  # a fixed value is compared anyway
                 yield Difference(*identity, path, "keeps its value, but gets a new one without the fault")
 
     def _kept(self, before: Snapshot, after: Snapshot) -> dict[tuple[Identity, str], int]:
@@ -344,5 +348,5 @@ def _describe_values(value: str | None, expected: str | None) -> str:
 
 def _show(value: str | None) -> str:
     if value is None:
-        return "not set"
+        return UNSET
     return json.dumps(value if len(value) <= MAX_SHOWN_CHARS else f"{value[:MAX_SHOWN_CHARS]}...")

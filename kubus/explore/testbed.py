@@ -10,11 +10,16 @@ from typing import Any
 import msgspec
 
 from kubus.actors.apiserver.fault_injection.messages import RecordRequest
+from kubus.actors.kubelet.messages import ExecResponse, HttpResponse, ScriptRequest
 from kubus.api.config import ClusterConfig
+from kubus.api.errors import ApiError
+from kubus.api.meta import Object
 from kubus.bus import Client, Request
 from kubus.explore.guardian import Guardian
 from kubus.explore.operators import CLASS_ROLE, OperatorSpec
-from kubus.explore.scenario import ActionError, ExplorationError, Scenario
+from kubus.explore.pod_proxy import PodProxy
+from kubus.explore.scenario import COMMAND_TIMEOUT_S, ActionError, ExplorationError, Scenario
+from kubus.explore.stand_in.operator import StandIn
 from kubus.harness.clean_state import CleanState
 from kubus.harness.cluster import Cluster
 from kubus.harness.launched_cluster import CommandFailedError
@@ -77,7 +82,16 @@ class Testbed:
         if len(servers) != 1 or not cluster._names.of_role("state"):
             raise ExplorationError("fault exploration needs one API server process and the built-in datastore")
         self._server = servers[0]
-        self.operator = operator.create(cluster)
+        if scenario.responses and cluster.real:
+            raise ExplorationError("only simulated Pods have scripted responses, but this cluster runs containers")
+        installation = operator.installation
+        self.operator = StandIn(operator, cluster, installation) if installation else operator.create(cluster)
+        self._script = ScriptRequest(
+            tuple(response for response in scenario.responses if isinstance(response, ExecResponse)),
+            tuple(response for response in scenario.responses if isinstance(response, HttpResponse)),
+        )
+        if self._script.http and operator.command:
+            self.operator.proxy = PodProxy(self._script.http)
         self._pids = [actor.pid for actor in cluster.status().values() if actor.role in _REACTING_ROLES]
         self._clean: CleanState | None = None
         self._is_used = False
@@ -98,21 +112,34 @@ class Testbed:
     def is_busy(self, is_runnable: Callable[[int], bool]) -> bool:
         return any(map(is_runnable, (*self.operator.pids(), *self._pids)))
 
-    def begin_run(self, cancelled: threading.Event) -> None:
+    def begin_run(self, cancelled: threading.Event, command_timeout_s: float = COMMAND_TIMEOUT_S) -> None:
         """Reset the cluster, run the setup, and begin a recording. The operator is not running afterwards."""
         if not self._is_used:
             self.operator.kill()
             self.operator.release()
         self.cluster._writer.run(self._reset if self._is_used else self._save_baseline)
         self._is_used = True
+        self._send_script(self._script)
         try:
             for action in self.scenario.setup:
-                action.perform(self.cluster, cancelled)
+                action.perform(self.cluster, cancelled, command_timeout_s)
         except ActionError as error:
             raise ExplorationError(f"the setup failed: {error}") from error
         self.operator.prepare()
-        self.request(RecordRequest(self.operator.user))
+        self.request(RecordRequest(self.operator.user, self.operator.service_ports))
         self.operator.kill()
+
+    def disturb(self, resource: str, obj: Object, patch: Object | None) -> bool:
+        """Patch an object as another client, or delete it if there is no patch. Return False if that is rejected."""
+        name, namespace = obj["metadata"]["name"], obj["metadata"].get("namespace")
+        try:
+            if patch is None:
+                self.cluster.delete(resource, name, namespace)
+            else:
+                self.cluster._with_api(lambda api: api.patch(resource, name, patch, namespace))
+        except ApiError:  # the operator's webhook may protect the object
+            return False
+        return True
 
     def end_run(self) -> None:
         self.operator.kill()
@@ -121,6 +148,7 @@ class Testbed:
 
     def restore(self) -> None:
         """Return a cluster that outlives the exploration to the state that it had before."""
+        self._send_script(ScriptRequest())
         if self._clean is not None:
             self.cluster._writer.run(self._reset)
         if self.operator.spec.actor:
@@ -130,6 +158,11 @@ class Testbed:
         """Apply the setup's CRDs before the first run, so that they survive each reset and are compiled only once."""
         objects = [each for action in self.scenario.setup for each in action.objects]
         self.cluster.apply([each for each in objects if each["kind"] == "CustomResourceDefinition"])
+
+    def _send_script(self, script: ScriptRequest) -> None:
+        if self.scenario.responses:
+            for kubelet in self.cluster._names.work_of_role("kubelet"):
+                self.cluster._actor_client.request(kubelet, script, timeout_s=REQUEST_TIMEOUT_S)
 
     async def _save_baseline(self, client: Client) -> None:
         self._clean = CleanState(client, self.cluster._names, self.cluster.data_dir, resets_custom_objects=True)

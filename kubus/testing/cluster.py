@@ -19,9 +19,9 @@ class Cluster(cluster.Cluster):
     def explore(self, command: Sequence[str | os.PathLike[str]] = (), **options: Any) -> "Report":
         """Run an operator through a scenario once for each fault. Raises AssertionError if there is a finding.
 
-        See docs/guides/fault-exploration.md for the options.
+        See docs/reference/exploration.md for the options.
         """
         __tracebackhide__ = True
-        from kubus.explore.exploration import explore_in_test
+        from kubus.explore.inputs import explore_in_test
 
         return explore_in_test(self, command, **options)

@@ -12,12 +12,12 @@ from kubus.runtime.linux import unavailable
 
 # <linux/mount.h>
 MS_RDONLY, MS_NOSUID, MS_NODEV, MS_NOEXEC, MS_REMOUNT, MS_BIND, MS_REC = 1, 2, 4, 8, 32, 4096, 16384
-MS_SLAVE, MS_SHARED = 1 << 19, 1 << 20
+MS_UNBINDABLE, MS_SLAVE, MS_SHARED = 1 << 17, 1 << 19, 1 << 20
 MNT_DETACH, UMOUNT_NOFOLLOW = 2, 8
 MOUNT_ATTR_RDONLY = 1
 SYS_MOUNT_SETATTR = 442  # the same on all architectures
 AT_FDCWD, AT_RECURSIVE = -100, 0x8000  # <linux/fcntl.h>
-CLONE_FS, CLONE_NEWNS, CLONE_NEWNET = 0x200, 0x20000, 0x40000000  # <linux/sched.h>
+CLONE_FS, CLONE_NEWNS, CLONE_NEWUSER, CLONE_NEWNET = 0x200, 0x20000, 0x10000000, 0x40000000  # <linux/sched.h>
 PR_SET_PDEATHSIG, PR_SET_KEEPCAPS, PR_SET_SECCOMP, PR_SET_NO_NEW_PRIVS = 1, 8, 22, 38  # <linux/prctl.h>
 SECCOMP_MODE_FILTER, BPF_INSTRUCTION_BYTES = 2, 8
 CAPABILITY_VERSION_3 = 0x20080522  # <linux/capability.h>
@@ -79,6 +79,18 @@ def unshare_mounts() -> None:
     """
     _call("unshare", CLONE_NEWNS, action="create a mount namespace")
     mount("", "/", MS_REC | MS_SLAVE)
+
+
+def unshare_user() -> None:
+    """Move this single-threaded process to a new user namespace. It keeps its IDs, and has capabilities until exec."""
+    user, group = os.geteuid(), os.getegid()
+    _call("unshare", CLONE_NEWUSER, action="create a user namespace")
+    for name, text in (("setgroups", "deny"), ("uid_map", f"{user} {user} 1"), ("gid_map", f"{group} {group} 1")):
+        Path("/proc/self", name).write_text(text)
+
+
+def unshare_network() -> None:
+    _call("unshare", CLONE_NEWNET, action="create a network namespace")
 
 
 def unshare_working_directory() -> None:

@@ -1,5 +1,6 @@
 """Socket types and options that only Linux has."""
 
+import fcntl
 import os
 import select
 import socket
@@ -9,6 +10,7 @@ from pathlib import Path
 
 from kubus.runtime.linux import unavailable
 
+_SIOCSIFFLAGS, _IFF_UP = 0x8914, 1  # <linux/sockios.h>, <linux/if.h>
 _CORK = getattr(socket, "TCP_CORK", None)
 _KEEPALIVE_IDLE = getattr(socket, "TCP_KEEPIDLE" if hasattr(socket, "TCP_KEEPIDLE") else "TCP_KEEPALIVE", None)
 
@@ -46,6 +48,14 @@ def open_link_layer() -> socket.socket:
     if sys.platform != "linux":
         raise unavailable("AF_PACKET")
     return socket.socket(socket.AF_PACKET, socket.SOCK_RAW)
+
+
+def enable_loopback() -> None:
+    """Bring up the loopback interface of a new network namespace."""
+    if sys.platform != "linux":
+        raise unavailable("SIOCSIFFLAGS")
+    with socket.socket() as control:
+        fcntl.ioctl(control, _SIOCSIFFLAGS, struct.pack("16sH22x", b"lo", _IFF_UP))
 
 
 def peer_pid(connection: socket.socket) -> int:

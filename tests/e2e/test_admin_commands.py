@@ -86,7 +86,7 @@ INPUTS = {
     "service install": {"config"},
     "doctor": {"config"},
     "chaos": {"replay", "config", "manifests"},
-    "explore": {"scenario", "config", "accepted"},
+    "explore": {"scenario", "config", "accepted", "install", "samples"},
     "bundle accept": {"file"},
     "bundle create": {"config"},
     "image build": {"folder", "file"},

@@ -1,5 +1,7 @@
 """`kubus explore`, `kubus_cluster.explore`, and the faults as an HTTPS client sees them."""
 
+import contextlib
+import http.client
 import json
 import os
 import runpy
@@ -47,7 +49,7 @@ def cluster():
 
 @pytest.mark.timeout(600)
 def test_the_command_finds_a_crash_between_two_writes(tmp_path):
-    scenario, command = examples("fault-exploration.md", "Run an exploration")
+    scenario, command = examples("fault-exploration.md", "Write a scenario")
     (tmp_path / "scenario.yaml").write_text(scenario)
     (tmp_path / "my_operator.py").write_text(BUGGY)
     words = words_of(command)
@@ -167,6 +169,49 @@ def test_a_write_fault_counts_only_writes_that_change_something(cluster, client,
     assert cluster.get("configmaps", "a")["data"] == {"v": stored}
     recorded = [(each.code, each.changed, each.fault) for each in client.recording().requests]
     assert recorded == [(200, False, ""), (200, True, ""), (code, stored == "3", fault)]
+
+
+@pytest.mark.parametrize(
+    ("verb", "name", "codes"), [("get", "a", [200, 500, 200, 200]), ("list", "", [500, 200, 200, 200])]
+)
+def test_a_read_fails_once(cluster, client, verb, name, codes):
+    apply_config_map(cluster, "1")
+    client.bed.request(InjectRequest(WriteFault("500", verb, "configmaps", "", "default", name, 1)))
+    assert [client.send("GET", path).status for path in ("", "/a", "", "/a")] == codes
+
+
+def test_simulated_pods_give_the_scripted_responses(cluster, tmp_path):
+    (example,) = examples("fault-exploration.md", "Script the responses of Pods")
+    scenario = build_scenario(tmp_path, **yaml.safe_load(example))
+    cluster.clean()
+    bed = testbed.Testbed(cluster, scenario, OperatorSpec([sys.executable]))
+    bed.begin_run(threading.Event())
+    try:
+        spec = {"containers": [{"name": "db", "image": "db"}]}
+        pod = cluster.wait(
+            cluster.apply({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "db-0"}, "spec": spec})[0]
+        )
+        assert cluster.kubectl("exec", "db-0", "--", "sh", "-c", "dbctl role") == "primary"
+        with pytest.raises(AssertionError, match=r"(?s)exit 3.*no space left"):
+            cluster.kubectl("exec", "db-0", "--", "dbctl", "backup", "now")
+        with pytest.raises(AssertionError, match="this node is simulated"):
+            cluster.kubectl("exec", "db-0", "--", "ls")
+        path = "/api/v1/namespaces/default/pods/db-0:8080/proxy/status"
+        assert json.loads(cluster.kubectl("get", "--raw", path)) == {"healthy": True}
+        bed.operator.observe("pods", pod)
+        for url, status in {
+            f"{pod['status']['podIP']}:8080/status?all": 200,
+            "db-0.db:8080/status": 200,
+            "web:8080/status": 404,
+        }.items():
+            with contextlib.closing(http.client.HTTPConnection(*bed.operator.proxy.server_address)) as proxy:
+                proxy.request("GET", f"http://{url}")
+                with proxy.getresponse() as response:
+                    assert response.status == status
+    finally:
+        bed.end_run()
+        bed.restore()
+        bed.operator.close()
 
 
 def test_an_unconditional_write_never_conflicts(cluster, client):

@@ -1,6 +1,6 @@
 """Explores the workload controllers of Kubernetes and of Kubus. Run it with `tox run -e explore`.
 
-docs/guides/fault-exploration.md explains the results. To run a part, select it with pytest's `-k`, as in `-k job`.
+docs/reference/exploration.md explains the results. To run a part, select it with pytest's `-k`, as in `-k job`.
 """
 
 import json
@@ -42,7 +42,7 @@ def explore(controller: str, results: Path, explained: str, *operator: str) -> N
 
 @pytest.mark.parametrize("controller", CONTROLLERS)
 def test_kubernetes_controller(controller, tmp_path):
-    (example,) = examples("fault-exploration.md", "Results for the workload controllers")
+    (example,) = examples("exploration.md", "Results for the workload controllers")
     words = words_of(example.replace("job", controller))[2:]  # after the scenario
     words[words.index("kube-controller-manager")] = need("kube-controller-manager")
     explore(controller, tmp_path / "results.json", f"{MISSED_SUSPENSION}|{STILL_SUSPENDED}|{SECOND_POD}", *words)

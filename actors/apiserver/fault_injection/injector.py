@@ -1,4 +1,4 @@
-"""Records the requests of one user, and injects faults into its writes.
+"""Records the requests of one user, and injects faults into them.
 
 Each fault is something that a client of Kubernetes can experience. For example, status 409 is never made up: the
 injector stores the object again under a new resourceVersion, so the write really conflicts and watchers get an event.
@@ -9,6 +9,7 @@ from collections import deque
 from collections.abc import Iterator
 from fnmatch import fnmatchcase
 from typing import Any
+from urllib.parse import parse_qs
 
 import orjson
 
@@ -98,6 +99,9 @@ class FaultInjector:
         try:
             if info.is_resource and info.verb in WRITE_VERBS:
                 response = await self._write(call, info, dispatch, fields)
+            elif self._fault is not None and self._fault.type == "500" and _matches(self._fault, info, fields):
+                self._fire("read-error", fields)
+                raise errors.internal("etcdserver: leader changed")
             else:
                 response = await self._watches.read(call, info, dispatch)
             fields["code"] = response.status
@@ -211,6 +215,8 @@ def _describe_request(call: ApiCall, info: RequestInfo) -> dict[str, Any]:
     fields: dict[str, Any] = {
         name: getattr(info, name) for name in ("group", "resource", "subresource", "namespace", "name")
     }
+    if info.subresource == "exec":
+        fields["command"] = " ".join(parse_qs(call.query).get("command", ()))
     if info.verb not in WRITE_VERBS:
         is_streaming = info.verb == "watch" and is_true(info.query.get("sendInitialEvents"))
         accepts_any = info.verb != "get" and info.query.get("resourceVersion") == "0"

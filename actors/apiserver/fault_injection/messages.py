@@ -33,6 +33,7 @@ class RecordedRequest(Record, frozen=True, gc=False):
     conditional: bool = False  # whether a write had a resourceVersion as its precondition
     allows_stale: bool = False  # whether a list or watch accepted any resourceVersion
     streaming_list: bool = False  # whether a watch replaced a list (sendInitialEvents)
+    command: str = ""  # of an exec, with spaces between its words
 
     @property
     def is_write(self) -> bool:
@@ -44,7 +45,10 @@ class RecordedRequest(Record, frozen=True, gc=False):
 
 
 class WriteFault(Record, frozen=True, gc=False):
-    """A fault in the write that makes the n-th change (`occurrence`) among the matching writes."""
+    """A fault in the write that makes the n-th change (`occurrence`) among the matching writes.
+
+    With the verb `get` or `list` and the type 500, the next matching read fails instead.
+    """
 
     type: WriteFaultType
     verb: str
@@ -75,6 +79,7 @@ class RecordRequest(Request, frozen=True, array_like=True, gc=False):
     reply: ClassVar[type[Record]] = Empty
 
     user: str = ""
+    service_ports: dict[str, int] | None = None  # the loopback port of each webhook, by NAMESPACE/SERVICE:PORT
 
 
 class InjectRequest(Request, frozen=True, array_like=True, gc=False):

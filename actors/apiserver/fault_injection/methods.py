@@ -33,6 +33,8 @@ class FaultInjectionMethods:
         if self._handler.injector is not None:
             self._handler.injector.inject(InjectRequest())
         self._handler.injector = FaultInjector(self._server, request.user) if request.user else None
+        self._server.local_service_ports.clear()
+        self._server.local_service_ports.update(request.service_ports or {})
         self._server.log.info("recording began" if request.user else "recording ended", user=request.user)
         return Empty()
 

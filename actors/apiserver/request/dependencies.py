@@ -31,3 +31,5 @@ class Dependencies:
     log: Any
     admission: AdmissionSettings = AdmissionSettings()
     random: Random = field(default_factory=environment.random)
+    # The loopback port of a webhook under fault exploration, by NAMESPACE/SERVICE:PORT.
+    local_service_ports: dict[str, int] = field(default_factory=dict)

@@ -28,16 +28,19 @@ from kubus.actors.kubelet.messages import (
     Output,
     ProcessOutput,
     Resize,
+    ScriptRequest,
     TunnelData,
     TunnelRequest,
 )
 from kubus.actors.kubelet.pods import pod as pods
 from kubus.actors.kubelet.pods.kuberuntime.observed import is_running
 from kubus.actors.kubelet.runtime.runtime import ContainerRuntimeError, ContainerStatus, RuntimeDriver
+from kubus.actors.kubelet.runtime.simulated.responses import find_exec_response, respond_in_tunnel, responses_at
 from kubus.actors.kubelet.server.bus_requests import PodLookup, find_pod, resolve_container
 from kubus.actors.kubelet.streaming.namespace import SocketConnection, connect
 from kubus.actors.kubelet.streaming.process import NoStreams, Process, Stdio, StreamsUnsupportedError, UnreachableError
 from kubus.bus import BusError, Context, RemoteError, Server
+from kubus.bus.record import Empty
 
 LOOPBACK_ADDRESSES = ["127.0.0.1", "::1"]
 MAX_PORT = 65_535
@@ -48,19 +51,33 @@ ProcessInputStream = AsyncIterator[Any]
 class StreamHandlers:
     def __init__(self, find: PodLookup):
         self._find = find
+        self._script = ScriptRequest()
 
     def register(self, server: Server) -> None:
         server.register(ExecStreamRequest, self.exec)
         server.register(AttachRequest, self.attach)
         server.register(TunnelRequest, self.tunnel)
+        server.register(ScriptRequest, self._set_script)
+
+    def _set_script(self, request: ScriptRequest, context: Context) -> Empty:
+        self._script = request
+        return Empty()
 
     async def exec(
         self, request: ExecStreamRequest, context: Context, inputs: ProcessInputStream
     ) -> AsyncGenerator[ProcessOutput, None]:
         if not request.command:
             raise RemoteError("you must specify at least one command for the container", kind=BAD_REQUEST)
-        _, status, driver = self._find_running(request)
+        response = find_exec_response(self._script.exec, request.pod, request.command)
+        _, status, driver = self._find_running(request, is_scripted=response is not None)
         yield Accepted()
+        if response is not None and isinstance(driver.streams, NoStreams):
+            if request.stdout and response.stdout:
+                yield Output(response.stdout.encode(), False)
+            if (request.stderr or request.tty) and response.stderr:
+                yield Output(response.stderr.encode(), not request.tty)
+            yield Exited(response.exit_code)
+            return
         stdio = Stdio(request.stdin, request.stdout, request.stderr and not request.tty, request.tty)
         start = driver.streams.exec(status.container.id, request.command, stdio)
         async with aclosing(_run_process(start, inputs)) as items:
@@ -85,6 +102,15 @@ class StreamHandlers:
     ) -> AsyncGenerator[TunnelData, None]:
         if not 0 < request.port <= MAX_PORT:
             raise RemoteError(f"{request.port} is not a valid port number", kind=BAD_REQUEST)
+        _, runtime_state, driver = find_pod(self._find, request.namespace, request.pod, request.uid)
+        responses = responses_at(self._script.http, request.pod, request.port)
+        if responses and isinstance(driver.streams, NoStreams) and runtime_state().ready_sandbox is not None:
+            yield TunnelData(b"")
+            yield TunnelData(await respond_in_tunnel(responses, inputs))
+            yield TunnelData(b"")
+            async for _ in inputs:  # the caller may still be sending the request's body
+                continue
+            return
         try:
             connection = await self._connect(request)
         except ContainerRuntimeError as error:
@@ -115,14 +141,14 @@ class StreamHandlers:
         return await connect(None, addresses, request.port)
 
     def _find_running(
-        self, request: ExecStreamRequest | AttachRequest
+        self, request: ExecStreamRequest | AttachRequest, *, is_scripted: bool = False
     ) -> tuple[pods.ContainerDict, ContainerStatus, RuntimeDriver]:
         pod, runtime_state, driver = find_pod(self._find, request.namespace, request.pod, request.uid)
         container = resolve_container(pod, request.container)
         status = runtime_state().newest_instance(container["name"])
         if status is None or not is_running(status):
             raise RemoteError(f'container not found ("{container["name"]}"): it is not running', kind=NOT_RUNNING)
-        if isinstance(driver.streams, NoStreams):
+        if isinstance(driver.streams, NoStreams) and not is_scripted:
             raise RemoteError(driver.streams.why, kind=UNSUPPORTED)
         return container, status, driver
 

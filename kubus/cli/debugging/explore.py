@@ -27,11 +27,42 @@ _FILE = PathType(dir_okay=False)
 _SECONDS = click.FloatRange(0, 3600, min_open=True)
 
 
-@click.command("explore")
-@click.argument("scenario", type=PathType(exists=True, dir_okay=False))
+class _ExploreCommand(click.Command):
+    def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
+        """Keep the first word after `--` from becoming the scenario, which manifests and samples make optional."""
+        end = args.index("--") if "--" in args else len(args)
+        if not any(word.partition("=")[0] in ("--install", "--sample") for word in args[:end]):
+            return super().parse_args(ctx, args)
+        remaining = super().parse_args(ctx, args[:end])
+        ctx.params["words"] = (*(ctx.params.get("words") or ()), *args[end + 1 :])
+        return remaining
+
+
+@click.command("explore", cls=_ExploreCommand)
+@click.argument("scenario", type=PathType(exists=True, dir_okay=False), required=False)
 @click.argument("words", metavar="[-- COMMAND...]", nargs=-1)
+@click.option(
+    "--install",
+    type=PathType(exists=True),
+    multiple=True,
+    help="File or directory with the operator's manifests. COMMAND stands in for their Deployment. Repeatable.",
+)
+@click.option(
+    "--sample",
+    "samples",
+    type=PathType(exists=True),
+    multiple=True,
+    help="File or directory with custom resources from which to generate steps. Repeatable.",
+)
+@click.option("--changes", type=click.IntRange(0), help="Number of the samples' fields to change. Default: 20.")
+@click.option("--no-sandbox", is_flag=True, help="With --install, run COMMAND in the machine's network, in one job.")
 @click.option("--actor", default="", metavar="NAME", help="Test this actor: a role in the config, or MODULE:CLASS.")
-@click.option("--deployment", default="", metavar="[NAMESPACE/]NAME", help="Test this Deployment of the setup.")
+@click.option(
+    "--deployment",
+    default="",
+    metavar="[NAMESPACE/]NAME",
+    help="Test this Deployment of the setup, or select one of --install.",
+)
 @click.option(
     "--service-account",
     default="",
@@ -43,11 +74,20 @@ _SECONDS = click.FloatRange(0, 3600, min_open=True)
 @click.option(
     "--kubernetes-version", type=KUBERNETES_VERSION, help="Kubernetes version of the temporary clusters, such as 1.33."
 )
-@click.option("--real-nodes", is_flag=True, help="Run containers instead of simulating them. Implied by --deployment.")
+@click.option(
+    "--real-nodes",
+    is_flag=True,
+    help="Run containers instead of simulating them. Implied by --deployment without --install.",
+)
 @click.option(
     "--disable-controllers", default="", metavar="NAMES", help="Built-in controllers to turn off, separated by commas."
 )
-@click.option("--faults", default="", metavar="TYPES", help="Fault types to try, separated by commas. Default: all.")
+@click.option(
+    "--faults",
+    default="",
+    metavar="TYPES",
+    help="Fault types to try, separated by commas. Default: all, but deleted, edited and update only with --sample.",
+)
 @click.option("--replay", default="", metavar="FAULT", help="Try only this fault, as a report names it.")
 @click.option("--fail-fast", "-x", is_flag=True, help="Stop at the first finding.")
 @click.option(
@@ -63,6 +103,9 @@ _SECONDS = click.FloatRange(0, 3600, min_open=True)
     show_default=True,
     help="Seconds without changes after which a different state is a finding.",
 )
+@click.option("--startup-timeout", type=_SECONDS, help="Seconds until the operator's first request. Default: 90.")
+@click.option("--step-timeout", type=_SECONDS, help="Seconds for which a step may keep changing objects. Default: 30.")
+@click.option("--command-timeout", type=_SECONDS, help="Seconds for each command of the scenario. Default: 600.")
 @click.option("--budget", type=click.IntRange(1), metavar="SECONDS", help="Start no further fault after this time.")
 @click.option("--shards", type=click.IntRange(1), default=1, help="Divide the faults among this many commands.")
 @click.option("--shard", type=click.IntRange(1), default=1, help="The part of the faults to try, from 1 to --shards.")
@@ -80,7 +123,10 @@ def command(**given: Any) -> None:
     fault: a crash, a failed write, a stale cache or a missed change. A fault that changes the resulting objects is a
     finding. COMMAND finds its cluster through $KUBECONFIG, or through the placeholder {kubeconfig} in an argument.
 
+    With --sample, the steps are generated, and SCENARIO is optional.
+
     \b
+    kubus explore --install install.yaml --sample my-resource.yaml -- ./manager
     kubus explore scenario.yaml -- python my_operator.py
     kubus explore scenario.yaml --actor my_operator:Operator
     kubus explore scenario.yaml --deployment operators/my-operator
@@ -157,19 +203,27 @@ def _interrupt(number: int, frame: object) -> None:
     raise KeyboardInterrupt
 
 
-def _create_exploration(scenario: Path, words: tuple[str, ...], **given: Any) -> "Exploration":
+def _create_exploration(scenario: Path | None, words: tuple[str, ...], **given: Any) -> "Exploration":
     from kubus.explore.exploration import Exploration, Options, default_jobs
-    from kubus.explore.faults import FAULT_TYPES
-    from kubus.explore.operators import OperatorSpec
-    from kubus.explore.scenario import load_fault_names, load_scenario
+    from kubus.explore.inputs import choose_operator, complete_scenario
+    from kubus.explore.samples import DEFAULT_CHANGES
+    from kubus.explore.scenario import ExplorationError, Scenario, load_fault_names, load_scenario
     from kubus.explore.testbed import adapt_config, start_cluster
     from kubus.harness.cluster import load_cluster_config
 
-    operator = OperatorSpec(words, given["actor"], given["deployment"], given["service_account"], given["own_rbac"])
+    if scenario is None and not given["samples"]:
+        raise ExplorationError("name a scenario, or a custom resource with --sample")
+    if given["changes"] is not None and not given["samples"]:
+        raise ExplorationError("--changes needs --sample")
+    if given["install"] and given["real_nodes"]:
+        raise ExplorationError("--install needs simulated nodes; to run the operator's image, use only --deployment")
+    fields = {name: given[name] for name in ("actor", "deployment", "service_account", "own_rbac")}
+    operator = choose_operator(given["install"], _print, command=words, sandbox=not given["no_sandbox"], **fields)
+    has_fixed_ports = operator.installation is not None and not operator.sandbox
     real = given["real_nodes"] or bool(operator.deployment)
     options = Options(
-        jobs=given["jobs"] or (1 if real else default_jobs()),
-        faults=_split(given["faults"]) or FAULT_TYPES,
+        jobs=given["jobs"] or (1 if real or has_fixed_ports else default_jobs()),
+        faults=_split(given["faults"]) or None,
         replay=given["replay"],
         fail_fast=given["fail_fast"],
         quiet_s=given["quiet"],
@@ -178,12 +232,14 @@ def _create_exploration(scenario: Path, words: tuple[str, ...], **given: Any) ->
         shard=given["shard"],
         shards=given["shards"],
         accepted=load_fault_names(given["accepted"]) if given["accepted"] else (),
+        **{f"{name}_s": given[name] for name in ("startup_timeout", "step_timeout", "command_timeout") if given[name]},
     )
-    config = load_cluster_config(given["config"], scenario.parent, given["kubernetes_version"])
+    config = load_cluster_config(given["config"], scenario.parent if scenario else Path(), given["kubernetes_version"])
     config = adapt_config(config, operator, _split(given["disable_controllers"]))
-    return Exploration(
-        load_scenario(scenario), operator, lambda: start_cluster(config, real=real), options, _replay_command, _print
-    )
+    actions = load_scenario(scenario) if scenario else Scenario([], [], [])
+    changes = DEFAULT_CHANGES if given["changes"] is None else given["changes"]
+    actions = complete_scenario(actions, operator, given["samples"], changes)
+    return Exploration(actions, operator, lambda: start_cluster(config, real=real), options, _replay_command, _print)
 
 
 def _split(text: str) -> list[str]:

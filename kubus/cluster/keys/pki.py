@@ -111,6 +111,11 @@ def issue_kubelet_certificate(pki: PkiPaths, names: Collection[str]) -> tuple[by
     return _issue_with_new_key(pki, _subject_name("kubelet"), names, LEAF_LIFETIME_DAYS)
 
 
+def issue_serving_certificate(pki: PkiPaths, names: Collection[str]) -> tuple[bytes, bytes]:
+    """Return (certificate, key) in PEM for a server with these host names, such as a webhook under test."""
+    return _issue_with_new_key(pki, _subject_name("server"), names, LEAF_LIFETIME_DAYS)
+
+
 def _issue_with_new_key(pki: PkiPaths, subject: x509.Name, hosts: ServerNames, days: int) -> tuple[bytes, bytes]:
     when, key = RenewalOptions(datetime.datetime.now(datetime.UTC)), _generate_key(is_rsa=hosts is None)
     ca = _Issuer(pki, _load_certificate(pki.ca_crt), _load_or_create_key(pki.ca_key), when)

@@ -7,10 +7,13 @@ import sys
 from types import SimpleNamespace
 
 import pytest
+from click.testing import CliRunner
 
+from kubus.cli.debugging import explore
 from kubus.explore import operators
 from kubus.explore.guardian import guard_process_group
 from kubus.explore.operators import OperatorSpec
+from kubus.explore.report import Outcome, Report
 from kubus.harness.launched_cluster import LaunchedCluster
 
 
@@ -49,3 +52,37 @@ def test_a_killed_custom_actor_loses_its_lease(monkeypatch, tmp_path, role, expe
     operator.leases.add(("default", "leader"))
     operator.kill()
     assert deleted == expected
+
+
+@pytest.mark.parametrize(
+    ("state", "metadata", "crashes"),
+    [
+        ("state", {}, ["exited with status 2"]),
+        ("lastState", {}, ["exited with status 2"]),
+        ("state", {"deletionTimestamp": "2026-01-01T00:00:00Z"}, []),
+        ("state", {"labels": {"app": "other"}}, []),
+    ],
+)
+def test_a_deployment_crashes_if_a_container_fails_while_its_pod_should_run(state, metadata, crashes):
+    own = {"name": "operator", "namespace": "default", "uid": "1", "labels": {"app": "operator"}}
+    deployment = {"metadata": own, "spec": {"template": {"metadata": own, "spec": {}}}}
+    cluster = SimpleNamespace(real=True, get=lambda *name: deployment)
+    operator = OperatorSpec(deployment="operator", own_rbac=True).create(cluster)
+    operator.prepare()
+    status = {"containerStatuses": [{"name": "manager", state: {"terminated": {"exitCode": 2}}}]}
+    for _ in range(2):
+        operator.observe("pods", {"kind": "Pod", "metadata": own | metadata, "status": status})
+    assert operator.crashes == crashes
+
+
+def test_sigterm_writes_the_results_so_far(monkeypatch, tmp_path):
+    handlers = {}
+    report = Report([Outcome("down:1", "", "passed")], planned=3)
+    exploration = SimpleNamespace(report=report, run=lambda: handlers[signal.SIGTERM](signal.SIGTERM, None))
+    monkeypatch.setattr(explore, "_create_exploration", lambda **given: exploration)
+    with monkeypatch.context() as patch:
+        patch.setattr(signal, "signal", handlers.__setitem__)
+        patch.setattr(signal, "getsignal", handlers.get)
+        result = CliRunner().invoke(explore.command, [__file__, "--junit", str(tmp_path / "junit.xml"), "--", "true"])
+    assert result.exit_code == 130 and "1 passed, 2 not tried" in result.output
+    assert 'name="down:1"' in (tmp_path / "junit.xml").read_text()

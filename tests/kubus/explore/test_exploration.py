@@ -23,7 +23,7 @@ from kubus.explore.exploration import NO_WRITES_WARNING, Exploration, Options
 from kubus.explore.operators import Operator, OperatorSpec
 from kubus.explore.report import Report
 from kubus.explore.report_files import render_html, render_junit
-from kubus.explore.scenario import Action, ExplorationError, IgnoreRule, Scenario
+from kubus.explore.scenario import Action, ExplorationError, IgnoreRule, Scenario, Variant
 
 SPEC = OperatorSpec(["operator"])
 VIRTUAL_TIMEOUT_S = 1000.0
@@ -38,10 +38,11 @@ class FakeTestbed(Operator):
         self.now, self.watched = 0.0, ["configmaps"]
         self.cluster, self._is_in_step = self, False
 
-    def begin_run(self, cancelled) -> None:
+    def begin_run(self, cancelled, command_timeout_s) -> None:
         self._running, self._wakes_at, self._revision = iter(()), 0.0, 1
         self._requests, self._changes, self._has_fault, self._has_fired = [], [], "", False
         self.is_blocked, self.is_requested, self.written = False, False, threading.Event()
+        self.spec_value, self.stored = "", {}
 
     def end_run(self) -> None:
         self._running = iter(())
@@ -98,13 +99,33 @@ class FakeTestbed(Operator):
         self.written.set()
         return True
 
+    def store(self, data: dict[str, str] | None, name: str = "b") -> None:
+        """Change or delete an owned ConfigMap without a request."""
+        self._revision += 1
+        self.stored[name] = data
+        metadata = {"name": name, "namespace": "default", "uid": name, "ownerReferences": [{"name": "owner"}]}
+        body = orjson.dumps({"metadata": metadata, "data": data}) if data else b""
+        self._changes.append(ObjectChange("configmaps", f"default/{name}", self._revision, body))
+
+    def disturb(self, resource, obj, patch) -> bool:
+        self.store(patch and patch["data"])
+        return True
+
+    def read(self) -> bool:
+        fault, self._has_fault = self._has_fault and "read-error", ""
+        self._has_fired |= bool(fault)
+        self.send("get", code=500 if fault else 200, fault=fault)
+        return not fault
+
 
 @pytest.fixture
 def explore(monkeypatch) -> Callable[..., Report]:
     def explore(
-        script, checks=(), *, step=None, ignore=(), fault="500", watches=True, on_progress=str, **more
+        script, checks=(), *, step=None, ignore=(), fault="500", watches=True, on_progress=str, variants=None, **more
     ) -> Report:
         scenario = Scenario([], [Action("step", step)] if step else [], checks, ignore)
+        if variants:
+            scenario = replace(scenario, steps=[*scenario.steps] * 3, variants=variants)
         testbed = FakeTestbed(script, scenario)
         testbed.watched *= watches
         monkeypatch.setattr(exploration, "Testbed", lambda *arguments: testbed)
@@ -327,3 +348,158 @@ def test_reports_keep_the_operators_output_as_text_and_skip_accepted_findings(ex
     assert " <script>]]>" in suite.findtext("testcase/failure")
     page = render_html(report)
     assert "&lt;script&gt;" in page and "<mark>patch configmaps default/a (500)  &lt;- 500</mark>" in page
+
+
+def test_a_crash_and_an_error_in_one_write_are_separate_findings(explore):
+    def script(api):
+        api.send("list")
+        if not api.is_requested:
+            request_work(api)
+            api.write({"state": "done"})
+        yield 0.1
+
+    assert [finding.same_as for finding in explore(script, fault="kill 500").findings] == ["", ""]
+
+
+def test_a_finding_omits_the_writes_of_other_objects(explore):
+    def script(api):
+        for number in range(24):
+            api.send("patch", f"other-{number}", changed=True)
+        api.write({"state": "done"})
+        yield 0.1
+
+    (finding,) = explore(script, replay="500:0:patch:configmaps:default/a:1").findings
+    assert finding.writes == ("step 0: patch configmaps default/a (500)  <- 500", "(24 unrelated writes)")
+
+
+def test_one_skipped_command_among_several_in_a_pod_is_a_finding(explore):
+    def script(api):
+        is_retry = not api.write({"state": "done"}) and api.write({"state": "done"})
+        for command in ["status", f"ping {api.now}", *["reload"] * (not is_retry)]:
+            api.send("get", "db", "exec", code=101, command=command)
+        yield 0.1
+
+    assert [difference.path for difference in explore(script).findings[0].differences] == ["exec reload"]
+
+
+def test_the_trust_bundle_of_each_cluster_is_no_difference(explore):
+    def script(api):
+        api.store({"ca": "pem"}, f"kubernetes.io:kube-apiserver-serving:{api.now:.0f}")
+        while not api.write({"state": "done"}):
+            yield 0.1
+
+    assert explore(script).summary() == "1 fault: 0 findings, 1 passed"
+
+
+@pytest.mark.parametrize(("retries", "verdict"), [(True, "passed"), (False, "finding")])
+def test_an_operator_must_not_take_a_failed_read_for_an_answer(explore, retries, verdict):
+    def script(api):
+        api.send("list")
+        while not api.is_requested:
+            yield 0.1
+        api.write({"exists": str(api.read() or (retries and api.read()))})
+
+    (outcome,) = explore(script, step=request_work, fault="read-error").outcomes
+    assert (outcome.fault, outcome.verdict) == ("read-error:1:get:configmaps:default/a:1", verdict)
+
+
+@pytest.mark.parametrize(
+    ("needs_write", "verdicts"),
+    [
+        (lambda stored: "b" not in stored, ["finding", "finding"]),
+        (lambda stored: not stored.get("b"), ["passed", "finding"]),
+        (lambda stored: stored.get("b") != {"size": "1"}, ["passed", "passed"]),
+    ],
+)
+def test_a_deleted_or_edited_dependent_must_be_restored(explore, needs_write, verdicts):
+    def script(api):
+        while True:
+            if needs_write(api.stored):
+                api.write({"repaired": str("b" in api.stored)})
+                api.store({"size": "1"})
+                api.send("create", "b", code=201, changed=True, uid="b")
+            yield 0.1
+
+    outcomes = explore(script, fault="deleted edited").outcomes
+    assert [outcome.fault for outcome in outcomes] == [
+        "deleted:0:configmaps:default/b",
+        "edited:0:configmaps:default/b",
+    ]
+    assert [outcome.verdict for outcome in outcomes] == verdicts
+
+
+def test_the_startup_timeout_is_adjustable(explore):
+    def script(api):
+        yield 100.0
+        api.send("list")
+
+    with pytest.raises(ExplorationError, match="no request within 90 s"):
+        explore(script)
+    assert explore(script, startup_timeout_s=120).planned == 0
+
+
+def set_spec(value: str) -> Action:
+    def work(api):
+        assert value != "rejected" and api.spec_value != "final", "the webhook denied the request"
+        api.spec_value = value
+
+    return Action(f"set {value}", work)
+
+
+def explore_changes(explore, render, *values, delay_s=0.0, **options) -> dict[str, str]:
+    """`render` returns the ConfigMap's annotations for the specs that the operator has seen."""
+
+    def script(api):
+        api.send("list")
+        seen = []
+        while True:
+            if api.spec_value not in ("", *seen[-1:]):
+                seen.append(api.spec_value)
+                api.crashes += ["exited with status 2"] * (api.spec_value == "fatal")
+                yield delay_s * (len(seen) > 1)
+                while not api.write(render(seen)):
+                    yield 0.1
+            yield 0.1
+
+    create = set_spec("small")
+    variants = [
+        Variant(value, Scenario([], [create, set_spec(value), create], []), Scenario([], [set_spec(value)], []))
+        for value in values
+    ]
+    report = explore(script, step=create.work, variants=variants, **{"fault": "update"} | options)
+    assert report.planned == len(report.outcomes)
+    return {outcome.fault: outcome.verdict for outcome in report.outcomes}
+
+
+def latest(seen):
+    return {"size": seen[-1]}
+
+
+@pytest.mark.parametrize(
+    ("render", "value", "verdicts"),
+    [
+        (latest, "large", ["passed", "passed"]),
+        (lambda seen: {"size": seen[0]}, "large", ["finding", "passed"]),
+        (lambda seen: {"size": min(seen)}, "large", ["passed", "finding"]),
+        (lambda seen: latest(seen) | dict.fromkeys(seen[1:], "2026-01-01T00:00:00Z"), "large", ["passed", "passed"]),
+        (lambda seen: {"revision": str(len(seen))}, "large", ["passed", "passed"]),
+        (latest, "rejected", ["not triggered", "not triggered"]),
+        (latest, "fatal", ["passed", "finding"]),
+        (latest, "final", ["passed", "not triggered"]),
+    ],
+)
+def test_an_update_must_end_like_a_direct_creation(explore, render, value, verdicts):
+    assert list(explore_changes(explore, render, value).values()) == verdicts
+
+
+def test_a_slow_update_passes(explore):
+    assert explore_changes(explore, latest, "large", delay_s=5, replay="update:2@large") == {"update:2@large": "passed"}
+
+
+def test_only_one_of_the_fields_with_the_same_writes_gets_faults_but_each_can_be_replayed(explore):
+    name = "500:{}:patch:configmaps:default/a:1{}".format
+    planned = [name(1, ""), name(2, "@large"), name(3, "@large")]
+    assert explore_changes(explore, latest, "large", "huge", fault="500") == dict.fromkeys(planned, "passed")
+    assert explore_changes(explore, latest, "large", "huge", replay=name(2, "@huge")) == {name(2, "@huge"): "passed"}
+    with pytest.raises(ExplorationError, match="no generated step changes tiny"):
+        explore_changes(explore, latest, "large", replay="update:2@tiny")

@@ -12,7 +12,7 @@ import orjson
 
 from kubus.actors.apiserver.admission.attributes import AdmissionAttributes
 from kubus.actors.apiserver.admission.webhooks.addresses import choose_endpoint_address
-from kubus.actors.apiserver.admission.webhooks.configuration import Webhook
+from kubus.actors.apiserver.admission.webhooks.configuration import ServiceReference, Webhook
 from kubus.actors.apiserver.admission.webhooks.errors import WebhookCallError, WebhookClientError
 from kubus.actors.apiserver.admission.webhooks.review import (
     InvalidReviewError,
@@ -84,7 +84,12 @@ def create_webhook_client(deps: Dependencies) -> "WebhookClient":
     """Return a client for admission or conversion webhooks that resolves Services from the watch cache."""
     from kubus.actors.apiserver.admission.webhooks.client import WebhookClient  # loads the HTTP client
 
-    return WebhookClient(lambda service: choose_endpoint_address(deps.cache, service, deps.random))
+    def locate(service: ServiceReference) -> tuple[str, int]:
+        if port := deps.local_service_ports.get(f"{service.namespace}/{service.name}:{service.port}"):
+            return "127.0.0.1", port
+        return choose_endpoint_address(deps.cache, service, deps.random)
+
+    return WebhookClient(locate)
 
 
 class WebhookDispatcher:

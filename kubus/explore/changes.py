@@ -1,0 +1,116 @@
+"""Chooses changes of single fields from a sample and its CRD's schema. The choice is pure and deterministic.
+
+Fields that the sample sets come first, and then the schema's other fields by depth. The API server and the operator's
+webhooks may still reject a value.
+"""
+
+import re
+from collections.abc import Iterator
+from dataclasses import dataclass
+from typing import Any
+
+from kubus.api.meta import Object
+
+MAX_UNSET_DEPTH = 3  # as in spec.service.type; deeper fields mostly belong to embedded Kubernetes types
+NEW_TEXT = "kubus"
+_NOT_DESIRED_STATE = ("apiVersion", "kind", "metadata", "status")
+# An invented value would name an object that does not exist, or a kind that is not served.
+_REFERENCE = re.compile(r"(?i:name|namespace|secret|ref|class|selector|kind|apiVersion|apiGroup)s?$")
+# These stop the reconciliation, so the state after an update rightly differs from that after a creation.
+_PAUSE = re.compile(r"(?i)pause|suspend|unmanaged")
+_BASE64 = re.compile(r"(?:[A-Za-z0-9+/]{4})*(?:[A-Za-z0-9+/]{2}==|[A-Za-z0-9+/]{3}=)")
+_NEW_BASE64 = "a3VidXM="
+
+
+@dataclass(frozen=True)
+class Change:
+    path: tuple[str, ...]
+    value: Any
+    is_guess: bool = False  # whether it has invented text, which the operator may be unable to use
+
+    def patch(self) -> Object:
+        return _nested(self.path, self.value)
+
+    def reverse_patch(self, sample: Object) -> Object:
+        value: Any = sample
+        for depth, key in enumerate(self.path, 1):
+            if (value := value.get(key)) is None:
+                return _nested(self.path[:depth], None)
+        return _nested(self.path, value)
+
+
+def choose_changes(sample: Object, schema: Object) -> list[Change]:
+    """Return one change for each field that has a plausible other value, the most promising first."""
+    return [change for _, change in sorted(_ranked_changes((), sample, schema), key=lambda ranked: ranked[0])]
+
+
+def _ranked_changes(path: tuple[str, ...], value: Any, schema: Object) -> Iterator[tuple[tuple[int, bool], Change]]:
+    """`value` is None for a field that the sample does not set."""
+    if path and (path[0] in _NOT_DESIRED_STATE or _PAUSE.search(path[-1])):
+        return
+    if value is None and (len(path) > MAX_UNSET_DEPTH or _REFERENCE.search(path[-1])):
+        return
+    rank = (len(path) if value is None else len(path) - MAX_UNSET_DEPTH, value is None)
+    if isinstance(value, dict) or (value is None and schema.get("type") == "object"):
+        properties, others = schema.get("properties") or {}, schema.get("additionalProperties")
+        others = others if isinstance(others, dict) else {}
+        for key in dict.fromkeys([*(value or ()), *properties]):
+            if value is not None or set(schema.get("required") or ()) <= {key}:
+                yield from _ranked_changes((*path, key), (value or {}).get(key), properties.get(key, others))
+        if others.get("type") == "string" and NEW_TEXT not in (value or ()) and not _REFERENCE.search("".join(path)):
+            yield rank, Change((*path, NEW_TEXT), _other_text("", others) or NEW_TEXT, is_guess=True)
+        return
+    current = schema.get("default") if value is None else value
+    is_guess = "enum" not in schema and isinstance(current, str | None) and schema.get("type", "string") == "string"
+    if not (is_guess and _REFERENCE.search(path[-1])) and (other := _other_value(current, schema)) is not None:
+        yield rank, Change(path, other, is_guess or (isinstance(other, list) and len(other) >= len(current or ())))
+
+
+def _other_value(value: Any, schema: Object) -> Any:
+    """Return a valid value that differs from `value`, or None."""
+    kind = schema.get("type")
+    if "enum" in schema:  # without a value, the first one is probably the operator's default
+        return next((option for option in reversed(schema["enum"]) if option not in (value, None, "")), None)
+    if isinstance(value, bool) or kind == "boolean":
+        return not value
+    if isinstance(value, int | float) or (value is None and kind in ("integer", "number")):
+        start, step = schema.get("minimum", 0) if value is None else value, schema.get("multipleOf", 1)
+        numbers = (start + 2 * step, start + step) if value is None else (start + step, start - step)
+        valid = (
+            number for number in numbers if schema.get("minimum", number) <= number <= schema.get("maximum", number)
+        )
+        return next(valid, None)
+    if isinstance(value, list) or (value is None and kind == "array"):
+        return _other_list(value or [], schema)
+    if isinstance(value, str) or (value is None and kind == "string"):
+        return _other_text(value or "", schema)
+    return None
+
+
+def _other_list(items: list[Any], schema: Object) -> list[Any] | None:
+    if len(items) > max(1, schema.get("minItems", 0)):
+        return items[:-1]
+    item_schema = schema.get("items") or {}
+    if items and isinstance(items[0], dict):
+        changes = (change for change in choose_changes(items[0], item_schema) if len(change.path) == 1)
+        return next(([items[0] | change.patch(), *items[1:]] for change in changes), None)
+    other = _other_value(items[0] if items else None, item_schema)
+    return None if other is None else [*items, other]
+
+
+def _other_text(text: str, schema: Object) -> str | None:
+    if schema.get("format") == "byte" or _BASE64.fullmatch(text):
+        other = _NEW_BASE64
+    elif number := re.search(
+        r"\d+(?=\D*$)", text
+    ):  # keeps the form of a quantity, a version, a schedule or a config file
+        other = f"{text[: number.start()]}{int(number[0]) + 1}{text[number.end() :]}"
+    elif "format" in schema:
+        return None
+    else:
+        other = text + NEW_TEXT
+    return other if other != text and len(other) <= schema.get("maxLength", len(other)) else None
+
+
+def _nested(path: tuple[str, ...], value: Any) -> Object:
+    return {path[0]: _nested(path[1:], value) if path[1:] else value}

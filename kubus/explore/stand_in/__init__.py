@@ -1,0 +1,7 @@
+"""Runs a local command in place of the Deployment in an operator's published manifests.
+
+installation  decides what to apply, which certificates to issue, and where webhook Services lead
+operator      applies the manifests, and gives the command the environment and volumes of the Pod
+sandbox       starts the command in its own namespaces, and relays its connections
+launcher      the program that creates those namespaces
+"""

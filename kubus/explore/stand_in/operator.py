@@ -1,0 +1,174 @@
+"""A command that stands in for a Deployment. The kubelet's own code computes its variables and volume files."""
+
+import contextlib
+import os
+import re
+import shutil
+from collections.abc import Mapping, Sequence
+from dataclasses import replace
+from functools import partial
+from pathlib import Path
+from urllib.parse import urlsplit
+
+from kubus.actors.kubelet.environment.downward import ConfigError
+from kubus.actors.kubelet.environment.environment import PodEnvironment, environment, expand_variables_in_list
+from kubus.actors.kubelet.volumes import atomic, content
+from kubus.api.errors import ApiError
+from kubus.api.meta import Object, key_of
+from kubus.cluster.client.manifests import DISCOVERY_TIMEOUT_S, apply_object
+from kubus.cluster.keys.pki import issue_serving_certificate
+from kubus.cluster.keys.pki_files import PkiPaths
+from kubus.explore.operators import Command, OperatorSpec, belongs_to_deployment
+from kubus.explore.scenario import ExplorationError
+from kubus.explore.stand_in.installation import WEBHOOK_KINDS, Installation, main_container
+from kubus.explore.stand_in.sandbox import LOOPBACK, Sandbox
+from kubus.harness.cluster import Cluster
+from kubus.harness.launched_cluster import eventually
+from kubus.runtime.system import deletion
+
+POD_TIMEOUT_S = 60.0  # until the Deployment has a Pod or an error; only a hang takes this long
+ARGUMENTS_PLACEHOLDER = "{args}"
+# Outside a Pod, controller-runtime cannot find the namespace for its Lease.
+_LEADER_ELECTION_FLAG = re.compile(r"--?(leader-elect|enable-leader-election)(=true)?")
+
+
+class StandIn(Command):
+    def __init__(self, spec: OperatorSpec, cluster: Cluster, installation: Installation) -> None:
+        super().__init__(spec, cluster)
+        if shutil.which(spec.command[0]) is None:
+            raise ExplorationError(f"cannot start the operator {spec.command[0]}: it is not an executable file")
+        self._installation = installation
+        self._account = spec.service_account or installation.account
+        self._directory = cluster.data_dir / "admin" / "stand-in"
+        self._volumes = self._directory / "volumes"
+        self._webhooks: list[Object] = []
+        self._pod: Object = {}
+        self._sources = PodEnvironment(self._find_object, pod_ips=[LOOPBACK], host_ips=[LOOPBACK])
+        self.service_ports = installation.service_ports()
+        self._sandbox = Sandbox(self._directory, set(self.service_ports.values())) if spec.sandbox else None
+        if self._sandbox is not None:
+            self.service_ports = {name: self._sandbox.host_ports[port] for name, port in self.service_ports.items()}
+
+    def install(self) -> list[str]:
+        pki, notes = PkiPaths(self.cluster.data_dir / "pki"), []
+        objects = self._installation.with_certificates(pki.ca_crt.read_bytes(), partial(issue_serving_certificate, pki))
+        groups = {obj["spec"].get("group") for obj in objects if obj["kind"] == "CustomResourceDefinition"}
+        for obj in objects:
+            subject = f"{obj['kind']} {obj['metadata']['name']}"
+            timeout_s = DISCOVERY_TIMEOUT_S if obj["apiVersion"].partition("/")[0] in groups else 0.0
+            try:
+                if obj["kind"] in WEBHOOK_KINDS:
+                    self._webhooks.append(obj)
+                else:
+                    self.cluster._with_api(partial(apply_object, obj=obj, discovery_timeout_s=timeout_s))
+            except LookupError as error:
+                notes.append(f"Skipped {subject}: {error}.")
+            except ApiError as error:
+                raise ExplorationError(f"cannot install {subject}: {error}") from error
+        self._pod = eventually(self._find_pod, "the operator's Deployment has a Pod", POD_TIMEOUT_S)
+        spec, main = self._pod["spec"], main_container(self._pod)
+        others = [
+            container for container in (*spec.get("initContainers", ()), *spec["containers"]) if container != main
+        ]
+        return notes + [
+            f"The container {container['name']} of the operator's Pod does not run." for container in others
+        ]
+
+    def prepare(self) -> None:
+        super().prepare()
+        try:  # only now, because the webhooks would reject the setup while the operator is not running
+            self.cluster.apply(self._webhooks)
+        except (ApiError, LookupError) as error:
+            raise ExplorationError(f"cannot install the webhooks: {error}") from error
+        if self._volumes.exists():
+            deletion.remove_tree(self._volumes, inside=self._directory)
+
+    def observe(self, resource: str, obj: Object) -> None:
+        """Update the volumes, because some operators write their certificate to a Secret and wait for the file."""
+        super().observe(resource, obj)
+        if self._process is not None and (resource, obj["metadata"]["name"]) in content.referenced_objects(self._pod):
+            with contextlib.suppress(ConfigError):  # a kubelet also keeps the files if their source is missing
+                self._write_volumes()
+
+    def is_own_object(self, obj: Object) -> bool:
+        return belongs_to_deployment(obj, self._installation.deployment)
+
+    def close(self) -> None:
+        super().close()
+        if self._sandbox is not None:
+            self._sandbox.close()
+
+    def _launch(self, command: Sequence[str], variables: Mapping[str, str]) -> None:
+        container = main_container(self._pod)
+        try:
+            mounts = self._write_volumes()
+            own = {"HOSTNAME": self._pod["metadata"]["name"]} | dict(environment(self._pod, container, self._sources))
+            arguments = expand_variables_in_list([*container.get("command", [])[1:], *container.get("args", [])], own)
+        except ConfigError as error:
+            raise ExplorationError(f"the operator's Pod cannot start: {error}; add it to the manifests") from error
+        own.pop("KUBECONFIG", None)  # it must lead to the temporary cluster
+        if self._sandbox is None:
+            own = {name: relocate(value, mounts) for name, value in own.items()} | self._link_temporary_files(mounts)
+            arguments = [relocate(word, mounts) for word in arguments if not _LEADER_ELECTION_FLAG.fullmatch(word)]
+            self._spawn(with_arguments(command, arguments), {**variables, **own})
+            return
+        api_port = urlsplit(self._server).port or 443
+        in_pod = {"KUBERNETES_SERVICE_HOST": LOOPBACK, "KUBERNETES_SERVICE_PORT": str(api_port), "TMPDIR": "/tmp"}
+        ports = [api_port, *([self.proxy.server_port] if self.proxy else [])]
+        variables = {**variables, **own, **in_pod}
+        self._sandbox.start(self._spawn, with_arguments(command, arguments), variables, mounts, ports)
+
+    def _write_volumes(self) -> dict[str, str]:
+        """Write the container's volumes, and return their paths by mount point. Raises ConfigError."""
+        volumes, mounts = {volume["name"]: volume for volume in self._pod["spec"].get("volumes", ())}, {}
+        for mount in main_container(self._pod).get("volumeMounts", ()):
+            volume, directory = volumes[mount["name"]], self._volumes / mount["name"]
+            source, target = directory / mount.get("subPath", ""), os.path.normpath(Path("/", mount["mountPath"]))
+            if any(field in volume for field in content.CONTENT_SOURCES):
+                files = content.build_volume_files(self._pod, volume, self._sources, lambda source: self._token)
+                directory.mkdir(parents=True, exist_ok=True)
+                atomic.write(directory, {name: replace(file, owner=None) for name, file in files.items()})
+            elif os.path.exists(target):  # such as /tmp, where an empty volume would hide the operator's own files
+                continue
+            if not source.exists():
+                source.mkdir(parents=True)
+            mounts[target] = str(source)
+        return mounts
+
+    def _link_temporary_files(self, mounts: Mapping[str, str]) -> dict[str, str]:
+        """Return a TMPDIR with the volumes below /tmp, where controller-runtime looks for its certificate."""
+        directory = self._volumes / ".tmp"
+        directory.mkdir(parents=True, exist_ok=True)
+        for target, source in mounts.items():
+            if target.startswith("/tmp/") and not (link := directory / target.removeprefix("/tmp/")).exists():
+                link.parent.mkdir(parents=True, exist_ok=True)
+                link.symlink_to(source)
+        return {"TMPDIR": str(directory)}
+
+    def _find_pod(self) -> Object | None:
+        namespace = self._installation.namespace
+        deployment = self.cluster.get("deployments.apps", self._installation.deployment["metadata"]["name"], namespace)
+        for condition in deployment.get("status", {}).get("conditions", ()):
+            # A controller creates the default ServiceAccount shortly after its namespace.
+            if condition["type"] == "ReplicaFailure" and f"{namespace}/default:" not in condition["message"]:
+                raise ExplorationError(f"the Deployment {key_of(deployment)} has no Pod: {condition['message']}")
+        return next(filter(self.is_own_object, self.cluster.objects("pods", namespace)), None)
+
+    def _find_object(self, resource: str, name: str) -> Object | None:
+        objects = self.cluster.objects(resource, self._installation.namespace)
+        return next((obj for obj in objects if obj["metadata"]["name"] == name), None)
+
+
+def with_arguments(command: Sequence[str], arguments: Sequence[str]) -> list[str]:
+    """Insert the container's arguments at the placeholder, or after a command that has no arguments of its own."""
+    if len(command) == 1:
+        return [*command, *arguments]
+    return [part for word in command for part in (arguments if word == ARGUMENTS_PLACEHOLDER else [word])]
+
+
+def relocate(text: str, mounts: Mapping[str, str]) -> str:
+    """Replace a mount point at the start of a value with the volume's directory on the host."""
+    for target in sorted(mounts, reverse=True):
+        if match := re.search(rf"(?:^|(?<==)){re.escape(target)}(?=/|$)", text):
+            return text[: match.start()] + mounts[target] + text[match.end() :]
+    return text

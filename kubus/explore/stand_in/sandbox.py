@@ -1,0 +1,154 @@
+"""Gives each copy of an operator its own ports and mount points, and relays TCP connections in both directions.
+
+Most operators have a fixed webhook port and certificate directory, so parallel jobs would otherwise clash. The sandbox
+is no security boundary: the operator keeps the user's access to the machine's files.
+"""
+
+import contextlib
+import json
+import os
+import socket
+import subprocess
+import sys
+import tempfile
+import threading
+import time
+from collections.abc import Callable, Collection, Mapping, Sequence
+from functools import partial
+from pathlib import Path
+
+from kubus.runtime.system.files import atomic_write
+
+LOOPBACK = "127.0.0.1"
+CHUNK_BYTES = 64 * 1024
+# A Service would wait for the Pod's readiness. This is the wait for a new process to listen, within a webhook's 10 s.
+LISTEN_TIMEOUT_S, LISTEN_POLL_S = 8.0, 0.05
+
+Spawn = Callable[[Sequence[str], Mapping[str, str], Sequence[int]], None]  # command, environment, inherited descriptors
+
+
+class Sandbox:
+    """`host_ports` has a port of the host's loopback address for each of the operator's `ports`."""
+
+    def __init__(self, directory: Path, ports: Collection[int]) -> None:
+        self._directory = directory
+        self._channel: socket.socket | None = None
+        self._channel_lock = threading.Lock()
+        self._outbound: list[_Relay] = []
+        listeners = {port: socket.create_server((LOOPBACK, 0)) for port in ports}
+        self._inbound = [_Relay(listener, partial(self._connect, port)) for port, listener in listeners.items()]
+        self.host_ports: dict[int, int] = {port: listener.getsockname()[1] for port, listener in listeners.items()}
+
+    def start(
+        self,
+        spawn: Spawn,
+        command: Sequence[str],
+        environment: Mapping[str, str],
+        mounts: Mapping[str, str],
+        reachable_ports: Sequence[int],
+    ) -> None:
+        """Start a command that can connect to `reachable_ports` of the host's loopback address, and nowhere else."""
+        root, file = self._directory / "root", self._directory / "launcher.json"
+        root.mkdir(parents=True, exist_ok=True)
+        settings = {"command": command, "environment": environment, "mounts": mounts, "ports": reachable_ports}
+        atomic_write(file, json.dumps(settings | {"root": str(root)}), 0o600)
+        self._disconnect()
+        channel, inherited = socket.socketpair()
+        with inherited:
+            launcher = [sys.executable, "-P", "-m", "kubus.explore.stand_in.launcher"]
+            spawn([*launcher, str(file), str(inherited.fileno())], os.environ, [inherited.fileno()])
+        with contextlib.suppress(ConnectionError):  # the caller sees the launcher's exit status and output
+            for port in reachable_ports:
+                connect = partial(socket.create_connection, (LOOPBACK, port))
+                self._outbound.append(_Relay(_receive_socket(channel), connect))
+        self._channel = channel
+
+    def close(self) -> None:
+        self._disconnect()
+        while self._inbound:
+            self._inbound.pop().close()
+
+    def _disconnect(self) -> None:
+        with self._channel_lock:
+            if self._channel is not None:
+                self._channel.close()
+            self._channel = None
+        while self._outbound:
+            self._outbound.pop().close()
+
+    def _connect(self, port: int) -> socket.socket:
+        deadline = time.monotonic() + LISTEN_TIMEOUT_S
+        while time.monotonic() < deadline:
+            with self._channel_lock:
+                if self._channel is None:
+                    break
+                self._channel.sendall(b".")
+                connection = _receive_socket(self._channel)
+            if connection.connect_ex((LOOPBACK, port)) == 0:
+                return connection
+            connection.close()
+            time.sleep(LISTEN_POLL_S)
+        raise ConnectionRefusedError(f"the operator does not listen on port {port}")
+
+
+def why_unavailable() -> str:
+    """Return why this user cannot create a sandbox, or "" if that is possible."""
+    problems = []
+
+    def run(command: Sequence[str], environment: Mapping[str, str], descriptors: Sequence[int]) -> None:
+        with tempfile.TemporaryFile("w+") as output:  # the launcher's child would keep a pipe open
+            if status := subprocess.call(command, env=environment, pass_fds=descriptors, stdout=output, stderr=output):
+                output.seek(0)
+                problems.append(output.read().strip() or f"exit status {status}")
+
+    with tempfile.TemporaryDirectory() as directory, contextlib.closing(Sandbox(Path(directory), ())) as sandbox:
+        sandbox.start(run, ["/bin/sh", "-c", ""], {}, {}, [])
+    return "".join(problems)
+
+
+def _receive_socket(channel: socket.socket) -> socket.socket:
+    _, descriptors, _, _ = socket.recv_fds(channel, 1, 1)
+    if not descriptors:
+        raise ConnectionResetError("the sandbox has ended")
+    return socket.socket(fileno=descriptors[0])
+
+
+class _Relay:
+    """Joins each connection to a listener with a new one from `connect`."""
+
+    def __init__(self, listener: socket.socket, connect: Callable[[], socket.socket]) -> None:
+        self._listener = listener
+        self._connect = connect
+        self._accepting = _start_thread(self._accept)
+
+    def close(self) -> None:
+        self._listener.shutdown(socket.SHUT_RDWR)
+        self._accepting.join()
+        self._listener.close()
+
+    def _accept(self) -> None:
+        with contextlib.suppress(OSError):  # from `close`
+            while True:
+                _start_thread(partial(self._join, self._listener.accept()[0]))
+
+    def _join(self, client: socket.socket) -> None:
+        # If the server is down, the client sees a closed connection.
+        with client, contextlib.suppress(ConnectionError), self._connect() as server:
+            responses = _start_thread(partial(_copy, server, client))
+            _copy(client, server)
+            responses.join()
+
+
+def _copy(source: socket.socket, destination: socket.socket) -> None:
+    with contextlib.suppress(OSError):  # a killed operator resets its connections
+        destination.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        while chunk := source.recv(CHUNK_BYTES):
+            destination.sendall(chunk)
+    with contextlib.suppress(OSError):
+        destination.shutdown(socket.SHUT_RDWR)
+
+
+def _start_thread(work: Callable[[], None]) -> threading.Thread:
+    thread = threading.Thread(target=work, name="kubus-explore-relay", daemon=True)
+    thread.start()
+    return thread

@@ -1,0 +1,202 @@
+"""What an exploration derives from manifests and samples, and the sandbox of its command."""
+
+import base64
+import contextlib
+import os
+import signal
+import socket
+import subprocess
+import sys
+
+import pytest
+from click.testing import CliRunner
+
+from kubus.actors.apiserver.fault_injection.messages import RecordedRequest
+from kubus.cli.debugging import explore
+from kubus.explore.changes import Change, choose_changes
+from kubus.explore.faults import StepTrace
+from kubus.explore.inputs import read_manifests, read_samples
+from kubus.explore.samples import with_generated_steps
+from kubus.explore.scenario import ExplorationError, Scenario, build_scenario
+from kubus.explore.stand_in.installation import plan_installation
+from kubus.explore.stand_in.operator import relocate, with_arguments
+from kubus.explore.stand_in.sandbox import Sandbox, why_unavailable
+from kubus.explore.updates import is_unusable
+from tests.pages import ROOT
+
+PROJECT = ROOT / "tests/operators/installed"
+TEXT = {"type": "string"}
+SERVER = """
+import socket, sys
+with socket.create_server(("127.0.0.1", 9443)) as server, socket.create_connection(("127.0.0.1", sys.argv[1])) as host:
+    host.sendall(b"!")
+    server.accept()[0].sendall(open("/kubus-test-volume/name", "rb").read())
+"""
+
+
+@pytest.fixture
+def manifests() -> dict[str, dict]:
+    return {obj["kind"]: obj for obj in read_manifests([PROJECT / "install.yaml"])}
+
+
+def installed_objects(manifests) -> dict[str, dict]:
+    objects = plan_installation([*manifests.values()]).with_certificates(
+        b"ca", lambda hosts: (hosts[0].encode(), b"key")
+    )
+    return {obj["kind"]: obj for obj in objects}
+
+
+def test_a_rendered_chart_is_ordered_and_gets_its_namespace(manifests):
+    installation = plan_installation([*manifests.values()])
+    kinds = [obj["kind"] for obj in installation.objects]
+    assert kinds[:3] == ["Namespace", "CustomResourceDefinition", "ServiceAccount"] and "Pod" not in kinds
+    assert (installation.account, installation.service_ports()) == ("system/manager", {"system/webhook:443": 9443})
+
+
+@pytest.mark.parametrize("annotation", ["inject-ca-from", "inject-ca-from-secret", None])
+def test_webhooks_trust_the_certificate_in_the_mounted_secret(manifests, annotation):
+    manifests["CustomResourceDefinition"]["spec"]["conversion"] = {"webhook": {"clientConfig": {}}}
+    webhooks = manifests["ValidatingWebhookConfiguration"]
+    if annotation:
+        webhooks["metadata"]["annotations"] = {f"cert-manager.io/{annotation}": "system/certificate"}
+        webhooks["webhooks"][0]["clientConfig"]["caBundle"] = "Cg=="
+    else:
+        del manifests["Certificate"], webhooks["metadata"]["annotations"]
+    objects = installed_objects(manifests)
+    assert objects["Secret"]["metadata"] == {"namespace": "system", "name": "certificate"}
+    assert base64.b64decode(objects["Secret"]["data"]["tls.crt"]) == b"webhook.system.svc"
+    conversion = objects["CustomResourceDefinition"]["spec"]["conversion"]["webhook"]
+    for webhook in (conversion, *objects["ValidatingWebhookConfiguration"]["webhooks"]):
+        assert base64.b64decode(webhook["clientConfig"]["caBundle"]) == b"ca"
+
+
+def test_an_operator_that_fills_its_own_secret_gets_no_certificate(manifests):
+    del manifests["Certificate"], manifests["ValidatingWebhookConfiguration"]["metadata"]["annotations"]
+    manifests["Secret"] = {"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "certificate"}}
+    objects = installed_objects(manifests)
+    assert "data" not in objects["Secret"] and "caBundle" not in str(objects)
+
+
+def test_one_of_several_deployments_must_be_selected(manifests):
+    objects = [*manifests.values(), manifests["Deployment"] | {"metadata": {"name": "ui"}}]
+    with pytest.raises(ExplorationError, match="--deployment; the manifests have manager, ui"):
+        plan_installation(objects)
+    assert plan_installation(objects, "ui").deployment["metadata"]["name"] == "ui"
+
+
+@pytest.mark.parametrize("kind", ["Deployment", "Service", "Certificate", "CustomResourceDefinition"])
+def test_a_malformed_manifest_is_refused(manifests, kind):
+    manifests[kind]["spec"] = None
+    with pytest.raises(ExplorationError, match="the manifests to install are invalid"):
+        installed_objects(manifests)
+
+
+@pytest.mark.parametrize(
+    ("words", "message"),
+    [
+        ("--install install.yaml -- true", "name a scenario"),
+        ("--install install.yaml --sample my-resource.yaml", "name the command"),
+        ("--install my-resource.yaml --sample my-resource.yaml -- true", "have no Deployment"),
+        ("--install install.yaml --sample my-resource.yaml --no-sandbox -j2 -- true", "use one job"),
+        ("--sample manager.py -- true", "manager.py"),
+    ],
+)
+def test_invalid_options_are_refused(monkeypatch, words, message):
+    monkeypatch.chdir(PROJECT)
+    monkeypatch.setattr(explore, "STOP_SIGNALS", ())
+    result = CliRunner().invoke(explore.command, words.split())
+    assert result.exit_code == 2 and message in result.output
+
+
+@pytest.mark.parametrize(
+    "entry", [{}, "ls", {"exec": "ls", "body": ""}, {"exec": ["ls"]}, {"http": "/"}, {"http": "GET /", "status": 20}]
+)
+def test_an_invalid_response_is_refused(entry):
+    with pytest.raises(ExplorationError, match="entry 1 of responses"):
+        build_scenario(PROJECT, responses=[entry])
+
+
+def test_the_containers_arguments_and_paths_reach_the_command():
+    commands = ["manager"], ["python", "main.py"], ["java", "{args}", "-x"]
+    expected = [["manager", "-v"], ["python", "main.py"], ["java", "-v", "-x"]]
+    assert [with_arguments(command, ["-v"]) for command in commands] == expected
+    words = "--dir=/certs", "/certs/ca/a", "/certs2", "http://a/certs"
+    assert [relocate(word, {"/certs": "/1", "/certs/ca": "/2"}) for word in words] == ["--dir=/1", "/2/a", *words[2:]]
+
+
+@pytest.mark.parametrize(
+    ("name", "value", "schema", "expected"),
+    [
+        ("replicas", 3, {"maximum": 3}, [2]),
+        ("replicas", None, {"type": "integer", "default": 1}, [2]),
+        ("tls", None, {"type": "boolean"}, [True]),
+        ("mode", "b", {"enum": ["a", "b"]}, ["a"]),
+        ("storage", "10Gi", TEXT, ["11Gi"]),
+        ("key", "YQ==", TEXT, ["a3VidXM="]),
+        ("code", "ab", TEXT | {"maxLength": 2}, []),
+        ("plugins", None, {"type": "array", "items": TEXT}, [["kubus"]]),
+        ("plugins", ["a", "b"], {}, [["a"]]),
+        ("ports", [{"name": "a", "port": 80}], {}, [[{"name": "a", "port": 81}]]),
+        ("labels", None, {"type": "object", "additionalProperties": TEXT}, ["kubus"]),
+        ("backup", None, {"type": "object", "required": ["a", "b"], "properties": {"a": TEXT, "b": TEXT}}, []),
+        ("secretName", "a", TEXT, []),
+        ("paused", False, {}, []),
+    ],
+)
+def test_a_field_gets_another_valid_value(name, value, schema, expected):
+    changes = choose_changes({"spec": {name: value}}, {"properties": {"spec": {"properties": {name: schema}}}})
+    assert [change.value for change in changes] == expected
+
+
+def test_changing_back_removes_the_parents_that_the_change_has_added():
+    change = Change(("spec", "server", "config"), "new")
+    assert change.reverse_patch({"spec": {}}) == {"spec": {"server": None}}
+    assert change.reverse_patch({"spec": {"server": {"config": ""}}}) == {"spec": {"server": {"config": ""}}}
+
+
+def test_steps_are_generated_for_the_custom_resources_in_a_directory(manifests, tmp_path):
+    (tmp_path / "kustomization.yaml").write_text("resources: [db.yaml]")
+    (tmp_path / "db.yaml").write_text((PROJECT / "my-resource.yaml").read_text())
+    (tmp_path / "key.yaml").write_text("{apiVersion: v1, kind: Secret, metadata: {name: key, namespace: keys}}")
+    scenario = with_generated_steps(Scenario([], [], []), read_samples([tmp_path]), [*manifests.values()], 3)
+    assert [action.description for action in (*scenario.setup, *scenario.steps)] == [
+        "apply Namespace keys, Secret key", "apply Database db", "delete Database db", "apply Database db",
+    ]  # fmt: skip
+    assert [variant.field for variant in scenario.variants] == ["spec.engine", "spec.replicas", "spec.server.config"]
+    assert scenario.variants[1].direct.steps[0].objects[0]["spec"] == {"engine": "classic", "replicas": 2}
+
+
+@pytest.mark.parametrize(
+    ("codes", "is_guess", "expected"),
+    [([201], True, False), ([], True, True), ([], False, False), ([422], False, True)],
+)
+def test_a_value_with_which_the_operator_cannot_create_its_objects_is_unusable(codes, is_guess, expected):
+    def trace(*codes):
+        return StepTrace([RecordedRequest(0, "create", "", "pods", code=code, changed=code == 201) for code in codes])
+
+    assert is_unusable(trace(*codes), trace(201), is_guess=is_guess) == expected
+
+
+@pytest.mark.processes
+def test_two_sandboxes_have_the_same_port_and_mount_point(tmp_path):
+    if os.geteuid() != 0 and (reason := why_unavailable()):
+        pytest.skip(reason)
+    with contextlib.ExitStack() as stack, socket.create_server(("127.0.0.1", 0)) as host:
+
+        def spawn(command, environment, descriptors):
+            process = subprocess.Popen(command, env=environment, pass_fds=descriptors, start_new_session=True)
+            stack.enter_context(process)
+            stack.callback(os.killpg, process.pid, signal.SIGKILL)
+
+        port, addresses = host.getsockname()[1], {}
+        for name in "ab":
+            (volume := tmp_path / name / "volume").mkdir(parents=True)
+            (volume / "name").write_text(name)
+            sandbox = stack.enter_context(contextlib.closing(Sandbox(tmp_path / name, [9443])))
+            command = [sys.executable, "-c", SERVER, str(port)]
+            sandbox.start(spawn, command, dict(os.environ), {"/kubus-test-volume": str(volume)}, [port])
+            assert stack.enter_context(host.accept()[0]).recv(1) == b"!"
+            addresses[name] = ("127.0.0.1", sandbox.host_ports[9443])
+        for name, address in addresses.items():
+            assert stack.enter_context(socket.create_connection(address)).recv(1) == name.encode()
+        assert not os.path.exists("/kubus-test-volume")
