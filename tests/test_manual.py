@@ -9,6 +9,7 @@ from kubus.api import features
 from tests.pages import PAGES, ROOT
 
 DOCS = ROOT / "docs"
+MAX_GUIDE_WORDS = 2000  # ten minutes of reading, counted as by `wc -w`; details belong in docs/reference
 HEADING = re.compile(r"^#+ (.+)", re.M)
 LINK = re.compile(r"\]\(([\w./-]+\.md)?(?:#([\w-]+))?\)")
 
@@ -50,3 +51,8 @@ def test_only_the_upgrade_guide_names_releases():
     """The benchmarks may name the releases that they measured."""
     release = re.compile(r"(?:Kubus|[Rr]eleases?(?:\s+up\s+to)?)\s+0\.\d+\.\d")
     assert {page.name for page in PAGES if release.search(page.read_text())} - {"benchmarks.md"} == {"upgrades.md"}
+
+
+def test_guides_are_short():
+    words = {page.name: len(page.read_text().split()) for page in (DOCS / "guides").iterdir()}
+    assert {name: count for name, count in words.items() if count > MAX_GUIDE_WORDS} == {}
