@@ -123,7 +123,7 @@ def test_an_update_that_changes_nothing_is_computed_once():
     async def test(api: Api) -> None:
         created = await api.must("POST", CONFIG_MAPS, config_map("c"))
         await api.server.barrier.wait_until_fresh()
-        with counted(ObjectUpdate, "_build_write") as calls:
+        with counted(ObjectUpdate, "build_write") as calls:
             assert await api.must("PUT", f"{CONFIG_MAPS}/c", created) == created
         assert len(calls) == 1
 
