@@ -81,7 +81,7 @@ from kubus.actors.apiserver.resources.bootstrap.system_objects import (
     recreate_deleted_objects,
     send_loopback_request,
 )
-from kubus.actors.apiserver.resources.registry import REGISTRY, build_registry
+from kubus.actors.apiserver.resources.registry import METRICS_GROUP, REGISTRY, build_registry
 from kubus.actors.apiserver.resources.resource import Registry
 from kubus.actors.apiserver.storage.allocation.node_port_repair import NodePortRepair
 from kubus.actors.apiserver.storage.allocation.ranges import node_port_range
@@ -312,7 +312,15 @@ class ApiServerActor(Actor):
         return RequestHandler(*arguments)
 
     def _builtin_resources(self, config: ClusterConfig) -> Registry:
-        return build_registry(config.network)
+        resources = build_registry(config.network)
+        if self._serves_resource_metrics(config):
+            return resources
+        return Registry(
+            (resource for resource in resources if resource.group != METRICS_GROUP), resources.internal.values()
+        )
+
+    def _serves_resource_metrics(self, config: ClusterConfig) -> bool:
+        return config.resource_metrics is not False
 
     def _open_listener_for_pods(self, dispatcher: HttpDispatcher, tls: ReloadingContext) -> HttpsServer | None:
         """Open a second HTTPS listener for the Pods on this machine if they cannot reach the main listener."""

@@ -478,6 +478,8 @@ class ClusterConfig(msgspec.Struct, forbid_unknown_fields=True, frozen=True):
     cluster_info: bool | msgspec.UnsetType = msgspec.UNSET
     # The volumeBindingMode with which the StorageClass `standard` is created. If not set, Immediate.
     volume_binding_mode: Literal["Immediate", "WaitForFirstConsumer"] | msgspec.UnsetType = msgspec.UNSET
+    # Serve metrics.k8s.io, which `kubectl top` and autoscaling need, without metrics-server. If not set, true.
+    resource_metrics: bool | msgspec.UnsetType = msgspec.UNSET
     # The name under which [`kubus kind`](../guides/kind.md) created the cluster.
     kind_name: str | msgspec.UnsetType = msgspec.UNSET
 

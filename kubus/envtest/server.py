@@ -15,8 +15,6 @@ from kubus.actors.apiserver.request.call import ApiCall, ApiResponse, StreamResp
 from kubus.actors.apiserver.request.handler import RequestHandler
 from kubus.actors.apiserver.request.request_info import RequestInfo
 from kubus.actors.apiserver.resources.bootstrap import kubernetes_service
-from kubus.actors.apiserver.resources.registry import METRICS_GROUP
-from kubus.actors.apiserver.resources.resource import Registry
 from kubus.api.config import ClusterConfig
 from kubus.api.machine.own_address import routed_address
 from kubus.api.meta import Object
@@ -86,13 +84,8 @@ class EnvtestApiServer(ApiServerActor):
     def _create_handler(self, *arguments: Any) -> RequestHandler:
         return ControlledHandler(self, *arguments)
 
-    def _builtin_resources(self, config: ClusterConfig) -> Registry:
-        resources = super()._builtin_resources(config)
-        if self._runs(components.NODES):
-            return resources
-        return Registry(
-            (resource for resource in resources if resource.group != METRICS_GROUP), resources.internal.values()
-        )
+    def _serves_resource_metrics(self, config: ClusterConfig) -> bool:
+        return self._runs(components.NODES)
 
     async def _start_serving(self, config: Any) -> None:
         server, options = self._server, self._options

@@ -88,7 +88,8 @@ def _base_config(name: str, cluster: schema.Cluster) -> Settings:
         "mirror_pods": True,
         "cluster_info": True,
         "volume_binding_mode": "WaitForFirstConsumer",
-        # kind has neither, so suites install their own, with which the built-in ones would compete.
+        # kind has none of these, so suites install their own, with which the built-in ones would compete.
+        "resource_metrics": False,
         "ingress_controller": False,
         "load_balancer": {"enabled": False},
     }

@@ -1,5 +1,7 @@
 """The settings with which the API objects of a cluster resemble those of kind."""
 
+import pytest
+
 from tests.actors.apiserver.api_harness import pod
 from tests.in_process import StartCluster, spaces_of
 
@@ -28,3 +30,10 @@ def test_standard_binds_when_a_pod_uses_the_claim(start_cluster: StartCluster):
     space.settle()
     assert space.get("persistentvolumeclaims", "data")["status"]["phase"] == "Bound"
     assert space.get("pods", "user")["status"]["phase"] == "Running"
+
+
+@pytest.mark.parametrize("is_served", [True, False])
+def test_without_resource_metrics_discovery_has_no_second_group_with_pods(start_cluster: StartCluster, is_served: bool):
+    cluster = start_cluster(NODES + ("" if is_served else "resource_metrics: false"))
+    assert (b"metrics.k8s.io" in cluster.request("GET", "/apis").body) == is_served
+    assert cluster.request("GET", "/apis/metrics.k8s.io/v1beta1").status == (200 if is_served else 404)
