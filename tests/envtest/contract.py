@@ -8,7 +8,7 @@ import contextlib
 import json
 import ssl
 import threading
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 from typing import Any
@@ -197,7 +197,9 @@ class _WebhookHandler(BaseHTTPRequestHandler):
     def do_POST(self) -> None:
         review = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
         request, path = review.pop("request"), self.path.partition("?")[0]
-        if path.endswith("/convert"):
+        if self.server.respond is not None:
+            response = self.server.respond(path, request)
+        elif path.endswith("/convert"):
             objects = [
                 each | {"apiVersion": request["desiredAPIVersion"], "via": "hook"} for each in request["objects"]
             ]
@@ -208,7 +210,7 @@ class _WebhookHandler(BaseHTTPRequestHandler):
             response = {"allowed": True, "patchType": "JSONPatch", "patch": base64.b64encode(patch).decode()}
         else:
             response = {"allowed": request["name"] != "denied", "status": {"code": 403, "message": "not this name"}}
-        body = json.dumps(review | {"response": response | {"uid": request["uid"]}}).encode()
+        body = json.dumps(review | {"response": {"uid": request["uid"]} | response}).encode()
         self.send_response(200)
         self.send_header("Content-Type", "application/json")
         self.send_header("Content-Length", str(len(body)))
@@ -220,12 +222,13 @@ class _WebhookHandler(BaseHTTPRequestHandler):
 
 
 @contextlib.contextmanager
-def webhook_server(directory: Path) -> Iterator[Record]:
+def webhook_server(directory: Path, respond: Callable[[str, Record], Record] | None = None) -> Iterator[Record]:
     """Serve webhooks on loopback, and yield a clientConfig. As in envtest, its CA bundle is the serving certificate."""
     TinyCa().write_serving_pair(directory / "tls")
     tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     tls.load_cert_chain(directory / "tls.crt", directory / "tls.key")
     with ThreadingHTTPServer(("127.0.0.1", 0), _WebhookHandler) as server:
+        server.respond = respond
         server.socket = tls.wrap_socket(server.socket, server_side=True)
         threading.Thread(target=server.serve_forever, args=(0.05,), daemon=True).start()
         try:

@@ -3,7 +3,7 @@
 from dataclasses import dataclass, field
 from typing import Any
 
-from kubus.actors.apiserver.request.call import Identity
+from kubus.actors.apiserver.request.call import ApiCall, Identity
 from kubus.actors.apiserver.request.dependencies import Dependencies
 from kubus.actors.apiserver.resources.resource import Resource
 from kubus.api import errors
@@ -33,6 +33,7 @@ class AdmissionAttributes:
     annotations: dict[str, str] = field(default_factory=dict)
     size_bytes: int = 0
     verb: str = ""  # the verb that was authorized, which tells a patch from an update
+    call: ApiCall | None = None  # receives the warnings of webhooks for an error response
 
     def forbidden(self, reason: str) -> errors.ApiError:
         """Return a Forbidden error that denies the API request under admission."""

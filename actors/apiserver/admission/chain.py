@@ -63,23 +63,44 @@ def can_skip_admission(hooks: DynamicAdmission, attrs: AdmissionAttributes) -> b
     )
 
 
-async def admit_create(hooks: DynamicAdmission, attrs: AdmissionAttributes, obj: Object) -> None:
-    """Run mutating admission for a new object. Raises ApiError if denied. The caller checks the namespace first."""
+async def has_mutators(hooks: DynamicAdmission, attrs: AdmissionAttributes) -> bool:
+    """Return whether a mutating policy or webhook matches a request. Raises ApiError."""
+    await hooks.wait_until_compiled(attrs)
+    return hooks.has_mutators(attrs)
+
+
+async def run_mutators(hooks: DynamicAdmission, attrs: AdmissionAttributes, obj: Object, old: Object | None) -> None:
+    """Run the mutating plugins, policies and webhooks on a defaulted object. Raises ApiError if denied.
+
+    As in Kubernetes, this precedes the fields that the server sets. Webhooks rely on that: they recognize a new object
+    by its empty creationTimestamp, and can read a status that the server will discard.
+    """
+    if old is None:
+        await _run_mutating_plugins(attrs, obj)
+    elif attrs.resource.group_resource == "pods":
+        await _run_pod_update_plugins(attrs, obj, old)
+    await hooks.mutate(attrs, obj, old, _run_mutating_plugins if old is None else None)
+
+
+async def admit_create(hooks: DynamicAdmission, attrs: AdmissionAttributes, obj: Object, *, is_mutated: bool) -> None:
+    """Run the built-in plugins for a new object. Raises ApiError if denied. The caller checks the namespace first.
+
+    `is_mutated` means that `run_mutators` has already run the mutating ones.
+    """
     attrs.operation = CREATE
     await hooks.wait_until_compiled(attrs)
-    await _run_mutating_plugins(attrs, obj)
+    if not is_mutated:
+        await _run_mutating_plugins(attrs, obj)
     if attrs.resource.group == rbac.GROUP:
         await rbac.deny_privilege_escalation(attrs, obj, None)
     elif attrs.resource.group_resource == certificates.CSR_RESOURCE:
         certificates.admit_create(attrs, obj)
-    if hooks.has_mutators(attrs):
-        await hooks.mutate(attrs, obj, None, _run_mutating_plugins)
     if attrs.identity.nodes and _is_enabled(attrs, "NodeRestriction"):
         node_restriction.admit_create(attrs, obj)
 
 
 async def admit_update(hooks: DynamicAdmission, attrs: AdmissionAttributes, obj: Object, old: Object) -> None:
-    """Run mutating admission for an update. Raises ApiError if denied."""
+    """Run the built-in plugins for an update. Raises ApiError if denied."""
     attrs.operation = UPDATE
     await hooks.wait_until_compiled(attrs)
     if attrs.resource.group == rbac.GROUP:
@@ -87,15 +108,7 @@ async def admit_update(hooks: DynamicAdmission, attrs: AdmissionAttributes, obj:
     elif attrs.resource.group_resource == certificates.CSR_RESOURCE:
         certificates.admit_update(attrs, obj, old)
     elif attrs.resource.group_resource == "pods":
-        if not attrs.subresource and obj["spec"] != old["spec"]:
-            _restore_priority_and_tolerations(attrs, obj, old)
-        if ALWAYS_PULL_IMAGES in attrs.deps.admission.plugins:
-            await offload_if_large(attrs.size_bytes, pod_runtime.force_image_pulls, obj["spec"], old["spec"])
-    if attrs.subresource == limit_ranger.RESIZE_SUBRESOURCE and _is_enabled(attrs, "LimitRanger"):
-        # A resize cannot change the annotation that lists the defaults.
-        await limit_ranger.apply_limit_range_defaults(attrs, {"metadata": {}, "spec": obj["spec"]})
-    if hooks.has_mutators(attrs):
-        await hooks.mutate(attrs, obj, old, None)
+        await _run_pod_update_plugins(attrs, obj, old)
     if attrs.identity.nodes and _is_enabled(attrs, "NodeRestriction"):
         node_restriction.admit_update(attrs, obj, old)
 
@@ -149,6 +162,8 @@ async def admit_delete(hooks: DynamicAdmission, attrs: AdmissionAttributes, old:
         priority.admit_delete(attrs)
     if attrs.identity.nodes and _is_enabled(attrs, "NodeRestriction"):
         node_restriction.admit_delete(attrs, old)
+    if attrs.verb == "create":  # policies and webhooks have already admitted the Eviction
+        return
     if hooks.has_mutators(attrs):
         await hooks.mutate(attrs, None, old, None)
     if hooks.has_validators(attrs):
@@ -206,6 +221,16 @@ async def _run_mutating_pod_plugins(attrs: AdmissionAttributes, pod: Object) -> 
     taints_and_topology.copy_topology_labels(attrs, pod, spec.get("nodeName", ""))
     if ALWAYS_PULL_IMAGES in attrs.deps.admission.plugins:
         await offload_if_large(attrs.size_bytes, pod_runtime.force_image_pulls, spec, None)
+
+
+async def _run_pod_update_plugins(attrs: AdmissionAttributes, pod: Object, old: Object) -> None:
+    if not attrs.subresource and pod["spec"] != old["spec"]:
+        _restore_priority_and_tolerations(attrs, pod, old)
+    if ALWAYS_PULL_IMAGES in attrs.deps.admission.plugins:
+        await offload_if_large(attrs.size_bytes, pod_runtime.force_image_pulls, pod["spec"], old["spec"])
+    if attrs.subresource == limit_ranger.RESIZE_SUBRESOURCE and _is_enabled(attrs, "LimitRanger"):
+        # A resize cannot change the annotation that lists the defaults.
+        await limit_ranger.apply_limit_range_defaults(attrs, {"metadata": {}, "spec": pod["spec"]})
 
 
 def _restore_priority_and_tolerations(attrs: AdmissionAttributes, pod: Object, old: Object) -> None:

@@ -54,7 +54,12 @@ def build_resources(
 
     The schemas are read on first use from `entry`, the watch cache entry of the CRD.
     """
-    conversion = ConversionSettings(storage_version(definition), convert)
+    spec = definition["spec"]
+    shapes = {
+        f"{spec['group']}/{version['name']}": CustomResourceSchema(partial(read_version_schema, entry, version["name"]))
+        for version in spec["versions"]
+    }
+    conversion = ConversionSettings(storage_version(definition), convert, shapes)
     served = sorted(
         (v for v in definition["spec"]["versions"] if v.get("served")), key=lambda v: version_sort_key(v["name"])
     )
@@ -62,7 +67,7 @@ def build_resources(
         _build_resource(
             definition,
             version,
-            CustomResourceSchema(partial(read_version_schema, entry, version["name"])),
+            shapes[f"{spec['group']}/{version['name']}"],
             conversion,
             stored,
         )

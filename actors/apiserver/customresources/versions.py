@@ -1,8 +1,8 @@
 """Serve the stored objects of a custom resource in one of its versions.
 
 A stored object has the storage version and schema of the time when it was written. Readers get a view of it: the object
-converted to the requested version, then pruned and defaulted with the current schema. Usually nothing changes, and the
-view is the stored bytes.
+with the current defaults of its stored version, converted to the requested version, and pruned. Usually nothing
+changes, and the view is the stored bytes.
 
 Events are queued in order while a webhook converts objects, the schema is compiled, or a thread converts a large
 object. Reads wait for the queue and fail if the webhook fails, and the next read retries. Watchers receive no events
@@ -46,6 +46,7 @@ class ConversionSettings(NamedTuple):
 
     storage_version: str
     convert: BatchConverter | None
+    shapes: Mapping[str, CustomResourceSchema]  # by apiVersion, including the versions that are not served
 
 
 class ServedVersion:
@@ -113,8 +114,9 @@ class ServedVersion:
         return await self._convert_all_entries() if self._conversion.convert is None else {}
 
     async def _ensure_schema_compiled(self) -> None:
-        if not self.shape.is_compiled(is_write=False):
-            await self.shape.compile_in_thread(is_write=False)
+        for shape in self._conversion.shapes.values():  # an object can be stored in any version
+            if not shape.is_compiled(is_write=False):
+                await shape.compile_in_thread(is_write=False)
 
     def _create_cache(self, views: ConvertedEntries) -> "ConvertedObjectCache":
         self._cache = ConvertedObjectCache(self._stored, self.fields, self, views)
@@ -155,18 +157,26 @@ class ServedVersion:
         obj = entry.decode()
         changed = obj["apiVersion"] != self.api_version
         if changed:
-            if self._conversion.convert is not None:
+            if self._conversion.convert is not None or not self._stored_shape(obj).is_compiled(is_write=False):
                 return None
-            obj["apiVersion"] = self.api_version
+            self._with_stored_defaults(obj)["apiVersion"] = self.api_version
         return self.prune_and_default(entry, obj, changed)
 
+    def _stored_shape(self, obj: Object) -> CustomResourceSchema:
+        return self._conversion.shapes.get(obj["apiVersion"], self.shape)
+
+    def _with_stored_defaults(self, obj: Object) -> Object:
+        self._stored_shape(obj).schema.default(obj)
+        return obj
+
     def prune_and_default(self, entry: Entry, obj: Object, changed: bool) -> Entry:
-        """Prune unknown fields from a custom object, apply the schema defaults, and return its watch cache entry."""
+        """Prune a custom object, apply the defaults unless its version has `changed`, and return its cache entry."""
         schema = self.shape.schema
         if not schema.fits(obj):
             before = encode_stored(obj)
             schema.prune(obj, "", [])
-            schema.default(obj)
+            if not changed:
+                schema.default(obj)
             changed = changed or encode_stored(obj) != before
         if not changed:
             # Entries cache selectable field values, so a version with selectable fields needs its own Entry.
@@ -185,7 +195,8 @@ class ServedVersion:
         for first in range(0, len(waiting), MAX_CONVERSION_BATCH):
             some = waiting[first : first + MAX_CONVERSION_BATCH]
             assert self._conversion.convert is not None, "an unconverted object requires a conversion webhook"
-            made = await self._conversion.convert([entries[i].decode() for i in some], self.api_version)
+            stored = [self._with_stored_defaults(entries[i].decode()) for i in some]
+            made = await self._conversion.convert(stored, self.api_version)
             for i, obj in zip(some, made, strict=True):
                 shown[i] = self.prune_and_default(entries[i], obj, True)
         return [one for one in shown if one is not None]

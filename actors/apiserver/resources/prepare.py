@@ -111,6 +111,22 @@ def generate_name(prefix: str, choose: random.Random) -> str:
     return prefix[: MAX_GENERATED_NAME - _NAME_SUFFIX_LENGTH] + suffix
 
 
+_SERVER_METADATA = ("uid", "creationTimestamp", "deletionTimestamp", "deletionGracePeriodSeconds", "selfLink")
+
+
+def default_for_create(resource: Resource, obj: Object) -> None:
+    """Bring a new object into the form that mutating webhooks receive."""
+    for name in _SERVER_METADATA:
+        obj["metadata"].pop(name, None)
+    _set_defaults(resource, obj)
+
+
+def default_for_update(resource: Resource, obj: Object, stored: Object) -> Object:
+    """Set the defaults of an updated object, and return the stored object, normalized for comparisons with it."""
+    _set_defaults(resource, obj)
+    return _normalize_stored_object(resource, stored, obj)
+
+
 def prepare_for_create(
     resource: Resource, obj: Object, uid: str, now: str, after_defaults: Callable[[], None] | None = None
 ) -> None:
@@ -208,8 +224,7 @@ def prepare_for_update(
     if subresource == "status" and "spec" in stored and obj.get("spec") is stored["spec"]:  # see `apply_status_patch`
         old = _set_defaults_except_in_spec(resource, obj, stored)
     else:
-        _set_defaults(resource, obj)
-        old = _normalize_stored_object(resource, stored, obj)
+        old = default_for_update(resource, obj, stored)
     if after_defaults is not None:
         after_defaults(old)
     metadata, before = obj["metadata"], old["metadata"]

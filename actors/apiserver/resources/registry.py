@@ -152,7 +152,7 @@ REGISTRY = Registry((
         status=True, subresources=(SCALE_SUBRESOURCE,), strategy=DeploymentStrategy(),
         columns=workloads_columns.DEPLOYMENT_COLUMNS),
     define_resource("apps/v1", "ReplicaSet", "replicasets", short_names=("rs",), categories=CATEGORY_ALL, status=True,
-        subresources=(SCALE_SUBRESOURCE,), selectable=REPLICAS_FIELDS, strategy=ReplicaSetStrategy(),
+        subresources=(SCALE_SUBRESOURCE,), strategy=ReplicaSetStrategy(),
         columns=workloads_columns.REPLICA_SET_COLUMNS),
     define_resource("apps/v1", "StatefulSet", "statefulsets", short_names=("sts",), categories=CATEGORY_ALL,
         status=True, subresources=(SCALE_SUBRESOURCE,), strategy=StatefulSetStrategy(),

@@ -1,7 +1,7 @@
 """The create handler.
 
-The steps are: decode, check the namespace, generate the name, set server-owned fields and defaults, run mutating
-admission, validate, run validating admission, and allocate addresses. One transaction then stores the object and its
+The steps are: decode, check the namespace, set defaults, run mutating admission, generate the name, set server-owned
+fields, validate, run validating admission, and allocate addresses. One transaction then stores the object and its
 quota charges.
 """
 
@@ -10,20 +10,26 @@ from collections.abc import Awaitable
 import orjson
 
 from kubus.actors.apiserver.admission.attributes import AdmissionAttributes
-from kubus.actors.apiserver.admission.chain import admit_create, can_skip_admission, run_validating_admission
+from kubus.actors.apiserver.admission.chain import (
+    admit_create,
+    can_skip_admission,
+    has_mutators,
+    run_mutators,
+    run_validating_admission,
+)
 from kubus.actors.apiserver.admission.plugins import namespace_lifecycle, resource_quota
 from kubus.actors.apiserver.request.call import ApiCall, ApiResponse
 from kubus.actors.apiserver.request.offload import offload_if_large, offload_if_large_or_slow
 from kubus.actors.apiserver.request.request_info import RequestInfo
 from kubus.actors.apiserver.request.server import Server
 from kubus.actors.apiserver.resources.apply.tracking import track_create
-from kubus.actors.apiserver.resources.prepare import generate_name, new_uid, prepare_for_create
+from kubus.actors.apiserver.resources.prepare import default_for_create, generate_name, new_uid, prepare_for_create
 from kubus.actors.apiserver.resources.resource import Resource
 from kubus.actors.apiserver.resources.schema import fill_zero_values
 from kubus.actors.apiserver.resources.unsupported import unsupported_field_warnings
 from kubus.actors.apiserver.resources.validation.metadata import remove_duplicate_owner_references
 from kubus.actors.apiserver.resources.validation.validation import validate_object
-from kubus.actors.apiserver.storage.allocation.allocator import allocator_for
+from kubus.actors.apiserver.storage.allocation.allocator import allocation_keys_of, allocator_for
 from kubus.actors.apiserver.storage.allocation.services import ServiceAllocator
 from kubus.actors.apiserver.storage.cache.entry import Entry
 from kubus.actors.apiserver.storage.extra_writes import AlreadyAllocatedError, QuotaCharge
@@ -103,7 +109,12 @@ async def create_object(
     attrs = AdmissionAttributes(
         server, call.identity, resource, info.namespace, "", dry_run=dry_run, warnings=warnings,
         options=admission_options("CreateOptions", info), annotations=call.annotations, size_bytes=len(call.body),
+        call=call,
     )  # fmt: skip
+    is_mutated = server.hooks.may_have_matching_hooks(attrs) and await has_mutators(server.hooks, attrs)
+    if is_mutated:
+        await _mutate(server, attrs, call, info, obj, is_tracked)
+        metadata, is_tracked = obj["metadata"], True
     prefix = metadata.get("generateName", "")
     generated = bool(prefix) and not metadata.get("name")
     attempts = GENERATED_NAME_ATTEMPTS if generated else 1
@@ -116,7 +127,7 @@ async def create_object(
                 size = attrs.size_bytes
                 await offload_if_large(size, _prepare_new_object, server, attrs, call, info, obj, is_tracked)
                 if not can_skip_admission(server.hooks, attrs):
-                    await _admit_and_validate(server, attrs, obj)
+                    await _admit_and_validate(server, attrs, obj, is_mutated)
                 elif resource.strategy.has_slow_validation:
                     warnings += await offload_if_large_or_slow(size, _set_derived_fields_and_validate, resource, obj)
                 else:
@@ -127,6 +138,18 @@ async def create_object(
             if error.reason != "AlreadyExists" or attempt + 1 == attempts:
                 raise
     raise AssertionError("the last create attempt must return or raise")
+
+
+async def _mutate(
+    server: Server, attrs: AdmissionAttributes, call: ApiCall, info: RequestInfo, obj: Object, is_tracked: bool
+) -> None:
+    resource, attrs.name = attrs.resource, obj["metadata"].get("name", "")
+    await offload_if_large(attrs.size_bytes, default_for_create, resource, obj)
+    if not is_tracked:
+        writer = field_manager_for_request(server, call, info, resource)
+        await offload_if_large(attrs.size_bytes, track_create, obj, writer)
+    await run_mutators(server.hooks, attrs, obj, None)
+    check_namespace(resource, info, obj["metadata"])
 
 
 def _prepare_new_object(
@@ -142,8 +165,8 @@ def _prepare_new_object(
     prepare_for_create(resource, obj, new_uid(), writer.now, set_managed_fields)
 
 
-async def _admit_and_validate(server: Server, attrs: AdmissionAttributes, obj: Object) -> None:
-    await admit_create(server.hooks, attrs, obj)
+async def _admit_and_validate(server: Server, attrs: AdmissionAttributes, obj: Object, is_mutated: bool) -> None:
+    await admit_create(server.hooks, attrs, obj, is_mutated=is_mutated)
     attrs.warnings += await offload_if_large_or_slow(
         attrs.size_bytes, _set_derived_fields_and_validate, attrs.resource, obj
     )
@@ -174,6 +197,10 @@ async def _convert_allocate_and_store(
     """Store an object that needs address allocation, conversion, a quota charge or a dry run."""
     resource, namespace = attrs.resource, attrs.namespace
     name = obj["metadata"]["name"]
+    # Kubernetes reports a taken address before a taken name. Kubus' components rely on AlreadyExists.
+    is_https_create = call.method == "POST" and bool(call.source) and not call.over_bus and not attrs.dry_run
+    if allocator and is_https_create and (existing := await server.store.read(resource.key(namespace, name))):
+        allocator.mark_already_allocated(allocation_keys_of(resource, existing.content()))
     for _ in range(ALLOCATION_ATTEMPTS if allocator else 1):
         allocations = await allocator.allocate(obj, None) if allocator else ()
         stored = obj if resource.conversion is None else resource.conversion.to_stored(obj)

@@ -49,7 +49,7 @@ async def handle_delete(server: Server, call: ApiCall, info: RequestInfo, resour
     options = await offload_if_large(len(call.body), read_delete_options, call, info)
     if options.ignores_read_errors:
         return await delete_unreadable_object(server, call, info, resource, dry_run=options.dry_run)
-    attrs = delete_admission_attributes(server, call, resource, info.namespace, info.name, options)
+    attrs = delete_admission_attributes(server, call, resource, info.namespace, info.name, options, info.verb)
     entry, stays = await delete_object(server, attrs, options, call=call)
     attrs.warnings.extend(propagation_warnings(resource, options))
     if stays and resource.group_resource == "namespaces":
@@ -80,7 +80,7 @@ async def handle_delete_collection(server: Server, call: ApiCall, info: RequestI
             deletion = partial(
                 delete_object,
                 server,
-                delete_admission_attributes(server, call, resource, namespace, name, options),
+                delete_admission_attributes(server, call, resource, namespace, name, options, info.verb),
                 options,
                 call=call,
             )
@@ -99,11 +99,11 @@ async def handle_delete_collection(server: Server, call: ApiCall, info: RequestI
 
 
 def delete_admission_attributes(
-    server: Server, call: ApiCall, resource: Resource, namespace: str, name: str, options: DeleteOptions
+    server: Server, call: ApiCall, resource: Resource, namespace: str, name: str, options: DeleteOptions, verb: str
 ) -> AdmissionAttributes:
     return AdmissionAttributes(
         server, call.identity, resource, namespace, name, operation=DELETE, dry_run=options.dry_run,
-        options=options.to_dict(), annotations=call.annotations,
+        options=options.to_dict(), annotations=call.annotations, verb=verb, call=call,
     )  # fmt: skip
 
 
@@ -129,9 +129,11 @@ async def delete_object(
         allocations, now = allocation_keys_of(resource, obj), server.clock.wall()
         if record_reason is not None:
             record_reason(obj, now)
-        was_terminating = "deletionTimestamp" in obj["metadata"]
+        # A kubelet's final delete does not store the grace period of 0 first, which saves a write for each Pod.
+        grace_s = obj["metadata"].get("deletionGracePeriodSeconds")
+        is_marked = "deletionTimestamp" in obj["metadata"] and (not grace_s or call is None or call.over_bus)
         left = mark_for_deletion(resource, obj, options, now)
-        awaits_removal = left is None and resource.group_resource == "pods" and not (was_terminating or options.dry_run)
+        awaits_removal = left is None and resource.group_resource == "pods" and not (is_marked or options.dry_run)
         if left is not None or awaits_removal:
             return Write(obj)
         return Write(None, releases=allocations, last=obj if "deletionTimestamp" in obj["metadata"] else None)

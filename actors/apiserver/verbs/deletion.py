@@ -151,6 +151,8 @@ def _terminate_namespace(obj: Object, finalizers: list[str], now_s: float) -> Ob
         return None
     if not metadata.get("deletionTimestamp"):
         metadata["deletionTimestamp"] = rfc3339(now_s)
+    elif spec.get("finalizers"):  # a further delete cannot change the propagation policy
+        return obj
     _set_finalizers(metadata, finalizers)
     obj["status"] = {**(obj.get("status") or {}), "phase": "Terminating"}
     return obj

@@ -8,7 +8,7 @@ from functools import partial
 from typing import Any
 
 from kubus.actors.apiserver.admission.attributes import UPDATE, AdmissionAttributes
-from kubus.actors.apiserver.admission.chain import admit_update, run_validating_admission
+from kubus.actors.apiserver.admission.chain import admit_update, has_mutators, run_mutators, run_validating_admission
 from kubus.actors.apiserver.admission.plugins import resource_quota
 from kubus.actors.apiserver.authorization.rules import Attributes
 from kubus.actors.apiserver.flowcontrol.disconnects import hold_unless_client_leaves
@@ -19,7 +19,12 @@ from kubus.actors.apiserver.request.request_info import RequestInfo
 from kubus.actors.apiserver.request.server import Server
 from kubus.actors.apiserver.resources.apply.tracking import differs_only_in_timestamps, track_update
 from kubus.actors.apiserver.resources.patch.patch import apply_patch, apply_status_patch
-from kubus.actors.apiserver.resources.prepare import PARTIAL_SUBRESOURCES, convert_to_stored_form, prepare_for_update
+from kubus.actors.apiserver.resources.prepare import (
+    PARTIAL_SUBRESOURCES,
+    convert_to_stored_form,
+    default_for_update,
+    prepare_for_update,
+)
 from kubus.actors.apiserver.resources.resource import Resource
 from kubus.actors.apiserver.resources.unsupported import unsupported_field_warnings
 from kubus.actors.apiserver.resources.validation.metadata import remove_duplicate_owner_references
@@ -144,8 +149,8 @@ class ObjectUpdate:
         self._allocator: ServiceAllocator | None = None if info.subresource else allocator_for(server, resource)
         self._attrs = AdmissionAttributes(
             server, call.identity, resource, info.namespace, info.name, info.subresource, UPDATE, self._dry_run,
-            admission_options("PatchOptions" if call.method == "PATCH" else "UpdateOptions", info),
-            annotations=call.annotations, verb=info.verb,
+            admission_options("UpdateOptions", info),
+            annotations=call.annotations, verb=info.verb, call=call,
         )  # fmt: skip
         self._charges: list[QuotaCharge] = []
         self._body_bytes = len(call.body)
@@ -208,7 +213,11 @@ class ObjectUpdate:
         check_preconditions(resource, obj, entry, stored, check_uid=self._uid_is_precondition, dry_run=self._dry_run)
         attrs.annotations.clear()
         self._charges = []
-        old = await offload_if_large(size, self._prepare_for_update, obj, stored)
+        if self._server.hooks.may_have_matching_hooks(attrs):
+            old = await self._mutate_and_prepare(obj, stored)
+            obj["metadata"]["resourceVersion"] = str(entry.revision)  # for validators of an unconditional update
+        else:
+            old = await offload_if_large(size, self._prepare_for_update, obj, stored)
         await admit_update(self._server.hooks, attrs, obj, old)
         attrs.warnings += await offload_if_large_or_slow(size, self._validate_update, obj, old)
         await run_validating_admission(self._server.hooks, attrs, obj, old)
@@ -231,6 +240,18 @@ class ObjectUpdate:
     def _to_storage_version(self, obj: Object) -> Object:
         conversion = self._resource.conversion
         return obj if conversion is None else conversion.to_stored(obj)
+
+    async def _mutate_and_prepare(self, obj: Object, stored: Object) -> Object:
+        """Do the work of `_prepare_for_update`, and run policies and webhooks before any field is restored."""
+        hooks, attrs, size = self._server.hooks, self._attrs, self._attrs.size_bytes
+        if not await has_mutators(hooks, attrs):
+            return await offload_if_large(size, self._prepare_for_update, obj, stored)
+        attrs.warnings[:] = remove_duplicate_owner_references(obj["metadata"])
+        old = await offload_if_large(size, default_for_update, self._resource, obj, stored)
+        if self._writer is not None:
+            await offload_if_large(size, track_update, obj, old, self._writer)
+        await run_mutators(hooks, attrs, obj, old)
+        return await offload_if_large(size, prepare_for_update, self._resource, obj, stored, attrs.subresource)
 
     def _prepare_for_update(self, obj: Object, stored: Object) -> Object:
         """Set defaults, update managedFields, and restore the fields that the client may not change.

@@ -8,7 +8,7 @@ import functools
 
 from kubus.actors.apiserver.request.call import ApiCall, ApiResponse, object_response
 from kubus.actors.apiserver.request.offload import offload_if_large
-from kubus.actors.apiserver.request.request_info import RequestInfo, is_true
+from kubus.actors.apiserver.request.request_info import RequestInfo
 from kubus.actors.apiserver.request.server import Server
 from kubus.actors.apiserver.resources.apply.managers import FieldManager, manager_name, validate_manager
 from kubus.actors.apiserver.resources.apply.request import decode_configuration
@@ -88,15 +88,13 @@ def field_validation(call: ApiCall, info: RequestInfo) -> str:
 
 
 def admission_options(kind: str, info: RequestInfo) -> Object:
-    """Return a request's CreateOptions, UpdateOptions or PatchOptions, as webhooks and policies receive them."""
+    """Return a request's CreateOptions or UpdateOptions, as webhooks and policies receive them."""
     result: Object = {"kind": kind, "apiVersion": "meta.k8s.io/v1"}
     if info.query.get("dryRun"):
         result["dryRun"] = [info.query["dryRun"]]
     for name in ("fieldManager", "fieldValidation"):
         if info.query.get(name):
             result[name] = info.query[name]
-    if kind == "PatchOptions" and "force" in info.query:
-        result["force"] = is_true(info.query["force"])
     return result
 
 

@@ -2,7 +2,7 @@
 
 Usually no conversion is needed. A write to `scale` is presented as a Scale, and a webhook that matches another version
 receives that version. A mutated object is decoded like a request body, so it cannot contain anything that a client
-could not send. Server-owned fields are then restored.
+could not send. The verb handler sets the server-owned fields afterwards.
 """
 
 from collections.abc import Awaitable, Callable
@@ -13,7 +13,7 @@ from typing import Any
 from kubus.actors.apiserver.admission.attributes import AdmissionAttributes
 from kubus.actors.apiserver.admission.webhooks.review import AdmissionReviewKinds
 from kubus.actors.apiserver.resources.kinds.scale import apply_scale, to_scale
-from kubus.actors.apiserver.resources.prepare import prepare_for_create, prepare_for_update
+from kubus.actors.apiserver.resources.prepare import default_for_create, default_for_update
 from kubus.actors.apiserver.resources.resource import Resource
 from kubus.actors.apiserver.serializer import decode
 from kubus.actors.apiserver.storage.cache.entry import Entry
@@ -99,17 +99,13 @@ async def _apply_mutation(attrs: AdmissionAttributes, obj: Object, changed: Obje
     changed, _ = decode.normalize_to_schema(changed, resource.api_version, resource.kind, decode.IGNORE, [])
     changed.setdefault("metadata", {})
     if old is None:
-        prepare_for_create(resource, changed, metadata["uid"], metadata["creationTimestamp"])
+        default_for_create(resource, changed)
     else:
         changed["metadata"].pop("uid", None)
-        prepare_for_update(resource, changed, old, attrs.subresource)
-        for name in ("resourceVersion", "uid"):
+        for name in ("resourceVersion", "uid", "name", "namespace"):
             if name in metadata:
                 changed["metadata"][name] = metadata[name]
-    if resource.namespaced:
-        changed["metadata"]["namespace"] = attrs.namespace
-    if old is not None or not changed["metadata"].get("name"):
-        changed["metadata"]["name"] = metadata["name"]
+        default_for_update(resource, changed, old)
     _replace_contents(obj, changed)
 
 

@@ -1,6 +1,7 @@
 """Parses the label and field selectors of a list or watch, and matches them against cache entries."""
 
 from collections.abc import Mapping
+from dataclasses import replace
 
 from kubus.actors.apiserver.resources.resource import Resource
 from kubus.actors.apiserver.storage.cache.entry import Entry, Fields, trait_index
@@ -70,8 +71,13 @@ def build_selection(
     label_text, field_text = query.get("labelSelector", ""), query.get("fieldSelector", "")
     if not label_text and not field_text:
         return MATCH_ALL
+    if resource.group_resource == "pods":  # spec.host is the field's former name
+        fields = tuple(replace(term, field="spec.nodeName") if term.field == "spec.host" else term for term in fields)
+    # In Kubernetes, a cluster-scoped kind that defines its own selectable fields leaves out the namespace.
+    has_namespace = resource.namespaced or not (resource.selectable_fields or resource.custom)
+    common = COMMON_FIELDS if has_namespace else ("metadata.name",)
     for required in fields:
-        if required.field not in resource.selectable_fields and required.field not in COMMON_FIELDS:
+        if required.field not in resource.selectable_fields and required.field not in common:
             raise errors.bad_request(_unknown_field_message(resource, required.field))
     return Selection(f"{label_text}\n{field_text}", labels, fields, source)
 

@@ -92,7 +92,7 @@ async def _try_evict(
     try:
         await delete_object(
             server,
-            delete_admission_attributes(server, call, pods, info.namespace, info.name, guarded),
+            delete_admission_attributes(server, call, pods, info.namespace, info.name, guarded, info.verb),
             guarded,
             _mark_disruption_target,
             call,

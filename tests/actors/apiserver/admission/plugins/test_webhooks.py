@@ -273,7 +273,7 @@ async def test_a_webhook_sees_old_and_new_object(api):
     assert (status, answer["message"]) == (400, 'admission webhook "a.b.c" denied the request without explanation')
     (_, updated), (_, deleted) = hooks.requests
     assert (updated["oldObject"]["data"], updated["object"]["data"]) == ({"k": "v"}, {"k": "w"})
-    assert updated["options"]["kind"] == "PatchOptions"
+    assert updated["options"]["kind"] == "UpdateOptions"
     assert (deleted["oldObject"]["data"], deleted["object"]) == ({"k": "w"}, None)
     assert deleted["options"]["kind"] == "DeleteOptions"
 
