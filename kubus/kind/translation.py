@@ -143,6 +143,8 @@ def _normalize_addresses(draft: Draft, endpoint: Settings) -> None:
                 if subnets[0].version != 4:
                     raise ValueError("IPv4 is always the primary family in Kubus; list an IPv4 subnet first")
                 network[key] = ",".join(map(str, subnets))
+    if "node_ports" in network:
+        endpoint.setdefault("port", 0)  # the range may include Kubus' usual port, and kind promises none
     names = [*draft.config["apiserver"].pop("extra_names", ()), *([endpoint["bind"]] if "bind" in endpoint else [])]
     if names:
         assign(draft.config, "apiserver.extra_names", list(dict.fromkeys(names)))

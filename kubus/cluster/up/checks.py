@@ -160,7 +160,7 @@ def _check_ports(loaded: LoadedConfig[ClusterConfig]) -> None:
         port = getattr(config, key).port
         if not 0 <= port <= 65535:
             raise loaded.error([key, "port"], f"expected a port from 0 to 65535, got {port}")
-        if int(found[1]) <= port <= int(found[2]):
+        if int(found[1]) <= port <= int(found[2]) and nodes_of_role(config, key):
             raise loaded.error([key, "port"], f"{port} is within network.node_ports")
     if not 1 <= config.apiserver.processes <= MAX_PROCESSES:
         problem = f"expected 1 to {MAX_PROCESSES}, got {config.apiserver.processes}"

@@ -60,6 +60,12 @@ def test_only_requested_addresses_are_fixed():
     assert mapped.loaded.value.balancer.port == 7443
 
 
+def test_the_node_port_range_may_include_the_default_api_port():
+    assert (
+        translate(apiserver_flags("{service-node-port-range: 80-32767}")).loaded.value.network.node_ports == "80-32767"
+    )
+
+
 def test_each_node_reads_the_documents_that_kubeadm_would():
     label = "{kind: %sConfiguration, nodeRegistration: {kubeletExtraArgs: {node-labels: 'from=%s'}}}"
     first = patches(label % ("Init", "init"), "{kind: KubeletConfiguration, maxPods: 7}")
