@@ -67,25 +67,36 @@ def _version_of(program: str) -> str:
     return features.parse_version(output.split()[-1])
 
 
+def switchable_gates(version: str) -> list[str]:
+    """Return the gates that both Kubus and Kubernetes can set in a version."""
+    table = tables.read_gates()
+    return [
+        gate.name
+        for gate in table.values()
+        if gate.support == "switch"
+        and gate.stage(version) not in ("", "locked")
+        and not any(table[name].lacks_api(version) for name in (gate.name, *gate.needs))
+    ]
+
+
 def feature_set(switch: str = "") -> features.FeatureSet:
     """Return the version of the installed reference, with which Kubus runs beside it.
 
-    With `switch` "on" or "off", every gate that both can set has that value. "on" also enables the beta APIs.
+    With `switch` "on" or "off", every gate that both can set has that value. "on" also enables the beta APIs. The name
+    of a gate inverts its default, together with the gates and APIs that this requires.
     """
     version = _version_of(need("kube-apiserver"))
-    table = tables.read_gates()
-    gates = {
-        gate.name: switch == "on"
-        for gate in table.values()
-        if switch
-        and gate.support == "switch"
-        and gate.stage(version) not in ("", "locked")
-        and not any(table[name].lacks_api(version) for name in (gate.name, *gate.needs))
-    }
-    if switch == "off" and features.FeatureSet(version).enabled("DynamicResourceAllocation"):
+    defaults, table, gates = features.FeatureSet(version), tables.read_gates(), {}
+    if switch in ("on", "off"):
+        gates = dict.fromkeys(switchable_gates(version), switch == "on")
+    elif switch and defaults.enabled(switch):
+        gates = {name: False for name in switchable_gates(version) if switch in (name, *table[name].needs)}
+    elif switch:
+        gates = {name: True for name in (switch, *table[switch].needs) if not defaults.enabled(name)}
+    if switch == "off" and defaults.enabled("DynamicResourceAllocation"):
         gates.pop("DynamicResourceAllocation", None)  # without its API, the other gates of DRA would not be compared
-    optional = tables.optional_apis(version)
-    return features.FeatureSet.of(version, gates, {api.group_version: True for api in optional if switch == "on"})
+    apis = {api.group_version: True for api in tables.optional_apis(version) if switch == "on" or gates.get(api.gate)}
+    return features.FeatureSet.of(version, gates, apis)
 
 
 def feature_flags(settings: features.FeatureSet, program: str) -> list[str]:

@@ -54,7 +54,8 @@ POSITIONS = re.compile(r"^\.(items|rows|events)\[\d+](\.object)?|(?<=managedFiel
 class Server:
     """A connection to an API server. `send` and `receive` are separate, so that both servers work at the same time."""
 
-    def __init__(self, kubeconfig: Path) -> None:
+    def __init__(self, kubeconfig: Path, authority_directory: Path | None = None) -> None:
+        self.authority_directory = authority_directory  # has ca.crt and ca.key, which sign client certificates
         config = yaml.safe_load(kubeconfig.read_text())
         address, user = urlsplit(config["clusters"][0]["cluster"]["server"]), config["users"][0]["user"]
         tls = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
@@ -290,7 +291,10 @@ def started(switch: str = "") -> Iterator[Campaign]:
         stack.callback(cluster.forget)
         stack.callback(cluster.purge)
         cluster.up()
-        servers = [Server(cluster.data_dir / "kubeconfig"), Server(reference.kubeconfig)]
+        servers = [
+            Server(cluster.data_dir / "kubeconfig", cluster.data_dir / "pki"),
+            Server(reference.kubeconfig, reference.directory),
+        ]
         for server in servers:
             stack.callback(server.connection.close)
         yield Campaign(servers)
