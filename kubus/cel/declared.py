@@ -42,6 +42,7 @@ class Declared:
     fields: Mapping[str, "Declared"] = field(default_factory=dict)
     element: "Declared | None" = None
     name: str = ""
+    key: "Declared | None" = None  # of a map whose keys are not strings
 
 
 ANYTHING = Declared(DYN, MAX_REQUEST_BYTES - 2)

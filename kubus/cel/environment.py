@@ -27,12 +27,14 @@ class Environment:
     """A compiler for CEL expressions. `variables` maps each variable name to its CEL type.
 
     Set `is_typed` if the expressions were type-checked elsewhere, so that call costs are computed as if their types
-    were known.
+    were known. `is_new` selects the exact signatures of list functions, which a stored expression may violate.
     """
 
-    def __init__(self, variables: Mapping[str, Type], pool: Any = None, is_typed: bool = False) -> None:
+    def __init__(
+        self, variables: Mapping[str, Type], pool: Any = None, is_typed: bool = False, is_new: bool = False
+    ) -> None:
         self._interpreter = Interpreter(frozenset(variables), is_typed)
-        self._checker = Checker(variables, pool)
+        self._checker = Checker(variables, pool, is_new)
         self.compile = lru_cache(maxsize=CACHED_PROGRAMS)(self._compile)
 
     def _compile(self, expression: str) -> Program:

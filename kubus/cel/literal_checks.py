@@ -35,40 +35,23 @@ _FORMAT_SAMPLES = {"bool": True, "int": 1, "uint": Uint(1), "double": 1.0, "stri
 def find_error(
     source: str,
     serialized: bytes,
-    dynamic: Collection[str] = (),
     allowed: Collection[str] = (),
     has_objects: bool = False,
 ) -> str:
     """Return why Kubernetes rejects an expression that passed type checking, or "" if it does not.
 
-    `dynamic` names the variables that have no static type in Kubernetes either. `allowed` has the namespaces of extra
-    libraries, such as "cel" for `cel.bind`, and keys of `_LATER_LIBRARIES` that every version has here.
-    With `has_objects`, map literals may stand for objects.
+    `allowed` has the namespaces of extra libraries, such as "cel" for `cel.bind`, and keys of `_LATER_LIBRARIES` that
+    every version has here. With `has_objects`, map literals may stand for objects.
     """
     parsed = tree.parse(serialized)
     if unavailable := next(_unavailable_function_errors(source, parsed, allowed), ""):
         return unavailable
     errors = [*_invalid_literal_errors(parsed), *_conversion_and_format_errors(parsed)]
-    errors += () if has_objects else _mixed_type_literal_errors(parsed, dynamic)
+    errors += () if has_objects else _mixed_type_literal_errors(parsed)
     compile_errors = [error for error in errors if isinstance(error, SourceError)]
     if compile_errors and not has_objects:  # rewriting the objects has shifted the offsets
         return str(to_compile_error(source, compile_errors))
     return str(errors[0]) if errors else ""
-
-
-def has_dynamic_result(serialized: bytes, dynamic: Collection[str]) -> bool:
-    """Return whether Kubernetes would infer the type `dyn` for an expression. `dynamic` names untyped variables."""
-    return _is_dynamic(tree.parse(serialized).root, dynamic)
-
-
-def _is_dynamic(node: Any, dynamic: Collection[str]) -> bool:
-    while True:
-        if node.HasField("select_expr") and not node.select_expr.test_only:
-            node = node.select_expr.operand
-        elif node.call_expr.function == "_[_]":
-            node = node.call_expr.args[0]
-        else:
-            return node.call_expr.function == "dyn" or node.ident_expr.name in dynamic
 
 
 def _iter_subexpressions(root: Any) -> Iterator[Any]:
@@ -132,7 +115,7 @@ def _constant_value(node: Any) -> Any:
     return MISSING
 
 
-def _mixed_type_literal_errors(parsed: tree.Tree, dynamic: Collection[str]) -> Iterator[SourceError]:
+def _mixed_type_literal_errors(parsed: tree.Tree) -> Iterator[SourceError]:
     """Yield errors for list and map literals with mixed types. The arguments of `format` are exempt."""
     nodes = list(_iter_subexpressions(parsed.root))
     exempt = {inner.id for node in nodes if node.call_expr.function == "format" for inner in _iter_subexpressions(node)}
@@ -145,7 +128,7 @@ def _mixed_type_literal_errors(parsed: tree.Tree, dynamic: Collection[str]) -> I
             [entry.map_key for entry in entries],
             [entry.value for entry in entries if not entry.optional_entry],
         ):
-            kinds = ["dyn" if _is_dynamic(one, dynamic) else _type_name(parsed.types.get(one.id)) for one in group]
+            kinds = [_type_name(parsed.types.get(one.id)) for one in group]
             known = [kind for kind in dict.fromkeys(kinds) if "?" not in kind]
             if len(known) > 1:
                 offset = parsed.offsets[group[kinds.index(known[1])].id]
@@ -153,9 +136,11 @@ def _mixed_type_literal_errors(parsed: tree.Tree, dynamic: Collection[str]) -> I
 
 
 def _type_name(kind: Any) -> str:
-    """Return the name of a CEL type, with "?" in place of each part that Kubernetes may infer more precisely."""
+    """Return the name of a CEL type, with "?" in place of each part that the checked AST does not identify."""
     if kind is None:
         return "?"
+    if kind.HasField("dyn"):
+        return "dyn"
     if kind.HasField("list_type"):
         return f"list({_type_name(kind.list_type.elem_type)})"
     if kind.HasField("map_type"):

@@ -1,7 +1,7 @@
 """Opaque CEL types that Kubernetes adds, such as Quantity, IP, URL, Semver and Format.
 
 Each type is a Protobuf message that is defined at run time. A message holds the canonical text of its value, so
-equivalent values compare equal.
+equivalent values compare equal. A Quantity keeps its trailing zeros, which `are_equal` ignores.
 """
 
 from typing import Any

@@ -18,12 +18,13 @@ class Checker:
     `pool` is accepted for compatibility. The fields of an object come from its type, not from Protobuf descriptors.
     """
 
-    def __init__(self, variables: Mapping[str, Type], pool: Any = None) -> None:
+    def __init__(self, variables: Mapping[str, Type], pool: Any = None, is_new: bool = False) -> None:
+        self._is_new = is_new
         self._variables = dict(variables)
 
     def compile(self, expression: str) -> CheckedExpression:
         """Parse and type-check an expression. Raises CompileError if it is invalid."""
-        return check(expression, self._variables)
+        return check(expression, self._variables, self._is_new)
 
 
 class Program:
@@ -64,6 +65,9 @@ class Program:
     def result_type(self) -> str:
         """Return the name of the result type, such as BOOL, STRING or DYN."""
         return self._compiled.result_type.name()
+
+    def static_type(self) -> Type:
+        return self._compiled.result_type
 
     def serialized(self) -> bytes:
         """Return the checked AST as serialized Protobuf."""

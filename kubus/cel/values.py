@@ -7,11 +7,14 @@ or `map` are compared regardless of order.
 
 from collections.abc import Callable
 from datetime import UTC
+from decimal import Decimal
 from typing import Any
 
 from google.protobuf.duration_pb2 import Duration
 from google.protobuf.message import Message
 from google.protobuf.timestamp_pb2 import Timestamp
+
+from kubus.cel import opaque
 
 
 class Uint(int):
@@ -115,7 +118,13 @@ def are_equal(one: Any, other: Any) -> bool:
         return type(other) is Optional and are_equal(one.value, other.value)
     if kind is TypeOf:
         return type(other) is TypeOf and one.name == other.name
-    return kind is type(other) and one == other
+    if kind is not type(other):
+        return False
+    if kind is Timestamp:  # the time zone offset does not count
+        return (one.seconds, one.nanos) == (other.seconds, other.nanos)
+    if kind.__name__ == "Quantity":
+        return Decimal(opaque.text_of(one)) == Decimal(opaque.text_of(other))
+    return one == other
 
 
 def _equal_as_floats(one: Any, other: Any) -> bool:

@@ -40,6 +40,7 @@ class CustomResourceStrategy(StatusSubresourceStrategy):
         self._shape = shape
         self._has_status = has_status
         self._scale = scale
+        self._has_ratcheted_rules = False  # until then, the warnings need no second evaluation of the rules
 
     def default(self, obj: dict[str, Any]) -> None:
         if not self._shape.schema.fits(obj):
@@ -87,7 +88,10 @@ class CustomResourceStrategy(StatusSubresourceStrategy):
     def update_warnings(self, obj: dict[str, Any], old: dict[str, Any]) -> list[str]:
         detail = "Kubernetes would drop the fields of this object; set x-kubernetes-preserve-unknown-fields in the CRD"
         untyped = [f"{path}: {detail}" for path in self._shape.objects_without_schema(obj)]
-        return finalizer_warnings(obj["metadata"], old["metadata"]) + untyped
+        rules = self._shape.rules if self._has_ratcheted_rules else None
+        failures = rules.evaluate_object(obj, old).ratcheted[:MAX_CAUSES] if rules else []
+        ratcheted = [f"{cause.field}: {cause.message}" for cause in failures]
+        return finalizer_warnings(obj["metadata"], old["metadata"]) + untyped + ratcheted
 
     def _validate_object(self, obj: dict[str, Any], old: Any) -> list[Cause]:
         causes: list[Cause] = []
@@ -103,8 +107,11 @@ class CustomResourceStrategy(StatusSubresourceStrategy):
             return causes
         if len(causes) > MAX_CAUSES or any(cause.reason in _REASONS_TO_SKIP_RULES for cause in causes):
             return [*causes, _RULES_SKIPPED]
-        return causes + rules.validate_object(obj, old)
+        run = rules.evaluate_object(obj, old)
+        if run.ratcheted:
+            self._has_ratcheted_rules = True
+        return causes + run.causes
 
 
 def _below_status(cause: Cause) -> Cause:
-    return replace(cause, field="status" if cause.field in ("", "<nil>") else f"status.{cause.field}")
+    return replace(cause, field="status" if cause.field in ("", "<nil>") else f"status.{cause.field.removeprefix('.')}")

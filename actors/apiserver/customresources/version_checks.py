@@ -7,6 +7,7 @@ import orjson
 from kubus.actors.apiserver.customresources import columns
 from kubus.actors.apiserver.customresources.jsonpath import JsonPathError, compile_path, parse_simple_path
 from kubus.actors.apiserver.customresources.schema import formats, keywords, structural
+from kubus.actors.apiserver.customresources.schema.embedded import validate_embedded
 from kubus.actors.apiserver.customresources.schema.structural_schema import StructuralSchema
 from kubus.actors.apiserver.resources.validation import field
 from kubus.api import names
@@ -44,13 +45,21 @@ def _validate_default_value(schema: StructuralSchema, path: str, causes: list[Ca
         return
     unknown: list[str] = []
     schema.prune(value, "", unknown)
-    if unknown:
+    embedded = [
+        (part, f"{at}." if at else "") for inner, part, at in schema.parts_with_extensions(value, "") if inner.embedded
+    ]
+    in_metadata = tuple(f"{prefix}metadata." for _, prefix in embedded)  # pruned only when the default is applied
+    if any(not at.startswith(in_metadata) for at in unknown) or any(schema.objects_without_schema(value)):
         detail = "must not have unknown fields"
         causes.append(field.invalid(where, orjson.loads(schema.default_bytes), detail))
     relative: list[Cause] = []
-    schema.validate(orjson.loads(schema.default_bytes), "", relative)
+    for part, prefix in embedded:
+        if type(part) is dict:
+            validate_embedded(part, prefix, relative)
+    if not relative:
+        schema.validate_constraints(orjson.loads(schema.default_bytes), "", relative)
     causes += [
-        replace(cause, field=where if cause.field in ("", "<nil>") else f"{where}.{cause.field}")
+        replace(cause, field=where if cause.field in ("", "<nil>") else f"{where}.{cause.field.removeprefix('.')}")
         for cause in relative
         if " must be of type integer,string: " not in cause.message  # Kubernetes checks this only in objects
     ]

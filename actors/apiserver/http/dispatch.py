@@ -335,4 +335,4 @@ def _format_warning_header(text: str) -> bytes:
     """Return a Warning header value with code 299, which kubectl prints."""
     quoted = text.replace("\\", "\\\\").replace('"', '\\"')
     printable = "".join(c if c.isprintable() else " " for c in quoted)
-    return f'299 - "{printable}"'.encode("latin-1", "replace")
+    return f'299 - "{printable}"'.encode()

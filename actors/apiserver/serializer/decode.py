@@ -96,13 +96,13 @@ def _check_type_meta(data: Any, api_version: str, kind: str) -> None:
             f"the object provided is unrecognized (must be of type {kind}): couldn't get version/kind; json parse "
             f"error: json: cannot unmarshal {what} into an object"
         )
+    for name in ("kind", "apiVersion"):
+        if (value := data.get(name)) is not None and type(value) is not str:
+            raise errors.bad_request(f"couldn't get version/kind; json parse error: {name} must be a string")
     found_kind, found_version = data.get("kind") or kind, data.get("apiVersion") or api_version
     if found_kind == kind and found_version in (api_version, "/"):  # "/" is an empty group and version
         data["kind"], data["apiVersion"] = kind, api_version
         return
-    for name, value in (("kind", found_kind), ("apiVersion", found_version)):
-        if type(value) is not str:
-            raise errors.bad_request(f"couldn't get version/kind; json parse error: {name} must be a string")
     if found_kind != kind or (
         schema.schema_for_kind(found_version, kind) is None
         and isinstance(schema.schema_for_kind(api_version, kind), ObjectSchema)

@@ -293,6 +293,8 @@ def check_preconditions(
     uid = metadata.get("uid")
     if check_uid and uid and uid != old["metadata"].get("uid"):
         key = entry.key.decode().removeprefix("/registry" if dry_run else "")
+        if resource.group and resource.custom is None:  # Kubernetes stores built-in kinds without their group
+            key = key.replace(f"/{resource.group}/", "/", 1)
         raise errors.conflict(
             resource.group_resource,
             metadata["name"],

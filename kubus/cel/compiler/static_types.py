@@ -71,7 +71,7 @@ Type.STRING, Type.BYTES, Type.TIMESTAMP, Type.DURATION = map(Type, ("string", "b
 Type.NULL, Type.DYN, Type.ERROR = map(Type, ("null", "dyn", "!error!"))
 
 PRIMITIVES = (Type.BOOL, Type.INT, Type.UINT, Type.DOUBLE, Type.STRING, Type.BYTES)  # in the order of cel.expr.Type
-_SCALARS = {scalar.kind: scalar for scalar in (*PRIMITIVES, Type.TIMESTAMP, Type.DURATION)}
+_SCALARS = {scalar.kind: scalar for scalar in (*PRIMITIVES, Type.TIMESTAMP, Type.DURATION, Type.NULL)}
 
 
 def from_declared(value: Declared, depth: int = 0) -> Type:
@@ -84,5 +84,14 @@ def from_declared(value: Declared, depth: int = 0) -> Type:
         return _SCALARS.get(value.kind, Type.DYN)
     element = from_declared(value.element, depth + 1)
     if value.kind == declared.MAP:
-        return Type.Map(Type.STRING, element)
+        return Type.Map(from_declared(value.key, depth + 1) if value.key else Type.STRING, element)
     return Type.List(element) if value.kind == declared.LIST else Type.Optional(element)
+
+
+def to_declared(type_: Type) -> Declared:
+    """Declare a policy variable with the type of its expression. Only scalars, lists and maps keep their types."""
+    if type_.kind == LIST:
+        return Declared(declared.LIST, element=to_declared(type_.parameters[0]))
+    if type_.kind == MAP:
+        return Declared(declared.MAP, key=to_declared(type_.parameters[0]), element=to_declared(type_.parameters[1]))
+    return Declared(type_.kind) if type_.kind in _SCALARS else declared.ANYTHING

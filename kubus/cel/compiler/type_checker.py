@@ -13,6 +13,7 @@ from kubus.cel.compiler.parser import parse
 from kubus.cel.compiler.static_types import LIST, MAP, OPTIONAL, PRIMITIVES, TYPE, VARIABLE, Type, from_declared
 from kubus.cel.compiler.syntax import TOO_DEEP, Kind, Node, SourceError, to_compile_error
 from kubus.cel.errors import CompileError
+from kubus.cel.library import lists
 from kubus.cel.library.declarations import Implementation
 from kubus.cel.values import Uint
 
@@ -56,9 +57,9 @@ class CheckedExpression(NamedTuple):
     result_type: Type
 
 
-def check(source: str, variables: Mapping[str, Type]) -> CheckedExpression:
+def check(source: str, variables: Mapping[str, Type], is_new: bool = False) -> CheckedExpression:
     """Parse and type-check an expression. Raises CompileError if it is invalid."""
-    checker = _TypeChecker(variables)
+    checker = _TypeChecker(variables, is_new)
     try:
         checked = checker.check(parse(source))
     except SourceError as error:
@@ -71,14 +72,15 @@ def check(source: str, variables: Mapping[str, Type]) -> CheckedExpression:
 
 
 @cache
-def _functions() -> dict[str, Sequence[Implementation]]:
-    return dict(library.functions())
+def _functions(is_new: bool) -> dict[str, Sequence[Implementation]]:
+    return {**dict(library.functions()), **(lists.exact_signatures() if is_new else {})}
 
 
 class _TypeChecker:
-    def __init__(self, variables: Mapping[str, Type]) -> None:
+    def __init__(self, variables: Mapping[str, Type], is_new: bool = False) -> None:
         self.errors: list[SourceError] = []
         self._globals = {**_PREDECLARED, **variables}
+        self._functions = _functions(is_new)
         self._locals: dict[str, Type] = {}
         self._inference = Inference()
         self._checked = tree.CheckedExpr()
@@ -152,7 +154,7 @@ class _TypeChecker:
     def _call(self, node: Node, node_id: int, out: Any) -> Type:
         name, operands, is_member = node.value, node.children, node.kind is Kind.METHOD
         namespace = operands[0].qualified_name().removeprefix(".") if is_member else ""
-        if f"{namespace}.{name}" in _functions():
+        if f"{namespace}.{name}" in self._functions:
             name, operands, is_member = f"{namespace}.{name}", operands[1:], False
         out.function = name = name.removeprefix(".")
         arguments = [
@@ -164,11 +166,11 @@ class _TypeChecker:
         if name in ("_&&_", "_||_"):
             are_valid = [*map(self._require, operands, arguments, (Type.BOOL, Type.BOOL))]
             return Type.BOOL if all(are_valid) else Type.ERROR
-        if name not in _functions():
+        if name not in self._functions:
             return self._undeclared(node)
         candidates = [
             overload
-            for overload in _functions()[name]
+            for overload in self._functions[name]
             if overload.is_member == is_member and len(overload.parameters) == len(arguments)
         ]
         overloads, result = self._inference.resolve_call(candidates, arguments)
@@ -176,7 +178,7 @@ class _TypeChecker:
             names = [str(self._final(argument)) for argument in arguments]
             receiver = f"{names.pop(0)}." if is_member else ""
             self._report(node, f"found no matching overload for '{name}' applied to '{receiver}({', '.join(names)})'")
-        self._checked.references.add(key=node_id).value.overload_id.extend(overloads)
+        self._checked.references.add(key=node_id).value.overload_id.extend(dict.fromkeys(overloads))
         return result
 
     def _list(self, node: Node, out: Any) -> Type:

@@ -14,7 +14,7 @@ from google.protobuf.timestamp_pb2 import Timestamp
 from kubus.api.patterns import BadPattern, compile_pattern
 from kubus.cel.errors import EvaluationError, no_such_overload
 from kubus.cel.evaluation.conversions import LARGEST, LARGEST_UINT, SMALLEST
-from kubus.cel.library.times import NANOS, duration_of, nanos_of, timestamp_of
+from kubus.cel.library.times import NANOS, duration_of, nanos_of, offset_of, timestamp_of
 from kubus.cel.values import MISSING, NONE, Optional, Uint, are_equal, concatenate_lists, contains, type_of
 
 Function = Callable[..., Any]
@@ -39,7 +39,7 @@ def _are_same_int_type(one: Any, other: Any) -> bool:
 def _timestamp_or_duration(one: Any, other: Any, nanos: int) -> Any:
     """Convert the result of time arithmetic to a Timestamp if either operand is one, and otherwise to a Duration."""
     if Timestamp in (type(one), type(other)):
-        return timestamp_of(*divmod(nanos, NANOS))
+        return timestamp_of(*divmod(nanos, NANOS), offset_of(one) or offset_of(other))
     return duration_of(nanos)
 
 

@@ -3,14 +3,16 @@
 The string overloads of `indexOf` and `lastIndexOf` are also declared here.
 """
 
+from dataclasses import replace
 from itertools import pairwise
 from typing import Any
 
 from google.protobuf.duration_pb2 import Duration
 from google.protobuf.timestamp_pb2 import Timestamp
 
+from kubus.cel.compiler.static_types import VARIABLE
 from kubus.cel.evaluation.operators import add
-from kubus.cel.library.declarations import BOOL, DYN, INT, STRING, Type, declare, method
+from kubus.cel.library.declarations import BOOL, DYN, INT, STRING, Implementation, Type, declare, method
 from kubus.cel.library.strings import index_of, last_index_of
 from kubus.cel.library.times import nanos_of
 from kubus.cel.values import Uint, are_equal
@@ -58,6 +60,22 @@ def _index_of(values: list[Any], wanted: Any) -> int:
 
 def _last_index_of(values: list[Any], wanted: Any) -> int:
     return next((at for at in reversed(range(len(values))) if are_equal(values[at], wanted)), -1)
+
+
+def exact_signatures() -> dict[str, list[Implementation]]:
+    """Return the signatures that Kubernetes checks. Those in `functions` are laxer, for stored expressions."""
+    summable, element = (INT, Type.UINT, Type.DOUBLE, Type.DURATION), Type(VARIABLE)
+    ordered = (*summable, BOOL, Type.TIMESTAMP, STRING, Type.BYTES)
+    signatures = {}
+    for name, (*of_strings, of_lists) in functions():
+        if of_strings:
+            signatures[name] = [*of_strings, replace(of_lists, parameters=[Type.List(element), element])]
+        else:
+            signatures[name] = [
+                replace(of_lists, parameters=[Type.List(type_)], result=BOOL if name == "isSorted" else type_)
+                for type_ in (summable if name == "sum" else ordered)
+            ]
+    return signatures
 
 
 def functions() -> list[Any]:

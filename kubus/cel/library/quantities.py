@@ -3,7 +3,7 @@
 from decimal import Decimal
 from typing import Any
 
-from kubus.api.quantity import parse_quantity, parse_uncapped
+from kubus.api.quantity import EXACT, parse_quantity, parse_uncapped
 from kubus.cel import opaque
 from kubus.cel.library.declarations import BOOL, DOUBLE, INT, QUANTITY, STRING, declare, function, method, succeeds
 
@@ -11,7 +11,7 @@ _LARGEST_INT = 2**63 - 1
 
 
 def _to_quantity(amount: Decimal) -> Any:
-    return opaque.make("Quantity", format(amount.normalize(), "f"))
+    return opaque.make("Quantity", format(amount, "f"))
 
 
 def _to_decimal(value: Any) -> Decimal:
@@ -19,13 +19,18 @@ def _to_decimal(value: Any) -> Decimal:
 
 
 def parse(text: str) -> Any:
-    parse_uncapped(text)  # fails with Kubernetes' message
-    return _to_quantity(parse_quantity(text))
+    """Parse a quantity. It keeps its decimal places, because Kubernetes does not count `1000m` as an integer."""
+    rounded, suffix = parse_uncapped(text)
+    if suffix.endswith("i"):
+        rounded = parse_quantity(text)  # only binary quantities are capped
+    unit = parse_uncapped("1" + suffix)[0].normalize(EXACT)
+    written = EXACT.multiply(Decimal(text.removesuffix(suffix)), unit)
+    return _to_quantity(written if written == rounded else rounded)
 
 
 def _is_integer(value: Any) -> bool:
     amount = _to_decimal(value)
-    return amount == amount.to_integral_value() and abs(amount) <= _LARGEST_INT
+    return "." not in opaque.text_of(value) and abs(amount) <= _LARGEST_INT
 
 
 def _as_integer(value: Any) -> int:

@@ -13,12 +13,14 @@ from zoneinfo import ZoneInfo
 
 from google.protobuf.duration_pb2 import Duration
 from google.protobuf.timestamp_pb2 import Timestamp
+from google.protobuf.unknown_fields import UnknownFieldSet
 
 from kubus.cel.errors import EvaluationError, no_such_overload
 
 NANOS = 10**9
 _MIN_UNIX_SECONDS, _MAX_UNIX_SECONDS = -62_135_596_800, 253_402_300_799  # Unix time range of the years 1 to 9999
 _MAX_DURATION_NANOS = 2**63 - 1  # the longest duration, about 292 years
+_OFFSET_FIELD_HEADER = b"\x1a\x04"  # Protobuf field 3, with four bytes
 
 _match_timestamp = re.compile(
     r"(\d{4})-(\d\d)-(\d\d)T(\d{1,2}):(\d\d):(\d\d)(?:[.,](\d+))?(?:Z|([+-])(\d\d):(\d\d))", re.ASCII
@@ -40,10 +42,20 @@ def seconds_of(value: Any) -> float:
     return value.seconds + value.nanos / NANOS
 
 
-def timestamp_of(seconds: int, nanos: int) -> Any:
+def timestamp_of(seconds: int, nanos: int, offset_s: int = 0) -> Any:
+    """Return a Timestamp. The message has no field for the offset that `string()` shows, so it gets an unknown one."""
     if not _MIN_UNIX_SECONDS <= seconds <= _MAX_UNIX_SECONDS:
         raise EvaluationError("timestamp overflow")
-    return Timestamp(seconds=seconds, nanos=nanos)
+    value = Timestamp(seconds=seconds, nanos=nanos)
+    if offset_s and _MIN_UNIX_SECONDS <= seconds + offset_s <= _MAX_UNIX_SECONDS:
+        value.MergeFromString(_OFFSET_FIELD_HEADER + offset_s.to_bytes(4, signed=True))
+    return value
+
+
+def offset_of(value: Any) -> int:
+    """Return the time zone offset with which a Timestamp was written, in seconds east of UTC."""
+    fields = UnknownFieldSet(value)
+    return int.from_bytes(fields[0].data, signed=True) if len(fields) else 0
 
 
 def duration_of(nanos: int) -> Any:
@@ -67,7 +79,7 @@ def parsed_timestamp(text: str) -> Any | None:
         return None
     east = 0 if sign is None else (1 if sign == "+" else -1) * (int(hours) * 3600 + int(minutes) * 60)
     seconds = (_MIN_UNIX_SECONDS - 1 if year == 0 else int(moment.timestamp())) - east
-    return timestamp_of(seconds, int((fraction or "")[:9].ljust(9, "0")))
+    return timestamp_of(seconds, int((fraction or "")[:9].ljust(9, "0")), east)
 
 
 def parsed_duration(text: str) -> Any | None:
@@ -80,9 +92,11 @@ def parsed_duration(text: str) -> Any | None:
 
 
 def text_of_timestamp(value: Any) -> str:
-    moment = _MIN_DATETIME + timedelta(seconds=value.seconds - _MIN_UNIX_SECONDS)
+    offset_s = offset_of(value)
+    zone = "{}{:02}:{:02}".format("-" if offset_s < 0 else "+", *divmod(abs(offset_s) // 60, 60)) if offset_s else "Z"
+    moment = _MIN_DATETIME + timedelta(seconds=value.seconds + offset_s - _MIN_UNIX_SECONDS)
     fraction = f".{value.nanos:09d}".rstrip("0") if value.nanos else ""
-    return f"{moment:%Y}".zfill(4) + f"{moment:-%m-%dT%H:%M:%S}{fraction}Z"
+    return f"{moment:%Y}".zfill(4) + f"{moment:-%m-%dT%H:%M:%S}{fraction}{zone}"
 
 
 _MIN_DATETIME = datetime(1, 1, 1)

@@ -4,16 +4,16 @@
 fields, so a misspelled field is detected when the policy is written. The types follow Kubernetes' admission/plugin/cel.
 """
 
-from functools import lru_cache
+from collections.abc import Mapping
 
 from kubus.actors.apiserver.admission.policies.literals import rewrite_object_literals
 from kubus.actors.apiserver.admission.webhooks.conditions import VARIABLE_NAMES
 from kubus.cel import declared, literal_checks, typecheck
+from kubus.cel.compiler.static_types import Type
 from kubus.cel.declared import ANY_STRING, ANYTHING, Declared, list_of, map_of
 from kubus.cel.environment import Environment
 from kubus.cel.errors import CompileError
 
-_DYNAMIC_VARIABLES = ("object", "oldObject", "params")
 _BOOL, _INT, _TIMESTAMP = Declared(declared.BOOL), Declared(declared.INT), Declared(declared.TIMESTAMP)
 
 
@@ -49,27 +49,27 @@ NAMESPACE_TYPE = _object_type(
 )
 
 
-def check_expression(expression: str, more_names: tuple[str, ...], variables: tuple[str, ...], mutates: bool) -> str:
-    """Type-check a CEL expression of a policy or match condition. Raises CompileError if it is invalid.
+def check_expression(
+    expression: str, more_names: tuple[str, ...], variables: Mapping[str, Declared], mutates: bool
+) -> Type:
+    """Type-check a CEL expression of a policy or match condition, and return its type. Raises CompileError.
 
-    `variables` holds the names of the policy's variables. The function returns the name of the result type, or "" if
-    the type is dynamic here although Kubernetes may be able to infer it.
+    `variables` holds the types of the policy's variables.
     """
     rewritten = rewrite_object_literals(expression)
     program = _type_check_environment(more_names, variables).compile(rewritten)
-    serialized, allowed = program.serialized(), ("jsonpatch",) if mutates else ()
-    if wrong := literal_checks.find_error(expression, serialized, _DYNAMIC_VARIABLES, allowed, rewritten != expression):
+    has_objects, allowed = rewritten != expression, ("jsonpatch",) if mutates else ()
+    if wrong := literal_checks.find_error(expression, program.serialized(), allowed, has_objects):
         raise CompileError(wrong)
-    result = program.result_type()
-    return "" if result == "DYN" and not literal_checks.has_dynamic_result(serialized, _DYNAMIC_VARIABLES) else result
+    result = program.static_type()
+    return Type.DYN if has_objects and result.parameters else result  # its maps may stand for objects
 
 
-@lru_cache(maxsize=16)
-def _type_check_environment(more_names: tuple[str, ...], variables: tuple[str, ...]) -> Environment:
+def _type_check_environment(more_names: tuple[str, ...], variables: Mapping[str, Declared]) -> Environment:
     types = {name: ANYTHING for name in (*VARIABLE_NAMES, *more_names)}
     types["request"] = REQUEST_TYPE
     if "namespaceObject" in types:
         types["namespaceObject"] = NAMESPACE_TYPE
     if "variables" in types:
-        types["variables"] = _object_type(**dict.fromkeys(variables, ANYTHING))
+        types["variables"] = Declared(declared.OBJECT, fields=variables)
     return typecheck.checking_environment(types)

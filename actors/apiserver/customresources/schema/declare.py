@@ -14,6 +14,7 @@ from typing import Any
 from kubus.actors.apiserver.customresources.schema import formats, structural
 from kubus.actors.apiserver.customresources.schema.structural_schema import StructuralSchema
 from kubus.api import features
+from kubus.actors.apiserver.resources.validation.field import MAX_VALUE_CHARS
 from kubus.cel import declared
 from kubus.cel.declared import ANYTHING, Declared
 from kubus.cel.environment import DURATION, TIMESTAMP
@@ -124,6 +125,19 @@ def make_json_to_cel_converter(schema: StructuralSchema) -> ValueConverter | Non
     if schema.properties:
         return _object_to_cel_converter(schema)
     return None
+
+
+def conversion_error(schema: StructuralSchema, converted: Any) -> str:
+    """Return why a rule cannot read a converted scalar, such as the integer `2.0` or a ratcheted date, if it cannot."""
+    if schema.source.get(structural.INT_OR_STRING):
+        is_readable = type(converted) in (int, str)
+        return "" if is_readable else "invalid data, expected XIntOrString value to be either a string or integer"
+    if schema.wanted == "integer" and type(converted) is float:
+        return "invalid data, expected int, got float64"
+    name = schema.source.get("format")
+    if schema.wanted == "string" and type(converted) is str and name in _CONVERTERS_BY_FORMAT:
+        return f"Invalid {name if name == 'duration' else f'{name} formatted string'} {converted[:MAX_VALUE_CHARS]}"
+    return ""
 
 
 def _list_to_cel_converter(schema: StructuralSchema, item: ValueConverter | None) -> ValueConverter | None:

@@ -48,11 +48,13 @@ _ALLOWED_AT_ROOT = {
     "items": "Items", "properties": "Properties", "externalDocs": "ExternalDocs", "example": "Example",
     PRESERVE_UNKNOWN_FIELDS: "XPreserveUnknownFields", "x-kubernetes-validations": "XValidations",
 }  # fmt: skip
+_POINTER_KEYWORDS = ("not", "minProperties", "maxProperties")  # these count as set even if they are empty or zero
 
 
 def _check_root_keywords(schema: Schema, path: str, causes: list[Cause]) -> None:
     """Reject the keywords that a CRD with a status subresource may not use at the root of its schema."""
-    if any(schema.get(name) for name in schema if name not in _ALLOWED_AT_ROOT):
+    others = schema.keys() - _ALLOWED_AT_ROOT.keys()
+    if any(schema[name] or (name in _POINTER_KEYWORDS and schema[name] is not None) for name in others):
         allowed = " ".join(_ALLOWED_AT_ROOT.values())
         detail = f"only [{allowed}] fields are allowed at the root of the schema if the status subresource is enabled"
         causes.append(field.invalid(path, "", detail))
@@ -67,11 +69,11 @@ def _check_keywords_recursively(
     _check_unsupported_keywords(schema, path, causes)
     if is_in_meta and schema.get(EMBEDDED_RESOURCE):
         causes.append(field.forbidden(f"{path}.{EMBEDDED_RESOURCE}", "must not be used inside of resource meta"))
-    _check_map_type(schema, path, causes)
-    _check_list_type(schema, path, causes)
     for inner, where in (*child_schemas(schema, path), *logical_subschemas(schema, path)):
         is_meta = (depth == 0 or bool(schema.get(EMBEDDED_RESOURCE))) and where.removeprefix(path) in _META_STEPS
         _check_keywords_recursively(inner, where, causes, depth + 1, is_in_meta or is_meta)
+    _check_map_type(schema, path, causes)
+    _check_list_type(schema, path, causes)
 
 
 _META_STEPS = frozenset(f".properties[{name}]" for name in _OBJECT_META_FIELDS)

@@ -92,10 +92,12 @@ def _validate_rules_recursively(
     `times` is the maximum number of values that the schema applies to, or None if only the request size limits it.
     `uncorrelatable` is the path of an enclosing list in which old values cannot be matched to new ones.
     """
-    for name, inner in schema.properties.items():
-        _validate_rules_recursively(inner, f"{path}.properties[{name}]", times, uncorrelatable, found)
-    if isinstance(schema.additional, StructuralSchema):
+    within = times
+    if schema.wanted == "object" and "additionalProperties" in schema.source:  # this also counts for the properties
         within = _multiply_cardinality(times, schema.source.get("maxProperties"))
+    for name, inner in schema.properties.items():
+        _validate_rules_recursively(inner, f"{path}.properties[{name}]", within, uncorrelatable, found)
+    if isinstance(schema.additional, StructuralSchema):
         _validate_rules_recursively(schema.additional, f"{path}.additionalProperties", within, uncorrelatable, found)
     if schema.items is not None:
         lost = uncorrelatable or ("" if schema.list_type == "map" else path)
@@ -107,7 +109,7 @@ def _validate_rules_recursively(
 
 
 def _multiply_cardinality(times: int | None, most: int | None) -> int | None:
-    return None if times is None or most is None else times * most
+    return None if times is None or most is None else times * max(most, 0)
 
 
 def _check_schema_rules(
@@ -183,31 +185,31 @@ def _check_rule(
 ) -> None:
     old = Declared(declared.OPTIONAL, element=own) if rule.get("optionalOldSelf") else own
     env = typecheck.checking_environment({SELF: own, OLD_SELF: old})
+    uses_old = False
     for name in ("rule", "messageExpression"):
         text = (rule.get(name) or "").strip()
         if not text:
             continue
-        serialized, error = _compile_expression(env, name, text, own)
+        serialized, error = _compile_expression(env, name, text)
         if error:
             shown = go_structs.format_struct(rule, "apiextensions_v1.ValidationRule")
             found.causes.append(causes_.invalid(f"{where}.{name}", shown, error))
-        uses_old = not error and OLD_SELF in tree.identifiers(serialized)
-        if name == "rule" and rule.get("optionalOldSelf") is not None and not uses_old:
-            detail = "may not be set if oldSelf is not used in rule"
-            found.causes.append(causes_.invalid(f"{where}.optionalOldSelf", rule["optionalOldSelf"], detail))
-        if name == "rule" and uses_old and uncorrelatable:
-            detail = f"oldSelf cannot be used on the uncorrelatable portion of the schema within {uncorrelatable}"
-            found.causes.append(causes_.invalid(f"{where}.rule", text, detail))
-        if error:
-            return
+            break
         estimated = cost.estimate(serialized, {SELF: own})  # oldSelf has the same sizes
         if name == "rule":
+            uses_old = OLD_SELF in tree.identifiers(serialized)
             _check_cost("estimated rule cost", estimated * times, f"{where}.{name}", found)
         else:
             _check_cost("estimated messageExpression cost", estimated, f"{where}.{name}", found)
+    if rule.get("optionalOldSelf") is not None and not uses_old:
+        detail = "may not be set if oldSelf is not used in rule"
+        found.causes.append(causes_.invalid(f"{where}.optionalOldSelf", rule["optionalOldSelf"], detail))
+    if uses_old and uncorrelatable:
+        detail = f"oldSelf cannot be used on the uncorrelatable portion of the schema within {uncorrelatable}"
+        found.causes.append(causes_.invalid(f"{where}.rule", rule["rule"], detail))
 
 
-def _compile_expression(env: Environment, name: str, text: str, own: Declared) -> tuple[bytes, str]:
+def _compile_expression(env: Environment, name: str, text: str) -> tuple[bytes, str]:
     """Compile the field `name` of a rule, and return the serialized program or else an error message."""
     failure = "compilation failed" if name == "rule" else f"{name} compilation failed"
     try:
@@ -215,11 +217,10 @@ def _compile_expression(env: Environment, name: str, text: str, own: Declared) -
         serialized = program.serialized()
     except CompileError as error:
         return b"", f"{failure}: {error}"
-    dynamic = (SELF, OLD_SELF) if own.kind == declared.DYN else ()
     subject, wanted = ("cel expression", "BOOL") if name == "rule" else (name, "STRING")
-    if program.result_type() not in (wanted, "DYN") or literal_checks.has_dynamic_result(serialized, dynamic):
+    if program.result_type() != wanted:
         return b"", f"{subject} must evaluate to a {wanted.lower()}"
-    if wrong := literal_checks.find_error(text, serialized, dynamic):
+    if wrong := literal_checks.find_error(text, serialized):
         return b"", wrong if wrong.startswith(INSTANTIATION_FAILURE) else f"{failure}: {wrong}"
     return serialized, ""
 

@@ -2,18 +2,25 @@
 
 `self` is the value at the rule's location, and `oldSelf` is that value before an update. A rule that uses oldSelf is a
 transition rule. It runs only if there is an old value, unless optionalOldSelf is set, which makes oldSelf an optional.
-Other rules are skipped for unchanged values and everything nested in them.
+If another rule is false for an unchanged value, that is only a warning (ratcheting). An evaluation error always rejects
+the object. An unchanged value that has passed is remembered, so that status updates do not evaluate the spec again.
 
 All rules of an object share one cost budget. If it runs out, or one rule exceeds the per-call limit, the object is
 rejected and no further rules run.
 """
 
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from typing import Any
 
 from kubus.actors.apiserver.customresources.schema import structural
-from kubus.actors.apiserver.customresources.schema.declare import ValueConverter, make_json_to_cel_converter
+from kubus.actors.apiserver.customresources.schema.declare import (
+    ValueConverter,
+    conversion_error,
+    make_json_to_cel_converter,
+)
 from kubus.actors.apiserver.customresources.schema.structural_schema import UNSET, StructuralSchema, json_equal
+from kubus.actors.apiserver.resources.schema.memo import PassedValues, json_digest
 from kubus.actors.apiserver.resources.validation import field
 from kubus.api import features
 from kubus.api.errors import Cause
@@ -74,7 +81,7 @@ def compile_rule(source: Object) -> Rule:
 class SchemaRules:
     """The compiled CEL validation rules of a CRD schema and of its nested schemas."""
 
-    __slots__ = ("_convert", "_has_transitions", "fields", "items", "kind", "rules", "schema", "values")
+    __slots__ = ("_convert", "_passed", "fields", "items", "kind", "rules", "schema", "values")
 
     def __init__(self, schema: StructuralSchema, rules: tuple[Rule, ...]) -> None:
         self.schema = schema
@@ -88,59 +95,75 @@ class SchemaRules:
             compile_schema_rules(schema.additional) if isinstance(schema.additional, StructuralSchema) else None
         )
         self.items = compile_schema_rules(schema.items) if schema.items is not None else None
-        self._has_transitions: bool
-        below = [one for one in (*self.fields.values(), self.values, self.items) if one is not None]
-        self._has_transitions = any(rule.uses_old for rule in rules) or any(one._has_transitions for one in below)
+        self._passed = PassedValues()
 
-    def validate_object(self, obj: Any, old: Any) -> list[Cause]:
-        """Evaluate all rules on an object and return the failures."""
+    def evaluate_object(self, obj: Any, old: Any) -> "RuleEvaluation":
         run = RuleEvaluation()
         self.evaluate_rules(obj, "", old, run)
-        return run.causes
+        return run
 
     def evaluate_rules(
-        self, value: Any, path: str, old: Any, run: "RuleEvaluation", is_within_same: bool = False
+        self, value: Any, path: str, old: Any, run: "RuleEvaluation", is_ratcheted: Callable[[], bool] = lambda: False
     ) -> None:
-        """Evaluate the CEL rules on a value and its children. `is_within_same` means that the parent is unchanged."""
+        """Evaluate the rules on a value and its children. Without an old value, the parent's `is_ratcheted` applies."""
         if value is None or run.is_over:
             return
-        is_same = is_within_same or (old is not UNSET and json_equal(value, old))
-        if is_same and not self._has_transitions:
-            return
+        digest, failures = b"", len(run.causes) + len(run.ratcheted)
+        if old is not UNSET:
+            if json_equal(value, old) and (digest := json_digest(value)) in self._passed:
+                return
+            is_ratcheted = _Comparison(self.schema, value, old)
         if self.rules:
-            self._evaluate_own_rules(value, path, old, run, is_same)
+            self._evaluate_own_rules(ValidatedField(path or "<nil>", value, self.kind, is_ratcheted), old, run)
+        for inner, part, at, past in self._children_with_rules(value, path, old):
+            inner.evaluate_rules(part, at, past, run, is_ratcheted)
+        if digest and failures == len(run.causes) + len(run.ratcheted):
+            self._passed.add(digest)
+
+    def _children_with_rules(self, value: Any, path: str, old: Any) -> Iterator[tuple["SchemaRules", Any, str, Any]]:
+        """Yield the rules, value, path and old value of each child."""
         if type(value) is dict:
-            self._evaluate_child_rules(value, path, old, run, is_same)
+            before = old if type(old) is dict else {}
+            for name, part in value.items():
+                if name in self.fields:
+                    yield self.fields[name], part, f"{path}.{name}" if path else name, before.get(name, UNSET)
+                elif self.values is not None and name not in self.schema.properties:
+                    yield self.values, part, f"{path}[{name}]", before.get(name, UNSET)
         elif type(value) is list and self.items is not None:
-            keyed = self.schema.list_type == "map" and type(old) is list
-            before = self.schema.index_by_list_map_key(old) if keyed else {}
-            for i, part in enumerate(value):
-                past = before.get(self.schema.list_map_key(part), UNSET) if before else UNSET
-                self.items.evaluate_rules(part, f"{path}[{i}]", past, run, is_same)
+            for i, (part, past) in enumerate(self.schema.items_with_old_values(value, old)):
+                yield self.items, part, f"{path}[{i}]", past
 
-    def _evaluate_child_rules(self, value: Object, path: str, old: Any, run: "RuleEvaluation", is_same: bool) -> None:
-        before = old if type(old) is dict else {}
-        prefix = path + "." if path else ""
-        for name, part in value.items():
-            inner = self.fields.get(name)
-            if inner is not None:
-                inner.evaluate_rules(part, prefix + name, before.get(name, UNSET), run, is_same)
-            elif self.values is not None and name not in self.schema.properties:
-                self.values.evaluate_rules(part, f"{path}[{name}]", before.get(name, UNSET), run, is_same)
-
-    def _evaluate_own_rules(self, value: Any, path: str, old: Any, run: "RuleEvaluation", is_same: bool) -> None:
+    def _evaluate_own_rules(self, subject: "ValidatedField", old: Any, run: "RuleEvaluation") -> None:
         has_old = old is not UNSET and old is not None
-        convert = self._convert
+        convert, value = self._convert, subject.value
+        if self.kind == "integer" and type(value) is float and value.is_integer() and subject.is_ratcheted():
+            value = int(value)  # Kubernetes would have stored it as an integer
         seen = value if convert is None else convert(value)
         seen_old = (old if convert is None else convert(old)) if has_old else None
-        subject = ValidatedField(path or "<nil>", value, self.kind)
+        unreadable = conversion_error(self.schema, seen)
         for rule in self.rules:
             if run.is_over or (rule.uses_old and not has_old and not rule.optional_old):
                 continue
-            if is_same and not rule.uses_old:
+            if unreadable and SELF in tree.identifiers(rule.program.serialized()):
+                run.causes.append(subject.error(f"{unreadable} evaluating rule: {rule.label}"))
                 continue
             before = (Optional(seen_old) if has_old else NONE) if rule.optional_old else seen_old
             run.evaluate_rule(rule, {SELF: seen, OLD_SELF: before}, subject)
+
+
+@dataclass(slots=True)
+class _Comparison:
+    """Tells whether a value is unchanged. It compares only after a rule has failed, and once for all list items."""
+
+    schema: StructuralSchema
+    value: Any
+    old: Any
+    is_unchanged: bool | None = None
+
+    def __call__(self) -> bool:
+        if self.is_unchanged is None:
+            self.is_unchanged = self.schema.is_unchanged(self.value, self.old)
+        return self.is_unchanged
 
 
 @dataclass(frozen=True, slots=True)
@@ -150,6 +173,7 @@ class ValidatedField:
     path: str
     value: Any
     kind: str
+    is_ratcheted: Callable[[], bool]
 
     def error(self, detail: str) -> Cause:
         return field.invalid(self.path, self.kind, detail)
@@ -161,6 +185,7 @@ class RuleEvaluation:
     def __init__(self) -> None:
         self._budget = Budget(RUNTIME_COST_BUDGET)
         self.causes: list[Cause] = []
+        self.ratcheted: list[Cause] = []
         self.is_over = False
 
     def evaluate_rule(self, rule: Rule, variables: Object, subject: ValidatedField) -> None:
@@ -195,7 +220,8 @@ class RuleEvaluation:
                 field.invalid(where, subject.kind, f"{detail}: {field.format_value(rule.message_source)}")
             )
             return
-        self.causes.append(_failure_cause(rule, where, subject, message))
+        failures = self.ratcheted if not rule.uses_old and subject.is_ratcheted() else self.causes
+        failures.append(_failure_cause(rule, where, subject, message))
 
     def _failure_message(self, rule: Rule, variables: Object) -> str:
         """Return a failed rule's message, from messageExpression if possible. Raises OutOfBudget, CostExceeded."""

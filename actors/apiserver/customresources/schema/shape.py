@@ -6,6 +6,7 @@ of the wrong type therefore fails in validation with 422, whereas for a built-in
 
 import asyncio
 import hashlib
+import re
 from collections.abc import Callable, Mapping
 from functools import cached_property
 from typing import TYPE_CHECKING, Any
@@ -45,8 +46,8 @@ class CustomResourceSchema:
         return StructuralSchema(self.structural, root=True)
 
     @cached_property
-    def _allows_any_additional_property(self) -> bool:
-        return b'"additionalProperties":true' in orjson.dumps(self.structural)
+    def _has_untyped_properties(self) -> bool:
+        return re.search(b'"additionalProperties":(true|false)', orjson.dumps(self.structural)) is not None
 
     @cached_property
     def rules(self) -> "SchemaRules | None":
@@ -77,8 +78,8 @@ class CustomResourceSchema:
         return self.schema.fits(value) and not self.objects_without_schema(value)
 
     def objects_without_schema(self, value: Any) -> dict[str, dict[str, Any]]:
-        """Return the nested objects, keyed by path, that are allowed only by `additionalProperties: true`."""
-        return dict(self.schema.objects_without_schema(value)) if self._allows_any_additional_property else {}
+        """Return the nested objects, keyed by path, below a boolean `additionalProperties`."""
+        return dict(self.schema.objects_without_schema(value)) if self._has_untyped_properties else {}
 
     def check_and_normalize(self, value: dict[str, Any], path: str, field: str, report: DecodeReport) -> dict[str, Any]:
         """Prune a custom object in place. Raises TypeMismatchError if a metadata field has the wrong type."""

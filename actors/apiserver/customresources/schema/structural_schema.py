@@ -118,6 +118,23 @@ class StructuralSchema:
         self.validate_constraints(value, path, causes, old)
         self.validate_extensions(value, path, causes, old)
 
+    def is_unchanged(self, value: Any, old: Any) -> bool:
+        """Return whether ratcheting excuses the errors of a value.
+
+        As in Kubernetes, the order of a list of type map does not count, and a field without a schema always counts
+        as changed. The root is exempt from the latter, because its metadata has no schema.
+        """
+        if type(value) is type(old) is dict and not self.root:
+            return value.keys() == old.keys() and all(
+                isinstance(schema := self.properties.get(name, self.additional), StructuralSchema)
+                and schema.is_unchanged(part, old[name])
+                for name, part in value.items()
+            )
+        if type(value) is type(old) is list and self.list_type == "map" and self.items is not None:
+            pairs = self.items_with_old_values(value, old)
+            return len(value) == len(old) and all(self.items.is_unchanged(part, past) for part, past in pairs)
+        return json_equal(value, old)
+
     def validate_extensions(self, value: Any, path: str, causes: list[Cause], old: Any) -> None:
         """Append the errors of embedded resources, and then those of list types."""
         parts = list(self.parts_with_extensions(value, path, old))
@@ -143,12 +160,12 @@ class StructuralSchema:
                     at = f"{path}[{name}]" if schema is self.additional else f"{path}.{name}" if path else name
                     yield from schema.parts_with_extensions(part, at, before.get(name, UNSET))
         elif type(value) is list and self.items is not None:
-            for i, (part, past) in enumerate(self._items_with_old_values(value, old)):
+            for i, (part, past) in enumerate(self.items_with_old_values(value, old)):
                 yield from self.items.parts_with_extensions(part, f"{path}[{i}]", past)
 
     def validate_constraints(self, value: Any, path: str, causes: list[Cause], old: Any = UNSET) -> None:
         """Append the errors of the OpenAPI keywords, in the order in which Kubernetes checks them."""
-        if len(causes) > MAX_CAUSES or (old is not UNSET and json_equal(value, old)):
+        if len(causes) > MAX_CAUSES or self.is_unchanged(value, old):
             return
         if value is None:
             if not self.nullable and self.types:
@@ -161,7 +178,7 @@ class StructuralSchema:
         if self.junctions is not None:
             self.junctions.validate(value, path, causes)
         if type(value) is list and self.items is not None:
-            for i, (part, past) in enumerate(self._items_with_old_values(value, old)):
+            for i, (part, past) in enumerate(self.items_with_old_values(value, old)):
                 self.items.validate_constraints(part, f"{path}[{i}]", causes, past)
         for check in self.checks:
             if cause := check(value, path):
@@ -175,12 +192,13 @@ class StructuralSchema:
         for name, part in value.items():
             schema = self.properties.get(name, self.additional)
             if isinstance(schema, StructuralSchema):
-                schema.validate_constraints(part, prefix + name, causes, before.get(name, UNSET))
+                at = f"{path}.{name}" if schema is self.additional else prefix + name  # Kubernetes keeps a leading dot
+                schema.validate_constraints(part, at, causes, before.get(name, UNSET))
             elif self.is_closed:
                 causes.append(field.invalid(path, name, f"{prefix}{name} in body is a forbidden property"))
         causes += [field.required(prefix + name) for name in self.required if name not in value]
 
-    def _items_with_old_values(self, value: list[Any], old: Any) -> Iterator[tuple[Any, Any]]:
+    def items_with_old_values(self, value: list[Any], old: Any) -> Iterator[tuple[Any, Any]]:
         before = self.index_by_list_map_key(old) if self.list_type == "map" and type(old) is list else {}
         return ((part, before.get(self.list_map_key(part), UNSET) if before else UNSET) for part in value)
 
@@ -246,7 +264,7 @@ class StructuralSchema:
                 del value[name]
 
     def objects_without_schema(self, value: Any, path: str = "") -> Iterator[tuple[str, dict[str, Any]]]:
-        """Yield the nested objects that only `additionalProperties: true` allows. Kubernetes prunes their fields."""
+        """Yield the nested objects below a boolean `additionalProperties`. Kubernetes prunes their fields."""
         if type(value) is list and self.items is not None:
             for i, part in enumerate(value):
                 yield from self.items.objects_without_schema(part, f"{path}[{i}]")
@@ -255,7 +273,7 @@ class StructuralSchema:
                 schema, where = self.properties.get(name, self.additional), f"{path}.{name}" if path else name
                 if isinstance(schema, StructuralSchema):
                     yield from schema.objects_without_schema(part, where)
-                elif schema and not self.preserve:
+                elif (schema or self.is_closed) and not self.preserve:
                     yield from _nonempty_objects(part, where)
 
     def default(self, value: Any) -> None:

@@ -33,12 +33,17 @@ def keyed_item_path_element(item: Any, keys: tuple[str, ...], defaults: dict[str
         if value is None:
             value = defaults.get(key)
         if value is not None:
-            found[key] = value
+            found[key] = _without_zero_fraction(value)
     return KEY_PREFIX + orjson.dumps(found, option=orjson.OPT_SORT_KEYS).decode()
 
 
 def set_item_path_element(item: Any) -> str:
-    return VALUE_PREFIX + orjson.dumps(item, option=orjson.OPT_SORT_KEYS).decode()
+    return VALUE_PREFIX + orjson.dumps(_without_zero_fraction(item), option=orjson.OPT_SORT_KEYS).decode()
+
+
+def _without_zero_fraction(value: Any) -> Any:
+    """Return 2 for 2.0, because both identify the same item."""
+    return int(value) if type(value) is float and value.is_integer() and abs(value) < 2**63 else value
 
 
 def canonicalize_element(element: str) -> str:

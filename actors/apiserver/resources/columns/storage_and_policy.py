@@ -190,6 +190,8 @@ def _format_hpa_targets(obj: dict) -> str:
         source = kind[:1].lower() + kind[1:]
         part, now = metric.get(source) or {}, (current[i] if i < len(current) else {}).get(source) or {}
         target = part.get("target") or {}
+        if "name" not in part or "averageValue" in target:  # only a resource has a utilization
+            target = {name: value for name, value in target.items() if name != "averageUtilization"}
         # The current value is shown in the same form as the target.
         form = next((name for name in ("averageValue", "averageUtilization", "value") if name in target), "")
         value = read_path(now, f"current.{form}")

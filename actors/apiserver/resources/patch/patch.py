@@ -28,6 +28,7 @@ MERGE_PATCH = "application/merge-patch+json"
 STRATEGIC_PATCH = "application/strategic-merge-patch+json"
 
 MAX_JSON_PATCH_OPERATIONS = 10_000  # upstream limit; larger patches fail with RequestEntityTooLarge
+_SCALAR_MISMATCH_PATTERN = re.compile(r"^json: cannot unmarshal (?!number)\w+ into .* of type (string|bool|int\d+)$")
 _OPERATION_STRING_FIELDS = ("op", "path", "from")
 
 
@@ -186,11 +187,13 @@ def _decode_patched_object(
             bodies.check_depth(patched)
         return decode.normalize_or_raise_mismatch(patched, api_version, kind, field_validation, problems)
     except (TypeMismatchError, bodies.MalformedBodyError) as error:
+        detail = str(error)
         if media == STRATEGIC_PATCH:
+            detail = _SCALAR_MISMATCH_PATTERN.sub(r"unrecognized type: \1", detail)  # it is converted, not decoded
             shown = field.go_quote(field.format_truncated(_format_strategic_patch, _parse_patch(patch, False)[0]))
         else:
             shown = orjson.dumps(orjson.dumps(patched, option=orjson.OPT_SORT_KEYS).decode()).decode()
-        cause = Cause("FieldValueInvalid", f"Invalid value: {shown}: {error}", "patch")
+        cause = Cause("FieldValueInvalid", f"Invalid value: {shown}: {detail}", "patch")
         raise errors.invalid("", "", [cause]) from error
 
 

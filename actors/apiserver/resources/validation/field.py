@@ -10,7 +10,7 @@ import orjson
 
 from kubus.api.errors import Cause
 
-MAX_VALUE_CHARS = 1024  # longer values are truncated in error messages
+MAX_VALUE_CHARS = 2048  # longer values are truncated in error messages; several fields allow 1,024 characters
 ValidationRule = Callable[[Any, str], list[Cause]]  # returns the errors of the value at a path
 GO_TYPES = {
     str: "string",
@@ -64,11 +64,13 @@ def not_found(path: str, value: Any) -> Cause:
 
 
 def too_long(path: str, limit_bytes: int) -> Cause:
-    return Cause("FieldValueTooLong", f"Too long: may not be more than {_count(limit_bytes, 'byte')}", path)
+    detail = f"may not be more than {_count(limit_bytes, 'byte')}" if limit_bytes >= 0 else "value is too long"
+    return Cause("FieldValueTooLong", f"Too long: {detail}", path)
 
 
 def too_many(path: str, actual: int, limit: int) -> Cause:
-    return Cause("FieldValueTooMany", f"Too many: {actual}: must have at most {_count(limit, 'item')}", path)
+    detail = f"must have at most {_count(limit, 'item')}" if limit >= 0 else "has too many items"
+    return Cause("FieldValueTooMany", f"Too many: {actual}: {detail}", path)
 
 
 def _count(number: int, noun: str) -> str:

@@ -45,6 +45,8 @@ _FIELD_ORDERS = {
     "Container": """name image command args workingDir ports envFrom env resources resizePolicy restartPolicy
         restartPolicyRules volumeMounts volumeDevices livenessProbe readinessProbe startupProbe lifecycle
         terminationMessagePath terminationMessagePolicy""",
+    "ISCSIVolumeSource": """targetPortal iqn lun iscsiInterface fsType readOnly portals chapAuthDiscovery
+        chapAuthSession""",
     "meta_v1.OwnerReference": "apiVersion",
     "PersistentVolumeClaimSpec": "accessModes selector",
     "PersistentVolumeSource": """gcePersistentDisk awsElasticBlockStore hostPath glusterfs nfs rbd quobyte iscsi
@@ -63,6 +65,7 @@ _FIELD_ORDERS = {
         vsphereVolume azureDisk photonPersistentDisk projected""",
 }
 _FIELD_ORDERS["EphemeralContainerCommon"] = _FIELD_ORDERS["Container"]
+_FIELD_ORDERS["ISCSIPersistentVolumeSource"] = _FIELD_ORDERS["ISCSIVolumeSource"]
 
 
 def format_struct(value: Any, type_name: str) -> field.Formatted:

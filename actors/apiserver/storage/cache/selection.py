@@ -83,7 +83,9 @@ def build_selection(
 
 
 def _unknown_field_message(resource: Resource, field: str) -> str:
-    if resource.selectable_fields or resource.custom is not None:
+    if resource.group_resource == "jobs.batch":
+        return f'field label "{field}" not supported for Job'
+    if (resource.selectable_fields and resource.group != "apps") or resource.custom is not None:
         return f"field label not supported: {field}"
     known = ", ".join(f'"{name}"' for name in COMMON_FIELDS)
     return f'"{field}" is not a known field selector: only {known}'

@@ -89,8 +89,8 @@ async def _apply_scale(server: Server, call: ApiCall, info: RequestInfo, resourc
     scale, warnings = await read_apply_configuration(call, info, f"{GROUP}/{VERSION}", KIND)
     has_replicas = "replicas" in (scale.get("spec") or {})
     config: Object = {**empty_object(resource), "metadata": {"name": info.name}}
-    scale, _ = normalize_to_schema(scale, f"{GROUP}/{VERSION}", KIND, IGNORE, [])
     scale["metadata"].setdefault("name", info.name)
+    scale, _ = normalize_to_schema(scale, f"{GROUP}/{VERSION}", KIND, IGNORE, [])
     check_name(resource, info, scale)
     _validate_metadata(resource, scale)
     if has_replicas:

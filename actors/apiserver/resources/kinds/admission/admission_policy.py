@@ -1,6 +1,7 @@
 """Defaulting and validation for ValidatingAdmissionPolicies, MutatingAdmissionPolicies and their bindings."""
 
 import re
+from typing import TYPE_CHECKING
 
 from kubus.actors.apiserver.resources.kinds.admission import admission_rules as rules
 from kubus.actors.apiserver.resources.kinds.status_strategy import GenerationStrategy, StatusSubresourceStrategy
@@ -8,6 +9,9 @@ from kubus.actors.apiserver.resources.validation import field
 from kubus.api import names
 from kubus.api.errors import Cause
 from kubus.api.meta import Object
+
+if TYPE_CHECKING:
+    from kubus.cel.declared import Declared
 
 VALIDATION_REASONS = ("Forbidden", "Invalid", "RequestEntityTooLarge")
 VALIDATION_ACTIONS = ("Audit", "Deny", "Warn")
@@ -22,11 +26,12 @@ _CEL_RESERVED = frozenset(
      "let", "loop", "package", "namespace", "return", "var", "void", "while"}
 )  # fmt: skip
 
-# (top-level CEL variables, names under `variables`, whether the policy mutates)
-DeclaredVariables = tuple[tuple[str, ...], tuple[str, ...], bool]
+# (top-level CEL variables, types under `variables`, whether the policy mutates)
+DeclaredVariables = tuple[tuple[str, ...], dict[str, "Declared"], bool]
 _FIELD_NAME_PATTERN = r"[^ .,\[\]$@{}]*+"
 _is_field_reference = re.compile(  # a JSONPath: subscripts, fields, numbers and identifiers
-    rf"(?:[ @$]|\[[^][]*+]|\.{_FIELD_NAME_PATTERN}|[+-]?\d++(?:\.\d*+)?+(?!\.)|[^\W\d]{_FIELD_NAME_PATTERN})*+"
+    rf"(?:[ @$]|\[[^][]*+]|\.\.(?!\.\.)(?:\w{_FIELD_NAME_PATTERN})?+|\.(?!\.){_FIELD_NAME_PATTERN}|"
+    rf"[+-]?\d++(?:\.\d*+)?+(?!\.)|[^\W\d]{_FIELD_NAME_PATTERN})*+"
 ).fullmatch
 
 
@@ -51,12 +56,12 @@ class ValidatingAdmissionPolicyStrategy(StatusSubresourceStrategy):
 
     def validate(self, obj: Object) -> list[Cause]:
         spec = obj["spec"]
-        causes = _validate_common_policy_spec(spec)
+        known = _declared_variables(spec)
+        causes = _validate_common_policy_spec(spec, known)
         validations, annotations = spec.get("validations") or [], spec.get("auditAnnotations") or []
         if not validations and not annotations:
             detail = "validations or auditAnnotations must contain at least one item"
             causes += [field.required("spec.validations", detail), field.required("spec.auditAnnotations", detail)]
-        known = _declared_variables(spec)
         for i, one in enumerate(validations):
             causes += _validate_validation_rule(one, f"spec.validations[{i}]", known)
         return causes + _validate_audit_annotations(annotations, obj["metadata"].get("name", ""), known)
@@ -74,13 +79,13 @@ class MutatingAdmissionPolicyStrategy(GenerationStrategy):
 
     def validate(self, obj: Object) -> list[Cause]:
         spec = obj["spec"]
-        causes = _validate_common_policy_spec(spec)
+        known = _declared_variables(spec)
+        causes = _validate_common_policy_spec(spec, known)
         policy = spec.get("reinvocationPolicy")
         causes += field.validate_required_enum("spec.reinvocationPolicy", policy, rules.REINVOCATION_POLICIES)
         mutations = spec.get("mutations") or []
         if not mutations:
             causes.append(field.required("spec.mutations", "mutations must contain at least one item"))
-        known = _declared_variables(spec)
         for i, one in enumerate(mutations):
             causes += _validate_mutation(one, f"spec.mutations[{i}]", known)
         return causes
@@ -104,14 +109,14 @@ class AdmissionPolicyBindingStrategy(GenerationStrategy):
         return causes if self._mutating else causes + _validate_validation_actions(spec.get("validationActions") or [])
 
 
-def _validate_common_policy_spec(spec: Object) -> list[Cause]:
+def _validate_common_policy_spec(spec: Object, known: DeclaredVariables) -> list[Cause]:
     causes = field.one_of("spec.failurePolicy", spec.get("failurePolicy", "Fail"), rules.FAILURE_POLICIES)
     if spec.get("matchConstraints") is None:
         causes.append(field.required("spec.matchConstraints"))
     causes += _validate_match_resources(spec.get("matchConstraints"), "spec.matchConstraints", needs_rules=True)
     more = tuple(name for name in cel_variable_names(spec) if name != "variables")
     causes += rules.validate_match_conditions(spec.get("matchConditions"), "spec.matchConditions", more)
-    return causes + _validate_variables(spec)
+    return causes + _validate_variables(spec, known)
 
 
 def cel_variable_names(spec: Object) -> tuple[str, ...]:
@@ -119,14 +124,8 @@ def cel_variable_names(spec: Object) -> tuple[str, ...]:
     return ("namespaceObject", *(("params",) if spec.get("paramKind") is not None else ()), "variables")
 
 
-def policy_variable_names(spec: Object) -> tuple[str, ...]:
-    """Return the valid names among the first MAX_VARIABLES entries of spec.variables."""
-    found = {str(one.get("name")) for one in (spec.get("variables") or ())[:MAX_VARIABLES]}
-    return tuple(sorted(name for name in found if _CEL_IDENTIFIER_PATTERN.fullmatch(name)))
-
-
 def _declared_variables(spec: Object) -> DeclaredVariables:
-    return cel_variable_names(spec), policy_variable_names(spec), "mutations" in spec
+    return cel_variable_names(spec), {}, "mutations" in spec
 
 
 def _validate_match_resources(constraints: Object | None, at: str, *, needs_rules: bool) -> list[Cause]:
@@ -141,32 +140,20 @@ def _validate_match_resources(constraints: Object | None, at: str, *, needs_rule
     return causes
 
 
-def _validate_variables(spec: Object) -> list[Cause]:
+def _validate_variables(spec: Object, known: DeclaredVariables) -> list[Cause]:
+    """Validate the variables in order, and add each to `known`, so that it can read only earlier ones."""
     causes: list[Cause] = []
     variables = spec.get("variables") or ()
     if len(variables) > MAX_VARIABLES:
         return [field.too_many("spec.variables", len(variables), MAX_VARIABLES)]
-    (names_known, every, mutates), seen = _declared_variables(spec), set[str]()
     for i, variable in enumerate(variables):
         at, name = f"spec.variables[{i}]", variable.get("name", "")
         if not name:
             causes.append(field.required(f"{at}.name", "name is not specified"))
         elif not _CEL_IDENTIFIER_PATTERN.fullmatch(name) or name in _CEL_RESERVED:
             causes.append(field.invalid(f"{at}.name", name, "must be a valid CEL identifier"))
-        readable = _variables_in_scope(variable.get("expression") or "", every, seen - {name})
-        seen.add(name)
-        causes += _validate_expression(variable, f"{at}.expression", (), (names_known, readable, mutates))
+        causes += _validate_expression(variable, f"{at}.expression", (), known, declares=name)
     return causes
-
-
-def _variables_in_scope(expression: str, every: tuple[str, ...], before: set[str]) -> tuple[str, ...]:
-    """Return the policy variables to declare when type-checking the expression of one of those variables.
-
-    An expression may read only earlier variables. Creating a CEL environment for each set of variables is expensive, so
-    all variables are declared unless the expression mentions a later one.
-    """
-    named = set(_CEL_IDENTIFIER_PATTERN.findall(expression)).intersection(every)
-    return every if named <= before else tuple(sorted(named & before))
 
 
 def _validate_validation_rule(validation: Object, at: str, known: DeclaredVariables) -> list[Cause]:
@@ -222,11 +209,13 @@ def _validate_mutation(mutation: Object, at: str, known: DeclaredVariables) -> l
     return causes
 
 
-def _validate_expression(part: Object, at: str, wanted: tuple[str, ...], known: DeclaredVariables) -> list[Cause]:
+def _validate_expression(
+    part: Object, at: str, wanted: tuple[str, ...], known: DeclaredVariables, declares: str = ""
+) -> list[Cause]:
     expression = part.get("expression") or ""
     if not expression.strip():
         return [field.required(at, f"{at.rpartition('.')[2]} is not specified")]
-    return rules.validate_expression(expression, at, wanted, *known)
+    return rules.validate_expression(expression, at, wanted, *known, declares)
 
 
 def _validate_param_ref(reference: Object | None, at: str) -> list[Cause]:

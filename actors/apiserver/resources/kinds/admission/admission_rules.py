@@ -1,9 +1,14 @@
 """Defaulting and validation of the rules, selectors and match conditions that webhooks and policies share."""
 
+from typing import TYPE_CHECKING
+
 from kubus.actors.apiserver.resources.validation import field
 from kubus.api import names
 from kubus.api.errors import Cause
 from kubus.api.meta import Object
+
+if TYPE_CHECKING:
+    from kubus.cel.declared import Declared
 
 OPERATIONS = ("*", "CONNECT", "CREATE", "DELETE", "UPDATE")
 SCOPES = ("*", "Cluster", "Namespaced")
@@ -93,24 +98,31 @@ def validate_expression(
     at: str,
     wanted: tuple[str, ...],
     extra_variable_names: tuple[str, ...],
-    variables: tuple[str, ...] = (),
+    variables: "dict[str, Declared] | None" = None,
     mutates: bool = False,
+    declares: str = "",
 ) -> list[Cause]:
     """Validate that a CEL expression compiles and, if `wanted` is not empty, has one of those result types.
 
     `variables` are the policy's variables. `mutates` is set for the variables and mutations of a mutating policy.
+    `declares` is the name under which the type of the expression is added to `variables`.
     """
     from kubus.actors.apiserver.admission.policies.declared_inputs import check_expression
+    from kubus.cel.compiler.static_types import Type, to_declared
     from kubus.cel.errors import INSTANTIATION_FAILURE, CompileError  # imported lazily because it loads CEL
 
+    result = Type.DYN
     try:
-        made = check_expression(expression, extra_variable_names, variables, mutates)
+        result = check_expression(expression, extra_variable_names, variables or {}, mutates)
     except CompileError as error:
         if str(error).startswith(INSTANTIATION_FAILURE):
             return [field.internal(at, str(error))]
         return [field.invalid(at, expression, f"compilation failed: {error}")]
-    if not wanted or not made or made in wanted:
+    finally:
+        if declares and variables is not None:
+            variables[declares] = to_declared(result)
+    if not wanted or result.name() in wanted:
         return []
     names_of = [_TYPE_NAMES[one] for one in wanted]
     expected = names_of[0] if len(names_of) == 1 else f"one of [{' '.join(names_of)}]"
-    return [field.invalid(at, expression, f"must evaluate to {expected} but got {made.lower()}")]
+    return [field.invalid(at, expression, f"must evaluate to {expected} but got {result}")]
