@@ -25,6 +25,7 @@ _LATER_LIBRARIES = {
     "CelTwoVariableComprehensions": re.compile(
         r"\. (transformList|transformMap|transformMapEntry) \(|\. (all|exists|exists_one|existsOne) \( \w+ , \w+ ,"
     ),
+    "CelOptionalListFunctions": re.compile(r"\. (first|last|unwrap|unwrapOpt) \("),
     "CelSemanticVersions": re.compile(r"\b(semver|isSemver) \("),
     "CelListFunctions": re.compile(r"\. (distinct|flatten|reverse|slice|sort|sortBy) \(|\b(lists) \. range \("),
 }

@@ -241,5 +241,5 @@ def _restore_priority_and_tolerations(attrs: AdmissionAttributes, pod: Object, o
             spec.setdefault(name, old["spec"][name])
     if _is_enabled(attrs, "DefaultTolerationSeconds"):
         taints_and_topology.add_default_tolerations(spec, attrs.deps.config.controllers.pod_eviction_toleration_s)
-    if spec == old["spec"]:
+    if spec == old["spec"] and "generation" in pod["metadata"]:
         pod["metadata"]["generation"] = old["metadata"].get("generation", 1)

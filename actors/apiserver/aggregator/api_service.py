@@ -40,9 +40,10 @@ class APIServiceStrategy(StatusSubresourceStrategy):
     def validate(self, obj: Object) -> list[Cause]:
         spec, causes = obj["spec"], []
         group, version = spec.get("group", ""), spec.get("version", "")
-        if obj["metadata"].get("name") != f"{version}.{group}":
-            detail = f'must be `spec.version+"."+spec.group`: "{version}.{group}"'
-            causes.append(field.invalid("metadata.name", obj["metadata"].get("name"), detail))
+        for key in ("generateName", "name"):
+            if (name := obj["metadata"].get(key)) and name != f"{version}.{group}":
+                detail = f'must be `spec.version+"."+spec.group`: "{version}.{group}"'
+                causes.append(field.invalid(f"metadata.{key}", name, detail))
         if group:
             causes += field.to_causes("spec.group", group, names.dns_subdomain(group))
         elif version != "v1":

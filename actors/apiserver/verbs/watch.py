@@ -10,6 +10,7 @@ objects and past events are encoded in small batches while new changes wait in t
 
 import asyncio
 from collections.abc import AsyncGenerator, Iterable, Iterator
+from contextlib import aclosing
 from typing import TypeVar
 
 from kubus.actors.apiserver.request.call import ApiCall, StreamResponse
@@ -19,7 +20,7 @@ from kubus.actors.apiserver.request.resource_version import parse_resource_versi
 from kubus.actors.apiserver.request.server import Server
 from kubus.actors.apiserver.resources.resource import Resource
 from kubus.actors.apiserver.resources.validation.field import forbidden, not_supported
-from kubus.actors.apiserver.serializer.negotiation import negotiate
+from kubus.actors.apiserver.serializer.negotiation import TABLE, negotiate
 from kubus.actors.apiserver.serializer.representation import Representation
 from kubus.actors.apiserver.storage.cache.channel import WatchChannel
 from kubus.actors.apiserver.storage.cache.entry import encode_error_event
@@ -74,13 +75,28 @@ async def handle_watch(server: Server, call: ApiCall, info: RequestInfo, resourc
         watcher.bookmark = representation.bookmark
     if not start.error:
         server.cache.for_resource(resource).subscribe(channel, watcher)
+    chunks, is_table = _stream_events(start, watcher, timeout_s), representation.wanted.form == TABLE
     return StreamResponse(
-        _stream_events(start, watcher, timeout_s),
+        _with_columns_once(chunks) if is_table else chunks,
         representation.content_type,
         on_close=watcher.close,
-        push_to=watcher.set_sink,
+        push_to=None if is_table else watcher.set_sink,
         is_compressible=bool(initial and bookmarks) and features.enabled("WatchListCompression"),
     )
+
+
+async def _with_columns_once(chunks: AsyncGenerator[bytes, None]) -> AsyncGenerator[bytes, None]:
+    """Remove the column definitions from each Table event after the first. Watchers share the rendered events."""
+    has_sent_columns = False
+    async with aclosing(chunks):
+        async for chunk in chunks:
+            lines = chunk.splitlines(keepends=True)
+            for i, line in enumerate(lines):
+                head, key, rest = line.partition(b'"columnDefinitions":')
+                if key and has_sent_columns:
+                    lines[i] = head + key + b"null" + rest[rest.index(b',"rows":') :]
+                has_sent_columns = True
+            yield b"".join(lines)
 
 
 class _InitialAddedEvents:

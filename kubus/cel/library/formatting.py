@@ -12,6 +12,7 @@ from typing import Any
 from google.protobuf.duration_pb2 import Duration
 from google.protobuf.timestamp_pb2 import Timestamp
 
+from kubus.api import features
 from kubus.cel.errors import EvaluationError
 from kubus.cel.evaluation.conversions import to_string
 from kubus.cel.values import MISSING, Uint, type_of
@@ -150,7 +151,8 @@ def _format_scientific(value: Any, precision: int) -> str:
     if not math.isfinite(number):
         return _format_non_finite(number)
     digits, _, exponent = f"{number:.{precision}e}".partition("e")
-    return f"{digits}\u00d710{exponent.removeprefix('+').translate(_SUPERSCRIPT_DIGITS)}"
+    multiplication = "\u00d7" if features.enabled("CelCompactExponents") else "\u202f\u00d7\u202f"
+    return f"{digits}{multiplication}10{exponent.removeprefix('+').translate(_SUPERSCRIPT_DIGITS)}"
 
 
 def _format_non_finite(number: float) -> str:

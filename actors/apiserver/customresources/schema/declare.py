@@ -8,6 +8,7 @@ values are passed to CEL unchanged.
 
 import base64
 import datetime
+import re
 from collections.abc import Callable
 from typing import Any
 
@@ -34,6 +35,8 @@ _TYPES_BY_FORMAT = {  # with the maximum and minimum length of the quoted string
 }
 _MAX_BYTES_PER_CHARACTER = 4  # UTF-8 maximum; converts maxLength to a bound in bytes
 _MAX_NAME_LENGTHS = {"name": 253, "generateName": 252}  # a generated name has a suffix
+# What a rule can read as a date-time. Unlike the format, it must be in upper case, but needs no time zone.
+_is_readable_date_time = re.compile(r"[\d-]{10}T\d\d:\d\d:[\d.,]+(Z|[+-]\d\d:\d\d)?").fullmatch
 
 
 def cel_type_for_schema(schema: StructuralSchema) -> Declared:
@@ -211,6 +214,8 @@ def _date_to_timestamp(value: Any) -> Any:
 
 
 def _date_time_to_timestamp(value: Any) -> Any:
+    if not _is_readable_date_time(value):
+        raise ValueError(f"{value!r} is not a date-time")
     made = TIMESTAMP()
     made.FromDatetime(formats.parse_date_time(value))
     return made

@@ -136,7 +136,7 @@ def _field_type_from_schema(structural: Mapping[str, Any]) -> MergeType:
         return DEDUCED_TYPE if structural.get("x-kubernetes-preserve-unknown-fields") else None
     fields = {name: _field_type_from_schema(part) for name, part in (structural.get("properties") or {}).items()}
     if structural.get("x-kubernetes-embedded-resource"):
-        fields["metadata"] = _builtin_merge_types(schema.current()).object_meta()
+        fields["metadata"] = GranularObject(_builtin_merge_types(schema.current()).object_meta().fields)
     additional = structural.get("additionalProperties")
     if isinstance(additional, Mapping):
         return GranularObject(fields, other=_field_type_from_schema(additional), is_open=True)

@@ -84,7 +84,7 @@ class GranularObject:
             element, inner = known.get(name) or self.field_path_element_and_type(name)
             if name not in zeros:
                 taken[element] = LEAF_MEMBER if inner is None else inner.fields_of_new_value(part)
-            elif (zero := zeros[name]) == part or (zero is None and part == []):
+            elif (zero := zeros[name]) == part:
                 continue
             elif inner is None:
                 taken[element] = LEAF_MEMBER

@@ -112,7 +112,7 @@ class NodeStrategy(StatusSubresourceStrategy):
         causes = validate_taints(spec.get("taints"), "metadata.taints")  # the path that Kubernetes reports
         blocks = spec.get("podCIDRs") or []
         for i, block in enumerate(blocks):
-            causes += field.to_causes(f"spec.podCIDRs[{i}]", block, names.cidr(block))
+            causes += field.to_causes(f"spec.podCIDRs[{i}]", block, names.legacy_cidr(block))
         if len({":" in block for block in blocks}) < len(blocks):
             causes.append(
                 field.invalid("spec.podCIDRs", blocks, "may specify no more than one CIDR for each IP family")

@@ -93,6 +93,7 @@ async def _apply_scale(server: Server, call: ApiCall, info: RequestInfo, resourc
     scale, _ = normalize_to_schema(scale, f"{GROUP}/{VERSION}", KIND, IGNORE, [])
     check_name(resource, info, scale)
     _validate_metadata(resource, scale)
+    config["metadata"] |= {name: value for name in ("resourceVersion", "uid") if (value := scale["metadata"].get(name))}
     if has_replicas:
         config = apply_scale(resource, {**config, "spec": {}}, scale)
     force = is_true(info.query.get("force"))

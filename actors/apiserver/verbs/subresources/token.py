@@ -30,6 +30,9 @@ async def create_token(server: Server, call: ApiCall, info: RequestInfo, account
     request, warnings = await read_body_as_kind(call, info, "authentication.k8s.io", "v1", "TokenRequest")
     metadata = request.setdefault("metadata", {})
     check_namespace(accounts, info, metadata)
+    if not features.enabled("TokenRequestKeepsMetadata"):
+        for name in ("uid", "selfLink", "deletionTimestamp", "deletionGracePeriodSeconds"):
+            metadata.pop(name, None)
     if metadata.setdefault("name", info.name) != info.name:
         detail = "must match the service account name if specified"
         raise _invalid_request_error(field.invalid("metadata.name", metadata["name"], detail))

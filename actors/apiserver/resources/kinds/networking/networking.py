@@ -4,7 +4,7 @@ from kubus.actors.apiserver.resources.kinds.networking.service import validate_i
 from kubus.actors.apiserver.resources.kinds.pods.probes import PROTOCOLS, validate_port
 from kubus.actors.apiserver.resources.kinds.status_strategy import GenerationStrategy, StatusSubresourceStrategy
 from kubus.actors.apiserver.resources.validation import field, go_structs
-from kubus.api import names
+from kubus.api import features, names
 from kubus.api.errors import Cause
 from kubus.api.meta import Object
 
@@ -97,7 +97,8 @@ def _validate_ingress_backend(backend: Object, at: str) -> list[Cause]:
         return _validate_resource_reference(resource, f"{at}.resource")
     if service is None:
         return [field.invalid(at, "", "resource or service backend is required")]
-    causes = field.validate_required_name(f"{at}.service.name", service.get("name"), names.dns_label)
+    check = names.dns_label if features.enabled("RelaxedServiceNameValidation") else names.dns_label_1035
+    causes = field.validate_required_name(f"{at}.service.name", service.get("name"), check)
     name, number = ((service.get("port") or {}).get(part) for part in ("name", "number"))
     if name and number:
         return [*causes, field.invalid(at, "", "cannot set both port name & port number")]

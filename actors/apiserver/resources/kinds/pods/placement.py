@@ -63,13 +63,13 @@ def validate_node_selector(selector: Object, path: str) -> list[Cause]:
     terms = selector.get("nodeSelectorTerms")
     if not terms:
         return [field.required(f"{path}.nodeSelectorTerms", "must have at least one node selector term")]
-    causes = []
+    causes, checks_values = [], features.enabled("NodeSelectorValueValidation")
     for i, term in enumerate(terms):
-        causes += _validate_node_selector_term(term, f"{path}.nodeSelectorTerms[{i}]")
+        causes += _validate_node_selector_term(term, f"{path}.nodeSelectorTerms[{i}]", checks_values=checks_values)
     return causes
 
 
-def _validate_node_selector_term(term: Object, path: str, *, checks_values: bool = True) -> list[Cause]:
+def _validate_node_selector_term(term: Object, path: str, *, checks_values: bool) -> list[Cause]:
     causes = []
     for i, expression in enumerate(term.get("matchExpressions") or ()):
         at = f"{path}.matchExpressions[{i}]"

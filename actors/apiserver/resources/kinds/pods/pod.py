@@ -60,6 +60,8 @@ class PodStrategy(StatusSubresourceStrategy):
         merge_label_keys(spec, metadata.get("labels") or {})
         if "annotations" in metadata:
             _copy_apparmor_annotations(metadata["annotations"], spec)
+        if not features.enabled("AppArmorWithoutAnnotations"):
+            _add_apparmor_annotations(metadata, spec)
         if "resources" in spec and features.enabled("PodLevelResourcesFixDefaulting"):
             complete_pod_level_resources(spec)
         obj["status"] = initial_pod_status(obj)  # admission may have added resources or scheduling gates
@@ -218,6 +220,16 @@ def _copy_apparmor_annotations(annotations: dict[str, str], spec: Object) -> Non
         profile = apparmor_profile_from_annotation(annotations.get(APPARMOR_PREFIX + container.get("name", ""), ""))
         if profile is not None and profile != of_pod:
             container.setdefault("securityContext", {}).setdefault("appArmorProfile", profile)
+
+
+def _add_apparmor_annotations(metadata: Object, spec: Object) -> None:
+    """Repeat each container's AppArmor profile in the deprecated annotation, for older kubelets."""
+    of_pod = (spec.get("securityContext") or {}).get("appArmorProfile") or {}
+    for container in all_containers(spec) if (spec.get("os") or {}).get("name") != "windows" else ():
+        profile = (container.get("securityContext") or {}).get("appArmorProfile", of_pod)
+        for value in ("unconfined", "runtime/default", f"localhost/{profile.get('localhostProfile')}"):
+            if apparmor_profile_from_annotation(value) == profile:
+                metadata.setdefault("annotations", {}).setdefault(APPARMOR_PREFIX + container.get("name", ""), value)
 
 
 def _validate_annotations_update(obj: Object, old: Object) -> list[Cause]:

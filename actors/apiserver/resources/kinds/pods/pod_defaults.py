@@ -120,7 +120,8 @@ def default_pull_policy(image: str) -> str:
     """Return Always for a valid image with the tag latest or with neither tag nor digest, or else IfNotPresent."""
     tagged, _, digest = image.partition("@")
     name = tagged.removesuffix(":latest")
-    if (digest and name == tagged) or len(name) > MAX_IMAGE_NAME_CHARS or ":" in name.rpartition("/")[2]:
+    path = name if "/" in name else f"library/{name}"
+    if (digest and name == tagged) or len(path) > MAX_IMAGE_NAME_CHARS or ":" in name.rpartition("/")[2]:
         return "IfNotPresent"
     return "Always" if _is_valid_image_name(name) else "IfNotPresent"
 

@@ -30,7 +30,7 @@ def validate_gated_pod_update(spec: Object, before: Object) -> list[Cause]:
 def fields_mutable_while_gated(spec: Object, before: Object) -> list[str]:
     """Return the spec fields of a gated Pod that may change, subject to `validate_gated_pod_update`."""
     names = ["nodeSelector"]
-    return [*names, "affinity"] if _inter_pod_affinity(spec) == _inter_pod_affinity(before) else names
+    return [*names, "affinity"] if inter_pod_affinity(spec) == inter_pod_affinity(before) else names
 
 
 def _gate_names(spec: Object) -> list[str]:
@@ -75,6 +75,6 @@ def _required_node_selector_terms(spec: Object) -> list[Object]:
     return required.get("nodeSelectorTerms") or []
 
 
-def _inter_pod_affinity(spec: Object) -> Object:
+def inter_pod_affinity(spec: Object) -> Object:
     """Return a Pod spec's podAffinity and podAntiAffinity, that is, its affinity without nodeAffinity."""
     return {kind: part for kind, part in (spec.get("affinity") or {}).items() if kind != "nodeAffinity"}

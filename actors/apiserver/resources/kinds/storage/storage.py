@@ -20,7 +20,7 @@ from kubus.actors.apiserver.resources.kinds.storage.volume_sources import (
 from kubus.actors.apiserver.resources.resource import Strategy
 from kubus.actors.apiserver.resources.schema import quantities
 from kubus.actors.apiserver.resources.validation import field, go_structs
-from kubus.api import names
+from kubus.api import features, names
 from kubus.api.errors import Cause
 from kubus.api.meta import Object, rfc3339
 from kubus.runtime import cluster_time
@@ -192,7 +192,8 @@ def validate_pvc_spec(spec: Object, path: str) -> list[Cause]:
     elif quantities.amount(storage) <= 0:
         causes.append(field.invalid(at, storage, "must be greater than zero"))
     causes += field.one_of(f"{path}.volumeMode", spec.get("volumeMode", "Filesystem"), _VOLUME_MODES)
-    for part in ("storageClassName", "volumeAttributesClassName"):
+    gated = ("volumeAttributesClassName",) if features.enabled("VolumeAttributesClass") else ()  # templates keep it
+    for part in ("storageClassName", *gated):
         if name := spec.get(part):
             causes += field.to_causes(f"{path}.{part}", name, names.dns_subdomain(name))
     return causes + validate_data_source(spec, path)

@@ -4,6 +4,7 @@ from zoneinfo import ZoneInfo
 
 from kubus.actors.apiserver.resources.kinds.pods.placement import validate_label_selector
 from kubus.actors.apiserver.resources.kinds.pods.pod_defaults import set_template_defaults
+from kubus.actors.apiserver.resources.kinds.pods.pod_gates import inter_pod_affinity
 from kubus.actors.apiserver.resources.kinds.pods.pod_spec import validate_template
 from kubus.actors.apiserver.resources.kinds.pods.pod_warnings import name_warnings, template_warnings
 from kubus.actors.apiserver.resources.kinds.pods.resource_lists import semantically_equal
@@ -144,6 +145,7 @@ def _immutable_template_fields(template: Object) -> Object:
     Scheduling directives, container resources, labels and annotations are excluded.
     """
     spec = {name: value for name, value in template["spec"].items() if name not in _SCHEDULING_FIELDS}
+    spec["affinity"] = inter_pod_affinity(template["spec"])
     for kind in ("containers", "initContainers"):
         if kind in spec and features.enabled("MutablePodResourcesForSuspendedJobs"):
             spec[kind] = [{key: part for key, part in one.items() if key != "resources"} for one in spec[kind]]

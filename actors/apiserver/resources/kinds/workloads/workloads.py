@@ -363,7 +363,7 @@ class StatefulSetStrategy(WorkloadStrategy):
                 f"spec.persistentVolumeClaimRetentionPolicy.{name}", value, ("Retain", "Delete"), keep_order=True
             )
         causes += field.non_negative("spec.ordinals.start", (spec.get("ordinals") or {}).get("start"))
-        if name := spec.get("serviceName"):
+        if (name := spec.get("serviceName")) and features.enabled("StatefulSetServiceNameValidation"):
             causes += field.to_causes("spec.serviceName", name, names.dns_label(name))
         return causes
 
