@@ -42,10 +42,9 @@ ItemT = TypeVar("ItemT")
 
 
 async def handle_watch(server: Server, call: ApiCall, info: RequestInfo, resource: Resource) -> StreamResponse:
-    query = info.query
+    query, initial = info.query, _parse_send_initial_events(info)
     representation = Representation(resource, negotiate(call.accept), query, server.clock)
     selection = parse_selectors(resource, query, server.cache.selectable_fields(resource))
-    initial = _parse_send_initial_events(info)
     version = query.get("resourceVersion", "")
     timeout_s = _watch_timeout_s(query.get("timeoutSeconds", ""))
     parse_int_param(query.get("limit", ""))  # validated only

@@ -241,5 +241,7 @@ _CONVERTERS_BY_FORMAT: dict[str, ValueConverter] = {
     "date": _pass_through_on_parse_error(_date_to_timestamp),
     "date-time": _pass_through_on_parse_error(_date_time_to_timestamp),
     "duration": _pass_through_on_parse_error(_to_cel_duration),
-    "byte": _pass_through_on_parse_error(base64.b64decode),
+    "byte": _pass_through_on_parse_error(
+        lambda text: base64.b64decode(re.sub("[\r\n]", "", text), b"-_", validate=True)
+    ),
 }

@@ -122,9 +122,9 @@ class StructuralSchema:
         """Return whether ratcheting excuses the errors of a value.
 
         As in Kubernetes, the order of a list of type map does not count, and a field without a schema always counts
-        as changed.
+        as changed. Fields that `additionalProperties: false` forbids are exempt, because earlier releases stored them.
         """
-        if type(value) is type(old) is dict:
+        if type(value) is type(old) is dict and not self.is_closed:
             return value.keys() == old.keys() and all(
                 isinstance(schema := self.properties.get(name, self.additional), StructuralSchema)
                 and schema.is_unchanged(part, old[name])

@@ -3,6 +3,7 @@
 Unknown fields are rejected regardless of `fieldValidation`, because no manager could own them.
 """
 
+from collections.abc import Iterator, Mapping
 from itertools import islice
 from typing import Any
 
@@ -197,10 +198,37 @@ def apply_configuration(live: Object, config: Object, writer: FieldManager, forc
         if rest.conflicts:
             raise rest.to_api_error() from conflict
         made = apply_to_live_object(merge_type, live, config, writer, True)
+    custom = schema.custom_schemas().get((live["apiVersion"], live["kind"]))
+    if custom is not None and (paths := [*_emptied_fields(config, made)]):
+        _reject_nulls(custom.structural, paths, live)
     made, _ = decode.normalize_to_schema(deep_copy(made), live["apiVersion"], live["kind"], decode.IGNORE, [])
     if is_kubectl:
         update_last_applied_annotation(made, config)
     return made
+
+
+def _emptied_fields(config: Object, applied: Object, path: tuple[str, ...] = ()) -> Iterator[tuple[str, ...]]:
+    """Yield the path of each object that became null, because it was applied as `{}` and lost its last field."""
+    for name, part in config.items():
+        if type(part) is dict and name in applied and (path or name != "metadata"):
+            if applied[name] is None:
+                yield (*path, name)
+            else:
+                yield from _emptied_fields(part, applied[name], (*path, name))
+
+
+def _reject_nulls(structural: Mapping[str, Any], paths: list[tuple[str, ...]], live: Object) -> None:
+    """Raise ApiError unless a CRD schema allows null at these paths. Kubernetes does not prune them after an apply."""
+    for path in paths:
+        declared = structural
+        for name in path:
+            inner = (declared.get("properties") or {}).get(name, declared.get("additionalProperties"))
+            declared = inner if isinstance(inner, dict) else {}
+        if declared.get("type") and not declared.get("nullable") and "default" not in declared:
+            at, group = ".".join(path), live["apiVersion"].partition("/")[0]
+            message = f'Invalid value: "null": {at} in body must be of type object: "null"'
+            cause = errors.Cause("FieldValueTypeInvalid", message, at)
+            raise errors.invalid(live["kind"], live["metadata"]["name"], [cause], group=group)
 
 
 def empty_object(resource: Resource) -> Object:

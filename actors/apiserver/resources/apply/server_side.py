@@ -123,6 +123,6 @@ def _prune_unapplied_fields(
     bare = to_field_set(merge_type, remove_fields(merge_type, merged, last) or {})
     kept = field_set.union(include_parent_fields(merge_type, bare), include_parent_fields(merge_type, owned))
     unowned = field_set.difference(present, field_set.union(kept, NEVER_PRUNED_FIELDS))
-    without = remove_fields(merge_type, merged, unowned, keeps_emptied=True) or {}
+    without = remove_fields(merge_type, merged, unowned) or {}
     left = field_set.union(include_parent_fields(merge_type, to_field_set(merge_type, without)), NEVER_PRUNED_FIELDS)
     return remove_fields(merge_type, merged, field_set.intersection(field_set.difference(present, left), last))

@@ -80,10 +80,11 @@ def _decode_client_entries(
     """Return the managedFields that a client sent, or the stored ones (`before`) if it sent none. Raises ApiError."""
     if managers.clears_managed_fields(given):
         return []
-    if causes := managers.validate_entries(given):
+    decoded = managers.decode_entries(given)  # Kubernetes ignores entries that it cannot decode
+    if decoded and (causes := managers.validate_entries(given)):
         group = obj["apiVersion"].rpartition("/")[0]
         raise errors.invalid(obj["kind"], obj["metadata"].get("name", ""), causes, group=group)
-    return managers.decode_entries(given) or before or []
+    return decoded or before or []
 
 
 def managed_fields_after_update(

@@ -137,10 +137,10 @@ def _merge_items(merge_type: AssociativeList, live: list, config: list) -> Itera
         yield merge_configured_item(i)
 
 
-def remove_fields(merge_type: MergeType, value: Any, fields: Fields, keeps_emptied: bool = False) -> Any:
+def remove_fields(merge_type: MergeType, value: Any, fields: Fields) -> Any:
     """Return an object or list without the fields in the set `fields`, or None if nothing remains.
 
-    With `keeps_emptied`, a field that is not in the set but loses all its children remains as null.
+    As in Kubernetes, a field that is not in the set but loses all its children remains as null.
     """
     if not fields:
         return value
@@ -148,23 +148,23 @@ def remove_fields(merge_type: MergeType, value: Any, fields: Fields, keeps_empti
         kept = {}
         for name, part in value.items():
             element, inner = merge_type.field_path_element_and_type(name)
-            left = _remove_fields_from_child(inner, part, fields.get(element), keeps_emptied)
-            if left is not None or element not in fields or (keeps_emptied and not is_member(fields[element])):
+            left = _remove_fields_from_child(inner, part, fields.get(element))
+            if left is not None or element not in fields or not is_member(fields[element]):
                 kept[name] = left
         return kept or None
     if isinstance(merge_type, AssociativeList) and type(value) is list:
         lefts = (
-            _remove_fields_from_child(merge_type.item, item, fields.get(element), keeps_emptied)
+            _remove_fields_from_child(merge_type.item, item, fields.get(element))
             for element, item in merge_type.with_path_elements(value)
         )
         return [left for left in lefts if left is not None] or None
     return value
 
 
-def _remove_fields_from_child(merge_type: MergeType, value: Any, node: Fields | None, keeps_emptied: bool) -> Any:
+def _remove_fields_from_child(merge_type: MergeType, value: Any, node: Fields | None) -> Any:
     if node is None:
         return value
-    return None if is_member(node) else remove_fields(merge_type, value, node, keeps_emptied)
+    return None if is_member(node) else remove_fields(merge_type, value, node)
 
 
 def include_parent_fields(merge_type: MergeType, fields: Fields) -> Fields:

@@ -30,6 +30,8 @@ MAY_BE_EMPTY: Mapping[str, frozenset[str]] = {  # required strings that may be e
     "io.k8s.api.core.v1.Sysctl": frozenset({"value"}),
     "io.k8s.api.storage.v1.TokenRequest": frozenset({"audience"}),
 }
+# Lists that get a default if they are absent, and are rejected if they are empty.
+_INVALID_IF_EMPTY = {"io.k8s.api.autoscaling.v2.HPAScalingRules": ("policies",)}
 
 VALIDATED_CONSTANTS: dict[int, Any] = {}  # by id; holding the values keeps their ids unique
 
@@ -123,7 +125,7 @@ class ObjectSchema:
         self.name = name
         self.go_name = name.rpartition(".")[2]
         self.required: tuple[str, ...] = tuple(compact["required"])
-        self.omitted: frozenset[str] = frozenset(compact["omitted"])
+        self.omitted: frozenset[str] = frozenset(compact["omitted"]).difference(_INVALID_IF_EMPTY.get(name, ()))
         self.fields: dict[str, Field] = {}
         self.serialized: dict[str, Any] = compact.get("zeros", {})
         self.zeros: dict[str, Any] = {}
@@ -166,7 +168,7 @@ class ObjectSchema:
     def fill_zero_values(self, value: dict[str, Any], nulls: bool) -> None:
         """Drop the empty fields that Go omits and add those that it serializes, in place and recursively.
 
-        Without `nulls`, only null fields are dropped, and none is added.
+        Without `nulls`, only the fields that are stored as null are dropped, and none is added.
         """
         if id(value) in VALIDATED_CONSTANTS:
             return
@@ -175,7 +177,7 @@ class ObjectSchema:
         serialized, children = self.serialized, self._children
         if not all(value.values()):
             for name in [name for name, part in value.items() if not part]:
-                if value[name] is None or (nulls and name in self.omitted):
+                if value[name] is None or (name in self.omitted and (nulls or name in serialized)):
                     del value[name]
         for name in serialized:
             if name not in value and ((zero := serialized[name]) is not None or nulls):
@@ -213,7 +215,8 @@ class ObjectSchema:
             )
             if found is None and part is not None and key in self._optional_times:
                 found = f"{_ZERO_TIME}.000000Z" if known.shape is SCALAR_SCHEMAS["microtime"] else f"{_ZERO_TIME}Z"
-            if found or report.keeps_empty or (found is not None and key not in omitted):
+            # An empty list that is stored as null still has an owner in managedFields.
+            if found or report.keeps_empty or (found is not None and (key not in omitted or key in self.serialized)):
                 conformed[key] = found
         for key in self.zeros if not report.keeps_empty else ():
             conformed.setdefault(key, self.zeros[key])

@@ -10,7 +10,7 @@ import orjson
 
 from kubus.api.errors import Cause
 
-MAX_VALUE_CHARS = 2048  # longer values are truncated in error messages; several fields allow 1,024 characters
+MAX_VALUE_CHARS = 1536  # longer values are truncated in error messages; several fields allow 1,024 characters
 ValidationRule = Callable[[Any, str], list[Cause]]  # returns the errors of the value at a path
 GO_TYPES = {
     str: "string",

@@ -15,6 +15,7 @@ from kubus.actors.apiserver.resources.schema.shapes import DecodeReport
 from kubus.actors.apiserver.resources.validation.validation import validate_object
 from kubus.api.errors import ApiError
 from kubus.api.meta import deep_copy
+from kubus.cel.declared import Declared
 from kubus.cel.environment import dynamic_environment
 from tests.actors.apiserver.customresources.definitions import definition, schema, version
 
@@ -85,6 +86,31 @@ def test_values_and_their_ratcheting(spec: str, value: Any, is_valid: bool):
     assert strategy.validate_update(obj | {"status": {"replicas": 1}}, obj) == []
 
 
+def test_rule_on_an_unchanged_value_warns_if_false_and_rejects_if_it_cannot_be_evaluated():
+    strategy = strategy_for(f"{{type: string, {RULES}: [{{rule: int(self) > 0}}]}}")
+    for value, errors, warnings in (("1", 0, 0), ("0", 0, 1), ("a", 1, 0)) * 2:
+        obj = {"metadata": {}, "spec": value}
+        assert (len(strategy.validate_update(obj, obj)), len(strategy.update_warnings(obj, obj))) == (errors, warnings)
+
+
+def test_value_with_fields_that_have_no_schema_is_not_ratcheted():
+    obj = {"metadata": {}, "spec": {"a": 1}}
+    strategy = strategy_for("{x-kubernetes-preserve-unknown-fields: true, enum: [a]}")
+    assert [cause.reason for cause in strategy.validate_update(obj, obj)] == ["FieldValueNotSupported"]
+
+
+@pytest.mark.parametrize(
+    ("keywords", "value", "error"),
+    [
+        ("type: integer", 2.0, "expected int, got float64"),
+        ("type: string, format: date-time", "2020-02-03t04:05:06z", "Invalid date-time formatted string"),
+    ],
+)
+def test_rule_cannot_read_every_valid_value(keywords: str, value: Any, error: str):
+    (cause,) = strategy_for(f"{{{keywords}, {RULES}: [{{rule: self == self}}]}}").validate({"spec": value})
+    assert error in cause.message
+
+
 def test_untyped_objects_are_pruned_only_from_new_objects():
     shape, report = CustomResourceSchema(schema({"type": "object", "additionalProperties": True})), DecodeReport()
     stored = {"metadata": {"uid": "a"}, "spec": {"a": [{"b": 1}, 2]}}
@@ -146,10 +172,14 @@ def test_conversion_needs_a_strategy():
         ("'%s %d'.format(['cel.bind(', 1]) == ''", ""),
         ("has(namespaceObject.status.conditions)", ""),
         ("variables.flag", ""),
+        ("size([variables.flag, 1]) > 0", "expected type 'bool' but found 'int'"),
+        ("size([[object.a], ['b']]) > 0", "expected type 'list(dyn)' but found 'list(string)'"),
+        ("[1, 2].sum()", "must evaluate to bool but got int"),
+        ("[[1]].isSorted()", "no matching overload for 'isSorted'"),
     ],
 )
 def test_policy_expressions(expression: str, error: str):
-    causes = validate_expression(expression, "", BOOL, ("namespaceObject", "variables"), ("flag",))
+    causes = validate_expression(expression, "", BOOL, ("namespaceObject", "variables"), {"flag": Declared("bool")})
     assert [error in cause.message for cause in causes] == [True] * bool(error), causes
 
 

@@ -17,7 +17,7 @@ def spec(properties: dict[str, Any], *rules: dict[str, Any], **more: Any) -> dic
 def causes(schema: dict[str, Any], value: Any, old: Any = UNSET) -> dict[str, str]:
     scope = compile_schema_rules(StructuralSchema(schema))
     assert scope is not None
-    return {cause.field: cause.message for cause in scope.validate_object(value, old)}
+    return {cause.field: cause.message for cause in scope.evaluate_object(value, old).causes}
 
 
 NUMBERS = {"type": "array", "items": {"type": "integer"}}
@@ -101,7 +101,7 @@ def test_lists_of_a_type_and_nulls(rule: str):
     assert causes(schema, value) == {}
 
 
-def test_rules_are_skipped_inside_unchanged_values():
+def test_rules_are_ratcheted_inside_unchanged_values():
     item = {"type": "string", RULES: [{"rule": "self.startsWith('a')"}]}
     schema = spec({"l": {"type": "array", "items": item}, "n": {"type": "integer"}}, {"rule": "true"})
     assert causes(schema, {"l": ["b"]})["l[0]"].endswith("failed rule: self.startsWith('a')")

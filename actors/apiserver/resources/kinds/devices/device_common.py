@@ -47,7 +47,8 @@ def validate_qualified_name(name: str, path: str) -> list[Cause]:
     """Validate an attribute or capacity name, which is a C identifier with an optional driver domain as its prefix."""
     domain, slash, identifier = name.rpartition("/")
     if "/" in domain:
-        return [field.invalid(path, name, "must not contain more than one slash")]
+        is_checked = features.enabled("DeclarativeDeviceValidation")
+        return [field.invalid(path, name, "must not contain more than one slash")] if is_checked else []
     if not slash:
         return _validate_c_identifier(name, path)
     causes = validate_driver_name(domain, path) if domain else [field.invalid(path, "", "the domain must not be empty")]

@@ -1,6 +1,7 @@
 """Validation for the spec of a ResourceSlice: devices, attributes, capacity, taints and shared counters."""
 
 import re
+from collections.abc import Iterator
 from functools import partial
 
 from kubus.actors.apiserver.resources.kinds.devices.device_common import (
@@ -74,9 +75,24 @@ def validate_slice(spec: Object) -> list[Cause]:
         "spec.devices", devices, most, check, lambda device: device.get("name", ""), key_path("name")
     )
     at, sets = "spec.sharedCounters", spec.get("sharedCounters") or []
+    if not features.enabled("SeparateCounterSlices"):
+        causes += _validate_counter_references(devices, sets)
     return causes + field.validate_unique_items(
         at, sets, MAX_COUNTER_SETS, partial(_validate_counters, key="name"), lambda one: one.get("name", "")
     )
+
+
+def _validate_counter_references(devices: list[Object], counter_sets: list[Object]) -> Iterator[Cause]:
+    defined = {counter_set.get("name"): counter_set.get("counters") or {} for counter_set in counter_sets}
+    detail = "must reference a {} defined in the ResourceSlice sharedCounters"
+    for i, device in enumerate(devices):
+        for j, consumed in enumerate(device.get("consumesCounters") or ()):
+            at, name = f"spec.devices[{i}].consumesCounters[{j}]", consumed.get("counterSet", "")
+            if name not in defined:
+                yield field.invalid(f"{at}.counterSet", name, detail.format("counterSet"))
+                continue
+            for counter in sorted((consumed.get("counters") or {}).keys() - defined[name].keys()):
+                yield field.invalid(f"{at}.counters", counter, detail.format("counter"))
 
 
 def _has_taints_counters_or_list_attributes(device: Object) -> bool:

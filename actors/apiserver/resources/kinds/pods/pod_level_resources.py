@@ -2,6 +2,7 @@
 
 from kubus.actors.apiserver.resources.kinds.pods import resource_lists
 from kubus.actors.apiserver.resources.validation import field
+from kubus.api import features
 from kubus.api.errors import Cause
 from kubus.api.meta import Object
 from kubus.api.objects.quota.amounts import Amounts, amounts, to_resource_list
@@ -75,7 +76,8 @@ def validate_pod_level_resources(spec: Object, path: str) -> list[Cause]:
 def _validate_container_sums_fit_pod_resources(spec: Object, resources: Object, path: str) -> list[Cause]:
     causes = []
     requested = _container_requests(spec)
-    for name, whole in amounts(resources.get("requests")).items():
+    missing = {} if features.enabled("OptionalPodLevelRequests") else dict.fromkeys(requested, "0")
+    for name, whole in amounts(missing | (resources.get("requests") or {})).items():
         if name in requested and requested[name].value > whole.value:
             detail = f"must be greater than or equal to aggregate container requests of {requested[name]}"
             causes.append(field.invalid(f"{path}.requests[{name}]", str(whole), detail))
