@@ -244,9 +244,14 @@ async def connected(endpoints: tuple[Endpoint, Endpoint]) -> AsyncIterator[list[
             connector = aiohttp.TCPConnector(ssl=tls, limit=0)
             session = aiohttp.ClientSession(url, connector=connector, headers=headers, timeout=aiohttp.ClientTimeout())
             planes.append(ControlPlane(name, await stack.enter_async_context(session)))
+        served = {
+            kind: resource
+            for kind, resource in (RESOURCES | {"Event": EVENTS}).items()
+            if (await planes[1].request("GET", f"{resource.path()}?limit=1"))[0] != 404  # not in every version
+        }
         group = await stack.enter_async_context(asyncio.TaskGroup())
         for plane in planes:
-            watches = [plane.watch(kind, resource) for kind, resource in (RESOURCES | {"Event": EVENTS}).items()]
+            watches = [plane.watch(kind, resource) for kind, resource in served.items()]
             for job in [*watches, plane.probe()]:
                 stack.callback(group.create_task(job).cancel)
         await asyncio.gather(*(plane.wait_until_started() for plane in planes))

@@ -103,7 +103,7 @@ def decode_entries(given: Any) -> list[ManagedFieldsEntry] | None:
         return None
     found: dict[ManagerIdentity, ManagedFieldsEntry] = {}
     for entry in given:
-        if type(entry) is not dict:
+        if type(entry) is not dict or not entry.get("apiVersion"):
             return None
         if entry.get("fieldsType") != FIELDS_V1 or entry.get("operation") not in (APPLY, UPDATE):
             return None

@@ -81,7 +81,7 @@ def _decode_client_entries(
     if managers.clears_managed_fields(given):
         return []
     decoded = managers.decode_entries(given)  # Kubernetes ignores entries that it cannot decode
-    if decoded and (causes := managers.validate_entries(given)):
+    if decoded is not None and (causes := managers.validate_entries(given)):
         group = obj["apiVersion"].rpartition("/")[0]
         raise errors.invalid(obj["kind"], obj["metadata"].get("name", ""), causes, group=group)
     return decoded or before or []

@@ -330,10 +330,10 @@ async def test_policy_status_reports_the_observed_generation(api):
 @with_api()
 async def test_type_errors_produce_status_warnings(api):
     rule = {"apiGroups": ["apps"], "apiVersions": ["v1"], "resources": ["deployments"], "operations": ["CREATE"]}
-    variables = [{"name": "few", "expression": "object.spec.replicas < 3"}]
+    variables = [{"name": "count", "expression": "object.spec.replicas"}]
     validations = [
         {"expression": "object.replicas > 1"},
-        {"expression": "variables.few", "messageExpression": "'not ' + variables.few"},
+        {"expression": "variables.count < 3", "messageExpression": "'not ' + variables.count"},
         {"expression": "object.spec.template.spec.containers.all(c, has(c.resources.limits) && c.image != '')"},
         {"expression": "request.name != '' && authorizer.group('').resource('pods').check('get').allowed()"},
     ]

@@ -131,16 +131,14 @@ def test_client_can_set_managed_fields():
     }  # fmt: skip
     live.update("one", metadata={"managedFields": [own]})
     assert live.entries == [{**own, "fieldsV1": {"f:data": {"f:a": {}}}}]
-    unreadable = [{**own, "fieldsV1": {"data": {}}}]
-    live.update("one", metadata={"managedFields": unreadable})
-    assert live.owned("me") == [".data.a"], "those of before stay"
+    for unreadable in ({"fieldsV1": {"data": {}}}, {"operation": "Steal"}, {"fieldsType": "FieldsV2"}):
+        live.update("one", metadata={"managedFields": [own | {"manager": "other"} | unreadable]})
+        assert live.owned("me") == [".data.a"], "those of before stay"
 
 
 @pytest.mark.parametrize(
     ("entry", "message"),
     [
-        ({"operation": "Steal"}, "must be `Apply` or `Update`"),
-        ({"fieldsType": "FieldsV2"}, "must be `FieldsV1`"),
         ({"manager": "m" * 129}, "Too long"),
         ({"manager": "a\nb"}, "invalid character U+000A (at position 1)"),
         ({"subresource": "s" * 257}, "Too long"),

@@ -151,10 +151,12 @@ def test_a_configuration_is_merged_into_the_live_object(live, config, merged):
 def test_owned_fields_are_removed():
     value = spec(size=1, labels={"a": "b"}, tags=["x", "y"], ports=[{"port": 1, "name": "n"}])
     gone = to_field_set(WIDGETS, spec(labels={"a": "b"}, tags=["x"]))
-    assert remove_fields(WIDGETS, value, gone) == spec(size=1, tags=["y"], ports=[{"port": 1, "name": "n"}])
+    assert remove_fields(WIDGETS, value, gone) == spec(
+        size=1, labels=None, tags=["y"], ports=[{"port": 1, "name": "n"}]
+    )
     name = {"f:spec": {"f:ports": {'k:{"port":1,"protocol":"TCP"}': {"f:name": {}}}}}
     assert remove_fields(WIDGETS, value, name)["spec"]["ports"] == [{"port": 1}]
-    assert remove_fields(WIDGETS, spec(size=1), {"f:spec": {"f:size": {}}}) is None
+    assert remove_fields(WIDGETS, spec(size=1), {"f:spec": {"f:size": {}}}) == {"spec": None}
 
 
 @pytest.mark.parametrize(
