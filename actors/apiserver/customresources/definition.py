@@ -46,6 +46,11 @@ class CustomResourceDefinitionStrategy(StatusSubresourceStrategy):
         client = (conversion.get("webhook") or {}).get("clientConfig") or {}
         if service := client.get("service"):
             service.setdefault("port", 443)
+        self._default_stored_versions(obj)
+
+    def _default_stored_versions(self, obj: Object) -> None:
+        if not (status := obj.get("status") or {}).get("storedVersions"):
+            obj["status"] = {**status, "storedVersions": self.initial_status(obj)["storedVersions"]}
 
     def initial_status(self, obj: Object) -> Object:
         """Return a status with no accepted names and the storage version as the only stored version."""
@@ -62,8 +67,7 @@ class CustomResourceDefinitionStrategy(StatusSubresourceStrategy):
 
     def prepare_for_status_update(self, obj: Object, old: Object) -> None:
         super().prepare_for_status_update(obj, old)
-        status = obj.setdefault("status", {})
-        status["storedVersions"] = status.get("storedVersions") or self.initial_status(obj)["storedVersions"]
+        self._default_stored_versions(obj)
 
     def add_deletion_finalizers(self, obj: Object, now: str) -> None:
         """Add the cleanup finalizer, which keeps the CRD until its objects are deleted."""

@@ -98,6 +98,8 @@ def reset_fields(resource: Resource, subresource: str) -> Fields:
         return found
     if subresource == "status":
         return _SPEC
+    if resource.kind == "ServiceCIDR" and not resource.custom and not features.enabled("ServiceCIDRStatusFieldWiping"):
+        return EMPTY_SET
     return _STATUS if not subresource and "status" in resource.subresources else EMPTY_SET
 
 

@@ -84,6 +84,7 @@ class _BuiltinMergeTypes:
         metadata = GranularObject(self.object_meta().fields, untracked=_UNTRACKED_METADATA)
         fields = {**struct.fields, "metadata": metadata}
         root = GranularObject(fields, other=struct.other, is_open=struct.is_open, untracked=_UNTRACKED_FIELDS)
+        root.atomic_items = struct.atomic_items
         root.set_always_serialized_fields({**struct.zeros, "metadata": {}})
         return root
 
@@ -93,6 +94,10 @@ class _BuiltinMergeTypes:
             struct = self._structs[name] = GranularObject()  # before its fields, because types can be recursive
             definition = self._schemas.compact_definition(name)
             struct.fields.update({field: self._merge_type_of(kind) for field, kind in definition["fields"].items()})
+            for field, kind in definition["fields"].items():
+                is_atomic_list = struct.fields[field] is None and isinstance(kind, dict) and "list" in kind
+                if is_atomic_list and (item_type := self._merge_type_of(kind["list"])):
+                    struct.atomic_items[field] = item_type
             zeros: dict[str, Any] = {}
             self._schemas.schema_for_definition(name).fill_zero_values(zeros, nulls=True)
             struct.set_always_serialized_fields(zeros)

@@ -28,7 +28,7 @@ class GranularObject:
     value that Go serializes for a field that is absent. Such a field is owned together with the object that has it.
     """
 
-    __slots__ = ("_elements", "_implied", "fields", "is_open", "other", "untracked", "zeros")
+    __slots__ = ("_elements", "_implied", "atomic_items", "fields", "is_open", "other", "untracked", "zeros")
 
     def __init__(
         self,
@@ -39,6 +39,7 @@ class GranularObject:
         untracked: frozenset[str] = frozenset(),
     ) -> None:
         self.fields: dict[str, MergeType] = dict(fields or {})
+        self.atomic_items: dict[str, MergeType] = {}  # of atomic lists, whose nested lists must also have unique keys
         self.other = other
         self.is_open = is_open
         self.untracked = untracked

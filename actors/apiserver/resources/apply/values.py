@@ -25,6 +25,9 @@ def check_list_keys(merge_type: MergeType, value: Any, path: str = "") -> None:
             inner = merge_type.fields.get(name, merge_type.other)
             if inner is not None:
                 check_list_keys(inner, part, f"{path}.{name}")
+            elif name in merge_type.atomic_items:
+                for i, item in enumerate(part or ()):
+                    check_list_keys(merge_type.atomic_items[name], item, f"{path}.{name}[{i}]")
     elif isinstance(merge_type, AssociativeList) and type(value) is list:
         _check_list_item_keys(merge_type, value, path)
 

@@ -96,7 +96,7 @@ def _format_phase(obj: dict) -> str:
 
 def _format_claim_ref(volume: dict) -> str:
     claim = read_path(volume, "spec.claimRef")
-    return f"{claim.get('namespace')}/{claim.get('name')}" if claim else ""
+    return f"{claim.get('namespace', '')}/{claim.get('name', '')}" if claim else ""
 
 
 PERSISTENT_VOLUME_COLUMNS: tuple[Column, ...] = (

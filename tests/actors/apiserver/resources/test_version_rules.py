@@ -47,3 +47,11 @@ async def test_only_the_first_table_of_a_watch_has_columns(api):
     first, second, *_ = [orjson.loads(line)["object"] for line in (await anext(stream.chunks)).splitlines()]
     await stream.close()
     assert first["columnDefinitions"] and second["columnDefinitions"] is None and second["rows"]
+
+
+@with_api()
+async def test_apply_rejects_duplicates_in_a_set_within_an_atomic_list(api):
+    path = "/apis/discovery.k8s.io/v1/namespaces/default/endpointslices/a?fieldManager=a"
+    body = {"apiVersion": "discovery.k8s.io/v1", "kind": "EndpointSlice", "endpoints": [{"addresses": ["a", "a"]}]}
+    _, error = await api.call("PATCH", path, body, content_type=APPLY)
+    assert error["message"].endswith('.endpoints[0].addresses: duplicate entries for key [="a"]')

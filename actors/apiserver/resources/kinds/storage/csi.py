@@ -72,12 +72,12 @@ class CSINodeStrategy(Strategy):
     allow_unconditional_update = False
 
     def default(self, obj: Object) -> None:
-        obj.setdefault("spec", {}).setdefault("drivers", [])
+        obj.setdefault("spec", {})
 
     def validate(self, obj: Object) -> list[Cause]:
         causes: list[Cause] = []
         seen: set[str] = set()
-        for i, driver in enumerate(obj["spec"]["drivers"]):
+        for i, driver in enumerate(obj["spec"].get("drivers") or ()):
             at, name, node_id = f"spec.drivers[{i}]", driver.get("name", ""), driver.get("nodeID", "")
             causes += validate_driver_name(name, f"{at}.name")
             if name in seen:
@@ -93,12 +93,12 @@ class CSINodeStrategy(Strategy):
 
     def validate_update(self, obj: Object, old: Object) -> list[Cause]:
         """Reject changes to a driver's nodeID and topologyKeys. Drivers may be added and removed."""
-        before = {item["name"]: item for item in old["spec"]["drivers"]}
+        before = {item["name"]: item for item in old["spec"].get("drivers") or ()}
         fixed = ["nodeID", "topologyKeys"] + (
             [] if features.enabled("MutableCSINodeAllocatableCount") else ["allocatable"]
         )
         causes = []
-        for driver in obj["spec"]["drivers"]:
+        for driver in obj["spec"].get("drivers") or ():
             known = before.get(driver.get("name", ""), driver)
             if any(driver.get(name) != known.get(name) for name in fixed):
                 causes.append(
