@@ -50,7 +50,7 @@ tested:
   - actors/apiserver/admission/plugins/test_settings.py::test_invalid_admission_configuration_names_the_field
   Custom resources:
   - limitations/test_cluster_limitations.py::test_apply_drops_null_from_a_field_that_is_not_nullable
-  - actors/apiserver/customresources/test_rules.py::test_rules_are_skipped_inside_unchanged_values
+  - actors/apiserver/customresources/test_agreement.py::test_values_and_their_ratcheting
   Admission policies:
   - limitations/test_api_limitations.py::test_policy_has_at_most_1000_variables
   CEL:
