@@ -82,17 +82,19 @@ def switchable_gates(version: str) -> list[str]:
 def feature_set(switch: str = "") -> features.FeatureSet:
     """Return the version of the installed reference, with which Kubus runs beside it.
 
-    With `switch` "on" or "off", every gate that both can set has that value. "on" also enables the beta APIs. The name
-    of a gate inverts its default, together with the gates and APIs that this requires.
+    With `switch` "on" or "off", every gate that both can set has that value. "on" also enables the beta APIs. Names of
+    gates, separated by commas, invert their defaults, together with the gates and APIs that this requires.
     """
     version = _version_of(need("kube-apiserver"))
     defaults, table, gates = features.FeatureSet(version), tables.read_gates(), {}
     if switch in ("on", "off"):
         gates = dict.fromkeys(switchable_gates(version), switch == "on")
-    elif switch and defaults.enabled(switch):
-        gates = {name: False for name in switchable_gates(version) if switch in (name, *table[name].needs)}
     elif switch:
-        gates = {name: True for name in (switch, *table[switch].needs) if not defaults.enabled(name)}
+        for gate in switch.split(","):
+            if defaults.enabled(gate):
+                gates |= {name: False for name in switchable_gates(version) if gate in (name, *table[name].needs)}
+            else:
+                gates |= {name: True for name in (gate, *table[gate].needs) if not defaults.enabled(name)}
     if switch == "off" and defaults.enabled("DynamicResourceAllocation"):
         gates.pop("DynamicResourceAllocation", None)  # without its API, the other gates of DRA would not be compared
     apis = {api.group_version: True for api in tables.optional_apis(version) if switch == "on" or gates.get(api.gate)}

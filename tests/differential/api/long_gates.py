@@ -1,6 +1,7 @@
-"""Switches one feature gate at a time in both API servers, and compares the responses to the requests in gates.yaml.
+"""Switches feature gates in both API servers, and compares the responses to the requests in gates.yaml.
 
-Every run sends the requests of all gates, so it also finds behaviour that Kubus ties to the wrong gate.
+Every run sends the requests of all gates. For any two independent gates, some run switches only one of them, so the
+test also finds behaviour that Kubus ties to the wrong gate.
 """
 
 import base64
@@ -17,6 +18,7 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 
 from kubus.actors.apiserver.resources.patch.patch import merge_patch
+from kubus.api.features import tables
 from kubus.api.meta import deep_copy
 from tests.differential.api.campaign import NAMESPACE, Campaign, Server, describe, started
 from tests.differential.api.cases import PATCHES, Case, Json
@@ -99,30 +101,35 @@ def run(switch: str) -> tuple[Exchanges, list[object]]:
         return exchanges, [*describe(campaign.records).splitlines(), *differences(campaign.servers)]
 
 
-@pytest.fixture(scope="module")
-def with_defaults() -> tuple[Exchanges, list[object]]:
-    return run("")
+def groups_to_switch(gates: list[str]) -> list[list[str]]:
+    """Number the gates, and return a group for each binary digit. A gate that would turn off others is on its own."""
+    defaults, table = feature_set(), tables.read_gates()
+    alone = [gate for gate in gates if defaults.enabled(gate) and any(gate in table[other].needs for other in gates)]
+    rest = [gate for gate in gates if gate not in alone]
+    digits = range(len(rest).bit_length())
+    return [[gate] for gate in alone] + [[gate for n, gate in enumerate(rest, 1) if n >> digit & 1] for digit in digits]
 
 
-@pytest.mark.timeout(600)
-def test_default_gates_agree(with_defaults):
-    assert with_defaults[1] == []
-    assert set(switchable_gates(feature_set().version)) <= {*PLAN["requests"], *PLAN["elsewhere"]}
-
-
-@pytest.mark.timeout(600)
-@pytest.mark.parametrize("gate", PLAN["requests"])
-def test_switched_gate_agrees(gate, with_defaults):
-    defaults = feature_set()
-    if gate not in switchable_gates(defaults.version):
-        pytest.skip(f"{gate} cannot be switched in Kubernetes {defaults.version}")
-    if gate.startswith("DRA") and not defaults.serves("resource.k8s.io/v1", "resourceclaims"):
-        pytest.skip("the requests need resource.k8s.io/v1")
-    exchanges, unexpected = run(gate)
-    assert unexpected == []
-    effects = [
-        difference.letter
-        for (case, before), (_, after) in zip(with_defaults[0][gate], exchanges[gate], strict=True)
+def has_effect(gate: str, defaults: Exchanges, switched: Exchanges) -> bool:
+    return any(
+        difference.letter in VERDICT + RESULT
+        for (case, before), (_, after) in zip(defaults[gate], switched[gate], strict=True)
         for difference in compare([before, after], [content(before, case, ""), content(after, case, "")], "")
-    ]
-    assert set(effects) & set(VERDICT + RESULT), "the gate changed no response of the reference"
+    )
+
+
+@pytest.mark.timeout(1800)
+def test_each_gate_agrees_on_and_off():
+    settings = feature_set()
+    gates = [gate for gate in switchable_gates(settings.version) if gate not in PLAN["elsewhere"]]
+    if not settings.serves("resource.k8s.io/v1", "resourceclaims"):  # which their requests use
+        gates = [gate for gate in gates if not gate.startswith("DRA")]
+    assert set(gates) <= set(PLAN["requests"])
+    defaults, failures = run("")
+    for group in groups_to_switch(gates):
+        switched, unexpected = run(",".join(group))
+        unexpected += [f"{gate} has no effect" for gate in group if not has_effect(gate, defaults, switched)]
+        print(f"switched {', '.join(group)}", *unexpected, sep="\n  ", flush=True)
+        failures += unexpected
+    print(f"{len(gates)} gates of Kubernetes {settings.version}: {len(failures)} differences")
+    assert failures == []

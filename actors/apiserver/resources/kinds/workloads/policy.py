@@ -39,12 +39,16 @@ def validate_quota_scopes(spec: Object) -> list[Cause]:
     causes: list[Cause] = []
     unsupported, uncounted = _unsupported_scope_errors(at, scopes)
     for scope in scopes:
-        if scope not in _QUOTA_SCOPES:
+        if not _is_known_scope(scope):
             causes.append(unsupported)
         causes += _validate_scope_resources(scope, hard, uncounted)
     if _has_conflicting_scopes(scopes):
         causes.append(field.invalid(at, scopes, "conflicting scopes"))
     return causes + _validate_scope_selector(spec.get("scopeSelector") or {}, hard)
+
+
+def _is_known_scope(scope: str) -> bool:
+    return scope in _QUOTA_SCOPES and (scope != "VolumeAttributesClass" or features.enabled("QuotaScopeEnum"))
 
 
 def _unsupported_scope_errors(at: str, shown: Any) -> tuple[Cause, Cause]:
@@ -73,7 +77,7 @@ def _validate_scope_selector(selector: Object, hard: list[str]) -> list[Cause]:
     _, uncounted = _unsupported_scope_errors(at, shown)
     for term in terms:
         scope, operator, values = term.get("scopeName", ""), term.get("operator", ""), term.get("values") or []
-        if scope not in _QUOTA_SCOPES:
+        if not _is_known_scope(scope):
             causes.append(field.invalid(f"{at}.scopeName", scope, "unsupported scope"))
         causes += _validate_scope_resources(scope, hard, uncounted)
         if scope in _EXISTS_ONLY_SCOPES and operator != "Exists":
