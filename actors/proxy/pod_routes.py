@@ -18,7 +18,7 @@ from kubus.actors.kubelet.messages import SIMULATED_RUNTIME_NAME
 from kubus.actors.proxy.nftables.family import IPV4, IpFamily
 from kubus.api.addresses import derive_ipv6_address
 from kubus.api.meta import Object
-from kubus.api.names import unambiguous_address
+from kubus.api.names import unambiguous_address, unambiguous_cidr
 
 VXLAN_PORT = 4789  # the IANA port for VXLAN
 
@@ -82,7 +82,8 @@ def is_simulated(node: Object) -> bool:
 
 def pod_cidrs_of(node: Object, family: IpFamily = IPV4) -> list[str]:
     spec = node["spec"]
-    return list(filter(family.matches_address, spec.get("podCIDRs") or [spec.get("podCIDR") or ""]))
+    cidrs = map(unambiguous_cidr, spec.get("podCIDRs") or [spec.get("podCIDR") or ""])
+    return list(filter(family.matches_address, cidrs))
 
 
 def internal_ip(node: Object) -> str:

@@ -348,3 +348,8 @@ def unambiguous_address(text: str) -> str:
     """Return an IP address without leading zeros or IPv4 mapping. Other text is returned unchanged."""
     address = parsed_address(text) if ip_address(text) else None
     return text if address is None else str(getattr(address, "ipv4_mapped", None) or address)
+
+
+def unambiguous_cidr(text: str) -> str:
+    """Return a CIDR without leading zeros or host bits. Other text is returned unchanged."""
+    return str(parsed_cidr(text) or text) if cidr(text) else text

@@ -11,6 +11,7 @@ from kubus.actors.controller_manager.control_loop.actions import Action, EmitEve
 from kubus.actors.controller_manager.control_loop.controller import Controller
 from kubus.actors.controller_manager.objects.pods import is_terminating
 from kubus.api.meta import Object
+from kubus.api.names import unambiguous_cidr
 
 # Maximum difference in prefix length between the Pod network and a Node's subnet, as in Kubernetes. It bounds the
 # search for a free subnet.
@@ -75,7 +76,7 @@ class SubnetPool:
     def _overlapping_subnet_indexes(self, subnet: str) -> set[int]:
         """Return the indexes of the pool's subnets that overlap a given CIDR."""
         try:
-            network = ipaddress.ip_network(subnet)
+            network = ipaddress.ip_network(unambiguous_cidr(subnet))
         except ValueError:
             return set()
         if network.version != self._network.version or not network.overlaps(self._network):

@@ -8,6 +8,7 @@ import asyncio
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from typing import Any
 
+from kubus.api.names import unambiguous_cidr
 from kubus.node.errors import ContainerRuntimeError, RuntimeUnreachableError
 
 REPAIR_INTERVAL_S = 2.0  # interval between checks for deleted network rules
@@ -88,4 +89,4 @@ class NodeNetwork:
 def pod_cidrs(node: Mapping[str, Any] | None) -> tuple[str, ...]:
     """Return the Node's podCIDRs."""
     spec = (node or {}).get("spec") or {}
-    return tuple(spec.get("podCIDRs") or ((spec["podCIDR"],) if spec.get("podCIDR") else ()))
+    return tuple(map(unambiguous_cidr, spec.get("podCIDRs") or ((spec["podCIDR"],) if spec.get("podCIDR") else ())))

@@ -14,8 +14,8 @@ from typing import Any
 
 from kubus.actors.apiserver.customresources.schema import formats, structural
 from kubus.actors.apiserver.customresources.schema.structural_schema import StructuralSchema
-from kubus.api import features
 from kubus.actors.apiserver.resources.validation.field import MAX_VALUE_CHARS
+from kubus.api import features
 from kubus.cel import declared
 from kubus.cel.declared import ANYTHING, Declared
 from kubus.cel.environment import DURATION, TIMESTAMP

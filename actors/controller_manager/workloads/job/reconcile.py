@@ -128,7 +128,9 @@ def _next_status(
     is_over = outcome is not None and all(map(is_terminal, pods)) and counted.flush_uncounted_pods()
     status = _status_with_counters(job, pods, counted, failures)
     events: list[Action] = []
-    if outcome is None:
+    # A Job without completions that has a success is complete as soon as the suspension has deleted its Pods.
+    is_completing = is_suspended(job) and job["spec"].get("completions") is None and counted.succeeded
+    if outcome is None and not is_completing:
         events += _suspend_or_resume(job, status, now)
     if not status.get("startTime") and not is_suspended(job):
         status["startTime"] = rfc3339(now)

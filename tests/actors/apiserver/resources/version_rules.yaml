@@ -65,3 +65,13 @@
       versions: [{name: v1, served: true, storage: true, subresources: {status: {}}, schema: {openAPIV3Schema: {type: object}}}]
   cases:
     - [create, {spec.versions.0.schema.openAPIV3Schema.minProperties: 0}, spec.validation.openAPIV3Schema]
+
+- path: /api/v1/namespaces/default/resourcequotas
+  object: {apiVersion: v1, kind: ResourceQuota, metadata: {name: x}}
+  cases:
+    - [create, {spec.scopes: [VolumeAttributesClass]}, spec.scopes, {}]
+
+- path: /api/v1/nodes
+  object: {apiVersion: v1, kind: Node, metadata: {name: x}}
+  cases:
+    - [create, {spec.podCIDRs: [10.0.0.1/24]}, {spec.podCIDR: 10.0.0.1/24}]

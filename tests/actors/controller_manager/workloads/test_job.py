@@ -239,6 +239,17 @@ def test_backoff_grows_although_failed_pods_are_deleted():
     assert world.clock.monotonic() - began == pytest.approx(10 + 20 + 40, abs=3)
 
 
+def test_suspension_completes_a_work_queue_job_that_has_a_success():
+    world = World(0, job(None, 2), {}, fate=lambda pod: None)
+    world.run()
+    first = world.active[0]["metadata"]["name"]
+    world.fate = lambda pod: 0 if pod["metadata"]["name"] == first else None
+    world.run()
+    world.world.edit(JOBS, "default/work", {"spec": {"suspend": True}})
+    world.run()
+    assert world.why("Complete") and world.why("Suspended") is None
+
+
 def test_suspension_fails_no_index():
     limits = {"completionMode": "Indexed", "backoffLimitPerIndex": 0}
     world = World(0, job(2, 2, **limits), {}, fate=lambda pod: None)
