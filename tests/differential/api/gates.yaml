@@ -1,6 +1,7 @@
 # For each feature gate, requests whose responses depend on it. A request is [METHOD, PATH, BODY], and is not a dry run.
-# A PATCH is a merge patch, and HEAD stands for a GET of which only the status code is compared. `collections` abbreviates
-# the start of a path, and has the object into which the body of a POST is merged. NAME is the gate's name in lower case.
+# A PATCH is a merge patch, and HEAD and COUNT stand for a GET of which only the status code or the number of items is
+# compared. `collections` abbreviates the start of a path, and has the object into which the body of a POST is merged.
+# NAME is the gate's name in lower case.
 
 collections:
   pods:
@@ -31,7 +32,7 @@ collections:
     - /apis/resource.k8s.io/v1/resourceslices
     - spec: {driver: a.example.com, nodeName: a, pool: {name: a, generation: 1, resourceSliceCount: 1}}
 
-# These gates change no response of the API server. The scenario comparison sets them with `--gates`.
+# These gates change no response of the API server.
 elsewhere: [KubeletPSI, NominatedNodeNameForExpectation, OrderedNamespaceDeletion, StorageCapacityScoring]
 
 requests:
@@ -142,3 +143,5 @@ requests:
     - [POST, volumeclaims, {spec: {volumeAttributesClassName: a}}]
   WatchList:
     - [HEAD, "drivers?watch=true&sendInitialEvents=false&resourceVersionMatch=NotOlderThan&resourceVersion=0&timeoutSeconds=1", null]
+  APIServerIdentity:  # last, because the servers create their Leases in the background
+    - [COUNT, "/apis/coordination.k8s.io/v1/leases?labelSelector=apiserver.kubernetes.io/identity", null]

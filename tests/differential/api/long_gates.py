@@ -44,7 +44,10 @@ def to_case(gate: str, request: Json) -> Case:
     url, base = PLAN["collections"].get(collection, ("", {}))
     if verb == "POST" and not slash:
         body = merge_patch(deep_copy(base) | {"metadata": {"name": gate.lower()}}, body)
-    method, headers = {"HEAD": "GET", "WHOAMI": "POST"}.get(verb, verb), PATCHES["merge"] if verb == "PATCH" else {}
+    method, headers = (
+        {"HEAD": "GET", "COUNT": "GET", "WHOAMI": "POST"}.get(verb, verb),
+        PATCHES["merge"] if verb == "PATCH" else {},
+    )
     return Case(verb, method, url + slash + rest, [body] * 2, dict(parse_qsl(query)), headers, target)
 
 
@@ -86,6 +89,9 @@ class GateCampaign(Campaign):
     def _request(self, case: Case) -> list[Response]:
         if case.verb == "WHOAMI":
             self._responses = [review_certificate_with_uid(server, case) for server in self.servers]
+        elif case.verb == "COUNT":
+            counts = [len(response.json()["items"]) for response in super()._request(case)]
+            self._responses = [Response(200, b'{"count": %d}' % count) for count in counts]
         elif case.verb == "HEAD":
             self._responses = [Response(response.status, b"{}") for response in super()._request(case)]
         else:
