@@ -32,7 +32,7 @@ collections:
     - /apis/resource.k8s.io/v1/resourceslices
     - spec: {driver: a.example.com, nodeName: a, pool: {name: a, generation: 1, resourceSliceCount: 1}}
 
-# These gates change no response of the API server.
+# These gates change no response of the API server. scenarios/long_controller_gates.py compares all but the first.
 elsewhere: [KubeletPSI, NominatedNodeNameForExpectation, OrderedNamespaceDeletion, StorageCapacityScoring]
 
 requests:

@@ -7,8 +7,8 @@ import pytest
 from tests.differential.api import campaign
 from tests.differential.api.comparison import RESULT, VERDICT
 
-COUNT = 10_000
-MAX_VERDICT_SHARE, MAX_RESULT_SHARE = 0.002, 0.01
+COUNT = 40_000  # with fewer requests, chance alone can exceed the limits
+MAX_VERDICT_SHARE, MAX_RESULT_SHARE = 0.0005, 0.002
 
 
 @pytest.mark.timeout(3600)
@@ -20,5 +20,5 @@ def test_verdicts_and_results_agree_for_a_fresh_seed():
     print(campaign.describe(run.records), run.summary(), sep="\n")
     assert run.total("c") == 0
     assert run.total(VERDICT) <= MAX_VERDICT_SHARE * run.total()
-    assert run.total(VERDICT + RESULT) <= MAX_RESULT_SHARE * run.total()
+    assert run.total(RESULT) <= MAX_RESULT_SHARE * run.total()
     run.check_errors()

@@ -93,7 +93,7 @@ class Runner:
 
     async def _run(self, steps: Sequence[Step], slowness: int) -> Outcome:
         scenario = f"s{next(_numbers):06}"
-        sides = [_Side(plane, View(scenario)) for plane in self._planes]
+        sides = [Side(plane, View(scenario)) for plane in self._planes]
         await asyncio.gather(*(side.set_up() for side in sides))
         outcome = Outcome(0, [])
         for step in steps:
@@ -118,7 +118,7 @@ class Runner:
         await asyncio.gather(*(side.clean_up() for side in sides))
         return outcome
 
-    async def _compare(self, sides: list["_Side"], quiet_s: float, patience_s: float, outcome: Outcome) -> list[str]:
+    async def _compare(self, sides: list["Side"], quiet_s: float, patience_s: float, outcome: Outcome) -> list[str]:
         """Return no differences as soon as both sides are quiet and agree, or else those that outlast `patience_s`."""
         observed, compared, found = set(), None, []
         while True:
@@ -137,7 +137,7 @@ class Runner:
             if all(side.is_quiet(patience_s * (1 if is_settled else BACKLOG_PATIENCE)) for side in sides):
                 return found
 
-    async def _compare_events(self, sides: list["_Side"], patience_s: float, outcome: Outcome) -> list[str]:
+    async def _compare_events(self, sides: list["Side"], patience_s: float, outcome: Outcome) -> list[str]:
         while found := _unintended(snapshot.event_differences(*(side.view for side in sides)), outcome):
             if all(side.is_quiet(patience_s) and side.plane.has_sent_events(side.view, patience_s) for side in sides):
                 break
@@ -152,7 +152,7 @@ def _unintended(differences: list[str], outcome: Outcome) -> list[str]:
 
 
 @dataclass
-class _Side:
+class Side:
     """One scenario on one control plane."""
 
     plane: ControlPlane
