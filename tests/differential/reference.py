@@ -96,7 +96,7 @@ def feature_set(switch: str = "") -> features.FeatureSet:
             else:
                 gates |= {name: True for name in (gate, *table[gate].needs) if not defaults.enabled(name)}
     if switch == "off" and defaults.enabled("DynamicResourceAllocation"):
-        gates.pop("DynamicResourceAllocation", None)  # without its API, the other gates of DRA would not be compared
+        gates.pop("DynamicResourceAllocation", None)  # without it, the other gates of DRA have no effect
     apis = {api.group_version: True for api in tables.optional_apis(version) if switch == "on" or gates.get(api.gate)}
     return features.FeatureSet.of(version, gates, apis)
 

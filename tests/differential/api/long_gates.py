@@ -46,7 +46,7 @@ def to_case(gate: str, request: Json) -> Case:
         body = merge_patch(deep_copy(base) | {"metadata": {"name": gate.lower()}}, body)
     method, headers = (
         {"HEAD": "GET", "COUNT": "GET", "WHOAMI": "POST"}.get(verb, verb),
-        PATCHES["merge"] if verb == "PATCH" else {},
+        PATCHES["merge"] if verb == "PATCH" else {"Accept": "*/*"},
     )
     return Case(verb, method, url + slash + rest, [body] * 2, dict(parse_qsl(query)), headers, target)
 

@@ -55,3 +55,14 @@ async def test_apply_rejects_duplicates_in_a_set_within_an_atomic_list(api):
     body = {"apiVersion": "discovery.k8s.io/v1", "kind": "EndpointSlice", "endpoints": [{"addresses": ["a", "a"]}]}
     _, error = await api.call("PATCH", path, body, content_type=APPLY)
     assert error["message"].endswith('.endpoints[0].addresses: duplicate entries for key [="a"]')
+
+
+@with_api()
+async def test_bound_pod_cannot_be_nominated_and_file_keys_have_a_default(api):
+    await with_account(api)
+    path, source = "/api/v1/namespaces/default/pods", {"volumeName": "a", "path": "a", "key": "a"}
+    container = {"name": "a", "image": "a", "env": [{"name": "A", "valueFrom": {"fileKeyRef": source}}]}
+    spec = {"nodeName": "a", "containers": [container], "volumes": [{"name": "a", "emptyDir": {}}]}
+    pod = await api.must("POST", path, {"metadata": {"name": "a"}, "spec": spec})
+    assert pod["spec"]["containers"][0]["env"][0]["valueFrom"]["fileKeyRef"] == source | {"optional": False}
+    assert (await api.patch(f"{path}/a/status", {"status": {"nominatedNodeName": "b"}}))[0] == 422

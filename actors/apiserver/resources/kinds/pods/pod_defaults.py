@@ -38,6 +38,7 @@ def set_pod_defaults(obj: Object) -> None:
     spec = obj.setdefault("spec", {})
     set_pod_spec_defaults(spec)
     round_up_resources(spec)
+    _set_file_key_defaults(spec)
     if spec["terminationGracePeriodSeconds"] < 0:
         spec["terminationGracePeriodSeconds"] = 1
     spec.setdefault("enableServiceLinks", True)
@@ -55,12 +56,21 @@ def set_pod_defaults(obj: Object) -> None:
         default_pod_level_resources(spec)
 
 
-def set_template_defaults(template: Object | None, *, round_quantities: bool = True) -> None:
+def set_template_defaults(template: Object | None, *, with_newer_defaults: bool = True) -> None:
     """Set the defaults of a Pod template. A missing template is left for validation to report."""
     if template is not None and "spec" in template:
         set_pod_spec_defaults(template["spec"])
-        if round_quantities:
+        if with_newer_defaults:
             round_up_resources(template["spec"])
+            _set_file_key_defaults(template["spec"])
+
+
+def _set_file_key_defaults(spec: Object) -> None:
+    for name in _CONTAINER_LISTS:
+        for container in spec.get(name) or ():
+            for variable in container.get("env") or ():
+                if "fileKeyRef" in (variable.get("valueFrom") or ()):
+                    variable["valueFrom"]["fileKeyRef"].setdefault("optional", False)
 
 
 def round_up_resources(spec: Object) -> None:

@@ -2,7 +2,7 @@
 
 from kubus.actors.apiserver.resources.kinds.pods.pod_spec import all_containers
 from kubus.actors.apiserver.resources.validation import field
-from kubus.api import names
+from kubus.api import features, names
 from kubus.api.errors import Cause
 from kubus.api.meta import Object, set_condition
 from kubus.api.objects.qos import qos_class
@@ -54,6 +54,10 @@ def validate_pod_status(pod: Object, old: Object) -> list[Cause]:
         causes += field.non_negative(f"{at}.observedGeneration", condition.get("observedGeneration"))
     if nominated := status.get("nominatedNodeName"):
         causes += field.to_causes("status.nominatedNodeName", nominated, names.dns_subdomain(nominated))
+        is_new = nominated != before.get("nominatedNodeName")
+        if is_new and spec.get("nodeName") and features.enabled("ClearingNominatedNodeNameAfterBinding"):
+            detail = "may not be set on pods that are already bound to a node"
+            causes.append(field.forbidden("status.nominatedNodeName", detail))
     if "qosClass" in before and status.get("qosClass") != before["qosClass"]:
         causes.append(field.immutable("status.qosClass", status.get("qosClass")))
     causes += _validate_pod_and_host_ips(status, before) + _validate_claim_statuses(spec, status)

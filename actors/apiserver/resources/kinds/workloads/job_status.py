@@ -199,7 +199,10 @@ def validate_status(job: Object, old: Object) -> list[Cause]:
         if not changed.isdisjoint(rule.triggers) and rule.is_violated(status)
     ]
     causes = _validate_indexes(status, changed) + causes + _validate_finished_job_timestamps(status, changed)
-    return causes + _validate_status_does_not_regress(status, before)
+    causes += _validate_status_does_not_regress(status, before)
+    if features.enabled("JobManagedBy"):  # which introduced all rules but those for success policies
+        return causes
+    return [cause for cause in causes if status.spec.get("successPolicy") and SUCCESS_CRITERIA_MET in cause.message]
 
 
 def _invalid_status_cause(status: _JobStatus, name: str, detail: str) -> Cause:

@@ -98,9 +98,9 @@ class WorkloadStrategy(StatusSubresourceStrategy):
             spec.setdefault("replicas", 1)
         if self.defaults_missing_template:
             spec.setdefault("template", {}).setdefault("spec", {})
-        # A Deployment recognizes its ReplicaSet by the template, and an earlier release may have stored it unrounded.
+        # A Deployment recognizes its ReplicaSet by the template, which an earlier release may have defaulted less.
         is_owned = self.selector_kind == "deployment" and "ownerReferences" in obj["metadata"]
-        set_template_defaults(spec.get("template"), round_quantities=not is_owned)
+        set_template_defaults(spec.get("template"), with_newer_defaults=not is_owned)
         self.set_spec_defaults(spec)
 
     def set_spec_defaults(self, spec: Object) -> None:
