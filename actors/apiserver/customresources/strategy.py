@@ -51,6 +51,15 @@ class CustomResourceStrategy(StatusSubresourceStrategy):
             obj.pop("status", None)
         obj["metadata"]["generation"] = 1
 
+    def prune_update(self, obj: dict[str, Any], stored: dict[str, Any]) -> list[str]:
+        untyped = self._shape.objects_without_schema(obj)
+        if not untyped or self._shape.objects_without_schema(stored):  # an earlier release stored them in full
+            return []
+        paths = [f"{path}.{name}" for path, fields in untyped.items() for name in fields]
+        for fields in untyped.values():
+            fields.clear()
+        return [f"unknown field {field.format_value(path)}" for path in paths[:MAX_CAUSES]]
+
     def prepare_for_update(self, obj: dict[str, Any], old: dict[str, Any]) -> None:
         if self._has_status:
             super().prepare_for_update(obj, old)

@@ -146,6 +146,10 @@ class Strategy:
         """Return the validation errors of an object, excluding its metadata."""
         return []
 
+    def prune_update(self, obj: dict[str, Any], stored: dict[str, Any]) -> list[str]:
+        """Drop the unknown fields that decoding kept because the stored object may have them. Return warnings."""
+        return []
+
     def prepare_for_update(self, obj: dict, old: dict) -> None:
         """Restore the fields that an update may not change, and increment the generation if the spec changed."""
 

@@ -247,6 +247,7 @@ class ObjectUpdate:
         if not await has_mutators(hooks, attrs):
             return await offload_if_large(size, self._prepare_for_update, obj, stored)
         attrs.warnings[:] = remove_duplicate_owner_references(obj["metadata"])
+        self._attrs.warnings += self._resource.strategy.prune_update(obj, stored)
         old = await offload_if_large(size, default_for_update, self._resource, obj, stored)
         if self._writer is not None:
             await offload_if_large(size, track_update, obj, old, self._writer)

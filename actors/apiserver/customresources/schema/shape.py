@@ -94,7 +94,7 @@ class CustomResourceSchema:
         for schema, part, at in () if report.keeps_empty else self.schema.parts_with_extensions(value, ""):
             if schema.embedded and type(part) is dict and (cause := decoding_error(part, f"{at}.")):
                 raise TypeMismatchError(f"{cause.field}: {cause.message}")
-        # Earlier releases stored untyped objects in full, so they are pruned only from new objects.
+        # Earlier releases stored untyped objects in full, so for an update the strategy decides.
         if not report.keeps_empty and value.get("metadata", {}).keys().isdisjoint(("uid", "resourceVersion")):
             for where, untyped in self.objects_without_schema(value).items():
                 report.unknown += [f"{where}.{name}" for name in untyped]

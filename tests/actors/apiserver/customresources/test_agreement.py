@@ -111,7 +111,7 @@ def test_rule_cannot_read_every_valid_value(keywords: str, value: Any, error: st
     assert error in cause.message
 
 
-def test_untyped_objects_are_pruned_only_from_new_objects():
+def test_untyped_objects_are_pruned_unless_they_are_stored():
     shape, report = CustomResourceSchema(schema({"type": "object", "additionalProperties": True})), DecodeReport()
     stored = {"metadata": {"uid": "a"}, "spec": {"a": [{"b": 1}, 2]}}
     new = deep_copy(stored) | {"metadata": {}}
@@ -121,6 +121,9 @@ def test_untyped_objects_are_pruned_only_from_new_objects():
     assert report.unknown == ["spec.a[0].b"]
     warnings = CustomResourceStrategy(shape, has_status=False).update_warnings(stored, stored)
     assert [each.partition(":")[0] for each in warnings] == ["spec.a[0]"]
+    strategy, update = CustomResourceStrategy(shape, has_status=False), deep_copy(stored)
+    assert strategy.prune_update(update, stored) == [] and update == stored
+    assert strategy.prune_update(update, new) == ['unknown field "spec.a[0].b"'] and update["spec"] == new["spec"]
 
 
 def test_stored_definition_with_a_rule_that_is_now_invalid_stays_usable():
