@@ -19,6 +19,7 @@ MAX_PRIORITY = {"groupPriorityMinimum": 20_000, "versionPriority": 1_000}
 
 
 class APIServiceStrategy(StatusSubresourceStrategy):
+    allow_unconditional_update = False
     requires_qualified_finalizers = False
     tracks_generation = False
 

@@ -60,6 +60,11 @@ class EventsV1Strategy(Strategy):
     allow_create_on_update = True
     kind_in_errors = ("", "Event")
 
+    def prepare_for_update(self, obj: Object, old: Object) -> None:
+        for name in ("deprecatedFirstTimestamp", "deprecatedLastTimestamp"):
+            if obj.get(name) == "0001-01-01T00:00:00Z":  # unlike on create, it equals an absent time
+                del obj[name]
+
     def validate(self, obj: Object) -> list[Cause]:
         causes, series = _validate_core_event(_to_core_event(obj), "reportingController"), obj.get("series")
         if series is not None and series.get("count", 0) < 2:

@@ -130,6 +130,8 @@ def _is_canonical_base64(value: Any) -> bool:
 
 
 def _normalize_base64(value: Any) -> str:
+    if type(value) is list and all(type(byte) is int and 0 <= byte <= 255 for byte in value):  # Go accepts both forms
+        return binascii.b2a_base64(bytes(value), newline=False).decode()
     if type(value) is not str:
         raise scalar_type_error(value, "[]uint8")
     joined = value.replace("\n", "").replace("\r", "")

@@ -22,6 +22,7 @@ from kubus.actors.apiserver.resources.schema.memo import PassedValues, memoize_p
 
 _NUMERIC_LEAF_NAMES = frozenset({"bool", "int32", "int64", "double"})
 _ZERO_TIME = "0001-01-01T00:00:00"
+_DEPRECATED_EVENT_TIMES = ("deprecatedFirstTimestamp", "deprecatedLastTimestamp")  # even a zero time counts as set
 _MAX_FAST_PATH_DEPTH = 10  # each level may repeat a failed `fits`, so normalization stops trying it below this depth
 _BULK_FIELDS = ("containers", "template")  # if their parent does not fit, these rarely do, and the attempt is slow
 
@@ -149,7 +150,8 @@ class ObjectSchema:
             self._optional_times = tuple(
                 name
                 for name, kind in compact["fields"].items()
-                if kind in ("time", "microtime") and name not in self.serialized and name != "creationTimestamp"
+                if (kind in ("time", "microtime") and name not in self.serialized and name != "creationTimestamp")
+                or name in _DEPRECATED_EVENT_TIMES
             )
             self.zeros = {name: zero for name, zero in self.serialized.items() if self._is_zero_value_valid(name)}
             self.fits = self._compile_fits()
@@ -184,7 +186,7 @@ class ObjectSchema:
                 value[name] = {} if name in children and zero is not None else zero
         if nulls:
             for name in self._optional_times:
-                if name in value and value[name].startswith(_ZERO_TIME):
+                if (value.get(name) or "").startswith(_ZERO_TIME):
                     value[name] = None
         if children:
             for name, part in value.items():

@@ -7,7 +7,7 @@ import orjson
 
 from kubus.actors.apiserver.resources.resource import Resource
 from kubus.actors.apiserver.resources.validation import field, go_structs
-from kubus.api import names
+from kubus.api import features, names
 from kubus.api.errors import Cause
 
 
@@ -41,7 +41,7 @@ BANNED_OWNERS = (("v1", "Event"),)
 _LAX_GENERATE_NAME_RESOURCES = frozenset({
     "cronjobs", "csidrivers", "customresourcedefinitions", "daemonsets", "deployments", "events",
     "horizontalpodautoscalers", "leases", "podtemplates", "priorityclasses", "replicasets", "resourcequotas",
-    "resourceslices", "servicecidrs", "services", "statefulsets",
+    "resourceslices", "servicecidrs", "statefulsets",
 })  # fmt: skip
 _IMMUTABLE_FIELDS = ("name", "namespace", "uid", "creationTimestamp", "deletionTimestamp", "deletionGracePeriodSeconds")
 
@@ -91,6 +91,8 @@ def _validate_updated_generate_name(resource: Resource, prefix: str | None, old:
     if not prefix or prefix == old.get("generateName"):
         return []
     is_lax = is_status or resource.custom is not None or resource.plural in _LAX_GENERATE_NAME_RESOURCES
+    if resource.group_resource == "services" and not is_status:
+        is_lax = features.enabled("LaxServiceGenerateName")
     wrong = names.path_segment(prefix, True) + ([] if is_lax else resource.strategy.validate_name(prefix, True))
     return field.to_causes("metadata.generateName", prefix, wrong)
 

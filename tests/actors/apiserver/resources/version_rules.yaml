@@ -17,6 +17,7 @@
   object: {apiVersion: apps/v1, kind: StatefulSet, metadata: {name: x}, spec: {serviceName: a, selector: {matchLabels: {a: b}}, template: {metadata: {labels: {a: b}}, spec: *pod}}}
   cases:
     - [create, {spec.serviceName: a/b}, {}, spec.serviceName]
+    - [update, {spec.revisionHistoryLimit: 1}, spec, {}]
 
 - path: /apis/batch/v1/namespaces/default/jobs
   object: {apiVersion: batch/v1, kind: Job, metadata: {name: x}, spec: {suspend: true, template: {spec: {restartPolicy: Never, containers: *containers}}}}
@@ -75,3 +76,24 @@
   object: {apiVersion: v1, kind: Node, metadata: {name: x}}
   cases:
     - [create, {spec.podCIDRs: [10.0.0.1/24]}, {spec.podCIDR: 10.0.0.1/24}]
+
+- path: /api/v1/namespaces/default/services
+  object: {apiVersion: v1, kind: Service, metadata: {name: x}, spec: {clusterIP: None}}
+  cases:
+    - [update, {metadata.generateName: 1a}, metadata.generateName, {}]
+
+- path: /api/v1/namespaces/default/secrets
+  object: {apiVersion: v1, kind: Secret, metadata: {name: x}}
+  cases:
+    - [create, {data.a: [97]}, {data.a: YQ==}]
+
+- path: /apis/events.k8s.io/v1/namespaces/default/events
+  object: {apiVersion: events.k8s.io/v1, kind: Event, metadata: {name: x}, eventTime: "2020-01-01T00:00:00.000000Z", type: Normal, action: a, reason: a, reportingController: a, reportingInstance: a}
+  cases:
+    - [create, {deprecatedFirstTimestamp: "0001-01-01T00:00:00Z"}, firstTimestamp]
+    - [create, {}, {deprecatedFirstTimestamp: null}]
+
+- path: /apis/apiregistration.k8s.io/v1/apiservices
+  object: {apiVersion: apiregistration.k8s.io/v1, kind: APIService, metadata: {name: v1.a.example}, spec: {group: a.example, version: v1, groupPriorityMinimum: 1, versionPriority: 1}}
+  cases:
+    - [update, {metadata.resourceVersion: null}, metadata.resourceVersion]

@@ -401,10 +401,12 @@ class StatefulSetStrategy(WorkloadStrategy):
         return found
 
     def validate_update(self, obj: Object, old: Object) -> list[Cause]:
-        fixed = {name for name in {*obj["spec"], *old["spec"]} if name not in self._MUTABLE}
+        has_mutable_limit = features.enabled("MutableRevisionHistoryLimit")
+        mutable = [name for name in self._MUTABLE if name != "revisionHistoryLimit" or has_mutable_limit]
+        fixed = {name for name in {*obj["spec"], *old["spec"]} if name not in mutable}
         if all(semantically_equal(obj["spec"].get(name), old["spec"].get(name)) for name in fixed):
             return []
-        *names, last = (f"'{name}'" for name in self._MUTABLE)
+        *names, last = (f"'{name}'" for name in mutable)
         which = f"{', '.join(names)} and {last}"
         return [field.forbidden("spec", f"updates to statefulset spec for fields other than {which} are forbidden")]
 
