@@ -128,6 +128,8 @@ def test_save_purge_and_restore_give_back_everything_or_name_it(stopped, kubus, 
         "apiserver": {"oidc": {"issuer_url": "https://id.example", "client_id": "kubus"}},
         "registry_proxy": {"url": "http://proxy.example"},
     }
+    for node in ("nodes.*", "pools.*.node"):
+        set_key(config, f"{node}.mounts.*.node_path", "/data")
     generated = GeneratedFiles(seed, data_dir)
     for declaration in CONFIG_KEYS:
         generated.add(config, declaration, data_dir)
