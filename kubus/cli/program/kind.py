@@ -89,7 +89,7 @@ def install(directory: Path, install_missing: bool) -> None:
 
 @command.command("version")
 def version() -> None:
-    """Print the version of kind that this command follows, and the version of Kubus."""
+    """Print the versions of kind's command line and of Kubus."""
     echo_data(KIND_VERSION if click.get_current_context().meta.get(QUIET_KEY) else _version_line())
 
 
