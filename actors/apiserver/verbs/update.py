@@ -247,7 +247,7 @@ class ObjectUpdate:
         if not await has_mutators(hooks, attrs):
             return await offload_if_large(size, self._prepare_for_update, obj, stored)
         attrs.warnings[:] = remove_duplicate_owner_references(obj["metadata"])
-        self._attrs.warnings += self._resource.strategy.prune_update(obj, stored)
+        attrs.warnings += await offload_if_large(size, self._resource.strategy.prune_update, obj, stored)
         old = await offload_if_large(size, default_for_update, self._resource, obj, stored)
         if self._writer is not None:
             await offload_if_large(size, track_update, obj, old, self._writer)
@@ -260,6 +260,7 @@ class ObjectUpdate:
         Return the stored object in the form in which the later steps compare it with `obj`.
         """
         self._attrs.warnings[:] = remove_duplicate_owner_references(obj["metadata"])
+        self._attrs.warnings += self._resource.strategy.prune_update(obj, stored)
         track = None if self._writer is None else partial(track_update, obj, writer=self._writer)
         return prepare_for_update(self._resource, obj, stored, self._info.subresource, track)
 

@@ -24,6 +24,7 @@ from kubus.actors.scheduler.pod_info.pod_affinity import (
     shared_replica_labels,
 )
 from kubus.actors.scheduler.pod_info.pod_requests import nonzero_requests, pod_requests
+from kubus.api import features
 from kubus.api.objects import declared_features
 
 
@@ -156,9 +157,10 @@ def _long_running_containers(spec: dict[str, Any]) -> list[dict[str, Any]]:
 
 def _host_ports(spec: dict[str, Any]) -> list[HostPort]:
     """Return the host ports of the Pod's regular containers and sidecars."""
+    containers = _long_running_containers(spec) if features.enabled("SidecarHostPorts") else spec["containers"]
     return [
         HostPort(port.get("hostIP") or WILDCARD_IP, port.get("protocol") or "TCP", port["hostPort"])
-        for container in _long_running_containers(spec)
+        for container in containers
         for port in container.get("ports") or ()
         if port.get("hostPort")
     ]

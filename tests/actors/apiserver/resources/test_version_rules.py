@@ -39,6 +39,7 @@ async def test_apply_that_empties_an_object_of_a_custom_resource_is_rejected(api
     assert status == 422 and error["message"].endswith('spec in body must be of type object: "null"')
     status, applied = await api.call("PATCH", path, head, content_type=APPLY)
     assert status == 200 and "spec" not in applied
+    assert (await api.patch(path, {"spec": {"a": {"untyped": 1}}}))[1]["spec"] == {"a": {}}
 
 
 @with_api()
