@@ -23,6 +23,7 @@ CLASSES = {
 }
 VERDICT, RESULT = "cab", "dmz"
 ERROR_PATH, WORDING = "e", "f"
+MAX_VERDICT_SHARE, MAX_RESULT_SHARE = 0.0005, 0.002  # of all requests
 MAX_ERROR_PATH_SHARE, MAX_WORDING_SHARE = 0.01, 0.03  # of all requests, beside a reference with the wording of 1.34
 
 # What each server generates or is configured with: these texts, the values of these fields unless the request set them,

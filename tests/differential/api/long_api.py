@@ -5,10 +5,9 @@ import random
 import pytest
 
 from tests.differential.api import campaign
-from tests.differential.api.comparison import RESULT, VERDICT
+from tests.differential.api.comparison import MAX_RESULT_SHARE, MAX_VERDICT_SHARE, RESULT, VERDICT
 
 COUNT = 40_000  # with fewer requests, chance alone can exceed the limits
-MAX_VERDICT_SHARE, MAX_RESULT_SHARE = 0.0005, 0.002
 
 
 @pytest.mark.timeout(3600)

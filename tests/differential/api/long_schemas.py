@@ -5,7 +5,7 @@ import random
 import pytest
 
 from tests.differential.api.campaign import started
-from tests.differential.api.comparison import RESULT, VERDICT
+from tests.differential.api.comparison import MAX_RESULT_SHARE, MAX_VERDICT_SHARE, RESULT, VERDICT
 from tests.differential.api.schemas import SchemaCampaign, describe
 
 
@@ -18,7 +18,6 @@ def test_schemas_values_and_expressions_agree():
         campaign.run_expressions(seed, 3_000)
     report = f"seed {seed}: {campaign.summary()}\n{describe(campaign)}"
     assert campaign.total("c") == 0, report
-    # The differences on the limitations page and in docs/internals/cel.md account for about 0.3% of the verdicts.
-    assert campaign.total(VERDICT) <= 0.005 * campaign.total(), report
-    assert campaign.total(VERDICT + RESULT) <= 0.01 * campaign.total(), report
+    assert campaign.total(VERDICT) <= MAX_VERDICT_SHARE * campaign.total(), report
+    assert campaign.total(RESULT) <= MAX_RESULT_SHARE * campaign.total(), report
     campaign.check_errors("Schema|Value")
