@@ -10,6 +10,7 @@ from tests.speed import trials
 
 SECOND = "/apis/stable.example.com/v2/namespaces/default/crontabs"
 STEPS = 100_000
+COUNT = {"type": "integer", "default": 1}
 
 Object = dict[str, Any]
 
@@ -24,7 +25,7 @@ async def read_and_watched(api: Api, steps: int) -> None:
     watch = await api.watch(f"{SECOND}?watch=1&resourceVersion=0")
     await api.raw("POST", TABS, cron_tab(steps=[{}] * steps))
     kind, seen = await watch.next()
-    assert (kind, seen["apiVersion"], seen["spec"]["steps"][-1]["times"]) == ("ADDED", "stable.example.com/v2", 1)
+    assert (kind, seen["apiVersion"], seen["spec"]["steps"][-1]) == ("ADDED", "stable.example.com/v2", {"times": 1})
     await api.raw(
         "PATCH", f"{TABS}/one", {"metadata": {"labels": {"a": "b"}}}, content_type="application/merge-patch+json"
     )
@@ -42,8 +43,8 @@ def test_large_custom_objects_do_not_block_the_api_server():
                 api,
                 definition(
                     versions=[
-                        version(spec=spec()),
-                        version("v2", storage=False, spec=spec(times={"type": "integer", "default": 1})),
+                        version(spec=spec(times=COUNT, retries=COUNT)),  # so each step is pruned for v2
+                        version("v2", storage=False, spec=spec(times=COUNT)),
                     ]
                 ),
             )
