@@ -167,7 +167,9 @@ def modules_to_preload(config: ClusterConfig, here: Collection[str] = ()) -> tup
     """Return the modules for the fork server to import, in the order in which children need them."""
     nodes = [*local_nodes(config, here).values(), *(pool.node for pool in config.pools.values() if not pool.hook)]
     roles = {role for node in nodes for role in node.roles}
-    modules = [target.partition(":")[0] for role, target in ACTOR_CLASS_BY_ROLE.items() if role in roles]
+    # The scheduler is slow to import and quick to start, so it is imported while the nodes register.
+    ordered = sorted(ACTOR_CLASS_BY_ROLE, key=lambda role: role == "scheduler")
+    modules = [ACTOR_CLASS_BY_ROLE[role].partition(":")[0] for role in ordered if role in roles]
     if any("kubelet" in node.roles and node.runtime == CONTAINERD for node in nodes):
         modules.insert(modules.index(KUBELET), CONTAINERD_DRIVER)  # that kubelet imports it at startup
     if any(node.actors for node in nodes):

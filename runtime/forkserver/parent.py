@@ -3,8 +3,8 @@
 A forked child starts in milliseconds and shares the memory pages of the preloaded modules. To keep forking safe, the
 server has one thread, owns only its socket to the supervisor and blocks only in its selector.
 
-Modules are preloaded while the server is idle. If an actor's module is not loaded yet, the server imports it, and all
-modules listed before it, before forking. A failed import is repeated by the child, which logs the error.
+Modules are preloaded while the server is idle. A request for an actor whose module is still on the list waits for that
+module, so the child also shares the modules before it. A failed import is repeated by the child, which logs the error.
 
 When the supervisor dies, the socket closes and the fork server exits along with its children (see `child`). When the
 fork server dies, the supervisor starts a new one.
@@ -52,6 +52,7 @@ class ForkServer:
         self._pair = pair
         self._lifeline = lifeline
         self._preload: deque[str] = deque()
+        self._waiting: dict[str, list[StartActor]] = {}  # by a module in `_preload`
         self._children: dict[int, StartActor | StartCommand] = {}
         self._selector = selectors.DefaultSelector()
         self._woken, self._waker = os.pipe()
@@ -78,7 +79,10 @@ class ForkServer:
         if self._pair.fileno() in ready:
             self._handle_message(self._receive_message())
         elif self._preload:
-            _preload_module(self._preload.popleft())
+            module = self._preload.popleft()
+            _preload_module(module)
+            for message in self._waiting.pop(module, ()):
+                self._handle_message(message)
 
     def _receive_message(self) -> InitializeRequest | StartActor | StartCommand:
         (length,) = LENGTH_PREFIX.unpack(self._read_exactly(LENGTH_PREFIX.size))
@@ -101,8 +105,9 @@ class ForkServer:
             return
         if isinstance(message, StartActor):
             module = message.target.partition(":")[0]
-            while module in self._preload:
-                _preload_module(self._preload.popleft())  # so that the child also shares the modules listed earlier
+            if module in self._preload:
+                self._waiting.setdefault(module, []).append(message)
+                return
             _preload_module("kubus.runtime.actor")
             _preload_module(module)
         try:

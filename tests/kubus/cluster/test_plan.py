@@ -301,6 +301,7 @@ def test_api_server_request_events_are_not_published_to_other_machines(tmp_path,
 def test_only_a_node_on_containerd_preloads_its_driver_and_before_its_kubelet():
     real = modules_to_preload(config("nodes: {MASTER, w1: {roles: [kubelet], runtime: containerd}}"))
     assert real.index("kubus.actors.kubelet.containerd.driver") < real.index("kubus.actors.kubelet.actor")
+    assert modules_to_preload(load_cluster(CONFIGS / "simulated.yaml").value)[-1] == "kubus.actors.scheduler.actor"
     assert not [name for name in modules_to_preload(config("nodes: {MASTER}")) if "kubelet" in name]
     played = modules_to_preload(config("nodes: {MASTER, w1: {roles: [kubelet], runtime: simulated}}"))
     assert "kubus.actors.kubelet.containerd.driver" not in played

@@ -213,3 +213,17 @@ def test_leftover_subprocesses_are_killed_with_the_actor(play, tmp_path):
         assert await gone(helper)
 
     play(scenario)
+
+
+def test_an_actor_does_not_wait_for_the_module_of_an_earlier_request(play, tmp_path):
+    os.mkfifo(gate := tmp_path / "gate")
+    (tmp_path / "gated.py").write_text(f"open({str(gate)!r}).close()")
+    (tmp_path / "late_actors.py").write_text(ACTOR)
+
+    async def scenario(world):
+        starts = asyncio.gather(world.actor("late@n", "late_actors:Quiet"), world.actor("early@n", "tiny_actors:Quiet"))
+        await asyncio.sleep(0)  # both requests are sent before the imports continue
+        await asyncio.to_thread(gate.write_text, "")
+        assert [forked.name for forked in await starts] == ["early@n", "late@n"]
+
+    play(scenario, "gated", "tiny_actors", "late_actors")
