@@ -267,6 +267,8 @@ def _prepare_data_dir(data_dir: Path, up_options: UpOptions, report: Callable[[s
     makers: list[Callable[[], object]] = [make_pki, *setup_steps(config, data_dir, here)]
     if not (data_dir / CONFIG_RECORD).exists():
         custom_users.enable_custom_actor_sandbox_by_default(data_dir)
+    if any(map(needs_containerd, local_nodes(config, here).values())):
+        importlib.import_module("kubus.actors.kubelet.containerd.child")  # or both processes would, one after the other
     making = ChildProcess([explain_full_disk(data_dir, DISK_FULL_REMEDY)(make) for make in makers])
     _record_kubus_version(data_dir, report)
     write_config_records(data_dir, config, here, up_options.requested_config)
