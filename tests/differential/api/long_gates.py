@@ -131,10 +131,14 @@ def test_each_gate_agrees_on_and_off():
     if not settings.serves("resource.k8s.io/v1", "resourceclaims"):  # which their requests use
         gates = [gate for gate in gates if not gate.startswith("DRA")]
     assert set(gates) <= set(PLAN["requests"])
+    # This gate guards only a field of the Pod's status, which older versions keep even if the gate is off.
+    ineffective = set() if settings.enabled("PodStatusDropsGatedFields") else {"ResourceHealthStatus"}
     defaults, failures = run("")
     for group in groups_to_switch(gates):
         switched, unexpected = run(",".join(group))
-        unexpected += [f"{gate} has no effect" for gate in group if not has_effect(gate, defaults, switched)]
+        effective = {gate for gate in group if has_effect(gate, defaults, switched)}
+        unexpected += [f"{gate} has no effect" for gate in group if gate not in effective | ineffective]
+        unexpected += [f"{gate} has an effect" for gate in effective & ineffective]
         print(f"switched {', '.join(group)}", *unexpected, sep="\n  ", flush=True)
         failures += unexpected
     print(f"{len(gates)} gates of Kubernetes {settings.version}: {len(failures)} differences")
