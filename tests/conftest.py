@@ -15,6 +15,7 @@ import structlog
 from hypothesis import HealthCheck, settings
 from hypothesis.internal.conjecture import providers
 
+from kubus.api import features
 from kubus.runtime import environment
 from tests import leaks, programs, traces
 from tests.cluster import REAL_CONFIG, RESTARTING_CONFIG, Cluster
@@ -55,6 +56,13 @@ CLUSTER_S = 180.0
 # in a file, which is slow for simulations that log thousands of lines.
 LOG = io.StringIO()
 structlog.configure(logger_factory=structlog.PrintLoggerFactory(LOG))
+
+
+@pytest.fixture(autouse=True)
+def _restore_feature_set() -> Iterator[None]:
+    """An actor that runs in the test process activates its Kubernetes version for the whole process."""
+    with features.using(features.current()):
+        yield
 
 
 def brought_up(*, real: bool, config: str | None = None) -> Iterator[Cluster]:

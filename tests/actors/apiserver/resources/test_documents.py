@@ -42,7 +42,8 @@ async def test_resending_a_created_manifest_changes_nothing(api):
         status, made = await api.post(path, obj)
         assert status == 201, (obj["kind"], made)
         name = made["metadata"]["name"]
-        status, same = await api.put(f"{path}/{name}", copy.deepcopy(meant(made)))
+        resent = made if obj["kind"] == "APIService" else meant(made)  # its update needs the resourceVersion
+        status, same = await api.put(f"{path}/{name}", copy.deepcopy(resent))
         assert (status, meant(same)) == (200, meant(made)), obj["kind"]
         status, same = await api.patch(f"{path}/{name}", obj, "strategic")  # as kubectl does
         assert (status, meant(same)) == (200, meant(made)), obj["kind"]
