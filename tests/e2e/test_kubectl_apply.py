@@ -73,7 +73,9 @@ def test_edit_by_a_script(kubectl):
     wrong = kubectl.refused("edit", "deployment/e", editor="sed -i 's/replicas: 4$/replicas: many/'")
     assert 'deployments.apps "e" is invalid' in wrong
     with open(wrong.partition('stored to "')[2].partition('"')[0]) as copy:
-        assert "spec.replicas" in copy.read(), "the file shows the error above the changes"
+        assert 'map[replicas:many]]": unrecognized type: int32' in copy.read(), (
+            "the file shows the error above the changes"
+        )
     eventually(lambda: kubectl.get("deployment", "e")["status"], "the Deployment has a status to edit")
     more = "sed -i 's/^status:$/status:\\n  collisionCount: 7/; s/replicas: 4$/replicas: 5/'"
     kubectl("edit", "deployment/e", "--subresource=status", editor=more)
