@@ -53,11 +53,10 @@ from kubus.cluster.fork import marker
 from kubus.cluster.keys.child_process import ChildProcess, ForkedTaskError
 from kubus.cluster.keys.generation import bootstrap_node, is_bootstrap_machine, prepare_keys
 from kubus.cluster.locking.machine_lock import LockError, machine_lock
-from kubus.cluster.machine.relocation import CopiedDataDirError, handle_moved_data_dir
 from kubus.cluster.machine.simulate import runs_containers
 from kubus.cluster.named_clusters import create_clusters_directory
 from kubus.cluster.node_network.desired_state import node_networks
-from kubus.cluster.up import after_reset, changes, control_plane_user, custom_users
+from kubus.cluster.up import changes, control_plane_user, custom_users
 from kubus.cluster.up.changes import ConfigChangeError
 from kubus.cluster.up.dns_placement import nodes_without_dns_key, without_dns_role
 from kubus.cluster.up.free_settings import probe_port
@@ -79,7 +78,6 @@ from kubus.runtime.config import ConfigError
 from kubus.runtime.forkserver.link import ForkServerClient
 from kubus.runtime.forkserver.messages import PrivilegeDropSpec
 from kubus.runtime.supervisor.datadir import DISK_FULL_REMEDY, DataDir, DataDirError, DataDirInUseError
-from kubus.runtime.supervisor.records import ChildRecorder, LeftoverProcessError
 from kubus.runtime.system.full_disk import DiskFullError, explain_full_disk
 from kubus.runtime.system.user_namespace import is_rootless
 from kubus.runtime.user_files.files import UserFileError, read_bytes
@@ -183,6 +181,9 @@ def _prepare_startup(
     data_dir: Path, up_options: UpOptions, report: ProgressReport
 ) -> tuple[UpOptions, MachineProcesses, Path]:
     """Prepare everything that must exist before the first component starts. Raises StartupError."""
+    from kubus.cluster.machine.relocation import CopiedDataDirError, handle_moved_data_dir
+    from kubus.runtime.supervisor.records import LeftoverProcessError
+
     if reason := marker.why_cannot_start(data_dir):
         raise StartupError(reason)
     if (data_dir / RESTORE_IN_PROGRESS_DIR).exists():
@@ -236,6 +237,9 @@ def _check_version_change(data_dir: Path, existing: str, config: ClusterConfig, 
 
 
 def _prepare_data_dir(data_dir: Path, up_options: UpOptions, report: Callable[[str], None]) -> tuple[UpOptions, Path]:
+    from kubus.cluster.up import after_reset
+    from kubus.runtime.supervisor.records import ChildRecorder
+
     config, here = up_options.config, up_options.here
     before = recorded_config_if_readable(data_dir)
     after_reset.handle_outdated_data(data_dir, up_options, report)
