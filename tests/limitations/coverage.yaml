@@ -31,7 +31,7 @@ tested:
   ChangeContainerStatusOnKubeletRestart:
   - actors/kubelet/probes/test_prober.py::test_readiness_after_a_kubelet_restart
   StrictIPCIDRValidation:
-  - limitations/test_api_limitations.py::test_pod_cidr_is_validated_strictly_without_the_gate
+  - limitations/test_api_limitations.py::test_cluster_ip_is_validated_strictly_without_the_gate
   Controllers and APIs:
   - limitations/test_api_limitations.py::test_pod_certificate_requests_have_no_beta_api
   - limitations/test_cluster_limitations.py::test_nodes_have_no_ttl_annotation

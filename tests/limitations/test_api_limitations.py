@@ -36,11 +36,11 @@ def test_stop_signal_is_kept_without_its_gate():
 
 
 @features.using(features.FeatureSet("1.34"))
-def test_pod_cidr_is_validated_strictly_without_the_gate():
+def test_cluster_ip_is_validated_strictly_without_the_gate():
     assert not features.enabled("StrictIPCIDRValidation")
-    node = {"metadata": {"name": "a"}, "spec": {"podCIDR": "010.1.0.0/24"}}
-    code, status = request("POST", "/api/v1/nodes", node)
-    assert code == 422 and "spec.podCIDR" in status["message"]
+    service = {"metadata": {"name": "a"}, "spec": {"clusterIP": "010.96.0.20", "ports": [{"port": 80}]}}
+    code, status = request("POST", "/api/v1/namespaces/default/services", service)
+    assert code == 422 and "spec.clusterIP" in status["message"]
 
 
 def test_pod_certificate_requests_have_no_beta_api():

@@ -10,6 +10,7 @@ from kubus.api.config import ApiServerConfig, ClusterConfig, NodeConfig
 from kubus.cli.lifecycle import up
 from kubus.cluster.compose import compose
 from kubus.cluster.up import free_settings
+from kubus.cluster.up.plan import load_cluster
 from kubus.cluster.up.records import CONFIG_RECORD, write_config_records
 from kubus.runtime.system.cpu_cores import CORES_VARIABLE
 
@@ -28,7 +29,7 @@ def load(tmp_path, monkeypatch):
             (tmp_path / "c.yaml").write_text(source)
             source = tmp_path / "c.yaml"
         with click.Context(click.Command("up")):
-            return up._load_config(source, tmp_path, None, nodes, SimpleNamespace(note=print))
+            return up.with_machine_defaults(load_cluster(source), tmp_path, None, nodes, SimpleNamespace(note=print))
 
     return load_config
 
