@@ -18,7 +18,8 @@ from tests import installed
 from tests.ordinary_user import become
 from tests.pages import ROOT, examples
 
-EXAMPLES = examples("testing-operators.md")
+GO_EXAMPLES = examples("testing-operators.md", "Test a Go operator")  # tests/envtest/long_go.py runs them
+EXAMPLES = [text for text in examples("testing-operators.md") if text not in GO_EXAMPLES]
 FILES = dict(found.groups() for each in EXAMPLES if (found := re.fullmatch(r"# (\S+)\n(.*)", each, re.S)))
 TEST, FIND, REPLAY, FIX, EXPLORE, CHECK_RBAC = (each for each in EXAMPLES if not each.startswith("# "))
 FINDING, CONDUCT = re.findall(r"\n\n```\n(.*?)```", (ROOT / "docs/guides/testing-operators.md").read_text(), re.S)
