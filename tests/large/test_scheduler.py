@@ -57,7 +57,8 @@ def schedule(core: SchedulerCore, obj: Object, now_s: float, trial: Trial) -> No
         core.pod_changed("default/large", None, obj, now_s)
         decisions = core.schedule(now_s, 1)
         core.pod_changed("default/large", obj, None, now_s)
-    assert [decision.key for decision in decisions] == ([] if obj["spec"].get("schedulingGates") else ["default/large"])
+    assert [decision.key for decision in decisions] == ["default/large"]
+    assert (getattr(decisions[0], "reason", "") == "SchedulingGated") == bool(obj["spec"].get("schedulingGates"))
 
 
 @pytest.mark.timeout(600)
