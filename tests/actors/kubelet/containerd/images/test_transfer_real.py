@@ -167,7 +167,9 @@ def test_archives_are_exchanged_with_ctr(store: Store):
     (name,) = store.load(docker_archive(["exchanged:1"], b"exchanged"))
     subprocess.run([*ctr, "import", "--no-unpack", "-"], input=store.save(name), check=True)
     store.remove(name)
-    subprocess.run([*ctr, "export", str(store.archive), name], check=True)
+    # Through the transfer service, which is the default in containerd 2, `ctr` can leave a truncated archive.
+    local = ["--local"] if b"--local" in subprocess.check_output([*ctr, "export", "--help"]) else []
+    subprocess.run([*ctr, "export", *local, str(store.archive), name], check=True)
     assert store.load(store.archive.read_bytes()) == [name]
     assert store.file_of(name) == b"exchanged"
 
