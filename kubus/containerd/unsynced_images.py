@@ -9,7 +9,7 @@ needed.
 import asyncio
 import secrets
 from collections.abc import AsyncIterator, Callable
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 from pathlib import Path
 
 import msgspec
@@ -30,8 +30,12 @@ class UnflushedImageMarker(msgspec.Struct, frozen=True):
 
 def flush_layers_to_disk(root: Path, since_ns: int) -> None:
     """Flush the image layers that containerd has unpacked under `root` since `since_ns`. Raises OSError."""
-    layers = [path for path in root.glob(LAYER_DIRS_GLOB) if path.is_dir()]
-    sync_trees(path for path in layers if path.stat().st_ctime_ns >= since_ns)
+    new_layers = []
+    for layer in root.glob(LAYER_DIRS_GLOB):
+        with suppress(FileNotFoundError):  # containerd's garbage collector removes unused layers at any time
+            if layer.stat().st_ctime_ns >= since_ns:
+                new_layers.append(layer)
+    sync_trees(new_layers)
 
 
 class ImageFlushTracker:

@@ -62,8 +62,10 @@ def sync_trees(roots: Iterable[Path]) -> None:
     if sys.platform == "linux" and sum(len(names) for _, names in directories) > SYNCFS_FILE_THRESHOLD:
         from kubus.runtime.linux import libc  # ctypes is rarely needed
 
-        libc.sync_file_system(Path(directories[0][0]))
-        return
+        for directory, _ in directories:
+            with contextlib.suppress(FileNotFoundError):  # removed concurrently
+                libc.sync_file_system(Path(directory))
+                return
     for directory, names in directories:
         for path in (Path(directory), *(Path(directory, name) for name in names)):
             with contextlib.suppress(FileNotFoundError):  # removed concurrently

@@ -1,9 +1,13 @@
 """A file is synced before it is renamed, and its directory afterwards, so that it is complete after a power loss."""
 
 import os
+import shutil
+from pathlib import Path
 
 import pytest
 
+from kubus.containerd.unsynced_images import flush_layers_to_disk
+from kubus.runtime.linux import libc
 from kubus.runtime.system import files
 
 
@@ -46,3 +50,37 @@ def test_each_new_directory_is_synced_in_its_parent(tmp_path, order):
     order.clear()
     files.sync_trees([tmp_path / "a", tmp_path / "gone"])
     assert sorted(order) == ["sync a", "sync b", "sync file"]
+
+
+@pytest.mark.parametrize("lookups_before_removal", [0, 1, 2])
+def test_layers_are_synced_while_another_is_removed(tmp_path, order, monkeypatch, lookups_before_removal):
+    layers = tmp_path / "io.containerd.snapshotter.v1.native/snapshots"
+    for name in ("unused", "new"):
+        (layers / name).mkdir(parents=True)
+    stat, lookups = Path.stat, []
+
+    def stat_and_remove(path, **options):
+        if path.name == "unused":
+            if len(lookups) == lookups_before_removal:
+                path.rmdir()
+            lookups.append(path)
+        return stat(path, **options)
+
+    monkeypatch.setattr(Path, "stat", stat_and_remove)
+    flush_layers_to_disk(tmp_path, 0)
+    assert "sync new" in order
+
+
+def test_file_system_is_synced_while_a_tree_is_removed(tmp_path, monkeypatch):
+    def roots():
+        for name in ("unused", "new"):
+            (tmp_path / name).mkdir()
+            (tmp_path / name / "file").touch()
+            yield tmp_path / name
+        shutil.rmtree(tmp_path / "unused")
+
+    synced = []
+    monkeypatch.setattr(files, "SYNCFS_FILE_THRESHOLD", 1)
+    monkeypatch.setattr(libc, "sync_file_system", lambda path: synced.append(path.resolve(strict=True).name))
+    files.sync_trees(roots())
+    assert synced == ["new"]
