@@ -22,7 +22,6 @@ PR_SET_PDEATHSIG, PR_SET_KEEPCAPS, PR_SET_SECCOMP, PR_SET_NO_NEW_PRIVS = 1, 8, 2
 SECCOMP_MODE_FILTER, BPF_INSTRUCTION_BYTES = 2, 8
 CAPABILITY_VERSION_3 = 0x20080522  # <linux/capability.h>
 IN_MODIFY, IN_ATTRIB, IN_DELETE_SELF, IN_MOVE_SELF = 0x2, 0x4, 0x400, 0x800  # <linux/inotify.h>
-MADV_DONTNEED = 4
 
 
 class _SockFprog(ctypes.Structure):
@@ -124,10 +123,6 @@ def keep_only_capability(capability: int) -> None:
 def set_seccomp_filter(program: bytes) -> None:
     reference = ctypes.byref(_SockFprog(len(program) // BPF_INSTRUCTION_BYTES, program))
     _call("prctl", PR_SET_SECCOMP, SECCOMP_MODE_FILTER, reference, 0, 0, action="prctl(PR_SET_SECCOMP)")
-
-
-def discard_pages(address: int, length: int) -> None:
-    _call("madvise", ctypes.c_void_p(address), length, MADV_DONTNEED)
 
 
 # -- files

@@ -19,7 +19,7 @@ from pathlib import Path
 from typing import Any
 
 from kubus.actors.kubelet.containerd import external_daemon
-from kubus.actors.kubelet.containerd.cri import library_memory, replies, requests
+from kubus.actors.kubelet.containerd.cri import replies, requests
 from kubus.actors.kubelet.containerd.cri.subscription import subscribe
 from kubus.actors.kubelet.containerd.images.image_layers import ImageLayers
 from kubus.actors.kubelet.containerd.images.node_images import NodeImages
@@ -280,7 +280,6 @@ class ContainerdDriver(LinuxDriver):
         await self._node_images.ensure_initial_images()
         await self.streams.kill_orphaned_execs()
         await _wait_for_network(self.status)
-        await asyncio.to_thread(library_memory.unmap_clean_pages)
 
     async def repair_network(self, pod_cidrs: Sequence[str]) -> bool:
         return not self._is_external and await super().repair_network(pod_cidrs)
