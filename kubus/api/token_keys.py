@@ -8,7 +8,6 @@ import hashlib
 import re
 from typing import Any
 
-import jwt
 from cryptography.hazmat.primitives.asymmetric.ec import EllipticCurvePrivateKey, EllipticCurvePublicKey
 from cryptography.hazmat.primitives.serialization import (
     Encoding,
@@ -34,10 +33,14 @@ class TokenKeys:
             raise ValueError("the token signing key is missing from the file of public verification keys")
 
     def sign(self, claims: dict[str, Any]) -> str:
+        import jwt  # slow to import, and key generation at startup does not need it
+
         return jwt.encode(claims, self.signing, ALGORITHM, headers={"kid": self.key_id})
 
     def claims_of(self, token: str, **options: Any) -> dict[str, Any]:
         """Verify a token and return its JWT claims. Raises jwt.PyJWTError if the token is invalid."""
+        import jwt
+
         key = self.verifying.get(jwt.get_unverified_header(token).get("kid", ""))
         if key is None:
             raise jwt.InvalidSignatureError("the token was not signed by any of the cluster's keys")

@@ -11,6 +11,8 @@ from pathlib import Path
 from kubus.runtime.system.user_namespace import is_in_user_namespace
 
 CGROUP_ROOT = Path("/sys/fs/cgroup")
+# cgroup v2 only: kill the whole container on OOM, and disable swap.
+V2_SETTINGS = {"memory.oom.group": "1", "memory.swap.max": "0"}
 BUSYBOX_PATHS = ("/bin/busybox", "/usr/bin/busybox", "/usr/sbin/busybox", "/bin/busybox.static")  # also Fedora, Alpine
 CNI_BIN_DIRS = ("/opt/cni/bin", "/usr/lib/cni", "/usr/libexec/cni")  # upstream's, Debian's and Fedora's
 CNI_PLUGINS = ("bridge", "host-local", "loopback")

@@ -1,43 +1,37 @@
 """The input events and output actions of the supervisor's state machine in `core`."""
 
-from dataclasses import dataclass
+from msgspec import Struct
 
 from kubus.runtime.supervisor.spec import ChildSpec
 
 
-@dataclass(frozen=True, slots=True)
-class StartRequested:
+class StartRequested(Struct, frozen=True):
     """The event that makes the supervisor start all child processes."""
 
 
-@dataclass(frozen=True, slots=True)
-class ForkServerReady:
+class ForkServerReady(Struct, frozen=True):
     """Event: the fork server is ready to accept requests."""
 
 
-@dataclass(frozen=True, slots=True)
-class ForkServerLost:
+class ForkServerLost(Struct, frozen=True):
     """Event: the fork server died, and all its children have been killed."""
 
     reason: str
 
 
-@dataclass(frozen=True, slots=True)
-class Forked:
+class Forked(Struct, frozen=True):
     name: str
     incarnation: int
     pid: int
 
 
-@dataclass(frozen=True, slots=True)
-class ForkFailed:
+class ForkFailed(Struct, frozen=True):
     name: str
     incarnation: int
     reason: str
 
 
-@dataclass(frozen=True, slots=True)
-class Exited:
+class Exited(Struct, frozen=True):
     """Event: a child exited and was reaped. `signal` is 0 unless a signal killed it.
 
     `failure_reason` is the reason that the child gave, if it exited for a problem that an operator must fix.
@@ -50,16 +44,14 @@ class Exited:
     failure_reason: str = ""
 
 
-@dataclass(frozen=True, slots=True)
-class CpuTime:
+class CpuTime(Struct, frozen=True):
     """The total seconds that a process has run on a CPU, and has waited for one while runnable."""
 
     ran_s: float
     waited_s: float
 
 
-@dataclass(frozen=True, slots=True)
-class ProbeResult:
+class ProbeResult(Struct, frozen=True):
     """The event that a child's health check has finished.
 
     If the child did not respond, `health` is empty and `reason` explains why. `cpu` is the child's CPU usage, or None
@@ -73,41 +65,35 @@ class ProbeResult:
     cpu: CpuTime | None = None
 
 
-@dataclass(frozen=True, slots=True)
-class TimerFired:
+class TimerFired(Struct, frozen=True):
     """The event that the supervisor's timer has expired, so that a deadline or health check may be due."""
 
 
-@dataclass(frozen=True, slots=True)
-class RestartRequested:
+class RestartRequested(Struct, frozen=True):
     """Event: a graceful restart of this child was requested."""
 
     name: str
 
 
-@dataclass(frozen=True, slots=True)
-class KilledOnRequest:
+class KilledOnRequest(Struct, frozen=True):
     """Event: a child process was killed at a user's request, so its exit does not count as a crash."""
 
     name: str
 
 
-@dataclass(frozen=True, slots=True)
-class AddChildren:
+class AddChildren(Struct, frozen=True):
     """The event that adds child processes to the supervisor. A conflict with existing children raises SpecError."""
 
     specs: tuple[ChildSpec, ...]
 
 
-@dataclass(frozen=True, slots=True)
-class RemoveChildren:
+class RemoveChildren(Struct, frozen=True):
     """The event that makes the supervisor stop and remove child processes. No other child may depend on them."""
 
     names: frozenset[str]
 
 
-@dataclass(frozen=True, slots=True)
-class StopRequested:
+class StopRequested(Struct, frozen=True):
     """Event: stop all children in reverse dependency order."""
 
 
@@ -128,43 +114,37 @@ Event = (
 )
 
 
-@dataclass(frozen=True, slots=True)
-class StartForkServer:
+class StartForkServer(Struct, frozen=True):
     """The action that starts a fork server. Its result is a ForkServerReady or ForkServerLost event."""
 
 
-@dataclass(frozen=True, slots=True)
-class KillForkServer:
+class KillForkServer(Struct, frozen=True):
     """The action that kills an unresponsive fork server. Its result is a ForkServerLost event."""
 
     reason: str
 
 
-@dataclass(frozen=True, slots=True)
-class ForkChild:
+class ForkChild(Struct, frozen=True):
     """The action that forks a child process. Its result is a Forked or ForkFailed event."""
 
     name: str
     incarnation: int
 
 
-@dataclass(frozen=True, slots=True)
-class SignalChild:
+class SignalChild(Struct, frozen=True):
     name: str
     pid: int
     signal: int
 
 
-@dataclass(frozen=True, slots=True)
-class ProbeChild:
+class ProbeChild(Struct, frozen=True):
     """The action that checks the health of a child process. Its result is a ProbeResult event."""
 
     name: str
     incarnation: int
 
 
-@dataclass(frozen=True, slots=True)
-class AnnounceLifecycleChange:
+class AnnounceLifecycleChange(Struct, frozen=True):
     """The action that logs and publishes a change in a child's lifecycle.
 
     `what` is starting, serving, unhealthy, killed, exited, failed, stopping or stopped.
@@ -175,15 +155,13 @@ class AnnounceLifecycleChange:
     detail: str = ""
 
 
-@dataclass(frozen=True, slots=True)
-class ChildRemoved:
+class ChildRemoved(Struct, frozen=True):
     """Action: report that a child has been removed."""
 
     name: str
 
 
-@dataclass(frozen=True, slots=True)
-class AllStopped:
+class AllStopped(Struct, frozen=True):
     """Action: report that all children have stopped."""
 
 

@@ -17,10 +17,10 @@ from typing import Any
 from kubus.actors.kubelet.containerd.config import MachineFeatures, render_config
 from kubus.actors.kubelet.containerd.oci import crun, spec_edits
 from kubus.actors.kubelet.containerd.paths import ContainerdPaths, containerd_paths
-from kubus.actors.kubelet.runtime.runtime import RuntimeUnreachableError
 from kubus.api.config import ClusterConfig
 from kubus.containerd import handlers, registry_logins, snapshotter
 from kubus.containerd.registries import NodeRegistries
+from kubus.node.errors import RuntimeUnreachableError
 from kubus.node.machine import (
     CNI_PLUGINS,
     cni_search_path,

@@ -21,7 +21,7 @@ from kubus.actors.kubelet.runtime.runtime import Resources
 from kubus.actors.kubelet.stats.cgroups import CgroupReader
 from kubus.api.config import NodeConfig
 from kubus.api.quantity import bytes_of
-from kubus.node.machine import CGROUP_ROOT, read_text_or_empty
+from kubus.node.machine import CGROUP_ROOT, V2_SETTINGS, read_text_or_empty
 from kubus.runtime.histograms import DurationHistograms
 from kubus.runtime.system import deletion
 
@@ -36,8 +36,6 @@ CGROUP_PATH_BY_QOS_CLASS = {
     "BestEffort": (KUBEPODS_CGROUP, "besteffort"),
 }
 V1_CONTROLLERS = ("cpu", "memory", "pids")  # those with Pod-level limits; runc creates the other hierarchies
-# cgroup v2 only: kill the whole container on OOM, and disable swap.
-V2_SETTINGS = {"memory.oom.group": "1", "memory.swap.max": "0"}
 V2_CONTROLLERS = ("cpu", "cpuset", "io", "memory", "pids", "hugetlb")
 
 

@@ -23,10 +23,9 @@ from kubus.actors.kubelet.containerd.oci.crun_script import (
 )
 from kubus.actors.kubelet.containerd.paths import ContainerdPaths
 from kubus.actors.kubelet.runtime import pause_profile
-from kubus.actors.kubelet.runtime.cgroups import V2_SETTINGS
 from kubus.containerd.handlers import CRUN, CrunSelfTestResult
 from kubus.node import mounting
-from kubus.node.machine import CGROUP_ROOT, find_busybox, uses_cgroups
+from kubus.node.machine import CGROUP_ROOT, V2_SETTINGS, find_busybox, uses_cgroups
 from kubus.runtime.system import deletion
 from kubus.runtime.system.command import find_program
 
