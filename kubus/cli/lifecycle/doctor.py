@@ -51,6 +51,7 @@ def command(config: Path | None, data_dir: Path, output: str) -> None:
     """
     from kubus.cluster.keys import key_checks
     from kubus.cluster.machine import confinement, doctor, machine_facts
+    from kubus.cluster.up.kubernetes_version import version_of, with_version
     from kubus.cluster.up.plan import listen_addresses, load_cluster
     from kubus.cluster.up.records import requested_config_if_readable
     from kubus.runtime.config import ConfigError
@@ -58,17 +59,20 @@ def command(config: Path | None, data_dir: Path, output: str) -> None:
 
     try:
         loaded = load_cluster(config)
+        existing = requested_config_if_readable(data_dir)
+        version = version_of(with_version(loaded.value, existing=version_of(existing) if existing else ""))
     except ConfigError as error:
         fail(str(error), exits.BAD_CONFIG)
     cluster = loaded.value
     confinement.undo_ip_netns_mounts(data_dir)
     is_up = lock_holder_pid(data_dir.absolute()) != 0  # if so, the cluster itself is using the ports
-    recorded = None if config else requested_config_if_readable(data_dir)
+    recorded = None if config else existing
     ports = [] if is_up else listen_addresses(recorded or _with_free_ports(loaded, data_dir.absolute()))
     wishes = (node.kubelet.resolv_conf for node in cluster.nodes.values())
     resolver = next((wish for wish in wishes if wish is not None), None)
     dual_stack = len(cluster.network.pod_cidrs) > 1
-    checks = doctor.evaluate_machine(machine_facts.gather_facts(data_dir, ports, resolver, dual_stack=dual_stack))
+    facts = machine_facts.gather_facts(data_dir, ports, resolver, dual_stack=dual_stack)
+    checks = doctor.evaluate_machine(facts, version)
     if (wanted := cluster if config else recorded) is not None:
         checks += _docker_checks(wanted, data_dir)
     if doctor.can_run_containers(checks):

@@ -114,7 +114,7 @@ def command(
     except ConfigError as error:
         hint = "; this is the recorded config of the last start; specify another with --config" if recorded_path else ""
         fail(f"{error}{hint}", exits.BAD_CONFIG)
-    _provide_kubectl(report, install_missing=install_missing, is_joining=bundle is not None)
+    _provide_kubectl(report, version_of(wanted), install_missing=install_missing, is_joining=bundle is not None)
     if recorded_path:
         report.note(f"No --config given; using the config of the last start, {recorded_path}.")
     bundle = bundle.absolute() if bundle is not None else None  # a detached process has a different working directory
@@ -129,11 +129,11 @@ def command(
     raise SystemExit(serve(up_options, report))
 
 
-def _provide_kubectl(report: "ConsoleReport", *, install_missing: bool, is_joining: bool) -> None:
+def _provide_kubectl(report: "ConsoleReport", version: str, *, install_missing: bool, is_joining: bool) -> None:
     from kubus.cluster.machine import kubectl
 
     if install_missing:
-        kubectl.install_if_missing(report.note)
+        kubectl.install_if_missing(report.note, version)
     elif not is_joining and kubectl.find_kubectl() is None:
         report.note(f"kubectl is not installed: {kubectl.INSTALL_ADVICE}")
 

@@ -8,6 +8,7 @@ from collections.abc import Sequence
 from dataclasses import asdict, dataclass
 from enum import Enum
 
+from kubus.api.features import DEFAULT_VERSION
 from kubus.api.machine.resolver import is_unreachable
 from kubus.cluster.machine import confinement, kubectl
 from kubus.cluster.machine.install import installation_command, prerequisites_for
@@ -42,7 +43,7 @@ class Check:
         return {**asdict(self), "verdict": self.verdict.value}
 
 
-def evaluate_machine(facts: MachineFacts) -> list[Check]:
+def evaluate_machine(facts: MachineFacts, kubernetes_version: str = DEFAULT_VERSION) -> list[Check]:
     """Return the results of all `kubus doctor` machine checks, in the order in which problems should be fixed."""
     if facts.system != "Linux":
         return [
@@ -68,7 +69,7 @@ def evaluate_machine(facts: MachineFacts) -> list[Check]:
         *_check_disk_and_memory(facts),
         _check_ports(facts),
         _check_cel(facts),
-        _check_kubectl(facts),
+        _check_kubectl(facts, kubernetes_version),
     ]
 
 
@@ -84,13 +85,13 @@ def _check_cel(facts: MachineFacts) -> Check:
     return _make_check_result("expressions", not facts.expressions, fine, reason, cure, Verdict.DEGRADED)
 
 
-def _check_kubectl(facts: MachineFacts) -> Check:
+def _check_kubectl(facts: MachineFacts, kubernetes_version: str) -> Check:
     if not facts.kubectl_path:
         return Check("kubectl", Verdict.DEGRADED, "not installed", kubectl.INSTALL_ADVICE)
-    remedy = f"install version 1.{kubectl.SERVER_MINOR_VERSION} from {kubectl.DOWNLOAD_URL}"
+    remedy = f"install version {kubernetes_version} from {kubectl.DOWNLOAD_URL}"
     if facts.kubectl_minor is None:
         return Check("kubectl", Verdict.DEGRADED, f"{facts.kubectl_path} does not report its version", remedy)
-    warning = kubectl.version_skew_warning(facts.kubectl_minor)
+    warning = kubectl.version_skew_warning(facts.kubectl_minor, kubernetes_version)
     found = f"1.{facts.kubectl_minor} at {facts.kubectl_path}"
     return _make_check_result("kubectl", not warning, found, warning, remedy, Verdict.DEGRADED)
 

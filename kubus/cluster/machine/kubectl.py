@@ -12,7 +12,6 @@ from collections.abc import Callable
 
 from kubus.api import features
 
-SERVER_MINOR_VERSION = features.FeatureSet(features.DEFAULT_VERSION).minor
 MAX_MINOR_VERSION_SKEW = 1  # minor versions between kubectl and the API server, as in Kubernetes' version skew policy
 PACKAGES = ("kubectl", "kubernetes-client")  # in Debian 13 and Kubernetes' own repository; in Debian 12
 VERSION_COMMAND = ("version", "--client", "--output=json")
@@ -50,18 +49,19 @@ def installed_minor_version() -> int | None:
     return minor_version(result.stdout)
 
 
-def version_skew_warning(minor: int) -> str:
+def version_skew_warning(minor: int, server_version: str) -> str:
     """Return a warning if Kubernetes does not support this version of kubectl with the API server, else ""."""
-    if abs(minor - SERVER_MINOR_VERSION) <= MAX_MINOR_VERSION_SKEW:
+    server_minor = features.FeatureSet(server_version).minor
+    if abs(minor - server_minor) <= MAX_MINOR_VERSION_SKEW:
         return ""
     return (
-        f"kubectl 1.{minor} is outside the supported range 1.{SERVER_MINOR_VERSION - MAX_MINOR_VERSION_SKEW} "
-        f"to 1.{SERVER_MINOR_VERSION + MAX_MINOR_VERSION_SKEW}, "
+        f"kubectl 1.{minor} is outside the supported range 1.{server_minor - MAX_MINOR_VERSION_SKEW} "
+        f"to 1.{server_minor + MAX_MINOR_VERSION_SKEW}, "
         "so some of its commands and options may not work"
     )
 
 
-def install_if_missing(report: Callable[[str], None]) -> None:
+def install_if_missing(report: Callable[[str], None], server_version: str = features.DEFAULT_VERSION) -> None:
     """Install the distribution's kubectl unless the machine has one. `report` gets a line for each step or problem."""
     if find_kubectl() is not None:
         return
@@ -73,5 +73,5 @@ def install_if_missing(report: Callable[[str], None]) -> None:
         report(f"kubectl was not installed: {error}. See {DOWNLOAD_URL}")
         return
     minor = installed_minor_version()
-    if minor is not None and (warning := version_skew_warning(minor)):
+    if minor is not None and (warning := version_skew_warning(minor, server_version)):
         report(f"The distribution's {warning}. For a current one, see {DOWNLOAD_URL}")

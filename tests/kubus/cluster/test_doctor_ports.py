@@ -23,7 +23,7 @@ def test_a_taken_default_port_matters_only_to_a_cluster_that_has_it(tmp_path: Pa
     checked = []
     monkeypatch.setattr(free_settings, "probe_port", probe_port)
     monkeypatch.setattr(machine_facts, "gather_facts", lambda data_dir, ports, *_, **__: checked.append(ports))
-    monkeypatch.setattr(doctor, "evaluate_machine", lambda facts: [])
+    monkeypatch.setattr(doctor, "evaluate_machine", lambda facts, version: [])
     (port,) = checked_ports()
     assert port != 6443
     records.write_config_records(tmp_path, load_cluster(None).value, (), None)

@@ -130,9 +130,16 @@ def test_kubectl_is_not_installed_without_the_option(distribution: Distribution)
     assert distribution.installed() == []
 
 
-def test_the_skew_is_measured_from_the_version_that_the_api_server_reports():
-    with features.using(features.FeatureSet(features.DEFAULT_VERSION)):
-        assert int(version_info()["minor"]) == kubectl.SERVER_MINOR_VERSION
+@pytest.mark.parametrize("version", features.VERSIONS)
+def test_the_skew_is_measured_from_the_version_that_the_api_server_reports(version):
+    with features.using(features.FeatureSet(version)):
+        minor = int(version_info()["minor"])
+    assert [skew for skew in range(-3, 4) if not kubectl.version_skew_warning(minor + skew, version)] == [-1, 0, 1]
+
+
+def test_the_installed_kubectl_is_compared_with_the_requested_version(distribution: Distribution):
+    distribution.offer("kubectl", 37)
+    assert "range 1.31 to 1.33" in distribution.up("--install-missing", "--kubernetes-version", "1.32")
 
 
 @pytest.mark.parametrize(
