@@ -101,6 +101,8 @@ class Side:
         text = re.sub(rf"\b({'|'.join(map(re.escape, values))})\b", lambda found: values[found[0]], "\n".join(lines))
         for pattern, replacement in RANDOM_TEXT:
             text = re.sub(pattern, replacement, text)
+        # Kubernetes merges the resolver options in a map, so their order is random.
+        text = re.sub(r"(?<=resolv\.conf:options ).*", lambda options: " ".join(sorted(options[0].split())), text)
         return set(text.split("\n")), has_reports and _has_settled(pod, {event["reason"] for event in events})
 
     def _log(self, pod: str, container: Object) -> str:
