@@ -11,6 +11,7 @@ from collections.abc import Callable
 from kubus.actors.kubelet.pods import pod as pods
 from kubus.actors.kubelet.pods.kuberuntime.compute import PodActions, backoff_key, exit_time_s
 from kubus.actors.kubelet.pods.kuberuntime.observed import has_exited
+from kubus.actors.kubelet.pods.kuberuntime.restart_rules import should_restart_after_exit
 from kubus.actors.kubelet.pods.kuberuntime.rootless_limits import RootlessLimitError
 from kubus.actors.kubelet.pods.kuberuntime.starter import RETRY_DELAY_S, StartError
 from kubus.actors.kubelet.pods.kuberuntime.terminator import GracePeriod
@@ -63,7 +64,7 @@ class PodSync:
         due = any(at_s is not None and at_s <= self._deps.clock.wall() for at_s in times)
         if actions.is_idle and not self.files_are_stale and not due:
             return
-        status_timer = cluster_time.call_later(INTERMEDIATE_STATUS_DELAY_S, self._report)
+        status_timer = cluster_time.call_later(INTERMEDIATE_STATUS_DELAY_S, self._report_intermediate_status, actions)
         try:
             if not self.files_are_stale and not due:
                 await self._kill_containers(actions)
@@ -78,6 +79,18 @@ class PodSync:
             self._report_crash_loop_back_off(actions)
         finally:
             status_timer.cancel()
+
+    def _report_intermediate_status(self, actions: PodActions) -> None:
+        """Report the status, unless a container that is about to be replaced would appear to have exited for good.
+
+        A new image replaces a container regardless of the restart policy, and a final phase cannot be undone.
+        """
+        pod, runtime = self._state.pod, self._deps.pleg.pod(self._state.uid)
+        for name in {kill.name for kill in actions.kill} & {start.name for start in actions.start}:
+            container, newest = pods.find_container(pod, name) or {}, runtime.newest_instance(name)
+            if newest and has_exited(newest) and not should_restart_after_exit(pod, container, newest.exit_code):
+                return
+        self._report()
 
     async def _prepare_while_killing_containers(self, actions: PodActions) -> bool:
         preparing = asyncio.ensure_future(self._prepare_files_and_volumes())

@@ -493,3 +493,23 @@ def test_changed_metadata_ends_the_delay_after_a_config_error(tmp_path: Path, fi
         assert await world.until(world.ready) < 1
 
     scenario(tmp_path, play)
+
+
+@pytest.mark.parametrize("policy", ["Always", "OnFailure", "Never"])
+def test_slow_restart_with_a_new_image_does_not_finish_the_pod(tmp_path: Path, policy: str) -> None:
+    async def play(world: World) -> None:
+        world.create(rules={"run-seconds": "1000"}, restartPolicy=policy)
+        await world.until(world.ready)
+        create = type(world.driver).create_container
+
+        async def create_slowly(*arguments):
+            await asyncio.sleep(5)
+            return await create(*arguments)
+
+        with mock.patch.object(type(world.driver), "create_container", create_slowly):
+            (spec,) = world.api.pod("p")["spec"]["containers"]
+            world.api.edit("pods", "default/p", {"spec": {"containers": [spec | {"image": "web:2"}]}})
+            await asyncio.sleep(10)
+        assert (world.status()["phase"], world.only()["restartCount"], world.ready()) == ("Running", 1, True)
+
+    scenario(tmp_path, play)
