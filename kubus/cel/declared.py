@@ -65,6 +65,8 @@ def escape(name: str) -> str:
     """Return the CEL identifier for a property name, or "" if expressions cannot access the property."""
     if name in RESERVED_WORDS:
         return f"__{name}__"
+    if name.isascii() and name.isalpha():
+        return name
     if not name or name[0].isdigit() or not all(c.isascii() and (c.isalnum() or c in "_.-/") for c in name):
         return ""
     parts = [_NAME_ESCAPES.get(part, part) for part in re.split(r"(__|[./-])", name)]

@@ -45,22 +45,26 @@ def find_error(
     every version has here. With `has_objects`, map literals may stand for objects.
     """
     parsed = tree.parse(serialized)
-    if unavailable := next(_unavailable_function_errors(source, parsed, allowed), ""):
+    calls, literals = _nodes_by_kind(parsed)
+    if unavailable := next(_unavailable_function_errors(source, calls, allowed), ""):
         return unavailable
-    errors = [*_invalid_literal_errors(parsed), *_conversion_and_format_errors(parsed)]
-    errors += () if has_objects else _mixed_type_literal_errors(parsed)
+    errors = [*_invalid_literal_errors(parsed, calls), *_conversion_and_format_errors(parsed, calls)]
+    errors += () if has_objects else _mixed_type_literal_errors(parsed, calls, literals)
     compile_errors = [error for error in errors if isinstance(error, SourceError)]
     if compile_errors and not has_objects:  # rewriting the objects has shifted the offsets
         return str(to_compile_error(source, compile_errors))
     return str(errors[0]) if errors else ""
 
 
-def _iter_subexpressions(root: Any) -> Iterator[Any]:
-    return (node for node in tree.nodes(root) if node.DESCRIPTOR.name == "Expr")
+def _nodes_by_kind(parsed: tree.Tree) -> tuple[list[Any], list[Any]]:
+    """Return the calls of an expression, and its list and map literals."""
+    nodes = [*tree.subexpressions(parsed.root)]
+    calls = [node for kind, node in nodes if kind == "call_expr"]
+    return calls, [node for kind, node in nodes if kind in ("list_expr", "struct_expr")]
 
 
-def _unavailable_function_errors(source: str, parsed: tree.Tree, allowed: Collection[str]) -> Iterator[str]:
-    calls = [node.call_expr for node in _iter_subexpressions(parsed.root)]
+def _unavailable_function_errors(source: str, nodes: list[Any], allowed: Collection[str]) -> Iterator[str]:
+    calls = [node.call_expr for node in nodes]
     has_math = any(call.function.startswith("math.") for call in calls)
     code = " ".join(token.text for token in tokenize(source) if token.kind != "string")
     for namespace, name in _EXTENSION_CALL.findall(code):
@@ -85,9 +89,9 @@ def _undeclared_call_error(source: str, namespace: str, name: str) -> str:
     return str(to_compile_error(source, errors))
 
 
-def _conversion_and_format_errors(parsed: tree.Tree) -> Iterator[SourceError | str]:
+def _conversion_and_format_errors(parsed: tree.Tree, calls: list[Any]) -> Iterator[SourceError | str]:
     """Yield an error for each invalid type conversion of a constant and each invalid format string."""
-    for node in _iter_subexpressions(parsed.root):
+    for node in calls:
         call = node.call_expr
         try:
             _constant_value(node)
@@ -116,11 +120,12 @@ def _constant_value(node: Any) -> Any:
     return MISSING
 
 
-def _mixed_type_literal_errors(parsed: tree.Tree) -> Iterator[SourceError]:
+def _mixed_type_literal_errors(parsed: tree.Tree, calls: list[Any], literals: list[Any]) -> Iterator[SourceError]:
     """Yield errors for list and map literals with mixed types. The arguments of `format` are exempt."""
-    nodes = list(_iter_subexpressions(parsed.root))
-    exempt = {inner.id for node in nodes if node.call_expr.function == "format" for inner in _iter_subexpressions(node)}
-    for node in nodes:
+    exempt = {
+        inner.id for node in calls if node.call_expr.function == "format" for _, inner in tree.subexpressions(node)
+    }
+    for node in literals:
         listed, entries = node.list_expr, node.struct_expr.entries
         if node.id in exempt or node.struct_expr.message_name:
             continue
@@ -160,12 +165,13 @@ _LITERAL_PARSERS: dict[str, Callable[[str], Any]] = {
 
 def find_invalid_literal(serialized: bytes) -> str:
     """Return the error for the first invalid duration, timestamp or regex literal, or "" if there is none."""
-    return str(next(_invalid_literal_errors(tree.parse(serialized)), ""))
+    parsed = tree.parse(serialized)
+    return str(next(_invalid_literal_errors(parsed, _nodes_by_kind(parsed)[0]), ""))
 
 
-def _invalid_literal_errors(parsed: tree.Tree) -> Iterator[SourceError | str]:
-    for node in tree.nodes(parsed.root):
-        if node.DESCRIPTOR.name != "Call" or node.function not in _LITERAL_PARSERS or not node.args:
+def _invalid_literal_errors(parsed: tree.Tree, calls: list[Any]) -> Iterator[SourceError | str]:
+    for node in (call.call_expr for call in calls):
+        if node.function not in _LITERAL_PARSERS or not node.args:
             continue
         argument = node.args[0 if node.HasField("target") else -1]
         text = _string_literal_value(argument)

@@ -4,7 +4,7 @@ The Protobuf messages are defined at run time with the upstream field numbers. U
 """
 
 from collections.abc import Iterator
-from functools import lru_cache
+from functools import cached_property, lru_cache
 from typing import Any
 
 from google.protobuf import descriptor_pb2, descriptor_pool, message_factory
@@ -60,7 +60,7 @@ _MESSAGE_FIELDS: dict[str, tuple[tuple[str, int, str], ...]] = {  # (field, numb
         ("loop_condition", 5, "Expr"), ("loop_step", 6, "Expr"), ("result", 7, "Expr"), ("iter_var2", 8, "string"),
     ),
 }  # fmt: skip
-_ONEOF_FIELDS = frozenset({"Constant"})  # messages whose fields form a oneof
+_ONEOF_FIELDS = frozenset({"Constant", "Expr"})  # messages whose fields, except for the ID, form a oneof
 
 
 def _build_checked_expr_class() -> Any:
@@ -72,7 +72,7 @@ def _build_checked_expr_class() -> Any:
         for field, number, kind in fields:
             label = _Field.LABEL_REPEATED if kind.endswith("*") else _Field.LABEL_OPTIONAL
             made = message.field.add(name=field, number=number, label=label)
-            if name in _ONEOF_FIELDS:
+            if name in _ONEOF_FIELDS and field != "id":
                 made.oneof_index = 0
             kind = kind.rstrip("*")
             if kind in _SCALAR_FIELD_TYPES:
@@ -85,20 +85,21 @@ def _build_checked_expr_class() -> Any:
 
 
 CheckedExpr = _build_checked_expr_class()
-_NODE_KINDS = ("const_expr", "ident_expr", "select_expr", "call_expr", "list_expr", "struct_expr", "comprehension_expr")
 
 
 class Tree:
     """A checked AST: its root, and the candidate overloads, type and source offset of each node, keyed by node ID."""
-
-    __slots__ = ("offsets", "overloads", "root", "types")
 
     def __init__(self, serialized: bytes) -> None:
         checked = CheckedExpr.FromString(serialized)
         self.root = checked.expr
         self.overloads = {entry.key: tuple(entry.value.overload_id) for entry in checked.references}
         self.types = {entry.key: entry.value for entry in checked.types}
-        self.offsets = {entry.key: entry.value for entry in checked.source_info.positions}
+        self._source_info = checked.source_info
+
+    @cached_property
+    def offsets(self) -> dict[int, int]:
+        return {entry.key: entry.value for entry in self._source_info.positions}
 
 
 @lru_cache(maxsize=256)
@@ -109,7 +110,7 @@ def parse(serialized: bytes) -> Tree:
 
 def kind_of(node: Any) -> str:
     """Return the name of the field that determines a node's kind. An empty node counts as const_expr."""
-    return next((kind for kind in _NODE_KINDS if node.HasField(kind)), "const_expr")
+    return node.WhichOneof("kind") or "const_expr"
 
 
 def constant_kind(node: Any) -> str:
@@ -127,8 +128,29 @@ def is_bind(loop: Any) -> bool:
     )
 
 
+def subexpressions(root: Any) -> Iterator[tuple[str, Any]]:
+    """Yield the kind and the node of an expression and of all its subexpressions, from right to left."""
+    waiting = [root]
+    while waiting:
+        node = waiting.pop()
+        kind = kind_of(node)
+        yield kind, node
+        if kind == "select_expr":
+            waiting.append(node.select_expr.operand)
+        elif kind == "call_expr":
+            call = node.call_expr
+            waiting += (call.target, *call.args) if call.HasField("target") else call.args
+        elif kind == "list_expr":
+            waiting += node.list_expr.elements
+        elif kind == "struct_expr":
+            waiting += [part for entry in node.struct_expr.entries for part in (entry.map_key, entry.value)]
+        elif kind == "comprehension_expr":
+            loop = node.comprehension_expr
+            waiting += (loop.iter_range, loop.accu_init, loop.loop_condition, loop.loop_step, loop.result)
+
+
 def nodes(root: Any) -> Iterator[Any]:
-    """Yield all Protobuf messages of an AST, in no particular order."""
+    """Yield all Protobuf messages of an AST. Kept for compatibility; `subexpressions` is faster."""
     waiting = [root]
     while waiting:
         message = waiting.pop()
@@ -146,6 +168,6 @@ def identifiers(serialized: bytes, *, is_bound: bool = False) -> frozenset[str]:
     root = parse(serialized).root
     return frozenset(
         node.ident_expr.name
-        for node in nodes(root.comprehension_expr.result if is_bound else root)
-        if node.DESCRIPTOR.name == "Expr" and node.HasField("ident_expr")
+        for kind, node in subexpressions(root.comprehension_expr.result if is_bound else root)
+        if kind == "ident_expr"
     )

@@ -116,7 +116,7 @@ def validate_schema(schema: Object, path: str, has_status: bool = False) -> list
     structural_schema = StructuralSchema(schema, root=True) if is_supported and not causes else None
     if structural_schema is not None:
         causes = validate_defaults(structural_schema, path)
-    if not structural.has_rules(schema):
+    if not (structural.has_rules(schema) if structural_schema is None else structural_schema.has_rules):
         return causes + of_keywords
     from kubus.actors.apiserver.customresources.schema import rule_checks  # imported lazily because it loads CEL
 
@@ -241,7 +241,7 @@ def unrecognized_formats(spec: Object) -> list[str]:
     for schema in waiting:
         if schema.get("format") and not formats.is_recognized(schema["format"], schema.get("type", "")):
             ignored[schema["format"]] = None
-        waiting += [
-            inner for inner, _ in (*structural.child_schemas(schema, ""), *structural.logical_subschemas(schema, ""))
-        ]
+        if not structural.is_plain_scalar(schema):
+            waiting += [inner for inner, _ in structural.child_schemas(schema, "")]
+            waiting += [inner for inner, _ in structural.logical_subschemas(schema, "")]
     return [*ignored]

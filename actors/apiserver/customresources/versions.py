@@ -11,6 +11,7 @@ until the conversion succeeds.
 
 import asyncio
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
+from hashlib import sha256
 from typing import NamedTuple
 
 from kubus.actors.apiserver.customresources.scale import CustomScale
@@ -35,6 +36,9 @@ from kubus.runtime.background import spawn
 RETRY_FIRST_S, RETRY_MAX_S = 0.5, 30.0  # backoff after a failed webhook call while there are watchers
 MAX_CONVERSION_BATCH = 500  # objects per ConversionReview, typically a few MB
 OBJECTS_PER_YIELD = 50  # objects converted before yielding to the event loop, typically a few ms
+# A write is converted for its response, for the watch cache, and for the next update. Each version therefore remembers
+# this many recent objects that need no change, in about 100 KB.
+MAX_UNCHANGED_DIGESTS = 1024
 
 ConvertedEntries = dict[Entry, Entry | None]  # stored entry -> its view in one version, or None if not yet converted
 # (objects, apiVersion) -> converted objects
@@ -72,6 +76,7 @@ class ServedVersion:
         self._fields = fields
         self._cache: ConvertedObjectCache | None = None
         self._views: asyncio.Task[ConvertedEntries] | None = None  # computes the initial content of the cache
+        self._unchanged: set[bytes] = set()
         self._is_closed = False
 
     @property
@@ -154,13 +159,25 @@ class ServedVersion:
         """Convert a stored object to this version. Return None if that needs a webhook call or schema compilation."""
         if not self.shape.is_compiled(is_write=False):
             return None
+        digest = sha256(entry.body).digest()
+        if digest in self._unchanged:
+            return self._unchanged_view(entry)
         obj = entry.decode()
         changed = obj["apiVersion"] != self.api_version
         if changed:
             if self._conversion.convert is not None or not self._stored_shape(obj).is_compiled(is_write=False):
                 return None
             self._with_stored_defaults(obj)["apiVersion"] = self.api_version
-        return self.prune_and_default(entry, obj, changed)
+        view = self.prune_and_default(entry, obj, changed)
+        if view.body is entry.body:
+            if len(self._unchanged) >= MAX_UNCHANGED_DIGESTS:
+                self._unchanged.clear()
+            self._unchanged.add(digest)
+        return view
+
+    def _unchanged_view(self, entry: Entry) -> Entry:
+        """Entries cache selectable field values, so a version with selectable fields needs its own Entry."""
+        return Entry(entry.key, entry.body, entry.revision) if self._fields else entry
 
     def _stored_shape(self, obj: Object) -> CustomResourceSchema:
         return self._conversion.shapes.get(obj["apiVersion"], self.shape)
@@ -179,8 +196,7 @@ class ServedVersion:
                 schema.default(obj)
             changed = changed or encode_stored(obj) != before
         if not changed:
-            # Entries cache selectable field values, so a version with selectable fields needs its own Entry.
-            return Entry(entry.key, entry.body, entry.revision) if self._fields else entry
+            return self._unchanged_view(entry)
         return Entry(entry.key, with_resource_version(encode_stored(obj), entry.revision), entry.revision)
 
     async def convert_entry(self, entry: Entry) -> Entry:

@@ -42,6 +42,8 @@ def invalid_value_cause(value: Any, path: str, detail: str) -> Cause:
 
 def compile_value_checks(schema: dict[str, Any]) -> tuple[ValueCheck, ...]:
     """Return the checks for the keywords of a schema, excluding nested schemas."""
+    if _CHECK_FACTORIES.keys().isdisjoint(schema):
+        return ()
     checks = {keyword: make(schema) for keyword, make in _CHECK_FACTORIES.items() if schema.get(keyword) is not None}
     of_strings = [keyword for keyword in _STRING_KEYWORDS if keyword in checks]
     if len(of_strings) > 1:

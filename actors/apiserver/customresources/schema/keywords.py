@@ -13,6 +13,7 @@ from kubus.actors.apiserver.customresources.schema.structural import (
     PRESERVE_UNKNOWN_FIELDS,
     Schema,
     child_schemas,
+    is_plain_scalar,
     logical_subschemas,
 )
 from kubus.actors.apiserver.resources.validation import field
@@ -70,6 +71,8 @@ def _check_keywords_recursively(
     if is_in_meta and schema.get(EMBEDDED_RESOURCE):
         causes.append(field.forbidden(f"{path}.{EMBEDDED_RESOURCE}", "must not be used inside of resource meta"))
     for inner, where in (*child_schemas(schema, path), *logical_subschemas(schema, path)):
+        if is_plain_scalar(inner):
+            continue
         is_meta = (depth == 0 or bool(schema.get(EMBEDDED_RESOURCE))) and where.removeprefix(path) in _META_STEPS
         _check_keywords_recursively(inner, where, causes, depth + 1, is_in_meta or is_meta)
     _check_map_type(schema, path, causes)
@@ -100,7 +103,7 @@ def has_unsupported_keywords(causes: list[Cause]) -> bool:
 
 
 def _check_unsupported_keywords(schema: Schema, path: str, causes: list[Cause]) -> None:
-    for name in _UNSUPPORTED_KEYWORDS:
+    for name in filter(schema.__contains__, _UNSUPPORTED_KEYWORDS):
         if schema.get(name) or (name in ("additionalItems", "dependencies", "$ref") and schema.get(name) is not None):
             causes.append(field.forbidden(f"{path}.{name}", f"{name} is not supported"))
     if isinstance(schema.get("items"), list):

@@ -5,7 +5,7 @@ These checks run once, when a CRD is written. `rules` evaluates the rules on obj
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Any
+from typing import Any, NamedTuple
 
 import orjson
 
@@ -19,8 +19,10 @@ from kubus.actors.apiserver.customresources.schema.rules import (
     compile_schema_rules,
 )
 from kubus.actors.apiserver.customresources.schema.structural_schema import MAX_CAUSES, UNSET, StructuralSchema
+from kubus.actors.apiserver.resources.schema.memo import json_digest
 from kubus.actors.apiserver.resources.validation import field as causes_
 from kubus.actors.apiserver.resources.validation import go_structs
+from kubus.api import features
 from kubus.api.errors import Cause
 from kubus.cel import declared, literal_checks, tree, typecheck
 from kubus.cel.cost import cost
@@ -35,6 +37,24 @@ REASONS = ("FieldValueInvalid", "FieldValueForbidden", "FieldValueRequired", "Fi
 
 _MAX_REPORTED_COSTS = 4  # Kubernetes names only the most expensive rules
 _REPORTED_COST_FRACTION = 100  # if the schema limit is exceeded, report each rule that uses over 1/100 of it
+MAX_CHECKED_SCHEMAS = 4_096  # several times the distinct schemas with rules of a large operator; about 3 MB
+MAX_CACHED_RULES = 32  # of one schema, which bounds the size of a cache entry
+
+
+class _CheckedRule(NamedTuple):
+    """The result of compiling a rule. Both mappings have the keys `rule` and `messageExpression`, where they apply."""
+
+    costs: dict[str, int]
+    errors: dict[str, str]
+    uses_old: bool
+
+
+class _CheckedSchema(NamedTuple):
+    smallest_bytes: int
+    rules: list[_CheckedRule]
+
+
+_checked_schemas: dict[tuple[bytes, bool, features.FeatureSet], _CheckedSchema] = {}
 
 
 @dataclass(slots=True)
@@ -65,7 +85,8 @@ def validate_rule_fields(schema: Mapping[str, Any], path: str, depth: int = 0) -
     """Validate the parts of a schema's rules that need no compilation. The schema does not have to be structural."""
     causes: list[Cause] = []
     for inner, where in structural.child_schemas(dict(schema), path) if depth < structural.MAX_NESTING else ():
-        causes += validate_rule_fields(inner, where, depth + 1)
+        if not structural.is_plain_scalar(inner):
+            causes += validate_rule_fields(inner, where, depth + 1)
     for i, rule in enumerate(schema.get(structural.VALIDATIONS_KEYWORD) or ()):
         _check_rule_fields(rule, f"{path}.{structural.VALIDATIONS_KEYWORD}[{i}]", schema, causes)
     return causes
@@ -73,6 +94,8 @@ def validate_rule_fields(schema: Mapping[str, Any], path: str, depth: int = 0) -
 
 def validate_defaults_against_rules(schema: StructuralSchema, path: str) -> list[Cause]:
     """Evaluate the CEL rules, which must already be valid, on the schema's default values."""
+    if not schema.has_rules:
+        return []
     run = RuleEvaluation()
     if schema.default_bytes and not schema.root and (scope := compile_schema_rules(schema)) is not None:
         value = orjson.loads(schema.default_bytes)
@@ -92,6 +115,8 @@ def _validate_rules_recursively(
     `times` is the maximum number of values that the schema applies to, or None if only the request size limits it.
     `uncorrelatable` is the path of an enclosing list in which old values cannot be matched to new ones.
     """
+    if not schema.has_rules:
+        return
     within = times
     if schema.wanted == "object" and "additionalProperties" in schema.source:  # this also counts for the properties
         within = _multiply_cardinality(times, schema.source.get("maxProperties"))
@@ -122,8 +147,8 @@ def _check_schema_rules(
 ) -> None:
     if any(error.field.startswith(f"{path}.") for error in found.field_errors):
         return  # Kubernetes does not compile the rules of a schema that has other errors
-    own = cel_type_for_schema(schema)
-    if own.kind == declared.DYN and not schema.source.get(structural.INT_OR_STRING):
+    checked = _compile_rules(schema, rules)
+    if checked is None:
         detail = (
             "internal error: failed to construct type information for x-kubernetes-validations rules: "
             "unable to convert structural schema to CEL declarations"
@@ -131,10 +156,10 @@ def _check_schema_rules(
         found.causes.append(causes_.internal(f"{path}.{structural.VALIDATIONS_KEYWORD}", detail))
         return
     if times is None:
-        times = MAX_REQUEST_BYTES // (own.smallest_bytes + 1)
+        times = MAX_REQUEST_BYTES // (checked.smallest_bytes + 1)
     for i, rule in enumerate(rules):
         where = f"{path}.{structural.VALIDATIONS_KEYWORD}[{i}]"
-        _check_rule(rule, where, own, times, uncorrelatable, found)
+        _check_rule(rule, where, checked.rules[i], times, uncorrelatable, found)
 
 
 def _check_rule_fields(rule: dict[str, Any], where: str, schema: Mapping[str, Any], causes: list[Cause]) -> None:
@@ -175,16 +200,31 @@ def _is_field_of_schema(path: str, schema: Mapping[str, Any]) -> bool:
     return True
 
 
-def _check_rule(
-    rule: dict[str, Any],
-    where: str,
-    own: Declared,
-    times: int,
-    uncorrelatable: str,
-    found: _RuleErrorsAndCosts,
-) -> None:
+def _compile_rules(schema: StructuralSchema, rules: list[Any]) -> _CheckedSchema | None:
+    """Compile the rules of one schema, or return None if it has no CEL type.
+
+    Generated CRDs repeat a Go type's schema in many fields, versions and CRDs, so results without errors are cached.
+    They do not depend on the location of the schema.
+    """
+    digest = json_digest({**schema.source, "description": ""})
+    key = (digest, schema.root, features.current())
+    if checked := _checked_schemas.get(key):
+        return checked
+    own = cel_type_for_schema(schema)
+    if own.kind == declared.DYN and not schema.source.get(structural.INT_OR_STRING):
+        return None
+    checked = _CheckedSchema(own.smallest_bytes, [_compile_rule(rule, own) for rule in rules])
+    if digest and len(rules) <= MAX_CACHED_RULES and not any(rule.errors for rule in checked.rules):
+        if len(_checked_schemas) >= MAX_CHECKED_SCHEMAS:
+            _checked_schemas.clear()
+        _checked_schemas[key] = checked
+    return checked
+
+
+def _compile_rule(rule: dict[str, Any], own: Declared) -> _CheckedRule:
     old = Declared(declared.OPTIONAL, element=own) if rule.get("optionalOldSelf") else own
     env = typecheck.checking_environment({SELF: own, OLD_SELF: old})
+    costs: dict[str, int] = {}
     uses_old = False
     for name in ("rule", "messageExpression"):
         text = (rule.get(name) or "").strip()
@@ -192,15 +232,24 @@ def _check_rule(
             continue
         serialized, error = _compile_expression(env, name, text)
         if error:
-            shown = go_structs.format_struct(rule, "apiextensions_v1.ValidationRule")
-            found.causes.append(causes_.invalid(f"{where}.{name}", shown, error))
-            break
-        estimated = cost.estimate(serialized, {SELF: own})  # oldSelf has the same sizes
+            return _CheckedRule(costs, {name: error}, uses_old)
+        costs[name] = cost.estimate(serialized, {SELF: own})  # oldSelf has the same sizes
         if name == "rule":
-            uses_old = OLD_SELF in tree.identifiers(serialized)
-            _check_cost("estimated rule cost", estimated * times, f"{where}.{name}", found)
-        else:
-            _check_cost("estimated messageExpression cost", estimated, f"{where}.{name}", found)
+            uses_old = OLD_SELF in text and OLD_SELF in tree.identifiers(serialized)
+    return _CheckedRule(costs, {}, uses_old)
+
+
+def _check_rule(
+    rule: dict[str, Any], where: str, checked: _CheckedRule, times: int, uncorrelatable: str, found: _RuleErrorsAndCosts
+) -> None:
+    for name, estimated in checked.costs.items():
+        _check_cost(
+            f"estimated {name} cost", estimated * times if name == "rule" else estimated, f"{where}.{name}", found
+        )
+    for name, error in checked.errors.items():
+        shown = go_structs.format_struct(rule, "apiextensions_v1.ValidationRule")
+        found.causes.append(causes_.invalid(f"{where}.{name}", shown, error))
+    uses_old = checked.uses_old
     if rule.get("optionalOldSelf") is not None and not uses_old:
         detail = "may not be set if oldSelf is not used in rule"
         found.causes.append(causes_.invalid(f"{where}.optionalOldSelf", rule["optionalOldSelf"], detail))

@@ -24,6 +24,7 @@ from kubus.actors.apiserver.resources.schema.memo import PassedValues, json_dige
 from kubus.actors.apiserver.resources.validation import field
 from kubus.api import features
 from kubus.api.errors import Cause
+from kubus.api.loop_budget import LoopBudgetExceededError, has_loop_budget
 from kubus.api.meta import Object
 from kubus.cel import environment, tree
 from kubus.cel.cost.limits import OUT_OF_BUDGET, RUNTIME_COST_BUDGET, Budget
@@ -73,7 +74,7 @@ def compile_rule(source: Object) -> Rule:
         message_source=written,
         reason=source.get("reason") or "",
         path=source.get("fieldPath") or "",
-        uses_old=optional or OLD_SELF in tree.identifiers(rule.serialized()),
+        uses_old=optional or (OLD_SELF in text and OLD_SELF in tree.identifiers(rule.serialized())),
         optional_old=optional,
     )
 
@@ -81,13 +82,14 @@ def compile_rule(source: Object) -> Rule:
 class SchemaRules:
     """The compiled CEL validation rules of a CRD schema and of its nested schemas."""
 
-    __slots__ = ("_convert", "_passed", "fields", "items", "kind", "rules", "schema", "values")
+    __slots__ = ("_convert", "_passed", "_rules", "_sources", "fields", "items", "kind", "schema", "values")
 
-    def __init__(self, schema: StructuralSchema, rules: tuple[Rule, ...]) -> None:
+    def __init__(self, schema: StructuralSchema) -> None:
         self.schema = schema
-        self.rules = rules
         self.kind = schema.source.get("type", "")
-        self._convert: ValueConverter | None = make_json_to_cel_converter(schema) if rules else None
+        self._sources = schema.source.get(structural.VALIDATIONS_KEYWORD) or ()
+        self._rules: tuple[Rule, ...] = ()
+        self._convert: ValueConverter | None = None
         self.fields = {
             name: one for name, inner in schema.properties.items() if (one := compile_schema_rules(inner)) is not None
         }
@@ -113,7 +115,7 @@ class SchemaRules:
             if json_equal(value, old) and (digest := json_digest(value)) in self._passed:
                 return
             is_ratcheted = _Comparison(self.schema, value, old)
-        if self.rules:
+        if self._sources:
             self._evaluate_own_rules(ValidatedField(path or "<nil>", value, self.kind, is_ratcheted), old, run)
         for inner, part, at, past in self._children_with_rules(value, path, old):
             inner.evaluate_rules(part, at, past, run, is_ratcheted)
@@ -133,7 +135,16 @@ class SchemaRules:
             for i, (part, past) in enumerate(self.schema.items_with_old_values(value, old)):
                 yield self.items, part, f"{path}[{i}]", past
 
+    def _compile_own_rules(self) -> None:
+        """Compile the rules when an object first has this field, because objects use few fields of a large CRD."""
+        if has_loop_budget():
+            raise LoopBudgetExceededError()
+        self._convert = make_json_to_cel_converter(self.schema)
+        self._rules = tuple(map(compile_rule, self._sources))  # last, because other threads test it
+
     def _evaluate_own_rules(self, subject: "ValidatedField", old: Any, run: "RuleEvaluation") -> None:
+        if not self._rules:
+            self._compile_own_rules()
         has_old = old is not UNSET and old is not None
         convert, value = self._convert, subject.value
         if self.kind == "integer" and type(value) is float and value.is_integer() and subject.is_ratcheted():
@@ -141,7 +152,7 @@ class SchemaRules:
         seen = value if convert is None else convert(value)
         seen_old = (old if convert is None else convert(old)) if has_old else None
         unreadable = conversion_error(self.schema, seen)
-        for rule in self.rules:
+        for rule in self._rules:
             if run.is_over or (rule.uses_old and not has_old and not rule.optional_old):
                 continue
             if unreadable and SELF in tree.identifiers(rule.program.serialized()):
@@ -267,8 +278,5 @@ def _failure_cause(rule: Rule, path: str, subject: ValidatedField, detail: str) 
 
 
 def compile_schema_rules(schema: StructuralSchema) -> SchemaRules | None:
-    """Compile the rules of a schema and its nested schemas. Return None if there are none. Raises CompileError."""
-    if not structural.has_rules(schema.source):
-        return None
-    own = tuple(compile_rule(source) for source in schema.source.get(structural.VALIDATIONS_KEYWORD) or ())
-    return SchemaRules(schema, own)
+    """Return the rules of a schema and its nested schemas, or None if there are none."""
+    return SchemaRules(schema) if schema.has_rules else None

@@ -13,7 +13,6 @@ from typing import TYPE_CHECKING, Any
 
 import orjson
 
-from kubus.actors.apiserver.customresources.schema import structural
 from kubus.actors.apiserver.customresources.schema.embedded import decoding_error, object_meta_schema
 from kubus.actors.apiserver.customresources.schema.structural_schema import StructuralSchema
 from kubus.actors.apiserver.resources.schema.shapes import DecodeReport, Field, TypeMismatchError
@@ -47,11 +46,11 @@ class CustomResourceSchema:
 
     @cached_property
     def _has_untyped_properties(self) -> bool:
-        return re.search(b'"additionalProperties":(true|false)', orjson.dumps(self.structural)) is not None
+        return re.search(b'"additionalProperties":(true|false)', orjson.dumps(self.schema.source)) is not None
 
     @cached_property
     def rules(self) -> "SchemaRules | None":
-        if not structural.has_rules(self.structural):
+        if not self.schema.has_rules:
             return None
         from kubus.actors.apiserver.customresources.schema.rules import (
             compile_schema_rules,  # imported lazily because it loads CEL
@@ -60,7 +59,7 @@ class CustomResourceSchema:
         return compile_schema_rules(self.schema)
 
     def is_compiled(self, is_write: bool) -> bool:
-        """Return whether the schema is compiled. For a write request, its CEL rules must be compiled too."""
+        """Return whether the schema is compiled. For a write request, CEL must be loaded too if it has rules."""
         return "schema" in self.__dict__ and (not is_write or "rules" in self.__dict__)
 
     async def compile_in_thread(self, is_write: bool) -> None:

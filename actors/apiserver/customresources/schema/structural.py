@@ -5,7 +5,7 @@ A structural schema specifies types, properties and items outside the logical ju
 passes this module and `keywords` can be compiled without further checks.
 """
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from typing import Any
 
 from kubus.actors.apiserver.resources.validation import field
@@ -15,6 +15,7 @@ from kubus.api.patterns import BadPattern, compile_pattern
 MAX_NESTING = 100  # maximum schema depth, which protects the stack
 
 JUNCTORS = ("allOf", "anyOf", "oneOf")
+_JUNCTOR_KEYWORDS = frozenset({*JUNCTORS, "not"})
 
 INT_OR_STRING = "x-kubernetes-int-or-string"
 PRESERVE_UNKNOWN_FIELDS = "x-kubernetes-preserve-unknown-fields"
@@ -34,7 +35,19 @@ _INTEGER_OR_STRING = [{"type": "integer"}, {"type": "string"}]  # the only types
 _DOCUMENTATION_KEYWORDS = ("example", "externalDocs")
 _METADATA_KEYWORDS = frozenset({"type", "description", "title", "properties", "default"})
 
+_PLAIN_KEYWORDS = frozenset({"type", "description", "format"})
+_SCALAR_TYPES = ("string", "integer", "boolean", "number")
+
 Schema = dict[str, Any]
+
+
+def is_plain_scalar(schema: Mapping[str, Any]) -> bool:
+    """Return whether a schema has only a scalar type and a format. Most do, and need no checks as fields or items."""
+    return schema.keys() <= _PLAIN_KEYWORDS and schema.get("type") in _SCALAR_TYPES
+
+
+def has_junctors(schema: Mapping[str, Any]) -> bool:
+    return not _JUNCTOR_KEYWORDS.isdisjoint(schema)
 
 
 def validate_structural(schema: Schema, path: str) -> list[Cause]:
@@ -79,14 +92,15 @@ def _check_depth(path: str, causes: list[Cause], depth: int) -> bool:
 
 def _check_structure(schema: Schema, path: str, place: str, causes: list[Cause], depth: int) -> None:
     """Check recursively that a CRD schema is structural. `place` describes its location in error messages."""
-    if not _check_depth(path, causes, depth):
+    if not _check_depth(path, causes, depth) or (place != _ROOT and is_plain_scalar(schema)):
         return
     _check_type(schema, path, place, causes)
     _check_keyword_combinations(schema, path, place, causes)
     if place == _ROOT or schema.get(EMBEDDED_RESOURCE):
         _check_type_and_object_meta_schemas(schema, path, place, causes)
     _check_pattern(schema, path, causes)
-    _check_junctor_subschemas(schema, path, causes, depth, _int_or_string_subschema_paths(schema))
+    if has_junctors(schema):
+        _check_junctor_subschemas(schema, path, causes, depth, _int_or_string_subschema_paths(schema))
     for inner, where in logical_subschemas(schema, path) if place == _ROOT else ():  # Kubernetes checks only the root
         _check_junctor_fields_are_declared(inner, schema, path, where, causes, depth)
     for inner, where in child_schemas(schema, path):

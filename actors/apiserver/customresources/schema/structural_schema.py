@@ -10,6 +10,7 @@ by property name, map key, or the keys of a list of type map. Items of other lis
 
 from collections import Counter
 from collections.abc import Callable, Iterator, Mapping
+from functools import cache
 from itertools import chain, takewhile
 from typing import Any
 
@@ -34,6 +35,7 @@ _PYTHON_TYPES: Mapping[str, tuple[type, ...]] = {
     "array": (list,),
 }
 _TYPE_META = ("apiVersion", "kind")
+_COMMON_FORMATS = (None, "int32", "int64", "date-time")
 
 
 def json_equal(value: Any, old: Any) -> bool:
@@ -63,7 +65,7 @@ class StructuralSchema:
     __slots__ = (
         "additional", "checks", "default_bytes", "defaulted", "embedded", "fits", "is_closed", "items", "junctions",
         "list_keys", "list_type", "nullable", "preserve", "properties", "required", "root", "source",
-        "types", "wanted", "has_extensions",
+        "types", "wanted", "has_extensions", "has_rules",
     )  # fmt: skip
 
     def __init__(self, source: Mapping[str, Any], inside: bool = False, root: bool = False) -> None:
@@ -81,24 +83,21 @@ class StructuralSchema:
         self.list_type: str = source.get(structural.LIST_TYPE) or "atomic"
         self.list_keys: tuple[str, ...] = tuple(source.get(structural.LIST_KEYS) or ())
         self.default_bytes = orjson.dumps(source["default"]) if "default" in source else b""
-        self.properties = {
-            name: StructuralSchema(one, inside) for name, one in (source.get("properties") or {}).items()
-        }
+        self.properties = {name: _compile_child(one, inside) for name, one in (source.get("properties") or {}).items()}
         extra, items = source.get("additionalProperties"), source.get("items")
         self.additional: StructuralSchema | bool = (
             StructuralSchema(extra, inside) if isinstance(extra, dict) else bool(extra)
         )
         self.is_closed = extra is False  # other properties are errors, instead of being pruned
-        self.items = StructuralSchema(items, inside) if isinstance(items, dict) else None
-        children = (*self.properties.values(), self.additional, self.items)
-        self.has_extensions: bool = (
-            self.embedded
-            or self.list_type != "atomic"
-            or any(isinstance(child, StructuralSchema) and child.has_extensions for child in children)
-        )
+        self.items = _compile_child(items, inside) if isinstance(items, dict) else None
+        self.has_extensions: bool = self.embedded or self.list_type != "atomic"  # here or in a nested schema
+        self.has_rules: bool = bool(source.get(structural.VALIDATIONS_KEYWORD))  # likewise
+        for child in (*self.properties.values(), self.additional, self.items):
+            if isinstance(child, StructuralSchema):
+                self.has_extensions |= child.has_extensions
+                self.has_rules |= child.has_rules
         self.checks = compile_value_checks(dict(source))
-        has_junctors = source.get("not") is not None or any(map(source.get, structural.JUNCTORS))
-        self.junctions = _LogicalSubschemas(source) if has_junctors else None
+        self.junctions = _LogicalSubschemas(source) if structural.has_junctors(source) else None
         self.defaulted = tuple(name for name, one in self.properties.items() if one.default_bytes)
         self.fits: Callable[[Any], bool] = self._compile_validity_predicate()
 
@@ -389,6 +388,18 @@ class StructuralSchema:
             return junctions is None or junctions.are_valid(value)
 
         return is_valid_list
+
+
+def _compile_child(source: Mapping[str, Any], inside: bool) -> StructuralSchema:
+    """Compile the schema of a property or of list items. Plain scalars, which are most of a CRD, share their nodes."""
+    if not inside and structural.is_plain_scalar(source) and source.get("format") in _COMMON_FORMATS:
+        return _shared_scalar(source["type"], source.get("format"))
+    return StructuralSchema(source, inside)
+
+
+@cache
+def _shared_scalar(kind: str, format_name: str | None) -> StructuralSchema:
+    return StructuralSchema({"type": kind, "format": format_name} if format_name else {"type": kind})
 
 
 class _LogicalSubschemas:
