@@ -1,5 +1,6 @@
 # The reviewed list of intended differences between Kubus and the reference, at the same Kubernetes version.
 # After a change, run `python -m tests.reference` to regenerate the last section of the agreement page.
+# If Kubernetes rejects a request that operators send in production, Kubus rejects it too, even if that is an upstream bug.
 #
 #   id        a unique name, by which a test can refer to the entry
 #   suite     the comparison that observes the difference: api, scenarios or node
@@ -13,11 +14,9 @@
 - id: custom-resource-numbers
   suite: api
   reason: upstream-bug
-  summary: Custom resource validation does not truncate a fractional constraint such as a `multipleOf` of 0.5. Writing the value 2.0 again does not count as a change.
-  evidence: "`MultipleOfNativeType` in kube-openapi's `pkg/validation/validate/values.go` converts to the type of the value"
+  summary: Custom resource validation rejects an integer that violates a fractional constraint, such as 1 for a `minimum` of 1.5. Writing the value 2.0 again does not count as a change.
+  evidence: "`MinimumNativeType` in kube-openapi's `pkg/validation/validate/values.go` converts to the type of the value"
   patterns:
-    - '^a (Schema|Value) .*"multipleOf": 0\.5.* must be positive: 0'
-    - '^a Widget .*MultipleOf declared for spec.ratio must be positive: 0'
     - '^b (Schema|Value) .*(greater than or equal to 1\.5|Unsupported value: (1|1\.5): supported values: ("a", |"null", )*"1(\.5)?")'
     - '^. Value .* <- .*(2\.0.* after .*\b2\b| after .*2\.0)'
 

@@ -14,6 +14,7 @@ from kubus.api.errors import Cause
 from kubus.api.patterns import compile_pattern
 
 ValueCheck = Callable[[Any, str], Cause | None]
+CheckFactory = Callable[[dict[str, Any]], ValueCheck]
 
 _SCALARS = (str, int, float, bool)
 _STRING_KEYWORDS = ("maxLength", "minLength", "pattern")  # Kubernetes reports only the first of these that fails
@@ -108,6 +109,22 @@ def _compile_multiple_of(schema: dict[str, Any]) -> ValueCheck:
     return check_multiple_of
 
 
+def _with_truncation(keyword: str, make: CheckFactory) -> CheckFactory:
+    """Also check an integer against the truncated constraint, as Kubernetes does.
+
+    There, `multipleOf: 0.5` rejects 2, which is how Go clients send 2.0. A test must not pass with such an object.
+    """
+
+    def compile_check(schema: dict[str, Any]) -> ValueCheck:
+        exact, whole = make(schema), int(schema[keyword])
+        if whole == schema[keyword]:
+            return exact
+        truncated = make({**schema, keyword: whole})
+        return lambda value, path: (truncated(value, path) if type(value) is int else None) or exact(value, path)
+
+    return compile_check
+
+
 def _compile_max_length(schema: dict[str, Any]) -> ValueCheck:
     limit = schema["maxLength"]
 
@@ -196,10 +213,10 @@ def _compile_min_count(limit: int, kind: type[list] | type[dict], noun: str) -> 
     return check_min_count
 
 
-_CHECK_FACTORIES: dict[str, Callable[[dict[str, Any]], ValueCheck]] = {
-    "multipleOf": _compile_multiple_of,
-    "minimum": _compile_minimum,
-    "maximum": _compile_maximum,
+_CHECK_FACTORIES: dict[str, CheckFactory] = {
+    "multipleOf": _with_truncation("multipleOf", _compile_multiple_of),
+    "minimum": _with_truncation("minimum", _compile_minimum),
+    "maximum": _with_truncation("maximum", _compile_maximum),
     "maxLength": _compile_max_length,
     "minLength": _compile_min_length,
     "pattern": _compile_pattern_check,

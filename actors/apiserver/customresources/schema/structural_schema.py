@@ -9,14 +9,14 @@ by property name, map key, or the keys of a list of type map. Items of other lis
 """
 
 from collections import Counter
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from functools import cache
-from itertools import chain, takewhile
-from typing import Any
+from itertools import chain
+from typing import Any, NamedTuple
 
 import orjson
 
-from kubus.actors.apiserver.customresources.schema import structural
+from kubus.actors.apiserver.customresources.schema import formats, structural
 from kubus.actors.apiserver.customresources.schema.checks import compile_value_checks, wrong_type_cause
 from kubus.actors.apiserver.customresources.schema.embedded import prune_metadata, validate_embedded
 from kubus.actors.apiserver.resources.schema.memo import json_digest, memoize_predicate
@@ -35,6 +35,9 @@ _PYTHON_TYPES: Mapping[str, tuple[type, ...]] = {
     "array": (list,),
 }
 _TYPE_META = ("apiVersion", "kind")
+# What kube-openapi adds to the match count for each value that a schema visits, whether or not the value is valid.
+_MATCHES_BY_TYPE: Mapping[type, int] = {bool: 4, str: 5, dict: 5, int: 6, float: 6, list: 6}
+_FORMAT_MATCHES = 3
 _COMMON_FORMATS = (None, "int32", "int64", "date-time")
 
 
@@ -162,40 +165,51 @@ class StructuralSchema:
             for i, (part, past) in enumerate(self.items_with_old_values(value, old)):
                 yield from self.items.parts_with_extensions(part, f"{path}[{i}]", past)
 
-    def validate_constraints(self, value: Any, path: str, causes: list[Cause], old: Any = UNSET) -> None:
-        """Append the errors of the OpenAPI keywords, in the order in which Kubernetes checks them."""
-        if len(causes) > MAX_CAUSES or self.is_unchanged(value, old):
-            return
+    def validate_constraints(self, value: Any, path: str, causes: list[Cause], old: Any = UNSET) -> int:
+        """Append the errors of the OpenAPI keywords, in the order in which Kubernetes checks them.
+
+        Return the match count, by which Kubernetes chooses the alternative of anyOf or oneOf whose errors it reports.
+        """
+        if len(causes) > MAX_CAUSES or (old is not UNSET and self.is_unchanged(value, old)):
+            return 0
         if value is None:
             if not self.nullable and self.types:
                 causes.append(wrong_type_cause(value, self.wanted, path))
             if self.source.get("enum"):
                 causes += [cause for check in self.checks if (cause := check(value, path))]
-            return
-        if not self.has_type(value):
+            return 1
+        matches = _MATCHES_BY_TYPE.get(type(value), 0)
+        if type(value) is str and self.source.get("format") in formats.KNOWN_FORMATS:
+            matches += _FORMAT_MATCHES
+        if self.has_type(value):
+            matches += bool(self.types)
+        else:
             causes.append(wrong_type_cause(value, self.wanted, path, self.source.get("format", "")))
         if self.junctions is not None:
-            self.junctions.validate(value, path, causes)
+            matches += self.junctions.validate(value, path, causes)
         if type(value) is list and self.items is not None:
             for i, (part, past) in enumerate(self.items_with_old_values(value, old)):
-                self.items.validate_constraints(part, f"{path}[{i}]", causes, past)
+                matches += self.items.validate_constraints(part, f"{path}[{i}]", causes, past)
         for check in self.checks:
             if cause := check(value, path):
                 causes.append(cause)
         if type(value) is dict:
-            self._validate_object(value, path, causes, old)
+            matches += self._validate_object(value, path, causes, old)
+        return matches
 
-    def _validate_object(self, value: dict[str, Any], path: str, causes: list[Cause], old: Any) -> None:
+    def _validate_object(self, value: dict[str, Any], path: str, causes: list[Cause], old: Any) -> int:
+        matches = 0
         prefix = path + "." if path else ""
         before = old if type(old) is dict else {}
         for name, part in value.items():
             schema = self.properties.get(name, self.additional)
             if isinstance(schema, StructuralSchema):
                 at = f"{path}.{name}" if schema is self.additional else prefix + name  # Kubernetes keeps a leading dot
-                schema.validate_constraints(part, at, causes, before.get(name, UNSET))
+                matches += schema.validate_constraints(part, at, causes, before.get(name, UNSET))
             elif self.is_closed:
                 causes.append(field.invalid(path, name, f"{prefix}{name} in body is a forbidden property"))
         causes += [field.required(prefix + name) for name in self.required if name not in value]
+        return matches
 
     def items_with_old_values(self, value: list[Any], old: Any) -> Iterator[tuple[Any, Any]]:
         before = self.index_by_list_map_key(old) if self.list_type == "map" and type(old) is list else {}
@@ -418,35 +432,50 @@ class _LogicalSubschemas:
         self.validate(value, "", causes)
         return not causes
 
-    def validate(self, value: Any, path: str, causes: list[Cause]) -> None:
-        """Append the errors. If no alternative is valid, they include those of the alternative with the fewest."""
-        results = list(takewhile(bool, (_errors_of(schema, value, path) for schema in self.any_of)))
-        if self.any_of and len(results) == len(self.any_of):
-            causes.append(_logical_subschema_error(path, "must validate at least one schema (anyOf)"))
-            causes += _shortest(results)
+    def validate(self, value: Any, path: str, causes: list[Cause]) -> int:
+        """Append the errors and return the match count. Of invalid alternatives, only the best match is reported."""
+        matches = 0
+        if self.any_of:
+            best = _best_match(_validate_subschema(schema, value, path) for schema in self.any_of)
+            if best.causes:
+                causes += [_logical_subschema_error(path, "must validate at least one schema (anyOf)"), *best.causes]
+            matches += best.matches
         if self.one_of:
-            results = [_errors_of(schema, value, path) for schema in self.one_of]
-            if (count := results.count([])) != 1:
+            results = [_validate_subschema(schema, value, path) for schema in self.one_of]
+            best = _best_match(results)
+            if (count := sum(not result.causes for result in results)) != 1:
                 found = "Found none valid" if not count else f"Found {count} valid alternatives"
                 causes.append(_logical_subschema_error(path, f"must validate one and only one schema (oneOf). {found}"))
-                causes += _shortest(results)
-        results = [_errors_of(schema, value, path) for schema in self.all_of]
-        if any(results):
-            causes += chain.from_iterable(results)
-            found = ". None validated" if all(results) else ""
+                causes += best.causes
+            matches += best.matches if count <= 1 else 0
+        results = [_validate_subschema(schema, value, path) for schema in self.all_of]
+        if failures := [result.causes for result in results if result.causes]:
+            causes += chain.from_iterable(failures)
+            found = ". None validated" if len(failures) == len(results) else ""
             causes.append(_logical_subschema_error(path, f"must validate all the schemas (allOf){found}"))
-        if self.not_ is not None and not _errors_of(self.not_, value, path):
+        if self.not_ is not None and not _validate_subschema(self.not_, value, path).causes:
             causes.append(_logical_subschema_error(path, "must not validate the schema (not)"))
+        return matches + sum(result.matches for result in results)
 
 
-def _errors_of(schema: StructuralSchema, value: Any, path: str) -> list[Cause]:
+class _SubschemaResult(NamedTuple):
+    causes: list[Cause]
+    matches: int
+
+
+def _validate_subschema(schema: StructuralSchema, value: Any, path: str) -> _SubschemaResult:
     causes: list[Cause] = []
-    schema.validate_constraints(value, path, causes)
-    return causes
+    return _SubschemaResult(causes, schema.validate_constraints(value, path, causes))
 
 
-def _shortest(results: list[list[Cause]]) -> list[Cause]:
-    return min(results, key=len)
+def _best_match(results: Iterable[_SubschemaResult]) -> _SubschemaResult:
+    """Return the first valid alternative, or else the first with the highest match count."""
+    failures = []
+    for result in results:
+        if not result.causes:
+            return result
+        failures.append(result)
+    return max(failures, key=lambda result: result.matches)
 
 
 def _logical_subschema_error(path: str, detail: str) -> Cause:
