@@ -24,6 +24,9 @@ DATA_DIR_PATH = "/kubus/data-dir"  # the HTTP path at which `etcd` reports the d
 RUN_DIR = Path("run")
 TEMPORARY_PREFIX = "k8s_test_framework_"  # of the directories that envtest creates, and removes when a suite ends
 PARENT_CHECK_INTERVAL_S = 0.25  # a parent-death signal would follow the thread of the Go runtime that started us
+# More containers than a large CRD has, so most are freed before a collection. In a test, CPU time matters more than the
+# few megabytes of garbage that a cluster's adaptive threshold saves.
+GC_THRESHOLD = 50_000
 
 
 def lock_file(data_dir: Path, program: str) -> Path:
@@ -47,7 +50,6 @@ def run_actor(
     """Run the actor class `module:Class` until it stops, and return the exit status."""
     from kubus.runtime import actor
     from kubus.runtime.forkserver.child import raise_open_files_limit
-    from kubus.runtime.process import python_gc
 
     if sys.platform == "linux":  # macOS reports a hard limit that it does not grant
         raise_open_files_limit()
@@ -56,7 +58,8 @@ def run_actor(
     settings = {**settings, "node": cluster["nodes"][node]}
     setup = actor.Setup(name, role, node, settings, data_dir, RUN_DIR, actors, log_level=cluster["log"]["level"])
     import_actor(target)
-    python_gc.enable_adaptive_gc()
+    gc.set_threshold(GC_THRESHOLD)
+    gc.enable()
     return actor.run(target, setup, lifeline)
 
 

@@ -15,7 +15,6 @@ from kubus.actors.apiserver.customresources.definition import CLEANUP_FINALIZER,
 from kubus.actors.apiserver.customresources.resources import build_resources, storage_prefix, storage_version
 from kubus.actors.apiserver.customresources.served import ServedResources
 from kubus.actors.apiserver.request.call import ApiCall
-from kubus.actors.apiserver.request.offload import offload_if_large
 from kubus.actors.apiserver.request.request_info import RequestInfo
 from kubus.actors.apiserver.request.server import Server
 from kubus.actors.apiserver.resources.apply.managers import FieldManager
@@ -28,7 +27,7 @@ from kubus.actors.apiserver.storage.store import Write
 from kubus.actors.apiserver.verbs.delete import handle_delete_collection
 from kubus.actors.apiserver.verbs.deletion import can_be_removed
 from kubus.api.errors import ApiError
-from kubus.api.meta import Object, now_rfc3339
+from kubus.api.meta import Object, deep_copy, now_rfc3339
 from kubus.bus import BusError
 from kubus.runtime.workqueue import WorkQueue
 
@@ -148,13 +147,15 @@ class CrdController:
         """Update a CRD as the API server itself. Ignore a CRD that no longer exists."""
 
         async def change_and_track_fields(definition: Object, entry: Entry) -> Write:
+            # No change affects the spec, which is nearly all of a CRD.
+            old = {name: part if name == "spec" else deep_copy(part) for name, part in definition.items()}
             write = await change(definition, entry)
             if write.obj is not None:
                 resource, now = self._resource, now_rfc3339(self._server.clock)
                 manager = FieldManager(
                     "kube-apiserver", resource.api_version, "status", now, reset_fields(resource, "status")
                 )
-                track_update(write.obj, await offload_if_large(len(entry.body), entry.decode), manager)
+                track_update(write.obj, old, manager)
             return write
 
         try:

@@ -3,6 +3,8 @@
 from functools import partial
 from typing import Any
 
+import msgspec
+
 from kubus.actors.apiserver.customresources import conditions
 from kubus.actors.apiserver.customresources.columns import printer_columns
 from kubus.actors.apiserver.customresources.jsonpath import get_nested_field, parse_simple_path
@@ -18,6 +20,9 @@ from kubus.actors.apiserver.storage.cache.entry import Entry
 from kubus.actors.apiserver.storage.cache.stored_cache import StorageVersionCache
 from kubus.api.meta import Object
 
+_split_object = msgspec.json.Decoder(dict[str, msgspec.Raw]).decode
+_split_objects = msgspec.json.Decoder(list[dict[str, msgspec.Raw]]).decode
+
 
 def storage_prefix(definition: Object) -> bytes:
     spec = definition["spec"]
@@ -31,14 +36,23 @@ def storage_version(definition: Object) -> str:
     return f"{spec['group']}/{name}"
 
 
-def crd_without_schemas(definition: Object) -> Object:
-    """Return a CRD without its schemas, managedFields and most annotations, which make up most of its size."""
-    spec, metadata = definition["spec"], definition["metadata"]
-    versions = [{key: value for key, value in version.items() if key != "schema"} for version in spec["versions"]]
-    kept = {key: value for key, value in metadata.items() if key not in ("managedFields", "annotations")}
-    if annotation := (metadata.get("annotations") or {}).get(conditions.APPROVAL_ANNOTATION):
+def crd_without_schemas(entry: Entry) -> tuple[Object, msgspec.Raw]:
+    """Decode a stored CRD without its schemas, managedFields and most annotations, which make up most of its size.
+
+    Also return the JSON of its whole spec.
+    """
+    parts = _split_object(entry.body)
+    spec, metadata = _split_object(parts["spec"]), _split_object(parts["metadata"])
+    versions = [_decode_except(version, "schema") for version in _split_objects(spec["versions"])]
+    kept = _decode_except(metadata, "managedFields")
+    if annotation := (kept.pop("annotations", None) or {}).get(conditions.APPROVAL_ANNOTATION):
         kept["annotations"] = {conditions.APPROVAL_ANNOTATION: annotation}
-    return {**definition, "metadata": kept, "spec": {**spec, "versions": versions}}
+    trimmed = {"metadata": kept, "spec": {**_decode_except(spec, "versions"), "versions": versions}}
+    return _decode_except(parts, *trimmed) | trimmed, parts["spec"]
+
+
+def _decode_except(parts: dict[str, msgspec.Raw], *skipped: str) -> Object:
+    return {name: msgspec.json.decode(part) for name, part in parts.items() if name not in skipped}
 
 
 def read_version_schema(entry: Entry, version: str) -> Object:

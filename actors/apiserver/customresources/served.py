@@ -162,16 +162,16 @@ class _CachedCrd(NamedTuple):
 
     @classmethod
     def from_entry(cls, entry: Entry) -> "_CachedCrd":
-        definition = entry.content()
-        identity = _serving_config_digest(definition) if conditions.is_established(definition) else b""
-        return cls(entry, crd_without_schemas(definition), identity)
+        definition, spec = crd_without_schemas(entry)
+        identity = _serving_config_digest(definition, bytes(spec)) if conditions.is_established(definition) else b""
+        return cls(entry, definition, identity)
 
 
-def _serving_config_digest(definition: Object) -> bytes:
+def _serving_config_digest(definition: Object, spec: bytes) -> bytes:
     """Return a digest of the CRD fields that determine how its resources are served. When the digest changes, the
     resources are rebuilt and their watches are closed.
     """
     accepted = definition["status"]["acceptedNames"]
     deleting = conditions.is_deleting(definition)
-    parts = [definition["metadata"]["uid"], definition["spec"], accepted, deleting]
-    return hashlib.sha256(orjson.dumps(parts)).digest()
+    parts = [definition["metadata"]["uid"], accepted, deleting]
+    return hashlib.sha256(orjson.dumps(parts) + spec).digest()

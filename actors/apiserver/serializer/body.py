@@ -8,6 +8,7 @@ YAML is parsed as users' manifests are, with lower limits. Both parsers raise `M
 """
 
 import json
+import re
 from typing import Any
 
 import orjson
@@ -20,7 +21,7 @@ MAX_YAML_NODES = 200_000  # after alias expansion; stops alias bombs
 MAX_YAML_BYTES = 3 * 1024 * 1024  # Kubernetes' limit of a request body
 
 _YAML_RULES = Rules(Limits(MAX_YAML_BYTES, MAX_DEPTH, MAX_YAML_NODES), line_depth=0)
-_ESCAPED_COLON = b"\\u003"  # prefix of the JSON escape for a colon and adjacent characters
+_find_escaped_colon = re.compile(rb"\\u003[aA]").search  # not the escapes of < and >, which Go writes in most CRDs
 
 
 class MalformedBodyError(ValueError):
@@ -49,7 +50,7 @@ def parse_json(body: bytes, want_duplicates: bool) -> tuple[Any, list[str]]:
 
 def _has_no_duplicate_keys(body: bytes, data: Any) -> bool:
     """Return True if a JSON body certainly has no duplicate keys, because re-encoding it loses no colon."""
-    return orjson.dumps(data).count(b":") == body.count(b":") and _ESCAPED_COLON not in body
+    return orjson.dumps(data).count(b":") == body.count(b":") and not _find_escaped_colon(body)
 
 
 def check_depth(data: Any) -> None:

@@ -209,3 +209,27 @@ def test_value_without_a_type_is_still_validated():
     causes = []
     schema.validate({"a": 1, "b": 2}, "x", causes)
     assert [cause.field for cause in causes] == ["x.a"]
+
+
+@pytest.mark.parametrize("junctor", ["anyOf", "oneOf"])
+def test_errors_are_those_of_the_alternative_that_checks_most_of_the_value(junctor: str):
+    by_name = {"properties": {"mode": {"enum": ["name"]}}}
+    by_address = {"properties": {"mode": {"enum": ["ip"]}, "peer": {"anyOf": [{"format": "ipv4"}, {"format": "ipv6"}]}}}
+    causes: list[Any] = []
+    StructuralSchema({junctor: [by_name, by_address]}).validate({"mode": "ip", "peer": "x"}, "", causes)
+    assert [cause.field for cause in causes] == ["<nil>", "<nil>", "peer"]
+    assert "must be of type ipv4" in causes[-1].message
+
+
+@pytest.mark.parametrize(
+    ("keywords", "valid", "invalid"),
+    [
+        ({"multipleOf": 0.5}, 1.5, 2),
+        ({"multipleOf": 2.5}, 10, 5),
+        ({"maximum": 1.5, "exclusiveMaximum": True}, 1.25, 1),
+        ({"minimum": 1.5}, 2, 1),
+    ],
+)
+def test_integer_must_also_satisfy_the_truncated_constraint(keywords: dict[str, Any], valid: float, invalid: int):
+    schema = StructuralSchema({"type": "number", **keywords})
+    assert schema.fits(valid) and not schema.fits(invalid)
