@@ -4,7 +4,7 @@ The Protobuf messages are defined at run time with the upstream field numbers. U
 """
 
 from collections.abc import Iterator
-from functools import cached_property, lru_cache
+from functools import lru_cache
 from typing import Any
 
 from google.protobuf import descriptor_pb2, descriptor_pool, message_factory
@@ -90,16 +90,14 @@ CheckedExpr = _build_checked_expr_class()
 class Tree:
     """A checked AST: its root, and the candidate overloads, type and source offset of each node, keyed by node ID."""
 
+    __slots__ = ("offsets", "overloads", "root", "types")
+
     def __init__(self, serialized: bytes) -> None:
         checked = CheckedExpr.FromString(serialized)
         self.root = checked.expr
         self.overloads = {entry.key: tuple(entry.value.overload_id) for entry in checked.references}
         self.types = {entry.key: entry.value for entry in checked.types}
-        self._source_info = checked.source_info
-
-    @cached_property
-    def offsets(self) -> dict[int, int]:
-        return {entry.key: entry.value for entry in self._source_info.positions}
+        self.offsets = {entry.key: entry.value for entry in checked.source_info.positions}
 
 
 @lru_cache(maxsize=256)
