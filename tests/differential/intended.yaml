@@ -62,13 +62,6 @@
   evidence: kube-apiserver 1.34.3 stores 4294967297 as 1
   patterns: ['^[be] \w+ (strategic-merge|apply\S*) .*\b(2147483648|4294967297|9223372036854775807)\b']
 
-- id: apply-to-custom-scale
-  suite: api
-  reason: upstream-bug
-  summary: Server-side apply works on the `scale` subresource of custom resources.
-  evidence: kube-apiserver 1.34.3 fails to convert the Scale and responds with 500
-  patterns: ['^a Widget apply.*request to convert CR to an invalid group/version']
-
 - id: canonical-quantities
   suite: api
   reason: upstream-bug

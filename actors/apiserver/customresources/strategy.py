@@ -4,6 +4,7 @@ from dataclasses import replace
 from typing import Any
 
 from kubus.actors.apiserver.customresources.scale import CustomScale
+from kubus.actors.apiserver.customresources.schema.checks import shown_value
 from kubus.actors.apiserver.customresources.schema.shape import CustomResourceSchema
 from kubus.actors.apiserver.customresources.schema.structural_schema import MAX_CAUSES, UNSET
 from kubus.actors.apiserver.resources.kinds.status_strategy import StatusSubresourceStrategy
@@ -16,11 +17,9 @@ _NON_SPEC_FIELDS = frozenset({"metadata", "apiVersion", "kind"})
 _REASONS_TO_SKIP_RULES = frozenset(
     {"FieldValueTypeInvalid", "FieldValueRequired", "FieldValueNotSupported", "FieldValueTooLong", "FieldValueTooMany"}
 )
-_RULES_SKIPPED = field.invalid(
-    "<nil>",
-    None,
+_RULES_SKIPPED = (
     "some validation rules were not checked because the object was invalid; "
-    "correct the existing errors to complete validation",
+    "correct the existing errors to complete validation"
 )
 
 
@@ -115,7 +114,7 @@ class CustomResourceStrategy(StatusSubresourceStrategy):
         if (rules := self._shape.rules) is None:
             return causes
         if len(causes) > MAX_CAUSES or any(cause.reason in _REASONS_TO_SKIP_RULES for cause in causes):
-            return [*causes, _RULES_SKIPPED]
+            return [*causes, field.invalid("<nil>", shown_value(None), _RULES_SKIPPED)]
         run = rules.evaluate_object(obj, old)
         if run.ratcheted:
             self._has_ratcheted_rules = True

@@ -84,6 +84,10 @@ class ServedVersion:
         return self._conversion.storage_version
 
     @property
+    def shapes(self) -> Mapping[str, CustomResourceSchema]:
+        return self._conversion.shapes
+
+    @property
     def has_conversion_webhook(self) -> bool:
         return self._conversion.convert is not None
 

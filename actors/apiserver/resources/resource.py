@@ -85,6 +85,9 @@ class CustomResourceVersion(Protocol):
     """
 
     @property
+    def shapes(self) -> Mapping[str, Any]: ...
+
+    @property
     def has_conversion_webhook(self) -> bool: ...
 
     @property

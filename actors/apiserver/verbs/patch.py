@@ -75,7 +75,7 @@ async def _apply_to_existing(
 
     def build_object(current: Object) -> Object:
         if resource.custom is not None and not resource.custom.has_conversion_webhook:
-            check_versions_of_managers(current)
+            check_versions_of_managers(current, resource.custom.shapes)
         return apply_configuration(current, config, field_manager_for_request(server, call, info, resource), force)
 
     updating = update.ObjectUpdate(server, call, info, resource, is_tracked=True)

@@ -37,6 +37,13 @@ def wrong_type_cause(value: Any, wanted: str, path: str, format_name: str = "") 
     return Cause("FieldValueTypeInvalid", message, path or "<nil>")
 
 
+def shown_value(value: Any) -> Any:
+    """Return a part of a custom object for an error message. Earlier versions print Go syntax instead of JSON."""
+    if type(value) in _SCALARS or features.enabled("CustomResourceErrorsShowJson"):
+        return value
+    return "null" if value is None else field.Formatted(field.format_truncated(field.go_literal, value))
+
+
 def invalid_value_cause(value: Any, path: str, detail: str) -> Cause:
     return field.invalid(path or "<nil>", value, f"{path} in body {detail}")
 
@@ -192,7 +199,7 @@ def _compile_enum(schema: dict[str, Any]) -> ValueCheck:
                 return None
         elif value is not None and value in allowed:  # in Kubernetes, null matches no enum
             return None
-        return field.not_supported(path, value, texts, keep_order=True)
+        return field.not_supported(path, shown_value(value), texts, keep_order=True)
 
     return check_enum
 

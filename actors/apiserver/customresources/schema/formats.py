@@ -189,6 +189,8 @@ _NUMBER_FORMATS = {"integer": ("int32", "int64"), "number": ("float", "double")}
 
 def is_recognized(name: str, schema_type: str) -> bool:
     """Return whether Kubernetes keeps a format for validation. It warns about the other formats, and ignores them."""
+    if not features.enabled("CustomResourceFormatsByType"):
+        schema_type = "string"
     if schema_type != "string" and not features.enabled("CustomResourceIntegerRanges"):
         return True
     if schema_type not in ("", "string"):

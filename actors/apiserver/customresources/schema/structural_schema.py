@@ -10,20 +10,21 @@ by property name, map key, or the keys of a list of type map. Items of other lis
 
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping
-from functools import cache
+from functools import lru_cache
 from itertools import chain
 from typing import Any, NamedTuple
 
 import orjson
 
 from kubus.actors.apiserver.customresources.schema import formats, structural
-from kubus.actors.apiserver.customresources.schema.checks import compile_value_checks, wrong_type_cause
+from kubus.actors.apiserver.customresources.schema.checks import compile_value_checks, shown_value, wrong_type_cause
 from kubus.actors.apiserver.customresources.schema.embedded import prune_metadata, validate_embedded
 from kubus.actors.apiserver.resources.schema.memo import json_digest, memoize_predicate
 from kubus.actors.apiserver.resources.validation import field
 from kubus.api.errors import Cause
 
 MAX_CAUSES = 200  # validation of an object stops after this many errors
+MAX_SHARED_LEAVES, MAX_SHARED_LEAF_BYTES = 256, 512  # enough for one large CRD, and for the schema of a quantity
 UNSET: Any = object()  # no old value
 
 _PYTHON_TYPES: Mapping[str, tuple[type, ...]] = {
@@ -38,7 +39,7 @@ _TYPE_META = ("apiVersion", "kind")
 # What kube-openapi adds to the match count for each value that a schema visits, whether or not the value is valid.
 _MATCHES_BY_TYPE: Mapping[type, int] = {bool: 4, str: 5, dict: 5, int: 6, float: 6, list: 6}
 _FORMAT_MATCHES = 3
-_COMMON_FORMATS = (None, "int32", "int64", "date-time")
+_UNSHARED_KEYWORDS = frozenset({"properties", "additionalProperties", "items", structural.VALIDATIONS_KEYWORD})
 
 
 def json_equal(value: Any, old: Any) -> bool:
@@ -227,7 +228,7 @@ class StructuralSchema:
                 shown = part
                 if self.list_type == "map" and type(part) is dict:
                     shown = {key: part[key] for key in self.list_keys if key in part}
-                causes.append(field.duplicate(f"{path}[{i}]", shown))
+                causes.append(field.duplicate(f"{path}[{i}]", shown_value(shown)))
             seen[identity] += 1
 
     def list_item_uniqueness_key(self, part: Any) -> Any:
@@ -405,15 +406,17 @@ class StructuralSchema:
 
 
 def _compile_child(source: Mapping[str, Any], inside: bool) -> StructuralSchema:
-    """Compile the schema of a property or of list items. Plain scalars, which are most of a CRD, share their nodes."""
-    if not inside and structural.is_plain_scalar(source) and source.get("format") in _COMMON_FORMATS:
-        return _shared_scalar(source["type"], source.get("format"))
+    """Compile the schema of a property or of list items. Equal leaves, which are most of a CRD, share one node."""
+    if not inside and _UNSHARED_KEYWORDS.isdisjoint(source):
+        encoded = orjson.dumps({**source, "description": ""})
+        if len(encoded) <= MAX_SHARED_LEAF_BYTES:
+            return _shared_leaf(encoded.decode())  # the bytes have spare capacity
     return StructuralSchema(source, inside)
 
 
-@cache
-def _shared_scalar(kind: str, format_name: str | None) -> StructuralSchema:
-    return StructuralSchema({"type": kind, "format": format_name} if format_name else {"type": kind})
+@lru_cache(maxsize=MAX_SHARED_LEAVES)
+def _shared_leaf(encoded: str) -> StructuralSchema:
+    return StructuralSchema(orjson.loads(encoded))
 
 
 class _LogicalSubschemas:

@@ -168,16 +168,17 @@ def _type_mismatch_error(
     return errors.bad_request(f"failed to create typed patch object ({what}): {reason}")
 
 
-def check_versions_of_managers(live: Object) -> None:
+def check_versions_of_managers(live: Object, shapes: Mapping[str, Any]) -> None:
     """Raise ApiError if a custom object has fields that the API version of one of its field managers does not declare.
 
     Before an apply, Kubernetes converts the object to each of these versions. Without a conversion webhook, that only
     changes the apiVersion. Operators meet this failure when a new version of their CRD adds a field with a default.
+    `shapes` has the schema of each version of the CRD, whether or not it is served.
     """
     versions = {entry.get("apiVersion", "") for entry in live["metadata"].get(tracking.MANAGED_FIELDS) or ()}
     for version in sorted(versions - {live["apiVersion"]}):
-        shape, report = schema.schema_for_kind(version, live["kind"]), DecodeReport(keeps_empty=True)
-        if shape is None or isinstance(shape, ObjectSchema):
+        shape, report = shapes.get(version), DecodeReport(keeps_empty=True)
+        if shape is None:
             continue
         shape.check_and_normalize(deep_copy(live), "", live["kind"], report)
         if wrong := [f".{path}: field not declared in schema" for path in report.unknown[: decode.MAX_STRICT_ERRORS]]:

@@ -7,8 +7,6 @@ does in a create request, and Helm chart authors rely on these messages.
 from collections.abc import Iterator, Mapping
 from typing import Any
 
-import orjson
-
 from kubus.actors.apiserver.resources.apply import field_set
 from kubus.actors.apiserver.resources.apply.merge_types import AssociativeList, GranularObject, MergeType
 from kubus.actors.apiserver.resources.schema.shapes import (
@@ -19,7 +17,7 @@ from kubus.actors.apiserver.resources.schema.shapes import (
     ObjectSchema,
     ScalarSchema,
 )
-from kubus.actors.apiserver.resources.validation.field import GO_TYPES, format_truncated, go_format
+from kubus.actors.apiserver.resources.validation.field import GO_TYPES, format_truncated, go_format, go_literal
 
 _STRING_TYPES, _NUMBER_TYPES, _BOOLEAN_TYPES = (str,), (int, float), (bool,)
 _SCALAR_PYTHON_TYPES: dict[str, tuple[type, ...]] = {
@@ -99,7 +97,7 @@ def _child_schema(shape: ObjectSchema | MapSchema, name: str) -> CompiledSchema 
 
 def _scalar_mismatch_message(wanted: tuple[type, ...], value: Any) -> str:
     if wanted is _STRING_TYPES:
-        return f"expected string, got &value.valueUnstructured{{Value:{format_truncated(_format_go_literal, value)}}}"
+        return f"expected string, got &value.valueUnstructured{{Value:{format_truncated(go_literal, value)}}}"
     if wanted is _NUMBER_TYPES:
         return f"expected numeric (int or float), got {GO_TYPES[type(value)]}"
     return f"expected {'boolean' if wanted is _BOOLEAN_TYPES else 'any scalar'}, got {_format_actual_value(value)}"
@@ -107,14 +105,3 @@ def _scalar_mismatch_message(wanted: tuple[type, ...], value: Any) -> str:
 
 def _format_actual_value(value: Any) -> str:
     return f"&{{{format_truncated(go_format, value)}}}"
-
-
-def _format_go_literal(value: Any) -> str:
-    if type(value) is dict:
-        parts = [f"{_format_go_literal(name)}:{_format_go_literal(value[name])}" for name in sorted(value)]
-        return f"map[string]interface {{}}{{{', '.join(parts)}}}"
-    if type(value) is list:
-        return f"[]interface {{}}{{{', '.join(map(_format_go_literal, value))}}}"
-    if type(value) is str:
-        return orjson.dumps(value).decode()
-    return "interface {}(nil)" if value is None else go_format(value)

@@ -128,6 +128,18 @@ def go_format(value: Any) -> str:
     return "<nil>" if value is None else str(value).lower() if type(value) is bool else str(value)
 
 
+def go_literal(value: Any) -> str:
+    """Format an unstructured value like Go's %#v verb."""
+    if type(value) is dict:
+        parts = [f"{go_literal(name)}:{go_literal(value[name])}" for name in sorted(value)]
+        return f"map[string]interface {{}}{{{', '.join(parts)}}}"
+    if type(value) is list:
+        return f"[]interface {{}}{{{', '.join(map(go_literal, value))}}}"
+    if type(value) is str:
+        return orjson.dumps(value).decode()
+    return "interface {}(nil)" if value is None else go_format(value)
+
+
 def truncate_value(value: Any, room: Iterator[int]) -> Any:
     """Shorten a value that an error message quotes, so that many errors about one long list stay small."""
     if type(value) is str:

@@ -99,10 +99,20 @@ async def _apply_scale(server: Server, call: ApiCall, info: RequestInfo, resourc
     force = is_true(info.query.get("force"))
 
     def build_object(current: Object) -> Object:
-        return apply_configuration(current, config, field_manager_for_request(server, call, info, resource), force)
+        applied = apply_configuration(current, config, field_manager_for_request(server, call, info, resource), force)
+        if resource.custom is not None and applied.get("spec") != current.get("spec"):
+            raise _custom_scale_error(info)
+        return applied
 
     entry = await ObjectUpdate(server, call, info, resource, is_tracked=True).run(build_object)
     return _scale_response(server, call, info, resource, entry, warnings)
+
+
+def _custom_scale_error(info: RequestInfo) -> errors.ApiError:
+    """Return the error of an upstream bug. Without it, an operator would pass its tests and fail in production."""
+    subject = f"{info.namespace}/{info.name}; {GROUP}/{VERSION}, Kind={KIND}"
+    reason = f"request to convert CR to an invalid group/version: {GROUP}/{VERSION}"
+    return errors.ApiError(500, "", f"failed to convert new object ({subject}) to proper version: {reason}")
 
 
 def _validate_metadata(resource: Resource, scale: Object) -> None:

@@ -1,7 +1,11 @@
 """Behavior of the Kubernetes API server that the test suites of operators rely on."""
 
 import orjson
+import pytest
 
+from kubus.actors.apiserver.customresources.schema.shape import CustomResourceSchema
+from kubus.actors.apiserver.customresources.strategy import CustomResourceStrategy
+from kubus.api import features
 from tests.actors.apiserver.api_harness import Api, with_api
 from tests.polling import until
 
@@ -102,6 +106,24 @@ async def test_apply_fails_if_the_version_of_a_manager_lacks_a_field(api):
     await api.patch(f"{lamps('v2')}/a", {"spec": {"color": "white"}})
     status, error = await apply("v2")
     assert (status, error["message"]) == (500, ".spec.color: field not declared in schema")
+    stop_serving = [{"op": "replace", "path": "/spec/versions/0/served", "value": False}]
+    await api.must(
+        "PATCH", f"{DEFINITIONS}/lamps.example.com", stop_serving, content_type="application/json-patch+json"
+    )
+    assert await apply("v2") == (status, error)
+
+
+@with_api()
+async def test_apply_cannot_change_the_scale_of_a_custom_resource(api):
+    await define_lamps(api, {"properties": {"bulbs": {"type": "integer"}}})
+    paths = {"specReplicasPath": ".spec.bulbs", "statusReplicasPath": ".status.bulbs"}
+    add_scale = [{"op": "add", "path": "/spec/versions/0/subresources", "value": {"scale": paths}}]
+    await api.must("PATCH", f"{DEFINITIONS}/lamps.example.com", add_scale, content_type="application/json-patch+json")
+    await api.must("POST", lamps(), lamp({"bulbs": 1}))
+    for replicas, force, expected in ((2, "false", 409), (2, "true", 500), (1, "false", 200)):
+        scale = {"apiVersion": "autoscaling/v1", "kind": "Scale", "spec": {"replicas": replicas}}
+        path = f"{lamps()}/a/scale?fieldManager=dimmer&force={force}"
+        assert (await api.call("PATCH", path, scale, content_type="application/apply-patch+yaml"))[0] == expected
 
 
 @with_api()
@@ -128,3 +150,19 @@ async def test_new_unrecognized_format_gets_a_warning(api):
     fields |= {"new": {"type": "string", "format": "url"}, "count": {"type": "integer", "format": "int32"}}
     response = await api.raw("PUT", f"{DEFINITIONS}/lamps.example.com", definition)
     assert (response.status, response.warnings) == (200, ['unrecognized format "url"'])
+
+
+@pytest.mark.parametrize(
+    ("version", "values"),
+    [
+        ("1.33", ['"number"', 'map[string]interface {}{"id":"a"}', '"null"']),
+        ("1.34", ['"float64"', '{"id":"a"}', "null"]),
+    ],
+)
+def test_errors_of_a_custom_object_show_values_as_the_version_does(version: str, values: list[str]):
+    bulbs = {"type": "array", "x-kubernetes-list-type": "map", "x-kubernetes-list-map-keys": ["id"]}
+    fields = {"watts": {"type": "integer", "format": "int32"}, "bulbs": bulbs}
+    strategy = CustomResourceStrategy(CustomResourceSchema({"properties": fields, RULES: [{"rule": "true"}]}), False)
+    with features.using(features.FeatureSet(version)):
+        causes = strategy.validate({"watts": 0.5, "bulbs": [{"id": "a"}] * 2})
+    assert [cause.message.split(": ")[1] for cause in causes] == values
