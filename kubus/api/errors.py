@@ -150,7 +150,8 @@ def invalid(kind: str, name: str, causes: Sequence[Cause], group: str = "") -> A
     causes = causes[:MAX_CAUSES]
     qualified = f"{kind}.{group}" if group else kind
     details = _resource_details(qualified, name, causes=[cause.to_dict() for cause in causes])
-    return ApiError(422, "Invalid", f'{qualified} "{name}" is invalid: {format_causes(causes)}', details)
+    escaped = name.replace("\\", "\\\\").replace('"', '\\"').replace("\n", "\\n")
+    return ApiError(422, "Invalid", f'{qualified} "{escaped}" is invalid: {format_causes(causes)}', details)
 
 
 def format_causes(causes: Sequence[Cause]) -> str:

@@ -135,10 +135,16 @@ def _mixed_type_literal_errors(parsed: tree.Tree, calls: list[Any], literals: li
             [entry.value for entry in entries if not entry.optional_entry],
         ):
             kinds = [_type_name(parsed.types.get(one.id)) for one in group]
+            if not any("dyn" in kind for kind in kinds):  # the parameter of an optional is not always inferred
+                kinds = [_abstract_type_name(parsed.types.get(one.id)) or kinds[i] for i, one in enumerate(group)]
             known = [kind for kind in dict.fromkeys(kinds) if "?" not in kind]
             if len(known) > 1:
                 offset = parsed.offsets[group[kinds.index(known[1])].id]
                 yield SourceError(offset, f"expected type '{known[0]}' but found '{known[1]}'")
+
+
+def _abstract_type_name(kind: Any) -> str:
+    return "" if kind is None else kind.abstract_type.name
 
 
 def _type_name(kind: Any) -> str:

@@ -20,13 +20,6 @@
     - '^b (Schema|Value) .*(greater than or equal to 1\.5|Unsupported value: (1|1\.5): supported values: ("a", |"null", )*"1(\.5)?")'
     - '^. Value .* <- .*(2\.0.* after .*\b2\b| after .*2\.0)'
 
-- id: definition-scalar-items
-  suite: api
-  reason: upstream-bug
-  summary: If `items` in a CRD schema is a scalar instead of a schema, the value is dropped, and the CRD's generation does not change.
-  evidence: "`JSONSchemaPropsOrArray.UnmarshalJSON` in `pkg/apis/apiextensions/v1/marshal.go` leaves an empty value"
-  patterns: ['^d CustomResourceDefinition \S+ \S+\.items = [^{\[].*generation: 1 \| 2']
-
 - id: custom-resource-types
   suite: api
   reason: upstream-bug
@@ -110,13 +103,6 @@
   summary: An EndpointSlice with a port outside 0 to 65535 is rejected.
   evidence: kube-apiserver 1.34.3 stores any 32-bit number
   patterns: ['^[be] EndpointSlice .*ports\[\d+]\.port: Invalid value: -?\d+: must be between']
-
-- id: generation-for-dropped-topology
-  suite: api
-  reason: upstream-bug
-  summary: An update of `deprecatedTopology`, which is ignored, does not increment the generation of an EndpointSlice.
-  evidence: kube-apiserver 1.34.3 increments the generation and stores no other change
-  patterns: ['^d EndpointSlice .*deprecatedTopology.* => \.metadata\.generation']
 
 # Controllers and scheduler. A difference is described as "KIND/NAME PATH: kubus=VALUE reference=VALUE"; see
 # scenarios/snapshot.py. The generators avoid the entries that have no patterns.

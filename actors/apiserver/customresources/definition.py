@@ -57,8 +57,13 @@ class CustomResourceDefinitionStrategy(StatusSubresourceStrategy):
         stored = [v["name"] for v in obj["spec"].get("versions") or () if v.get("storage") and v.get("name")]
         return {"conditions": [], "acceptedNames": {"plural": "", "kind": ""}, "storedVersions": stored[:1]}
 
+    def prepare_for_create(self, obj: Object) -> None:
+        super().prepare_for_create(obj)
+        _drop_empty_items(obj["spec"])
+
     def prepare_for_update(self, obj: Object, old: Object) -> None:
         super().prepare_for_update(obj, old)
+        _drop_empty_items(obj["spec"])
         stored = list((obj.get("status") or {}).get("storedVersions") or ())
         for version in obj["spec"].get("versions") or ():
             name = version.get("name", "")
@@ -116,6 +121,14 @@ class CustomResourceDefinitionStrategy(StatusSubresourceStrategy):
 
     def validate_status_update(self, obj: Object, old: Object) -> list[Cause]:
         return _validate_names((obj.get("status") or {}).get("acceptedNames") or {}, "status.acceptedNames", False)
+
+
+def _drop_empty_items(spec: Object) -> None:
+    """Drop `items: []` from the schemas. In Kubernetes it counts as a change of the spec, but is not stored."""
+    if b'"items":[]' in orjson.dumps(spec):  # much faster than a traversal
+        for schema in version_checks.all_schemas(spec):
+            if schema.get("items") == []:
+                del schema["items"]
 
 
 def _validate_versions(spec: Object) -> list[Cause]:

@@ -87,10 +87,9 @@ def validate_versions(spec: Object) -> list[Cause]:
     ]
     for i, (version, schema) in enumerate(zip(versions, schemas, strict=True)):
         where = f"spec.versions[{i}]"
-        if not schema:
+        if schema is None:
             causes.append(field.required(f"{where}.schema.openAPIV3Schema"))
-            continue
-        if not shared or i == 0:
+        elif not shared or i == 0:
             path = "spec.validation.openAPIV3Schema" if shared else f"{where}.schema.openAPIV3Schema"
             causes += validate_schema(schema, path, _has_status_subresource(versions if shared else [version]))
         subresources, printed, selectable = (
@@ -112,6 +111,10 @@ def validate_schema(schema: Object, path: str, has_status: bool = False) -> list
         return [field.invalid(path, schema, "must be a schema")]
     of_keywords = keywords.validate_keywords(schema, path, has_status)
     is_supported = not keywords.has_unsupported_keywords(of_keywords)
+    if of_keywords:  # Kubernetes notices `$schema` only when it converts an otherwise valid schema
+        of_keywords = [cause for cause in of_keywords if not cause.field.endswith(".$schema")] or [
+            field.invalid(path, "", "OpenAPIV3Schema 'schema' is not supported")
+        ]
     causes = structural.validate_structural(schema, path) if is_supported else []
     structural_schema = StructuralSchema(schema, root=True) if is_supported and not causes else None
     if structural_schema is not None:
@@ -120,10 +123,11 @@ def validate_schema(schema: Object, path: str, has_status: bool = False) -> list
         return causes + of_keywords
     from kubus.actors.apiserver.customresources.schema import rule_checks  # imported lazily because it loads CEL
 
+    if structural_schema is not None:
+        causes += rule_checks.validate_defaults_against_rules(structural_schema, path, causes)
     if causes or structural_schema is None:
         return causes + of_keywords + rule_checks.validate_rule_fields(schema, path)
-    causes = rule_checks.validate_rules(structural_schema, path, of_keywords)
-    return causes or rule_checks.validate_defaults_against_rules(structural_schema, path)
+    return rule_checks.validate_rules(structural_schema, path, of_keywords)
 
 
 def _validate_version_names(versions: list[Object]) -> list[Cause]:
@@ -197,7 +201,9 @@ def _validate_columns(given: list[Object], where: str) -> list[Cause]:
     return causes
 
 
-def _validate_selectable_fields(given: list[Object], schema: Object, where: str) -> list[Cause]:
+def _validate_selectable_fields(given: list[Object], schema: Object | None, where: str) -> list[Cause]:
+    if schema is None:
+        return [field.invalid(where, "", "may only be set when validations.schema is included")] if given else []
     causes: list[Cause] = []
     if len(given) > MAX_SELECTABLE_FIELDS:
         causes.append(field.too_many(where, len(given), MAX_SELECTABLE_FIELDS))
@@ -230,18 +236,24 @@ def _selectable_path_error(steps: list[str], schema: Object) -> str | None:
             return "is an invalid path: does not refer to a valid field"
         schema = inner
     if schema.get("type") not in ("string", "boolean", "integer"):
-        return "must point to a field of type string, boolean or integer"
+        return (
+            "must point to a field of type string, boolean or integer. "
+            "Enum string fields and strings with formats are allowed."
+        )
     return None
 
 
 def unrecognized_formats(spec: Object) -> list[str]:
     """Return the formats in a CRD's schemas that validation ignores."""
-    waiting = [(version.get("schema") or {}).get("openAPIV3Schema") or {} for version in spec.get("versions") or ()]
-    ignored: dict[str, None] = {}
-    for schema in waiting:
-        if schema.get("format") and not formats.is_recognized(schema["format"], schema.get("type", "")):
-            ignored[schema["format"]] = None
+    declared = ((schema["format"], schema.get("type", "")) for schema in all_schemas(spec) if schema.get("format"))
+    return [*dict.fromkeys(name for name, kind in declared if not formats.is_recognized(name, kind))]
+
+
+def all_schemas(spec: Object) -> list[Object]:
+    """Return the schema of each version of a CRD, and all nested schemas."""
+    schemas = [(version.get("schema") or {}).get("openAPIV3Schema") or {} for version in spec.get("versions") or ()]
+    for schema in schemas:
         if not structural.is_plain_scalar(schema):
-            waiting += [inner for inner, _ in structural.child_schemas(schema, "")]
-            waiting += [inner for inner, _ in structural.logical_subschemas(schema, "")]
-    return [*ignored]
+            schemas += [inner for inner, _ in structural.child_schemas(schema, "")]
+            schemas += [inner for inner, _ in structural.logical_subschemas(schema, "")]
+    return schemas

@@ -89,6 +89,7 @@ _RESET_FIELDS = {
     ("validatingadmissionpolicies.admissionregistration.k8s.io", "status"): _METADATA_AND_SPEC,
     ("volumeattachments.storage.k8s.io", "status"): _METADATA_AND_SPEC,
 }
+_GENERATION_COUNTS_DROPPED_FIELDS = ("endpointslices.discovery.k8s.io", "resourceslices.resource.k8s.io")
 _NON_CONTENT_FIELDS = ("metadata", "status")
 
 
@@ -244,7 +245,7 @@ def prepare_for_update(
     for name in ("uid", "deletionGracePeriodSeconds"):
         if name in before:
             metadata.setdefault(name, before[name])
-    if resource.group_resource == "resourceslices.resource.k8s.io":  # a dropped field increments its generation too
+    if resource.group_resource in _GENERATION_COUNTS_DROPPED_FIELDS:
         resource.strategy.prepare_for_update(obj, old)
     if (resource.group_resource, subresource) != ("pods", "status") or features.enabled("PodStatusDropsGatedFields"):
         gated_fields.drop_disabled_fields(resource.group_resource, obj, old)

@@ -8,6 +8,7 @@ from typing import Any
 
 from kubus.actors.apiserver.resources import schema
 from kubus.actors.apiserver.resources.resource import Resource
+from kubus.actors.apiserver.resources.schema.leaves import scalar_type_error
 from kubus.actors.apiserver.resources.schema.shapes import DecodeReport, ObjectSchema, TypeMismatchError
 from kubus.actors.apiserver.resources.validation.field import format_value
 from kubus.actors.apiserver.serializer import body as bodies
@@ -43,7 +44,7 @@ def decode_as_kind(
     api_version = f"{group}/{version}" if group else version
     if older and type(data) is dict and data.get("apiVersion") == older:
         data["apiVersion"] = api_version
-    _check_type_meta(data, api_version, kind)
+    _check_type_meta(data, api_version, kind, body)
     return normalize_to_schema(data, api_version, kind, field_validation, duplicates)
 
 
@@ -85,10 +86,10 @@ def parse_body(kind: str, body: bytes, content_type: str, want_duplicates: bool)
 def _unrecognized_object_error(kind: str, why: str, body: bytes) -> ApiError:
     start = body[:SUMMARY_BYTES].decode("utf-8", "replace")
     more = " ..." if len(body) > SUMMARY_BYTES else ""
-    return errors.bad_request(f"the object provided is unrecognized (must be of type {kind}): {why} ({start!r}{more})")
+    return errors.bad_request(f"the object provided is unrecognized (must be of type {kind}): {why} ({start}{more})")
 
 
-def _check_type_meta(data: Any, api_version: str, kind: str) -> None:
+def _check_type_meta(data: Any, api_version: str, kind: str, body: bytes) -> None:
     """Set a missing kind or apiVersion, and reject one that differs from the expected value."""
     if type(data) is not dict:
         what = {list: "array", str: "string", bool: "bool", type(None): "null"}.get(type(data), "number")
@@ -98,11 +99,20 @@ def _check_type_meta(data: Any, api_version: str, kind: str) -> None:
         )
     for name in ("kind", "apiVersion"):
         if (value := data.get(name)) is not None and type(value) is not str:
-            raise errors.bad_request(f"couldn't get version/kind; json parse error: {name} must be a string")
+            reason = scalar_type_error(value, "string").message_for_field(f".{name}")
+            raise _unrecognized_object_error(kind, f"couldn't get version/kind; json parse error: {reason}", body)
+        if value == "" and (api_version, kind) in schema.custom_schemas():
+            raise (
+                _version_mismatch_error("", api_version)
+                if name == "apiVersion"
+                else _unrecognized_object_error(kind, "Object 'Kind' is missing", body)
+            )
     found_kind, found_version = data.get("kind") or kind, data.get("apiVersion") or api_version
     if found_kind == kind and found_version in (api_version, "/"):  # "/" is an empty group and version
         data["kind"], data["apiVersion"] = kind, api_version
         return
+    if found_version.count("/") > 1:
+        raise _unrecognized_object_error(kind, f"unexpected GroupVersion string: {found_version}", body)
     if found_kind != kind or (
         schema.schema_for_kind(found_version, kind) is None
         and isinstance(schema.schema_for_kind(api_version, kind), ObjectSchema)
@@ -110,7 +120,11 @@ def _check_type_meta(data: Any, api_version: str, kind: str) -> None:
         raise _cannot_handle_error(
             found_version, found_kind, kind, kind_mismatch_message(found_version, found_kind, kind)
         )
-    raise errors.bad_request(
+    raise _version_mismatch_error(found_version, api_version)
+
+
+def _version_mismatch_error(found_version: str, api_version: str) -> ApiError:
+    return errors.bad_request(
         f"the API version in the data ({found_version}) does not match the expected API version ({api_version})"
     )
 
@@ -118,8 +132,10 @@ def _check_type_meta(data: Any, api_version: str, kind: str) -> None:
 def kind_mismatch_message(api_version: str, found: str, wanted: str) -> str:
     """Return the error message for a request body that has the kind `found` instead of the kind `wanted`."""
     if schema.schema_for_kind(api_version, found) is None:
-        return f'no kind {format_value(found)} is registered for version "{api_version}" in scheme "{_SCHEME_NAME}"'
-    return f"converting ({api_version.rpartition('/')[2]}.{found}) to ({wanted}): unknown conversion"
+        version = format_value(api_version)
+        return f'no kind {format_value(found)} is registered for version {version} in scheme "{_SCHEME_NAME}"'
+    package = api_version.rpartition("/")[0].partition(".")[0] or "core"
+    return f"converting ({api_version.rpartition('/')[2]}.{found}) to ({package}.{wanted}): unknown conversion"
 
 
 def normalize_to_schema(
@@ -152,13 +168,14 @@ def normalize_or_raise_mismatch(
     duplicates: list[str],
     *,
     keeps_empty: bool = False,
+    omits_map_keys: bool = False,
 ) -> tuple[dict[str, Any], list[str]]:
     """Like `normalize_to_schema`, but raise TypeMismatchError so that the caller can format the error."""
     shape = schema.schema_for_kind(api_version, kind)
     if shape is None or shape.fits(data):
         strict: list[str] = duplicates
     else:
-        report = DecodeReport(keeps_empty=keeps_empty)
+        report = DecodeReport(keeps_empty=keeps_empty, omits_map_keys=omits_map_keys)
         data = shape.check_and_normalize(data, "", kind, report)
         strict = [f"unknown field {format_value(path)}" for path in report.unknown] + duplicates
     if shape is not None and "metadata" in shape.fields and "metadata" not in data:
@@ -173,4 +190,4 @@ def normalize_or_raise_mismatch(
 
 def _cannot_handle_error(api_version: str, found: str, wanted: str, reason: str) -> ApiError:
     version = api_version.rpartition("/")[2]
-    return errors.bad_request(f'{found} in version "{version}" cannot be handled as a {wanted}: {reason}')
+    return errors.bad_request(f"{found} in version {format_value(version)} cannot be handled as a {wanted}: {reason}")

@@ -128,7 +128,9 @@ def mark_for_deletion(resource: Resource, obj: Object, options: DeleteOptions, n
     if resource.group_resource == CRD_RESOURCE and not metadata.get("deletionTimestamp"):
         metadata["deletionTimestamp"] = rfc3339(now_s)  # Kubernetes ignores the options, and only starts the cleanup
         return None if can_be_removed(resource, obj) else obj
-    finalizers = _finalizers_for_policy(resource, metadata.get("finalizers") or [], options.propagation)
+    is_foreground = options.deletes_dependents and resource.group_resource == "namespaces"  # as in Kubernetes
+    policy = "Foreground" if is_foreground and not metadata.get("deletionTimestamp") else options.propagation
+    finalizers = _finalizers_for_policy(resource, metadata.get("finalizers") or [], policy)
     if resource.group_resource == "namespaces":
         return _terminate_namespace(obj, finalizers, now_s)
     grace_s = _grace_period_s(resource, obj, options.grace_period_s)

@@ -281,7 +281,7 @@ class ObjectUpdate:
             validate_subresource(resource, part, obj, old)
             return unsupported_field_warnings(resource.group_resource, obj, old)
         else:
-            validate_object(resource, obj, old)
+            validate_object(resource, obj, old, self._call.body)
             unsupported = unsupported_field_warnings(resource.group_resource, obj, old)
             return resource.strategy.update_warnings(obj, old) + unsupported
         return []

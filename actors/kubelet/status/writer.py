@@ -10,6 +10,7 @@ from typing import Any
 
 from kubus.actors.kubelet.pods import pod as pods
 from kubus.actors.kubelet.status.write_slots import WriteSlots
+from kubus.api import features
 from kubus.api.client import ApiClient
 from kubus.api.errors import ApiError
 from kubus.bus import BusError
@@ -201,6 +202,9 @@ def _status_patch(entry: _PendingStatus) -> dict[str, Any] | None:
     known = stored if entry.written is None else entry.written
     changed = {field: value for field, value in entry.wanted.items() if known.get(field) != value}
     changed |= {field: None for field in known if field not in entry.wanted and field not in EXTERNAL_FIELDS}
+    has_resize_field = "resize" in stored and not features.enabled("PodResizeConditions")
+    if has_resize_field and (progress := _resize_progress(entry.wanted)) != stored["resize"]:
+        changed["resize"] = progress
     if "conditions" in changed:
         conditions = _merge_conditions(stored.get("conditions") or [], changed["conditions"])
         changed["conditions"] = conditions
@@ -212,6 +216,12 @@ def _status_patch(entry: _PendingStatus) -> dict[str, Any] | None:
     if "conditions" in changed and metadata.get("resourceVersion"):
         guard["resourceVersion"] = metadata["resourceVersion"]
     return {"metadata": guard, "status": changed}
+
+
+def _resize_progress(status: dict[str, Any]) -> str | None:
+    """Return the value that replaces the API server's `status.resize: Proposed`, or None once the resize is done."""
+    reasons = {item["type"]: item.get("reason") for item in status.get("conditions") or ()}
+    return reasons.get("PodResizePending") or ("InProgress" if "PodResizeInProgress" in reasons else None)
 
 
 def _merge_conditions(now: list[dict[str, Any]], own: list[dict[str, Any]]) -> list[dict[str, Any]]:

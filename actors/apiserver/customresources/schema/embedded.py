@@ -32,6 +32,8 @@ def prune_metadata(value: Object, prefix: str, unknown: list[str]) -> None:
         )
     except TypeMismatchError:
         return
+    if value["metadata"].get("deletionTimestamp") == "0001-01-01T00:00:00Z":  # Go serializes it as null
+        del value["metadata"]["deletionTimestamp"]
     unknown += report.unknown
 
 

@@ -3,8 +3,10 @@
 These checks run once, when a CRD is written. `rules` evaluates the rules on objects.
 """
 
+from collections import defaultdict
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
+from itertools import islice
 from typing import Any, NamedTuple
 
 import orjson
@@ -92,19 +94,56 @@ def validate_rule_fields(schema: Mapping[str, Any], path: str, depth: int = 0) -
     return causes
 
 
-def validate_defaults_against_rules(schema: StructuralSchema, path: str) -> list[Cause]:
-    """Evaluate the CEL rules, which must already be valid, on the schema's default values."""
-    if not schema.has_rules:
-        return []
-    run = RuleEvaluation()
-    if schema.default_bytes and not schema.root and (scope := compile_schema_rules(schema)) is not None:
-        value = orjson.loads(schema.default_bytes)
-        for old in (UNSET, value):  # the second run is for transition rules
-            scope.evaluate_rules(value, f"{path}.default", old, run)
-    causes = run.causes
-    for name, inner in schema.properties.items():
-        causes += validate_defaults_against_rules(inner, f"{path}.properties[{name}]")
-    return causes + (validate_defaults_against_rules(schema.items, f"{path}.items") if schema.items is not None else [])
+def validate_defaults_against_rules(schema: StructuralSchema, path: str, errors: Sequence[Cause]) -> list[Cause]:
+    """Evaluate the CEL rules on the schema's default values, except on those that already have `errors`.
+
+    As in Kubernetes, this precedes the validation of the rules. All defaults therefore share one cost budget, and a
+    rule that does not compile is reported at the default.
+    """
+    run, waiting = RuleEvaluation(), [(schema, path)]
+    while waiting and len(errors) + len(run.causes) <= MAX_CAUSES:
+        schema, path = waiting.pop()
+        if not schema.has_rules:
+            continue
+        if schema.default_bytes and not any(error.field.startswith(f"{path}.default") for error in errors):
+            _evaluate_default(schema, f"{path}.default", run)
+        waiting += [(inner, f"{path}.properties[{name}]") for name, inner in reversed(schema.properties.items())]
+        if schema.items is not None:
+            waiting.append((schema.items, f"{path}.items"))
+    return run.causes
+
+
+def _evaluate_default(schema: StructuralSchema, path: str, run: RuleEvaluation) -> None:
+    value = orjson.loads(schema.default_bytes)
+    if _check_rules_compile(schema, {path: value}, run.causes) and (rules := compile_schema_rules(schema)) is not None:
+        rules.evaluate_rules(value, path, UNSET, run)
+        rules.evaluate_rules(value, path, value, run)  # for transition rules
+
+
+def _check_rules_compile(schema: StructuralSchema, values: dict[str, Any], causes: list[Cause]) -> bool:
+    """Return whether all rules in a schema compile. Report a rule that does not at the path of each of its values."""
+    results = []
+    if rules := schema.source.get(structural.VALIDATIONS_KEYWORD):
+        if (checked := _compile_rules(schema, rules)) is None:
+            return False
+        for rule, result in zip(rules, checked.rules, strict=True):
+            if "rule" in result.errors and len(causes) <= MAX_CAUSES:
+                kind, detail = schema.source.get("type", ""), f"rule compile error: {result.errors['rule']}"
+                causes += [causes_.invalid(path, kind, detail) for path in islice(values, MAX_CAUSES)]
+            # Only an expression that is not blank and that compiles has a cost.
+            results.append(
+                "rule" in result.costs and (not rule.get("messageExpression") or "messageExpression" in result.costs)
+            )
+    children: dict[object, dict[str, Any]] = defaultdict(dict)  # the values by their schema and path
+    for path, value in values.items():
+        for key, part in value.items() if type(value) is dict else enumerate(value) if type(value) is list else ():
+            if part is not None:
+                at = f"{path}.{key}" if key in schema.properties else f"{path}[{key}]"
+                children[schema.properties.get(key, schema.items or schema.additional)][at] = part
+    for inner in (*schema.properties.values(), schema.additional, schema.items):
+        if isinstance(inner, StructuralSchema) and inner.has_rules:
+            results.append(_check_rules_compile(inner, children[inner], causes))
+    return all(results)
 
 
 def _validate_rules_recursively(

@@ -133,6 +133,8 @@ def _check_type_meta(data: Any, api_version: str, kind: str) -> None:
 
 
 def _format_gvk(api_version: str, kind: Any) -> str:
+    if api_version.count("/") > 1:  # Kubernetes discards both if it cannot parse the version
+        return "/, Kind="
     return f"{api_version if '/' in api_version else '/' + api_version}, Kind={kind}"
 
 

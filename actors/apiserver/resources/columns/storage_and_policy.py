@@ -86,7 +86,10 @@ NOT_AVAILABLE = "N/A"
 
 def _access_modes_column(path: str) -> Column:
     return computed_column(
-        "Access Modes", lambda obj: ",".join(_ACCESS_MODE_ABBREVIATIONS.get(m, m) for m in read_path(obj, path, []))
+        "Access Modes",
+        lambda obj: ",".join(
+            short for mode, short in _ACCESS_MODE_ABBREVIATIONS.items() if mode in read_path(obj, path, [])
+        ),
     )
 
 

@@ -105,7 +105,18 @@ class NodeStrategy(StatusSubresourceStrategy):
             status.setdefault("allocatable", dict(status["capacity"]))
 
     def prepare_for_create(self, obj: Object) -> None:
-        obj.setdefault("status", {})
+        self._default_empty_allocatable(obj.setdefault("status", {}))
+
+    def prepare_for_status_update(self, obj: Object, old: Object) -> None:
+        super().prepare_for_status_update(obj, old)
+        self._default_empty_allocatable(obj["status"])
+
+    def _default_empty_allocatable(self, status: Object) -> None:
+        """Kubernetes sets this default only when it reads the stored Node, so no field manager owns it."""
+        if status.get("allocatable") == {}:
+            del status["allocatable"]
+            if status.get("capacity"):
+                status["allocatable"] = dict(status["capacity"])
 
     def validate(self, obj: Object) -> list[Cause]:
         spec = obj["spec"]
@@ -113,7 +124,12 @@ class NodeStrategy(StatusSubresourceStrategy):
         blocks = spec.get("podCIDRs") or []
         for i, block in enumerate(blocks):
             causes += field.to_causes(f"spec.podCIDRs[{i}]", block, names.legacy_cidr(block))
-        if len({":" in block for block in blocks}) < len(blocks):
+        malformed = [i for i, block in enumerate(blocks) if len(blocks) > 1 and "/" not in block]
+        for i in malformed[:1]:
+            reason = f"invalid CIDR[{i}]: <nil> (invalid CIDR address: {blocks[i][: field.MAX_VALUE_CHARS]})"
+            detail = f"invalid PodCIDRs. failed to check with dual stack with error:{reason}"
+            causes.append(field.internal("spec.podCIDRs", detail))
+        if malformed or len({":" in block for block in blocks}) < len(blocks):
             causes.append(
                 field.invalid("spec.podCIDRs", blocks, "may specify no more than one CIDR for each IP family")
             )

@@ -39,6 +39,8 @@ def _base64_decoded_size(text: str) -> int:
 
 
 class ConfigMapStrategy(Strategy):
+    reports_update_errors_first = True
+
     def validate(self, obj: Object) -> list[Cause]:
         data, binary = obj.get("data") or {}, obj.get("binaryData") or {}
         causes, size = [], 0
@@ -61,6 +63,8 @@ class ConfigMapStrategy(Strategy):
 
 
 class SecretStrategy(Strategy):
+    reports_update_errors_first = True
+
     def default(self, obj: Object) -> None:
         if not obj.get("type"):
             obj["type"] = "Opaque"
@@ -94,8 +98,8 @@ class SecretStrategy(Strategy):
         if kind == "kubernetes.io/basic-auth" and not data.keys() & {"username", "password"}:
             causes += [field.required("data[username]"), field.required("data[password]")]
         for key in (".dockercfg", ".dockerconfigjson"):
-            if key in _REQUIRED_KEYS_BY_SECRET_TYPE.get(kind, ()) and key in data and not _is_json_object(data[key]):
-                causes.append(field.invalid(f"data[{key}]", "<secret contents redacted>", "must be a JSON object"))
+            if key in _REQUIRED_KEYS_BY_SECRET_TYPE.get(kind, ()) and key in data and (error := _json_error(data[key])):
+                causes.append(field.invalid(f"data[{key}]", "<secret contents redacted>", error))
         return causes
 
     def warnings(self, obj: Object) -> list[str]:
@@ -127,11 +131,18 @@ def tls_pair_error(certificate: bytes, key: bytes) -> str:
     return "" if own.public_bytes(*der) == public.public_bytes(*der) else "tls: private key does not match public key"
 
 
-def _is_json_object(text: str | None) -> bool:
+def _json_error(encoded: str | None) -> str:
+    """Return why a Secret's value is not a JSON object, or "" if it is one."""
+    text = base64.b64decode(encoded or "").strip(b" \t\r\n")
+    if not text:
+        return "unexpected end of JSON input"
+    if text[0] not in b'{["-0123456789tfn':
+        return f"invalid character {chr(text[0])!r} looking for beginning of value"
     try:
-        return isinstance(orjson.loads(base64.b64decode(text or "")), dict | None)
+        is_object = isinstance(orjson.loads(text), dict | None)
     except ValueError:
-        return False
+        is_object = False
+    return "" if is_object else "must be a JSON object"
 
 
 class ServiceAccountStrategy(Strategy):

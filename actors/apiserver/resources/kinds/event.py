@@ -60,10 +60,11 @@ class EventsV1Strategy(Strategy):
     allow_create_on_update = True
     kind_in_errors = ("", "Event")
 
-    def prepare_for_update(self, obj: Object, old: Object) -> None:
+    def prune_update(self, obj: Object, stored: Object) -> list[str]:
         for name in ("deprecatedFirstTimestamp", "deprecatedLastTimestamp"):
             if obj.get(name) == "0001-01-01T00:00:00Z":  # unlike on create, it equals an absent time
                 del obj[name]
+        return []
 
     def validate(self, obj: Object) -> list[Cause]:
         causes, series = _validate_core_event(_to_core_event(obj), "reportingController"), obj.get("series")
@@ -78,7 +79,7 @@ class EventsV1Strategy(Strategy):
         causes = [field.invalid(name, "", "needs to be unset") for name in _DEPRECATED_FIELDS if event.get(name)]
         if (kind := event.get("type", "")) not in _EVENT_TYPES:
             causes.insert(0, field.invalid("type", "", f"has invalid value: {kind[: field.MAX_VALUE_CHARS]}"))
-        return causes
+        return causes if obj.get("eventTime") else [field.required("eventTime"), *causes]
 
     def validate_update(self, obj: Object, old: Object) -> list[Cause]:
         """Reject changes to any field other than the series and the metadata."""

@@ -32,7 +32,8 @@ def _validate_condition(condition: Object, at: str) -> list[Cause]:
     kind, reason, message = (condition.get(name, "") for name in ("type", "reason", "message"))
     causes = field.to_causes(f"{at}.type", kind, names.qualified_name(kind))
     causes += field.one_of(f"{at}.status", condition.get("status", ""), _CONDITION_STATUSES)
-    causes += field.non_negative(f"{at}.observedGeneration", condition.get("observedGeneration"))
+    if (generation := condition.get("observedGeneration") or 0) < 0:
+        causes.append(field.invalid(f"{at}.observedGeneration", generation, "must be greater than or equal to zero"))
     if not condition.get("lastTransitionTime"):
         causes.append(field.required(f"{at}.lastTransitionTime"))
     if not reason:

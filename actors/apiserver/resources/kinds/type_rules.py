@@ -58,7 +58,6 @@ TYPE_RULES: dict[str, field.ValidationRule] = {
     "core.AppArmorProfile": containers.validate_apparmor_profile,
     "core.SeccompProfile": containers.validate_seccomp_profile,
     "core.WindowsSecurityContextOptions": operating_systems.validate_windows_options,
-    "core.ResourceFieldSelector": containers.validate_resource_field,
     "core.SecurityContext.procMount": field.enum_rule("Default", "Unmasked"),
     "core.SecurityContext.runAsGroup": _USER_ID_RULE,
     "core.SecurityContext.runAsUser": _USER_ID_RULE,
@@ -98,11 +97,13 @@ TYPE_RULES: dict[str, field.ValidationRule] = {
 UNION_MEMBERS = {
     "core.PersistentVolumeSpec": volume_sources.PERSISTENT_VOLUME_TYPES,
     "core.Volume": volume_sources.POD_VOLUME_TYPES,
+    "storage.VolumeAttachmentSource": ("persistentVolumeName", "inlineVolumeSpec"),
 }
 
 # The traversal skips these fields, in spite of their schema or type.
 UNCHECKED_FIELDS = frozenset({
     # The rule of an enclosing type or the strategy validates these.
+    "apiextensions.CustomResourceDefinitionVersion.additionalPrinterColumns",
     "apps.StatefulSetSpec.volumeClaimTemplates",
     "autoscaling.HorizontalPodAutoscalerSpec.metrics",
     "core.AppArmorProfile.type",
@@ -119,6 +120,11 @@ UNCHECKED_FIELDS = frozenset({
     "resource.ResourceClaimSpec.devices",
     "core.ScopeSelector.matchExpressions",
     "core.Volume.name",
+    "core.PersistentVolumeClaimSpec.dataSource",
+    "core.PersistentVolumeClaimSpec.dataSourceRef",
+    "core.EnvVarSource.resourceFieldRef",
+    "core.DownwardAPIVolumeFile.resourceFieldRef",
+    "events.Event.eventTime",
     "meta.LabelSelectorRequirement.key",
     "meta.LabelSelectorRequirement.operator",
     "networking.HTTPIngressPath.backend",

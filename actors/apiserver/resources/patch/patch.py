@@ -15,6 +15,7 @@ from kubus.actors.apiserver.resources import schema
 from kubus.actors.apiserver.resources.apply.request import APPLY_MEDIA_TYPE as APPLY_PATCH
 from kubus.actors.apiserver.resources.patch import json_patch, strategic
 from kubus.actors.apiserver.resources.resource import Resource
+from kubus.actors.apiserver.resources.schema.leaves import ScalarTypeError
 from kubus.actors.apiserver.resources.schema.shapes import ObjectSchema, TypeMismatchError
 from kubus.actors.apiserver.resources.validation import field
 from kubus.actors.apiserver.serializer import body as bodies
@@ -28,7 +29,7 @@ MERGE_PATCH = "application/merge-patch+json"
 STRATEGIC_PATCH = "application/strategic-merge-patch+json"
 
 MAX_JSON_PATCH_OPERATIONS = 10_000  # upstream limit; larger patches fail with RequestEntityTooLarge
-_SCALAR_MISMATCH_PATTERN = re.compile(r"^json: cannot unmarshal (?!number)\w+ into .* of type (string|bool|int\d+)$")
+_GO_KINDS: dict[type, str] = field.GO_TYPES | {list: "slice", dict: "map"}
 _OPERATION_STRING_FIELDS = ("op", "path", "from")
 
 
@@ -82,7 +83,9 @@ def apply_patch_for_kind(
         patched = _apply_strategic_patch(
             _copy_without_managed_fields(current), _require_json_object({} if data is None else data), shape
         )
-        patched["kind"], patched["apiVersion"] = kind, api_version  # a patch cannot change these
+        for name, value in (("kind", kind), ("apiVersion", api_version)):  # a patch cannot change these
+            if type(patched.get(name, "")) is str:  # decoding rejects other types
+                patched[name] = value
     return _decode_patched_object(patched, api_version, kind, field_validation, problems, media, patch)
 
 
@@ -181,20 +184,39 @@ def _decode_patched_object(
         if patched.get("kind") in (None, ""):
             patched["kind"] = kind
         found = patched["apiVersion"], patched["kind"]
-        if found != (api_version, kind):
+        if found != (api_version, kind) and media != STRATEGIC_PATCH:
             raise TypeMismatchError(decode.kind_mismatch_message(str(found[0]), str(found[1]), kind))
         if media == JSON_PATCH:  # the result of a merge nests no deeper than the object or the patch
             bodies.check_depth(patched)
-        return decode.normalize_or_raise_mismatch(patched, api_version, kind, field_validation, problems)
+        return decode.normalize_or_raise_mismatch(
+            patched, api_version, kind, field_validation, problems, omits_map_keys=media == STRATEGIC_PATCH
+        )
     except (TypeMismatchError, bodies.MalformedBodyError) as error:
         detail = str(error)
         if media == STRATEGIC_PATCH:
-            detail = _SCALAR_MISMATCH_PATTERN.sub(r"unrecognized type: \1", detail)  # it is converted, not decoded
+            detail = _conversion_error_message(error)
             shown = field.go_quote(field.format_truncated(_format_strategic_patch, _parse_patch(patch, False)[0]))
         else:
             shown = orjson.dumps(orjson.dumps(patched, option=orjson.OPT_SORT_KEYS).decode()).decode()
         cause = Cause("FieldValueInvalid", f"Invalid value: {shown}: {detail}", "patch")
         raise errors.invalid("", "", [cause]) from error
+
+
+def _conversion_error_message(error: ValueError) -> str:
+    """Reword a decoding error. Kubernetes converts the result of a strategic merge patch instead of decoding JSON."""
+    mismatch = error.__cause__
+    if not isinstance(mismatch, ScalarTypeError) or mismatch.value_type not in _GO_KINDS:
+        return str(error).replace("illegal base64", "error decoding from json: illegal base64")
+    actual, expected = _GO_KINDS[mismatch.value_type], mismatch.go_type
+    if expected.startswith("[]"):
+        return f"cannot restore slice from {actual}"
+    if expected.startswith(("map[", "v1.ResourceList")):
+        return f"cannot restore map from {actual}"
+    if "." in expected:
+        return f"cannot restore struct from: {actual}"
+    if (actual, expected) in (("int64", "string"), ("float64", "int32"), ("float64", "int64")):
+        return f"can't convert {actual} into {str(error).rpartition(' ')[2]}"
+    return str(error) if actual == "int64" and expected != "bool" else f"unrecognized type: {expected}"
 
 
 def _format_strategic_patch(patch: Any) -> str:

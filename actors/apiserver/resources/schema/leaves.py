@@ -35,25 +35,31 @@ _ZERO_TIME = datetime.min.replace(tzinfo=UTC)  # Go serializes it as null
 class ScalarTypeError(ValueError):
     """A value has the wrong type. `message_for_field` completes the message with the field name."""
 
-    def __init__(self, message: str, go_type: str = "") -> None:
+    def __init__(self, message: str, go_type: str = "", value_type: type = object) -> None:
         super().__init__(message)
         self.message = message
         self.go_type = go_type
+        self.value_type = value_type
 
     def message_for_field(self, field: str) -> str:
         """Return the full Go error message. `field` is `Struct.path`, or only a type name for the whole object."""
         if not self.go_type:
             return self.message
+        from kubus.actors.apiserver.resources.schema import string_types  # only errors need it
+
+        go_type = self.go_type
+        if go_type in ("string", "[]string"):
+            go_type = go_type.replace("string", string_types.go_string_type(field))
         where = f"Go struct field {field}" if "." in field else "Go value"
-        return f"json: cannot unmarshal {self.message} into {where} of type {self.go_type}"
+        return f"json: cannot unmarshal {self.message} into {where} of type {go_type}"
 
 
 def scalar_type_error(value: Any, go_type: str) -> ScalarTypeError:
     """Return the error for a value that cannot be decoded into the Go type `go_type`."""
     kind = _GO_JSON_TYPE_NAMES.get(type(value), "null")
     if kind == "number" and go_type not in ("string", "bool") and not go_type.startswith(("[", "map", "v")):
-        return ScalarTypeError(f"number {value}", go_type)
-    return ScalarTypeError(kind, go_type)
+        return ScalarTypeError(f"number {value}", go_type, type(value))
+    return ScalarTypeError(kind, go_type, type(value))
 
 
 class ScalarType:

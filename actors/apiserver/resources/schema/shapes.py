@@ -15,7 +15,7 @@ Structs are compiled on first use.
 """
 
 from collections.abc import Callable, Mapping
-from typing import Any, Protocol
+from typing import Any, NoReturn, Protocol
 
 from kubus.actors.apiserver.resources.schema.leaves import SCALAR_TYPES, ScalarType, ScalarTypeError, scalar_type_error
 from kubus.actors.apiserver.resources.schema.memo import PassedValues, memoize_predicate, pod_spec_digest
@@ -31,8 +31,11 @@ MAY_BE_EMPTY: Mapping[str, frozenset[str]] = {  # required strings that may be e
     "io.k8s.api.core.v1.Sysctl": frozenset({"value"}),
     "io.k8s.api.storage.v1.TokenRequest": frozenset({"audience"}),
 }
-# Lists that get a default if they are absent, and are rejected if they are empty.
-_INVALID_IF_EMPTY = {"io.k8s.api.autoscaling.v2.HPAScalingRules": ("policies",)}
+# Fields that get a default if they are absent, but not if they are empty.
+_KEPT_IF_EMPTY = {
+    "io.k8s.api.autoscaling.v2.HPAScalingRules": ("policies",),
+    "io.k8s.api.core.v1.NodeStatus": ("allocatable",),
+}
 
 VALIDATED_CONSTANTS: dict[int, Any] = {}  # by id; holding the values keeps their ids unique
 
@@ -51,13 +54,15 @@ class DecodeReport:
     """The paths of the unknown fields that were found while an object was decoded.
 
     If `keeps_empty` is set, as for server-side apply, decoding keeps empty values and nulls and adds no zero values.
+    If `omits_map_keys` is set, as for a strategic merge patch, the paths lack the keys of maps.
     """
 
-    __slots__ = ("keeps_empty", "unknown")
+    __slots__ = ("keeps_empty", "omits_map_keys", "unknown")
 
-    def __init__(self, *, keeps_empty: bool = False) -> None:
+    def __init__(self, *, keeps_empty: bool = False, omits_map_keys: bool = False) -> None:
         self.unknown: list[str] = []
         self.keeps_empty = keeps_empty
+        self.omits_map_keys = omits_map_keys
 
 
 class CompiledSchema(Protocol):
@@ -126,7 +131,7 @@ class ObjectSchema:
         self.name = name
         self.go_name = name.rpartition(".")[2]
         self.required: tuple[str, ...] = tuple(compact["required"])
-        self.omitted: frozenset[str] = frozenset(compact["omitted"]).difference(_INVALID_IF_EMPTY.get(name, ()))
+        self.omitted: frozenset[str] = frozenset(compact["omitted"]).difference(_KEPT_IF_EMPTY.get(name, ()))
         self.fields: dict[str, Field] = {}
         self.serialized: dict[str, Any] = compact.get("zeros", {})
         self.zeros: dict[str, Any] = {}
@@ -198,7 +203,7 @@ class ObjectSchema:
 
     def check_and_normalize(self, value: Any, path: str, field: str, report: DecodeReport) -> dict:
         if type(value) is not dict:
-            raise TypeMismatchError(scalar_type_error(value, _go_type(self)).message_for_field(field))
+            _raise_mismatch(value, _go_type(self), field)
         fields, omitted = self.resolve_fields().fields, self.omitted
         names = [self.go_name, *field.split(".")[1:]]
         tries_fast_path = len(names) <= _MAX_FAST_PATH_DEPTH
@@ -262,7 +267,7 @@ class ListSchema:
 
     def check_and_normalize(self, value: Any, path: str, field: str, report: DecodeReport) -> list:
         if type(value) is not list:
-            raise TypeMismatchError(scalar_type_error(value, f"[]{_go_type(self.item)}").message_for_field(field))
+            _raise_mismatch(value, f"[]{_go_type(self.item)}", field)
         item = self.item
         return [
             item.value_for_null() if part is None else item.check_and_normalize(part, f"{path}[{i}]", field, report)
@@ -291,12 +296,12 @@ class MapSchema:
         if type(value) is not dict:
             is_resource_list = self.value is SCALAR_SCHEMAS["quantity"]
             go_type = "v1.ResourceList" if is_resource_list else f"map[string]{_go_type(self.value)}"
-            raise TypeMismatchError(scalar_type_error(value, go_type).message_for_field(field))
+            _raise_mismatch(value, go_type, field)
         inner = self.value
         return {
             key: inner.value_for_null()
             if part is None
-            else inner.check_and_normalize(part, f"{path}.{key}", field, report)
+            else inner.check_and_normalize(part, path if report.omits_map_keys else f"{path}.{key}", field, report)
             for key, part in value.items()
         }
 
@@ -312,7 +317,7 @@ class MapSchema:
 class SchemaUnion:
     """The compiled schema of a CRD field that holds either a schema or a boolean, a list of schemas or a list of names.
 
-    Kubernetes decodes such fields separately. It ignores their unknown fields, and a scalar in place of a list.
+    Kubernetes decodes such fields separately. It ignores their unknown fields, and reads a scalar as an empty list.
     """
 
     __slots__ = ("fits", "other", "schema")
@@ -324,7 +329,7 @@ class SchemaUnion:
 
     def check_and_normalize(self, value: Any, path: str, field: str, report: DecodeReport) -> Any:
         if type(value) not in (dict, list) and isinstance(self.other, ListSchema):
-            return None
+            return []
         if type(value) not in (dict, bool) and isinstance(self.other, ScalarSchema):
             raise TypeMismatchError("boolean or JSON schema expected")
         shape = self.schema if type(value) is dict else self.other
@@ -343,6 +348,11 @@ class Field:
         self.shape = shape
         self.merge_key: str = compact.get("key", "")
         self.strategies: tuple[str, ...] = tuple(compact.get("strategy", ()))
+
+
+def _raise_mismatch(value: Any, go_type: str, field: str) -> NoReturn:
+    error = scalar_type_error(value, go_type)
+    raise TypeMismatchError(error.message_for_field(field)) from error
 
 
 def _go_type(shape: CompiledSchema) -> str:

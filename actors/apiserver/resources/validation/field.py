@@ -144,6 +144,8 @@ def truncate_value(value: Any, room: Iterator[int]) -> Any:
     """Shorten a value that an error message quotes, so that many errors about one long list stay small."""
     if type(value) is str:
         return value[: MAX_VALUE_CHARS + 1]
+    if type(value) is float and value.is_integer() and abs(value) < 2**53:
+        return int(value)  # Go prints no fraction
     if type(value) is list:
         return [truncate_value(one, room) for _, one in zip(room, value, strict=False)]
     if type(value) is dict:

@@ -123,6 +123,10 @@ def _to_json(value: Any, type_name: str, option: int = 0) -> str:
 def _to_internal(value: Any, type_name: str) -> Any:
     if type(value) is list:
         return [_to_internal(item, type_name) for item in value]
+    if type_name == "FieldsV1":
+        return orjson.loads(orjson.dumps(value, option=orjson.OPT_SORT_KEYS))
+    if type_name == "Time" and value == "0001-01-01T00:00:00Z":
+        return None
     if type(value) is not dict or "." not in type_name:
         return value
     is_tagged, struct = type_name.startswith(_TAGGED_PACKAGE), dict[str, Any]()

@@ -191,7 +191,8 @@ def _validate_metadata_update(metadata: dict, old: dict) -> list[Cause]:
     causes = []
     for name in _IMMUTABLE_FIELDS:
         if metadata.get(name) != old.get(name):
-            causes.append(field.immutable(f"metadata.{name}", metadata.get(name)))
+            is_zero_time = metadata.get(name) == "0001-01-01T00:00:00Z"  # which Go prints as null
+            causes.append(field.immutable(f"metadata.{name}", None if is_zero_time else metadata.get(name)))
     if old.get("deletionTimestamp"):
         added = sorted({*(metadata.get("finalizers") or ())} - {*(old.get("finalizers") or ())})
         if added:

@@ -21,8 +21,8 @@ MAX_NAME_CHARS_IN_ERROR = 256  # longer names are invalid and are truncated in t
 _LIST_INDEX_PATTERN = re.compile(r"\[\d+\]")
 
 
-def validate_object(resource: Resource, obj: Object, old: Object | None = None) -> None:
-    """Validate a new object, or an update of `old`. Raises ApiError (Invalid) with all causes."""
+def validate_object(resource: Resource, obj: Object, old: Object | None = None, body: bytes = b"") -> None:
+    """Validate a new object, or an update of `old` by the request `body`. Raises ApiError (Invalid) with all causes."""
     causes = [] if resource.is_virtual else validate_object_meta(resource, obj, old)
     strategy = resource.strategy
     if old is None:
@@ -31,6 +31,10 @@ def validate_object(resource: Resource, obj: Object, old: Object | None = None) 
     else:
         of_content = _validate_with_ratcheting(_validate_spec_and_data, resource, obj, old)
         of_change = strategy.validate_update(obj, old)
+        if of_change and body and resource.custom is None:
+            from kubus.actors.apiserver.resources.validation import empty_values  # only errors need it
+
+            of_change = empty_values.quote_as_sent(of_change, obj, body, lambda new: strategy.validate_update(new, old))
         causes += of_change + of_content if strategy.reports_update_errors_first else of_content + of_change
     _raise_if_invalid(resource, obj, causes)
 

@@ -135,6 +135,8 @@ class ServiceAllocator:
             if port.get("nodePort"):
                 self._check_requested_port(obj, f"spec.ports[{number}].nodePort", port["nodePort"], allocated)
         own = _node_ports_in_port_list(spec)
+        if spec.get("healthCheckNodePort"):
+            own.add(spec["healthCheckNodePort"])
         for number, port in enumerate(spec.get("ports") or ()):
             if not port.get("nodePort"):
                 port["nodePort"] = await self._find_free_port(obj, f"spec.ports[{number}].nodePort", own)
@@ -142,8 +144,10 @@ class ServiceAllocator:
 
     async def _assign_health_check_port(self, obj: Object, spec: Object, allocated: set[bytes]) -> None:
         path = "spec.healthCheckNodePort"
-        if spec.get("healthCheckNodePort"):
-            self._check_requested_port(obj, path, spec["healthCheckNodePort"], allocated)
+        if wanted := spec.get("healthCheckNodePort"):
+            self._check_requested_port(obj, path, wanted, allocated)
+            if wanted in _node_ports_in_port_list(spec) and self._ports.key(wanted) not in allocated:
+                raise _invalid_field_error(obj, path, wanted, "provided port is already allocated")
         else:
             own = _node_ports_in_port_list(spec)
             spec["healthCheckNodePort"] = await self._find_free_port(obj, path, own)

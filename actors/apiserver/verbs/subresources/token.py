@@ -18,7 +18,7 @@ from kubus.actors.apiserver.verbs.write_requests import (
     is_dry_run,
     read_body_as_kind,
 )
-from kubus.api import errors, features
+from kubus.api import errors, features, names
 from kubus.api.errors import Cause
 from kubus.api.meta import Object, now_rfc3339, rfc3339
 
@@ -101,6 +101,8 @@ async def _resolve_bound_object(
         raise errors.bad_request(f"cannot bind token to object of type {group_version}, Kind={kind}")
     if not name:
         raise errors.bad_request("Name parameter required.")
+    if problems := names.path_segment(name):
+        raise errors.bad_request(f"Name parameter invalid: {field.format_value(name)}: {';'.join(problems)}")
     resource = server.registry.builtin(plural)
     entry = await server.store.read(resource.key(info.namespace, name))
     if entry is None:

@@ -177,6 +177,8 @@ def test_conversion_needs_a_strategy():
         ("variables.flag", ""),
         ("size([variables.flag, 1]) > 0", "expected type 'bool' but found 'int'"),
         ("size([[object.a], ['b']]) > 0", "expected type 'list(dyn)' but found 'list(string)'"),
+        ("size([optional.none(), false]) > 0", "but found 'bool'"),
+        ("size([optional.none(), optional.of(1)]) > 0", ""),
         ("[1, 2].sum()", "must evaluate to bool but got int"),
         ("[[1]].isSorted()", "no matching overload for 'isSorted'"),
     ],
@@ -206,3 +208,25 @@ def test_expression_is_true(expression: str):
 def test_junctors_at_the_root_may_only_name_defined_properties():
     causes = validate_schema(schema(anyOf=[{"properties": {"other": {}}}]), "")
     assert [cause.field for cause in causes] == [".properties[other]"]
+
+
+@pytest.mark.parametrize(
+    ("spec", "paths", "text"),
+    [
+        ({"$schema": "a"}, [""], "OpenAPIV3Schema 'schema' is not supported"),
+        ({"default": {}, RULES: [{"rule": "self.b == 1"}]}, [".default"], "rule compile error: compilation failed"),
+        ({"default": {}, RULES: [{"rule": "false", "reason": ""}]}, [".default", f".{RULES}[0].reason"], "failed rule"),
+        ({"default": {}, RULES: [{}]}, [f".{RULES}[0].rule"], "rule is not specified"),
+        ({"default": {"a": 2.0}, "enum": [{}]}, [".default"], 'Unsupported value: {"a":2}'),
+    ],
+)
+def test_schema_errors_have_the_upstream_paths(spec: dict[str, Any], paths: list[str], text: str):
+    causes = validate_schema(schema({"type": "object", "properties": {"a": {"type": "number"}}} | spec), "")
+    assert sorted({cause.field.removeprefix(".properties[spec]") for cause in causes}) == paths
+    assert text in causes[0].message
+
+
+def test_zero_deletion_timestamp_of_an_embedded_object_is_dropped():
+    shape = CustomResourceSchema(schema({"type": "object", "x-kubernetes-embedded-resource": True}))
+    obj = {"spec": {"metadata": {"deletionTimestamp": "0001-01-01T00:00:00Z"}}}
+    assert shape.check_and_normalize(obj, "", "", DecodeReport()) == {"spec": {"metadata": {}}}

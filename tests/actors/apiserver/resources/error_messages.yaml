@@ -4,6 +4,18 @@
   object: {apiVersion: v1, kind: Pod, metadata: {name: seed, labels: {app: web, example.com/tier: front}, annotations: {example.com/note: text}}, spec: {nodeName: n1, automountServiceAccountToken: false, activeDeadlineSeconds: 600, hostname: web, subdomain: shop, dnsConfig: {nameservers: [10.1.2.3], searches: [example.com], options: [{name: ndots, value: '2'}]}, hostAliases: [{ip: 10.1.2.4, hostnames: [db.example.com]}], imagePullSecrets: [{name: pull}], readinessGates: [{conditionType: example.com/ready}], securityContext: {runAsUser: 1000, fsGroup: 2000, supplementalGroups: [3], seccompProfile: {type: RuntimeDefault}, sysctls: [{name: net.ipv4.tcp_syncookies, value: '1'}]}, initContainers: [{name: side, image: example.com/side, restartPolicy: Always}], containers: [{name: main, image: 'example.com/web:1', command: [serve], ports: [{name: http, containerPort: 80, hostPort: 8080}], env: [{name: A, value: a}, {name: B, valueFrom: {fieldRef: {fieldPath: metadata.name}}}, {name: C, valueFrom: {resourceFieldRef: {resource: limits.memory, divisor: 1Mi}}}, {name: D, valueFrom: {secretKeyRef: {name: s, key: k}}}], envFrom: [{prefix: P_, configMapRef: {name: c}}], resources: {requests: {cpu: 100m, memory: 64Mi}, limits: {cpu: '1', memory: 64Mi, example.com/gpu: '1'}}, resizePolicy: [{resourceName: cpu, restartPolicy: NotRequired}], livenessProbe: {httpGet: {path: /, port: http, httpHeaders: [{name: X-A, value: a}]}, periodSeconds: 5}, readinessProbe: {tcpSocket: {port: 80}}, startupProbe: {grpc: {port: 81}}, lifecycle: {postStart: {exec: {command: [hello]}}, preStop: {sleep: {seconds: 5}}}, securityContext: {allowPrivilegeEscalation: false, capabilities: {add: [NET_ADMIN], drop: [ALL]}}, volumeMounts: [{name: scratch, mountPath: /var, subPath: a}, {name: config, mountPath: /config, readOnly: true}], volumeDevices: [{name: disk, devicePath: /dev/data}]}], volumes: [{name: scratch, emptyDir: {sizeLimit: 1Gi}}, {name: config, configMap: {name: c, items: [{key: k, path: k, mode: 256}]}}, {name: disk, persistentVolumeClaim: {claimName: data}}]}}
   cases:
     - verb: create
+      changes: {spec.volumes.1.downwardAPI: {items: [{path: '123', resourceFieldRef: {resource: abc}}]}}
+      code: 422
+      message: 'Pod "seed" is invalid: [spec.volumes[1].downwardAPI.resourceFieldRef.containerName: Required value, spec.volumes[1].configMap: Forbidden: may not specify more than 1 volume type, spec.containers[0].volumeMounts[1].name: Not found: "config"]'
+    - verb: update
+      changes: {spec.containers.0.ports: []}
+      code: 422
+      message: "Pod \"seed\" is invalid: spec: Forbidden: pod updates may not change fields other than `spec.containers[*].image`,`spec.initContainers[*].image`,`spec.activeDeadlineSeconds`,`spec.tolerations` (only additions to existing tolerations),`spec.terminationGracePeriodSeconds` (allow it to be set to 1 if it was previously negative)\n@@ -159,15 +159,7 @@\n    ],\n    \"Args\": null,\n    \"WorkingDir\": \"\",\n-   \"Ports\": [\n-    {\n-     \"Name\": \"http\",\n-     \"HostPort\": 8080,\n-     \"ContainerPort\": 80,\n-     \"Protocol\": \"TCP\",\n-     \"HostIP\": \"\"\n-    }\n-   ],\n+   \"Ports\": [],\n    \"EnvFrom\": [\n     {\n      \"Prefix\": \"P_\",\n"
+    - verb: create
+      changes: {spec.volumes.1.flocker: {datasetUUID: abc, datasetName: /}}
+      code: 422
+      message: 'Pod "seed" is invalid: [spec.volumes[1].flocker: Invalid value: "resource": datasetName and datasetUUID can not be specified simultaneously, spec.volumes[1].flocker.datasetName: Invalid value: "/": must not contain ''/'', spec.volumes[1].configMap: Forbidden: may not specify more than 1 volume type, spec.containers[0].volumeMounts[1].name: Not found: "config"]'
+    - verb: create
       changes: {spec.containers.0.volumeMounts.1.recursiveReadOnly: abc}
       code: 422
       message: 'Pod "seed" is invalid: spec.containers[0].volumeMounts.recursiveReadOnly: Unsupported value: "abc": supported values: "Disabled", "Enabled", "IfPossible"'
@@ -43,6 +55,26 @@
 - path: /api/v1/namespaces/differ/podtemplates
   object: {apiVersion: v1, kind: PodTemplate, metadata: {name: seed, labels: {app: web, example.com/tier: front}, annotations: {example.com/note: text}}, template: {spec: {containers: [{name: main, image: 'example.com/web:1', resources: {requests: {cpu: 100m}, limits: {memory: 64Mi}}}], volumes: [{name: a, secret: {secretName: s, defaultMode: 256}}, {name: b, hostPath: {path: /data, type: Directory}}, {name: c, downwardAPI: {items: [{path: l, fieldRef: {fieldPath: metadata.labels}}, {path: m, resourceFieldRef: {containerName: main, resource: limits.cpu}}]}}, {name: d, projected: {sources: [{serviceAccountToken: {path: t}}, {configMap: {name: c, items: [{key: k, path: k}]}}]}}, {name: e, ephemeral: {volumeClaimTemplate: {metadata: {labels: {a: b}}, spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}, storageClassName: fast}}}}, {name: f, csi: {driver: csi.example.com, nodePublishSecretRef: {name: s}}}, {name: g, nfs: {server: nfs.example.com, path: /x}}, {name: h, iscsi: {targetPortal: '10.1.2.3:3260', iqn: 'iqn.2020-01.com.example:a', lun: 1}}]}}}
   cases:
+    - verb: update
+      changes: {template.spec.volumes.2.downwardAPI.items: [{path: abc, fieldRef: {fieldPath: abc}, resourceFieldRef: {resource: abc}}]}
+      code: 422
+      message: 'PodTemplate "seed" is invalid: [template.spec.volumes[2].downwardAPI.fieldRef.fieldPath: Invalid value: "abc": error converting fieldPath: field label not supported: abc, template.spec.volumes[2].downwardAPI: Invalid value: "resource": fieldRef and resourceFieldRef can not be specified simultaneously]'
+    - verb: update
+      changes: {template.spec.volumes.5.csi.driver: ''}
+      code: 422
+      message: 'PodTemplate "seed" is invalid: [template.spec.volumes[5].csi.driver: Required value, template.spec.volumes[5].csi.driver: Invalid value: "": a lowercase RFC 1123 subdomain must consist of lower case alphanumeric characters, ''-'' or ''.'', and must start and end with an alphanumeric character (e.g. ''example.com'', regex used for validation is ''[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*'')]'
+    - verb: create
+      changes: {template.spec.volumes.7.iscsi.initiatorName: abc}
+      code: 422
+      message: 'PodTemplate "seed" is invalid: template.spec.volumes[7].iscsi.initiatorname: Invalid value: "abc": must be valid format starting with iqn, eui, or naa'
+    - verb: create
+      changes: {template.spec.volumes.2.downwardAPI.items.1.resourceFieldRef: {resource: '::ffff:10.1.2.3'}}
+      code: 422
+      message: 'PodTemplate "seed" is invalid: template.spec.volumes[2].downwardAPI.resourceFieldRef.containerName: Required value'
+    - verb: create
+      changes: {template.spec.volumes.2.downwardAPI.items.0.resourceFieldRef: {resource: abc, divisor: '1'}}
+      code: 422
+      message: 'PodTemplate "seed" is invalid: template.spec.volumes[2].downwardAPI: Invalid value: "resource": fieldRef and resourceFieldRef can not be specified simultaneously'
     - verb: create
       changes: {template.spec.volumes.4.secret: {defaultMode: 1}}
       code: 422
@@ -63,6 +95,26 @@
 - path: /api/v1/namespaces/differ/secrets
   object: {apiVersion: v1, kind: Secret, metadata: {name: seed, labels: {app: web, example.com/tier: front}, annotations: {example.com/note: text}}, immutable: true, data: {a: YWJj}, stringData: {b: text}}
   cases:
+    - verb: update
+      changes: {"stringData": {"*": "a\n"}}
+      code: 422
+      message: 'Secret "seed" is invalid: [data: Forbidden: field is immutable when `immutable` is set, data[*]: Invalid value: "*": a valid config key must consist of alphanumeric characters, ''-'', ''_'' or ''.'' (e.g. ''key.name'',  or ''KEY_NAME'',  or ''key-name'', regex used for validation is ''[-._a-zA-Z0-9]+'')]'
+    - verb: update
+      changes: {"apiVersion": "a\n"}
+      code: 400
+      message: 'Secret in version "a\n" cannot be handled as a Secret: no kind "Secret" is registered for version "a\n" in scheme "pkg/api/legacyscheme/scheme.go:30"'
+    - verb: create
+      changes: {data: {.dockerconfigjson: ''}, type: kubernetes.io/dockerconfigjson}
+      code: 422
+      message: 'Secret "seed" is invalid: data[.dockerconfigjson]: Invalid value: "<secret contents redacted>": unexpected end of JSON input'
+    - verb: update
+      changes: {data: {apps/v1: YWJj}}
+      code: 422
+      message: 'Secret "seed" is invalid: [data: Forbidden: field is immutable when `immutable` is set, data[apps/v1]: Invalid value: "apps/v1": a valid config key must consist of alphanumeric characters, ''-'', ''_'' or ''.'' (e.g. ''key.name'',  or ''KEY_NAME'',  or ''key-name'', regex used for validation is ''[-._a-zA-Z0-9]+'')]'
+    - verb: update
+      changes: {type: []}
+      code: 400
+      message: 'Secret in version "v1" cannot be handled as a Secret: json: cannot unmarshal array into Go struct field Secret.type of type v1.SecretType'
     - verb: create
       changes: {"kind": "a\n"}
       code: 400
@@ -71,6 +123,10 @@
 - path: /api/v1/namespaces
   object: {apiVersion: v1, kind: Namespace, metadata: {name: seed, labels: {pod-security.kubernetes.io/warn: baseline}}}
   cases:
+    - verb: create
+      changes: {"metadata.name": "a\n"}
+      code: 422
+      message: 'Namespace "a\n" is invalid: [metadata.name: Invalid value: "a\n": a lowercase RFC 1123 label must consist of lower case alphanumeric characters or ''-'', and must start and end with an alphanumeric character (e.g. ''my-name'',  or ''123-abc'', regex used for validation is ''[a-z0-9]([-a-z0-9]*[a-z0-9])?''), metadata.labels: Invalid value: "a\n": a valid label must be an empty string or consist of alphanumeric characters, ''-'', ''_'' or ''.'', and must start and end with an alphanumeric character (e.g. ''MyValue'',  or ''my_value'',  or ''12345'', regex used for validation is ''(([A-Za-z0-9][-A-Za-z0-9_.]*)?[A-Za-z0-9])?'')]'
     - verb: create
       changes: {spec: {finalizers: [abc]}}
       code: 422
@@ -83,6 +139,14 @@
 - path: /api/v1/namespaces/differ/services
   object: {apiVersion: v1, kind: Service, metadata: {name: seed, labels: {app: web, example.com/tier: front}, annotations: {example.com/note: text}}, spec: {type: LoadBalancer, clusterIP: 10.96.0.50, selector: {app: web}, ports: [{name: http, port: 80, targetPort: http, nodePort: 30010, appProtocol: http}, {name: dns, port: 53, protocol: UDP, nodePort: 30011}], externalIPs: [10.1.2.3], externalTrafficPolicy: Local, healthCheckNodePort: 30012, loadBalancerSourceRanges: [10.1.0.0/16], sessionAffinity: ClientIP, sessionAffinityConfig: {clientIP: {timeoutSeconds: 60}}}}
   cases:
+    - verb: create
+      changes: {spec.type: ExternalName}
+      code: 422
+      message: 'Service "seed" is invalid: [spec.clusterIPs: Forbidden: may not be set for ExternalName services, spec.externalName: Required value, spec.LoadBalancerSourceRanges: Forbidden: may only be used when `type` is ''LoadBalancer'', spec.externalTrafficPolicy: Invalid value: "Local": may only be set for externally-accessible services, spec.healthCheckNodePort: Invalid value: 30012: may only be set when `type` is ''LoadBalancer'' and `externalTrafficPolicy` is ''Local'']'
+    - verb: create
+      changes: {spec.healthCheckNodePort: -2147483648}
+      code: 422
+      message: 'Service "seed" is invalid: spec.healthCheckNodePort: Invalid value: -2147483648: must be between 1 and 65535, inclusive'
     - verb: create
       changes: {metadata: {name: a_b}}
       code: 422
@@ -118,6 +182,14 @@
 - path: /apis/events.k8s.io/v1/namespaces/differ/events
   object: {apiVersion: events.k8s.io/v1, kind: Event, metadata: {name: seed, labels: {app: web, example.com/tier: front}, annotations: {example.com/note: text}}, regarding: {apiVersion: v1, kind: Pod, name: web, namespace: differ, uid: u1}, reason: Pulled, note: pulled, type: Normal, action: Pull, eventTime: '2020-01-02T03:04:05.000006Z', reportingController: example.com/c, reportingInstance: c1, series: {count: 2, lastObservedTime: '2020-01-02T03:04:05.000006Z'}}
   cases:
+    - verb: update
+      changes: {eventTime: null}
+      code: 422
+      message: 'Event "seed" is invalid: eventTime: Invalid value: null: field is immutable'
+    - verb: create
+      changes: {kind: 1.5}
+      code: 400
+      message: 'the object provided is unrecognized (must be of type Event): couldn''t get version/kind; json parse error: json: cannot unmarshal number into Go struct field .kind of type string ({"apiVersion":"events.k8s.io/v ...)'
     - verb: create
       changes: {regarding: {apiVersion: abc, name: abc}}
       code: 422
@@ -139,6 +211,10 @@
   object: {apiVersion: v1, kind: LimitRange, metadata: {name: seed, labels: {app: web, example.com/tier: front}, annotations: {example.com/note: text}}, spec: {limits: [{type: Container, min: {cpu: 10m}, max: {cpu: '2'}, default: {cpu: '1'}, defaultRequest: {cpu: 500m}, maxLimitRequestRatio: {cpu: '4'}}, {type: PersistentVolumeClaim, max: {storage: 1Ti}}]}}
   cases:
     - verb: update
+      changes: {metadata.deletionTimestamp: '0001-01-01T00:00:00Z'}
+      code: 422
+      message: 'LimitRange "seed" is invalid: metadata.deletionTimestamp: Invalid value: null: field is immutable'
+    - verb: update
       changes: {spec.limits.1.defaultRequest: {abc: 1K}}
       code: 400
       message: 'LimitRange in version "v1" cannot be handled as a LimitRange: unable to parse quantity''s suffix'
@@ -159,6 +235,10 @@
   object: {apiVersion: v1, kind: Node, metadata: {name: seed, labels: {app: web, example.com/tier: front}, annotations: {example.com/note: text}}, spec: {podCIDR: 10.1.2.0/24, podCIDRs: [10.1.2.0/24], providerID: 'x://a', taints: [{key: a, value: b, effect: NoSchedule}]}}
   cases:
     - verb: create
+      changes: {spec.podCIDRs: [10.1.2.0/24, abc]}
+      code: 422
+      message: 'Node "seed" is invalid: [spec.podCIDRs[1]: Invalid value: "abc": must be a valid CIDR value, (e.g. 10.9.8.0/24 or 2001:db8::/64), spec.podCIDRs: Internal error: invalid PodCIDRs. failed to check with dual stack with error:invalid CIDR[1]: <nil> (invalid CIDR address: abc), spec.podCIDRs: Invalid value: ["10.1.2.0/24","abc"]: may specify no more than one CIDR for each IP family]'
+    - verb: create
       changes: {spec.taints.0.key: 'a:b'}
       code: 422
       message: 'Node "seed" is invalid: metadata.taints[0].key: Invalid value: "a:b": name part must consist of alphanumeric characters, ''-'', ''_'' or ''.'', and must start and end with an alphanumeric character (e.g. ''MyName'',  or ''my.name'',  or ''123-abc'', regex used for validation is ''([A-Za-z0-9][-A-Za-z0-9_.]*)?[A-Za-z0-9]'')'
@@ -166,6 +246,18 @@
 - path: /api/v1/persistentvolumes
   object: {apiVersion: v1, kind: PersistentVolume, metadata: {name: seed, labels: {app: web, example.com/tier: front}, annotations: {example.com/note: text}}, spec: {capacity: {storage: 1Gi}, accessModes: [ReadWriteOnce], storageClassName: fast, mountOptions: [ro], claimRef: {name: data, namespace: differ}, csi: {driver: csi.example.com, volumeHandle: h, volumeAttributes: {a: b}, nodeStageSecretRef: {name: s, namespace: differ}}}}
   cases:
+    - verb: create
+      changes: {spec.iscsi: {targetPortal: abc, iqn: abc, lun: 1}}
+      code: 422
+      message: 'PersistentVolume "seed" is invalid: [spec.iscsi.iqn: Invalid value: "abc": must be valid format, spec.csi: Forbidden: may not specify more than 1 volume type]'
+    - verb: create
+      changes: {spec: null}
+      code: 422
+      message: 'PersistentVolume "seed" is invalid: [spec.accessModes: Required value, spec.capacity: Required value, spec.capacity: Unsupported value: null: supported values: "storage", spec: Required value: must specify a volume type]'
+    - verb: create
+      changes: {spec.local: {path: abc, fsType: 1a}}
+      code: 422
+      message: 'PersistentVolume "seed" is invalid: [spec.nodeAffinity: Required value: Local volume requires node affinity, spec.csi: Forbidden: may not specify more than 1 volume type]'
     - verb: create
       changes: {spec.nfs: {server: abc, path: abc, readOnly: false}}
       code: 422
@@ -182,6 +274,18 @@
 - path: /api/v1/namespaces/differ/persistentvolumeclaims
   object: {apiVersion: v1, kind: PersistentVolumeClaim, metadata: {name: seed, labels: {app: web, example.com/tier: front}, annotations: {example.com/note: text}}, spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}, storageClassName: fast, volumeName: v, selector: {matchLabels: {app: web}, matchExpressions: [{key: app, operator: In, values: [web, db]}]}, dataSource: {kind: PersistentVolumeClaim, name: old}}}
   cases:
+    - verb: update
+      changes: {spec: {}}
+      code: 422
+      message: "PersistentVolumeClaim \"seed\" is invalid: [spec.accessModes: Required value: at least 1 access mode is required, spec.resources[storage]: Required value, spec: Forbidden: spec is immutable after creation except resources.requests and volumeAttributesClassName for bound claims\n@@ -1,41 +1,14 @@\n {\n- \"AccessModes\": [\n-  \"ReadWriteOnce\"\n- ],\n- \"Selector\": {\n-  \"matchLabels\": {\n-   \"app\": \"web\"\n-  },\n-  \"matchExpressions\": [\n-   {\n-    \"key\": \"app\",\n-    \"operator\": \"In\",\n-    \"values\": [\n-     \"web\",\n-     \"db\"\n-    ]\n-   }\n-  ]\n- },\n+ \"AccessModes\": null,\n+ \"Selector\": null,\n  \"Resources\": {\n   \"Limits\": null,\n-  \"Requests\": {\n-   \"storage\": \"1Gi\"\n-  }\n+  \"Requests\": null\n  },\n- \"VolumeName\": \"v\",\n- \"StorageClassName\": \"fast\",\n+ \"VolumeName\": \"\",\n+ \"StorageClassName\": null,\n  \"VolumeMode\": \"Filesystem\",\n- \"DataSource\": {\n-  \"APIGroup\": null,\n-  \"Kind\": \"PersistentVolumeClaim\",\n-  \"Name\": \"old\"\n- },\n- \"DataSourceRef\": {\n-  \"APIGroup\": null,\n-  \"Kind\": \"PersistentVolumeClaim\",\n-  \"Name\": \"old\",\n-  \"Namespace\": null\n- },\n+ \"DataSource\": null,\n+ \"DataSourceRef\": null,\n  \"VolumeAttributesClassName\": null\n }\n, spec.resources.requests.storage: Forbidden: field can not be less than status.capacity]"
+    - verb: update
+      changes: {spec.dataSource: {}}
+      code: 422
+      message: "PersistentVolumeClaim \"seed\" is invalid: [spec.dataSource.name: Required value, spec.dataSource.kind: Required value, spec.dataSource: Invalid value: \"\": must be 'PersistentVolumeClaim' when referencing the default apiGroup, spec: Invalid value: {}: must match dataSourceRef, spec: Forbidden: spec is immutable after creation except resources.requests and volumeAttributesClassName for bound claims\n@@ -28,8 +28,8 @@\n  \"VolumeMode\": \"Filesystem\",\n  \"DataSource\": {\n   \"APIGroup\": null,\n-  \"Kind\": \"PersistentVolumeClaim\",\n-  \"Name\": \"old\"\n+  \"Kind\": \"\",\n+  \"Name\": \"\"\n  },\n  \"DataSourceRef\": {\n   \"APIGroup\": null,\n]"
+    - verb: update
+      changes: {spec.resources: null}
+      code: 422
+      message: "PersistentVolumeClaim \"seed\" is invalid: [spec.resources[storage]: Required value, spec: Forbidden: spec is immutable after creation except resources.requests and volumeAttributesClassName for bound claims\n@@ -19,9 +19,7 @@\n  },\n  \"Resources\": {\n   \"Limits\": null,\n-  \"Requests\": {\n-   \"storage\": \"1Gi\"\n-  }\n+  \"Requests\": null\n  },\n  \"VolumeName\": \"v\",\n  \"StorageClassName\": \"fast\",\n, spec.resources.requests.storage: Forbidden: field can not be less than status.capacity]"
     - verb: create
       changes: {spec.selector.matchExpressions.0.operator: ''}
       code: 422
@@ -230,6 +334,10 @@
 - path: /apis/apps/v1/namespaces/differ/replicasets
   object: {apiVersion: apps/v1, kind: ReplicaSet, metadata: {name: seed, labels: {app: web, example.com/tier: front}, annotations: {example.com/note: text}}, spec: {replicas: 2, selector: {matchLabels: {app: web}, matchExpressions: [{key: app, operator: In, values: [web, db]}]}, template: {metadata: {labels: {app: web}}, spec: {containers: [{name: main, image: 'example.com/web:1', resources: {requests: {cpu: 100m}, limits: {memory: 64Mi}}}]}}}}
   cases:
+    - verb: update
+      changes: {spec.template.spec.containers.0.env: [{name: example.com/x, valueFrom: {fieldRef: {fieldPath: abc, apiVersion: abc}, resourceFieldRef: {resource: abc, containerName: abc, divisor: '1'}, fileKeyRef: {volumeName: abc, path: abc, key: aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa}}, value: abc}]}
+      code: 422
+      message: 'ReplicaSet.apps "seed" is invalid: [spec.template.spec.containers[0].env[0].valueFrom.fieldRef.fieldPath: Invalid value: "abc": error converting fieldPath: unsupported pod version: abc, spec.template.spec.containers[0].env[0].valueFrom.resourceFieldRef.resource: Unsupported value: "abc": supported values: "limits.cpu", "limits.ephemeral-storage", "limits.memory", "requests.cpu", "requests.ephemeral-storage", "requests.memory", spec.template.spec.containers[0].env[0].valueFrom: Invalid value: "": may not be specified when `value` is not empty]'
     - verb: create
       changes: {spec.template.spec.restartPolicy: 'true'}
       code: 422
@@ -358,6 +466,10 @@
 - path: /apis/networking.k8s.io/v1/namespaces/differ/networkpolicies
   object: {apiVersion: networking.k8s.io/v1, kind: NetworkPolicy, metadata: {name: seed, labels: {app: web, example.com/tier: front}, annotations: {example.com/note: text}}, spec: {podSelector: {matchLabels: {app: web}, matchExpressions: [{key: app, operator: In, values: [web, db]}]}, ingress: [{from: [{podSelector: {}, namespaceSelector: {matchLabels: {a: b}}}], ports: [{port: http}]}], egress: [{to: [{ipBlock: {cidr: 10.1.0.0/16, except: [10.1.2.0/24]}}], ports: [{protocol: UDP, port: 53, endPort: 60}]}]}}
   cases:
+    - verb: update
+      changes: {spec.egress.0.ports.0.port: 0%}
+      code: 422
+      message: 'NetworkPolicy.networking.k8s.io "seed" is invalid: [spec.egress[0].ports[0].endPort: Invalid value: 60: may not be specified when `port` is non-numeric, spec.egress[0].ports[0].port: Invalid value: "0%": must contain only alpha-numeric characters (a-z, 0-9), and hyphens (-), spec.egress[0].ports[0].port: Invalid value: "0%": must contain at least one letter (a-z)]'
     - verb: create
       changes: {spec.ingress.0.from.0.ipBlock: {cidr: abc, except: [abc]}}
       code: 422
@@ -498,6 +610,14 @@
 - path: /apis/storage.k8s.io/v1/volumeattachments
   object: {apiVersion: storage.k8s.io/v1, kind: VolumeAttachment, metadata: {name: seed, labels: {app: web, example.com/tier: front}, annotations: {example.com/note: text}}, spec: {attacher: csi.example.com, nodeName: n1, source: {persistentVolumeName: v}}}
   cases:
+    - verb: create
+      changes: {spec.source: {inlineVolumeSpec: {hostPath: {path: abc}, storageClassName: abc}}}
+      code: 422
+      message: 'VolumeAttachment.storage.k8s.io "seed" is invalid: [spec.source.inlineVolumeSpec.csi: Required value: has to be specified in the context of inline volumes, spec.source.inlineVolumeSpec.accessModes: Required value, spec.source.inlineVolumeSpec.storageClassName: Forbidden: may not be specified in the context of inline volumes]'
+    - verb: create
+      changes: {spec.source.inlineVolumeSpec: {nfs: {server: abc, path: abc, readOnly: true}, vsphereVolume: {volumePath: abc}, photonPersistentDisk: {pdID: abc, fsType: abc}}}
+      code: 422
+      message: 'VolumeAttachment.storage.k8s.io "seed" is invalid: spec.source: Forbidden: must specify exactly one of inlineVolumeSpec and persistentVolumeName'
     - verb: update
       changes: {spec.attacher: ''}
       code: 422
@@ -538,6 +658,10 @@
 - path: /apis/resource.k8s.io/v1/namespaces/differ/resourceclaims
   object: {apiVersion: resource.k8s.io/v1, kind: ResourceClaim, metadata: {name: seed, labels: {app: web, example.com/tier: front}, annotations: {example.com/note: text}}, spec: {devices: {requests: [{name: one, exactly: {deviceClassName: gpu, count: 2, selectors: [{cel: {expression: device.driver == 'gpu.example.com'}}]}}, {name: any, firstAvailable: [{name: big, deviceClassName: gpu}, {name: all, deviceClassName: gpu, allocationMode: All}]}], constraints: [{requests: [one], matchAttribute: example.com/model}], config: [{requests: [one], opaque: {driver: gpu.example.com, parameters: {mode: fast}}}]}}}
   cases:
+    - verb: create
+      changes: {spec.devices.constraints.0.matchAttribute: ''}
+      code: 422
+      message: 'ResourceClaim.resource.k8s.io "seed" is invalid: spec.devices.constraints[0].matchAttribute: Required value: name required'
     - verb: create
       changes: {spec.devices.requests.1.name: one}
       code: 422
@@ -627,6 +751,26 @@
 - path: /apis/apiextensions.k8s.io/v1/customresourcedefinitions
   object: {apiVersion: apiextensions.k8s.io/v1, kind: CustomResourceDefinition, metadata: {name: widgets.example.org}, spec: {group: example.org, scope: Namespaced, names: {plural: widgets, singular: widget, kind: Widget, shortNames: [wd], categories: [toys]}, versions: [{name: v1, served: true, storage: true, subresources: {status: {}, scale: {specReplicasPath: .spec.replicas, statusReplicasPath: .status.replicas}}, selectableFields: [{jsonPath: .spec.color}], additionalPrinterColumns: [{name: Color, type: string, jsonPath: .spec.color}, {name: Replicas, type: integer, jsonPath: .spec.replicas, priority: 1}, {name: Ready, type: string, jsonPath: '.status.conditions[?(@.type=="Ready")].status'}], schema: {openAPIV3Schema: {type: object, required: [spec], properties: {spec: {type: object, required: [color], x-kubernetes-validations: [{rule: self.replicas <= self.most, messageExpression: 'self.most == 0 ? ''none allowed'' : ''too many''', fieldPath: .replicas}], properties: {color: {type: string, enum: [red, green]}, replicas: {type: integer, format: int32, minimum: 0, default: 1}, most: {type: integer, maximum: 100, exclusiveMaximum: true, default: 10}, ratio: {type: number, multipleOf: 0.5, nullable: true}, id: {type: string, maxLength: 20, pattern: '^[a-z]+$', x-kubernetes-validations: [{rule: self == oldSelf, reason: FieldValueForbidden}]}, since: {type: string, format: date-time}, address: {type: string, format: ipv4}, size: {x-kubernetes-int-or-string: true, anyOf: [{type: integer}, {type: string}]}, tags: {type: array, maxItems: 3, x-kubernetes-list-type: set, items: {type: string, minLength: 1}}, ports: {type: array, x-kubernetes-list-type: map, x-kubernetes-list-map-keys: [port, protocol], items: {type: object, required: [port], properties: {port: {type: integer}, protocol: {type: string, default: TCP}, name: {type: string}}}}, weights: {type: object, maxProperties: 3, x-kubernetes-map-type: atomic, additionalProperties: {type: integer}}, source: {type: object, oneOf: [{required: [git]}, {required: [url]}], properties: {git: {type: string}, url: {type: string, format: uri}}}, free: {type: object, x-kubernetes-preserve-unknown-fields: true}, inner: {type: object, x-kubernetes-embedded-resource: true, x-kubernetes-preserve-unknown-fields: true}}}, status: {type: object, properties: {replicas: {type: integer}, conditions: {type: array, items: {type: object, properties: {type: {type: string}, status: {type: string}}}}}}}}}}]}}
   cases:
+    - verb: update
+      changes: {spec.versions.0.additionalPrinterColumns.0.type: ''}
+      code: 422
+      message: 'CustomResourceDefinition.apiextensions.k8s.io "widgets.example.org" is invalid: spec.additionalPrinterColumns[0].type: Required value: must be one of boolean,date,integer,number,string'
+    - verb: update
+      changes: {spec.versions.0.schema.openAPIV3Schema: {}}
+      code: 422
+      message: 'CustomResourceDefinition.apiextensions.k8s.io "widgets.example.org" is invalid: [spec.validation.openAPIV3Schema.type: Required value: must not be empty at the root, spec.selectableFields[0].jsonPath: Invalid value: ".spec.color": is an invalid path: does not refer to a valid field]'
+    - verb: create
+      changes: {spec.versions.0.schema.openAPIV3Schema.properties.spec.properties.color.type: /}
+      code: 422
+      message: 'CustomResourceDefinition.apiextensions.k8s.io "widgets.example.org" is invalid: [spec.validation.openAPIV3Schema.properties[spec].properties[color].type: Unsupported value: "/": supported values: "array", "boolean", "integer", "number", "object", "string", spec.selectableFields[0].jsonPath: Invalid value: ".spec.color": must point to a field of type string, boolean or integer. Enum string fields and strings with formats are allowed.]'
+    - verb: create
+      changes: {spec.versions.0.schema: null}
+      code: 422
+      message: 'CustomResourceDefinition.apiextensions.k8s.io "widgets.example.org" is invalid: [spec.versions[0].schema.openAPIV3Schema: Required value, spec.selectableFields: Invalid value: "": may only be set when validations.schema is included]'
+    - verb: create
+      changes: {spec.versions.0.additionalPrinterColumns.1.name: ''}
+      code: 422
+      message: 'CustomResourceDefinition.apiextensions.k8s.io "widgets.example.org" is invalid: spec.additionalPrinterColumns[1].name: Required value'
     - verb: create
       changes: {spec.versions.0.schema.openAPIV3Schema.properties.spec.properties.inner.additionalItems: -a}
       code: 400
@@ -651,3 +795,11 @@
       changes: {spec.versions.0.subresources.scale.specReplicasPath: '::ffff:10.1.2.3'}
       code: 422
       message: 'CustomResourceDefinition.apiextensions.k8s.io "widgets.example.org" is invalid: spec.subresources.scale.specReplicasPath: Invalid value: "::ffff:10.1.2.3": must be a simple json path starting with .'
+
+- path: /apis/storage.k8s.io/v1/csinodes
+  object: {apiVersion: storage.k8s.io/v1, kind: CSINode, metadata: {name: seed, labels: {app: web, example.com/tier: front}, annotations: {example.com/note: text}}, spec: {drivers: [{name: csi.example.com, nodeID: n1, topologyKeys: [example.com/zone], allocatable: {count: 5}}]}}
+  cases:
+    - verb: create
+      changes: {spec.drivers.0.topologyKeys.0: ''}
+      code: 422
+      message: 'CSINode.storage.k8s.io "seed" is invalid: [spec.drivers[0]: Required value, spec.drivers[0]: Invalid value: "": name part must be non-empty, spec.drivers[0]: Invalid value: "": name part must consist of alphanumeric characters, ''-'', ''_'' or ''.'', and must start and end with an alphanumeric character (e.g. ''MyName'',  or ''my.name'',  or ''123-abc'', regex used for validation is ''([A-Za-z0-9][-A-Za-z0-9_.]*)?[A-Za-z0-9]'')]'

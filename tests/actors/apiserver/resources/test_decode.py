@@ -36,7 +36,7 @@ def test_a_body_without_metadata_gets_an_empty_one():
         ),
         (b'{"kind":"ConfigMap","apiVersion":"v1"}', 'ConfigMap in version "v1" cannot be handled as a Pod'),
         (b'{"kind":"Nope","apiVersion":"v1"}', 'no kind "Nope" is registered for version "v1"'),
-        (b'{"kind":3}', "kind must be a string"),
+        (b'{"kind":3}', "field .kind of type string"),
         (b"[]", "cannot unmarshal array"),
         (b"null", "cannot unmarshal null"),
         (b"", "couldn't get version/kind; json parse error"),

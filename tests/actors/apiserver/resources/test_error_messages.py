@@ -12,6 +12,8 @@ import orjson
 import pytest
 import yaml
 
+from kubus.actors.apiserver.resources.kinds.devices.device_status import validate_claim_status
+from kubus.actors.apiserver.resources.kinds.pods.pod import PodStrategy
 from kubus.actors.apiserver.resources.validation import go_structs
 from kubus.api import features, names
 from tests.actors.apiserver.api_harness import serving, with_api
@@ -80,3 +82,23 @@ async def test_body_in_another_version_of_the_kind_is_rejected(api):
     assert "the API version in the data (autoscaling/v1) does not match" in (await api.post(path, body))[1]["message"]
     _, error = await api.call("PATCH", f"{path}/a?fieldManager=a", body, content_type="application/apply-patch+yaml")
     assert "Specified patch version: autoscaling/v1, expected: autoscaling/v2" in error["message"]
+
+
+def test_diff_of_a_gated_pod_omits_its_node_affinity():
+    old = {"metadata": {}, "spec": {"schedulingGates": [{"name": "a"}], "affinity": {"podAffinity": {}}}}
+    [cause] = PodStrategy().validate_update(with_changes(old, {"spec.affinity": {"nodeAffinity": {}}}), old)
+    assert [line for line in cause.message.splitlines() if line.startswith("+")] == ['+  "PodAffinity": null,']
+
+
+def test_quoted_metadata_has_sorted_field_sets_and_null_for_a_zero_time():
+    metadata = {"deletionTimestamp": "0001-01-01T00:00:00Z", "managedFields": [{"fieldsV1": {"f:b": {}, "f:a": {}}}]}
+    expected = '{"deletionTimestamp":null,"managedFields":[{"fieldsV1":{"f:a":{},"f:b":{}}}]}'
+    assert go_structs.format_struct(metadata, "meta_v1.ObjectMeta") == expected
+
+
+@features.using(features.FeatureSet.of("1.34"))
+def test_errors_in_the_status_of_a_device():
+    claim = {"metadata": {}, "status": {"devices": [{"conditions": [{"observedGeneration": -1}]}]}}
+    messages = {cause.field: cause.message for cause in validate_claim_status(claim, {})}
+    assert '{"Driver":{},"Pool":{},"Device":{},"ShareID":{}}' in messages["status.devices[0]"]
+    assert messages["status.devices[0].conditions[0].observedGeneration"].endswith("equal to zero")

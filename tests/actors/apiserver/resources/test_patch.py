@@ -158,7 +158,7 @@ def test_patch_result_is_checked_like_a_request_body():
 def test_patch_cannot_change_the_kind():
     current = created("ConfigMap")
     other = refusal(current, {"kind": "Pod"}, MERGE_PATCH)
-    assert (other.code, "converting (v1.Pod) to (ConfigMap): unknown conversion" in other.message) == (422, True)
+    assert (other.code, "converting (v1.Pod) to (core.ConfigMap): unknown conversion" in other.message) == (422, True)
     assert 'no kind "Nope" is registered' in refusal(current, {"kind": "Nope"}, MERGE_PATCH).message
     assert refusal(current, [{"op": "replace", "path": "/apiVersion", "value": "v2"}]).code == 422
     assert patched("ConfigMap", current, [{"op": "remove", "path": "/kind"}], JSON_PATCH)["kind"] == "ConfigMap"

@@ -8,7 +8,7 @@ import structlog
 
 from kubus.actors.kubelet.status.write_slots import WriteSlots
 from kubus.actors.kubelet.status.writer import StatusWriter
-from kubus.api import errors
+from kubus.api import errors, features
 from tests.actors.kubelet.sample_pods import pod
 
 READY = {"phase": "Running", "conditions": [{"type": "Ready", "status": "True"}]}
@@ -154,3 +154,17 @@ def test_writer_keeps_no_copy_of_a_stored_status() -> None:
 
     asyncio.run(scenario())
     assert api.patches == []  # the condition of another client did not become one of the kubelet's
+
+
+@features.using(features.FeatureSet.of("1.32"))
+def test_proposed_resize_follows_the_conditions_until_it_is_done() -> None:
+    api = OnePod(READY | {"resize": "Proposed"})
+
+    async def scenario() -> None:
+        writer = StatusWriter(api, WriteSlots(1), structlog.get_logger())  # type: ignore[arg-type]
+        for condition in ({"type": "PodResizePending", "reason": "Deferred"}, {"type": "PodResizeInProgress"}, {}):
+            writer.submit(api.pod, READY | {"conditions": [{"type": "Ready", "status": "True"} | condition]})
+            await writer.wait_until_written(api.pod["metadata"]["uid"])
+
+    asyncio.run(scenario())
+    assert [patch["status"]["resize"] for patch in api.patches] == ["Deferred", "InProgress", None]

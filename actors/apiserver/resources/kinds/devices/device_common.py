@@ -59,6 +59,8 @@ def validate_qualified_name(name: str, path: str) -> list[Cause]:
 
 def validate_fully_qualified_name(name: str, path: str) -> list[Cause]:
     """Validate an attribute or capacity name that must include a domain."""
+    if not name and not features.enabled("DeclarativeDeviceValidation"):
+        return [field.required(path, "name required")]
     causes = validate_qualified_name(name, path)
     if "/" not in name:
         detail = "a fully qualified name must be a domain and a name separated by a slash"

@@ -24,6 +24,7 @@ from kubus.actors.apiserver.resources.kinds.pods.placement import validate_node_
 from kubus.actors.apiserver.resources.kinds.status_strategy import validate_conditions
 from kubus.actors.apiserver.resources.kinds.storage.volume_sources import validate_driver_name
 from kubus.actors.apiserver.resources.validation import field, go_structs
+from kubus.api import features
 from kubus.api.errors import Cause
 from kubus.api.meta import Object
 
@@ -131,6 +132,8 @@ def _validate_device_status(device: Object, path: str, allocated: set[tuple[Any,
     causes = _validate_device_id(device, path)
     if _device_identity(device) not in allocated:
         shown = "/".join(part for part in _device_identity(device) if part)
+        if not features.enabled("DeclarativeDeviceValidation"):  # the ID is a struct of interned strings
+            shown = field.Formatted('{"Driver":{},"Pool":{},"Device":{},"ShareID":{}}')
         causes.append(field.invalid(path, shown, "must be an allocated device in the claim"))
     conditions = device.get("conditions") or []
     if len(conditions) > MAX_CONDITIONS:

@@ -81,6 +81,12 @@ class EndpointSliceStrategy(GenerationStrategy):
             port.setdefault("name", "")
             port.setdefault("protocol", "TCP")
 
+    def warnings(self, obj: Object) -> list[str]:
+        return ["spec.addressType: FQDN endpoints are deprecated"] if obj.get("addressType") == "FQDN" else []
+
+    def update_warnings(self, obj: Object, old: Object) -> list[str]:
+        return []
+
     def generation_tracked_fields(self, obj: Object) -> object:
         return obj.get("endpoints"), obj.get("ports"), obj.get("addressType"), obj["metadata"].get("labels")
 

@@ -186,9 +186,9 @@ class NetworkPolicyStrategy(StatusSubresourceStrategy):
 
 def _validate_policy_port(port: Object, at: str) -> list[Cause]:
     causes = field.one_of(f"{at}.protocol", port.get("protocol", "TCP"), PROTOCOLS, keep_order=True)
-    if port.get("port") is not None:
-        causes += validate_port(port["port"], f"{at}.port")
-    return causes if port.get("endPort") is None else causes + _validate_end_port(port, f"{at}.endPort")
+    of_port = [] if port.get("port") is None else validate_port(port["port"], f"{at}.port")
+    of_end = [] if port.get("endPort") is None else _validate_end_port(port, f"{at}.endPort")
+    return causes + (of_end + of_port if isinstance(port.get("port"), str) else of_port + of_end)
 
 
 def _validate_end_port(port: Object, at: str) -> list[Cause]:

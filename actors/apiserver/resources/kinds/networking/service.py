@@ -174,15 +174,17 @@ class ServiceStrategy(StatusSubresourceStrategy):
     def validate(self, obj: Object) -> list[Cause]:
         spec = obj["spec"]
         kind = spec["type"]
-        causes = field.one_of("spec.type", kind, _SERVICE_TYPES)
-        causes += validate_labels(spec.get("selector"), "spec.selector")
-        causes += _validate_cluster_ips(spec, self._families)
-        causes += _validate_ports(spec)
-        causes += _validate_session_affinity(spec)
-        causes += _validate_traffic_policies(spec)
+        causes = _validate_cluster_ips(spec, self._families)
         if kind == "ExternalName":
             name = spec.get("externalName", "").removesuffix(".")
             causes += field.validate_required_name("spec.externalName", name, names.dns_subdomain)
+        causes += _validate_ports(spec)
+        causes += validate_labels(spec.get("selector"), "spec.selector")
+        causes += _validate_session_affinity(spec)
+        causes += field.one_of("spec.type", kind, _SERVICE_TYPES)
+        causes += _validate_traffic_policies(spec)
+        if kind == "LoadBalancer" and (port := spec.get("healthCheckNodePort")):
+            causes += field.to_causes("spec.healthCheckNodePort", port, names.port_number(port))
         for i, address in enumerate(spec.get("externalIPs") or ()):
             causes += validate_endpoint_ip(address, f"spec.externalIPs[{i}]")
         causes += _validate_load_balancer(spec)

@@ -4,7 +4,6 @@ from functools import partial
 
 from kubus.actors.apiserver.resources.kinds.pods import probes, resource_lists, volumes
 from kubus.actors.apiserver.resources.kinds.storage.volume_sources import validate_file_path, validate_relative_path
-from kubus.actors.apiserver.resources.schema import quantities
 from kubus.actors.apiserver.resources.validation import field, go_structs
 from kubus.api import features, names
 from kubus.api.errors import Cause
@@ -29,9 +28,6 @@ _ENV_FIELD_PATHS = (
 )  # fmt: skip
 _SEVERAL_SOURCES_MESSAGE = "may not have more than one field specified at a time"
 _RESIZE_POLICIES = ("NotRequired", "RestartContainer")
-_RESOURCE_FIELDS = tuple(
-    f"{kind}.{name}" for kind in ("limits", "requests") for name in ("cpu", "memory", "ephemeral-storage")
-)
 _PROFILE_TYPES = ("Localhost", "RuntimeDefault", "Unconfined")
 APPARMOR_NAME_MAX = 4095  # in bytes; the maximum length of a path
 
@@ -41,13 +37,11 @@ _EXIT_CODE_OPERATORS = ("In", "NotIn")
 _MAX_RESTART_RULES = 20
 _MAX_EXIT_CODES = 255
 MAX_USER_ID = 2**31 - 1  # also for group IDs
-_CPU_DIVISORS = ("1m", "1")
-_BYTE_DIVISORS = ("1", *(f"1{unit}" for unit in "kMGTPE"), *(f"1{unit}i" for unit in "KMGTPE"))
 
 
 def validate_containers(spec: Object, mounted: dict[str, Object], path: str) -> list[Cause]:
     """Validate the regular, init and ephemeral containers of a Pod spec. `mounted` has its valid volumes by name."""
-    claims = [claim.get("name", "") for claim in spec.get("resourceClaims") or ()]
+    claims = [claim.get("name", "") for claim in spec.get("resourceClaims") or () if claim.get("name")]
     causes: list[Cause] = []
     if not spec.get("containers"):
         causes.append(field.required(f"{path}.containers"))
@@ -196,6 +190,8 @@ def _validate_env_source(variable: Object, mounted: dict[str, dict], at: str) ->
         reference = source[kind]
         if kind == "fieldRef":
             causes += volumes.validate_field_selector(reference, f"{at}.fieldRef", _ENV_FIELD_PATHS)
+        elif kind == "resourceFieldRef":
+            causes += volumes.validate_resource_field(reference, f"{at}.{kind}")
         elif kind in ("configMapKeyRef", "secretKeyRef"):
             causes += field.validate_name(f"{at}.{kind}.name", reference.get("name"), names.dns_subdomain)
             causes += field.validate_required_name(f"{at}.{kind}.key", reference.get("key"), names.config_key)
@@ -221,21 +217,6 @@ def _validate_file_key_selector(reference: Object, mounted: dict[str, dict], at:
     if key := reference.get("key"):
         causes += field.to_causes(f"{at}.key", key, names.env_name(key))
     return causes
-
-
-def validate_resource_field(reference: Object, at: str) -> list[Cause]:
-    resource, divisor = reference.get("resource", ""), reference.get("divisor") or "0"
-    if not resource:
-        return []
-    if not resource.startswith(("limits.hugepages-", "requests.hugepages-")) and resource not in _RESOURCE_FIELDS:
-        return [field.not_supported(f"{at}.resource", resource, _RESOURCE_FIELDS)]
-    name = resource.partition(".")[2]
-    supported = _CPU_DIVISORS if name == "cpu" else _BYTE_DIVISORS
-    if divisor == "0" or quantities.canonicalize(divisor) in supported:
-        return []
-    listed = (" and " if name == "cpu" else ", ").join(supported)
-    detail = f"only divisor's values {listed} are supported with the {name} resource"
-    return [field.invalid(f"{at}.divisor", resource, detail)]
 
 
 def validate_group_ids(groups: list[int], path: str) -> list[Cause]:

@@ -2,7 +2,7 @@
 
 from kubus.actors.apiserver.resources.kinds.pods.placement import merge_label_keys
 from kubus.actors.apiserver.resources.kinds.pods.pod_defaults import DEFAULT_GRACE_PERIOD_S, set_pod_defaults
-from kubus.actors.apiserver.resources.kinds.pods.pod_gates import fields_mutable_while_gated, validate_gated_pod_update
+from kubus.actors.apiserver.resources.kinds.pods.pod_gates import revert_node_affinity, validate_gated_pod_update
 from kubus.actors.apiserver.resources.kinds.pods.pod_level_resources import complete_pod_level_resources
 from kubus.actors.apiserver.resources.kinds.pods.pod_spec import (
     APPARMOR_PREFIX,
@@ -145,6 +145,8 @@ class PodStrategy(StatusSubresourceStrategy):
         if not features.enabled("PodSubresourcesManageFields"):
             copy_field_from_old(obj["metadata"], old["metadata"], "managedFields")
         obj["spec"], obj["status"] = spec, old.get("status") or {}
+        if not features.enabled("PodResizeConditions") and spec.get("containers") != old["spec"]["containers"]:
+            obj["status"] = obj["status"] | {"resize": "Proposed"}
         if spec != old["spec"] and self.tracks_generation:
             obj["metadata"]["generation"] = old["metadata"].get("generation", 0) + 1
 
@@ -208,8 +210,8 @@ def _revert_mutable_fields(spec: dict, before: dict) -> dict:
                 for container, was in zip(spec[kind], before[kind], strict=True)
             ]
     if before.get("schedulingGates"):
-        for name in fields_mutable_while_gated(spec, before):
-            copy_field_from_old(frozen, before, name)
+        copy_field_from_old(frozen, before, "nodeSelector")
+        copy_field_from_old(frozen, revert_node_affinity(spec, before), "affinity")
     return frozen
 
 

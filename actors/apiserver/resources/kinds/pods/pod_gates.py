@@ -27,10 +27,12 @@ def validate_gated_pod_update(spec: Object, before: Object) -> list[Cause]:
     return causes
 
 
-def fields_mutable_while_gated(spec: Object, before: Object) -> list[str]:
-    """Return the spec fields of a gated Pod that may change, subject to `validate_gated_pod_update`."""
-    names = ["nodeSelector"]
-    return [*names, "affinity"] if inter_pod_affinity(spec) == inter_pod_affinity(before) else names
+def revert_node_affinity(spec: Object, before: Object) -> Object:
+    """Return a spec whose affinity has only the changes that a gated Pod may not make."""
+    if inter_pod_affinity(spec) == inter_pod_affinity(before):
+        return before
+    old = before.get("affinity") or {}
+    return {"affinity": inter_pod_affinity(spec) | {kind: old[kind] for kind in old if kind == "nodeAffinity"}}
 
 
 def _gate_names(spec: Object) -> list[str]:
@@ -42,7 +44,7 @@ def _validate_node_selector_update(spec: Object, before: Object) -> list[Cause]:
     if (before.get("nodeSelector") or {}).items() <= selector.items():
         return []
     detail = "only additions to spec.nodeSelector are allowed (no mutations or deletions)"
-    return [field.invalid("spec.nodeSelector", selector or None, detail)]
+    return [field.invalid("spec.nodeSelector", spec.get("nodeSelector"), detail)]
 
 
 def _validate_node_affinity_update(spec: Object, before: Object) -> list[Cause]:

@@ -44,6 +44,7 @@ def validate_pod_spec(spec: Object, path: str = "spec") -> list[Cause]:
 @memoize_pod_spec_check
 def _validate_pod_spec(spec: Object, path: str) -> list[Cause]:
     volumes, causes = validate_volumes(spec.get("volumes"), f"{path}.volumes", walk.type_rule("Volume"))
+    causes += _validate_resource_claims(spec.get("resourceClaims"), f"{path}.resourceClaims")
     causes += containers.validate_containers(spec, volumes, path)
     causes += field.validate_required_enum(
         f"{path}.restartPolicy", spec.get("restartPolicy", ""), _RESTART_POLICIES, keep_order=True
@@ -58,7 +59,6 @@ def _validate_pod_spec(spec: Object, path: str) -> list[Cause]:
     causes += _validate_active_deadline(spec, path)
     causes += validate_operating_system(spec, path)
     causes += _validate_scheduling_gates(spec.get("schedulingGates"), f"{path}.schedulingGates")
-    causes += _validate_resource_claims(spec.get("resourceClaims"), f"{path}.resourceClaims")
     causes += validate_pod_level_resources(spec, f"{path}.resources")
     return causes + _validate_host_aliases(spec, path)
 

@@ -180,6 +180,8 @@ def _volume_warnings(volumes: list[Object], path: str) -> list[str]:
             template = volume["ephemeral"].get("volumeClaimTemplate") or {}
             found += claim_spec_warnings(template.get("spec"), f"{path}[{i}].ephemeral.volumeClaimTemplate.spec")
         for source in (volume.get("projected") or {}).get("sources") or ():
+            if not source:
+                found.append(f'volume "{volume.get("name", "")}" (Projected) has no sources provided')
             if token := source.get("serviceAccountToken"):
                 tokens.add(token.get("path"))
     for i, volume in enumerate(volumes) if tokens else ():  # nearly every Pod has a token volume

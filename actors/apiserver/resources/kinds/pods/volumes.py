@@ -14,6 +14,7 @@ from kubus.actors.apiserver.resources.kinds.storage.volume_sources import (
     validate_relative_path,
     validate_single_type,
 )
+from kubus.actors.apiserver.resources.schema import quantities
 from kubus.actors.apiserver.resources.validation import field
 from kubus.api import names
 from kubus.api.errors import Cause
@@ -30,6 +31,11 @@ _CERTIFICATE_SOURCE_RULES = {
     "clusterTrustBundle": validate_trust_bundle_projection,
     "podCertificate": validate_pod_certificate_projection,
 }
+_RESOURCE_FIELDS = tuple(
+    f"{kind}.{name}" for kind in ("limits", "requests") for name in ("cpu", "memory", "ephemeral-storage")
+)
+_CPU_DIVISORS = ("1m", "1")
+_BYTE_DIVISORS = ("1", *(f"1{unit}" for unit in "kMGTPE"), *(f"1{unit}i" for unit in "KMGTPE"))
 _RECURSIVE_READ_ONLY = ("Disabled", "IfPossible", "Enabled")
 _MOUNT_PROPAGATION_MODES = ("None", "HostToContainer", "Bidirectional")
 
@@ -130,6 +136,8 @@ def _validate_downward_api_files(source: Object, path: str) -> list[Cause]:
                 causes.append(field.invalid(at, "resource", detail))
         elif not item["resourceFieldRef"].get("containerName"):
             causes.append(field.required(f"{at}.resourceFieldRef.containerName"))
+        else:
+            causes += validate_resource_field(item["resourceFieldRef"], f"{at}.resourceFieldRef")
     return causes
 
 
@@ -149,6 +157,21 @@ def validate_field_selector(selector: Object, at: str, supported: tuple[str, ...
         detail = f"error converting fieldPath: field label not supported: {path[: field.MAX_VALUE_CHARS]}"
         return [field.invalid(f"{at}.fieldPath", path, detail)]
     return field.one_of(f"{at}.fieldPath", "spec.nodeName" if path == "spec.host" else path, supported)
+
+
+def validate_resource_field(reference: Object, at: str) -> list[Cause]:
+    resource, divisor = reference.get("resource", ""), reference.get("divisor") or "0"
+    if not resource:
+        return [field.required(f"{at}.resource")]
+    if not resource.startswith(("limits.hugepages-", "requests.hugepages-")) and resource not in _RESOURCE_FIELDS:
+        return [field.not_supported(f"{at}.resource", resource, _RESOURCE_FIELDS)]
+    name = resource.partition(".")[2]
+    supported = _CPU_DIVISORS if name == "cpu" else _BYTE_DIVISORS
+    if divisor == "0" or quantities.canonicalize(divisor) in supported:
+        return []
+    listed = (" and " if name == "cpu" else ", ").join(supported)
+    detail = f"only divisor's values {listed} are supported with the {name} resource"
+    return [field.invalid(f"{at}.divisor", resource, detail)]
 
 
 def validate_mounts(container: Object, volumes: dict[str, dict], path: str) -> list[Cause]:

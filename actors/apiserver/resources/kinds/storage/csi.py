@@ -1,5 +1,6 @@
 """Strategies for CSIDriver, CSINode, CSIStorageCapacity, VolumeAttachment and VolumeAttributesClass."""
 
+from kubus.actors.apiserver.resources.kinds.pods.pod_defaults import set_volume_source_defaults
 from kubus.actors.apiserver.resources.kinds.pods.resource_lists import validate_non_negative_quantity
 from kubus.actors.apiserver.resources.kinds.status_strategy import StatusSubresourceStrategy
 from kubus.actors.apiserver.resources.kinds.storage.storage import validate_parameters, validate_pv_spec
@@ -125,7 +126,8 @@ class VolumeAttachmentStrategy(StatusSubresourceStrategy):
     tracks_generation = False
 
     def default(self, obj: Object) -> None:
-        obj.setdefault("spec", {})
+        source = obj.setdefault("spec", {}).get("source") or {}
+        set_volume_source_defaults(source.get("inlineVolumeSpec") or {})
 
     def initial_status(self, obj: Object) -> Object:
         return {"attached": False}
@@ -179,6 +181,7 @@ class VolumeAttributesClassStrategy(Strategy):
 def _validate_topology_keys(keys: list[str], at: str) -> list[Cause]:
     causes = [field.duplicate(at, keys[i]) for i in field.duplicate_indexes(keys)]
     for key in keys:
+        causes += [] if key else [field.required(at)]
         causes += field.to_causes(at, key, names.qualified_name(key))
     return causes
 
@@ -190,9 +193,8 @@ def _validate_inline_volume(spec: Object, path: str) -> list[Cause]:
         for name in _FORBIDDEN_INLINE_VOLUME_FIELDS
         if name in spec
     ]
-    if "csi" not in spec:
-        causes.append(field.required(f"{path}.csi", f"has to be specified {context}"))
+    missing = [] if "csi" in spec else [field.required(f"{path}.csi", f"has to be specified {context}")]
     for name, only in (("persistentVolumeReclaimPolicy", "Retain"), ("volumeMode", "Filesystem")):
         if spec.get(name, only) != only:
             causes.append(field.forbidden(f"{path}.{name}", f"may only be {only} {context}"))
-    return causes + validate_pv_spec(spec, path)
+    return missing + validate_pv_spec(spec, path, causes)

@@ -105,10 +105,15 @@ def _validate_allowed_topologies(terms: list[Object]) -> list[Cause]:
     return causes
 
 
-def validate_pv_spec(spec: Object, path: str) -> list[Cause]:
-    """Validate the spec of a PersistentVolume or the inlineVolumeSpec of a VolumeAttachment."""
+def validate_pv_spec(spec: Object, path: str, other_errors: list[Cause]) -> list[Cause]:
+    """Validate the spec of a PersistentVolume or the inlineVolumeSpec of a VolumeAttachment.
+
+    `other_errors` are those of the rules that differ between the two. Kubernetes reports them before the volume type.
+    """
     causes = _validate_access_mode(spec, path) if spec.get("accessModes") else [field.required(f"{path}.accessModes")]
-    return causes + validate_single_type([name for name in PERSISTENT_VOLUME_TYPES if name in spec], path)
+    return (
+        causes + other_errors + validate_single_type([name for name in PERSISTENT_VOLUME_TYPES if name in spec], path)
+    )
 
 
 def set_pvc_defaults(claim: Object) -> None:
@@ -134,9 +139,11 @@ def _revert_mutable_claim_fields(obj: Object, old: Object) -> tuple[Object, Obje
         mutable.append("storageClassName")
     if (old.get("status") or {}).get("phase") == "Bound":
         mutable.append("volumeAttributesClassName")
-        resources = spec.get("resources") or {}
-        requests = {**(resources.get("requests") or {}), "storage": _requested_storage(before)}
-        spec["resources"] = {**resources, "requests": requests}
+        if "requests" in (resources := spec.get("resources") or {}):
+            spec["resources"] = {
+                **resources,
+                "requests": {**resources["requests"], "storage": _requested_storage(before)},
+            }
     for name in mutable:
         copy_field_from_old(spec, before, name)
     return spec, before
@@ -161,11 +168,11 @@ def validate_data_source(spec: Object, path: str = "spec") -> list[Cause]:
         causes += [field.required(f"{path}.{name}.{part}") for part in ("name", "kind") if not one.get(part)]
         if group := one.get("apiGroup"):
             causes += field.to_causes(f"{path}.{name}.apiGroup", group, names.dns_subdomain(group))
-        if namespace := one.get("namespace"):
-            causes += field.to_causes(f"{path}.{name}.namespace", namespace, names.dns_label(namespace))
         if not group and one.get("kind") != "PersistentVolumeClaim":
             detail = "must be 'PersistentVolumeClaim' when referencing the default apiGroup"
             causes.append(field.invalid(f"{path}.{name}", one.get("kind", ""), detail))
+        if namespace := one.get("namespace"):
+            causes += field.to_causes(f"{path}.{name}.namespace", namespace, names.dns_label(namespace))
     if source is None or reference is None:
         return causes
     if reference.get("namespace"):
@@ -301,7 +308,7 @@ class PersistentVolumeStrategy(StatusSubresourceStrategy):
 
     def validate(self, obj: Object) -> list[Cause]:
         spec = obj["spec"]
-        causes, capacity = validate_pv_spec(spec, "spec"), spec.get("capacity")
+        causes, capacity = [], spec.get("capacity")
         if not capacity:
             causes.append(field.required("spec.capacity"))
         if not capacity or capacity.keys() != {"storage"}:
@@ -325,7 +332,8 @@ class PersistentVolumeStrategy(StatusSubresourceStrategy):
         elif "local" in spec and "nodeAffinity" not in spec:
             causes.append(field.required("spec.nodeAffinity", "Local volume requires node affinity"))
         at = "spec.iscsi.targetPortal"
-        return causes + validate_iscsi_interface(obj["metadata"].get("name", ""), spec.get("iscsi"), at)
+        causes += validate_iscsi_interface(obj["metadata"].get("name", ""), spec.get("iscsi"), at)
+        return validate_pv_spec(spec, "spec", causes)
 
     def validate_update(self, obj: Object, old: Object) -> list[Cause]:
         causes = []

@@ -119,10 +119,10 @@ def _validate_iscsi(source: Object, at: str) -> list[Cause]:
     return causes
 
 
-def _validate_iscsi_name(name: str, at: str) -> list[Cause]:
+def _validate_iscsi_name(name: str, at: str, hint: str = " starting with iqn, eui, or naa") -> list[Cause]:
     matches = _ISCSI_NAME_PATTERNS.get(name[:3])
     if matches is None:
-        return [field.invalid(at, name, "must be valid format starting with iqn, eui, or naa")]
+        return [field.invalid(at, name, f"must be valid format{hint}")]
     return [] if matches(name) else [field.invalid(at, name, "must be valid format")]
 
 
@@ -142,9 +142,9 @@ def _validate_flocker(source: Object, at: str) -> list[Cause]:
     name, uuid = source.get("datasetName", ""), source.get("datasetUUID")
     if not name and not uuid:
         return [field.required(at, "one of datasetName and datasetUUID is required")]
-    if name and uuid:
-        return [field.invalid(at, "resource", "datasetName and datasetUUID can not be specified simultaneously")]
-    return [field.invalid(f"{at}.datasetName", name, "must not contain '/'")] if "/" in name else []
+    detail = "datasetName and datasetUUID can not be specified simultaneously"
+    causes = [field.invalid(at, "resource", detail)] if name and uuid else []
+    return causes + ([field.invalid(f"{at}.datasetName", name, "must not contain '/'")] if "/" in name else [])
 
 
 def _validate_flex_options(options: dict[str, str], at: str) -> list[Cause]:
@@ -175,10 +175,10 @@ _NAME_AND_NAMESPACE_REQUIRED = field.required_fields_rule("name", "namespace")
 
 _SHARED_RULES: dict[str, field.ValidationRule] = {  # "{}" stands for the variants in Pods and in PersistentVolumes
     "CephFS{}VolumeSource": field.required_fields_rule("monitors"),
-    "CSI{}VolumeSource.driver": validate_driver_name,
+    "CSI{}VolumeSource": lambda source, at: validate_driver_name(source.get("driver", ""), f"{at}.driver"),
     "Flex{}VolumeSource.options": _validate_flex_options,
     "ISCSI{}VolumeSource": _validate_iscsi,
-    "ISCSI{}VolumeSource.initiatorName": _validate_iscsi_name,
+    "ISCSI{}VolumeSource.initiatorName": lambda name, at: _validate_iscsi_name(name, at.removesuffix("Name") + "name"),
     "ISCSI{}VolumeSource.iqn": _validate_iscsi_name,
     "RBD{}VolumeSource": field.required_fields_rule("monitors"),
     "ScaleIO{}VolumeSource": field.required_fields_rule("volumeName"),
@@ -216,6 +216,7 @@ _OTHER_RULES: dict[str, field.ValidationRule] = {
     "HostPathVolumeSource.path": validate_path_no_backsteps,
     "HostPathVolumeSource.type": field.enum_rule(*_HOST_PATH_TYPES),
     "ImageVolumeSource.pullPolicy": field.enum_rule("Always", "IfNotPresent", "Never"),
+    "ISCSIPersistentVolumeSource.iqn": lambda name, at: _validate_iscsi_name(name, at, hint=""),
     "ISCSIPersistentVolumeSource.secretRef": _NAME_REQUIRED,
     "KeyToPath.mode": _validate_file_mode,
     "KeyToPath.path": validate_file_path,
