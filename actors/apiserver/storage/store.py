@@ -197,7 +197,7 @@ class Store:
         written.
         """
         key = resource.key(namespace, name)
-        entry = self._cache.for_prefix(resource.storage_prefix).entries.get(key)
+        entry = self._cache.latest_known(resource.storage_prefix, key)
         newest = entry is None
         if entry is None:
             entry = await self.read(key)

@@ -146,10 +146,9 @@ async def delete_object(
 
 async def _remove_marked_pod(server: Server, attrs: AdmissionAttributes, marked: Entry, call: ApiCall | None) -> Entry:
     """Remove a Pod that has just been marked with a grace period of 0, unless another client has already removed it."""
-    uid = marked.content()["metadata"]["uid"]
 
     async def build_write(pod: dict[str, Any], entry: Entry) -> Write:
-        if pod["metadata"]["uid"] != uid:
+        if entry.revision != marked.revision and pod["metadata"]["uid"] != marked.content()["metadata"]["uid"]:
             raise errors.not_found("pods", attrs.name)
         if "deletionTimestamp" not in pod["metadata"]:  # the cache lags, and the store retries with the latest version
             raise errors.conflict("pods", attrs.name)

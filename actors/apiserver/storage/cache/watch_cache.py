@@ -227,6 +227,10 @@ class WatchCache:
                 self._own.clear()
             self._own[entry.key] = entry
 
+    def latest_known(self, prefix: bytes, key: bytes) -> Entry | None:
+        """Return the version on which to base a write. It may be ahead of the cache, so reads must not use it."""
+        return self._own.get(key) or self._caches[prefix].entries.get(key)
+
     async def wait_for(self, revision: int) -> None:
         """Wait until the cache has reached `revision`."""
         if self.revision < revision:

@@ -130,6 +130,22 @@ def test_an_update_that_changes_nothing_is_computed_once():
     run(test)
 
 
+def test_a_write_builds_on_the_previous_one_before_the_cache_has_it():
+    async def test(api: Api) -> None:
+        await api.server.barrier.wait_until_fresh()
+        api.state.hold = asyncio.Event()
+        with counted(api.state, "range") as reads, counted(api.state, "txn") as transactions:
+            await api.must("POST", PODS, pod("p"))
+            assert (await api.patch(f"{PODS}/p", {"metadata": {"labels": {"a": "b"}}}))[0] == 200
+            deleted = await api.must("DELETE", f"{PODS}/p")  # marks the Pod, and then removes it
+        assert (len(reads), len(transactions), deleted["metadata"]["labels"]) == (0, 4, {"a": "b"})
+        for patch in ({}, {"metadata": {"labels": {"a": "c"}}}):
+            assert (await api.patch(f"{PODS}/p", patch))[0] == 404
+        api.state.hold.set()
+
+    run(test)
+
+
 def test_authorizing_a_status_write_does_not_index_the_pods():
     async def test(api: Api) -> None:
         for name, node in (("own", "n1"), ("other", "n2"), ("unbound", "")):
