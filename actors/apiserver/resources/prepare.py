@@ -9,11 +9,12 @@ from collections.abc import Callable
 
 from kubus.actors.apiserver.resources import schema
 from kubus.actors.apiserver.resources.apply.field_set import EMPTY_SET, Fields, from_dotted_paths
+from kubus.actors.apiserver.resources.apply.tracking import copy_sharing_managed_fields
 from kubus.actors.apiserver.resources.resource import Resource
 from kubus.actors.apiserver.resources.schema import gated_fields
 from kubus.actors.apiserver.resources.schema.shapes import DecodeReport, ObjectSchema
 from kubus.api import features
-from kubus.api.meta import Object, deep_copy
+from kubus.api.meta import Object
 from kubus.runtime import environment
 
 UID_BATCH_SIZE = 64  # UIDs per batch
@@ -157,13 +158,7 @@ def _set_defaults(resource: Resource, obj: Object) -> None:
 
 def _copy_without_nulls(stored: Object) -> Object:
     """Return a copy of a stored object without its null fields. It shares the managedFields, which nothing modifies."""
-    metadata = stored["metadata"]
-    if entries := metadata.get("managedFields"):
-        old = deep_copy({**stored, "metadata": {**metadata, "managedFields": None}})
-        old["metadata"]["managedFields"] = entries
-    else:
-        old = deep_copy(stored)
-    return schema.fill_zero_values(old, nulls=False)
+    return schema.fill_zero_values(copy_sharing_managed_fields(stored), nulls=False)
 
 
 def _set_defaults_except_in_spec(resource: Resource, obj: Object, stored: Object) -> Object:

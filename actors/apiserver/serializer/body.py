@@ -50,7 +50,10 @@ def parse_json(body: bytes, want_duplicates: bool) -> tuple[Any, list[str]]:
 
 def _has_no_duplicate_keys(body: bytes, data: Any) -> bool:
     """Return True if a JSON body certainly has no duplicate keys, because re-encoding it loses no colon."""
-    return orjson.dumps(data).count(b":") == body.count(b":") and not _find_escaped_colon(body)
+    encoded = orjson.dumps(data)
+    if body.startswith(encoded):  # as for most clients, and much faster than counting
+        return True
+    return encoded.count(b":") == body.count(b":") and not _find_escaped_colon(body)
 
 
 def check_depth(data: Any) -> None:

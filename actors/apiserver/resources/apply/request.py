@@ -188,7 +188,7 @@ def check_versions_of_managers(live: Object, shapes: Mapping[str, Any]) -> None:
 
 
 def apply_configuration(live: Object, config: Object, writer: FieldManager, force: bool) -> Object:
-    """Apply a configuration to a live object and return a result that shares no data with either.
+    """Apply a configuration to a live object and return a result that shares only managedFields with either.
 
     A live object without a uid stands for one that does not exist yet. Raises ApiError (Conflict).
     """
@@ -204,7 +204,8 @@ def apply_configuration(live: Object, config: Object, writer: FieldManager, forc
     custom = schema.custom_schemas().get((live["apiVersion"], live["kind"]))
     if custom is not None and (paths := [*_emptied_fields(config, made)]):
         _reject_nulls(custom.structural, paths, live)
-    made, _ = decode.normalize_to_schema(deep_copy(made), live["apiVersion"], live["kind"], decode.IGNORE, [])
+    made = tracking.copy_sharing_managed_fields(made)
+    made, _ = decode.normalize_to_schema(made, live["apiVersion"], live["kind"], decode.IGNORE, [])
     if is_kubectl:
         update_last_applied_annotation(made, config)
     return made

@@ -5,7 +5,6 @@ Fields that those steps set therefore have no owner. An update that changes no f
 entries is not tracked until the next apply, so a client can opt out with `managedFields: []`.
 """
 
-from functools import lru_cache
 from typing import Any
 
 import orjson
@@ -16,11 +15,13 @@ from kubus.actors.apiserver.resources.apply.kind_types import merge_type_for_kin
 from kubus.actors.apiserver.resources.apply.managers import UPDATE, FieldManager, ManagedFieldsEntry
 from kubus.actors.apiserver.resources.apply.merge_types import GranularObject
 from kubus.api import errors
-from kubus.api.meta import Object
+from kubus.api.meta import Object, deep_copy
 
 MANAGED_FIELDS = "managedFields"
 MAX_CACHED_SPECS = 32
 MAX_CACHED_SPEC_BYTES = 8192  # the field set of a spec takes about ten times as much memory
+
+_fields_by_pod_spec: dict[tuple[GranularObject, bytes], Fields] = {}
 
 
 def track_create(obj: Object, writer: FieldManager) -> None:
@@ -37,18 +38,24 @@ def track_create(obj: Object, writer: FieldManager) -> None:
 def fields_set_on_create(obj: Object, writer: FieldManager) -> Fields:
     """Return the FieldsV1 set of the fields that a client owns after it creates an object."""
     merge_type = merge_type_for_kind(obj["apiVersion"], obj["kind"])
-    is_pod = obj["kind"] == "Pod" and obj["apiVersion"] == "v1" and "spec" in obj
-    if is_pod and len(spec := orjson.dumps(obj["spec"])) <= MAX_CACHED_SPEC_BYTES:
-        fields = merge_type.fields_set_on_create({**obj, "spec": {}}) | _fields_of_pod_spec(merge_type, spec)
+    if obj["kind"] == "Pod" and obj["apiVersion"] == "v1" and "spec" in obj:
+        fields = merge_type.fields_set_on_create({**obj, "spec": {}}) | _fields_of_pod_spec(merge_type, obj["spec"])
     else:
         fields = merge_type.fields_set_on_create(obj)
     return field_set.without_subtrees(fields, writer.reset_fields)
 
 
-@lru_cache(maxsize=MAX_CACHED_SPECS)
-def _fields_of_pod_spec(pod_type: GranularObject, encoded: bytes) -> Fields:
+def _fields_of_pod_spec(pod_type: GranularObject, spec: Object) -> Fields:
     """Return the field set of a new Pod that has only this spec. The replicas of a workload share the result."""
-    return pod_type.fields_set_on_create({"spec": orjson.loads(encoded)})
+    encoded = orjson.dumps(spec)
+    fields = _fields_by_pod_spec.get((pod_type, encoded))
+    if fields is None:
+        fields = pod_type.fields_set_on_create({"spec": spec})
+        if len(_fields_by_pod_spec) >= MAX_CACHED_SPECS:
+            _fields_by_pod_spec.clear()
+        if len(encoded) <= MAX_CACHED_SPEC_BYTES:
+            _fields_by_pod_spec[pod_type, encoded] = fields
+    return fields
 
 
 def track_update(obj: Object, old: Object, writer: FieldManager) -> None:
@@ -124,6 +131,16 @@ def set_managed_fields(obj: Object, entries: list[ManagedFieldsEntry]) -> None:
         obj["metadata"].pop(MANAGED_FIELDS, None)
 
 
+def copy_sharing_managed_fields(obj: Object) -> Object:
+    """Return a deep copy of an object, except for its managedFields, which are large and which nothing modifies."""
+    metadata = obj["metadata"]
+    if not (entries := metadata.get(MANAGED_FIELDS)):
+        return deep_copy(obj)
+    copy = deep_copy({**obj, "metadata": {**metadata, MANAGED_FIELDS: None}})
+    copy["metadata"][MANAGED_FIELDS] = entries
+    return copy
+
+
 def differs_only_in_timestamps(obj: Object, old: Object) -> bool:
     """Return whether an update changes at most managedFields timestamps, so that the write can be skipped."""
     metadata, before = obj["metadata"], old["metadata"]
@@ -133,16 +150,19 @@ def differs_only_in_timestamps(obj: Object, old: Object) -> bool:
         return False
     if any(metadata[name] != before[name] for name in metadata if name not in (MANAGED_FIELDS, "resourceVersion")):
         return False
+    if _entries_without_timestamps(metadata.get(MANAGED_FIELDS)) != _entries_without_timestamps(
+        before.get(MANAGED_FIELDS)
+    ):
+        return False
     return _serialize_for_comparison(obj) == _serialize_for_comparison(old)
 
 
 def _serialize_for_comparison(obj: Object) -> bytes:
-    """Serialize an object without its resourceVersion and managedFields timestamps, to compare it with another.
+    """Serialize an object without its resourceVersion and managedFields, to compare it with another.
 
     Comparing the JSON distinguishes 1 from true, which Python's `==` does not.
     """
-    entries = _entries_without_timestamps(obj["metadata"].get(MANAGED_FIELDS))
-    metadata = {**obj["metadata"], MANAGED_FIELDS: entries, "resourceVersion": ""}
+    metadata = {**obj["metadata"], MANAGED_FIELDS: None, "resourceVersion": ""}
     return orjson.dumps({**obj, "metadata": metadata}, option=orjson.OPT_SORT_KEYS)
 
 

@@ -90,13 +90,10 @@ def _field_set_of_children(merge_type: GranularObject | AssociativeList, value: 
 def merge_configuration(merge_type: MergeType, live: Any, config: Any) -> Any:
     """Merge an applied configuration into the live object. Neither is modified; the result shares their data."""
     if isinstance(merge_type, GranularObject) and type(live) is dict and type(config) is dict:
-        merged = dict(live)
+        merged = live | config
         for name, part in config.items():
-            merged[name] = (
-                merge_configuration(merge_type.fields.get(name, merge_type.other), live[name], part)
-                if name in live
-                else part
-            )
+            if name in live and (inner := merge_type.fields.get(name, merge_type.other)) is not None:
+                merged[name] = merge_configuration(inner, live[name], part)
         return merged
     if isinstance(merge_type, AssociativeList) and type(live) is list and type(config) is list:
         if live == config and orjson.dumps(live) == orjson.dumps(config):  # JSON distinguishes 1 from true

@@ -10,7 +10,7 @@ from typing import Any
 import msgspec
 
 from kubus.actors.apiserver.resources.schema.definitions import COMPACT_FILE, KINDS_RECORD, read_definitions
-from kubus.actors.apiserver.resources.schema.memo import POD_SPEC_DEFINITION
+from kubus.actors.apiserver.resources.schema.plans import POD_SPEC_DEFINITION, PodSpecSchema
 from kubus.actors.apiserver.resources.schema.shapes import (
     SCALAR_SCHEMAS,
     CompiledSchema,
@@ -18,7 +18,6 @@ from kubus.actors.apiserver.resources.schema.shapes import (
     ListSchema,
     MapSchema,
     ObjectSchema,
-    PodSpecSchema,
     SchemaUnion,
 )
 from kubus.api import features

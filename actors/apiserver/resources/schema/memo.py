@@ -15,7 +15,6 @@ import orjson
 
 from kubus.api import features
 
-POD_SPEC_DEFINITION = "io.k8s.api.core.v1.PodSpec"
 MAX_RESULTS = 8192  # for all checks together; about 1.5 MB
 
 _find_token_volume_name = re.compile(rb'"kube-api-access-[a-z0-9]{5}"').search

@@ -18,7 +18,6 @@ from collections.abc import Callable, Mapping
 from typing import Any, NoReturn, Protocol
 
 from kubus.actors.apiserver.resources.schema.leaves import SCALAR_TYPES, ScalarType, ScalarTypeError, scalar_type_error
-from kubus.actors.apiserver.resources.schema.memo import PassedValues, memoize_predicate, pod_spec_digest
 
 _NUMERIC_LEAF_NAMES = frozenset({"bool", "int32", "int64", "double"})
 _ZERO_TIME = "0001-01-01T00:00:00"
@@ -231,29 +230,6 @@ class ObjectSchema:
 
     def value_for_null(self) -> dict:
         return {}
-
-
-class PodSpecSchema(ObjectSchema):
-    """The compiled schema of a Pod spec. It does not traverse a spec again that it has found to need no change."""
-
-    __slots__ = ("_filled",)
-
-    def __init__(self, name: str, compact: dict, resolve: Callable[[Any], "CompiledSchema"]) -> None:
-        super().__init__(name, compact, resolve)
-        self._filled = {False: PassedValues(), True: PassedValues()}  # by `nulls`
-
-    def _compile_fits(self) -> Callable[[Any], bool]:
-        return memoize_predicate(super()._compile_fits(), pod_spec_digest)
-
-    def fill_zero_values(self, value: dict[str, Any], nulls: bool) -> None:
-        if not value:  # the placeholder of a write that keeps the stored spec
-            super().fill_zero_values(value, nulls)
-            return
-        digest, filled = pod_spec_digest(value), self._filled[nulls]
-        if digest not in filled:
-            super().fill_zero_values(value, nulls)
-            if pod_spec_digest(value) == digest:
-                filled.add(digest)
 
 
 class ListSchema:

@@ -1,24 +1,31 @@
 """Traverse an object along its schema, and check the required fields and the validation rules of each type.
 
 A rule in `kinds.type_rules` applies wherever its type or field occurs, in any kind. The validator is compiled once for
-each type, and for each field only when an object first contains it.
+each type, and for each field only when an object first contains it. Whether a rule finds an error must not depend
+on the path, because the plan of a Pod spec runs the rules without paths.
 """
 
 from collections.abc import Callable
-from functools import cache
+from functools import cache, partial
 from typing import Any
 
 from kubus.actors.apiserver.resources import schema
 from kubus.actors.apiserver.resources.kinds.type_rules import TYPE_RULES, UNCHECKED_FIELDS, UNION_MEMBERS
 from kubus.actors.apiserver.resources.resource import Resource
-from kubus.actors.apiserver.resources.schema.memo import memoize_pod_spec_check
+from kubus.actors.apiserver.resources.schema.plans import (
+    NON_EMPTY_STRING,
+    Plan,
+    PodSpecSchema,
+    StructPlan,
+    TypeOf,
+    satisfying,
+)
 from kubus.actors.apiserver.resources.schema.shapes import (
     VALIDATED_CONSTANTS,
     CompiledSchema,
     ListSchema,
     MapSchema,
     ObjectSchema,
-    PodSpecSchema,
     ScalarSchema,
 )
 from kubus.actors.apiserver.resources.validation import field
@@ -66,7 +73,7 @@ def _compile_validator(shape: CompiledSchema, enforces_required: bool) -> Valida
     if isinstance(shape, ObjectSchema):
         return _compile_object_validator(shape, enforces_required, ())
     is_list = isinstance(shape, ListSchema)
-    item = shape.item if isinstance(shape, ListSchema) else shape.value if isinstance(shape, MapSchema) else None
+    item = _item_schema(shape)
     if not isinstance(item, ObjectSchema):
         return None
     step = _compile_object_validator(item, enforces_required, ())
@@ -80,8 +87,7 @@ def _compile_validator(shape: CompiledSchema, enforces_required: bool) -> Valida
 
 @cache
 def _compile_object_validator(struct: ObjectSchema, enforces_required: bool, skipped: tuple[str, ...]) -> Validator:
-    *_, group, _, kind = struct.resolve_fields().name.split(".")
-    type_name = f"{group}.{kind}"
+    type_name = _type_name(struct.resolve_fields())
     rule = TYPE_RULES.get(type_name)
     strings, others = _required_fields(struct, type_name) if enforces_required else ((), ())
     steps: dict[str, Validator | None] = dict.fromkeys(skipped)
@@ -110,26 +116,56 @@ def _compile_object_validator(struct: ObjectSchema, enforces_required: bool, ski
 
     if type_name in UNION_MEMBERS:
         return _skip_surplus_members(validate_fields, UNION_MEMBERS[type_name])
-    return _skip_valid_pod_specs(validate_fields) if isinstance(struct, PodSpecSchema) else validate_fields
+    if isinstance(struct, PodSpecSchema):
+        plan = Plan(struct, _describe_valid_objects)
+        return lambda spec, path, causes: None if plan.accepts(spec) else validate_fields(spec, path, causes)
+    return validate_fields
+
+
+def _type_name(struct: ObjectSchema) -> str:
+    *_, group, _, kind = struct.name.split(".")
+    return f"{group}.{kind}"
 
 
 def _skip_surplus_members(validate: Validator, members: tuple[str, ...]) -> Validator:
+    member_set = frozenset(members)
+
     def validate_first_member(value: dict[str, Any], path: str, causes: list[Cause]) -> None:
-        if surplus := [name for name in members if name in value][1:]:
+        if len(present := member_set.intersection(value)) > 1:
+            surplus = sorted(present, key=members.index)[1:]
             value = {name: part for name, part in value.items() if name not in surplus}
         validate(value, path, causes)
 
     return validate_first_member
 
 
-def _skip_valid_pod_specs(validate: Validator) -> Validator:
-    @memoize_pod_spec_check
-    def find_errors(spec: dict[str, Any], path: str) -> list[Cause]:
-        found: list[Cause] = []
-        validate(spec, path, found)
-        return found
+def _describe_valid_objects(struct: ObjectSchema, type_of: TypeOf) -> StructPlan:
+    """Describe objects whose fields have no errors. msgspec checks the required fields, and calls Python for rules."""
+    type_name = _type_name(struct)
+    assert type_name not in TYPE_RULES, "the plan of the enclosing object runs the rule of a type"
+    strings, others = _required_fields(struct, type_name)
+    types: dict[str, Any] = dict.fromkeys(strings, NON_EMPTY_STRING) | dict.fromkeys(others, str | int | dict)
+    for name, declared in struct.fields.items():
+        full_name, item = f"{type_name}.{name}", _item_schema(declared.shape)
+        if validate := _compile_field_validator(struct, name, full_name, True):
+            if full_name not in TYPE_RULES and isinstance(item, ObjectSchema) and _type_name(item) not in TYPE_RULES:
+                types[name] = type_of(declared.shape)
+            else:
+                types[name] = satisfying(partial(_is_set_and_valid, validate))
+    return StructPlan(types, (*strings, *others), is_open=True)
 
-    return lambda spec, path, causes: causes.extend(find_errors(spec, path))
+
+def _is_set_and_valid(validate: Validator, value: Any) -> bool:
+    if value == "":
+        return False
+    causes: list[Cause] = []
+    validate(value, "", causes)
+    return not causes
+
+
+def _item_schema(shape: CompiledSchema) -> CompiledSchema:
+    """Return the schema of the items of a list or map. Any other schema is returned itself."""
+    return shape.item if isinstance(shape, ListSchema) else shape.value if isinstance(shape, MapSchema) else shape
 
 
 def _compile_field_validator(

@@ -154,13 +154,12 @@ def _validate_host_ports(container: dict, taken: set[tuple], host_network: bool,
 def _validate_env(container: Object, mounted: dict[str, dict], path: str) -> list[Cause]:
     causes = []
     for i, variable in enumerate(container.get("env") or ()):
-        at, name = f"{path}.env[{i}]", variable.get("name", "")
-        if not name:
-            causes.append(field.required(f"{at}.name"))
-        else:
-            causes += field.to_causes(f"{at}.name", name, names.env_name(name))
+        if not (name := variable.get("name")):
+            causes.append(field.required(f"{path}.env[{i}].name"))
+        elif details := names.env_name(name):
+            causes += field.to_causes(f"{path}.env[{i}].name", name, details)
         if "valueFrom" in variable:
-            causes += _validate_env_source(variable, mounted, f"{at}.valueFrom")
+            causes += _validate_env_source(variable, mounted, f"{path}.env[{i}].valueFrom")
     for i, source in enumerate(container.get("envFrom") or ()):
         at = f"{path}.envFrom[{i}]"
         if prefix := source.get("prefix"):

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from typing import Any
 
 from kubus.actors.apiserver.resources.kinds.pods.placement import PREFERRED_TERMS, REQUIRED_TERMS
-from kubus.actors.apiserver.resources.schema.memo import memoize_pod_spec_check
+from kubus.actors.apiserver.resources.schema.shapes import VALIDATED_CONSTANTS
 from kubus.api import names
 from kubus.api.meta import Object
 
@@ -82,7 +82,6 @@ def pod_warnings(spec: Object, metadata: Object, at: str = "") -> list[str]:
     return found + _volume_and_container_warnings(spec, at)
 
 
-@memoize_pod_spec_check
 def _volume_and_container_warnings(spec: Object, at: str) -> list[str]:
     found: list[str] = []
     if volumes := spec.get("volumes"):
@@ -184,7 +183,9 @@ def _volume_warnings(volumes: list[Object], path: str) -> list[str]:
                 found.append(f'volume "{volume.get("name", "")}" (Projected) has no sources provided')
             if token := source.get("serviceAccountToken"):
                 tokens.add(token.get("path"))
-    for i, volume in enumerate(volumes) if tokens else ():  # nearly every Pod has a token volume
+    for i, volume in enumerate(volumes) if tokens else ():
+        if len(tokens) == 1 and id(volume.get("projected")) in VALIDATED_CONSTANTS:
+            continue  # the volume from admission, which nearly every Pod has, holds the only token
         for source in (volume.get("projected") or {}).get("sources") or ():
             found += _token_path_warnings(source, tokens, f"{path}[{i}].projected.sources")
     return found
@@ -240,7 +241,7 @@ def _container_warnings(container: Object, path: str) -> list[str]:
         if kind in ("limits", "requests"):
             found += _fractional_byte_warnings(amounts, f"{path}.resources.{kind}")
     variables = container.get("env") or ()
-    if len(variables) < 2:
+    if len({variable.get("name", "") for variable in variables}) == len(variables):
         return found
     seen: set[str] = set()
     for i, variable in enumerate(variables):

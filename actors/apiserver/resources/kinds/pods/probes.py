@@ -68,9 +68,10 @@ def _validate_stop_signal(signal: str, path: str, spec: Object) -> list[Cause]:
 
 
 def _validate_probe(probe: Object, path: str, is_liveness_or_startup: bool) -> list[Cause]:
-    causes = _validate_handler({k: v for k, v in probe.items() if k in _PROBE_HANDLERS}, path, _PROBE_HANDLERS)
+    causes = _validate_handler(probe, path, _PROBE_HANDLERS)
     for name in _NUMERIC_PROBE_FIELDS:
-        causes += field.non_negative(f"{path}.{name}", probe.get(name))
+        if (probe.get(name) or 0) < 0:
+            causes += field.non_negative(f"{path}.{name}", probe[name])
     if is_liveness_or_startup and probe.get("successThreshold", 1) != 1:
         causes.append(field.invalid(f"{path}.successThreshold", probe["successThreshold"], "must be 1"))
     grace = probe.get("terminationGracePeriodSeconds")

@@ -15,6 +15,7 @@ from kubus.actors.apiserver.resources.kinds.storage.volume_sources import (
     validate_single_type,
 )
 from kubus.actors.apiserver.resources.schema import quantities
+from kubus.actors.apiserver.resources.schema.shapes import VALIDATED_CONSTANTS
 from kubus.actors.apiserver.resources.validation import field
 from kubus.api import names
 from kubus.api.errors import Cause
@@ -36,6 +37,7 @@ _RESOURCE_FIELDS = tuple(
 )
 _CPU_DIVISORS = ("1m", "1")
 _BYTE_DIVISORS = ("1", *(f"1{unit}" for unit in "kMGTPE"), *(f"1{unit}i" for unit in "KMGTPE"))
+_PLAIN_MOUNT_FIELDS = frozenset({"name", "mountPath", "readOnly"})
 _RECURSIVE_READ_ONLY = ("Disabled", "IfPossible", "Enabled")
 _MOUNT_PROPAGATION_MODES = ("None", "HostToContainer", "Bidirectional")
 
@@ -73,7 +75,7 @@ def _validate_source(volume: Object, name: str, at: str) -> list[Cause]:
         causes.append(field.forbidden(f"{where}.sizeLimit", "SizeLimit field must be a valid resource quantity"))
     elif name == "downwardAPI":
         causes += _validate_downward_api_files(source, where)
-    elif name == "projected":
+    elif name == "projected" and id(source) not in VALIDATED_CONSTANTS:
         causes += _validate_projected_sources(source.get("sources"), where)
     elif name == "iscsi":
         causes += validate_iscsi_interface(volume.get("name", ""), source, f"{at}.name")
@@ -192,12 +194,14 @@ def validate_mounts(container: Object, volumes: dict[str, dict], path: str) -> l
         elif where in seen:
             causes.append(field.invalid(f"{at}.mountPath", where, "must be unique"))
         seen.add(where)
+        if mount.keys() <= _PLAIN_MOUNT_FIELDS:
+            continue
         causes += _validate_mount_options(mount, f"{path}.volumeMounts", i)
         privileged = (container.get("securityContext") or {}).get("privileged")
         if mount.get("mountPropagation") == "Bidirectional" and not privileged:
             detail = "Bidirectional mount propagation is available only to privileged containers"
             causes.append(field.forbidden(f"{path}.volumeMounts.mountPropagation", detail))
-    return causes + _validate_volume_devices(container, volumes, path, seen)
+    return causes + _validate_volume_devices(container, volumes, path, seen) if devices else causes
 
 
 def _validate_mount_options(mount: Object, at: str, index: int) -> list[Cause]:
