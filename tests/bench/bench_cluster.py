@@ -5,23 +5,26 @@ from creation to Ready for one Pod and for 30 at once, the kubelet's CPU usage w
 """
 
 import asyncio
+import contextlib
 import json
 import re
 import statistics
 import subprocess
 import sys
 import time
-from pathlib import Path
+from collections.abc import Iterator
 from typing import Any
 
 import psutil
 import websockets
 
 from tests.bench.bench_api import Target
+from tests.bench.figures import SHORT_ROUNDS, Figures, print_medians, sized
 from tests.cluster import REAL_CONFIG, SIMULATED_CONFIG, Cluster
+from tests.differential.reference import entered
 
-STARTS = 5
-REST_S = 20.0  # over which the CPU at rest is measured, after a pause of as long
+SINGLE_PODS, CONCURRENT_PODS = sized((8, 30), smoke=(1, 2))
+REST_S = sized(15.0, smoke=0.5)  # over which the CPU at rest is measured, after a pause of as long
 IMAGE = "kubus.local/toolbox:latest"
 EXECS = 20
 EXEC_PROTOCOL = websockets.Subprotocol("v5.channel.k8s.io")
@@ -36,29 +39,32 @@ def config_of(*, real: bool) -> str:
     return DEFAULT_PACE.sub("\n", REAL_CONFIG if real else SIMULATED_CONFIG)
 
 
-def cold_starts(*, real: bool) -> None:
-    api, ready = [], []
-    for _ in range(STARTS):
-        cluster = Cluster(real=real, config=config_of(real=real))
-        try:
+@contextlib.contextmanager
+def new_cluster(*, real: bool) -> Iterator[Cluster]:
+    cluster = Cluster(real=real, config=config_of(real=real))
+    try:
+        yield cluster
+    finally:
+        cluster.purge()
+        cluster.forget()
+
+
+def cold_starts(*, real: bool) -> Figures:
+    for _ in range(SHORT_ROUNDS):
+        with new_cluster(real=real) as cluster:
             begin = time.perf_counter()
             output = cluster.up()
-            ready.append(time.perf_counter() - begin)
-            api.append(float(re.search(r"API ready after ([\d.]+) s", output)[1]))  # type: ignore[index]
-        finally:
-            cluster.purge()
-            cluster.forget()
-    api_s, ready_s = statistics.median(api), statistics.median(ready)
-    print(f"cold start, empty disk: API ready median {api_s:.2f} s  all ready {ready_s:.2f} s")
+            yield "ready_s", time.perf_counter() - begin
+            yield "api_s", float(re.findall(r"API ready after ([\d.]+) s", output)[0])
 
 
-def at_rest(cluster: Cluster) -> None:
+def at_rest(cluster: Cluster) -> Figures:
     """Memory as PSS (shared pages counted once) and CPU of every process of the cluster."""
     status = cluster.status()
     time.sleep(REST_S)
     pids = {actor["name"]: actor["pid"] for actor in status["actors"]}
     pids["supervisor"] = status["supervisor"]["pid"]
-    pids["warm-parent"] = psutil.Process(pids["supervisor"]).children()[0].pid
+    pids["fork server"] = status["supervisor"]["warm_parent_pid"]
     processes = {name: psutil.Process(pid) for name, pid in pids.items()}
     before = {name: sum(process.cpu_times()[:2]) for name, process in processes.items()}
     time.sleep(REST_S)
@@ -70,8 +76,7 @@ def at_rest(cluster: Cluster) -> None:
         all_mb, all_cpu = all_mb + mb, all_cpu + share
         if name.partition("@")[0] in CONTROL_PLANE:
             plane_mb, plane_cpu = plane_mb + mb, plane_cpu + share
-    print(f"at rest: {'control plane':24} {plane_mb:6.1f} MB PSS  {plane_cpu:5.2f} % of a core")
-    print(f"at rest: {'all':24} {all_mb:6.1f} MB PSS  {all_cpu:5.2f} % of a core")
+    yield from {"plane_mb": plane_mb, "plane_percent": plane_cpu, "idle_mb": all_mb, "idle_percent": all_cpu}.items()
 
 
 def with_pods(cluster: Cluster) -> None:
@@ -122,13 +127,13 @@ class Follower:
                 await self._changed.wait()
 
 
-async def pod_starts(target: Target) -> None:
+async def pod_starts(target: Target) -> dict[str, float]:
     path = "/api/v1/namespaces/default/pods"
     _, listed = await target.once("GET", path)
     follower = Follower()
     following = asyncio.ensure_future(follower.follow(target, path, json.loads(listed)["metadata"]["resourceVersion"]))
     single = []
-    for number in range(8):
+    for number in range(SINGLE_PODS):
         name = f"one-{number}"
         begin = time.perf_counter()
         await target.once("POST", path, pod(name))
@@ -136,19 +141,17 @@ async def pod_starts(target: Target) -> None:
         single.append(follower.ready[name] - begin)
         await target.once("DELETE", f"{path}/{name}")
         await follower.all_in([name], follower.gone)
-    names = [f"many-{number}" for number in range(30)]
+    names = [f"many-{number}" for number in range(CONCURRENT_PODS)]
     begin = time.perf_counter()
     for name in names:
         await target.once("POST", path, pod(name))
     await follower.all_in(names, follower.ready)
     last = max(follower.ready[name] for name in names) - begin
-    print(f"pod create to Ready, one at a time: p50 {statistics.median(single):.3f} s  max {max(single):.3f} s")
-    print(f"30 pods at once: last Ready after {last:.2f} s, {30 / last:.1f} pods/s")
-    await execs(target, names[0])
     following.cancel()
+    return {"pod_s": statistics.median(single), "pods_s": last, "exec_ms": await exec_latency_ms(target, names[0])}
 
 
-async def execs(target: Target, name: str) -> None:
+async def exec_latency_ms(target: Target, name: str) -> float:
     """Run `true` in a pod as kubectl does: a WebSocket each, from the handshake to the exit status."""
     query = "command=true&container=c&stdout=true&stderr=true"
     url = f"wss://{target.host}:{target.port}/api/v1/namespaces/default/pods/{name}/exec?{query}"
@@ -159,29 +162,32 @@ async def execs(target: Target, name: str) -> None:
             status = [message async for message in stream][-1]
         seconds.append(time.perf_counter() - begin)
         assert json.loads(status[1:])["status"] == "Success", status
-    print(f"exec of true: p50 {statistics.median(seconds) * 1e3:.0f} ms  max {max(seconds) * 1e3:.0f} ms")
+    return statistics.median(seconds) * 1e3
+
+
+def measure(cluster: Cluster) -> Figures:
+    yield from cold_starts(real=cluster.real)
+    cluster.up()
+    yield from at_rest(cluster)
+    if cluster.real:
+        with entered(cluster.namespace):
+            latencies = asyncio.run(pod_starts(Target(cluster.data_dir / "kubeconfig")))
+        yield from latencies.items()
+
+
+def figures() -> Figures:
+    with new_cluster(real=True) as cluster:
+        yield from measure(cluster)
 
 
 def main() -> None:
-    real = "--real" in sys.argv
-    cold_starts(real=real)
-    cluster = Cluster(real=real, config=config_of(real=real))
-    try:
-        cluster.up()
-        at_rest(cluster)
-        kubeconfig = str(cluster.data_dir / "kubeconfig")
-        if real:
-            measured = [sys.executable, "-m", "tests.bench.bench_cluster", "pods", kubeconfig]
-            subprocess.run(cluster.inside(measured), check=True)
+    with new_cluster(real="--real" in sys.argv) as cluster:
+        print_medians(measure(cluster))
+        if cluster.real:
             with_pods(cluster)
+        kubeconfig = str(cluster.data_dir / "kubeconfig")
         subprocess.run(cluster.inside([sys.executable, "-m", "tests.bench.bench_api", kubeconfig]), check=True)
-    finally:
-        cluster.purge()
-        cluster.forget()
 
 
 if __name__ == "__main__":
-    if sys.argv[1:2] == ["pods"]:
-        asyncio.run(pod_starts(Target(Path(sys.argv[2]))))
-    else:
-        main()
+    main()

@@ -1,12 +1,10 @@
-"""The start of an envtest control plane with Kubus and with the real programs: python -m tests.bench.bench_envtest
+"""The start of an envtest control plane with Kubus and with the real programs.
 
 Measures the time from envtest's first `--help` probe until the default namespace exists, and the CPU time of all
 processes until then. The systems take turns. The target is half of the real programs' time.
 """
 
 import os
-import statistics
-import sys
 import tempfile
 import time
 from collections.abc import Mapping
@@ -14,11 +12,11 @@ from pathlib import Path
 
 import psutil
 
+from tests.bench.figures import SHORT_ROUNDS, Figures, medians
 from tests.envtest.control_plane import ADVERTISED, ControlPlane, create_assets, programs_in, real_programs
 
-ROUNDS = 7
 TARGET_RATIO = 0.5
-REAL, KUBUS = "etcd and kube-apiserver", "kubus envtest"
+COLUMNS = ("ready_s", "cpu_s", "memory_mb", "stop_s")
 
 
 def measure(programs: Mapping[str, str], directory: Path) -> tuple[float, float, float, float]:
@@ -37,26 +35,22 @@ def measure(programs: Mapping[str, str], directory: Path) -> tuple[float, float,
         return ready_s, cpu_s, memory_mb, time.perf_counter() - begin_s
 
 
-def main() -> int:
-    with tempfile.TemporaryDirectory() as name:
-        directory = Path(name)
-        systems = {
-            REAL: real_programs(),
-            KUBUS: programs_in(create_assets(directory)),
-            f"{KUBUS} --controllers": programs_in(create_assets(directory, "--controllers")),
-        }
-        rounds = [{system: measure(programs, directory) for system, programs in systems.items()} for _ in range(ROUNDS)]
-    medians = {
-        system: list(map(statistics.median, zip(*(each[system] for each in rounds), strict=True))) for system in systems
+def alternate(directory: Path) -> Figures:
+    systems = {
+        "real": real_programs(),
+        "kubus": programs_in(create_assets(directory)),
+        "controllers": programs_in(create_assets(directory, "--controllers")),
     }
-    for system, (ready_s, cpu_s, memory_mb, stop_s) in medians.items():
-        print(
-            f"{system:28} ready {ready_s:.2f} s   CPU {cpu_s:.2f} s   memory {memory_mb:.0f} MB   stop {stop_s:.2f} s"
-        )
-    ratio = medians[KUBUS][0] / medians[REAL][0]
-    print(f"time until ready, relative to the real programs: {ratio:.2f} (target: at most {TARGET_RATIO})")
-    return 0 if ratio <= TARGET_RATIO else 1
+    for _ in range(SHORT_ROUNDS):
+        for system, programs in systems.items():
+            for column, value in zip(COLUMNS, measure(programs, directory), strict=True):
+                yield f"{system}.{column}", value
 
 
-if __name__ == "__main__":
-    sys.exit(main())
+def figures() -> Figures:
+    with tempfile.TemporaryDirectory() as directory:
+        samples = list(alternate(Path(directory)))
+    yield from samples
+    results = medians(iter(samples))
+    ratio = results["kubus.ready_s"] / results["real.ready_s"]
+    assert ratio <= TARGET_RATIO, f"the start takes {ratio:.2f} of the real programs' time"

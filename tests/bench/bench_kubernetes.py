@@ -10,11 +10,11 @@ import argparse
 import contextlib
 import os
 import signal
-import statistics
 import subprocess
 import sys
 import time
 from collections.abc import Callable, Iterator
+from functools import partial
 from pathlib import Path
 from typing import NamedTuple
 
@@ -24,11 +24,12 @@ import yaml
 from tests.bench import bench_api, operations
 from tests.bench.bench_api import Target
 from tests.bench.connection import MERGE_PATCH, Connection, Object, send_all
+from tests.bench.figures import ROUNDS, Figures, medians, rounded, sized
 from tests.cluster import Cluster
 from tests.differential import reference
 
-NODES, SCHEDULED_PODS, SYNCED_PODS = 1000, 5000, 20_000
-CREATE_S = 8.0
+NODES, SCHEDULED_PODS, SYNCED_PODS = sized((1000, 5000, 20_000), smoke=(10, 50, 50))
+CREATE_S = sized({1: 2.0, 64: 8.0}, smoke={1: 0.2, 64: 0.5})  # by the number of connections
 
 
 class ControlPlane(NamedTuple):
@@ -70,12 +71,12 @@ def throughput(plane: ControlPlane) -> dict[str, float]:
     async def measure(target: Target) -> dict[str, float]:
         await target.once("POST", "/api/v1/namespaces", {"metadata": {"name": "creates"}})
         found = {}
-        for connections in (1, 64):
+        for connections, limit_s in CREATE_S.items():
             make = bench_api.creates(target, "creates", f"c{connections}")
-            result = await target.load(make, connections=connections, limit_s=CREATE_S)
+            result = await target.load(make, connections=connections, limit_s=limit_s)
             assert set(result.statuses) == {201}, result
-            found[f"Creates of 1 KB ConfigMaps, connections: {connections}"] = result.per_second
-        found[f"Events delivered to {bench_api.WATCHERS} watchers"], _ = await bench_api.watches(target, "watches")
+            found[f"creates_on_{connections}"] = result.per_second
+        found["watch_events"], _ = await bench_api.watches(target, "watches")
         return found
 
     return uvloop.run(measure(plane.target))
@@ -115,11 +116,14 @@ def scheduling(plane: ControlPlane) -> dict[str, float]:
             bound.add(pod["metadata"]["name"])
     rate = SCHEDULED_PODS / (time.perf_counter() - begin)
     connection.close()
-    return {f"Bindings of {SCHEDULED_PODS:,} Pods to {NODES:,} nodes": rate}
+    return {"bindings": rate}
 
 
 def scheduler_sync(plane: ControlPlane) -> dict[str, float]:
-    """Measure the time from the start of the real kube-scheduler until its caches are synced."""
+    """Measure the time from the start of the real kube-scheduler until its caches are synced.
+
+    Most of that is the CPU time of kube-scheduler itself, whichever API server it uses.
+    """
     pods = Connection(plane.target).create_namespace("sync") + "/pods"
     send_all(plane.target, "POST", ((pods, operations.pod(n)) for n in range(SYNCED_PODS)))
     flags = [f"--kubeconfig={plane.kubeconfig}", "--secure-port=0", "--leader-elect=false", "-v=3"]
@@ -153,23 +157,32 @@ PARTS = {
 }
 
 
-def compare(part: Part, rounds: int) -> None:
-    results: dict[object, list[dict[str, float]]] = {kubus: [], kubernetes: []}
+def alternate(part: Part, rounds: int = ROUNDS) -> Figures:
     for _ in range(rounds):
         for system in (kubus, kubernetes):
             with system(part.roles) as plane:
-                results[system].append(part.measure(plane))
-    for name in results[kubus][0]:
-        ours, theirs = (statistics.median(result[name] for result in results[system]) for system in (kubus, kubernetes))
+                for name, value in part.measure(plane).items():
+                    yield f"{system.__name__}.{name}", value
+
+
+operations_figures = partial(alternate, PARTS["operations"])
+distinct_figures = partial(alternate, PARTS["distinct"])
+throughput_figures = partial(alternate, PARTS["throughput"])
+scheduling_figures = partial(alternate, PARTS["scheduling"])
+
+
+def compare(part: Part, rounds: int) -> None:
+    results = medians(alternate(part, rounds))
+    for name in (key.removeprefix("kubus.") for key in results if key.startswith("kubus.")):
+        ours, theirs = results[f"kubus.{name}"], results[f"kubernetes.{name}"]
         ratio = ours / theirs if part.unit == "/s" else theirs / ours
-        figures = " | ".join(f"{value:,.{2 if value < 100 else 0}f}{part.unit}" for value in (ours, theirs))
-        print(f"| {name} | {figures} | {ratio:.1f} |", flush=True)
+        print(f"| {name} | {rounded(ours)}{part.unit} | {rounded(theirs)}{part.unit} | {ratio:.1f} |", flush=True)
 
 
 def main() -> None:
     parser = argparse.ArgumentParser()
     parser.add_argument("parts", nargs="*", metavar="PART", help=", ".join(PARTS))
-    parser.add_argument("--rounds", type=int, default=3)
+    parser.add_argument("--rounds", type=int, default=ROUNDS)
     options = parser.parse_args()
     if unknown := set(options.parts) - set(PARTS):
         parser.error(f"unknown part: {', '.join(sorted(unknown))}")

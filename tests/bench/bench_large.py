@@ -22,6 +22,7 @@ from tests.bench import bench_api
 from tests.bench.bench_api import Target
 from tests.bench.bench_simulated import CONFIG
 from tests.bench.connection import METADATA_LIST, Connection, Object
+from tests.bench.figures import Figures
 from tests.cluster import Cluster
 
 REPLICAS, BASELINE_PODS = 1000, 10_000
@@ -37,8 +38,9 @@ POD_SPEC = {"containers": [{"name": "app", "image": "app", "resources": {"reques
 class Observed:
     """A running simulated cluster, and measurements of its processes and nodes."""
 
-    def __init__(self, cluster: Cluster) -> None:
+    def __init__(self, cluster: Cluster, ready_s: float = 0.0) -> None:
         self.cluster = cluster
+        self.ready_s = ready_s  # the duration of `kubus up`
         self.target = Target(cluster.data_dir / "kubeconfig")
         self._ready_since = self._ready_conditions()
 
@@ -51,6 +53,10 @@ class Observed:
 
     def restarts(self) -> int:
         return sum(actor["restarts"] for actor in self.cluster.status()["actors"])
+
+    def health(self) -> Figures:
+        yield "restarts", self.restarts()
+        yield "not_ready", self.nodes_that_were_not_ready()
 
     def available_pods(self) -> int:
         deployments = self.call("GET", DEPLOYMENTS.format("default"))["items"]
@@ -76,13 +82,14 @@ class Observed:
 
 
 @contextlib.contextmanager
-def simulated_cluster(nodes: int) -> Iterator[Observed]:
-    cluster = Cluster(real=False, config=CONFIG)
+def simulated_cluster(nodes: int, cluster: Cluster | None = None) -> Iterator[Observed]:
+    cluster = cluster or Cluster(real=False, config=CONFIG)
     try:
         begin = time.perf_counter()
         cluster.up("--nodes", str(nodes), "--port", "0")
-        print(f"{nodes:,} nodes are Ready after {time.perf_counter() - begin:.1f} s")
-        yield Observed(cluster)
+        ready_s = time.perf_counter() - begin
+        print(f"{nodes:,} nodes are Ready after {ready_s:.1f} s")
+        yield Observed(cluster, ready_s)
     finally:
         cluster.purge()
         cluster.forget()
@@ -98,28 +105,32 @@ def by_actor(values: dict[str, float], digits: int) -> str:
     return ", ".join(f"{name} {value:,.{digits}f}" for name, value in values.items())
 
 
-def start_pods(observed: Observed, pods: int) -> float:
-    """Create Deployments, wait until all their Pods are available, and return the CPU time per Pod in ms."""
+def start_pods(observed: Observed, pods: int) -> Figures:
+    """Create Deployments, and wait until all their Pods are available."""
     processes = observed.processes()
     before = {name: sum(process.cpu_times()[:2]) for name, process in processes.items()}
     begin = reported = time.perf_counter()
     for number in range(pods // REPLICAS):
         observed.call("POST", DEPLOYMENTS.format("default"), deployment(f"d{number}", REPLICAS))
     peak_mb = 0.0
-    while (available := observed.available_pods()) < pods:
-        rss_mb = {name: process.memory_info().rss / 1e6 for name, process in processes.items()}
-        peak_mb, now = max(peak_mb, sum(rss_mb.values())), time.perf_counter()
-        assert now - begin < GIVE_UP_S, f"only {available} Pods are available"
-        if now - reported >= REPORT_S:
-            reported = now
-            print(f"  {now - begin:.0f} s: {available:,} Pods are available; MB: {by_actor(rss_mb, 0)}")
-        time.sleep(POLL_S)
+    for figure, count in (("half_s", pods // 2), ("pods_s", pods)):
+        while (available := observed.available_pods()) < count:
+            rss_mb = {name: process.memory_info().rss / 1e6 for name, process in processes.items()}
+            peak_mb, now = max(peak_mb, sum(rss_mb.values())), time.perf_counter()
+            assert now - begin < GIVE_UP_S, f"only {available} Pods are available"
+            if now - reported >= REPORT_S:
+                reported = now
+                print(f"  {now - begin:.0f} s: {available:,} Pods are available; MB: {by_actor(rss_mb, 0)}")
+            time.sleep(POLL_S)
+        yield figure, time.perf_counter() - begin
     print(f"{pods:,} Pods are available after {time.perf_counter() - begin:.0f} s")
     cpu_ms = {name: (sum(process.cpu_times()[:2]) - before[name]) / pods * 1000 for name, process in processes.items()}
     print(f"  CPU time per Pod: {sum(cpu_ms.values()):.2f} ms ({by_actor(cpu_ms, 2)})")
     pss_mb = {name: process.memory_full_info().pss / 1e6 for name, process in processes.items()}
     print(f"  memory: {sum(pss_mb.values()):,.0f} MB PSS ({by_actor(pss_mb, 0)}); peak {peak_mb:,.0f} MB resident")
-    return sum(cpu_ms.values())
+    yield "pod_cpu_ms", sum(cpu_ms.values())
+    yield "memory_gb", sum(pss_mb.values()) / 1000
+    yield "peak_resident_gb", peak_mb / 1000
 
 
 def p99(values: list[float]) -> float:
@@ -200,9 +211,9 @@ def main() -> None:
             rate = uvloop.run(small.target.load(make, connections=64)).per_second
         print(f"{rate:,.0f} ConfigMap creates/s, so the time limit is {TARGET_S * TARGET_CREATES_PER_S / rate:.0f} s")
         with simulated_cluster(options.nodes) as baseline:
-            baseline_ms = start_pods(baseline, BASELINE_PODS)
+            baseline_ms = dict(start_pods(baseline, BASELINE_PODS))["pod_cpu_ms"]
     with simulated_cluster(options.nodes) as observed:
-        cpu_ms = start_pods(observed, options.pods)
+        cpu_ms = dict(start_pods(observed, options.pods))["pod_cpu_ms"]
         if baseline_ms:
             print(f"  CPU time per Pod relative to {BASELINE_PODS:,} Pods: {cpu_ms / baseline_ms:.2f}")
         churn(observed)

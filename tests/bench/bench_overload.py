@@ -1,21 +1,21 @@
-"""Goodput at 1, 2 and 10 times the sustainable load: python -m tests.bench.bench_overload [--nodes N] [--seconds S]
+"""Goodput at 1, 2 and 10 times the sustainable load.
 
 The sustainable load is the throughput of a few clients that each wait for their response. The benchmark then sends
 requests at a multiple of that rate, whether or not earlier ones have finished. A request that finds no idle connection
 is dropped. Goodput counts the successful responses. Run it on a quiet machine.
 """
 
-import argparse
 import asyncio
 import time
 
 import uvloop
 
 from tests.bench.bench_api import Target
-from tests.bench.bench_simulated import CONFIG
-from tests.cluster import Cluster
+from tests.bench.bench_large import simulated_cluster
+from tests.bench.figures import Figures, sized
 from tests.overload import Clients, Connection, connected, exchange
 
+NODES, LOAD_S = sized((100, 6.0), smoke=(3, 0.5))
 SATURATING_CLIENTS = 32
 CONNECTIONS = 900  # below the usual limit of 1,024 open files
 LOAD_FACTORS = (1, 2, 10)
@@ -53,42 +53,23 @@ async def slowest_lease_read_s(target: Target, connection: Connection, load: "as
     return slowest_s
 
 
-async def measure(target: Target, seconds: float) -> None:
+async def measure(target: Target, seconds: float) -> dict[str, float]:
     async with connected(target, CONNECTIONS + 1) as (for_leases, *connections):
         clients, began = Clients(target, connections), time.perf_counter()
         await clients.run(SATURATING_CLIENTS, lambda: time.perf_counter() - began > seconds)
         sustainable = clients.statuses[201] / (time.perf_counter() - began)
-        print(f"sustainable load: {sustainable:.0f} creates/s")
+        results = {"sustainable": sustainable}
         for factor in LOAD_FACTORS:
             load = asyncio.ensure_future(offer_load(clients, factor * sustainable, seconds))
             slowest_s = await slowest_lease_read_s(target, for_leases, load)
             goodput, dropped = load.result()
-            print(
-                f"{factor:2}x load: goodput {goodput:.0f}/s ({goodput / sustainable:.0%}), {dropped} dropped, "
-                f"slowest Lease read {slowest_s * 1000:.0f} ms"
-            )
+            results[f"x{factor}.goodput"], results[f"x{factor}.dropped"] = goodput, dropped
+            results[f"x{factor}.lease_ms"] = slowest_s * 1000
         print(f"statuses: {dict(clients.statuses)}")
+        return results
 
 
-def main() -> None:
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--nodes", type=int, default=100)
-    parser.add_argument("--seconds", type=float, default=8.0)
-    options = parser.parse_args()
-    config = CONFIG.replace("count: 3", f"count: {options.nodes}").replace("port: 6443", "port: 0")
-    cluster = Cluster(real=False, config=config)
-    try:
-        cluster.up()
-        uvloop.run(measure(Target(cluster.data_dir / "kubeconfig"), options.seconds))
-        events = cluster.get("events", "--all-namespaces")["items"]
-        restarts = sum(actor["restarts"] for actor in cluster.status()["actors"])
-        print(
-            f"NodeNotReady Events: {sum(event['reason'] == 'NodeNotReady' for event in events)}; restarts: {restarts}"
-        )
-    finally:
-        cluster.purge()
-        cluster.forget()
-
-
-if __name__ == "__main__":
-    main()
+def figures() -> Figures:
+    with simulated_cluster(NODES) as observed:
+        yield from uvloop.run(measure(observed.target, LOAD_S)).items()
+        yield from observed.health()

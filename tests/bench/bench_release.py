@@ -4,19 +4,24 @@ The parts are `idle` (the CPU time of idle simulated nodes) and `pods` (the time
 """
 
 import argparse
+import compileall
 import contextlib
 import tempfile
 import time
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from pathlib import Path
 
-from tests import releases
-from tests.bench.bench_large import Observed, by_actor, start_pods
+from tests import installed, releases
+from tests.bench import bench_explore
+from tests.bench.bench_large import Observed, by_actor, simulated_cluster, start_pods
 from tests.bench.bench_simulated import CONFIG
 from tests.bench.connection import Connection
+from tests.bench.figures import Figures, rounded, sized
 from tests.cluster import Cluster
 
-RENEWAL_PERIOD_S = 10
+PARTS = ("idle", "pods")
+NODES, PODS = sized((5000, 150_000), smoke=(20, 1000))
+RENEWAL_PERIOD_S = sized(10, smoke=0.5)
 IDLE_S = 4 * RENEWAL_PERIOD_S  # the node lifecycle controller checks each node about once in this time
 
 
@@ -30,13 +35,13 @@ class InstalledCluster(Cluster):
 
 
 @contextlib.contextmanager
-def running(cluster: Cluster, nodes: int) -> Iterator[Observed]:
-    try:
-        cluster.up("--nodes", str(nodes), "--port", "0")
-        yield Observed(cluster)
-    finally:
-        cluster.purge()
-        cluster.forget()
+def installed_release(version: str = releases.LATEST) -> Iterator[releases.Installation]:
+    """Install a release with bytecode, so that it does not spend the measured time on compiling."""
+    with tempfile.TemporaryDirectory() as directory:
+        Path(directory).chmod(0o755)  # the control plane runs as another user
+        installation = releases.earlier(version, Path(directory))
+        assert compileall.compile_dir(Path(directory, "packages"), quiet=1)
+        yield installation
 
 
 def idle_cpu_percent(observed: Observed) -> float:
@@ -54,35 +59,52 @@ def idle_cpu_percent(observed: Observed) -> float:
     return sum(usage.values())
 
 
-def measure(cluster: Cluster, options: argparse.Namespace) -> dict[str, float]:
-    figures = {}
-    with running(cluster, options.nodes) as observed:
-        if "idle" in options.parts:
-            figures[f"CPU usage of {options.nodes:,} idle nodes, % of a core"] = idle_cpu_percent(observed)
-        if "pods" in options.parts:
-            begin_s = time.perf_counter()
-            figures["CPU time for each Pod, ms"] = start_pods(observed, options.pods)
-            figures[f"Until {options.pods:,} Pods are available, s"] = time.perf_counter() - begin_s
-        assert not observed.restarts() and not observed.nodes_that_were_not_ready()
-    return figures
+def measure(cluster: Cluster, nodes: int = NODES, pods: int = PODS, parts: Sequence[str] = PARTS) -> Figures:
+    with simulated_cluster(nodes, cluster) as observed:
+        yield "nodes_s", observed.ready_s
+        if "idle" in parts:
+            yield "idle_percent", idle_cpu_percent(observed)
+        if "pods" in parts:
+            yield from start_pods(observed, pods)
+        health = dict(observed.health())
+        yield from health.items()
+        assert not any(health.values()), health
+
+
+def release_figures() -> Figures:
+    with installed_release() as installation:
+        yield from measure(InstalledCluster(installation))
+
+
+def checkout_figures() -> Figures:
+    return measure(Cluster(real=False, config=CONFIG))
+
+
+def fault_figures() -> Figures:
+    """One exploration is enough, because it gives the mean of many faults."""
+    yield "checkout.cpu_ms", 1000 * sum(bench_explore.cpu_seconds_per_fault(installed.command()).values())
+    with installed_release() as installation:
+        command = [str(installation.programs / "kubus")]
+        yield "release.cpu_ms", 1000 * sum(bench_explore.cpu_seconds_per_fault(command).values())
 
 
 def main() -> None:
     parser = argparse.ArgumentParser()
-    parser.add_argument("parts", nargs="*", default=["idle", "pods"])
-    parser.add_argument("--release", choices=releases.COMMITS, default=list(releases.COMMITS)[-1])
-    parser.add_argument("--nodes", type=int, default=5000)
-    parser.add_argument("--pods", type=int, default=150_000)
+    parser.add_argument("parts", nargs="*", default=PARTS)
+    parser.add_argument("--release", choices=releases.COMMITS, default=releases.LATEST)
+    parser.add_argument("--nodes", type=int, default=NODES)
+    parser.add_argument("--pods", type=int, default=PODS)
     options = parser.parse_args()
-    if unknown := set(options.parts) - {"idle", "pods"}:
+    if unknown := set(options.parts) - set(PARTS):
         parser.error(f"unknown part: {', '.join(sorted(unknown))}")
-    with tempfile.TemporaryDirectory() as directory:
-        Path(directory).chmod(0o755)  # the control plane runs as another user
-        earlier = measure(InstalledCluster(releases.earlier(options.release, Path(directory))), options)
-    current = measure(Cluster(real=False, config=CONFIG), options)
+    work = (options.nodes, options.pods, options.parts)
+    with installed_release(options.release) as installation:
+        earlier = dict(measure(InstalledCluster(installation), *work))
+    current = dict(measure(Cluster(real=False, config=CONFIG), *work))
     print(f"| Measurement | This checkout | {options.release} | Ratio |\n|---|---|---|---|")
     for name, value in current.items():
-        print(f"| {name} | {value:.1f} | {earlier[name]:.1f} | {value / earlier[name]:.2f} |")
+        if earlier[name]:
+            print(f"| {name} | {rounded(value)} | {rounded(earlier[name])} | {value / earlier[name]:.2f} |")
 
 
 if __name__ == "__main__":

@@ -27,13 +27,17 @@ def measure(cluster: Cluster, what: str, seconds: float) -> None:
     print(f"{what}: {took_s:.2f} s, {cpu_s:.2f} s of CPU, {steps} steps, {jobs} Jobs")
 
 
-def main() -> None:
+def hourly_cron_job() -> str:
     example: dict[str, str] = {}
     exec(*examples("time.md", "In a test"), example)
+    return example["REPORT"]
+
+
+def main() -> None:
     cluster = Cluster(real=False)
     try:
         for _ in range(3):
-            cluster.apply(example["REPORT"])
+            cluster.apply(hourly_cron_job())
             measure(cluster, "one day with an hourly CronJob", DAY_S)
             cluster.clean()
         measure(cluster, "ten idle years", 3650 * DAY_S)

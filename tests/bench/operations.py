@@ -10,8 +10,10 @@ from typing import NamedTuple
 
 from tests.bench.bench_api import Target
 from tests.bench.connection import JSON, MERGE_PATCH, Connection, Object
+from tests.bench.figures import sized
 
-PODS, OTHERS, LISTS, APPS = 2000, 300, 5, 50
+PODS, OTHERS = sized((2000, 150), smoke=(50, 10))
+LISTS, APPS, SELECTED_APPS = 5, 50, 20
 PROTOBUF = "application/vnd.kubernetes.protobuf"
 TABLE = "application/json;as=Table;v=v1;g=meta.k8s.io"
 METADATA = ",".join(f"{encoding};as=PartialObjectMetadataList;v=v1;g=meta.k8s.io" for encoding in (PROTOBUF, JSON))
@@ -94,7 +96,7 @@ def operations(namespace: str, distinct: bool) -> Iterator[Operation]:
     yield Operation("Get a Pod as Protobuf", "GET", [(f"{pods}/p{n}", None) for n in some], accept=PROTOBUF)
     for form, accept in (("JSON", JSON), ("Protobuf", PROTOBUF), ("a table", TABLE), ("metadata", METADATA)):
         yield Operation(f"List {PODS:,} Pods as {form}", "GET", [(pods, None)] * LISTS, accept=accept)
-    by_label = [(f"{pods}?labelSelector=app%3Da{n}", None) for n in range(APPS)]
+    by_label = [(f"{pods}?labelSelector=app%3Da{n}", None) for n in range(SELECTED_APPS)]
     yield Operation(f"List {PODS // APPS} of those Pods by label", "GET", by_label)
     for name, tag in (("a new", 1), ("an unchanged", 1), ("a changed", 2)):
         applies = [(f"{deployments}/d{n}?fieldManager=bench", deployment(n, f"app-{variant(n)}:{tag}")) for n in some]
