@@ -33,6 +33,8 @@ if TYPE_CHECKING:
 
 NODE_READY_TIMEOUT_S = 60.0  # time allowed for a new node to become Ready
 
+CONTROL_PLANE_LABEL = "node-role.kubernetes.io/control-plane"
+
 Result = TypeVar("Result")
 
 
@@ -346,7 +348,8 @@ def _worker_template(config: Any, name: str | None) -> Any:
         fail(f"no worker {name}; available workers: {', '.join(workers) or 'none'}")
     if not workers:
         return None
-    found = workers[name or next(iter(workers))]
+    # The first kubelet of a kind cluster poses as a control-plane node, and its taint would keep Pods off a copy.
+    found = workers[name or min(workers, key=lambda worker: CONTROL_PLANE_LABEL in workers[worker].labels)]
     # The API server accepts a role label only for the nodes of the config with which it started.
     labels = {
         key: value

@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 
+from kubus.cli.nodes.node import _worker_template
 from kubus.kind import KindError, schema, settings, translation
 from kubus.runtime.config import ConfigError
 from tests.pages import examples
@@ -37,6 +38,14 @@ def test_nodes_have_kinds_names_and_only_a_single_node_is_untainted():
     roles = [role for node in config.nodes.values() for role in node.roles]
     assert (roles.count("apiserver"), roles.count("balancer")) == (2, 1)
     assert translate("nodes:").loaded.value.nodes["kind-control-plane"].taints == []
+
+
+def test_an_added_node_copies_a_worker_unless_the_control_plane_node_is_named():
+    config = translate("nodes: [{}, {role: worker, labels: {disk: ssd}}]").loaded.value
+    default, named = (_worker_template(config, name) for name in (None, "kind-control-plane"))
+    assert (default.labels, default.taints) == ({"disk": "ssd"}, [])
+    assert translation.CONTROL_PLANE not in named.labels
+    assert [taint["key"] for taint in named.taints] == [translation.CONTROL_PLANE]
 
 
 def test_unquoted_values_keep_their_spelling():
