@@ -4,7 +4,6 @@
 such as conflicting ports, in the same format.
 """
 
-import difflib
 import math
 import re
 import types
@@ -172,7 +171,7 @@ def _convert_struct(value: Any, kind: Any, place: KeyPath, document: Document) -
 def _raise_type_error(value: Any, kind: Any, place: KeyPath, document: Document) -> NoReturn:
     hint = ""
     if typing.get_origin(kind) is typing.Literal and isinstance(value, str):
-        close = difflib.get_close_matches(value, typing.get_args(kind), 1)
+        close = _closest(value, typing.get_args(kind), cutoff=0.6)
         hint = f"; did you mean {close[0]}?" if close else ""
     elif kind is str and isinstance(value, bool | int | float):
         hint = f'; write it in quotes: "{shorten(document.spellings.get(place) or _describe_value(value))}"'
@@ -186,7 +185,7 @@ def _raise_type_error(value: Any, kind: Any, place: KeyPath, document: Document)
 def suggest_key(key: str, known: Iterable[str]) -> str:
     """Return a "did you mean" hint for a mistyped config key, or a list of the valid keys if none is similar."""
     known = list(known)
-    close = difflib.get_close_matches(key, known, 1, cutoff=0.5)
+    close = _closest(key, known, cutoff=0.5)
     return f"did you mean {close[0]}?" if close else f"expected one of {', '.join(known)}"
 
 
@@ -248,3 +247,9 @@ def _is_struct(kind: Any) -> bool:
 
 def _build_config_error(document: Document, place: KeyPath, problem: str) -> ConfigError:
     return ConfigError(str(document.error(place, f"{format_key_path(place)}: {problem}" if place else problem)))
+
+
+def _closest(word: str, choices: Iterable[str], cutoff: float) -> list[str]:
+    import difflib  # imported lazily, because only an invalid config needs it
+
+    return difflib.get_close_matches(word, choices, 1, cutoff)

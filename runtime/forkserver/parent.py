@@ -117,6 +117,8 @@ class ForkServer:
 
     def _fork_child(self, message: StartActor | StartCommand) -> None:
         gc.freeze()  # so that garbage collection in a child does not write to shared pages
+        if sys.version_info < (3, 12):  # later, attribute names are immortal
+            sys._clear_type_cache()  # in a child, evicting an entry would write to the shared page of its name
         parent = os.getpid()
         pid = os.fork()
         if pid == 0:

@@ -40,7 +40,6 @@ from kubus.actors.apiserver.resources.resource import Resource
 from kubus.actors.apiserver.serializer import encodings
 from kubus.actors.apiserver.serializer.negotiation import negotiate
 from kubus.actors.apiserver.serializer.protobuf import wire
-from kubus.actors.apiserver.verbs.connect import websocket_watch
 from kubus.actors.state.messages import COMPACTED, NO_SPACE, NOT_LEADER, REQUEST_TOO_LARGE
 from kubus.api import errors
 from kubus.bus import BusError, DeadlineExceeded, Overloaded, RemoteError, Unavailable
@@ -294,11 +293,11 @@ class RequestHandler:
         if self.stopping:
             raise errors.unavailable("the API server is stopping", RETRY_AFTER_S)
         is_watch = info.verb == "watch"
-        protocol = (
-            websocket_watch.negotiate_subprotocol(call, is_watch=is_watch)
-            if is_watch or info.subresource == "log"
-            else None
-        )
+        protocol = None
+        if call.upgrade and (is_watch or info.subresource == "log"):
+            from kubus.actors.apiserver.verbs.connect import websocket_watch  # few clients use it
+
+            protocol = websocket_watch.negotiate_subprotocol(call, is_watch=is_watch)
         limits.admit_stream()
         response: ApiResponse | StreamResponse | None = None
         try:

@@ -11,8 +11,6 @@ from kubus.actors.apiserver.request.server import Server
 from kubus.actors.apiserver.resources.prepare import PARTIAL_SUBRESOURCES
 from kubus.actors.apiserver.resources.resource import GET_LIST_VERBS, Resource
 from kubus.actors.apiserver.verbs.computed_resources import serve_component_statuses, serve_resource_metrics
-from kubus.actors.apiserver.verbs.connect.connect import handle_attach, handle_exec, handle_port_forward
-from kubus.actors.apiserver.verbs.connect.proxy import handle_proxy
 from kubus.actors.apiserver.verbs.create import handle_create
 from kubus.actors.apiserver.verbs.delete import handle_delete, handle_delete_collection
 from kubus.actors.apiserver.verbs.get import handle_get
@@ -30,6 +28,21 @@ from kubus.actors.apiserver.verbs.watch import handle_watch
 from kubus.api import errors
 
 VerbHandler = Callable[[Server, ApiCall, RequestInfo, Resource], Awaitable[ApiResponse | StreamResponse]]
+
+
+async def _handle_connect(
+    server: Server, call: ApiCall, info: RequestInfo, resource: Resource
+) -> ApiResponse | StreamResponse:
+    from kubus.actors.apiserver.verbs.connect import connect, proxy  # an idle cluster needs neither WebSockets nor SPDY
+
+    handlers: Mapping[str, VerbHandler] = {
+        "exec": connect.handle_exec,
+        "attach": connect.handle_attach,
+        "portforward": connect.handle_port_forward,
+        "proxy": proxy.handle_proxy,
+    }
+    return await handlers[info.subresource](server, call, info, resource)
+
 
 _HANDLERS_BY_VERB: Mapping[str, VerbHandler] = {
     "get": handle_get,
@@ -58,10 +71,10 @@ _SUBRESOURCE_HANDLERS: Mapping[tuple[str, str], VerbHandler] = {
     ("log", "get"): serve_pod_log,
     ("token", "create"): create_token,
     ("finalize", "update"): handle_finalize,
-    **{("exec", verb): handle_exec for verb in ("create", "get")},
-    **{("attach", verb): handle_attach for verb in ("create", "get")},
-    **{("portforward", verb): handle_port_forward for verb in ("create", "get")},
-    **{("proxy", verb): handle_proxy for verb in ("create", "delete", "get", "options", "patch", "update")},
+    **{("exec", verb): _handle_connect for verb in ("create", "get")},
+    **{("attach", verb): _handle_connect for verb in ("create", "get")},
+    **{("portforward", verb): _handle_connect for verb in ("create", "get")},
+    **{("proxy", verb): _handle_connect for verb in ("create", "delete", "get", "options", "patch", "update")},
 }
 
 

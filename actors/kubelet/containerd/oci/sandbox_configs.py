@@ -6,8 +6,6 @@ Entries are added on creation. Those from a previous kubelet are fetched from co
 import json
 from collections.abc import Mapping
 
-from google.protobuf import json_format
-
 from kubus.actors.kubelet.runtime.runtime import NotInRuntimeError
 from kubus.containerd.call import READ_TIMEOUT_S, Call
 from kubus.containerd.proto import cri_pb2 as cri
@@ -39,6 +37,8 @@ class SandboxConfigs:
         """Return the config that a sandbox was created with. Raises ContainerRuntimeError."""
         config = self._sandboxes.get(sandbox_id)
         if config is None:
+            from google.protobuf import json_format  # only needed for the sandboxes of an earlier kubelet process
+
             request = cri.PodSandboxStatusRequest(pod_sandbox_id=sandbox_id, verbose=True)
             reply = await self._call("PodSandboxStatus", request, READ_TIMEOUT_S)
             stored = json.loads(reply.info["info"])["config"]
