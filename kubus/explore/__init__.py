@@ -10,6 +10,7 @@ dependents   chooses the objects that another client deletes or edits
 stand_in/    runs a command in place of the operator's Deployment
 pod_proxy    responds to the operator's HTTP requests to simulated Pods
 operators    starts and kills the operator under test
+processes    finds the processes of an operator, and whether they are working
 testbed      a cluster that is prepared for many runs
 guardian     removes clusters and processes after a SIGKILL of the exploration
 run          one run of the scenario, with or without a fault

@@ -408,7 +408,8 @@ class Exploration:
             self._add(Outcome(str(fault), fault.describe(), "passed" if first.fired else "not triggered"))
 
     def _first_patience_s(self, case: _Case) -> float:
-        return min(FIRST_PATIENCE_FACTOR * case.quiet_s, max(self._options.patience_s, case.quiet_s))
+        finalization_s = max(run.finalization_s for run in case.reference.runs)
+        return min(FIRST_PATIENCE_FACTOR * case.quiet_s + finalization_s, max(self._options.patience_s, case.quiet_s))
 
     def _repeat_fault_free_run(self, case: _Case, worker: _Worker) -> None:
         """Add the second fault-free run, unless that has been done."""

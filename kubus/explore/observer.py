@@ -6,15 +6,13 @@ the cluster runs or waits for a CPU, so a busy machine does not make a starting 
 """
 
 import contextlib
-import sys
+import functools
 import time
 from collections import Counter
 from collections.abc import Collection
 from datetime import UTC, datetime
-from pathlib import Path
 
 import orjson
-import psutil
 
 from kubus.actors.apiserver.fault_injection.messages import (
     BACKGROUND_RESOURCES,
@@ -25,10 +23,20 @@ from kubus.actors.apiserver.fault_injection.messages import (
 )
 from kubus.api.meta import Object
 from kubus.explore.faults import StepTrace
-from kubus.explore.states import DERIVED_RESOURCES, TIMESTAMP, Identity, Normalizer, State, changed_fields
+from kubus.explore.processes import is_runnable
+from kubus.explore.states import (
+    DERIVED_RESOURCES,
+    MAX_CACHED_OBJECTS,
+    TIMESTAMP,
+    Identity,
+    Normalizer,
+    State,
+    changed_fields,
+)
 from kubus.explore.testbed import Testbed
 
-POLL_RANGE_S = (0.025, 0.2)  # the interval grows while the cluster is quiet
+POLL_RANGE_S = (0.025, 0.2)  # between two checks of the processes; the interval grows while the cluster is quiet
+MAX_UNREAD_S = 0.2  # after which the recording is read in any case, so that a killed operator restarts soon
 BUSY_TIME_WEIGHT = 0.1  # not 0, so that an operator in a hot loop becomes quiet too
 REPEATS_OF_POLLING = 3  # a request that recurs more often within one wait is no sign of progress
 PERIODIC_CHANGES, PERIODIC_AFTER_S = 5, 4.0  # a field that changes this often in such a long step is a heartbeat
@@ -72,16 +80,25 @@ class Observer:
         self._repeats.clear()
         self.field_changes.clear()
 
-    def poll(self) -> None:
-        """Let some time pass, and read what has happened."""
-        pause_s = min(max(POLL_RANGE_S[0], self.quiet_s / 4), POLL_RANGE_S[1])
-        time.sleep(pause_s)
-        is_busy = self._testbed.is_busy(_is_runnable)
+    def poll(self, needed_quiet_s: float = 0.0) -> None:
+        """Let some time pass, and read what has happened.
+
+        Reading costs much more than checking the processes, so it waits until `needed_quiet_s` can have been reached.
+        Quiet time counts from the read that shows a change, so a later read never shortens a wait.
+        """
+        slept_s = passed_s = 0.0
+        while not slept_s or (self.quiet_s + passed_s < needed_quiet_s and slept_s < MAX_UNREAD_S):
+            pause_s = min(max(POLL_RANGE_S[0], (self.quiet_s + passed_s) / 4), POLL_RANGE_S[1])
+            time.sleep(pause_s)
+            slept_s += pause_s
+            passed_s += pause_s * (BUSY_TIME_WEIGHT if self._testbed.is_busy(is_runnable) else 1)
+        was_in_flight = self.reply.in_flight
         self.reply = self._testbed.request(RecordingRequest(self.reply.revision))
         for change in self.reply.changes:
             self._apply(change)
             self.trace.changes.append(((change.resource, change.key), change.revision))
-        passed_s = pause_s * (BUSY_TIME_WEIGHT if is_busy or self.reply.in_flight else 1)
+        if was_in_flight or self.reply.in_flight:
+            passed_s = slept_s * BUSY_TIME_WEIGHT
         self.waited_s += passed_s
         has_new_request = any([self._note_request(each) for each in self.reply.requests])
         if self._has_state_changed():
@@ -96,6 +113,14 @@ class Observer:
     def is_poll_due(self) -> bool:
         """Return whether the operator has no watches, and has yet to read the current state."""
         return not self.reply.watched and self._unpolled_s is not None and self._unpolled_s < OPERATOR_POLL_RANGE_S[1]
+
+    def finalizing_objects(self) -> set[Identity]:
+        """Return the objects whose deletion waits for a finalizer."""
+        return {
+            key
+            for key, obj in self.objects.items()
+            if obj["metadata"].get("deletionTimestamp") and obj["metadata"].get("finalizers")
+        }
 
     def announced_delay_s(self) -> float:
         """Return the time until a retry or deletion that an object announces in its metadata, as kopf does."""
@@ -133,7 +158,7 @@ class Observer:
         if change.resource in _UNOBSERVED_RESOURCES:
             return
         self.version += 1
-        obj = orjson.loads(change.body) if change.body else None
+        obj = _decode(change.body) if change.body else None
         if obj is not None:
             self._testbed.operator.observe(change.resource, obj)
         if obj is not None and not _is_bootstrap_object(obj) and not self._testbed.operator.is_own_object(obj):
@@ -154,18 +179,14 @@ class Observer:
         return bool(changed)
 
 
+@functools.lru_cache(maxsize=MAX_CACHED_OBJECTS)
+def _decode(body: bytes) -> Object:
+    """Return the same dict in each run for an object that survives the resets, so that it is normalized only once."""
+    obj: Object = orjson.loads(body)
+    return obj
+
+
 def _is_bootstrap_object(obj: Object) -> bool:
     if obj["metadata"]["name"].startswith(_API_SERVER_BUNDLE_PREFIX):
         return True
     return "kubernetes.io/bootstrapping" in (obj["metadata"].get("labels") or ())
-
-
-def _is_runnable(pid: int) -> bool:
-    """Return whether a thread of a process is running, or is waiting for a CPU or a disk."""
-    try:
-        if sys.platform != "linux":
-            return bool(psutil.Process(pid).status() == psutil.STATUS_RUNNING)
-        threads = Path(f"/proc/{pid}/task").iterdir()
-        return any((each / "stat").read_bytes().rpartition(b") ")[2][:1] in (b"R", b"D") for each in threads)
-    except (OSError, psutil.Error):  # the process or thread has exited
-        return False

@@ -22,6 +22,7 @@ from kubus.containerd.container_processes import container_pids
 from kubus.containerd.paths import containerd_paths
 from kubus.explore.guardian import Guardian, guard_process_group
 from kubus.explore.pod_proxy import PodProxy
+from kubus.explore.processes import Descendants
 from kubus.explore.scenario import ExplorationError
 from kubus.explore.stand_in.installation import Installation
 from kubus.harness.clean_state import kill_pod_processes
@@ -36,7 +37,7 @@ CLASS_ROLE = "operator"  # the role of an actor that is given as MODULE:CLASS
 BUILT_IN_USERS = {"controller-manager": "system:kube-controller-manager", "scheduler": "system:kube-scheduler"}
 TOKEN_LIFETIME_S = 365 * 86400  # a step may advance the cluster's time
 RESTART_DELAYS_S = (0.0, 0.1, 0.5, 1.0)  # after consecutive exits; shorter than a kubelet's, to keep runs short
-CHILDREN_REFRESH_S = 1.0  # listing the children of a process reads all processes
+CHILDREN_REFRESH_S = 1.0  # listing the children of a process lists all processes
 LOG_LINES = 15
 
 
@@ -138,7 +139,7 @@ class Command(Operator):
         self._server = self._token = ""
         self._exits = 0
         self._exited_at: float | None = None
-        self._children: tuple[float, list[int]] = (0.0, [])
+        self._children, self._children_listed_at = Descendants(), 0.0
 
     def prepare(self) -> None:
         namespace, name = _split_name(self._account)
@@ -171,6 +172,7 @@ class Command(Operator):
         self._spawn(command, variables)
 
     def _spawn(self, command: Sequence[str], environment: Mapping[str, str], descriptors: Sequence[int] = ()) -> None:
+        self._children = Descendants()
         try:
             with self._log.open("ab") as log:
                 self._process = subprocess.Popen(
@@ -185,7 +187,7 @@ class Command(Operator):
         except OSError as error:
             raise ExplorationError(f"cannot start the operator {command[0]}: {error.strerror}") from error
         self._guardian = guard_process_group(self._process.pid)
-        self._exited_at, self._children = None, (time.monotonic() - CHILDREN_REFRESH_S / 2, [])
+        self._exited_at, self._children_listed_at = None, time.monotonic() - CHILDREN_REFRESH_S / 2
 
     def kill(self) -> None:
         process, self._process = self._process, None
@@ -200,11 +202,10 @@ class Command(Operator):
     def pids(self) -> list[int]:
         if self._process is None:
             return []
-        if time.monotonic() > self._children[0] + CHILDREN_REFRESH_S:
-            with contextlib.suppress(psutil.Error):
-                children = psutil.Process(self._process.pid).children(recursive=True)
-                self._children = time.monotonic(), [child.pid for child in children]
-        return [self._process.pid, *self._children[1]]
+        if time.monotonic() > self._children_listed_at + CHILDREN_REFRESH_S:
+            self._children.refresh(self._process.pid)
+            self._children_listed_at = time.monotonic()
+        return [self._process.pid, *self._children.pids]
 
     def restart_if_exited(self) -> bool:
         if self._process is None or self._process.poll() is None:

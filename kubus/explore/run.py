@@ -47,6 +47,7 @@ class RunResult:
     differences: list[Difference] = field(default_factory=list)  # after the last of `steps`
     fired: bool = False
     longest_pause_s: float = 0.0  # between two changes within a step
+    finalization_s: float = 0.0  # the longest quiet time while a deletion waited for a finalizer
     periodic: set[tuple[Identity, str]] = field(default_factory=set)
     log: str = ""
     has_crashed: bool = False
@@ -136,6 +137,7 @@ class Run:
 
     def _run_step(self, step: int) -> bool:
         """Run a step, and return whether the run goes on."""
+        terminating = self._observer.finalizing_objects()
         try:
             self._perform(step)
         except ActionError as error:
@@ -145,8 +147,17 @@ class Run:
             raise StepFailedError(step, f"step {step} failed without any fault: {error}{log}") from error
         observer, deadline = self._observer, None
         observer.begin_wait()
-        while observer.quiet_s < self._quiet_s or observer.is_poll_due() or self._is_delayed(deadline):
+        while True:
+            # Like `kubectl delete`, wait for finalizers. Otherwise the next step would update the terminating object.
+            is_finalizing = bool(observer.finalizing_objects() - terminating)
+            needed_s = max(self._quiet_s, self._patience_s) if is_finalizing else self._quiet_s
+            if observer.quiet_s >= needed_s and not observer.is_poll_due() and not self._is_delayed(deadline):
+                return True
+            longest_pause_s = observer.longest_pause_s
             self._poll()
+            if is_finalizing:  # this pause needs no longer quiet period
+                self._result.finalization_s = max(self._result.finalization_s, observer.quiet_s)
+                observer.longest_pause_s = longest_pause_s
             if deadline is None and observer.announced_delay_s():
                 deadline = time.monotonic() + observer.announced_delay_s()
             active_s = self._timing.step_timeout_s * (1 if observer.reply.watched else POLLING_ACTIVE_FACTOR)
@@ -154,11 +165,7 @@ class Run:
                 (resource, name), _ = observer.field_changes.most_common(1)[0][0]
                 cause = f"{resource} {name} keeps changing (--step-timeout)"
                 where = self._scenario.describe_step(step)
-                raise StepFailedError(
-                    step,
-                    f"the cluster does not become quiet after {where}: {cause}",
-                )
-        return True
+                raise StepFailedError(step, f"the cluster does not become quiet after {where}: {cause}")
 
     def _is_delayed(self, deadline: float | None) -> bool:
         return deadline is not None and time.monotonic() < deadline and self._observer.announced_delay_s() > 0
@@ -182,11 +189,11 @@ class Run:
         self._observer.has_operator_started = False
         self._observer.begin_wait()
 
-    def _poll(self) -> None:
+    def _poll(self, needed_quiet_s: float = 0.0) -> None:
         if self._cancelled.is_set():
             raise CancelledError
         observer = self._observer
-        observer.poll()
+        observer.poll(needed_quiet_s)
         if observer.reply.blocked and not self._is_down:
             self._operator.kill()
             self._start_operator()
@@ -317,17 +324,14 @@ class FaultRun(Run):
         observer.begin_wait()
         needed_s = self._quiet_s * (1 if self._fault.type.startswith("stale") else RECOVERY_QUIET_FRACTION)
         while observer.quiet_s < needed_s and observer.waited_s < MAX_DELAY_FACTOR * self._quiet_s:
-            self._poll()
+            self._poll(needed_s)
             if not observer.has_operator_started:
                 observer.begin_wait()
 
     def _has_pending_deletion(self, step: int) -> bool:
         """Return whether a finalizer delays a deletion. The next step must wait for it, as `kubectl delete` does."""
         expected = self._reference.runs[0].steps[step].snapshot
-        return any(
-            obj["metadata"].get("deletionTimestamp") and obj["metadata"].get("finalizers") and key not in expected
-            for key, obj in self._observer.objects.items()
-        )
+        return any(key not in expected for key in self._observer.finalizing_objects())
 
     def _end_fault(self) -> None:
         self._is_active = False
@@ -351,7 +355,10 @@ class FaultRun(Run):
         version, differences, deadline = -1, list[Difference](), None
         active_s = self._timing.step_timeout_s * (1 if self._reference.watched(step) else POLLING_ACTIVE_FACTOR)
         while True:
-            self._poll()
+            is_compared = version == observer.version  # otherwise the state is still changing
+            self._poll(
+                (self._patience_s if differences else self._needed_quiet_s(step)) if is_compared else BRIEF_QUIET_S / 2
+            )
             result.fired = result.fired or observer.reply.fired
             is_overdue = observer.waited_s > active_s + 2 * self._patience_s
             if observer.quiet_s < BRIEF_QUIET_S and not is_overdue:

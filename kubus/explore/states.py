@@ -6,6 +6,7 @@ names and fields differ between fault-free runs.
 """
 
 import base64
+import functools
 import hashlib
 import itertools
 import json
@@ -28,6 +29,8 @@ DERIVED_RESOURCES = frozenset({"endpoints", "endpointslices.discovery.k8s.io", "
 GENERATED_SUFFIX_CHARS = 5
 MIN_RANDOM_CHARS = 8  # shorter values can be equal by chance
 MAX_SHOWN_CHARS = 100
+# Successive states share most objects, and all runs share most texts. Beyond these limits, work is repeated.
+MAX_CACHED_OBJECTS, MAX_CACHED_TEXTS = 1024, 16_384
 MISSING, UNSET = "is missing", "not set"
 _IGNORED_PATH = re.compile(
     r"metadata\.(uid|resourceVersion|generation|managedFields|creationTimestamp|deletionGracePeriodSeconds)$"
@@ -62,13 +65,44 @@ class Difference:
         return ": ".join(filter(None, (f"{self.resource} {self.name}".strip(), self.path, self.message)))
 
 
+class _NormalizedObject:
+    """The fields of an object. They stay valid while the names and UIDs that it mentions keep their replacements."""
+
+    def __init__(self, resource: str, obj: Object, identity: Identity) -> None:
+        self.identity = identity
+        self._resource = resource
+        self._object = obj
+        self._latest: tuple[set[str], object, Fields] | None = None  # replaced as a whole, because jobs share it
+
+    def fields(self, names: dict[str, str], uids: dict[str, str]) -> Fields:
+        def replacements(words: set[str]) -> object:
+            return [{word: table[word] for word in words.intersection(table)} for table in (names, uids)]
+
+        if (latest := self._latest) and latest[1] == replacements(latest[0]):
+            return latest[2]
+        mentioned: set[str] = set()
+
+        def scrub(text: str) -> str:
+            words, scrubbed = _scan(text)
+            mentioned.update(words)
+            return scrubbed if names.keys().isdisjoint(words) and "<UID>" not in scrubbed else _scrub(text, names, uids)
+
+        fields = _object_fields(self._resource, self._object, scrub)
+        self._latest = mentioned, replacements(mentioned), fields
+        return fields
+
+
 class Normalizer:
-    """`patterns` are names in which `*` stands for a part that the operator generates."""
+    """`patterns` are names in which `*` stands for a part that the operator generates.
+
+    Results are cached, so neither an object nor the fields of a state may be modified.
+    """
 
     def __init__(self, patterns: Collection[str] = (), stable_names: Collection[str] = ()) -> None:
         specific_first = sorted(patterns, key=lambda each: (each.count("*"), each))
         self._patterns = {each: re.compile(re.escape(each).replace(r"\*", "[a-z0-9*]+")) for each in specific_first}
         self._stable_names = stable_names
+        self._objects: dict[int, _NormalizedObject] = {}  # by `id`, which stays unique because an entry has its object
 
     def name(self, name: str, generate_name: str = "") -> str:
         if (
@@ -88,20 +122,43 @@ class Normalizer:
         return resource, f"{self.name(namespace)}/{name}" if namespace else name
 
     def state(self, snapshot: Snapshot) -> State:
-        identities = {key: self.identity(key[0], obj) for key, obj in snapshot.items()}
-        uids = {obj["metadata"].get("uid"): f"<UID of {' '.join(identities[key])}>" for key, obj in snapshot.items()}
-        names = {obj["metadata"]["name"]: identities[key][1].rpartition("/")[2] for key, obj in snapshot.items()}
+        if len(self._objects) > MAX_CACHED_OBJECTS + len(snapshot):
+            self._objects = {}
+        objects = [(resource, obj, self._normalized(resource, obj)) for (resource, _), obj in snapshot.items()]
+        uids = {obj["metadata"].get("uid"): f"<UID of {' '.join(entry.identity)}>" for _, obj, entry in objects}
+        names = {obj["metadata"]["name"]: entry.identity[1].rpartition("/")[2] for _, obj, entry in objects}
+        names = {name: pattern for name, pattern in names.items() if name != pattern}
+        state: State = {}
+        for resource, obj, entry in objects:
+            if not _is_old_replica_set(resource, obj):
+                state.setdefault(entry.identity, []).append(entry.fields(names, uids))
+        for group in state.values():
+            if len(group) > 1:
+                group.sort(key=lambda fields: sorted(fields.items()))
+        return state
 
-        def scrub(text: str) -> str:
-            text = _NAME.sub(lambda found: names.get(found[0], found[0]), _TOKEN_VOLUME.sub("kube-api-access-*", text))
-            text = _UID.sub(lambda found: uids.get(found[0], "<UID>"), TIMESTAMP.sub("<time>", text))
-            return _IP.sub("<IP>", text)
+    def _normalized(self, resource: str, obj: Object) -> _NormalizedObject:
+        if (entry := self._objects.get(id(obj))) is None:
+            entry = self._objects[id(obj)] = _NormalizedObject(resource, obj, self.identity(resource, obj))
+        return entry
 
-        state: State = defaultdict(list)
-        for key, obj in snapshot.items():
-            if not _is_old_replica_set(key[0], obj):
-                state[identities[key]].append(_object_fields(key[0], obj, scrub))
-        return {identity: sorted(group, key=lambda fields: sorted(fields.items())) for identity, group in state.items()}
+
+def _scrub(text: str, names: Mapping[str, str], uids: Mapping[str, str]) -> str:
+    text = _NAME.sub(lambda match: names.get(match[0], match[0]), _TOKEN_VOLUME.sub("kube-api-access-*", text))
+    text = _UID.sub(lambda match: uids.get(match[0], "<UID>"), TIMESTAMP.sub("<time>", text))
+    return _IP.sub("<IP>", text)
+
+
+@functools.lru_cache(maxsize=MAX_CACHED_TEXTS)
+def _scan(text: str) -> tuple[tuple[str, ...], str]:
+    """Return the words of a text that may refer to an object, and the scrubbed text if none of them does."""
+    return (*_NAME.findall(_TOKEN_VOLUME.sub("*", text)), *_UID.findall(text)), _scrub(text, {}, {})
+
+
+@functools.lru_cache(maxsize=MAX_CACHED_TEXTS)
+def _is_ignored(resource: str, path: str) -> bool:
+    own = _IGNORED_PATH_BY_RESOURCE.get(resource)
+    return bool(_IGNORED_PATH.match(path) or (own is not None and own.match(path)))
 
 
 def without_generated_values(text: str) -> str:
@@ -114,25 +171,26 @@ def _is_old_replica_set(resource: str, obj: Object) -> bool:
 
 
 def _object_fields(resource: str, obj: Object, scrub: Callable[[str], str]) -> Fields:
-    own = _IGNORED_PATH_BY_RESOURCE.get(resource)
+    fields: Fields = {}
 
-    def flatten(path: str, value: Any) -> Iterator[tuple[str, str]]:
-        if value is None or _IGNORED_PATH.match(path) or (own is not None and own.match(path)):
+    def flatten(path: str, value: Any) -> None:
+        if value is None or _is_ignored(resource, path):
             return
         if isinstance(value, dict):
             for key, item in value.items():
-                yield from flatten(f"{path}.{scrub(key)}" if path else key, item)
+                flatten(f"{path}.{scrub(key)}" if path else key, item)
         elif isinstance(value, list):
             for key, item in _keyed_items(value, scrub):
-                yield from flatten(f"{path}[{key}]", item)
+                flatten(f"{path}[{key}]", item)
         elif path == "status.observedGeneration":
-            yield path, "<current>" if value == obj["metadata"].get("generation") else "<outdated>"
+            fields[path] = "<current>" if value == obj["metadata"].get("generation") else "<outdated>"
         elif resource == "secrets" and path.startswith("data."):
-            yield path, _secret_digest(base64.b64decode(value))
+            fields[path] = _secret_digest(base64.b64decode(value))
         else:
-            yield path, scrub(value) if isinstance(value, str) else json.dumps(value)
+            fields[path] = scrub(value) if isinstance(value, str) else json.dumps(value)
 
-    return dict(flatten("", obj))
+    flatten("", obj)
+    return fields
 
 
 def _keyed_items(items: list[Any], scrub: Callable[[str], str]) -> Iterator[tuple[object, Any]]:
@@ -217,7 +275,7 @@ class Expectations:
             counts = sorted(map(len, groups))
             if not counts[0] <= len(group) <= counts[-1]:
                 found.append(Difference(*identity, "", _describe_count(len(group), counts[0])))
-            else:
+            elif group not in groups:
                 found += self._compare_fields(identity, group, [fields for each in groups for fields in each])
         found += self._broken_copies(step, state)
         if earlier is not None:

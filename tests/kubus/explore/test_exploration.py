@@ -99,11 +99,11 @@ class FakeTestbed(Operator):
         self.written.set()
         return True
 
-    def store(self, data: dict[str, str] | None, name: str = "b") -> None:
+    def store(self, data: dict[str, str] | None, name: str = "b", **metadata) -> None:
         """Change or delete an owned ConfigMap without a request."""
         self._revision += 1
         self.stored[name] = data
-        metadata = {"name": name, "namespace": "default", "uid": name, "ownerReferences": [{"name": "owner"}]}
+        metadata |= {"name": name, "namespace": "default", "uid": name, "ownerReferences": [{"name": "owner"}]}
         body = orjson.dumps({"metadata": metadata, "data": data}) if data else b""
         self._changes.append(ObjectChange("configmaps", f"default/{name}", self._revision, body))
 
@@ -426,6 +426,23 @@ def test_a_deleted_or_edited_dependent_must_be_restored(explore, needs_write, ve
         "edited:0:configmaps:default/b",
     ]
     assert [outcome.verdict for outcome in outcomes] == verdicts
+
+
+@pytest.mark.parametrize(("finalization_s", "faults"), [(5.0, 1), (60.0, 0)])
+def test_a_step_waits_for_a_finalizer_within_the_patience(explore, finalization_s, faults):
+    def delete(api):
+        api.store({"size": "1"}, deletionTimestamp="2020-01-01T00:00:00Z", finalizers=["example.com/drain"])
+
+    def script(api):
+        api.send("list")
+        while not api.stored:
+            yield 0.1
+        yield finalization_s
+        while not api.write({"state": "drained"}):
+            yield 0.1
+        api.store(None)
+
+    assert [outcome.verdict for outcome in explore(script, step=delete).outcomes] == ["passed"] * faults
 
 
 def test_the_startup_timeout_is_adjustable(explore):

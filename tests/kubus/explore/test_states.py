@@ -151,3 +151,18 @@ def test_long_values_are_shown_where_they_differ():
     shown = f"...{'x' * 50}"
     expected = f'configmaps db: data.state: is "{shown}Pending", expected "{shown}Running"'
     assert differences(run, run("Pending")) == [expected]
+
+
+def test_the_cached_fields_of_an_object_follow_the_objects_that_it_mentions():
+    password, normalizer = generated(), Normalizer()
+    name, uid = password["metadata"]["name"], password["metadata"]["uid"]
+    by_name, by_uid = config_map("by-name", text=f"see {name}."), config_map("by-uid", text=f"pvc-{uid}")
+
+    def texts(*others: dict) -> list[str]:
+        state = normalizer.state(snapshot(by_name, by_uid, *others))
+        return [state["configmaps", key][0]["data.text"] for key in ("by-name", "by-uid")]
+
+    assert texts() == [f"see {name}.", "pvc-<UID>"]
+    assert texts(password) == ["see password-*.", "pvc-<UID of secrets password-*>"]
+    assert texts(secret(name, generateName="password-")) == ["see password-*.", "pvc-<UID>"]
+    assert texts() == [f"see {name}.", "pvc-<UID>"]
