@@ -136,17 +136,29 @@ class Command(Operator):
         self._kubeconfig = cluster.data_dir / "admin" / "operator.kubeconfig"
         self._log = cluster.data_dir / "admin" / "operator.log"
         self._account = spec.service_account or DEFAULT_ACCOUNT
+        self._has_lasting_account = False  # whether the resets keep its ServiceAccount and permissions
         self._server = self._token = ""
         self._exits = 0
         self._exited_at: float | None = None
         self._children, self._children_listed_at = Descendants(), 0.0
 
-    def prepare(self) -> None:
+    def install(self) -> list[str]:
+        self._create_account()
+        self._has_lasting_account = True
+        return []
+
+    def _create_account(self) -> None:
         namespace, name = _split_name(self._account)
-        self.user, self._exits = f"system:serviceaccount:{namespace}:{name}", 0
+        self.user = f"system:serviceaccount:{namespace}:{name}"
         if self._account == DEFAULT_ACCOUNT and not self.spec.service_account:
             self.cluster.apply({"apiVersion": "v1", "kind": "ServiceAccount", "metadata": {"name": name}})
         self._grant_all_permissions()
+
+    def prepare(self) -> None:
+        namespace, name = _split_name(self._account)
+        self._exits = 0
+        if not self._has_lasting_account:
+            self._create_account()
         request = {"spec": {"expirationSeconds": TOKEN_LIFETIME_S}}
         try:
             issued = self.cluster._with_api(

@@ -1,6 +1,7 @@
 """A cluster that is prepared for many runs of a scenario, and is reset between them."""
 
 import contextlib
+import itertools
 import tempfile
 import threading
 from collections.abc import Callable, Iterator, Sequence
@@ -18,7 +19,7 @@ from kubus.bus import Client, Request
 from kubus.explore.guardian import Guardian
 from kubus.explore.operators import CLASS_ROLE, OperatorSpec
 from kubus.explore.pod_proxy import PodProxy
-from kubus.explore.scenario import COMMAND_TIMEOUT_S, ActionError, ExplorationError, Scenario
+from kubus.explore.scenario import COMMAND_TIMEOUT_S, Action, ActionError, ExplorationError, Scenario
 from kubus.explore.stand_in.operator import StandIn
 from kubus.harness.clean_state import CleanState
 from kubus.harness.cluster import Cluster
@@ -40,6 +41,18 @@ def adapt_config(config: ClusterConfig, operator: OperatorSpec, disabled_control
             config, nodes=config.nodes | {name: replace(node, actors=node.actors | {CLASS_ROLE: operator.actor})}
         )
     return config
+
+
+def split_definitions(setup: Sequence[Action]) -> tuple[list[Object], Sequence[Action]]:
+    """Return the CRDs of a setup, and the actions that remain to be done in a cluster that has them."""
+    definitions = [obj for action in setup for obj in action.objects if obj["kind"] == "CustomResourceDefinition"]
+    if len({crd["metadata"]["name"] for crd in definitions}) < len(definitions):  # each run repeats the upgrade
+        return definitions, setup
+
+    def only_defines(action: Action) -> bool:
+        return bool(action.objects) and all(obj in definitions for obj in action.objects)
+
+    return definitions, list(itertools.dropwhile(only_defines, setup))  # any other action may change a CRD
 
 
 class _GuardedCluster(Cluster):
@@ -94,6 +107,7 @@ class Testbed:
             self.operator.proxy = PodProxy(self._script.http)
         self._pids = [actor.pid for actor in cluster.status().values() if actor.role in _REACTING_ROLES]
         self._clean: CleanState | None = None
+        self._setup = scenario.setup  # the part that each run repeats
         self._is_used = False
 
     def request(self, request: Request) -> Any:
@@ -121,7 +135,7 @@ class Testbed:
         self._is_used = True
         self._send_script(self._script)
         try:
-            for action in self.scenario.setup:
+            for action in self._setup:
                 action.perform(self.cluster, cancelled, command_timeout_s)
         except ActionError as error:
             raise ExplorationError(f"the setup failed: {error}") from error
@@ -156,8 +170,8 @@ class Testbed:
 
     def install_definitions(self) -> None:
         """Apply the setup's CRDs before the first run, so that they survive each reset and are compiled only once."""
-        objects = [each for action in self.scenario.setup for each in action.objects]
-        self.cluster.apply([each for each in objects if each["kind"] == "CustomResourceDefinition"])
+        definitions, self._setup = split_definitions(self.scenario.setup)
+        self.cluster.apply(definitions)
 
     def _send_script(self, script: ScriptRequest) -> None:
         if self.scenario.responses:

@@ -17,6 +17,7 @@ import re
 import signal
 import time
 import uuid
+from bisect import bisect_left
 from collections.abc import Collection, Iterator
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -274,12 +275,13 @@ class CleanState:
 
 def _is_controller_manager_idle(manager: dict[str, Any], now: Objects) -> bool:
     caches, controllers = manager.get("caches", {}), manager.get("controllers", {})
+    keys = sorted(now)
     for resource in WORKLOAD_RESOURCES:
         plural, _, group = resource.partition(".")
-        prefix = f"/registry/{group}/{plural}/" if group else f"/registry/{plural}/"
+        prefix = (f"/registry/{group}/{plural}" if group else f"/registry/{plural}").encode()
         if resource not in caches and controllers:  # its controller is disabled
             continue
-        if caches.get(resource, 0) != sum(1 for key in now if key.startswith(prefix.encode())):
+        if caches.get(resource, 0) != bisect_left(keys, prefix + b"0") - bisect_left(keys, prefix + b"/"):
             return False
     return not any(each.get("waiting") or each.get("working") for each in controllers.values())
 

@@ -17,10 +17,11 @@ from kubus.explore.changes import Change, choose_changes
 from kubus.explore.faults import StepTrace
 from kubus.explore.inputs import read_manifests, read_samples
 from kubus.explore.samples import with_generated_steps
-from kubus.explore.scenario import ExplorationError, Scenario, build_scenario
+from kubus.explore.scenario import Action, ExplorationError, Scenario, apply_action, build_scenario
 from kubus.explore.stand_in.installation import plan_installation
 from kubus.explore.stand_in.operator import relocate, with_arguments
 from kubus.explore.stand_in.sandbox import Sandbox, why_unavailable
+from kubus.explore.testbed import split_definitions
 from kubus.explore.updates import is_unusable
 from tests.pages import ROOT
 
@@ -146,6 +147,15 @@ def test_the_containers_arguments_and_paths_reach_the_command():
 def test_a_field_gets_another_valid_value(name, value, schema, expected):
     changes = choose_changes({"spec": {name: value}}, {"properties": {"spec": {"properties": {name: schema}}}})
     assert [change.value for change in changes] == expected
+
+
+def test_runs_repeat_a_crd_only_if_the_setup_may_have_changed_it():
+    crd = {"kind": "CustomResourceDefinition", "metadata": {"name": "databases.example.com"}}
+    define, upgrade, command = apply_action([crd]), apply_action([crd | {"spec": {}}]), Action("run", str)
+    with_secret = apply_action([crd, {"kind": "Secret", "metadata": {"name": "key"}}])
+    assert split_definitions([define, command]) == ([crd], [command])
+    for setup in ([command, define], [define, command, upgrade], [with_secret]):
+        assert split_definitions(setup)[1] == setup
 
 
 def test_changing_back_removes_the_parents_that_the_change_has_added():
