@@ -166,10 +166,15 @@ def written_objects(run: Sequence[StepTrace], normalizer: Normalizer) -> set[Ide
 
 
 def reaction_to_change(run: Sequence[StepTrace], normalizer: Normalizer) -> frozenset[str]:
-    """Return the distinct writes with which the operator handles the change of a field and its reversal."""
-    generated = generated_prefixes(run)
+    """Return the distinct writes with which the operator handles the change of a field and its reversal.
+
+    A second write to an object counts, because a fault can separate the two. The number of further writes, and that
+    of status writes, depends on timing.
+    """
     return frozenset(
-        _request_target(write, normalizer, generated) for step in run[CHANGE_STEP:] for write in step.writes
+        target
+        for (step, target), write in _named_writes(run, normalizer)
+        if step >= CHANGE_STEP and target.endswith(":1" if write.subresource == "status" else (":1", ":2"))
     )
 
 

@@ -6,7 +6,7 @@ import uuid
 import pytest
 
 from kubus.actors.apiserver.fault_injection.messages import RecordedRequest
-from kubus.explore.faults import FAULT_TYPES, StepTrace, parse_fault, plan_faults
+from kubus.explore.faults import FAULT_TYPES, StepTrace, parse_fault, plan_faults, reaction_to_change
 from kubus.explore.scenario import ExplorationError
 from kubus.explore.states import Expectations, Normalizer, learn_names
 
@@ -166,3 +166,10 @@ def test_the_cached_fields_of_an_object_follow_the_objects_that_it_mentions():
     assert texts(password) == ["see password-*.", "pvc-<UID of secrets password-*>"]
     assert texts(secret(name, generateName="password-")) == ["see password-*.", "pvc-<UID>"]
     assert texts() == [f"see {name}.", "pvc-<UID>"]
+
+
+@pytest.mark.parametrize(("subresource", "distinct"), [("", 2), ("status", 1)])
+def test_a_second_write_to_an_object_is_another_reaction_to_a_change(subresource, distinct):
+    write = RecordedRequest(0.0, "update", "", "services", subresource, "default", "db", changed=True)
+    runs = [[StepTrace(), StepTrace(), StepTrace([write] * count)] for count in (1, 2, 3)]
+    assert len({reaction_to_change(run, Normalizer()) for run in runs}) == distinct
