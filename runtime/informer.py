@@ -95,7 +95,10 @@ class TransformingListerWatcher:
 
     async def watch(self, version: str) -> AsyncIterator[tuple[str, Object | None, str]]:
         async for key, found, seen in self._source.watch(version):
-            yield key, None if found is None else await self._apply_transform(found), seen
+            if found is None:
+                yield key, None, seen
+            else:
+                yield key, await self._apply_transform(found) if self._is_expensive else self._transform(found), seen
 
     async def _apply_transform(self, found: Object) -> Object:
         return await run_in_thread_if(self._is_expensive and is_large_data(found), self._transform, found)

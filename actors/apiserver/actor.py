@@ -1,6 +1,6 @@
 """The API server actor, which serves the Kubernetes REST API and is the only client of the datastore.
 
-Serves     api.request, api.batch and api.stream (messages.py), and HTTPS on the address in the cluster config
+Serves     the bus methods api.* (messages.py), and HTTPS on the address in the cluster config
 Calls      state.range, state.txns, state.txn, state.revision, state.watch (or an external etcd); kubelet.logs
 Publishes  apiserver.requests, a sample of the completed requests
 
@@ -51,6 +51,7 @@ from kubus.actors.apiserver.messages import (
     ApiRequest,
     ApiStreamRequest,
     MetricsRequest,
+    RenewLeasesRequest,
     WaitForAccessRequest,
 )
 from kubus.actors.apiserver.monitoring.audit.auditor import AuditCollector, Auditor
@@ -215,6 +216,7 @@ class ApiServerActor(Actor):
         bus_handler = BusRequestHandler(self._handler, identities)
         self.server.register(ApiRequest, bus_handler.handle_request)
         self.server.register(ApiBatchRequest, bus_handler.handle_batch)
+        self.server.register(RenewLeasesRequest, bus_handler.handle_renewals)
         self.server.register(ApiStreamRequest, bus_handler.handle_stream)
         FaultInjectionMethods(self._server, self._handler).register(self.server)
         self.server.register(WaitForAccessRequest, partial(wait_for_access, self._server, identities))

@@ -11,6 +11,7 @@ from kubus.bus.record import ANYONE, Empty, Record, Request
 
 STATUS = "status"
 MAX_BATCH_ITEMS = 64  # as many requests as an API server starts in one event loop iteration
+MAX_RENEWALS = 512  # renews the Leases of 5,000 Nodes on time even if a response takes a second
 UNKNOWN_RESOURCE = "unknown_resource"  # error kind of apiserver.history_object
 DATASTORE_READINESS_CHECK = "etcd-readiness"  # a /readyz check; if it fails, another API server may still work
 
@@ -54,13 +55,28 @@ class ApiBatchReply(Record, frozen=True, array_like=True, gc=False):
 
 
 class ApiBatchRequest(Request, frozen=True, array_like=True, gc=False):
-    """Up to 64 bindings, Pod status patches or Lease renewals. A request whose reply is null must be sent alone."""
+    """Up to 64 creates, bindings or status patches of Pods. A request whose reply is null must be sent alone."""
 
     method: ClassVar[str] = "api.batch"
-    roles: ClassVar[frozenset[str]] = frozenset({"scheduler", "kubelet"})
+    roles: ClassVar[frozenset[str]] = frozenset({"controller-manager", "scheduler", "kubelet"})
     reply: ClassVar[type[Record]] = ApiBatchReply
 
     requests: list[ApiRequest]
+
+
+class RenewLeasesReply(Record, frozen=True, array_like=True, gc=False):
+    revisions: list[int]
+
+
+class RenewLeasesRequest(Request, frozen=True, array_like=True, gc=False):
+    """Sets `renewTime` in up to 512 node Leases. A Lease whose new revision is 0 needs an ordinary update."""
+
+    method: ClassVar[str] = "api.renew_leases"
+    roles: ClassVar[frozenset[str]] = frozenset({"kubelet"})
+    reply: ClassVar[type[Record]] = RenewLeasesReply
+
+    leases: list[tuple[str, int]]  # each name with the revision that the Lease must have
+    renew_time: str
 
 
 class ApiChunk(Record, frozen=True, array_like=True, gc=False):

@@ -57,6 +57,7 @@ from kubus.runtime.task_throttle import TaskThrottle
 
 if TYPE_CHECKING:
     from kubus.actors.kubelet.actor_pods.sync import ActorPods
+    from kubus.actors.kubelet.node.lease_renewer import LeaseRenewer
 
 # Limits on concurrent API writes. Without them, a process that simulates a thousand nodes overloads the API server
 # until requests time out and are all retried.
@@ -116,6 +117,7 @@ class KubeletActor(Actor):
             turns=self._turns,
             sandbox_check_record=record_path(self._config, self.setup.data_dir) if can_verify(self._config) else None,
             sync_queue=SyncQueue(status_writes, self.spawn) if self._simulated else None,
+            keep_renewing=self._create_lease_renewer(api).keep_renewing if len(names) > 1 else None,
         )
         machine = self._detect_machine()
         self._kubelets = {name: NodeKubelet(name, self._create_runtime_driver(name), machine, shared) for name in names}
@@ -167,6 +169,14 @@ class KubeletActor(Actor):
         return [kubelet.driver for kubelet in self._kubelets.values()]
 
     # -- parts ------------------------------------------------------------------------------------------------------
+
+    def _leadership_status(self) -> None:
+        """A kubelet has no leader. `inspect` would visit each simulated node for each health check."""
+
+    def _create_lease_renewer(self, api: ApiClient) -> "LeaseRenewer":
+        from kubus.actors.kubelet.node.lease_renewer import LeaseRenewer
+
+        return LeaseRenewer(api, self._config.kubelet.lease_renew_s, self.clock)
 
     def _register_handlers(self) -> None:
         self._container_handlers = ContainerHandlers(self._find_pod, self.clock, self._find_actor_pods)

@@ -18,7 +18,7 @@ from kubus.actors.scheduler.cache.arrays import NodeArrays, Rows
 from kubus.actors.scheduler.diagnosis import SchedulingDiagnosis, diagnose_unschedulable_pod
 from kubus.actors.scheduler.filters import NODE_FILTERS, POD_FILTERS, USAGE_FILTERS
 from kubus.actors.scheduler.pod_info.requirements import PodRequirements
-from kubus.actors.scheduler.scores import NODE_SCORES, NORMALIZED_SCORES, POD_SCORES, USAGE_SCORES
+from kubus.actors.scheduler.scores import NODE_SCORES, NORMALIZED_SCORES, POD_SCORES, USAGE_SCORES, pod_topology_spread
 
 NO_FEASIBLE_NODE = -1  # result if no node is feasible, and the rank of an infeasible node
 MAX_ROWS_FOR_SCALAR_UPDATE = 12  # up to this many stale rows, scalar updates are faster than array operations
@@ -37,13 +37,14 @@ class NodeRanking:
     def choose_best_node(self, random: Random) -> int:
         """Return the array index of the best node, or NO_FEASIBLE_NODE if none fits. Ties are broken randomly."""
         self._refresh_scores()
-        ranked = self._scores_with_inter_pod_plugins() if self._has_inter_pod_constraints() else self._ranked
-        if not ranked.size:
+        equals = _best_rows(self._ranked)
+        if self._has_inter_pod_constraints():
+            # If some nodes are the best both with and without spreading, no other node needs a spreading score.
+            equals = pod_topology_spread.rows_with_max_score(self._arrays, self.requirements, equals)
+            if not equals.size or self._has_pod_affinity():
+                equals = _best_rows(self._scores_with_inter_pod_plugins())
+        if not equals.size:
             return NO_FEASIBLE_NODE
-        best = ranked.max()
-        if best == NO_FEASIBLE_NODE:
-            return NO_FEASIBLE_NODE
-        equals = (ranked == best).nonzero()[0]
         return int(equals[0] if len(equals) == 1 else equals[random.randrange(len(equals))])
 
     def node_scores(self) -> np.ndarray:
@@ -52,10 +53,11 @@ class NodeRanking:
         return self._scores_with_inter_pod_plugins() if self._has_inter_pod_constraints() else self._ranked
 
     def _has_inter_pod_constraints(self) -> bool:
+        return self.requirements.has_inter_pod_constraints or self._has_pod_affinity()
+
+    def _has_pod_affinity(self) -> bool:
         pods = self._arrays.pods
-        return self.requirements.has_inter_pod_constraints or bool(
-            pods.anti_affinity_terms or pods.scored_affinity_terms
-        )
+        return bool(pods.anti_affinity_terms or pods.scored_affinity_terms) or not self.requirements.affinity.is_empty
 
     def _refresh_scores(self) -> None:
         arrays = self._arrays
@@ -142,6 +144,11 @@ class NodeRanking:
                 total += score.WEIGHT * score.normalize(score.score(arrays, requirements, feasible), feasible)
         total[~feasible] = NO_FEASIBLE_NODE
         return total
+
+
+def _best_rows(ranked: np.ndarray) -> np.ndarray:
+    best = ranked[ranked.argmax()] if ranked.size else NO_FEASIBLE_NODE  # faster than `max`
+    return np.empty(0, dtype=np.int64) if best == NO_FEASIBLE_NODE else (ranked == best).nonzero()[0]
 
 
 def pod_fits_node(arrays: NodeArrays, requirements: PodRequirements, row: int) -> bool:

@@ -70,6 +70,10 @@ class FlowControlGate:
         call.response_headers += self._heads[schema.name]
         return True
 
+    def count_dispatched(self, call: ApiCall, info: RequestInfo, count: int) -> None:
+        """Count further requests that ran with the seat of this one."""
+        self.fairness.classifier.classify(call.identity, info).dispatched += count
+
     async def wait(self, request: QueuedRequest) -> None:
         """Wait until a queued request may run. Raises ApiError (TooManyRequests) after MAX_WAIT_S."""
         seat = asyncio.get_running_loop().create_future()

@@ -68,7 +68,7 @@ class RequestPacer:
 
     def try_start(self) -> bool:
         """Return whether a new request may start now. Otherwise the caller must call `wait`."""
-        return not self.waiting and self._try_count_request()
+        return not self.waiting and self.try_continue()
 
     async def wait(self, flow: Hashable) -> None:
         """Wait until a request may start."""
@@ -81,13 +81,18 @@ class RequestPacer:
                 self._schedule_reset()
                 with cancel_if_client_leaves():
                     await waiter.woken
-                if self._try_count_request():
+                if self.try_continue():
                     return
                 self._postponed.append(waiter)
         finally:
             self.waiting -= 1
 
-    def _try_count_request(self) -> bool:
+    def try_continue(self) -> bool:
+        """Like `try_start`, for a caller whose turn it is.
+
+        A batch keeps its turn until the iteration is full. Otherwise two batches would each start one item in an
+        iteration, and need a datastore message and a disk sync for it.
+        """
         if self._started >= REQUESTS_PER_ITERATION:
             return False
         if self._cpu_limit_s is not None:

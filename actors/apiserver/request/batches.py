@@ -1,99 +1,182 @@
 """Runs a batch of writes in one task, with one seat of API Priority and Fairness.
 
-Each item is paced, authorized, admitted and counted, and has its own transaction, revision and history record.
+Each item is paced, authorized, admitted and counted, and has its own transaction, revision and history record. An item
+that fails is declined, and the client sends it again alone, so only the ordinary verbs report errors. They also handle
+whatever must wait: webhooks, policies, quotas, large objects and a stale cache. One item cannot delay the others.
 """
 
 import asyncio
 from collections.abc import Sequence
+from functools import partial
 
-from kubus.actors.apiserver.flowcontrol.pacing import RequestPacer, may_be_heartbeat
+from kubus.actors.apiserver.admission.attributes import CREATE, UPDATE, AdmissionAttributes
+from kubus.actors.apiserver.authorization.rules import Attributes
+from kubus.actors.apiserver.flowcontrol.pacing import RequestPacer
+from kubus.actors.apiserver.messages import RenewLeasesRequest
 from kubus.actors.apiserver.request.call import JSON, ApiCall, ApiResponse, error_response
 from kubus.actors.apiserver.request.handler import RequestHandler, api_error_from_bus
 from kubus.actors.apiserver.request.offload import LARGE_OBJECT_BYTES
 from kubus.actors.apiserver.request.request_info import RequestInfo, parse_request_info
-from kubus.actors.apiserver.resources.resource import Resource
-from kubus.actors.apiserver.storage.store import Replacement
-from kubus.actors.apiserver.verbs.batched import EDITS, Edit, editable_entry
-from kubus.actors.apiserver.verbs.write_requests import success_response
+from kubus.actors.apiserver.resources.schema.leaves import SCALAR_TYPES
+from kubus.actors.apiserver.storage.cache.entry import Entry
+from kubus.actors.apiserver.storage.store import StartedWrite
+from kubus.actors.apiserver.storage.txn_batcher import cancel_if_unsent
+from kubus.actors.apiserver.verbs.batched import PodWrites, renew_lease
+from kubus.actors.apiserver.verbs.write_requests import field_manager_for_request, success_response
 from kubus.api.errors import ApiError
 from kubus.bus import BusError, Refused
 
-_CREATED = success_response(code=201)
+_BOUND = success_response(code=201)
 
 
-class Batch:
-    """Requests of one user. Those that differ from the first in their verb, resource or namespace are declined."""
+class _Batch:
+    """Writes of one user to one resource and namespace. The first request decides how all are limited."""
 
-    def __init__(self, handler: RequestHandler, calls: Sequence[ApiCall]) -> None:
-        self._handler, self._server, self._calls = handler, handler.server, calls
-        self._infos = [parse_request_info(call.method, call.raw_path, "") for call in calls]
-        self._began_s = self._server.clock.monotonic()
-        self._responses: list[ApiResponse | None] = [None] * len(calls)
-
-    async def run(self) -> list[ApiResponse | None]:
-        """Return the response to each request, or None if it was declined and had no effect. Raises Refused."""
-        handler, call, info = self._handler, self._calls[0], self._infos[0]
-        resource = self._server.registry.lookup(info.group, info.version, info.resource)
-        edit = EDITS.get((info.verb, info.group_resource, info.subresource))
-        if resource is None or edit is None:
-            raise Refused(f"a batch cannot contain {call.method} {call.raw_path}")
+    def __init__(self, handler: RequestHandler, calls: Sequence[ApiCall], infos: Sequence[RequestInfo]) -> None:
+        self._handler, self._server, self._calls, self._infos = handler, handler.server, calls, infos
+        resource = self._server.registry.lookup(infos[0].group, infos[0].version, infos[0].resource)
+        if resource is None or resource.is_virtual:
+            raise _unsupported(calls[0])
         if handler.auditor is not None or self._server.authorizer.has_webhooks:
             raise Refused("an API server with an audit log or an authorization webhook accepts no batches")
-        if handler.injector is not None and handler.injector.user == call.identity.user:
-            return self._responses
+        self._resource = resource
+        self._cache = self._server.cache.for_prefix(resource.storage_prefix)
+        self._began_s = self._server.clock.monotonic()
+        self.responses: list[ApiResponse | None] = [None] * len(calls)  # None: declined, without any effect
+        self.revisions = [0] * len(calls)
+
+    async def run(self) -> None:
+        handler, call = self._handler, self._calls[0]
+        if (handler.injector is not None and handler.injector.user == call.identity.user) or self._may_wait():
+            return
         try:
-            await handler.run_with_limits(call, info, lambda pacer, flow: self._write(resource, edit, pacer, flow))
+            await handler.run_with_limits(call, self._infos[0], self._write)
         except ApiError as error:  # the batch was rejected by a limit, or has timed out
-            for index, response in enumerate(self._responses):
-                if response is None:
-                    self._respond(index, error_response(error))
-        return self._responses
+            for index in range(len(self._calls)):
+                self._respond(index, error_response(error))
 
-    async def _write(self, resource: Resource, edit: Edit, pacer: RequestPacer, flow: tuple[str, str]) -> None:
-        started: dict[int, Replacement] = {}
-        first = _flow_attributes(self._calls[0], self._infos[0])
+    async def _start(self, index: int) -> StartedWrite | None:
+        """Authorize, admit and start the write of one item. Return None or raise ApiError to decline it."""
+        raise NotImplementedError
+
+    def _cached_entry(self, key: bytes) -> Entry | None:
+        entry = self._cache.entries.get(key)
+        return None if entry is None or len(entry.body) > LARGE_OBJECT_BYTES else entry
+
+    def _may_wait(self) -> bool:
+        server, identity, info = self._server, self._calls[0].identity, self._infos[0]
+        operation = CREATE if info.verb == "create" else UPDATE
+        attrs = AdmissionAttributes(server, identity, self._resource, info.namespace, "", info.subresource, operation)
+        return server.hooks.may_have_matching_hooks(attrs) or server.quotas.applies_to(attrs)
+
+    async def _write(self, pacer: RequestPacer, flow: tuple[str, str]) -> None:
+        started: dict[int, StartedWrite] = {}
         try:
-            for index, (call, info) in enumerate(zip(self._calls, self._infos, strict=True)):
-                if index and not pacer.try_start():
-                    await pacer.wait(flow)
-                if _flow_attributes(call, info) == first and (write := await self._start(call, info, resource, edit)):
-                    started[index] = write
-            for index, write in started.items():
-                call = self._calls[index]
-                try:
-                    if entry := self._server.store.finish_replacement(resource, write, await write.reply, call):
-                        self._respond(index, _CREATED if call.method == "POST" else ApiResponse(200, entry.body))
-                except BusError as error:
-                    self._respond(index, error_response(api_error_from_bus(error, is_write=True)))
-                except ApiError as error:
-                    self._respond(index, error_response(error))
-        except asyncio.CancelledError:
+            await self._start_all(started, pacer, flow)
             for write in started.values():
-                write.reply.cancel()
-            raise
+                if not write.reply.done():
+                    await asyncio.wait((write.reply,))  # which does not pass a cancellation on
+        finally:
+            self._handler.gate.count_dispatched(self._calls[0], self._infos[0], max(0, len(started) - 1))
+            for index, write in started.items():
+                if write.reply.done():
+                    self._finish(index, write)
+                elif not cancel_if_unsent(write.reply):  # it may still be committed, and then needs a history record
+                    write.reply.add_done_callback(partial(self._finish, index, write))
 
-    async def _start(self, call: ApiCall, info: RequestInfo, resource: Resource, edit: Edit) -> Replacement | None:
-        server = self._server
-        if call.query or info.tail or call.accept != JSON or len(call.body) > LARGE_OBJECT_BYTES:
-            return None
+    async def _start_all(self, started: dict[int, StartedWrite], pacer: RequestPacer, flow: tuple[str, str]) -> None:
+        server, checked_revision = self._server, -1
+        for index, call in enumerate(self._calls):
+            if index and not pacer.try_continue():
+                await pacer.wait(flow)
+            if checked_revision != server.cache.revision:
+                checked_revision = server.cache.revision
+                if self._may_wait():
+                    return
+            try:
+                if write := await self._start(index):
+                    started[index] = write
+            except ApiError:  # the ordinary verb reports it, if the latest version of the object causes it too
+                continue
+            except Exception as error:
+                server.log.error("request failed", method=call.method, path=call.raw_path, exc_info=error)
+
+    def _finish(self, index: int, write: StartedWrite, _: object = None) -> None:
+        if write.reply.cancelled():  # the process is stopping
+            return
         try:
-            server.authorizer.check(call.identity, info)
-            if (entry := editable_entry(server, call, info, resource)) is None:
-                return None
-            edited = await edit(server, call, info, resource, entry)
-            return None if edited is None else server.store.start_replacement(entry, edited)
-        except ApiError:  # the ordinary verb reports it, if the latest version of the object causes it too
-            return None
-        except Exception as error:
-            server.log.error("request failed", method=call.method, path=call.raw_path, exc_info=error)
-            return None
+            entry = self._server.store.finish_write(self._resource, write, self._calls[index])
+        except BusError as error:
+            self._respond(index, error_response(api_error_from_bus(error, is_write=True)))
+        except ApiError as error:
+            self._respond(index, error_response(error))
+        else:
+            if entry is not None:
+                self.revisions[index], status = entry.revision, 200 if write.replaced else 201
+                is_binding = self._infos[index].subresource == "binding"
+                self._respond(index, _BOUND if is_binding else ApiResponse(status, entry.body))
 
     def _respond(self, index: int, response: ApiResponse) -> None:
-        self._responses[index] = response
-        self._handler.record_metrics(self._calls[index], self._infos[index], response, self._began_s)
+        if self.responses[index] is None:
+            self.responses[index] = response
+            self._handler.record_metrics(self._calls[index], self._infos[index], response, self._began_s)
 
 
-def _flow_attributes(call: ApiCall, info: RequestInfo) -> tuple[object, ...]:
-    """Return everything but the user that decides how a request is routed and limited."""
-    is_small = may_be_heartbeat(call, info)
-    return info.verb, info.group, info.version, info.resource, info.subresource, info.namespace, is_small
+class PodBatch(_Batch):
+    """Creates, bindings or status patches. A request of another kind or namespace than the first is declined."""
+
+    def __init__(self, handler: RequestHandler, calls: Sequence[ApiCall]) -> None:
+        """Raises Refused."""
+        super().__init__(handler, calls, [parse_request_info(call.method, call.raw_path, "") for call in calls])
+        info = self._infos[0]
+        supported = (("create", ""), ("create", "binding"), ("patch", "status"))
+        if info.group_resource != "pods" or (info.verb, info.subresource) not in supported:
+            raise _unsupported(calls[0])
+        self._route, self._pods = _route_of(info), PodWrites(self._server, self._resource)
+
+    async def _start(self, index: int) -> StartedWrite | None:
+        server, call, info = self._server, self._calls[index], self._infos[index]
+        if _route_of(info) != self._route or info.tail:
+            return None
+        if call.query or call.accept != JSON or len(call.body) > LARGE_OBJECT_BYTES:
+            return None
+        server.authorizer.check(call.identity, info)
+        if not info.subresource:
+            if (pod := await self._pods.create(call, info)) is None:
+                return None
+            return server.store.start_write(self._resource.key(info.namespace, pod["metadata"]["name"]), None, pod)
+        if (entry := self._cached_entry(self._resource.key(info.namespace, info.name))) is None:
+            return None
+        pod = await (self._pods.bind if info.verb == "create" else self._pods.patch_status)(call, info, entry)
+        return None if pod is None else server.store.start_write(entry.key, entry, pod)
+
+
+class RenewalBatch(_Batch):
+    """Renewals of node Leases. No built-in admission plugin applies to them, and the history omits them."""
+
+    def __init__(self, handler: RequestHandler, call: ApiCall, request: RenewLeasesRequest) -> None:
+        """`call` is an update of the first Lease. Raises Refused."""
+        info, count = parse_request_info(call.method, call.raw_path, ""), len(request.leases)
+        super().__init__(handler, [call] * count, [info] * count)
+        if not SCALAR_TYPES["microtime"].fits(request.renew_time):
+            raise Refused("the renewal time of a batch must have the form 2006-01-02T15:04:05.000000Z")
+        self._request, self._writer = request, field_manager_for_request(self._server, call, info, self._resource)
+
+    async def _start(self, index: int) -> StartedWrite | None:
+        server, info, (name, revision) = self._server, self._infos[index], self._request.leases[index]
+        attributes = Attributes(info.verb, info.group, info.resource, "", info.namespace, name)
+        if not server.authorizer.allows(self._calls[index].identity, attributes):
+            return None
+        entry = self._cached_entry(self._resource.key(info.namespace, name))
+        if entry is None or entry.revision != revision:
+            return None
+        lease = renew_lease(entry, self._request.renew_time, self._writer)
+        return None if lease is None else server.store.start_write(entry.key, entry, lease)
+
+
+def _route_of(info: RequestInfo) -> tuple[str, ...]:
+    return info.verb, info.group, info.version, info.resource, info.subresource, info.namespace
+
+
+def _unsupported(call: ApiCall) -> Refused:
+    return Refused(f"a batch cannot contain {call.method} {call.raw_path}")

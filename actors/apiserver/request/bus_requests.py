@@ -6,12 +6,14 @@ such as a short log, can also be fetched with `api.request`.
 
 from collections.abc import AsyncIterator
 from http import HTTPStatus
+from urllib.parse import quote
 
 import orjson
 
 from kubus.actors.apiserver.authentication.bus_identity import BusIdentities
 from kubus.actors.apiserver.messages import (
     MAX_BATCH_ITEMS,
+    MAX_RENEWALS,
     STATUS,
     ApiBatchReply,
     ApiBatchRequest,
@@ -19,9 +21,10 @@ from kubus.actors.apiserver.messages import (
     ApiReply,
     ApiRequest,
     ApiStreamRequest,
+    RenewLeasesReply,
+    RenewLeasesRequest,
 )
 from kubus.actors.apiserver.monitoring.health import is_health_path
-from kubus.actors.apiserver.request.batches import Batch
 from kubus.actors.apiserver.request.call import TEXT, ApiCall, ApiResponse, StreamResponse, error_response
 from kubus.actors.apiserver.request.handler import RequestHandler
 from kubus.actors.apiserver.request.request_info import parse_request_info
@@ -33,6 +36,7 @@ USER_AGENT_OF_ROLE = {  # the upstream field manager names
     "proxy": "kube-proxy",
     "scheduler": "kube-scheduler",
 }
+NODE_LEASES_PATH = "/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases/"
 STOPPING_RETRY_MS = 100  # retry delay suggested during shutdown; another API server can respond immediately
 MAX_BUFFERED_RESPONSE_BYTES = 16 << 20  # for a stream that is fetched with api.request
 
@@ -53,12 +57,28 @@ class BusRequestHandler:
         )
         return _as_reply(response)
 
-    async def handle_batch(self, batch: ApiBatchRequest, context: Context) -> ApiBatchReply:
-        if not 0 < len(batch.requests) <= MAX_BATCH_ITEMS:
+    async def handle_batch(self, message: ApiBatchRequest, context: Context) -> ApiBatchReply:
+        from kubus.actors.apiserver.request.batches import PodBatch  # an idle cluster sends no batches
+
+        if not 0 < len(message.requests) <= MAX_BATCH_ITEMS:
             raise Refused(f"a batch must have 1 to {MAX_BATCH_ITEMS} requests")
-        self._reject_if_stopping(batch.requests[0].path)
-        responses = await Batch(self._handler, [self._call_for(request, context) for request in batch.requests]).run()
-        return ApiBatchReply([_as_reply(response) if response else None for response in responses])
+        self._reject_if_stopping(message.requests[0].path)
+        batch = PodBatch(self._handler, [self._call_for(request, context) for request in message.requests])
+        await batch.run()
+        return ApiBatchReply([_as_reply(response) if response else None for response in batch.responses])
+
+    async def handle_renewals(self, request: RenewLeasesRequest, context: Context) -> RenewLeasesReply:
+        from kubus.actors.apiserver.request.batches import RenewalBatch
+
+        if not 0 < len(request.leases) <= MAX_RENEWALS or not all(
+            name and "/" not in name for name, _ in request.leases
+        ):
+            raise Refused(f"a batch must name 1 to {MAX_RENEWALS} Leases")
+        path = NODE_LEASES_PATH + quote(request.leases[0][0])
+        self._reject_if_stopping(path)
+        batch = RenewalBatch(self._handler, self._build_api_call(context, "PUT", path, ""), request)
+        await batch.run()
+        return RenewLeasesReply(batch.revisions)
 
     async def handle_stream(self, request: ApiStreamRequest, context: Context) -> AsyncIterator[ApiChunk]:
         self._reject_if_stopping(request.path)

@@ -90,10 +90,11 @@ class Write:
 
 
 @dataclass(slots=True)
-class Replacement:
+class StartedWrite:
     """A compare-and-swap transaction that has been started."""
 
-    replaced: Entry
+    key: bytes
+    replaced: Entry | None
     value: bytes
     reply: "asyncio.Future[TxnReply]"
 
@@ -233,19 +234,23 @@ class Store:
             newest = True
         raise errors.conflict(resource.group_resource, name, "the object is being changed too often; try again")
 
-    def start_replacement(self, entry: Entry, obj: dict[str, Any]) -> Replacement:
-        """Start to replace a small object that does not expire and affects no other request. This needs no task."""
+    def start_write(self, key: bytes, replaced: Entry | None, obj: dict[str, Any]) -> StartedWrite:
+        """Start to store a small object that does not expire and affects no other request. This needs no task."""
         value = encode_stored(obj)
-        txn = Txn([Compare(entry.key, "mod", "=", entry.revision)], [Put(entry.key, value)], [])
-        return Replacement(entry, value, asyncio.ensure_future(self._state.txn(txn)))
+        unchanged = Compare(key, "mod", "=", replaced.revision if replaced else 0)
+        txn = Txn([unchanged], [Put(key, value)], [] if replaced else [Range(key)])
+        return StartedWrite(key, replaced, value, asyncio.ensure_future(self._state.txn(txn)))
 
-    def finish_replacement(
-        self, resource: Resource, write: Replacement, reply: TxnReply, call: ApiCall
-    ) -> Entry | None:
-        """Return the stored object, or None if another write came first."""
-        if not reply.result.succeeded:
-            return None
-        entry = Entry.from_stored(write.replaced.key, write.value, reply.revision)
+    def finish_write(self, resource: Resource, write: StartedWrite, call: ApiCall) -> Entry | None:
+        """Return the stored object, or None if another write came first. Raises the error of the write's reply."""
+        reply = write.reply.result()
+        if reply.result.succeeded:
+            entry = Entry.from_stored(write.key, write.value, reply.revision)
+        else:
+            stored = None if write.replaced else _current_value_from_failed_txn(reply.result)
+            if stored is None or stored.value != write.value:
+                return None
+            entry = _entry_from_kv(stored)
         if self.history is not None:
             self.history.record(resource, entry, write.replaced, call)
         self._cache.remember_written_object(entry)

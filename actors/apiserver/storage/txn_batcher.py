@@ -13,6 +13,7 @@ import asyncio
 import functools
 from collections import deque
 from collections.abc import Awaitable, Callable
+from weakref import WeakSet
 
 from kubus.actors.apiserver.flowcontrol.disconnects import ClientPresence, current_client
 from kubus.actors.state.messages import NOT_LEADER, Put, Txn, TxnReply, TxnsReply, batch_item_message_id
@@ -38,6 +39,13 @@ SendBatch = Callable[[list[Txn], str], Awaitable[TxnsReply]]
 OnReply = Callable[[TxnsReply | None, BusError | None], None]
 SendBatchNow = Callable[[list[Txn], str, OnReply], bool]  # False: nothing was sent
 SendSingleTxn = Callable[[Txn, str, bool, int], Awaitable[TxnReply]]  # (txn, ID, may have been applied, known revision)
+
+_unsent: "WeakSet[asyncio.Future[TxnReply]]" = WeakSet()  # of the transactions that wait for the limit
+
+
+def cancel_if_unsent(reply: "asyncio.Future[TxnReply]") -> bool:
+    """Abort a transaction that still waits for the limit. Return False if it may be committed."""
+    return reply in _unsent and reply.cancel()
 
 
 class TxnBatcher:
@@ -71,6 +79,7 @@ class TxnBatcher:
         client = current_client.get()
         if (self._held or self._is_at_limit) and not _is_heartbeat(txn):
             self._held.append((txn, known_revision, waiter, client))
+            _unsent.add(waiter)
             if client is not None:
                 client.enter_queue()
         else:
@@ -104,6 +113,7 @@ class TxnBatcher:
         self._bytes_in_flight -= size_bytes
         while self._held and not self._is_at_limit:
             txn, known_revision, waiter, client = self._held.popleft()
+            _unsent.discard(waiter)
             if not waiter.cancelled():
                 self._add_to_batch(txn, max(known_revision, self._replied_revision), waiter, client)
 

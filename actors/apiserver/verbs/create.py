@@ -125,13 +125,13 @@ async def create_object(
         try:
             if attempt == 0:
                 size = attrs.size_bytes
-                await offload_if_large(size, _prepare_new_object, server, attrs, call, info, obj, is_tracked)
+                await offload_if_large(size, prepare_new_object, server, attrs, call, info, obj, is_tracked)
                 if not can_skip_admission(server.hooks, attrs):
                     await _admit_and_validate(server, attrs, obj, is_mutated)
                 elif resource.strategy.has_slow_validation:
-                    warnings += await offload_if_large_or_slow(size, _set_derived_fields_and_validate, resource, obj)
+                    warnings += await offload_if_large_or_slow(size, set_derived_fields_and_validate, resource, obj)
                 else:
-                    warnings += await offload_if_large(size, _set_derived_fields_and_validate, resource, obj)
+                    warnings += await offload_if_large(size, set_derived_fields_and_validate, resource, obj)
             entry = await _store_object(server, call, attrs, obj)
             return _with_resource_version(entry, given_version) if dry_run else entry
         except errors.ApiError as error:
@@ -152,7 +152,7 @@ async def _mutate(
     check_namespace(resource, info, obj["metadata"])
 
 
-def _prepare_new_object(
+def prepare_new_object(
     server: Server, attrs: AdmissionAttributes, call: ApiCall, info: RequestInfo, obj: Object, is_tracked: bool
 ) -> None:
     resource = attrs.resource
@@ -168,12 +168,12 @@ def _prepare_new_object(
 async def _admit_and_validate(server: Server, attrs: AdmissionAttributes, obj: Object, is_mutated: bool) -> None:
     await admit_create(server.hooks, attrs, obj, is_mutated=is_mutated)
     attrs.warnings += await offload_if_large_or_slow(
-        attrs.size_bytes, _set_derived_fields_and_validate, attrs.resource, obj
+        attrs.size_bytes, set_derived_fields_and_validate, attrs.resource, obj
     )
     await run_validating_admission(server.hooks, attrs, obj, None)
 
 
-def _set_derived_fields_and_validate(resource: Resource, obj: Object) -> list[str]:
+def set_derived_fields_and_validate(resource: Resource, obj: Object) -> list[str]:
     """Set a new object's derived fields after mutating admission, validate it, and return the API warnings."""
     resource.strategy.set_derived_fields(obj)
     validate_object(resource, obj)

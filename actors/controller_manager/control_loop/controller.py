@@ -204,6 +204,8 @@ class Controller:
 
         def on_object_changed(name: str, old: Object | None, new: Object | None) -> None:
             affected = keys_of(name, old, new)
+            if not affected and not self.expectations.awaited_objects:  # true of most controllers for most Pods
+                return
             ordered = sorted(affected) if isinstance(affected, set | frozenset) else affected  # for reproducible runs
             if keys := [*ordered, *sorted(self.expectations.observe(resource, name, new))]:
                 is_change = informer.has_synced and not self._is_replaying

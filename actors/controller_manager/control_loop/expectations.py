@@ -63,6 +63,7 @@ class Expectations:
     def __init__(self) -> None:
         self._by_key: dict[str, dict[ObjectRef, _Expectation]] = {}
         self._waiting: dict[ObjectRef, set[str]] = {}
+        self.awaited_objects = self._waiting.keys()
 
     def expect_creation(self, key: str, resource: str, name: str, expires: float) -> None:
         self._add_expectation(key, (resource, name), _Expectation(_ExpectationKind.CREATION, expires))

@@ -190,9 +190,11 @@ class GarbageCollector(Controller):
         informer = self.caches.informer(type_.resource, metadata_only=True)
 
         def on_object_changed(name: str, old: Object | None, new: Object | None) -> None:
-            self._update_graph(type_, old, new, name if informer.has_synced else "")
-            for key in sorted(self.expectations.observe(type_.resource, name, new)):
-                self.queue.add(key)
+            if old is None or new is None or not self.graph.try_update_version(old["metadata"], new["metadata"]):
+                self._update_graph(type_, old, new, name if informer.has_synced else "")
+            if self.expectations.awaited_objects:
+                for key in sorted(self.expectations.observe(type_.resource, name, new)):
+                    self.queue.add(key)
 
         for found in informer.list():  # a shared cache may already contain objects
             self._update_graph(type_, None, found)

@@ -92,6 +92,18 @@ class OwnershipGraph:
             affected |= self._dependents.get(item.uid, set())
         return affected
 
+    def try_update_version(self, old: Object, new: Object) -> bool:
+        """Apply a change of metadata if it needs no reconcile, like a status update. Return whether it was applied."""
+        item = self._items.get(old["uid"])
+        if item is None or item.uid != new["uid"] or item.is_deleting or "deletionTimestamp" in new:
+            return False
+        if item.owners != tuple(new.get("ownerReferences") or ()) or item.finalizers != tuple(
+            new.get("finalizers") or ()
+        ):
+            return False
+        self._items[item.uid] = msgspec.structs.replace(item, resource_version=new.get("resourceVersion") or "")
+        return True
+
     def remove(self, uid: str) -> set[str]:
         """Remove an object and return the UIDs to reconcile, which are its dependents and its terminating owners."""
         item = self._items.pop(uid, None)

@@ -63,6 +63,7 @@ from kubus.actors.kubelet.stats.sampler import (
     SimulatedUsageReader,
     UsageReader,
     UsageSampler,
+    max_simulated_memory,
     max_simulated_usage,
 )
 from kubus.actors.kubelet.stats.usage import NodeUsage
@@ -190,7 +191,7 @@ class NodeKubelet:
         for work, what in (
             (self._run_pleg(), "pleg"),
             (self.registration.run_status_updates(), "status"),
-            (self.registration.run_lease_renewal(), "lease"),
+            (self.registration.run_lease_renewal(self._shared.keep_renewing), "lease"),
             (self._network.run(), "network"),
         ):
             self._shared.spawn(work, f"{what} of {self.name}")
@@ -225,7 +226,8 @@ class NodeKubelet:
             self.static.on_mirror_pod_changed(key, new)
         else:
             self.pods.pod_changed(key, old, new)
-            self._on_usage_changed()
+            if self._is_simulated and new is not None and max_simulated_memory(new):
+                self._on_usage_changed()
 
     def node_changed(self) -> None:
         """Handle a Node watch event, such as a podCIDR assignment or a deletion."""
@@ -280,7 +282,9 @@ class NodeKubelet:
     def _worker_dependencies(self) -> WorkerDependencies:
         shared, driver = self._shared, self.driver
         files, prober, counts = self._create_file_manager(), self._create_prober(), self._counts
-        images = ImagePuller(driver, self.record_pod_event, shared.clock, self._pull_records)
+        images = ImagePuller(
+            driver, self.record_pod_event, shared.clock, self._pull_records, is_simulated=self._is_simulated
+        )
         node = NodeSettings(
             memory_bytes=bytes_of(self._machine.capacity["memory"]),
             owner=self._owner,
@@ -289,6 +293,7 @@ class NodeKubelet:
             host_ips=self._machine.addresses,
             seccomp_default=shared.config.kubelet.seccomp_default,
             rootless=None if self._is_simulated else detect_rootless_limits(),
+            is_simulated=self._is_simulated,
         )
         starter = ContainerStarter(
             driver, self.pleg, images, files, self._paths, node, self.record_pod_event,
@@ -487,7 +492,8 @@ class NodeKubelet:
 
     def _pod_changed(self, uid: str) -> None:
         self.pods.schedule_sync(uid)
-        self._on_usage_changed()
+        if self._shared.config.kubelet.pod_manifests:  # static Pods have no watch events
+            self._on_usage_changed()
 
     def _on_usage_changed(self) -> None:
         """Schedule an eviction check on a simulated node, whose usage changes only when its Pods change."""

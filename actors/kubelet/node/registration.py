@@ -6,8 +6,7 @@ deleted Node is registered again.
 
 import asyncio
 import contextlib
-import math
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from typing import Any
 
 from kubus.actors.kubelet.node.node import (
@@ -36,9 +35,6 @@ from kubus.runtime.workqueue import RetryLimiter
 
 STATUS_REPORT_INTERVAL_S = 300.0  # interval for rewriting an unchanged status
 MAX_RETRY_S = 5.0
-# Renewals are due at multiples of this time. The nodes of one process then renew their Leases in batches, which share
-# wake-ups, datastore messages and disk syncs.
-RENEWAL_TICK_S = 0.5
 # Maximum wait for the runtime and network before the first status. It grows with the nodes of the process, because they
 # get their podCIDRs one after the other.
 STARTUP_WAIT_TIMEOUT_S, STARTUP_WAIT_PER_NODE_S = 10.0, 0.03
@@ -148,8 +144,8 @@ class NodeRegistration:
                 pass
             self._changed.clear()
 
-    async def run_lease_renewal(self) -> None:
-        """Renew the Lease periodically until cancelled."""
+    async def run_lease_renewal(self, keep_renewing: Callable[[str, int], Awaitable[int]] | None = None) -> None:
+        """Renew the Lease periodically until cancelled. `keep_renewing` is that of a `LeaseRenewer`."""
         await self.registered.wait()
         retries = RetryLog(self._log, "could not renew the node lease")
         while True:
@@ -157,9 +153,10 @@ class NodeRegistration:
                 await self._renew_lease()
                 retries.record_success()
                 self._limiter.forget("lease")
+                if keep_renewing is not None and (metadata := self._lease_metadata):
+                    metadata["resourceVersion"] = str(await keep_renewing(self.name, int(metadata["resourceVersion"])))
+                    continue
                 pause_s = self._config.lease_renew_s * environment.random().uniform(0.96, 1.04)
-                tick_s = min(RENEWAL_TICK_S, self._config.lease_renew_s / 10)
-                pause_s -= math.remainder(self._clock.monotonic() + pause_s, tick_s)
             except (ApiError, BusError) as error:
                 retries.record_failure(error, node=self.name)
                 pause_s = self._limiter.delay_s("lease")

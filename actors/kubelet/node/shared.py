@@ -1,7 +1,7 @@
 """Dependencies shared by all nodes of one kubelet process, which can simulate many nodes."""
 
 import asyncio
-from collections.abc import Callable, Coroutine
+from collections.abc import Awaitable, Callable, Coroutine
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
@@ -49,3 +49,4 @@ class SharedDependencies:
     turns: TaskThrottle = field(default_factory=TaskThrottle)  # throttles Pod workers
     sandbox_check_record: Path | None = None  # remembers that a test sandbox has started; None disables the test
     sync_queue: SyncQueue | None = None  # None with a real node
+    keep_renewing: Callable[[str, int], Awaitable[int]] | None = None  # of a LeaseRenewer; None with a single node

@@ -151,8 +151,12 @@ class SimulatedUsageReader:
 
 def max_simulated_usage(node_pods: Iterable[pods.Pod], capacity_bytes: int) -> NodeUsage:
     """Return the memory usage that a simulated node has if all containers of its Pods are running."""
-    memory = sum(max(0, _simulated_cpu_and_memory(pod, item)[1]) for pod in node_pods for item in pods.containers(pod))
+    memory = sum(map(max_simulated_memory, node_pods))
     return NodeUsage(Usage(0, memory, memory, memory), capacity_bytes - memory, capacity_bytes)
+
+
+def max_simulated_memory(pod: pods.Pod) -> int:
+    return sum([max(0, _simulated_cpu_and_memory(pod, container)[1]) for container in pods.containers(pod)])
 
 
 def _simulated_cpu_and_memory(pod: pods.Pod, container: pods.ContainerDict) -> tuple[float, int]:

@@ -13,7 +13,9 @@ class TopologyDomains:
         self.of_row = ids.astype(np.int64) + 1  # 0: the row is in no domain
         self.present = ids != LABEL_ABSENT
         self._absent = np.flatnonzero(~self.present)
-        self._one_row_each = np.bincount(self.of_row)[1:].max(initial=0) <= 1
+        rows_by_domain = np.bincount(self.of_row)[1:]
+        self.size = int(np.count_nonzero(rows_by_domain))  # the number of domains
+        self._one_row_each = rows_by_domain.max(initial=0) <= 1
         self._last_count = b"", 0  # consecutive Pods usually have the same feasible nodes
 
     def sum_by_domain(self, per_row: np.ndarray) -> np.ndarray:

@@ -44,6 +44,21 @@ def score(arrays: NodeArrays, requirements: PodRequirements, feasible: np.ndarra
     return raw
 
 
+def rows_with_max_score(arrays: NodeArrays, requirements: PodRequirements, rows: np.ndarray) -> np.ndarray:
+    """Return those of the feasible `rows` that get MAX_SCORE, or no rows if that takes scoring all nodes.
+
+    If each node is its own domain, a node without a matching Pod gets MAX_SCORE, and any other node then gets less.
+    """
+    for constraint in requirements.spread:
+        if constraint.hard or constraint.requires_key:
+            return rows[:0]
+        if any_node_has_topology_key(arrays, constraint.topology_key):
+            if topology_domains(arrays, constraint.topology_key).size != len(arrays):
+                return rows[:0]
+            rows = rows[matching_pod_counts(arrays, constraint).take(rows) == 0]
+    return rows
+
+
 def normalize(raw: np.ndarray, feasible: np.ndarray) -> np.ndarray:
     """Scale the result of `score`, in which infeasible nodes have MISSING_TOPOLOGY_KEY_SCORE too."""
     most = raw.max(initial=MISSING_TOPOLOGY_KEY_SCORE)

@@ -20,7 +20,7 @@ from urllib.parse import quote, urlencode
 
 import orjson
 
-from kubus.actors.apiserver.messages import STATUS, ApiReply, ApiRequest, ApiStreamRequest
+from kubus.actors.apiserver.messages import STATUS, ApiReply, ApiRequest, ApiStreamRequest, RenewLeasesRequest
 from kubus.api.client.client_servers import Servers, endpoints_for
 from kubus.api.client.list_watch import (  # noqa: F401 - earlier releases defined these names here
     LIST_PAGE,
@@ -79,13 +79,17 @@ def path_of(
     plural, _, group = group_resource.partition(".")
     parts = ["/apis", group, version or "v1"] if group else ["/api", version or "v1"]
     if namespace:
-        parts += ["namespaces", quote(namespace, safe="")]
+        parts += ["namespaces", _quote(namespace)]
     parts.append(plural)
     if name is not None:
-        parts.append(quote(name, safe=""))
+        parts.append(_quote(name))
     if subresource:
         parts.append(subresource)
     return "/".join(parts)
+
+
+def _quote(segment: str) -> str:
+    return segment if segment.isascii() and segment.replace("-", "").isalnum() else quote(segment, safe="")
 
 
 class ApiClient:
@@ -96,7 +100,8 @@ class ApiClient:
         self._requests = RequestWindow(MAX_REQUESTS_IN_FLIGHT)
         self._lease_requests = RequestWindow(MAX_LEASE_REQUESTS_IN_FLIGHT)
         self._manager = role_of(client.sender)
-        self._batcher, self._batched_flows = RequestBatcher(self._servers), BATCHED_FLOWS.get(self._manager, ())
+        self._batcher = RequestBatcher(self._servers, lambda: self.is_leader())
+        self._batched_flows = BATCHED_FLOWS.get(self._manager, ())
         self.answers: Counter[tuple[str, int]] = Counter()  # response counts by HTTP method and status code
         self.durations = DurationHistograms()  # by HTTP method
         self.is_leader: Callable[[], bool] = lambda: False  # set by a LeaderElector that uses this client
@@ -320,6 +325,14 @@ class ApiClient:
         if reply.status >= 300:
             raise ApiError.from_status(orjson.loads(reply.body) if reply.body else {}, reply.status)
         return decode(reply.body) if reply.body else {}
+
+    async def renew_node_leases(self, leases: Sequence[tuple[str, int]], renew_time: str) -> Sequence[int]:
+        """Send a kubelet's `RenewLeasesRequest`, and return the new revisions."""
+        request, began_s = RenewLeasesRequest(list(leases), renew_time), time.perf_counter()
+        revisions = (await self._servers.request(request, REQUEST_TIMEOUT_S, repeat=False)).revisions
+        self.durations.observe(time.perf_counter() - began_s, "PUT")
+        self.answers["PUT", 200] += len(revisions) - revisions.count(0)
+        return revisions
 
     async def _request_in_batch(self, request: ApiRequest, flow: tuple[str, str], timeout_s: float) -> ApiReply:
         loop = asyncio.get_running_loop()

@@ -137,10 +137,13 @@ class EventRecorder:
 
     def event(self, obj: Object, kind: str, reason: str, message: str, field_path: str = "") -> None:
         """Emit an Event without blocking. `kind` is Normal or Warning. `field_path` identifies a part of the object."""
+        if self._broadcaster.is_full:
+            self.dropped += 1
+            return
         reference = object_reference(obj) | ({"fieldPath": field_path} if field_path else {})
         subject = reference.get("uid") or reference.get("name", "")
         # Each type has its own limit, so that many Normal Events do not suppress a Warning.
-        if self._broadcaster.is_full or not self._passes_spam_filter(f"{subject} {kind}"):
+        if not self._passes_spam_filter(f"{subject} {kind}"):
             self.dropped += 1
             return
         message = message.encode()[:MAX_MESSAGE_BYTES].decode(errors="ignore")

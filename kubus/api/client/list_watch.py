@@ -1,6 +1,7 @@
 """The source of an informer: a collection that is listed in pages and then watched."""
 
 import asyncio
+import io
 from collections.abc import AsyncIterator, Callable, Iterator
 from functools import partial
 from typing import TYPE_CHECKING, Any, Generic, TypedDict, TypeVar
@@ -146,7 +147,7 @@ class ListWatch(Generic[ObjectT]):
         try:
             path = path_of(self._resource, self._namespace)
             async for chunk in self._api.stream(path, query, unhurried=self._unhurried):
-                for line in chunk.splitlines():
+                for line in io.BytesIO(chunk):  # several times as fast as `splitlines`, which tests each byte
                     if self._decode_shaped is not None:
                         yield self._parse_shaped_watch_event(line, self._decode_shaped)
                     elif self._sharing is None:

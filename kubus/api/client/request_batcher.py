@@ -1,6 +1,7 @@
-"""Sends the bindings, Pod statuses or Lease renewals of one event loop iteration in one message."""
+"""Sends concurrent creates, bindings or status patches of Pods in one message."""
 
 import asyncio
+from collections.abc import Callable
 
 from kubus.actors.apiserver.messages import MAX_BATCH_ITEMS, ApiBatchReply, ApiBatchRequest, ApiReply, ApiRequest
 from kubus.api.client.client_servers import Servers
@@ -9,7 +10,8 @@ from kubus.runtime.background import spawn
 
 BATCHED_FLOWS = {  # role -> (HTTP method, resource)
     "scheduler": {("POST", "pods/binding")},
-    "kubelet": {("PATCH", "pods/status"), ("PUT", "leases")},
+    "kubelet": {("PATCH", "pods/status")},
+    "controller-manager": {("POST", "pods")},
 }
 PAUSE_AFTER_REFUSAL_S = 60.0  # an API server refuses batches until it is upgraded or reconfigured
 
@@ -18,8 +20,8 @@ _BatchKey = tuple[str, str]  # (HTTP method, namespace)
 
 
 class RequestBatcher:
-    def __init__(self, servers: Servers) -> None:
-        self._servers = servers
+    def __init__(self, servers: Servers, is_leader: Callable[[], bool]) -> None:
+        self._servers, self._is_leader = servers, is_leader
         self._unsent: dict[_BatchKey, list[_Item]] = {}
         self._paused_until_s = float("-inf")
 
@@ -34,23 +36,27 @@ class RequestBatcher:
         items = self._unsent.get(key)
         if items is None or len(items) == MAX_BATCH_ITEMS:
             items = self._unsent[key] = []
-            spawn(self._send(key, items), "a batch of API requests")
+            spawn(self._send(key, items, self._is_leader()), "a batch of API requests")
         items.append((request, deadline_s, response))
         return response
 
-    async def _send(self, key: _BatchKey, items: list[_Item]) -> None:
+    async def _send(self, key: _BatchKey, items: list[_Item], was_leader: bool) -> None:
+        size = 1
+        while size < len(items) < MAX_BATCH_ITEMS:  # a busy sender adds a few requests in each iteration
+            size = len(items)
+            await asyncio.sleep(0)
         if self._unsent.get(key) is items:
             del self._unsent[key]
         if not (items := [item for item in items if not item[2].cancelled()]):
             return
         loop = asyncio.get_running_loop()
         requests, deadlines_s, responses = zip(*items, strict=True)
-        batch = ApiBatchRequest(list(requests))
+        batch, reply = ApiBatchRequest(list(requests)), ApiBatchReply([None] * len(items))
         try:
-            reply = await self._servers.request(batch, min(deadlines_s) - loop.time(), repeat=False)
+            if len(items) > 1 and (self._is_leader() or not was_leader):
+                reply = await self._servers.request(batch, min(deadlines_s) - loop.time(), repeat=False)
         except Refused:
             self._paused_until_s = loop.time() + PAUSE_AFTER_REFUSAL_S
-            reply = ApiBatchReply([None] * len(items))
         except BusError as error:
             for response in responses:
                 if not response.cancelled():

@@ -14,7 +14,7 @@ from kubus.api.meta import Object
 
 # The table is emptied at this size, which is the values of about a thousand Pods. The values that stay in use are then
 # decoded once more, which costs less than tracking their use.
-MAX_TABLE_BYTES = 4 * 2**20
+MAX_TABLE_BYTES = 8 * 2**20
 ENTRY_BYTES = 100  # the memory of a table entry, in addition to its key
 MAX_SPLIT_BYTES = 64 * 2**10  # the parts of a larger value are not shared, so that one object cannot flood the table
 MAX_TEMPLATES = 1_000  # Pods and Nodes have a few hundred combinations of field names
@@ -23,6 +23,7 @@ INSTANCES_UNTIL_COMPACT = 30  # CPython reserves one spare slot less for each in
 
 _OPEN_BRACE, _OPEN_BRACKET = b"{["
 _MISSING = object()
+_NULL = msgspec.Raw(b"null")
 
 
 class RawObject(msgspec.Struct, gc=False, rename="camel"):
@@ -31,7 +32,7 @@ class RawObject(msgspec.Struct, gc=False, rename="camel"):
     kind: str = ""
     api_version: str = ""
     metadata: dict[str, msgspec.Raw] = {}
-    spec: dict[str, msgspec.Raw] | None = None
+    spec: msgspec.Raw = _NULL  # looked up as a whole, because most updates do not change it
     status: dict[str, msgspec.Raw] | None = None
 
 
@@ -51,8 +52,9 @@ class SharingDecoder:
         """Return the decoded object with the given `kind` and `apiVersion`."""
         found: Object = {"kind": sys.intern(kind), "apiVersion": sys.intern(api_version)}
         found["metadata"] = self._decode_fields(raw.metadata)
-        if raw.spec is not None:
-            found["spec"] = self._decode_fields(raw.spec)
+        if raw.spec != _NULL:
+            spec = bytes(raw.spec)
+            found["spec"] = self._values.get(spec) or self._add_value(spec)
         if raw.status is not None:
             found["status"] = self._decode_fields(raw.status)
         return found

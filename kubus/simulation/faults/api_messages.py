@@ -10,7 +10,7 @@ from random import Random
 
 import orjson
 
-from kubus.actors.apiserver.messages import ApiBatchRequest, ApiChunk, ApiRequest
+from kubus.actors.apiserver.messages import ApiBatchRequest, ApiChunk, ApiRequest, RenewLeasesRequest
 from kubus.api import errors
 from kubus.bus import DeadlineExceeded, frames
 from kubus.bus.frames import MessageKind
@@ -19,7 +19,7 @@ from kubus.bus.record import encode
 Message = list[bytes]  # ends with the header and the body
 Deliver = Callable[[Message], None]
 
-CALL_METHODS = (ApiRequest.method, ApiBatchRequest.method)
+CALL_METHODS = (ApiRequest.method, ApiBatchRequest.method, RenewLeasesRequest.method)
 MAX_REQUEST_DELAY_S = 3.0
 MAX_WATCH_DELAY_S = 7.0
 EXPIRY_PROBABILITY = 0.4  # that a delayed watch ends with status 410, so that its client must list again

@@ -1,35 +1,51 @@
 """A write in a batch has the same effect as the same request alone."""
 
 import asyncio
+import re
 
 import orjson
 import pytest
+from msgspec.structs import replace
 
-from kubus.actors.apiserver.messages import MAX_BATCH_ITEMS, ApiBatchRequest, ApiRequest, HistoryRequest
+from kubus.actors.apiserver.flowcontrol import pacing
+from kubus.actors.apiserver.messages import (
+    MAX_BATCH_ITEMS,
+    MAX_RENEWALS,
+    ApiBatchRequest,
+    ApiRequest,
+    HistoryRequest,
+    RenewLeasesRequest,
+)
+from kubus.actors.apiserver.storage import txn_batcher
 from kubus.api.client import ApiClient
 from kubus.api.config import ApiServerConfig
-from kubus.bus import Refused
+from kubus.bus import DeadlineExceeded, Refused
 from kubus.simulation.cluster import InProcessCluster
 
 PODS = "/api/v1/namespaces/default/pods"
 LEASES = "/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases"
 JSON, MERGE, SERVER = "application/json", "application/merge-patch+json", "apiserver@m1"
-SCHEDULER, KUBELET = "scheduler@m1", "kubelet@w1"
+SCHEDULER, KUBELET, CONTROLLERS, STATE = "scheduler@m1", "kubelet@w1", "controller-manager@m1", "state@m1"
+RENEW_TIME = "2040-01-01T00:00:00.000001Z"
 
 
 @pytest.fixture(scope="module")
 def cluster():
     with InProcessCluster(nodes=2, apiserver=ApiServerConfig()) as cluster:
         cluster.advance(15)  # each Lease has been renewed
-        for actor in (SCHEDULER, KUBELET, "kubelet@w2", "controller-manager@m1"):
+        for actor in (SCHEDULER, KUBELET, "kubelet@w2", CONTROLLERS):
             cluster.stop_actor(actor)
         yield cluster
 
 
 def send(cluster, sender, message):
     cluster.advance(1 - cluster.now_s % 1)  # the cache catches up, and timestamps do not change for a second
+    return send_now(cluster, sender, message)
+
+
+def send_now(cluster, sender, message, timeout_s=10.0):
     client = cluster.client_process.create_client(sender)
-    return cluster.run(client.request(cluster.directory.work(SERVER), message))
+    return cluster.run(client.request(cluster.directory.work(SERVER), message, timeout_s=timeout_s))
 
 
 def statuses(cluster, sender, *requests):
@@ -54,25 +70,164 @@ def status_patch(name, **patch):
     return ApiRequest("PATCH", f"{PODS}/{name}/status", "", MERGE, JSON, orjson.dumps(patch))
 
 
-def renewal(cluster, node="w1", metadata=None, **spec):
-    lease = get(cluster, f"{LEASES}/{node}")
-    del lease["metadata"]["managedFields"]
-    lease["spec"] |= {"renewTime": f"2040-01-01T00:00:00.{lease['metadata']['resourceVersion']:0>6}Z", **spec}
-    lease["metadata"] |= metadata or {}
-    return ApiRequest("PUT", f"{LEASES}/{node}", "", JSON, JSON, orjson.dumps(lease))
+def running_status(number, **fields):
+    address, container = f"10.0.0.{number}", {"name": "c", "containerID": f"simulated://{number:064}"}
+    status = {"phase": "Running", "podIP": address, "podIPs": [{"ip": address}], "hostIP": "10.0.0.1"}
+    return status | {"conditions": [{"type": "Ready", "status": "True"}], "containerStatuses": [container], **fields}
 
 
-def test_the_stored_object_is_the_result_of_a_dry_run_of_the_same_request(cluster):
-    status = {"phase": "Running", "podIP": "10.0.0.1", "conditions": [{"type": "Ready", "status": "True"}]}
-    for request in (renewal(cluster), status_patch(create_pod(cluster, nodeName="w1"), status=status)):
-        dry_run = ApiRequest(request.verb, request.path, "dryRun=All", request.content_type, JSON, request.body)
-        expected = orjson.loads(send(cluster, KUBELET, dry_run).body)
-        client = cluster.client_process.create_client(KUBELET)
-        (reply,) = cluster.run(client.request(cluster.directory.work(SERVER), ApiBatchRequest([request]))).replies
-        stored = get(cluster, request.path)
-        assert orjson.loads(reply.body) == stored
-        assert int(stored["metadata"].pop("resourceVersion")) > int(expected["metadata"].pop("resourceVersion"))
-        assert stored == expected
+def creation(name, path=PODS, **spec):
+    pod = {"metadata": {"name": name}, "spec": {"containers": [{"name": "c", "image": "i"}], **spec}}
+    return ApiRequest("POST", path, "", JSON, JSON, orjson.dumps(pod))
+
+
+def lease_version(cluster, node):
+    return node, int(get(cluster, f"{LEASES}/{node}")["metadata"]["resourceVersion"])
+
+
+def history(cluster, name):
+    return send(cluster, "cli", HistoryRequest(f"/registry/pods/default/{name}".encode())).records
+
+
+def dry_run(cluster, sender, request):
+    return send_now(cluster, sender, replace(request, query="dryRun=All")).body
+
+
+def without_version(body):
+    return orjson.loads(re.sub(rb'"resourceVersion":"\d*",', b"", body))
+
+
+def test_the_statuses_of_replicas_are_stored_as_dry_runs_predict(cluster):
+    cluster.advance(1 - cluster.now_s % 1)
+    wanted = [*map(running_status, (1, 12, 123, 2)), running_status(3, message="10.0.0.12"), {"message": "x"}]
+    requests = [status_patch(create_pod(cluster, nodeName="w1"), status=status) for status in wanted]
+    cluster.advance(1 - cluster.now_s % 1)
+    expected = [dry_run(cluster, KUBELET, request) for request in requests]
+    bodies = [reply.body for reply in send_now(cluster, KUBELET, ApiBatchRequest(requests)).replies]
+    assert list(map(orjson.loads, bodies)) == [get(cluster, request.path) for request in requests]
+    assert list(map(without_version, bodies)) == list(map(without_version, expected))
+
+
+def test_a_status_is_not_accepted_because_that_of_another_replica_was(cluster):
+    cluster.advance(1 - cluster.now_s % 1)
+    requests = [
+        status_patch(create_pod(cluster, nodeName=node), status=running_status(number), metadata=metadata)
+        for node, number, metadata in (
+            ("w1", 2, {}),
+            ("w2", 3, {}),
+            ("w1", 256, {}),
+            ("w1", 4, {"uid": "other"}),
+            ("w1", 5, {"resourceVersion": "1"}),
+            ("w1", 6, {"labels": {"a": "b"}}),
+            ("w1", 7, {}),
+        )
+    ]
+    assert statuses(cluster, KUBELET, *requests) == [200, None, None, None, None, None, 200]
+
+
+def test_replicas_are_created_as_dry_runs_predict_each_with_its_own_identity(cluster):
+    requests = [*map(creation, ("web-aaaaa", "web-bbbbb", "web-0")), creation("web-ccccc", hostname="c")]
+    cluster.advance(1 - cluster.now_s % 1)
+    expected = [dry_run(cluster, CONTROLLERS, request) for request in requests]
+    bodies = [reply.body for reply in send_now(cluster, CONTROLLERS, ApiBatchRequest(requests)).replies]
+    generated = re.compile(rb"kube-api-access-\w+|[-0-9a-f]{36}")
+    for body, predicted in zip(bodies, expected, strict=True):
+        assert without_version(generated.sub(b"", body)) == without_version(generated.sub(b"", predicted))
+        assert len(set(generated.findall(body))) == 2
+    assert len(set(generated.findall(b"".join(bodies)))) == 2 * len(requests)
+    assert [record.body for record in history(cluster, "web-bbbbb")] == [bodies[1]]
+
+
+def test_a_pod_is_not_created_because_another_replica_was(cluster):
+    rejected = [
+        (creation("db-aaaaa"), 409),
+        (creation("db-AAAAA"), 422),
+        (creation("d_-aaaaa"), 422),
+        (creation("db-bbbbb", hostname="_"), 422),
+        (creation("db-bbbbb", serviceAccountName="missing"), 403),
+        (creation("db-bbbbb", priorityClassName="missing"), 403),
+        (creation("db-bbbbb", f"{PODS}/db-bbbbb"), 405),
+        (replace(creation("db-bbbbb"), body=b"[]"), 400),
+    ]
+    requests, codes = zip(*rejected, strict=True)
+    assert statuses(cluster, CONTROLLERS, creation("db-aaaaa"), *requests) == [201] + [None] * len(requests)
+    assert tuple(send(cluster, CONTROLLERS, request).status for request in requests) == codes
+    for sender in (KUBELET, SCHEDULER):
+        assert statuses(cluster, sender, creation("db-ccccc"), creation("db-ddddd")) == [None, None]
+
+
+@pytest.mark.parametrize("obstacle", ["pod-security", "quota"])
+def test_the_rules_of_a_namespace_apply_to_batches(cluster, obstacle):
+    labels = {"pod-security.kubernetes.io/enforce": "privileged" if obstacle == "quota" else "restricted"}
+    cluster.run(cluster.api.create("namespaces", {"metadata": {"name": obstacle, "labels": labels}}))
+    cluster.run(cluster.api.create("serviceaccounts", {"metadata": {"name": "default"}}, obstacle))
+    if obstacle == "quota":
+        quota = {"metadata": {"name": "none"}, "spec": {"hard": {"pods": "0"}}}
+        cluster.run(cluster.api.create("resourcequotas", quota, obstacle))
+    requests = [creation(name, PODS.replace("default", obstacle)) for name in ("web-aaaaa", "web-bbbbb")]
+    assert statuses(cluster, CONTROLLERS, *requests) == [None, None]
+
+
+def test_only_the_current_version_of_an_own_lease_is_renewed_and_as_by_an_update(cluster):
+    cluster.advance(1 - cluster.now_s % 1)
+    lease, foreign = get(cluster, f"{LEASES}/w1"), lease_version(cluster, "w2")
+    lease["spec"]["renewTime"] = renew_time = "2041-01-01T00:00:00.000001Z"
+    expected = dry_run(cluster, KUBELET, ApiRequest("PUT", f"{LEASES}/w1", "", JSON, JSON, orjson.dumps(lease)))
+    request = RenewLeasesRequest([("w1", 1), foreign, ("missing", 1), lease_version(cluster, "w1")], renew_time)
+    assert send_now(cluster, KUBELET, request).revisions == [0, 0, 0, lease_version(cluster, "w1")[1]]
+    assert without_version(cluster.request("GET", f"{LEASES}/w1").body) == without_version(expected)
+    assert lease_version(cluster, "w2") == foreign
+
+
+@pytest.mark.parametrize(
+    ("names", "renew_time"),
+    [([], RENEW_TIME), (["w1"] * (MAX_RENEWALS + 1), RENEW_TIME), (["w1/status"], RENEW_TIME), (["w1"], "soon")],
+)
+def test_invalid_renewals_are_refused(cluster, names, renew_time):
+    with pytest.raises(Refused, match="a batch"):
+        send(cluster, KUBELET, RenewLeasesRequest([(name, 1) for name in names], renew_time))
+
+
+def test_a_cancelled_batch_records_its_sent_writes_and_drops_the_others(cluster, monkeypatch):
+    names = [create_pod(cluster) for _ in range(3)]
+    cluster.advance(1)
+    monkeypatch.setattr(txn_batcher, "MAX_TXNS_IN_FLIGHT", 2)
+    cluster.pause(STATE)
+    with pytest.raises(DeadlineExceeded):
+        send_now(cluster, SCHEDULER, ApiBatchRequest(list(map(binding, names))), timeout_s=0.1)
+    cluster.advance(0.3)
+    cluster.resume(STATE)
+    cluster.advance(1)
+    assert [get(cluster, f"{PODS}/{name}")["spec"].get("nodeName") for name in names] == ["w1", "w1", None]
+    assert [len(history(cluster, name)) for name in names] == [2, 2, 1]
+
+
+def test_flow_control_counts_each_write_of_a_batch(cluster):
+    def dispatched():
+        pattern = rb'dispatched_requests_total\{[^}]*flow_schema="kube-scheduler".* (.*)'
+        return float(re.search(pattern, cluster.request("GET", "/metrics").body)[1])
+
+    before = dispatched()
+    assert statuses(cluster, SCHEDULER, *(binding(create_pod(cluster)) for _ in range(3))) == [201] * 3
+    assert dispatched() == before + 3
+
+
+def test_concurrent_batches_do_not_split_each_other_into_single_writes(cluster, monkeypatch):
+    batches = [ApiBatchRequest([creation(f"{app}-{number:05}") for number in range(16)]) for app in "abc"]
+    client, datastore = cluster.client_process.create_client(CONTROLLERS), cluster.actors[STATE].server
+    monkeypatch.setattr(pacing, "REQUESTS_PER_ITERATION", 8)
+
+    async def send_together():
+        return await asyncio.gather(*(client.request(cluster.directory.work(SERVER), batch) for batch in batches))
+
+    before = datastore.traffic[SERVER]["state.txns"]
+    cluster.pause(SERVER)
+    sending = cluster.client_process.spawn(send_together())
+    cluster.advance(0.1)
+    cluster.resume(SERVER)
+    cluster.advance(0.5)
+    assert {reply.status for batch in sending.result() for reply in batch.replies} == {201}
+    assert datastore.traffic[SERVER]["state.txns"] - before <= 8
 
 
 def test_each_binding_has_its_own_result_and_revision(cluster):
@@ -100,11 +255,6 @@ def test_what_is_rejected_alone_has_no_effect_in_a_batch(cluster):
         (status_patch(own, metadata={"labels": {"a": "b"}}), 403),
         (status_patch(own, metadata={"uid": "other"}, status={"message": "x"}), 409),
         (status_patch(own, status={"podIP": "no address"}), 422),
-        (renewal(cluster, "w2"), 403),
-        (renewal(cluster, renewTime="soon"), 400),
-        (renewal(cluster, leaseDurationSeconds=-1), 422),
-        (renewal(cluster, metadata={"resourceVersion": "1"}), 409),
-        (ApiRequest("PUT", f"{LEASES}/w1", "", JSON, JSON, b"[]"), 400),
     ):
         path = request.path.removesuffix("/binding")
         before = get(cluster, path)
@@ -113,8 +263,13 @@ def test_what_is_rejected_alone_has_no_effect_in_a_batch(cluster):
 
 
 def test_an_admission_policy_applies_to_batches(cluster):
-    group = "admissionregistration.k8s.io"
-    rule = {"apiGroups": ["*"], "apiVersions": ["*"], "operations": ["*"], "resources": ["pods/binding", "leases"]}
+    group, pod = "admissionregistration.k8s.io", create_pod(cluster)
+    rule = {
+        "apiGroups": ["*"],
+        "apiVersions": ["*"],
+        "operations": ["*"],
+        "resources": ["pods", "pods/binding", "leases"],
+    }
     policy = {"matchConstraints": {"resourceRules": [rule]}, "validations": [{"expression": "false"}]}
     specs = {"policies": policy, "policybindings": {"policyName": "deny", "validationActions": ["Deny"]}}
     for suffix, spec in specs.items():
@@ -122,8 +277,9 @@ def test_an_admission_policy_applies_to_batches(cluster):
             cluster.api.create(f"validatingadmission{suffix}.{group}", {"metadata": {"name": "deny"}, "spec": spec})
         )
     try:
-        for sender, request in ((SCHEDULER, binding(create_pod(cluster))), (KUBELET, renewal(cluster))):
+        for sender, request in ((SCHEDULER, binding(pod)), (CONTROLLERS, creation("denied"))):
             assert (statuses(cluster, sender, request), send(cluster, sender, request).status) == ([None], 422)
+        assert send(cluster, KUBELET, RenewLeasesRequest([lease_version(cluster, "w1")], RENEW_TIME)).revisions == [0]
     finally:
         cluster.run(cluster.api.delete(f"validatingadmissionpolicies.{group}", "deny"))
 

@@ -1,5 +1,7 @@
 """Tests for the score plugins, compared with the formulas of kube-scheduler."""
 
+from random import Random
+
 import numpy as np
 import pytest
 
@@ -178,3 +180,21 @@ def test_the_plan_adds_weighted_scores():
     ranks = NodeRanking(arrays, compile_requirements(obj)).node_scores().tolist()
     least, balanced, image, taints, affinities = 75, 75, 0, 3 * 100, 0
     assert ranks == [least + balanced + image + taints + affinities]
+
+
+@pytest.mark.parametrize("topology", ["hosts", "zones", "a node without labels"])
+def test_a_replica_gets_the_node_that_scoring_all_nodes_would_choose(topology):
+    arrays, owners = NodeArrays(), {"ownerReferences": [{"kind": "ReplicaSet", "controller": True}]}
+    cache = SchedulerCache(arrays)
+    for number in range(6):
+        zone = {"topology.kubernetes.io/zone": f"z{number % 2}"} if topology == "zones" else {}
+        obj = node(f"n{number}", str(4 + number // 3), labels=zone)
+        if topology == "a node without labels" and not number:
+            obj["metadata"]["labels"] = {}
+        cache.put_node(parse_node_info(obj))
+    for number in range(24):
+        replica = pod(f"p{number}", "20m", labels={"app": f"a{number % 3}"}, meta=owners)
+        ranking = NodeRanking(arrays, compile_requirements(replica))
+        row, totals = ranking.choose_best_node(Random(number)), ranking.node_scores()
+        assert row == Random(number).choice(np.flatnonzero(totals == totals.max()).tolist())
+        cache.assume(f"p{number}", build_placed_pod(replica, arrays.names[row], ranking.requirements))

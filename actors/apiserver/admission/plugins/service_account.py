@@ -31,13 +31,23 @@ async def apply_service_account(attrs: AdmissionAttributes, pod: Object) -> None
     spec = pod.setdefault("spec", {})
     if MIRROR_POD_ANNOTATION in (pod["metadata"].get("annotations") or {}):
         return
-    name = spec.get("serviceAccountName") or spec.get("serviceAccount") or DEFAULT_ACCOUNT_NAME
+    name = _account_name(spec)
     spec["serviceAccountName"] = spec["serviceAccount"] = name
     account = await _wait_for_service_account(attrs, name)
     if not spec.get("imagePullSecrets") and account.get("imagePullSecrets"):
         spec["imagePullSecrets"] = account["imagePullSecrets"]
     if _should_mount_token(spec, account):
         await offload_if_large(attrs.size_bytes, _mount_token, attrs, spec)
+
+
+def is_account_cached(attrs: AdmissionAttributes, pod: Object) -> bool:
+    """Return whether `apply_service_account` would find the Pod's ServiceAccount without waiting."""
+    name = _account_name(pod.get("spec", {}))
+    return attrs.deps.cache.get(SERVICE_ACCOUNTS_PREFIX, f"{attrs.namespace}/{name}") is not None
+
+
+def _account_name(spec: Object) -> str:
+    return spec.get("serviceAccountName") or spec.get("serviceAccount") or DEFAULT_ACCOUNT_NAME
 
 
 async def _wait_for_service_account(attrs: AdmissionAttributes, name: str) -> Object:

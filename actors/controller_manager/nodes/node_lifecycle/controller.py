@@ -1,7 +1,8 @@
 """The node lifecycle controller, which detects missed Node heartbeats and updates conditions and taints.
 
-Lease renewals do not trigger a reconcile. They are only recorded, and one timer per Node fires when the grace period
-could have expired. Before it marks a Node, the controller reads the Node's Lease, because its informer may lag.
+Lease renewals do not trigger a reconcile. They are only recorded, and a timer fires when a grace period could have
+expired. All ready Nodes with a Lease share one timer. Before it marks a Node, the controller reads the Node's Lease,
+because its informer may lag.
 """
 
 from collections.abc import Iterable
@@ -32,6 +33,7 @@ POD_READINESS_RECHECK_S = 1.0
 MAX_OBSERVATION_GAP_PERIODS = 2
 # Shortest delay before a Node is checked again. The remaining grace period does not shrink while the clock is stopped.
 MIN_RECHECK_S = 0.1
+READY_NODES_KEY = "/ready"  # the key of the shared timer, which is not a valid Node name
 
 
 class NodeLifecycleController(Controller):
@@ -45,6 +47,7 @@ class NodeLifecycleController(Controller):
         self._zones = ZoneHealthTracker()
         self._zone_states: dict[str, ZoneState] = {}
         self._all_lost = False
+        self._ready_nodes: dict[str, None] = {}  # those that rely on the shared timer
         self._marked: dict[str, str] = {}  # Node -> the NotReady transition for which its Pods were marked
         self.nodes = self.watch(health.NODES, self._on_node_changed)
         self.cache(LEASES).on_change(self._on_lease_changed)
@@ -52,6 +55,9 @@ class NodeLifecycleController(Controller):
         index_by_node(self.caches, self.pods)
 
     async def compute_actions(self, key: str, failure: Failure | None) -> list[Action]:
+        if key == READY_NODES_KEY:
+            return self._queue_overdue_nodes()
+        self._ready_nodes.pop(key, None)
         node = self.nodes.get(key)
         if node is not None and _has_writes(self._check_heartbeat(key, node)):
             await self._read_live_lease(key)
@@ -62,12 +68,31 @@ class NodeLifecycleController(Controller):
         actions = self._check_heartbeat(key, node)
         if _has_writes(actions):
             return actions  # the status update triggers another reconcile, which sets the taints
+        if self._heartbeats.has_lease(key) and health.ready_status(node) == "True":
+            (recheck,) = actions
+            assert isinstance(recheck, RequeueAfter), "a ready Node is either marked or checked again"
+            self.queue.add_after(READY_NODES_KEY, recheck.delay_s, recheck.pace)
+            self._ready_nodes[key], actions = None, []
         eviction, wait_s = self._eviction_decision(node, monotonic)
         tainting = taints.reconcile(node, eviction, now)
         actions += [RequeueAfter(wait_s)] if wait_s is not None else []
         marking = self._mark_pods_not_ready(key, node, now)
         actions += [RequeueAfter(POD_READINESS_RECHECK_S)] if marking else []
         return merge_requeues([*marking, *tainting, *actions])
+
+    def _queue_overdue_nodes(self) -> list[Action]:
+        """Queue the ready Nodes whose grace period has expired, and return when the next one can expire."""
+        grace_s, now = self.context.config.controllers.node_monitor_grace_period_s, self._observed_time()
+        longest_s = 0.0
+        for name in list(self._ready_nodes):
+            elapsed_s = self._heartbeats.seconds_since_heartbeat(name, now)
+            if elapsed_s >= grace_s:
+                del self._ready_nodes[name]
+                self.queue.add(name)
+            elif elapsed_s > longest_s:
+                longest_s = elapsed_s
+        delay_s = max(grace_s - longest_s, MIN_RECHECK_S)
+        return [RequeueAfter(delay_s, cluster_time.Pace.HEARTBEAT)] if self._ready_nodes else []
 
     def _observed_time(self) -> float:
         return self._observation.now(self._real_clock.monotonic())
@@ -111,13 +136,16 @@ class NodeLifecycleController(Controller):
         return marks
 
     def _on_lease_changed(self, key: str, old: Object | None, new: Object | None) -> None:
-        self._observation.record_lease_change(self._real_clock.monotonic(), is_leader_lease=key == LEADER_LEASE_KEY)
+        now = self._observation.record_lease_change(
+            self._real_clock.monotonic(), is_leader_lease=key == LEADER_LEASE_KEY
+        )
         if new is not None and namespace_of(new) == NODE_LEASE_NAMESPACE:
-            self._heartbeats.observe_lease(new["metadata"]["name"], new, self._observed_time())
+            self._heartbeats.observe_lease(new["metadata"]["name"], new, now)
 
     def _on_node_changed(self, key: str, old: Object | None, new: Object | None) -> Iterable[str]:
         if new is None:
             self._heartbeats.forget(key)
+            self._ready_nodes.pop(key, None)
             self._zones.remove(key)
             self._marked.pop(key, None)
             if old is not None:

@@ -32,10 +32,12 @@ class ObservationClock:
         self._observed_at: float | None = None  # None until the leader Lease has been seen
         self._stopped_s = 0.0
 
-    def record_lease_change(self, monotonic: float, *, is_leader_lease: bool) -> None:
+    def record_lease_change(self, monotonic: float, *, is_leader_lease: bool) -> float:
+        """Keep the clock running, and return its time."""
         if is_leader_lease or self._observed_at is not None:
             self._stopped_s = monotonic - self.now(monotonic)
             self._observed_at = monotonic
+        return monotonic - self._stopped_s
 
     def now(self, monotonic: float) -> float:
         if self._observed_at is not None:

@@ -32,11 +32,13 @@ from kubus.actors.kubelet.runtime.runtime import (
     Mount,
     NamespaceMode,
     PortMapping,
+    Resources,
     SandboxSpec,
 )
 
 MAX_HOSTNAME_LENGTH = 63  # Kubernetes truncates Pod hostnames to this length; the kernel allows 64
 DEFAULT_TERMINATION_LOG_PATH = "/dev/termination-log"
+_NO_RESOURCES = Resources()
 
 
 @dataclass(frozen=True, slots=True)
@@ -50,6 +52,7 @@ class NodeSettings:
     host_ips: Sequence[str] = ()
     seccomp_default: bool = False  # use RuntimeDefault for containers without a seccomp profile
     rootless: RootlessLimits | None = None
+    is_simulated: bool = False  # its specs omit the settings that only real processes need
 
 
 def log_directory(logs_root: Path, pod: pods.Pod) -> Path:
@@ -91,7 +94,11 @@ def sandbox_spec(
     needs_mount_flags: bool = False,
     first_host_id: int = 0,
 ) -> SandboxSpec:
-    spec = pod["spec"]
+    spec, annotations = pod["spec"], pods.annotations(pod) | {OWNER_ANNOTATION: node.owner}
+    network = NamespaceMode.NODE if pods.is_host_network(pod) else NamespaceMode.POD
+    if node.is_simulated:
+        identity = pods.name(pod), pods.namespace(pod), pods.uid(pod), attempt
+        return SandboxSpec(*identity, "", "", "", annotations=annotations, network=network)
     pid = NamespaceMode.CONTAINER
     if spec.get("hostPID"):
         pid = NamespaceMode.NODE
@@ -110,8 +117,8 @@ def sandbox_spec(
         dns=dns,
         port_mappings=() if pods.is_host_network(pod) else host_port_mappings(pod),
         labels=(pod["metadata"].get("labels") or {}) | _pod_labels(pod),
-        annotations=pods.annotations(pod) | {OWNER_ANNOTATION: node.owner},
-        network=NamespaceMode.NODE if pods.is_host_network(pod) else NamespaceMode.POD,
+        annotations=annotations,
+        network=network,
         pid=pid,
         ipc=NamespaceMode.NODE if spec.get("hostIPC") else NamespaceMode.POD,
         sysctls={item["name"]: item["value"] for item in security.get("sysctls") or ()},
@@ -160,7 +167,7 @@ def container_spec(
         stdin=bool(container.get("stdin")),
         stdin_once=bool(container.get("stdinOnce")),
         tty=bool(container.get("tty")),
-        resources=qos.container_resources(pod, container, node.memory_bytes),
+        resources=_NO_RESOURCES if node.is_simulated else qos.container_resources(pod, container, node.memory_bytes),
         security=with_image_user(container_security(pod, container, node.seccomp_root, node.seccomp_default), image),
         target_id=target_id,
         is_finite=_runs_to_completion(pod, container),
