@@ -2,8 +2,9 @@
 
 import asyncio
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import replace
 from typing import Any
+
+from msgspec.structs import replace
 
 from kubus.actors.kubelet.eviction.preemption import PREEMPTION_MESSAGE, PREEMPTION_REASON, select_victims
 from kubus.actors.kubelet.node.node import Machine, allocatable

@@ -6,8 +6,10 @@ scheduled on stale data. A rejected Pod never starts. It enters the Failed phase
 
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Mapping
-from dataclasses import dataclass, replace
 from typing import Any
+
+from msgspec import Struct
+from msgspec.structs import replace
 
 from kubus.actors.kubelet.eviction.ranking import is_critical
 from kubus.actors.kubelet.pods import pod as pods
@@ -41,8 +43,7 @@ OUT_OF_RESOURCE_REASON_PREFIX = "OutOf"  # prefix of rejection reasons such as O
 MEMORY_PRESSURE_TAINT = "node.kubernetes.io/memory-pressure"
 
 
-@dataclass(frozen=True, slots=True)
-class NodeInfo:
+class NodeInfo(Struct, frozen=True):
     """The node state against which a new Pod is admitted."""
 
     node: dict[str, Any] | None = None  # the Node object, if known
@@ -55,7 +56,10 @@ class NodeInfo:
     has_strict_groups: bool = True  # the runtime supports supplementalGroupsPolicy: Strict
 
 
-def check_admission(pod: pods.Pod, node_info: NodeInfo = NodeInfo()) -> TerminationReason | None:
+_UNKNOWN_NODE = NodeInfo()
+
+
+def check_admission(pod: pods.Pod, node_info: NodeInfo = _UNKNOWN_NODE) -> TerminationReason | None:
     """Return the reason to reject the Pod, or None to admit it. The checks have the same order as in Kubernetes."""
     checks = (
         _check_node_pressure,

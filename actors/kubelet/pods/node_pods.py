@@ -16,6 +16,7 @@ from kubus.actors.kubelet.pods.pleg import Pleg
 from kubus.actors.kubelet.pods.pod_workers.dependencies import WorkerDependencies
 from kubus.actors.kubelet.pods.pod_workers.pod_worker import PodWorker
 from kubus.actors.kubelet.runtime.runtime_specs import TEST_SANDBOX_UID
+from kubus.api.client.shared_values import share
 
 ORPHAN_CHECK_INTERVAL_S = 10.0  # interval between checks for orphans
 
@@ -62,9 +63,9 @@ class NodePods:
         uid, spec = pods.uid(pod), pod["spec"]
         known = self._requests.get(uid)
         if known is None or known[0] is not spec:
-            known = self._requests[uid] = (spec, {})
+            known = spec, {}
         if resource not in known[1]:
-            known[1][resource] = qos.pod_request(pod, resource)
+            known = self._requests[uid] = spec, share(known[1] | {resource: qos.pod_request(pod, resource)})
         return known[1][resource]
 
     def pods_with_runtime_state(self) -> list[tuple[pods.Pod, PodRuntime]]:

@@ -15,12 +15,14 @@ from kubus.actors.kubelet.pods.kuberuntime.observed import PodRuntime, is_runnin
 from kubus.actors.kubelet.runtime.runtime import ContainerStatus, Resources
 from kubus.actors.kubelet.status.container_status import TerminationReason
 from kubus.api import features
+from kubus.api.client.shared_values import share
 from kubus.api.quantity import bytes_of, cpu_millis
 
 PENDING, IN_PROGRESS = "PodResizePending", "PodResizeInProgress"
 DEFERRED, INFEASIBLE, ERROR = "Deferred", "Infeasible", "Error"
 RESIZE_RETRY_DELAY_S = 10.0  # retry delay for a deferred or failed resize
 POD_LEVEL_KEY = ""  # the key for Pod-level resources, used in place of a container name
+_EMPTY: dict[str, Any] = {}  # shared by all Pods, and never modified
 
 Allocation = Mapping[str, dict[str, Any]]  # container -> resources
 AdmissionCheck = Callable[[pods.Pod], TerminationReason | None]
@@ -113,10 +115,10 @@ class ResizeState:
     def __init__(self) -> None:
         self._allocated_spec: dict[str, Any] | None = None  # the last spec that was found to match the allocation
         self._allocated: dict[str, dict[str, Any]] | None = None  # None until the Pod is admitted
-        self._actual: dict[str, dict[str, Any]] = {}  # container id -> resources
-        self._pod_level: dict[str, Any] = {}  # the Pod-level resources applied to the Pod's cgroup
+        self._actual: dict[str, dict[str, Any]] = _EMPTY  # container id -> resources
+        self._pod_level: dict[str, Any] = _EMPTY  # the Pod-level resources applied to the Pod's cgroup
         # Container ID -> Pod-level resources applied to it.
-        self._pod_level_by_container: dict[str, dict[str, Any]] = {}
+        self._pod_level_by_container: dict[str, dict[str, Any]] = _EMPTY
         self._pending: tuple[str, str] | None = None  # reason, message
         self._error = ""
         self._in_progress = False
@@ -124,8 +126,8 @@ class ResizeState:
     def admit(self, pod: pods.Pod, status: Mapping[str, Any]) -> None:
         """Initialize the Pod's allocated resources at admission. After a kubelet restart, they come from its status."""
         if self._allocated is None:
-            self._allocated = recover_allocation(pod, status)
-            self._pod_level = self._allocated.get(POD_LEVEL_KEY, {})
+            self._allocated = share(recover_allocation(pod, status))
+            self._pod_level = self._allocated.get(POD_LEVEL_KEY, _EMPTY)
 
     def record_resources_of_new_containers(self, runtime: PodRuntime) -> None:
         """Record that newly created containers already have the Pod's currently allocated resources."""
@@ -147,7 +149,7 @@ class ResizeState:
 
     def pod_with_allocated_resources(self, pod: pods.Pod) -> pods.Pod:
         """Return the Pod with its allocated resources in place of the desired ones."""
-        if self._allocated is None or self.has_desired_resources(pod):
+        if pod["spec"] is self._allocated_spec or self._allocated is None or self.has_desired_resources(pod):
             return pod
         return with_resources(pod, self._allocated)
 
@@ -198,8 +200,8 @@ class ResizeState:
     def mark_applied(self, change: ContainerResize) -> None:
         """Record that a running container was resized to its allocated resources."""
         name, identity = change.container.container.name, change.container.container.id
-        self._actual[identity] = (self._allocated or {}).get(name, {})
-        self._pod_level_by_container[identity] = self._allocated_pod_level
+        self._actual = self._actual | {identity: (self._allocated or {}).get(name, {})}
+        self._pod_level_by_container = self._pod_level_by_container | {identity: self._allocated_pod_level}
 
     @property
     def _allocated_pod_level(self) -> dict[str, Any]:

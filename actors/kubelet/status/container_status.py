@@ -4,8 +4,9 @@ Data that the runtime has lost, through garbage collection or a machine failure,
 """
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any
+
+from msgspec import Struct, field
 
 from kubus.actors.kubelet.pods import pod as pods
 from kubus.actors.kubelet.pods.kuberuntime.compute import HealthByContainerId, restart_count_of
@@ -31,16 +32,14 @@ CONTAINER_STATUS_UNKNOWN_STATE = {
 }
 
 
-@dataclass(frozen=True, slots=True)
-class WaitingReason:
+class WaitingReason(Struct, frozen=True):
     """The reason why a container is not running yet, such as ErrImagePull or CrashLoopBackOff."""
 
     reason: str
     message: str = ""
 
 
-@dataclass(frozen=True, slots=True)
-class TerminationReason:
+class TerminationReason(Struct, frozen=True):
     """The reason why the kubelet terminates or rejects a Pod, such as DeadlineExceeded, Evicted or Preempting.
 
     grace_s        caps the Pod's own grace period
@@ -53,8 +52,7 @@ class TerminationReason:
     is_disruption: bool = False
 
 
-@dataclass(frozen=True, slots=True)
-class StatusInputs:
+class StatusInputs(Struct, frozen=True):
     """The inputs to a Pod status other than the Pod and its runtime state."""
 
     now_s: float
@@ -116,8 +114,7 @@ def _is_permanently_terminated(
     return not restarts and not has_restart_all_containers_rule(pod)
 
 
-@dataclass(frozen=True, slots=True)
-class _ContainerListInfo:
+class _ContainerListInfo(Struct, frozen=True):
     """The data that is needed to compute the statuses of a Pod's regular, init or ephemeral containers."""
 
     is_init: bool

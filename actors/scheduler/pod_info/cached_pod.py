@@ -4,19 +4,13 @@ The decoder skips every field that `CachedPod` does not declare. Code that reads
 here.
 """
 
-import functools
 import sys
 from typing import Any, TypedDict
 
-import orjson
-
 from kubus.actors.scheduler.binding import POD_SCHEDULED
+from kubus.api.client.shared_values import share, share_fields
 from kubus.api.meta import Object
 from kubus.api.objects.disruption import DISRUPTION_TARGET
-
-# Together, these limit the table of shared values to 4 MiB of JSON. A workload has about five such values.
-MAX_SHARED_VALUES = 1024
-MAX_SHARED_VALUE_BYTES = 4096
 
 BOUND_POD_CONDITIONS = frozenset({DISRUPTION_TARGET, "PodResizePending"})
 PENDING_POD_CONDITIONS = BOUND_POD_CONDITIONS | {POD_SCHEDULED}
@@ -104,28 +98,18 @@ def compact_pod(pod: Object) -> Object:
     volumes = spec.pop("volumes", None) or ()
     if claims := [volume for volume in volumes if volume.get("persistentVolumeClaim") or volume.get("ephemeral")]:
         spec["volumes"] = claims
-    used_types = BOUND_POD_CONDITIONS if spec.get("nodeName") else PENDING_POD_CONDITIONS
+    node = spec.pop("nodeName", None)
+    used_types = BOUND_POD_CONDITIONS if node else PENDING_POD_CONDITIONS
     if conditions := [each for each in status.pop("conditions", None) or () if each.get("type") in used_types]:
         status["conditions"] = conditions
+    metadata = dict(pod["metadata"])
+    for name in ("namespace", "labels", "ownerReferences"):
+        if name in metadata:
+            metadata[name] = share(metadata[name])
     return {
         "apiVersion": "v1",
         "kind": "Pod",
-        "metadata": _share_values(dict(pod["metadata"]), ("namespace",)),
-        "spec": _share_values(spec, ("nodeName", "schedulerName", "preemptionPolicy")),
-        "status": _share_values(status, ("phase",)),
+        "metadata": metadata,
+        "spec": share_fields(spec) | {"nodeName": sys.intern(node)} if node else share_fields(spec),
+        "status": share_fields(status),
     }
-
-
-_decode_shared = functools.lru_cache(MAX_SHARED_VALUES)(orjson.loads)
-
-
-def _share_values(fields: Object, common_strings: tuple[str, ...]) -> Object:
-    """Replace the lists, maps and `common_strings` in `fields` with equal values that other Pods use too."""
-    for name, value in fields.items():
-        if type(value) is dict or type(value) is list:
-            encoded = orjson.dumps(value)
-            if len(encoded) <= MAX_SHARED_VALUE_BYTES:
-                fields[name] = _decode_shared(encoded)
-        elif name in common_strings and value:
-            fields[name] = sys.intern(value)
-    return fields

@@ -4,8 +4,9 @@ The replicas of a workload differ in few fields. The decoder looks up each value
 the values that it has not seen recently. The results are ordinary dicts and lists, which callers must not modify.
 """
 
+import functools
 import sys
-from typing import Any
+from typing import Any, TypeVar
 
 import msgspec
 import orjson
@@ -20,7 +21,11 @@ MAX_SPLIT_BYTES = 64 * 2**10  # the parts of a larger value are not shared, so t
 MAX_TEMPLATES = 1_000  # Pods and Nodes have a few hundred combinations of field names
 MAX_TEMPLATE_KEYS = 28  # CPython shares at most 30 keys between dicts
 INSTANCES_UNTIL_COMPACT = 30  # CPython reserves one spare slot less for each instance of a class
+# Together, these limit the table of `share` to 4 MiB of JSON. A workload has about five such values.
+MAX_SHARED_VALUES = 1024
+MAX_SHARED_VALUE_BYTES = 4096
 
+_Value = TypeVar("_Value")
 _OPEN_BRACE, _OPEN_BRACKET = b"{["
 _MISSING = object()
 _NULL = msgspec.Raw(b"null")
@@ -38,6 +43,28 @@ class RawObject(msgspec.Struct, gc=False, rename="camel"):
 
 _split_object = msgspec.json.Decoder(dict[str, msgspec.Raw]).decode
 _split_array = msgspec.json.Decoder(list[msgspec.Raw]).decode
+_decode_shared = functools.lru_cache(MAX_SHARED_VALUES)(orjson.loads)
+
+
+def share(value: _Value) -> _Value:
+    """Return an equal JSON value that other callers may have too."""
+    try:
+        encoded = orjson.dumps(value)
+    except orjson.JSONEncodeError:  # an integer of more than 64 bits
+        return value
+    return _decode_shared(encoded) if len(encoded) <= MAX_SHARED_VALUE_BYTES else value
+
+
+def share_fields(fields: Object) -> Object:
+    """Like `share`, but a dict that differs from others, as in the Pods of a DaemonSet, still shares its values."""
+    encoded = orjson.dumps(fields)
+    decode = _decode_shared_fields if len(encoded) <= MAX_SHARED_VALUE_BYTES else _decode_shared_fields.__wrapped__
+    return decode(encoded)
+
+
+@functools.lru_cache(MAX_SHARED_VALUES)
+def _decode_shared_fields(encoded: bytes) -> Object:
+    return {name: share(value) for name, value in orjson.loads(encoded).items()}
 
 
 class SharingDecoder:
@@ -54,7 +81,10 @@ class SharingDecoder:
         found["metadata"] = self._decode_fields(raw.metadata)
         if raw.spec != _NULL:
             spec = bytes(raw.spec)
-            found["spec"] = self._values.get(spec) or self._add_value(spec)
+            if len(spec) > MAX_SPLIT_BYTES:
+                found["spec"] = self._decode_fields(_split_object(spec))
+            else:
+                found["spec"] = self._values.get(spec) or self._add_value(spec)
         if raw.status is not None:
             found["status"] = self._decode_fields(raw.status)
         return found

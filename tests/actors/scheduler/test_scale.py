@@ -8,8 +8,9 @@ import orjson
 from kubus.actors.scheduler.actor import MAX_CONCURRENT_STATUS_UPDATES, SchedulerActor
 from kubus.actors.scheduler.cache import pod_index
 from kubus.actors.scheduler.decisions import UNSCHEDULABLE, NotScheduledDecision
-from kubus.actors.scheduler.pod_info.cached_pod import MAX_SHARED_VALUE_BYTES, CachedPod, compact_pod
+from kubus.actors.scheduler.pod_info.cached_pod import CachedPod, compact_pod
 from kubus.actors.scheduler.pod_info.pod_affinity import PodSelector, parse_pod_affinity, pod_selector
+from kubus.api.client.shared_values import MAX_SHARED_VALUE_BYTES
 from kubus.api.selectors import from_labels
 from kubus.runtime.actor import Setup
 from tests.actors.scheduler.objects import Object, pod

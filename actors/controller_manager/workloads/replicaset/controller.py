@@ -73,7 +73,7 @@ class ReplicaSetController(Controller):
 
     def _pods_of_sibling_sets(self, owner: Object, owned: list[Pod]) -> list[Pod]:
         """Return the Pods of all ReplicaSets with the same owner, or [] if no Pods need to be deleted."""
-        if sum(map(is_active, owned)) <= replicas_of(owner):
+        if len(owned) <= replicas_of(owner) or sum(map(is_active, owned)) <= replicas_of(owner):
             return []
         reference = controller_of(owner)
         if reference is None:

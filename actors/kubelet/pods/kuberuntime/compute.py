@@ -8,8 +8,10 @@ The rules follow the Kubernetes Pod lifecycle documentation, KEP-753 (sidecars) 
 """
 
 from collections.abc import Mapping
-from dataclasses import dataclass, field, replace
 from typing import Any
+
+from msgspec import Struct, field
+from msgspec.structs import replace
 
 from kubus.actors.kubelet.pods import pod as pods
 from kubus.actors.kubelet.pods.kuberuntime.backoff import Backoff
@@ -25,8 +27,7 @@ NS_PER_S = 1_000_000_000
 EXITED_CONTAINERS_KEPT = 1  # the last dead instance of a container stays, for `logs --previous` and lastState
 
 
-@dataclass(frozen=True, slots=True)
-class ProbeHealth:
+class ProbeHealth(Struct, frozen=True):
     """The probe results of one container instance. `failed` names the failed probe: "Liveness", "Startup" or ""."""
 
     started: bool = True
@@ -38,8 +39,7 @@ class ProbeHealth:
 HealthByContainerId = Mapping[str, ProbeHealth]  # by container id
 
 
-@dataclass(frozen=True, slots=True)
-class StartContainerAction:
+class StartContainerAction(Struct, frozen=True):
     """An action that starts a container instance.
 
     `replaces` is the previous instance, which determines the backoff. `adopts` is the ID of a created but apparently
@@ -52,16 +52,14 @@ class StartContainerAction:
     adopts: str = ""
 
 
-@dataclass(frozen=True, slots=True)
-class KillContainerAction:
+class KillContainerAction(Struct, frozen=True):
     container_id: str
     name: str
     reason: str  # the message of the Killing Event
     grace_s: float | None = None  # None uses the Pod's grace period
 
 
-@dataclass(frozen=True, slots=True)
-class PodActions:
+class PodActions(Struct, frozen=True):
     """The actions of one Pod sync, in execution order. If `finished` is set, the Pod must be terminated instead."""
 
     kill_pod: bool = False  # stop the previous sandbox and its containers

@@ -1,16 +1,16 @@
 """An immutable snapshot of one Pod's sandboxes and containers, newest first, as observed by the PLEG."""
 
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass, field
+
+from msgspec import Struct, field
 
 from kubus.actors.kubelet.runtime.runtime import ContainerState, ContainerStatus, SandboxStatus
 
 
-@dataclass(frozen=True, slots=True)
-class PodRuntime:
+class PodRuntime(Struct, frozen=True):
     sandboxes: tuple[SandboxStatus, ...] = ()
     containers: tuple[ContainerStatus, ...] = ()
-    _by_name: dict[str, list[ContainerStatus]] = field(default_factory=dict, init=False, repr=False, compare=False)
+    _by_name: dict[str, list[ContainerStatus]] = field(default_factory=dict)
 
     def __post_init__(self) -> None:
         for status in self.containers:

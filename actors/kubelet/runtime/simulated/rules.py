@@ -14,14 +14,14 @@ By default, init containers and Job containers succeed almost immediately, and a
 """
 
 from collections.abc import Mapping
-from dataclasses import dataclass
+
+from msgspec import Struct
 
 SIMULATION_ANNOTATION_PREFIX = "simulated.kubus.dev/"
 DEFAULT_JOB_RUN_TIME_S = 0.05  # the default run time of init containers and Job containers
 
 
-@dataclass(frozen=True, slots=True)
-class ContainerBehavior:
+class ContainerBehavior(Struct, frozen=True):
     start_latency_s: float
     run_s: float | None  # None runs until stopped
     exit_code: int = 0
@@ -38,6 +38,8 @@ def container_behavior(
         for key, value in annotations.items()
         if key.startswith(SIMULATION_ANNOTATION_PREFIX)
     }
+    if not rules:
+        return ContainerBehavior(start_latency_s, DEFAULT_JOB_RUN_TIME_S if is_finite else None)
 
     def annotation_value(name: str) -> str:
         return rules.get(f"container.{container}.{name}", rules.get(name, ""))
