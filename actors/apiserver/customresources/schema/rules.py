@@ -111,6 +111,7 @@ class SchemaRules:
         if value is None or run.is_over:
             return
         digest, failures = b"", len(run.causes) + len(run.ratcheted)
+        transition_rules = run.transition_rules
         if old is not UNSET:
             if json_equal(value, old) and (digest := json_digest(value)) in self._passed:
                 return
@@ -119,6 +120,8 @@ class SchemaRules:
             self._evaluate_own_rules(ValidatedField(path or "<nil>", value, self.kind, is_ratcheted), old, run)
         for inner, part, at, past in self._children_with_rules(value, path, old):
             inner.evaluate_rules(part, at, past, run, is_ratcheted)
+        if not digest and path == "spec" and transition_rules == run.transition_rules:
+            digest = json_digest(value)  # the result does not depend on the old value, so it holds for a status update
         if digest and failures == len(run.causes) + len(run.ratcheted):
             self._passed.add(digest)
 
@@ -153,6 +156,7 @@ class SchemaRules:
         seen_old = (old if convert is None else convert(old)) if has_old else None
         unreadable = conversion_error(self.schema, seen)
         for rule in self._rules:
+            run.transition_rules += rule.uses_old
             if run.is_over or (rule.uses_old and not has_old and not rule.optional_old):
                 continue
             if unreadable and SELF in tree.identifiers(rule.program.serialized()):
@@ -198,6 +202,7 @@ class RuleEvaluation:
         self.causes: list[Cause] = []
         self.ratcheted: list[Cause] = []
         self.is_over = False
+        self.transition_rules = 0  # including those that were skipped because there is no old value
 
     def evaluate_rule(self, rule: Rule, variables: Object, subject: ValidatedField) -> None:
         if self._budget.left <= 0:

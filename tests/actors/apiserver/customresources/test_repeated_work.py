@@ -56,3 +56,13 @@ def test_angle_brackets_as_go_escapes_them_need_no_second_parse():
     with counted(json, "loads") as parses:
         assert parse_json(rb'{"description":"\u003cname\u003e"}', True) == ({"description": "<name>"}, [])
     assert parses == []
+
+
+@pytest.mark.parametrize(("rule", "repeats"), [("self != ''", 0), ("self != oldSelf", 1)])
+def test_first_update_evaluates_an_unchanged_spec_only_if_it_has_transition_rules(rule: str, repeats: int):
+    compiled = rules.SchemaRules(StructuralSchema(object_of(spec=object_of(a=with_rule(rule)))))
+    obj = {"spec": {"a": "a"}}
+    assert compiled.evaluate_object(obj, UNSET).causes == []
+    with counted(rules.RuleEvaluation, "evaluate_rule") as evaluations:
+        causes = compiled.evaluate_object(obj | {"status": {}}, obj).causes
+    assert len(evaluations) == len(causes) == repeats
