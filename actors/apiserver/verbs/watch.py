@@ -62,6 +62,7 @@ async def handle_watch(server: Server, call: ApiCall, info: RequestInfo, resourc
         representation.name,
         representation.watch_event_renderer,
         unhurried=call.unhurried,
+        is_internal=call.identity.is_builtin,
     )
     start: _InitialAddedEvents | _ReplayedEvents
     if sends_existing:

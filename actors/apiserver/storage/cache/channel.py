@@ -6,7 +6,8 @@ one that stops matching as DELETED.
 A channel is a group of such watches. A channel with many watchers is rate-limited. After a delivery, it waits several
 times as long as the delivery took and then sends the accumulated events together. It also yields to the event loop
 during a delivery, so most of the time remains for requests. Watchers marked `unhurried`, such as metadata caches, are
-always rate-limited.
+always rate-limited. The watches of Kubus' other components are rate-limited during a sustained series of writes, in
+which waking each component for each write would take up to a third of the cluster's CPU time.
 """
 
 import asyncio
@@ -20,6 +21,11 @@ RATE_LIMITED_WATCHERS = 16  # channels with fewer watchers deliver immediately
 DELAY_PER_WATCHER_S = 500e-6  # delay per watcher; about ten times the cost of encrypting and sending one chunk
 MAX_DELAY_S = 0.05  # maximum delivery delay; twice as much would save only a sixth of the CPU time
 UNHURRIED_DELAY_S = 0.02
+# A series is a sequence of changes with shorter gaps than SERIES_GAP_S. The delay is longer than that, so a series ends
+# at the first delay if the writer waits for the watcher.
+SERIES_GAP_S = 0.012
+SERIES_DELAY_S = 0.02
+UNDELAYED_SERIES_LENGTH = 64  # so a writer that waits for the watcher is delayed only once in this many writes
 WATCHERS_PER_ITERATION = 32  # watchers served per event loop iteration, which takes about 1 ms
 
 ObjectRenderer = Callable[[bytes], bytes]  # converts an object's bytes to the channel's representation
@@ -29,8 +35,8 @@ class WatchChannel:
     """A group of identical watches on the keys under `prefix`. If `represent` is None, objects are sent as stored."""
 
     __slots__ = (
-        "_data", "_due", "_pending_lines", "_remaining_watchers", "_timer", "identity", "prefix", "represent",
-        "selection", "unhurried", "watchers",
+        "_changed_s", "_data", "_due", "_is_internal", "_pending_lines", "_remaining_watchers", "_series_length",
+        "_timer", "identity", "prefix", "represent", "selection", "unhurried", "watchers",
     )  # fmt: skip
 
     def __init__(
@@ -41,12 +47,16 @@ class WatchChannel:
         represent: ObjectRenderer | None,
         *,
         unhurried: bool = False,
+        is_internal: bool = False,
     ) -> None:
         self.identity = identity
         self.prefix = prefix
         self.selection = selection
         self.represent = represent
         self.unhurried = unhurried
+        self._is_internal = is_internal
+        self._changed_s = 0.0  # event loop time of the latest change, if the channel is internal
+        self._series_length = 0
         self.watchers: dict[Watcher, None] = {}  # ordered, so that a simulation is reproducible
         self._pending_lines: list[bytes] = []  # lines for the next delivery
         self._data = b""  # the data being delivered
@@ -77,6 +87,9 @@ class WatchChannel:
         if not lines:
             return
         self._pending_lines += lines
+        if self._is_internal:
+            previous_s, self._changed_s = self._changed_s, asyncio.get_running_loop().time()
+            self._series_length = self._series_length + 1 if self._changed_s - previous_s < SERIES_GAP_S else 1
         if not self._remaining_watchers:
             self._deliver_when_due()
 
@@ -138,7 +151,9 @@ class WatchChannel:
         if self.unhurried:
             return UNHURRIED_DELAY_S
         count = len(self.watchers)
-        return min(MAX_DELAY_S, count * DELAY_PER_WATCHER_S) if count >= RATE_LIMITED_WATCHERS else 0.0
+        if count >= RATE_LIMITED_WATCHERS:
+            return min(MAX_DELAY_S, count * DELAY_PER_WATCHER_S)
+        return SERIES_DELAY_S if self._series_length >= UNDELAYED_SERIES_LENGTH else 0.0
 
     def _event_type_after_selectors(self, event: CacheEvent) -> str | None:
         """Return the event type that the watchers receive, given their selectors, or None if they receive no event."""

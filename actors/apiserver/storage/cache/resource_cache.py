@@ -218,11 +218,14 @@ class ResourceCache:
         represent: ObjectRenderer | None,
         *,
         unhurried: bool = False,
+        is_internal: bool = False,
     ) -> WatchChannel:
         """Return the group of watches that have this key prefix, these selectors and the response format `form`."""
-        identity = (prefix, selection.text, form, unhurried)
+        identity = (prefix, selection.text, form, unhurried, is_internal)
         found = self._channels.get(identity)
-        return found or WatchChannel(identity, prefix, selection, represent, unhurried=unhurried)
+        return found or WatchChannel(
+            identity, prefix, selection, represent, unhurried=unhurried, is_internal=is_internal
+        )
 
     def subscribe(self, channel: WatchChannel, watcher: Watcher) -> None:
         """Subscribe a watcher to future events, first flushing those that are pending for the other watchers."""

@@ -6,6 +6,9 @@ from kubus.actors.apiserver.resources.registry import REGISTRY
 from kubus.actors.apiserver.storage.cache.channel import (
     MAX_DELAY_S,
     RATE_LIMITED_WATCHERS,
+    SERIES_DELAY_S,
+    SERIES_GAP_S,
+    UNDELAYED_SERIES_LENGTH,
     WATCHERS_PER_ITERATION,
     WatchChannel,
 )
@@ -190,6 +193,26 @@ def test_unhurried_watchers_receive_the_first_event_immediately_and_the_rest_bat
         assert seen(watcher) == [1]
         await asyncio.sleep(MAX_DELAY_S)
         assert seen(watcher) == [2, 3]
+
+    virtual_time.run(scenario())
+
+
+def test_components_receive_a_long_series_in_batches_until_it_pauses():
+    async def scenario():
+        cache = ResourceCache(PREFIX, {})
+        internal = cache.channel(PREFIX, MATCH_ALL, "json", None, is_internal=True)
+        (component,) = joined(cache, internal, 1)
+        external = cache.channel(PREFIX, MATCH_ALL, "json", None)
+        (client,) = joined(cache, external, 1)
+        for _ in range(2):
+            for number in range(UNDELAYED_SERIES_LENGTH + 2):
+                await asyncio.sleep(SERIES_GAP_S / 4)
+                internal.push([event(number)])
+                external.push([event(number)])
+                assert seen(client) == [number]
+                assert seen(component) == ([number] if number < UNDELAYED_SERIES_LENGTH else [])
+            await asyncio.sleep(SERIES_DELAY_S)
+            assert seen(component) == [UNDELAYED_SERIES_LENGTH, UNDELAYED_SERIES_LENGTH + 1]
 
     virtual_time.run(scenario())
 
