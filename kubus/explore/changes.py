@@ -18,6 +18,8 @@ _NOT_DESIRED_STATE = ("apiVersion", "kind", "metadata", "status")
 _REFERENCE = re.compile(r"(?i:name|namespace|secret|ref|class|selector|kind|apiVersion|apiGroup)s?$")
 # These stop the reconciliation, so the state after an update rightly differs from that after a creation.
 _PAUSE = re.compile(r"(?i)pause|suspend|unmanaged")
+# An operator may parse the text of such a field. The setting is valid as INI, TOML and Java properties.
+_CONFIG_TEXT, _NEW_SETTING = re.compile(r"(?i)(conf|config|configuration|properties)$"), f"{NEW_TEXT}=1"
 _BASE64 = re.compile(r"(?:[A-Za-z0-9+/]{4})*(?:[A-Za-z0-9+/]{2}==|[A-Za-z0-9+/]{3}=)")
 _NEW_BASE64 = "a3VidXM="
 
@@ -63,6 +65,8 @@ def _ranked_changes(path: tuple[str, ...], value: Any, schema: Object) -> Iterat
     current = schema.get("default") if value is None else value
     is_guess = "enum" not in schema and isinstance(current, str | None) and schema.get("type", "string") == "string"
     if not (is_guess and _REFERENCE.search(path[-1])) and (other := _other_value(current, schema)) is not None:
+        if other == NEW_TEXT and _CONFIG_TEXT.search(path[-1]) and "maxLength" not in schema:
+            other = _NEW_SETTING
         yield rank, Change(path, other, is_guess or (isinstance(other, list) and len(other) >= len(current or ())))
 
 

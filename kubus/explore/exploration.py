@@ -61,7 +61,7 @@ from kubus.explore.scenario import (
 )
 from kubus.explore.states import Difference, Expectations, Normalizer, learn_names
 from kubus.explore.testbed import Testbed
-from kubus.explore.updates import DirectCreation, is_unusable
+from kubus.explore.updates import DirectCreation, find_refusal, is_unusable
 from kubus.harness.cluster import Cluster
 
 FIRST_PATIENCE_FACTOR = 3.0  # times the quiet period; only the replay of a difference waits for the full patience
@@ -343,7 +343,7 @@ class Exploration:
         while case is None and len(scenario.steps) >= CHANGE_STEP:
             try:
                 run = self._run_without_fault(worker, scenario, self._quiet_s)
-                case = self._cases[variant.field] = _Case(scenario, self._quiet_s, _build_reference([run]))
+                case = self._cases[variant.field] = _Case(scenario, self._quiet_s, self._reference_of([run]))
             except StepFailedError as error:
                 scenario, reason = replace(scenario, steps=scenario.steps[: max(error.step - 1, 0)]), str(error)
         for fault in self._comparisons(variant):
@@ -355,7 +355,7 @@ class Exploration:
                 self._add(Outcome(str(fault), fault.describe(), "not triggered", reason=str(error)))
 
     def _compare_update(self, worker: _Worker, case: _Case, variant: Variant, fault: Fault) -> Outcome:
-        """Raises StepFailedError if the changed sample cannot be created."""
+        """Raises StepFailedError if the changed sample cannot be created, or the operator refuses the update."""
         main, updated = self._cases[""].reference, case.reference.runs[0].steps[: fault.step + 1]
         if fault.step == len(case.scenario.steps) and (crash := self._confirm_crash(worker, case, fault)):
             return crash
@@ -366,6 +366,8 @@ class Exploration:
                 raise StepFailedError(CREATION_STEP, "the operator cannot use the generated value")
         creation = DirectCreation([run.steps for run in direct], main.expectations)
         differences = case.scenario.without_ignored(creation.compare(updated, updated[-1].snapshot))
+        if differences and (refusal := find_refusal(updated, direct[0].steps)):
+            raise StepFailedError(fault.step, refusal)
         if not differences or str(fault) in self._accepted:
             verdict: Verdict = "accepted" if differences else "passed"
             return Outcome(str(fault), fault.describe(), verdict, differences=tuple(differences))
@@ -377,6 +379,8 @@ class Exploration:
         replay = UpdateRun(worker.testbed, scenario, self._cancelled, timing, creation).execute()
         if not replay.differences:  # the operator was only slow, or the values are random
             return Outcome(str(fault), fault.describe(), "passed")
+        if refusal := find_refusal(replay.steps, direct[0].steps):
+            raise StepFailedError(fault.step, refusal)
         finding = self._finding(case, fault, replay, replay.differences)
         return replace(finding, fault_free_timeline=timeline_of(direct[0])[: CREATION_STEP + 1])
 
@@ -398,24 +402,35 @@ class Exploration:
     def _try_fault(self, fault: Fault, worker: _Worker) -> None:
         case = self._cases[fault.changed_field]
         self._repeat_fault_free_run(case, worker)
+        quiet_s = case.quiet_s
         first = self._run_with_fault(worker, case, fault, self._first_patience_s(case))
         if first.differences and str(fault) in self._accepted:
-            self._add(Outcome(str(fault), fault.describe(), "accepted", differences=tuple(first.differences)))
+            outcome = Outcome(str(fault), fault.describe(), "accepted", differences=tuple(first.differences))
         elif first.differences:
             with self._confirming:
-                self._add(self._confirm(worker, case, fault, first))
+                outcome = self._confirm(worker, case, fault, first)
         else:
-            self._add(Outcome(str(fault), fault.describe(), "passed" if first.fired else "not triggered"))
+            outcome = Outcome(str(fault), fault.describe(), "passed" if first.fired else "not triggered")
+        if case.quiet_s == quiet_s:
+            self._add(outcome)
+        else:  # it was compared with unfinished steps; a case changes its quiet period only once
+            self._try_fault(fault, worker)
 
     def _first_patience_s(self, case: _Case) -> float:
         finalization_s = max(run.finalization_s for run in case.reference.runs)
         return min(FIRST_PATIENCE_FACTOR * case.quiet_s + finalization_s, max(self._options.patience_s, case.quiet_s))
 
+    def _reference_of(self, runs: Sequence[RunResult]) -> Reference:
+        """Only the main scenario is sure to run on two clusters, which shows the values that differ, such as the CA."""
+        reference = _build_reference(runs)
+        reference.expectations.varying |= self._cases[""].reference.expectations.varying
+        return reference
+
     def _repeat_fault_free_run(self, case: _Case, worker: _Worker) -> None:
         """Add the second fault-free run, unless that has been done."""
         if len(case.reference.runs) < 2:
             run = self._run_without_fault(worker, case.scenario, case.quiet_s)
-            case.reference = _build_reference([*case.reference.runs, run])
+            case.reference = self._reference_of([*case.reference.runs, run])
 
     def _complete_reference(self, worker: _Worker, case: _Case) -> None:
         """Add the third fault-free run, unless that has been done."""
@@ -425,13 +440,13 @@ class Exploration:
                 differs = any(case.reference.expectations.compare(*step) for step in enumerate(_snapshots(run)))
                 longer_s = round(run.longest_pause_s * PAUSE_MARGIN + 0.1, 1)
                 if not differs or run.longest_pause_s * PAUSE_MARGIN <= case.quiet_s:
-                    case.reference = _build_reference([*case.reference.runs, run])
+                    case.reference = self._reference_of([*case.reference.runs, run])
                 elif case is self._cases[""]:
                     self._quiet_s = longer_s
                     self._cancelled.set()
                 else:  # only the handling of this field pauses, so the results for the others stay valid
                     runs = [self._run_without_fault(worker, case.scenario, longer_s) for _ in range(2)]
-                    case.reference, case.quiet_s = _build_reference([*runs, run]), longer_s
+                    case.reference, case.quiet_s = self._reference_of([*runs, run]), longer_s
         if self._cancelled.is_set():
             raise CancelledError
 
@@ -460,9 +475,9 @@ class Exploration:
                 return Outcome(str(fault), fault.describe(), "passed")  # the operator was only slow
             if replay.fired and _places(replay.differences) & _places(first.differences):
                 self._complete_reference(worker, case)
-                if case.quiet_s == quiet_s and (
-                    differences := _remaining_differences(replay, reference, case.reference)
-                ):
+                if case.quiet_s != quiet_s:
+                    break
+                if differences := _remaining_differences(replay, reference, case.reference):
                     return self._finding(case, fault, replay, differences)
         return Outcome(str(fault), fault.describe(), "not reproduced", differences=tuple(first.differences))
 

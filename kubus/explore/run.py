@@ -460,5 +460,6 @@ class UpdateRun(Run):
                 differences = self._scenario.without_ignored(self._direct.compare(self._result.steps, observer.objects))
             is_overdue = observer.waited_s > self._timing.step_timeout_s + self._patience_s
             if not differences or observer.quiet_s >= self._patience_s or is_overdue:
+                observer.trace.snapshot = dict(observer.objects)
                 return differences
             self._poll()

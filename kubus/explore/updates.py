@@ -14,6 +14,8 @@ _HISTORY_PATH = re.compile(
     r"(?i)(status|.*\b(annotations|labels))\..*(generation|revision|resourceVersion|history|previous|last)"
     r"|status\.conditions\[.*\]\.reason"
 )
+_REFUSAL = re.compile(r"(?i)unsupported|not ?(supported|allowed)")
+_ERROR_REASON = re.compile(r"(?i)error|invalid")
 _RETAINED_RESOURCES = ("persistentvolumeclaims", "jobs.batch")
 
 
@@ -39,14 +41,41 @@ class DirectCreation:
 def is_unusable(changed: StepTrace, original: StepTrace, *, is_guess: bool) -> bool:
     """Return whether the operator fails to create a changed sample, so that there is no state to compare with."""
 
-    def has_invalid_write(trace: StepTrace) -> bool:
-        return any(request.is_write and request.code in (400, 422) for request in trace.requests)
-
     def count_creations(trace: StepTrace) -> int:
         return sum(write.code == 201 for write in trace.writes)
 
-    has_given_up = is_guess and count_creations(changed) < count_creations(original)
-    return has_given_up or (has_invalid_write(changed) and not has_invalid_write(original))
+    reasons = [reason for reason, _ in _false_conditions(changed) - _false_conditions(original)]
+    is_suspect = is_guess or any(map(_ERROR_REASON.search, reasons))
+    has_given_up = is_suspect and count_creations(changed) < count_creations(original)
+    return has_given_up or (_has_invalid_write(changed) and not _has_invalid_write(original))
+
+
+def find_refusal(updated: Sequence[StepTrace], direct: Sequence[StepTrace]) -> str:
+    """Return how a condition declares the last step's update unsupported, or "".
+
+    After an invalid write, the condition may only quote the API server, and the operator is stuck.
+    """
+    if not _has_invalid_write(updated[-1]):
+        for reason, message in sorted(_false_conditions(updated[-1]) - _false_conditions(direct[CREATION_STEP])):
+            if _REFUSAL.search(f"{reason} {message}"):
+                return f"the operator refuses the update: {message or reason}"
+    return ""
+
+
+def _has_invalid_write(trace: StepTrace) -> bool:
+    return any(request.is_write and request.code in (400, 422) for request in trace.requests)
+
+
+def _false_conditions(trace: StepTrace) -> set[tuple[str, str]]:
+    """Return their reasons and messages, for objects without an owner. A custom status can have any shape."""
+    statuses = [obj.get("status") for obj in trace.snapshot.values() if not obj["metadata"].get("ownerReferences")]
+    return {
+        (str(condition.get("reason", "")), str(condition.get("message", "")))
+        for status in statuses
+        if isinstance(status, dict) and isinstance(status.get("conditions"), list)
+        for condition in status["conditions"]
+        if isinstance(condition, dict) and condition.get("status") == "False"
+    }
 
 
 def records_history(difference: Difference) -> bool:

@@ -99,12 +99,17 @@ class FakeTestbed(Operator):
         self.written.set()
         return True
 
-    def store(self, data: dict[str, str] | None, name: str = "b", **metadata) -> None:
+    def store(self, data: dict[str, str] | None, name: str = "b", status=None, **metadata) -> None:
         """Change or delete an owned ConfigMap without a request."""
         self._revision += 1
         self.stored[name] = data
-        metadata |= {"name": name, "namespace": "default", "uid": name, "ownerReferences": [{"name": "owner"}]}
-        body = orjson.dumps({"metadata": metadata, "data": data}) if data else b""
+        metadata |= {
+            "name": name,
+            "namespace": "default",
+            "uid": name,
+            "ownerReferences": [{"name": "owner"}] * (not status),
+        }
+        body = orjson.dumps({"metadata": metadata, "data": data, "status": status}) if data else b""
         self._changes.append(ObjectChange("configmaps", f"default/{name}", self._revision, body))
 
     def disturb(self, resource, obj, patch) -> bool:
@@ -478,6 +483,10 @@ def explore_changes(explore, render, *values, delay_s=0.0, **options) -> dict[st
                     yield 0.1
             yield 0.1
 
+    return explore_variants(explore, script, *values, **options)
+
+
+def explore_variants(explore, script, *values, **options) -> dict[str, str]:
     create = set_spec("small")
     variants = [
         Variant(value, Scenario([], [create, set_spec(value), create], []), Scenario([], [set_spec(value)], []))
@@ -520,3 +529,79 @@ def test_only_one_of_the_fields_with_the_same_writes_gets_faults_but_each_can_be
     assert explore_changes(explore, latest, "large", "huge", replay=name(2, "@huge")) == {name(2, "@huge"): "passed"}
     with pytest.raises(ExplorationError, match="no generated step changes tiny"):
         explore_changes(explore, latest, "large", replay="update:2@tiny")
+
+
+def on_each_spec(handle):
+    """`handle` receives the previous spec, and may return a generator of pauses."""
+
+    def script(api):
+        api.send("list")
+        seen = ""
+        while True:
+            if api.spec_value != seen:
+                previous, seen = seen, api.spec_value
+                yield from handle(api, previous) or ()
+            yield 0.1
+
+    return script
+
+
+def report_condition(api, reason: str) -> None:
+    api.store({"size": "1"}, "sample", {"conditions": [{"type": "Ready", "status": "False", "reason": reason}]})
+
+
+@pytest.mark.parametrize(
+    ("reason", "code", "delay_s", "verdict"),
+    [
+        ("UnsupportedChange", 200, 0, "not triggered"),
+        ("UnsupportedChange", 200, 5, "not triggered"),
+        ("UnsupportedValue", 422, 0, "finding"),
+        ("Error", 200, 0, "finding"),
+    ],
+)
+def test_an_update_that_the_operator_declares_unsupported_is_no_finding(explore, reason, code, delay_s, verdict):
+    def handle(api, previous):
+        if previous:
+            yield delay_s
+            api.send("patch", code=code)
+            report_condition(api, reason)
+        else:
+            api.write({"size": api.spec_value})
+
+    assert explore_variants(explore, on_each_spec(handle), "large")["update:2@large"] == verdict
+
+
+@pytest.mark.parametrize(("reason", "verdict"), [("InvalidSpec", "not triggered"), ("Disabled", "finding")])
+def test_objects_may_outlast_an_update_to_a_spec_that_the_operator_reports_as_invalid(explore, reason, verdict):
+    def handle(api, previous):
+        if api.spec_value == "off":
+            report_condition(api, reason)
+        else:
+            api.store({"size": "1"})
+            api.send("create", "b", code=201, changed=True)
+
+    assert explore_variants(explore, on_each_spec(handle), "off")["update:2@off"] == verdict
+
+
+def test_a_fault_in_a_change_may_run_on_another_cluster_than_its_fault_free_runs(explore):
+    authorities = itertools.chain("AB", "AA", itertools.repeat("B"))
+
+    def handle(api, previous):
+        if not previous:
+            api.store({"ca.crt": next(authorities)})
+        while not api.write({"size": api.spec_value}):
+            yield 0.1
+
+    fault = "500:2:patch:configmaps:default/a:1@large"
+    assert explore_variants(explore, on_each_spec(handle), "large", replay=fault) == {fault: "passed"}
+
+
+def test_a_fault_is_tried_again_if_its_fault_free_runs_ended_too_early(explore):
+    def handle(api, previous):
+        if api.spec_value == "large" and api.write({"reload": "pending"}):
+            yield 2.0
+            api.send("get", "db", "exec", code=101, command="reload")
+        api.write({})
+
+    fault = "500:2:patch:configmaps:default/a:1@large"
+    assert explore_variants(explore, on_each_spec(handle), "large", replay=fault) == {fault: "finding"}
