@@ -65,8 +65,8 @@ def _ranked_changes(path: tuple[str, ...], value: Any, schema: Object) -> Iterat
     current = schema.get("default") if value is None else value
     is_guess = "enum" not in schema and isinstance(current, str | None) and schema.get("type", "string") == "string"
     if not (is_guess and _REFERENCE.search(path[-1])) and (other := _other_value(current, schema)) is not None:
-        if other == NEW_TEXT and _CONFIG_TEXT.search(path[-1]) and "maxLength" not in schema:
-            other = _NEW_SETTING
+        if other == NEW_TEXT and _CONFIG_TEXT.search(path[-1]):
+            other = _NEW_SETTING[: schema.get("maxLength")]
         yield rank, Change(path, other, is_guess or (isinstance(other, list) and len(other) >= len(current or ())))
 
 

@@ -286,7 +286,7 @@ class Exploration:
             if reaction := reaction_to_change(self._cases[name].reference.runs[0].steps, normalizer):
                 fields.setdefault(reaction, name)
         if set(self._types) - {"update"}:
-            self._work_through([partial(self._repeat_fault_free_run, self._cases[name]) for name in fields.values()])
+            self._work_through([partial(self._prepare_change, self._cases[name]) for name in fields.values()])
         faults = interleave([self._faults_of(name) for name in ("", *fields.values())])
         if fields:  # a budget rarely covers all faults of so many scenarios
             faults.sort(key=lambda fault: fault.type != "kill")
@@ -401,20 +401,21 @@ class Exploration:
 
     def _try_fault(self, fault: Fault, worker: _Worker) -> None:
         case = self._cases[fault.changed_field]
-        self._repeat_fault_free_run(case, worker)
-        quiet_s = case.quiet_s
+        if fault.changed_field:
+            self._prepare_change(case, worker)
         first = self._run_with_fault(worker, case, fault, self._first_patience_s(case))
         if first.differences and str(fault) in self._accepted:
-            outcome = Outcome(str(fault), fault.describe(), "accepted", differences=tuple(first.differences))
+            self._add(Outcome(str(fault), fault.describe(), "accepted", differences=tuple(first.differences)))
         elif first.differences:
             with self._confirming:
-                outcome = self._confirm(worker, case, fault, first)
+                self._add(self._confirm(worker, case, fault, first))
         else:
-            outcome = Outcome(str(fault), fault.describe(), "passed" if first.fired else "not triggered")
-        if case.quiet_s == quiet_s:
-            self._add(outcome)
-        else:  # it was compared with unfinished steps; a case changes its quiet period only once
-            self._try_fault(fault, worker)
+            self._add(Outcome(str(fault), fault.describe(), "passed" if first.fired else "not triggered"))
+
+    def _prepare_change(self, case: _Case, worker: _Worker) -> None:
+        """Complete a field's fault-free runs before its faults, which must not be compared with unfinished steps."""
+        self._repeat_fault_free_run(case, worker)
+        self._complete_reference(worker, case)
 
     def _first_patience_s(self, case: _Case) -> float:
         finalization_s = max(run.finalization_s for run in case.reference.runs)
@@ -439,9 +440,10 @@ class Exploration:
                 run = self._run_without_fault(worker, case.scenario, FIRST_PATIENCE_FACTOR * case.quiet_s)
                 differs = any(case.reference.expectations.compare(*step) for step in enumerate(_snapshots(run)))
                 longer_s = round(run.longest_pause_s * PAUSE_MARGIN + 0.1, 1)
-                if not differs or run.longest_pause_s * PAUSE_MARGIN <= case.quiet_s:
+                is_main = case is self._cases[""]  # which needs a difference, because a restart discards all results
+                if (is_main and not differs) or run.longest_pause_s * PAUSE_MARGIN <= case.quiet_s:
                     case.reference = self._reference_of([*case.reference.runs, run])
-                elif case is self._cases[""]:
+                elif is_main:
                     self._quiet_s = longer_s
                     self._cancelled.set()
                 else:  # only the handling of this field pauses, so the results for the others stay valid
@@ -469,14 +471,12 @@ class Exploration:
             duplicates = (known.fault for known in equal if _cause(known.fault) == _cause(finding.fault))
             return replace(finding, same_as=next(duplicates, ""))
         for _ in range(REPLAYS):
-            reference, quiet_s = case.reference, case.quiet_s
+            reference = case.reference
             replay = self._run_with_fault(worker, case, fault, max(self._options.patience_s, first_patience_s))
             if replay.fired and not replay.differences and replay.longest_pause_s >= first_patience_s:
                 return Outcome(str(fault), fault.describe(), "passed")  # the operator was only slow
             if replay.fired and _places(replay.differences) & _places(first.differences):
                 self._complete_reference(worker, case)
-                if case.quiet_s != quiet_s:
-                    break
                 if differences := _remaining_differences(replay, reference, case.reference):
                     return self._finding(case, fault, replay, differences)
         return Outcome(str(fault), fault.describe(), "not reproduced", differences=tuple(first.differences))

@@ -584,7 +584,7 @@ def test_objects_may_outlast_an_update_to_a_spec_that_the_operator_reports_as_in
 
 
 def test_a_fault_in_a_change_may_run_on_another_cluster_than_its_fault_free_runs(explore):
-    authorities = itertools.chain("AB", "AA", itertools.repeat("B"))
+    authorities = itertools.chain("AB", "AAA", itertools.repeat("B"))
 
     def handle(api, previous):
         if not previous:
@@ -596,10 +596,13 @@ def test_a_fault_in_a_change_may_run_on_another_cluster_than_its_fault_free_runs
     assert explore_variants(explore, on_each_spec(handle), "large", replay=fault) == {fault: "passed"}
 
 
-def test_a_fault_is_tried_again_if_its_fault_free_runs_ended_too_early(explore):
+@pytest.mark.parametrize("first_pause_s", [0.2, 2.0])
+def test_a_fault_is_not_compared_with_fault_free_runs_that_ended_too_early(explore, first_pause_s):
+    pauses_s = itertools.chain([first_pause_s], itertools.repeat(2.0))
+
     def handle(api, previous):
         if api.spec_value == "large" and api.write({"reload": "pending"}):
-            yield 2.0
+            yield next(pauses_s)
             api.send("get", "db", "exec", code=101, command="reload")
         api.write({})
 

@@ -140,7 +140,7 @@ def test_the_containers_arguments_and_paths_reach_the_command():
         ("ports", [{"name": "a", "port": 80}], {}, [[{"name": "a", "port": 81}]]),
         ("labels", None, {"type": "object", "additionalProperties": TEXT}, ["kubus"]),
         ("backup", None, {"type": "object", "required": ["a", "b"], "properties": {"a": TEXT, "b": TEXT}}, []),
-        ("extraConfig", None, TEXT, ["kubus=1"]),
+        ("extraConfig", None, TEXT | {"maxLength": 1000}, ["kubus=1"]),
         ("secretName", "a", TEXT, []),
         ("paused", False, {}, []),
     ],
