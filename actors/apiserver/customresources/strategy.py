@@ -71,10 +71,12 @@ class CustomResourceStrategy(StatusSubresourceStrategy):
         return {name: part for name, part in obj.items() if name not in left_out}
 
     def prepare_for_status_update(self, obj: dict[str, Any], old: dict[str, Any]) -> None:
-        given = "status" in obj
+        status = obj.pop("status", UNSET)  # of any type, because it has not been validated yet
         super().prepare_for_status_update(obj, old)
-        if not given:
-            obj.pop("status", None)
+        if status is UNSET:
+            del obj["status"]
+        elif status is not None:
+            obj["status"] = status
 
     def validate(self, obj: dict[str, Any]) -> list[Cause]:
         return self._validate_object(obj, UNSET)

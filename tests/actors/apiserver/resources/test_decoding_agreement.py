@@ -141,3 +141,16 @@ async def test_empty_projected_source_gets_a_warning(api):
     body = pod("a", volumes=[{"name": "b", "projected": {"sources": [{}]}}])
     response = await api.raw("POST", "/api/v1/namespaces/default/pods", body)
     assert response.warnings == ['volume "b" (Projected) has no sources provided']
+
+
+@with_api()
+async def test_custom_object_with_a_mistyped_spec_or_status_is_invalid(api):
+    scale = {"specReplicasPath": ".spec.replicas", "statusReplicasPath": ".status.replicas"}
+    await established(api, definition(versions=[version(subresources={"status": {}, "scale": scale})]))
+    created = await api.must("POST", TABS, cron_tab(replicas=3))
+    for field, suffix in (("spec", ""), ("status", "/status")):
+        path = f"{TABS}/{created['metadata']['name']}{suffix}"
+        for value in (1.5, 0, True, "a", [1]):
+            assert (await api.call("PUT", path, created | {field: value}))[0] == 422
+            patched = await api.call("PATCH", path, {field: value}, content_type="application/merge-patch+json")
+            assert patched[0] == 422
