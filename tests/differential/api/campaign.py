@@ -137,7 +137,7 @@ class Campaign:
     def check_errors(self, kinds: str = ".*") -> None:
         """Assert that few errors differ for the kinds that match a pattern. Older references have other wordings."""
         counts = sum((counts for kind, counts in self.counts.items() if re.fullmatch(kinds, kind)), Counter[str]())
-        if self.servers[1].get("/version")["minor"] == "34":
+        if feature_set().version == "1.34":
             for letter, share in ((ERROR_PATH, MAX_ERROR_PATH_SHARE), (WORDING, MAX_WORDING_SHARE)):
                 assert counts[letter] <= share * counts["cases"], describe(self.records, letter)
 

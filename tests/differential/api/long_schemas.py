@@ -16,6 +16,7 @@ def test_schemas_values_and_expressions_agree():
         campaign = SchemaCampaign(general.servers)
         campaign.run_schemas(seed, 1_500)
         campaign.run_expressions(seed, 3_000)
+    print(f"\nseed {seed}", campaign.table(), campaign.summary(), sep="\n")
     report = f"seed {seed}: {campaign.summary()}\n{describe(campaign)}"
     assert campaign.total("c") == 0, report
     assert campaign.total(VERDICT) <= MAX_VERDICT_SHARE * campaign.total(), report
