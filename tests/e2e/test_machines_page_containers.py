@@ -5,6 +5,7 @@ from collections.abc import Iterator
 
 import pytest
 
+from tests.actors.kubelet.containerd.images.archives import docker_archive
 from tests.chaos.machines import Machines
 from tests.e2e.machine_pods import PODS
 from tests.e2e.machines_guide import BEGIN, CONFIG, GROW, JOIN, LOOK, Manual
@@ -43,6 +44,13 @@ def test_worker_pods_are_reachable_from_workers_and_the_control_plane(manual: Ma
             answers(manual, source, f"{KUBECTL} exec on-{source} -- wget -T 5 -qO- http://{url}", target)
         for master in MASTERS:
             answers(manual, master, f"timeout 5 busybox wget -qO- http://{pod}", target)
+    assert_images_stay_on_their_machine(manual)
+
+
+def assert_images_stay_on_their_machine(manual: Manual) -> None:
+    (manual.machines.home / "image.tar").write_bytes(docker_archive(["imported:1"], b"imported"))
+    manual.type("w1", "kubus image import image.tar")
+    assert [worker for worker in WORKERS if "imported:1" in manual.type(worker, "kubus image list")] == ["w1"]
 
 
 def answers(manual: Manual, machine: str, command: str, target: str) -> None:

@@ -148,15 +148,19 @@ tested:
   - envtest/test_flags.py::test_an_unsupported_flag_is_refused
   Chaos testing:
   - kubus/chaos/test_plan.py::test_network_faults_are_rejected_without_own_network_nodes
+  Bus and etcd ports:
+  - actors/state/etcd/test_connection_limits.py::test_idle_connections_are_limited_in_number_and_time
+  Custom actors:
+  - python/test_confined_actors.py::test_an_actor_has_no_resource_limits_of_its_own
+  Built and imported images:
+  - e2e/test_machines_page_containers.py::test_worker_pods_are_reachable_from_workers_and_the_control_plane
+  pytest clusters:
+  - python/test_image_pulls.py::test_nodes_pull_from_the_registries_that_the_machine_reaches
 untested:
   Versions: It describes how Kubus is tested.
   Beta APIs: No request is known whose result shows the difference.
   User certificates: There is no interface for revocation that a test could call.
-  Bus and etcd ports: It needs thousands of real connections.
-  Custom actors: It needs real processes and cgroups.
   crun 1.8: It is a property of that program.
-  Built and imported images: It needs containerd on several machines.
   Very large NetworkPolicies: It depends on the machine's speed.
   Upgrades: It limits a promise. The campaign `upgrade` tests what is promised.
   Datastore recovery: Such a member looks like one that lags, so there is no result to assert.
-  pytest clusters: It needs real containers and another host.

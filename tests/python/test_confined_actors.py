@@ -11,6 +11,7 @@ import yaml
 import kubus
 from kubus.bus import keys
 from kubus.cluster.up.custom_users import DEFAULT_FIRST_USER_ID, ROLE_LIST_FILE
+from kubus.runtime.supervisor.datadir import lock_holder_pid
 from kubus.testing.cluster import Cluster as PluginCluster
 from tests.cluster import Cluster
 from tests.polling import eventually
@@ -34,6 +35,10 @@ class Probe(kubus.Actor):
     @kubus.method
     def identity(self) -> list:
         return [*os.getresuid(), *os.getresgid(), *os.getgroups()]
+
+    @kubus.method
+    def pid(self) -> int:
+        return os.getpid()
 
     @kubus.method
     def readable(self, paths: list[str]) -> list[str]:
@@ -118,6 +123,16 @@ def cluster(launched) -> Iterator[kubus.Cluster]:
 def test_each_role_has_its_own_user(cluster):
     assert cluster.call("first", "identity") == [DEFAULT_FIRST_USER_ID] * 6
     assert cluster.call("second", "identity") == [DEFAULT_FIRST_USER_ID + 1] * 6
+
+
+def test_an_actor_has_no_resource_limits_of_its_own(cluster):
+    def limits(pid):
+        names = ("Max cpu time", "Max file size", "Max data size", "Max address space")
+        rows = [row for row in Path(f"/proc/{pid}/limits").read_text().splitlines() if row.startswith(names)]
+        assert len(rows) == len(names)
+        return rows, Path(f"/proc/{pid}/cgroup").read_text()
+
+    assert limits(cluster.call("first", "pid")) == limits(lock_holder_pid(cluster.data_dir))
 
 
 def test_an_actor_reaches_no_files_of_the_cluster_but_its_own(cluster, project):

@@ -61,6 +61,7 @@ def test_nodes_pull_from_the_registries_that_the_machine_reaches(program, machin
         (pod,) = cluster.apply({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "pulls"}, "spec": spec})
         cluster.wait(pod, condition=lambda pod: pod["status"]["phase"] == "Succeeded")
         assert [cluster.logs("pulls", container=container["name"]).strip() for container in containers] == [*IMAGES]
+        assert cluster.run("ip", "route", "show", "default") == "", "containers have no route to other hosts"
 
 
 @pytest.mark.real

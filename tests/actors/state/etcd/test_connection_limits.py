@@ -25,6 +25,9 @@ def test_idle_connections_are_limited_in_number_and_time(tmp_path, monkeypatch, 
         try:
             with idle_connections(port, 30) as idle:
                 await until_open(idle, left)
+                with idle_connections(port, 1, "127.0.0.1") as other_client:  # does not displace the first client
+                    await until_open(other_client, 0)
+                await until_open(idle, left)
         finally:
             await front.stop()
 
