@@ -44,3 +44,12 @@ def test_operations_are_summarized_by_their_ratios():
     rows = page.operation_rows(Run("", SETUP, {"operations": part(1), "distinct": part(2)})).splitlines()
     assert rows[0] == "| Create | 1 | 4 | 4 | 2 |"
     assert rows[3:] == ["| **Median of the writes** | | | 6 | 3 |", "| **Lowest of all** | | | 2 | 1 |"]
+
+
+def test_the_page_and_the_readme_show_the_recorded_run():
+    run = results.load(results.RESULTS)
+    for path, text in page.render(run).items():
+        assert path.read_text() == text, "edit tests/bench/templates, and run `python -m tests.bench.page`"
+    # An earlier release that fails at full size cannot be repaired.
+    unfinished = {name for name in parts.PAGE_PARTS if not run.parts[name].is_complete} - {"large-release"}
+    assert not unfinished, "run `tox -e bench -- --resume`"
