@@ -135,6 +135,7 @@ class ImagePuller:
     async def _pull_or_join_running_pull(self, reference: str, auths: Sequence[ImageAuth]) -> str:
         """Pull an image. Concurrent pulls of one image without credentials share a task that outlives its callers."""
         if self._is_simulated:  # the pull takes no time
+            await asyncio.sleep(0)  # or all containers of a Pod would start in one event loop iteration
             return await self._pull_with_credentials(reference, None)
         if auths:
             return await self._pull_trying_all_credentials(reference, auths)
