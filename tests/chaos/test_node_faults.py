@@ -254,6 +254,18 @@ def shims_of(cluster: Cluster) -> list[psutil.Process]:
     return [each for each in found if address in (each.info["cmdline"] or ()) and "-id" in each.info["cmdline"]]
 
 
+def test_a_dead_sandbox_keeps_no_shim(own_real_cluster: Cluster, space: Space, marks: Marks):
+    """Its exited container keeps the sandbox from being removed."""
+    space.start(marks.pod("unpaused", restartPolicy="Always"))
+    space.ready("unpaused")
+    marks.wait_for_starts(unpaused=1)
+    (shim,) = shims_of(own_real_cluster)
+    (pause,) = [child for child in shim.children() if child.cmdline()[:1] == ["/pause"]]
+    pause.kill()
+    marks.wait_for_starts(unpaused=2)
+    eventually(lambda: shim not in shims_of(own_real_cluster), "the shim of the dead sandbox has exited", 20)
+
+
 def strike(dice: random.Random, cluster: Cluster, control: Control, space: Space, marks: Marks, number: int) -> None:
     """Perform one random action: create or delete a Pod, or kill a node component."""
     what = dice.choice(["make", "make", "make", "delete", "shim", "pause", KUBELET, CONTAINERD, "both", API])

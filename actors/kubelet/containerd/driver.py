@@ -344,6 +344,8 @@ class ContainerdDriver(LinuxDriver):
         await self._host_ports.close(sandbox_id)
         with contextlib.suppress(NotInRuntimeError):
             await self._stop_or_remove_sandbox("StopPodSandbox", cri.StopPodSandboxRequest(pod_sandbox_id=sandbox_id))
+        if not self._is_external:
+            await self._orphaned_shims.kill_idle_shim(sandbox_id)
 
     async def remove_sandbox(self, sandbox_id: str) -> None:
         await self._host_ports.close(sandbox_id)

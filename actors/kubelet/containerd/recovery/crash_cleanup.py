@@ -128,6 +128,15 @@ class OrphanedShimCleaner:
             await self._kill_shim_and_delete_state(owner_id)
             address.unlink(missing_ok=True)
 
+    async def kill_idle_shim(self, sandbox_id: str) -> None:
+        """Kill the shim that containerd 2 has left of a stopped sandbox. Removing the sandbox deletes its files."""
+        if (address := shim_socket(self._paths.socket, sandbox_id)).exists():
+            for pid, _ in await asyncio.to_thread(self._find_shim_processes, sandbox_id):
+                with contextlib.suppress(psutil.NoSuchProcess):
+                    if not (shim := psutil.Process(pid)).children():  # otherwise `delete_leaked_tasks` needs it
+                        shim.kill()
+                        address.unlink(missing_ok=True)
+
     async def clean_up_unknown_containers(self, known: Collection[str]) -> list[str]:
         """Remove the shims and files of containers unknown to containerd. Return the IDs. Raises
         ContainerRuntimeError.

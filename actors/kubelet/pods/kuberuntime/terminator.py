@@ -68,8 +68,10 @@ class ContainerTerminator:
                 ]
                 stops += preceding
         await _wait_for_all(stops)
+        # A dead sandbox holds its address and shim until it is stopped, and is not collected while it has containers.
+        occupied = {item.container.sandbox_id for item in runtime.containers}
         for sandbox in runtime.sandboxes:
-            if sandbox.sandbox.ready:
+            if sandbox.sandbox.ready or sandbox.sandbox.id in occupied:
                 with self._pleg.suppress_events(sandbox.sandbox.id):
                     await self._driver.stop_sandbox(sandbox.sandbox.id)
                 await self._pleg.refresh_sandbox(sandbox.sandbox.id)
