@@ -28,7 +28,7 @@ def directory(tmp_path_factory: pytest.TempPathFactory, monkeypatch: pytest.Monk
     (path / "containers").mkdir()
     monkeypatch.setenv("DOCKER_HOST", f"unix://{path}/socket")
     monkeypatch.setattr(machine_facts, "gather_facts", lambda *arguments, **options: None)
-    monkeypatch.setattr(doctor, "evaluate_machine", lambda facts: [])
+    monkeypatch.setattr(doctor, "evaluate_machine", lambda facts, version: [])
     monkeypatch.setattr(doctor_sandbox, "check_machine", lambda *arguments: [])  # the fake daemon runs no sandbox
     monkeypatch.setattr(daemon, "is_root", lambda: True)
     return path
