@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+import structlog
 
 from kubus.actors.kubelet.environment import pod_files
 from kubus.actors.kubelet.environment.files import PodFileManager
@@ -66,6 +67,15 @@ def real_files(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(pod_files, "SystemLogs", partial(pod_files.SystemLogs, system=tmp_path / "log"))
     for name in ("mount_tmpfs", "mount_huge_pages", "bind_subpath", "make_recursive_readonly"):
         monkeypatch.setattr(mounting, name, lambda *_: None)
+
+
+@pytest.fixture(autouse=True)
+def json_logs():
+    """Log like a real actor. structlog's default renders the local variables of a traceback, including the Pod."""
+    processors = structlog.get_config()["processors"]
+    structlog.configure(processors=[structlog.processors.format_exc_info, structlog.processors.JSONRenderer()])
+    yield
+    structlog.configure(processors=processors)
 
 
 def has_begun(world: World) -> bool:
