@@ -37,10 +37,17 @@ class ImageNotReadyError(Exception):
 
 class ImagePuller:
     def __init__(
-        self, driver: RuntimeDriver, record_event: RecordEvent, clock: Clock, records: PullRecords | None = None
+        self,
+        driver: RuntimeDriver,
+        record_event: RecordEvent,
+        clock: Clock,
+        records: PullRecords | None = None,
+        *,
+        is_simulated: bool = False,
     ):
         """Create the image puller. If `records` is None, Pods can use any cached image without pull credentials."""
         self._driver, self._record_event, self._clock, self._records = driver, record_event, clock, records
+        self._is_simulated = is_simulated
         self._backoff = Backoff()
         self._failures: dict[str, tuple[float, str]] = {}  # key -> wall time and message of the last failure
         self._pulling: dict[str, asyncio.Task[str]] = {}
@@ -127,6 +134,9 @@ class ImagePuller:
 
     async def _pull_or_join_running_pull(self, reference: str, auths: Sequence[ImageAuth]) -> str:
         """Pull an image. Concurrent pulls of one image without credentials share a task that outlives its callers."""
+        if self._is_simulated:  # the pull takes no time
+            await asyncio.sleep(0)  # or all containers of a Pod would start in one event loop iteration
+            return await self._pull_with_credentials(reference, None)
         if auths:
             return await self._pull_trying_all_credentials(reference, auths)
         task = self._pulling.get(reference)

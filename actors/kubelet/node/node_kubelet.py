@@ -282,7 +282,9 @@ class NodeKubelet:
     def _worker_dependencies(self) -> WorkerDependencies:
         shared, driver = self._shared, self.driver
         files, prober, counts = self._create_file_manager(), self._create_prober(), self._counts
-        images = ImagePuller(driver, self.record_pod_event, shared.clock, self._pull_records)
+        images = ImagePuller(
+            driver, self.record_pod_event, shared.clock, self._pull_records, is_simulated=self._is_simulated
+        )
         node = NodeSettings(
             memory_bytes=bytes_of(self._machine.capacity["memory"]),
             owner=self._owner,
