@@ -15,7 +15,6 @@ from kubus.actors.apiserver.customresources.definition import crd_resource
 from kubus.actors.apiserver.customresources.resources import build_resources, crd_without_schemas, storage_prefix
 from kubus.actors.apiserver.customresources.versions import BatchConverter, ServedVersion
 from kubus.actors.apiserver.request.offload import Steps
-from kubus.actors.apiserver.resources.apply.kind_types import custom_merge_types
 from kubus.actors.apiserver.resources.registry import METRICS_GROUP
 from kubus.actors.apiserver.resources.resource import Registry, Resource
 from kubus.actors.apiserver.resources.schema import custom_schemas
@@ -139,7 +138,6 @@ class ServedResources(Registry):
                 self.add(row)
                 assert isinstance(row.custom, ServedVersion)
                 custom_schemas()[row.api_version, row.kind] = row.custom.shape
-                custom_merge_types().pop((row.api_version, row.kind), None)
         self._rows[definition["metadata"]["name"]] = rows
 
     def _remove_resources(self, name: str) -> None:
@@ -148,7 +146,6 @@ class ServedResources(Registry):
             if self.lookup(row.group, row.version, row.plural) is row:
                 self.remove(row)
                 custom_schemas().pop((row.api_version, row.kind), None)
-                custom_merge_types().pop((row.api_version, row.kind), None)
             assert isinstance(row.custom, ServedVersion)
             row.custom.close()
 

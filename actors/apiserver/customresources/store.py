@@ -47,7 +47,7 @@ class VersionedStore(Store):
         if custom is None:
             entry = await super().create(resource, namespace, name, obj, allocations, charges, size_bytes, call)
             return await self._wait_for_crd_in_cache(resource, entry)
-        stored = await custom.to_storage_version(obj)
+        stored = await custom.to_storage_version(obj, size_bytes)
         return await custom.convert_entry(
             await super().create(resource, namespace, name, stored, allocations, charges, size_bytes, call)
         )
@@ -72,7 +72,7 @@ class VersionedStore(Store):
             write = await change(await offload_if_large(len(view.body), view.decode), view)
             if write.obj is None:
                 return write
-            return replace(write, obj=await custom.to_storage_version(write.obj))
+            return replace(write, obj=await custom.to_storage_version(write.obj, write.size_bytes, entry))
 
         entry, stays = await super().update(
             resource, namespace, name, change_in_request_version, dry_run=dry_run, call=call

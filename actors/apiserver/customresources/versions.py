@@ -29,7 +29,7 @@ from kubus.actors.apiserver.storage.cache.entry import (
 from kubus.actors.apiserver.storage.cache.stored_cache import ServedVersionCache, StorageVersionCache
 from kubus.actors.apiserver.storage.stored import encode_stored
 from kubus.api.errors import ApiError
-from kubus.api.meta import Object
+from kubus.api.meta import Object, deep_copy
 from kubus.bus import BusError
 from kubus.runtime.background import spawn
 
@@ -196,12 +196,17 @@ class ServedVersion:
         if not schema.fits(obj):
             before = encode_stored(obj)
             schema.prune(obj, "", [])
-            if not changed:
+            if changed:
+                schema.prune_nulls(obj)
+            else:
                 schema.default(obj)
             changed = changed or encode_stored(obj) != before
         if not changed:
             return self._unchanged_view(entry)
-        return Entry(entry.key, with_resource_version(encode_stored(obj), entry.revision), entry.revision)
+        body = encode_stored(obj)
+        if entry.revision:  # the dry run of a create has none
+            body = with_resource_version(body, entry.revision)
+        return Entry(entry.key, body, entry.revision)
 
     async def convert_entry(self, entry: Entry) -> Entry:
         """Convert a stored object to this version. Raises ApiError if the conversion webhook fails."""
@@ -221,14 +226,37 @@ class ServedVersion:
                 shown[i] = self.prune_and_default(entries[i], obj, True)
         return [one for one in shown if one is not None]
 
-    async def to_storage_version(self, obj: Object) -> Object:
-        """Convert an object of this version to the storage version. Raises ApiError if the conversion webhook fails."""
-        wanted = self._conversion.storage_version
-        if wanted == self.api_version:
-            return obj
+    async def convert_object(self, obj: Object, api_version: str) -> Object:
+        """Convert an object to any version, without pruning or defaulting. Raises ApiError if the webhook fails."""
         if self._conversion.convert is None:
-            return {**obj, "apiVersion": wanted}
-        return (await self._conversion.convert([obj], wanted))[0]
+            return {**obj, "apiVersion": api_version}
+        return (await self._conversion.convert([obj], api_version))[0]
+
+    async def to_storage_version(self, obj: Object, size_bytes: int, previous: Entry | None = None) -> Object:
+        """Convert an object of this version to the storage version, and prune it with that version's schema.
+
+        `previous` is the stored object that an update replaces. Raises ApiError if the conversion webhook fails.
+        """
+        if self.stored_api_version == self.api_version:
+            return obj
+        await self._ensure_schema_compiled()
+        converted = await self.convert_object(obj, self.stored_api_version)
+        size_bytes = max(size_bytes, len(previous.body) if previous else 0)
+        return await offload_if_large(size_bytes, self._prune_for_storage, converted, previous)
+
+    def _prune_for_storage(self, obj: Object, previous: Entry | None) -> Object:
+        schema = self._stored_shape(obj).schema
+        if schema.fits(obj):
+            return obj
+        if previous is not None and (old := previous.decode())["apiVersion"] == obj["apiVersion"]:
+            undeclared: list[str] = []
+            schema.prune(old, "", undeclared)
+            if undeclared:  # earlier releases stored such fields, and an unrelated update must not delete them
+                return obj
+        pruned: Object = deep_copy(obj)
+        schema.prune(pruned, "", [])
+        schema.prune_nulls(pruned)
+        return pruned
 
 
 class ConvertedObjectCache(ServedVersionCache):

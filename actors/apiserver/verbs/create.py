@@ -232,4 +232,7 @@ async def _dry_run_create(server: Server, attrs: AdmissionAttributes, obj: Objec
         raise errors.already_exists(resource.group_resource, name)
     if server.quotas.applies_to(attrs):
         await resource_quota.compute_quota_charges(server.quotas, attrs, obj, None)
-    return Entry(key, await offload_if_large(attrs.size_bytes, encode_stored, stored), 0)
+    if resource.custom is not None:
+        stored = await resource.custom.to_storage_version(obj, attrs.size_bytes)
+    entry = Entry(key, await offload_if_large(attrs.size_bytes, encode_stored, stored), 0)
+    return entry if resource.custom is None else await resource.custom.convert_entry(entry)

@@ -11,7 +11,6 @@ from kubus.actors.apiserver.request.request_info import RequestInfo, is_true
 from kubus.actors.apiserver.request.server import Server
 from kubus.actors.apiserver.resources.apply.request import (
     apply_configuration,
-    check_versions_of_managers,
     custom_resource_apply_error,
     empty_object,
     is_apply_content_type,
@@ -72,11 +71,10 @@ async def _apply_to_existing(
 ) -> tuple[Entry, list[str]]:
     """Run a server-side apply on an existing object, and return the stored object and the admission warnings."""
     force = is_true(info.query.get("force"))
+    writer = field_manager_for_request(server, call, info, resource)
 
     def build_object(current: Object) -> Object:
-        if resource.custom is not None and not resource.custom.has_conversion_webhook:
-            check_versions_of_managers(current, resource.custom.shapes)
-        return apply_configuration(current, config, field_manager_for_request(server, call, info, resource), force)
+        return apply_configuration(current, config, writer, force)
 
     updating = update.ObjectUpdate(server, call, info, resource, is_tracked=True)
     return await updating.run(build_object), updating.warnings

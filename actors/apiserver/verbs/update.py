@@ -17,6 +17,7 @@ from kubus.actors.apiserver.request.integers import integer_error_message, parse
 from kubus.actors.apiserver.request.offload import offload_if_large, offload_if_large_or_slow
 from kubus.actors.apiserver.request.request_info import RequestInfo
 from kubus.actors.apiserver.request.server import Server
+from kubus.actors.apiserver.resources.apply.manager_versions import run_with_conversions
 from kubus.actors.apiserver.resources.apply.tracking import differs_only_in_timestamps, track_update
 from kubus.actors.apiserver.resources.patch.patch import apply_patch, apply_status_patch
 from kubus.actors.apiserver.resources.prepare import (
@@ -153,6 +154,7 @@ class ObjectUpdate:
             annotations=call.annotations, verb=info.verb, call=call,
         )  # fmt: skip
         self._charges: list[QuotaCharge] = []
+        self._has_conversion_webhook = resource.custom is not None and resource.custom.has_conversion_webhook
         self._body_bytes = len(call.body)
         # A patch that changes the UID is invalid. Actors, also those of earlier releases, expect a conflict instead.
         self._uid_is_precondition = call.method != "PATCH" or call.over_bus
@@ -209,11 +211,11 @@ class ObjectUpdate:
         stored = current if conversion is None else conversion.from_stored(current)
         attrs = self._attrs
         size = attrs.size_bytes = max(len(entry.body), self._body_bytes)
-        obj = await offload_if_large(size, make, stored)
+        obj = await run_with_conversions(size, make, stored)
         check_preconditions(resource, obj, entry, stored, check_uid=self._uid_is_precondition, dry_run=self._dry_run)
         attrs.annotations.clear()
         self._charges = []
-        if self._server.hooks.may_have_matching_hooks(attrs):
+        if self._has_conversion_webhook or self._server.hooks.may_have_matching_hooks(attrs):
             old = await self._mutate_and_prepare(obj, stored)
             obj["metadata"]["resourceVersion"] = str(entry.revision)  # for validators of an unconditional update
         else:
@@ -244,14 +246,16 @@ class ObjectUpdate:
     async def _mutate_and_prepare(self, obj: Object, stored: Object) -> Object:
         """Do the work of `_prepare_for_update`, and run policies and webhooks before any field is restored."""
         hooks, attrs, size = self._server.hooks, self._attrs, self._attrs.size_bytes
-        if not await has_mutators(hooks, attrs):
+        is_mutated = await has_mutators(hooks, attrs)
+        if not is_mutated and not self._has_conversion_webhook:
             return await offload_if_large(size, self._prepare_for_update, obj, stored)
         attrs.warnings[:] = remove_duplicate_owner_references(obj["metadata"])
         attrs.warnings += await offload_if_large(size, self._resource.strategy.prune_update, obj, stored)
         old = await offload_if_large(size, default_for_update, self._resource, obj, stored)
         if self._writer is not None:
-            await offload_if_large(size, track_update, obj, old, self._writer)
-        await run_mutators(hooks, attrs, obj, old)
+            await run_with_conversions(size, track_update, obj, old, self._writer)
+        if is_mutated:
+            await run_mutators(hooks, attrs, obj, old)
         return await offload_if_large(size, prepare_for_update, self._resource, obj, stored, attrs.subresource)
 
     def _prepare_for_update(self, obj: Object, stored: Object) -> Object:

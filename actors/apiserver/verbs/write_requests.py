@@ -10,6 +10,7 @@ from kubus.actors.apiserver.request.call import ApiCall, ApiResponse, object_res
 from kubus.actors.apiserver.request.offload import offload_if_large
 from kubus.actors.apiserver.request.request_info import RequestInfo
 from kubus.actors.apiserver.request.server import Server
+from kubus.actors.apiserver.resources.apply.manager_versions import ManagerVersions
 from kubus.actors.apiserver.resources.apply.managers import FieldManager, manager_name, validate_manager
 from kubus.actors.apiserver.resources.apply.request import decode_configuration
 from kubus.actors.apiserver.resources.prepare import reset_fields
@@ -32,7 +33,8 @@ def field_manager_for_request(server: Server, call: ApiCall, info: RequestInfo, 
         raise errors.invalid(f"{info.verb.capitalize()}Options", "", causes, group=_META_GROUP)
     now = _format_time(int(server.clock.wall()))
     name, subresource = manager_name(manager, call.user_agent), info.subresource
-    return FieldManager(name, resource.api_version, subresource, now, reset_fields(resource, subresource))
+    versions = None if resource.custom is None else ManagerVersions(resource.custom, server.log)
+    return FieldManager(name, resource.api_version, subresource, now, reset_fields(resource, subresource), versions)
 
 
 @functools.lru_cache(maxsize=2)

@@ -2,6 +2,7 @@
 
 import base64
 import json
+import random
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -125,6 +126,7 @@ def version(name: str, fields: Json, *, storage: bool = True, **settings: Json) 
 TEXTS = {"type": "array", "items": {"type": "string"}}
 FIELDS = {"size": {"type": "integer"}, "color": {"type": "string"}, "tags": TEXTS}
 OLD = version("v1", FIELDS, storage=False)
+WIDER = version("v2", FIELDS | {"mode": {"type": "string", "default": "auto"}}, storage=False)
 UPGRADES = {
     "default": [version("v1", FIELDS | {"mode": {"type": "string", "default": "auto"}})],
     "removed": [version("v1", {"size": FIELDS["size"], "tags": TEXTS})],
@@ -135,6 +137,7 @@ UPGRADES = {
     "selectable": [version("v1", FIELDS, selectableFields=[{"jsonPath": ".spec.color"}])],
     "storage": [OLD, version("v2", FIELDS)],
     "renamed": [OLD, version("v2", {"size": FIELDS["size"], "shade": {"type": "string", "default": "dark"}})],
+    "unstored": [version("v1", FIELDS), WIDER],
     "unserved": [OLD | {"served": False}, version("v2", FIELDS)],
     "converted": [OLD, version("v2", FIELDS)],
 }
@@ -176,6 +179,8 @@ def upgrade(both: Sequences, group: str, versions: list[Json], conversion: Json)
         "label": ({"metadata": {"labels": {"a": "b"}}}, None, "other"),
         "grown": ({"spec": {"size": 6}, "status": {"size": 2}}, None, "other"),
         "owner": (head | named("owner") | {"spec": {"size": 5}}, APPLY, "first"),
+        "new-field": (head | named("new-field") | {"spec": {"mode": "manual"}}, APPLY, "other"),
+        "own-field": (head | named("own-field") | {"spec": {"mode": "manual"}}, APPLY, "first"),
         "rival": (head | named("rival") | {"spec": {"size": 1, "tags": ["b"]}}, APPLY, "other"),
     }
     for name in writes:
@@ -190,11 +195,51 @@ def upgrade(both: Sequences, group: str, versions: list[Json], conversion: Json)
     both.send(f"{label} list", "GET", url, fieldSelector="spec.color=red")
     both.send(f"{label} list by namespace", "GET", url, fieldSelector="metadata.namespace=other")
     both.send(f"{label} get", "GET", f"{url}/grown")
+    for query in (DRY_RUN, {}):
+        both.send(f"{label} create", "POST", url, head | named("new") | {"spec": {"size": 1}}, **query)
     for name, (patch, headers, manager) in writes.items():
         both.watch(f"{label} watch {name}", url, name)
         both.send(f"{label} patch {name}", "PATCH", f"{url}/{name}", patch, headers, fieldManager=manager)
         both.send(f"{label} get {name} in v1", "GET", f"/apis/{group}/v1/gears/{name}")
     both.send(f"{label} drop v1", "PATCH", crd, {"spec": {"versions": [version("v2", FIELDS)]}}, dryRun="All")
+
+
+def test_field_managers_are_tracked_across_versions(both: Sequences, tmp_path: Path):
+    def convert(path: str, request: Json) -> Json:
+        target = request["desiredAPIVersion"]
+        names = {"color": "shade"} if target.endswith("v2") else {"shade": "color"}
+        for obj in request["objects"]:
+            obj["apiVersion"] = target
+            if obj.get("spec"):
+                obj["spec"] = {names.get(name, name): value for name, value in obj["spec"].items()}
+        return {"result": {"status": "Success"}, "convertedObjects": request["objects"]}
+
+    def write(name: str, api_version: str, manager: str, spec: Json, operation: str) -> None:
+        gear = named(name) | {"apiVersion": f"{group}/{api_version}", "kind": "Gear", "spec": spec}
+        if operation == "merge":  # the comparison identifies an entry without its version
+            manager += api_version
+        query = {"fieldManager": manager} | ({"force": "true"} if operation == "force" else {})
+        url, headers = f"/apis/{group}/{api_version}/gears/{name}", None if operation == "merge" else APPLY
+        both.send(f"Gear {name} {operation} {api_version} {manager} {spec}", "PATCH", url, gear, headers, **query)
+
+    group, rng = "moved.example.com", random.Random(0)
+    newest = version("v2", {"size": FIELDS["size"], "shade": FIELDS["color"], "tags": TEXTS})
+    with webhook_server(tmp_path, convert) as client_config:
+        hook = {"clientConfig": client_config, "conversionReviewVersions": ["v1"]}
+        spec = {"group": group, "scope": "Cluster", "names": {"plural": "gears", "kind": "Gear"}}
+        spec |= {"versions": marked([OLD, newest], "Both"), "conversion": {"strategy": "Webhook", "webhook": hook}}
+        both.send("Gear create CRD", "POST", CRDS, named(f"gears.{group}") | {"spec": spec})
+        await_generation(both, f"/apis/{group}/v1/gears", "Both")
+        for step in range(300):
+            api_version, color = rng.choice([("v1", "color"), ("v2", "shade")])
+            fields = dict(rng.sample([("size", rng.randint(1, 2)), (color, rng.choice("xy")), ("tags", ["a"])], 2))
+            write(f"gear-{step // 6}", api_version, rng.choice("ab"), fields, rng.choice(["apply", "force", "merge"]))
+        write("outdated", "v1", "a", {"color": "x"}, "apply")
+        both.send("Gear drop v1", "PATCH", f"{CRDS}/gears.{group}", {"spec": {"versions": marked([newest], "Newest")}})
+        await_generation(both, f"/apis/{group}/v2/gears", "Newest")
+        for operation in ("force", "merge", "apply"):
+            write("outdated", "v2", "a", {"shade": "y"}, operation)
+        both.check()
 
 
 def json_patch(path: str, value: Json, operation: str = "add") -> Json:

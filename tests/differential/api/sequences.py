@@ -14,7 +14,6 @@ WATCH_TIMEOUT_S = 5  # the events already exist, and all watches run at the same
 # The differences that remain. kubernetes-agreement.md describes them.
 KNOWN = re.compile(
     r"""^z.*(\.metadata\.continue|AdmissionReview.*lastProbeTime):
-    | ^m\ Gear\ renamed\.
     | ^m\ AdmissionReview.*/Update/(binding|scale)\.
     | ^d\ AdmissionReview\ DELETE\ \S+/(pods/web\ .*deletionGracePeriodSeconds:\ 30|deployments\ .*DELETE\.name:)
     | ^d\ AdmissionReview\ POST.*validating\ CREATE\.object\.spec\.clusterIP""",

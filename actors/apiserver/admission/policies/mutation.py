@@ -21,8 +21,8 @@ from kubus.actors.apiserver.resources.apply.values import (
     check_list_keys,
     merge_configuration,
 )
-from kubus.actors.apiserver.resources.patch.patch import JSON_PATCH, apply_patch_for_kind
-from kubus.actors.apiserver.serializer.decode import IGNORE, STRICT, normalize_to_schema
+from kubus.actors.apiserver.resources.patch.patch import apply_admission_patch
+from kubus.actors.apiserver.serializer.decode import STRICT, normalize_to_schema
 from kubus.api.errors import ApiError
 from kubus.api.meta import Object
 from kubus.cel.errors import CelError
@@ -92,9 +92,7 @@ def _apply_json_patch(seen: Object, value: Any) -> Object:
     if not isinstance(value, list):
         raise MutationError("JSONPatch expression must evaluate to a list of JSONPatch")
     try:
-        patched, _ = apply_patch_for_kind(
-            seen["apiVersion"], seen["kind"], seen, orjson.dumps(value), JSON_PATCH, IGNORE
-        )
+        patched = apply_admission_patch(seen, orjson.dumps(value))
     except (ApiError, orjson.JSONEncodeError) as error:
         raise MutationError(f"JSON Patch: {error}") from error
     return patched

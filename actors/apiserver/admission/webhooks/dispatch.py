@@ -26,9 +26,8 @@ from kubus.actors.apiserver.admission.webhooks.rules import RuleMatch
 from kubus.actors.apiserver.admission.webhooks.views import converter_for_resource
 from kubus.actors.apiserver.monitoring.audit.event import PATCH_ANNOTATION_PREFIX
 from kubus.actors.apiserver.request.dependencies import Dependencies
-from kubus.actors.apiserver.resources.patch.patch import JSON_PATCH, apply_patch_for_kind
+from kubus.actors.apiserver.resources.patch.patch import apply_admission_patch
 from kubus.actors.apiserver.resources.prepare import new_uid
-from kubus.actors.apiserver.serializer.decode import IGNORE
 from kubus.api import errors
 from kubus.api.errors import ApiError
 from kubus.api.meta import Object
@@ -155,9 +154,7 @@ class MatchedWebhook:
             raise errors.internal(f"{reason}operation")
         seen = await view.convert(obj)
         try:
-            patched, _ = apply_patch_for_kind(
-                seen["apiVersion"], seen["kind"], seen, orjson.dumps(response.patch), JSON_PATCH, IGNORE
-            )
+            patched = apply_admission_patch(seen, orjson.dumps(response.patch))
             if patched == seen:
                 return False
             await view.apply_changes(obj, patched, old)

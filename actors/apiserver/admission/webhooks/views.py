@@ -16,8 +16,6 @@ from kubus.actors.apiserver.resources.kinds.scale import apply_scale, to_scale
 from kubus.actors.apiserver.resources.prepare import default_for_create, default_for_update
 from kubus.actors.apiserver.resources.resource import Resource
 from kubus.actors.apiserver.serializer import decode
-from kubus.actors.apiserver.storage.cache.entry import Entry
-from kubus.actors.apiserver.storage.stored import encode_stored
 from kubus.api.meta import Object, deep_copy
 
 SCALE = "scale"
@@ -51,6 +49,8 @@ def converter_for_resource(attrs: AdmissionAttributes, resource: Resource) -> We
         return None if obj is None else await convert_version(obj, attrs.resource, resource)
 
     async def apply_mutated_object(obj: Object, changed: Object, old: Object | None) -> None:
+        if resource.custom is not None:
+            resource.strategy.default(changed)
         await _apply_mutation(attrs, obj, await convert_version(changed, resource, attrs.resource), old)
 
     return WebhookObjectConverter(kinds, to_webhook_version, apply_mutated_object)
@@ -71,18 +71,11 @@ def body_kind_differs_from_object(attrs: AdmissionAttributes) -> bool:
 
 
 async def convert_version(obj: Object, source: Resource, target: Resource) -> Object:
-    """Convert an object to another version through the storage version. Raises ApiError if conversion fails."""
-    if source.custom is None or target.custom is None:
+    """Convert an object to another version. Raises ApiError if a conversion webhook fails."""
+    if target.custom is None:
         stored = obj if source.conversion is None else source.conversion.to_stored(obj)
         return stored if target.conversion is None else target.conversion.from_stored(stored)
-    stored = await source.custom.to_storage_version(obj)
-    entry = await target.custom.convert_entry(Entry(b"", encode_stored(stored), 0))
-    seen = entry.decode()
-    if "resourceVersion" in obj["metadata"]:
-        seen["metadata"]["resourceVersion"] = obj["metadata"]["resourceVersion"]
-    else:
-        del seen["metadata"]["resourceVersion"]
-    return seen
+    return await target.custom.convert_object(obj, target.api_version)
 
 
 async def _return_unchanged(obj: Object | None) -> Object | None:

@@ -15,6 +15,8 @@ import orjson
 
 from kubus.actors.apiserver.customresources.schema.embedded import decoding_error, object_meta_schema
 from kubus.actors.apiserver.customresources.schema.structural_schema import StructuralSchema
+from kubus.actors.apiserver.resources.apply.kind_types import custom_merge_type
+from kubus.actors.apiserver.resources.apply.merge_types import GranularObject
 from kubus.actors.apiserver.resources.schema.shapes import DecodeReport, Field, TypeMismatchError
 
 if TYPE_CHECKING:
@@ -43,6 +45,10 @@ class CustomResourceSchema:
     @cached_property
     def schema(self) -> StructuralSchema:
         return StructuralSchema(self.structural, root=True)
+
+    @cached_property
+    def merge_type(self) -> GranularObject:
+        return custom_merge_type(self.structural)
 
     @cached_property
     def _has_untyped_properties(self) -> bool:

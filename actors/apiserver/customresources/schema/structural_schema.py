@@ -290,6 +290,21 @@ class StructuralSchema:
                 elif (schema or self.is_closed) and not self.preserve:
                     yield from _nonempty_objects(part, where)
 
+    def prune_nulls(self, value: Any) -> None:
+        """Remove the null fields that are not nullable and have no default, in place."""
+        if type(value) is list and self.items is not None:
+            for part in value:
+                self.items.prune_nulls(part)
+        elif type(value) is dict:
+            for name in list(value):
+                schema = self.properties.get(name, self.additional)
+                if not isinstance(schema, StructuralSchema):
+                    continue
+                if value[name] is not None:
+                    schema.prune_nulls(value[name])
+                elif not schema.nullable and not schema.default_bytes:
+                    del value[name]
+
     def default(self, value: Any) -> None:
         """Fill in defaults, and remove nulls that the schema does not allow, in place."""
         if type(value) is list:

@@ -12,7 +12,6 @@ from typing import Any
 
 from kubus.actors.apiserver.resources import schema
 from kubus.actors.apiserver.resources.apply.merge_types import DEDUCED_TYPE, AssociativeList, GranularObject, MergeType
-from kubus.runtime import environment
 
 OBJECT_META = "io.k8s.apimachinery.pkg.apis.meta.v1.ObjectMeta"
 _UNTRACKED_FIELDS = frozenset({"apiVersion", "kind"})
@@ -35,24 +34,17 @@ _KEY_DEFAULTS = {"protocol": "TCP"}
 _LOCAL_REFERENCE = "io.k8s.api.core.v1.LocalObjectReference"  # its `name` is omitted when empty, and defaults to ""
 
 
-class CustomMergeTypes(dict[tuple[str, str], GranularObject]):
-    """The merge types of an API server's custom resources, by apiVersion and kind."""
-
-
-def custom_merge_types() -> CustomMergeTypes:
-    return environment.current().local(CustomMergeTypes)
+def custom_merge_type(structural: Mapping[str, Any]) -> GranularObject:
+    """Build the merge type of a CRD version from its schema."""
+    return _builtin_merge_types(schema.current()).build_object_merge_type(merge_type_from_schema(structural))
 
 
 def merge_type_for_kind(api_version: str, kind: str) -> GranularObject:
     """Return a kind's merge type, which defines how server-side apply merges its fields and tracks their owners."""
-    key, builtin = (api_version, kind), _builtin_merge_types(schema.current())
-    custom = schema.custom_schemas().get(key)
+    custom = schema.custom_schemas().get((api_version, kind))
     if custom is None:
-        return builtin.for_kind(api_version, kind)
-    cached = custom_merge_types()
-    merge_type = cached.get(key)
-    if merge_type is None:
-        merge_type = cached[key] = builtin.build_object_merge_type(merge_type_from_schema(custom.structural))
+        return _builtin_merge_types(schema.current()).for_kind(api_version, kind)
+    merge_type: GranularObject = custom.merge_type
     return merge_type
 
 

@@ -9,6 +9,7 @@ from typing import Any, NamedTuple
 
 from kubus.actors.apiserver.resources.apply import field_set
 from kubus.actors.apiserver.resources.apply.field_set import Fields
+from kubus.actors.apiserver.resources.apply.manager_versions import ManagerVersions
 from kubus.actors.apiserver.resources.validation import field
 from kubus.api.errors import Cause
 
@@ -30,7 +31,7 @@ class FieldManager(NamedTuple):
     """The field manager, API version, subresource and time (RFC 3339) of a write request.
 
     `reset_fields` are the fields whose changes the endpoint discards. The manager never owns them, and they cause no
-    conflicts.
+    conflicts. `versions` is set for a custom resource.
     """
 
     manager: str
@@ -38,6 +39,11 @@ class FieldManager(NamedTuple):
     subresource: str
     now: str
     reset_fields: Fields = field_set.EMPTY_SET
+    versions: ManagerVersions | None = None
+
+    def comparison_version(self, entry: ManagedFieldsEntry) -> str:
+        """Return the API version in which this write is compared with the fields of an entry."""
+        return entry["apiVersion"] if self.versions and self.versions.can_move_fields else self.api_version
 
     def identity(self, operation: str) -> ManagerIdentity:
         version = "" if operation == APPLY else self.api_version

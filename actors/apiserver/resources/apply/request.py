@@ -19,13 +19,13 @@ from kubus.actors.apiserver.resources.apply.server_side import ApplyConflictErro
 from kubus.actors.apiserver.resources.apply.type_check import compile_structural_schema, type_errors
 from kubus.actors.apiserver.resources.apply.values import InvalidConfigurationError, check_list_keys, to_field_set
 from kubus.actors.apiserver.resources.resource import Resource
-from kubus.actors.apiserver.resources.schema.shapes import CompiledSchema, DecodeReport, ObjectSchema
+from kubus.actors.apiserver.resources.schema.shapes import CompiledSchema, ObjectSchema
 from kubus.actors.apiserver.resources.validation.metadata import validate_annotations
 from kubus.actors.apiserver.serializer import body as bodies
 from kubus.actors.apiserver.serializer import decode
 from kubus.api import errors
 from kubus.api.errors import ApiError
-from kubus.api.meta import Object, deep_copy
+from kubus.api.meta import Object
 
 LAST_APPLIED_ANNOTATION = "kubectl.kubernetes.io/last-applied-configuration"
 KUBECTL_MANAGER = "kubectl"
@@ -168,23 +168,6 @@ def _type_mismatch_error(
     wrong = wrong or list(error.args)
     reason = wrong[0] if len(wrong) == 1 else "\n  ".join(["errors:", *wrong])
     return errors.bad_request(f"failed to create typed patch object ({what}): {reason}")
-
-
-def check_versions_of_managers(live: Object, shapes: Mapping[str, Any]) -> None:
-    """Raise ApiError if a custom object has fields that the API version of one of its field managers does not declare.
-
-    Before an apply, Kubernetes converts the object to each of these versions. Without a conversion webhook, that only
-    changes the apiVersion. Operators meet this failure when a new version of their CRD adds a field with a default.
-    `shapes` has the schema of each version of the CRD, whether or not it is served.
-    """
-    versions = {entry.get("apiVersion", "") for entry in live["metadata"].get(tracking.MANAGED_FIELDS) or ()}
-    for version in sorted(versions - {live["apiVersion"]}):
-        shape, report = shapes.get(version), DecodeReport(keeps_empty=True)
-        if shape is None:
-            continue
-        shape.check_and_normalize(deep_copy(live), "", live["kind"], report)
-        if wrong := [f".{path}: field not declared in schema" for path in report.unknown[: decode.MAX_STRICT_ERRORS]]:
-            raise ApiError(500, "", wrong[0] if len(wrong) == 1 else "\n  ".join(["errors:", *wrong]))
 
 
 def apply_configuration(live: Object, config: Object, writer: FieldManager, force: bool) -> Object:

@@ -64,28 +64,38 @@ def apply_to_live_object(
 ) -> Object:
     """Return the live object with a configuration applied, its managed fields included. Neither argument is changed.
 
-    Raises ApplyConflictError.
+    Raises ApplyConflictError, or ApiError if the object cannot be converted to the version of a manager.
     """
     entries = _managed_fields_entries(merge_type, live, writer)
+    if writer.versions:
+        writer.versions.check_convertible(live, entries)
     own = writer.identity(APPLY)
-    before: Fields = next((entry["fieldsV1"] for entry in entries if managers.entry_identity(entry) == own), EMPTY_SET)
+    previous = next((entry for entry in entries if managers.entry_identity(entry) == own), None)
     others = [entry for entry in entries if managers.entry_identity(entry) != own]
     wanted = field_set.without_subtrees(to_field_set(merge_type, config), writer.reset_fields)
     wanted = field_set.difference(wanted, NEVER_PRUNED_FIELDS)
 
-    merged = merge_configuration(merge_type, live, config)
-    applied = _prune_unapplied_fields(merge_type, merged, before, wanted, others)
-    taken, removed = tracking.changed_fields(merge_type, live, applied, writer)
-    if taken and not force:
-        conflicts = [(entry, field_set.intersection(entry["fieldsV1"], taken)) for entry in others]
-        if conflicts := [(entry, fields) for entry, fields in conflicts if fields]:
-            raise ApplyConflictError(conflicts)
-    gone = field_set.union(taken, removed)
-    after = [{**entry, "fieldsV1": field_set.difference(entry["fieldsV1"], gone)} for entry in others]
     mine = writer.new_entry(APPLY, wanted)
-    if not gone and applied == live:  # the time is that of the manager's last change to the object
+
+    applied = merge_configuration(merge_type, live, config)
+    if previous is not None:
+        if writer.versions:
+            writer.versions.check_convertible(applied, [previous])
+        applied = _prune_unapplied_fields(merge_type, applied, previous, [mine, *others], writer)
+    changes = tracking.changed_fields(merge_type, live, applied, writer)
+    converted = tracking.changes_in_other_versions(others, live, applied, writer) if any(changes) else {}
+    after: list[ManagedFieldsEntry] = []
+    conflicts: Conflicts = []
+    for entry in others:
+        taken, removed = converted.get(writer.comparison_version(entry), changes)
+        if not force and (fields := field_set.intersection(entry["fieldsV1"], taken)):
+            conflicts.append((entry, fields))
+        after.append({**entry, "fieldsV1": field_set.difference(entry["fieldsV1"], field_set.union(taken, removed))})
+    if conflicts:
+        raise ApplyConflictError(conflicts)
+    if not any(changes) and applied == live:  # the time is that of the manager's last change to the object
         del mine["time"]
-        if time := next((entry.get("time") for entry in entries if managers.entry_identity(entry) == own), None):
+        if previous is not None and (time := previous.get("time")):
             mine["time"] = time
     metadata = {name: part for name, part in applied["metadata"].items() if name != tracking.MANAGED_FIELDS}
     found = {**applied, "metadata": metadata}
@@ -104,25 +114,46 @@ def _managed_fields_entries(merge_type: GranularObject, live: Object, writer: Fi
 
 
 def _prune_unapplied_fields(
-    merge_type: GranularObject, merged: Object, before: Fields, wanted: Fields, others: list[ManagedFieldsEntry]
+    merge_type: GranularObject,
+    merged: Object,
+    previous: ManagedFieldsEntry,
+    entries: list[ManagedFieldsEntry],
+    writer: FieldManager,
 ) -> Any:
     """Return the merged object without the fields that the manager no longer applies and no manager owns.
 
     An owned field inside a removed item is kept, along with its parents. A field that this manager never applied, such
-    as a default, is removed only together with its parent.
+    as a default, is removed only together with its parent. `previous` is the manager's entry before this apply.
     """
-    if before == wanted:
+    before, last_version = previous["fieldsV1"], writer.comparison_version(previous)
+    owned_by_version: dict[str, Fields] = {}
+    for entry in entries:
+        version = writer.comparison_version(entry)
+        if version == last_version and entry["fieldsV1"] == before:
+            return merged
+        owned_by_version[version] = field_set.union(owned_by_version.get(version, EMPTY_SET), entry["fieldsV1"])
+    if not field_set.difference(before, owned_by_version.get(last_version, EMPTY_SET)):
         return merged
-    owned = wanted
-    for entry in others:
-        owned = field_set.union(owned, entry["fieldsV1"])
-    if not field_set.difference(before, owned):
-        return merged
-    last = include_parent_fields(merge_type, before)
-    present = include_parent_fields(merge_type, to_field_set(merge_type, merged))
-    bare = to_field_set(merge_type, remove_fields(merge_type, merged, last) or {})
-    kept = field_set.union(include_parent_fields(merge_type, bare), include_parent_fields(merge_type, owned))
-    unowned = field_set.difference(present, field_set.union(kept, NEVER_PRUNED_FIELDS))
-    without = remove_fields(merge_type, merged, unowned) or {}
-    left = field_set.union(include_parent_fields(merge_type, to_field_set(merge_type, without)), NEVER_PRUNED_FIELDS)
-    return remove_fields(merge_type, merged, field_set.intersection(field_set.difference(present, left), last))
+
+    def convert(obj: Object, version: str) -> Object:
+        return writer.versions.convert(obj, version) if writer.versions else obj
+
+    def type_of(version: str) -> GranularObject:
+        return writer.versions.merge_type(version) if writer.versions else merge_type
+
+    def fields_of(obj: Object, version: str) -> Fields:
+        return include_parent_fields(type_of(version), to_field_set(type_of(version), convert(obj, version)))
+
+    def merged_without(fields: Fields, version: str) -> Object:
+        fields = field_set.difference(fields, NEVER_PRUNED_FIELDS)
+        return remove_fields(type_of(version), convert(merged, version), fields) or {}
+
+    present = {version: fields_of(merged, version) for version in sorted({last_version, *owned_by_version})}
+    last = include_parent_fields(type_of(last_version), before)
+    pruned = merged_without(last, last_version)
+    for version in sorted(owned_by_version, key=lambda version: version != last_version):
+        owned = include_parent_fields(type_of(version), owned_by_version[version])
+        kept = field_set.union(fields_of(pruned, version), owned)
+        pruned = merged_without(field_set.difference(present[version], kept), version)
+    unowned = field_set.difference(present[last_version], fields_of(pruned, last_version))
+    return convert(merged_without(field_set.intersection(unowned, last), last_version), writer.api_version)

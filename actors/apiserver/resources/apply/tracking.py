@@ -2,7 +2,8 @@
 
 Tracking runs on every write, after defaulting and before the strategy's preparation and admission, as in Kubernetes.
 Fields that those steps set therefore have no owner. An update that changes no field changes no entry. An object without
-entries is not tracked until the next apply, so a client can opt out with `managedFields: []`.
+entries is not tracked until the next apply, so a client can opt out with `managedFields: []`. As in
+Kubernetes, a custom object also loses its entries if it cannot be converted to the version of one of them.
 """
 
 from typing import Any
@@ -21,6 +22,8 @@ MANAGED_FIELDS = "managedFields"
 MAX_CACHED_SPECS = 32
 MAX_CACHED_SPEC_BYTES = 8192  # the field set of a spec takes about ten times as much memory
 
+Changes = dict[str, tuple[Fields, Fields]]  # by API version, the fields that a write sets and those that it removes
+
 _fields_by_pod_spec: dict[tuple[GranularObject, bytes], Fields] = {}
 
 
@@ -31,7 +34,7 @@ def track_create(obj: Object, writer: FieldManager) -> None:
     if given is None:
         entries = [writer.new_entry(UPDATE, fields)] if fields else []
     else:
-        entries = managed_fields_after_update(_decode_client_entries(obj, given) or [], fields, EMPTY_SET, writer)
+        entries = _entries_after_write(_decode_client_entries(obj, given) or [], None, obj, (fields, EMPTY_SET), writer)
     set_managed_fields(obj, entries)
 
 
@@ -61,15 +64,52 @@ def _fields_of_pod_spec(pod_type: GranularObject, spec: Object) -> Fields:
 def track_update(obj: Object, old: Object, writer: FieldManager) -> None:
     """Update the managedFields of `obj`, so that the field manager owns the fields that differ from `old`."""
     before: list[ManagedFieldsEntry] = old["metadata"].get(MANAGED_FIELDS) or []
-    given = obj["metadata"].pop(MANAGED_FIELDS, None)
+    given = obj["metadata"].get(MANAGED_FIELDS)
     entries = (
         before if writer.subresource or given is None or given == before else _decode_client_entries(obj, given, before)
     )
     if entries:
-        taken, removed = changed_fields(merge_type_for_kind(obj["apiVersion"], obj["kind"]), old, obj, writer)
-        if taken or removed:
-            entries = managed_fields_after_update(entries, taken, removed, writer)
+        changes = changed_fields(merge_type_for_kind(obj["apiVersion"], obj["kind"]), old, obj, writer)
+        entries = _entries_after_write(entries, old, obj, changes, writer)
+    obj["metadata"].pop(MANAGED_FIELDS, None)  # so that the entries are the last field of the metadata
     set_managed_fields(obj, entries)
+
+
+def _entries_after_write(
+    entries: list[ManagedFieldsEntry],
+    old: Object | None,
+    new: Object,
+    changes: tuple[Fields, Fields],
+    writer: FieldManager,
+) -> list[ManagedFieldsEntry]:
+    """Return the entries after a create or an update. As in Kubernetes, a failed conversion does not fail the write."""
+    converted: Changes = {}
+    if writer.versions:
+        try:
+            writer.versions.check_convertible(old or new, entries)
+            if old is not None and any(changes):
+                converted = changes_in_other_versions(entries, old, new, writer)
+        except errors.ApiError as error:
+            name = new["metadata"].get("name")
+            writer.versions.log.warning("dropping managedFields", kind=new["kind"], name=name, error=error.message)
+            return []
+    return managed_fields_after_update(entries, *changes, writer, converted) if any(changes) else entries
+
+
+def changes_in_other_versions(
+    entries: list[ManagedFieldsEntry], old: Object, new: Object, writer: FieldManager
+) -> Changes:
+    """Return a write's changes in each version of the entries that needs a conversion webhook. Raises ApiError."""
+    versions = writer.versions
+    if versions is None:
+        return {}
+    versions.check_convertible(new, entries)
+    return {
+        version: changed_fields(
+            versions.merge_type(version), versions.convert(old, version), versions.convert(new, version), writer
+        )
+        for version in sorted({writer.comparison_version(entry) for entry in entries} - {writer.api_version})
+    }
 
 
 def changed_fields(merge_type: GranularObject, old: Object, new: Object, writer: FieldManager) -> tuple[Fields, Fields]:
@@ -95,11 +135,15 @@ def _decode_client_entries(
 
 
 def managed_fields_after_update(
-    entries: list[ManagedFieldsEntry], taken: Fields, removed: Fields, writer: FieldManager
+    entries: list[ManagedFieldsEntry],
+    taken: Fields,
+    removed: Fields,
+    writer: FieldManager,
+    converted: Changes,
 ) -> list[ManagedFieldsEntry]:
     """Return the managedFields entries after an update that set the fields `taken` and deleted the fields `removed`.
 
-    If nothing changes, the result is `entries` itself.
+    `converted` has the same changes in other versions. If nothing changes, the result is `entries` itself.
     """
     changed = field_set.union(taken, removed)
     own = writer.identity(UPDATE)
@@ -108,7 +152,10 @@ def managed_fields_after_update(
     for entry in entries:
         before: Fields = entry["fieldsV1"]
         is_own = managers.entry_identity(entry) == own
-        after = field_set.difference(before, removed if is_own else changed)
+        if entry["apiVersion"] in converted:
+            after = field_set.difference(before, field_set.union(*converted[entry["apiVersion"]]))
+        else:
+            after = field_set.difference(before, removed if is_own else changed)
         if is_own and taken:
             fields = field_set.union(after, taken)
         elif after is before:

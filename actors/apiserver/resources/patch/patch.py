@@ -89,6 +89,18 @@ def apply_patch_for_kind(
     return _decode_patched_object(patched, api_version, kind, field_validation, problems, media, patch)
 
 
+def apply_admission_patch(obj: dict[str, Any], patch: bytes) -> dict[str, Any]:
+    """Apply the JSON patch of a mutating webhook or policy to a copy of an object. Raises ApiError.
+
+    A custom object is not pruned yet, because the request's version may have fields that the webhook's version lacks.
+    """
+    decoded, _ = apply_patch_for_kind(obj["apiVersion"], obj["kind"], obj, patch, JSON_PATCH, decode.IGNORE)
+    if (obj["apiVersion"], obj["kind"]) not in schema.custom_schemas():
+        return decoded
+    unpruned = _apply_json_patch(deep_copy(obj), _parse_patch(patch, False)[0])
+    return {**decoded, **unpruned, "metadata": decoded.get("metadata", {})}
+
+
 def _copy_without_managed_fields(obj: dict[str, Any]) -> dict[str, Any]:
     """Copy an object without its managedFields, which are expensive to copy and are restored after the patch."""
     metadata = {name: part for name, part in obj["metadata"].items() if name != "managedFields"}

@@ -97,9 +97,10 @@ async def _apply_scale(server: Server, call: ApiCall, info: RequestInfo, resourc
     if has_replicas:
         config = apply_scale(resource, {**config, "spec": {}}, scale)
     force = is_true(info.query.get("force"))
+    writer = field_manager_for_request(server, call, info, resource)
 
     def build_object(current: Object) -> Object:
-        applied = apply_configuration(current, config, field_manager_for_request(server, call, info, resource), force)
+        applied = apply_configuration(current, config, writer, force)
         if resource.custom is not None and applied.get("spec") != current.get("spec"):
             raise _custom_scale_error(info)
         return applied

@@ -103,7 +103,9 @@ async def test_apply_fails_if_the_version_of_a_manager_lacks_a_field(api):
         return await api.call("PATCH", path, lamp({"watts": 5}, version), content_type="application/apply-patch+yaml")
 
     assert [(await apply(version))[0] for version in ("v1", "v2")] == [201, 200]
-    await api.patch(f"{lamps('v2')}/a", {"spec": {"color": "white"}})
+    color = "/spec/versions/1/schema/openAPIV3Schema/properties/spec/properties/color"
+    upgrade = [{"op": "add", "path": f"{color}/default", "value": "white"}]
+    await api.must("PATCH", f"{DEFINITIONS}/lamps.example.com", upgrade, content_type="application/json-patch+json")
     status, error = await apply("v2")
     assert (status, error["message"]) == (500, ".spec.color: field not declared in schema")
     stop_serving = [{"op": "replace", "path": "/spec/versions/0/served", "value": False}]
@@ -111,6 +113,9 @@ async def test_apply_fails_if_the_version_of_a_manager_lacks_a_field(api):
         "PATCH", f"{DEFINITIONS}/lamps.example.com", stop_serving, content_type="application/json-patch+json"
     )
     assert await apply("v2") == (status, error)
+    _, updated = await api.patch(f"{lamps('v2')}/a", {"spec": {"color": "red"}})
+    assert "managedFields" not in updated["metadata"]
+    assert (await apply("v2"))[0] == 200
 
 
 @with_api()
