@@ -76,6 +76,7 @@ FLAGS: dict[str, dict[str, tuple[str, str]]] = {
         "event-ttl": (TEXT, "Duration for which Events are retained."),
         "max-requests-inflight": (NUMBER, "First part of the concurrency limit (default 400)."),
         "max-mutating-requests-inflight": (NUMBER, "Second part of the concurrency limit (default 200)."),
+        "enable-priority-and-fairness": (BOOL, "If false, there is no concurrency limit (default true)."),
         "shutdown-delay-duration": (TEXT, "Duration for which the server keeps serving after SIGTERM."),
         "audit-policy-file": (TEXT, "File with an audit Policy."),
         "audit-log-path": (TEXT, "Path of the audit log, or - for standard output."),

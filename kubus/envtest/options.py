@@ -104,6 +104,7 @@ def _apiserver_config(values: Values, *, has_nodes: bool) -> dict[str, Any]:
     if not 0 < port <= MAX_PORT:
         raise StartError(f"--secure-port: expected a port from 1 to {MAX_PORT}, but got {port}")
     limits = values.number("max-requests-inflight", 400), values.number("max-mutating-requests-inflight", 200)
+    is_limited = all(limits) and values.is_true("enable-priority-and-fairness", default=True)
     return {
         "bind": _address(values, "bind-address", "0.0.0.0"),
         "port": port,
@@ -117,7 +118,7 @@ def _apiserver_config(values: Values, *, has_nodes: bool) -> dict[str, Any]:
         ),
         "audit": _audit_config(values),
         "shutdown_delay_s": _duration_s(values, "shutdown-delay-duration", "0s"),
-        "max_requests_inflight": sum(limits) if all(limits) else UNLIMITED_SEATS,
+        "max_requests_inflight": sum(limits) if is_limited else UNLIMITED_SEATS,
         "event_ttl_s": max(1, round(_duration_s(values, "event-ttl", "1h"))),
     }
 

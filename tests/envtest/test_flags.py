@@ -101,6 +101,12 @@ def test_flags_become_options_and_a_config():
     assert config.apiserver.oidc is not None and config.apiserver.oidc.client_id == "app"
 
 
+@pytest.mark.parametrize(("is_enabled", "seats"), [("true", 1000), ("false", options.UNLIMITED_SEATS)])
+def test_concurrency_is_limited_only_with_priority_and_fairness(is_enabled: str, seats: int):
+    _, config = translate("--max-requests-inflight=800", f"--enable-priority-and-fairness={is_enabled}")
+    assert config.apiserver.max_requests_inflight == seats
+
+
 def test_the_first_issuer_signs_tokens():
     own, _ = translate("--service-account-issuer=https://second.example")
     assert (own.issuer, own.audiences) == ("https://127.0.0.1:1/", ["https://127.0.0.1:1/", "https://second.example"])
