@@ -190,6 +190,26 @@ class RequestHandler:
         return await self._dispatch_request(call, info)
 
     def _dispatch_request(self, call: ApiCall, info: RequestInfo) -> Awaitable[ApiResponse | StreamResponse]:
+        if call.upgrade and info.is_resource and (info.verb == "watch" or info.subresource == "log"):
+            return self._handle_websocket_read(call, info)
+        return self._dispatch_with_faults(call, info)
+
+    async def _handle_websocket_read(self, call: ApiCall, info: RequestInfo) -> ApiResponse | StreamResponse:
+        """Upgrade the connection last, so that fault injection sees the same stream with each transport."""
+        from kubus.actors.apiserver.verbs.connect import websocket_watch  # few clients use it
+
+        is_watch = info.verb == "watch"
+        protocol = websocket_watch.negotiate_subprotocol(call, is_watch=is_watch)
+        response = await self._dispatch_with_faults(call, info)
+        if protocol is None or isinstance(response, UpgradeResponse):
+            return response
+        upgraded = websocket_watch.upgrade_to_websocket(call, response, protocol, is_watch=is_watch)
+        if isinstance(response, ApiResponse):  # it becomes a stream only now
+            self.in_flight.admit_stream()
+            upgraded.add_close_callback(self._on_stream_closed)
+        return upgraded
+
+    def _dispatch_with_faults(self, call: ApiCall, info: RequestInfo) -> Awaitable[ApiResponse | StreamResponse]:
         if self.injector is not None and call.identity.user == self.injector.user:
             return self.injector.handle(call, info, self._dispatch_without_faults)
         return self._dispatch_without_faults(call, info)
@@ -293,17 +313,10 @@ class RequestHandler:
         if self.stopping:
             raise errors.unavailable("the API server is stopping", RETRY_AFTER_S)
         is_watch = info.verb == "watch"
-        protocol = None
-        if call.upgrade and (is_watch or info.subresource == "log"):
-            from kubus.actors.apiserver.verbs.connect import websocket_watch  # few clients use it
-
-            protocol = websocket_watch.negotiate_subprotocol(call, is_watch=is_watch)
         limits.admit_stream()
         response: ApiResponse | StreamResponse | None = None
         try:
             response = await (self._start_watch(call, info) if is_watch else self._authorize_and_route(call, info))
-            if protocol is not None and not isinstance(response, UpgradeResponse):
-                response = websocket_watch.upgrade_to_websocket(call, response, protocol, is_watch=is_watch)
         finally:
             if not isinstance(response, StreamResponse):
                 limits.streams -= 1

@@ -5,9 +5,12 @@ import base64
 import json
 
 from kubus.actors.apiserver.authentication.bearer import TOKEN_PROTOCOL_PREFIX
+from kubus.actors.apiserver.fault_injection.injector import FaultInjector
+from kubus.actors.apiserver.fault_injection.messages import InjectRequest, WatchFault
 from kubus.actors.apiserver.request.call import ANONYMOUS
-from tests.actors.apiserver.api_harness import LIMIT_S, config_map, pod, with_account, with_api
+from tests.actors.apiserver.api_harness import ADMIN, LIMIT_S, config_map, pod, with_account, with_api
 from tests.actors.apiserver.verbs.connect.imagined import WEBSOCKET, Client, WebSocketClient
+from tests.polling import until
 
 CMS = "/api/v1/namespaces/default/configmaps"
 LOG = "/api/v1/namespaces/default/pods/p/log"
@@ -45,6 +48,20 @@ async def test_a_watch_that_ends_closes_its_websocket(api):
     assert await socket.everything() == []
     assert socket.close_code == 1000
     await ended(api)
+
+
+@with_api()
+async def test_a_watch_over_websocket_is_recorded_and_gets_faults(api):
+    injector = api.handler.injector = FaultInjector(api.handler.server, ADMIN.user)
+    injector.inject(InjectRequest(watch=WatchFault("configmaps", expire=True)))
+    socket = await WebSocketClient.open(Client(api), f"{CMS}?watch=true")
+    assert injector.report(0).watched == ["configmaps"]
+    await api.must("POST", CMS, config_map("missed"))
+    await until(lambda: injector.report(0).fired, "the event is delayed")
+    injector.inject(InjectRequest())
+    assert [json.loads(message)["object"]["code"] for message in await socket.everything()] == [410]
+    await ended(api)
+    assert injector.report(0).watched == []
 
 
 @with_api()
