@@ -81,7 +81,7 @@ def resource_version_of(metadata: Object) -> str:
 
 
 def reject_resource_version(metadata: Object) -> None:
-    """Raise ApiError if an object to be created has a resourceVersion."""
+    """Raise ApiError if the object of a POST has a resourceVersion. A creation by PUT or apply ignores it."""
     if resource_version_of(metadata):
         raise errors.bad_request("resourceVersion should not be set on objects to be created")
 

@@ -92,7 +92,7 @@ async def _create_by_apply(
     if metadata.get("uid"):
         reason = f"uid mismatch: the provided object specified uid {metadata['uid']}, and no existing object was found"
         raise errors.conflict(resource.group_resource, info.name, reason)
-    create.reject_resource_version(metadata)
+    update.check_version_syntax(metadata)
     writer = field_manager_for_request(server, call, info, resource)
     obj = await offload_if_large(len(call.body), apply_configuration, empty_object(resource), config, writer, False)
     new_warnings: list[str] = []

@@ -99,7 +99,8 @@ async def _create_by_update(server: Server, call: ApiCall, info: RequestInfo, re
     await server.authorizer.check_with_webhooks(call.identity, attrs)
     obj, warnings = await read_object(call, info, resource)
     check_name(resource, info, obj)
-    if resource_version_of(obj["metadata"]) or obj["metadata"].get("uid"):
+    check_version_syntax(obj["metadata"])
+    if obj["metadata"].get("uid"):
         raise errors.not_found(resource.group_resource, info.name)  # the client expects an existing object
     entry = await create_object(server, call, info, resource, obj, is_dry_run(info), warnings)
     return write_response(server, call, info, resource, entry, 201, warnings)
@@ -291,6 +292,13 @@ class ObjectUpdate:
         return []
 
 
+def check_version_syntax(metadata: Object) -> None:
+    """Raise ApiError if an object has a resourceVersion that is not a number."""
+    version = resource_version_of(metadata)
+    if version and (parse_int64(version) is None or not version.isdigit()):
+        raise errors.bad_request(integer_error_message("ParseUint", version))
+
+
 def check_preconditions(
     resource: Resource, obj: Object, entry: Entry, old: Object, *, check_uid: bool = True, dry_run: bool = False
 ) -> None:
@@ -309,8 +317,7 @@ def check_preconditions(
         )
     version = resource_version_of(metadata)
     if version and version != str(entry.revision):
-        if parse_int64(version) is None or not version.isdigit():
-            raise errors.bad_request(integer_error_message("ParseUint", version))
+        check_version_syntax(metadata)
         raise errors.conflict(resource.group_resource, metadata["name"])
     if not version and not resource.strategy.allow_unconditional_update:
         cause = errors.Cause(

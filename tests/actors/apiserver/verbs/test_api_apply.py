@@ -62,9 +62,11 @@ async def test_apply_options_are_validated(api):
 async def test_apply_checks_preconditions(api):
     status, answer = await apply(api, f"{CMS}/a", config_map("a", uid="u-1"))
     assert status == 409 and "uid mismatch: the provided object specified uid u-1" in answer["message"]
-    status, answer = await apply(api, f"{CMS}/a", config_map("a", resourceVersion="7"))
-    assert status == 400 and "resourceVersion should not be set" in answer["message"]
-    _, made = await apply(api, f"{CMS}/a", config_map("a"))
+    status, answer = await apply(api, f"{CMS}/a", config_map("a", resourceVersion="x"))
+    assert status == 400 and "invalid syntax" in answer["message"]
+    # The Java Operator SDK sends an outdated version, so that its apply can only create.
+    status, made = await apply(api, f"{CMS}/a", config_map("a", resourceVersion="1"))
+    assert status == 201 and made["metadata"]["resourceVersion"] != "1"
     assert (await apply(api, f"{CMS}/a", config_map("a", uid="u-1")))[0] == 422  # the field is immutable
     assert (await apply(api, f"{CMS}/a", config_map("a", resourceVersion="1", data={"a": "c"})))[0] == 409
     version = made["metadata"]["resourceVersion"]
