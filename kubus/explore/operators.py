@@ -102,6 +102,10 @@ class Operator:
     def pids(self) -> list[int]:
         raise NotImplementedError
 
+    def is_starting(self) -> bool:
+        """Return whether the operator runs, but does not serve its webhooks yet."""
+        return False
+
     def restart_if_exited(self) -> bool:
         """Restart the operator if it has exited, unless the cluster does. Return whether it has exited."""
         return False

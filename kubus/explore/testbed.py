@@ -124,7 +124,7 @@ class Testbed:
             second.close()
 
     def is_busy(self, is_runnable: Callable[[int], bool]) -> bool:
-        return any(map(is_runnable, (*self.operator.pids(), *self._pids)))
+        return any(map(is_runnable, (*self.operator.pids(), *self._pids))) or self.operator.is_starting()
 
     def begin_run(self, cancelled: threading.Event, command_timeout_s: float = COMMAND_TIMEOUT_S) -> None:
         """Reset the cluster, run the setup, and begin a recording. The operator is not running afterwards."""

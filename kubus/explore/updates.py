@@ -51,15 +51,28 @@ def is_unusable(changed: StepTrace, original: StepTrace, *, is_guess: bool) -> b
 
 
 def find_refusal(updated: Sequence[StepTrace], direct: Sequence[StepTrace]) -> str:
-    """Return how a condition declares the last step's update unsupported, or "".
+    """Return why the last step's update is unsupported, by a simulated Pod or according to a condition, or "".
 
     After an invalid write, the condition may only quote the API server, and the operator is stuck.
     """
     if not _has_invalid_write(updated[-1]):
+        # If the creation fails to connect too, the operator only monitors its Pods.
+        if (targets := _unreachable_servers(updated[-1])) and not _unreachable_servers(direct[CREATION_STEP]):
+            return f"the update needs a connection to {min(targets)}; check `responses` and the operator's permissions"
         for reason, message in sorted(_false_conditions(updated[-1]) - _false_conditions(direct[CREATION_STEP])):
             if _REFUSAL.search(f"{reason} {message}"):
                 return f"the operator refuses the update: {message or reason}"
     return ""
+
+
+def _unreachable_servers(trace: StepTrace) -> set[str]:
+    """Return the objects to which the operator's last connection through the API server has failed."""
+    codes = {
+        f"{request.resource} {request.namespace}/{request.name}": request.code
+        for request in trace.requests
+        if request.subresource in ("portforward", "proxy")
+    }
+    return {target for target, code in codes.items() if code >= 400}
 
 
 def _has_invalid_write(trace: StepTrace) -> bool:

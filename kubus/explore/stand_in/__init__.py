@@ -2,6 +2,7 @@
 
 installation  decides what to apply, which certificates to issue, and where webhook Services lead
 operator      applies the manifests, and gives the command the environment and volumes of the Pod
+readiness     detects when the command serves its webhooks
 sandbox       starts the command in its own namespaces, and relays its connections
 launcher      the program that creates those namespaces
 """

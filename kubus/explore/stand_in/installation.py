@@ -48,6 +48,12 @@ class Installation:
                     ports[f"{key_of(service)}:{port['port']}"] = number
         return ports
 
+    def webhook_ports(self) -> set[int]:
+        """Return the container's ports to which admission and conversion webhooks lead."""
+        services = [config.get("service") for obj in self.objects for config in _client_configs(obj)]
+        names = {f"{ref.get('namespace')}/{ref.get('name')}:{ref.get('port') or 443}" for ref in services if ref}
+        return {port for name, port in self.service_ports().items() if name in names}
+
     def with_certificates(self, ca: bytes, issue: Issue) -> list[Object]:
         """Return the objects with the Secrets and CA bundles that cert-manager or a chart's Job would add."""
         objects = [copy.deepcopy(obj) for obj in self.objects if not _is_of_cert_manager(obj)]
@@ -108,7 +114,7 @@ def plan_installation(manifests: Sequence[Object], deployment_name: str = "") ->
         objects.sort(key=lambda obj: (*_FIRST_KINDS, obj["kind"]).index(obj["kind"]))
         installation = Installation(objects, deployment)
         # These read every field that is needed before the API server has validated the objects.
-        installation.service_ports()
+        installation.webhook_ports()
         installation.with_certificates(b"", lambda hosts: (b"", b""))
     except KeyError as error:
         raise ExplorationError(f"the manifests to install are invalid: the field {error} is missing") from error

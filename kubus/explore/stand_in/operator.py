@@ -4,6 +4,8 @@ import contextlib
 import os
 import re
 import shutil
+import socket
+import time
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from functools import partial
@@ -21,6 +23,7 @@ from kubus.cluster.keys.pki_files import PkiPaths
 from kubus.explore.operators import Command, OperatorSpec, belongs_to_deployment
 from kubus.explore.scenario import ExplorationError
 from kubus.explore.stand_in.installation import WEBHOOK_KINDS, Installation, main_container
+from kubus.explore.stand_in.readiness import WebhookReadiness
 from kubus.explore.stand_in.sandbox import LOOPBACK, Sandbox
 from kubus.harness.cluster import Cluster
 from kubus.harness.launched_cluster import eventually
@@ -48,6 +51,9 @@ class StandIn(Command):
         self._sandbox = Sandbox(self._directory, set(self.service_ports.values())) if spec.sandbox else None
         if self._sandbox is not None:
             self.service_ports = {name: self._sandbox.host_ports[port] for name, port in self.service_ports.items()}
+        self._readiness = WebhookReadiness(
+            installation.webhook_ports(), socket.socket if self._sandbox is None else self._sandbox.create_socket
+        )
 
     def install(self) -> list[str]:
         pki, notes = PkiPaths(self.cluster.data_dir / "pki"), []
@@ -82,6 +88,13 @@ class StandIn(Command):
             raise ExplorationError(f"cannot install the webhooks: {error}") from error
         if self._volumes.exists():
             deletion.remove_tree(self._volumes, inside=self._directory)
+
+    def start(self) -> None:
+        super().start()
+        self._readiness.note_start(time.monotonic())
+
+    def is_starting(self) -> bool:
+        return self._process is not None and self._readiness.is_pending(time.monotonic())
 
     def observe(self, resource: str, obj: Object) -> None:
         """Update the volumes, because some operators write their certificate to a Secret and wait for the file."""

@@ -68,6 +68,14 @@ class Sandbox:
         while self._inbound:
             self._inbound.pop().close()
 
+    def create_socket(self) -> socket.socket:
+        """Return a TCP socket in the operator's network. Raises ConnectionError if the operator is not running."""
+        with self._channel_lock:
+            if self._channel is None:
+                raise ConnectionRefusedError("the operator is not running")
+            self._channel.sendall(b".")
+            return _receive_socket(self._channel)
+
     def _disconnect(self) -> None:
         with self._channel_lock:
             if self._channel is not None:
@@ -79,11 +87,7 @@ class Sandbox:
     def _connect(self, port: int) -> socket.socket:
         deadline = time.monotonic() + LISTEN_TIMEOUT_S
         while time.monotonic() < deadline:
-            with self._channel_lock:
-                if self._channel is None:
-                    break
-                self._channel.sendall(b".")
-                connection = _receive_socket(self._channel)
+            connection = self.create_socket()
             if connection.connect_ex((LOOPBACK, port)) == 0:
                 return connection
             connection.close()

@@ -22,7 +22,7 @@ from kubus.explore.stand_in.installation import plan_installation
 from kubus.explore.stand_in.operator import relocate, with_arguments
 from kubus.explore.stand_in.sandbox import Sandbox, why_unavailable
 from kubus.explore.testbed import split_definitions
-from kubus.explore.updates import is_unusable
+from kubus.explore.updates import find_refusal, is_unusable
 from tests.pages import ROOT
 
 PROJECT = ROOT / "tests/operators/installed"
@@ -52,6 +52,7 @@ def test_a_rendered_chart_is_ordered_and_gets_its_namespace(manifests):
     kinds = [obj["kind"] for obj in installation.objects]
     assert kinds[:3] == ["Namespace", "CustomResourceDefinition", "ServiceAccount"] and "Pod" not in kinds
     assert (installation.account, installation.service_ports()) == ("system/manager", {"system/webhook:443": 9443})
+    assert installation.webhook_ports() == {9443}
 
 
 @pytest.mark.parametrize("annotation", ["inject-ca-from", "inject-ca-from-secret", None])
@@ -211,3 +212,13 @@ def test_two_sandboxes_have_the_same_port_and_mount_point(tmp_path):
         for name, address in addresses.items():
             assert stack.enter_context(socket.create_connection(address)).recv(1) == name.encode()
         assert not os.path.exists("/kubus-test-volume")
+
+
+def test_an_update_that_needs_an_unreachable_pod_is_not_compared():
+    def forwarding(*codes: int) -> list[StepTrace]:
+        requests = [RecordedRequest(0, "get", "", "pods", "portforward", "default", "db", code) for code in codes]
+        return [StepTrace(), StepTrace(requests)]
+
+    assert "needs a connection to pods default/db" in find_refusal(forwarding(500), forwarding())
+    assert not find_refusal(forwarding(500, 101), forwarding())
+    assert not find_refusal(forwarding(500), forwarding(500))
