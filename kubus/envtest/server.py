@@ -89,6 +89,8 @@ class EnvtestApiServer(ApiServerActor):
 
     async def _start_serving(self, config: Any) -> None:
         server, options = self._server, self._options
+        # Suites create an object, and at once a second one whose webhook looks up the first in an informer.
+        server.store.notifies_watchers_first = True
         server.admission = dataclasses.replace(
             server.admission,
             plugins=frozenset(options.enabled_plugins),

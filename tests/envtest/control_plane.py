@@ -101,13 +101,15 @@ class Client:
     def __init__(self, port: int, tls: ssl.SSLContext, token: str = "") -> None:
         self._port, self._tls, self._token = port, tls, token
 
+    def connect(self) -> http.client.HTTPSConnection:
+        return http.client.HTTPSConnection("127.0.0.1", self._port, timeout=TIMEOUT_S, context=self._tls)
+
     def request(self, method: str, path: str, body: Any = None) -> tuple[int, Any]:
         """Return the status code and the body, which is decoded if it is JSON."""
         headers = {"Content-Type": "application/merge-patch+json" if method == "PATCH" else "application/json"}
         if self._token:
             headers["Authorization"] = f"Bearer {self._token}"
-        connection = http.client.HTTPSConnection("127.0.0.1", self._port, timeout=TIMEOUT_S, context=self._tls)
-        with contextlib.closing(connection):
+        with contextlib.closing(self.connect()) as connection:
             connection.request(method, path, None if body is None else json.dumps(body), headers)
             response = connection.getresponse()
             content = response.read()

@@ -108,6 +108,7 @@ class Store:
         self._cache = cache
         self._lifetimes = lifetimes
         self.history: HistoryRecorder | None = None
+        self.notifies_watchers_first = False  # if set, every write returns only after it has reached the watch cache
 
     def create(
         self,
@@ -162,7 +163,7 @@ class Store:
             entry = Entry.from_stored(key, value, reply.revision)
             if self.history is not None:
                 self.history.record(resource, entry, None, call)
-            if _affects_request_handling(resource):
+            if self.notifies_watchers_first or _affects_request_handling(resource):
                 await self._wait_for_cache(reply.revision)
             self._cache.remember_written_object(entry)
             return entry
@@ -329,7 +330,7 @@ class Store:
             entry = old if value is None else Entry.from_stored(key, value, reply.revision)
             if self.history is not None:
                 self.history.record(resource, entry, replaced, call, reply.revision if value is None else 0)
-            if _affects_request_handling(resource):
+            if self.notifies_watchers_first or _affects_request_handling(resource):
                 await self._wait_for_cache(reply.revision)
             if value is not None:
                 self._cache.remember_written_object(entry)
