@@ -17,7 +17,7 @@ from kubus.actors.apiserver.fault_injection.messages import (
     WriteFault,
     WriteFaultType,
 )
-from kubus.explore.dependents import edit_of, is_restorable
+from kubus.explore.dependents import edit_of, has_finished_owner, is_restorable
 from kubus.explore.scenario import ExplorationError
 from kubus.explore.states import (
     DERIVED_RESOURCES,
@@ -271,7 +271,8 @@ def _dependent_faults(run: Sequence[StepTrace], normalizer: Normalizer) -> Itera
         created = {write.uid for write in trace.writes if write.code == 201}
         for (resource, _), obj in sorted(trace.snapshot.items()):
             target = ":".join(normalizer.identity(resource, obj))
-            if obj["metadata"].get("uid") in created and target not in seen and is_restorable(resource, obj):
+            is_new = obj["metadata"].get("uid") in created and target not in seen
+            if is_new and is_restorable(resource, obj) and not has_finished_owner(obj, trace.snapshot.values()):
                 seen.add(target)
                 yield Fault("deleted", step, step, target)
                 if edit_of(resource, obj):

@@ -165,6 +165,13 @@ def without_generated_values(text: str) -> str:
     return _IP.sub("<IP>", _UID.sub("<UID>", TIMESTAMP.sub("<time>", text)))
 
 
+def conditions_of(obj: Object) -> list[Object]:
+    """Return the well-formed conditions. A custom status can have any shape."""
+    status = obj.get("status")
+    conditions = status.get("conditions") if isinstance(status, dict) else None
+    return [item for item in conditions if isinstance(item, dict)] if isinstance(conditions, list) else []
+
+
 def _is_old_replica_set(resource: str, obj: Object) -> bool:
     is_owned = resource == "replicasets.apps" and obj["metadata"].get("ownerReferences")
     return bool(is_owned) and not obj["spec"].get("replicas") and not obj.get("status", {}).get("replicas")

@@ -8,7 +8,7 @@ import re
 from collections.abc import Sequence
 
 from kubus.explore.faults import CREATION_STEP, StepTrace, written_objects
-from kubus.explore.states import MISSING, UNSET, Difference, Expectations, Snapshot, learn_names
+from kubus.explore.states import MISSING, UNSET, Difference, Expectations, Snapshot, conditions_of, learn_names
 
 _HISTORY_PATH = re.compile(
     r"(?i)(status|.*\b(annotations|labels))\..*(generation|revision|resourceVersion|history|previous|last)"
@@ -80,14 +80,13 @@ def _has_invalid_write(trace: StepTrace) -> bool:
 
 
 def _false_conditions(trace: StepTrace) -> set[tuple[str, str]]:
-    """Return their reasons and messages, for objects without an owner. A custom status can have any shape."""
-    statuses = [obj.get("status") for obj in trace.snapshot.values() if not obj["metadata"].get("ownerReferences")]
+    """Return their reasons and messages, for objects without an owner."""
     return {
         (str(condition.get("reason", "")), str(condition.get("message", "")))
-        for status in statuses
-        if isinstance(status, dict) and isinstance(status.get("conditions"), list)
-        for condition in status["conditions"]
-        if isinstance(condition, dict) and condition.get("status") == "False"
+        for obj in trace.snapshot.values()
+        if not obj["metadata"].get("ownerReferences")
+        for condition in conditions_of(obj)
+        if condition.get("status") == "False"
     }
 
 

@@ -14,13 +14,14 @@ from click.testing import CliRunner
 from kubus.actors.apiserver.fault_injection.messages import RecordedRequest
 from kubus.cli.debugging import explore
 from kubus.explore.changes import Change, choose_changes
-from kubus.explore.faults import StepTrace
+from kubus.explore.faults import StepTrace, plan_faults
 from kubus.explore.inputs import read_manifests, read_samples
 from kubus.explore.samples import with_generated_steps
 from kubus.explore.scenario import Action, ExplorationError, Scenario, apply_action, build_scenario
 from kubus.explore.stand_in.installation import plan_installation
 from kubus.explore.stand_in.operator import relocate, with_arguments
 from kubus.explore.stand_in.sandbox import Sandbox, why_unavailable
+from kubus.explore.states import Normalizer
 from kubus.explore.testbed import split_definitions
 from kubus.explore.updates import find_refusal, is_unusable
 from tests.pages import ROOT
@@ -222,3 +223,14 @@ def test_an_update_that_needs_an_unreachable_pod_is_not_compared():
     assert "needs a connection to pods default/db" in find_refusal(forwarding(500), forwarding())
     assert not find_refusal(forwarding(500, 101), forwarding())
     assert not find_refusal(forwarding(500), forwarding(500))
+
+
+@pytest.mark.parametrize(
+    ("condition", "status", "count"), [("Completed", "True", 0), ("Completed", "False", 1), ("Ready", "True", 1)]
+)
+def test_the_objects_of_a_finished_owner_are_not_deleted(condition, status, count):
+    owner = {"metadata": {"name": "a", "uid": "1"}, "status": {"conditions": [{"type": condition, "status": status}]}}
+    secret = {"metadata": {"name": "a", "uid": "2", "ownerReferences": [{"uid": "1"}]}}
+    creation = RecordedRequest(0, "create", resource="secrets", name="a", code=201, changed=True, uid="2")
+    trace = StepTrace([creation], snapshot={("tasks", "a"): owner, ("secrets", "a"): secret})
+    assert len(plan_faults([[trace]], Normalizer(), ["deleted"])) == count
