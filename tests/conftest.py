@@ -55,7 +55,11 @@ CLUSTER_S = 180.0
 # The logs of actors in the test process are kept in memory and reported only if a test fails. pytest captures output
 # in a file, which is slow for simulations that log thousands of lines.
 LOG = io.StringIO()
-structlog.configure(logger_factory=structlog.PrintLoggerFactory(LOG))
+# The default renderer prints all local variables of a traceback, which takes seconds if they hold large objects.
+RENDERER = structlog.dev.ConsoleRenderer(colors=False, exception_formatter=structlog.dev.plain_traceback)
+structlog.configure(
+    processors=[*structlog.get_config()["processors"][:-1], RENDERER], logger_factory=structlog.PrintLoggerFactory(LOG)
+)
 
 
 @pytest.fixture(autouse=True)
