@@ -198,6 +198,9 @@ EVICTION_SIGNALS = ("memory.available", "nodefs.available", "nodefs.inodesFree",
 # Kubernetes' defaults, plus a PID threshold that keeps a fork bomb from taking down the node.
 EVICTION_HARD = {"memory.available": "100Mi", "nodefs.available": "10%", "nodefs.inodesFree": "5%",
                  "imagefs.available": "15%", "imagefs.inodesFree": "5%", "pid.available": "5%"}  # fmt: skip
+# Kubernetes' percentages assume that the disk belongs to the node. Kubus often shares the disk of a laptop or CI
+# runner, where they would evict every Pod with 150 GB of 1 TB free.
+MAX_DEFAULT_DISK_THRESHOLD_BYTES = 2 * 1024**3
 
 
 SYSTEM_CRITICAL = 2_000_000_000  # the lowest priority of a critical Pod in Kubernetes
@@ -219,7 +222,8 @@ class KubeletConfig(msgspec.Struct, forbid_unknown_fields=True, frozen=True):
     status_period_s: float = 10.0
     max_pods: int = 110  # Maximum number of Pods on the node.
     max_container_restart_period_s: float = 300.0  # Maximum restart backoff of a crashing container, in seconds.
-    # Hard eviction thresholds by signal. Pods are evicted immediately when a signal falls below its threshold.
+    # Hard eviction thresholds by signal. Pods are evicted immediately when a signal falls below its threshold. While
+    # the whole map equals the default, the thresholds for disk space are at most 2 GiB.
     eviction_hard: dict[str, str] = msgspec.field(default_factory=lambda: dict(EVICTION_HARD))
     # Soft eviction thresholds by signal. Pods are evicted after a threshold has been met for
     # `eviction_soft_grace_period_s`.

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from decimal import Decimal
 
 from kubus.actors.kubelet.stats.usage import DiskUsage, NodeUsage
-from kubus.api.config import KubeletConfig
+from kubus.api.config import EVICTION_HARD, MAX_DEFAULT_DISK_THRESHOLD_BYTES, KubeletConfig
 from kubus.api.quantity import format_quantity, parse_quantity
 
 SIGNAL_MEMORY_AVAILABLE, SIGNAL_PID_AVAILABLE = "memory.available", "pid.available"
@@ -52,21 +52,24 @@ class Threshold:
     value: str  # "100Mi", "10%"
     grace_s: float | None = None  # None for a hard threshold
     reclaim: str = "0"
+    maximum: int | None = None  # limits what a percentage resolves to
 
     @property
     def is_hard(self) -> bool:
         return self.grace_s is None
 
     def is_met(self, amount: SignalValue, with_reclaim: bool = False) -> bool:
-        least = resolve_threshold(self.value, amount.capacity)
+        least = self._resolve(amount.capacity)
         if with_reclaim:
             least += resolve_threshold(self.reclaim, amount.capacity)
         return amount.available < least
 
     def format(self, amount: SignalValue) -> str:
-        return format_quantity(
-            resolve_threshold(self.value, amount.capacity), binary=self.signal != SIGNAL_PID_AVAILABLE
-        )
+        return format_quantity(self._resolve(amount.capacity), binary=self.signal != SIGNAL_PID_AVAILABLE)
+
+    def _resolve(self, capacity: int) -> int:
+        quantity = resolve_threshold(self.value, capacity)
+        return quantity if self.maximum is None else min(quantity, self.maximum)
 
 
 def resolve_threshold(value: str, capacity: int) -> int:
@@ -79,19 +82,24 @@ def resolve_threshold(value: str, capacity: int) -> int:
 def parse_thresholds(config: KubeletConfig) -> tuple[Threshold, ...]:
     """Return the configured thresholds. Raises `ValueError` for an unknown signal or an invalid quantity."""
     reclaim = config.eviction_minimum_reclaim
-    found = [Threshold(signal, value, None, reclaim.get(signal, "0")) for signal, value in config.eviction_hard.items()]
-    found += [
+    limited = (SIGNAL_NODE_FS_AVAILABLE, SIGNAL_IMAGE_FS_AVAILABLE) if config.eviction_hard == EVICTION_HARD else ()
+    maxima = dict.fromkeys(limited, MAX_DEFAULT_DISK_THRESHOLD_BYTES)
+    thresholds = [
+        Threshold(signal, value, None, reclaim.get(signal, "0"), maxima.get(signal))
+        for signal, value in config.eviction_hard.items()
+    ]
+    thresholds += [
         Threshold(signal, value, config.eviction_soft_grace_period_s.get(signal, 0.0), reclaim.get(signal, "0"))
         for signal, value in config.eviction_soft.items()
     ]
-    for threshold in found:
+    for threshold in thresholds:
         if threshold.signal not in NODE_CONDITION_BY_SIGNAL:
             raise ValueError(
                 f"unknown eviction signal {threshold.signal!r}; expected one of {', '.join(NODE_CONDITION_BY_SIGNAL)}"
             )
         resolve_threshold(threshold.value, 0)
         resolve_threshold(threshold.reclaim, 0)
-    return tuple(found)
+    return tuple(thresholds)
 
 
 def observe_signals(node: NodeUsage, images: DiskUsage | None) -> dict[str, SignalValue]:

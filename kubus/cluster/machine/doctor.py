@@ -8,6 +8,7 @@ from collections.abc import Sequence
 from dataclasses import asdict, dataclass
 from enum import Enum
 
+from kubus.api.config import MAX_DEFAULT_DISK_THRESHOLD_BYTES
 from kubus.api.features import DEFAULT_VERSION
 from kubus.api.machine.resolver import is_unreachable
 from kubus.cluster.machine import confinement, kubectl
@@ -20,7 +21,7 @@ from kubus.node.machine import CAP_SYS_RESOURCE, parse_version
 CAP_SYS_ADMIN, CAP_NET_ADMIN = 21, 12  # linux/capability.h
 MIN_CONTAINERD = (1, 6)  # the first version with CRI v1
 MIN_KERNEL = (5, 2)  # for the nftables maps that the proxy uses, and for parts of cgroup v2
-MIN_FREE_BYTES = 2 * 1024**3  # the kubelet would report DiskPressure soon after
+MIN_FREE_BYTES = MAX_DEFAULT_DISK_THRESHOLD_BYTES  # with less, the kubelet can report DiskPressure
 MIN_MEMORY_BYTES = 1024**3  # control plane, containerd and a few pods
 MIN_PROCESS_LIMIT = 4096  # each Pod's shim uses about a dozen threads
 IPV6_DISABLED_MESSAGE = "network.pod_cidr and service_cidr include IPv6 networks, but IPv6 is disabled on this machine"

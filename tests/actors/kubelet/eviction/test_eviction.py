@@ -77,6 +77,18 @@ def test_thresholds_are_parsed_from_the_config() -> None:
         parse_thresholds(KubeletConfig(eviction_hard={"memory": "1"}))
 
 
+@pytest.mark.parametrize("signal", ["nodefs.available", "imagefs.available"])
+@pytest.mark.parametrize(
+    ("configured", "free_gib", "capacity_gib", "met_threshold"),
+    [(None, 20, 1000, None), (None, 1.9, 1000, "2Gi"), (None, 1.6, 10, None), ("10%", 20, 1000, "100Gi")],
+)
+def test_default_thresholds_for_disk_space_are_at_most_2_gib(signal, configured, free_gib, capacity_gib, met_threshold):
+    config = KubeletConfig(eviction_hard={signal: configured}) if configured else KubeletConfig()
+    disk = SignalValue(int(free_gib * 2**30), capacity_gib * 2**30)
+    due = PressureTracker(parse_thresholds(config), 0).evaluate({signal: disk}, 0).due
+    assert (due and due.format(disk)) == met_threshold
+
+
 def test_thresholds_are_amounts_or_percentages() -> None:
     assert Threshold(SIGNAL_MEMORY_AVAILABLE, "100Mi").is_met(SignalValue(99 << 20, GIB))
     assert not Threshold(SIGNAL_MEMORY_AVAILABLE, "100Mi").is_met(SignalValue(100 << 20, GIB))
