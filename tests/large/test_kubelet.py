@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-import structlog
+from structlog.testing import capture_logs
 
 from kubus.actors.kubelet.environment import pod_files
 from kubus.actors.kubelet.environment.files import PodFileManager
@@ -66,16 +66,7 @@ def real_files(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(NodeKubelet, "_create_file_manager", files_of)
     monkeypatch.setattr(pod_files, "SystemLogs", partial(pod_files.SystemLogs, system=tmp_path / "log"))
     for name in ("mount_tmpfs", "mount_huge_pages", "bind_subpath", "make_recursive_readonly"):
-        monkeypatch.setattr(mounting, name, lambda *_: None)
-
-
-@pytest.fixture(autouse=True)
-def json_logs():
-    """Log like a real actor. structlog's default renders the local variables of a traceback, including the Pod."""
-    processors = structlog.get_config()["processors"]
-    structlog.configure(processors=[structlog.processors.format_exc_info, structlog.processors.JSONRenderer()])
-    yield
-    structlog.configure(processors=processors)
+        monkeypatch.setattr(mounting, name, lambda *_, **__: None)
 
 
 def has_begun(world: World) -> bool:
@@ -130,4 +121,6 @@ def test_large_pods_do_not_block_the_kubelet(place: Place, tmp_path: Path, real_
         if (obj := on_node(place, trial.size)) is None:
             assert str(place) not in DEAREST
             pytest.skip("the API server rejects the Pod")
-        asyncio.run(run_pod(tmp_path / str(number), obj, trial))
+        with capture_logs() as records:
+            asyncio.run(run_pod(tmp_path / str(number), obj, trial))
+        assert [record for record in records if record.get("exc_info")] == []
