@@ -4,6 +4,7 @@ import asyncio
 import functools
 import hashlib
 import signal
+import os
 import tempfile
 from collections.abc import Callable, Coroutine
 from pathlib import Path
@@ -36,6 +37,9 @@ from kubus.simulation.world.process import EPOCH_S, SimulatedProcess, World
 CLIENT_HOST = "<client>"  # not a valid node name
 # The same in every run, because errors name endpoints, and an Event is named after a hash of its message.
 RUN_DIR = Path("/simulation")
+# PersistentVolumes contain the data directory's path, and their size affects flow control and torn writes. The path is
+# padded to this length, so that a seed replays on a machine with another temporary directory.
+DATA_DIR_LENGTH = 200
 RUN_LIMIT_S = 600.0
 SETTLE_LIMIT_S = 120.0
 QUIET_S = 1.5  # longer than the delays with which controllers batch changes, and shorter than a Pod's backoff
@@ -74,7 +78,8 @@ class InProcessCluster:
         self.after_step: list[Callable[[Actor], object]] = []  # called whenever an actor has run for a time slice
         self._started_by_role: dict[str, list[tuple[Actor, SimulatedProcess]]] = {}
         self._temporary = tempfile.TemporaryDirectory(prefix="kubus-")
-        self.data_dir = Path(self._temporary.name)
+        self.data_dir = Path(os.fsdecode(bytes(Path(self._temporary.name, "data")).ljust(DATA_DIR_LENGTH, b"_")))
+        self.data_dir.mkdir(0o700)
         setup.write_keys(self.data_dir)
         self.world.run_dirs[RUN_DIR] = self.data_dir
         self.directory = Directory(RUN_DIR, actor_names(self.config))

@@ -4,6 +4,7 @@ import json
 import os
 import subprocess
 import sys
+import tempfile
 
 from kubus.runtime.process.logging import configure_logging
 from kubus.simulation.campaign.configs import built_in_config
@@ -17,17 +18,19 @@ def options(nodes=3):
 
 
 def trace_hashes_of_two_processes(seeds):
-    """The processes differ in their hash seed, and in the seeds that they have run before each one."""
-    processes = [
-        subprocess.Popen(
-            [sys.executable, "-P", __file__, *map(str, order)],
-            env=os.environ | {"PYTHONHASHSEED": str(number)},
-            stdout=subprocess.PIPE,
-        )
-        for number, order in enumerate((seeds, seeds[::-1]), 1)
-    ]
-    with processes[0], processes[1]:
-        return [json.load(process.stdout) for process in processes]
+    """The processes differ in their hash seed, their temporary directory, and the seeds that they have run before."""
+    with tempfile.TemporaryDirectory() as directory:
+        processes = [
+            subprocess.Popen(
+                [sys.executable, "-P", __file__, *map(str, order)], env=os.environ | variables, stdout=subprocess.PIPE
+            )
+            for order, variables in (
+                (seeds, {"PYTHONHASHSEED": "1"}),
+                (seeds[::-1], {"PYTHONHASHSEED": "2", "TMPDIR": directory}),
+            )
+        ]
+        with processes[0], processes[1]:
+            return [json.load(process.stdout) for process in processes]
 
 
 if __name__ == "__main__":

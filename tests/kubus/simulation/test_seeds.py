@@ -1,8 +1,12 @@
 """A few seeds of the whole simulation. long_seeds.py runs many."""
 
+import contextlib
+import tempfile
+
 import pytest
 
 from kubus.simulation.campaign.seeded_run import run_seed
+from kubus.simulation.cluster import InProcessCluster
 from tests.kubus.simulation.planted_bugs import BUGS, planted
 from tests.kubus.simulation.seeds import options, trace_hashes_of_two_processes
 
@@ -18,6 +22,16 @@ def test_the_invariants_hold(seed):
 def test_a_seed_gives_the_same_trace_in_two_processes():
     first, second = trace_hashes_of_two_processes([6, 7])
     assert first == second and len(set(first.values())) == 2
+
+
+def test_the_size_of_volume_paths_does_not_depend_on_the_temporary_directory(tmp_path, monkeypatch):
+    sizes = set()
+    for name in ("a", "répertoire"):
+        (tmp_path / name).mkdir()
+        monkeypatch.setattr(tempfile, "tempdir", str(tmp_path / name))
+        with contextlib.closing(InProcessCluster()) as cluster:
+            sizes.add(len(bytes(cluster.data_dir)))
+    assert len(sizes) == 1
 
 
 @pytest.mark.parametrize("bug", BUGS)
