@@ -31,6 +31,11 @@ RESOURCE_BY_SIGNAL = {
     SIGNAL_IMAGE_FS_INODES_FREE: "inodes",
     SIGNAL_PID_AVAILABLE: "pids",
 }
+# A data directory records the defaults of the release that created it. The earliest had one signal fewer.
+DEFAULT_HARD_THRESHOLDS = (
+    EVICTION_HARD,
+    {signal: value for signal, value in EVICTION_HARD.items() if signal != SIGNAL_IMAGE_FS_INODES_FREE},
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -82,7 +87,8 @@ def resolve_threshold(value: str, capacity: int) -> int:
 def parse_thresholds(config: KubeletConfig) -> tuple[Threshold, ...]:
     """Return the configured thresholds. Raises `ValueError` for an unknown signal or an invalid quantity."""
     reclaim = config.eviction_minimum_reclaim
-    limited = (SIGNAL_NODE_FS_AVAILABLE, SIGNAL_IMAGE_FS_AVAILABLE) if config.eviction_hard == EVICTION_HARD else ()
+    is_default = config.eviction_hard in DEFAULT_HARD_THRESHOLDS
+    limited = (SIGNAL_NODE_FS_AVAILABLE, SIGNAL_IMAGE_FS_AVAILABLE) if is_default else ()
     maxima = dict.fromkeys(limited, MAX_DEFAULT_DISK_THRESHOLD_BYTES)
     thresholds = [
         Threshold(signal, value, None, reclaim.get(signal, "0"), maxima.get(signal))

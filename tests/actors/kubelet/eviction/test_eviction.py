@@ -89,6 +89,13 @@ def test_default_thresholds_for_disk_space_are_at_most_2_gib(signal, configured,
     assert (due and due.format(disk)) == met_threshold
 
 
+def test_the_recorded_defaults_of_the_earliest_release_are_limited_too():
+    recorded = KubeletConfig().eviction_hard
+    del recorded["imagefs.inodesFree"]
+    tracker = PressureTracker(parse_thresholds(KubeletConfig(eviction_hard=recorded)), 0)
+    assert not tracker.is_any_threshold_met({"imagefs.available": SignalValue(20 << 30, 1000 << 30)})
+
+
 def test_thresholds_are_amounts_or_percentages() -> None:
     assert Threshold(SIGNAL_MEMORY_AVAILABLE, "100Mi").is_met(SignalValue(99 << 20, GIB))
     assert not Threshold(SIGNAL_MEMORY_AVAILABLE, "100Mi").is_met(SignalValue(100 << 20, GIB))
