@@ -14,7 +14,7 @@ import shutil
 import subprocess
 import uuid
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
 import psutil
@@ -31,7 +31,7 @@ INFO = re.compile(r'"info"|level=info')
 BOOT = r"""
 set -eu
 name=$1 disk=$2 mount_point=$3
-findmnt -rno TARGET | grep -E '/netns/|/kubus-' | sort -r | xargs -r -n1 umount -lq || true
+findmnt -rno TARGET | grep -E '/netns/|/kubus-' | grep -vxF "${disk%/*}" | sort -r | xargs -r -n1 umount -lq || true
 hierarchies=$(findmnt -rno TARGET,FSTYPE,FS-OPTIONS -t cgroup,cgroup2)
 umount -R /sys/fs/cgroup
 mount -t tmpfs tmpfs /sys/fs/cgroup
@@ -173,11 +173,24 @@ class Hosts(dict[str, Host]):
 
 
 @contextmanager
+def _empty_file_system(directory: Path) -> Iterator[None]:
+    directory.mkdir()
+    subprocess.run(["mount", "-t", "tmpfs", "-o", "mode=755", "tmpfs", directory], check=True, timeout=LIMIT_S)
+    try:
+        yield
+    finally:
+        subprocess.run(["umount", "--lazy", directory], check=True, timeout=LIMIT_S)
+
+
+@contextmanager
 def booted(names: Sequence[str], installation: Installation) -> Iterator[Hosts]:
     """Provide hosts with the addresses 10.77.0.1, 10.77.0.2 and so on. A failure prints their actors' warnings."""
     machines = Machines("", names)
     hosts = Hosts({name: Host(name, machines, installation) for name in names})
+    mounts = ExitStack()
     try:
+        if not installation.is_current:  # earlier releases evict all Pods if 85 % of this machine's disk is in use
+            mounts.enter_context(_empty_file_system(machines.home / "disks"))
         for host in hosts.values():
             host.boot()
         yield hosts
@@ -187,4 +200,5 @@ def booted(names: Sequence[str], installation: Installation) -> Iterator[Hosts]:
         raise
     finally:
         hosts.on_each(hosts, Host.power_off)
+        mounts.close()
         machines.forget()
