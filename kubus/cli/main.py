@@ -98,6 +98,11 @@ def main() -> None:
     except BrokenPipeError:  # as in `kubus logs x | head`
         sys.stderr.close()
         sys.exit(exits.OK)
+    except PermissionError as error:
+        if error.filename is None:
+            raise
+        sys.stderr.write(f"kubus: cannot access {error.filename}: {error.strerror}\n")
+        sys.exit(exits.FAILURE)
     except OSError as error:
         from kubus.runtime.system.full_disk import is_disk_full_error
 

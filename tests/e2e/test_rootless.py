@@ -1,6 +1,7 @@
 """An ordinary user runs real containers with the installed wheel. `long_rootless.py` covers further commands."""
 
 import json
+import re
 
 import pytest
 
@@ -92,3 +93,11 @@ def test_a_user_without_subordinate_ids_gets_simulated_nodes_and_keeps_them():
         session.type("kubus doctor")
         assert "created with simulated nodes and keeps them" in session.type("kubus up --detach --config single")
         assert "containerd" not in session.type("kubus status")
+
+
+def test_commands_name_a_data_directory_that_the_user_cannot_reach():
+    with user_session() as session:
+        (session.home / "private").mkdir(mode=0o700)
+        for command in ("doctor", "status", "down", "up --detach --config simulated"):
+            output = session.type(f"kubus {command} --data-dir private/cluster 2>&1; test $? = 1")
+            assert re.fullmatch(r"kubus: .*private/cluster.*: Permission denied", output.strip()), command

@@ -101,6 +101,8 @@ def command(data_dir: Path, purge: bool, only: NodeName | None, timeout: float, 
     cluster. An interrupted purge can be run again.
     """
     data_dir = data_dir.absolute()
+    with contextlib.suppress(FileNotFoundError):
+        data_dir.stat()  # an inaccessible cluster must not be reported as stopped
     check_lock_is_own(data_dir)
     if not purge:
         if only is not None:
