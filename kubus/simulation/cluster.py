@@ -3,8 +3,8 @@
 import asyncio
 import functools
 import hashlib
-import signal
 import os
+import signal
 import tempfile
 from collections.abc import Callable, Coroutine
 from pathlib import Path
