@@ -9,8 +9,10 @@ from kubus.simulation.invariants.fields import (
     claim_names,
     is_deleted_by_owner,
     is_healthy,
+    is_terminating,
     labels_of,
     node_of,
+    owner_uids,
     phase_of,
     replicas_of,
 )
@@ -74,10 +76,12 @@ def check_pod_deletion(history: History, pod: Record) -> None:
     ordinal = _ordinal(owner, pod)
     higher = list(_views_of_ordinal(history, owner, ordinal + 1))
     is_higher_updated = any(view and is_healthy(view) and revision_of(view) != revision_of(pod.last) for view in higher)
+    # A terminating orphan is not adopted, so the controller does not wait for it.
+    is_higher_gone = any(view is None or (is_terminating(view) and not owner_uids(view)) for view in higher)
     for view in history.present_views(owner):
         ordinals = ordinals_of(view)
         if ordinal not in ordinals:
-            if None in higher or ordinal + 1 in ordinals:
+            if is_higher_gone or ordinal + 1 in ordinals:
                 return
         elif ordinal in updated_ordinals(view) and (is_higher_updated or ordinal == ordinals[-1]):
             return

@@ -243,6 +243,18 @@ def test_a_stateful_set_deletes_one_pod_at_a_time(store, replicas):
         store.patch("db-0", metadata=TERMINATING)
 
 
+def test_a_scale_down_does_not_wait_for_a_terminating_orphan(store):
+    store.create("StatefulSet", "db", spec={"replicas": 3})
+    for name in ("db-0", "db-1", "db-2"):
+        store.run_pod(name, "db")
+    store.patch("db", spec={"replicas": 0})
+    store.patch("db-2", metadata=TERMINATING)
+    store.patch("db-2", metadata={"ownerReferences": None})
+    store.patch("db-1", metadata=TERMINATING)
+    with violates("ordered-deletion", "db-0"):
+        store.patch("db-0", metadata=TERMINATING)
+
+
 def test_a_job_counts_each_pod_exactly_once(store):
     store.create("Job", "job")
     for name in ("a", "b"):
