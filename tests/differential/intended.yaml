@@ -144,6 +144,12 @@
   summary: A StatefulSet creates a Pod as soon as the PersistentVolumeClaim that was deleted together with the previous Pod is gone.
   evidence: "`processReplica` in `pkg/controller/statefulset/stateful_set_control.go` stops without a retry"
 
+- id: stateful-set-claim-of-predecessor
+  suite: scenarios
+  reason: upstream-bug
+  summary: A re-created StatefulSet does not start a Pod on a PersistentVolumeClaim that is about to be deleted together with the previous StatefulSet.
+  evidence: "`PodClaimIsStale` in `pkg/controller/statefulset/stateful_pod_control.go` checks only references to Pods"
+
 - id: dependent-of-deleting-owner
   suite: scenarios
   reason: upstream-bug

@@ -37,11 +37,17 @@ def create_missing_claims(stateful_set: Object, ordinal: int, claim_of: ClaimLoo
 
 
 def has_stale_claims(stateful_set: Object, ordinal: int, claim_of: ClaimLookup) -> bool:
-    """Return whether a StatefulSet Pod must wait because its PVC is terminating or owned by the Pod it replaces."""
+    """Return whether a StatefulSet Pod must wait because its PVC is terminating, or is about to be.
+
+    The garbage collector deletes a PVC whose owner is an earlier Pod or StatefulSet of the same name.
+    """
     name = pod_name(stateful_set, ordinal)
     return any(
         "deletionTimestamp" in claim["metadata"]
-        or any(_refers_to_pod(owner, name) for owner in claim["metadata"].get("ownerReferences") or ())
+        or any(
+            _refers_to_pod(owner, name) or _refers_to_predecessor(owner, stateful_set)
+            for owner in claim["metadata"].get("ownerReferences") or ()
+        )
         for claim in _existing_claims(stateful_set, ordinal, claim_of)
     )
 
@@ -105,6 +111,12 @@ def _create_claim_action(stateful_set: Object, ordinal: int, template: Object, n
 
 def _refers_to_stateful_set(reference: Object, stateful_set: Object) -> bool:
     return reference["kind"] == "StatefulSet" and reference["uid"] == stateful_set["metadata"]["uid"]
+
+
+def _refers_to_predecessor(reference: Object, stateful_set: Object) -> bool:
+    metadata = stateful_set["metadata"]
+    is_stateful_set = (reference["apiVersion"], reference["kind"]) == ("apps/v1", "StatefulSet")
+    return is_stateful_set and reference["name"] == metadata["name"] and reference["uid"] != metadata["uid"]
 
 
 def _refers_to_pod(reference: Object, name: str) -> bool:

@@ -188,6 +188,23 @@ def test_claims_are_deleted_according_to_retention_policy(seed):
     assert world.claims == [] and world.world.all("pods") == []
 
 
+@pytest.mark.parametrize("is_orphaned", [False, True])
+def test_no_pod_starts_on_a_claim_that_a_deleted_stateful_set_still_owns(is_orphaned):
+    """The garbage collector would delete the claim, and the Pod's data would be lost when the Pod is replaced."""
+    world, claims = World(0, stateful_set(1), {}), "persistentvolumeclaims"
+    owner = {"apiVersion": "apps/v1", "kind": "StatefulSet", "name": "db", "uid": "deleted", "controller": True}
+    world.world.put(claims, {"metadata": metadata("data-db-0", ownerReferences=[owner]), "spec": claim_spec()})
+    world.run()
+    assert world.pods == {}
+    world.world.edit(claims, "default/data-db-0", {"metadata": {"finalizers": None}})
+    if is_orphaned:
+        world.world.edit(claims, "default/data-db-0", {"metadata": {"ownerReferences": None}})
+    else:
+        world.world.remove(claims, world.world.all(claims)[0])
+    world.run()
+    assert (list(world.pods), world.claims) == ([0], ["data-db-0"])
+
+
 @pytest.mark.parametrize("seed", range(30))
 def test_stateful_set_converges_after_crashes_and_stops_writing(seed):
     world = World(seed, stateful_set(3, ordinals={"start": 5}))
