@@ -18,6 +18,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from kubus.api.meta import Object
+from kubus.api.quantity import BadQuantity, format_quantity, parse_quantity
 
 Identity = tuple[str, str]  # the resource, and NAMESPACE/NAME
 Snapshot = Mapping[Identity, Object]
@@ -50,6 +51,7 @@ _UID = re.compile(r"[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}")
 _IP = re.compile(r"\b(?:10|172|192)(?:\.\d{1,3}){3}\b|\bfd[0-9a-f]{2}:[0-9a-f:]+")  # as the cluster allocates them
 _NAME = re.compile(r"[a-z0-9][a-z0-9-]*")
 _TOKEN_VOLUME = re.compile(r"kube-api-access-\w{5}")
+_QUANTITY_PATH = re.compile(r"\.(limits|requests)\.")
 
 
 @dataclass(frozen=True)
@@ -193,6 +195,8 @@ def _object_fields(resource: str, obj: Object, scrub: Callable[[str], str]) -> F
             fields[path] = "<current>" if value == obj["metadata"].get("generation") else "<outdated>"
         elif resource == "secrets" and path.startswith("data."):
             fields[path] = _secret_digest(base64.b64decode(value))
+        elif _QUANTITY_PATH.search(path) and (quantity := _canonical_quantity(str(value))):
+            fields[path] = quantity
         else:
             fields[path] = scrub(value) if isinstance(value, str) else json.dumps(value)
 
@@ -207,6 +211,14 @@ def _keyed_items(items: list[Any], scrub: Callable[[str], str]) -> Iterator[tupl
         if len(set(keys)) == len(items):
             return zip(keys, items, strict=True)
     return enumerate(sorted(items, key=lambda item: scrub(json.dumps(item, sort_keys=True))))
+
+
+def _canonical_quantity(text: str) -> str | None:
+    """A custom resource keeps the spelling `2000m` until an operator in Go writes the object back with `2`."""
+    try:
+        return format_quantity(parse_quantity(text), binary=text.endswith("i"))
+    except BadQuantity:
+        return None
 
 
 def _secret_digest(value: bytes) -> str:

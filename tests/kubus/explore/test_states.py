@@ -34,6 +34,19 @@ def differences(make_run, run: list[dict]) -> list[str]:
     return [str(each) for each in expectations.compare(len(run) - 1, run[-1], (0, run[0]) if len(run) > 1 else None)]
 
 
+def test_resource_quantities_are_compared_by_value():
+    def run(cpu, memory, version="1.10"):
+        spec = {"resources": {"limits": {"cpu": cpu}, "requests": {"memory": memory}}, "version": version}
+        return [snapshot({"kind": "Database", "metadata": {"name": "db"}, "spec": spec})]
+
+    assert differences(lambda: run(2, "1Gi"), run("2000m", "1024Mi")) == []
+    assert differences(lambda: run(2, "1Gi"), run("2001m", "much", "1.1")) == [
+        'databases db: spec.resources.limits.cpu: is "2001m", expected "2"',
+        'databases db: spec.resources.requests.memory: is "much", expected "1Gi"',
+        'databases db: spec.version: is "1.1", expected "1.10"',
+    ]
+
+
 def generated() -> dict:
     return secret(f"password-{random_text(5)}", generateName="password-")
 
