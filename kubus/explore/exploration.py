@@ -61,7 +61,7 @@ from kubus.explore.scenario import (
 )
 from kubus.explore.states import Difference, Expectations, Normalizer, learn_names
 from kubus.explore.testbed import Testbed
-from kubus.explore.updates import DirectCreation, find_refusal, is_unusable
+from kubus.explore.updates import DirectCreation, comparable_faults, find_refusal, is_unusable
 from kubus.harness.cluster import Cluster
 
 FIRST_PATIENCE_FACTOR = 3.0  # times the quiet period; only the replay of a difference waits for the full patience
@@ -297,6 +297,11 @@ class Exploration:
         heartbeats = {identity for identity, _ in reference.expectations.periodic}
         runs, first_step = [run.steps for run in reference.runs], CHANGE_STEP if changed_field else 0
         faults = plan_faults(runs, reference.expectations.normalizer, self._types, heartbeats)
+        if changed_field:
+            main = self._cases[""].reference
+            faults = comparable_faults(
+                faults, runs[0], DirectCreation([run.steps for run in main.runs], main.expectations)
+            )
         return [replace(fault, changed_field=changed_field) for fault in faults if fault.step >= first_step]
 
     def _report_conduct(self, run: RunResult, others: Sequence[RunResult]) -> None:

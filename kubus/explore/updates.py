@@ -7,7 +7,7 @@ status fields that only one state has, and the objects of built-in controllers.
 import re
 from collections.abc import Sequence
 
-from kubus.explore.faults import CREATION_STEP, StepTrace, written_objects
+from kubus.explore.faults import CREATION_STEP, Fault, StepTrace, written_objects
 from kubus.explore.states import MISSING, UNSET, Difference, Expectations, Snapshot, conditions_of, learn_names
 
 _HISTORY_PATH = re.compile(
@@ -36,6 +36,16 @@ class DirectCreation:
             for difference in self._expectations.compare(0, snapshot)
             if (difference.resource, difference.name) in written and not records_history(difference)
         ]
+
+
+def comparable_faults(faults: Sequence[Fault], run: Sequence[StepTrace], original: DirectCreation) -> list[Fault]:
+    """Return the faults of a changed field after which the operator must reach the states of `run`.
+
+    An operator that misses a change together with its reversal rightly keeps the original state. The fault-free run
+    does not return to it if the change is irreversible, as the growth of a volume is.
+    """
+    is_reversible = not original.compare(run, run[-1].snapshot)
+    return [fault for fault in faults if is_reversible or fault.step == fault.last or fault.type == "stale-restart"]
 
 
 def is_unusable(changed: StepTrace, original: StepTrace, *, is_guess: bool) -> bool:

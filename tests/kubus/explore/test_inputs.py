@@ -14,16 +14,16 @@ from click.testing import CliRunner
 from kubus.actors.apiserver.fault_injection.messages import RecordedRequest
 from kubus.cli.debugging import explore
 from kubus.explore.changes import Change, choose_changes
-from kubus.explore.faults import StepTrace, plan_faults
+from kubus.explore.faults import Fault, StepTrace, plan_faults
 from kubus.explore.inputs import read_manifests, read_samples
 from kubus.explore.samples import with_generated_steps
 from kubus.explore.scenario import Action, ExplorationError, Scenario, apply_action, build_scenario
 from kubus.explore.stand_in.installation import plan_installation
 from kubus.explore.stand_in.operator import relocate, with_arguments
 from kubus.explore.stand_in.sandbox import Sandbox, why_unavailable
-from kubus.explore.states import Normalizer
+from kubus.explore.states import Expectations, Normalizer
 from kubus.explore.testbed import split_definitions
-from kubus.explore.updates import find_refusal, is_unusable
+from kubus.explore.updates import DirectCreation, comparable_faults, find_refusal, is_unusable
 from tests.pages import ROOT
 
 PROJECT = ROOT / "tests/operators/installed"
@@ -234,3 +234,15 @@ def test_the_objects_of_a_finished_owner_are_not_deleted(condition, status, coun
     creation = RecordedRequest(0, "create", resource="secrets", name="a", code=201, changed=True, uid="2")
     trace = StepTrace([creation], snapshot={("tasks", "a"): owner, ("secrets", "a"): secret})
     assert len(plan_faults([[trace]], Normalizer(), ["deleted"])) == count
+
+
+def test_an_irreversible_change_is_not_hidden_from_the_operator_together_with_its_reversal():
+    def run(*sizes):
+        write = RecordedRequest(0, "update", resource="configmaps", name="a", code=200, changed=True)
+        objects = [{"metadata": {"name": "a"}, "data": {"size": size}} for size in sizes]
+        return [StepTrace(), *(StepTrace([write], snapshot={("configmaps", "a"): obj}) for obj in objects)]
+
+    original = DirectCreation([run("1")], Expectations([], Normalizer()))
+    faults = [Fault("down", 2, 2), Fault("stale-restart", 2, 3), Fault("down", 2, 3)]
+    assert comparable_faults(faults, run("1", "2", "1"), original) == faults
+    assert comparable_faults(faults, run("1", "2", "2"), original) == faults[:2]
