@@ -298,10 +298,7 @@ class Exploration:
         runs, first_step = [run.steps for run in reference.runs], CHANGE_STEP if changed_field else 0
         faults = plan_faults(runs, reference.expectations.normalizer, self._types, heartbeats)
         if changed_field:
-            main = self._cases[""].reference
-            faults = comparable_faults(
-                faults, runs[0], DirectCreation([run.steps for run in main.runs], main.expectations)
-            )
+            faults = comparable_faults(faults, runs[0], reference.expectations)
         return [replace(fault, changed_field=changed_field) for fault in faults if fault.step >= first_step]
 
     def _report_conduct(self, run: RunResult, others: Sequence[RunResult]) -> None:

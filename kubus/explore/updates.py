@@ -38,13 +38,14 @@ class DirectCreation:
         ]
 
 
-def comparable_faults(faults: Sequence[Fault], run: Sequence[StepTrace], original: DirectCreation) -> list[Fault]:
+def comparable_faults(faults: Sequence[Fault], run: Sequence[StepTrace], expected: Expectations) -> list[Fault]:
     """Return the faults of a changed field after which the operator must reach the states of `run`.
 
     An operator that misses a change together with its reversal rightly keeps the original state. The fault-free run
-    does not return to it if the change is irreversible, as the growth of a volume is.
+    does not return to it if the change is irreversible, as the growth of a volume is, or leaves a trace.
     """
-    is_reversible = not original.compare(run, run[-1].snapshot)
+    last = len(run) - 1
+    is_reversible = not expected.without_retained_claims(last, expected.compare(last, run[CREATION_STEP].snapshot))
     return [fault for fault in faults if is_reversible or fault.step == fault.last or fault.type == "stale-restart"]
 
 

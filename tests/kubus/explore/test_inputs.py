@@ -23,7 +23,7 @@ from kubus.explore.stand_in.operator import relocate, with_arguments
 from kubus.explore.stand_in.sandbox import Sandbox, why_unavailable
 from kubus.explore.states import Expectations, Normalizer
 from kubus.explore.testbed import split_definitions
-from kubus.explore.updates import DirectCreation, comparable_faults, find_refusal, is_unusable
+from kubus.explore.updates import comparable_faults, find_refusal, is_unusable
 from tests.pages import ROOT
 
 PROJECT = ROOT / "tests/operators/installed"
@@ -237,12 +237,15 @@ def test_the_objects_of_a_finished_owner_are_not_deleted(condition, status, coun
 
 
 def test_an_irreversible_change_is_not_hidden_from_the_operator_together_with_its_reversal():
-    def run(*sizes):
-        write = RecordedRequest(0, "update", resource="configmaps", name="a", code=200, changed=True)
-        objects = [{"metadata": {"name": "a"}, "data": {"size": size}} for size in sizes]
-        return [StepTrace(), *(StepTrace([write], snapshot={("configmaps", "a"): obj}) for obj in objects)]
-
-    original = DirectCreation([run("1")], Expectations([], Normalizer()))
     faults = [Fault("down", 2, 2), Fault("stale-restart", 2, 3), Fault("down", 2, 3)]
-    assert comparable_faults(faults, run("1", "2", "1"), original) == faults
-    assert comparable_faults(faults, run("1", "2", "2"), original) == faults[:2]
+
+    def kept(*annotations):
+        objects = [{"metadata": {"name": "a", "annotations": values}} for values in annotations]
+        snapshots = [{}, *({("configmaps", "a"): obj} for obj in objects)]
+        run = [StepTrace(snapshot=snapshot) for snapshot in snapshots]
+        return comparable_faults(faults, run, Expectations([snapshots], Normalizer()))
+
+    small, large = {"size": "1"}, {"size": "2"}
+    assert kept(small, large, small) == faults
+    assert kept(small, large, large) == faults[:2]
+    assert kept(small, large, small | {"restartedAt": "2026-01-01T00:00:00Z"}) == faults[:2]
