@@ -57,7 +57,8 @@ def _validate_default_value(schema: StructuralSchema, path: str, causes: list[Ca
         if type(part) is dict:
             validate_embedded(part, prefix, relative)
     if not relative:
-        schema.validate_constraints(orjson.loads(schema.default_bytes), "", relative)
+        with formats.validating_default():
+            schema.validate_constraints(orjson.loads(schema.default_bytes), "", relative)
     causes += [
         replace(cause, field=where if cause.field in ("", "<nil>") else f"{where}.{cause.field.removeprefix('.')}")
         for cause in relative

@@ -1,10 +1,12 @@
 """Checks for the string formats that Kubernetes validates. Other formats are ignored. Each runs in linear time."""
 
+import contextlib
 import datetime
 import ipaddress
 import re
 import unicodedata
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextvars import ContextVar
 
 from kubus.api import features, names
 
@@ -185,6 +187,7 @@ KNOWN_FORMATS = frozenset(_CHECKS_BY_FORMAT)
 
 
 _NUMBER_FORMATS = {"integer": ("int32", "int64"), "number": ("float", "double")}
+_name_formats_feature = ContextVar("name_formats_feature", default="CustomResourceNameFormats")
 
 
 def is_recognized(name: str, schema_type: str) -> bool:
@@ -200,9 +203,19 @@ def is_recognized(name: str, schema_type: str) -> bool:
     return name in KNOWN_FORMATS or name == "password"
 
 
+@contextlib.contextmanager
+def validating_default() -> Iterator[None]:
+    """Kubernetes checks a new format in a CRD's defaults one version earlier than in objects."""
+    token = _name_formats_feature.set("CustomResourceDefaultNameFormats")
+    try:
+        yield
+    finally:
+        _name_formats_feature.reset(token)
+
+
 def has_format(text: str, name: str) -> bool:
     """Return whether the string is valid in the format `name`, which must be in KNOWN_FORMATS."""
-    if name.startswith("k8s-") and not features.enabled("CustomResourceNameFormats"):
+    if name.startswith("k8s-") and not features.enabled(_name_formats_feature.get()):
         return True
     if len(text) > MAX_CHECKED_LENGTH and name != "byte":
         return False

@@ -7,10 +7,12 @@ import pytest
 
 from kubus.actors.apiserver.customresources import conditions
 from kubus.actors.apiserver.customresources.jsonpath import JsonPathError, compile_path, parse_simple_path
+from kubus.actors.apiserver.customresources.schema.formats import has_format
 from kubus.actors.apiserver.resources.discovery.priorities import version_sort_key
 from kubus.actors.apiserver.resources.prepare import prepare_for_create
 from kubus.actors.apiserver.resources.registry import REGISTRY
 from kubus.actors.apiserver.resources.validation.validation import validate_object
+from kubus.api import features
 from kubus.api.errors import ApiError
 from tests.actors.apiserver.customresources.definitions import definition, version
 
@@ -208,6 +210,17 @@ def test_invalid_cel_rule_is_rejected(rule: dict[str, Any], where: str, expected
     fields["open"] = {"type": "object", **PRESERVE}
     found = of_schema({"type": "object", "properties": fields, "x-kubernetes-validations": [rule]})
     assert expected in found[f".x-kubernetes-validations{where}"]
+
+
+@pytest.mark.parametrize("name", ["k8s-short-name", "k8s-long-name"])
+def test_version_1_34_checks_name_formats_only_in_defaults(name):
+    schema = {"type": "string", "format": name}
+    with features.using(features.FeatureSet("1.34")):
+        assert of_schema(schema | {"default": "a"}) == {}
+        assert of_schema(schema | {"default": "A"}) == {
+            ".default": f'Invalid value: "A":  in body must be of type {name}: "A"'
+        }
+        assert has_format("A", name)
 
 
 def test_a_default_must_obey_the_rules():
