@@ -94,7 +94,7 @@ class BusStateClient:
         self._target = self._names[0]  # the presumed leader, which gets the next request
         self._revision = 0  # the latest revision seen in any response
         self._batcher = TxnBatcher(self._send_batch, self._retry_txn, self._send_batch_now)
-        self._leader_query: asyncio.Task[str] | None = None
+        self._slow_attempts: dict[str, dict[asyncio.Timeout, None]] = {}  # by member, while a task polls for them
         self._stalled = ""  # the member whose watch last fell behind
         self._failed_at: dict[str, float] = {}  # when each member last failed to respond
 
@@ -232,27 +232,38 @@ class BusStateClient:
         """Send a request to one datastore member, and give up early if another member becomes the leader."""
         if not await self._client.reaches(endpoint, min(CONNECT_TIMEOUT_S, timeout_s)):
             raise Unavailable(f"{target} cannot be reached")
-        sending = self._client.request(endpoint, request, timeout_s=timeout_s, message_id=message_id)
-        task = asyncio.get_running_loop().create_task(sending)
-        pause_s = SLOW_RESPONSE_S
+        abort = asyncio.timeout(None)
+        timer = asyncio.get_running_loop().call_later(SLOW_RESPONSE_S, self._on_slow_attempt, target, abort)
         try:
-            while not (await asyncio.wait((task,), timeout=pause_s))[0]:
-                leader = await self._find_leader(target)
-                if leader not in ("", target) and not task.done():
-                    self._target = leader
-                    raise Unavailable(f"{target} is no longer the leader")
-                pause_s = LEADER_POLL_S
-            return task.result()
+            async with abort:
+                return await self._client.request(endpoint, request, timeout_s=timeout_s, message_id=message_id)
+        except TimeoutError:
+            raise Unavailable(f"{target} is no longer the leader") from None
         finally:
-            task.cancel()
+            timer.cancel()
+            self._slow_attempts.get(target, {}).pop(abort, None)
 
-    async def _find_leader(self, target: str) -> str:
-        """Return the leader that the other datastore members report, or "". Concurrent callers share one query."""
-        if self._leader_query is None or self._leader_query.done():
-            self._leader_query = asyncio.get_running_loop().create_task(self._query_other_members(target))
-        return await asyncio.shield(self._leader_query)
+    def _on_slow_attempt(self, target: str, abort: asyncio.Timeout) -> None:
+        if target not in self._slow_attempts:
+            self._slow_attempts[target] = {}
+            spawn(self._poll_for_successor(target), f"search for a successor of {target}")
+        self._slow_attempts[target][abort] = None
+
+    async def _poll_for_successor(self, target: str) -> None:
+        """Abort a member's slow attempts if another member leads. The rate of queries is the same for any number."""
+        attempts = self._slow_attempts[target]
+        while attempts:
+            leader = await self._query_other_members(target)
+            if attempts and leader not in ("", target):
+                self._target = leader
+                for abort in attempts:
+                    abort.reschedule(asyncio.get_running_loop().time())
+                break
+            await asyncio.sleep(LEADER_POLL_S)
+        del self._slow_attempts[target]
 
     async def _query_other_members(self, target: str) -> str:
+        """Return the leader that the other datastore members report, or ""."""
         others = [self._endpoints[name] for name in self._names if name != target]
         queries = (self._client.request(endpoint, StatusRequest(), timeout_s=LEADER_POLL_S) for endpoint in others)
         responses = await asyncio.gather(*queries, return_exceptions=True)

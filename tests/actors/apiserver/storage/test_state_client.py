@@ -5,7 +5,7 @@ import asyncio
 import pytest
 
 from kubus.actors.apiserver.storage.backend import UNRESPONSIVE_MESSAGE, DatastoreHealthCheck
-from kubus.actors.apiserver.storage.client import BusStateClient, WatchProgress
+from kubus.actors.apiserver.storage.client import LEADER_POLL_S, BusStateClient, WatchProgress
 from kubus.actors.state import errors
 from kubus.actors.state import messages as m
 from kubus.bus import Client, Server, StreamLost
@@ -41,6 +41,7 @@ class Member:
         return m.LeaseReply(0, -1)
 
     async def status(self, request, context):
+        self.group.leader_query_count += 1
         while self.hangs:
             await asyncio.sleep(0.01)
         return m.StatusReply(self.name, self.group.leader, 1, 1, 0, 0, 2, [], self.group.term)
@@ -55,6 +56,7 @@ class Group:
         self.network = SimulatedNetwork(seed=1)
         self.endpoints = {name: f"inproc://{name}" for name in NAMES}
         self.leader, self.term, self.revision = NAMES[0], 1, 7
+        self.leader_query_count = 0
         self.members = {name: Member(self, name) for name in NAMES}
 
     def __getitem__(self, name):
@@ -111,6 +113,24 @@ def test_a_slow_leader_that_still_leads_is_waited_for(play):
         asyncio.get_running_loop().call_later(0.4, setattr, group["state@m1"], "hangs", False)
         assert await took_s(state) < 2.0
         assert (group["state@m2"].request_count, group["state@m3"].request_count) == (0, 0)
+
+    play(test)
+
+
+def test_slow_requests_share_their_queries_for_the_leader(play):
+    async def test(group, state):
+        group["state@m1"].hangs = True
+        requests = []
+        for _ in range(100):
+            requests.append(asyncio.create_task(state.revision()))
+            await asyncio.sleep(0.007)
+        assert 0 < group.leader_query_count <= 2 * 0.7 / LEADER_POLL_S
+        requests.pop(0).cancel()  # the others still need the queries that it started
+        group.leader = "state@m2"
+        await asyncio.wait_for(asyncio.gather(*requests), 0.2)
+        count = group.leader_query_count
+        await asyncio.sleep(10)
+        assert group.leader_query_count == count
 
     play(test)
 
