@@ -5,7 +5,8 @@ its annotation allows it. Every API server runs this controller.
 """
 
 import asyncio
-from collections.abc import Callable, Coroutine
+import itertools
+from collections.abc import Callable, Coroutine, Iterable
 from typing import Any
 
 from kubus.actors.apiserver.flowcontrol import defaults
@@ -16,6 +17,7 @@ from kubus.runtime.clock import Clock
 
 RESYNC_INTERVAL_S = 60.0  # resync interval, as in Kubernetes
 POLL_INTERVAL_S = 1.0  # interval between checks for changed objects
+MAX_CONCURRENT_WRITES = 16  # so that many FlowSchemas do not exhaust the limit on requests
 DANGLING = "Dangling"
 APPLY_OPTIONS = "fieldManager=api-priority-and-fairness-config-consumer-v1&force=true"
 
@@ -84,16 +86,21 @@ class DefaultConfigReconciler:
 
     async def reconcile(self) -> None:
         """Create or update the default FlowSchemas and priority levels. Failed writes are retried later."""
-        for method, path, body in writes_to_restore_defaults(self._existing_objects()):
-            await self._send(method, path, body)
+        await self._send_together(writes_to_restore_defaults(self._existing_objects()))
         present = self._existing_objects()
         levels = {name for kind, name in present if kind == "PriorityLevelConfiguration"}
         levels |= {obj["metadata"]["name"] for obj in defaults.MANDATORY_LEVELS}
-        for (kind, name), obj in present.items():
-            if kind == "FlowSchema":
-                updated = desired_status(obj, levels, now_rfc3339(self._clock))
-                if updated is not None:
-                    await self._send("PATCH", f"{COLLECTION_PATHS[kind]}/{name}/status?{APPLY_OPTIONS}", updated)
+        await self._send_together(
+            ("PATCH", f"{COLLECTION_PATHS[kind]}/{name}/status?{APPLY_OPTIONS}", status)
+            for (kind, name), obj in present.items()
+            if kind == "FlowSchema" and (status := desired_status(obj, levels, now_rfc3339(self._clock)))
+        )
+
+    async def _send_together(self, writes: Iterable[tuple[str, str, Object]]) -> None:
+        """Concurrent writes share one disk sync, and one recompilation of all FlowSchemas."""
+        remaining = iter(writes)
+        while batch := list(itertools.islice(remaining, MAX_CONCURRENT_WRITES)):
+            await asyncio.gather(*(self._send(*write) for write in batch))
 
     def _existing_objects(self) -> dict[tuple[str, str], Object]:
         found = {}
