@@ -52,6 +52,9 @@ SLOW = ("chaos", "e2e", "large", "sim")  # directories of tests that take second
 CLUSTERS = {"own_real_cluster", "real_cluster", "shared_cluster", "simulated_cluster"}
 CLUSTER_S = 180.0
 
+# With Python's default of 700, the objects of each in-process cluster are scanned again and again.
+GC_THRESHOLD = 50_000
+
 # The logs of actors in the test process are kept in memory and reported only if a test fails. pytest captures output
 # in a file, which is slow for simulations that log thousands of lines.
 LOG = io.StringIO()
@@ -169,6 +172,7 @@ def _limit_s(item: pytest.Item) -> float:
 def pytest_collection_finish(session: pytest.Session) -> None:
     """Install missing programs before the first test of the real tier."""
     gc.freeze()  # otherwise each full garbage collection scans 600,000 permanent objects, for a third of a second
+    gc.set_threshold(GC_THRESHOLD)
     gc.enable()
     if not session.config.option.collectonly and any(item.get_closest_marker("real") for item in session.items):
         why_not_real()

@@ -16,6 +16,7 @@ def untouched() -> Iterator[None]:
     gc.callbacks.remove(python_gc._on_gc_event)
     gc.set_threshold(*before)
     python_gc._unfreeze()
+    gc.freeze()  # as in tests/conftest.py, or all later tests would have slow collections
 
 
 def test_threshold_is_the_default_for_small_heaps_and_capped_for_large_ones() -> None:
@@ -53,6 +54,7 @@ def test_survivors_of_a_large_collection_are_skipped_until_they_are_unfrozen(
     monkeypatch.setattr(python_gc, "MIN_FROZEN_OBJECTS", 1_000)
     python_gc.enable_adaptive_gc()
     survivor = Cycle()
+    survivor.children = [[] for _ in range(1_000)]
     gc.collect()
     frozen, young = weakref.ref(survivor), weakref.ref(Cycle())
     del survivor

@@ -1,14 +1,11 @@
 """Tests for the OpenAPI documents that `kubectl explain` and client generators read."""
 
-import inspect
 import re
 from collections.abc import Iterator
-from importlib import import_module
+from importlib.metadata import distribution
 from pathlib import Path
-from pkgutil import iter_modules
 from typing import Any
 
-import kubernetes.client.api
 import orjson
 import pytest
 
@@ -135,11 +132,11 @@ def test_operation_ids_are_unique(documents, old):
 
 def published() -> Iterator[tuple[str, str, str, set[str]]]:
     """Yield path, method, name and query of each operation of the client that is generated from Kubernetes' own."""
-    for found in iter_modules(kubernetes.client.api.__path__):
-        if found.name == "custom_objects_api" or not found.name.endswith("_api"):
+    package = distribution("kubernetes").locate_file("kubernetes/client/api")  # an import would compile it for seconds
+    for file in sorted(package.glob("*_api.py")):
+        if file.stem == "custom_objects_api":
             continue
-        source = inspect.getsource(import_module(f"kubernetes.client.api.{found.name}"))
-        for part in source.split("\n    def _")[1:]:
+        for part in file.read_text().split("\n    def _")[1:]:
             if path := re.search(r"resource_path='([^']*)'", part):
                 method = re.search(r"method='(\w+)'", part)
                 assert method is not None
