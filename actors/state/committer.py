@@ -308,7 +308,8 @@ class Committer:
             except NoSpaceError as error:
                 self.alarm = str(error)
             else:
-                self._clear_space_alarm()
+                if self._blocked is None:  # a write may have failed meanwhile, and is retried only during an alarm
+                    self._clear_space_alarm()
 
     async def close(self) -> None:
         """Transfer leadership, reject new commands, finish pending ones and close the files."""
