@@ -8,6 +8,7 @@ import contextlib
 import os
 import random
 import signal
+import subprocess
 import time
 import uuid
 from collections.abc import Iterator
@@ -30,6 +31,7 @@ from tests.chaos.control import Control
 from tests.cluster import REAL_CONFIG, Cluster
 from tests.conformance.access import Api, Object, enter
 from tests.conformance.pods import (
+    SLEEP,
     Space,
     container,
     has_ended,
@@ -263,6 +265,41 @@ def test_a_dead_sandbox_keeps_no_shim(own_real_cluster: Cluster, space: Space, m
     (pause,) = [child for child in shim.children() if child.cmdline()[:1] == ["/pause"]]
     pause.kill()
     marks.wait_for_starts(unpaused=2)
+    eventually(lambda: shim not in shims_of(own_real_cluster), "the shim of the dead sandbox has exited", 20)
+
+
+@pytest.mark.parametrize("case", ["restarted", "failed", "empty"])
+def test_a_dead_sandbox_without_running_containers_releases_its_host_port(
+    own_real_cluster: Cluster, control: Control, space: Space, case: str
+):
+    """The container waits for its ConfigMap in the empty sandbox. In the others, it has exited with the sandbox."""
+    ports, settings = [{"containerPort": 80, "hostPort": 18080}], {"metadata": {"name": case}}
+    holder = container(SLEEP, ports=ports, envFrom=[{"configMapRef": {"name": case}}])
+    if case != "empty":
+        space.create("configmaps", settings)
+    space.start(pod(holder, name=case, restartPolicy="Never" if case == "failed" else "Always"))
+    if case == "empty":
+        space.when(case, lambda current: current["status"].get("podIP"), "it has a sandbox")
+    else:
+        space.ready(case)
+    (shim,) = shims_of(own_real_cluster)
+    tasks = ["ctr", "-a", containerd_paths(own_real_cluster.data_dir, "w1").socket, "-n", "k8s.io", "tasks", "ls", "-q"]
+    kubelet = psutil.Process(control.actor(KUBELET).pid)
+    kubelet.suspend()  # so that it does not see one process outlive the other
+    try:
+        kill(child.pid for child in shim.children())
+        eventually(lambda: not subprocess.check_output(tasks), "containerd has deleted the tasks")
+    finally:
+        kubelet.resume()
+
+    if case == "failed":
+        space.ended(case)
+        space.ready(space.start(pod(holder)))
+    elif case == "empty":
+        space.create("configmaps", settings)
+        space.ready(case)
+    else:
+        space.when(case, lambda current: restarts(current) > 0 and is_ready(current), "it runs again")
     eventually(lambda: shim not in shims_of(own_real_cluster), "the shim of the dead sandbox has exited", 20)
 
 

@@ -127,7 +127,7 @@ class _ActionPlanner:
             return PodActions(finished=True)
         first = pods.init_containers(self.pod)[:1] or wanted
         return PodActions(
-            kill_pod=self.runtime.ready_sandbox is not None or bool(self.runtime.running_containers()),
+            kill_pod=sandbox is not None or bool(self.runtime.running_containers()),
             create_sandbox=True,
             sandbox_attempt=attempt,
             start=tuple(self._build_start_action(item) for item in first),

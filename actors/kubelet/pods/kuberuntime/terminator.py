@@ -68,13 +68,11 @@ class ContainerTerminator:
                 ]
                 stops += preceding
         await _wait_for_all(stops)
-        # A dead sandbox holds its address and shim until it is stopped, and is not collected while it has containers.
-        occupied = {item.container.sandbox_id for item in runtime.containers}
+        # A sandbox that has died has the same state as a stopped one, but still holds its address, host ports and shim.
         for sandbox in runtime.sandboxes:
-            if sandbox.sandbox.ready or sandbox.sandbox.id in occupied:
-                with self._pleg.suppress_events(sandbox.sandbox.id):
-                    await self._driver.stop_sandbox(sandbox.sandbox.id)
-                await self._pleg.refresh_sandbox(sandbox.sandbox.id)
+            with self._pleg.suppress_events(sandbox.sandbox.id):
+                await self._driver.stop_sandbox(sandbox.sandbox.id)
+            await self._pleg.refresh_sandbox(sandbox.sandbox.id)
 
     async def stop_container(
         self,

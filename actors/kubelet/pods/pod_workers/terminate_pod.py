@@ -85,11 +85,14 @@ class PodTermination:
         self._grace = GracePeriod(self._grace_period_s(), deps.clock)
         if self._state.was_interrupted:
             await deps.pleg.relist()  # finds anything that a cancelled start created
-        pause_s = 0.0
-        while (runtime := deps.pleg.pod(self._state.uid)).running_containers() or runtime.ready_sandbox is not None:
+        pause_s, runtime = 0.0, deps.pleg.pod(self._state.uid)
+        sandbox = runtime.sandbox  # even a dead one must be stopped once
+        while sandbox is not None or runtime.running_containers():
             await (cluster_time.sleep(pause_s) if pause_s else asyncio.sleep(0))
             await deps.terminator.stop_pod(self._state.pod, runtime, self._grace)
             pause_s = min(max(pause_s * 2, STATUS_POLL_DELAY_RANGE_S[0]), STATUS_POLL_DELAY_RANGE_S[1])
+            runtime = deps.pleg.pod(self._state.uid)
+            sandbox = runtime.ready_sandbox
 
     async def _remove_from_node(self) -> None:
         deps = self._deps

@@ -82,7 +82,7 @@ CASES = {
     "a created one of a lost sandbox is replaced without a count": (
         pod(WEB),
         runtime(instance(WEB, "created"), sandboxes=DEAD),
-        "sandbox/1 remove:web-0 start:web/0",
+        "kill-pod sandbox/1 remove:web-0 start:web/0",
     ),
     "one whose start was given up is replaced without a count": (
         pod(WEB),
@@ -108,7 +108,7 @@ CASES = {
     "a dead sandbox is replaced with everything in it": (
         pod(WEB, SIDE),
         runtime(exited(WEB, 137), exited(SIDE, 137), sandboxes=DEAD),
-        "sandbox/1 start:web/1 start:side/1",
+        "kill-pod sandbox/1 start:web/1 start:side/1",
     ),
     "a dead sandbox with a living container is killed first": (
         pod(WEB),
@@ -118,7 +118,7 @@ CASES = {
     "a dead sandbox begins with init containers again": (
         pod(WEB, inits=(INIT1,)),
         runtime(exited(INIT1), exited(WEB, 137), sandboxes=DEAD),
-        "sandbox/1 start:init1/1",
+        "kill-pod sandbox/1 start:init1/1",
     ),
     "a dead sandbox under Never is the end": (
         pod(WEB, restartPolicy="Never"),
@@ -128,7 +128,7 @@ CASES = {
     "a dead sandbox under OnFailure brings back only what failed": (
         pod(WEB, SIDE, restartPolicy="OnFailure"),
         runtime(exited(WEB), exited(SIDE, 137), sandboxes=DEAD),
-        "sandbox/1 start:side/1",
+        "kill-pod sandbox/1 start:side/1",
     ),
     "a dead sandbox after success is the end": (
         pod(WEB, restartPolicy="OnFailure"),
