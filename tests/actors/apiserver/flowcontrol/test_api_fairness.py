@@ -6,7 +6,11 @@ import pytest
 from prometheus_client import CollectorRegistry, generate_latest
 
 from kubus.actors.apiserver.flowcontrol import defaults
-from kubus.actors.apiserver.flowcontrol.ensurer import writes_to_restore_defaults
+from kubus.actors.apiserver.flowcontrol.ensurer import (
+    MAX_CONCURRENT_WRITES,
+    DefaultConfigReconciler,
+    writes_to_restore_defaults,
+)
 from kubus.actors.apiserver.flowcontrol.gate import FairnessCollector
 from kubus.actors.apiserver.request.call import AUTHENTICATED, ApiCall, Identity
 from tests.actors.apiserver.api_harness import config_map, with_api
@@ -80,6 +84,21 @@ async def test_deleted_default_objects_are_recreated_and_changed_ones_follow_the
     assert (await api.must("GET", path))["spec"]["limited"]["nominalConcurrencyShares"] == 77
     assert (await api.get(f"{GROUP}/flowschemas/catch-all"))[0] == 200
     assert (await api.get(f"{GROUP}/flowschemas/probes"))[0] == 200
+
+
+@with_api()
+async def test_default_objects_are_written_concurrently_up_to_a_limit(api):
+    pending, concurrency = [], []
+
+    async def send(method, path, body):
+        pending.append(body)
+        concurrency.append(len(pending))
+        await asyncio.sleep(0)
+        pending.remove(body)
+        return 201
+
+    await DefaultConfigReconciler(api.cache, api.clock, send).reconcile()
+    assert max(concurrency) == MAX_CONCURRENT_WRITES < len(concurrency) == 21
 
 
 def test_defaults_are_completed_after_an_interrupted_first_start():
