@@ -3,6 +3,8 @@
 The outputs are opened before the process is created, so that the shim never blocks and no output is lost. The input is
 opened in a thread that waits for the shim, which would miss a writer that had already closed. The shim needs a FIFO for
 every output, so unwanted output is read and discarded. If the shim dies, reads return EOF and writes fail.
+
+The shim holds a read end of each output, so closing a full FIFO would leave it blocked until the Pod ends.
 """
 
 import asyncio
@@ -36,14 +38,20 @@ class ExecFifos:
 
     @staticmethod
     def from_existing_directory(folder: Path) -> "ExecFifos":
-        """Return a handle for the FIFOs that a previous kubelet left in `folder`. The handle supports only `close`."""
-        return ExecFifos(folder, Stdio(stdin=False, stdout=False, stderr=False, tty=False))
+        """Return a handle for the FIFOs that a previous kubelet left in `folder`. It can only discard and close."""
+        fifos = ExecFifos(folder, Stdio(stdin=False, stdout=False, stderr=False, tty=False))
+        with contextlib.suppress(FileNotFoundError):  # a terminal has no stderr, or the kubelet died in `create`
+            fifos._open_outputs()
+        return fifos
 
     def create(self) -> None:
         self._folder.mkdir(parents=True, mode=0o700)
         for path in (self.stdin, self.stdout, self.stderr):
             if path:
                 os.mkfifo(path, 0o600)
+        self._open_outputs()
+
+    def _open_outputs(self) -> None:
         for path, is_stderr in ((self.stdout, False), (self.stderr, True)):
             if path:
                 descriptor = os.open(path, os.O_RDONLY | os.O_NONBLOCK | os.O_CLOEXEC)
@@ -171,6 +179,8 @@ class ExecFifos:
             os.close(reader)
         self._close_input()
         for descriptor in self._outputs:
+            with contextlib.suppress(BlockingIOError):
+                os.read(descriptor, PIPE_BUFFER_BYTES)  # lets the shim finish its last write
             os.close(descriptor)
         self._outputs.clear()
         with contextlib.suppress(OSError):  # leftover FIFOs must not fail a command that has run

@@ -296,7 +296,17 @@ class ExecProcess:
             await asyncio.wait([self._start_task])
             if not self._start_task.cancelled():
                 self._start_task.exception()  # mark it as retrieved; the caller already got it or is gone
-        await self._fifos.close()
+        self._fifos.stop_reading()
+        # The shim delays the deletion until it has copied all output. Children of the process can outlive it and write.
+        draining = spawn(self._fifos.discard_output(MAX_DISCARDED_OUTPUT_BYTES), f"draining {self.name}")
+        try:
+            await self._kill_and_delete()
+        finally:
+            draining.cancel()
+            await asyncio.wait([draining])
+            await self._fifos.close()
+
+    async def _kill_and_delete(self) -> None:
         if self._exit is None or not self._exit.done():
             request = tasks_pb2.KillRequest(
                 container_id=self._container_id, exec_id=self._exec_id, signal=signal.SIGKILL

@@ -6,6 +6,7 @@ import functools
 import hashlib
 import os
 import random
+import select
 import time
 from collections.abc import Iterator
 from pathlib import Path
@@ -13,6 +14,7 @@ from pathlib import Path
 import pytest
 
 from kubus.actors.kubelet.containerd.driver import ContainerdDriver
+from kubus.actors.kubelet.containerd.streaming.streaming import ExecProcess
 from kubus.actors.kubelet.runtime.runtime import RuntimeRejectedError
 from kubus.actors.kubelet.streaming.namespace import SocketConnection, connect
 from kubus.actors.kubelet.streaming.process import Process, Stdio, UnreachableError
@@ -85,6 +87,16 @@ def processes(marker: str) -> list[str]:
 
 
 until = functools.partial(polling.until, interval_s=0.02)
+
+
+async def wait_until_shim_releases(process: ExecProcess, sandbox_id: str) -> None:
+    """The shim keeps a FIFO open for as long as it is blocked in writing to it."""
+    (shim,) = processes(sandbox_id)
+    await until(
+        lambda: not any(process.name in os.readlink(link) for link in Path(f"/proc/{shim}/fd").iterdir()),
+        "the shim has closed the command's FIFOs",
+        retry_on=(FileNotFoundError,),
+    )
 
 
 def test_disconnect_at_any_time_leaks_no_process(node):
@@ -233,18 +245,19 @@ def test_detached_command_runs_to_completion(node, stdio):
 
 
 def test_detached_command_with_endless_output_is_terminated(node):
-    async def scenario(driver, container_id, _):
+    async def scenario(driver, container_id, sandbox_id):
         process = await driver.streams.exec(container_id, ["yes", marker := f"{910_000 + os.getpid()}"], OUTPUTS)
         await until(lambda: processes(marker))
         await process.detach()
         await process.close()
         await until(lambda: not processes(marker))
+        await wait_until_shim_releases(process, sandbox_id)
 
     on(node, scenario)
 
 
 def test_unread_command_blocks_without_using_resources(node):
-    async def scenario(driver, container_id, _):
+    async def scenario(driver, container_id, sandbox_id):
         process = await driver.streams.exec(container_id, ["/bin/sh", "-c", "yes; true"], OUTPUTS)
         await asyncio.sleep(0.3)
         read = 0
@@ -254,6 +267,7 @@ def test_unread_command_blocks_without_using_resources(node):
             read += len(piece.data)
         await process.close()
         await until(lambda: not list((node.data_dir / "nodes/m1/containerd/commands").glob("*")))
+        await wait_until_shim_releases(process, sandbox_id)
 
     on(node, scenario)
 
@@ -287,6 +301,20 @@ def test_commands_of_a_killed_kubelet_are_killed_after_restart(node):
             await driver.streams.kill_orphaned_execs()
             await until(lambda: not processes("86417"))
             assert await process.wait() == 137
+
+    on(node, scenario)
+
+
+def test_unread_output_of_a_killed_kubelet_does_not_block_the_shim(node):
+    async def scenario(driver, container_id, sandbox_id):
+        async with node.driver() as earlier:
+            process = await earlier.streams.exec(container_id, ["yes"], OUTPUTS)
+            with os.fdopen(os.open(process._fifos.stdout, os.O_WRONLY | os.O_NONBLOCK), "wb") as fifo:
+                await until(lambda: not select.select([], [fifo], [], 0)[1], "the FIFO is full")
+            earlier.streams._running.clear()
+            await driver.streams.kill_orphaned_execs()
+            await wait_until_shim_releases(process, sandbox_id)
+            await process.remove()
 
     on(node, scenario)
 
