@@ -70,7 +70,7 @@ def test_up_detached_status_kill_and_down(kubus):
     assert "export KUBECONFIG=" in up.stdout
     for name in ACTORS:
         assert f"{name} " in up.stdout
-    status = kubus.status()
+    status = json.loads(kubus.run("status", "-o", "json").stdout)
     rows = {row["name"]: row for row in status["actors"]}
     assert sorted(rows) == sorted(ACTORS)
     for name, row in rows.items():

@@ -5,7 +5,17 @@ import asyncio
 import orjson
 
 from kubus.actors.apiserver.messages import ApiReply, ApiRequest
-from kubus.actors.state.messages import Range, RangeReply, RangeRequest, RangeResult
+from kubus.actors.state.messages import (
+    Member,
+    MemberListRequest,
+    MembersReply,
+    Range,
+    RangeReply,
+    RangeRequest,
+    RangeResult,
+    StatusReply,
+    StatusRequest,
+)
 from kubus.api.config import cluster_config_from_settings
 from kubus.cluster.up.pool_nodes import node_names
 from kubus.runtime.actor import Actor
@@ -14,11 +24,19 @@ from kubus.runtime.actor import Actor
 class TinyState(Actor):
     async def start(self):
         self.server.register(RangeRequest, self.range)
+        self.server.register(StatusRequest, self.status)
+        self.server.register(MemberListRequest, self.members)
         self.spawn(self.chatter(), "chatter")
 
     def range(self, request, context):
         assert isinstance(request.range, Range)
         return RangeReply(7, RangeResult([], 0))
+
+    def status(self, request, context):
+        return StatusReply(self.name, self.name, revision=7, compact_revision=0, keys=0, log_bytes=0, format_version=2)
+
+    def members(self, request, context):
+        return MembersReply(self.name, [Member(self.name, votes=True)])
 
     async def chatter(self):
         while True:
