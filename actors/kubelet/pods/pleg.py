@@ -8,8 +8,8 @@ event can precede the status change that it announces, so the runtime is polled 
 import asyncio
 import itertools
 from collections import Counter
-from collections.abc import Callable, Iterable, Iterator
-from contextlib import aclosing, contextmanager
+from collections.abc import AsyncIterator, Callable, Iterable, Iterator
+from contextlib import aclosing, asynccontextmanager, contextmanager
 from functools import partial
 from typing import Any
 
@@ -150,9 +150,12 @@ class Pleg:
         for key in (*inside, runtime_id):
             self._remove_from_cache(key, ticket)
 
-    @contextmanager
-    def suppress_events(self, runtime_id: str) -> Iterator[None]:
-        """Ignore runtime events for a sandbox or container while it is being stopped. Refresh its status afterwards."""
+    @asynccontextmanager
+    async def stopping(self, runtime_id: str) -> AsyncIterator[None]:
+        """Ignore the events of a sandbox or container while the caller stops it, and then refresh its status.
+
+        If the shim has died, the status can lag behind both the stop and the ignored exit event. It is then polled.
+        """
         self._suppressed[runtime_id] += 1
         try:
             yield
@@ -160,6 +163,8 @@ class Pleg:
             self._suppressed[runtime_id] -= 1
             if not self._suppressed[runtime_id]:
                 del self._suppressed[runtime_id]
+        if not await self._status_matches_event(event := RuntimeEvent(EventKind.EXITED, runtime_id)):
+            self._start_status_poll(event)
 
     async def relist(self) -> None:
         """List all sandboxes and containers, and fetch the full status of those that changed."""
@@ -219,9 +224,11 @@ class Pleg:
 
     async def _consume_events(self, events: Any) -> None:
         async for event in events:
-            event_key = (event.kind, event.id)
-            if event.id in self._suppressed or event_key in self._status_polls or self._is_known_start(event):
-                continue
+            if event.id not in self._suppressed and not self._is_known_start(event):
+                self._start_status_poll(event)
+
+    def _start_status_poll(self, event: RuntimeEvent) -> None:
+        if (event_key := (event.kind, event.id)) not in self._status_polls:
             task = self._status_polls[event_key] = spawn(self._poll_until_status_matches(event), f"event of {event.id}")
             task.add_done_callback(partial(self._on_status_poll_done, event_key))
 

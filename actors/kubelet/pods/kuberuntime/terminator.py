@@ -70,9 +70,8 @@ class ContainerTerminator:
         await _wait_for_all(stops)
         # A sandbox that has died has the same state as a stopped one, but still holds its address, host ports and shim.
         for sandbox in runtime.sandboxes:
-            with self._pleg.suppress_events(sandbox.sandbox.id):
+            async with self._pleg.stopping(sandbox.sandbox.id):
                 await self._driver.stop_sandbox(sandbox.sandbox.id)
-            await self._pleg.refresh_sandbox(sandbox.sandbox.id)
 
     async def stop_container(
         self,
@@ -91,9 +90,8 @@ class ContainerTerminator:
         if container is not None and hook and is_running(status) and grace.remaining_s > 0:
             await self._run_pre_stop_hook(pod, status, container, hook, grace)
         await _wait_for_preceding_stops(preceding, grace)
-        with self._pleg.suppress_events(container_id):
+        async with self._pleg.stopping(container_id):
             await self._stop_within_grace_period(container_id, grace, signal)
-        await self._pleg.refresh_container(container_id)
 
     async def _stop_within_grace_period(self, container_id: str, grace: GracePeriod, signal: str) -> None:
         """Stop a container, and repeat the runtime call whenever the grace period is shortened."""

@@ -86,6 +86,21 @@ def test_status_is_polled_until_it_reflects_an_exit(before: ContainerStatus):
     assert took_s < 17
 
 
+def test_status_that_lags_behind_a_stop_is_updated_without_a_relist():
+    async def scenario() -> None:
+        runtime = SlowRuntime()
+        runtime.first_may_arrive.set()
+        pleg = observer_of(runtime)
+        await pleg.refresh_container("c1")
+        async with pleg.stopping("c1"):
+            asyncio.get_running_loop().call_later(1, setattr, runtime, "now", EXITED)
+        assert pleg.pod("pod1").containers[0] == RUNNING
+        await asyncio.sleep(2)
+        assert pleg.pod("pod1").containers[0] == EXITED
+
+    run(scenario())
+
+
 class LateRuntime:
     """A fake runtime that records the exit reason shortly after it sends the event."""
 
