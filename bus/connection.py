@@ -13,7 +13,7 @@ from kubus.bus.errors import BusError, ProtocolViolation, StreamLost, Unavailabl
 from kubus.bus.frames import MessageKind
 from kubus.bus.streams.client_stream import ClientOutStream
 from kubus.bus.streams.stream_in import InStream
-from kubus.bus.transport import CannotSend, Transport
+from kubus.bus.transport import CannotSend, Port, QueueFull, Transport
 
 
 class ReplyCallback:
@@ -53,7 +53,8 @@ class Connection:
         self.violations = 0
         self.requests_sent = 0
         self._connecting = 0  # callers that wait for the connection
-        self._port = transport.connect(endpoint, self._on_frames, self._is_up.set, self._on_disconnected)
+        self._transport = transport
+        self._port = self._connect()
 
     @property
     def is_up(self) -> bool:
@@ -127,12 +128,18 @@ class Connection:
         self._fail_pending_requests("the connection was closed")
         self._port.close()
 
+    def _connect(self) -> Port:
+        return self._transport.connect(self.endpoint, self._on_frames, self._is_up.set, self._on_disconnected)
+
     def _send(self, header: bytes, body: bytes) -> None:
         self.requests_sent += 1
         try:
             self._port.send((header, body))
         except CannotSend as error:
-            raise Unavailable(f"{self.endpoint}: the send queue is full or closed") from error
+            if self._port.handshake_error:
+                self._is_up.clear()  # the port reports the disconnect only in the next iteration of the event loop
+            reason = self._port.handshake_error or "the send queue is full or closed"
+            raise Unavailable(f"{self.endpoint}: {reason}") from error
 
     def _try_send(self, message: tuple[bytes, bytes]) -> bool:
         try:
@@ -142,9 +149,15 @@ class Connection:
         return True
 
     def _send_control(self, header: bytes) -> None:
-        if not self._try_send((header, b"")):
+        try:
+            self._port.send((header, b""))
+        except CannotSend as error:
             # a stream that misses its credit would hang
             self._mark_disconnected("failed to send a control message to the peer")
+            if isinstance(error, QueueFull) and not self._port.closed:
+                # The port is still connected, so it would never report that it is up again.
+                self._port.close()
+                self._port = self._connect()
 
     def _on_frames(self, message: list[bytes]) -> None:
         try:

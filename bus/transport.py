@@ -36,6 +36,7 @@ HANDSHAKE_FAILURE_REASONS: dict[int, str] = {
 }
 UNTRUSTED_SENDER = "nobody"  # replaces the name of a peer whose key was revoked, so that all its requests are rejected
 HANDSHAKE_REJECTION_EVENTS = functools.reduce(operator.or_, HANDSHAKE_FAILURE_REASONS)
+MONITORED_EVENTS = zmq.EVENT_HANDSHAKE_SUCCEEDED | zmq.EVENT_DISCONNECTED | HANDSHAKE_REJECTION_EVENTS
 
 OnFrames = Callable[..., None]  # (frames), or (frames, peer name) on an encrypted socket
 OnChange = Callable[[], None]
@@ -47,6 +48,10 @@ class CannotSend(BusError):
     """The peer is not connected, or its queue is full."""
 
     code = "unavailable"
+
+
+class QueueFull(CannotSend):
+    """The peer is connected, but its queue is full."""
 
 
 class EndpointTaken(BusError):
@@ -82,7 +87,10 @@ class Transport(Protocol):
         """
 
     def connect(self, endpoint: str, on_frames: OnFrames, on_up: OnChange, on_down: OnChange) -> Port:
-        """Connect to an endpoint and reconnect after every disconnect. Raises BadAddress or BadKeys."""
+        """Connect to an endpoint and reconnect after every disconnect. Raises BadAddress or BadKeys.
+
+        Messages that are still queued when `on_down` is called are discarded.
+        """
 
 
 class _ZmqPort:
@@ -96,6 +104,8 @@ class _ZmqPort:
     def send(self, frames: Frames) -> None:
         try:
             self._socket.send(frames)
+        except zmq.Again as error:
+            raise QueueFull("cannot send the message: the queue is full") from error
         except zmq.ZMQError as error:
             raise CannotSend(f"cannot send the message: {error}") from error
 
@@ -119,6 +129,9 @@ class _ListeningPort(_ZmqPort):
 class _ConnectingPort(_ZmqPort):
     """A client socket that reports connects and disconnects through a monitor, because libzmq reconnects silently.
 
+    The socket is replaced when its connection ends. libzmq would keep the queue, and send requests that failed long ago
+    to the next server at the endpoint. ZMQ_IMMEDIATE is no alternative, because it also discards unread replies.
+
     After a rejected handshake, libzmq either stops reconnecting or keeps using stale keys. If no connection follows
     soon, the socket is replaced by one with the current keys, and events from the old socket are discarded.
 
@@ -134,7 +147,13 @@ class _ConnectingPort(_ZmqPort):
         self._on_up = on_up
         self._on_down = on_down
         self._retry: asyncio.TimerHandle | None = None
+        self._is_up = False
         self._connect()
+
+    def send(self, frames: Frames) -> None:
+        if not self._is_up or self._drop_if_untrusted():
+            raise CannotSend(self.handshake_error or "the peer disconnected")
+        super().send(frames)
 
     def close(self) -> None:
         self._cancel_retry()
@@ -149,16 +168,24 @@ class _ConnectingPort(_ZmqPort):
             name = self._server_name
             self._server_key = self._keyring.public_of(name) if self._keyring is not None and name else b""
             address = prepare_connect(raw, self._endpoint, self._keyring)
-        except BusError:
+            monitor = raw.get_monitor_socket(MONITORED_EVENTS)
+        except (BusError, zmq.ZMQError):
             raw.close()
             raise
         self._raw = raw
         self._socket = LoopSocket(raw, self._on_trusted_frames if self._server_key else self._on_frames)
-        watched = zmq.EVENT_HANDSHAKE_SUCCEEDED | zmq.EVENT_DISCONNECTED | HANDSHAKE_REJECTION_EVENTS
-        self._monitor = LoopSocket(raw.get_monitor_socket(watched), self._on_monitor_event)
+        self._monitor = LoopSocket(monitor, self._on_monitor_event)
         raw.connect(address)
 
+    def _replace_socket(self, delay_s: float) -> None:
+        """Discard the socket and its queue, and connect again after a delay."""
+        self._raw.linger = 0
+        self._disconnect()
+        self._cancel_retry()
+        self._retry_later(delay_s)
+
     def _disconnect(self) -> None:
+        self._is_up = False
         if not self._socket.closed:
             self._raw.disable_monitor()
             self._monitor.close()
@@ -175,10 +202,8 @@ class _ConnectingPort(_ZmqPort):
         if self._keyring.name_of(self._server_key) == self._server_name:
             return False
         self.handshake_error = HANDSHAKE_FAILURE_REASONS[zmq.EVENT_HANDSHAKE_FAILED_PROTOCOL]
-        self._disconnect()
-        self._on_down()
-        if self._retry is None:
-            self._retry_later()
+        self._replace_socket(HANDSHAKE_RETRY_DELAY_S)
+        asyncio.get_running_loop().call_soon(self._on_down)  # it runs reply callbacks, which a sender does not expect
         return True
 
     def _on_monitor_event(self, message: list[bytes]) -> None:
@@ -188,16 +213,19 @@ class _ConnectingPort(_ZmqPort):
                 return
             self.handshake_error = ""
             self._cancel_retry()
+            self._is_up = True
             self._on_up()
-        elif event == zmq.EVENT_DISCONNECTED:
-            self._on_down()
+        elif event == zmq.EVENT_DISCONNECTED and self._is_up:  # the event also follows a failed handshake
+            self._on_down()  # reads the replies that preceded the disconnect
+            if not self.closed:
+                self._replace_socket(RECONNECT_MS / 1000)
         elif event in HANDSHAKE_FAILURE_REASONS:
             self.handshake_error = HANDSHAKE_FAILURE_REASONS[event]
             if self._retry is None:
-                self._retry_later()
+                self._retry_later(HANDSHAKE_RETRY_DELAY_S)
 
-    def _retry_later(self) -> None:
-        self._retry = asyncio.get_running_loop().call_later(HANDSHAKE_RETRY_DELAY_S, self._reconnect)
+    def _retry_later(self, delay_s: float) -> None:
+        self._retry = asyncio.get_running_loop().call_later(delay_s, self._reconnect)
 
     def _cancel_retry(self) -> None:
         if self._retry is not None:
@@ -211,7 +239,10 @@ class _ConnectingPort(_ZmqPort):
             self._connect()
         except BadKeys as error:  # the server's key was revoked, but may be trusted again later
             self.handshake_error = error.message
-            self._retry_later()
+            self._retry_later(HANDSHAKE_RETRY_DELAY_S)
+        except zmq.ZMQError as error:  # the process is out of file descriptors
+            self.handshake_error = f"cannot create a socket: {error}"
+            self._retry_later(RECONNECT_MAX_MS / 1000)
 
 
 class ZmqTransport:

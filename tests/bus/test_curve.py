@@ -341,6 +341,21 @@ def test_a_running_client_stops_using_a_server_whose_key_was_replaced(directory,
             assert not await client.reaches(server.endpoint, TOO_SHORT_S)
             keys.replace_trusted_key(own, "test@a", key)
             assert await client.request(server.endpoint, Echo("hi"), timeout_s=LIMIT_S) == Text("adder@b:hi")
+            assert server.traffic == {"adder@b": {"test.echo": 2}}
+
+    run(scenario())
+
+
+def test_reply_is_rejected_if_the_servers_key_was_replaced_after_the_request(directory, tmp_path):
+    own = shutil.copytree(directory, tmp_path / "client")
+
+    async def scenario():
+        async with serving(directory) as server, connected_client("adder@b", own) as client:
+            assert await client.reaches(server.endpoint, LIMIT_S)
+            errors = []
+            assert client.tell(server.endpoint, Echo("hi"), lambda _, error: errors.append(error), timeout_s=LIMIT_S)
+            keys.replace_trusted_key(own, "test@a", keys.generate_key_pair()[0])
+            assert [type(error) for error in await until(lambda: errors)] == [Unavailable]
 
     run(scenario())
 
