@@ -92,8 +92,8 @@ class DockerDaemon:
         }
         if b"version 20." in subprocess.check_output(["dockerd", "--version"], env=self.environment()):
             settings["deprecated-key-path"] = f"{directory}/key.json"  # the default is in /etc/docker
-        else:
-            settings["features"] = {"containerd-snapshotter": True}  # the default since Docker 29
+        else:  # Both image stores are tested: containerd's is the default since Docker 29, but lacks image volumes.
+            settings["features"] = {"containerd-snapshotter": bool(programs.current_directory())}
         if not self._has_bridge:
             settings |= {"bridge": "none", "iptables": False, "ip6tables": False}
         (directory / "daemon.json").write_text(json.dumps(settings))

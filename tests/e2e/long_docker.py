@@ -56,7 +56,8 @@ def follow_advice(cluster: DockerCluster, message: str, **placeholders: str) -> 
 
 class TestRunningCluster:
     @pytest.fixture(scope="class")
-    def cluster(self) -> Iterator[DockerCluster]:
+    @classmethod
+    def cluster(cls) -> Iterator[DockerCluster]:
         with docker_cluster() as cluster:
             cluster.up()
             yield cluster
