@@ -218,6 +218,13 @@
 
 # Nodes. A difference is described as "STAGE: only in SIDE: FACT"; see node/campaign.py.
 
+- id: last-state-of-deleted-pod
+  suite: node
+  reason: upstream-bug
+  summary: The containers of a deleted Pod always keep their `lastState`.
+  evidence: For the same Pod, kubelet 1.34.3 keeps it in some runs and drops it in others (seed 76369796)
+  patterns: ['^deleted: only in kubus: status\.\w+\[\d+]\.lastState\.']
+
 - id: conditions-of-deleted-pending-pod
   suite: node
   reason: upstream-bug

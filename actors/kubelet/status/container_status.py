@@ -16,7 +16,6 @@ from kubus.actors.kubelet.pods.kuberuntime.restart_rules import (
     should_restart_after_exit,
 )
 from kubus.actors.kubelet.runtime.runtime import ContainerState, ContainerStatus
-from kubus.api import features
 from kubus.api.meta import rfc3339
 
 if TYPE_CHECKING:
@@ -243,8 +242,6 @@ def _current_and_last_state(
         state = _waiting_state(_default_waiting(pod))
     else:
         state = {"terminated": _terminated_state(newest, inputs.runtime_name)}
-    if inputs.finished and pods.is_deleting(pod) and not features.enabled("RestartAllContainersOnContainerExits"):
-        return state, {}  # as in Kubernetes, which has removed the previous instance by now
     return state, _last_state(runtime, newest, before, inputs)
 
 

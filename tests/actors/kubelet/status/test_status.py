@@ -8,6 +8,7 @@ import pytest
 from kubus.actors.kubelet.pods.kuberuntime.compute import ProbeHealth
 from kubus.actors.kubelet.status.container_status import StatusInputs, TerminationReason, WaitingReason
 from kubus.actors.kubelet.status.pod_status import generate_pod_status
+from kubus.api import features
 from tests.actors.kubelet.sample_pods import NOW_S, container, instance, pod, runtime, sandbox
 from tests.speed import growth_trials
 
@@ -157,6 +158,15 @@ def test_last_state_comes_from_the_runtime_or_the_previous_status() -> None:
     kept = status(pod(WEB), runtime(now), previous)["containerStatuses"][0]
     assert kept["lastState"] == {"terminated": ended}
     assert kept["restartCount"] == 1
+
+
+@pytest.mark.parametrize("version", ["1.32", "1.34", "1.37"])
+def test_deleted_pod_keeps_its_last_state(version) -> None:
+    deleted = pod(WEB)
+    deleted["metadata"]["deletionTimestamp"] = "2026-01-01T00:00:00Z"
+    with features.using(features.FeatureSet(version)):
+        final = status(deleted, runtime(exited(WEB, attempt=1), exited(WEB, 7)), finished=True)
+    assert final["containerStatuses"][0]["lastState"]["terminated"]["exitCode"] == 7
 
 
 def test_final_instance_in_backoff_is_not_also_the_last_state() -> None:
