@@ -126,6 +126,12 @@
   summary: A rolling update does not count Pods as available if their ReplicaSet has just been scaled down.
   evidence: "`reconcileOldReplicaSets` in `pkg/controller/deployment/rolling.go` uses a `status.availableReplicas` that can exceed `spec.replicas`"
 
+- id: recreate-after-finished-pod
+  suite: scenarios
+  reason: upstream-bug
+  summary: A Deployment with the `Recreate` strategy proceeds as soon as its old Pods have finished, even if they still exist.
+  evidence: "`pkg/controller/deployment/deployment_controller.go` queues the Deployment when a Pod is deleted, but not when it finishes"
+
 - id: pruning-after-scale-up
   suite: scenarios
   reason: upstream-bug

@@ -140,8 +140,12 @@ def deployments(rng: Random) -> list[Step]:
         (0.5, lambda: relabel("Pod", _some_pod(rng), app="other")),
         (0.5, lambda: [wait(1), delete("ReplicaSet", pick(APP, rng.randrange(6)))]),
     ]
-    start = [node("n"), creation, kubelet("ready")]
-    return [*start, *_changes(rng, changes + _pod_changes(rng)), *_deletion(rng, creation)]
+    steps = [node("n"), creation, kubelet("ready"), *_changes(rng, changes + _pod_changes(rng))]
+    if "Recreate" in str(steps):  # see recreate-after-finished-pod in the list of intended differences
+        for step in steps:
+            if step.get("state") in ("failed", "succeeded"):
+                step["target"]["where"] = {"metadata.deletionTimestamp": None}
+    return [*steps, *_deletion(rng, creation)]
 
 
 def replica_sets(rng: Random) -> list[Step]:
