@@ -4,9 +4,10 @@ client/                            API client over the bus, leader election, Eve
 errors                             API errors and their `Status` objects
 features/                          Kubernetes versions and feature gates
 meta, names, selectors, quantity   object metadata, name validation, label and field selectors, quantities
+durations                          Go durations, such as 1h30m
 manifest_yaml                      the released interface to the YAML reader in `runtime.user_files`
 monitoring/                        the metrics endpoints of components, and their addresses
-objects/                           rules for specific kinds: QoS, quota, cron schedules, node selectors
+objects/                           the rules about Pods and other kinds, each defined once for all roles
 config, addresses, cluster_dns     the cluster config and the listen addresses of its servers
 simulated_nodes                    the distribution of simulated nodes over kubelet processes
 patterns, loop_budget              user-supplied regular expressions, and the time limit on the event loop

@@ -1,13 +1,18 @@
 """Helpers for object metadata: keys, owner references, timestamps and conditions."""
 
+from __future__ import annotations
+
 import functools
 from collections.abc import Iterable
 from datetime import UTC, datetime
-from typing import Any
+from typing import TYPE_CHECKING, Any, overload
 
 import orjson
 
 from kubus.runtime.objects import Object, ObjectT, ReadOnlyObject
+
+if TYPE_CHECKING:
+    from kubus.api_types.core_v1 import Node, NodeCondition, Pod, PodCondition
 
 
 def deep_copy(part: Any) -> Any:
@@ -26,6 +31,11 @@ def split_key(key: str) -> tuple[str, str]:
     """Split a key into (namespace, name). The namespace is empty for a cluster-scoped object."""
     namespace, slash, name = key.rpartition("/")
     return (namespace, name) if slash else ("", key)
+
+
+def is_terminating(obj: ReadOnlyObject) -> bool:
+    """Return whether an object's deletion has been requested."""
+    return obj["metadata"].get("deletionTimestamp") is not None
 
 
 def rfc3339(wall_s: float) -> str:
@@ -111,6 +121,25 @@ def get_condition(conditions: Iterable[ObjectT] | None, kind: str) -> ObjectT | 
         if condition["type"] == kind:
             return condition
     return None
+
+
+@overload
+def condition_of(obj: Pod, kind: str) -> PodCondition | None: ...
+@overload
+def condition_of(obj: Node, kind: str) -> NodeCondition | None: ...
+@overload
+def condition_of(obj: ReadOnlyObject, kind: str) -> Object | None: ...
+def condition_of(obj: ReadOnlyObject, kind: str) -> ReadOnlyObject | None:
+    """Return the condition of type `kind` in an object's status, or None."""
+    for condition in (obj.get("status") or {}).get("conditions") or ():
+        if condition.get("type") == kind:
+            return condition
+    return None
+
+
+def has_true_condition(obj: ReadOnlyObject, kind: str) -> bool:
+    condition = condition_of(obj, kind)
+    return condition is not None and condition.get("status") == "True"
 
 
 def true_conditions(obj: ReadOnlyObject) -> set[str]:

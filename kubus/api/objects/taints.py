@@ -1,8 +1,11 @@
 """Match tolerations against taints. Pods tolerate the taints of Nodes, and ResourceClaims those of devices."""
 
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 
-from kubus.runtime.objects import Object, ReadOnlyObject  # noqa: F401 - released under this name too
+from kubus.runtime.objects import Object, ObjectT, ReadOnlyObject  # noqa: F401 - `Object` is released under this name
+
+BLOCKING_EFFECTS = frozenset({"NoSchedule", "NoExecute"})  # keep new Pods away
+EVICTING_EFFECTS = frozenset({"NoExecute"})  # also apply to Pods that are already bound
 
 
 def tolerates(toleration: ReadOnlyObject, taint: ReadOnlyObject) -> bool:
@@ -18,3 +21,14 @@ def tolerates(toleration: ReadOnlyObject, taint: ReadOnlyObject) -> bool:
 def is_tolerated(taint: ReadOnlyObject, tolerations: Iterable[ReadOnlyObject] | None) -> bool:
     """Return whether any of the tolerations matches a taint."""
     return any(tolerates(toleration, taint) for toleration in tolerations or ())
+
+
+def with_effects(taints: Iterable[ObjectT] | None, effects: Collection[str]) -> list[ObjectT]:
+    return [taint for taint in taints or () if taint.get("effect") in effects]
+
+
+def untolerated_taints(
+    taints: Iterable[ObjectT] | None, tolerations: Collection[ReadOnlyObject] | None, effects: Collection[str]
+) -> list[ObjectT]:
+    """Return the taints that have one of the effects and match none of the tolerations."""
+    return [taint for taint in with_effects(taints, effects) if not is_tolerated(taint, tolerations)]
