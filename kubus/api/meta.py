@@ -5,14 +5,16 @@ from __future__ import annotations
 import functools
 from collections.abc import Iterable
 from datetime import UTC, datetime
-from typing import TYPE_CHECKING, Any, overload
+from typing import TYPE_CHECKING, Any, cast, overload
 
 import orjson
 
 from kubus.runtime.objects import Object, ObjectT, ReadOnlyObject
 
 if TYPE_CHECKING:
-    from kubus.api_types.core_v1 import Node, NodeCondition, Pod, PodCondition
+    from kubus.api_types.core_v1 import Node, NodeCondition, ObjectReference, Pod, PodCondition
+    from kubus.api_types.meta_v1 import OwnerReference
+    from kubus.runtime.clock import Clock
 
 
 def deep_copy(part: Any) -> Any:
@@ -69,15 +71,15 @@ def parse_time(text: str) -> float:
     return moment.timestamp()
 
 
-def now_rfc3339(clock: Any) -> str:
-    """Return the wall time of a `kubus.runtime.clock.Clock` as a timestamp."""
+def now_rfc3339(clock: Clock) -> str:
+    """Return the wall time of a clock as a timestamp."""
     return rfc3339(clock.wall())
 
 
-def owner_reference(owner: ReadOnlyObject, *, controller: bool = True) -> Object:
+def owner_reference(owner: ReadOnlyObject, *, controller: bool = True) -> OwnerReference:
     """Return an OwnerReference to `owner`. If `controller` is true, also set `controller` and `blockOwnerDeletion`."""
     metadata = owner["metadata"]
-    reference = {
+    reference: OwnerReference = {
         "apiVersion": owner["apiVersion"],
         "kind": owner["kind"],
         "name": metadata["name"],
@@ -88,7 +90,7 @@ def owner_reference(owner: ReadOnlyObject, *, controller: bool = True) -> Object
     return reference
 
 
-def controller_of(obj: ReadOnlyObject) -> Object | None:
+def controller_of(obj: ReadOnlyObject) -> OwnerReference | None:
     """Return the OwnerReference of an object's controller, or None."""
     for reference in obj["metadata"].get("ownerReferences") or ():
         if reference.get("controller"):
@@ -101,7 +103,7 @@ def is_controlled_by(obj: ReadOnlyObject, owner: ReadOnlyObject) -> bool:
     return reference is not None and reference["uid"] == owner["metadata"]["uid"]
 
 
-def object_reference(obj: ReadOnlyObject) -> Object:
+def object_reference(obj: ReadOnlyObject) -> ObjectReference:
     """Return an ObjectReference to an object, for example for an Event's `involvedObject`."""
     metadata = obj["metadata"]
     fields = {
@@ -112,7 +114,7 @@ def object_reference(obj: ReadOnlyObject) -> Object:
         "uid": metadata.get("uid"),
         "resourceVersion": metadata.get("resourceVersion"),
     }
-    return {name: value for name, value in fields.items() if value}
+    return cast("ObjectReference", {name: value for name, value in fields.items() if value})
 
 
 def get_condition(conditions: Iterable[ObjectT] | None, kind: str) -> ObjectT | None:
@@ -149,12 +151,13 @@ def true_conditions(obj: ReadOnlyObject) -> set[str]:
 
 
 def set_condition(
-    conditions: list[Object] | None, kind: str, status: str, reason: str, message: str, now: str
-) -> list[Object]:
+    conditions: list[ObjectT] | None, kind: str, status: str, reason: str, message: str, now: str
+) -> list[ObjectT]:
     """Return a copy of `conditions` with one condition set. `lastTransitionTime` changes only if the status changes."""
     before = get_condition(conditions, kind)
     moved_at = (before.get("lastTransitionTime") or now) if before and before.get("status") == status else now
-    condition = (before or {}) | {"type": kind, "status": status, "lastTransitionTime": moved_at}
+    # Every type of condition has these fields, which the bound of a type variable cannot express.
+    condition: Any = {**(before or {}), "type": kind, "status": status, "lastTransitionTime": moved_at}
     for field, value in (("reason", reason), ("message", message)):
         if value:
             condition[field] = value

@@ -20,6 +20,7 @@ from kubus.bus import BusError
 from kubus.runtime import cluster_time
 from kubus.runtime.background import spawn
 from kubus.runtime.clock import Clock
+from kubus.runtime.objects import ReadOnlyObject
 
 MAX_QUEUED_EVENTS = 1000  # maximum queued events per process; further events are dropped
 EVENT_QPS = 50.0  # sustained send rate
@@ -135,12 +136,14 @@ class EventRecorder:
         self._tokens: OrderedDict[str, tuple[float, float]] = OrderedDict()
         self.dropped = 0
 
-    def event(self, obj: Object, kind: str, reason: str, message: str, field_path: str = "") -> None:
+    def event(self, obj: ReadOnlyObject, kind: str, reason: str, message: str, field_path: str = "") -> None:
         """Emit an Event without blocking. `kind` is Normal or Warning. `field_path` identifies a part of the object."""
         if self._broadcaster.is_full:
             self.dropped += 1
             return
-        reference = object_reference(obj) | ({"fieldPath": field_path} if field_path else {})
+        reference = object_reference(obj)
+        if field_path:
+            reference["fieldPath"] = field_path
         subject = reference.get("uid") or reference.get("name", "")
         # Each type has its own limit, so that many Normal Events do not suppress a Warning.
         if not self._passes_spam_filter(f"{subject} {kind}"):
@@ -163,7 +166,7 @@ class EventRecorder:
             self._tokens.popitem(last=False)
         return allowed
 
-    def _build_event(self, reference: Object, kind: str, reason: str, message: str) -> Object:
+    def _build_event(self, reference: ReadOnlyObject, kind: str, reason: str, message: str) -> Object:
         now_s = self._clock.wall()
         now = rfc3339(now_s)
         suffix = hashlib.blake2b(f"{reason}{message}{now_s}".encode(), digest_size=8).hexdigest()

@@ -22,6 +22,7 @@ from kubus.api.machine.network import IP_FREEBIND, IPV6_FREEBIND
 from kubus.api.monitoring.collectors import ProcessMetrics, RestClientMetrics, render_slis
 from kubus.api.monitoring.targets import COMPONENT_BY_ROLE, HEALTH_PATHS, metrics_address
 from kubus.api.monitoring.zpages import ZPages
+from kubus.api.objects.nodes import internal_ips
 from kubus.bus import BusError
 from kubus.runtime.actor import Actor
 from kubus.runtime.clock import Clock
@@ -138,5 +139,4 @@ class ClusterClients:
         except (ApiError, BusError) as error:
             self._log.info("could not list Nodes to determine which clients may read metrics", error=str(error))
             return
-        addresses = (entry for node in nodes for entry in (node.get("status") or {}).get("addresses") or ())
-        self._node_addresses = {entry["address"] for entry in addresses if entry["type"] == "InternalIP"}
+        self._node_addresses = {address for node in nodes for address in internal_ips(node)}

@@ -4,20 +4,19 @@ The syntax matches Kubernetes: Sunday is 0 and not 7, only months and weekdays h
 Daylight saving time also behaves as in Kubernetes. A skipped hour has no runs, and a repeated hour has its runs twice.
 """
 
-import re
 from collections.abc import Mapping
 from datetime import UTC, datetime, timedelta, tzinfo
 
-MAX_SCHEDULE_CHARS = 1024  # listing every minute of an hour takes about 200
-MAX_INTERVAL_S = 2**63 / 1e9  # limit for @every: Go's longest duration, about 292 years
+from kubus.api.durations import MAX_DURATION_NS, NANOS_PER_SECOND, parse_duration_s
 
+MAX_SCHEDULE_CHARS = 1024  # listing every minute of an hour takes about 200
+MAX_INTERVAL_S = MAX_DURATION_NS / NANOS_PER_SECOND  # limit for @every: Go's longest duration, about 292 years
+
+_EVERY = "@every "
 _MACROS = {
     "@yearly": "0 0 1 1 *", "@annually": "0 0 1 1 *", "@monthly": "0 0 1 * *", "@weekly": "0 0 * * 0",
     "@daily": "0 0 * * *", "@midnight": "0 0 * * *", "@hourly": "0 * * * *",
 }  # fmt: skip
-_EVERY_PATTERN = re.compile(r"@every (([0-9]+(\.[0-9]+)?(ns|us|µs|ms|s|m|h))+)")
-_DURATION_PART_PATTERN = re.compile(r"([0-9.]+)(ns|us|µs|ms|s|m|h)")
-_SECONDS_PER_UNIT = {"ns": 1e-9, "us": 1e-6, "µs": 1e-6, "ms": 1e-3, "s": 1.0, "m": 60.0, "h": 3600.0}
 _SEARCH_HORIZON = timedelta(days=5 * 366)  # search limit for schedules that never run, such as February 30
 _MONTHS = ("jan", "feb", "mar", "apr", "may", "jun", "jul", "aug", "sep", "oct", "nov", "dec")
 _WEEKDAYS = ("sun", "mon", "tue", "wed", "thu", "fri", "sat")
@@ -32,11 +31,14 @@ def cron_error(schedule: str) -> str:
     """Return the validation error for a cron schedule, or "" if it is valid."""
     if len(schedule) > MAX_SCHEDULE_CHARS:
         return f"must be no more than {MAX_SCHEDULE_CHARS} characters"
+    if schedule.startswith(_EVERY):
+        try:
+            parse_duration_s(schedule.removeprefix(_EVERY))
+        except ValueError as error:
+            return f"failed to parse duration {schedule}: {error}"
+        return ""
     if schedule.startswith("@"):
-        every = _EVERY_PATTERN.fullmatch(schedule)
-        if every and _parse_duration_seconds(every[1]) > MAX_INTERVAL_S:
-            return f'failed to parse duration {schedule}: time: invalid duration "{every[1]}"'
-        return "" if every or schedule in _MACROS else f"unrecognized descriptor: {schedule}"
+        return "" if schedule in _MACROS else f"unrecognized descriptor: {schedule}"
     if schedule.startswith(("TZ=", "CRON_TZ=")):
         return "cannot use TZ or CRON_TZ in schedule, use timeZone field instead"
     parts = schedule.split()
@@ -44,10 +46,6 @@ def cron_error(schedule: str) -> str:
         return f"expected exactly {len(_FIELD_RANGES)} fields, found {len(parts)}: [{schedule}]"
     terms = ((term, field) for part, field in zip(parts, _FIELD_RANGES, strict=True) for term in part.split(","))
     return next((wrong for term, field in terms if (wrong := _cron_term_error(term, *field))), "")
-
-
-def _parse_duration_seconds(duration: str) -> float:
-    return sum(float(amount) * _SECONDS_PER_UNIT[unit] for amount, unit in _DURATION_PART_PATTERN.findall(duration))
 
 
 def _cron_term_error(term: str, low: int, high: int, words: Mapping[str, int]) -> str:
@@ -83,9 +81,8 @@ class Schedule:
 
     def __init__(self, text: str, zone: tzinfo = UTC) -> None:
         self._zone = zone
-        every = _EVERY_PATTERN.fullmatch(text)
-        self._every_s = max(1, int(min(_parse_duration_seconds(every[1]), MAX_INTERVAL_S))) if every else 0
-        parts = _MACROS.get(text, text if not every else "* * * * *").split()
+        self._every_s = _interval_s(text.removeprefix(_EVERY)) if text.startswith(_EVERY) else 0
+        parts = _MACROS.get(text, "* * * * *" if self._every_s else text).split()
         spans = [_expand_field(part, *field) for part, field in zip(parts, _FIELD_RANGES, strict=True)]
         self._minutes, self._hours, self._days, self._months, self._weekdays = spans
         # If both day fields are restricted, a day needs to match only one of them.
@@ -136,6 +133,13 @@ class Schedule:
     def _start_of_day(self, local: datetime, first_of_month: bool = False) -> datetime:
         day = 1 if first_of_month else local.day
         return datetime(local.year, local.month, day, tzinfo=self._zone).astimezone(UTC)
+
+
+def _interval_s(duration: str) -> int:
+    try:
+        return max(1, int(parse_duration_s(duration)))
+    except ValueError:  # release 0.1.0 stored intervals that are too long for Go
+        return int(MAX_INTERVAL_S)
 
 
 def _is_wildcard(span: str) -> bool:

@@ -4,8 +4,16 @@ They keep a Pod away from a kubelet that would ignore a part of its spec, for ex
 has the name of its feature gate.
 """
 
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
 from kubus.api import features
 from kubus.api.meta import Object
+from kubus.api.objects.pods import init_and_regular_containers, is_sidecar
+
+if TYPE_CHECKING:
+    from kubus.api_types.core_v1 import PodSpec, ResourceRequirements
 
 GATE = "NodeDeclaredFeatures"
 RESIZE_POD = "InPlacePodLevelResourcesVerticalScaling"
@@ -19,13 +27,13 @@ def kubelet_features() -> list[str]:
     return sorted(filter(features.enabled, supported))
 
 
-def required_for_scheduling(spec: Object) -> frozenset[str]:
-    containers = (*(spec.get("initContainers") or ()), *spec["containers"])
+def required_for_scheduling(spec: PodSpec | Object) -> frozenset[str]:
+    containers = init_and_regular_containers(spec)
     actions = (rule.get("action") for container in containers for rule in container.get("restartPolicyRules") or ())
     return frozenset([RESTART_ALL_CONTAINERS] if "RestartAllContainers" in actions and features.enabled(GATE) else ())
 
 
-def required_for_resize(spec: Object, old_spec: Object) -> list[str]:
+def required_for_resize(spec: PodSpec | Object, old_spec: PodSpec | Object) -> list[str]:
     if not features.enabled(GATE):
         return []
     required = [RESIZE_POD] if spec.get("resources") != old_spec.get("resources") else []
@@ -34,6 +42,6 @@ def required_for_resize(spec: Object, old_spec: Object) -> list[str]:
     return required
 
 
-def _init_container_resources(spec: Object) -> list[Object]:
+def _init_container_resources(spec: PodSpec | Object) -> list[ResourceRequirements]:
     containers = spec.get("initContainers") or ()
-    return [container.get("resources") or {} for container in containers if container.get("restartPolicy") != "Always"]
+    return [container.get("resources") or {} for container in containers if not is_sidecar(container)]

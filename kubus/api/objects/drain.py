@@ -3,31 +3,38 @@
 DaemonSet Pods are not evicted, because they would be recreated immediately. Mirror Pods are not evicted either.
 """
 
+from __future__ import annotations
+
 from collections.abc import Iterable
+from typing import TYPE_CHECKING, TypeVar
 
 from kubus.api.meta import Object, controller_of, key_of
+from kubus.api.objects.pods import MIRROR_ANNOTATION, TERMINAL_PHASES, is_mirror, is_terminal
 
-MIRROR = "kubernetes.io/config.mirror"  # annotation of a mirror Pod, which represents a static Pod
-ENDED = frozenset({"Succeeded", "Failed"})
+if TYPE_CHECKING:
+    from kubus.api_types.core_v1 import Pod
 
 
-def to_evict(pods: Iterable[Object]) -> list[Object]:
+PodT = TypeVar("PodT", bound="Pod | Object")
+
+
+def to_evict(pods: Iterable[PodT]) -> list[PodT]:
     """Return the Pods that a drain must evict."""
     return [pod for pod in pods if not is_skipped_by_drain(pod)]
 
 
-def is_skipped_by_drain(pod: Object) -> bool:
+def is_skipped_by_drain(pod: Pod | Object) -> bool:
     """Return whether a drain skips a Pod, which is true for DaemonSet Pods and mirror Pods."""
     owner = controller_of(pod)
     is_daemon = owner is not None and owner["kind"] == "DaemonSet"
-    return is_daemon or MIRROR in (pod["metadata"].get("annotations") or {})
+    return is_daemon or is_mirror(pod)
 
 
-def data_loss_warnings(pods: Iterable[Object]) -> list[str]:
+def data_loss_warnings(pods: Iterable[Pod | Object]) -> list[str]:
     """Return a message for each unfinished Pod that has no controller or that uses emptyDir volumes."""
     found = []
     for pod in pods:
-        if (pod.get("status") or {}).get("phase") in ENDED:
+        if is_terminal(pod):
             continue
         if controller_of(pod) is None:
             found.append(f"{key_of(pod)} has no controller and would not be recreated")
@@ -36,12 +43,12 @@ def data_loss_warnings(pods: Iterable[Object]) -> list[str]:
     return found
 
 
-def local_volumes(pod: Object) -> list[str]:
+def local_volumes(pod: Pod | Object) -> list[str]:
     """Return the names of a Pod's emptyDir volumes."""
     return [volume["name"] for volume in pod["spec"].get("volumes") or () if "emptyDir" in volume]
 
 
-def eviction_of(pod: Object) -> Object:
+def eviction_of(pod: Pod | Object) -> Object:
     """Return the Eviction object to post to a Pod's `eviction` subresource."""
     metadata = pod["metadata"]
     return {
@@ -53,5 +60,7 @@ def eviction_of(pod: Object) -> Object:
 
 
 # Former names, kept for compatibility.
+MIRROR = MIRROR_ANNOTATION
+ENDED = TERMINAL_PHASES
 stays = is_skipped_by_drain
 losses = data_loss_warnings

@@ -55,7 +55,9 @@ def effective_limits(spec: PodSpec | Object, parse: Parser[AmountT]) -> dict[str
     As in Kubernetes, a container without a limit adds nothing, and the overhead is added only to limits above zero.
     """
     total = container_totals(spec, "limits", parse) | parse(_resource_list(spec, "limits"))
-    return _add(total, {name: amount for name, amount in parse(spec.get("overhead")).items() if total.get(name)})
+    overhead = parse(spec.get("overhead"))
+    zero = parse(dict.fromkeys(overhead, "0"))
+    return _add(total, {name: overhead[name] for name in overhead if name in total and total[name] > zero[name]})
 
 
 def container_totals(

@@ -4,10 +4,16 @@ A container counts with the maximum of its desired, allocated and actual resourc
 the resize is infeasible.
 """
 
+from __future__ import annotations
+
 from collections.abc import Mapping
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from kubus.api.quantity import parse_quantity
+
+if TYPE_CHECKING:
+    from kubus.api_types.core_v1 import Pod, PodSpec
+    from kubus.runtime.objects import Object
 
 Spec = dict[str, Any]
 Resources = Mapping[str, Any]
@@ -15,10 +21,10 @@ Resources = Mapping[str, Any]
 _CONTAINER_STATUS_FIELDS = (("containers", "containerStatuses"), ("initContainers", "initContainerStatuses"))
 
 
-def held_spec(pod: Mapping[str, Any]) -> Spec:
+def held_spec(pod: Pod | Object) -> PodSpec:
     """Return a Pod's spec with the resources that the Pod occupies while an in-place resize is in progress."""
-    spec: Spec = pod["spec"]
-    status = pod.get("status") or {}
+    spec: Any = pod["spec"]  # both lists of containers, and their statuses, are read by name
+    status: Mapping[str, Any] = pod.get("status") or {}
     changed: Spec = {}
     infeasible = _is_resize_infeasible(pod)
     for containers, statuses in _CONTAINER_STATUS_FIELDS:
@@ -32,10 +38,10 @@ def held_spec(pod: Mapping[str, Any]) -> Spec:
             ]
     if spec.get("resources") and _spec_differs_from_status(spec, status if _status_has_resources(status) else None):
         changed["resources"] = _with_max_of_spec_and_status_resources(spec, status, infeasible)["resources"]
-    return {**spec, **changed} if changed else spec
+    return spec | changed if changed else spec
 
 
-def _is_resize_infeasible(pod: Mapping[str, Any]) -> bool:
+def _is_resize_infeasible(pod: Pod | Object) -> bool:
     """Return whether a Pod's in-place resize is marked Infeasible. Conditions of earlier generations are ignored."""
     generation = (pod.get("metadata") or {}).get("generation")
     for item in (pod.get("status") or {}).get("conditions") or ():

@@ -8,11 +8,16 @@ also creates a LoadBalancer Service without a selector, whose endpoint on each n
 import base64
 import re
 import zlib
+from typing import TYPE_CHECKING
 
 import msgspec
 
 from kubus.runtime.objects import Object
 from kubus.thread_safety import prepared
+
+if TYPE_CHECKING:
+    from kubus.api_types.core_v1 import Secret
+    from kubus.api_types.networking_v1 import Ingress
 
 RESOURCE = "ingresses.networking.k8s.io"
 CLASS_NAME = "kubus"
@@ -83,18 +88,18 @@ def refusal_for(route: Route) -> Route:
     return Route(route.host, prefix, False, (), is_regex=True, options=RouteOptions(AccessRules(refuses_all=True)))
 
 
-def class_of(ingress: Object) -> str:
+def class_of(ingress: "Ingress | Object") -> str:
     """Return the name of an Ingress's class, or "" if it has none."""
     annotations = ingress["metadata"].get("annotations") or {}
     return (ingress.get("spec") or {}).get("ingressClassName") or annotations.get(CLASS_ANNOTATION) or ""
 
 
-def encode_routing_table(table: RoutingTable) -> Object:
+def encode_routing_table(table: RoutingTable) -> dict[str, str]:
     """Return the `data` of the Secret that stores a routing table."""
     return {ROUTING_TABLE_KEY: base64.b64encode(zlib.compress(msgspec.json.encode(table))).decode()}
 
 
-def decode_routing_table(secret: Object | None) -> RoutingTable | None:
+def decode_routing_table(secret: "Secret | Object | None") -> RoutingTable | None:
     """Return the routing table in a Secret, or None if the Secret is missing or holds no valid table."""
     try:
         compressed = base64.b64decode(((secret or {}).get("data") or {}).get(ROUTING_TABLE_KEY) or "")

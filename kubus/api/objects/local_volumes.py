@@ -8,9 +8,15 @@ placed      The STORE annotation and the node affinity name its store. Its direc
 unmigrated  It has neither annotation: an earlier release created or mounted it, on a machine that is not known yet.
 """
 
+from __future__ import annotations
+
 from pathlib import PurePosixPath
+from typing import TYPE_CHECKING
 
 from kubus.api.meta import Object
+
+if TYPE_CHECKING:
+    from kubus.api_types.core_v1 import Node, PersistentVolume, VolumeNodeAffinity
 
 PROVISIONER = "kubus.dev/hostpath"
 PROVISIONED_BY = "pv.kubernetes.io/provisioned-by"
@@ -34,45 +40,46 @@ ACCEPT_DATA_LOSS = "volumes.kubus.dev/accept-data-loss"
 USE_COPY = "volumes.kubus.dev/use-copy"
 
 
-def is_local(volume: Object) -> bool:
+def is_local(volume: PersistentVolume | Object) -> bool:
     """Return whether the built-in provisioner, of this or an earlier release, created a PersistentVolume."""
     path = PurePosixPath((volume["spec"].get("hostPath") or {}).get("path") or "")
     is_in_store = path.parts[-2:] == ("volumes", volume["metadata"]["name"])
     return is_in_store and _get_annotation(volume, PROVISIONED_BY) == PROVISIONER
 
 
-def volume_store_id(volume: Object) -> str:
+def volume_store_id(volume: PersistentVolume | Object) -> str:
     """Return the ID of the machine's volumes directory that holds a local PersistentVolume, or "" if unassigned."""
     return _get_annotation(volume, STORE)
 
 
-def is_unused(volume: Object) -> bool:
+def is_unused(volume: PersistentVolume | Object) -> bool:
     return bool(_get_annotation(volume, UNUSED)) and not volume_store_id(volume)
 
 
-def last_seen_nodes(volume: Object) -> list[str]:
+def last_seen_nodes(volume: PersistentVolume | Object) -> list[str]:
     """Return the nodes on which a volume's data was last seen."""
     return [name for name in _get_annotation(volume, NODES).split(",") if name]
 
 
-def is_pinned_to_nodes(volume: Object) -> bool:
+def is_pinned_to_nodes(volume: PersistentVolume | Object) -> bool:
     """Return whether a local volume is not yet assigned to a machine, so its Pods must stay where it was last used."""
     return bool(_get_annotation(volume, CONFLICT)) or not (volume_store_id(volume) or is_unused(volume))
 
 
-def node_store_ids(node: Object) -> list[str]:
+def node_store_ids(node: Node | Object) -> list[str]:
     """Return the IDs of the volumes directory that a Node's labels report. Kubelets of older releases set none."""
     labels = node["metadata"].get("labels") or ()
     return sorted(label.removeprefix(STORE_LABEL) for label in labels if label.startswith(STORE_LABEL))
 
 
-def affinity_to(store: str) -> Object:
+def affinity_to(store: str) -> VolumeNodeAffinity:
     """Return the `nodeAffinity` that restricts a PersistentVolume to nodes with the given volumes directory ID."""
-    term = {"matchExpressions": [{"key": STORE_LABEL + store, "operator": "Exists"}]}
-    return {"required": {"nodeSelectorTerms": [term]}}
+    return {
+        "required": {"nodeSelectorTerms": [{"matchExpressions": [{"key": STORE_LABEL + store, "operator": "Exists"}]}]}
+    }
 
 
-def missing_store_message(volume: Object) -> str:
+def missing_store_message(volume: PersistentVolume | Object) -> str:
     """Return the error message for a local PersistentVolume whose volumes directory is on none of the Nodes."""
     nodes = ", ".join(last_seen_nodes(volume))
     return f"no node has volume store {volume_store_id(volume)}, which was last seen on node {nodes}"
@@ -86,7 +93,7 @@ def recovery_instructions(namespace: str, claim: str) -> str:
     )
 
 
-def _get_annotation(volume: Object, key: str) -> str:
+def _get_annotation(volume: PersistentVolume | Object, key: str) -> str:
     return str((volume["metadata"].get("annotations") or {}).get(key) or "")
 
 

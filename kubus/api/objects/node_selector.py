@@ -4,20 +4,25 @@ Terms are ORed, the requirements of a term are ANDed, and an empty term matches 
 implementation that matches all nodes at once.
 """
 
-from collections.abc import Mapping
-from typing import Any
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from typing import TYPE_CHECKING
 
 from kubus.api.meta import Object
 
+if TYPE_CHECKING:
+    from kubus.api_types.core_v1 import Node, NodeSelector, NodeSelectorRequirement, NodeSelectorTerm, PodSpec
 
-def matches_selector(selector: Object | None, node: Object) -> bool:
+
+def matches_selector(selector: NodeSelector | Object | None, node: Node | Object) -> bool:
     """Return whether any term of a NodeSelector matches a Node. A missing selector matches every Node."""
     if selector is None:
         return True
     return any(_matches_term(term, node) for term in selector.get("nodeSelectorTerms") or ())
 
 
-def matches_pod(spec: Object, node: Object) -> bool:
+def matches_pod(spec: PodSpec | Object, node: Node | Object) -> bool:
     """Return whether a Node satisfies a Pod's `nodeSelector` and required node affinity."""
     labels = node["metadata"].get("labels") or {}
     if any(labels.get(key) != value for key, value in (spec.get("nodeSelector") or {}).items()):
@@ -26,7 +31,7 @@ def matches_pod(spec: Object, node: Object) -> bool:
     return matches_selector(affinity.get("requiredDuringSchedulingIgnoredDuringExecution"), node)
 
 
-def _matches_term(term: Object, node: Object) -> bool:
+def _matches_term(term: NodeSelectorTerm, node: Node | Object) -> bool:
     expressions, fields = term.get("matchExpressions") or (), term.get("matchFields") or ()
     if not expressions and not fields:
         return False
@@ -37,7 +42,7 @@ def _matches_term(term: Object, node: Object) -> bool:
     )
 
 
-def _matches_requirement(requirement: Object, labels: Mapping[str, str]) -> bool:
+def _matches_requirement(requirement: NodeSelectorRequirement, labels: Mapping[str, str]) -> bool:
     value, values = labels.get(requirement["key"]), requirement.get("values") or ()
     match requirement["operator"]:
         case "In":
@@ -49,11 +54,11 @@ def _matches_requirement(requirement: Object, labels: Mapping[str, str]) -> bool
         case "DoesNotExist":
             return value is None
         case "Gt" | "Lt":
-            return _matches_gt_or_lt(value, requirement["operator"], values)
+            return matches_gt_or_lt(value, requirement["operator"], values)
     return False
 
 
-def _matches_gt_or_lt(value: str | None, operator: str, bounds: Any) -> bool:
+def matches_gt_or_lt(value: str | None, operator: str, bounds: Sequence[str]) -> bool:
     """Evaluate Gt or Lt on integers. A value that is not an integer never matches."""
     try:
         number, bound = int(value or ""), int(bounds[0])

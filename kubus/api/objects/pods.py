@@ -70,6 +70,12 @@ def priority(pod: Pod | Object) -> int:
     return pod["spec"].get("priority") or 0
 
 
+def pod_ips(pod: Pod | Object) -> list[str]:
+    """Return the IPs in a Pod's status, with the primary one first."""
+    status = pod.get("status") or {}
+    return [entry["ip"] for entry in status.get("podIPs") or ()] or ([status["podIP"]] if status.get("podIP") else [])
+
+
 def container_statuses(pod: Pod | Object) -> list[ContainerStatus]:
     """Return the statuses of the Pod's init containers, followed by those of its regular containers."""
     status = pod.get("status") or {}

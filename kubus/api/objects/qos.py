@@ -4,24 +4,31 @@ The API server sets the class in the status of a new Pod, and updates cannot cha
 Quality of Service for Pods" in the Kubernetes documentation, and KEP-2837 for Pod-level resources.
 """
 
-from collections.abc import Mapping
-from decimal import Decimal
-from typing import Any
+from __future__ import annotations
 
+from collections.abc import Mapping, Sequence
+from decimal import Decimal
+from typing import TYPE_CHECKING
+
+from kubus.api.objects.pods import init_and_regular_containers
 from kubus.api.quantity import parse_quantity
+
+if TYPE_CHECKING:
+    from kubus.api_types.core_v1 import Container, PodSpec
+    from kubus.runtime.objects import Object
 
 GUARANTEED, BURSTABLE, BEST_EFFORT = "Guaranteed", "Burstable", "BestEffort"
 COMPUTE = ("cpu", "memory")  # other resources do not affect the class
 
 
-def qos_class(spec: Mapping[str, Any]) -> str:
+def qos_class(spec: PodSpec | Object) -> str:
     """Return the QoS class of a Pod spec, from its Pod-level resources if set and otherwise from its containers.
 
     A missing request defaults to the limit, as in the API server. A zero quantity counts as unset.
     """
     own = spec.get("resources") or {}
     is_pod_level = bool(own.get("requests") or own.get("limits"))
-    owners = [spec] if is_pod_level else [*(spec.get("containers") or ()), *(spec.get("initContainers") or ())]
+    owners: Sequence[PodSpec | Container | Object] = [spec] if is_pod_level else init_and_regular_containers(spec)
     has_resources, is_guaranteed = False, True
     for owner in owners:
         resources = owner.get("resources") or {}

@@ -5,11 +5,19 @@ and also checks each volume's node affinity. Both bind a volume by writing its c
 in Kubernetes, so its documentation and tools apply.
 """
 
-from collections.abc import Iterable
+from __future__ import annotations
 
-from kubus.api.meta import Object
+from collections.abc import Iterable
+from typing import TYPE_CHECKING, TypeVar
+
+from kubus.api.meta import Object, is_terminating
+from kubus.api.objects.pods import volume_claim_name
 from kubus.api.quantity import bytes_of
 from kubus.api.selectors import from_label_selector
+
+if TYPE_CHECKING:
+    from kubus.api_types.core_v1 import NodeSelector, ObjectReference, PersistentVolume, PersistentVolumeClaim, Pod
+    from kubus.api_types.storage_v1 import StorageClass
 
 CLAIMS, VOLUMES, CLASSES = "persistentvolumeclaims", "persistentvolumes", "storageclasses.storage.k8s.io"
 
@@ -21,8 +29,10 @@ NO_PROVISIONER = "kubernetes.io/no-provisioner"
 
 PENDING, AVAILABLE, BOUND, RELEASED, FAILED, LOST = "Pending", "Available", "Bound", "Released", "Failed", "Lost"
 
+VolumeT = TypeVar("VolumeT", bound="PersistentVolume | Object")
 
-def matching_volumes(claim: Object, volumes: Iterable[Object]) -> list[Object]:
+
+def matching_volumes(claim: PersistentVolumeClaim | Object, volumes: Iterable[VolumeT]) -> list[VolumeT]:
     """Return the volumes that the PVC can be bound to: those reserved for it, then the available ones, smallest first.
 
     A volume whose claimRef names the PVC matches regardless of its StorageClass and labels.
@@ -41,16 +51,16 @@ def matching_volumes(claim: Object, volumes: Iterable[Object]) -> list[Object]:
     return [volume for volume in ordered if not _incompatibility_reason(claim, volume)]
 
 
-def mismatch_reason(claim: Object, volume: Object) -> str:
+def mismatch_reason(claim: PersistentVolumeClaim | Object, volume: PersistentVolume | Object) -> str:
     """Return why an unclaimed volume cannot satisfy a PVC that names it, or "" if it can."""
     if storage_class_name(volume) != storage_class_name(claim):
         return "storageClassName does not match"
     return _incompatibility_reason(claim, volume)
 
 
-def _incompatibility_reason(claim: Object, volume: Object) -> str:
+def _incompatibility_reason(claim: PersistentVolumeClaim | Object, volume: PersistentVolume | Object) -> str:
     wanted, offered = claim["spec"], volume["spec"]
-    if is_deleting(volume):
+    if is_terminating(volume):
         return f'the volume is marked for deletion "{volume["metadata"]["name"]}"'
     if capacity_bytes(volume) < requested_bytes(claim):
         return "requested PV is too small"
@@ -63,25 +73,32 @@ def _incompatibility_reason(claim: Object, volume: Object) -> str:
     return ""
 
 
-def _capacity_sort_key(volume: Object) -> tuple[int, str]:
+def _capacity_sort_key(volume: PersistentVolume | Object) -> tuple[int, str]:
     return capacity_bytes(volume), volume["metadata"]["name"]
 
 
-def claim_reference(claim: Object) -> Object:
+def claim_reference(claim: PersistentVolumeClaim | Object) -> ObjectReference:
     """Return the claimRef of a volume that is bound to the PVC."""
-    fields = {name: claim["metadata"][name] for name in ("namespace", "name", "uid", "resourceVersion")}
-    return {"kind": "PersistentVolumeClaim", "apiVersion": "v1", **fields}
+    metadata = claim["metadata"]
+    return {
+        "kind": "PersistentVolumeClaim",
+        "apiVersion": "v1",
+        "namespace": metadata["namespace"],
+        "name": metadata["name"],
+        "uid": metadata["uid"],
+        "resourceVersion": metadata["resourceVersion"],
+    }
 
 
-def binding_patch(claim: Object, volume: Object) -> Object:
+def binding_patch(claim: PersistentVolumeClaim | Object, volume: PersistentVolume | Object) -> Object:
     """Return the merge patch that binds a volume to a PVC. It conflicts if the volume has changed."""
-    metadata = {name: volume["metadata"][name] for name in ("uid", "resourceVersion")}
+    metadata: Object = {"uid": volume["metadata"]["uid"], "resourceVersion": volume["metadata"]["resourceVersion"]}
     if not volume["spec"].get("claimRef"):
         metadata["annotations"] = {BOUND_BY_CONTROLLER: "yes"}
     return {"metadata": metadata, "spec": {"claimRef": claim_reference(claim)}}
 
 
-def claim_ref_matches(volume: Object, claim: Object) -> bool:
+def claim_ref_matches(volume: PersistentVolume | Object, claim: PersistentVolumeClaim | Object) -> bool:
     """Return whether the volume's claimRef matches the PVC by namespace, name and, if it is set, UID."""
     reference, metadata = volume["spec"].get("claimRef") or {}, claim["metadata"]
     if (reference.get("namespace"), reference.get("name")) != (metadata["namespace"], metadata["name"]):
@@ -89,76 +106,74 @@ def claim_ref_matches(volume: Object, claim: Object) -> bool:
     return not reference.get("uid") or reference["uid"] == metadata["uid"]
 
 
-def is_bound_to(volume: Object, claim: Object) -> bool:
+def is_bound_to(volume: PersistentVolume | Object, claim: PersistentVolumeClaim | Object) -> bool:
     """Return whether the volume's claimRef has the PVC's UID. Without a UID, a claimRef only reserves the volume."""
     return bool((volume["spec"].get("claimRef") or {}).get("uid") == claim["metadata"]["uid"])
 
 
-def is_bound(claim: Object) -> bool:
+def is_bound(claim: PersistentVolumeClaim | Object) -> bool:
     """Return whether the volume binder has completed the PVC's binding. A volumeName alone is only a request."""
     return bool(claim["spec"].get("volumeName")) and BIND_COMPLETED in annotations(claim)
 
 
-def waits_for_consumer(storage_class: Object | None) -> bool:
+def waits_for_consumer(storage_class: StorageClass | Object | None) -> bool:
     return storage_class is not None and storage_class.get("volumeBindingMode") == "WaitForFirstConsumer"
 
 
-def annotations(obj: Object) -> dict[str, str]:
+def annotations(obj: PersistentVolume | PersistentVolumeClaim | Object) -> dict[str, str]:
     return obj["metadata"].get("annotations") or {}
 
 
-def selected_node(claim: Object) -> str:
+def selected_node(claim: PersistentVolumeClaim | Object) -> str:
     return annotations(claim).get(SELECTED_NODE) or ""
 
 
-def storage_class_name(obj: Object) -> str:
+def storage_class_name(obj: PersistentVolume | PersistentVolumeClaim | Object) -> str:
     """Return the name of the StorageClass of a volume or PVC, or "" if it has none."""
     return annotations(obj).get(CLASS_ANNOTATION, obj["spec"].get("storageClassName")) or ""
 
 
-def phase_of(obj: Object) -> str:
+def phase_of(obj: PersistentVolume | PersistentVolumeClaim | Object) -> str:
     return str((obj.get("status") or {}).get("phase") or PENDING)
 
 
-def volume_mode(obj: Object) -> str:
+def volume_mode(obj: PersistentVolume | PersistentVolumeClaim | Object) -> str:
     return str(obj["spec"].get("volumeMode") or "Filesystem")
 
 
-def requested_bytes(claim: Object) -> int:
+def requested_bytes(claim: PersistentVolumeClaim | Object) -> int:
     return bytes_of(((claim["spec"].get("resources") or {}).get("requests") or {}).get("storage") or 0)
 
 
-def capacity_bytes(volume: Object) -> int:
+def capacity_bytes(volume: PersistentVolume | Object) -> int:
     return bytes_of((volume["spec"].get("capacity") or {}).get("storage") or 0)
 
 
-def node_affinity_of(volume: Object) -> Object | None:
+def node_affinity_of(volume: PersistentVolume | Object) -> NodeSelector | None:
     """Return the NodeSelector of the nodes that can access a volume, or None if all nodes can."""
     return (volume["spec"].get("nodeAffinity") or {}).get("required")
 
 
-def is_deleting(obj: Object) -> bool:
-    return "deletionTimestamp" in obj["metadata"]
-
-
-def claim_key(volume: Object) -> str:
+def claim_key(volume: PersistentVolume | Object) -> str:
     """Return the namespace/name of the PVC that a volume refers to, or "" if there is none."""
     reference = volume["spec"].get("claimRef") or {}
     return f"{reference.get('namespace', '')}/{reference['name']}" if reference.get("name") else ""
 
 
-def claims_of_pod(pod: Object) -> dict[str, bool]:
+def claims_of_pod(pod: Pod | Object) -> dict[str, bool]:
     """Return the names of the PVCs that a Pod uses, each with whether it belongs to an ephemeral volume."""
     found: dict[str, bool] = {}
     for volume in pod["spec"].get("volumes") or ():
-        if volume.get("persistentVolumeClaim"):
-            found.setdefault(volume["persistentVolumeClaim"]["claimName"], False)
-        elif volume.get("ephemeral"):
-            found[f"{pod['metadata']['name']}-{volume['name']}"] = True
+        if name := volume_claim_name(pod["metadata"]["name"], volume):
+            found[name] = found.get(name) or not volume.get("persistentVolumeClaim")
     return found
 
 
-def claim_keys_of_pod(pod: Object) -> list[str]:
+def claim_keys_of_pod(pod: Pod | Object) -> list[str]:
     """Return the namespace/name of each PVC that a Pod uses."""
     names = claims_of_pod(pod)
     return [f"{pod['metadata']['namespace']}/{name}" for name in names] if names else []
+
+
+# Former names, kept for compatibility.
+is_deleting = is_terminating

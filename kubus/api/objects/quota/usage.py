@@ -6,16 +6,24 @@ ResourceClaims use devices of a DeviceClass, which also count as the extended re
 kind counts toward `count/PLURAL[.GROUP]`.
 """
 
+from __future__ import annotations
+
 from collections import Counter
 from collections.abc import Callable, Iterable, Mapping
 from decimal import Decimal
-from typing import NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
 from kubus.api.meta import Object, is_controlled_by, parse_time
+from kubus.api.objects.effective_resources import is_native_resource
 from kubus.api.objects.held_resources import held_spec
+from kubus.api.objects.pods import init_and_regular_containers, is_terminal
 from kubus.api.objects.quota.amounts import ONE, ZERO, Amount, Amounts, add_amounts, amounts, masked
 from kubus.api.objects.quota.pod_resources import pod_limits, pod_requests
 from kubus.api.objects.quota.scopes import matches, requirements
+
+if TYPE_CHECKING:
+    from kubus.api_types.core_v1 import Pod, ResourceQuota
+    from kubus.api_types.resource_v1 import DeviceClass
 
 # Resources that also count toward a legacy name without the `count/` prefix.
 PLAIN_COUNTS = frozenset({"configmaps", "replicationcontrollers", "resourcequotas", "secrets"})
@@ -37,14 +45,13 @@ _POD_QUOTA_NAMES = frozenset(
 )
 _PVC_QUOTA_NAMES = frozenset({"persistentvolumeclaims", "requests.storage"})
 _SERVICE_QUOTA_NAMES = frozenset({"count/services", "services", "services.nodeports", "services.loadbalancers"})
-_TERMINAL_PHASES = frozenset({"Failed", "Succeeded"})
 
 
 class DeviceContext(NamedTuple):
     """The objects that a ResourceClaim's usage depends on. `pod` looks up a Pod in the claim's namespace by name."""
 
-    classes: Iterable[Object] = ()
-    pod: Callable[[str], Object | None] = lambda name: None
+    classes: Iterable[DeviceClass | Object] = ()
+    pod: Callable[[str], Pod | Object | None] = lambda name: None
 
 
 NO_DEVICES = DeviceContext()
@@ -65,7 +72,7 @@ def group_resource_of(name: str) -> str:
     return next((kind for kind in kinds if _quota_name_counts_resource(kind, name)), "")
 
 
-def counted_resources(quota: Object) -> set[str]:
+def counted_resources(quota: ResourceQuota | Object) -> set[str]:
     """Return the resources that a quota counts, as plural[.group]."""
     names = (quota.get("spec") or {}).get("hard") or {}
     counted = {group_resource_of(name) for name in names} - {""}
@@ -91,14 +98,14 @@ def usage(group_resource: str, obj: Object, now: float, devices: DeviceContext =
     return counted
 
 
-def quota_applies(quota: Object, group_resource: str, obj: Object, names: Iterable[str]) -> bool:
+def quota_applies(quota: ResourceQuota | Object, group_resource: str, obj: Object, names: Iterable[str]) -> bool:
     """Return whether a quota applies to an object. `names` are the quota's resource names for the object's kind."""
     if not names:
         return False
     return all(matches(requirement, group_resource, obj) for requirement in requirements(quota))
 
 
-def describe_missing_resources(pod: Object, names: Iterable[str]) -> str:
+def describe_missing_resources(pod: Pod | Object, names: Iterable[str]) -> str:
     """Describe the resources in `names` that containers must specify but do not, or return "" if there are none.
 
     The result looks like `cpu for: a,b; memory for: a`. A Pod with Pod-level resources is exempt.
@@ -108,7 +115,7 @@ def describe_missing_resources(pod: Object, names: Iterable[str]) -> str:
     if not wanted or any((spec.get("resources") or {}).get(side) for side in ("requests", "limits")):
         return ""
     missing: dict[str, set[str]] = {}
-    for container in (*(spec.get("containers") or ()), *(spec.get("initContainers") or ())):
+    for container in init_and_regular_containers(spec):
         resources = container.get("resources") or {}
         declared = _compute_usage(amounts(resources.get("requests")), amounts(resources.get("limits")))
         for name in wanted:
@@ -118,7 +125,11 @@ def describe_missing_resources(pod: Object, names: Iterable[str]) -> str:
 
 
 def total(
-    quota: Object, group_resource: str, objs: Iterable[Object], now: float, devices: DeviceContext = NO_DEVICES
+    quota: ResourceQuota | Object,
+    group_resource: str,
+    objs: Iterable[Object],
+    now: float,
+    devices: DeviceContext = NO_DEVICES,
 ) -> Amounts:
     """Return the total quota usage of objects of one kind, for each `spec.hard` entry that applies to that kind."""
     names = matching_resource_names(group_resource, (quota.get("spec") or {}).get("hard") or {})
@@ -129,9 +140,9 @@ def total(
     return used
 
 
-def uses_compute(pod: Object, now: float) -> bool:
+def uses_compute(pod: Pod | Object, now: float) -> bool:
     """Return whether a Pod has neither terminated nor exceeded its deletion grace period."""
-    if (pod.get("status") or {}).get("phase") in _TERMINAL_PHASES:
+    if is_terminal(pod):
         return False
     metadata = pod["metadata"]
     deleted, grace_s = metadata.get("deletionTimestamp"), metadata.get("deletionGracePeriodSeconds")
@@ -160,7 +171,7 @@ def _quota_name_counts_resource(group_resource: str, name: str) -> bool:
 def _is_extended_resource_quota_name(name: str) -> bool:
     if name.startswith(f"requests.{_DEVICE_CLASS_PREFIX}"):
         return True
-    is_foreign = "/" in name and "kubernetes.io/" not in name and STORAGE_CLASS_SUFFIX not in name
+    is_foreign = not is_native_resource(name) and STORAGE_CLASS_SUFFIX not in name
     return is_foreign and name.startswith("requests.")
 
 

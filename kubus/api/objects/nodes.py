@@ -1,0 +1,15 @@
+"""The addresses of a Node."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from kubus.api_types.core_v1 import Node
+    from kubus.runtime.objects import Object
+
+
+def internal_ips(node: Node | Object) -> list[str]:
+    """Return a Node's InternalIP addresses as its status spells them, which the API server does not validate."""
+    addresses = (node.get("status") or {}).get("addresses") or ()
+    return [entry["address"] for entry in addresses if entry.get("type") == "InternalIP" and entry.get("address")]
