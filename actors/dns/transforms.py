@@ -8,8 +8,9 @@ import ipaddress
 
 from kubus.api.meta import Object
 from kubus.api.names import unambiguous_address
+from kubus.api.objects.nodes import internal_ips
+from kubus.api.objects.services import SERVICE_NAME_LABEL, is_endpoint_ready
 
-SERVICE_NAME_LABEL = "kubernetes.io/service-name"
 FQDN_ADDRESS_TYPE = "FQDN"  # the addressType of slices that hold names instead of IP addresses
 
 
@@ -20,10 +21,10 @@ def trim_namespace(namespace: Object) -> Object:
 def trim_node(node: Object) -> Object:
     """Return a Node's internal IP addresses. A kubelet can report any text there, so invalid ones are omitted."""
     addresses = []
-    for each in (node.get("status") or {}).get("addresses") or ():
-        if each.get("type") == "InternalIP" and "%" not in (each.get("address") or "%"):
+    for address in internal_ips(node):
+        if "%" not in address:
             with contextlib.suppress(ValueError):
-                addresses.append(str(ipaddress.ip_address(each["address"])))
+                addresses.append(str(ipaddress.ip_address(address)))
     return {"metadata": _trim_metadata(node), "addresses": addresses}
 
 
@@ -53,7 +54,7 @@ def _trim_endpoint(endpoint: Object) -> Object:
         "addresses": [
             str(ipaddress.ip_address(unambiguous_address(each))) for each in (endpoint.get("addresses") or ())[:1]
         ],
-        "ready": (endpoint.get("conditions") or {}).get("ready") is not False,
+        "ready": is_endpoint_ready(endpoint),
     }
 
 

@@ -21,7 +21,7 @@ from typing import TYPE_CHECKING, Any
 from prometheus_client import Counter, Histogram
 
 from kubus.actors.proxy import kernel
-from kubus.actors.proxy.endpoints import SERVICE_NAME_LABEL, ProxyLocality, UdpServices, udp_frontends
+from kubus.actors.proxy.endpoints import ProxyLocality, UdpServices, udp_frontends
 from kubus.actors.proxy.firewall import Firewall, Rule
 from kubus.actors.proxy.healthcheck.health_checks import HealthChecks
 from kubus.actors.proxy.links import RemotePodRoutes
@@ -52,6 +52,7 @@ from kubus.api.meta import Object
 from kubus.api.monitoring.server import serve_metrics
 from kubus.api.monitoring.targets import pod_facing_host
 from kubus.api.objects import ingress
+from kubus.api.objects.services import service_key_of_slice
 from kubus.bus import Context, Refused
 from kubus.bus.address import node_of
 from kubus.bus.record import Empty
@@ -138,7 +139,7 @@ class ProxyActor(Actor):
         )
         source = self.api.source("endpointslices.discovery.k8s.io", label_selector=PROXIED_SERVICES_SELECTOR)
         self._slices = Informer(source, name="endpointslices", log=self.log)
-        self._slices.add_index("service", lambda endpoint_slice: [_service_key_of_slice(endpoint_slice)])
+        self._slices.add_index("service", lambda endpoint_slice: [service_key_of_slice(endpoint_slice)])
         self._services.on_change(lambda key, old, new: self._mark_service_dirty(key))
         self._slices.on_change(self._on_endpoint_slice)
         self._nodes = Informer(self.api.source("nodes", field_selector=f"metadata.name={setup.node}"), name="nodes",
@@ -298,7 +299,7 @@ class ProxyActor(Actor):
     def _on_endpoint_slice(self, key: str, old: Object | None, new: Object | None) -> None:
         self._programming.slice_changed(old, new)
         for found in (old, new):
-            if found is not None and (service := _service_key_of_slice(found)):
+            if found is not None and (service := service_key_of_slice(found)):
                 self._mark_service_dirty(service)
 
     def _on_node(self, node: Object | None) -> None:
@@ -549,9 +550,3 @@ class ProxyActor(Actor):
             except CommandError as error:
                 self.log.warning("could not set up the API server or DNS address for Pods", error=str(error))
             await asyncio.sleep(ROUTE_CHECK_PERIOD_S)
-
-
-def _service_key_of_slice(endpoint_slice: Object) -> str:
-    metadata = endpoint_slice["metadata"]
-    name = (metadata.get("labels") or {}).get(SERVICE_NAME_LABEL)
-    return f"{metadata['namespace']}/{name}" if name else ""

@@ -16,8 +16,7 @@ from kubus.actors.proxy.service import service_ports
 from kubus.api.machine.conntrack import EndpointsByFrontend, Frontend
 from kubus.api.meta import Object
 from kubus.api.names import unambiguous_address
-
-SERVICE_NAME_LABEL = "kubernetes.io/service-name"
+from kubus.api.objects.services import is_endpoint_ready
 
 
 @dataclass(frozen=True, slots=True)
@@ -160,7 +159,7 @@ def local_ready_addresses(slices: Iterable[Object], nodes: Collection[str], fami
         for endpoint_slice in slices
         if endpoint_slice.get("addressType") == family.slices
         for endpoint in endpoint_slice.get("endpoints") or ()
-        if endpoint.get("nodeName") in nodes and (endpoint.get("conditions") or {}).get("ready") is not False
+        if endpoint.get("nodeName") in nodes and is_endpoint_ready(endpoint)
         for address in map(unambiguous_address, (endpoint.get("addresses") or ())[:1])
     )
 
@@ -197,7 +196,7 @@ def _ready_or_serving_endpoints(candidates: list[_EndpointCandidate]) -> tuple[E
 def _candidates_from_slice(endpoint_slice: Object, number: int, nodes: Collection[str]) -> Iterable[_EndpointCandidate]:
     for endpoint in endpoint_slice.get("endpoints") or ():
         conditions = endpoint.get("conditions") or {}
-        ready = conditions.get("ready") is not False
+        ready = is_endpoint_ready(endpoint)
         serving = conditions.get("serving")
         hints = endpoint.get("hints") or {}
         for address in (endpoint.get("addresses") or ())[:1]:  # further addresses are the same endpoint

@@ -6,6 +6,7 @@ from kubus.actors.proxy.nftables.base import NODEPORT_IPS, POD_FACING_IPS_SET
 from kubus.actors.proxy.nftables.family import IPV4, IPV6, IpFamily
 from kubus.actors.proxy.nftables.model import Element, ItemValue, RulesetItem
 from kubus.api.meta import Object
+from kubus.api.objects.nodes import internal_ips
 
 ZONE_LABEL = "topology.kubernetes.io/zone"
 TO_BE_DELETED_TAINT = "ToBeDeletedByClusterAutoscaler"
@@ -34,9 +35,7 @@ def node_port_networks(
         return tuple(family.merge_overlapping_networks(filter(family.matches_address, configured)))
     if node is None:
         return () if has_kubelet else (ALL_ADDRESSES_CIDR[family],)
-    listed = (node.get("status") or {}).get("addresses") or ()
-    found = {each["address"] for each in listed if each.get("type") == "InternalIP"}
-    return tuple(sorted(filter(family.matches_address, found)))
+    return tuple(sorted(filter(family.matches_address, set(internal_ips(node)))))
 
 
 def render_node_sets(networks: Sequence[str], for_pods: Iterable[str] = ()) -> dict[RulesetItem, ItemValue]:

@@ -19,6 +19,7 @@ from kubus.actors.proxy.nftables.family import IPV4, IpFamily
 from kubus.api.addresses import derive_ipv6_address
 from kubus.api.meta import Object
 from kubus.api.names import unambiguous_address, unambiguous_cidr
+from kubus.api.objects.nodes import internal_ips
 
 VXLAN_PORT = 4789  # the IANA port for VXLAN
 
@@ -87,8 +88,7 @@ def pod_cidrs_of(node: Object, family: IpFamily = IPV4) -> list[str]:
 
 
 def internal_ip(node: Object) -> str:
-    addresses = (node.get("status") or {}).get("addresses") or ()
-    return next((a["address"] for a in addresses if a.get("type") == "InternalIP" and "." in a["address"]), "")
+    return next((address for address in internal_ips(node) if "." in address), "")
 
 
 def is_address_in_network(address: str, network: str) -> bool:

@@ -9,6 +9,7 @@ from collections.abc import Callable
 from kubus.api.client import ApiClient
 from kubus.api.errors import ApiError
 from kubus.api.meta import Object, key_of
+from kubus.api.objects.pods import is_ready
 from kubus.bus import BusError
 from kubus.chaos.faults import PodKillFault
 from kubus.chaos.plan import InvalidFaultsError
@@ -86,15 +87,10 @@ class PodKiller:
             return []
 
 
-def _is_ready(pod: Object) -> bool:
-    conditions = pod.get("status", {}).get("conditions") or ()
-    return any(each["type"] == "Ready" and each["status"] == "True" for each in conditions)
-
-
 def _has_started(pod: Object) -> bool:
-    return _is_ready(pod) or pod.get("status", {}).get("phase") == "Succeeded"
+    return is_ready(pod) or pod.get("status", {}).get("phase") == "Succeeded"
 
 
 def _can_kill(pod: Object) -> bool:
     owners = [owner for owner in pod["metadata"].get("ownerReferences") or () if owner["kind"] != "Node"]
-    return bool(owners) and _is_ready(pod) and "deletionTimestamp" not in pod["metadata"]
+    return bool(owners) and is_ready(pod) and "deletionTimestamp" not in pod["metadata"]

@@ -3,7 +3,8 @@
 from typing import NamedTuple
 
 from kubus.api.meta import get_condition
-from kubus.runtime.objects import Object
+from kubus.api.objects.pods import container_statuses
+from kubus.runtime.objects import Object, ReadOnlyObject
 
 DEFAULT_SCHEDULER = "default-scheduler"
 
@@ -29,7 +30,7 @@ def diagnose_pod(pod: Object) -> list[Finding]:
         findings.append(Finding(f"The Pod's status is {status['reason']}.", status.get("message", "")))
     if not pod["spec"].get("nodeName"):
         return [*findings, _scheduling_finding(pod)]
-    for container in _container_statuses(pod):
+    for container in container_statuses(pod):
         findings += _container_findings(container)
     if not findings and status.get("phase") == "Pending":
         return [Finding(f"The kubelet of {pod['spec']['nodeName']} has not started the containers yet.")]
@@ -41,7 +42,7 @@ def diagnose_pod(pod: Object) -> list[Finding]:
 
 def log_source(pod: Object) -> LogSource | None:
     """Return the log that best explains a Pod's state, or None if no container has started."""
-    started = [each for each in _container_statuses(pod) if _last_exit(each) or "running" in (each.get("state") or {})]
+    started = [each for each in container_statuses(pod) if _last_exit(each) or "running" in (each.get("state") or {})]
     if not started:
         return None
     chosen = max(started, key=lambda each: (_has_failed(each), "running" in (each.get("state") or {})))
@@ -57,7 +58,7 @@ def _scheduling_finding(pod: Object) -> Finding:
     return Finding(f"The scheduler {pod['spec'].get('schedulerName', DEFAULT_SCHEDULER)} has not processed the Pod.")
 
 
-def _container_findings(container: Object) -> list[Finding]:
+def _container_findings(container: ReadOnlyObject) -> list[Finding]:
     findings, name = [], container["name"]
     if _has_failed(container):
         ended = _last_exit(container)
@@ -70,15 +71,10 @@ def _container_findings(container: Object) -> list[Finding]:
     return findings
 
 
-def _container_statuses(pod: Object) -> list[Object]:
-    status = pod.get("status") or {}
-    return [*(status.get("initContainerStatuses") or ()), *(status.get("containerStatuses") or ())]
-
-
-def _last_exit(container: Object) -> Object:
+def _last_exit(container: ReadOnlyObject) -> Object:
     current, previous = container.get("state") or {}, container.get("lastState") or {}
     return current.get("terminated") or previous.get("terminated") or {}
 
 
-def _has_failed(container: Object) -> bool:
+def _has_failed(container: ReadOnlyObject) -> bool:
     return not container.get("ready") and bool(_last_exit(container).get("exitCode"))

@@ -11,7 +11,8 @@ from pathlib import Path
 
 import msgspec
 
-from kubus.api.meta import controller_of, get_condition
+from kubus.api.meta import controller_of, has_true_condition
+from kubus.api.objects.pods import container_statuses
 from kubus.runtime.objects import Object
 
 
@@ -78,13 +79,15 @@ def _iter_lifecycle_steps(old: Object | None, new: Object | None) -> Iterator[Li
     was = old or {"metadata": {}, "spec": {}}
     if new["spec"].get("nodeName") and not was["spec"].get("nodeName"):
         yield LifecycleStep(f"Pod bound to node {new['spec']['nodeName']}", "scheduler", BIND_FUNCTION)
-    if _has_condition(new, "PodReadyToStartContainers") and not _has_condition(was, "PodReadyToStartContainers"):
+    if has_true_condition(new, "PodReadyToStartContainers") and not has_true_condition(
+        was, "PodReadyToStartContainers"
+    ):
         address = (new.get("status") or {}).get("podIP", "")
         yield LifecycleStep(f"sandbox created with IP {address}", "kubelet", SANDBOX_FUNCTION)
     yield from _container_steps(_container_states(was), _container_states(new))
-    if _has_condition(new, "Ready") != _has_condition(was, "Ready"):
+    if has_true_condition(new, "Ready") != has_true_condition(was, "Ready"):
         yield LifecycleStep(
-            "Pod is ready" if _has_condition(new, "Ready") else "Pod is not ready", "kubelet", STATUS_FUNCTION
+            "Pod is ready" if has_true_condition(new, "Ready") else "Pod is not ready", "kubelet", STATUS_FUNCTION
         )
     if "deletionTimestamp" in new["metadata"] and "deletionTimestamp" not in was["metadata"]:
         yield LifecycleStep("Pod is terminating; its containers are stopping", "kubelet", TERMINATE_FUNCTION)
@@ -110,13 +113,7 @@ def _container_steps(was: dict[str, tuple[str, int]], now: dict[str, tuple[str, 
 
 def _container_states(pod: Object) -> dict[str, tuple[str, int]]:
     """Return the state and the restart count of each container of a Pod, by container name."""
-    status = pod.get("status") or {}
-    every = (*(status.get("initContainerStatuses") or ()), *(status.get("containerStatuses") or ()))
     return {
-        each["name"]: (next(iter(each.get("state") or {}), "waiting"), each.get("restartCount", 0)) for each in every
+        each["name"]: (next(iter(each.get("state") or {}), "waiting"), each.get("restartCount", 0))
+        for each in container_statuses(pod)
     }
-
-
-def _has_condition(pod: Object, condition: str) -> bool:
-    found = get_condition((pod.get("status") or {}).get("conditions"), condition) or {}
-    return found.get("status") == "True"

@@ -2,7 +2,9 @@
 
 from typing import Any, NamedTuple, TypedDict
 
-from kubus.api.meta import get_condition, parse_time
+from kubus.api.meta import has_true_condition, parse_time
+from kubus.api.objects.nodes import internal_ips
+from kubus.api.objects.pods import container_statuses
 from kubus.runtime.objects import Object
 from kubus.runtime.supervisor.messages import ChildStatus
 
@@ -96,14 +98,11 @@ def actor_row(
 
 def node_row(node: Object) -> Row:
     status = node.get("status") or {}
-    ready = get_condition(status.get("conditions"), "Ready") or {}
     return {
-        "ready": ready.get("status") == "True",
+        "ready": has_true_condition(node, "Ready"),
         "schedulable": not node["spec"].get("unschedulable"),
         "room": int((status.get("allocatable") or {}).get("pods", 0)),
-        "address": next(
-            (each["address"] for each in status.get("addresses") or () if each.get("type") == "InternalIP"), ""
-        ),
+        "address": next(iter(internal_ips(node)), ""),
     }
 
 
@@ -125,7 +124,7 @@ def pod_display_status(pod: Object) -> str:
     status = pod.get("status") or {}
     if "deletionTimestamp" in pod["metadata"]:
         return "Terminating"
-    for container in (*(status.get("initContainerStatuses") or ()), *(status.get("containerStatuses") or ())):
+    for container in container_statuses(pod):
         waiting = (container.get("state") or {}).get("waiting") or {}
         if waiting.get("reason") not in (None, "ContainerCreating", "PodInitializing"):
             return str(waiting["reason"])

@@ -7,8 +7,8 @@ from typing import Any
 import msgspec
 
 from kubus.actors.apiserver.authorization.authorization_config import API_VERSIONS, KIND, NODE, RBAC
-from kubus.actors.apiserver.request.deadlines import parse_duration_s
 from kubus.actors.apiserver.resources.registry import METRICS_GROUP, REGISTRY
+from kubus.api.durations import parse_timeout_s
 from kubus.api.features import FeatureError, FeatureSet
 from kubus.api.features.tables import optional_apis
 from kubus.envtest import components, features, process
@@ -227,7 +227,7 @@ def _address(values: Values, flag: str, default: str) -> str:
 
 
 def _duration_s(values: Values, flag: str, default: str) -> float:
-    seconds = parse_duration_s(values.text(flag, default))
+    seconds = parse_timeout_s(values.text(flag, default))
     if seconds is None:
         raise StartError(f"--{flag}: expected a duration such as 1m30s, but got {values.text(flag)!r}")
     return seconds

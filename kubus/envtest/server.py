@@ -17,7 +17,7 @@ from kubus.actors.apiserver.request.request_info import RequestInfo
 from kubus.actors.apiserver.resources.bootstrap import kubernetes_service
 from kubus.api.config import ClusterConfig
 from kubus.api.machine.own_address import routed_address
-from kubus.api.meta import Object
+from kubus.api.meta import Object, has_true_condition
 from kubus.envtest import components, process, report
 from kubus.envtest.controllers import Child
 from kubus.envtest.options import WORKER, WORKER_COUNT, Options
@@ -169,7 +169,6 @@ class EnvtestApiServer(ApiServerActor):
 
 
 def _is_ready(node: Object) -> bool:
-    conditions = (node.get("status") or {}).get("conditions") or ()
     taints = (node.get("spec") or {}).get("taints") or ()
     is_tainted = any(taint["key"] == "node.kubernetes.io/not-ready" for taint in taints)
-    return not is_tainted and any((each["type"], each["status"]) == ("Ready", "True") for each in conditions)
+    return not is_tainted and has_true_condition(node, "Ready")

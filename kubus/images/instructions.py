@@ -7,6 +7,7 @@ from typing import Any
 
 from e2b_dockerfile_utils import DockerfileInstruction, parse_heredoc
 
+from kubus.api.durations import parse_duration_ns
 from kubus.images.downloads import url_sources
 from kubus.images.errors import BuildError
 from kubus.images.mounts import Mount, parse_mount, parse_mount_options
@@ -31,8 +32,7 @@ REPEATABLE_FLAGS = ("mount", "exclude")
 RUN_NETWORK_MODES = ("default", "none", "host")
 STAGE_NAME_PATTERN = re.compile(r"[a-z][a-z0-9_.-]*", re.I | re.A)  # a name after AS
 ALLOW_NO_ARGUMENTS = ("CMD", "ENTRYPOINT")
-NANOSECONDS_PER_UNIT = {"ns": 1, "us": 10**3, "µs": 10**3, "ms": 10**6, "s": 10**9, "m": 60 * 10**9, "h": 3600 * 10**9}
-DURATION_PART = re.compile(rf"([0-9]{{1,12}}(?:\.[0-9]*)?|\.[0-9]+)({'|'.join(NANOSECONDS_PER_UNIT)})")
+MIN_DURATION_NS = 10**6  # of a HEALTHCHECK option other than 0, as in Docker
 SIGNAL_PATTERN = re.compile(
     r"(?:SIG)?([A-Z][A-Z0-9]*)|(?:SIG)?RT(?:MIN\+|MAX-)(?:[1-9]|1[0-5])|[1-9]|[1-5][0-9]|6[0-4]"
 )
@@ -134,11 +134,11 @@ def parse_healthcheck(step: DockerfileInstruction) -> dict[str, Any]:
 
 
 def _parse_duration_ns(flag: str, text: str) -> int:
-    parts = DURATION_PART.findall(text)
-    total = round(sum(float(number) * NANOSECONDS_PER_UNIT[unit] for number, unit in parts))
-    if text != "0" and (
-        "".join(map("".join, parts)) != text or 0 < total < NANOSECONDS_PER_UNIT["ms"] or total >= 2**63
-    ):
+    try:
+        total = parse_duration_ns(text)
+    except ValueError:
+        total = -1
+    if total and total < MIN_DURATION_NS:
         raise BuildError(f"--{flag}={text} is not a duration of at least 1ms, such as 30s or 1m30s")
     return total
 

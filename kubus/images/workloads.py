@@ -6,6 +6,7 @@ from typing import NamedTuple
 
 from kubus.api.client import ApiClient
 from kubus.api.meta import controller_of
+from kubus.api.objects.pods import is_active
 from kubus.node.images.image_names import LOCAL_REGISTRY, full_name_of, split_reference
 from kubus.runtime.objects import Object
 
@@ -43,7 +44,7 @@ def outdated_workloads(pods: Collection[Object], image: str, image_id: str) -> t
     """Return the workloads with Pods that run another build of `image`, and those that always pull it instead."""
     name, outdated, pulling = full_name_of(image), set[Workload](), set[Workload]()
     for pod in pods:
-        if pod["metadata"].get("deletionTimestamp") or pod["status"].get("phase") in ("Succeeded", "Failed"):
+        if not is_active(pod):
             continue
         for container, status in _containers_with_status(pod):
             if full_name_of(container.get("image", "")) != name:

@@ -7,6 +7,7 @@ node's section of the config.
 from collections.abc import Callable
 from typing import Any
 
+from kubus.api.durations import parse_timeout_s
 from kubus.envtest import features, flags
 
 Rule = tuple[str, Callable[[Any], Any]]
@@ -38,9 +39,7 @@ def boolean(value: Any) -> bool:
 
 
 def seconds(value: Any) -> float:
-    from kubus.actors.apiserver.request.deadlines import parse_duration_s  # slow to import, and rarely needed
-
-    if (duration_s := parse_duration_s(text(value))) is None:
+    if (duration_s := parse_timeout_s(text(value))) is None:
         raise ValueError(f"expected a duration such as 1m30s, got {value!r}")
     return duration_s
 

@@ -7,6 +7,7 @@ from kubus.actors.apiserver.request.call import ApiCall, Identity
 from kubus.actors.apiserver.request.dependencies import Dependencies
 from kubus.actors.apiserver.resources.resource import Resource
 from kubus.api import errors
+from kubus.api.objects.default_classes import default_class_name
 
 CREATE, UPDATE, DELETE, CONNECT = "CREATE", "UPDATE", "DELETE", "CONNECT"
 
@@ -39,12 +40,11 @@ class AdmissionAttributes:
         """Return a Forbidden error that denies the API request under admission."""
         return errors.forbidden(self.resource.group_resource, self.name, reason)
 
-    def default_class_name(self, prefix: bytes, *annotations: str) -> str:
-        """Return the name of the default StorageClass or IngressClass, or "". If there are several, the newest wins."""
+    def default_class_name(self, prefix: bytes, kind: str) -> str:
+        """Return the name of the default StorageClass or IngressClass, or "" if there is none."""
         entries = self.deps.cache.for_prefix(prefix).entries.values()
-        marked = (entry.content()["metadata"] for entry in entries if b"is-default-class" in entry.body)
-        defaults = [one for one in marked if "true" in map((one.get("annotations") or {}).get, annotations)]
-        return max(defaults, key=lambda one: one["creationTimestamp"])["name"] if defaults else ""
+        marked = (entry.content() for entry in entries if b"is-default-class" in entry.body)
+        return default_class_name(kind, marked)
 
     def namespace_labels(self) -> dict[str, str]:
         """Return the labels of the object's namespace, or {} if the namespace is not in the cache."""

@@ -21,8 +21,8 @@ from kubus.actors.apiserver.authentication.config_files import (
     expect_fields,
     load_configuration,
 )
-from kubus.actors.apiserver.request.deadlines import parse_duration_s
 from kubus.api.config import ApiServerConfig
+from kubus.api.durations import parse_timeout_s
 from kubus.runtime.user_files.documents import LARGE_SETTINGS, read_settings
 from kubus.runtime.user_files.files import UserFileError, read_text
 
@@ -143,8 +143,8 @@ def _compile_webhook(source: Any, name: str, at: str, data_dir: Path) -> Webhook
 def _parse_duration(value: Any, default: float, at: str) -> float:
     if value is None:
         return default
-    seconds = parse_duration_s(value) if isinstance(value, str) else None
-    if seconds is None or seconds < 0:
+    seconds = parse_timeout_s(value) if isinstance(value, str) else None
+    if seconds is None:
         raise InvalidConfigurationError(f"{at}: expected a duration such as 30s")
     return seconds
 

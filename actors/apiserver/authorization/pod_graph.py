@@ -11,8 +11,8 @@ from typing import Any
 
 from kubus.actors.apiserver.storage.cache.entry import DELETED, Entry
 from kubus.actors.apiserver.storage.cache.resource_cache import ResourceCache
-
-MIRROR_POD_ANNOTATION = "kubernetes.io/config.mirror"
+from kubus.api.objects.pods import all_containers, is_mirror, volume_claim_name
+from kubus.runtime.objects import ReadOnlyObject
 
 ObjectRef = tuple[str, str, str]  # plural, namespace, name
 
@@ -83,7 +83,7 @@ class PodGraph:
 
     def _add_pod(self, node: str, entry: Entry) -> None:
         pod = entry.content()
-        if MIRROR_POD_ANNOTATION in (pod["metadata"].get("annotations") or {}):
+        if is_mirror(pod):
             return
         namespace = pod["metadata"].get("namespace", "")
         references = tuple({(plural, namespace, name) for plural, name in referenced_objects(pod)})
@@ -107,9 +107,8 @@ def referenced_objects(pod: dict[str, Any]) -> Iterator[tuple[str, str]]:
     for claim in spec.get("resourceClaims") or ():
         if claim.get("resourceClaimName"):
             yield "resourceclaims", claim["resourceClaimName"]
-    for containers in ("initContainers", "containers", "ephemeralContainers"):
-        for container in spec.get(containers) or ():
-            yield from _env_references(container)
+    for container in all_containers(spec):
+        yield from _env_references(container)
 
 
 _SECRET_SOURCES = ("cephfs", "cinder", "flexVolume", "iscsi", "rbd", "scaleIO", "storageos")
@@ -120,10 +119,8 @@ def _volume_references(volume: dict[str, Any], pod: dict[str, Any]) -> Iterator[
         yield "secrets", volume["secret"].get("secretName", "")
     if "configMap" in volume:
         yield "configmaps", volume["configMap"].get("name", "")
-    if "persistentVolumeClaim" in volume:
-        yield "persistentvolumeclaims", volume["persistentVolumeClaim"].get("claimName", "")
-    if "ephemeral" in volume:
-        yield "persistentvolumeclaims", f"{pod['metadata'].get('name', '')}-{volume.get('name', '')}"
+    if "persistentVolumeClaim" in volume or "ephemeral" in volume:
+        yield "persistentvolumeclaims", volume_claim_name(pod["metadata"].get("name", ""), volume) or ""
     for source in (volume.get("projected") or {}).get("sources") or ():
         if "secret" in source:
             yield "secrets", source["secret"].get("name", "")
@@ -138,7 +135,7 @@ def _volume_references(volume: dict[str, Any], pod: dict[str, Any]) -> Iterator[
             yield "secrets", (volume[kind].get("secretRef") or {}).get("name", "")
 
 
-def _env_references(container: dict[str, Any]) -> Iterator[tuple[str, str]]:
+def _env_references(container: ReadOnlyObject) -> Iterator[tuple[str, str]]:
     for source in container.get("envFrom") or ():
         if "secretRef" in source:
             yield "secrets", source["secretRef"].get("name", "")

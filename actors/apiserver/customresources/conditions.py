@@ -7,7 +7,7 @@ CRD in the group already holds it. A CRD becomes established once its names are 
 from collections.abc import Iterable
 from urllib.parse import urlsplit
 
-from kubus.api.meta import Object, get_condition, set_condition
+from kubus.api.meta import Object, has_true_condition, set_condition
 
 NAMES_ACCEPTED, ESTABLISHED, TERMINATING = "NamesAccepted", "Established", "Terminating"
 APPROVAL_CONDITION = "KubernetesAPIApprovalPolicyConformant"
@@ -19,17 +19,8 @@ Condition = Object
 CrdNames = Object
 
 
-def has_true_condition(obj: Object, kind: str) -> bool:
-    found = get_condition((obj.get("status") or {}).get("conditions"), kind)
-    return found is not None and found["status"] == "True"
-
-
 def is_established(definition: Object) -> bool:
     return has_true_condition(definition, ESTABLISHED)
-
-
-def is_deleting(definition: Object) -> bool:
-    return bool(definition["metadata"].get("deletionTimestamp"))
 
 
 def desired_status(definition: Object, others: Iterable[Object], now: str) -> Object:

@@ -10,7 +10,6 @@ from typing import Any
 import orjson
 
 from kubus.actors.apiserver.customresources import conditions
-from kubus.actors.apiserver.customresources.conditions import has_true_condition
 from kubus.actors.apiserver.customresources.definition import CLEANUP_FINALIZER, crd_resource
 from kubus.actors.apiserver.customresources.resources import build_resources, storage_prefix, storage_version
 from kubus.actors.apiserver.customresources.served import ServedResources
@@ -27,7 +26,7 @@ from kubus.actors.apiserver.storage.store import Write
 from kubus.actors.apiserver.verbs.delete import handle_delete_collection
 from kubus.actors.apiserver.verbs.deletion import can_be_removed
 from kubus.api.errors import ApiError
-from kubus.api.meta import Object, deep_copy, now_rfc3339
+from kubus.api.meta import Object, deep_copy, has_true_condition, is_terminating, now_rfc3339
 from kubus.bus import BusError
 from kubus.runtime.workqueue import WorkQueue
 
@@ -62,7 +61,7 @@ class CrdController:
         definition = self._served.definition(name)
         if definition is None:
             return
-        if conditions.is_deleting(definition):
+        if is_terminating(definition):
             if CLEANUP_FINALIZER in (definition["metadata"].get("finalizers") or ()):
                 await self._finalize_crd(definition)
             return
@@ -81,7 +80,7 @@ class CrdController:
 
     async def _write_status(self, name: str, now: str) -> None:
         async def apply_status(current: Object, entry: Entry) -> Write:
-            if conditions.is_deleting(current):
+            if is_terminating(current):
                 return Write(current)
             status = conditions.desired_status(current, self._served.crds_in_group(current["spec"]["group"]), now)
             return Write({**current, "status": status})

@@ -18,7 +18,7 @@ from kubus.actors.apiserver.resources.resource_builders import SCALE_SUBRESOURCE
 from kubus.actors.apiserver.resources.selectable import FieldReader, format_field_value
 from kubus.actors.apiserver.storage.cache.entry import Entry
 from kubus.actors.apiserver.storage.cache.stored_cache import StorageVersionCache
-from kubus.api.meta import Object
+from kubus.api.meta import Object, is_terminating
 
 _split_object = msgspec.json.Decoder(dict[str, msgspec.Raw]).decode
 _split_objects = msgspec.json.Decoder(list[dict[str, msgspec.Raw]]).decode
@@ -129,7 +129,7 @@ def _build_resource(
 
 def _supported_verbs(definition: Object) -> tuple[str, ...]:
     """Return the supported verbs. A terminating CRD does not allow `create`."""
-    if conditions.is_deleting(definition):
+    if is_terminating(definition):
         return tuple(verb for verb in STANDARD_VERBS if verb != "create")
     return STANDARD_VERBS
 

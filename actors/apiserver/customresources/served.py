@@ -20,7 +20,7 @@ from kubus.actors.apiserver.resources.resource import Registry, Resource
 from kubus.actors.apiserver.resources.schema import custom_schemas
 from kubus.actors.apiserver.storage.cache.entry import DELETED, CacheEvent, Entry
 from kubus.actors.apiserver.storage.cache.watch_cache import WatchCache
-from kubus.api.meta import Object
+from kubus.api.meta import Object, is_terminating
 
 Converter = Callable[[Object], BatchConverter | None]  # takes a CRD
 
@@ -169,6 +169,6 @@ def _serving_config_digest(definition: Object, spec: bytes) -> bytes:
     resources are rebuilt and their watches are closed.
     """
     accepted = definition["status"]["acceptedNames"]
-    deleting = conditions.is_deleting(definition)
+    deleting = is_terminating(definition)
     parts = [definition["metadata"]["uid"], accepted, deleting]
     return hashlib.sha256(orjson.dumps(parts) + spec).digest()

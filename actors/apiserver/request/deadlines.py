@@ -6,18 +6,15 @@ other streams are exempt. A write that times out may still have been applied.
 
 import asyncio
 import contextlib
-import re
 from typing import Any
 
 from kubus.actors.apiserver.request.request_info import RequestInfo
 from kubus.api import errors
+from kubus.api.durations import parse_timeout_s
 from kubus.runtime.clock import Clock
 
 REQUEST_TIMEOUT_S = 60.0  # Kubernetes' --request-timeout
 SWEEP_INTERVAL_S = 0.25  # granularity of timeouts
-
-_DURATION_PATTERN = re.compile(r"(?:(\d{1,9}(?:\.\d{1,9})?)(ns|us|µs|ms|s|m|h))")
-_SECONDS_PER_UNIT = {"ns": 1e-9, "us": 1e-6, "µs": 1e-6, "ms": 1e-3, "s": 1.0, "m": 60.0, "h": 3600.0}
 
 
 class RequestDeadlines:
@@ -80,20 +77,7 @@ def request_timeout_s(info: RequestInfo) -> float:
     text = info.query.get("timeout", "")
     if not text:
         return REQUEST_TIMEOUT_S
-    seconds = parse_duration_s(text)
+    seconds = parse_timeout_s(text)
     if seconds is None or seconds < 0:
         raise errors.bad_request(f"invalid timeout specified in the request URL: {text[:100]}")
     return min(seconds, REQUEST_TIMEOUT_S) or REQUEST_TIMEOUT_S
-
-
-def parse_duration_s(text: str) -> float | None:
-    """Parse a Go duration such as 1m30s, or plain digits as seconds. Return None if it is invalid."""
-    if text.isascii() and text.isdigit() and len(text) < 10:
-        return float(text)
-    total, end = 0.0, 0
-    for match in _DURATION_PATTERN.finditer(text):
-        if match.start() != end:
-            return None
-        total += float(match[1]) * _SECONDS_PER_UNIT[match[2]]
-        end = match.end()
-    return total if end and end == len(text) else None

@@ -14,16 +14,15 @@ from kubus.actors.proxy.messages import IsolateRequest
 from kubus.actors.proxy.nftables.family import IpFamily
 from kubus.actors.proxy.nftables.model import Ruleset
 from kubus.actors.proxy.policies.index import PolicyIndex
-from kubus.actors.proxy.policies.pod import BuiltinDns, is_terminated, parse_pod
+from kubus.actors.proxy.policies.pod import BuiltinDns, parse_pod
 from kubus.actors.proxy.policies.policy import parse_policy
 from kubus.api.client import ApiClient
 from kubus.api.meta import Object
+from kubus.api.objects.pods import MIRROR_ANNOTATION, is_terminal
 from kubus.bus import Context
 from kubus.bus.record import Empty
 from kubus.runtime.informer import Informer, Transform, TransformingListerWatcher
 from kubus.runtime.offload import is_large_data, run_in_thread_if
-
-MIRROR_POD_ANNOTATION = "kubernetes.io/config.mirror"
 
 IndexUpdateMethod = Callable[[PolicyIndex, str, Any], None]
 
@@ -199,9 +198,9 @@ class NetworkPolicies:
     def _trim_pod(self, pod: Object) -> Object:
         """Return the Pod fields that policies use, including the config hash that identifies a static Pod."""
         metadata = pod["metadata"]
-        uids = (metadata["uid"], (metadata.get("annotations") or {}).get(MIRROR_POD_ANNOTATION))
+        uids = (metadata["uid"], (metadata.get("annotations") or {}).get(MIRROR_ANNOTATION))
         values = [parse_pod(pod, family) for family in self._families]
-        return {"uids": uids, "has_ended": is_terminated(pod), "values": values}
+        return {"uids": uids, "has_ended": is_terminal(pod), "values": values}
 
     def _create_informer(
         self, resource: str, transform: Transform, fields: str = "", is_expensive: bool = False

@@ -13,6 +13,7 @@ from kubus.actors.proxy.nftables.family import IPV4, IpFamily
 from kubus.actors.proxy.nftables.model import unique_object_name
 from kubus.api.meta import Object
 from kubus.api.names import parsed_address
+from kubus.api.objects.pods import is_terminal, long_running_containers, pod_ips
 
 
 class NamedPort(NamedTuple):
@@ -52,25 +53,19 @@ class BuiltinDns(NamedTuple):
 
 def parse_pod(pod: Object, family: IpFamily = IPV4) -> Pod | None:
     """Return the fields of a Pod that NetworkPolicies use, for one IP family, or None if they do not apply to it."""
-    spec, status, metadata = pod["spec"], pod.get("status") or {}, pod["metadata"]
-    known = [each["ip"] for each in status.get("podIPs") or ()] or [status.get("podIP") or ""]
-    ip = parsed_address(next(filter(family.matches_address, known), ""))
-    if ip is None or spec.get("hostNetwork") or is_terminated(pod):
+    spec, metadata = pod["spec"], pod["metadata"]
+    ip = parsed_address(next(filter(family.matches_address, pod_ips(pod)), ""))
+    if ip is None or spec.get("hostNetwork") or is_terminal(pod):
         return None
     return Pod(
         metadata["namespace"], str(ip), spec.get("nodeName") or "", metadata.get("labels") or {}, _named_ports(spec)
     )
 
 
-def is_terminated(pod: Object) -> bool:
-    return (pod.get("status") or {}).get("phase") in ("Succeeded", "Failed")
-
-
 def _named_ports(spec: Object) -> dict[NamedPort, int]:
     """Return a Pod's named ports. If several containers use a name, the first one wins."""
-    sidecars = [each for each in spec.get("initContainers") or () if each.get("restartPolicy") == "Always"]
     found: dict[NamedPort, int] = {}
-    for container in (*spec["containers"], *sidecars):
+    for container in long_running_containers(spec):
         for port in container.get("ports") or ():
             if port.get("name"):
                 protocol = (port.get("protocol") or "TCP").lower()

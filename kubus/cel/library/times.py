@@ -7,7 +7,6 @@ accessors convert the whole duration: for 90 minutes, `getHours` is 1, `getMinut
 import re
 from collections.abc import Callable
 from datetime import UTC, datetime, timedelta, timezone, tzinfo
-from decimal import Decimal
 from typing import Any
 from zoneinfo import ZoneInfo
 
@@ -15,22 +14,16 @@ from google.protobuf.duration_pb2 import Duration
 from google.protobuf.timestamp_pb2 import Timestamp
 from google.protobuf.unknown_fields import UnknownFieldSet
 
+from kubus.api.durations import MAX_DURATION_NS, parse_duration_ns
 from kubus.cel.errors import EvaluationError, no_such_overload
 
 NANOS = 10**9
 _MIN_UNIX_SECONDS, _MAX_UNIX_SECONDS = -62_135_596_800, 253_402_300_799  # Unix time range of the years 1 to 9999
-_MAX_DURATION_NANOS = 2**63 - 1  # the longest duration, about 292 years
 _OFFSET_FIELD_HEADER = b"\x1a\x04"  # Protobuf field 3, with four bytes
 
 _match_timestamp = re.compile(
     r"(\d{4})-(\d\d)-(\d\d)T(\d{1,2}):(\d\d):(\d\d)(?:[.,](\d+))?(?:Z|([+-])(\d\d):(\d\d))", re.ASCII
 ).fullmatch
-_NANOS_PER_UNIT = {
-    "ns": 1, "us": 10**3, "µs": 10**3, "μs": 10**3, "ms": 10**6, "s": NANOS, "m": 60 * NANOS, "h": 3600 * NANOS,
-}  # fmt: skip
-_DURATION_PART_PATTERN = r"(?:\d{1,18}(?:\.\d{0,18})?|\.\d{1,18})(?:ns|us|µs|μs|ms|s|m|h)"
-_match_duration = re.compile(rf"([-+]?)(?:0|(?:{_DURATION_PART_PATTERN})+)", re.ASCII).fullmatch
-_find_duration_parts = re.compile(r"(\d+(?:\.\d*)?|\.\d+)(ns|us|µs|μs|ms|s|m|h)", re.ASCII).findall
 _match_utc_offset = re.compile(r"([+-]?)(\d{1,2}):(\d\d)", re.ASCII).fullmatch
 
 
@@ -59,7 +52,7 @@ def offset_of(value: Any) -> int:
 
 
 def duration_of(nanos: int) -> Any:
-    if abs(nanos) > _MAX_DURATION_NANOS:
+    if abs(nanos) > MAX_DURATION_NS:
         raise EvaluationError("duration overflow")
     seconds, rest = divmod(abs(nanos), NANOS)
     sign = -1 if nanos < 0 else 1
@@ -84,11 +77,11 @@ def parsed_timestamp(text: str) -> Any | None:
 
 def parsed_duration(text: str) -> Any | None:
     """Parse a duration such as 1h30m or -1.5s. Return None if the text is invalid."""
-    found = _match_duration(text)
-    if found is None:
+    try:
+        nanos = parse_duration_ns(text)
+    except ValueError:
         return None
-    nanos = int(sum(Decimal(number) * _NANOS_PER_UNIT[unit] for number, unit in _find_duration_parts(text)))
-    return None if nanos > _MAX_DURATION_NANOS else duration_of(-nanos if found[1] == "-" else nanos)
+    return None if nanos < -MAX_DURATION_NS else duration_of(nanos)
 
 
 def text_of_timestamp(value: Any) -> str:

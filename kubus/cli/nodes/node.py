@@ -360,10 +360,10 @@ def _worker_template(config: Any, name: str | None) -> Any:
 
 
 def _build_node_row(node: dict[str, Any], pods: list[dict[str, Any]]) -> dict[str, Any]:
-    from kubus.api.meta import get_condition
+    from kubus.api.meta import condition_of
 
     metadata = node["metadata"]
-    ready = get_condition((node.get("status") or {}).get("conditions"), "Ready") or {}
+    ready = condition_of(node, "Ready") or {}
     status = {"True": "Ready", "False": "NotReady"}.get(ready.get("status", ""), "Unknown")
     if node["spec"].get("unschedulable"):
         status += ",SchedulingDisabled"

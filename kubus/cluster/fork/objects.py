@@ -13,6 +13,7 @@ from kubus.api.load_balancer import ANNOUNCED_BY, CONDITION, is_managed_by_kubus
 from kubus.api.machine.volume_store import VOLUMES
 from kubus.api.meta import Object
 from kubus.api.objects import ingress, local_volumes
+from kubus.api.objects.pods import is_terminal
 from kubus.cluster.backup.inventory import PV_PREFIX
 from kubus.cluster.fork.addresses import AddressMap
 
@@ -25,7 +26,6 @@ NODE_PORT_ALLOCATIONS = b"/registry/ranges/nodeports/"
 # These objects would lead the copy's clients to the original until they are updated. The copy creates them again.
 API_SERVER_ENDPOINT_KEYS = (ENDPOINTS + b"default/kubernetes", ENDPOINT_SLICES + b"default/kubernetes")
 INGRESS_ROUTES_KEY = f"/registry/secrets/{ingress.KEY}".encode()
-TERMINAL_PHASES = ("Succeeded", "Failed")
 READINESS_CONDITIONS = ("Ready", "ContainersReady", "PodReadyToStartContainers")
 
 Values = Mapping[bytes, bytes]  # the datastore's current values, by key
@@ -82,7 +82,7 @@ def _rewrite_key(key: bytes, moved: AddressMap) -> bytes:
 def _stopped_pod(pod: Object) -> Object:
     """Remove a Pod's addresses and readiness, so that clients wait until its containers run in the copy."""
     status = pod.get("status") or {}
-    if status.get("phase") not in TERMINAL_PHASES:
+    if not is_terminal(pod):
         for field in ("podIP", "podIPs", "hostIP", "hostIPs"):
             status.pop(field, None)
         for condition in status.get("conditions") or ():

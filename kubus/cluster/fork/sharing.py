@@ -11,9 +11,10 @@ from kubus.api.load_balancer import is_managed_by_kubus
 from kubus.api.meta import Object, key_of
 from kubus.api.monitoring.targets import is_actor_pod
 from kubus.api.objects import local_volumes
+from kubus.api.objects.pods import init_and_regular_containers, is_terminal
 from kubus.cluster.backup.inventory import PV_PREFIX
 from kubus.cluster.fork.addresses import AddressMap
-from kubus.cluster.fork.objects import PODS, SERVICE_CIDRS, SERVICES, TERMINAL_PHASES, Values, stored_objects
+from kubus.cluster.fork.objects import PODS, SERVICE_CIDRS, SERVICES, Values, stored_objects
 
 CRON_JOBS = b"/registry/batch/cronjobs/"
 EVENTS = b"/registry/events/"
@@ -46,18 +47,14 @@ def find_conflicts(values: Values, config: ClusterConfig, *, shares_network: boo
 
 def _pod_specs(values: Values) -> Iterator[tuple[str, Object]]:
     for _, pod in stored_objects(values, PODS):
-        if (pod.get("status") or {}).get("phase") not in TERMINAL_PHASES and not is_actor_pod(pod):
+        if not is_terminal(pod) and not is_actor_pod(pod):
             yield f"Pod {key_of(pod)}", pod["spec"]
     for _, job in stored_objects(values, CRON_JOBS):
         yield f"CronJob {key_of(job)}", job["spec"]["jobTemplate"]["spec"]["template"]["spec"]
 
 
-def _containers(spec: Object) -> list[Object]:
-    return [*(spec.get("initContainers") or ()), *spec["containers"]]
-
-
 def _shared_storage(spec: Object) -> Iterator[str]:
-    mounts = [mount for container in _containers(spec) for mount in container.get("volumeMounts") or ()]
+    mounts = [mount for container in init_and_regular_containers(spec) for mount in container.get("volumeMounts") or ()]
     writable = {mount["name"] for mount in mounts if not mount.get("readOnly")}
     for volume in (each for each in spec.get("volumes") or () if each["name"] in writable):
         path = (volume.get("hostPath") or {}).get("path")
@@ -71,7 +68,7 @@ def _shared_ports(spec: Object) -> Iterator[str]:
     if spec.get("hostNetwork"):
         yield "uses the host network"
         return
-    ports = (port for container in _containers(spec) for port in container.get("ports") or ())
+    ports = (port for container in init_and_regular_containers(spec) for port in container.get("ports") or ())
     yield from (f"uses the host port {port['hostPort']}" for port in ports if port.get("hostPort"))
 
 

@@ -17,7 +17,7 @@ from kubus.api.config import ClusterConfig, NodeConfig
 from kubus.api.errors import ApiError
 from kubus.api.machine import joined_nodes
 from kubus.api.machine.joined_nodes import JoinedNode
-from kubus.api.meta import get_condition
+from kubus.api.meta import has_true_condition
 from kubus.api.objects.node_pools import machine_creator, pool_of
 from kubus.cluster.up.checks import check
 from kubus.runtime.config import ConfigError, LoadedConfig
@@ -116,8 +116,7 @@ async def get_node_readiness(api: ApiClient, name: str) -> bool | None:
     node = await _get_or_none(api, "nodes", name)
     if node is None:
         return None
-    ready = get_condition((node.get("status") or {}).get("conditions"), "Ready") or {}
-    return bool(ready.get("status") == "True")
+    return has_true_condition(node, "Ready")
 
 
 async def run_while_node_ready(api: ApiClient, name: str, work: Coroutine[Any, Any, None]) -> None:

@@ -5,7 +5,7 @@ import time
 
 from kubus.api.client import ApiClient
 from kubus.api.errors import ApiError
-from kubus.api.meta import get_condition
+from kubus.api.meta import condition_of
 from kubus.cluster.up.readiness import NotReadyError
 
 NODE_POLL_INTERVAL_S = 0.05
@@ -21,7 +21,7 @@ async def wait_until_node_ready(api: ApiClient, name: str, within_s: float) -> N
             if error.reason != "NotFound":
                 raise
         else:
-            ready = get_condition((node.get("status") or {}).get("conditions"), "Ready") or {}
+            ready = condition_of(node, "Ready") or {}
             if ready.get("status") == "True":
                 return
             reason = ready.get("message") or reason

@@ -11,7 +11,7 @@ from collections.abc import Callable, Mapping, Sequence
 from kubus.api.client import ApiClient
 from kubus.api.config import PoolConfig
 from kubus.api.errors import ApiError
-from kubus.api.meta import get_condition, parse_time
+from kubus.api.meta import condition_of, parse_time
 from kubus.api.objects.node_pools import POOL_LABEL
 from kubus.bus import BusError
 from kubus.cluster.up.readiness import NotReadyError
@@ -66,7 +66,7 @@ def _nodes_of_pool(pool: str, nodes: Sequence[Object]) -> list[Object]:
 
 
 def _counts_toward_pool_minimum(node: Object, pool: PoolConfig, serves: Callable[[str], bool]) -> bool:
-    ready = get_condition((node.get("status") or {}).get("conditions"), "Ready")
+    ready = condition_of(node, "Ready")
     if ready is None:
         return False
     if pool.hook:

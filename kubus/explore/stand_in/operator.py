@@ -17,6 +17,7 @@ from kubus.actors.kubelet.environment.environment import PodEnvironment, environ
 from kubus.actors.kubelet.volumes import atomic, content
 from kubus.api.errors import ApiError
 from kubus.api.meta import Object, key_of
+from kubus.api.objects.pods import init_and_regular_containers
 from kubus.cluster.client.manifests import DISCOVERY_TIMEOUT_S, apply_object
 from kubus.cluster.keys.pki import issue_serving_certificate
 from kubus.cluster.keys.pki_files import PkiPaths
@@ -73,9 +74,7 @@ class StandIn(Command):
                 raise ExplorationError(f"cannot install {subject}: {error}") from error
         self._pod = eventually(self._find_pod, "the operator's Deployment has a Pod", POD_TIMEOUT_S)
         spec, main = self._pod["spec"], main_container(self._pod)
-        others = [
-            container for container in (*spec.get("initContainers", ()), *spec["containers"]) if container != main
-        ]
+        others = [container for container in init_and_regular_containers(spec) if container != main]
         return notes + [
             f"The container {container['name']} of the operator's Pod does not run." for container in others
         ]

@@ -9,6 +9,7 @@ from kubus.actors.apiserver.admission.attributes import AdmissionAttributes
 from kubus.actors.apiserver.resources.validation import field
 from kubus.api import errors
 from kubus.api.meta import Object
+from kubus.api.objects.resource_claims import allocation_results
 
 CLAIMS, TEMPLATES = "resourceclaims.resource.k8s.io", "resourceclaimtemplates.resource.k8s.io"
 CLAIM_RESOURCES = frozenset({CLAIMS, TEMPLATES})
@@ -23,7 +24,7 @@ async def check_admin_access(attrs: AdmissionAttributes, obj: Object, old: Objec
         path = "spec.devices.requests"
         parts = [request.get("exactly") or {} for request in (spec.get("devices") or {}).get("requests") or ()]
     else:  # the spec is immutable, and so is an allocation once it is set
-        path, parts = "status.allocation.devices.results", [] if _allocation_results(old) else _allocation_results(obj)
+        path, parts = "status.allocation.devices.results", [] if allocation_results(old) else allocation_results(obj)
     index = next((i for i, part in enumerate(parts) if part.get("adminAccess")), None)
     if index is None:
         return
@@ -32,8 +33,3 @@ async def check_admin_access(attrs: AdmissionAttributes, obj: Object, old: Objec
         detail = f"admin access to devices requires the `{NAMESPACE_LABEL}: true` label on the containing namespace"
         cause = field.forbidden(f"{path}[{index}].adminAccess", detail)
         raise errors.invalid(attrs.resource.kind, attrs.name, [cause], group=attrs.resource.group)
-
-
-def _allocation_results(claim: Object) -> list[Object]:
-    allocation = (claim.get("status") or {}).get("allocation") or {}
-    return (allocation.get("devices") or {}).get("results") or []

@@ -16,7 +16,6 @@ def deny_new_external_ips(attrs: AdmissionAttributes, service: Object, old: Obje
 
 INGRESS_RESOURCE = "ingresses.networking.k8s.io"
 INGRESS_CLASSES_PREFIX = b"/registry/networking.k8s.io/ingressclasses/"
-DEFAULT_INGRESS_CLASS_ANNOTATION = "ingressclass.kubernetes.io/is-default-class"
 INGRESS_CLASS_ANNOTATION = "kubernetes.io/ingress.class"
 
 
@@ -27,5 +26,5 @@ def set_default_ingress_class(attrs: AdmissionAttributes, ingress: Object) -> No
         ingress["metadata"].get("annotations") or {}
     ):
         return
-    if default := attrs.default_class_name(INGRESS_CLASSES_PREFIX, DEFAULT_INGRESS_CLASS_ANNOTATION):
+    if default := attrs.default_class_name(INGRESS_CLASSES_PREFIX, "IngressClass"):
         spec["ingressClassName"] = default

@@ -9,12 +9,13 @@ from collections.abc import Callable, Iterator, Sequence
 from cryptography.x509.oid import NameOID
 
 from kubus.actors.apiserver.admission.attributes import AdmissionAttributes
-from kubus.actors.apiserver.authorization.pod_graph import MIRROR_POD_ANNOTATION, referenced_objects
+from kubus.actors.apiserver.authorization.pod_graph import referenced_objects
 from kubus.actors.apiserver.authorization.rules import Attributes
 from kubus.actors.apiserver.resources.kinds.access.certificates import parse_csr
 from kubus.api import errors
 from kubus.api.config import ClusterConfig
 from kubus.api.meta import Object
+from kubus.api.objects.pods import MIRROR_ANNOTATION, is_mirror, volume_claim_name
 
 AUDIENCE_VERB = "request-serviceaccounts-token-audience"
 SIGNER_VERB = "request-serviceaccounts-podcertificate-signer"
@@ -57,9 +58,7 @@ def _csi_driver_name(attrs: AdmissionAttributes, pod: Object, volume: Object) ->
     """Return the name of the CSI driver of a Pod's volume, or "" if it has none."""
     if "csi" in volume:
         return volume["csi"].get("driver") or ""
-    claim = (volume.get("persistentVolumeClaim") or {}).get("claimName")
-    if "ephemeral" in volume:
-        claim = f"{pod['metadata']['name']}-{volume['name']}"
+    claim = volume_claim_name(pod["metadata"]["name"], volume)
     if not claim:
         return ""
     bound = attrs.deps.cache.get_content(PVC_PREFIX, f"{pod['metadata']['namespace']}/{claim}").get("spec") or {}
@@ -136,8 +135,8 @@ def admit_token_request(attrs: AdmissionAttributes, request: Object) -> None:
 
 def _check_new_pod(attrs: AdmissionAttributes, pod: Object) -> None:
     spec, node = pod["spec"], requesting_node_name(attrs)
-    if MIRROR_POD_ANNOTATION not in (pod["metadata"].get("annotations") or {}):
-        reason = f'pod does not have "{MIRROR_POD_ANNOTATION}" annotation, node "{node}" can only create mirror pods'
+    if not is_mirror(pod):
+        reason = f'pod does not have "{MIRROR_ANNOTATION}" annotation, node "{node}" can only create mirror pods'
         raise attrs.forbidden(reason)
     if spec.get("nodeName") not in attrs.identity.nodes:
         raise attrs.forbidden(f'node "{node}" can only create pods with spec.nodeName set to itself')
@@ -220,7 +219,7 @@ def _check_pod_certificate_request(attrs: AdmissionAttributes, request: Object) 
     pod = _get_certificate_subject(attrs, "pod", key, spec.get("podUID"))
     if pod["spec"].get("nodeName") != node:
         raise attrs.forbidden(f'pod "{key}" is not running on node "{node}" named in the PodCertificateRequest')
-    if MIRROR_POD_ANNOTATION in (pod["metadata"].get("annotations") or {}):
+    if is_mirror(pod):
         raise attrs.forbidden(f'pod "{key}" is a mirror pod')
     if account != (actual := pod["spec"].get("serviceAccountName", "")):
         mismatch = f'serviceAccountName ("{account}") that differs from running pod ("{actual}")'

@@ -24,10 +24,6 @@ def add_protection_finalizer(plural: str, obj: Object) -> None:
 
 
 STORAGE_CLASSES_PREFIX = b"/registry/storage.k8s.io/storageclasses/"
-DEFAULT_ANNOTATIONS = (
-    "storageclass.kubernetes.io/is-default-class",
-    "storageclass.beta.kubernetes.io/is-default-class",
-)
 CLASS_ANNOTATION = "volume.beta.kubernetes.io/storage-class"
 
 
@@ -37,7 +33,7 @@ def set_default_storage_class(attrs: AdmissionAttributes, claim: Object) -> None
         return
     if CLASS_ANNOTATION in (claim["metadata"].get("annotations") or {}):
         return
-    if default := attrs.default_class_name(STORAGE_CLASSES_PREFIX, *DEFAULT_ANNOTATIONS):
+    if default := attrs.default_class_name(STORAGE_CLASSES_PREFIX, "StorageClass"):
         claim["spec"]["storageClassName"] = default
 
 

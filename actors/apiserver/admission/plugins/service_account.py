@@ -6,15 +6,15 @@ and renews it. A Pod or its ServiceAccount can opt out of the mount.
 """
 
 import asyncio
-from collections.abc import Iterator
 from functools import cache
 
 from kubus.actors.apiserver.admission.attributes import AdmissionAttributes
-from kubus.actors.apiserver.authorization.pod_graph import MIRROR_POD_ANNOTATION
 from kubus.actors.apiserver.request.offload import offload_if_large
 from kubus.actors.apiserver.resources.prepare import generate_name
 from kubus.actors.apiserver.resources.schema.shapes import register_known_valid_value
 from kubus.api.meta import Object
+from kubus.api.objects.pods import init_and_regular_containers, is_mirror
+from kubus.runtime.objects import ReadOnlyObject
 
 SERVICE_ACCOUNTS_PREFIX = b"/registry/serviceaccounts/"
 DEFAULT_ACCOUNT_NAME = "default"
@@ -29,7 +29,7 @@ _TOKEN_FILE_MODE = 0o644
 
 async def apply_service_account(attrs: AdmissionAttributes, pod: Object) -> None:
     spec = pod.setdefault("spec", {})
-    if MIRROR_POD_ANNOTATION in (pod["metadata"].get("annotations") or {}):
+    if is_mirror(pod):
         return
     name = _account_name(spec)
     spec["serviceAccountName"] = spec["serviceAccount"] = name
@@ -74,7 +74,7 @@ def _should_mount_token(spec: Object, account: Object) -> bool:
 
 def _mount_token(attrs: AdmissionAttributes, spec: Object) -> None:
     """Mount the ServiceAccount token into every container that has no mount at the token path."""
-    lacking = [one for one in _init_and_app_containers(spec) if not _has_token_mount(one)]
+    lacking = [one for one in init_and_regular_containers(spec) if not _has_token_mount(one)]
     if not lacking:
         return
     volumes = spec.get("volumes") or []
@@ -97,10 +97,5 @@ def _token_projection() -> Object:
     return register_known_valid_value({"sources": sources, "defaultMode": _TOKEN_FILE_MODE})
 
 
-def _init_and_app_containers(spec: Object) -> Iterator[Object]:
-    yield from spec.get("initContainers") or ()
-    yield from spec.get("containers") or ()
-
-
-def _has_token_mount(container: Object) -> bool:
+def _has_token_mount(container: ReadOnlyObject) -> bool:
     return any(one.get("mountPath") == TOKEN_PATH for one in container.get("volumeMounts") or ())

@@ -1,11 +1,11 @@
 """The result type of Pod Security checks, and helpers for their messages."""
 
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass
+from typing import Any
 
 from kubus.api.meta import Object
-
-CONTAINER_FIELDS = ("initContainers", "containers", "ephemeralContainers")
+from kubus.api.objects.pods import all_containers
 
 
 @dataclass(frozen=True, slots=True)
@@ -22,9 +22,9 @@ class Finding:
 PodSecurityCheck = Callable[[Object, Object, int], Finding | None]  # (metadata, spec, minor version) -> violation
 
 
-def iter_containers(spec: Object) -> Iterator[Object]:
-    for part in CONTAINER_FIELDS:
-        yield from spec.get(part) or ()
+def iter_containers(spec: Object) -> Iterable[Any]:
+    """Return all containers, untyped because the checks apply the same functions to them and to the Pod's spec."""
+    return all_containers(spec)
 
 
 def find_forbidden_values(spec: Object, values_of: Callable[[Object], set[str]]) -> tuple[list[str], list[str]]:

@@ -12,11 +12,11 @@ from kubus.actors.apiserver.http.client.destinations import allowed_destination_
 from kubus.actors.apiserver.storage.cache.watch_cache import WatchCache
 from kubus.actors.kubelet.messages import SIMULATED_RUNTIME_NAME
 from kubus.api.meta import Object
+from kubus.api.objects.services import SERVICE_NAME_LABEL, is_endpoint_ready
 
 SERVICES_PREFIX = b"/registry/services/"
 NODES_PREFIX = b"/registry/nodes/"
 ENDPOINT_SLICES_PREFIX = b"/registry/discovery.k8s.io/endpointslices/"
-SERVICE_NAME_LABEL = "kubernetes.io/service-name"
 
 
 class NoEndpointError(Exception):
@@ -48,11 +48,7 @@ def _ready_endpoints(cache: WatchCache, reference: ServiceReference, port_name: 
         found = entry.content()
         port = next((one.get("port") for one in found.get("ports") or () if (one.get("name") or "") == port_name), None)
         for endpoint in found.get("endpoints") or ():
-            if (
-                port
-                and (endpoint.get("conditions") or {}).get("ready") is not False
-                and _is_on_real_node(cache, endpoint)
-            ):
+            if port and is_endpoint_ready(endpoint) and _is_on_real_node(cache, endpoint):
                 addresses = map(allowed_destination_ip, endpoint.get("addresses") or ())
                 yield from ((address, port) for address in addresses if address is not None)
 

@@ -9,6 +9,7 @@ from collections.abc import Callable, Iterator
 from contextvars import ContextVar
 
 from kubus.api import features, names
+from kubus.api.durations import MAX_DURATION_NS, parse_duration_ns
 
 MAX_CHECKED_LENGTH = 4096  # in characters; longer strings are invalid in every format except base64
 
@@ -28,16 +29,11 @@ _match_uri = re.compile(
 ).fullmatch
 _URI_HOST = re.compile(r"(?:\[[^]]*]|[^ :#\\^`{|}]*)(?::\d*)?").fullmatch
 _BASE64 = re.compile(r"[A-Za-z0-9+/]++={0,2}").fullmatch
-_DURATION_PART = re.compile(r"(\d+(?:\.\d*)?|\.\d+)(ns|us|µs|μs|ms|s|m|h)")
 _NUMBER_AND_WORD = re.compile(r"(?<!\d)(\d++)\s*+([A-Za-zµ]+)", re.ASCII)
 _HEX_PAIR = "[0-9A-Fa-f]{2}"
 _match_mac = re.compile(
     rf"{_HEX_PAIR}([:-]){_HEX_PAIR}(?:\1{_HEX_PAIR})*|(?:{_HEX_PAIR}{_HEX_PAIR}\.)+{_HEX_PAIR}{_HEX_PAIR}"
 ).fullmatch
-_NANOSECONDS_PER_UNIT = {
-    "ns": 1, "us": 1_000, "µs": 1_000, "μs": 1_000, "ms": 1_000_000, "s": 10**9, "m": 60 * 10**9, "h": 3600 * 10**9,
-}  # fmt: skip
-_MAX_DURATION_NS = 2**63 - 1
 _UNIT_WORDS = {
     r"ns|nano.*": 1, r"us|µs|micro.*": 1_000, r"ms|milli.*": 10**6, r"s|sec.*": 10**9, r"m|min.*": 60 * 10**9,
     r"h|hr|hour.*": 3600 * 10**9, r"d|day.*": 86_400 * 10**9, r"w|wk|week.*": 7 * 86_400 * 10**9,
@@ -54,29 +50,13 @@ def duration_ns(text: str) -> int:
     As in Kubernetes, text around the numbers and their units is ignored, so P1D is one day.
     """
     try:
-        return _go_duration_ns(text)
+        return parse_duration_ns(text)
     except ValueError:
         pairs = _NUMBER_AND_WORD.findall(text)
         parts = [int(n) * ns for n, word in pairs for unit, ns in _UNIT_WORDS.items() if re.fullmatch(unit, word, re.I)]
         if not parts:
             raise
-        return min(sum(parts), _MAX_DURATION_NS)
-
-
-def _go_duration_ns(text: str) -> int:
-    sign, rest = (-1, text[1:]) if text.startswith("-") else (1, text.removeprefix("+"))
-    if rest == "0":
-        return 0
-    total, position = 0.0, 0
-    while position < len(rest):
-        found = _DURATION_PART.match(rest, position)
-        if found is None:
-            raise ValueError(f"time: invalid duration {text!r}")
-        total += float(found.group(1)) * _NANOSECONDS_PER_UNIT[found.group(2)]
-        position = found.end()
-    if not rest or total > _MAX_DURATION_NS:
-        raise ValueError(f"time: invalid duration {text!r}")
-    return sign * round(total)
+        return min(sum(parts), MAX_DURATION_NS)
 
 
 def _is_duration(text: str) -> bool:

@@ -13,6 +13,7 @@ from kubus.actors.apiserver.resources.columns.cells import (
 )
 from kubus.actors.apiserver.resources.columns.durations import UNKNOWN, Elapsed
 from kubus.actors.apiserver.resources.resource import Column
+from kubus.api.meta import condition_of
 from kubus.api.quantity import bytes_of, cpu_millis, format_quantity
 
 
@@ -35,7 +36,7 @@ _ROLE_PREFIX, _ROLE_LABEL = "node-role.kubernetes.io/", "kubernetes.io/role"
 
 
 def _node_status(node: dict) -> str:
-    ready = next((c for c in read_path(node, "status.conditions", []) if c.get("type") == "Ready"), None)
+    ready = condition_of(node, "Ready")
     shown = "Unknown" if ready is None else "Ready" if ready.get("status") == "True" else "NotReady"
     return shown + (",SchedulingDisabled" if read_path(node, "spec.unschedulable") else "")
 

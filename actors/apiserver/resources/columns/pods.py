@@ -12,8 +12,8 @@ from kubus.actors.apiserver.resources.columns.cells import (
 from kubus.actors.apiserver.resources.columns.durations import Elapsed
 from kubus.actors.apiserver.resources.resource import Column
 from kubus.api.meta import Object
+from kubus.api.objects.pods import TERMINAL_PHASES, sidecars
 
-_TERMINAL_PHASES = ("Succeeded", "Failed")
 _NODE_LOST_REASON = "NodeLost"
 
 
@@ -25,9 +25,7 @@ class _PodStatusSummary:
         self.reason: str = self.status.get("reason") or self.status.get("phase", "")
         self.restarts, self.ready = 0, 0
         self.last_restart = ""
-        self.sidecars = {
-            c.get("name") for c in self.spec.get("initContainers") or () if c.get("restartPolicy") == "Always"
-        }
+        self.sidecars = {container.get("name") for container in sidecars(self.spec)}
         self.total = len(self.spec.get("containers") or ()) + len(self.sidecars)
         if self._find_condition("PodScheduled").get("reason") == "SchedulingGated":
             self.reason = "SchedulingGated"
@@ -90,7 +88,7 @@ class _PodStatusSummary:
             return
         if self.status.get("reason") == _NODE_LOST_REASON:
             self.reason = "Unknown"
-        elif self.status.get("phase") not in _TERMINAL_PHASES:
+        elif self.status.get("phase") not in TERMINAL_PHASES:
             self.reason = "Terminating"
 
 

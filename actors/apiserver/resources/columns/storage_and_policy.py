@@ -15,6 +15,7 @@ from kubus.actors.apiserver.resources.columns.cells import (
 )
 from kubus.actors.apiserver.resources.columns.durations import Elapsed
 from kubus.actors.apiserver.resources.resource import Column
+from kubus.api.objects.default_classes import is_default_class
 
 MAX_SHOWN_METRICS = 2  # of a HorizontalPodAutoscaler; the rest appear as "+ N more..."
 
@@ -131,11 +132,9 @@ PERSISTENT_VOLUME_CLAIM_COLUMNS: tuple[Column, ...] = (
     string_column("VolumeMode", "spec.volumeMode", UNSET, WIDE_PRIORITY),
 )
 
-_DEFAULT_CLASS_ANNOTATION = "storageclass.kubernetes.io/is-default-class"
-
 
 def _format_storage_class_name(obj: dict) -> str:
-    is_default = (obj["metadata"].get("annotations") or {}).get(_DEFAULT_CLASS_ANNOTATION) == "true"
+    is_default = is_default_class("StorageClass", obj)
     return obj["metadata"].get("name", "") + (" (default)" if is_default else "")
 
 

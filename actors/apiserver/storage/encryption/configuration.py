@@ -14,8 +14,8 @@ from kubus.actors.apiserver.authentication.config_files import (
     expect_fields,
     expect_list,
 )
-from kubus.actors.apiserver.request.deadlines import parse_duration_s
 from kubus.actors.apiserver.resources.validation.field import invalid, required
+from kubus.api.durations import parse_timeout_s
 from kubus.api.errors import Cause
 from kubus.runtime.user_files.documents import ENCRYPTION_SETTINGS, parse_document, read_settings
 from kubus.runtime.user_files.files import UserFileError
@@ -191,7 +191,7 @@ def _parse_kms_provider(source: Any, name: str, at: str, causes: list[Cause], na
     fields = expect_fields(source, f"{name}: {at}", ("apiVersion", "name", "endpoint", "timeout", "cachesize"))
     own, endpoint = str(fields.get("name") or ""), str(fields.get("endpoint") or "")
     version = fields.get("apiVersion") or "v1"  # Kubernetes' default
-    timeout_s = parse_duration_s(str(fields["timeout"])) if "timeout" in fields else KMS_TIMEOUT_S
+    timeout_s = parse_timeout_s(str(fields["timeout"])) if "timeout" in fields else KMS_TIMEOUT_S
     if not own:
         causes.append(required(f"{at}.name", "name is a mandatory field for a provider"))
     elif ":" in own:

@@ -15,8 +15,9 @@ from kubus.actors.apiserver.request.server import Server
 from kubus.actors.apiserver.resources.resource import Resource
 from kubus.api import errors
 from kubus.api.meta import Object
+from kubus.api.objects.pods import pod_ips
+from kubus.api.objects.services import SERVICE_NAME_LABEL, is_endpoint_ready
 
-SERVICE_NAME_LABEL = "kubernetes.io/service-name"  # the label that links an EndpointSlice to its Service
 KUBELET_PORT = 10250  # the kubelet's default HTTPS port
 DEFAULT_PORTS = {"http": 80, "https": 443}
 
@@ -105,7 +106,7 @@ def _endpoint_pod(server: Server, namespace: str, endpoint: Object) -> Object | 
 
 
 def _pod_ips(pod: Object) -> set[str]:
-    return {item["ip"] for item in (pod.get("status") or {}).get("podIPs") or () if pod["spec"].get("nodeName")}
+    return set(pod_ips(pod) if pod["spec"].get("nodeName") else ())
 
 
 def _service_port_name(service: Object, wanted: ProxyTargetName) -> str:
@@ -129,7 +130,7 @@ def _ready_endpoints(server: Server, namespace: str, service: str, port_name: st
         found = entry.content()
         numbers = [port["port"] for port in found.get("ports") or () if (port.get("name") or "") == port_name]
         for endpoint in found.get("endpoints") or () if numbers else ():
-            if (endpoint.get("conditions") or {}).get("ready") is not False:
+            if is_endpoint_ready(endpoint):
                 yield endpoint, numbers[0]
 
 

@@ -29,8 +29,9 @@ from kubus.actors.apiserver.verbs.write_requests import (
 from kubus.api import errors, meta, selectors
 from kubus.api.meta import Object
 from kubus.api.objects.disruption import disruption_target, sync_disruption_allowed
+from kubus.api.objects.pods import TERMINAL_PHASES, is_ready
 
-PDB_EXEMPT_PHASES = frozenset({"Succeeded", "Failed", "Pending"})  # Pod phases that no PDB protects
+PDB_EXEMPT_PHASES = TERMINAL_PHASES | {"Pending"}  # Pod phases that no PDB protects
 RETRY_AFTER_S = 10  # Retry-After while the PDB's status is out of date
 MAX_DISRUPTED_PODS = 2000  # evictions that the disruption controller has not confirmed yet, as in Kubernetes
 MAX_ATTEMPTS = 20  # retries after conflicts, as in Kubernetes
@@ -145,8 +146,7 @@ def _pdb_selects_labels(budget: Object, labels: dict[str, str]) -> bool:
 
 
 def _can_bypass_pdb(budget: Object, pod: Object) -> bool:
-    ready = meta.get_condition((pod.get("status") or {}).get("conditions"), "Ready")
-    if ready is not None and ready.get("status") == "True":
+    if is_ready(pod):
         return False
     status = budget.get("status") or {}
     healthy, desired = status.get("currentHealthy", 0), status.get("desiredHealthy", 0)

@@ -13,6 +13,7 @@ from kubus.actors.apiserver.resources.schema.leaves import ScalarTypeError, pars
 from kubus.actors.kubelet.messages import LogsRequest
 from kubus.api import errors
 from kubus.api.errors import Cause
+from kubus.api.objects.pods import all_containers
 
 if TYPE_CHECKING:
     from kubus.actors.apiserver.verbs.connect.external_kubelet import ExternalKubelet
@@ -84,9 +85,7 @@ def _parse_log_options(info: RequestInfo, pod: dict[str, Any]) -> LogsRequest:
 def choose_container(pod: dict[str, Any], wanted: str) -> str:
     """Return the requested container, or else the Pod's only or default container. Raises ApiError if there is none."""
     spec = pod.get("spec") or {}
-    names = [
-        c["name"] for part in ("containers", "initContainers", "ephemeralContainers") for c in spec.get(part) or ()
-    ]
+    names = [container["name"] for container in all_containers(spec)]
     name = pod["metadata"]["name"]
     if wanted:
         if wanted not in names:

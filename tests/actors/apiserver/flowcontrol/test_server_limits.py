@@ -11,7 +11,6 @@ from kubus.actors.apiserver.monitoring.metrics import ServerGaugeCollector
 from kubus.actors.apiserver.request.deadlines import (
     REQUEST_TIMEOUT_S,
     RequestDeadlines,
-    parse_duration_s,
     request_timeout_s,
 )
 from kubus.actors.apiserver.request.request_info import parse_request_info
@@ -20,17 +19,6 @@ from kubus.runtime.clock import ManualClock
 from tests.actors.apiserver.api_harness import config_map, with_api
 
 CMS = "/api/v1/namespaces/default/configmaps"
-
-
-@pytest.mark.parametrize(
-    ("text", "seconds"),
-    [
-        ("30s", 30.0), ("1m30s", 90.0), ("500ms", 0.5), ("1.5h", 5400.0), ("32", 32.0), ("", None), ("s", None),
-        ("1x", None), ("1s!", None), ("-1s", None), ("9" * 50 + "s", None),
-    ],
-)  # fmt: skip
-def test_a_timeout_parameter_is_read(text, seconds):
-    assert parse_duration_s(text) == seconds
 
 
 def test_request_timeout_is_bounded():

@@ -8,12 +8,12 @@ from kubus.actors.apiserver.resources.kinds.devices.device_common import (
 )
 from kubus.actors.apiserver.resources.kinds.devices.device_slices import validate_slice
 from kubus.actors.apiserver.resources.kinds.devices.device_status import validate_claim_status
-from kubus.actors.apiserver.resources.kinds.pods.resource_lists import is_extended_resource
 from kubus.actors.apiserver.resources.kinds.status_strategy import StatusSubresourceStrategy
 from kubus.actors.apiserver.resources.resource import Strategy
 from kubus.actors.apiserver.resources.validation import field, go_structs
 from kubus.api.errors import Cause
 from kubus.api.meta import Object, rfc3339
+from kubus.api.objects.effective_resources import is_extended_resource
 from kubus.runtime import cluster_time
 
 

@@ -16,6 +16,8 @@ from kubus.actors.apiserver.resources.validation.metadata import validate_labels
 from kubus.api import features, names
 from kubus.api.errors import Cause
 from kubus.api.meta import Object
+from kubus.api.objects.services import load_balancer_ingress
+from kubus.runtime.objects import ReadOnlyObject
 
 DEFAULT_IP_MODE = "VIP"
 _IP_MODES = (DEFAULT_IP_MODE, "Proxy")
@@ -23,12 +25,8 @@ _LOAD_BALANCER_INGRESS_PATH = "status.loadBalancer.ingress"
 _SOURCE_RANGES_ANNOTATION = "service.beta.kubernetes.io/load-balancer-source-ranges"
 
 
-def _load_balancer_ingress(obj: Object) -> list[Object]:
-    return ((obj.get("status") or {}).get("loadBalancer") or {}).get("ingress") or []
-
-
 def set_default_ip_modes(service: Object) -> None:
-    for point in _load_balancer_ingress(service):
+    for point in load_balancer_ingress(service):
         if point.get("ip"):
             point.setdefault("ipMode", DEFAULT_IP_MODE)
 
@@ -36,13 +34,13 @@ def set_default_ip_modes(service: Object) -> None:
 def validate_ingress_load_balancer(obj: Object) -> list[Cause]:
     return [
         cause
-        for i, point in enumerate(_load_balancer_ingress(obj))
+        for i, point in enumerate(load_balancer_ingress(obj))
         for cause in _validate_load_balancer_ingress(point, f"{_LOAD_BALANCER_INGRESS_PATH}[{i}]")
     ]
 
 
 def validate_service_load_balancer(obj: Object) -> list[Cause]:
-    points = _load_balancer_ingress(obj)
+    points = load_balancer_ingress(obj)
     if points and obj["spec"].get("type") != "LoadBalancer":
         return [field.forbidden(_LOAD_BALANCER_INGRESS_PATH, "may only be used when `spec.type` is 'LoadBalancer'")]
     causes = validate_ingress_load_balancer(obj)
@@ -57,7 +55,7 @@ def validate_service_load_balancer(obj: Object) -> list[Cause]:
     return causes
 
 
-def _validate_load_balancer_ingress(point: Object, at: str) -> list[Cause]:
+def _validate_load_balancer_ingress(point: ReadOnlyObject, at: str) -> list[Cause]:
     address, host = point.get("ip", ""), point.get("hostname", "")
     causes = field.to_causes(f"{at}.ip", address, names.legacy_ip_address(address)) if address else []
     if not host:
@@ -165,7 +163,7 @@ class ServiceStrategy(StatusSubresourceStrategy):
         _sync_cluster_ips(spec, before)
         if needs_cluster_ip(spec) and needs_cluster_ip(before):
             _preserve_cluster_ips(spec, before)
-        if spec["type"] != "LoadBalancer" and _load_balancer_ingress(obj):
+        if spec["type"] != "LoadBalancer" and load_balancer_ingress(obj):
             obj["status"] = {**obj["status"], "loadBalancer": {}}
         _preserve_node_ports(spec, before)
         _drop_type_dependent_fields(spec, before)

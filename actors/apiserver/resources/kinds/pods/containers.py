@@ -8,6 +8,7 @@ from kubus.actors.apiserver.resources.validation import field, go_structs
 from kubus.api import features, names
 from kubus.api.errors import Cause
 from kubus.api.meta import Object
+from kubus.api.objects.pods import init_and_regular_containers, is_sidecar
 
 _PULL_POLICIES = ("Always", "IfNotPresent", "Never")
 _TERMINATION_POLICIES = ("File", "FallbackToLogsOnError")
@@ -51,7 +52,7 @@ def validate_containers(spec: Object, mounted: dict[str, Object], path: str) -> 
         for i, container in enumerate(spec.get(kind) or ()):
             at = f"{path}.{kind}[{i}]"
             causes += _validate_container(container, mounted, at, spec)
-            if kind == "containers" or (kind == "initContainers" and container.get("restartPolicy") == "Always"):
+            if kind == "containers" or (kind == "initContainers" and is_sidecar(container)):
                 causes += probes.validate_probes_and_hooks(container, at, spec)  # forbidden in other containers
             causes += resource_lists.validate_requirements(container.get("resources"), f"{at}.resources", claims)
             causes += _validate_restart_policy(container, at)
@@ -273,7 +274,7 @@ def _validate_apparmor_name(name: str, at: str) -> list[Cause]:
 
 def _validate_init_container(container: Object, at: str) -> list[Cause]:
     """Reject probes and lifecycle hooks on init containers, except for sidecars (restartPolicy Always)."""
-    if container.get("restartPolicy") == "Always":
+    if is_sidecar(container):
         return []
     causes = []
     for name in ("lifecycle", "livenessProbe", "readinessProbe", "startupProbe"):
@@ -292,7 +293,7 @@ def _validate_ephemeral_container(container: Object, at: str, spec: Object) -> l
     for i, mount in enumerate(container.get("volumeMounts") or ()):
         forbidden += [f"volumeMounts[{i}].{name}" for name in ("subPath", "subPathExpr") if mount.get(name)]
     causes = [field.forbidden(f"{at}.{name}", "cannot be set for an Ephemeral Container") for name in forbidden]
-    targets = {one.get("name") for kind in ("containers", "initContainers") for one in spec.get(kind) or ()}
+    targets = {other.get("name") for other in init_and_regular_containers(spec)}
     if (target := container.get("targetContainerName")) and target not in targets:
         causes.append(field.not_found(f"{at}.targetContainerName", target))
     return causes

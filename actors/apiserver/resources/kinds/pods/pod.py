@@ -6,8 +6,6 @@ from kubus.actors.apiserver.resources.kinds.pods.pod_gates import revert_node_af
 from kubus.actors.apiserver.resources.kinds.pods.pod_level_resources import complete_pod_level_resources
 from kubus.actors.apiserver.resources.kinds.pods.pod_spec import (
     APPARMOR_PREFIX,
-    MIRROR_ANNOTATION,
-    all_containers,
     apparmor_profile_from_annotation,
     validate_pod_annotations,
     validate_pod_spec,
@@ -26,10 +24,10 @@ from kubus.actors.apiserver.resources.validation import field, go_structs
 from kubus.api import features
 from kubus.api.errors import Cause
 from kubus.api.meta import Object, deep_copy
+from kubus.api.objects.pods import MIRROR_ANNOTATION, TERMINAL_PHASES, all_containers, is_mirror, is_sidecar
 from kubus.api.objects.qos import qos_class
 
 RESIZABLE_RESOURCES = frozenset({"cpu", "memory"})
-_TERMINAL_PHASES = ("Succeeded", "Failed")
 _FORBIDDEN_UPDATE_MESSAGE = (
     "pod updates may not change fields other than `spec.containers[*].image`,`spec.initContainers[*].image`,"
     "`spec.activeDeadlineSeconds`,`spec.tolerations` (only additions to existing tolerations),"
@@ -115,7 +113,7 @@ class PodStrategy(StatusSubresourceStrategy):
     def default_grace_period_s(self, obj: Object) -> int:
         """Return the Pod's termination grace period, or 0 if the Pod is unscheduled or has finished."""
         spec, status = obj.get("spec") or {}, obj.get("status") or {}
-        if not spec.get("nodeName") or status.get("phase") in _TERMINAL_PHASES:
+        if not spec.get("nodeName") or status.get("phase") in TERMINAL_PHASES:
             return 0
         period = spec.get("terminationGracePeriodSeconds", DEFAULT_GRACE_PERIOD_S)
         return period if period >= 0 else 1
@@ -151,7 +149,7 @@ class PodStrategy(StatusSubresourceStrategy):
             obj["metadata"]["generation"] = old["metadata"].get("generation", 0) + 1
 
     def validate_subresource_update(self, subresource: str, obj: Object, old: Object) -> list[Cause]:
-        is_static = MIRROR_ANNOTATION in (old["metadata"].get("annotations") or {})
+        is_static = is_mirror(old)
         if subresource == "resize":
             if is_static:
                 return [field.forbidden("[]", "static pods cannot be resized")]
@@ -291,7 +289,7 @@ def _validate_container_resize(container: Object, old: Object, kind: str, path: 
     if container.get("resizePolicy") != old.get("resizePolicy") or after.get("claims") != was.get("claims"):
         causes.append(field.forbidden("spec", "only cpu and memory resources are mutable"))
     is_fixed = kind == "initContainers" and not features.enabled("InPlacePodVerticalScalingInitContainers")
-    if is_fixed and container.get("restartPolicy") != "Always" and not semantically_equal(after, was):
+    if is_fixed and not is_sidecar(container) and not semantically_equal(after, was):
         causes.append(field.forbidden(path, "only sidecar init containers can be resized"))
     return causes
 

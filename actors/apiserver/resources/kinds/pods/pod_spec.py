@@ -14,6 +14,7 @@ from kubus.actors.apiserver.resources.validation.metadata import validate_annota
 from kubus.api import names
 from kubus.api.errors import Cause
 from kubus.api.meta import Object
+from kubus.api.objects.pods import MIRROR_ANNOTATION, all_containers
 
 _RESTART_POLICIES = ("Always", "OnFailure", "Never")
 _DNS_POLICIES = ("ClusterFirstWithHostNet", "ClusterFirst", "Default", "None")
@@ -28,7 +29,6 @@ _MAX_SYSCTL_NAME = 253  # as for every qualified name
 _MAX_HOSTNAME_CHARS = 64  # the limit of the Linux kernel
 _NETWORK_SYSCTL_PREFIX = "net."
 _IPC_SYSCTL_PREFIXES = ("fs.mqueue.", "kernel.msg", "kernel.sem", "kernel.shm")
-MIRROR_ANNOTATION = "kubernetes.io/config.mirror"
 APPARMOR_PREFIX = "container.apparmor.security.beta.kubernetes.io/"
 _SECCOMP_PREFIXES = ("seccomp.security.alpha.kubernetes.io/pod", "container.seccomp.security.alpha.kubernetes.io/")
 _DELETION_COST_ANNOTATION = "controller.kubernetes.io/pod-deletion-cost"
@@ -242,7 +242,3 @@ def apparmor_profile_from_annotation(value: str) -> dict[str, str] | None:
         return {"type": "Localhost", "localhostProfile": value.removeprefix("localhost/")}
     kind = _PROFILE_TYPES_BY_ANNOTATION.get(value)
     return None if kind is None else {"type": kind}
-
-
-def all_containers(spec: Object) -> list[Object]:
-    return [one for kind in ("containers", "initContainers", "ephemeralContainers") for one in spec.get(kind) or ()]

@@ -1,10 +1,10 @@
 """Defaulting and validation for the status of a Pod."""
 
-from kubus.actors.apiserver.resources.kinds.pods.pod_spec import all_containers
 from kubus.actors.apiserver.resources.validation import field
 from kubus.api import features, names
 from kubus.api.errors import Cause
 from kubus.api.meta import Object, set_condition
+from kubus.api.objects.pods import all_containers
 from kubus.api.objects.qos import qos_class
 
 _HEALTH_STATES = ("Healthy", "Unhealthy", "Unknown")

@@ -9,6 +9,7 @@ from kubus.actors.apiserver.resources.validation import field
 from kubus.api import names
 from kubus.api.errors import Cause
 from kubus.api.meta import Object
+from kubus.api.objects.effective_resources import is_extended_resource, is_native_resource
 from kubus.api.quantity import EXACT
 
 CONTAINER_RESOURCES = frozenset({"cpu", "memory", "ephemeral-storage"})
@@ -50,26 +51,13 @@ def semantically_equal(left: Any, right: Any, is_quantity: bool = False) -> bool
     return is_quantity and type(left) is type(right) is str and quantities.amount(left) == quantities.amount(right)
 
 
-def is_extended_resource(name: str) -> bool:
-    """Return whether a resource is extended: its name is outside kubernetes.io and is valid in a ResourceQuota."""
-    return (
-        not _is_native_resource(name)
-        and not name.startswith("requests.")
-        and not names.qualified_name(f"requests.{name}")
-    )
-
-
 def is_overcommit_allowed(name: str) -> bool:
     """Return whether a request may be lower than the limit. Extended resources and huge pages do not allow this."""
-    return _is_native_resource(name) and not name.startswith(HUGE_PAGES_PREFIX)
+    return is_native_resource(name) and not name.startswith(HUGE_PAGES_PREFIX)
 
 
 def is_standard_quota_resource(name: str) -> bool:
     return name in QUOTA_RESOURCES or name.startswith(_QUOTA_HUGE_PAGES_PREFIXES)
-
-
-def _is_native_resource(name: str) -> bool:
-    return "/" not in name or "kubernetes.io/" in name
 
 
 def validate_resource_name(name: str, path: str) -> list[Cause]:
@@ -86,7 +74,7 @@ def validate_container_resource_name(name: str, path: str) -> list[Cause]:
     causes = validate_resource_name(name, path)
     if "/" not in name and not name.startswith(HUGE_PAGES_PREFIX):
         causes.append(field.invalid(path, name, "must be a standard resource for containers"))
-    elif not _is_native_resource(name) and not is_extended_resource(name):
+    elif not is_native_resource(name) and not is_extended_resource(name):
         causes.append(field.invalid(path, name, "doesn't follow extended resource name standard"))
     return causes
 

@@ -9,6 +9,7 @@ from kubus.actors.apiserver.resources.validation import field, go_structs
 from kubus.api import names
 from kubus.api.errors import Cause
 from kubus.api.meta import Object
+from kubus.api.objects.pods import init_and_regular_containers
 
 MAX_RULES = 20
 MAX_EXIT_CODES = 255
@@ -89,7 +90,7 @@ def _validate_exit_code(spec: Object, codes: Object, at: str) -> list[Cause]:
     operator, values, container = codes.get("operator"), codes.get("values") or [], codes.get("containerName")
     causes = _validate_enum(f"{at}.operator", operator, ("In", "NotIn"))
     template = (spec.get("template") or {}).get("spec") or {}
-    known = {one.get("name") for kind in ("containers", "initContainers") for one in template.get(kind) or ()}
+    known = {other.get("name") for other in init_and_regular_containers(template)}
     if container is not None and container not in known:
         detail = "must be one of the container or initContainer names in the pod template"
         causes.append(field.invalid(f"{at}.containerName", container, detail))
