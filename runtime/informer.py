@@ -76,16 +76,18 @@ async def _list_pages(source: ListerWatcher[Any], cached: Lookup) -> AsyncIterat
         yield ListedPage(*await source.list(), is_last=True)
 
 
-class TransformingListerWatcher:
+class TransformingListerWatcher(Generic[ObjectT]):
     """A ListerWatcher that applies a function to each object, typically to drop unneeded fields."""
 
-    def __init__(self, source: ListerWatcher, transform: Transform, *, is_expensive: bool = False) -> None:
+    def __init__(
+        self, source: ListerWatcher[Any], transform: Callable[[Any], ObjectT], *, is_expensive: bool = False
+    ) -> None:
         """Wrap a ListerWatcher. With `is_expensive`, the transform runs in a thread for large objects."""
         self._source = source
         self._transform = transform
         self._is_expensive = is_expensive
 
-    async def list(self) -> tuple[dict[str, Object], str]:
+    async def list(self) -> tuple[dict[str, ObjectT], str]:
         found, version = await self._source.list()
         return {key: await self._apply_transform(each) for key, each in found.items()}, version
 
@@ -93,14 +95,14 @@ class TransformingListerWatcher:
         async for page in _list_pages(self._source, lambda key: None):  # cached objects are already transformed
             yield page._replace(objects={key: await self._apply_transform(each) for key, each in page.objects.items()})
 
-    async def watch(self, version: str) -> AsyncIterator[tuple[str, Object | None, str]]:
+    async def watch(self, version: str) -> AsyncIterator[tuple[str, ObjectT | None, str]]:
         async for key, found, seen in self._source.watch(version):
             if found is None:
                 yield key, None, seen
             else:
                 yield key, await self._apply_transform(found) if self._is_expensive else self._transform(found), seen
 
-    async def _apply_transform(self, found: Object) -> Object:
+    async def _apply_transform(self, found: Object) -> ObjectT:
         return await run_in_thread_if(self._is_expensive and is_large_data(found), self._transform, found)
 
 

@@ -8,15 +8,17 @@ The process crashes if an invariant is violated, and rebuilds its state from the
 response, the Pod is read before it is retried, so no Pod is bound twice.
 """
 
+from __future__ import annotations
+
 import asyncio
 from collections import OrderedDict
 from collections.abc import Callable, Iterable
 from functools import partial
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from kubus.actors.scheduler.binding import BindingError, bind_pod, unschedulable_status_patch
 from kubus.actors.scheduler.claims import device_claims
-from kubus.actors.scheduler.claims.device_binding import ResourceClaimBinder
+from kubus.actors.scheduler.claims.device_binding import RESOURCE_CLAIMS, ResourceClaimBinder
 from kubus.actors.scheduler.claims.extended_resources import extended_claim_status
 from kubus.actors.scheduler.claims.pvc_binding import PvcBinder
 from kubus.actors.scheduler.core import SCHEDULER_NAME, SchedulerCore
@@ -32,7 +34,7 @@ from kubus.api.client.election import LeaderElector, NotLeader
 from kubus.api.client.events import EventBroadcaster, EventRecorder
 from kubus.api.config import cluster_config_from_settings
 from kubus.api.errors import ApiError
-from kubus.api.meta import Object, key_of
+from kubus.api.meta import key_of
 from kubus.api.monitoring.server import READINESS_CHECK, serve_metrics
 from kubus.api.objects.attachments import ATTACHMENTS
 from kubus.api.objects.device_taints import TAINT_RULES, has_taint_rules
@@ -43,12 +45,34 @@ from kubus.runtime.actor import Actor, Setup
 from kubus.runtime.clock import ClusterClock
 from kubus.runtime.cluster_time import Pace
 from kubus.runtime.informer import Handler, Informer, ListerWatcher, TransformingListerWatcher
+from kubus.runtime.objects import ObjectT, ResourceName
+
+if TYPE_CHECKING:
+    from kubus.api_types.core_v1 import Namespace, Node, PersistentVolume, PersistentVolumeClaim, Pod
+    from kubus.api_types.policy_v1 import PodDisruptionBudget
+    from kubus.api_types.resource_v1 import DeviceClass, DeviceTaintRule, ResourceClaim, ResourceSlice
+    from kubus.api_types.storage_v1 import CSIDriver, CSINode, CSIStorageCapacity, StorageClass, VolumeAttachment
 
 LEADER_LEASE_NAME = "kube-scheduler"
 MAX_CONCURRENT_BINDINGS = 128  # concurrent Binding requests; more would delay other requests at the API server
 DECISIONS_PER_BATCH = 64  # decisions before yielding to the event loop, about 3 ms
 MAX_CONCURRENT_STATUS_UPDATES = 32  # concurrent Pod status updates; this limit does not delay bindings
 NON_TERMINAL_PODS_SELECTOR = "status.phase!=Succeeded,status.phase!=Failed"  # finished Pods use no resources
+
+NODES: ResourceName[Node] = ResourceName("nodes")
+NAMESPACES: ResourceName[Namespace] = ResourceName("namespaces")
+PODS: ResourceName[Pod] = ResourceName("pods")
+BUDGETS: ResourceName[PodDisruptionBudget] = ResourceName("poddisruptionbudgets.policy")
+RESOURCE_SLICES: ResourceName[ResourceSlice] = ResourceName("resourceslices.resource.k8s.io")
+DEVICE_CLASSES: ResourceName[DeviceClass] = ResourceName("deviceclasses.resource.k8s.io")
+DEVICE_TAINT_RULES: ResourceName[DeviceTaintRule] = ResourceName(TAINT_RULES)
+VOLUME_CLAIMS: ResourceName[PersistentVolumeClaim] = ResourceName(CLAIMS)
+PERSISTENT_VOLUMES: ResourceName[PersistentVolume] = ResourceName(VOLUMES)
+STORAGE_CLASSES: ResourceName[StorageClass] = ResourceName(CLASSES)
+CSI_DRIVERS: ResourceName[CSIDriver] = ResourceName("csidrivers.storage.k8s.io")
+CSI_CAPACITIES: ResourceName[CSIStorageCapacity] = ResourceName("csistoragecapacities.storage.k8s.io")
+CSI_NODES: ResourceName[CSINode] = ResourceName("csinodes.storage.k8s.io")
+VOLUME_ATTACHMENTS: ResourceName[VolumeAttachment] = ResourceName(ATTACHMENTS)
 
 
 class SchedulerActor(Actor):
@@ -79,7 +103,7 @@ class SchedulerActor(Actor):
         self._unreported: OrderedDict[str, NotScheduledDecision] = OrderedDict()  # the latest decision of each Pod
         self._reporters = 0
         self._in_flight = 0
-        self._informers: list[Informer] = []
+        self._informers: list[Informer[Any]] = []
         self._register_watches()
         self._claims = PvcBinder(self.api, self.core.volumes, self._pods.get, self._nodes.get)
         claims, handlers = self.core.device_claims, self._on_claim_written
@@ -115,71 +139,75 @@ class SchedulerActor(Actor):
 
     def _register_watches(self) -> None:
         core, storage, limits = self.core, self.core.volumes, self.core.volume_limits
-        self._nodes = self._watch("nodes", self._on_node_event)
-        self._watch("namespaces", self._on_namespace_event)
-        pods = self.api.source("pods", field_selector=NON_TERMINAL_PODS_SELECTOR, shape=CachedPod)
-        self._pods = self._watch("pods", self._on_pod_event, TransformingListerWatcher(pods, compact_pod))
-        self._watch("poddisruptionbudgets.policy", lambda key, old, new: core.budgets.on_budget_changed(key, new))
+        self._nodes = self._watch(NODES, self._on_node_event)
+        self._watch(NAMESPACES, self._on_namespace_event)
+        pods = self.api.source(PODS, field_selector=NON_TERMINAL_PODS_SELECTOR, shape=CachedPod)
+        self._pods = self._watch(PODS, self._on_pod_event, TransformingListerWatcher(pods, compact_pod))
+        self._watch(BUDGETS, lambda key, old, new: core.budgets.on_budget_changed(key, new))
 
-        self._watch(device_claims.RESOURCE_CLAIMS_RESOURCE, self._on_resource_claim_event)
-        self._watch("resourceslices.resource.k8s.io", self._on_resource_slice_event)
-        self._watch("deviceclasses.resource.k8s.io", partial(self._forward_to_core, core.device_class_changed))
+        self._watch(RESOURCE_CLAIMS, self._on_resource_claim_event)
+        self._watch(RESOURCE_SLICES, self._on_resource_slice_event)
+        self._watch(DEVICE_CLASSES, partial(self._forward_to_core, core.device_class_changed))
         if has_taint_rules():
-            self._watch(TAINT_RULES, self._on_taint_rule_event)
+            self._watch(DEVICE_TAINT_RULES, self._on_taint_rule_event)
 
-        claims = self._watch(CLAIMS, partial(self._on_storage_event, storage.claim_changed))
+        claims = self._watch(VOLUME_CLAIMS, partial(self._on_storage_event, storage.claim_changed))
         claims.on_change(lambda key, old, new: self._claims.changes.notify(CLAIMS, key))
         claims.on_change(lambda key, old, new: limits.claim_changed(key))
-        volumes = self._watch(VOLUMES, partial(self._on_storage_event, storage.volume_changed))
+        volumes = self._watch(PERSISTENT_VOLUMES, partial(self._on_storage_event, storage.volume_changed))
         volumes.on_change(self._notify_claim_of_volume_change)
         volumes.on_change(lambda key, old, new: limits.volume_changed(key, new))
-        self._watch(CLASSES, partial(self._on_storage_event, storage.class_changed))
-        self._watch("csidrivers.storage.k8s.io", partial(self._on_storage_event, storage.driver_changed))
-        self._watch("csistoragecapacities.storage.k8s.io", partial(self._on_storage_event, storage.capacity_changed))
-        self._watch("csinodes.storage.k8s.io", partial(self._forward_to_core, core.csi_node_changed))
-        self._watch(ATTACHMENTS, partial(self._forward_to_core, core.attachment_changed))
+        self._watch(STORAGE_CLASSES, partial(self._on_storage_event, storage.class_changed))
+        self._watch(CSI_DRIVERS, partial(self._on_storage_event, storage.driver_changed))
+        self._watch(CSI_CAPACITIES, partial(self._on_storage_event, storage.capacity_changed))
+        self._watch(CSI_NODES, partial(self._forward_to_core, core.csi_node_changed))
+        self._watch(VOLUME_ATTACHMENTS, partial(self._forward_to_core, core.attachment_changed))
 
-    def _watch(self, resource: str, handler: Handler, source: ListerWatcher | None = None) -> Informer:
-        informer = Informer(source or self.api.source(resource), name=resource, log=self.log, clock=self.clock)
+    def _watch(
+        self, resource: ResourceName[ObjectT], handler: Handler[ObjectT], source: ListerWatcher[ObjectT] | None = None
+    ) -> Informer[ObjectT]:
+        informer = Informer(source or self.api.source(resource), name=resource.name, log=self.log, clock=self.clock)
         informer.on_change(handler)
         self._informers.append(informer)
         return informer
 
     def _forward_to_core(
-        self, handler: Callable[[str, Object | None, float], None], key: str, old: Object | None, new: Object | None
+        self, handler: Callable[[str, ObjectT | None, float], None], key: str, old: ObjectT | None, new: ObjectT | None
     ) -> None:
         handler(key, new, self.clock.monotonic())
         self._wake.set()
 
     def _on_storage_event(
-        self, handler: Callable[[str, Object | None], None], key: str, old: Object | None, new: Object | None
+        self, handler: Callable[[str, ObjectT | None], None], key: str, old: ObjectT | None, new: ObjectT | None
     ) -> None:
         handler(key, new)
         self.core.volumes_changed(self.clock.monotonic())
         self._wake.set()
 
-    def _on_resource_claim_event(self, key: str, old: Object | None, new: Object | None) -> None:
+    def _on_resource_claim_event(self, key: str, old: ResourceClaim | None, new: ResourceClaim | None) -> None:
         self.core.on_resource_claim_changed(key, new, self.clock.monotonic())
         self._devices.changes.notify(device_claims.RESOURCE_CLAIMS_RESOURCE, key)
         self._wake.set()
 
-    def _on_claim_written(self, key: str, claim: Object) -> None:
+    def _on_claim_written(self, key: str, claim: ResourceClaim) -> None:
         """Apply a ResourceClaim write to the cache immediately, without waiting for its watch event."""
         self.core.on_resource_claim_changed(key, claim, self.clock.monotonic())
         self._wake.set()
 
-    def _on_resource_slice_event(self, key: str, old: Object | None, new: Object | None) -> None:
+    def _on_resource_slice_event(self, key: str, old: ResourceSlice | None, new: ResourceSlice | None) -> None:
         self.core.device_claims.allocator.pools.on_slice_changed(key, new)
         self.core.on_resource_slices_changed(self.clock.monotonic())
         self._wake.set()
 
-    def _on_taint_rule_event(self, key: str, old: Object | None, new: Object | None) -> None:
+    def _on_taint_rule_event(self, key: str, old: DeviceTaintRule | None, new: DeviceTaintRule | None) -> None:
         if old is None or new is None or old["spec"] != new["spec"]:
             self.core.device_claims.allocator.pools.on_taint_rule_changed(key, new)
             self.core.on_resource_slices_changed(self.clock.monotonic())
             self._wake.set()
 
-    def _notify_claim_of_volume_change(self, key: str, old: Object | None, new: Object | None) -> None:
+    def _notify_claim_of_volume_change(
+        self, key: str, old: PersistentVolume | None, new: PersistentVolume | None
+    ) -> None:
         self._claims.changes.notify(VOLUMES, key)
         if new is not None:
             self._claims.changes.notify(CLAIMS, claim_key(new))
@@ -187,17 +215,17 @@ class SchedulerActor(Actor):
     def _health_checks(self) -> dict[str, bool]:
         return {READINESS_CHECK: all(informer.has_synced for informer in self._informers)}
 
-    def _on_node_event(self, key: str, old: Object | None, new: Object | None) -> None:
+    def _on_node_event(self, key: str, old: Node | None, new: Node | None) -> None:
         self.core.node_changed(old, new, self.clock.monotonic())
         self._claims.changes.notify("nodes", key)
         self._wake.set()
 
-    def _on_namespace_event(self, key: str, old: Object | None, new: Object | None) -> None:
+    def _on_namespace_event(self, key: str, old: Namespace | None, new: Namespace | None) -> None:
         labels = None if new is None else new["metadata"].get("labels") or {}
         self.core.namespace_changed(key, labels, self.clock.monotonic())
         self._wake.set()
 
-    def _on_pod_event(self, key: str, old: Object | None, new: Object | None) -> None:
+    def _on_pod_event(self, key: str, old: Pod | None, new: Pod | None) -> None:
         self.core.pod_changed(key, old, new, self.clock.monotonic())
         self._scheduler_metrics.pod_changed(key, new)
         self._claims.changes.notify("pods", key)
@@ -325,7 +353,7 @@ class SchedulerActor(Actor):
     async def _release_devices(self, decision: BindDecision, deallocate: bool) -> None:
         await self._release_claims(decision.pod, [key for key, _ in decision.devices], deallocate)
 
-    async def _release_claims(self, pod: Object, claims: Iterable[str], deallocate: bool) -> None:
+    async def _release_claims(self, pod: Pod, claims: Iterable[str], deallocate: bool) -> None:
         """Remove a Pod's reservations from its ResourceClaims. Errors are ignored, as the next attempt rereads them."""
         try:
             await self._devices.release(pod, claims, deallocate)
@@ -389,7 +417,7 @@ class SchedulerActor(Actor):
         if pod is not None and (pod.get("status") or {}).get("nominatedNodeName"):
             await self._write_nomination(pod, None)
 
-    async def _write_nomination(self, pod: Object, node: str | None) -> None:
+    async def _write_nomination(self, pod: Pod, node: str | None) -> None:
         metadata = pod["metadata"]
         patch = {"metadata": {"uid": metadata["uid"]}, "status": {"nominatedNodeName": node}}
         try:

@@ -4,12 +4,19 @@ A Binding carries the Pod's UID, so an old decision never binds a recreated Pod 
 a Pod only once and returns Conflict afterwards. If the response is lost, the Pod is read to learn the outcome.
 """
 
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
 from kubus.api import meta
 from kubus.api.client import ApiClient
 from kubus.api.errors import ApiError
 from kubus.api.meta import Object
 from kubus.bus import BusError
 from kubus.runtime.clock import Clock
+
+if TYPE_CHECKING:
+    from kubus.api_types.core_v1 import Binding, Pod
 
 POD_SCHEDULED = "PodScheduled"
 
@@ -18,7 +25,7 @@ class BindingError(Exception):
     """Binding a Pod to its node failed. The message gives the reason."""
 
 
-def build_binding(pod: Object, node: str) -> Object:
+def build_binding(pod: Pod, node: str) -> Binding:
     metadata = pod["metadata"]
     return {
         "apiVersion": "v1",
@@ -28,7 +35,7 @@ def build_binding(pod: Object, node: str) -> Object:
     }
 
 
-async def bind_pod(api: ApiClient, pod: Object, node: str) -> None:
+async def bind_pod(api: ApiClient, pod: Pod, node: str) -> None:
     """Bind the Pod to the node. Raises BindingError if that failed, or BusError if the outcome is unknown."""
     metadata = pod["metadata"]
     name, namespace = metadata["name"], metadata["namespace"]
@@ -41,7 +48,7 @@ async def bind_pod(api: ApiClient, pod: Object, node: str) -> None:
             raise BindingError(f"the API server did not respond and the Pod is not bound: {error}") from error
 
 
-async def _is_pod_bound(api: ApiClient, pod: Object, node: str) -> bool:
+async def _is_pod_bound(api: ApiClient, pod: Pod, node: str) -> bool:
     metadata = pod["metadata"]
     try:
         found = await api.get("pods", metadata["name"], metadata["namespace"])
@@ -51,7 +58,7 @@ async def _is_pod_bound(api: ApiClient, pod: Object, node: str) -> bool:
 
 
 def unschedulable_status_patch(
-    pod: Object, reason: str, message: str, nominated: str | None, clock: Clock
+    pod: Pod, reason: str, message: str, nominated: str | None, clock: Clock
 ) -> Object | None:
     """Return the status patch that explains why the Pod is not scheduled, or None if the status is up to date.
 
@@ -62,8 +69,10 @@ def unschedulable_status_patch(
     if not before or (before.get("status"), before.get("reason"), before.get("message")) != ("False", reason, message):
         now = meta.now_rfc3339(clock)
         after = meta.set_condition(status.get("conditions"), POD_SCHEDULED, "False", reason, message, now)
-        generation = {"observedGeneration": pod["metadata"].get("generation", 0)}
-        changes["conditions"] = [one | generation for one in after if one["type"] == POD_SCHEDULED]
+        generation = pod["metadata"].get("generation", 0)
+        changes["conditions"] = [
+            one | {"observedGeneration": generation} for one in after if one["type"] == POD_SCHEDULED
+        ]
     if nominated is not None and nominated != (status.get("nominatedNodeName") or ""):
         changes["nominatedNodeName"] = nominated or None
     return {"status": changes} if changes else None

@@ -1,6 +1,11 @@
 """Cluster events that can make an unschedulable Pod schedulable. Each filter lists the events that affect it."""
 
-from typing import Any
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from kubus.api_types.core_v1 import Node
 
 NODE_ADDED = "NodeAdded"
 NODE_DELETED = "NodeDeleted"
@@ -22,7 +27,7 @@ NAMESPACE_CHANGED = "NamespaceChanged"
 POD_EVENTS = frozenset({POD_ADDED, POD_UPDATED, POD_DELETED})
 
 
-def events_for_node_change(old: dict[str, Any] | None, new: dict[str, Any]) -> list[str]:
+def events_for_node_change(old: Node | None, new: Node) -> list[str]:
     """Return the cluster events for a Node that was added (`old` is None) or updated."""
     if old is None:
         return [NODE_ADDED]

@@ -5,8 +5,11 @@ immediately, so that the next decision sees it. The caller reports results throu
 `binding_failed`. Time is passed in as an argument, and the seed makes tie-breaking reproducible.
 """
 
+from __future__ import annotations
+
 from collections.abc import Iterable, Mapping
 from random import Random
+from typing import TYPE_CHECKING
 from weakref import WeakValueDictionary
 
 from kubus.actors.scheduler import cluster_events
@@ -42,10 +45,15 @@ from kubus.actors.scheduler.preemption.candidates import nodes_feasible_when_emp
 from kubus.actors.scheduler.preemption.nominations import Nomination, Nominations
 from kubus.actors.scheduler.preemption.preemption import PreemptionEvaluator
 from kubus.actors.scheduler.queue import SchedulingQueue
-from kubus.api.meta import Object
 from kubus.api.objects.held_resources import held_spec
+from kubus.api.objects.pods import is_terminal, priority
 from kubus.api.objects.volume_matching import claim_keys_of_pod
 from kubus.runtime.process.cpu_limit import CpuLimit, CpuLimitExceededError, defer_cpu_limit
+
+if TYPE_CHECKING:
+    from kubus.api_types.core_v1 import Node, NodeSelectorTerm, Pod
+    from kubus.api_types.resource_v1 import DeviceClass, ResourceClaim
+    from kubus.api_types.storage_v1 import CSINode, VolumeAttachment
 
 SCHEDULER_NAME = "default-scheduler"
 # CPU time limit per decision; one normally takes microseconds, or milliseconds with preemption.
@@ -69,13 +77,13 @@ class SchedulerCore:
         self._preemption = PreemptionEvaluator(self.cache, self.budgets)
         self._nominations = Nominations(self.arrays)
         self._random = Random(seed)
-        self._pending: dict[str, Object] = {}
-        self._gated: dict[str, Object] = {}  # newly gated, to be reported
+        self._pending: dict[str, Pod] = {}
+        self._gated: dict[str, Pod] = {}  # newly gated, to be reported
         self._compiled: WeakValueDictionary[bytes, PodRequirements] = WeakValueDictionary()
         self._plans = NodeRankingCache(self.arrays, self._random)
         self._limit = CpuLimit(DECISION_CPU_LIMIT_S)
 
-    def node_changed(self, old: Object | None, new: Object | None, now_s: float) -> None:
+    def node_changed(self, old: Node | None, new: Node | None, now_s: float) -> None:
         """Handle a Node that was added, updated or deleted (`new` is None)."""
         if new is None:
             if old is not None:
@@ -101,17 +109,17 @@ class SchedulerCore:
         """Requeue the Pods that wait for volumes. Call this after updating `self.volumes`."""
         self.queue.requeue_for_event(cluster_events.VOLUMES_CHANGED, now_s)
 
-    def csi_node_changed(self, name: str, csi_node: Object | None, now_s: float) -> None:
+    def csi_node_changed(self, name: str, csi_node: CSINode | None, now_s: float) -> None:
         if self.volume_limits.csi_node_changed(name, csi_node):
             self.queue.requeue_for_event(cluster_events.VOLUME_LIMITS_CHANGED, now_s)
 
-    def attachment_changed(self, name: str, attachment: Object | None, now_s: float) -> None:
+    def attachment_changed(self, name: str, attachment: VolumeAttachment | None, now_s: float) -> None:
         """Handle a VolumeAttachment change. A deletion frees one of the node's volume slots."""
         self.volume_limits.attachment_changed(name, attachment)
         if attachment is None:
             self.queue.requeue_for_event(cluster_events.VOLUME_DETACHED, now_s)
 
-    def on_resource_claim_changed(self, key: str, claim: Object | None, now_s: float) -> None:
+    def on_resource_claim_changed(self, key: str, claim: ResourceClaim | None, now_s: float) -> None:
         """Handle a ResourceClaim from a watch event or a write response."""
         self._requeue_claim_waiters((key,), self.device_claims.on_claim_changed(key, claim), now_s)
 
@@ -119,7 +127,7 @@ class SchedulerCore:
         """Requeue the Pods that wait for devices. Call this after updating `self.device_claims.allocator`."""
         self.queue.requeue_for_event(cluster_events.RESOURCE_SLICE_CHANGED, now_s)
 
-    def device_class_changed(self, name: str, device_class: Object | None, now_s: float) -> None:
+    def device_class_changed(self, name: str, device_class: DeviceClass | None, now_s: float) -> None:
         self.device_claims.allocator.classes.on_class_changed(name, device_class)
         self.queue.requeue_for_event(cluster_events.DEVICE_CLASS_CHANGED, now_s)
 
@@ -128,12 +136,12 @@ class SchedulerCore:
         freed = self.device_claims.drop_pending_allocations(reservations)
         self._requeue_claim_waiters([key for key, _ in reservations], freed, now_s)
 
-    def pod_changed(self, key: str, old: Object | None, new: Object | None, now_s: float) -> None:
+    def pod_changed(self, key: str, old: Pod | None, new: Pod | None, now_s: float) -> None:
         """Handle a Pod that was added, updated or deleted (`new` is None)."""
         if new is not None and old is not None and old["metadata"].get("uid") != new["metadata"].get("uid"):
             self._on_pod_removed(key, now_s)
             old = None
-        if new is None or _is_terminal(new):
+        if new is None or is_terminal(new):
             self._on_pod_removed(key, now_s)
         elif new["spec"].get("nodeName"):
             self._on_pod_assigned(key, new, now_s)
@@ -192,7 +200,7 @@ class SchedulerCore:
         """Return when a Pod's backoff or unconfirmed binding next times out, or None if no timeout is pending."""
         return min((at_s for at_s in (self.queue.next_wake_s(), self.cache.next_expiry_s()) if at_s), default=None)
 
-    def _schedule_pod_with_cpu_limit(self, key: str, pod: Object, now_s: float) -> Decision:
+    def _schedule_pod_with_cpu_limit(self, key: str, pod: Pod, now_s: float) -> Decision:
         """Schedule one Pod within the CPU limit. On timeout, requeue it and discard partly computed caches."""
         try:
             self._limit.renew()
@@ -208,7 +216,7 @@ class SchedulerCore:
             message = f'running "{device_claims.NAME}" filter plugin: {refused}'
             return NotScheduledDecision(key, pod, SCHEDULER_ERROR, message)
 
-    def _schedule_pod(self, key: str, pod: Object, now_s: float) -> Decision:
+    def _schedule_pod(self, key: str, pod: Pod, now_s: float) -> Decision:
         """Choose a node for a Pod. The CPU time limit is disabled before the scheduler's state is changed."""
         placement = self.volumes.evaluate_claims(pod)
         if placement.pending_reason:
@@ -230,7 +238,7 @@ class SchedulerCore:
         nominated_node, blocked = "", None
         if len(self._nominations):
             with defer_cpu_limit():
-                self._nominations.apply_reservations_for_pod(key, pod["spec"].get("priority") or 0)
+                self._nominations.apply_reservations_for_pod(key, priority(pod))
             nominated_node = self._nominations.nominated_node(key)
             if (blocked := self._nominations.blocked_nodes(pod, self._pending)) is not None:
                 conflicts = claim_conflicts.add_node_conflict_flag(conflicts, blocked, claim_conflicts.NOMINATED)
@@ -297,7 +305,7 @@ class SchedulerCore:
             message, plugins = f"{message} {missing}." if missing else message, plugins | {claim_conflicts.NAME}
         return SchedulingDiagnosis(message, plugins | {inter_pod_affinity.NAME} if is_blocked else plugins)
 
-    def _add_device_node_conflicts(self, terms: list[Object], conflicts: bytes) -> bytes:
+    def _add_device_node_conflicts(self, terms: list[NodeSelectorTerm], conflicts: bytes) -> bytes:
         elsewhere = matching_nodes(self.arrays, None) & ~matching_nodes(self.arrays, terms)
         return claim_conflicts.add_node_conflict_flag(conflicts, elsewhere, claim_conflicts.NO_DEVICES)
 
@@ -309,7 +317,7 @@ class SchedulerCore:
     def _any_node_has_label(self, key: str) -> bool:
         return any(key in info.labels for info in self.arrays.infos.values())
 
-    def _mark_unschedulable(self, key: str, pod: Object, plugin: str, why: str, now_s: float) -> NotScheduledDecision:
+    def _mark_unschedulable(self, key: str, pod: Pod, plugin: str, why: str, now_s: float) -> NotScheduledDecision:
         """Mark the Pod as unschedulable for a reason that preemption cannot fix."""
         self._limit.disable()
         self.queue.mark_unschedulable(key, frozenset({plugin}), now_s)
@@ -321,7 +329,7 @@ class SchedulerCore:
     def _try_preemption(
         self,
         key: str,
-        pod: Object,
+        pod: Pod,
         requirements: PodRequirements,
         diagnosis: SchedulingDiagnosis,
         now_s: float,
@@ -345,13 +353,11 @@ class SchedulerCore:
         if not attempt.victims:
             cleared = "" if attempt.is_hopeless and (pod.get("status") or {}).get("nominatedNodeName") else None
             return NotScheduledDecision(key, pod, UNSCHEDULABLE, f"{message} preemption: {attempt.message}", cleared)
-        displaced = self._nominate_node(
-            key, Nomination(attempt.node, pod["spec"].get("priority") or 0, requirements), now_s
-        )
+        displaced = self._nominate_node(key, Nomination(attempt.node, priority(pod), requirements), now_s)
         return NotScheduledDecision(key, pod, UNSCHEDULABLE, message, attempt.node, attempt.victims, displaced)
 
     def _handle_insufficient_devices(
-        self, key: str, pod: Object, devices: PodDevices, requirements: PodRequirements, now_s: float
+        self, key: str, pod: Pod, devices: PodDevices, requirements: PodRequirements, now_s: float
     ) -> NotScheduledDecision:
         """Handle a Pod for which no feasible node has enough devices.
 
@@ -370,7 +376,7 @@ class SchedulerCore:
             )
         elif not to_deallocate and devices.needs_devices:
             nodes: list[str] = []
-            if self.cache.has_pod_below_priority(pod["spec"].get("priority") or 0):
+            if self.cache.has_pod_below_priority(priority(pod)):
                 rows = nodes_feasible_when_empty(self.arrays, requirements).nonzero()[0].tolist()
                 nodes = devices.nodes_with_devices(rows, self.arrays.infos, self._random)
             conflicts = self._add_device_node_conflicts([node_name_term(nodes)], requirements.claim_conflicts)
@@ -398,7 +404,7 @@ class SchedulerCore:
         return displaced
 
     def _requirements_of(
-        self, pod: Object, volumes: VolumeSlotRequest | None = None, conflicts: bytes = b""
+        self, pod: Pod, volumes: VolumeSlotRequest | None = None, conflicts: bytes = b""
     ) -> PodRequirements:
         pods = self.arrays.pods
         digest = requirements_cache_key(
@@ -417,7 +423,7 @@ class SchedulerCore:
         if self.cache.remove(key) is not None:
             self.queue.requeue_for_event(cluster_events.POD_DELETED, now_s)
 
-    def _on_pod_assigned(self, key: str, pod: Object, now_s: float) -> None:
+    def _on_pod_assigned(self, key: str, pod: Pod, now_s: float) -> None:
         self._remove_pending_pod(key, now_s)
         is_new = self.cache.get(key) is None or self.cache.is_assumed(key)
         requirements = self._requirements_of({**pod, "spec": held_spec(pod)})
@@ -430,7 +436,7 @@ class SchedulerCore:
         elif changed:
             self.queue.requeue_for_event(cluster_events.POD_UPDATED, now_s)
 
-    def _on_pod_pending(self, key: str, old: Object | None, new: Object, now_s: float) -> None:
+    def _on_pod_pending(self, key: str, old: Pod | None, new: Pod, now_s: float) -> None:
         spec = new["spec"]
         if spec.get("schedulerName", SCHEDULER_NAME) != SCHEDULER_NAME or "deletionTimestamp" in new["metadata"]:
             self._on_pod_removed(key, now_s)
@@ -447,7 +453,7 @@ class SchedulerCore:
             self._gated.pop(key, None)
         self.queue.add(key, spec.get("priority") or 0, now_s, gated)
 
-    def _sync_nomination(self, key: str, old: Object | None, new: Object) -> None:
+    def _sync_nomination(self, key: str, old: Pod | None, new: Pod) -> None:
         """Apply a change of the Pod's `status.nominatedNodeName`, made by this scheduler or a previous leader."""
         nominated = (new.get("status") or {}).get("nominatedNodeName")
         before = (old.get("status") or {}).get("nominatedNodeName") if old is not None else None
@@ -455,9 +461,8 @@ class SchedulerCore:
             return
         self._nominations.remove(key)
         if nominated and not self.cache.is_assumed(key):  # an assumed Pod already holds its capacity
-            priority = new["spec"].get("priority") or 0
             requirements = self._requirements_of(new, self.volume_limits.volume_request_for_pod(new))
-            self._nominations.put(key, Nomination(nominated, priority, requirements))
+            self._nominations.put(key, Nomination(nominated, priority(new), requirements))
 
     def _remove_pending_pod(self, key: str, now_s: float) -> None:
         self._pending.pop(key, None)
@@ -468,11 +473,7 @@ class SchedulerCore:
         self.queue.remove(key)
 
 
-def _is_terminal(pod: Object) -> bool:
-    return (pod.get("status") or {}).get("phase") in ("Succeeded", "Failed")
-
-
-def _should_requeue_pod(old: Object, new: Object) -> bool:
+def _should_requeue_pod(old: Pod, new: Pod) -> bool:
     if old["spec"] != new["spec"] or old["metadata"].get("labels") != new["metadata"].get("labels"):
         return True
     return claim_statuses(old) != claim_statuses(new)

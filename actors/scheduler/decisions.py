@@ -1,11 +1,17 @@
 """The decisions that the scheduler core returns and the scheduler actor carries out."""
 
+from __future__ import annotations
+
 from dataclasses import dataclass
+from typing import TYPE_CHECKING
 
 from kubus.actors.scheduler.cache.cache import PlacedPod
 from kubus.actors.scheduler.claims.pod_devices import ClaimReservation
 from kubus.actors.scheduler.claims.volumes import VolumeChoice
-from kubus.api.meta import Object
+
+if TYPE_CHECKING:
+    from kubus.api_types.core_v1 import Pod, PodExtendedResourceClaimStatus
+    from kubus.api_types.resource_v1 import ResourceClaim
 
 UNSCHEDULABLE = "Unschedulable"
 SCHEDULING_GATED = "SchedulingGated"
@@ -23,12 +29,12 @@ class BindDecision:
     """
 
     key: str
-    pod: Object
+    pod: Pod
     node: str
     claims: tuple[VolumeChoice, ...] = ()
     devices: tuple[ClaimReservation, ...] = ()
-    claim_to_create: Object | None = None
-    claim_status: Object | None = None
+    claim_to_create: ResourceClaim | None = None
+    claim_status: PodExtendedResourceClaimStatus | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -42,7 +48,7 @@ class NotScheduledDecision:
     """
 
     key: str
-    pod: Object
+    pod: Pod
     reason: str
     message: str
     nominated: str | None = None

@@ -1,7 +1,9 @@
 """Prometheus metrics of the scheduler, with the same names as in Kubernetes."""
 
+from __future__ import annotations
+
 from collections.abc import Callable, Iterator, Mapping
-from typing import Any
+from typing import TYPE_CHECKING
 
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, HistogramMetricFamily, Metric
 from prometheus_client.registry import Collector
@@ -9,6 +11,9 @@ from prometheus_client.registry import Collector
 from kubus.actors.scheduler.core import SCHEDULER_NAME
 from kubus.runtime.clock import Clock
 from kubus.runtime.histograms import DurationHistograms, Histogram
+
+if TYPE_CHECKING:
+    from kubus.api_types.core_v1 import Pod
 
 ALGORITHM_BUCKETS_S = (1e-5, 2e-5, 5e-5, 1e-4, 2e-4, 5e-4, 1e-3, 1e-2, 1e-1)
 ATTEMPT_BUCKETS_S = tuple(0.001 * 2**power for power in range(15))
@@ -27,7 +32,7 @@ class SchedulerMetrics(Collector):
         self._first_attempt_s: dict[str, float] = {}  # by key, for Pods that are not bound yet
         self._attempt_s: dict[str, float] = {}  # by key, for Pods that are being bound
 
-    def attempt_started(self, key: str, pod: dict[str, Any], at_s: float) -> None:
+    def attempt_started(self, key: str, pod: Pod, at_s: float) -> None:
         if not pod["spec"].get("schedulingGates"):
             self._first_attempt_s.setdefault(key, at_s)
         self._attempt_s[key] = at_s
@@ -38,7 +43,7 @@ class SchedulerMetrics(Collector):
         if (started_s := self._attempt_s.pop(key, None)) is not None:
             self._attempts_s.observe(now_s - started_s, result, SCHEDULER_NAME)
 
-    def pod_changed(self, key: str, pod: dict[str, Any] | None) -> None:
+    def pod_changed(self, key: str, pod: Pod | None) -> None:
         """Record the scheduling latency of a Pod that has been bound, or stop tracking a deleted Pod."""
         if pod is None:
             self._first_attempt_s.pop(key, None)

@@ -57,7 +57,7 @@ INITIAL_NODE_CAPACITY = 64  # initial number of rows
 MAX_MEMOIZED_VALUES = 512  # size of the LRU cache for values that depend only on Node objects
 
 MemoizedValue = TypeVar("MemoizedValue")
-Rows = Any  # a row selector: slice(0, size) or an array of row numbers
+Rows = slice | np.ndarray  # a row selector: slice(0, size) or an array of row numbers
 
 
 class NodeArrays:

@@ -5,16 +5,21 @@ failed binding removes it. An assumed Pod expires if its binding is acknowledged
 lost event cannot hold capacity forever. Pods on an unknown node are accounted for when the node appears.
 """
 
+from __future__ import annotations
+
 from collections.abc import Collection
 from dataclasses import dataclass
-from typing import Any
+from typing import TYPE_CHECKING
 
 from kubus.actors.scheduler.cache.arrays import NodeArrays, NodeChangeLog
 from kubus.actors.scheduler.cache.node_info import NodeInfo
 from kubus.actors.scheduler.cache.node_volumes import CsiVolume
 from kubus.actors.scheduler.pod_info.requirements import PodRequirements
-from kubus.api.meta import get_condition
+from kubus.api.meta import condition_of
 from kubus.api.objects.disruption import DISRUPTION_TARGET
+
+if TYPE_CHECKING:
+    from kubus.api_types.core_v1 import Pod
 
 ASSUMED_POD_TTL_S = 30.0  # counted from the binding's acknowledgement; the watch normally lags by milliseconds
 
@@ -41,7 +46,7 @@ class PlacedPod:
 
 
 def build_placed_pod(
-    pod: dict[str, Any], node: str, requirements: PodRequirements, volumes: tuple[CsiVolume, ...] = ()
+    pod: Pod, node: str, requirements: PodRequirements, volumes: tuple[CsiVolume, ...] = ()
 ) -> PlacedPod:
     metadata, terminating = pod["metadata"], "deletionTimestamp" in pod["metadata"]
     return PlacedPod(
@@ -59,8 +64,8 @@ def build_placed_pod(
     )
 
 
-def _is_preempted(pod: dict[str, Any]) -> bool:
-    target = get_condition((pod.get("status") or {}).get("conditions"), DISRUPTION_TARGET)
+def _is_preempted(pod: Pod) -> bool:
+    target = condition_of(pod, DISRUPTION_TARGET)
     return target is not None and target.get("reason") == PREEMPTION_REASON
 
 

@@ -1,24 +1,8 @@
-"""Tracks the host ports in use on each node, indexed by port because few nodes use any.
-
-Two host ports conflict if they have the same protocol and number, and their addresses are equal or one is 0.0.0.0.
-"""
+"""Tracks the host ports in use on each node, indexed by port because few nodes use any."""
 
 from collections import Counter
-from typing import NamedTuple
 
-WILDCARD_IP = "0.0.0.0"
-
-
-class HostPort(NamedTuple):
-    ip: str
-    protocol: str
-    port: int
-
-
-def ports_conflict(one: HostPort, other: HostPort) -> bool:
-    """Return whether two host ports conflict on the same node."""
-    same = (one.protocol, one.port) == (other.protocol, other.port)
-    return same and (one.ip == other.ip or WILDCARD_IP in (one.ip, other.ip))
+from kubus.api.objects.pods import HostPort, is_address_taken
 
 
 class HostPorts:
@@ -48,6 +32,6 @@ class HostPorts:
         taken: set[int] = set()
         for ip, protocol, port in ports:
             for row, addresses in self._rows.get((protocol, port), {}).items():
-                if ip == WILDCARD_IP or ip in addresses or WILDCARD_IP in addresses:
+                if is_address_taken(ip, addresses):
                     taken.add(row)
         return taken

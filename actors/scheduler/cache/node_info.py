@@ -3,11 +3,16 @@
 Most Node updates are heartbeats that change none of these fields, and the scheduler ignores them.
 """
 
-from collections.abc import Iterable, Sequence
-from typing import Any, NamedTuple
+from __future__ import annotations
 
+from collections.abc import Iterable, Sequence
+from typing import TYPE_CHECKING, NamedTuple
+
+from kubus.api.objects.effective_resources import integer_amount
 from kubus.api.objects.taints import is_tolerated
-from kubus.api.quantity import bytes_of, cpu_millis
+
+if TYPE_CHECKING:
+    from kubus.api_types.core_v1 import Node, Toleration
 
 DEFAULT_IMAGE_TAG = ":latest"
 MAX_RESOURCE_AMOUNT = 2**52  # amounts are capped at 4 Pi so that sums and percentages fit in 64 bits
@@ -18,7 +23,7 @@ class Taint(NamedTuple):
     value: str
     effect: str
 
-    def is_tolerated(self, tolerations: Iterable[dict[str, Any]]) -> bool:
+    def is_tolerated(self, tolerations: Iterable[Toleration]) -> bool:
         return is_tolerated({"key": self.key, "value": self.value, "effect": self.effect}, tolerations)
 
 
@@ -34,9 +39,9 @@ class NodeInfo(NamedTuple):
     declared_features: Sequence[str] = ()
 
 
-def parse_resource_amount(resource: str, quantity: Any) -> int:
+def parse_resource_amount(resource: str, quantity: str | int) -> int:
     """Convert a resource quantity to an integer, rounded up: millicores for CPU, and whole units otherwise."""
-    return min(MAX_RESOURCE_AMOUNT, cpu_millis(quantity) if resource == "cpu" else bytes_of(quantity))
+    return min(MAX_RESOURCE_AMOUNT, integer_amount(resource, quantity))
 
 
 def normalized_image_name(name: str) -> str:
@@ -44,7 +49,7 @@ def normalized_image_name(name: str) -> str:
     return name if name.rfind(":") > name.rfind("/") else name + DEFAULT_IMAGE_TAG
 
 
-def parse_node_info(node: dict[str, Any]) -> NodeInfo:
+def parse_node_info(node: Node) -> NodeInfo:
     """Extract the scheduling-related fields of a Node object."""
     metadata, spec, status = node["metadata"], node.get("spec") or {}, node.get("status") or {}
     images = {
@@ -63,7 +68,7 @@ def parse_node_info(node: dict[str, Any]) -> NodeInfo:
     )
 
 
-def has_same_scheduling_fields(old: dict[str, Any], new: dict[str, Any]) -> bool:
+def has_same_scheduling_fields(old: Node, new: Node) -> bool:
     """Return whether two versions of a Node have the same scheduling-related fields, without parsing quantities."""
     old_spec, new_spec = old.get("spec") or {}, new.get("spec") or {}
     old_status, new_status = old.get("status") or {}, new.get("status") or {}

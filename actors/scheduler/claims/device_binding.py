@@ -7,20 +7,36 @@ reread and the write retried, and the devices stay unavailable to other Pods unt
 If a device has binding conditions, the Pod waits until they are true.
 """
 
+from __future__ import annotations
+
 from collections.abc import Callable, Iterable, Iterator
+from typing import TYPE_CHECKING
 
 from kubus.actors.scheduler.binding import BindingError
 from kubus.actors.scheduler.claims.change_notifier import ChangeNotifier
 from kubus.actors.scheduler.claims.device_claims import RESOURCE_CLAIMS_RESOURCE
 from kubus.actors.scheduler.claims.extended_resources import CLAIM_STATUS_FIELD, is_claim_created_for_pod
-from kubus.actors.scheduler.claims.pod_devices import ClaimReservation, allocation_of, is_unused_by_other_pods
+from kubus.actors.scheduler.claims.pod_devices import ClaimReservation, is_unused_by_other_pods
 from kubus.api.client import ApiClient
 from kubus.api.errors import ApiError
-from kubus.api.meta import Object, get_condition, key_of, now_rfc3339, parse_time, split_key
+from kubus.api.meta import get_condition, key_of, now_rfc3339, parse_time, split_key
+from kubus.api.objects.resource_claims import allocation_of
 from kubus.bus import BusError
 from kubus.runtime import cluster_time
 from kubus.runtime.clock import Clock
+from kubus.runtime.objects import ResourceName
 
+if TYPE_CHECKING:
+    from kubus.api_types.core_v1 import Pod, PodExtendedResourceClaimStatus
+    from kubus.api_types.meta_v1 import Condition
+    from kubus.api_types.resource_v1 import (
+        AllocationResult,
+        DeviceRequestAllocationResult,
+        ResourceClaim,
+        ResourceClaimConsumerReference,
+    )
+
+RESOURCE_CLAIMS = ResourceName["ResourceClaim"](RESOURCE_CLAIMS_RESOURCE)
 FINALIZER = "resource.kubernetes.io/delete-protection"  # set on allocated claims
 BINDING_CONDITIONS_TIMEOUT_S = 600.0  # for binding conditions, counted from allocation, as in kube-scheduler
 MAX_WRITE_ATTEMPTS = 5  # write attempts per claim; its driver and controller can cause conflicts
@@ -36,9 +52,9 @@ class ResourceClaimBinder:
     def __init__(
         self,
         api: ApiClient,
-        claim_of: Callable[[str], Object | None],
-        pod_of: Callable[[str], Object | None],
-        on_claim_written: Callable[[str, Object], None],
+        claim_of: Callable[[str], ResourceClaim | None],
+        pod_of: Callable[[str], Pod | None],
+        on_claim_written: Callable[[str, ResourceClaim], None],
         fence: Callable[[], None],
         clock: Clock,
     ) -> None:
@@ -50,7 +66,7 @@ class ResourceClaimBinder:
         self._clock = clock
         self.changes = ChangeNotifier()
 
-    async def reserve(self, pod: Object, reservations: Iterable[ClaimReservation]) -> None:
+    async def reserve(self, pod: Pod, reservations: Iterable[ClaimReservation]) -> None:
         """Allocate and reserve all claims for the Pod. Raises BindingError or NotLeader."""
         for key, allocation in reservations:
             claim = self._get_cached_claim(key)
@@ -69,16 +85,16 @@ class ResourceClaimBinder:
                     failed = str(error)
                     claim = await self._read_claim_with_retry(key, claim)
 
-    async def create_extended_resource_claim(self, claim: Object) -> None:
+    async def create_extended_resource_claim(self, claim: ResourceClaim) -> None:
         """Create the ResourceClaim for a Pod's extended resources. Raises BindingError or BusError."""
         self._fence()
         try:
-            created = await self._api.create(RESOURCE_CLAIMS_RESOURCE, claim, claim["metadata"]["namespace"])
+            created = await self._api.create(RESOURCE_CLAIMS, claim, claim["metadata"]["namespace"])
         except ApiError as error:
             raise BindingError(f"create claim for extended resources {key_of(claim)}: {error.message}") from error
         self._on_claim_written(key_of(claim), created)
 
-    async def write_extended_claim_status(self, pod: Object, claim_status: Object | None) -> None:
+    async def write_extended_claim_status(self, pod: Pod, claim_status: PodExtendedResourceClaimStatus | None) -> None:
         """Write the Pod's extendedResourceClaimStatus. Raises BindingError or BusError."""
         metadata = pod["metadata"]
         patch = {"metadata": {"uid": metadata["uid"]}, "status": {CLAIM_STATUS_FIELD: claim_status}}
@@ -91,7 +107,7 @@ class ResourceClaimBinder:
             ) from error
 
     async def wait_for_binding_conditions(
-        self, pod: Object, reservations: Iterable[ClaimReservation], waits: Callable[[], None]
+        self, pod: Pod, reservations: Iterable[ClaimReservation], waits: Callable[[], None]
     ) -> None:
         """Wait until the binding conditions of a Pod's devices are true. Raises BindingError.
 
@@ -120,7 +136,7 @@ class ResourceClaimBinder:
                     raise BindingError("device binding timeout") from None
                 changed.clear()
 
-    async def release(self, pod: Object, keys: Iterable[str], deallocate: bool = False) -> None:
+    async def release(self, pod: Pod, keys: Iterable[str], deallocate: bool = False) -> None:
         """Remove the Pod's reservations. With `deallocate`, also deallocate the claims that no other Pod uses.
 
         A deallocated claim for extended resources is deleted, because another node may need different requests.
@@ -132,24 +148,29 @@ class ResourceClaimBinder:
             should_deallocate = deallocate and claim is not None and is_unused_by_other_pods(claim, pod)
             if claim is None or not (should_deallocate or any(one["uid"] == uid for one in users)):
                 continue
-            gone = {"reservedFor", "allocation", "devices"} if should_deallocate else {"reservedFor"}
-            status = {name: value for name, value in (claim.get("status") or {}).items() if name not in gone}
+            status = (claim.get("status") or {}).copy()
+            status.pop("reservedFor", None)
+            if should_deallocate:
+                status.pop("allocation", None)
+                status.pop("devices", None)
             if left := [one for one in users if one["uid"] != uid]:
                 status["reservedFor"] = left
             self._fence()
-            claim = await self._api.update(RESOURCE_CLAIMS_RESOURCE, {**claim, "status": status}, "status")
+            claim = await self._api.update(RESOURCE_CLAIMS, {**claim, "status": status}, "status")
             self._on_claim_written(key, claim)
             if should_deallocate and is_claim_created_for_pod(pod, claim):
                 await self._delete_claim(claim)
 
-    async def _delete_claim(self, claim: Object) -> None:
+    async def _delete_claim(self, claim: ResourceClaim) -> None:
         metadata = claim["metadata"]
         if FINALIZER in (metadata.get("finalizers") or ()):
             left = [one for one in metadata["finalizers"] if one != FINALIZER]
-            await self._api.update(RESOURCE_CLAIMS_RESOURCE, {**claim, "metadata": {**metadata, "finalizers": left}})
-        await self._api.delete(RESOURCE_CLAIMS_RESOURCE, metadata["name"], metadata["namespace"], uid=metadata["uid"])
+            await self._api.update(RESOURCE_CLAIMS, {**claim, "metadata": {**metadata, "finalizers": left}})
+        await self._api.delete(RESOURCE_CLAIMS, metadata["name"], metadata["namespace"], uid=metadata["uid"])
 
-    async def _write_reservation(self, key: str, claim: Object, pod: Object, allocation: Object | None) -> Object:
+    async def _write_reservation(
+        self, key: str, claim: ResourceClaim, pod: Pod, allocation: AllocationResult | None
+    ) -> ResourceClaim:
         metadata, status = claim["metadata"], claim.get("status") or {}
         if "deletionTimestamp" in metadata:
             raise BindingError(f"claim {key} got deleted in the meantime")
@@ -159,19 +180,23 @@ class ResourceClaimBinder:
         if allocation is not None:
             finalizers = metadata.get("finalizers") or []
             if FINALIZER not in finalizers:
-                protected = {**claim, "metadata": {**metadata, "finalizers": [*finalizers, FINALIZER]}}
-                claim = await self._api.update(RESOURCE_CLAIMS_RESOURCE, protected)
+                protected: ResourceClaim = {**claim, "metadata": {**metadata, "finalizers": [*finalizers, FINALIZER]}}
+                claim = await self._api.update(RESOURCE_CLAIMS, protected)
             status = {**status, "allocation": {**allocation, "allocationTimestamp": now_rfc3339(self._clock)}}
-        user = {"resource": "pods", "name": pod["metadata"]["name"], "uid": pod["metadata"]["uid"]}
+        user: ResourceClaimConsumerReference = {
+            "resource": "pods",
+            "name": pod["metadata"]["name"],
+            "uid": pod["metadata"]["uid"],
+        }
         status = {**status, "reservedFor": [*(status.get("reservedFor") or ()), user]}
-        return await self._api.update(RESOURCE_CLAIMS_RESOURCE, {**claim, "status": status}, "status")
+        return await self._api.update(RESOURCE_CLAIMS, {**claim, "status": status}, "status")
 
-    async def _read_claim_with_retry(self, key: str, before: Object) -> Object:
+    async def _read_claim_with_retry(self, key: str, before: ResourceClaim) -> ResourceClaim:
         namespace, name = split_key(key)
         while True:
             self._fence()
             try:
-                claim = await self._api.get(RESOURCE_CLAIMS_RESOURCE, name, namespace)
+                claim = await self._api.get(RESOURCE_CLAIMS, name, namespace)
             except ApiError as error:
                 raise BindingError(f"get updated claim {key}: {error.message}") from error
             except BusError:
@@ -182,19 +207,19 @@ class ResourceClaimBinder:
             self._on_claim_written(key, claim)  # picks up a write whose response was lost
             return claim
 
-    def _pod_exists(self, pod: Object) -> bool:
+    def _pod_exists(self, pod: Pod) -> bool:
         found = self._pod_of(key_of(pod))
         is_same = found is not None and found["metadata"]["uid"] == pod["metadata"]["uid"]
         return is_same and "deletionTimestamp" not in (found or pod)["metadata"]
 
-    def _get_cached_claim(self, key: str) -> Object:
+    def _get_cached_claim(self, key: str) -> ResourceClaim:
         claim = self._claim_of(key)
         if claim is None:
             raise BindingError(f"claim {key} got deleted in the meantime")
         return claim
 
 
-def _is_claim_reserved(claim: Object, pod: Object, allocation: Object | None) -> bool:
+def _is_claim_reserved(claim: ResourceClaim, pod: Pod, allocation: AllocationResult | None) -> bool:
     """Return whether a ResourceClaim is already reserved for the Pod and has the given allocation."""
     found = allocation_of(claim)
     users = (claim.get("status") or {}).get("reservedFor") or ()
@@ -203,7 +228,7 @@ def _is_claim_reserved(claim: Object, pod: Object, allocation: Object | None) ->
     return allocation is None or found["devices"] == allocation["devices"]
 
 
-def _binding_conditions_pending_since(key: str, claim: Object) -> float | None:
+def _binding_conditions_pending_since(key: str, claim: ResourceClaim) -> float | None:
     """Return when a ResourceClaim was allocated if a binding condition is still pending, and otherwise None.
 
     Raises BindingError if a device reports a binding failure.
@@ -221,11 +246,12 @@ def _binding_conditions_pending_since(key: str, claim: Object) -> float | None:
     return parse_time(allocation["allocationTimestamp"]) if waits else None
 
 
-def _devices_with_binding_conditions(claim: Object, allocation: Object) -> Iterator[tuple[Object, list[Object]]]:
+def _devices_with_binding_conditions(
+    claim: ResourceClaim, allocation: AllocationResult
+) -> Iterator[tuple[DeviceRequestAllocationResult, list[Condition]]]:
     """Yield each allocated device that has binding conditions, together with its current conditions."""
-    named = ("driver", "pool", "device")
     statuses = (claim.get("status") or {}).get("devices") or ()
-    conditions = {tuple(one[name] for name in named): one.get("conditions") or [] for one in statuses}
+    conditions = {(one["driver"], one["pool"], one["device"]): one.get("conditions") or [] for one in statuses}
     for result in (allocation.get("devices") or {}).get("results") or ():
         if result.get("bindingConditions"):
-            yield result, conditions.get(tuple(result[name] for name in named), [])
+            yield result, conditions.get((result["driver"], result["pool"], result["device"]), [])

@@ -5,11 +5,14 @@ free devices. Chosen devices count as in use until the write to the claim succee
 claim wait until then.
 """
 
+from __future__ import annotations
+
 from collections.abc import Iterable, Iterator, Mapping, Sequence
+from typing import TYPE_CHECKING
 
 from kubus.actors.scheduler.cache.arrays import NodeArrays
 from kubus.actors.scheduler.claims.extended_resources import ExtendedResources, extended_claim_name
-from kubus.actors.scheduler.claims.pod_devices import ClaimReservation, ExtendedResourceClaim, PodDevices, allocation_of
+from kubus.actors.scheduler.claims.pod_devices import ClaimReservation, ExtendedResourceClaim, PodDevices
 from kubus.actors.scheduler.cluster_events import (
     DEVICE_CLASS_CHANGED,
     DEVICES_FREED,
@@ -19,7 +22,12 @@ from kubus.actors.scheduler.cluster_events import (
 )
 from kubus.actors.scheduler.devices.allocator import DeviceAllocator
 from kubus.actors.scheduler.devices.requests import AllocationError
-from kubus.api.meta import Object, is_controlled_by
+from kubus.api.meta import is_controlled_by
+from kubus.api.objects.resource_claims import allocation_of, resource_claim_names
+
+if TYPE_CHECKING:
+    from kubus.api_types.core_v1 import Pod, PodResourceClaimStatus
+    from kubus.api_types.resource_v1 import AllocationResult, ResourceClaim
 
 NAME = "DynamicResources"
 EVENTS = frozenset({DEVICE_CLASS_CHANGED, DEVICES_FREED, RESOURCE_SLICE_CHANGED, NODE_ADDED, NODE_LABEL_CHANGED})
@@ -32,15 +40,15 @@ class ResourceClaimCache:
 
     def __init__(self) -> None:
         self.allocator = DeviceAllocator()
-        self._claims: dict[str, Object] = {}
-        self._pending: dict[str, Object] = {}  # claim -> the allocation that is being written
+        self._claims: dict[str, ResourceClaim] = {}
+        self._pending: dict[str, AllocationResult] = {}  # claim -> the allocation that is being written
         self._waiting: dict[str, set[str]] = {}  # claim -> Pods waiting for it to change
         self._awaited: dict[str, Sequence[str]] = {}  # waiting Pod -> its claims
 
-    def get_claim(self, key: str) -> Object | None:
+    def get_claim(self, key: str) -> ResourceClaim | None:
         return self._claims.get(key)
 
-    def on_claim_changed(self, key: str, claim: Object | None) -> bool:
+    def on_claim_changed(self, key: str, claim: ResourceClaim | None) -> bool:
         """Update a cached ResourceClaim, and return whether the change freed any devices."""
         known = self._claims.get(key)
         if claim is None:
@@ -80,12 +88,12 @@ class ResourceClaimCache:
     def pods_waiting_for(self, claim: str) -> list[str]:
         return sorted(self._waiting.get(claim, ()))
 
-    def resolve_pod_claims(self, pod: Object, classes: Mapping[str, str], arrays: NodeArrays) -> PodDevices:
+    def resolve_pod_claims(self, pod: Pod, classes: Mapping[str, str], arrays: NodeArrays) -> PodDevices:
         """Return the constraints that a Pod's ResourceClaims put on its node, or the reason why the Pod must wait.
 
         `classes` maps the Pod's extended resources to DeviceClasses. These are allocated through an additional claim.
         """
-        claims: dict[str, Object] = {}
+        claims: dict[str, ResourceClaim] = {}
         names = [*_claim_names(pod)]
         if classes and _claim_key(pod, extended_claim_name(pod)) in self._claims:
             names.append((extended_claim_name(pod), True))
@@ -114,7 +122,7 @@ class ResourceClaimCache:
         )
         return PodDevices(pod, claims, attempt, extended=extended)
 
-    def _claim_unusable_reason(self, key: str, claim: Object, pod: Object, is_generated: bool) -> str:
+    def _claim_unusable_reason(self, key: str, claim: ResourceClaim, pod: Pod, is_generated: bool) -> str:
         if "deletionTimestamp" in claim["metadata"]:
             return f'resourceclaim "{claim["metadata"]["name"]}" is being deleted'
         if is_generated and not is_controlled_by(claim, pod):
@@ -132,12 +140,12 @@ class ResourceClaimCache:
         return self.allocator.in_use.set_allocation(key, allocation)
 
 
-def claim_statuses(pod: Object) -> list[Object]:
+def claim_statuses(pod: Pod) -> list[PodResourceClaimStatus]:
     """Return the Pod's `status.resourceClaimStatuses`."""
     return (pod.get("status") or {}).get("resourceClaimStatuses") or []
 
 
-def claim_keys(pod: Object) -> list[str]:
+def claim_keys(pod: Pod) -> list[str]:
     """Return the namespace/name of each ResourceClaim that a Pod uses or may get for its extended resources."""
     return [
         *(_claim_key(pod, name) for name, _ in _claim_names(pod) if name),
@@ -145,21 +153,17 @@ def claim_keys(pod: Object) -> list[str]:
     ]
 
 
-def _claim_names(pod: Object) -> Iterator[tuple[str | None, bool]]:
+def _claim_names(pod: Pod) -> Iterator[tuple[str | None, bool]]:
     """Yield the name of each ResourceClaim of a Pod (None if not created yet), and whether a template generates it."""
-    generated = {one["name"]: one.get("resourceClaimName") for one in claim_statuses(pod)}
+    names = resource_claim_names(pod)
     for pod_claim in pod["spec"].get("resourceClaims") or ():
-        if pod_claim.get("resourceClaimName"):
-            yield pod_claim["resourceClaimName"], False
-        elif pod_claim["name"] not in generated:
-            yield None, True
-        elif generated[pod_claim["name"]]:  # an empty name means that no claim is needed
-            yield generated[pod_claim["name"]], True
+        if (name := names[pod_claim["name"]]) != "":
+            yield name, not pod_claim.get("resourceClaimName")
 
 
-def _claim_key(pod: Object, name: str) -> str:
+def _claim_key(pod: Pod, name: str) -> str:
     return f"{pod['metadata']['namespace']}/{name}"
 
 
-def _resource_version(claim: Object) -> int:
+def _resource_version(claim: ResourceClaim) -> int:
     return int(claim["metadata"].get("resourceVersion") or 0)

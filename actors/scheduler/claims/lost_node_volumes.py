@@ -5,11 +5,18 @@ replacement Pod therefore waits until the old Pod object is gone, which happens 
 node has been removed with its containers. CSI volumes are protected by the attach/detach controller instead.
 """
 
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
 from kubus.actors.scheduler.claims.volumes import StorageCache
 from kubus.actors.scheduler.cluster_events import NODE_TAINT_CHANGED, POD_DELETED, VOLUMES_CHANGED
-from kubus.api.meta import Object, get_condition
+from kubus.api.meta import condition_of
 from kubus.api.objects.disruption import DISRUPTION_TARGET
 from kubus.api.objects.volume_matching import claim_keys_of_pod
+
+if TYPE_CHECKING:
+    from kubus.api_types.core_v1 import Node, Pod
 
 NAME = "LostNodeVolumes"
 EVENTS = frozenset({POD_DELETED, NODE_TAINT_CHANGED, VOLUMES_CHANGED})
@@ -22,9 +29,9 @@ class LostNodeVolumeTracker:
     def __init__(self, volumes: StorageCache) -> None:
         self._volumes = volumes
         self._lost: set[str] = set()  # names of nodes
-        self._users: dict[str, Object] = {}  # assigned Pods that have claims, by key
+        self._users: dict[str, Pod] = {}  # assigned Pods that have claims, by key
 
-    def on_node_changed(self, name: str, node: Object | None) -> None:
+    def on_node_changed(self, name: str, node: Node | None) -> None:
         """Track whether a Node has stopped responding. If it is then deleted, it is tracked until its Pods are gone."""
         if node is None:
             if not any(pod["spec"]["nodeName"] == name for pod in self._users.values()):
@@ -34,14 +41,14 @@ class LostNodeVolumeTracker:
         else:
             self._lost.discard(name)
 
-    def on_pod_assigned(self, key: str, pod: Object) -> None:
+    def on_pod_assigned(self, key: str, pod: Pod) -> None:
         if claim_keys_of_pod(pod):
             self._users[key] = pod
 
     def on_pod_removed(self, key: str) -> None:
         self._users.pop(key, None)
 
-    def conflict_reason(self, pod: Object, users: frozenset[str]) -> str:
+    def conflict_reason(self, pod: Pod, users: frozenset[str]) -> str:
         """Return why a Pod must wait for a volume that may be in use on an unresponsive node, or "" if it need not.
 
         `users` are the keys of the Pods that share its PersistentVolumeClaims.
@@ -58,9 +65,9 @@ class LostNodeVolumeTracker:
                 return f'persistentvolumeclaim "{claim}" may still be in use by pod {key} on the lost node {node}'
         return ""
 
-    def _is_on_lost_node(self, pod: Object) -> bool:
+    def _is_on_lost_node(self, pod: Pod) -> bool:
         """Return whether the Pod is on an unresponsive node, or was evicted from one and has not terminated yet."""
-        target = get_condition((pod.get("status") or {}).get("conditions"), DISRUPTION_TARGET) or {}
+        target = condition_of(pod, DISRUPTION_TARGET) or {}
         return pod["spec"]["nodeName"] in self._lost or target.get("reason") == TAINT_EVICTION_REASON
 
     def _is_single_node_local_claim(self, key: str) -> bool:

@@ -1,16 +1,22 @@
 """Finds a node that has devices for all ResourceClaims of the Pod being scheduled."""
 
+from __future__ import annotations
+
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from random import Random
-from typing import NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
 from kubus.actors.scheduler.cache.node_info import NodeInfo
 from kubus.actors.scheduler.claims.extended_resources import ExtendedResources
 from kubus.actors.scheduler.devices.allocator import AllocationAttempt, AllocationOutcome
 from kubus.actors.scheduler.devices.requests import AllocationError
 from kubus.actors.scheduler.plans import NO_FEASIBLE_NODE
-from kubus.api.meta import Object
 from kubus.api.objects.node_selector import matches_selector
+from kubus.api.objects.resource_claims import allocation_of
+
+if TYPE_CHECKING:
+    from kubus.api_types.core_v1 import Node, NodeSelector, Pod, PodExtendedResourceClaimStatus
+    from kubus.api_types.resource_v1 import AllocationResult, ResourceClaim
 
 CANNOT_ALLOCATE_MESSAGE = "cannot allocate all claims"
 DEVICE_SCORE_WEIGHT = 2  # score weight for satisfying the preferred alternatives of prioritized requests
@@ -23,7 +29,7 @@ class ClaimReservation(NamedTuple):
     """A ResourceClaim to reserve for a Pod. If `allocation` is set, the claim is allocated first."""
 
     key: str
-    allocation: Object | None
+    allocation: AllocationResult | None
 
 
 class ExtendedResourceClaim(NamedTuple):
@@ -31,7 +37,7 @@ class ExtendedResourceClaim(NamedTuple):
 
     resources: ExtendedResources
     key: str
-    attempt: Callable[[Object], AllocationAttempt]
+    attempt: Callable[[ResourceClaim], AllocationAttempt]
 
 
 class PodDevices:
@@ -39,8 +45,8 @@ class PodDevices:
 
     def __init__(
         self,
-        pod: Object,
-        claims: Mapping[str, Object],
+        pod: Pod,
+        claims: Mapping[str, ResourceClaim],
         attempt: AllocationAttempt | None,
         pending_reason: str = "",
         extended: ExtendedResourceClaim | None = None,
@@ -49,7 +55,7 @@ class PodDevices:
         self.node_terms = [selector.get("nodeSelectorTerms") or [] for selector in selectors]  # of allocated claims
         self.pod = pod
         # The Pod as filtered on nodes that advertise its extended resources.
-        self.pod_for_device_plugins: Object | None = None
+        self.pod_for_device_plugins: Pod | None = None
         if extended is not None:
             others = extended.resources.pod_without_extended_requests(self.pod)
             self.pod, self.pod_for_device_plugins = (
@@ -106,13 +112,13 @@ class PodDevices:
         allocations = self._allocated.allocations if self._allocated else {}
         return tuple(ClaimReservation(key, allocations.get(key)) for key in {**self._claims, **allocations})
 
-    def claim_to_create(self) -> Object | None:
+    def claim_to_create(self) -> ResourceClaim | None:
         """Return the ResourceClaim to create for the Pod's extended resources, or None."""
         if self._extended is None or self._extended.resources.claim_exists or not self._lacking:
             return None
         return self._extended.resources.build_claim(self._lacking)
 
-    def extended_resource_claim_status(self) -> Object | None:
+    def extended_resource_claim_status(self) -> PodExtendedResourceClaimStatus | None:
         """Return the extendedResourceClaimStatus to write to the Pod, or None."""
         return self._extended.resources.build_claim_status(self._lacking) if self._extended is not None else None
 
@@ -163,18 +169,14 @@ class PodDevices:
         return attempt.allocate_on_node(_minimal_node_object(info), random)
 
 
-def is_unused_by_other_pods(claim: Object, pod: Object) -> bool:
+def is_unused_by_other_pods(claim: ResourceClaim, pod: Pod) -> bool:
     users = {one.get("uid") for one in (claim.get("status") or {}).get("reservedFor") or ()}
     return users <= {pod["metadata"].get("uid")}
 
 
-def allocation_of(claim: Object) -> Object | None:
-    return (claim.get("status") or {}).get("allocation")
-
-
-def _node_selector(claim: Object) -> Object | None:
+def _node_selector(claim: ResourceClaim) -> NodeSelector | None:
     return (allocation_of(claim) or {}).get("nodeSelector")
 
 
-def _minimal_node_object(info: NodeInfo) -> Object:
+def _minimal_node_object(info: NodeInfo) -> Node:
     return {"metadata": {"name": info.name, "labels": info.labels}}

@@ -5,15 +5,20 @@ until its VolumeAttachment is deleted, which is after its last Pod. Inline `csi`
 count. PVCs are not inspected while no CSINode sets a limit.
 """
 
+from __future__ import annotations
+
 from collections.abc import Iterable
-from typing import NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
 from kubus.actors.scheduler.cache.cache import SchedulerCache
 from kubus.actors.scheduler.cache.node_volumes import CsiVolume, VolumeSlotRequest
 from kubus.actors.scheduler.claims.volume_restrictions import PvcUsageIndex
 from kubus.actors.scheduler.claims.volumes import StorageCache
-from kubus.api.meta import Object
 from kubus.api.objects.volume_matching import claim_keys_of_pod, storage_class_name
+
+if TYPE_CHECKING:
+    from kubus.api_types.core_v1 import PersistentVolume, Pod
+    from kubus.api_types.storage_v1 import CSINode, CSINodeDriver, VolumeAttachment
 
 
 class VolumeAttachmentInfo(NamedTuple):
@@ -32,11 +37,11 @@ class VolumeLimits:
         self._attached: dict[str, tuple[CsiVolume, ...]] = {}  # attachment name -> the volumes counted for it
         self._of_volume: dict[str, set[str]] = {}  # PersistentVolume -> names of its attachments
 
-    def volumes_of(self, pod: Object) -> tuple[CsiVolume, ...]:
+    def volumes_of(self, pod: Pod) -> tuple[CsiVolume, ...]:
         """Return the CSI volumes that a Pod uses or will use."""
         return self._csi_volumes_of_claims(claim_keys_of_pod(pod)) if self._limits else ()
 
-    def volume_request_for_pod(self, pod: Object) -> VolumeSlotRequest | None:
+    def volume_request_for_pod(self, pod: Pod) -> VolumeSlotRequest | None:
         request = self._cache.arrays.volumes.build_volume_request(self.volumes_of(pod)) if self._limits else None
         if self._view.required_drivers:
             used = {volume.driver for volume in self._csi_volumes_of_claims(claim_keys_of_pod(pod))}
@@ -44,11 +49,11 @@ class VolumeLimits:
                 return (request or VolumeSlotRequest((), ()))._replace(required_drivers=required)
         return request
 
-    def csi_node_changed(self, name: str, csi_node: Object | None) -> bool:
+    def csi_node_changed(self, name: str, csi_node: CSINode | None) -> bool:
         """Update a node's drivers and volume limits from its CSINode, and return whether that can affect a Pod."""
         return self._update_installed_drivers(name, csi_node) | self._update_limits(name, csi_node)
 
-    def _update_installed_drivers(self, name: str, csi_node: Object | None) -> bool:
+    def _update_installed_drivers(self, name: str, csi_node: CSINode | None) -> bool:
         by_node = self._cache.arrays.volumes.installed_drivers
         before, installed = by_node.pop(name, frozenset()), frozenset(driver["name"] for driver in _drivers(csi_node))
         if installed:
@@ -57,7 +62,7 @@ class VolumeLimits:
             self._mark_node_changed(name)
         return not self._view.required_drivers.isdisjoint(installed ^ before)
 
-    def _update_limits(self, name: str, csi_node: Object | None) -> bool:
+    def _update_limits(self, name: str, csi_node: CSINode | None) -> bool:
         limits = _limits_by_driver(csi_node)
         if limits == self._limits.get(name, {}):
             return False
@@ -75,14 +80,14 @@ class VolumeLimits:
         if self._limits:
             self._recount_pod_volumes(self._users.pods_using_claims((key,)))
 
-    def volume_changed(self, name: str, volume: Object | None) -> None:
+    def volume_changed(self, name: str, volume: PersistentVolume | None) -> None:
         """Recount the nodes' CSI volumes for the Pods and VolumeAttachments that use a changed PersistentVolume."""
         if reference := (volume or {}).get("spec", {}).get("claimRef"):
             self.claim_changed(f"{reference.get('namespace')}/{reference.get('name')}")
         for attachment in self._of_volume.get(name, ()):
             self._count_attachment(attachment)
 
-    def attachment_changed(self, name: str, attachment: Object | None) -> None:
+    def attachment_changed(self, name: str, attachment: VolumeAttachment | None) -> None:
         """Handle an added or deleted VolumeAttachment. Updates are ignored because its spec is immutable."""
         if attachment is None:
             self._forget_attachment(name)
@@ -143,10 +148,10 @@ class VolumeLimits:
         return CsiVolume(storage_class["provisioner"], f"of claim {key}") if storage_class is not None else None
 
 
-def _drivers(csi_node: Object | None) -> list[Object]:
+def _drivers(csi_node: CSINode | None) -> list[CSINodeDriver]:
     return ((csi_node or {}).get("spec") or {}).get("drivers") or []
 
 
-def _limits_by_driver(csi_node: Object | None) -> dict[str, int]:
+def _limits_by_driver(csi_node: CSINode | None) -> dict[str, int]:
     counts = {driver["name"]: (driver.get("allocatable") or {}).get("count") for driver in _drivers(csi_node)}
     return {name: count for name, count in counts.items() if count is not None}

@@ -4,11 +4,16 @@ A ReadWriteOncePod PVC blocks other Pods on all nodes from the time a Pod is ass
 PVCs of placed Pods are tracked, because a PVC may reach the cache after its Pod.
 """
 
+from __future__ import annotations
+
 from collections.abc import Iterable
+from typing import TYPE_CHECKING
 
 from kubus.actors.scheduler.cluster_events import POD_DELETED, VOLUMES_CHANGED
-from kubus.api.meta import Object
 from kubus.api.objects.volume_matching import claim_keys_of_pod
+
+if TYPE_CHECKING:
+    from kubus.api_types.core_v1 import Pod
 
 NAME = "VolumeRestrictions"
 EVENTS = frozenset({POD_DELETED, VOLUMES_CHANGED})
@@ -22,7 +27,7 @@ class PvcUsageIndex:
         self._users: dict[str, set[str]] = {}  # claim -> keys of placed pods
         self._claims: dict[str, list[str]] = {}  # key of a placed pod -> its claims
 
-    def add_pod(self, key: str, pod: Object) -> None:
+    def add_pod(self, key: str, pod: Pod) -> None:
         """Record the PersistentVolumeClaims of an assumed or bound Pod."""
         claims = claim_keys_of_pod(pod)
         if not claims and key not in self._claims:

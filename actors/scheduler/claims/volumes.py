@@ -9,8 +9,10 @@ The volume or node that is chosen for a PVC is kept in memory until the binding 
 claimRef or the PVC's annotation records it. Other Pods that use the PVC follow that choice.
 """
 
+from __future__ import annotations
+
 from collections.abc import Callable, Iterable, Iterator
-from typing import NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
 import numpy as np
 
@@ -27,7 +29,7 @@ from kubus.actors.scheduler.filters.claim_conflicts import (
 from kubus.actors.scheduler.filters.node_matching import matching_nodes
 from kubus.actors.scheduler.pod_info.node_selector import node_name_term
 from kubus.api import features
-from kubus.api.meta import Object, is_controlled_by, key_of
+from kubus.api.meta import is_controlled_by, is_terminating, key_of
 from kubus.api.objects import local_volumes
 from kubus.api.objects.volume_matching import (
     LOST,
@@ -35,7 +37,6 @@ from kubus.api.objects.volume_matching import (
     claim_ref_matches,
     claims_of_pod,
     is_bound,
-    is_deleting,
     matching_volumes,
     node_affinity_of,
     phase_of,
@@ -45,6 +46,17 @@ from kubus.api.objects.volume_matching import (
     waits_for_consumer,
 )
 from kubus.api.quantity import bytes_of
+from kubus.runtime.objects import ObjectT
+
+if TYPE_CHECKING:
+    from kubus.api_types.core_v1 import (
+        NodeSelectorRequirement,
+        NodeSelectorTerm,
+        PersistentVolume,
+        PersistentVolumeClaim,
+        Pod,
+    )
+    from kubus.api_types.storage_v1 import CSIDriver, CSIStorageCapacity, StorageClass
 
 READ_WRITE_ONCE_POD = "ReadWriteOncePod"
 ZONE, REGION = "topology.kubernetes.io/zone", "topology.kubernetes.io/region"
@@ -56,8 +68,6 @@ ZONE_LABELS = {
     REGION: REGION,
 }
 ZONE_SEPARATOR = "__"
-
-NodeSelectorTerms = list[Object]
 
 
 class VolumeChoice(NamedTuple):
@@ -95,40 +105,40 @@ class StorageCache:
 
     def __init__(self, arrays: NodeArrays) -> None:
         self._arrays = arrays
-        self._claims: dict[str, Object] = {}
-        self._volumes: dict[str, Object] = {}
-        self._classes: dict[str, Object] = {}
-        self._drivers: dict[str, Object] = {}
+        self._claims: dict[str, PersistentVolumeClaim] = {}
+        self._volumes: dict[str, PersistentVolume] = {}
+        self._classes: dict[str, StorageClass] = {}
+        self._drivers: dict[str, CSIDriver] = {}
         self.required_drivers: set[str] = set()  # those that keep Pods off the nodes on which they are not installed
-        self._capacities: dict[str, Object] = {}
+        self._capacities: dict[str, CSIStorageCapacity] = {}
         self._choices: dict[str, tuple[VolumeChoice, ...]] = {}  # by assumed Pod
         self._selected: dict[str, dict[str, str]] = {}  # PVC -> assumed Pod -> its node
 
-    def get_claim(self, key: str) -> Object | None:
+    def get_claim(self, key: str) -> PersistentVolumeClaim | None:
         return self._claims.get(key)
 
-    def get_volume(self, name: str) -> Object | None:
+    def get_volume(self, name: str) -> PersistentVolume | None:
         return self._volumes.get(name)
 
-    def storage_class(self, name: str) -> Object | None:
+    def storage_class(self, name: str) -> StorageClass | None:
         return self._classes.get(name)
 
-    def claim_changed(self, key: str, claim: Object | None) -> None:
+    def claim_changed(self, key: str, claim: PersistentVolumeClaim | None) -> None:
         _put_or_delete(self._claims, key, claim)
 
-    def volume_changed(self, key: str, volume: Object | None) -> None:
+    def volume_changed(self, key: str, volume: PersistentVolume | None) -> None:
         _put_or_delete(self._volumes, key, volume)
 
-    def class_changed(self, key: str, storage_class: Object | None) -> None:
+    def class_changed(self, key: str, storage_class: StorageClass | None) -> None:
         _put_or_delete(self._classes, key, storage_class)
 
-    def driver_changed(self, key: str, driver: Object | None) -> None:
+    def driver_changed(self, key: str, driver: CSIDriver | None) -> None:
         _put_or_delete(self._drivers, key, driver)
         self.required_drivers.discard(key)
         if driver and driver["spec"].get("preventPodSchedulingIfMissing") and features.enabled("VolumeLimitScaling"):
             self.required_drivers.add(key)
 
-    def capacity_changed(self, key: str, capacity: Object | None) -> None:
+    def capacity_changed(self, key: str, capacity: CSIStorageCapacity | None) -> None:
         _put_or_delete(self._capacities, key, capacity)
 
     def assume(self, pod: str, node: str, choices: tuple[VolumeChoice, ...]) -> None:
@@ -156,12 +166,12 @@ class StorageCache:
             if READ_WRITE_ONCE_POD in (self._claims.get(key, {}).get("spec", {}).get("accessModes") or ())
         ]
 
-    def evaluate_claims(self, pod: Object) -> VolumePlacement:
+    def evaluate_claims(self, pod: Pod) -> VolumePlacement:
         """Determine which nodes can provide the volumes of all of a Pod's PVCs."""
         names = claims_of_pod(pod)
         if not names:
             return UNRESTRICTED
-        claims: list[Object] = []
+        claims: list[PersistentVolumeClaim] = []
         for name, is_ephemeral in names.items():
             claim = self._claims.get(f"{pod['metadata']['namespace']}/{name}")
             if claim is None:
@@ -199,19 +209,19 @@ class StorageCache:
                 return f'The data of volume "{volume["metadata"]["name"]}" is missing: {reason}. {remedy}'
         return ""
 
-    def _claim_unusable_reason(self, claim: Object, owner: Object | None) -> str:
+    def _claim_unusable_reason(self, claim: PersistentVolumeClaim, owner: Pod | None) -> str:
         """Return why a PVC makes its Pod unschedulable, or "". `owner` is the Pod of an ephemeral PVC."""
         name, volume_name = claim["metadata"]["name"], claim["spec"].get("volumeName")
         if phase_of(claim) == LOST:
             return f'persistentvolumeclaim "{name}" bound to non-existent persistentvolume "{volume_name}"'
-        if is_deleting(claim):
+        if is_terminating(claim):
             return f'persistentvolumeclaim "{name}" is being deleted'
         if owner is not None and not is_controlled_by(claim, owner):
             return f"PVC {key_of(claim)} was not created for pod {key_of(owner)} (pod is not owner)"
         if not is_bound(claim):
             is_delayed = not volume_name and waits_for_consumer(self._classes.get(storage_class_name(claim)))
             return "" if is_delayed else "pod has unbound immediate PersistentVolumeClaims"
-        volume = self._volumes.get(volume_name)
+        volume = self._volumes.get(volume_name or "")
         if volume is None:
             return f'persistentvolume "{volume_name}" not found'
         if (
@@ -225,7 +235,9 @@ class StorageCache:
             )
         return ""
 
-    def _find_volumes(self, claims: list[Object], conflicts: np.ndarray) -> list[tuple[VolumeChoice, np.ndarray]]:
+    def _find_volumes(
+        self, claims: list[PersistentVolumeClaim], conflicts: np.ndarray
+    ) -> list[tuple[VolumeChoice, np.ndarray]]:
         """Match each unbound PVC to its own PersistentVolume on each node, and flag the nodes on which none matches."""
         matches: list[tuple[VolumeChoice, np.ndarray]] = []
         taken: dict[str, np.ndarray] = {}  # volume -> the rows on which an earlier PVC has it
@@ -251,7 +263,7 @@ class StorageCache:
             conflicts[unmatched & provisionable & ~self._nodes_with_capacity(claim, storage_class)] |= NO_CAPACITY
         return matches
 
-    def _candidate_volumes(self, claim: Object) -> list[Object]:
+    def _candidate_volumes(self, claim: PersistentVolumeClaim) -> list[PersistentVolume]:
         """Return the volumes that a PVC may be bound to, best first, or only the volume that is reserved for it."""
         key = key_of(claim)
         assumed = {one.volume: one.claim for choices in self._choices.values() for one in choices if one.volume}
@@ -259,12 +271,12 @@ class StorageCache:
         reserved = [one for one in found if one["metadata"]["name"] in assumed or claim_ref_matches(one, claim)]
         return reserved[:1] or found
 
-    def _selected_node_for_claim(self, claim: Object) -> str:
+    def _selected_node_for_claim(self, claim: PersistentVolumeClaim) -> str:
         """Return the node that is selected for a PVC's new volume, or "" if there is none."""
         assumed = self._selected.get(key_of(claim))
         return next(iter(assumed.values())) if assumed else selected_node(claim)
 
-    def _accessible_nodes(self, claim: Object, volume: Object) -> np.ndarray:
+    def _accessible_nodes(self, claim: PersistentVolumeClaim, volume: PersistentVolume) -> np.ndarray:
         affinity = node_affinity_of(volume)
         nodes = self._nodes_matching_terms(None if affinity is None else affinity.get("nodeSelectorTerms") or [])
         if is_unused_local_volume(volume):
@@ -275,7 +287,7 @@ class StorageCache:
             return nodes & self._nodes_matching_terms([node_name_term(local_volumes.last_seen_nodes(volume))])
         return nodes
 
-    def _nodes_in_zones(self, volume: Object) -> np.ndarray:
+    def _nodes_in_zones(self, volume: PersistentVolume) -> np.ndarray:
         """Return the nodes that match a volume's zone and region labels, and the nodes that have no such label."""
         labels, nodes = volume["metadata"].get("labels") or {}, self._nodes_matching_terms(None)
         for key in ZONE_LABELS.keys() & labels.keys():
@@ -290,7 +302,7 @@ class StorageCache:
                 )
         return nodes
 
-    def _nodes_in_topology(self, storage_class: Object) -> np.ndarray:
+    def _nodes_in_topology(self, storage_class: StorageClass) -> np.ndarray:
         terms = [
             _selector_term(
                 *(_match_expression(one["key"], "In", one["values"]) for one in term.get("matchLabelExpressions") or ())
@@ -299,7 +311,7 @@ class StorageCache:
         ]
         return self._nodes_matching_terms(terms or None)
 
-    def _nodes_with_capacity(self, claim: Object, storage_class: Object) -> np.ndarray:
+    def _nodes_with_capacity(self, claim: PersistentVolumeClaim, storage_class: StorageClass) -> np.ndarray:
         """Return the nodes that have a large enough CSIStorageCapacity, or all nodes if the driver reports none."""
         if not self._reports_capacity(storage_class):
             return self._nodes_matching_terms(None)
@@ -308,11 +320,11 @@ class StorageCache:
             nodes = nodes | rows
         return nodes
 
-    def _reports_capacity(self, storage_class: Object) -> bool:
+    def _reports_capacity(self, storage_class: StorageClass) -> bool:
         driver = self._drivers.get(storage_class.get("provisioner", "")) or {}
         return bool((driver.get("spec") or {}).get("storageCapacity"))
 
-    def _sufficient_capacities(self, claim: Object) -> Iterator[tuple[Object, np.ndarray]]:
+    def _sufficient_capacities(self, claim: PersistentVolumeClaim) -> Iterator[tuple[CSIStorageCapacity, np.ndarray]]:
         """Yield each CSIStorageCapacity that can hold a claim's volume, with the nodes that can access it."""
         name, wanted = storage_class_name(claim), requested_bytes(claim)
         for capacity in self._capacities.values():
@@ -341,7 +353,7 @@ class StorageCache:
                 provisioned.append(_storage_offer(claim, largest))
         return capacity_scores(existing, provisioned, self._arrays.size) if existing or provisioned else None
 
-    def _nodes_matching_terms(self, terms: NodeSelectorTerms | None) -> np.ndarray:
+    def _nodes_matching_terms(self, terms: list[NodeSelectorTerm] | None) -> np.ndarray:
         return matching_nodes(self._arrays, terms)
 
 
@@ -349,29 +361,29 @@ def _capped_bytes(quantity: str | int) -> int:
     return parse_resource_amount("storage", quantity)
 
 
-def _storage_offer(claim: Object, capacity: np.ndarray) -> StorageOffer:
+def _storage_offer(claim: PersistentVolumeClaim, capacity: np.ndarray) -> StorageOffer:
     return StorageOffer(storage_class_name(claim), (capacity > 0) * _capped_bytes(requested_bytes(claim)), capacity)
 
 
-def is_unused_local_volume(volume: Object) -> bool:
+def is_unused_local_volume(volume: PersistentVolume) -> bool:
     """Return whether a volume belongs to the built-in provisioner and has no directory on any machine yet."""
     return local_volumes.is_unused(volume) and local_volumes.is_local(volume)
 
 
-def _is_pinned_to_nodes(volume: Object) -> bool:
+def _is_pinned_to_nodes(volume: PersistentVolume) -> bool:
     return "hostPath" in volume["spec"] and local_volumes.is_pinned_to_nodes(volume) and local_volumes.is_local(volume)
 
 
-def _put_or_delete(known: dict[str, Object], key: str, obj: Object | None) -> None:
+def _put_or_delete(known: dict[str, ObjectT], key: str, obj: ObjectT | None) -> None:
     if obj is None:
         known.pop(key, None)
     else:
         known[key] = obj
 
 
-def _selector_term(*expressions: Object) -> Object:
-    return {"matchExpressions": expressions}
+def _selector_term(*expressions: NodeSelectorRequirement) -> NodeSelectorTerm:
+    return {"matchExpressions": [*expressions]}
 
 
-def _match_expression(key: str, operator: str, values: Iterable[str] = ()) -> Object:
+def _match_expression(key: str, operator: str, values: Iterable[str] = ()) -> NodeSelectorRequirement:
     return {"key": key, "operator": operator, "values": list(values)}

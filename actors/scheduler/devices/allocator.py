@@ -3,10 +3,12 @@
 The result for each claim is its `status.allocation`: the devices, their configuration and a node selector.
 """
 
+from __future__ import annotations
+
 import uuid
 from collections.abc import Iterator, Sequence
 from random import Random
-from typing import NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
 from kubus.actors.scheduler.devices import requests
 from kubus.actors.scheduler.devices.device_classes import DeviceClasses
@@ -16,16 +18,29 @@ from kubus.actors.scheduler.devices.requests import PendingClaim
 from kubus.actors.scheduler.devices.search import DeviceSearch
 from kubus.actors.scheduler.devices.tentative import ChosenDevice, FreePoolCounters, TentativeAllocations
 from kubus.actors.scheduler.pod_info.node_selector import node_name_term
-from kubus.api.meta import Object
+
+if TYPE_CHECKING:
+    from kubus.api_types.core_v1 import Node, NodeSelector, NodeSelectorTerm
+    from kubus.api_types.resource_v1 import (
+        AllocationResult,
+        DeviceAllocationConfiguration,
+        DeviceAllocationResult,
+        DeviceClaimConfiguration,
+        DeviceClassConfiguration,
+        DeviceRequestAllocationResult,
+        ResourceClaim,
+    )
 
 MAX_ALTERNATIVES = 8  # of a request
 
 
-def build_allocation_result(claim: PendingClaim, chosen: Sequence[ChosenDevice], node: str, random: Random) -> Object:
-    devices: Object = {"results": [_device_allocation_result(one, random) for one in chosen]}
+def build_allocation_result(
+    claim: PendingClaim, chosen: Sequence[ChosenDevice], node: str, random: Random
+) -> AllocationResult:
+    devices: DeviceAllocationResult = {"results": [_device_allocation_result(one, random) for one in chosen]}
     if config := [*_class_configs(claim, chosen), *_claim_configs(claim, chosen)]:
         devices["config"] = config
-    result: Object = {"devices": devices}
+    result: AllocationResult = {"devices": devices}
     if selector := _node_selector_for_devices(chosen, node):
         result["nodeSelector"] = selector
     return result
@@ -50,9 +65,9 @@ def max_preference_score(claim: PendingClaim) -> int:
     )
 
 
-def _device_allocation_result(chosen: ChosenDevice, random: Random) -> Object:
+def _device_allocation_result(chosen: ChosenDevice, random: Random) -> DeviceRequestAllocationResult:
     wanted, device = chosen.wanted, chosen.device
-    result: Object = {
+    result: DeviceRequestAllocationResult = {
         "request": wanted.name,
         "driver": device.id.driver,
         "pool": device.id.pool,
@@ -66,11 +81,14 @@ def _device_allocation_result(chosen: ChosenDevice, random: Random) -> Object:
         result["shareID"] = str(uuid.UUID(int=random.getrandbits(128), version=4))
     if chosen.consumed:
         result["consumedCapacity"] = chosen.consumed
-    conditions = {name: device.spec.get(name) for name in ("bindingConditions", "bindingFailureConditions")}
-    return result | {name: value for name, value in conditions.items() if value}
+    if conditions := device.spec.get("bindingConditions"):
+        result["bindingConditions"] = conditions
+    if conditions := device.spec.get("bindingFailureConditions"):
+        result["bindingFailureConditions"] = conditions
+    return result
 
 
-def _class_configs(claim: PendingClaim, chosen: Sequence[ChosenDevice]) -> Iterator[Object]:
+def _class_configs(claim: PendingClaim, chosen: Sequence[ChosenDevice]) -> Iterator[DeviceAllocationConfiguration]:
     """Yield the configuration of each DeviceClass that a claim uses, with the device requests that it applies to."""
     requests: dict[str, dict[str, None]] = {}
     classes = {}
@@ -83,7 +101,7 @@ def _class_configs(claim: PendingClaim, chosen: Sequence[ChosenDevice]) -> Itera
             yield _allocation_config("FromClass", config, list(requests[name]), claim)
 
 
-def _claim_configs(claim: PendingClaim, chosen: Sequence[ChosenDevice]) -> Iterator[Object]:
+def _claim_configs(claim: PendingClaim, chosen: Sequence[ChosenDevice]) -> Iterator[DeviceAllocationConfiguration]:
     """Yield a ResourceClaim's device configuration entries, skipping those for subrequests that were not chosen."""
     served = {name for one in chosen for name in (one.wanted.name, one.wanted.parent_request_name)}
     for config in (claim.obj["spec"].get("devices") or {}).get("config") or ():
@@ -92,30 +110,36 @@ def _claim_configs(claim: PendingClaim, chosen: Sequence[ChosenDevice]) -> Itera
             yield _allocation_config("FromClaim", config, requests, claim)
 
 
-def _allocation_config(source: str, config: Object, requests: list[str], claim: PendingClaim) -> Object:
+def _allocation_config(
+    source: str, config: DeviceClassConfiguration | DeviceClaimConfiguration, requests: list[str], claim: PendingClaim
+) -> DeviceAllocationConfiguration:
     is_for_all = len(requests) == len(claim.requests)
-    result = {"source": source, **{name: value for name, value in config.items() if name != "requests"}}
-    return result | ({"requests": requests} if requests and not is_for_all else {})
+    result: DeviceAllocationConfiguration = {"source": source}
+    if "opaque" in config:
+        result["opaque"] = config["opaque"]
+    if requests and not is_for_all:
+        result["requests"] = requests
+    return result
 
 
-def _node_selector_for_devices(chosen: Sequence[ChosenDevice], node: str) -> Object | None:
+def _node_selector_for_devices(chosen: Sequence[ChosenDevice], node: str) -> NodeSelector | None:
     """Return a selector for the nodes that can access all chosen devices, or None if every node can."""
-    term: dict[str, list[Object]] = {"matchFields": [], "matchExpressions": []}
+    term: NodeSelectorTerm = {}
     for one in chosen:
         place = one.device.place
         if place.get("nodeName") or one.device.spec.get("bindsToNode"):
             return {"nodeSelectorTerms": [node_name_term([node])]}
         for required in (place.get("nodeSelector") or {}).get("nodeSelectorTerms") or ():
-            for kind, known in term.items():
-                known += [item for item in required.get(kind) or () if item not in known]
-    term = {kind: known for kind, known in term.items() if known}
+            for kind in ("matchFields", "matchExpressions"):
+                if added := [item for item in required.get(kind) or () if item not in term.get(kind, ())]:
+                    term.setdefault(kind, []).extend(added)
     return {"nodeSelectorTerms": [term]} if term else None
 
 
 class AllocationOutcome(NamedTuple):
     """The device allocation of each ResourceClaim, and a score that favors earlier `firstAvailable` subrequests."""
 
-    allocations: dict[str, Object]
+    allocations: dict[str, AllocationResult]
     preference: int
 
 
@@ -125,7 +149,7 @@ class DeviceAllocator:
         self.in_use = DevicesInUse()
         self.classes = DeviceClasses()
 
-    def start_attempt(self, claims: Sequence[tuple[str, Object]]) -> "AllocationAttempt":
+    def start_attempt(self, claims: Sequence[tuple[str, ResourceClaim]]) -> AllocationAttempt:
         """Start an allocation attempt for these claims. Raises AllocationError if a DeviceClass does not exist."""
         return AllocationAttempt(self, [requests.parse_claim(key, claim, self.classes.get) for key, claim in claims])
 
@@ -140,7 +164,7 @@ class AllocationAttempt:
         self._hopeless: set[tuple[int, ...]] = set()
         self.best_preference = sum(map(max_preference_score, claims))
 
-    def allocate_on_node(self, node: Object, random: Random) -> AllocationOutcome | None:
+    def allocate_on_node(self, node: Node, random: Random) -> AllocationOutcome | None:
         """Allocate devices for all claims on a node, or return None if there are not enough. Raises AllocationError."""
         offers = self._allocator.pools.devices_accessible_from(node)
         reached = tuple(id(offer) for offer in offers)

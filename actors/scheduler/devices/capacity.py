@@ -4,19 +4,24 @@ A request without an amount consumes the policy's default, or else the full capa
 allocations are consumed partially. Other devices just need enough capacity.
 """
 
+from __future__ import annotations
+
 from collections.abc import Mapping
 from decimal import Decimal
+from typing import TYPE_CHECKING
 
 from kubus.actors.scheduler.devices.device import QUANTITY_DECIMAL_PLACES, Device, qualified_name, to_nano_units
-from kubus.api.meta import Object
 from kubus.api.quantity import format_quantity
+
+if TYPE_CHECKING:
+    from kubus.api_types.resource_v1 import CapacityRequestPolicyRange, DeviceCapacity
 
 Amounts = Mapping[str, int]  # qualified capacity name -> amount in nano-units
 
 
-def consumed_capacity(device: Device, requested: Object, used: Amounts) -> Object | None:
+def consumed_capacity(device: Device, requested: Mapping[str, str], used: Amounts) -> dict[str, str] | None:
     """Return the amount that a request consumes of each of the device's capacities, or None if one is insufficient."""
-    offered: Object = device.spec.get("capacity") or {}
+    offered = device.spec.get("capacity") or {}
     wanted = {qualified_name(name, device.id.driver): amount for name, amount in requested.items()}
     if wanted.keys() - {qualified_name(name, device.id.driver) for name in offered}:
         return None
@@ -30,13 +35,13 @@ def consumed_capacity(device: Device, requested: Object, used: Amounts) -> Objec
     return taken
 
 
-def parse_consumed_capacity(consumed: Object, device: Device) -> dict[str, int]:
+def parse_consumed_capacity(consumed: Mapping[str, str], device: Device) -> dict[str, int]:
     return {qualified_name(name, device.id.driver): to_nano_units(amount) for name, amount in consumed.items()}
 
 
-def _apply_request_policy(wanted: str | None, capacity: Object) -> str | None:
+def _apply_request_policy(wanted: str | None, capacity: DeviceCapacity) -> str | None:
     """Round a requested amount of device capacity by the request policy. Return None if the policy forbids it."""
-    policy: Object = capacity.get("requestPolicy") or {}
+    policy = capacity.get("requestPolicy") or {}
     if wanted is None:
         return str(policy.get("default") or capacity["value"])
     if policy.get("validValues"):
@@ -44,7 +49,7 @@ def _apply_request_policy(wanted: str | None, capacity: Object) -> str | None:
     return _round_to_valid_range(wanted, policy["validRange"]) if policy.get("validRange") else wanted
 
 
-def _round_to_valid_range(wanted: str, limits: Object) -> str | None:
+def _round_to_valid_range(wanted: str, limits: CapacityRequestPolicyRange) -> str | None:
     minimum, step = limits["min"], limits.get("step")
     if to_nano_units(wanted) <= to_nano_units(minimum):
         amount = minimum

@@ -1,9 +1,15 @@
 """The allocator's representation of one device in a ResourceSlice."""
 
-from typing import Any, NamedTuple
+from __future__ import annotations
 
-from kubus.api.meta import Object
+from collections.abc import Iterable, Mapping
+from typing import TYPE_CHECKING, NamedTuple
+
 from kubus.api.quantity import parse_quantity
+
+if TYPE_CHECKING:
+    from kubus.api_types import resource_v1
+    from kubus.api_types.resource_v1 import ResourceSliceSpec
 
 Counters = dict[tuple[str, str], int]  # set, counter -> amount
 
@@ -24,24 +30,29 @@ class Device:
 
     __slots__ = ("consumes", "id", "is_shared", "place", "selector_results", "spec")
 
-    def __init__(self, spec: Object, of_slice: Object) -> None:
+    def __init__(self, spec: resource_v1.Device, of_slice: ResourceSliceSpec) -> None:
         self.id = DeviceId(of_slice["driver"], of_slice["pool"]["name"], spec["name"])
         self.spec = spec
-        self.place = spec if of_slice.get("perDeviceNodeSelection") else of_slice
+        self.place: resource_v1.Device | ResourceSliceSpec = (
+            spec if of_slice.get("perDeviceNodeSelection") else of_slice
+        )
         self.is_shared = bool(spec.get("allowMultipleAllocations"))
-        self.consumes = parse_counter_sets(spec.get("consumesCounters") or (), "counterSet")
+        self.consumes = parse_counter_sets(
+            (used["counterSet"], used.get("counters")) for used in spec.get("consumesCounters") or ()
+        )
         self.selector_results: dict[str, bool] = {}
 
 
-def parse_counter_sets(sets: Any, name: str) -> Counters:
+def parse_counter_sets(sets: Iterable[tuple[str, Mapping[str, resource_v1.Counter] | None]]) -> Counters:
+    """Parse counter sets, each given by its name and its counters."""
     return {
-        (one[name], counter): to_nano_units(amount["value"])
-        for one in sets
-        for counter, amount in (one.get("counters") or {}).items()
+        (name, counter): to_nano_units(amount["value"])
+        for name, counters in sets
+        for counter, amount in (counters or {}).items()
     }
 
 
-def to_nano_units(quantity: Any) -> int:
+def to_nano_units(quantity: str) -> int:
     """Return a quantity as an integer number of nano-units, so that sums are exact."""
     return int(parse_quantity(quantity).scaleb(QUANTITY_DECIMAL_PLACES))
 

@@ -4,23 +4,28 @@ A Pod requests a class by its extendedResourceName, or by DEVICE_CLASS_RESOURCE_
 classes have the same extendedResourceName, the newest wins, and ties go to the first by name.
 """
 
-from kubus.api.meta import Object
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from kubus.api_types.resource_v1 import DeviceClass
 
 DEVICE_CLASS_RESOURCE_PREFIX = "deviceclass.resource.kubernetes.io/"
 
 
 class DeviceClasses:
     def __init__(self) -> None:
-        self._classes: dict[str, Object] = {}
+        self._classes: dict[str, DeviceClass] = {}
         self._naming: dict[str, set[str]] = {}  # resource -> classes
 
     def __len__(self) -> int:
         return len(self._classes)
 
-    def get(self, name: str) -> Object | None:
+    def get(self, name: str) -> DeviceClass | None:
         return self._classes.get(name)
 
-    def on_class_changed(self, name: str, device_class: Object | None) -> None:
+    def on_class_changed(self, name: str, device_class: DeviceClass | None) -> None:
         before = _extended_resource_name(self._classes.pop(name, None))
         if before:
             self._naming[before].discard(name)
@@ -44,5 +49,5 @@ class DeviceClasses:
         return created
 
 
-def _extended_resource_name(device_class: Object | None) -> str:
+def _extended_resource_name(device_class: DeviceClass | None) -> str:
     return ((device_class or {}).get("spec") or {}).get("extendedResourceName") or ""

@@ -3,24 +3,30 @@
 Allocations with admin access do not count, because other claims can still use those devices.
 """
 
+from __future__ import annotations
+
 from collections import Counter
 from collections.abc import Mapping
-from typing import Any
+from typing import TYPE_CHECKING, TypeVar
 
 from kubus.actors.scheduler.devices.device import Device, DeviceId, qualified_name, to_nano_units
-from kubus.api.meta import Object
+
+if TYPE_CHECKING:
+    from kubus.api_types.resource_v1 import AllocationResult, DeviceAllocationResult
+
+KeyT = TypeVar("KeyT")
 
 _NO_CONSUMED_CAPACITY: Mapping[str, int] = {}
 
 
 class DevicesInUse:
     def __init__(self) -> None:
-        self._given: dict[str, Object] = {}  # claim key -> its allocated devices
+        self._given: dict[str, DeviceAllocationResult] = {}  # claim key -> its allocated devices
         self._exclusive: Counter[DeviceId] = Counter()
         self._shares: Counter[DeviceId] = Counter()
         self._consumed: dict[DeviceId, Counter[str]] = {}
 
-    def set_allocation(self, claim: str, allocation: Object | None) -> bool:
+    def set_allocation(self, claim: str, allocation: AllocationResult | None) -> bool:
         """Record the devices allocated to a ResourceClaim, and return whether an earlier allocation was released."""
         before, now = self._given.get(claim), None if allocation is None else allocation.get("devices") or {}
         if before == now:
@@ -43,7 +49,7 @@ class DevicesInUse:
         """Return the consumed capacity of a shared device."""
         return self._consumed.get(device.id, _NO_CONSUMED_CAPACITY)
 
-    def _adjust_usage(self, devices: Object, by: int) -> None:
+    def _adjust_usage(self, devices: DeviceAllocationResult, by: int) -> None:
         for result in devices.get("results") or ():
             if result.get("adminAccess"):
                 continue
@@ -59,7 +65,7 @@ class DevicesInUse:
                 del self._consumed[device]
 
 
-def _adjust_count(counts: Counter[Any], key: Any, by: int) -> None:
+def _adjust_count(counts: Counter[KeyT], key: KeyT, by: int) -> None:
     counts[key] += by
     if not counts[key]:
         del counts[key]

@@ -5,14 +5,20 @@ incomplete or inconsistent. A slice change rebuilds only its own pool, and a nod
 apply to that node.
 """
 
+from __future__ import annotations
+
 from collections import Counter
 from collections.abc import Collection, Iterable
-from typing import Any, NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
 from kubus.actors.scheduler.devices.device import Counters, Device, parse_counter_sets
-from kubus.api.meta import Object
 from kubus.api.objects.device_taints import rule_selects
 from kubus.api.objects.node_selector import matches_selector
+
+if TYPE_CHECKING:
+    from kubus.api_types import resource_v1
+    from kubus.api_types.core_v1 import Node
+    from kubus.api_types.resource_v1 import DeviceTaintRule, ResourceSlice, ResourceSliceSpec
 
 PoolId = tuple[str, str]  # driver, name
 ANY_NODE_KEY = ""  # index key for slices that are not tied to a single node
@@ -24,7 +30,7 @@ class AccessibleDevices(NamedTuple):
     Nodes with the same access share an instance. If `unusable_reason` is set, none of the devices can be allocated.
     """
 
-    pool: "DevicePool"
+    pool: DevicePool
     devices: tuple[Device, ...]
     unusable_reason: str = ""
 
@@ -32,14 +38,14 @@ class AccessibleDevices(NamedTuple):
 class DevicePool:
     """A resource pool, built from the newest generation of its ResourceSlices."""
 
-    def __init__(self, slices: Iterable[Object], taint_rules: Collection[Object] = ()) -> None:
+    def __init__(self, slices: Iterable[ResourceSlice], taint_rules: Collection[DeviceTaintRule] = ()) -> None:
         known = sorted(slices, key=lambda one: str(one["metadata"]["name"]))
         newest = max(one["spec"]["pool"].get("generation") or 0 for one in known)
         specs = [one["spec"] for one in known if (one["spec"]["pool"].get("generation") or 0) == newest]
         self.id: PoolId = _pool_id(specs[0])
         self.is_complete = len(specs) == specs[0]["pool"]["resourceSliceCount"]
         sets = [one for spec in specs for one in spec.get("sharedCounters") or ()]
-        self.counters: Counters = parse_counter_sets(sets, "name")
+        self.counters: Counters = parse_counter_sets((shared["name"], shared.get("counters")) for shared in sets)
         self._slices = [(spec, [Device(one, spec) for one in spec["devices"]]) for spec in specs if spec.get("devices")]
         self._at: dict[str, list[int]] = {}  # node, or ANY_NODE_KEY -> its slices
         for i, (spec, _) in enumerate(self._slices):
@@ -51,9 +57,9 @@ class DevicePool:
         self.consumers = [device for device in every if device.consumes]
         self.binds_late = any(device.spec.get("bindingConditions") for device in every)
         self._has_invalid_counters = self._has_invalid_counter_sets([one["name"] for one in sets])
-        self._offers: dict[tuple[Any, ...], AccessibleDevices] = {}
+        self._offers: dict[tuple[tuple[int, tuple[int, ...]], ...], AccessibleDevices] = {}
 
-    def devices_accessible_from(self, node: Object) -> AccessibleDevices | None:
+    def devices_accessible_from(self, node: Node) -> AccessibleDevices | None:
         """Return the pool's devices that the node can access, or None if there are none."""
         reached: dict[int, tuple[int, ...]] = dict.fromkeys(self._at.get(node["metadata"]["name"], ()), ())
         for i in self._at.get(ANY_NODE_KEY, ()):
@@ -90,19 +96,19 @@ class DevicePool:
 
 class DevicePools:
     def __init__(self) -> None:
-        self._slices: dict[str, Object] = {}
-        self._of_pool: dict[PoolId, dict[str, Object]] = {}
+        self._slices: dict[str, ResourceSlice] = {}
+        self._of_pool: dict[PoolId, dict[str, ResourceSlice]] = {}
         self._at: dict[str, Counter[PoolId]] = {}  # node, or ANY_NODE_KEY -> pools with slices for it
         self._made: dict[PoolId, DevicePool] = {}
-        self._taint_rules: dict[str, Object] = {}
+        self._taint_rules: dict[str, DeviceTaintRule] = {}
 
-    def on_taint_rule_changed(self, name: str, new: Object | None) -> None:
+    def on_taint_rule_changed(self, name: str, new: DeviceTaintRule | None) -> None:
         self._taint_rules.pop(name, None)
         if new is not None:
             self._taint_rules[name] = new
         self._made.clear()
 
-    def on_slice_changed(self, name: str, new: Object | None) -> None:
+    def on_slice_changed(self, name: str, new: ResourceSlice | None) -> None:
         """Handle a ResourceSlice that was added, updated or deleted (`new` is None)."""
         old = self._slices.pop(name, None)
         if old is not None:
@@ -114,7 +120,7 @@ class DevicePools:
             self._at.setdefault(new["spec"].get("nodeName") or ANY_NODE_KEY, Counter())[pool] += 1
             self._made.pop(pool, None)
 
-    def devices_accessible_from(self, node: Object) -> list[AccessibleDevices]:
+    def devices_accessible_from(self, node: Node) -> list[AccessibleDevices]:
         """Return the devices that a node can access, by pool. Pools whose devices have binding conditions come last."""
         near = {*self._at.get(node["metadata"]["name"], ()), *self._at.get(ANY_NODE_KEY, ())}
         pools = sorted((self._get_or_build_pool(pool) for pool in near), key=lambda pool: (pool.binds_late, pool.id))
@@ -125,7 +131,7 @@ class DevicePools:
             self._made[pool] = DevicePool(self._of_pool[pool].values(), self._taint_rules.values())
         return self._made[pool]
 
-    def _remove_slice(self, name: str, spec: Object) -> None:
+    def _remove_slice(self, name: str, spec: ResourceSliceSpec) -> None:
         pool, place = _pool_id(spec), spec.get("nodeName") or ANY_NODE_KEY
         del self._of_pool[pool][name]
         if not self._of_pool[pool]:
@@ -138,11 +144,11 @@ class DevicePools:
         self._made.pop(pool, None)
 
 
-def _pool_id(spec: Object) -> PoolId:
+def _pool_id(spec: ResourceSliceSpec) -> PoolId:
     return spec["driver"], spec["pool"]["name"]
 
 
-def _is_device_accessible_from_node(place: Object, node: Object) -> bool:
+def _is_device_accessible_from_node(place: resource_v1.Device | ResourceSliceSpec, node: Node) -> bool:
     """Return whether a slice or device is accessible from the node, by nodeName, nodeSelector or allNodes."""
     if place.get("nodeName"):
         return bool(place["nodeName"] == node["metadata"]["name"])

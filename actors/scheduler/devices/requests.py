@@ -1,9 +1,21 @@
 """Parses the device requests of a ResourceClaim and resolves their DeviceClasses."""
 
-from collections.abc import Callable, Iterator
-from typing import NamedTuple
+from __future__ import annotations
 
-from kubus.api.meta import Object
+from collections.abc import Callable, Iterator
+from typing import TYPE_CHECKING, NamedTuple
+
+if TYPE_CHECKING:
+    from kubus.api_types import resource_v1
+    from kubus.api_types.resource_v1 import (
+        DeviceClass,
+        DeviceClassSpec,
+        DeviceConstraint,
+        DeviceSubRequest,
+        DeviceToleration,
+        ExactDeviceRequest,
+        ResourceClaim,
+    )
 
 
 class AllocationError(Exception):
@@ -26,12 +38,12 @@ class DeviceRequest(NamedTuple):
     """
 
     name: str
-    device_class: Object
+    device_class: DeviceClass
     selectors: tuple[DeviceSelector, ...]
     device_count: int
     is_admin: bool
-    tolerations: tuple[Object, ...]
-    capacity: Object
+    tolerations: tuple[DeviceToleration, ...]
+    capacity: dict[str, str]
 
     @property
     def parent_request_name(self) -> str:
@@ -42,28 +54,32 @@ class PendingClaim(NamedTuple):
     """An unallocated ResourceClaim. `requests` has a list of alternatives for each of its device requests."""
 
     key: str
-    obj: Object
+    obj: ResourceClaim
     requests: tuple[tuple[DeviceRequest, ...], ...]
 
     @property
-    def constraints(self) -> list[Object]:
+    def constraints(self) -> list[DeviceConstraint]:
         return (self.obj["spec"].get("devices") or {}).get("constraints") or []
 
 
-def parse_claim(key: str, claim: Object, class_of: Callable[[str], Object | None]) -> PendingClaim:
+def parse_claim(key: str, claim: ResourceClaim, class_of: Callable[[str], DeviceClass | None]) -> PendingClaim:
     """Parse a claim's device requests. Raises AllocationError if a DeviceClass does not exist."""
     requests = (claim["spec"].get("devices") or {}).get("requests") or ()
     return PendingClaim(key, claim, tuple(tuple(_parse_alternatives(key, one, class_of)) for one in requests))
 
 
-def _parse_alternatives(key: str, request: Object, class_of: Callable[[str], Object | None]) -> Iterator[DeviceRequest]:
+def _parse_alternatives(
+    key: str, request: resource_v1.DeviceRequest, class_of: Callable[[str], DeviceClass | None]
+) -> Iterator[DeviceRequest]:
     if request.get("exactly") is not None:
         yield _parse_request(key, request["name"], request["exactly"], class_of)
     for part in request.get("firstAvailable") or ():
         yield _parse_request(key, f"{request['name']}/{part['name']}", part, class_of)
 
 
-def _parse_request(key: str, name: str, part: Object, class_of: Callable[[str], Object | None]) -> DeviceRequest:
+def _parse_request(
+    key: str, name: str, part: ExactDeviceRequest | DeviceSubRequest, class_of: Callable[[str], DeviceClass | None]
+) -> DeviceRequest:
     device_class = class_of(part["deviceClassName"])
     if device_class is None:
         raise AllocationError(f"request {name}: device class {part['deviceClassName']} does not exist")
@@ -79,6 +95,8 @@ def _parse_request(key: str, name: str, part: Object, class_of: Callable[[str], 
     )
 
 
-def _parse_selectors(part: Object, owner: str) -> Iterator[DeviceSelector]:
+def _parse_selectors(
+    part: DeviceClassSpec | ExactDeviceRequest | DeviceSubRequest, owner: str
+) -> Iterator[DeviceSelector]:
     for number, selector in enumerate(part.get("selectors") or ()):
         yield DeviceSelector(selector["cel"]["expression"], owner, number)

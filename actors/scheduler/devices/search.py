@@ -5,16 +5,20 @@ their own are detected before the search starts. The search uses a stack of gene
 Pod can request enough devices to exceed Python's recursion limit.
 """
 
+from __future__ import annotations
+
 from collections.abc import Iterator, Sequence
-from typing import NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
 from kubus.actors.scheduler.devices.device import Device
 from kubus.actors.scheduler.devices.pools import AccessibleDevices
 from kubus.actors.scheduler.devices.requests import AllocationError, DeviceRequest, PendingClaim
 from kubus.actors.scheduler.devices.selectors import device_matches_selectors
 from kubus.actors.scheduler.devices.tentative import ChosenDevice, TentativeAllocations
-from kubus.api.meta import Object
-from kubus.api.objects.taints import tolerates
+from kubus.api.objects.taints import BLOCKING_EFFECTS, untolerated_taints
+
+if TYPE_CHECKING:
+    from kubus.api_types.resource_v1 import DeviceAttribute, DeviceConstraint
 
 
 class AttributeConstraint:
@@ -23,11 +27,11 @@ class AttributeConstraint:
     Adding devices never makes a rejected device acceptable.
     """
 
-    def __init__(self, spec: Object) -> None:
+    def __init__(self, spec: DeviceConstraint) -> None:
         self._requests = frozenset(spec.get("requests") or ())
         self._is_distinct = spec.get("matchAttribute") is None
-        self._name: str = spec["distinctAttribute" if self._is_distinct else "matchAttribute"]
-        self._values: list[Object] = []
+        self._name: str = spec["distinctAttribute"] if self._is_distinct else spec["matchAttribute"]
+        self._values: list[DeviceAttribute] = []
 
     def allows_device(self, wanted: DeviceRequest, device: Device) -> bool:
         """Return whether the device is compatible with the devices added so far."""
@@ -51,16 +55,15 @@ class AttributeConstraint:
         return not self._requests or not self._requests.isdisjoint((wanted.name, wanted.parent_request_name))
 
 
-def _get_device_attribute(device: Device, name: str) -> Object | None:
+def _get_device_attribute(device: Device, name: str) -> DeviceAttribute | None:
     """Return a device attribute by its qualified name. A driver may omit its own domain from the name."""
     attributes = device.spec.get("attributes") or {}
     domain, _, identifier = name.partition("/")
-    found: Object | None = attributes.get(name)
+    found = attributes.get(name)
     return attributes.get(identifier) if found is None and domain == device.id.driver else found
 
 
 MAX_DEVICES_PER_CLAIM = 32  # the API limit on devices per claim
-_BLOCKING_TAINT_EFFECTS = ("NoSchedule", "NoExecute")
 
 
 class DeviceSearchCursor(NamedTuple):
@@ -204,5 +207,5 @@ class DeviceSearch:
 
 
 def _tolerates_device_taints(wanted: DeviceRequest, device: Device) -> bool:
-    taints = [taint for taint in device.spec.get("taints") or () if taint["effect"] in _BLOCKING_TAINT_EFFECTS]
-    return all(any(tolerates(one, taint) for one in wanted.tolerations) for taint in taints)
+    taints = device.spec.get("taints")
+    return not taints or not untolerated_taints(taints, wanted.tolerations, BLOCKING_EFFECTS)

@@ -13,7 +13,6 @@ from kubus.actors.scheduler.devices.device import Counters, Device, DeviceId
 from kubus.actors.scheduler.devices.in_use import DevicesInUse
 from kubus.actors.scheduler.devices.pools import AccessibleDevices, DevicePool, PoolId
 from kubus.actors.scheduler.devices.requests import DeviceRequest
-from kubus.api.meta import Object
 
 
 class ChosenDevice(NamedTuple):
@@ -26,7 +25,7 @@ class ChosenDevice(NamedTuple):
     claim: int
     wanted: DeviceRequest
     device: Device
-    consumed: Object
+    consumed: dict[str, str]
     counters: Counters
 
 

@@ -5,7 +5,6 @@ matches NotIn. Gt and Lt compare integers and do not match other values.
 """
 
 from collections.abc import Iterable
-from typing import Any
 
 import numpy as np
 import orjson
@@ -17,12 +16,13 @@ from kubus.actors.scheduler.pod_info.node_selector import (
     NodeSelectorTerm,
     parse_selector_term,
 )
+from kubus.api.objects.node_selector import matches_gt_or_lt
 
 _OPERATORS_REQUIRING_LABEL = frozenset({"In", "Exists", "Gt", "Lt"})  # operators that match only nodes with the label
 MAX_CACHED_SELECTORS = 16384  # at one byte for each node; enough for a different volume on every node
 
 
-def matching_nodes(arrays: NodeArrays, terms: list[dict[str, Any]] | None) -> np.ndarray:
+def matching_nodes(arrays: NodeArrays, terms: list[NodeSelectorTerm] | None) -> np.ndarray:
     """Return a boolean array of the nodes that match any NodeSelector term, or of all nodes if `terms` is None.
 
     The array is cached until a Node changes, and must not be modified.
@@ -100,16 +100,8 @@ def _match_label(arrays: NodeArrays, requirement: NodeSelectorRequirement, rows:
     elif operator == "DoesNotExist":
         table = column.lookup_table_for_values((), absent=True)
     else:
-        table = column.lookup_table_for_predicate(lambda value: _matches_gt_or_lt(value, operator, values))
+        table = column.lookup_table_for_predicate(lambda value: matches_gt_or_lt(value, operator, values))
     return table[column.ids[rows]]
-
-
-def _matches_gt_or_lt(value: str, operator: str, operands: tuple[str, ...]) -> bool:
-    try:
-        number, operand = int(value), int(operands[0])
-    except (ValueError, IndexError):
-        return False
-    return number > operand if operator == "Gt" else number < operand
 
 
 def _match_fields(arrays: NodeArrays, fields: tuple[NodeSelectorRequirement, ...], rows: Rows) -> np.ndarray:

@@ -9,16 +9,16 @@ from kubus.actors.scheduler.cache.arrays import NodeArrays, Rows
 from kubus.actors.scheduler.cache.node_info import Taint
 from kubus.actors.scheduler.cluster_events import NODE_ADDED, NODE_TAINT_CHANGED
 from kubus.actors.scheduler.pod_info.requirements import PodRequirements
+from kubus.api.objects.taints import BLOCKING_EFFECTS
 
 NAME = "TaintToleration"
 EVENTS = frozenset({NODE_ADDED, NODE_TAINT_CHANGED})
-BLOCKING_TAINT_EFFECTS = frozenset({"NoSchedule", "NoExecute"})
 
 
 def feasible_mask(arrays: NodeArrays, requirements: PodRequirements, rows: Rows) -> np.ndarray:
     rejected = np.zeros_like(arrays.valid[rows])
     for taint, carriers in arrays.taints.items():
-        if taint.effect in BLOCKING_TAINT_EFFECTS and not taint.is_tolerated(requirements.tolerations):
+        if taint.effect in BLOCKING_EFFECTS and not taint.is_tolerated(requirements.tolerations):
             rejected |= carriers[rows]
     return ~rejected
 
@@ -28,7 +28,7 @@ def count_failure_reasons(arrays: NodeArrays, requirements: PodRequirements, row
 
     @functools.cache
     def is_untolerated(taint: Taint) -> bool:
-        return taint.effect in BLOCKING_TAINT_EFFECTS and not taint.is_tolerated(requirements.tolerations)
+        return taint.effect in BLOCKING_EFFECTS and not taint.is_tolerated(requirements.tolerations)
 
     found: Counter[str] = Counter()
     for row in rows:

@@ -5,12 +5,15 @@ here.
 """
 
 import sys
-from typing import Any, TypedDict
+from typing import TYPE_CHECKING, Any, TypedDict
 
 from kubus.actors.scheduler.binding import POD_SCHEDULED
 from kubus.api.client.shared_values import share, share_fields
 from kubus.api.meta import Object
 from kubus.api.objects.disruption import DISRUPTION_TARGET
+
+if TYPE_CHECKING:
+    from kubus.api_types.core_v1 import Pod
 
 BOUND_POD_CONDITIONS = frozenset({DISRUPTION_TARGET, "PodResizePending"})
 PENDING_POD_CONDITIONS = BOUND_POD_CONDITIONS | {POD_SCHEDULED}
@@ -92,7 +95,7 @@ class CachedPod(TypedDict, total=False):
     status: _Status | None
 
 
-def compact_pod(pod: Object) -> Object:
+def compact_pod(pod: Object) -> "Pod":
     """Return a smaller copy of a `CachedPod`, without the volumes and conditions that the scheduler ignores."""
     spec, status = dict(pod["spec"]), dict(pod.get("status") or {})
     volumes = spec.pop("volumes", None) or ()
@@ -106,10 +109,11 @@ def compact_pod(pod: Object) -> Object:
     for name in ("namespace", "labels", "ownerReferences"):
         if name in metadata:
             metadata[name] = share(metadata[name])
-    return {
+    compact: Any = {  # decoded JSON becomes a typed Pod here
         "apiVersion": "v1",
         "kind": "Pod",
         "metadata": metadata,
         "spec": share_fields(spec) | {"nodeName": sys.intern(node)} if node else share_fields(spec),
         "status": share_fields(status),
     }
+    return compact

@@ -1,6 +1,11 @@
 """Parsed node selector terms, which `filters.node_matching` evaluates."""
 
-from typing import Any, NamedTuple
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Literal, NamedTuple
+
+if TYPE_CHECKING:
+    from kubus.api_types import core_v1
 
 NODE_NAME_FIELD = "metadata.name"
 
@@ -22,8 +27,8 @@ class NodeSelectorTerm(NamedTuple):
         return frozenset(set.intersection(*listed)) if listed else None
 
 
-def parse_selector_term(obj: dict[str, Any]) -> NodeSelectorTerm:
-    def parse_requirements(field: str) -> tuple[NodeSelectorRequirement, ...]:
+def parse_selector_term(obj: core_v1.NodeSelectorTerm) -> NodeSelectorTerm:
+    def parse_requirements(field: Literal["matchExpressions", "matchFields"]) -> tuple[NodeSelectorRequirement, ...]:
         return tuple(
             NodeSelectorRequirement(r["key"], r["operator"], tuple(r.get("values") or ())) for r in obj.get(field) or ()
         )
@@ -31,6 +36,6 @@ def parse_selector_term(obj: dict[str, Any]) -> NodeSelectorTerm:
     return NodeSelectorTerm(parse_requirements("matchExpressions"), parse_requirements("matchFields"))
 
 
-def node_name_term(nodes: list[str]) -> dict[str, Any]:
+def node_name_term(nodes: list[str]) -> core_v1.NodeSelectorTerm:
     """Return a node selector term that matches these nodes by name."""
     return {"matchFields": [{"key": "metadata.name", "operator": "In", "values": nodes}]}

@@ -3,12 +3,19 @@
 A term selects Pods by label and namespace. Nodes with the same value for its topology key form one domain.
 """
 
+from __future__ import annotations
+
 import functools
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
-from typing import Any, NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
 from kubus.api.selectors import Selector, from_label_selector, from_labels
+
+if TYPE_CHECKING:
+    from kubus.api_types import core_v1
+    from kubus.api_types.core_v1 import Affinity, Pod, PodAffinityTerm, PodAntiAffinity, TopologySpreadConstraint
+    from kubus.api_types.meta_v1 import LabelSelectorRequirement
 
 NamespaceLabels = Mapping[str, Mapping[str, str]]
 
@@ -78,7 +85,7 @@ class SpreadConstraint(NamedTuple):
     requires_key: bool = True  # nodes without the topology key are left out
 
 
-def parse_pod_affinity(affinity: Mapping[str, Any], namespace: str) -> PodAffinity:
+def parse_pod_affinity(affinity: Affinity, namespace: str) -> PodAffinity:
     """Return the parsed podAffinity and podAntiAffinity of a pod in `namespace`."""
     required, preferred = _parse_affinity_terms(affinity.get("podAffinity") or {}, namespace, 1)
     required_anti, preferred_anti = _parse_affinity_terms(affinity.get("podAntiAffinity") or {}, namespace, -1)
@@ -86,7 +93,7 @@ def parse_pod_affinity(affinity: Mapping[str, Any], namespace: str) -> PodAffini
 
 
 def _parse_affinity_terms(
-    obj: Mapping[str, Any], namespace: str, sign: int
+    obj: core_v1.PodAffinity | PodAntiAffinity, namespace: str, sign: int
 ) -> tuple[tuple[AffinityTerm, ...], tuple[WeightedAffinityTerm, ...]]:
     required = obj.get("requiredDuringSchedulingIgnoredDuringExecution") or ()
     preferred = tuple(
@@ -96,7 +103,7 @@ def _parse_affinity_terms(
     return tuple(_parse_affinity_term(term, namespace) for term in required), preferred
 
 
-def _parse_affinity_term(obj: Mapping[str, Any], namespace: str) -> AffinityTerm:
+def _parse_affinity_term(obj: PodAffinityTerm, namespace: str) -> AffinityTerm:
     listed, chosen = obj.get("namespaces") or (), obj.get("namespaceSelector")
     own = () if listed or chosen is not None else (namespace,)
     selector = pod_selector(
@@ -108,13 +115,13 @@ def _parse_affinity_term(obj: Mapping[str, Any], namespace: str) -> AffinityTerm
 
 
 def parse_spread_constraints(
-    constraints: Any, namespace: str, labels: Mapping[str, str]
+    constraints: Iterable[TopologySpreadConstraint], namespace: str, labels: Mapping[str, str]
 ) -> tuple[SpreadConstraint, ...]:
     """Parse the topology spread constraints of a Pod with `labels`, merging matchLabelKeys into the selectors."""
     return tuple(_parse_spread_constraint(obj, namespace, labels) for obj in constraints)
 
 
-def shared_replica_labels(pod: Mapping[str, Any]) -> dict[str, str]:
+def shared_replica_labels(pod: Pod) -> dict[str, str]:
     """Return the labels that a Pod shares with the other replicas of its controller, or {} if it is not a replica.
 
     Kubernetes uses the selectors of the controller and of Services. Using the labels avoids watching those objects.
@@ -137,9 +144,11 @@ def default_spread_constraints(namespace: str, labels: Mapping[str, str]) -> tup
     )
 
 
-def _parse_spread_constraint(obj: Mapping[str, Any], namespace: str, labels: Mapping[str, str]) -> SpreadConstraint:
+def _parse_spread_constraint(
+    obj: TopologySpreadConstraint, namespace: str, labels: Mapping[str, str]
+) -> SpreadConstraint:
     selector = obj.get("labelSelector")
-    own = [
+    own: list[LabelSelectorRequirement] = [
         {"key": key, "operator": "In", "values": [labels[key]]}
         for key in obj.get("matchLabelKeys") or ()
         if key in labels

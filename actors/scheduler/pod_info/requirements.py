@@ -5,13 +5,14 @@ every field that `compile_requirements` reads, or Pods could be placed on the wr
 sync.
 """
 
+from __future__ import annotations
+
 from collections.abc import Iterator
 from dataclasses import dataclass
-from typing import Any, NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
 import orjson
 
-from kubus.actors.scheduler.cache.host_ports import WILDCARD_IP, HostPort
 from kubus.actors.scheduler.cache.node_info import normalized_image_name
 from kubus.actors.scheduler.cache.node_volumes import VolumeSlotRequest
 from kubus.actors.scheduler.pod_info.node_selector import NodeSelectorRequirement, NodeSelectorTerm, parse_selector_term
@@ -24,8 +25,11 @@ from kubus.actors.scheduler.pod_info.pod_affinity import (
     shared_replica_labels,
 )
 from kubus.actors.scheduler.pod_info.pod_requests import nonzero_requests, pod_requests
-from kubus.api import features
 from kubus.api.objects import declared_features
+from kubus.api.objects.pods import HostPort, host_ports, init_and_regular_containers
+
+if TYPE_CHECKING:
+    from kubus.api_types.core_v1 import Container, NodeSelector, Pod, Toleration
 
 
 class PreferredNodeTerm(NamedTuple):
@@ -45,7 +49,7 @@ class PodRequirements:
     node_selector: tuple[NodeSelectorRequirement, ...]
     required_terms: tuple[NodeSelectorTerm, ...] | None
     preferred: tuple[PreferredNodeTerm, ...]
-    tolerations: tuple[dict[str, Any], ...]
+    tolerations: tuple[Toleration, ...]
     host_ports: tuple[HostPort, ...]
     images: tuple[str, ...]
     affinity: PodAffinity
@@ -71,7 +75,7 @@ class PodRequirements:
 
 
 def requirements_cache_key(
-    pod: dict[str, Any], with_labels: bool, volumes: VolumeSlotRequest | None = None, claim_conflicts: bytes = b""
+    pod: Pod, with_labels: bool, volumes: VolumeSlotRequest | None = None, claim_conflicts: bytes = b""
 ) -> bytes:
     """Return a key that is equal for Pods with the same scheduling requirements.
 
@@ -80,7 +84,7 @@ def requirements_cache_key(
     spec = pod["spec"]
     affinity = spec.get("affinity")
     spread = spec.get("topologySpreadConstraints")
-    fields = [
+    fields: list[object] = [
         spec.get("nodeSelector"),
         affinity,
         spec.get("tolerations"),
@@ -100,11 +104,11 @@ def requirements_cache_key(
     return orjson.dumps(fields) + claim_conflicts
 
 
-def _container_scheduling_fields(container: dict[str, Any]) -> tuple[Any, ...]:
+def _container_scheduling_fields(container: Container) -> tuple[object, ...]:
     return tuple(map(container.get, ("image", "resources", "ports", "restartPolicy", "restartPolicyRules")))
 
 
-def _parse_node_selector_terms(selector: dict[str, Any]) -> Iterator[NodeSelectorTerm]:
+def _parse_node_selector_terms(selector: NodeSelector) -> Iterator[NodeSelectorTerm]:
     """Yield the terms of a node selector, skipping empty terms because they match nothing."""
     for term in selector.get("nodeSelectorTerms") or ():
         if term.get("matchExpressions") or term.get("matchFields"):
@@ -112,7 +116,7 @@ def _parse_node_selector_terms(selector: dict[str, Any]) -> Iterator[NodeSelecto
 
 
 def compile_requirements(
-    pod: dict[str, Any], volumes: VolumeSlotRequest | None = None, claim_conflicts: bytes = b""
+    pod: Pod, volumes: VolumeSlotRequest | None = None, claim_conflicts: bytes = b""
 ) -> PodRequirements:
     """Compile the scheduling requirements of a Pod that the API server has already validated."""
     spec, metadata = pod["spec"], pod["metadata"]
@@ -136,8 +140,8 @@ def compile_requirements(
             PreferredNodeTerm(p["weight"], parse_selector_term(p.get("preference") or {})) for p in preferred
         ),
         tolerations=tuple(spec.get("tolerations") or ()),
-        host_ports=tuple(_host_ports(spec)),
-        images=tuple(normalized_image_name(c.get("image") or "") for c in _all_containers(spec)),
+        host_ports=tuple(sorted(host_ports(spec))),
+        images=tuple(normalized_image_name(c.get("image") or "") for c in init_and_regular_containers(spec)),
         affinity=parse_pod_affinity(affinity, namespace),
         spread=parse_spread_constraints(spec.get("topologySpreadConstraints") or (), namespace, labels)
         or default_spread_constraints(namespace, shared_replica_labels(pod)),
@@ -145,22 +149,3 @@ def compile_requirements(
         claim_conflicts=claim_conflicts,
         node_features=declared_features.required_for_scheduling(spec),
     )
-
-
-def _all_containers(spec: dict[str, Any]) -> list[dict[str, Any]]:
-    return [*(spec.get("initContainers") or ()), *spec["containers"]]
-
-
-def _long_running_containers(spec: dict[str, Any]) -> list[dict[str, Any]]:
-    return [c for c in spec.get("initContainers") or () if c.get("restartPolicy") == "Always"] + spec["containers"]
-
-
-def _host_ports(spec: dict[str, Any]) -> list[HostPort]:
-    """Return the host ports of the Pod's regular containers and sidecars."""
-    containers = _long_running_containers(spec) if features.enabled("SidecarHostPorts") else spec["containers"]
-    return [
-        HostPort(port.get("hostIP") or WILDCARD_IP, port.get("protocol") or "TCP", port["hostPort"])
-        for container in containers
-        for port in container.get("ports") or ()
-        if port.get("hostPort")
-    ]

@@ -1,11 +1,15 @@
 """PodDisruptionBudgets (PDBs) for preemption, which respects them on a best-effort basis."""
 
+from __future__ import annotations
+
 from collections.abc import Iterable
-from typing import NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
 from kubus.actors.scheduler.cache.cache import PlacedPod
-from kubus.api.meta import Object
 from kubus.api.selectors import NOTHING, Selector, from_label_selector
+
+if TYPE_CHECKING:
+    from kubus.api_types.policy_v1 import PodDisruptionBudget
 
 
 class DisruptionBudget(NamedTuple):
@@ -19,7 +23,7 @@ class DisruptionBudgets:
         self._by_namespace: dict[str, dict[str, DisruptionBudget]] = {}
         self.version = 0  # incremented on every change
 
-    def on_budget_changed(self, key: str, budget: Object | None) -> None:
+    def on_budget_changed(self, key: str, budget: PodDisruptionBudget | None) -> None:
         """Handle a PodDisruptionBudget that was added, updated or deleted (None)."""
         self.version += 1
         namespace = key.partition("/")[0]

@@ -7,16 +7,20 @@ Resources, host ports and volumes are reserved. A nominated Pod may still go els
 It counts for anti-affinity and topology spread only on its own node, and it does not affect node scores.
 """
 
+from __future__ import annotations
+
 from collections.abc import Mapping
-from typing import NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
 import numpy as np
 
 from kubus.actors.scheduler.cache.arrays import NodeArrays
 from kubus.actors.scheduler.filters import POD_FILTERS, node_resources_fit
 from kubus.actors.scheduler.pod_info.requirements import PodRequirements, compile_requirements
-from kubus.api.meta import Object
 from kubus.runtime.process.cpu_limit import defer_cpu_limit
+
+if TYPE_CHECKING:
+    from kubus.api_types.core_v1 import Pod
 
 
 class Nomination(NamedTuple):
@@ -86,7 +90,7 @@ class Nominations:
         self._current_pod = key
         self._release_capacity(key)
 
-    def blocked_nodes(self, pod: Object, pending: Mapping[str, Object]) -> np.ndarray | None:
+    def blocked_nodes(self, pod: Pod, pending: Mapping[str, Pod]) -> np.ndarray | None:
         """Return a boolean array of the nodes that reject a Pod only because of nominated Pods, or None if none do.
 
         Call this after `apply_reservations_for_pod`. `pending` has the nominated Pods by key.
@@ -113,7 +117,7 @@ class Nominations:
         return all(one.feasible_mask(self._arrays, requirements, np.array([row]))[0] for one in POD_FILTERS)
 
     def _passes_with_nominated_pods(
-        self, requirements: PodRequirements, row: int, nominated: Mapping[str, Object]
+        self, requirements: PodRequirements, row: int, nominated: Mapping[str, Pod]
     ) -> bool:
         entries = [
             (pod["metadata"]["namespace"], pod["metadata"].get("labels") or {}, self._pods[key].requirements.affinity)

@@ -1,9 +1,11 @@
 """Decides whether an unschedulable Pod can preempt other Pods, and chooses the node and the victims."""
 
+from __future__ import annotations
+
 from collections import OrderedDict
 from dataclasses import dataclass
 from random import Random
-from typing import Any
+from typing import TYPE_CHECKING, TypeVar
 
 from kubus.actors.scheduler import diagnosis
 from kubus.actors.scheduler.cache.cache import PlacedPod, SchedulerCache
@@ -17,7 +19,10 @@ from kubus.actors.scheduler.preemption.candidates import (
     nodes_feasible_when_empty,
 )
 from kubus.actors.scheduler.preemption.victims import NodeVictims, PodRemovalSimulation, select_victims_on_node
-from kubus.api.meta import Object
+from kubus.api.objects import pods
+
+if TYPE_CHECKING:
+    from kubus.api_types.core_v1 import Pod
 
 MAX_CACHED_CANDIDATE_SETS = 32  # size of the LRU cache of candidates, keyed by requirements and priority
 MAX_CACHED_PRIORITY_SUMS = 8  # size of the LRU cache of per-priority sums; a miss scans all Pods
@@ -49,13 +54,13 @@ class PreemptionEvaluator:
         self._lower: OrderedDict[int, LowerPriorityPodResources] = OrderedDict()
 
     def try_preempt(
-        self, pod: Object, requirements: PodRequirements, nominated: str, random: Random, holders: frozenset[str]
+        self, pod: Pod, requirements: PodRequirements, nominated: str, random: Random, holders: frozenset[str]
     ) -> PreemptionResult:
         """Choose a node and victims for the Pod, whose current nominated node is `nominated`.
 
         `holders` are the Pods that use its ReadWriteOncePod claims. They must be preempted whichever node is chosen.
         """
-        priority = pod["spec"].get("priority") or 0
+        priority = pods.priority(pod)
         if pod["spec"].get("preemptionPolicy") == "Never":
             return PreemptionResult(message=POLICY_NEVER_MESSAGE)
         if nominated in self._cache.arrays.rows and self._has_terminating_preempted_pods(
@@ -126,6 +131,10 @@ class PreemptionEvaluator:
         return self._candidates[key]
 
 
-def _evict_oldest_if_full(kept: OrderedDict[Any, Any], most: int) -> None:
+KeyT = TypeVar("KeyT")
+ValueT = TypeVar("ValueT")
+
+
+def _evict_oldest_if_full(kept: OrderedDict[KeyT, ValueT], most: int) -> None:
     if len(kept) > most:
         kept.popitem(last=False)

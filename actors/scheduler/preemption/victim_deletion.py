@@ -3,16 +3,22 @@
 Each step is idempotent, so an attempt can be repeated after a crash.
 """
 
+from __future__ import annotations
+
 import asyncio
 from collections.abc import Callable
+from typing import TYPE_CHECKING
 
 from kubus.actors.scheduler.cache.cache import PREEMPTION_REASON, PlacedPod
 from kubus.api.client import ApiClient
 from kubus.api.client.events import EventRecorder
 from kubus.api.errors import ApiError
-from kubus.api.meta import Object, get_condition
+from kubus.api.meta import get_condition
 from kubus.api.objects.disruption import DISRUPTION_TARGET, disruption_target
 from kubus.runtime.clock import Clock
+
+if TYPE_CHECKING:
+    from kubus.api_types.core_v1 import Pod
 
 MAX_CONCURRENT_DELETIONS = 16  # concurrent deletions per preemptor
 
@@ -21,7 +27,7 @@ class VictimDeleter:
     """A helper that deletes the Pods chosen for preemption. The function `cached` looks up a Pod in the cache."""
 
     def __init__(
-        self, api: ApiClient, recorder: EventRecorder, clock: Clock, cached: Callable[[str], Object | None], name: str
+        self, api: ApiClient, recorder: EventRecorder, clock: Clock, cached: Callable[[str], Pod | None], name: str
     ) -> None:
         self._api = api
         self._recorder = recorder
@@ -29,7 +35,7 @@ class VictimDeleter:
         self._cached = cached
         self._message = f"{name}: preempting to accommodate a higher priority pod"
 
-    async def delete_victims(self, victims: tuple[PlacedPod, ...], preemptor: Object, node: str) -> None:
+    async def delete_victims(self, victims: tuple[PlacedPod, ...], preemptor: Pod, node: str) -> None:
         """Delete all victims. If some deletions fail, finish the others and raise the first ApiError or BusError."""
         places = asyncio.Semaphore(MAX_CONCURRENT_DELETIONS)
 
@@ -42,7 +48,7 @@ class VictimDeleter:
             if isinstance(failure, BaseException):
                 raise failure
 
-    async def _delete_victim(self, victim: PlacedPod, preemptor: Object, node: str) -> None:
+    async def _delete_victim(self, victim: PlacedPod, preemptor: Pod, node: str) -> None:
         pod = self._cached(victim.key)
         if pod is None or pod["metadata"]["uid"] != victim.uid or "deletionTimestamp" in pod["metadata"]:
             return
@@ -56,7 +62,7 @@ class VictimDeleter:
         message = f"Preempted by pod {preemptor['metadata']['uid']} on node {node}"
         self._recorder.event(pod, "Normal", "Preempted", message)
 
-    async def _set_disruption_target(self, pod: Object) -> None:
+    async def _set_disruption_target(self, pod: Pod) -> None:
         status = disruption_target(pod, PREEMPTION_REASON, self._message, self._clock.wall(), observed=True)
         if status is None:
             return

@@ -12,12 +12,12 @@ import numpy as np
 
 from kubus.actors.scheduler.cache.arrays import PODS, NodeArrays
 from kubus.actors.scheduler.cache.cache import PlacedPod, SchedulerCache
-from kubus.actors.scheduler.cache.host_ports import ports_conflict
 from kubus.actors.scheduler.cache.topology import topology_domains
 from kubus.actors.scheduler.filters import POD_FILTERS, node_ports, node_volume_limits
 from kubus.actors.scheduler.pod_info.pod_affinity import AffinityTerm, PodSelector
 from kubus.actors.scheduler.pod_info.requirements import PodRequirements
 from kubus.actors.scheduler.preemption.budgets import DisruptionBudgets
+from kubus.api.objects.pods import host_ports_conflict
 from kubus.runtime.process.cpu_limit import defer_cpu_limit
 
 FILTER_RUN_COST = 10  # cost of one filter run, in simulated Pod removals
@@ -94,7 +94,7 @@ class PodRemovalSimulation:
     def _conflicts_with_preemptor(self, pod: PlacedPod) -> bool:
         """Return whether a Pod can never share the node with the preempting Pod, due to host ports or anti-affinity."""
         wanted, placed = self.requirements, pod.requirements
-        if any(ports_conflict(one, other) for one in wanted.host_ports for other in placed.host_ports):
+        if host_ports_conflict(wanted.host_ports, placed.host_ports):
             return True
         preemptor_terms = (
             term for term in wanted.affinity.required_anti if self._selects_placed_pod(term.selector, pod)
