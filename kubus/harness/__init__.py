@@ -2,6 +2,7 @@
 
 cluster           a running cluster with its Kubernetes API
 waiting           the conditions of `wait`
+uptime            the evidence that a ready Pod stays up
 resource_names    resolves names such as `deploy` through API discovery
 pod_access        logs, exec and port forwarding
 failure_report    describes the cluster in the report of a failed test

@@ -35,8 +35,8 @@ from kubus.harness import failure_report, network, pod_access, waiting
 from kubus.harness.clean_state import CleanState
 from kubus.harness.launched_cluster import POLL_S, CommandFailedError, LaunchedCluster
 from kubus.harness.pull_proxy import PullProxy, with_pull_proxy
-from kubus.harness.redaction import format_object
 from kubus.harness.resource_names import request_resource
+from kubus.harness.uptime import UptimeObserver
 from kubus.runtime.objects import Object
 
 
@@ -159,14 +159,19 @@ class Cluster(connection.Cluster):
         """Wait for one object, given as a mapping or by its resource and name, and return it.
 
         `condition` is a condition type such as "Ready" or "Ready=False", or a predicate. By default, the object must
-        exist, and a Pod or workload must be ready. Without an object, wait until all Pods and workloads are ready; a
-        number as the only argument is `limit_s`. On timeout, raise AssertionError with the last observed state.
+        exist, and a Pod or workload must be ready and stay up. Without an object, wait for all Pods and workloads; a
+        number as the only argument is `limit_s`. On timeout, raise AssertionError with the last observed state and the
+        last output of failed containers.
         """
         __tracebackhide__ = True
+        uptime = UptimeObserver(real=self.real)
         if target is None or isinstance(target, int | float):
             if name is not None or condition is not None or deleted or namespace != "default":
                 raise TypeError("a name, condition or namespace needs an object or a resource as the first argument")
-            return self._poll(self._check_workloads, "all workloads to be ready", limit_s if target is None else target)
+            limit_s = limit_s if target is None else target
+            return self._poll(
+                partial(self._check_workloads, uptime), "all workloads to be ready", limit_s, all_pods=True
+            )
         goal = waiting.describe_condition(condition, deleted=deleted)
         uid = None
         if isinstance(target, Mapping) and name is None:
@@ -178,7 +183,7 @@ class Cluster(connection.Cluster):
             resource = target
         else:
             raise TypeError("expected wait(resource, name, condition) or wait(object, condition=condition)")
-        check = partial(self._check_object, resource, name, namespace, condition, deleted, uid)
+        check = partial(self._check_object, resource, name, namespace, condition, deleted, uid, uptime)
         return self._poll(check, f"{resource} {'/'.join(filter(None, (namespace, name)))} {goal}", limit_s)
 
     def logs(
@@ -353,7 +358,9 @@ class Cluster(connection.Cluster):
     def _kubelet_endpoint(self, pod: Object) -> str:
         return self._names.work(self._with_api(lambda api: pod_access.find_real_kubelet(api, pod)))
 
-    def _poll(self, check: Callable[[], tuple[str, Object | None]], goal: str, limit_s: float) -> Object | None:
+    def _poll(
+        self, check: Callable[[], tuple[str, Object | None]], goal: str, limit_s: float, *, all_pods: bool = False
+    ) -> Object | None:
         """Repeat a check until it returns no reason to wait, and return the object that it has read."""
         __tracebackhide__ = True
         deadline, pause_s = time.monotonic() + limit_s, POLL_S / 8
@@ -368,16 +375,18 @@ class Cluster(connection.Cluster):
                 break
             time.sleep(pause_s)
             pause_s = min(2 * pause_s, POLL_S)
-        if found is not None:
-            try:
-                redactor = self._with_api(failure_report.create_redactor)
-                reason = redactor.redact(f"{reason}. The object was:\n{format_object(found)}")
-            except (ApiError, BusError) as error:
+        try:
+            reason = self._with_api(
+                partial(failure_report.describe_timeout, reason=reason, found=found, all_pods=all_pods)
+            )
+        except (ApiError, BusError, TimeoutError) as error:
+            if found is not None:
                 reason = f"the last state is omitted, because the Secrets to redact could not be read: {error}"
         raise AssertionError(f"timed out after {limit_s:g} s waiting for {goal}: {reason}")
 
-    def _check_workloads(self) -> tuple[str, None]:
-        return "".join(f"\n{line}" for line in self._with_api(waiting.unready_workloads)[:MAX_LISTED_WORKLOADS]), None
+    def _check_workloads(self, uptime: UptimeObserver) -> tuple[str, None]:
+        lines = self._with_api(partial(waiting.unready_workloads, uptime=uptime))
+        return "".join(f"\n{line}" for line in lines[:MAX_LISTED_WORKLOADS]), None
 
     def _check_object(
         self,
@@ -387,6 +396,7 @@ class Cluster(connection.Cluster):
         condition: waiting.Condition,
         deleted: bool,
         uid: str | None,
+        uptime: UptimeObserver,
     ) -> tuple[str, Object | None]:
         try:
             found = self.get(resource, name, namespace)
@@ -397,7 +407,7 @@ class Cluster(connection.Cluster):
                 return waiting.UNKNOWN_RESOURCE_MESSAGE, None
             return "" if deleted else "the object does not exist", None
         if not deleted:
-            return waiting.check_object(found, condition), found
+            return self._with_api(lambda api: waiting.check_object(api, found, condition, uptime)), found
         return ("the object still exists", found) if uid in (None, found["metadata"]["uid"]) else ("", None)
 
     def _mark_start_of_test(self) -> None:

@@ -9,6 +9,7 @@ from pathlib import Path
 from kubus.api.client import ApiClient
 from kubus.api.errors import ApiError
 from kubus.api.meta import Object, key_of
+from kubus.api.objects.pods import container_statuses
 from kubus.bus import BusError
 from kubus.bus.address import role_of
 from kubus.cluster.client.actor_problems import BUILT_IN_ROLES
@@ -16,7 +17,7 @@ from kubus.cluster.history.changes import FieldChange
 from kubus.cluster.history.revisions import Revision
 from kubus.harness.pod_access import read_log
 from kubus.harness.redaction import Redactor, format_object
-from kubus.harness.waiting import container_statuses, list_objects, unready_workloads
+from kubus.harness.waiting import check_pod, list_objects, pods_of, unready_workloads
 
 API_TIMEOUT_S = 20.0  # for all requests together, because the test may have broken the API server
 # These limits keep a report to a few screens.
@@ -57,10 +58,24 @@ async def read_api_sections(api: ApiClient) -> tuple[Sections, Redactor]:
             sections["Custom resources"] = _first(await _describe_custom_resources(api), "objects")
             sections["Not ready"] = _first(await unready_workloads(api), "objects")
             sections["Warning Events"] = _describe_warnings(await list_objects(api, "events"))
-            sections |= await _read_failed_logs(api)
+            sections |= await _read_failed_logs(api, await list_objects(api, "pods"))
     except (ApiError, BusError, TimeoutError) as error:
         sections[INCOMPLETE] = [str(error) or "the API server did not respond"]
     return sections, redactor
+
+
+async def describe_timeout(api: ApiClient, reason: str, found: Object | None, *, all_pods: bool) -> str:
+    """Return why `wait` timed out, with the object and the last output of its failed containers, all redacted."""
+    async with asyncio.timeout(API_TIMEOUT_S):
+        redactor = await create_redactor(api)
+        pods = await list_objects(api, "pods") if all_pods else await pods_of(api, found or {})
+        logs = await _read_failed_logs(api, pods)
+    is_workload = found is not None and found.get("kind") != "Pod"  # otherwise the reason describes the Pods
+    unready = [f"Pod {key_of(pod)}: {why}" for pod in pods if is_workload and (why := check_pod(pod))]
+    details = format_report({"Not ready": _first(unready, "Pods")} | logs, redactor)
+    if found is not None:
+        reason = f"{reason}. The object was:\n{format_object(found)}"
+    return "\n\n".join(filter(None, (redactor.redact(reason), details)))
 
 
 def _first(items: Sequence[str], noun: str, limit: int = MAX_ITEMS) -> list[str]:
@@ -116,8 +131,8 @@ def _failed_containers(pod: Object) -> Iterator[tuple[str, bool]]:
             yield status["name"], False
 
 
-async def _read_failed_logs(api: ApiClient) -> Sections:
-    failed = [(pod, *found) for pod in await list_objects(api, "pods") for found in _failed_containers(pod)]
+async def _read_failed_logs(api: ApiClient, pods: Iterable[Object]) -> Sections:
+    failed = [(pod, *found) for pod in pods for found in _failed_containers(pod)]
     sections: Sections = {}
     for pod, container, previous in failed[:MAX_LOGS]:
         try:

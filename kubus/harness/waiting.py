@@ -4,11 +4,20 @@ from collections.abc import Callable
 from typing import Any
 
 from kubus.api.client import ApiClient
-from kubus.api.meta import Object, key_of
+from kubus.api.meta import Object, condition_of, controller_of, is_terminating, key_of
+from kubus.api.objects.pods import container_statuses, is_ready, phase
 from kubus.api.objects.rollout import is_rolled_out
+from kubus.api.selectors import from_label_selector, from_labels
+from kubus.harness.uptime import UptimeObserver
 
-WORKLOAD_RESOURCES = ("deployments.apps", "statefulsets.apps", "daemonsets.apps")
-WORKLOAD_KINDS = ("Deployment", "StatefulSet", "DaemonSet")
+WORKLOAD_RESOURCES = {
+    ("apps/v1", "Deployment"): "deployments.apps",
+    ("apps/v1", "StatefulSet"): "statefulsets.apps",
+    ("apps/v1", "DaemonSet"): "daemonsets.apps",
+    ("apps/v1", "ReplicaSet"): "replicasets.apps",
+    ("v1", "ReplicationController"): "replicationcontrollers",
+}
+READINESS_CONDITIONS = ("ready", "containersready", "available")  # of Pods and Deployments, in lower case
 # A predicate raises these if it reads a field that is not set yet, or if it uses `assert`.
 PREDICATE_ERRORS = (LookupError, TypeError, AttributeError, AssertionError)
 UNKNOWN_RESOURCE_MESSAGE = "the API server does not serve this resource. Check its name, group and version"
@@ -32,11 +41,16 @@ def describe_condition(condition: Condition, *, deleted: bool) -> str:
     return f"to have the condition {kind}={status}"
 
 
-def check_object(found: Object, condition: Condition) -> str:
+async def check_object(api: ApiClient, found: Object, condition: Condition, uptime: UptimeObserver) -> str:
+    """Check a condition. One that claims readiness is met only if the Pods also stay up."""
     if condition is None:
-        return check_ready(found)
+        return check_ready(found) or await _check_pods_stay_up(api, found, uptime)
     if isinstance(condition, str):
-        return _check_condition_type(found, *_parse_condition(condition))
+        kind, status = _parse_condition(condition)
+        reason = _check_condition_type(found, kind, status)
+        if not reason and kind.lower() in READINESS_CONDITIONS and status.lower() == "true":
+            return await _check_pods_stay_up(api, found, uptime)
+        return reason
     try:
         result = condition(found)
     except PREDICATE_ERRORS as error:
@@ -46,36 +60,35 @@ def check_object(found: Object, condition: Condition) -> str:
 
 def check_ready(found: Object) -> str:
     """Check that a Pod is ready or has succeeded, or that a workload is rolled out. Other objects always pass."""
-    status, kind = found.get("status") or {}, (found.get("apiVersion"), found.get("kind"))
-    if kind == ("v1", "Pod"):
+    if _is_pod(found):
         return check_pod(found)
-    if kind[0] != "apps/v1" or kind[1] not in WORKLOAD_KINDS or is_rolled_out(found):
+    if not _is_workload(found) or is_rolled_out(found):
         return ""
+    status = found.get("status") or {}
     ready = status.get("readyReplicas", status.get("numberReady", 0))
     wanted = status.get("desiredNumberScheduled", found["spec"].get("replicas", 1))
-    return f"the rollout is not complete, and {ready} of {wanted} Pods are ready"
+    reason = f"the rollout is not complete, and {ready} of {wanted} Pods are ready"
+    if (available := _available_replicas(found)) < ready:
+        reason += f", of which {available} have passed minReadySeconds"
+    return reason
 
 
 def check_pod(pod: Object) -> str:
     status = pod.get("status") or {}
-    conditions = {each["type"]: each for each in status.get("conditions") or ()}
-    if status.get("phase") == "Succeeded" or conditions.get("Ready", {}).get("status") == "True":
+    if phase(pod) == "Succeeded" or is_ready(pod):
         return ""
-    reasons = [status.get("phase", "Pending"), status.get("message"), conditions.get("PodScheduled", {}).get("message")]
+    reasons = [phase(pod), status.get("message"), (condition_of(pod, "PodScheduled") or {}).get("message")]
     for container in container_statuses(pod):
         state = container.get("state") or {}
         if waiting := state.get("waiting"):
             reasons.append(f"container {container['name']} is waiting: {waiting.get('reason')}")
+            if previous := (container.get("lastState") or {}).get("terminated"):
+                reasons.append(f"it last exited with status {previous.get('exitCode')}")
         elif code := (state.get("terminated") or {}).get("exitCode"):
             reasons.append(f"container {container['name']} exited with status {code}")
         elif "running" in state and not container.get("ready"):
             reasons.append(f"container {container['name']} is not ready")
     return "; ".join(filter(None, reasons))
-
-
-def container_statuses(pod: Object) -> list[Object]:
-    status = pod.get("status") or {}
-    return [*(status.get("initContainerStatuses") or ()), *(status.get("containerStatuses") or ())]
 
 
 async def list_objects(api: ApiClient, resource: str) -> list[Object]:
@@ -85,14 +98,58 @@ async def list_objects(api: ApiClient, resource: str) -> list[Object]:
     return [head | item for item in found["items"]]
 
 
-async def unready_workloads(api: ApiClient) -> list[str]:
-    """Return one line for each Pod and workload that is not ready."""
-    return [
-        f"{found['kind']} {key_of(found)}: {reason}"
-        for resource in ("pods", *WORKLOAD_RESOURCES)
+async def unready_workloads(api: ApiClient, uptime: UptimeObserver | None = None) -> list[str]:
+    """Return one line for each Pod and workload that is not ready or, with `uptime`, has not stayed up yet."""
+    # The Pods are listed last, so that they include those that a workload's status counts.
+    workloads = [
+        found
+        for resource in WORKLOAD_RESOURCES.values()
         for found in await list_objects(api, resource)
-        if (reason := check_ready(found))
+        if found["kind"] != "ReplicaSet" or (controller_of(found) or {}).get("kind") != "Deployment"
     ]
+    pods = await list_objects(api, "pods")
+    reasons = [(pod, check_pod(pod) or (_check_uptime(pod, uptime) if uptime else "")) for pod in pods]
+    reasons += [(workload, check_ready(workload)) for workload in workloads]
+    return [f"{found['kind']} {key_of(found)}: {reason}" for found, reason in reasons if reason]
+
+
+async def pods_of(api: ApiClient, found: Object) -> list[Object]:
+    """Return a Pod itself, or the Pods that a workload selects and that are not terminating. Other kinds have none."""
+    if not _is_workload(found):
+        return [found] if _is_pod(found) else []
+    parse = from_labels if found["kind"] == "ReplicationController" else from_label_selector
+    selector = parse(found["spec"].get("selector"))
+    pods = (await api.list("pods", found["metadata"]["namespace"]))["items"]
+    return [pod for pod in pods if selector.matches(pod["metadata"].get("labels")) and not is_terminating(pod)]
+
+
+async def _check_pods_stay_up(api: ApiClient, found: Object, uptime: UptimeObserver) -> str:
+    """A workload's status lags behind its Pods, so each replica that it counts as available must be confirmed."""
+    if not _is_workload(found):
+        return _check_uptime(found, uptime) if _is_pod(found) else ""
+    reasons = {pod["metadata"]["name"]: uptime.check(pod) for pod in await pods_of(api, found) if is_ready(pod)}
+    unconfirmed = [f"Pod {name}: {reason}" for name, reason in reasons.items() if reason]
+    confirmed, available = len(reasons) - len(unconfirmed), _available_replicas(found)
+    if confirmed >= available:
+        return ""
+    return "; ".join([f"{confirmed} of {available} Pods have stayed up", *unconfirmed[:1]])
+
+
+def _check_uptime(pod: Object, uptime: UptimeObserver) -> str:
+    return "" if phase(pod) == "Succeeded" else uptime.check(pod)
+
+
+def _available_replicas(workload: Object) -> int:
+    status = workload.get("status") or {}
+    return status.get("availableReplicas", status.get("numberAvailable", 0))
+
+
+def _is_pod(found: Object) -> bool:
+    return (found.get("apiVersion"), found.get("kind")) == ("v1", "Pod")
+
+
+def _is_workload(found: Object) -> bool:
+    return (found.get("apiVersion"), found.get("kind")) in WORKLOAD_RESOURCES
 
 
 def _parse_condition(condition: str) -> tuple[str, str]:

@@ -11,7 +11,7 @@ from typing import NamedTuple
 from kubus.api.addresses import DNS, Address, is_loopback, nodes_gateway, nodes_of_role, parse_address
 from kubus.api.config import ClusterConfig, NodeConfig
 from kubus.api.meta import ReadOnlyObject
-from kubus.api.objects.drain import MIRROR
+from kubus.api.objects.pods import MIRROR_ANNOTATION
 
 NAMESPACE = "kube-system"
 # Kubelets report the targets of their node here, because the control plane's config lacks nodes that joined later.
@@ -42,7 +42,7 @@ NODE_ROLES = ("proxy", DNS)  # the roles that a kubelet may report
 def is_actor_pod(pod: ReadOnlyObject) -> bool:
     """Return whether a Pod is the mirror Pod of an actor."""
     metadata = pod["metadata"]
-    return metadata.get("namespace") == NAMESPACE and {ACTOR_ANNOTATION, MIRROR} <= set(
+    return metadata.get("namespace") == NAMESPACE and {ACTOR_ANNOTATION, MIRROR_ANNOTATION} <= set(
         metadata.get("annotations") or ()
     )
 

@@ -1,4 +1,4 @@
-"""Check whether a Deployment, ReplicaSet, StatefulSet or DaemonSet has finished its rollout.
+"""Check whether a workload, such as a Deployment, StatefulSet or DaemonSet, has finished its rollout.
 
 The rules are those of `kubectl rollout status`, with three additions. Replicas must be available, so `minReadySeconds`
 also counts for a StatefulSet. A scale-down must be complete. With the strategy OnDelete, which kubectl rejects, every
@@ -27,7 +27,7 @@ def is_deployment_complete(deployment: Deployment | Object, status: DeploymentSt
 
 
 def is_rolled_out(found: Object) -> bool:
-    """Return whether a workload of any of the four kinds runs all the Pods that its spec asks for."""
+    """Return whether a workload of any kind runs all the Pods that its spec asks for."""
     status = found.get("status") or {}
     if not _is_observed(found, status):
         return False
@@ -39,7 +39,7 @@ def is_rolled_out(found: Object) -> bool:
     replicas = replicas_of(found)
     if not status.get("replicas", 0) == status.get("availableReplicas", 0) == replicas:
         return False
-    if found.get("kind") == "ReplicaSet":  # it never updates its Pods
+    if found.get("kind") in ("ReplicaSet", "ReplicationController"):  # they never update their Pods
         return True
     partition = ((found["spec"].get("updateStrategy") or {}).get("rollingUpdate") or {}).get("partition") or 0
     return bool(status.get("updatedReplicas", 0) >= replicas - partition)
