@@ -18,8 +18,8 @@ from kubus.actors.kubelet.messages import SIMULATED_RUNTIME_NAME
 from kubus.actors.proxy.nftables.family import IPV4, IpFamily
 from kubus.api.addresses import derive_ipv6_address
 from kubus.api.meta import Object
-from kubus.api.names import unambiguous_address, unambiguous_cidr
-from kubus.api.objects.nodes import internal_ips
+from kubus.api.names import unambiguous_address
+from kubus.api.objects.nodes import internal_ips, pod_cidrs
 
 VXLAN_PORT = 4789  # the IANA port for VXLAN
 
@@ -82,9 +82,7 @@ def is_simulated(node: Object) -> bool:
 
 
 def pod_cidrs_of(node: Object, family: IpFamily = IPV4) -> list[str]:
-    spec = node["spec"]
-    cidrs = map(unambiguous_cidr, spec.get("podCIDRs") or [spec.get("podCIDR") or ""])
-    return list(filter(family.matches_address, cidrs))
+    return list(filter(family.matches_address, pod_cidrs(node)))
 
 
 def internal_ip(node: Object) -> str:

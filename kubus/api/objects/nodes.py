@@ -1,8 +1,10 @@
-"""The addresses of a Node."""
+"""The addresses and Pod CIDRs of a Node."""
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING
+
+from kubus.api.names import unambiguous_cidr
 
 if TYPE_CHECKING:
     from kubus.api_types.core_v1 import Node
@@ -13,3 +15,8 @@ def internal_ips(node: Node | Object) -> list[str]:
     """Return a Node's InternalIP addresses as its status spells them, which the API server does not validate."""
     addresses = (node.get("status") or {}).get("addresses") or ()
     return [entry["address"] for entry in addresses if entry.get("type") == "InternalIP" and entry.get("address")]
+
+
+def pod_cidrs(node: Node | Object) -> list[str]:
+    spec = node.get("spec") or {}
+    return [unambiguous_cidr(cidr) for cidr in spec.get("podCIDRs") or [spec.get("podCIDR")] if cidr]

@@ -5,8 +5,8 @@ import base64
 
 import pytest
 
-from kubus.actors.apiserver.resources.kinds.pods.pod_defaults import default_pull_policy
 from kubus.api import features
+from kubus.api.objects.container_defaults import default_pull_policy
 from tests.actors.apiserver.resources.objects import created, decoded, loaded, resource
 
 

@@ -4,12 +4,11 @@ Three defaults apply only to Pods: enableServiceLinks, requests copied from limi
 Admission plugins add the default tolerations and the service account.
 """
 
-import re
-
 from kubus.actors.apiserver.resources.kinds.pods.pod_level_resources import default_pod_level_resources
 from kubus.actors.apiserver.resources.kinds.pods.resource_lists import round_up_quantities
 from kubus.api import features
 from kubus.api.meta import Object
+from kubus.api.objects.container_defaults import default_pull_policy, default_requests_to_limits
 
 DEFAULT_GRACE_PERIOD_S = 30
 DEFAULT_FILE_MODE = 0o644
@@ -24,13 +23,6 @@ _VOLUME_DEFAULTS: dict[str, Object] = {
     "azureDisk": {"cachingMode": "ReadWrite", "fsType": "ext4", "readOnly": False, "kind": "Shared"},
     "scaleIO": {"storageMode": "ThinProvisioned", "fsType": "xfs"},
 }
-MAX_IMAGE_NAME_CHARS = 255
-_DOMAIN_LABEL = "[a-zA-Z0-9](?:[a-zA-Z0-9-]*[a-zA-Z0-9])?"
-_PATH_COMPONENT = "[a-z0-9]+(?:(?:[._]|__|-+)[a-z0-9]+)*"
-_is_valid_image_name = re.compile(
-    rf"(?![0-9a-f]{{64}}$)(?:(?:{_DOMAIN_LABEL}(?:\.{_DOMAIN_LABEL})*|\[[0-9a-fA-F:]+])(?::[0-9]+)?/)?"
-    rf"{_PATH_COMPONENT}(?:/{_PATH_COMPONENT})*"
-).fullmatch
 
 
 def set_pod_defaults(obj: Object) -> None:
@@ -126,16 +118,6 @@ def set_container_defaults(container: Object) -> None:
             _set_http_get_defaults(handler["httpGet"])
 
 
-def default_pull_policy(image: str) -> str:
-    """Return Always for a valid image with the tag latest or with neither tag nor digest, or else IfNotPresent."""
-    tagged, _, digest = image.partition("@")
-    name = tagged.removesuffix(":latest")
-    path = name if "/" in name else f"library/{name}"
-    if (digest and name == tagged) or len(path) > MAX_IMAGE_NAME_CHARS or ":" in name.rpartition("/")[2]:
-        return "IfNotPresent"
-    return "Always" if _is_valid_image_name(name) else "IfNotPresent"
-
-
 def _set_field_ref_defaults(source: Object) -> None:
     """Set the defaults of the fieldRef or resourceFieldRef in an environment variable or a downward API item."""
     if "fieldRef" in source:
@@ -178,14 +160,6 @@ def set_volume_defaults(volume: Object) -> None:
     template = (volume.get("ephemeral") or {}).get("volumeClaimTemplate")
     if template and "spec" in template:
         template["spec"].setdefault("volumeMode", "Filesystem")
-
-
-def default_requests_to_limits(resources: Object | None) -> None:
-    limits = (resources or {}).get("limits")
-    if resources is not None and limits:
-        requests = resources.setdefault("requests", {})
-        for name, amount in limits.items():
-            requests.setdefault(name, amount)
 
 
 def set_volume_source_defaults(holder: Object) -> None:
