@@ -14,7 +14,7 @@ import asyncio
 from collections import OrderedDict
 from collections.abc import Callable, Iterable
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, TypeVar
 
 from kubus.actors.scheduler.binding import BindingError, bind_pod, unschedulable_status_patch
 from kubus.actors.scheduler.claims import device_claims
@@ -73,6 +73,8 @@ CSI_DRIVERS: ResourceName[CSIDriver] = ResourceName("csidrivers.storage.k8s.io")
 CSI_CAPACITIES: ResourceName[CSIStorageCapacity] = ResourceName("csistoragecapacities.storage.k8s.io")
 CSI_NODES: ResourceName[CSINode] = ResourceName("csinodes.storage.k8s.io")
 VOLUME_ATTACHMENTS: ResourceName[VolumeAttachment] = ResourceName(ATTACHMENTS)
+
+StateT = TypeVar("StateT")  # an object, or None if it does not exist
 
 
 class SchedulerActor(Actor):
@@ -172,14 +174,12 @@ class SchedulerActor(Actor):
         return informer
 
     def _forward_to_core(
-        self, handler: Callable[[str, ObjectT | None, float], None], key: str, old: ObjectT | None, new: ObjectT | None
+        self, handler: Callable[[str, StateT, float], None], key: str, old: StateT, new: StateT
     ) -> None:
         handler(key, new, self.clock.monotonic())
         self._wake.set()
 
-    def _on_storage_event(
-        self, handler: Callable[[str, ObjectT | None], None], key: str, old: ObjectT | None, new: ObjectT | None
-    ) -> None:
+    def _on_storage_event(self, handler: Callable[[str, StateT], None], key: str, old: StateT, new: StateT) -> None:
         handler(key, new)
         self.core.volumes_changed(self.clock.monotonic())
         self._wake.set()

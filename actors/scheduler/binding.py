@@ -14,11 +14,13 @@ from kubus.api.errors import ApiError
 from kubus.api.meta import Object
 from kubus.bus import BusError
 from kubus.runtime.clock import Clock
+from kubus.runtime.objects import ResourceName
 
 if TYPE_CHECKING:
     from kubus.api_types.core_v1 import Binding, Pod
 
 POD_SCHEDULED = "PodScheduled"
+_BINDINGS = ResourceName["Binding"]("pods")  # posted to the subresource `binding`
 
 
 class BindingError(Exception):
@@ -40,7 +42,7 @@ async def bind_pod(api: ApiClient, pod: Pod, node: str) -> None:
     metadata = pod["metadata"]
     name, namespace = metadata["name"], metadata["namespace"]
     try:
-        await api.create("pods", build_binding(pod, node), namespace, subresource="binding", name=name)
+        await api.create(_BINDINGS, build_binding(pod, node), namespace, subresource="binding", name=name)
     except ApiError as error:
         raise BindingError(error.message) from error
     except BusError as error:

@@ -126,7 +126,7 @@ def get_condition(conditions: Iterable[ObjectT] | None, kind: str) -> ObjectT | 
 
 
 @overload
-def condition_of(obj: Pod, kind: str) -> PodCondition | None: ...
+def condition_of(obj: Pod, kind: str) -> PodCondition | None: ...  # type: ignore[overload-overlap]  # no Pod is a Node
 @overload
 def condition_of(obj: Node, kind: str) -> NodeCondition | None: ...
 @overload

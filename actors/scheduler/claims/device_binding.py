@@ -156,7 +156,8 @@ class ResourceClaimBinder:
             if left := [one for one in users if one["uid"] != uid]:
                 status["reservedFor"] = left
             self._fence()
-            claim = await self._api.update(RESOURCE_CLAIMS, {**claim, "status": status}, "status")
+            released: ResourceClaim = {**claim, "status": status}
+            claim = await self._api.update(RESOURCE_CLAIMS, released, "status")
             self._on_claim_written(key, claim)
             if should_deallocate and is_claim_created_for_pod(pod, claim):
                 await self._delete_claim(claim)
@@ -165,7 +166,8 @@ class ResourceClaimBinder:
         metadata = claim["metadata"]
         if FINALIZER in (metadata.get("finalizers") or ()):
             left = [one for one in metadata["finalizers"] if one != FINALIZER]
-            await self._api.update(RESOURCE_CLAIMS, {**claim, "metadata": {**metadata, "finalizers": left}})
+            unprotected: ResourceClaim = {**claim, "metadata": {**metadata, "finalizers": left}}
+            await self._api.update(RESOURCE_CLAIMS, unprotected)
         await self._api.delete(RESOURCE_CLAIMS, metadata["name"], metadata["namespace"], uid=metadata["uid"])
 
     async def _write_reservation(

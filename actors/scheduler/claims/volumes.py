@@ -305,7 +305,10 @@ class StorageCache:
     def _nodes_in_topology(self, storage_class: StorageClass) -> np.ndarray:
         terms = [
             _selector_term(
-                *(_match_expression(one["key"], "In", one["values"]) for one in term.get("matchLabelExpressions") or ())
+                *(
+                    _match_expression(one["key"], "In", one["values"] or ())
+                    for one in term.get("matchLabelExpressions") or ()
+                )
             )
             for term in storage_class.get("allowedTopologies") or ()
         ]

@@ -8,7 +8,7 @@ from __future__ import annotations
 import uuid
 from collections.abc import Iterator, Sequence
 from random import Random
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING, Literal, NamedTuple
 
 from kubus.actors.scheduler.devices import requests
 from kubus.actors.scheduler.devices.device_classes import DeviceClasses
@@ -32,6 +32,7 @@ if TYPE_CHECKING:
     )
 
 MAX_ALTERNATIVES = 8  # of a request
+_TERM_FIELDS: tuple[Literal["matchFields", "matchExpressions"], ...] = ("matchFields", "matchExpressions")
 
 
 def build_allocation_result(
@@ -130,7 +131,7 @@ def _node_selector_for_devices(chosen: Sequence[ChosenDevice], node: str) -> Nod
         if place.get("nodeName") or one.device.spec.get("bindsToNode"):
             return {"nodeSelectorTerms": [node_name_term([node])]}
         for required in (place.get("nodeSelector") or {}).get("nodeSelectorTerms") or ():
-            for kind in ("matchFields", "matchExpressions"):
+            for kind in _TERM_FIELDS:
                 if added := [item for item in required.get(kind) or () if item not in term.get(kind, ())]:
                     term.setdefault(kind, []).extend(added)
     return {"nodeSelectorTerms": [term]} if term else None

@@ -50,7 +50,7 @@ def _cel_device(device: Device) -> Object:
     attributes: Object = {}
     for name, attribute in (device.spec.get("attributes") or {}).items():
         for kind, value in attribute.items():  # an attribute has exactly one value
-            attributes[name] = semantic_versions.parse(value) if kind == "version" else value
+            attributes[name] = semantic_versions.parse(attribute["version"]) if kind == "version" else value
     capacity = {name: quantities.parse(one["value"]) for name, one in (device.spec.get("capacity") or {}).items()}
     return {
         "driver": device.id.driver,

@@ -4,7 +4,10 @@ A term matches if all its expressions and fields match, and an empty term matche
 matches NotIn. Gt and Lt compare integers and do not match other values.
 """
 
+from __future__ import annotations
+
 from collections.abc import Iterable
+from typing import TYPE_CHECKING
 
 import numpy as np
 import orjson
@@ -18,11 +21,14 @@ from kubus.actors.scheduler.pod_info.node_selector import (
 )
 from kubus.api.objects.node_selector import matches_gt_or_lt
 
+if TYPE_CHECKING:
+    from kubus.api_types import core_v1
+
 _OPERATORS_REQUIRING_LABEL = frozenset({"In", "Exists", "Gt", "Lt"})  # operators that match only nodes with the label
 MAX_CACHED_SELECTORS = 16384  # at one byte for each node; enough for a different volume on every node
 
 
-def matching_nodes(arrays: NodeArrays, terms: list[NodeSelectorTerm] | None) -> np.ndarray:
+def matching_nodes(arrays: NodeArrays, terms: list[core_v1.NodeSelectorTerm] | None) -> np.ndarray:
     """Return a boolean array of the nodes that match any NodeSelector term, or of all nodes if `terms` is None.
 
     The array is cached until a Node changes, and must not be modified.

@@ -5,7 +5,7 @@ and also checks each volume's node affinity. Both bind a volume by writing its c
 in Kubernetes, so its documentation and tools apply.
 """
 
-from __future__ import annotations
+from __future__ import annotations as _annotations  # this module has a function named `annotations`
 
 from collections.abc import Iterable
 from typing import TYPE_CHECKING, TypeVar

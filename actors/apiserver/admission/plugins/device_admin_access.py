@@ -5,11 +5,14 @@ Admin access lets a Pod access devices that other Pods are using.
 Kubernetes makes this check while it validates ResourceClaims and their templates, so the error is Invalid.
 """
 
+from collections.abc import Sequence
+
 from kubus.actors.apiserver.admission.attributes import AdmissionAttributes
 from kubus.actors.apiserver.resources.validation import field
 from kubus.api import errors
 from kubus.api.meta import Object
 from kubus.api.objects.resource_claims import allocation_results
+from kubus.runtime.objects import ReadOnlyObject
 
 CLAIMS, TEMPLATES = "resourceclaims.resource.k8s.io", "resourceclaimtemplates.resource.k8s.io"
 CLAIM_RESOURCES = frozenset({CLAIMS, TEMPLATES})
@@ -18,6 +21,7 @@ NAMESPACE_LABEL = "resource.kubernetes.io/admin-access"
 
 async def check_admin_access(attrs: AdmissionAttributes, obj: Object, old: Object | None) -> None:
     """Raise ApiError if a ResourceClaim or template newly uses admin access in a namespace that does not allow it."""
+    parts: Sequence[ReadOnlyObject]
     if old is None:
         obj = obj if attrs.resource.conversion is None else attrs.resource.conversion.to_stored(obj)
         spec = obj["spec"]["spec"] if attrs.resource.group_resource == TEMPLATES else obj["spec"]

@@ -82,9 +82,11 @@ def _mount_token(attrs: AdmissionAttributes, spec: Object) -> None:
     if not name:
         name = generate_name(VOLUME_PREFIX, attrs.deps.random)
         spec["volumes"] = [*volumes, {"name": name, "projected": _token_projection()}]
-    mount = {"name": name, "readOnly": True, "mountPath": TOKEN_PATH}
     for one in lacking:
-        one["volumeMounts"] = [*(one.get("volumeMounts") or ()), dict(mount)]
+        one["volumeMounts"] = [
+            *(one.get("volumeMounts") or ()),
+            {"name": name, "readOnly": True, "mountPath": TOKEN_PATH},
+        ]
 
 
 @cache

@@ -1,6 +1,9 @@
 """Validation for the specs of Pods and Pod templates."""
 
+from __future__ import annotations
+
 import re
+from typing import TYPE_CHECKING
 
 from kubus.actors.apiserver.resources.kinds.pods import containers
 from kubus.actors.apiserver.resources.kinds.pods.operating_systems import validate_operating_system
@@ -15,6 +18,9 @@ from kubus.api import names
 from kubus.api.errors import Cause
 from kubus.api.meta import Object
 from kubus.api.objects.pods import MIRROR_ANNOTATION, all_containers
+
+if TYPE_CHECKING:
+    from kubus.api_types.core_v1 import AppArmorProfile
 
 _RESTART_POLICIES = ("Always", "OnFailure", "Never")
 _DNS_POLICIES = ("ClusterFirstWithHostNet", "ClusterFirst", "Default", "None")
@@ -236,7 +242,7 @@ def validate_pod_annotations(annotations: dict[str, str] | None, spec: Object, p
     return causes
 
 
-def apparmor_profile_from_annotation(value: str) -> dict[str, str] | None:
+def apparmor_profile_from_annotation(value: str) -> AppArmorProfile | None:
     """Return the security profile that an AppArmor annotation names, or None if the value is invalid."""
     if value.startswith("localhost/"):
         return {"type": "Localhost", "localhostProfile": value.removeprefix("localhost/")}
