@@ -42,7 +42,7 @@ class Claims:
         self.binding.changes.notify("persistentvolumeclaims", f"default/{name}")
         return claim
 
-    async def patch(self, resource: str, name: str, patch: Object, namespace: str) -> Object:
+    async def patch(self, resource: object, name: str, patch: Object, namespace: str) -> Object:
         if self.refusal is not None:
             raise self.refusal
         return self.put(name, **patch["metadata"]["annotations"])
@@ -136,8 +136,8 @@ def test_an_existing_volume_gets_a_claim_reference_and_must_keep_it():
         }
         claims.view.volume_changed("pv", free)
 
-        async def patch(resource: str, name: str, patch: Object) -> Object:
-            assert (resource, patch["metadata"]["resourceVersion"]) == ("persistentvolumes", "7")
+        async def patch(resource: object, name: str, patch: Object) -> Object:
+            assert (str(resource), patch["metadata"]["resourceVersion"]) == ("persistentvolumes", "7")
             assert (patch["spec"]["claimRef"]["name"], patch["spec"]["claimRef"]["uid"]) == ("a", "1")
             written.set()
             return free | patch | {"metadata": free["metadata"] | {"resourceVersion": "8"}}
