@@ -1,36 +1,36 @@
-"""Runs the long campaigns that have not passed at the current commit, and prints which passed at which commit.
+"""Runs the long campaigns that have not passed at the current commit, and prints the last result of each.
 
-A campaign is a tox environment with the label `campaign`. Each result is saved when its campaign ends, so the same
-command resumes an interrupted run.
+A campaign is a tox environment with the label `campaign`. Each result is saved in tests/campaign_results.json when its
+campaign ends, so the same command resumes an interrupted run. Commit that file.
 """
 
 import argparse
 import fcntl
-import hashlib
 import importlib.util
 import json
 import os
 import signal
 import subprocess
 import sys
-import time
 from configparser import ConfigParser
 from dataclasses import asdict, dataclass
+from datetime import date
 from pathlib import Path
 
-DIRECTORY = Path(".campaigns")
-RESULTS = DIRECTORY / "results.json"
+LOGS = Path(".campaigns")
+RESULTS = Path("tests/campaign_results.json")
+SOURCE = ("--", ".", f":!{RESULTS}")  # a pathspec; to record a result does not change what was tested
 INTERRUPTED_STATUS = 130
 CLEANUP_LIMIT_S = 180  # for interrupted tests to remove their clusters; by default, tox kills them within a second
 
 
 @dataclass(frozen=True)
 class Result:
-    campaign: str
-    commit: str
     outcome: str
-    duration_s: float
-    log: str
+    commit: str
+    date: str
+    last_passed: str | None  # a commit
+    note: str = ""  # written by hand, and dropped by the next run
 
 
 def campaign_names() -> list[str]:
@@ -39,91 +39,85 @@ def campaign_names() -> list[str]:
     return [name.removeprefix("testenv:") for name in tox if "campaign" in tox[name].get("labels", "").split()]
 
 
-def git(*arguments: str) -> bytes:
-    return subprocess.check_output(["git", *arguments])
+def git(*arguments: str) -> str:
+    return subprocess.check_output(["git", *arguments], text=True).strip()
 
 
-def current_commit() -> str:
-    """Return the commit. A hash of any uncommitted changes follows it, so that their results do not count for it."""
-    commit = git("rev-parse", "HEAD").decode()[:8]
-    changes = git("diff", "--binary", "HEAD")
-    for name in git("ls-files", "--others", "--exclude-standard", "-z").split(b"\0"):
-        path = Path(os.fsdecode(name))
-        changes += name + (path.read_bytes() if path.is_file() else b"")
-    return f"{commit}+{hashlib.sha256(changes).hexdigest()[:6]}" if changes else commit
+def current_commit() -> str | None:
+    """Return the last commit that changed the source, or None if there are uncommitted changes."""
+    return None if git("status", "--porcelain", *SOURCE) else git("log", "-1", "--format=%H", *SOURCE)[:8]
 
 
-def load_results() -> list[Result]:
+def load_results() -> dict[str, Result]:
     try:
-        return [Result(**fields) for fields in json.loads(RESULTS.read_text())]
+        return {campaign: Result(**fields) for campaign, fields in json.loads(RESULTS.read_text()).items()}
     except FileNotFoundError:
-        return []
-    except (TypeError, ValueError) as error:
-        sys.exit(f"{RESULTS} is damaged: {error}. Repair it, or delete it to run all campaigns again.")
+        return {}
+    except (AttributeError, TypeError, ValueError) as error:
+        sys.exit(f"{RESULTS} is damaged: {error}. Restore it with `git checkout {RESULTS}`.")
 
 
-def save_result(result: Result) -> None:
-    temporary = RESULTS.with_suffix(".new")
-    temporary.write_text(json.dumps([asdict(saved) for saved in (*load_results(), result)], indent=1))
+def save_result(campaign: str, outcome: str, commit: str) -> None:
+    results = load_results()
+    passed_before = results[campaign].last_passed if campaign in results else None
+    results[campaign] = Result(outcome, commit, str(date.today()), commit if outcome == "passed" else passed_before)
+    lines = [f'  "{name}": {json.dumps(asdict(result))}' for name, result in sorted(results.items())]
+    temporary = LOGS / RESULTS.name
+    temporary.write_text("{\n" + ",\n".join(lines) + "\n}\n")
     temporary.replace(RESULTS)
 
 
-def results_at(commit: str) -> dict[str, Result]:
-    """Return the latest result of each campaign at a commit."""
-    return {result.campaign: result for result in load_results() if result.commit == commit}
+def has_passed(campaign: str, commit: str | None) -> bool:
+    result = load_results().get(campaign)
+    return result is not None and (result.outcome, result.commit) == ("passed", commit)
 
 
-def has_passed(campaign: str, commit: str) -> bool:
-    result = results_at(commit).get(campaign)
-    return result is not None and result.outcome == "passed"
-
-
-def run_campaign(campaign: str, commit: str) -> Result:
-    log = DIRECTORY / f"{len(load_results()) + 1}-{campaign}.log"
+def run_campaign(campaign: str) -> str:
+    """Run a campaign, and return its outcome."""
+    log = LOGS / f"{campaign}.log"
     print(f"Running {campaign}; the output is in {log}", flush=True)
     command = [sys.executable, "-m", "tox", "run", "-e", campaign]
     command += ["--override", f"testenv:{campaign}.suicide_timeout={CLEANUP_LIMIT_S}"]
     environment = os.environ | {"CI": "true"}  # a campaign must not pass by skipping its tests
-    started_s = time.monotonic()
     with log.open("w") as output:
         tox = subprocess.Popen(command, stdout=output, stderr=output, env=environment, start_new_session=True)
     try:
-        outcome = "passed" if tox.wait() == 0 else "failed"
+        return "passed" if tox.wait() == 0 else "failed"
     except KeyboardInterrupt:
         os.killpg(tox.pid, signal.SIGINT)
         tox.wait()
         raise
-    if current_commit() != commit:
-        sys.exit(f"The checkout changed while {campaign} ran, so its result ({outcome}) is not recorded.")
-    return Result(campaign, commit, outcome, time.monotonic() - started_s, str(log))
 
 
 def run_campaigns(campaigns: list[str], commit: str, *, again: bool) -> None:
     if importlib.util.find_spec("tox") is None:
         sys.exit("The campaigns need tox, which is not installed for this Python.")
-    DIRECTORY.mkdir(exist_ok=True)
-    (DIRECTORY / ".gitignore").write_text("*\n")
-    with (DIRECTORY / "lock").open("w") as lock:
+    LOGS.mkdir(exist_ok=True)
+    (LOGS / ".gitignore").write_text("*\n")
+    with (LOGS / "lock").open("w") as lock:
         try:
             fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except BlockingIOError:
             sys.exit("Campaigns are already running in this checkout.")
         for campaign in campaigns:
-            if again or not has_passed(campaign, commit):
-                save_result(run_campaign(campaign, commit))
+            if has_passed(campaign, commit) and not again:
+                continue
+            outcome = run_campaign(campaign)
+            if current_commit() != commit:
+                sys.exit(f"The checkout changed while {campaign} ran, so its result ({outcome}) is not recorded.")
+            save_result(campaign, outcome, commit)
 
 
-def print_results(campaigns: list[str], commit: str) -> None:
-    current = results_at(commit)
-    last_passed = {result.campaign: result.commit for result in load_results() if result.outcome == "passed"}
-    rows = [("CAMPAIGN", "LAST PASSED AT", f"AT {commit}", "MINUTES", "LOG")]
+def print_results(campaigns: list[str], commit: str | None) -> None:
+    results = load_results()
+    rows = [("CAMPAIGN", "RESULT", "COMMIT", "DATE", "LAST PASSED AT", "NOTE")]
     for campaign in campaigns:
-        result = current.get(campaign)
-        details = (result.outcome, f"{result.duration_s / 60:.0f}", result.log) if result else ("not run", "", "")
-        rows.append((campaign, last_passed.get(campaign, "never"), *details))
+        result = results.get(campaign, Result("not run", "", "", None))
+        rows.append((campaign, result.outcome, result.commit, result.date, result.last_passed or "never", result.note))
     widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
     for row in rows:
         print("  ".join(map(str.ljust, row, widths)).rstrip())
+    print(f"The source is at commit {commit}." if commit else "The source has uncommitted changes.")
 
 
 def main() -> int:
@@ -144,6 +138,8 @@ def main() -> int:
             signal.signal(number, signal.default_int_handler)
     try:
         if not options.status:
+            if commit is None:
+                sys.exit("A result belongs to a commit. Commit your changes, or use `tox run -e CAMPAIGN`.")
             run_campaigns(campaigns, commit, again=options.again)
     except KeyboardInterrupt:
         return INTERRUPTED_STATUS

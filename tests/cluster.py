@@ -3,6 +3,8 @@
 from pathlib import Path
 from typing import Any
 
+import yaml
+
 import kubus
 from kubus.api.machine import state_inventory
 from kubus.cli.lifecycle.status import build_status_document
@@ -10,6 +12,7 @@ from kubus.cluster.time_advance.client import settle
 from kubus.harness import network
 from kubus.harness.launched_cluster import STARTUP_TIMEOUT_S, CommandFailedError, LaunchedCluster
 from tests import installed, kubectl_get
+from tests.pages import ROOT
 
 __all__ = [
     "NODE_ADDRESS",
@@ -109,6 +112,15 @@ controllers:
   node_monitor_grace_period_s: 8
   horizontal_pod_autoscaler_sync_period_s: 1
 """
+
+
+def simulated_ha_config(name: str) -> str:
+    """Return the built-in high-availability config with free ports and a simulated worker."""
+    config = yaml.safe_load((ROOT / "configs" / "ha.yaml").read_text())
+    config["apiserver"]["port"] = config["balancer"]["port"] = 0
+    del config["nodes"]["w2"]
+    config["nodes"]["w1"] = {"roles": ["kubelet", "balancer"], "runtime": "simulated"}
+    return yaml.safe_dump(config | {"name": name})
 
 
 def undeclared_paths(data_dir: Path, below: str = "") -> list[str]:

@@ -51,7 +51,7 @@ def _is_untyped(annotation: ast.AST, file: Path, seen: frozenset[tuple[Path, str
             return _is_untyped(ast.parse(text, mode="eval").body, file, seen)
         case ast.Name(name):
             return _is_untyped_alias(name, file, seen)
-        case ast.Attribute(ast.Name(module), name) if (source := _definitions(file).get(module)):
+        case ast.Attribute(ast.Name(module), name) if source := _definitions(file).get(module):
             module_file = _module_file(".".join(source)) if isinstance(source, tuple) else None
             return module_file is not None and _is_untyped_alias(name, module_file, seen)
     return any(_is_untyped(child, file, seen) for child in ast.iter_child_nodes(annotation))

@@ -9,7 +9,7 @@ import pytest
 from tests.advice import advising_functions
 from tests.pages import ROOT
 
-# `tox run -e advice` runs these two files.
+# `tox run -e long` runs these two files.
 ONE_MACHINE = "e2e/long_following_advice.py"
 MACHINES = "e2e/long_following_advice_on_machines.py"
 

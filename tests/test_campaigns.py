@@ -1,9 +1,9 @@
 """Runs the campaign runner in a small Git repository, where a script takes the place of tox."""
 
 import os
+import re
 import subprocess
 import sys
-from configparser import ConfigParser
 from pathlib import Path
 
 import pytest
@@ -35,14 +35,18 @@ def checkout(tmp_path, monkeypatch):
     Path("tox.py").write_text(TOX)
     Path("tox.ini").write_text("[testenv:lint]\n[testenv:a]\nlabels = campaign\n[testenv:b]\nlabels = campaign\n")
     Path(".gitignore").write_text("__pycache__\n")
+    Path("tests").mkdir()
     campaigns.git("init", "--quiet")
     commit()
 
 
-def commit() -> str:
+def commit(*, changes_source: bool = True) -> str:
+    if changes_source:
+        with Path("source.py").open("a") as source:
+            source.write("\n")
     campaigns.git("add", ".")
-    campaigns.git("-c", "user.name=test", "-c", "user.email=test@example.com", "commit", "--allow-empty", "-m", "test")
-    return campaigns.git("rev-parse", "HEAD").decode()[:8]
+    campaigns.git("-c", "user.name=test", "-c", "user.email=test@example.com", "commit", "-m", "test")
+    return campaigns.git("rev-parse", "HEAD")[:8]
 
 
 def start(*arguments: str, **behaviours: str) -> subprocess.Popen:
@@ -61,20 +65,29 @@ def run(*arguments: str, status: int = 0, **behaviours: str) -> str:
 def test_only_campaigns_that_have_not_passed_at_this_commit_run():
     first = commit()
     output = run(a="fail", status=1)
-    assert "a never failed" in output and f"b {first} passed" in output and "lint" not in output
+    assert re.search(rf"a failed {first} \S+ never b passed {first} \S+ {first}", output) and "lint" not in output
     output = run()
     assert "Running a" in output and "Running b" not in output
-    assert Path(".campaigns/1-a.log").read_text() == "output of a\n"
+    assert Path(".campaigns/a.log").read_text() == "output of a\n"
     second = commit()
     run("b")
-    assert f"a {first} not run b {second} passed" in run("--status", status=1)
-    assert f"b {second} failed" in run("--again", "b", b="fail", status=1)
+    assert re.search(f"a passed {first} .* b passed {second}", run("--status", status=1))
+    assert "Running b" in run("--again", "b")
+
+
+def test_committed_results_count_for_the_tested_commit_and_show_when_a_campaign_last_passed():
+    first = commit()
+    run()
+    assert commit(changes_source=False) != first
+    assert "Running" not in run()
+    second = commit()
+    assert re.search(rf"b failed {second} \S+ {first}", run("b", b="fail", status=1))
 
 
 def test_an_interrupted_run_is_resumed():
     with start(b="hang") as runner:
         try:
-            eventually(Path(".campaigns/2-b.log").read_text, "the second campaign runs")
+            eventually(Path(".campaigns/b.log").read_text, "the second campaign runs")
             assert "already running" in run(status=1)
         finally:
             runner.terminate()
@@ -84,27 +97,20 @@ def test_an_interrupted_run_is_resumed():
     assert "Running a" not in output and "Running b" in output
 
 
-def test_results_of_uncommitted_changes_do_not_count_for_the_commit():
-    head = commit()
+def test_results_of_uncommitted_changes_are_not_recorded():
     assert "The checkout changed while a ran" in run(a="edit", status=1)
-    assert f"a {head}+" in run("a")
+    assert "Commit your changes" in run("a", status=1)
     Path("new.py").unlink()
-    assert "not run" in run("--status", "a", status=1)
+    assert "a not run" in run("--status", "a", status=1)
 
 
 def test_bad_input_is_refused():
     assert "unknown campaign 'lint'; choose from a, b" in run("lint", status=2)
-    campaigns.DIRECTORY.mkdir()
     campaigns.RESULTS.write_text("[{")
-    assert "results.json is damaged" in run(status=1)
+    assert "campaign_results.json is damaged" in run(status=1)
     assert campaigns.RESULTS.read_text() == "[{"
 
 
-def test_every_tox_environment_is_in_ci_or_a_campaign(monkeypatch):
-    """The exceptions are `fast`, which is part of `test`, and two that produce measurements and constraints."""
+def test_each_campaign_of_kubus_has_a_result(monkeypatch):
     monkeypatch.chdir(ROOT)
-    tox = ConfigParser(interpolation=None)
-    tox.read("tox.ini")
-    environments = {name.removeprefix("testenv:") for name in tox if name.startswith("testenv:")}
-    in_ci = tox["tox"]["env_list"].split(", ")
-    assert environments - {*in_ci, *campaigns.campaign_names()} == {"fast", "bench", "newest"}
+    assert sorted(campaigns.load_results()) == sorted(campaigns.campaign_names())

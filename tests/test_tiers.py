@@ -75,7 +75,8 @@ def run_pytest(directory: Path, *arguments: str) -> str:
         "PYTHONPATH": str(ROOT),
     }
     command = [sys.executable, "-m", "pytest", "-p", "tests.tiers", "--tb=no", "-v", *arguments]
-    return subprocess.run(command, cwd=directory, env=environment, stdout=subprocess.PIPE, text=True).stdout
+    done = subprocess.run(command, cwd=directory, env=environment, capture_output=True, text=True)
+    return done.stdout + done.stderr
 
 
 def test_only_a_marked_test_can_start_a_process(tmp_path):
@@ -88,7 +89,13 @@ def test_only_a_marked_test_can_start_a_process(tmp_path):
 
 @pytest.mark.parametrize(
     ("option", "selected"),
-    [("--fast", ["plain"]), ("-mprocesses", ["simulated", "containers"]), ("-mreal", ["containers"])],
+    [
+        ("--fast", ["plain"]),
+        ("--tier=full", ["simulated", "containers"]),
+        ("--tier=fast,long", ["plain", "long"]),
+        ("-mprocesses", ["simulated", "containers"]),
+        ("-mreal", ["containers"]),
+    ],
 )
 def test_markers_follow_from_fixtures(tmp_path, option, selected):
     (tmp_path / "test_marked.py").write_text(MARKED_TESTS)
@@ -99,6 +106,11 @@ def test_the_fast_tier_omits_sweeps_and_does_not_import_marked_files(tmp_path):
     (tmp_path / "test_browser.py").write_text("import not_installed\npytestmark = [pytest.mark.real]")
     (tmp_path / "test_seeds.py").write_text(f"{MARKED_TESTS}@pytest.mark.sweep\ndef test_more_seeds(): pass")
     assert " 1 passed, 4 deselected in " in run_pytest(tmp_path, "--fast")
+
+
+def test_a_test_that_its_tier_would_not_collect_stops_the_run(tmp_path):
+    (tmp_path / "test_hidden.py").write_text("pytestmark = [] # no pytest.mark.real\ndef test_plain(): pass")
+    assert "test_hidden.py::test_plain would never run" in run_pytest(tmp_path, "--tier=full")
 
 
 @pytest.mark.parametrize(("expression", "fast_count"), [("", 4), ("processes or long", 0)])

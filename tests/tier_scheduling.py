@@ -13,7 +13,7 @@ import pytest
 from xdist.scheduler import LoadFileScheduling
 from xdist.workermanage import WorkerController
 
-from tests.tiers import is_fast
+from tests.tiers import starts_no_processes
 
 FAST_SUFFIX = " (fast)"
 
@@ -80,4 +80,5 @@ def pytest_configure_node(node: WorkerController) -> None:
 @pytest.hookimpl(tryfirst=True)  # before the worker reports its collection
 def pytest_collection_finish(session: pytest.Session) -> None:
     if worker := getattr(session.config, "workerinput", None):
-        Path(worker["fast_tests_file"]).write_text(json.dumps([item.nodeid for item in session.items if is_fast(item)]))
+        fast_tests = [item.nodeid for item in session.items if starts_no_processes(item)]
+        Path(worker["fast_tests_file"]).write_text(json.dumps(fast_tests))

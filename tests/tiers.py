@@ -1,9 +1,10 @@
-"""A pytest plugin that assigns each test to a tier, and fails a fast test that starts a process.
+"""A pytest plugin that assigns each test to one tier, and fails a fast test that starts a process.
 
-A test is fast unless it has the marker `processes` or `long`. Every `real` test also gets the marker `processes`.
-`--fast` selects the fast tests, except for the further seeds that have the marker `sweep`.
+`--tier` selects tiers. `tox` runs `fast` and `smoke`, and every other tier has a tox environment with its name. Without
+that option, pytest collects everything except the campaigns' own files.
 """
 
+import argparse
 import functools
 import re
 from collections.abc import Iterator
@@ -14,13 +15,29 @@ import pytest
 from tests.process_guard import guard
 
 TESTS = Path(__file__).parent
+SMOKE_DIRECTORY, LARGE_INPUTS_DIRECTORY = TESTS / "smoke", TESTS / "large"
+
+# A campaign's files are named long_*.py, or are in this directory. They belong to the tier `long` unless listed below.
+REAL_NODES_DIRECTORY = TESTS / "real_nodes"
+CAMPAIGN_PATHS = {
+    "apps": ("apps", "e2e/long_installers.py"),
+    "differential": ("differential",),
+    "go": ("envtest/long_go.py",),
+    "runtimes": ("e2e/long_docker.py",),
+    "simulation": ("kubus/simulation", "operators"),
+    "systemd": ("machines",),
+}
+TIERS = ("fast", "smoke", "full", "long", *CAMPAIGN_PATHS)
+OTHER_TIERS = """These were the fast tests and a few with real processes. To run the others:
+    tox -e full                   # the rest of what CI runs
+    python -m tests.campaigns     # the long campaigns; --status prints their last results"""
 
 # Tests in these directories, and tests that use these fixtures, need no explicit marker. The administrative commands
 # of kubus/cluster inspect the machine, so whether one of their tests starts a process depends on what is installed.
 PROCESS_DIRECTORIES = {
     TESTS / name
     for name in ("apps", "chaos", "clients", "e2e", "envtest", "kubus/cluster", "operators", "postgresql", "real_nodes")
-} | {TESTS / "conformance/control_plane/processes"}
+} | {TESTS / "conformance/control_plane/processes", SMOKE_DIRECTORY}
 PROCESS_FIXTURES = {"shared_actor", "shared_cluster", "shared_etcd", "simulated_cluster"}
 REAL_FIXTURES = {"own_real_cluster", "real_cluster"}
 MARKED_MODULE = re.compile(r"^pytestmark = .*\bpytest\.mark\.(processes|real|long)\b", re.M)
@@ -28,24 +45,71 @@ MARKED_MODULE = re.compile(r"^pytestmark = .*\bpytest\.mark\.(processes|real|lon
 _fixtures_with_processes: set[pytest.FixtureDef] = set()
 
 
-def is_fast(item: pytest.Item) -> bool:
+def starts_no_processes(item: pytest.Item) -> bool:
     return not any(marker.name in ("processes", "long") for marker in item.iter_markers())
 
 
+def tier_of(item: pytest.Item) -> str:
+    if campaign := campaign_of(item.path):
+        return campaign
+    if item.get_closest_marker("long"):
+        return "long"
+    if item.path.is_relative_to(SMOKE_DIRECTORY):
+        return "smoke"
+    return "fast" if starts_no_processes(item) and not item.get_closest_marker("sweep") else "full"
+
+
+@functools.cache
+def campaign_of(file: Path) -> str | None:
+    """Return the campaign to which all tests of a file belong, if there is one."""
+    if not file.name.startswith("long_") and not file.is_relative_to(REAL_NODES_DIRECTORY):
+        return None
+    listed = (name for name, paths in CAMPAIGN_PATHS.items() if any(file.is_relative_to(TESTS / at) for at in paths))
+    return next(listed, "long")
+
+
+@functools.cache
+def possible_tiers(file: Path) -> set[str]:
+    """Return the tiers that a file's tests can have, without importing it. `tox` lacks the other tiers' packages."""
+    if campaign := campaign_of(file):
+        return {campaign}
+    if file.is_relative_to(SMOKE_DIRECTORY):
+        return {"smoke"}
+    if _is_in_process_directory(file) or MARKED_MODULE.search(file.read_text()):
+        return {"full", "long"}
+    return {"fast", "full", "long"}
+
+
+def _parse_tiers(text: str) -> set[str]:
+    if unknown := [name for name in text.split(",") if name not in TIERS]:
+        raise argparse.ArgumentTypeError(f"unknown tier {unknown[0]!r}; choose from {', '.join(TIERS)}")
+    return set(text.split(","))
+
+
 def pytest_addoption(parser: pytest.Parser) -> None:
-    parser.addoption("--fast", action="store_true", help="run only the fast tier, which starts no processes")
+    parser.addoption("--tier", dest="tiers", type=_parse_tiers, help=f"run only these of {','.join(TIERS)}")
+    parser.addoption("--fast", dest="tiers", action="store_const", const={"fast"}, help="the same as --tier fast")
 
 
 def pytest_configure() -> None:
     guard.install()
 
 
+def pytest_unconfigure(config: pytest.Config) -> None:
+    if config.option.tiers == {"fast", "smoke"} and not hasattr(config, "workerinput"):
+        print(OTHER_TIERS)
+
+
 def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
-    """With --fast, do not import files without fast tests. `tox -e fast` does not install their dependencies."""
-    if not config.option.fast:
-        return None
-    is_marked = collection_path.match("test_*.py") and MARKED_MODULE.search(collection_path.read_text())
-    return True if is_marked or _is_in_process_directory(collection_path) else None
+    """Do not import files without selected tests. pytest does not ask about the paths on its command line."""
+    tiers = config.option.tiers
+    if collection_path.match("test_*.py") or collection_path.match("long_*.py"):
+        is_selected = tiers & possible_tiers(collection_path) if tiers else not campaign_of(collection_path)
+    elif tiers and tiers <= {"fast", "smoke"}:  # not even the conftest.py of other directories
+        is_selected = collection_path == SMOKE_DIRECTORY or not _is_in_process_directory(collection_path)
+    else:
+        is_selected = True
+    return None if is_selected else True
 
 
 @functools.cache
@@ -55,11 +119,12 @@ def _is_in_process_directory(path: Path) -> bool:
 
 def pytest_itemcollected(item: pytest.Item) -> None:
     fixtures = getattr(item, "fixturenames", ())
+    if item.path.is_relative_to(LARGE_INPUTS_DIRECTORY):
+        item.add_marker("sweep")
     if REAL_FIXTURES.intersection(fixtures):
         item.add_marker("real")
-    is_campaign = not item.path.name.startswith("test_")
     if (
-        is_campaign
+        not item.path.name.startswith("test_")
         or item.get_closest_marker("real")
         or _is_in_process_directory(item.path)
         or PROCESS_FIXTURES.intersection(fixtures)
@@ -68,8 +133,11 @@ def pytest_itemcollected(item: pytest.Item) -> None:
 
 
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
-    if config.option.fast:
-        deselected = {item for item in items if not is_fast(item) or item.get_closest_marker("sweep")}
+    for item in items:
+        if (tier := tier_of(item)) not in possible_tiers(item.path):
+            raise pytest.UsageError(f"{item.nodeid} would never run: `--tier {tier}` does not collect its file")
+    if config.option.tiers:
+        deselected = {item for item in items if tier_of(item) not in config.option.tiers}
         config.hook.pytest_deselected(items=list(deselected))
         items[:] = [item for item in items if item not in deselected]
 
@@ -88,7 +156,7 @@ def pytest_fixture_setup(fixturedef: pytest.FixtureDef):
 @pytest.fixture(autouse=True)
 def _no_processes_in_fast_tests(request: pytest.FixtureRequest) -> Iterator[None]:
     """Guard the test and its own fixtures. A shared fixture is torn down after whichever test happens to be last."""
-    guard.is_forbidding = is_fast(request.node)
+    guard.is_forbidding = starts_no_processes(request.node)
     try:
         _check_shared_fixtures(request)
         yield

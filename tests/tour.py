@@ -20,6 +20,12 @@ class Shell(Protocol):
 
 def run_tour(shell: Shell) -> None:
     """Run the tour and check its results. The example application keeps running in the namespace `web`."""
+    deploy_application(shell)
+    _recover_from_faults(shell)
+
+
+def deploy_application(shell: Shell) -> None:
+    """Run the tour's first part, which deploys an application and reaches it by its Service's address and name."""
     *deploy, list_pods, request_from_host, request_from_pod = DEPLOYMENT
     for line in deploy:
         shell.type(line)
@@ -29,6 +35,9 @@ def run_tour(shell: Shell) -> None:
     eventually(lambda: shell.type(request_from_host) != first, "another Pod responds")
     assert shell.type(request_from_pod).startswith("Hello from web-")
 
+
+def _recover_from_faults(shell: Shell) -> None:
+    *_, list_pods, _, request_from_pod = DEPLOYMENT
     status, _, call, kill_state, kill_kubelet, delete_pods, scale = FAULTS
     assert "kubelet@w1" in shell.type(status)
     containers = _container_ids(shell)

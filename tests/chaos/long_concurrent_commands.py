@@ -1,4 +1,4 @@
-"""The long form of `test_concurrent_commands.py`, with more commands and with pauses. `tox -e admin` runs it.
+"""The long form of `test_concurrent_commands.py`, with more commands and with pauses. `tox -e long` runs it.
 
 KUBUS_ADMIN_SEED repeats a campaign, and KUBUS_ADMIN_ROUNDS sets its length.
 """

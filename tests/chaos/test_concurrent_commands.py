@@ -1,6 +1,6 @@
 """Administrative commands that run at the same time and are killed lose no Secret and no volume.
 
-`tox -e admin` runs the long form, `long_concurrent_commands.py`.
+`tox -e long` runs the long form, `long_concurrent_commands.py`.
 """
 
 import pytest

@@ -1,4 +1,4 @@
-"""A cluster of each earlier release is upgraded machine by machine, and no request fails: `tox -e upgrade`."""
+"""A cluster of each earlier release is upgraded machine by machine, and no request fails: `tox -e long`."""
 
 import json
 from pathlib import Path

@@ -6,6 +6,8 @@ Request counts do not depend on the machine. `tests/bench/bench_simulated.py` me
 from collections import Counter
 from pathlib import Path
 
+import pytest
+
 from tests.bench.bench_simulated import deployments, parse_request_counts
 from tests.conformance.pods import Space
 from tests.in_process import StartCluster, inspect_actor, spaces_of
@@ -14,6 +16,7 @@ NODES, PODS = 200, 1000
 CONFIG = (Path(__file__).parents[2] / "configs" / "simulated.yaml").read_text()
 
 
+@pytest.mark.sweep
 def test_requests_per_node_and_per_pod(start_cluster: StartCluster) -> None:
     """The steps share one cluster, because each needs the result of the previous one."""
     space, _ = spaces_of(start_cluster(CONFIG.replace("count: 3", f"count: {NODES}")))

@@ -1,4 +1,4 @@
-"""The Docker runtime under faults, and its treatment of the daemon's other images. `tox run -e docker` runs it."""
+"""The Docker runtime under faults, and its treatment of the daemon's other images. `tox -e runtimes` runs it."""
 
 import json
 import platform

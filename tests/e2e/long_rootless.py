@@ -1,4 +1,4 @@
-"""Runs the features and commands of Kubus in rootless clusters: `tox run -e rootless`."""
+"""Runs the features and commands of Kubus in rootless clusters: `tox run -e long`."""
 
 import os
 import re

@@ -22,7 +22,7 @@ from tests.e2e.ci_guide import dev_container, gitlab_commands
 from tests.polling import eventually
 from tests.processes import processes_of
 from tests.real_tier import need_program, need_real
-from tests.tour import check_ingress, run_tour
+from tests.tour import check_ingress, deploy_application
 
 pytestmark = [pytest.mark.real, pytest.mark.timeout(400)]
 
@@ -99,7 +99,7 @@ def test_the_tour_runs_in_a_container_on_overlayfs_and_the_purge_leaves_nothing(
     address = container.type(f"getent hosts {EXTERNAL_NAME}").split()[0]
     assert address in container.type(f"kubectl exec deployment/hello -- nslookup -type=a {EXTERNAL_NAME}.")
     container.type("kubectl delete deployment hello --wait=false")
-    run_tour(container)
+    deploy_application(container)
     check_ingress(container)
 
     dockerfile = "FROM kubus.local/toolbox:latest\\nRUN echo built > /file\\n"

@@ -4,10 +4,8 @@ import json
 from collections.abc import Iterator
 
 import pytest
-import yaml
 
-from tests.cluster import Cluster
-from tests.pages import ROOT
+from tests.cluster import Cluster, simulated_ha_config
 from tests.polling import eventually
 
 ONE = """
@@ -17,15 +15,6 @@ nodes:
   m1: {roles: [state, apiserver, scheduler, controller-manager]}
   w1: {roles: [kubelet], runtime: simulated}
 """
-
-
-def three_masters() -> str:
-    """Return the built-in high-availability config with free ports and a simulated worker."""
-    config = yaml.safe_load((ROOT / "configs" / "ha.yaml").read_text())
-    config["apiserver"]["port"] = config["balancer"]["port"] = 0
-    workers = {"w1": {"roles": ["kubelet", "balancer"], "runtime": "simulated"}, "w2": None}
-    nodes = {name: node for name, node in (config["nodes"] | workers).items() if node}
-    return yaml.safe_dump(config | {"name": "growing", "nodes": nodes})
 
 
 @pytest.fixture(scope="module")
@@ -53,7 +42,7 @@ def test_one_member_grows_to_three_in_the_same_cluster(cluster: Cluster):
     cluster.kubectl("create", "configmap", "old", "--from-literal=a=b")
     assert members(cluster) == {"state@m1": True}
     cluster.kubus("down")
-    cluster.config.write_text(three_masters())
+    cluster.config.write_text(simulated_ha_config("growing"))
     refused = cluster.kubus("up", "--config", str(cluster.config), "--detach", status=5).stderr
     assert "state@m2, state@m3 cannot start: state@m1 bootstrapped this cluster" in refused
     cluster.up("--join")

@@ -12,7 +12,7 @@ from tests import traces
 from tests.ingress import Run, fetch_through_ingress, ingress_port
 from tests.pages import examples
 from tests.terminal import Machine, Terminal
-from tests.tour import DEPLOYMENT, run_tour
+from tests.tour import DEPLOYMENT, deploy_application
 
 pytestmark = [pytest.mark.real, pytest.mark.timeout(600)]
 
@@ -58,7 +58,7 @@ def test_tour_runs_in_two_clusters_and_each_purge_removes_only_its_own(machine: 
     shells = {name: open_terminal(machine, tmp_path / name) for name in NAMES}
     for name, shell in shells.items():
         shell.type(f"export KUBUS_NAME={name}")
-        run_tour(shell)
+        deploy_application(shell)
     pods = {name: shell.type("kubectl -n web get pods -o name").split() for name, shell in shells.items()}
     runners = {name: command_runner(shell) for name, shell in shells.items()}
     for name, shell in shells.items():

@@ -1,4 +1,4 @@
-"""Replicated PostgreSQL keeps every acknowledged row. `campaign.py` is the long form of this test."""
+"""Replicated PostgreSQL keeps every acknowledged row. `long_postgresql.py` is the long form of this test."""
 
 import pytest
 

@@ -10,7 +10,7 @@ import pytest
 
 from tests.sim.raft_world import World
 
-FAST_TESTS = 2  # of each simulation; a test takes up to three seconds
+FAST_TESTS, CI_TESTS = 1, 4  # of each simulation; a test takes a few seconds
 CALM_LIMIT = 3000  # steps in which everything has healed
 LOOK_EVERY = 10  # of them: whether it has converged
 
@@ -24,9 +24,13 @@ def seeds(usual: str, of_a_test: int) -> range:
 
 
 def swept_seeds(usual: str, of_a_test: int) -> list:
-    """Like `seeds`, as test parameters. The fast tier runs only the first tests of the range."""
+    """Like `seeds`, as test parameters. The tests of the range are divided among the tiers fast, full and long."""
     firsts = seeds(usual, of_a_test)
-    return [*firsts[:FAST_TESTS], *(pytest.param(first, marks=pytest.mark.sweep) for first in firsts[FAST_TESTS:])]
+    return [
+        *firsts[:FAST_TESTS],
+        *(pytest.param(first, marks=pytest.mark.sweep) for first in firsts[FAST_TESTS:CI_TESTS]),
+        *(pytest.param(first, marks=pytest.mark.long) for first in firsts[CI_TESTS:]),
+    ]
 
 
 def run_seeded(world: AnyWorld, seed: int, steps: int, check_every: int) -> AnyWorld:

@@ -114,6 +114,7 @@ FAULTS = [
 
 
 @pytest.mark.parametrize(("plant", "faults"), FAULTS, ids=lambda value: getattr(value, "__name__", ""))
+@pytest.mark.sweep
 def test_a_planted_fault_is_caught(plant, faults, monkeypatch):
     plant(monkeypatch)
     for seed in range(SEEDS):

@@ -4,7 +4,7 @@ import pytest
 
 from tests.actors.apiserver.embedded import close_embedded_servers  # noqa: F401 - a fixture
 
-FAST_SEEDS = 2  # of each simulation; the environment `test` runs the others
+FAST_SEEDS = 1  # of each simulation; the tier `full` has the others
 
 
 def pytest_itemcollected(item: pytest.Item) -> None:

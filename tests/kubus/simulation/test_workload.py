@@ -22,6 +22,7 @@ def test_the_seed_determines_the_plan():
     assert all(0 <= step.at_s < 40 for step in first)
 
 
+@pytest.mark.sweep
 @pytest.mark.parametrize("kept", [slice(None), slice(1, None, 2)], ids=["all steps", "every second step"])
 def test_all_scenarios_converge(kept):
     rng, invariants = random.Random(1), Invariants(is_calm=True)

@@ -306,7 +306,7 @@ def test_containers_keep_running_during_an_api_outage(tmp_path: Path) -> None:
     scenario(tmp_path, play)
 
 
-@pytest.mark.parametrize("seed", range(30))
+@pytest.mark.parametrize("seed", [*range(5), *(pytest.param(seed, marks=pytest.mark.sweep) for seed in range(5, 30))])
 def test_pods_converge_after_repeated_kubelet_kills(tmp_path: Path, seed: int) -> None:
     """Kill the kubelet repeatedly while Pods are created and deleted. The final state must match the API."""
 

@@ -1,4 +1,4 @@
-"""Explores the workload controllers of Kubernetes and of Kubus. Run it with `tox run -e explore`.
+"""Explores the workload controllers of Kubernetes and of Kubus. Run it with `tox -e simulation`.
 
 docs/reference/exploration.md explains the results. To run a part, select it with pytest's `-k`, as in `-k job`.
 """

@@ -1,4 +1,4 @@
-"""Replicated PostgreSQL keeps every acknowledged row through the whole life of a cluster: `tox -e postgresql`."""
+"""Replicated PostgreSQL keeps every acknowledged row through the whole life of a cluster: `tox -e long`."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""Explores twelve operators with a planted bug each, and their fixed versions. Run it with `tox run -e explore`.
+"""Explores twelve operators with a planted bug each, and their fixed versions. Run it with `tox -e simulation`.
 
 KUBUS_EXPLORE_ROUNDS (default 20) is the number of full explorations of each fixed version. Each result is printed at
 once. To run a part, select it with pytest's `-k`, as in `-k buggy` or `-k 'fixed and round03'`.
