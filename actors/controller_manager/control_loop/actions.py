@@ -8,14 +8,18 @@ A write to an existing object carries the `resourceVersion` or `uid` that the de
 rejects stale writes.
 """
 
+from __future__ import annotations
+
 from collections.abc import Sequence
 from dataclasses import dataclass, field
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from kubus.api.client.api_client import Propagation
-from kubus.api.meta import Object
 from kubus.runtime.cluster_time import Pace
 from kubus.runtime.objects import ReadOnlyObject
+
+if TYPE_CHECKING:
+    from kubus.api_types.core_v1 import Pod
 
 NAME_PLACEHOLDER = "{name}"  # message placeholder for the name of the written object
 ERROR_PLACEHOLDER = "{error}"  # message placeholder for the error of a rejected write
@@ -25,7 +29,7 @@ ERROR_PLACEHOLDER = "{error}"  # message placeholder for the error of a rejected
 class EmitEvent:
     """An action that records an Event for an object. `{name}` and `{error}` in the message are filled in later."""
 
-    about: Object
+    about: ReadOnlyObject
     type: str  # Normal | Warning
     reason: str
     message: str
@@ -36,7 +40,7 @@ class Create:
     """An action that creates an object. The controller generates the name itself, so a retry creates no duplicate."""
 
     resource: str
-    obj: Object
+    obj: ReadOnlyObject
     done: EmitEvent | None = None
     failed: EmitEvent | None = None
     # Whether the key waits until the new object is in the cache. Set to False if the object belongs to another key.
@@ -48,7 +52,7 @@ class Update:
     """An action that replaces `obj` or its `subresource`, conditional on its resourceVersion."""
 
     resource: str
-    obj: Object
+    obj: ReadOnlyObject
     subresource: str | None = None
     done: EmitEvent | None = None
     failed: EmitEvent | None = None
@@ -61,7 +65,7 @@ class Patch:
     resource: str
     namespace: str | None
     name: str
-    patch: Object
+    patch: ReadOnlyObject
     subresource: str | None = None
     done: EmitEvent | None = None
     failed: EmitEvent | None = None
@@ -82,7 +86,7 @@ class Delete:
     failed: EmitEvent | None = None
 
     @classmethod
-    def of(cls, resource: str, obj: ReadOnlyObject, **options: Any) -> "Delete":
+    def of(cls, resource: str, obj: ReadOnlyObject, **options: Any) -> Delete:
         """Return the action that deletes `obj`, with its UID as a precondition."""
         metadata = obj["metadata"]
         return cls(resource, metadata.get("namespace"), metadata["name"], metadata["uid"], **options)
@@ -127,7 +131,7 @@ class Batch:
     tolerant    Run later actions even if a write fails. The key is still requeued.
     """
 
-    writes: tuple["Create | Update | Patch | Delete", ...]
+    writes: tuple[Create | Update | Patch | Delete, ...]
     slow_start: bool = False
     tolerant: bool = False
 
@@ -159,7 +163,7 @@ class Failure:
 
 
 def conditional_patch(
-    resource: str, obj: ReadOnlyObject, changes: Object, subresource: str | None = None, **more: Any
+    resource: str, obj: ReadOnlyObject, changes: ReadOnlyObject, subresource: str | None = None, **more: Any
 ) -> Patch:
     """Return a patch that is conditional on the object's UID and resourceVersion."""
     metadata = {**(changes.get("metadata") or {}), "resourceVersion": obj["metadata"]["resourceVersion"]}
@@ -167,7 +171,7 @@ def conditional_patch(
 
 
 def uid_patch(
-    resource: str, obj: ReadOnlyObject, changes: Object, subresource: str | None = None, **more: Any
+    resource: str, obj: ReadOnlyObject, changes: ReadOnlyObject, subresource: str | None = None, **more: Any
 ) -> Patch:
     """Return a patch that fails if the object has been replaced by another with the same name."""
     metadata = obj["metadata"]
@@ -181,7 +185,7 @@ def remove_finalizer(resource: str, obj: ReadOnlyObject, finalizer: str) -> Patc
 
 
 def update_status_if_changed(
-    resource: str, obj: ReadOnlyObject, status: Object, events: Sequence[Action] = ()
+    resource: str, obj: ReadOnlyObject, status: ReadOnlyObject, events: Sequence[Action] = ()
 ) -> list[Action]:
     """Return `events` and a status update. Return [] if the status is unchanged, so that no Event is repeated."""
     if status == (obj.get("status") or {}):
@@ -205,14 +209,14 @@ def earliest_requeue(actions: Sequence[Action]) -> RequeueAfter | None:
     return RequeueAfter(min(requeue.delay_s for requeue in requeues), paces.pop() if len(paces) == 1 else Pace.DEADLINE)
 
 
-def create_pod(owner: Object, pod: Object) -> Create:
+def create_pod(owner: ReadOnlyObject, pod: Pod) -> Create:
     """Return the action that creates a Pod and reports the result in an Event on its owner."""
     done = EmitEvent(owner, "Normal", "SuccessfulCreate", f"Created pod: {NAME_PLACEHOLDER}")
     failed = EmitEvent(owner, "Warning", "FailedCreate", f"Error creating: {ERROR_PLACEHOLDER}")
     return Create("pods", pod, done=done, failed=failed)
 
 
-def delete_pod(owner: Object, pod: Object) -> Delete:
+def delete_pod(owner: ReadOnlyObject, pod: Pod) -> Delete:
     """Return the action that deletes a Pod and reports the result in an Event on its owner."""
     done = EmitEvent(owner, "Normal", "SuccessfulDelete", f"Deleted pod: {NAME_PLACEHOLDER}")
     failed = EmitEvent(owner, "Warning", "FailedDelete", f"Error deleting: {ERROR_PLACEHOLDER}")

@@ -11,7 +11,7 @@ from kubus.api.client import ApiClient
 from kubus.api.meta import Object
 from kubus.runtime.clock import Clock
 from kubus.runtime.informer import Informer, ListerWatcher, TransformingListerWatcher
-from kubus.runtime.objects import ObjectT
+from kubus.runtime.objects import ObjectT, ResourceName
 
 # The fields that the ownership graph needs. Annotations and managedFields, the largest parts, are dropped.
 _METADATA_FIELDS = (
@@ -31,16 +31,19 @@ class SharedInformers:
         self._api = api
         self._log = log
         self._clock = clock
-        self._informers: dict[tuple[str, str, bool], Informer] = {}
+        self._informers: dict[tuple[str, str, bool], Informer[Any]] = {}
         self._tasks: dict[tuple[str, str, bool], asyncio.Task[None]] = {}
         self._indexed: set[tuple[int, str]] = set()
         self._group: asyncio.TaskGroup | None = None
 
-    def informer(self, resource: str, *, field_selector: str = "", metadata_only: bool = False) -> Informer:
+    def informer(
+        self, resource: ResourceName[ObjectT] | str, *, field_selector: str = "", metadata_only: bool = False
+    ) -> Informer[ObjectT]:
         """Return the shared informer for a resource across all namespaces.
 
         With `metadata_only`, only kind and metadata are cached, unless a full informer already exists.
         """
+        resource = str(resource)
         whole = (resource, field_selector, False)
         if metadata_only and whole in self._informers:
             return self._informers[whole]

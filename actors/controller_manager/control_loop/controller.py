@@ -19,7 +19,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any, ParamSpec, TypeVar, overload
 
-from kubus.actors.controller_manager.control_loop.actions import Action, Batch, Failure, Object
+from kubus.actors.controller_manager.control_loop.actions import Action, Batch, Failure
 from kubus.actors.controller_manager.control_loop.caches import SharedInformers
 from kubus.actors.controller_manager.control_loop.execute import ActionExecutor, ExecutionOutcome, Recorder
 from kubus.actors.controller_manager.control_loop.expectations import Expectations
@@ -65,7 +65,7 @@ T = TypeVar("T")
 ChangeToKeysMapper = Callable[[str, ObjectT | None, ObjectT | None], Iterable[str]]
 
 
-def _own_key(key: str, old: ReadOnlyObject | None, new: ReadOnlyObject | None) -> Iterable[str]:
+def _own_key(key: str, old: ObjectT | None, new: ObjectT | None) -> Iterable[str]:
     return (key,)
 
 
@@ -111,7 +111,7 @@ class Controller:
         self.triggers = Triggers(self.name, self.queue)
         self._is_replaying = True
         self.expectations = Expectations()
-        self._informers: list[Informer] = []
+        self._informers: list[Informer[Any]] = []
         self._watched_informers: dict[str, Informer] = {}
         self._handlers: list[tuple[Informer, Handler]] = []
         self._failures: dict[str, Failure] = {}
@@ -152,7 +152,7 @@ class Controller:
             return await self.slow_keys.run_in_thread(key, partial(function, *args, **kwargs))
         return function(*args, **kwargs)
 
-    def object_of_key(self, key: str) -> Object | None:
+    def object_of_key(self, key: str) -> ReadOnlyObject | None:
         """Return the object that gets the Event for a failed reconcile. By default, search the caches in order."""
         return next(filter(None, (informer.get(key) for informer in self._informers)), None)
 
@@ -160,9 +160,7 @@ class Controller:
         self, resource: ResourceName[ObjectT] | str, *, field_selector: str = "", metadata_only: bool = False
     ) -> Informer[ObjectT]:
         """Return the shared informer for a resource whose changes do not trigger a reconcile."""
-        informer: Informer[Any] = self.caches.informer(
-            str(resource), field_selector=field_selector, metadata_only=metadata_only
-        )
+        informer = self.caches.informer(resource, field_selector=field_selector, metadata_only=metadata_only)
         if informer not in self._informers:
             self._informers.append(informer)
         return informer
@@ -202,7 +200,7 @@ class Controller:
         informer = self.cache(resource, field_selector=field_selector)
         self._watched_informers[resource] = informer
 
-        def on_object_changed(name: str, old: Object | None, new: Object | None) -> None:
+        def on_object_changed(name: str, old: ReadOnlyObject | None, new: ReadOnlyObject | None) -> None:
             affected = keys_of(name, old, new)
             if not affected and not self.expectations.awaited_objects:  # true of most controllers for most Pods
                 return
@@ -221,7 +219,7 @@ class Controller:
             for name in list(informer.keys()):
                 changed(name, None, informer.get(name))
 
-    def get_cached_object(self, resource: str, name: str) -> Object | None:
+    def get_cached_object(self, resource: str, name: str) -> ReadOnlyObject | None:
         """Return the cached object of a watched resource, or None."""
         informer = self._watched_informers.get(resource)
         return informer.get(name) if informer is not None else None

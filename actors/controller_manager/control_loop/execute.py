@@ -27,7 +27,6 @@ from kubus.actors.controller_manager.control_loop.actions import (
     DeleteCollection,
     EmitEvent,
     Failure,
-    Object,
     Patch,
     RequeueAfter,
     Update,
@@ -46,6 +45,7 @@ from kubus.bus import BusError
 from kubus.runtime import failpoint
 from kubus.runtime.clock import Clock
 from kubus.runtime.cluster_time import Pace
+from kubus.runtime.objects import Object, ReadOnlyObject
 
 NAME_LIMIT_CHARS = 63  # so that a generated name is a valid label value and hostname
 SUFFIX_CHARS = 5
@@ -61,7 +61,7 @@ _INVALID_DATA_CODES = frozenset({400, 413, 422})  # a retry with the same data i
 class Recorder(Protocol):
     """The interface through which a controller's actions record Events."""
 
-    def event(self, obj: Object, kind: str, reason: str, message: str) -> None: ...
+    def event(self, obj: ReadOnlyObject, kind: str, reason: str, message: str) -> None: ...
 
 
 @dataclass(slots=True)
@@ -99,7 +99,7 @@ class ActionExecutor:
     log: Any
     expectations: Expectations
     watched: Collection[str]
-    cached: Callable[[str, str], Object | None]
+    cached: Callable[[str, str], ReadOnlyObject | None]
     rng: random.Random
 
     async def run(self, key: str, actions: Sequence[Action]) -> ExecutionOutcome:
@@ -299,7 +299,7 @@ class ActionExecutor:
             if written.get("metadata", {}).get("resourceVersion"):
                 self.expectations.expect_change(key, write.resource, name, written, cached, expires)
 
-    def _with_generated_name(self, obj: Object) -> Object:
+    def _with_generated_name(self, obj: ReadOnlyObject) -> ReadOnlyObject:
         """Return the object with a name, generated from `generateName` if it has none."""
         metadata = obj["metadata"]
         if metadata.get("name"):

@@ -12,7 +12,7 @@ watch gap.
 import enum
 from dataclasses import dataclass
 
-from kubus.api.meta import Object
+from kubus.runtime.objects import ReadOnlyObject
 
 # client-go waits five minutes. Here each expectation names one object and a relist resolves it, so expiry is a last
 # resort. One minute limits how long a key can stall.
@@ -38,7 +38,7 @@ class _Expectation:
     uid: str = ""
     version: str = ""
 
-    def is_satisfied_by(self, new: Object | None) -> bool:
+    def is_satisfied_by(self, new: ReadOnlyObject | None) -> bool:
         if new is None or self.kind is _ExpectationKind.CREATION:
             return True
         metadata = new["metadata"]
@@ -72,12 +72,14 @@ class Expectations:
         self._add_expectation(key, (resource, name), _Expectation(_ExpectationKind.DELETION, expires, uid))
 
     def expect_revision(
-        self, key: str, resource: str, name: str, written: Object, cached: Object, expires: float
+        self, key: str, resource: str, name: str, written: ReadOnlyObject, cached: ReadOnlyObject, expires: float
     ) -> None:
         """Delay the next reconcile of `key` until the cached object is at least as new as the `written` object."""
         self._expect_version(_ExpectationKind.REVISION, key, (resource, name), written, cached, expires)
 
-    def expect_change(self, key: str, resource: str, name: str, stale: Object, cached: Object, expires: float) -> None:
+    def expect_change(
+        self, key: str, resource: str, name: str, stale: ReadOnlyObject, cached: ReadOnlyObject, expires: float
+    ) -> None:
         """Delay the next reconcile of `key` until the cached object is newer than the `stale` object."""
         self._expect_version(_ExpectationKind.CHANGE, key, (resource, name), stale, cached, expires)
 
@@ -85,7 +87,7 @@ class Expectations:
         """Stop waiting for a write to appear in the cache, because the write failed."""
         self._remove_expectation(key, (resource, name))
 
-    def observe(self, resource: str, name: str, new: Object | None) -> set[str]:
+    def observe(self, resource: str, name: str, new: ReadOnlyObject | None) -> set[str]:
         """Record a cache change (`new` is None for a deletion), and return the keys whose expectations are now met."""
         item = (resource, name)
         waiting = self._waiting.get(item)
@@ -107,7 +109,13 @@ class Expectations:
         return sum(len(expectations) for expectations in self._by_key.values())
 
     def _expect_version(
-        self, kind: _ExpectationKind, key: str, item: ObjectRef, wanted: Object, cached: Object, expires: float
+        self,
+        kind: _ExpectationKind,
+        key: str,
+        item: ObjectRef,
+        wanted: ReadOnlyObject,
+        cached: ReadOnlyObject,
+        expires: float,
     ) -> None:
         metadata = wanted["metadata"]
         version = metadata.get("resourceVersion", "")

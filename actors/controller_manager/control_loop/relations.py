@@ -4,11 +4,13 @@ With these indexes, the cost of a reconcile depends on the number of owned objec
 """
 
 from collections.abc import Callable, Iterable
+from typing import Generic, TypeVar
 
 from kubus.actors.controller_manager.control_loop.caches import SharedInformers
-from kubus.api.meta import Object, controller_of, key_of
+from kubus.api.meta import controller_of, key_of
 from kubus.api.selectors import Selector, from_label_selector
 from kubus.runtime.informer import Informer
+from kubus.runtime.objects import ObjectT, ReadOnlyObject
 
 BY_CONTROLLER = "controller"
 BY_NAMESPACE = "namespace"
@@ -16,28 +18,30 @@ BY_NODE = "node"
 BY_LABEL = "label"
 BY_SELECTOR = "selector"
 
+DependentT = TypeVar("DependentT", bound=ReadOnlyObject)
 
-def index_by_controller(caches: SharedInformers, informer: Informer) -> None:
+
+def index_by_controller(caches: SharedInformers, informer: Informer[ObjectT]) -> None:
     """Index objects by the UID of their controller. Objects without a controller are indexed by namespace."""
     caches.index(informer, BY_CONTROLLER, _controller_index_values)
 
 
-def index_by_namespace(caches: SharedInformers, informer: Informer) -> None:
+def index_by_namespace(caches: SharedInformers, informer: Informer[ObjectT]) -> None:
     caches.index(informer, BY_NAMESPACE, lambda obj: (namespace_of(obj),))
 
 
-def index_by_node(caches: SharedInformers, pods: Informer) -> None:
+def index_by_node(caches: SharedInformers, pods: Informer[ObjectT]) -> None:
     """Index Pods by the node that they are bound to."""
     caches.index(pods, BY_NODE, lambda pod: (pod["spec"]["nodeName"],) if pod["spec"].get("nodeName") else ())
 
 
-def index_by_label(caches: SharedInformers, informer: Informer) -> None:
+def index_by_label(caches: SharedInformers, informer: Informer[ObjectT]) -> None:
     """Add the indexes that `select_by_labels` needs."""
     index_by_namespace(caches, informer)
     caches.index(informer, BY_LABEL, lambda obj: _label_terms(namespace_of(obj), obj["metadata"].get("labels")))
 
 
-def select_by_labels(informer: Informer, namespace: str, selector: Selector) -> list[Object]:
+def select_by_labels(informer: Informer[ObjectT], namespace: str, selector: Selector) -> list[ObjectT]:
     """Return the matching objects of a namespace. Only those that have the rarest required label are examined."""
     if selector.nothing:
         return []
@@ -54,17 +58,17 @@ def select_by_labels(informer: Informer, namespace: str, selector: Selector) -> 
     return [obj for obj in found if selector.matches(obj["metadata"].get("labels"))]
 
 
-def index_by_selector(caches: SharedInformers, informer: Informer) -> None:
+def index_by_selector(caches: SharedInformers, informer: Informer[ObjectT]) -> None:
     """Index objects by one label that their `spec.selector` requires, or by namespace if it has no `matchLabels`."""
 
-    def values(obj: Object) -> list[str]:
+    def values(obj: ObjectT) -> list[str]:
         required = (obj["spec"].get("selector") or {}).get("matchLabels")
         return _label_terms(namespace_of(obj), required)[:1] or [namespace_of(obj)]
 
     caches.index(informer, BY_SELECTOR, values)
 
 
-def objects_selecting(informer: Informer, namespace: str, labels: dict[str, str] | None) -> list[Object]:
+def objects_selecting(informer: Informer[ObjectT], namespace: str, labels: dict[str, str] | None) -> list[ObjectT]:
     """Return the objects whose `spec.selector` matches the labels. The informer needs `index_by_selector`."""
     return [
         obj
@@ -78,22 +82,22 @@ def _label_terms(namespace: str, labels: dict[str, str] | None) -> list[str]:
     return [f"{namespace}/{label}={value}" for label, value in labels.items()] if labels else []
 
 
-def namespace_of(obj: Object) -> str:
+def namespace_of(obj: ReadOnlyObject) -> str:
     return obj["metadata"].get("namespace", "")
 
 
-def dependents(informer: Informer, owner: Object) -> list[Object]:
+def dependents(informer: Informer[ObjectT], owner: ReadOnlyObject) -> list[ObjectT]:
     """Return the objects that `owner` controls, sorted by name."""
     return _sorted_by_name(informer.by_index(BY_CONTROLLER, owner["metadata"]["uid"]))
 
 
-def owned_and_orphaned(informer: Informer, owner: Object) -> list[Object]:
+def owned_and_orphaned(informer: Informer[ObjectT], owner: ReadOnlyObject) -> list[ObjectT]:
     """Return the objects that `owner` controls, followed by the orphans in its namespace."""
     orphans = informer.by_index(BY_CONTROLLER, _orphan_index_value(namespace_of(owner)))
     return dependents(informer, owner) + _sorted_by_name(orphans)
 
 
-def _controller_index_values(obj: Object) -> Iterable[str]:
+def _controller_index_values(obj: ReadOnlyObject) -> Iterable[str]:
     reference = controller_of(obj)
     return (reference["uid"] if reference is not None else _orphan_index_value(namespace_of(obj)),)
 
@@ -102,21 +106,23 @@ def _orphan_index_value(namespace: str) -> str:
     return f"orphans of {namespace}"  # cannot collide with a UID
 
 
-def _sorted_by_name(found: list[Object]) -> list[Object]:
+def _sorted_by_name(found: list[ObjectT]) -> list[ObjectT]:
     return sorted(found, key=lambda obj: obj["metadata"]["name"])
 
 
-class OwnerResolver:
+class OwnerResolver(Generic[ObjectT, DependentT]):
     """A helper that finds which owners, such as ReplicaSets, must be reconciled when a dependent object changes."""
 
-    def __init__(self, informer: Informer, group: str, kind: str, matches: Callable[[Object, Object], bool]):
+    def __init__(
+        self, informer: Informer[ObjectT], group: str, kind: str, matches: Callable[[ObjectT, DependentT], bool]
+    ):
         """`matches(owner, dependent)` tests the owner's selector against an object."""
         self._informer = informer
         self._group = group
         self._kind = kind
         self._matches = matches
 
-    def may_affect_owners(self, old: Object | None, new: Object | None) -> bool:
+    def may_affect_owners(self, old: DependentT | None, new: DependentT | None) -> bool:
         """Return False if `affected_owner_keys` is certainly empty. This is the quick test for each Pod event."""
         if not len(self._informer):
             return False
@@ -127,7 +133,7 @@ class OwnerResolver:
                     return True
         return False
 
-    def affected_owner_keys(self, old: Object | None, new: Object | None) -> set[str]:
+    def affected_owner_keys(self, old: DependentT | None, new: DependentT | None) -> set[str]:
         """Return the keys of a dependent's old and new owners, and of the owners that could adopt it."""
         keys = {key for key in (self.owner_key(old), self.owner_key(new)) if key is not None}
         if new is not None and controller_of(new) is None and self._may_be_adopted(old, new):
@@ -135,7 +141,7 @@ class OwnerResolver:
             keys.update(key_of(owner) for owner in owners if self._matches(owner, new))
         return keys
 
-    def owner_key(self, dependent: Object | None) -> str | None:
+    def owner_key(self, dependent: DependentT | None) -> str | None:
         """Return the key of a dependent's controller, if that controller exists and is of this kind."""
         reference = controller_of(dependent) if dependent is not None else None
         if dependent is None or reference is None or reference["kind"] != self._kind:
@@ -147,7 +153,7 @@ class OwnerResolver:
         return key if owner is not None and owner["metadata"]["uid"] == reference["uid"] else None
 
     @staticmethod
-    def _may_be_adopted(old: Object | None, new: Object) -> bool:
+    def _may_be_adopted(old: DependentT | None, new: DependentT) -> bool:
         """Return whether an object has no controller and was just created, released by its owner or relabeled."""
         if "deletionTimestamp" in new["metadata"]:
             return False
@@ -156,11 +162,11 @@ class OwnerResolver:
         return old["metadata"].get("labels") != new["metadata"].get("labels")
 
 
-def selector_predicate(owner: Object) -> Callable[[Object], bool]:
+def selector_predicate(owner: ReadOnlyObject) -> Callable[[ReadOnlyObject], bool]:
     """Return a predicate that tests objects against the owner's label selector. An empty selector matches nothing."""
     selector = from_label_selector(owner["spec"].get("selector"))
     return lambda dependent: not selector.is_empty and selector.matches(dependent["metadata"].get("labels"))
 
 
-def selector_matches(owner: Object, dependent: Object) -> bool:
+def selector_matches(owner: ReadOnlyObject, dependent: ReadOnlyObject) -> bool:
     return selector_predicate(owner)(dependent)

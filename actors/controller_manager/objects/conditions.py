@@ -4,13 +4,21 @@
 converged object causes no write.
 """
 
-from typing import Any
+from typing import Any, Generic, TypedDict
 
 from kubus.api import meta
-from kubus.runtime.objects import Object, ReadOnlyObject
+from kubus.runtime.objects import Object, ObjectT, ReadOnlyObject
 
 
-def set_condition(status: dict[str, Any], type_: str, value: str, reason: str, message: str, now: float) -> None:
+class HasConditions(TypedDict, Generic[ObjectT], total=False):
+    """The status of any kind that has conditions. The parameter is the kind's condition type."""
+
+    conditions: list[ObjectT]
+
+
+def set_condition(
+    status: HasConditions[ObjectT] | Object, type_: str, value: str, reason: str, message: str, now: float
+) -> None:
     conditions = status.get("conditions")
     status["conditions"] = meta.set_condition(conditions, type_, value, reason, message, meta.rfc3339(now))
 
@@ -27,7 +35,7 @@ def with_observed_condition(
     return status
 
 
-def remove_condition(status: dict[str, Any], type_: str) -> None:
+def remove_condition(status: HasConditions[ObjectT] | Object, type_: str) -> None:
     conditions = status.get("conditions")
     if not conditions:
         return

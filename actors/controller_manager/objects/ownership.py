@@ -7,38 +7,48 @@ Adoption races with deletion. The cache may still hold a deleted owner whose dep
 orphaned. The owner is therefore confirmed with an uncached read before the first adoption.
 """
 
+from __future__ import annotations
+
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
-from typing import Any
+from typing import TYPE_CHECKING, Generic
 
 from kubus.actors.controller_manager.control_loop.actions import Action, ConfirmExists, Patch, conditional_patch
 from kubus.actors.controller_manager.objects.pods import is_terminating
-from kubus.api.meta import Object, controller_of, owner_reference
+from kubus.api.meta import controller_of, owner_reference
+from kubus.runtime.objects import ObjectT, ReadOnlyObject
+
+if TYPE_CHECKING:
+    from kubus.api_types.meta_v1 import OwnerReference
 
 
-def controller_uid(obj: Object) -> str | None:
+def controller_uid(obj: ReadOnlyObject) -> str | None:
     """Return the UID of the object's controller, or None for an orphan."""
     reference = controller_of(obj)
     return reference["uid"] if reference else None
 
 
 @dataclass(frozen=True, slots=True)
-class ClaimedObjects:
+class ClaimedObjects(Generic[ObjectT]):
     """The actions with which a controller adopts and releases objects, and the objects that it owns afterwards."""
 
-    owned: list[Object]
+    owned: list[ObjectT]
     actions: list[Action]
 
 
 def claim_objects(
-    owner_resource: str, owner: Object, resource: str, candidates: Iterable[Object], matches: Callable[[Object], bool]
-) -> ClaimedObjects:
+    owner_resource: str,
+    owner: ReadOnlyObject,
+    resource: str,
+    candidates: Iterable[ObjectT],
+    matches: Callable[[ObjectT], bool],
+) -> ClaimedObjects[ObjectT]:
     """Decide which objects a controller keeps, adopts or releases, based on its selector and their owner references."""
     uid = owner["metadata"]["uid"]
     deleting = is_terminating(owner)
-    owned: list[Object] = []
-    adopt: list[Object] = []
-    release: list[Object] = []
+    owned: list[ObjectT] = []
+    adopt: list[ObjectT] = []
+    release: list[ObjectT] = []
     for obj in candidates:
         holder = controller_uid(obj)
         if holder == uid:
@@ -57,16 +67,16 @@ def claim_objects(
     return ClaimedObjects(owned + adopt, actions)
 
 
-def _adoption_patch(owner: Object, resource: str, obj: Object) -> Patch:
+def _adoption_patch(owner: ReadOnlyObject, resource: str, obj: ReadOnlyObject) -> Patch:
     references = [*(obj["metadata"].get("ownerReferences") or ()), owner_reference(owner)]
     return _patch_references(resource, obj, references)
 
 
-def remove_owners_patch(resource: str, obj: Object, uids: set[str]) -> Patch:
+def remove_owners_patch(resource: str, obj: ReadOnlyObject, uids: set[str]) -> Patch:
     """Return a patch that removes the owner references with these UIDs."""
     references = [entry for entry in obj["metadata"].get("ownerReferences") or () if entry.get("uid") not in uids]
     return _patch_references(resource, obj, references)
 
 
-def _patch_references(resource: str, obj: Object, references: list[dict[str, Any]]) -> Patch:
+def _patch_references(resource: str, obj: ReadOnlyObject, references: list[OwnerReference]) -> Patch:
     return conditional_patch(resource, obj, {"metadata": {"ownerReferences": references}})

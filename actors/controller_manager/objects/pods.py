@@ -3,12 +3,24 @@
 `now` is wall-clock time in seconds, because `minReadySeconds` is compared with timestamps written by the kubelet.
 """
 
+from __future__ import annotations
+
 from collections.abc import Iterable
-from typing import Any
+from typing import TYPE_CHECKING, Any, Generic, TypedDict
 
 from kubus.actors.controller_manager.objects.timestamps import to_epoch_seconds
 from kubus.api.meta import get_condition
-from kubus.runtime.objects import ReadOnlyObject
+from kubus.runtime.objects import Object, ObjectT, ReadOnlyObject
+
+if TYPE_CHECKING:
+    from typing_extensions import ReadOnly  # type checkers bundle it
+
+    from kubus.actors.controller_manager.objects.conditions import HasConditions
+    from kubus.api_types.core_v1 import ContainerStatus
+
+    class HasStatus(TypedDict, Generic[ObjectT], total=False):
+        status: ReadOnly[HasConditions[ObjectT]]
+
 
 Pod = dict[str, Any]
 
@@ -16,7 +28,7 @@ TERMINAL_PHASES = frozenset({"Succeeded", "Failed"})
 NEVER = float("inf")
 
 
-def condition(obj: dict[str, Any], type_: str) -> dict[str, Any] | None:
+def condition(obj: HasStatus[ObjectT] | Object, type_: str) -> ObjectT | None:
     """Return the status condition of a type, or None."""
     return get_condition((obj.get("status") or {}).get("conditions"), type_)
 
@@ -25,27 +37,27 @@ def is_terminating(obj: ReadOnlyObject) -> bool:
     return "deletionTimestamp" in obj["metadata"]
 
 
-def phase(pod: Pod) -> str:
+def phase(pod: ReadOnlyObject) -> str:
     return (pod.get("status") or {}).get("phase") or "Pending"
 
 
-def is_terminal(pod: Pod) -> bool:
+def is_terminal(pod: ReadOnlyObject) -> bool:
     return phase(pod) in TERMINAL_PHASES
 
 
-def is_active(pod: Pod) -> bool:
+def is_active(pod: ReadOnlyObject) -> bool:
     """Return whether the Pod counts as a replica, that is, it has not finished and is not being deleted."""
     return phase(pod) not in TERMINAL_PHASES and not is_terminating(pod)
 
 
-def is_ready(pod: Pod) -> bool:
-    ready = condition(pod, "Ready")
+def is_ready(pod: ReadOnlyObject) -> bool:
+    ready = get_condition((pod.get("status") or {}).get("conditions"), "Ready")
     return ready is not None and ready.get("status") == "True"
 
 
-def available_at(pod: Pod, min_ready_s: int) -> float:
+def available_at(pod: ReadOnlyObject, min_ready_s: int) -> float:
     """Return the time at which the Pod has been ready for `min_ready_s` seconds, or NEVER if it is not ready."""
-    ready = condition(pod, "Ready")
+    ready = get_condition((pod.get("status") or {}).get("conditions"), "Ready")
     if ready is None or ready.get("status") != "True":
         return NEVER
     if min_ready_s == 0:
@@ -54,25 +66,25 @@ def available_at(pod: Pod, min_ready_s: int) -> float:
     return since + min_ready_s
 
 
-def is_available(pod: Pod, min_ready_s: int, now: float) -> bool:
+def is_available(pod: ReadOnlyObject, min_ready_s: int, now: float) -> bool:
     return available_at(pod, min_ready_s) <= now
 
 
-def ready_since(pod: Pod) -> float:
+def ready_since(pod: ReadOnlyObject) -> float:
     """Return the time at which the Pod became ready, or 0 if it is not ready or has no timestamp."""
-    ready = condition(pod, "Ready")
+    ready = get_condition((pod.get("status") or {}).get("conditions"), "Ready")
     if ready is None or ready.get("status") != "True":
         return 0.0
     return to_epoch_seconds(ready.get("lastTransitionTime"))
 
 
-def container_statuses(pod: Pod) -> list[dict[str, Any]]:
+def container_statuses(pod: ReadOnlyObject) -> list[ContainerStatus]:
     """Return the statuses of the Pod's init containers, followed by those of its regular containers."""
     status = pod.get("status") or {}
     return [*(status.get("initContainerStatuses") or ()), *(status.get("containerStatuses") or ())]
 
 
-def max_container_restarts(pod: Pod) -> int:
+def max_container_restarts(pod: ReadOnlyObject) -> int:
     return max((container.get("restartCount", 0) for container in container_statuses(pod)), default=0)
 
 
@@ -82,9 +94,9 @@ def replicas_of(workload: dict[str, Any]) -> int:
     return 1 if replicas is None else replicas
 
 
-def fields_affecting_owner(pod: Pod) -> tuple[Any, ...]:
+def fields_affecting_owner(pod: ReadOnlyObject) -> tuple[Any, ...]:
     """Return the Pod fields that affect its ReplicaSet, StatefulSet or DaemonSet. Most Pod updates change none."""
-    metadata, ready = pod["metadata"], condition(pod, "Ready") or {}
+    metadata, ready = pod["metadata"], get_condition((pod.get("status") or {}).get("conditions"), "Ready") or {}
     identity = metadata["uid"], metadata.get("labels"), metadata.get("ownerReferences")
     return identity, is_terminating(pod), phase(pod), ready.get("status"), ready.get("lastTransitionTime")
 

@@ -184,7 +184,7 @@ class ApiClient:
     async def create(
         self,
         resource: str,
-        obj: Object,
+        obj: ReadOnlyObject,
         namespace: str | None = None,
         *,
         subresource: str | None = None,
@@ -208,7 +208,7 @@ class ApiClient:
         self, resource: ResourceName[ObjectT], obj: ObjectT, subresource: str | None = None
     ) -> ObjectT: ...
     @overload
-    async def update(self, resource: str, obj: Object, subresource: str | None = None) -> Object: ...
+    async def update(self, resource: str, obj: ReadOnlyObject, subresource: str | None = None) -> Object: ...
     async def update(
         self, resource: ResourceName[Any] | str, obj: ReadOnlyObject, subresource: str | None = None
     ) -> ReadOnlyObject:

@@ -79,7 +79,8 @@ class SimulatedCaches(SharedInformers):
         self.world = world
         self.found: dict[str, SimulatedInformer] = {}
 
-    def informer(self, resource: str, *, field_selector: str = "", metadata_only: bool = False) -> Informer:
+    def informer(self, resource, *, field_selector: str = "", metadata_only: bool = False) -> Informer:
+        resource = str(resource)
         if resource not in self.found:
             self.found[resource] = SimulatedInformer(self.world, resource)
             if metadata_only:

@@ -11,7 +11,6 @@ from dataclasses import dataclass
 from kubus.actors.controller_manager.control_loop.actions import Action, Delete, RequeueAfter
 from kubus.actors.controller_manager.objects.pods import is_ready, is_terminal
 from kubus.actors.controller_manager.volumes.local_volumes.state import (
-    Object,
     VolumePlan,
     VolumeState,
     has_real_kubelet,
@@ -19,6 +18,7 @@ from kubus.actors.controller_manager.volumes.local_volumes.state import (
     node_volume_directory_id,
 )
 from kubus.actors.kubelet.messages import AdoptVolumeRequest
+from kubus.api.meta import Object
 from kubus.api.objects import local_volumes as local
 from kubus.api.objects.node_selector import matches_selector
 from kubus.api.objects.volume_matching import annotations
