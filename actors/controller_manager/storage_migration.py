@@ -17,7 +17,7 @@ from kubus.actors.controller_manager.control_loop.controller import Controller
 from kubus.actors.controller_manager.control_loop.discovery import discover_resources
 from kubus.actors.controller_manager.objects.conditions import with_observed_condition
 from kubus.api.errors import ApiError
-from kubus.api.meta import Object, get_condition, key_of, parse_time, split_key, true_conditions
+from kubus.api.meta import get_condition, key_of, parse_time, split_key, true_conditions
 from kubus.runtime.objects import ResourceName
 
 if TYPE_CHECKING:
@@ -93,8 +93,8 @@ class StorageVersionMigrator(Controller):
         # key -> the running migration's UID, the resource with its version, and the objects that are not rewritten yet
         self._progress: dict[str, tuple[str, str, list[str]]] = {}
 
-    def object_of_key(self, key: str) -> Object | None:
-        return dict(self._current_migration(key) or {}) or None
+    def object_of_key(self, key: str) -> StorageVersionMigration | None:
+        return self._current_migration(key)
 
     def _current_migration(self, key: str) -> StorageVersionMigration | None:
         """Return the running migration of a resource, or else the oldest one that is waiting."""

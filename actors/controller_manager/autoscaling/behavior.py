@@ -4,17 +4,22 @@ The history of recommendations and changes is kept only in memory. A new leader 
 first recommendation, so it does not scale down before the stabilization window has passed.
 """
 
+from __future__ import annotations
+
 import math
 from collections.abc import Iterable
-from typing import NamedTuple
+from typing import TYPE_CHECKING, Literal, NamedTuple, cast
 
 from kubus.actors.controller_manager.autoscaling.samples import ScalingTolerance
-from kubus.api.meta import Object
 from kubus.api.quantity import parse_quantity
+
+if TYPE_CHECKING:
+    from kubus.api_types.autoscaling_v2 import HorizontalPodAutoscaler, HPAScalingRules
 
 SCALE_DOWN_WINDOW_S = 300  # default stabilization window for scaling down
 HISTORY_RETENTION_S = 3600.0  # longest allowed window or period; older history is discarded
-DEFAULT_BEHAVIOR: Object = {
+Direction = Literal["scaleUp", "scaleDown"]
+DEFAULT_BEHAVIOR: dict[Direction, HPAScalingRules] = {
     "scaleUp": {
         "stabilizationWindowSeconds": 0,
         "selectPolicy": "Max",
@@ -52,7 +57,7 @@ class ScalingHistory(NamedTuple):
     changes: tuple[TimestampedReplicas, ...] = ()
     pending_change: PendingScaleChange | None = None
 
-    def with_observed_replicas(self, current: int, now: float) -> "ScalingHistory":
+    def with_observed_replicas(self, current: int, now: float) -> ScalingHistory:
         """Return the scaling history, adding the last requested change if the workload has reached that size."""
         seen = self._replace(pending_change=None)
         if self.pending_change is not None and self.pending_change.after == current:
@@ -60,10 +65,10 @@ class ScalingHistory(NamedTuple):
             seen = seen._replace(changes=(*_unexpired_entries(self.changes, now), change))
         return seen if seen.recommended else seen.with_recommendation(current, now)
 
-    def with_recommendation(self, count: int, now: float) -> "ScalingHistory":
+    def with_recommendation(self, count: int, now: float) -> ScalingHistory:
         return self._replace(recommended=(*_unexpired_entries(self.recommended, now), TimestampedReplicas(now, count)))
 
-    def is_steady(self, autoscaler: Object, now: float) -> bool:
+    def is_steady(self, autoscaler: HorizontalPodAutoscaler, now: float) -> bool:
         """Return whether no stabilization window or scaling policy of the HPA can affect a later decision."""
         rules = [behavior_of(autoscaler, direction) for direction in DEFAULT_BEHAVIOR]
         window_s = max(each["stabilizationWindowSeconds"] for each in rules)
@@ -88,13 +93,15 @@ class ScaleDecision(NamedTuple):
     message: str
 
 
-def behavior_of(autoscaler: Object, direction: str) -> Object:
+def behavior_of(autoscaler: HorizontalPodAutoscaler, direction: Direction) -> HPAScalingRules:
     rules = (autoscaler["spec"].get("behavior") or {}).get(direction) or {}
-    return {**DEFAULT_BEHAVIOR[direction], **{name: value for name, value in rules.items() if value is not None}}
+    not_null = cast("HPAScalingRules", {name: value for name, value in rules.items() if value is not None})
+    return DEFAULT_BEHAVIOR[direction] | not_null
 
 
-def tolerance_of(autoscaler: Object) -> ScalingTolerance:
-    up, down = (behavior_of(autoscaler, name).get("tolerance") for name in ("scaleUp", "scaleDown"))
+def tolerance_of(autoscaler: HorizontalPodAutoscaler) -> ScalingTolerance:
+    up = behavior_of(autoscaler, "scaleUp").get("tolerance")
+    down = behavior_of(autoscaler, "scaleDown").get("tolerance")
     default = ScalingTolerance()
     return ScalingTolerance(
         default.up if up is None else float(parse_quantity(up)),
@@ -103,7 +110,7 @@ def tolerance_of(autoscaler: Object) -> ScalingTolerance:
 
 
 def stabilize_replicas(
-    autoscaler: Object, history: ScalingHistory, current: int, wanted: int, now: float
+    autoscaler: HorizontalPodAutoscaler, history: ScalingHistory, current: int, wanted: int, now: float
 ) -> ScaleDecision:
     """Return an HPA's next replica count, limited by the recommendations within its stabilization windows."""
     up_s = behavior_of(autoscaler, "scaleUp")["stabilizationWindowSeconds"]
@@ -119,7 +126,12 @@ def stabilize_replicas(
 
 
 def apply_limits(
-    autoscaler: Object, history: ScalingHistory, bounds: ReplicaBounds, current: int, wanted: int, now: float
+    autoscaler: HorizontalPodAutoscaler,
+    history: ScalingHistory,
+    bounds: ReplicaBounds,
+    current: int,
+    wanted: int,
+    now: float,
 ) -> ScaleDecision:
     """Limit a change of the replica count by the scaling policies, minReplicas and maxReplicas."""
     if wanted > current:
@@ -141,7 +153,7 @@ def apply_limits(
     return ScaleDecision(wanted, *WITHIN_RANGE_REASON)
 
 
-def _policy_replica_limit(rules: Object, history: ScalingHistory, current: int, now: float, sign: int) -> int:
+def _policy_replica_limit(rules: HPAScalingRules, history: ScalingHistory, current: int, now: float, sign: int) -> int:
     """Return the highest (or, when scaling down, lowest) replica count that an HPA's scaling policies now allow."""
     if rules["selectPolicy"] == "Disabled":
         return current

@@ -4,8 +4,10 @@ Each HPA is reconciled periodically (every 15 seconds by default) and when its s
 trigger a reconcile, because the metrics change constantly. The decision logic is imported on first use.
 """
 
+from __future__ import annotations
+
 import asyncio
-from typing import Any
+from typing import TYPE_CHECKING
 
 from kubus.actors.controller_manager.control_loop.actions import Action, Failure, RequeueAfter
 from kubus.actors.controller_manager.control_loop.controller import Controller
@@ -14,14 +16,19 @@ from kubus.actors.controller_manager.control_loop.relations import (
     namespace_of,
     select_by_labels,
 )
-from kubus.actors.controller_manager.objects.pods import Pod
 from kubus.actors.controller_manager.objects.scales import ScaleReader, ScaleUnavailableError
 from kubus.actors.controller_manager.objects.timestamps import to_epoch_seconds
 from kubus.api.errors import ApiError
-from kubus.api.meta import Object
 from kubus.api.selectors import Selector, SelectorError, parse_label_selector
 from kubus.runtime import cluster_time
 from kubus.runtime.cluster_time import Pace
+from kubus.runtime.objects import ResourceName
+
+if TYPE_CHECKING:
+    from kubus.actors.controller_manager.autoscaling.behavior import ScalingHistory
+    from kubus.actors.controller_manager.autoscaling.reconcile import MetricResult
+    from kubus.api_types.autoscaling_v2 import HorizontalPodAutoscaler, MetricSpec
+    from kubus.api_types.core_v1 import Pod
 
 AUTOSCALERS = "horizontalpodautoscalers.autoscaling/v2"
 
@@ -30,12 +37,12 @@ class HorizontalPodAutoscalerController(Controller):
     name = component = "horizontal-pod-autoscaler"
 
     def register_watches(self) -> None:
-        self.autoscalers = self.cache(AUTOSCALERS)
+        self.autoscalers = self.cache(ResourceName["HorizontalPodAutoscaler"](AUTOSCALERS))
         self.autoscalers.on_change(self._on_autoscaler_changed)
-        self.pods = self.cache("pods")
+        self.pods = self.cache(ResourceName["Pod"]("pods"))
         index_by_label(self.caches, self.pods)
         self._scales = ScaleReader(self.context.api)
-        self._histories: dict[str, Any] = {}
+        self._histories: dict[str, ScalingHistory] = {}
         self._selectors: dict[str, Selector] = {}
         self._offsets_s: dict[str, float] = {}  # of cluster time at each HPA's last reconcile
 
@@ -57,7 +64,7 @@ class HorizontalPodAutoscalerController(Controller):
                 self._histories[key] = history.with_recommendation(history.recommended[-1].amount, previous_s)
 
     async def _reconcile_autoscaler(
-        self, key: str, autoscaler: Object, failure: Failure | None
+        self, key: str, autoscaler: HorizontalPodAutoscaler, failure: Failure | None
     ) -> tuple[list[Action], bool]:
         """Return the actions, and whether the passage of time alone cannot change the decision."""
         from kubus.actors.controller_manager.autoscaling import behavior, reconcile, samples
@@ -84,13 +91,15 @@ class HorizontalPodAutoscalerController(Controller):
         has_new_pod = any(at_s + samples.CPU_INITIALIZATION_PERIOD_S > now for at_s in started)
         return decided.actions, not has_new_pod and decided.history.is_steady(autoscaler, now)
 
-    async def _read_metrics(self, autoscaler: Object, namespace: str, selector: str) -> list[Any]:
+    async def _read_metrics(
+        self, autoscaler: HorizontalPodAutoscaler, namespace: str, selector: str
+    ) -> list[MetricResult]:
         """Return the value of each metric, or a MetricsUnavailableError instance for a metric that is unavailable."""
         from kubus.actors.controller_manager.autoscaling.metrics import MetricsReader, MetricsUnavailableError
 
         metrics = MetricsReader(self.context.api, self._scales.kinds)
 
-        async def read_metric_or_error(metric: Object) -> Any:
+        async def read_metric_or_error(metric: MetricSpec) -> MetricResult:
             try:
                 return await metrics.read(metric, namespace, selector)
             except MetricsUnavailableError as error:
@@ -114,7 +123,9 @@ class HorizontalPodAutoscalerController(Controller):
         found = [name for name, one in near.items() if any(one.matches(pod["metadata"].get("labels")) for pod in pods)]
         return sorted(found) if len(found) > 1 and key in found else []
 
-    def _on_autoscaler_changed(self, key: str, old: Object | None, new: Object | None) -> None:
+    def _on_autoscaler_changed(
+        self, key: str, old: HorizontalPodAutoscaler | None, new: HorizontalPodAutoscaler | None
+    ) -> None:
         if new is None:
             self._histories.pop(key, None)
             self._selectors.pop(key, None)

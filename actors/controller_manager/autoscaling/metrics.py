@@ -4,8 +4,10 @@ Kubus serves resource metrics (metrics.k8s.io) itself. Extension API servers ser
 validated strictly, and an invalid response counts as an unavailable metric.
 """
 
+from __future__ import annotations
+
 import re
-from typing import Any, NamedTuple
+from typing import TYPE_CHECKING, NamedTuple, TypeVar
 from urllib.parse import quote, urlencode
 
 import msgspec
@@ -14,11 +16,14 @@ from kubus.actors.controller_manager.objects.scales import RestMapper, ScaleUnav
 from kubus.actors.controller_manager.objects.timestamps import to_epoch_seconds
 from kubus.api.client import ApiClient
 from kubus.api.errors import ApiError
-from kubus.api.meta import Object
 from kubus.api.quantity import BadQuantity
 from kubus.api.quantity import cpu_millis as milli
 from kubus.bus import BusError
 from kubus.thread_safety import prepared
+
+if TYPE_CHECKING:
+    from kubus.api_types.autoscaling_v2 import MetricIdentifier, MetricSpec, ObjectMetricSource
+    from kubus.api_types.meta_v1 import LabelSelector
 
 RESOURCE_METRICS_GROUP = "metrics.k8s.io"
 CUSTOM, EXTERNAL = "custom.metrics.k8s.io", "external.metrics.k8s.io"
@@ -76,12 +81,15 @@ class _MetricValueList(msgspec.Struct):
     items: list[_MetricValue]
 
 
+_ListT = TypeVar("_ListT", _PodMetricsList, _MetricValueList)
+
+
 class MetricsReader:
     def __init__(self, api: ApiClient, kinds: RestMapper):
         self._api = api
         self._kinds = kinds
 
-    async def read(self, metric: Object, namespace: str, selector: str) -> Samples | int:
+    async def read(self, metric: MetricSpec, namespace: str, selector: str) -> Samples | int:
         """Return an autoscaler metric as per-Pod samples or a single value. Raises MetricsUnavailableError.
 
         `selector` is the label selector string of the scaled Pods.
@@ -91,14 +99,14 @@ class MetricsReader:
         except BadQuantity as error:
             raise MetricsUnavailableError(f"unable to fetch metrics: {error}") from error
 
-    async def _read_by_source_type(self, metric: Object, namespace: str, selector: str) -> Samples | int:
+    async def _read_by_source_type(self, metric: MetricSpec, namespace: str, selector: str) -> Samples | int:
         kind = metric.get("type")
         match kind:
-            case "Resource" | "ContainerResource":
-                source = metric["resource" if kind == "Resource" else "containerResource"]
-                return await self._read_resource_metric(
-                    namespace, selector, source["name"], source.get("container", "")
-                )
+            case "Resource":
+                return await self._read_resource_metric(namespace, selector, metric["resource"]["name"], "")
+            case "ContainerResource":
+                source = metric["containerResource"]
+                return await self._read_resource_metric(namespace, selector, source["name"], source["container"])
             case "Pods":
                 wanted = metric["pods"]["metric"]
                 try:
@@ -127,7 +135,7 @@ class MetricsReader:
                 )
         return samples
 
-    async def _read_pods_metric(self, metric: Object, namespace: str, selector: str) -> Samples:
+    async def _read_pods_metric(self, metric: MetricIdentifier, namespace: str, selector: str) -> Samples:
         base = await self._custom_metrics_api_path()
         path = f"{base}/namespaces/{quote(namespace, safe='')}/pods/*/{quote(metric['name'], safe='')}"
         query = {"labelSelector": selector, "metricLabelSelector": selector_string(metric.get("selector"))}
@@ -141,7 +149,7 @@ class MetricsReader:
             for one in found.items
         }
 
-    async def _read_object_metric(self, source: Object, namespace: str) -> int:
+    async def _read_object_metric(self, source: ObjectMetricSource, namespace: str) -> int:
         target, name = source["describedObject"], quote(source["metric"]["name"], safe="")
         described = quote(target["name"], safe="")
         place = f"namespaces/{quote(namespace, safe='')}"
@@ -160,7 +168,7 @@ class MetricsReader:
             raise MetricsUnavailableError("no metrics returned from custom metrics API")
         return milli(values[0].value)
 
-    async def _read_external_metric(self, metric: Object, namespace: str) -> int:
+    async def _read_external_metric(self, metric: MetricIdentifier, namespace: str) -> int:
         place = f"namespaces/{quote(namespace, safe='')}/{quote(metric['name'], safe='')}"
         query = {"labelSelector": selector_string(metric.get("selector"))}
         found = await self._query_metrics_api(
@@ -179,7 +187,7 @@ class MetricsReader:
             reason = f"no custom metrics API ({CUSTOM}) registered"
             raise MetricsUnavailableError(f"unable to fetch metrics from custom metrics API: {reason}") from error
 
-    async def _query_metrics_api(self, path: str, api: str, shape: type[Any], **query: str) -> Any:
+    async def _query_metrics_api(self, path: str, api: str, shape: type[_ListT], **query: str) -> _ListT:
         try:
             response = await self._api.call(
                 "GET", path, urlencode({name: text for name, text in query.items() if text})
@@ -189,7 +197,7 @@ class MetricsReader:
             raise MetricsUnavailableError(f"unable to fetch metrics from {api} metrics API: {error}") from error
 
 
-def selector_string(selector: Object | None) -> str:
+def selector_string(selector: LabelSelector | None) -> str:
     """Format a LabelSelector as the value of a query parameter."""
     requirements = [f"{key}={value}" for key, value in sorted(((selector or {}).get("matchLabels") or {}).items())]
     for one in (selector or {}).get("matchExpressions") or ():

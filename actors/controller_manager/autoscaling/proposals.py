@@ -1,10 +1,12 @@
 """Computes the desired replica count and the status entry for one autoscaler metric."""
 
+from __future__ import annotations
+
 import math
 from collections.abc import Sequence
 from dataclasses import dataclass
 from decimal import Decimal
-from typing import NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
 from kubus.actors.controller_manager.autoscaling.metrics import MetricsUnavailableError, Samples
 from kubus.actors.controller_manager.autoscaling.samples import (
@@ -13,10 +15,13 @@ from kubus.actors.controller_manager.autoscaling.samples import (
     calculate_replicas,
     group_pods,
 )
-from kubus.actors.controller_manager.objects.pods import Pod, is_ready, phase
-from kubus.api.meta import Object
+from kubus.actors.controller_manager.objects.pods import is_ready, phase
 from kubus.api.quantity import cpu_millis as milli
 from kubus.api.quantity import format_quantity
+
+if TYPE_CHECKING:
+    from kubus.api_types.autoscaling_v2 import MetricSpec, MetricStatus, MetricTarget, MetricValueStatus
+    from kubus.api_types.core_v1 import Pod
 
 NO_PODS_MESSAGE = "no pods returned by selector while calculating replica count"
 
@@ -37,49 +42,59 @@ class ReplicaProposal(NamedTuple):
 
     replicas: int
     name: str
-    status: Object
+    status: MetricStatus
 
 
-def propose_replicas(metric: Object, found: Samples | int, scaled: TargetState) -> ReplicaProposal:
+def propose_replicas(metric: MetricSpec, found: Samples | int, scaled: TargetState) -> ReplicaProposal:
     """Return the replica count that a metric proposes. Raises MetricsUnavailableError if it cannot be computed."""
-    kind = metric["type"]
-    part = kind[0].lower() + kind[1:]
-    source = metric[part]
     if isinstance(found, int):
-        replicas, current = _replicas_for_object_or_external_metric(source["target"], found, scaled)
-    elif kind == "Pods":
-        replicas, current = _replicas_for_average(milli(source["target"]["averageValue"]), found, scaled, "")
-    else:
-        replicas, current = _replicas_for_resource(source, found, scaled)
-    kept = {name: source[name] for name in ("name", "container", "metric", "describedObject") if name in source}
-    return ReplicaProposal(
-        replicas, _describe_metric(metric, source), {"type": kind, part: {**kept, "current": current}}
-    )
+        return _propose_from_value(metric, found, scaled)
+    if metric["type"] != "Pods":
+        return _propose_from_resource_usage(metric, found, scaled)
+    identifier, target = metric["pods"]["metric"], metric["pods"]["target"]
+    replicas, current = _replicas_for_average(milli(target["averageValue"]), found, scaled, "")
+    status: MetricStatus = {"type": "Pods", "pods": {"metric": identifier, "current": current}}
+    return ReplicaProposal(replicas, f"pods metric {identifier['name']}", status)
 
 
-def _describe_metric(metric: Object, source: Object) -> str:
-    match metric["type"]:
-        case "Pods":
-            return f"pods metric {source['metric']['name']}"
-        case "Object":
-            return f"{source['describedObject']['kind']} metric {source['metric']['name']}"
-        case "External":
-            return f"external metric {source['metric']['name']}"
-    percent = " utilization (percentage of request)" if source["target"].get("averageUtilization") is not None else ""
-    return f"{source['name']} {'container ' if 'container' in source else ''}resource{percent}"
+def _propose_from_value(metric: MetricSpec, value: int, scaled: TargetState) -> ReplicaProposal:
+    kind = metric["type"]
+    source = metric["object"] if kind == "Object" else metric["external"]
+    identifier = source["metric"]
+    replicas, current = _replicas_for_object_or_external_metric(source["target"], value, scaled)
+    status: MetricStatus = {"type": kind}
+    if kind == "External":
+        status["external"] = {"metric": identifier, "current": current}
+        return ReplicaProposal(replicas, f"external metric {identifier['name']}", status)
+    described = metric["object"]["describedObject"]
+    status["object"] = {"metric": identifier, "describedObject": described, "current": current}
+    return ReplicaProposal(replicas, f"{described['kind']} metric {identifier['name']}", status)
 
 
-def _replicas_for_resource(source: Object, samples: Samples, scaled: TargetState) -> tuple[int, Object]:
+def _propose_from_resource_usage(metric: MetricSpec, samples: Samples, scaled: TargetState) -> ReplicaProposal:
+    kind = metric["type"]
+    source = metric["resource"] if kind == "Resource" else metric["containerResource"]
+    container = "" if kind == "Resource" else metric["containerResource"]["container"]
     resource, target = source["name"], source["target"]
+    replicas, current = _replicas_for_resource(resource, container, target, samples, scaled)
+    percent = " utilization (percentage of request)" if target.get("averageUtilization") is not None else ""
+    status: MetricStatus = {"type": kind}
+    if kind == "Resource":
+        status["resource"] = {"name": resource, "current": current}
+        return ReplicaProposal(replicas, f"{resource} resource{percent}", status)
+    status["containerResource"] = {"name": resource, "container": container, "current": current}
+    return ReplicaProposal(replicas, f"{resource} container resource{percent}", status)
+
+
+def _replicas_for_resource(
+    resource: str, container: str, target: MetricTarget, samples: Samples, scaled: TargetState
+) -> tuple[int, MetricValueStatus]:
     if target.get("averageValue") is not None:
         return _replicas_for_average(milli(target["averageValue"]), samples, scaled, resource)
     _raise_if_no_pods(scaled)
     groups = group_pods(scaled.pods, samples, resource, scaled.now)
     average = average_usage(groups.samples)
-    requests = {
-        pod["metadata"]["name"]: resource_request_milli(pod, resource, source.get("container", ""))
-        for pod in scaled.pods
-    }
+    requests = {pod["metadata"]["name"]: resource_request_milli(pod, resource, container) for pod in scaled.pods}
     percent = target["averageUtilization"]
 
     def utilization_ratio(samples: Samples) -> float:
@@ -95,7 +110,9 @@ def _replicas_for_resource(source: Object, samples: Samples, scaled: TargetState
     }
 
 
-def _replicas_for_average(wanted: int, samples: Samples, scaled: TargetState, resource: str) -> tuple[int, Object]:
+def _replicas_for_average(
+    wanted: int, samples: Samples, scaled: TargetState, resource: str
+) -> tuple[int, MetricValueStatus]:
     _raise_if_no_pods(scaled)
     groups = group_pods(scaled.pods, samples, resource, scaled.now)
     average = average_usage(groups.samples)
@@ -105,7 +122,9 @@ def _replicas_for_average(wanted: int, samples: Samples, scaled: TargetState, re
     return replicas, {"averageValue": _format_milli_quantity(average)}
 
 
-def _replicas_for_object_or_external_metric(target: Object, value: int, scaled: TargetState) -> tuple[int, Object]:
+def _replicas_for_object_or_external_metric(
+    target: MetricTarget, value: int, scaled: TargetState
+) -> tuple[int, MetricValueStatus]:
     """Return the desired replica count and the status entry for an Object or External metric."""
     if target.get("averageValue") is not None:
         wanted = milli(target["averageValue"])

@@ -5,8 +5,10 @@ scale is written before the status, so a crash in between loses only a status up
 order: without the ScaledToZero condition, zero replicas mean that a user has paused the HPA.
 """
 
+from __future__ import annotations
+
 from collections.abc import Sequence
-from typing import NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
 from kubus.actors.controller_manager.autoscaling.behavior import (
     PendingScaleChange,
@@ -27,9 +29,18 @@ from kubus.actors.controller_manager.control_loop.actions import (
     update_status_if_changed,
 )
 from kubus.actors.controller_manager.objects.conditions import remove_condition, set_condition
-from kubus.actors.controller_manager.objects.pods import Pod
 from kubus.api import features
-from kubus.api.meta import Object, deep_copy, get_condition, rfc3339
+from kubus.api.meta import deep_copy, get_condition, rfc3339
+
+if TYPE_CHECKING:
+    from kubus.api_types.autoscaling_v1 import Scale
+    from kubus.api_types.autoscaling_v2 import (
+        HorizontalPodAutoscaler,
+        HorizontalPodAutoscalerStatus,
+        MetricSpec,
+        MetricStatus,
+    )
+    from kubus.api_types.core_v1 import Pod
 
 AUTOSCALERS = "horizontalpodautoscalers.autoscaling/v2"
 ABLE_TO_SCALE, SCALING_ACTIVE, SCALING_LIMITED = "AbleToScale", "ScalingActive", "ScalingLimited"
@@ -55,7 +66,7 @@ class ScaleTarget(NamedTuple):
     """The workload that an HPA scales: its Scale object, its Pods, and the HPAs that compete for them."""
 
     resource: str
-    scale: Object
+    scale: Scale
     pods: Sequence[Pod]
     conflicting_autoscalers: Sequence[str] = ()
 
@@ -76,7 +87,7 @@ MetricResult = Samples | int | MetricsUnavailableError  # a metric's value, or t
 
 
 def reconcile(
-    autoscaler: Object,
+    autoscaler: HorizontalPodAutoscaler,
     target: ScaleTarget,
     found: Sequence[MetricResult],
     history: ScalingHistory,
@@ -110,14 +121,17 @@ def reconcile(
     )
 
 
-def _write_status(autoscaler: Object, status: Object, events: Sequence[Action] = ()) -> list[Action]:
+def _write_status(
+    autoscaler: HorizontalPodAutoscaler, status: HorizontalPodAutoscalerStatus, events: Sequence[Action] = ()
+) -> list[Action]:
     if features.enabled("HPAGeneration") and (generation := autoscaler["metadata"].get("generation")):
-        for part in (status, *status["conditions"]):
-            part["observedGeneration"] = generation
+        status["observedGeneration"] = generation
+        for condition in status["conditions"]:
+            condition["observedGeneration"] = generation
     return update_status_if_changed(AUTOSCALERS, autoscaler, status, events)
 
 
-def _update_scaled_to_zero(status: Object, current: int, desired: int, now: float) -> None:
+def _update_scaled_to_zero(status: HorizontalPodAutoscalerStatus, current: int, desired: int, now: float) -> None:
     if not features.enabled("HPAScaleToZero"):
         remove_condition(status, SCALED_TO_ZERO)
     elif current and not desired:
@@ -129,12 +143,12 @@ def _update_scaled_to_zero(status: Object, current: int, desired: int, now: floa
         set_condition(status, SCALED_TO_ZERO, "False", "NotScaledToZero", message, now)
 
 
-def _has_scaled_to_zero(status: Object) -> bool:
+def _has_scaled_to_zero(status: HorizontalPodAutoscalerStatus) -> bool:
     condition = get_condition(status.get("conditions"), SCALED_TO_ZERO)
     return condition is not None and condition["status"] == "True"
 
 
-def report_scale_error(autoscaler: Object, error: str, now: float) -> list[Action]:
+def report_scale_error(autoscaler: HorizontalPodAutoscaler, error: str, now: float) -> list[Action]:
     """Return the actions that report on an HPA that the scale subresource of its workload could not be read."""
     status = _copy_status(autoscaler)
     message = f"the HPA controller was unable to get the target's current scale: {error}"
@@ -144,11 +158,11 @@ def report_scale_error(autoscaler: Object, error: str, now: float) -> list[Actio
 
 
 def _compute_desired_replicas(
-    autoscaler: Object,
+    autoscaler: HorizontalPodAutoscaler,
     target: ScaleTarget,
     found: Sequence[MetricResult],
     history: ScalingHistory,
-    status: Object,
+    status: HorizontalPodAutoscalerStatus,
     events: list[Action],
     now: float,
 ) -> tuple[_DesiredReplicas, ScalingHistory]:
@@ -181,10 +195,10 @@ def _compute_desired_replicas(
 
 
 def _highest_replica_proposal(
-    autoscaler: Object,
+    autoscaler: HorizontalPodAutoscaler,
     target: ScaleTarget,
     found: Sequence[MetricResult],
-    status: Object,
+    status: HorizontalPodAutoscalerStatus,
     events: list[Action],
     now: float,
 ) -> ReplicaProposal | None:
@@ -201,16 +215,17 @@ def _highest_replica_proposal(
         now,
     )
     metrics, proposals, failures = autoscaler["spec"].get("metrics") or [], [], []
-    status["currentMetrics"] = []  # clients pair the entries with spec.metrics by position
+    statuses: list[MetricStatus] = []  # clients pair the entries with spec.metrics by position
     for metric, value in zip(metrics, found, strict=True):
         try:
             if isinstance(value, MetricsUnavailableError):
                 raise value
             proposals.append(propose_replicas(metric, value, scaled))
-            status["currentMetrics"].append(proposals[-1].status)
+            statuses.append(proposals[-1].status)
         except MetricsUnavailableError as error:
             failures.append(describe_metric_failure(metric, error))
-            status["currentMetrics"].append({"type": ""})
+            statuses.append({"type": ""})
+    status["currentMetrics"] = statuses
     events += [EmitEvent(autoscaler, "Warning", one.reason, one.message) for one in failures]
     best = max(proposals, key=lambda one: one.replicas, default=None)
     if best is None or (failures and best.replicas < scaled.replicas):
@@ -222,7 +237,12 @@ def _highest_replica_proposal(
 
 
 def _report_missing_metrics(
-    autoscaler: Object, count: int, failures: list[MetricFailure], status: Object, events: list[Action], now: float
+    autoscaler: HorizontalPodAutoscaler,
+    count: int,
+    failures: list[MetricFailure],
+    status: HorizontalPodAutoscalerStatus,
+    events: list[Action],
+    now: float,
 ) -> None:
     first = failures[0]
     message = f"the HPA was unable to compute the replica count: {first.message}"
@@ -242,7 +262,7 @@ def _selector_error(target: ScaleTarget) -> tuple[str, str] | None:
     return None
 
 
-def _build_scale_update(autoscaler: Object, target: ScaleTarget, desired: _DesiredReplicas) -> Update:
+def _build_scale_update(autoscaler: HorizontalPodAutoscaler, target: ScaleTarget, desired: _DesiredReplicas) -> Update:
     message = f"New size: {desired.replicas}; reason: {desired.reason}"
     return Update(
         target.resource,
@@ -253,14 +273,14 @@ def _build_scale_update(autoscaler: Object, target: ScaleTarget, desired: _Desir
     )
 
 
-def _copy_status(autoscaler: Object) -> Object:
+def _copy_status(autoscaler: HorizontalPodAutoscaler) -> HorizontalPodAutoscalerStatus:
     return deep_copy(autoscaler.get("status") or {})
 
 
-def describe_metric_failure(metric: Object, error: MetricsUnavailableError) -> MetricFailure:
+def describe_metric_failure(metric: MetricSpec, error: MetricsUnavailableError) -> MetricFailure:
     kind, message = metric["type"], str(error)
     if kind in ("Resource", "ContainerResource"):
-        source = _metric_source(metric)
+        source = metric["resource"] if kind == "Resource" else metric["containerResource"]
         which = "usage" if source["target"].get("averageUtilization") is None else "utilization"
         message = f"failed to get {source['name']} {which}: {message}"
     reason = _FAILURE_REASON_BY_METRIC_TYPE.get(kind)
@@ -269,18 +289,12 @@ def describe_metric_failure(metric: Object, error: MetricsUnavailableError) -> M
     return MetricFailure(reason, message, f"failed to get {_metric_name(metric)} metric value: {message}")
 
 
-def _metric_name(metric: Object) -> str:
+def _metric_name(metric: MetricSpec) -> str:
     match metric["type"]:
         case "Resource":
-            return f"{_metric_source(metric)['name']} resource"
+            return f"{metric['resource']['name']} resource"
         case "ContainerResource":
-            return f"{_metric_source(metric)['container']} container"
+            return f"{metric['containerResource']['container']} container"
         case "External":
-            return f"{_metric_source(metric)['metric']['name']} external"
-    return str(metric["type"]).lower()
-
-
-def _metric_source(metric: Object) -> Object:
-    kind = metric["type"]
-    found: Object = metric[kind[0].lower() + kind[1:]]
-    return found
+            return f"{metric['external']['metric']['name']} external"
+    return metric["type"].lower()

@@ -4,13 +4,19 @@ Terminating Pods and the CPU usage of starting Pods are ignored. Missing samples
 usage when scaling down and zero when scaling up.
 """
 
+from __future__ import annotations
+
 import math
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
+from typing import TYPE_CHECKING
 
 from kubus.actors.controller_manager.autoscaling.metrics import MetricsUnavailableError, PodMetricSample, Samples
-from kubus.actors.controller_manager.objects.pods import Pod, condition, is_terminating, phase
+from kubus.actors.controller_manager.objects.pods import condition, is_terminating, phase
 from kubus.actors.controller_manager.objects.timestamps import to_epoch_seconds
+
+if TYPE_CHECKING:
+    from kubus.api_types.core_v1 import Pod
 
 # CPU initialization period, in which a Pod's CPU usage counts only while it is ready.
 CPU_INITIALIZATION_PERIOD_S = 300.0

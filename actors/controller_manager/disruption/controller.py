@@ -3,8 +3,10 @@
 The decision logic is imported on first use, because many clusters have no PDBs.
 """
 
+from __future__ import annotations
+
 from collections.abc import Iterable
-from typing import Any
+from typing import TYPE_CHECKING
 
 from kubus.actors.controller_manager.control_loop.actions import Action, Failure
 from kubus.actors.controller_manager.control_loop.controller import Controller
@@ -15,12 +17,19 @@ from kubus.actors.controller_manager.control_loop.relations import (
     objects_selecting,
     select_by_labels,
 )
-from kubus.actors.controller_manager.objects.pods import Pod, condition, is_ready, is_terminating
+from kubus.actors.controller_manager.objects.pods import condition, is_ready, is_terminating
 from kubus.actors.controller_manager.objects.scales import ScaleReader, ScaleUnavailableError
-from kubus.api.meta import Object, controller_of, key_of
+from kubus.api.meta import controller_of, key_of
 from kubus.api.objects.disruption import DISRUPTION_TARGET
 from kubus.api.selectors import from_label_selector
 from kubus.runtime.informer import Informer
+from kubus.runtime.objects import ResourceName
+
+if TYPE_CHECKING:
+    from kubus.actors.controller_manager.objects.pods import Replicated
+    from kubus.api_types.core_v1 import Pod
+    from kubus.api_types.meta_v1 import ObjectMeta
+    from kubus.api_types.policy_v1 import PodDisruptionBudget
 
 BUDGETS = "poddisruptionbudgets.policy"
 SCALABLE_OWNER_RESOURCES = ("replicasets.apps", "deployments.apps", "statefulsets.apps", "replicationcontrollers")
@@ -31,10 +40,11 @@ class DisruptionController(Controller):
     throttles_slow_keys = True
 
     def register_watches(self) -> None:
-        self.budgets = self.watch(BUDGETS)
-        self.pods = self.watch("pods", self._keys_affected_by_pod, after_sync=True)
-        self.owners: dict[str, Informer] = {
-            resource: self.watch(resource, self._keys_affected_by_owner) for resource in SCALABLE_OWNER_RESOURCES
+        self.budgets = self.watch(ResourceName["PodDisruptionBudget"](BUDGETS))
+        self.pods = self.watch(ResourceName["Pod"]("pods"), self._keys_affected_by_pod, after_sync=True)
+        self.owners: dict[str, Informer[Replicated]] = {
+            resource: self.watch(ResourceName["Replicated"](resource), self._keys_affected_by_owner)
+            for resource in SCALABLE_OWNER_RESOURCES
         }
         index_by_selector(self.caches, self.budgets)
         index_by_label(self.caches, self.pods)
@@ -56,7 +66,7 @@ class DisruptionController(Controller):
                 return reconcile.disallow_disruptions(budget, str(error), self.clock.wall())
         return await self.decide(key, reconcile.reconcile, budget, pods, size, self.clock.wall())
 
-    def _pods_selected_by(self, budget: Object) -> list[Pod]:
+    def _pods_selected_by(self, budget: PodDisruptionBudget) -> list[Pod]:
         return select_by_labels(self.pods, namespace_of(budget), from_label_selector(budget["spec"].get("selector")))
 
     def _keys_affected_by_pod(self, key: str, old: Pod | None, new: Pod | None) -> Iterable[str]:
@@ -66,14 +76,15 @@ class DisruptionController(Controller):
             return ()
         return {name for pod in (old, new) if pod is not None for name in self._matching_budgets(pod, pod["metadata"])}
 
-    def _keys_affected_by_owner(self, key: str, old: Object | None, new: Object | None) -> Iterable[str]:
+    def _keys_affected_by_owner(self, key: str, old: Replicated | None, new: Replicated | None) -> Iterable[str]:
         """Return the keys of the PDBs that select a workload's Pods, if its replica count has changed."""
         if old is not None and new is not None and old["spec"].get("replicas") == new["spec"].get("replicas"):
             return ()
-        found = new or old or {}
+        found = new or old
+        assert found is not None
         return self._matching_budgets(found, (found["spec"].get("template") or {}).get("metadata") or {})
 
-    def _matching_budgets(self, found: Object, metadata: Object) -> list[str]:
+    def _matching_budgets(self, found: Pod | Replicated, metadata: ObjectMeta) -> list[str]:
         return [key_of(one) for one in objects_selecting(self.budgets, namespace_of(found), metadata.get("labels"))]
 
 
@@ -84,7 +95,7 @@ class StaleDisruptionController(Controller):
     workers = 1
 
     def register_watches(self) -> None:
-        self.pods = self.watch("pods", self._keys_affected_by_pod)
+        self.pods = self.watch(ResourceName["Pod"]("pods"), self._keys_affected_by_pod)
 
     async def compute_actions(self, key: str, failure: Failure | None) -> list[Action]:
         from kubus.actors.controller_manager.disruption.reconcile import reset_stale_condition
@@ -97,7 +108,7 @@ class StaleDisruptionController(Controller):
         return (key,) if target is not None and target.get("status") == "True" else ()
 
 
-def _relevant_fields(pod: Pod) -> tuple[Any, ...]:
+def _relevant_fields(pod: Pod) -> tuple[str, dict[str, str] | None, bool, bool, str | None]:
     """Return the Pod fields that affect a PodDisruptionBudget. Most Pod updates change none of them."""
     owner = controller_of(pod) or {}
     return pod["metadata"]["uid"], pod["metadata"].get("labels"), is_ready(pod), is_terminating(pod), owner.get("uid")

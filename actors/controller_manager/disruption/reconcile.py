@@ -4,7 +4,10 @@ An eviction records the Pod in `disruptedPods` before deleting it, so that a sta
 Pod that still exists two minutes later is counted again.
 """
 
+from __future__ import annotations
+
 from collections.abc import Sequence
+from typing import TYPE_CHECKING
 
 from kubus.actors.controller_manager.control_loop.actions import (
     Action,
@@ -14,12 +17,16 @@ from kubus.actors.controller_manager.control_loop.actions import (
     update_status_if_changed,
 )
 from kubus.actors.controller_manager.disruption.scale import ExpectedScale
-from kubus.actors.controller_manager.objects.pods import Pod, condition, is_ready, is_terminal, is_terminating
+from kubus.actors.controller_manager.objects.pods import condition, is_ready, is_terminal, is_terminating
 from kubus.actors.controller_manager.objects.timestamps import to_epoch_seconds
 from kubus.actors.controller_manager.workloads.deployment.strategy import resolve_int_or_percent
-from kubus.api.meta import Object, deep_copy, rfc3339
+from kubus.api.meta import deep_copy, rfc3339
 from kubus.api.objects.disruption import DISRUPTION_TARGET, SYNC_FAILED, set_disruption_allowed, sync_disruption_allowed
 from kubus.runtime.cluster_time import Pace
+
+if TYPE_CHECKING:
+    from kubus.api_types.core_v1 import Pod, PodCondition
+    from kubus.api_types.policy_v1 import PodDisruptionBudget, PodDisruptionBudgetStatus
 
 BUDGETS = "poddisruptionbudgets.policy"
 DELETION_TIMEOUT_S = 120.0  # maximum time from eviction to deletion, as in Kubernetes
@@ -27,27 +34,28 @@ STALE_CONDITION_AGE_S = 120.0  # age at which a DisruptionTarget condition is re
 SCALE_POLL_S = 60.0  # poll interval for replica counts that are not cached
 
 
-def needs_owner_scale(budget: Object) -> bool:
+def needs_owner_scale(budget: PodDisruptionBudget) -> bool:
     """Return whether the expected Pod count depends on the replica counts of the Pods' owners."""
     return budget["spec"].get("maxUnavailable") is not None or isinstance(budget["spec"].get("minAvailable"), str)
 
 
-def reconcile(budget: Object, pods: Sequence[Pod], scale: ExpectedScale, now: float) -> list[Action]:
+def reconcile(budget: PodDisruptionBudget, pods: Sequence[Pod], scale: ExpectedScale, now: float) -> list[Action]:
     """Return a status update if needed, and a requeue for the next timeout. `pods` are the PDB's selected Pods."""
     disrupted, events = _build_disrupted_pods(budget, pods, now)
     expected, desired = _expected_pod_counts(budget, pods, scale)
     healthy = sum(
         is_ready(pod) and not is_terminating(pod) and pod["metadata"]["name"] not in disrupted for pod in pods
     )
-    status = {
+    status: PodDisruptionBudgetStatus = {
         "currentHealthy": healthy,
         "desiredHealthy": desired,
         "disruptionsAllowed": max(0, healthy - desired) if expected > 0 else 0,
         "expectedPods": expected,
         "observedGeneration": budget["metadata"].get("generation", 0),
         "conditions": deep_copy((budget.get("status") or {}).get("conditions") or []),
-        **({"disruptedPods": disrupted} if disrupted else {}),
     }
+    if disrupted:
+        status["disruptedPods"] = disrupted
     sync_disruption_allowed(status, now)
     waits = [to_epoch_seconds(at) + DELETION_TIMEOUT_S - now for at in disrupted.values()]
     waits += [SCALE_POLL_S] if scale.needs_polling else []
@@ -56,9 +64,9 @@ def reconcile(budget: Object, pods: Sequence[Pod], scale: ExpectedScale, now: fl
     return [*_no_pods_or_unmanaged_pods_events(budget, pods, scale), *update, *requeue]
 
 
-def disallow_disruptions(budget: Object, error: str, now: float) -> list[Action]:
+def disallow_disruptions(budget: PodDisruptionBudget, error: str, now: float) -> list[Action]:
     """Return actions that disallow all disruptions because the expected Pod count cannot be determined."""
-    status = deep_copy(budget.get("status") or {}) | {"disruptionsAllowed": 0}
+    status: PodDisruptionBudgetStatus = deep_copy(budget.get("status") or {}) | {"disruptionsAllowed": 0}
     set_disruption_allowed(status, "False", SYNC_FAILED, error, now)
     message = f"Failed to calculate the number of expected pods: {error}"
     event = EmitEvent(budget, "Warning", "CalculateExpectedPodCountFailed", message)
@@ -74,9 +82,9 @@ def reset_stale_condition(pod: Pod, now: float) -> list[Action]:
     if left_s > 0:
         return [RequeueAfter(left_s)]
     metadata = pod["metadata"]
-    reset = {"type": DISRUPTION_TARGET, "status": "False", "lastTransitionTime": rfc3339(now)}
+    reset: PodCondition = {"type": DISRUPTION_TARGET, "status": "False", "lastTransitionTime": rfc3339(now)}
     conditions = [reset if one is target else one for one in pod["status"]["conditions"]]
-    patch = {"metadata": {"resourceVersion": metadata["resourceVersion"]}, "status": {"conditions": conditions}}
+    patch: Pod = {"metadata": {"resourceVersion": metadata["resourceVersion"]}, "status": {"conditions": conditions}}
     return [Patch("pods", metadata["namespace"], metadata["name"], patch, subresource="status")]
 
 
@@ -88,7 +96,7 @@ def has_expirable_disruption_condition(pod: Pod) -> bool:
     return not is_terminating(pod) and not is_terminal(pod)
 
 
-def _expected_pod_counts(budget: Object, pods: Sequence[Pod], scale: ExpectedScale) -> tuple[int, int]:
+def _expected_pod_counts(budget: PodDisruptionBudget, pods: Sequence[Pod], scale: ExpectedScale) -> tuple[int, int]:
     """Return the expected number of Pods and the desired number of healthy Pods."""
     max_unavailable, min_available = budget["spec"].get("maxUnavailable"), budget["spec"].get("minAvailable")
     if max_unavailable is not None:
@@ -100,7 +108,9 @@ def _expected_pod_counts(budget: Object, pods: Sequence[Pod], scale: ExpectedSca
     return (0, 0) if min_available is None else (len(pods), min_available)
 
 
-def _build_disrupted_pods(budget: Object, pods: Sequence[Pod], now: float) -> tuple[dict[str, str], list[Action]]:
+def _build_disrupted_pods(
+    budget: PodDisruptionBudget, pods: Sequence[Pod], now: float
+) -> tuple[dict[str, str], list[Action]]:
     """Return the evicted Pods that await deletion, and Events for those that were not deleted in time."""
     recorded = (budget.get("status") or {}).get("disruptedPods") or {}
     waiting: dict[str, str] = {}
@@ -123,7 +133,9 @@ def _build_disrupted_pods(budget: Object, pods: Sequence[Pod], now: float) -> tu
     return waiting, events
 
 
-def _no_pods_or_unmanaged_pods_events(budget: Object, pods: Sequence[Pod], scale: ExpectedScale) -> list[Action]:
+def _no_pods_or_unmanaged_pods_events(
+    budget: PodDisruptionBudget, pods: Sequence[Pod], scale: ExpectedScale
+) -> list[Action]:
     events: list[Action] = []
     if not pods:
         events.append(EmitEvent(budget, "Normal", "NoPods", "No matching pods found"))

@@ -4,14 +4,21 @@ Common owner kinds are read from caches, and others through their scale subresou
 its ReplicaSets, so that a rollout is not counted twice.
 """
 
+from __future__ import annotations
+
 from collections.abc import Callable, Sequence
-from typing import NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
 from kubus.actors.controller_manager.control_loop.relations import namespace_of
-from kubus.actors.controller_manager.objects.pods import Pod
 from kubus.actors.controller_manager.objects.scales import ScaleReader, ScaleUnavailableError
 from kubus.api.errors import ApiError
-from kubus.api.meta import Object, controller_of
+from kubus.api.meta import controller_of
+
+if TYPE_CHECKING:
+    from kubus.actors.controller_manager.objects.pods import Replicated
+    from kubus.api_types.autoscaling_v1 import Scale
+    from kubus.api_types.core_v1 import Pod
+    from kubus.api_types.meta_v1 import OwnerReference
 
 # Maps (group, kind) to the resource for owners whose replica count is cached.
 CACHED_OWNER_RESOURCES = {
@@ -29,7 +36,7 @@ class ExpectedScale(NamedTuple):
 
 
 async def sum_owner_replicas(
-    pods: Sequence[Pod], cached: Callable[[str, str], Object | None], scales: ScaleReader
+    pods: Sequence[Pod], cached: Callable[[str, str], Replicated | None], scales: ScaleReader
 ) -> ExpectedScale:
     """Sum the desired replicas of the Pods' owners. Raises ScaleUnavailableError if an owner has no scale."""
     found: dict[str, int] = {}
@@ -41,14 +48,16 @@ async def sum_owner_replicas(
             unmanaged.append(pod["metadata"]["name"])
         elif owner["uid"] not in seen:
             seen.add(owner["uid"])
-            known = _get_cached_owner(owner, namespace_of(pod), cached)
+            known: Replicated | Scale | None = _get_cached_owner(owner, namespace_of(pod), cached)
             if known is None:
                 needs_polling, known = True, await _fetch_scale(owner, pod, scales)
             found[known["metadata"]["uid"]] = (known.get("spec") or {}).get("replicas") or 0
     return ExpectedScale(sum(found.values()), tuple(unmanaged), needs_polling)
 
 
-def _get_cached_owner(reference: Object, namespace: str, cached: Callable[[str, str], Object | None]) -> Object | None:
+def _get_cached_owner(
+    reference: OwnerReference, namespace: str, cached: Callable[[str, str], Replicated | None]
+) -> Replicated | None:
     """Return a Pod's owner from the cache, or None. For a Deployment's ReplicaSet, return the Deployment."""
     resource = CACHED_OWNER_RESOURCES.get((reference["apiVersion"].rpartition("/")[0], reference["kind"]))
     found = cached(resource, f"{namespace}/{reference['name']}") if resource is not None else None
@@ -60,7 +69,7 @@ def _get_cached_owner(reference: Object, namespace: str, cached: Callable[[str, 
     return _get_cached_owner(parent, namespace, cached) or found
 
 
-async def _fetch_scale(owner: Object, pod: Pod, scales: ScaleReader) -> Object:
+async def _fetch_scale(owner: OwnerReference, pod: Pod, scales: ScaleReader) -> Scale:
     not_found = ScaleUnavailableError(f'found no controllers for pod "{pod["metadata"]["name"]}"')
     try:
         _, found = await scales.get(owner["apiVersion"], owner["kind"], namespace_of(pod), owner["name"])

@@ -4,7 +4,7 @@
 converged object causes no write.
 """
 
-from typing import Any, Generic, TypedDict
+from typing import Generic, TypedDict, cast
 
 from kubus.api import meta
 from kubus.runtime.objects import Object, ObjectT, ReadOnlyObject
@@ -31,7 +31,7 @@ def with_observed_condition(
     set_condition(status, type_, value, reason, message, now)
     condition = next(entry for entry in status["conditions"] if entry["type"] == type_)
     condition["message"] = message
-    set_or_remove_field(condition, "observedGeneration", obj["metadata"].get("generation", 0))
+    set_or_remove_fields(condition, {"observedGeneration": obj["metadata"].get("generation", 0)})
     return status
 
 
@@ -46,9 +46,11 @@ def remove_condition(status: HasConditions[ObjectT] | Object, type_: str) -> Non
         del status["conditions"]
 
 
-def set_or_remove_field(status: dict[str, Any], name: str, value: str | int) -> None:
-    """Set a status field, or remove it if the value is zero or empty, as Kubernetes does."""
-    if value:
-        status[name] = value
-    else:
-        status.pop(name, None)
+def set_or_remove_fields(status: ObjectT, fields: ObjectT) -> None:
+    """Copy fields to a status, and remove those whose value is zero or empty, as Kubernetes does."""
+    target = cast(Object, status)  # a TypedDict cannot be written by a computed key
+    for name, value in fields.items():
+        if value:
+            target[name] = value
+        else:
+            target.pop(name, None)

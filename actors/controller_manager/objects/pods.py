@@ -16,7 +16,10 @@ if TYPE_CHECKING:
     from typing_extensions import ReadOnly  # type checkers bundle it
 
     from kubus.actors.controller_manager.objects.conditions import HasConditions
-    from kubus.api_types.core_v1 import ContainerStatus
+    from kubus.api_types.apps_v1 import DaemonSet, Deployment, ReplicaSet, StatefulSet
+    from kubus.api_types.core_v1 import ContainerStatus, ReplicationController
+
+    Replicated = Deployment | ReplicaSet | ReplicationController | StatefulSet
 
     class HasStatus(TypedDict, Generic[ObjectT], total=False):
         status: ReadOnly[HasConditions[ObjectT]]
@@ -88,7 +91,7 @@ def max_container_restarts(pod: ReadOnlyObject) -> int:
     return max((container.get("restartCount", 0) for container in container_statuses(pod)), default=0)
 
 
-def replicas_of(workload: dict[str, Any]) -> int:
+def replicas_of(workload: Replicated) -> int:
     """Return a workload's `spec.replicas`, which defaults to 1."""
     replicas = workload["spec"].get("replicas")
     return 1 if replicas is None else replicas
@@ -101,7 +104,9 @@ def fields_affecting_owner(pod: ReadOnlyObject) -> tuple[Any, ...]:
     return identity, is_terminating(pod), phase(pod), ready.get("status"), ready.get("lastTransitionTime")
 
 
-def seconds_until_next_available(owner: dict[str, Any], pods: Iterable[Pod], now: float) -> float | None:
+def seconds_until_next_available(
+    owner: ReplicaSet | ReplicationController | StatefulSet | DaemonSet, pods: Iterable[ReadOnlyObject], now: float
+) -> float | None:
     """Return the seconds until the next ready Pod passes its owner's minReadySeconds, or None if none is waiting."""
     min_ready_s = owner["spec"].get("minReadySeconds") or 0
     if not min_ready_s:

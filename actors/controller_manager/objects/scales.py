@@ -4,12 +4,17 @@ References name a kind, but API paths need the resource's plural name. The mappi
 until a request returns NotFound.
 """
 
-from typing import NamedTuple
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, NamedTuple
 
 from kubus.api.client import ApiClient
 from kubus.api.errors import ApiError
-from kubus.api.meta import Object
 from kubus.api.objects.resource_lists import parse_resource_list
+from kubus.runtime.objects import ResourceName
+
+if TYPE_CHECKING:
+    from kubus.api_types.autoscaling_v1 import Scale
 
 MAX_CACHED_KINDS = 1000  # maximum number of cached kinds; the cache is cleared when it is full
 
@@ -71,13 +76,13 @@ class ScaleReader:
         self._api = api
         self.kinds = RestMapper(api)
 
-    async def get(self, api_version: str, kind: str, namespace: str, name: str) -> tuple[str, Object]:
+    async def get(self, api_version: str, kind: str, namespace: str, name: str) -> tuple[str, Scale]:
         """Return (resource, Scale) of an object. Raises ScaleUnavailableError, ApiError (NotFound too), BusError."""
         found = await self.kinds.resource_for_kind(api_version, kind)
         if not found.has_scale:
             raise ScaleUnavailableError(f"{found.name} does not implement the scale subresource")
         try:
-            return found.resource, await self._api.get(found.resource, name, namespace, "scale")
+            return found.resource, await self._api.get(ResourceName["Scale"](found.resource), name, namespace, "scale")
         except ApiError as error:
             if error.reason == "NotFound":
                 self.kinds.forget(api_version, kind)

@@ -5,14 +5,20 @@ A revision's name ends with a hash of the Pod template, so retrying a creation a
 number instead of creating a new one.
 """
 
+from __future__ import annotations
+
 from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass
-from typing import Any
+from typing import TYPE_CHECKING
 
 from kubus.actors.controller_manager.control_loop.actions import Action, Batch, Create, Delete, Update
 from kubus.actors.controller_manager.objects.pods import is_terminating
 from kubus.actors.controller_manager.workloads.deployment.revisions import are_equivalent, template_hash
 from kubus.api.meta import Object, owner_reference
+
+if TYPE_CHECKING:
+    from kubus.api_types.apps_v1 import ControllerRevision, DaemonSet, StatefulSet
+    from kubus.api_types.core_v1 import PodTemplateSpec
 
 CONTROLLER_REVISIONS = "controllerrevisions.apps"
 REVISION_LABEL = "controller-revision-hash"  # Pod label that names the revision the Pod was created from
@@ -29,18 +35,21 @@ class UpdateRevision:
     If `collides` is set, another template has the same name, and the workload must increment its collisionCount first.
     """
 
-    revision: Object
+    revision: ControllerRevision
     actions: list[Action]
     collides: bool = False
 
 
-def template_of(revision: Object) -> Object:
+def template_of(revision: ControllerRevision) -> PodTemplateSpec:
     """Return the pod template of a revision."""
-    template: Object = revision["data"]["spec"]["template"]
-    return {name: part for name, part in template.items() if name != "$patch"}
+    template = revision["data"]["spec"]["template"].copy()
+    template.pop("$patch", None)
+    return template
 
 
-def next_revision(owner: Object, revisions: Sequence[Object], named: Object | None) -> UpdateRevision:
+def next_revision(
+    owner: StatefulSet | DaemonSet, revisions: Sequence[ControllerRevision], named: ControllerRevision | None
+) -> UpdateRevision:
     """Return the ControllerRevision for a workload's current Pod template, and the actions that store it.
 
     `named` is an existing revision that already has the new revision's name. A terminating workload gets no actions.
@@ -58,23 +67,23 @@ def next_revision(owner: Object, revisions: Sequence[Object], named: Object | No
         )
     if same[-1] is known[-1]:
         return UpdateRevision(same[-1], [])
-    renumbered = {**same[-1], "revision": number}
+    renumbered: ControllerRevision = {**same[-1], "revision": number}
     return UpdateRevision(renumbered, [Update(CONTROLLER_REVISIONS, renumbered)])
 
 
-def revision_name(owner: Object) -> str:
+def revision_name(owner: StatefulSet | DaemonSet) -> str:
     """Return the name for a new revision of the owner's current template."""
     return f"{owner['metadata']['name'][:PREFIX_LIMIT_CHARS]}-{_current_template_hash(owner)}"
 
 
-def increment_collision_count(resource: str, owner: Object) -> Update:
+def increment_collision_count(resource: str, owner: StatefulSet | DaemonSet) -> Update:
     status = owner.get("status") or {}
     incremented = {**status, "collisionCount": (status.get("collisionCount") or 0) + 1}
     return Update(resource, {**owner, "status": incremented}, subresource="status")
 
 
 def prune_revisions(
-    owner: Object, revisions: Iterable[Object], live: Collection[str], counted: int = 0
+    owner: StatefulSet | DaemonSet, revisions: Iterable[ControllerRevision], live: Collection[str], counted: int = 0
 ) -> list[Action]:
     """Return deletions for a workload's old ControllerRevisions beyond its revisionHistoryLimit.
 
@@ -89,35 +98,37 @@ def prune_revisions(
     return [Batch(deletions, tolerant=True)] if deletions else []
 
 
-def _revision_data(owner: Object) -> Object:
+def _revision_data(owner: StatefulSet | DaemonSet) -> Object:
     """Return the revision's data, a strategic merge patch that clients apply to restore the template."""
     return {"spec": {"template": {**owner["spec"]["template"], "$patch": "replace"}}}
 
 
-def _current_template_hash(owner: Object) -> str:
+def _current_template_hash(owner: StatefulSet | DaemonSet) -> str:
     return template_hash(owner["spec"]["template"], (owner.get("status") or {}).get("collisionCount") or 0)
 
 
-def _new_revision(owner: Object, data: Object, number: int) -> Object:
+def _new_revision(owner: StatefulSet | DaemonSet, data: Object, number: int) -> ControllerRevision:
     metadata = owner["metadata"]
     labels = (owner["spec"]["template"].get("metadata") or {}).get("labels") or {}
     annotations = {k: v for k, v in (metadata.get("annotations") or {}).items() if k not in _ANNOTATIONS_NOT_COPIED}
     hash_label = REVISION_LABEL if owner["kind"] == "DaemonSet" else HASH_LABEL
-    return {
+    revision: ControllerRevision = {
         "apiVersion": "apps/v1",
         "kind": "ControllerRevision",
         "metadata": {
             "name": revision_name(owner),
             "namespace": metadata["namespace"],
             "labels": {**labels, hash_label: _current_template_hash(owner)},
-            **({"annotations": annotations} if annotations else {}),
             "ownerReferences": [owner_reference(owner)],
         },
         "data": data,
         "revision": number,
     }
+    if annotations:
+        revision["metadata"]["annotations"] = annotations
+    return revision
 
 
-def _oldest_first_sort_key(revision: Object) -> tuple[Any, ...]:
+def _oldest_first_sort_key(revision: ControllerRevision) -> tuple[int, str, str]:
     metadata = revision["metadata"]
     return revision.get("revision") or 0, metadata.get("creationTimestamp") or "", metadata["name"]

@@ -1,6 +1,9 @@
 """The CronJob control loop, which watches CronJobs and their Jobs."""
 
+from __future__ import annotations
+
 from collections.abc import Iterable
+from typing import TYPE_CHECKING
 
 from kubus.actors.controller_manager.control_loop.actions import Action, Failure
 from kubus.actors.controller_manager.control_loop.controller import Controller
@@ -19,7 +22,10 @@ from kubus.actors.controller_manager.workloads.cronjob.reconcile import (
 )
 from kubus.actors.controller_manager.workloads.job.completion import is_finished
 from kubus.actors.controller_manager.workloads.job.reconcile import JOBS
-from kubus.api.meta import Object
+from kubus.runtime.objects import ResourceName
+
+if TYPE_CHECKING:
+    from kubus.api_types.batch_v1 import CronJob, Job
 
 
 class CronJobController(Controller):
@@ -29,11 +35,13 @@ class CronJobController(Controller):
     workers = 500
 
     def register_watches(self) -> None:
-        self.cron_jobs = self.watch(CRON_JOBS, self._keys_affected_by_cron_job)
-        self.jobs = self.watch(JOBS, self._keys_affected_by_job)
+        self.cron_jobs = self.watch(ResourceName["CronJob"](CRON_JOBS), self._keys_affected_by_cron_job)
+        self.jobs = self.watch(ResourceName["Job"](JOBS), self._keys_affected_by_job)
         index_by_namespace(self.caches, self.cron_jobs)
         index_by_controller(self.caches, self.jobs)
-        self._owner_resolver = OwnerResolver(self.cron_jobs, "batch", "CronJob", lambda cron_job, job: False)
+        self._owner_resolver: OwnerResolver[CronJob, Job] = OwnerResolver(
+            self.cron_jobs, "batch", "CronJob", lambda cron_job, job: False
+        )
         self._seen: dict[str, float] = {}  # scheduled time of the newest observed Job, until it is in the status
 
     async def compute_actions(self, key: str, failure: Failure | None) -> list[Action]:
@@ -46,7 +54,7 @@ class CronJobController(Controller):
             self._seen.pop(key, None)
         return await self.decide(key, reconcile, cron_job, dependents(self.jobs, cron_job), self.clock.wall(), seen)
 
-    def _keys_affected_by_cron_job(self, key: str, old: Object | None, new: Object | None) -> Iterable[str]:
+    def _keys_affected_by_cron_job(self, key: str, old: CronJob | None, new: CronJob | None) -> Iterable[str]:
         """Return a changed CronJob's key. If its schedule changed, requeue it for the next scheduled time instead.
 
         An immediate reconcile would start a Job for a time that has already passed.
@@ -58,7 +66,7 @@ class CronJobController(Controller):
                 return ()
         return (key,)
 
-    def _keys_affected_by_job(self, key: str, old: Object | None, new: Object | None) -> Iterable[str]:
+    def _keys_affected_by_job(self, key: str, old: Job | None, new: Job | None) -> Iterable[str]:
         """Return the key of a Job's CronJob if the Job was created, has finished or was deleted."""
         if old is not None and new is not None and is_finished(old) == is_finished(new):
             return ()

@@ -5,10 +5,12 @@ twice. The status is updated only after the Job is observed. When many CronJobs 
 created before the first status update.
 """
 
+from __future__ import annotations
+
 import re
 from collections.abc import Sequence
 from datetime import UTC, datetime, tzinfo
-from typing import NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 from zoneinfo import ZoneInfo
 
 from kubus.actors.controller_manager.control_loop.actions import (
@@ -25,8 +27,11 @@ from kubus.actors.controller_manager.objects.pods import condition, is_terminati
 from kubus.actors.controller_manager.objects.timestamps import to_epoch_seconds
 from kubus.actors.controller_manager.workloads.job.completion import is_finished
 from kubus.actors.controller_manager.workloads.job.reconcile import JOBS
-from kubus.api.meta import Object, deep_copy, object_reference, owner_reference, rfc3339
+from kubus.api.meta import deep_copy, object_reference, owner_reference, rfc3339
 from kubus.api.objects.cron import Schedule, cron_error
+
+if TYPE_CHECKING:
+    from kubus.api_types.batch_v1 import CronJob, CronJobStatus, Job
 
 CRON_JOBS = "cronjobs.batch"
 SCHEDULED_TIME_ANNOTATION = "batch.kubernetes.io/cronjob-scheduled-timestamp"
@@ -42,7 +47,7 @@ class ScheduleTimes(NamedTuple):
     missed_many: bool = False
 
 
-def reconcile(cron_job: Object, jobs: Sequence[Object], now: float, seen: float = 0.0) -> list[Action]:
+def reconcile(cron_job: CronJob, jobs: Sequence[Job], now: float, seen: float = 0.0) -> list[Action]:
     """Return the actions for a CronJob. `seen` is the scheduled time of the latest Job that has been observed.
 
     That Job may have been deleted since.
@@ -67,7 +72,7 @@ def reconcile(cron_job: Object, jobs: Sequence[Object], now: float, seen: float 
     return [*started, *settled, *requeue]
 
 
-def seconds_until_next_run(cron_job: Object, now: float) -> float | None:
+def seconds_until_next_run(cron_job: CronJob, now: float) -> float | None:
     """Return the seconds until the next scheduled time, or None if there is none or the schedule is invalid."""
     zone, text = _time_zone(cron_job), cron_job["spec"]["schedule"]
     if zone is None or cron_error(text):
@@ -76,7 +81,7 @@ def seconds_until_next_run(cron_job: Object, now: float) -> float | None:
     return None if at is None else at - now
 
 
-def scheduled_time_of_job(cron_job: str, job: Object, now: float) -> float:
+def scheduled_time_of_job(cron_job: str, job: Job, now: float) -> float:
     """Return the scheduled time of a Job, or 0 if the Job was not created by the schedule."""
     owner, _, minute = job["metadata"]["name"].rpartition("-")
     if SCHEDULED_TIME_ANNOTATION not in (job["metadata"].get("annotations") or {}) or owner != cron_job:
@@ -85,17 +90,17 @@ def scheduled_time_of_job(cron_job: str, job: Object, now: float) -> float:
     return start if start <= now else 0.0
 
 
-def _was_created_by_schedule(cron_job: Object, job: Object) -> bool:
+def _was_created_by_schedule(cron_job: CronJob, job: Job) -> bool:
     """Return whether the schedule created the Job. The concurrency policy ignores manually created Jobs."""
     return SCHEDULED_TIME_ANNOTATION in (job["metadata"].get("annotations") or {}) or _is_in_active_list(cron_job, job)
 
 
-def _is_in_active_list(cron_job: Object, job: Object) -> bool:
+def _is_in_active_list(cron_job: CronJob, job: Job) -> bool:
     recorded = (cron_job.get("status") or {}).get("active") or ()
     return any(one.get("uid") == job["metadata"]["uid"] for one in recorded)
 
 
-def _invalid_schedule_event(cron_job: Object) -> EmitEvent:
+def _invalid_schedule_event(cron_job: CronJob) -> EmitEvent:
     """Return a warning Event for a CronJob whose schedule cannot be parsed or whose time zone is unknown."""
     spec = cron_job["spec"]
     if error := cron_error(spec["schedule"]):
@@ -105,7 +110,7 @@ def _invalid_schedule_event(cron_job: Object) -> EmitEvent:
     return EmitEvent(cron_job, "Warning", "UnknownTimeZone", f"unknown time zone {spec['timeZone']}")
 
 
-def _start_due_job(cron_job: Object, active: Sequence[Object], due: ScheduleTimes, zone: tzinfo) -> list[Action]:
+def _start_due_job(cron_job: CronJob, active: Sequence[Job], due: ScheduleTimes, zone: tzinfo) -> list[Action]:
     """Return the actions that start the Job that is due, subject to the concurrency policy."""
     if due.at is None:
         return []
@@ -122,11 +127,11 @@ def _start_due_job(cron_job: Object, active: Sequence[Object], due: ScheduleTime
     return [*events, _create_job(cron_job, f"{cron_job['metadata']['name']}-{int(due.at) // 60}", due.at, zone)]
 
 
-def _create_job(cron_job: Object, name: str, at: float, zone: tzinfo) -> Create:
+def _create_job(cron_job: CronJob, name: str, at: float, zone: tzinfo) -> Create:
     template = cron_job["spec"]["jobTemplate"]
     metadata = template.get("metadata") or {}
     local = datetime.fromtimestamp(at, zone).isoformat().replace("+00:00", "Z")
-    job = {
+    job: Job = {
         "apiVersion": "batch/v1",
         "kind": "Job",
         "metadata": {
@@ -146,8 +151,8 @@ def _create_job(cron_job: Object, name: str, at: float, zone: tzinfo) -> Create:
     )
 
 
-def _compute_status(cron_job: Object, jobs: Sequence[Object], active: Sequence[Object]) -> Object:
-    status = deep_copy(cron_job.get("status") or {})
+def _compute_status(cron_job: CronJob, jobs: Sequence[Job], active: Sequence[Job]) -> CronJobStatus:
+    status: CronJobStatus = deep_copy(cron_job.get("status") or {})
     status.pop("active", None)
     if active:
         recorded = {reference.get("uid"): reference for reference in (cron_job.get("status") or {}).get("active") or ()}
@@ -159,7 +164,9 @@ def _compute_status(cron_job: Object, jobs: Sequence[Object], active: Sequence[O
     return status
 
 
-def _status_actions(cron_job: Object, jobs: Sequence[Object], status: Object, pruned: Sequence[Delete]) -> list[Action]:
+def _status_actions(
+    cron_job: CronJob, jobs: Sequence[Job], status: CronJobStatus, pruned: Sequence[Delete]
+) -> list[Action]:
     """Return a CronJob's status update, if needed, followed by Events about its finished and missing Jobs."""
     before = cron_job.get("status") or {}
     if status == before:
@@ -170,7 +177,7 @@ def _status_actions(cron_job: Object, jobs: Sequence[Object], status: Object, pr
     has_replaced = has_started and cron_job["spec"].get("concurrencyPolicy") == "Replace"
     pruned_uids = {deletion.uid for deletion in pruned}
     for reference in before.get("active") or ():
-        job = by_uid.get(reference.get("uid"))
+        job = by_uid.get(reference.get("uid", ""))
         if job is None and not has_replaced:
             message = f"Active job went missing: {reference.get('name')}"
             actions.append(EmitEvent(cron_job, "Normal", "MissingJob", message))
@@ -179,7 +186,7 @@ def _status_actions(cron_job: Object, jobs: Sequence[Object], status: Object, pr
     return actions
 
 
-def _unexpected_job_events(cron_job: Object, jobs: Sequence[Object]) -> list[Action]:
+def _unexpected_job_events(cron_job: CronJob, jobs: Sequence[Job]) -> list[Action]:
     """Return warning Events about a CronJob's running Jobs that were created manually instead of by its schedule."""
     message = "Saw a job that the controller did not create or forgot"
     return [
@@ -189,32 +196,31 @@ def _unexpected_job_events(cron_job: Object, jobs: Sequence[Object]) -> list[Act
     ]
 
 
-def _job_completed_event(cron_job: Object, job: Object) -> EmitEvent:
+def _job_completed_event(cron_job: CronJob, job: Job) -> EmitEvent:
     result = "Complete" if _has_succeeded(job) else "Failed"
     about = f"Saw completed job: {job['metadata']['name']}, condition: {result}"
     return EmitEvent(cron_job, "Normal", "SawCompletedJob", about)
 
 
-def _prune_history(cron_job: Object, jobs: Sequence[Object]) -> list[Delete]:
+def _prune_history(cron_job: CronJob, jobs: Sequence[Job]) -> list[Delete]:
     """Return the actions that delete a CronJob's oldest finished Jobs beyond its history limits."""
     spec, gone = cron_job["spec"], []
     done = sorted(filter(is_finished, jobs), key=_start_time_sort_key, reverse=True)
-    for succeeded, name in ((True, "successfulJobsHistoryLimit"), (False, "failedJobsHistoryLimit")):
-        limit = spec.get(name)
+    for succeeded, limit in (True, spec.get("successfulJobsHistoryLimit")), (False, spec.get("failedJobsHistoryLimit")):
         if limit is not None:
             gone += [job for job in done if _has_succeeded(job) is succeeded][limit:]
     return [_delete_job(cron_job, job) for job in gone if not is_terminating(job)]
 
 
-def _has_succeeded(job: Object) -> bool:
+def _has_succeeded(job: Job) -> bool:
     return (condition(job, "Complete") or {}).get("status") == "True"
 
 
-def _start_time_sort_key(job: Object) -> tuple[float, str]:
+def _start_time_sort_key(job: Job) -> tuple[float, str]:
     return to_epoch_seconds((job.get("status") or {}).get("startTime")), job["metadata"]["name"]
 
 
-def _delete_job(cron_job: Object, job: Object) -> Delete:
+def _delete_job(cron_job: CronJob, job: Job) -> Delete:
     return Delete.of(
         JOBS,
         job,
@@ -224,7 +230,7 @@ def _delete_job(cron_job: Object, job: Object) -> Delete:
     )
 
 
-def _time_zone(cron_job: Object) -> tzinfo | None:
+def _time_zone(cron_job: CronJob) -> tzinfo | None:
     """Return the schedule's time zone, or None if this machine does not know it."""
     name = cron_job["spec"].get("timeZone")
     if not name:
@@ -235,7 +241,7 @@ def _time_zone(cron_job: Object) -> tzinfo | None:
         return None
 
 
-def compute_schedule_times(cron_job: Object, schedule: Schedule, now: float) -> ScheduleTimes:
+def compute_schedule_times(cron_job: CronJob, schedule: Schedule, now: float) -> ScheduleTimes:
     """Return the latest time at which a CronJob was due but has not run yet, if any, and its next scheduled time."""
     status = cron_job.get("status") or {}
     earliest = to_epoch_seconds(status.get("lastScheduleTime") or cron_job["metadata"].get("creationTimestamp"))

@@ -1,7 +1,9 @@
 """The DaemonSet control loop, which watches DaemonSets, ControllerRevisions, Pods and Nodes."""
 
+from __future__ import annotations
+
 from collections.abc import Callable, Iterable
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from kubus.actors.controller_manager.control_loop.actions import Action, Failure
 from kubus.actors.controller_manager.control_loop.controller import Controller
@@ -15,7 +17,7 @@ from kubus.actors.controller_manager.control_loop.relations import (
     selector_predicate,
 )
 from kubus.actors.controller_manager.objects.ownership import claim_objects
-from kubus.actors.controller_manager.objects.pods import Pod, fields_affecting_owner
+from kubus.actors.controller_manager.objects.pods import fields_affecting_owner
 from kubus.actors.controller_manager.workloads.daemonset.reconcile import (
     DAEMON_SETS,
     ObservedState,
@@ -23,8 +25,13 @@ from kubus.actors.controller_manager.workloads.daemonset.reconcile import (
     reconcile,
 )
 from kubus.actors.controller_manager.workloads.history import CONTROLLER_REVISIONS, next_revision, revision_name
-from kubus.api.meta import Object, key_of
+from kubus.api.meta import key_of
+from kubus.runtime.objects import ResourceName
 from kubus.runtime.offload import is_large_data
+
+if TYPE_CHECKING:
+    from kubus.api_types.apps_v1 import ControllerRevision, DaemonSet
+    from kubus.api_types.core_v1 import Node, Pod, Taint
 
 INITIAL_BACKOFF_S, MAX_BACKOFF_S = 1.0, 900.0  # backoff for replacing a failed Pod, as in Kubernetes
 
@@ -34,16 +41,19 @@ class DaemonSetController(Controller):
     throttles_slow_keys = True
 
     def register_watches(self) -> None:
-        self.sets = self.watch(DAEMON_SETS, self._keys_affected_by_daemon_set)
+        self.sets = self.watch(ResourceName["DaemonSet"](DAEMON_SETS), self._keys_affected_by_daemon_set)
         self.revisions = self.watch(
-            CONTROLLER_REVISIONS, lambda key, old, new: self._owner_resolver.affected_owner_keys(old, new)
+            ResourceName["ControllerRevision"](CONTROLLER_REVISIONS),
+            lambda key, old, new: self._owner_resolver.affected_owner_keys(old, new),
         )
-        self.pods = self.watch("pods", self._keys_affected_by_pod, after_sync=True)
-        self.nodes = self.watch("nodes", self._keys_affected_by_node)
+        self.pods = self.watch(ResourceName["Pod"]("pods"), self._keys_affected_by_pod, after_sync=True)
+        self.nodes = self.watch(ResourceName["Node"]("nodes"), self._keys_affected_by_node)
         index_by_namespace(self.caches, self.sets)
-        for informer in (self.revisions, self.pods):
-            index_by_controller(self.caches, informer)
-        self._owner_resolver: OwnerResolver = OwnerResolver(self.sets, "apps", "DaemonSet", selector_matches)
+        index_by_controller(self.caches, self.revisions)
+        index_by_controller(self.caches, self.pods)
+        self._owner_resolver: OwnerResolver[DaemonSet, Pod | ControllerRevision] = OwnerResolver(
+            self.sets, "apps", "DaemonSet", selector_matches
+        )
         self._failures_on: dict[str, dict[str, tuple[float, float]]] = {}  # key -> node -> (retry time, next backoff)
 
     async def compute_actions(self, key: str, failure: Failure | None) -> list[Action]:
@@ -51,10 +61,9 @@ class DaemonSetController(Controller):
         if found is None:
             return []
         matches = selector_predicate(found)
-        pods, revisions = (
-            claim_objects(DAEMON_SETS, found, what, owned_and_orphaned(informer, found), matches)
-            for what, informer in (("pods", self.pods), (CONTROLLER_REVISIONS, self.revisions))
-        )
+        pods = claim_objects(DAEMON_SETS, found, "pods", owned_and_orphaned(self.pods, found), matches)
+        history = owned_and_orphaned(self.revisions, found)
+        revisions = claim_objects(DAEMON_SETS, found, CONTROLLER_REVISIONS, history, matches)
         named = self.revisions.get(f"{namespace_of(found)}/{revision_name(found)}")
         update_revision = next_revision(found, revisions.owned, named)
         nodes = list(self.nodes.list())
@@ -82,12 +91,12 @@ class DaemonSetController(Controller):
 
         return remaining_backoff_s
 
-    def _keys_affected_by_daemon_set(self, key: str, old: Object | None, new: Object | None) -> Iterable[str]:
+    def _keys_affected_by_daemon_set(self, key: str, old: DaemonSet | None, new: DaemonSet | None) -> Iterable[str]:
         if new is None:
             self._failures_on.pop(key, None)
         return (key,)
 
-    def _keys_affected_by_node(self, name: str, old: Object | None, new: Object | None) -> Iterable[str]:
+    def _keys_affected_by_node(self, name: str, old: Node | None, new: Node | None) -> Iterable[str]:
         if old is not None and new is not None and _placement_fields(old) == _placement_fields(new):
             return ()
         return [key_of(found) for found in daemon_sets_affected_by_node(self.sets.list(), old, new)]
@@ -100,7 +109,7 @@ class DaemonSetController(Controller):
         return self._owner_resolver.affected_owner_keys(old, new)
 
 
-def _placement_fields(node: Object) -> tuple[Any, ...]:
+def _placement_fields(node: Node) -> tuple[dict[str, str] | None, list[Taint] | None]:
     """Return the Node fields that determine eligibility. Most Node updates change none of them."""
     return node["metadata"].get("labels"), node["spec"].get("taints")
 

@@ -4,14 +4,19 @@ The scheduler binds these Pods, and node affinity pins each to one Node. They to
 may be what repairs the Node. The tolerations follow the Kubernetes DaemonSet documentation.
 """
 
-import enum
+from __future__ import annotations
 
-from kubus.actors.controller_manager.objects.pods import Pod
+import enum
+from typing import TYPE_CHECKING, Final
+
 from kubus.actors.controller_manager.workloads.history import REVISION_LABEL
 from kubus.actors.controller_manager.workloads.replicaset.reconcile import pod_from_template
-from kubus.api.meta import Object
 from kubus.api.objects.node_selector import matches_pod
 from kubus.api.objects.taints import is_tolerated
+
+if TYPE_CHECKING:
+    from kubus.api_types.apps_v1 import ControllerRevision, DaemonSet
+    from kubus.api_types.core_v1 import Affinity, Node, NodeAffinity, NodeSelectorTerm, Pod, PodSpec, Toleration
 
 _DEFAULT_TOLERATIONS = (
     ("node.kubernetes.io/not-ready", "NoExecute"),
@@ -25,7 +30,7 @@ _HOST_NETWORK_TOLERATION = ("node.kubernetes.io/network-unavailable", "NoSchedul
 _TEMPLATE_GENERATION_ANNOTATION = "deprecated.daemonset.template.generation"
 _TEMPLATE_GENERATION_LABEL = "pod-template-generation"
 _NODE_NAME = "metadata.name"
-_REQUIRED_AFFINITY_FIELD = "requiredDuringSchedulingIgnoredDuringExecution"
+_REQUIRED_AFFINITY_FIELD: Final = "requiredDuringSchedulingIgnoredDuringExecution"
 
 
 class NodeShouldRun(enum.Enum):
@@ -36,7 +41,7 @@ class NodeShouldRun(enum.Enum):
     NO = enum.auto()
 
 
-def node_should_run(daemon_set: Object, node: Object) -> NodeShouldRun:
+def node_should_run(daemon_set: DaemonSet, node: Node) -> NodeShouldRun:
     spec = daemon_set["spec"]["template"]["spec"]
     if spec.get("nodeName") not in (None, "", node["metadata"]["name"]) or not matches_pod(spec, node):
         return NodeShouldRun.NO
@@ -50,10 +55,12 @@ def node_should_run(daemon_set: Object, node: Object) -> NodeShouldRun:
     return NodeShouldRun.NO_LONGER if effects else NodeShouldRun.YES
 
 
-def tolerations_of(spec: Object) -> list[Object]:
+def tolerations_of(spec: PodSpec) -> list[Toleration]:
     """Return the template's tolerations plus those that every DaemonSet Pod gets."""
     more = [*_DEFAULT_TOLERATIONS, *([_HOST_NETWORK_TOLERATION] if spec.get("hostNetwork") else ())]
-    added = {(key, effect): {"key": key, "operator": "Exists", "effect": effect} for key, effect in more}
+    added: dict[tuple[str | None, str | None], Toleration] = {
+        (key, effect): {"key": key, "operator": "Exists", "effect": effect} for key, effect in more
+    }
     # An equal toleration in the template is replaced, which removes its tolerationSeconds.
     own = [
         added.get((one.get("key"), one.get("effect")), one) if one.get("operator") == "Exists" else one
@@ -62,7 +69,7 @@ def tolerations_of(spec: Object) -> list[Object]:
     return own + [one for one in added.values() if one not in own]
 
 
-def new_pod(daemon_set: Object, revision: Object) -> Pod:
+def new_pod(daemon_set: DaemonSet, revision: ControllerRevision) -> Pod:
     """Return a DaemonSet Pod that is not yet pinned to a Node."""
     pod = pod_from_template(daemon_set, daemon_set["spec"]["template"])
     labels = {**(pod["metadata"].get("labels") or {}), REVISION_LABEL: revision_hash(revision)}
@@ -81,7 +88,7 @@ def pin_to_node(pod: Pod, node: str) -> Pod:
     }
 
 
-def revision_hash(revision: Object) -> str:
+def revision_hash(revision: ControllerRevision) -> str:
     """Return the controller-revision-hash label value that Pods of this revision have."""
     return (revision["metadata"].get("labels") or {}).get(REVISION_LABEL) or revision["metadata"]["name"]
 
@@ -98,8 +105,11 @@ def target_node_name(pod: Pod) -> str:
     return ""
 
 
-def _affinity_pinned_to_node(affinity: Object, node: str) -> Object:
+def _affinity_pinned_to_node(affinity: Affinity, node: str) -> Affinity:
     """Return a Pod's affinity with its required node affinity replaced by a term that matches only the given Node."""
-    by_name = {"matchFields": [{"key": _NODE_NAME, "operator": "In", "values": [node]}]}
-    node_affinity = {**(affinity.get("nodeAffinity") or {}), _REQUIRED_AFFINITY_FIELD: {"nodeSelectorTerms": [by_name]}}
+    by_name: NodeSelectorTerm = {"matchFields": [{"key": _NODE_NAME, "operator": "In", "values": [node]}]}
+    node_affinity: NodeAffinity = {
+        **(affinity.get("nodeAffinity") or {}),
+        _REQUIRED_AFFINITY_FIELD: {"nodeSelectorTerms": [by_name]},
+    }
     return {**affinity, "nodeAffinity": node_affinity}

@@ -4,9 +4,11 @@ Each eligible Node gets one Pod, and Pods on ineligible Nodes are deleted. Finis
 exponential backoff. If a Node has several Pods, the oldest is kept. During a surge, one old and one new Pod are kept.
 """
 
+from __future__ import annotations
+
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
-from typing import Any
+from typing import TYPE_CHECKING
 
 from kubus.actors.controller_manager.control_loop.actions import (
     Action,
@@ -17,8 +19,8 @@ from kubus.actors.controller_manager.control_loop.actions import (
     delete_pod,
     update_status_if_changed,
 )
+from kubus.actors.controller_manager.objects.conditions import set_or_remove_fields
 from kubus.actors.controller_manager.objects.pods import (
-    Pod,
     is_active,
     is_available,
     is_ready,
@@ -47,11 +49,14 @@ from kubus.actors.controller_manager.workloads.history import (
     increment_collision_count,
     prune_revisions,
 )
-from kubus.api.meta import Object, deep_copy
+from kubus.api.meta import deep_copy
+
+if TYPE_CHECKING:
+    from kubus.api_types.apps_v1 import ControllerRevision, DaemonSet, DaemonSetStatus
+    from kubus.api_types.core_v1 import Node, Pod
 
 DAEMON_SETS = "daemonsets.apps"
 BURST_REPLICAS = 250  # maximum Pod creations or deletions per reconcile, as in Kubernetes
-_OPTIONAL_STATUS_FIELDS = ("updatedNumberScheduled", "numberAvailable", "numberUnavailable")
 
 
 @dataclass(frozen=True, slots=True)
@@ -62,14 +67,14 @@ class ObservedState:
     retry.
     """
 
-    nodes: Sequence[Object]
+    nodes: Sequence[Node]
     pods: Sequence[Pod]
-    revisions: Sequence[Object]
+    revisions: Sequence[ControllerRevision]
     next: UpdateRevision
     failed_wait_s: Callable[[str], float]
 
 
-def reconcile(daemon_set: Object, observed: ObservedState, now: float) -> list[Action]:
+def reconcile(daemon_set: DaemonSet, observed: ObservedState, now: float) -> list[Action]:
     """Return the actions that create and delete a DaemonSet's Pods, so that each eligible Node runs one."""
     if is_terminating(daemon_set):
         return []
@@ -87,7 +92,7 @@ def reconcile(daemon_set: Object, observed: ObservedState, now: float) -> list[A
 
 
 class _PodPlanner:
-    def __init__(self, daemon_set: Object, observed: ObservedState, now: float):
+    def __init__(self, daemon_set: DaemonSet, observed: ObservedState, now: float):
         self._set, self._observed, self._now = daemon_set, observed, now
         self._revision = observed.next.revision
         self._eligibility = {node["metadata"]["name"]: node_should_run(daemon_set, node) for node in observed.nodes}
@@ -169,13 +174,15 @@ class _PodPlanner:
         return EmitEvent(self._set, kind, reason, f"Found {which}, will try to delete it")
 
 
-def _oldest_first_sort_key(pod: Pod) -> tuple[Any, ...]:
+def _oldest_first_sort_key(pod: Pod) -> tuple[bool, str, str]:
     """Return a sort key that puts scheduled Pods first, and then older Pods."""
     metadata = pod["metadata"]
     return not pod["spec"].get("nodeName"), metadata.get("creationTimestamp") or "", metadata["name"]
 
 
-def daemon_sets_affected_by_node(daemon_sets: Iterable[Object], old: Object | None, new: Object | None) -> list[Object]:
+def daemon_sets_affected_by_node(
+    daemon_sets: Iterable[DaemonSet], old: Node | None, new: Node | None
+) -> list[DaemonSet]:
     """Return the DaemonSets for which a changed Node has become eligible or ineligible to run a Pod."""
     none = NodeShouldRun.NO
     return [
@@ -186,8 +193,12 @@ def daemon_sets_affected_by_node(daemon_sets: Iterable[Object], old: Object | No
 
 
 def observed_status(
-    daemon_set: Object, wanted: set[str], by_node: Mapping[str, Sequence[Pod]], is_new: Mapping[str, bool], now: float
-) -> Object:
+    daemon_set: DaemonSet,
+    wanted: set[str],
+    by_node: Mapping[str, Sequence[Pod]],
+    is_new: Mapping[str, bool],
+    now: float,
+) -> DaemonSetStatus:
     """Return the DaemonSet's status. `wanted` names the eligible Nodes, and `by_node` has the Pods on all Nodes.
 
     The oldest Pod represents its Node, even if it is terminating.
@@ -195,17 +206,17 @@ def observed_status(
     min_ready_s = daemon_set["spec"].get("minReadySeconds") or 0
     first = {node: by_node[node][0] for node in wanted if by_node.get(node)}
     available = sum(is_ready(pod) and is_available(pod, min_ready_s, now) for pod in first.values())
-    counts = {
+    status: DaemonSetStatus = deep_copy(daemon_set.get("status") or {})
+    optional_counts: DaemonSetStatus = {
+        "updatedNumberScheduled": sum(is_new[pod["metadata"]["uid"]] for pod in first.values()),
+        "numberAvailable": available,
+        "numberUnavailable": len(wanted) - available,
+    }
+    set_or_remove_fields(status, optional_counts)
+    return status | {
         "desiredNumberScheduled": len(wanted),
         "currentNumberScheduled": len(first),
         "numberMisscheduled": sum(bool(pods) and node not in wanted for node, pods in by_node.items()),
         "numberReady": sum(map(is_ready, first.values())),
-        "updatedNumberScheduled": sum(is_new[pod["metadata"]["uid"]] for pod in first.values()),
-        "numberAvailable": available,
-        "numberUnavailable": len(wanted) - available,
         "observedGeneration": daemon_set["metadata"].get("generation", 0),
     }
-    status = deep_copy(daemon_set.get("status") or {})
-    for name in _OPTIONAL_STATUS_FIELDS:
-        status.pop(name, None)
-    return status | {name: count for name, count in counts.items() if count or name not in _OPTIONAL_STATUS_FIELDS}

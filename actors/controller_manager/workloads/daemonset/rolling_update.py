@@ -6,12 +6,18 @@ Pod is replaced immediately, and counts towards `maxUnavailable`. On a Node whos
 tolerate, the old Pod is deleted without a replacement.
 """
 
+from __future__ import annotations
+
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
+from typing import TYPE_CHECKING
 
-from kubus.actors.controller_manager.objects.pods import Pod, is_available, is_ready
+from kubus.actors.controller_manager.objects.pods import is_available, is_ready
 from kubus.actors.controller_manager.workloads.deployment.strategy import resolve_int_or_percent
-from kubus.api.meta import Object
+
+if TYPE_CHECKING:
+    from kubus.api_types.apps_v1 import DaemonSet
+    from kubus.api_types.core_v1 import Pod
 
 ON_DELETE = "OnDelete"
 
@@ -28,7 +34,7 @@ class RolloutLimits:
     surge: int
 
 
-def resolve_limits(daemon_set: Object, wanted: int) -> RolloutLimits:
+def resolve_limits(daemon_set: DaemonSet, wanted: int) -> RolloutLimits:
     """Resolve maxUnavailable and maxSurge to numbers. Percentages refer to `wanted`, the number of eligible Nodes."""
     strategy = daemon_set["spec"].get("updateStrategy") or {}
     rolling = {} if strategy.get("type") == ON_DELETE else strategy.get("rollingUpdate") or {}
@@ -50,7 +56,7 @@ class _NodePods:
 
 
 def plan_rolling_update(
-    daemon_set: Object,
+    daemon_set: DaemonSet,
     by_node: Mapping[str, Sequence[Pod]],
     wanted: Collection[str],
     is_new: Mapping[str, bool],

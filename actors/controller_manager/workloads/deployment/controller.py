@@ -1,6 +1,9 @@
 """The Deployment control loop, which watches Deployments, ReplicaSets and Pods."""
 
+from __future__ import annotations
+
 from collections.abc import Iterable
+from typing import TYPE_CHECKING
 
 from kubus.actors.controller_manager.control_loop.actions import Action, Failure
 from kubus.actors.controller_manager.control_loop.controller import Controller
@@ -15,28 +18,37 @@ from kubus.actors.controller_manager.control_loop.relations import (
     selector_predicate,
 )
 from kubus.actors.controller_manager.objects.ownership import claim_objects
-from kubus.actors.controller_manager.objects.pods import Pod, is_terminal
+from kubus.actors.controller_manager.objects.pods import is_terminal
 from kubus.actors.controller_manager.workloads.deployment import revisions
 from kubus.actors.controller_manager.workloads.deployment.reconcile import ObservedState, reconcile
 from kubus.actors.controller_manager.workloads.deployment.revisions import DEPLOYMENTS, REPLICA_SETS
 from kubus.actors.controller_manager.workloads.deployment.strategy import is_rolling
-from kubus.api.meta import Object
+from kubus.runtime.objects import ResourceName
+
+if TYPE_CHECKING:
+    from kubus.api_types.apps_v1 import Deployment, ReplicaSet
+    from kubus.api_types.core_v1 import Pod
 
 
 class DeploymentController(Controller):
     name = "deployment"
 
     def register_watches(self) -> None:
-        self.deployments = self.watch(DEPLOYMENTS)
+        self.deployments = self.watch(ResourceName["Deployment"](DEPLOYMENTS))
         self.replica_sets = self.watch(
-            REPLICA_SETS, lambda key, old, new: self._owner_resolver.affected_owner_keys(old, new)
+            ResourceName["ReplicaSet"](REPLICA_SETS),
+            lambda key, old, new: self._owner_resolver.affected_owner_keys(old, new),
         )
-        self.pods = self.watch("pods", self._keys_affected_by_pod, after_sync=True)
+        self.pods = self.watch(ResourceName["Pod"]("pods"), self._keys_affected_by_pod, after_sync=True)
         index_by_namespace(self.caches, self.deployments)
         index_by_controller(self.caches, self.replica_sets)
         index_by_controller(self.caches, self.pods)
-        self._owner_resolver: OwnerResolver = OwnerResolver(self.deployments, "apps", "Deployment", selector_matches)
-        self._pod_owner_resolver = OwnerResolver(self.replica_sets, "apps", "ReplicaSet", lambda owner, pod: False)
+        self._owner_resolver: OwnerResolver[Deployment, ReplicaSet] = OwnerResolver(
+            self.deployments, "apps", "Deployment", selector_matches
+        )
+        self._pod_owner_resolver: OwnerResolver[ReplicaSet, Pod] = OwnerResolver(
+            self.replica_sets, "apps", "ReplicaSet", lambda owner, pod: False
+        )
 
     async def compute_actions(self, key: str, failure: Failure | None) -> list[Action]:
         deployment = self.deployments.get(key)
@@ -54,7 +66,7 @@ class DeploymentController(Controller):
         observed = ObservedState(claimed.owned, name_conflict, old_pods, failure)
         return claimed.actions + await self.decide(key, reconcile, deployment, observed, self.clock.wall())
 
-    def _old_pods(self, replica_sets: list[Object], new: Object | None) -> list[Pod]:
+    def _old_pods(self, replica_sets: list[ReplicaSet], new: ReplicaSet | None) -> list[Pod]:
         """Return the Pods of the old ReplicaSets. Only the Recreate strategy waits for them."""
         return [pod for found in replica_sets if found is not new for pod in dependents(self.pods, found)]
 

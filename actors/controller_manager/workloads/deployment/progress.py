@@ -4,13 +4,20 @@ A rollout progresses when any replica counter improves between status updates. A
 progress, the condition becomes False with reason ProgressDeadlineExceeded. Nothing is rolled back.
 """
 
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final, Literal
+
 from kubus.actors.controller_manager.objects.conditions import remove_condition
 from kubus.actors.controller_manager.objects.pods import condition, replicas_of
 from kubus.actors.controller_manager.objects.timestamps import to_epoch_seconds
-from kubus.actors.controller_manager.workloads.deployment.rollout import Rollout
+from kubus.actors.controller_manager.workloads.deployment.rollout import Rollout, StatusCounter
 from kubus.actors.controller_manager.workloads.deployment.status import renew_condition, set_condition
 from kubus.actors.controller_manager.workloads.deployment.strategy import progress_deadline_s
-from kubus.api.meta import Object
+from kubus.api.meta import get_condition
+
+if TYPE_CHECKING:
+    from kubus.api_types.apps_v1 import Deployment, DeploymentCondition, DeploymentStatus
 
 PROGRESSING = "Progressing"
 NEW_REPLICA_SET_AVAILABLE = "NewReplicaSetAvailable"
@@ -21,11 +28,11 @@ PAUSED = "DeploymentPaused"
 DEADLINE_MARGIN_S = 1.0
 
 
-def update_paused_condition(deployment: Object, status: Object, now: float) -> None:
+def update_paused_condition(deployment: Deployment, status: DeploymentStatus, now: float) -> None:
     """Set a Deployment's Progressing condition to paused or resumed, unless its rollout has already timed out."""
     if progress_deadline_s(deployment) is None:
         return
-    current = condition({"status": status}, PROGRESSING)
+    current = get_condition(status.get("conditions"), PROGRESSING)
     reason = current.get("reason") if current else None
     if reason == TIMED_OUT:
         return
@@ -36,14 +43,14 @@ def update_paused_condition(deployment: Object, status: Object, now: float) -> N
         set_condition(status, PROGRESSING, "Unknown", "DeploymentResumed", "Deployment is resumed", now)
 
 
-def record_replica_set_found(deployment: Object, status: Object, name: str, now: float) -> None:
+def record_replica_set_found(deployment: Deployment, status: DeploymentStatus, name: str, now: float) -> None:
     """Start the progress deadline now if the new ReplicaSet exists but the Progressing condition does not."""
-    if progress_deadline_s(deployment) is not None and condition({"status": status}, PROGRESSING) is None:
+    if progress_deadline_s(deployment) is not None and get_condition(status.get("conditions"), PROGRESSING) is None:
         message = f'Found new replica set "{name}"'
         set_condition(status, PROGRESSING, "True", "FoundNewReplicaSet", message, now)
 
 
-def record_replica_set_created(deployment: Object, status: Object, name: str, now: float) -> None:
+def record_replica_set_created(deployment: Deployment, status: DeploymentStatus, name: str, now: float) -> None:
     """Set the Progressing condition for a new ReplicaSet, unless the Deployment was just resumed, as in Kubernetes."""
     was_paused = (condition(deployment, PROGRESSING) or {}).get("reason") == PAUSED
     if progress_deadline_s(deployment) is not None and not was_paused:
@@ -53,19 +60,19 @@ def record_replica_set_created(deployment: Object, status: Object, name: str, no
             set_condition(status, PROGRESSING, "True", "ReplicaSetUpdated", f'ReplicaSet "{name}" is progressing.', now)
 
 
-def record_create_error(deployment: Object, status: Object, name: str, error: str, now: float) -> None:
+def record_create_error(deployment: Deployment, status: DeploymentStatus, name: str, error: str, now: float) -> None:
     if progress_deadline_s(deployment) is not None:
         message = f'Failed to create new replica set "{name}": {error}'
         set_condition(status, PROGRESSING, "False", "ReplicaSetCreateError", message, now)
 
 
-def update_progressing_condition(rollout: Rollout, status: Object, now: float) -> None:
+def update_progressing_condition(rollout: Rollout, status: DeploymentStatus, now: float) -> None:
     """Update a Deployment's Progressing condition to match the replica counts in `status`."""
     deployment = rollout.deployment
     if progress_deadline_s(deployment) is None:
         remove_condition(status, PROGRESSING)
         return
-    current = condition({"status": status}, PROGRESSING)
+    current = get_condition(status.get("conditions"), PROGRESSING)
     if (
         current
         and current.get("reason") == NEW_REPLICA_SET_AVAILABLE
@@ -86,7 +93,7 @@ def update_progressing_condition(rollout: Rollout, status: Object, now: float) -
         set_condition(status, PROGRESSING, "False", TIMED_OUT, f"{subject} has timed out progressing.", now)
 
 
-def is_complete(deployment: Object, status: Object) -> bool:
+def is_complete(deployment: Deployment, status: DeploymentStatus) -> bool:
     """Return whether all replicas are updated and available and no old Pods remain."""
     wanted = replicas_of(deployment)
     return (
@@ -97,10 +104,10 @@ def is_complete(deployment: Object, status: Object) -> bool:
     )
 
 
-def seconds_until_deadline_check(deployment: Object, status: Object, now: float) -> float | None:
+def seconds_until_deadline_check(deployment: Deployment, status: DeploymentStatus, now: float) -> float | None:
     """Return the seconds until the progress deadline must be checked, or None if no check is needed."""
     deadline = progress_deadline_s(deployment)
-    current = condition({"status": status}, PROGRESSING)
+    current = get_condition(status.get("conditions"), PROGRESSING)
     if deadline is None or current is None or deployment["spec"].get("paused"):
         return None
     if current.get("reason") in (TIMED_OUT, NEW_REPLICA_SET_AVAILABLE) or is_complete(deployment, status):
@@ -108,19 +115,19 @@ def seconds_until_deadline_check(deployment: Object, status: Object, now: float)
     return max(to_epoch_seconds(current.get("lastUpdateTime"), now) + deadline - now, 0.0) + DEADLINE_MARGIN_S
 
 
-def _has_progressed(before: Object, after: Object) -> bool:
+def _has_progressed(before: DeploymentStatus, after: DeploymentStatus) -> bool:
     old_before = _status_count(before, "replicas") - _status_count(before, "updatedReplicas")
     old_after = _status_count(after, "replicas") - _status_count(after, "updatedReplicas")
-    grown = ("updatedReplicas", "readyReplicas", "availableReplicas")
+    grown: Final = ("updatedReplicas", "readyReplicas", "availableReplicas")
     return old_after < old_before or any(_status_count(after, name) > _status_count(before, name) for name in grown)
 
 
-def _has_timed_out(deployment: Object, current: Object | None, now: float) -> bool:
+def _has_timed_out(deployment: Deployment, current: DeploymentCondition | None, now: float) -> bool:
     deadline = progress_deadline_s(deployment)
     if current is None or deadline is None or current.get("reason") == NEW_REPLICA_SET_AVAILABLE:
         return False
     return current.get("reason") == TIMED_OUT or to_epoch_seconds(current.get("lastUpdateTime"), now) + deadline < now
 
 
-def _status_count(status: Object, name: str) -> int:
+def _status_count(status: DeploymentStatus, name: StatusCounter | Literal["updatedReplicas"]) -> int:
     return status.get(name) or 0

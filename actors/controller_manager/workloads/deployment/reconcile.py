@@ -5,8 +5,11 @@ prunes old ReplicaSets if the rollout is complete, and updates the status. The a
 because the next reconcile starts from the observed state.
 """
 
+from __future__ import annotations
+
 from collections.abc import Sequence
 from dataclasses import dataclass, field
+from typing import TYPE_CHECKING
 
 from kubus.actors.controller_manager.control_loop.actions import (
     ERROR_PLACEHOLDER,
@@ -18,26 +21,29 @@ from kubus.actors.controller_manager.control_loop.actions import (
     RequeueAfter,
     Update,
 )
-from kubus.actors.controller_manager.objects.pods import Pod, is_terminating
+from kubus.actors.controller_manager.objects.pods import is_terminating
 from kubus.actors.controller_manager.workloads.deployment import progress, revisions, rolling_update, scaling
 from kubus.actors.controller_manager.workloads.deployment.revisions import DEPLOYMENTS, REPLICA_SETS, REVISION
 from kubus.actors.controller_manager.workloads.deployment.rollout import Rollout
 from kubus.actors.controller_manager.workloads.deployment.status import calculate_status, copy_replica_failure
 from kubus.actors.controller_manager.workloads.deployment.strategy import is_rolling
-from kubus.api.meta import Object
+
+if TYPE_CHECKING:
+    from kubus.api_types.apps_v1 import Deployment, DeploymentStatus, ReplicaSet
+    from kubus.api_types.core_v1 import Pod
 
 
 @dataclass(frozen=True, slots=True)
 class ObservedState:
     """The cached state for one Deployment."""
 
-    replica_sets: Sequence[Object]  # owned by the Deployment
-    name_conflict: Object | None = None  # any existing ReplicaSet with the name that the new one would get
+    replica_sets: Sequence[ReplicaSet]  # owned by the Deployment
+    name_conflict: ReplicaSet | None = None  # any existing ReplicaSet with the name that the new one would get
     old_pods: Sequence[Pod] = field(default=())  # Pods of old ReplicaSets, including terminating ones; Recreate only
     failure: Failure | None = None  # error from the previous reconcile
 
 
-def reconcile(deployment: Object, observed: ObservedState, now: float) -> list[Action]:
+def reconcile(deployment: Deployment, observed: ObservedState, now: float) -> list[Action]:
     """Return the next actions for a Deployment."""
     if not _has_selector(deployment):
         return _reject_empty_selector(deployment)
@@ -59,7 +65,7 @@ def reconcile(deployment: Object, observed: ObservedState, now: float) -> list[A
     return _advance_rollout(rollout, observed, status, now)
 
 
-def _advance_rollout(rollout: Rollout, observed: ObservedState, status: Object, now: float) -> list[Action]:
+def _advance_rollout(rollout: Rollout, observed: ObservedState, status: DeploymentStatus, now: float) -> list[Action]:
     """Advance the rollout by one step, prune old ReplicaSets if it is complete, and update the status."""
     waits = not is_rolling(rollout.deployment) and _recreate_must_wait(rollout, observed)
     if is_rolling(rollout.deployment):
@@ -80,7 +86,7 @@ def _recreate_must_wait(rollout: Rollout, observed: ObservedState) -> bool:
     return had_pods or rollout.has_size_changes or rolling_update.has_running_pods(observed.old_pods)
 
 
-def _sync_new_replica_set(rollout: Rollout, status: Object, now: float) -> None:
+def _sync_new_replica_set(rollout: Rollout, status: DeploymentStatus, now: float) -> None:
     """Keep the new ReplicaSet's annotations and minReadySeconds in line with the Deployment's."""
     deployment, new = rollout.deployment, rollout.new
     assert new is not None
@@ -90,7 +96,9 @@ def _sync_new_replica_set(rollout: Rollout, status: Object, now: float) -> None:
     progress.record_replica_set_found(deployment, status, new["metadata"]["name"], now)
 
 
-def _create_new_replica_set(rollout: Rollout, observed: ObservedState, status: Object, now: float) -> list[Action]:
+def _create_new_replica_set(
+    rollout: Rollout, observed: ObservedState, status: DeploymentStatus, now: float
+) -> list[Action]:
     deployment, name = rollout.deployment, revisions.new_replica_set_name(rollout.deployment)
     if observed.name_conflict is not None:
         # Another ReplicaSet has this name. Incrementing collisionCount changes the hash.
@@ -116,7 +124,7 @@ def _build_create_action(rollout: Rollout, name: str) -> Create:
     )
 
 
-def _status_and_requeue_actions(rollout: Rollout, status: Object, now: float) -> list[Action]:
+def _status_and_requeue_actions(rollout: Rollout, status: DeploymentStatus, now: float) -> list[Action]:
     """Return the actions that update a Deployment's status and revision, and requeue it at its progress deadline."""
     actions = _status_update_actions(rollout.deployment, status, _new_revision_annotation(rollout))
     wait_s = progress.seconds_until_deadline_check(rollout.deployment, status, now)
@@ -132,14 +140,14 @@ def _new_revision_annotation(rollout: Rollout) -> dict[str, str]:
 
 
 def _status_update_actions(
-    deployment: Object, status: Object, annotations: dict[str, str] | None = None
+    deployment: Deployment, status: DeploymentStatus, annotations: dict[str, str] | None = None
 ) -> list[Action]:
     """Return the update of a Deployment's status and annotations. It does not increment metadata.generation."""
     current = revisions.annotations_of(deployment)
     wanted = current | (annotations or {})
     if status == (deployment.get("status") or {}) and wanted == current:
         return []
-    obj = {**deployment, "status": status}
+    obj: Deployment = {**deployment, "status": status}
     if wanted:
         obj["metadata"] = {**deployment["metadata"], "annotations": wanted}
     return [Update(DEPLOYMENTS, obj, subresource="status")]
@@ -153,12 +161,12 @@ def _prune_history(rollout: Rollout) -> list[Action]:
     ]
 
 
-def _has_selector(deployment: Object) -> bool:
+def _has_selector(deployment: Deployment) -> bool:
     selector = deployment["spec"].get("selector") or {}
     return bool(selector.get("matchLabels") or selector.get("matchExpressions"))
 
 
-def _reject_empty_selector(deployment: Object) -> list[Action]:
+def _reject_empty_selector(deployment: Deployment) -> list[Action]:
     generation = deployment["metadata"].get("generation", 0)
     status = deployment.get("status") or {}
     if status.get("observedGeneration", 0) >= generation:

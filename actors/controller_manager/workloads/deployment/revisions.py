@@ -5,10 +5,12 @@ A ReplicaSet's name ends with a hash of its Pod template, so retrying a creation
 number and records its earlier numbers in an annotation. `kubectl rollout history` and `undo` read these.
 """
 
+from __future__ import annotations
+
 import hashlib
 import re
 from collections.abc import Iterable, Sequence
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import orjson
 
@@ -16,6 +18,11 @@ from kubus.actors.controller_manager.objects.pods import replicas_of
 from kubus.actors.controller_manager.objects.timestamps import to_epoch_seconds
 from kubus.actors.controller_manager.workloads.deployment.strategy import max_surge
 from kubus.api.meta import Object, deep_copy, owner_reference
+
+if TYPE_CHECKING:
+    from kubus.api_types.apps_v1 import Deployment, ReplicaSet, ReplicaSetSpec
+    from kubus.api_types.core_v1 import PodTemplateSpec
+    from kubus.api_types.meta_v1 import LabelSelector
 
 DEPLOYMENTS = "deployments.apps"
 REPLICA_SETS = "replicasets.apps"
@@ -53,7 +60,7 @@ _FNV_PRIME = 0x01000193
 PREHASH_THRESHOLD_BYTES = 64 * 1024  # FNV in Python takes milliseconds for a template of this size
 
 
-def template_hash(template: Object, collision_count: int) -> str:
+def template_hash(template: PodTemplateSpec, collision_count: int) -> str:
     """Return the pod-template-hash, a 32-bit FNV-1a hash of the template's canonical JSON in a safe alphabet.
 
     A template larger than PREHASH_THRESHOLD_BYTES is first reduced to its SHA-256 digest.
@@ -69,7 +76,7 @@ def template_hash(template: Object, collision_count: int) -> str:
     return "".join(_ALPHABET[ord(digit) % len(_ALPHABET)] for digit in str(value))
 
 
-def same_template(left: Object, right: Object) -> bool:
+def same_template(left: PodTemplateSpec, right: PodTemplateSpec) -> bool:
     """Return whether two Pod templates are equal, ignoring the pod-template-hash label."""
     return are_equivalent(left.get("spec"), right.get("spec")) and _comparable_metadata(left) == _comparable_metadata(
         right
@@ -88,54 +95,54 @@ def are_equivalent(left: Any, right: Any, field: str = "") -> bool:
     return left in unset and right in unset
 
 
-def _comparable_metadata(template: Object) -> Object:
+def _comparable_metadata(template: PodTemplateSpec) -> Object:
     metadata = template.get("metadata") or {}
     kept = {name: value for name, value in metadata.items() if value and name not in ("labels", "creationTimestamp")}
     labels = {name: value for name, value in (metadata.get("labels") or {}).items() if name != HASH_LABEL}
     return {**kept, "labels": labels} if labels else kept
 
 
-def find_new_replica_set(deployment: Object, replica_sets: Iterable[Object]) -> Object | None:
+def find_new_replica_set(deployment: Deployment, replica_sets: Iterable[ReplicaSet]) -> ReplicaSet | None:
     """Return the oldest ReplicaSet that has the Deployment's current template, or None."""
     template = deployment["spec"]["template"]
     matching = (found for found in oldest_first(replica_sets) if same_template(found["spec"]["template"], template))
     return next(matching, None)
 
 
-def oldest_first(replica_sets: Iterable[Object]) -> list[Object]:
+def oldest_first(replica_sets: Iterable[ReplicaSet]) -> list[ReplicaSet]:
     return sorted(
         replica_sets,
         key=lambda found: (to_epoch_seconds(found["metadata"].get("creationTimestamp")), found["metadata"]["name"]),
     )
 
 
-def annotations_of(obj: Object) -> dict[str, str]:
+def annotations_of(obj: Deployment | ReplicaSet) -> dict[str, str]:
     return obj["metadata"].get("annotations") or {}
 
 
-def revision_of(replica_set: Object) -> int:
+def revision_of(replica_set: ReplicaSet) -> int:
     """Return a ReplicaSet's revision number, or 0 if the annotation is missing or invalid."""
     return number_annotation(replica_set, REVISION) or 0
 
 
-def next_revision(old: Iterable[Object]) -> int:
+def next_revision(old: Iterable[ReplicaSet]) -> int:
     """Return the revision number for a Deployment's new ReplicaSet: the highest existing revision plus one."""
     return max((revision_of(replica_set) for replica_set in old), default=0) + 1
 
 
-def number_annotation(obj: Object, name: str) -> int | None:
+def number_annotation(replica_set: ReplicaSet, name: str) -> int | None:
     """Return an annotation as an integer, or None if it is missing or invalid."""
-    text = annotations_of(obj).get(name, "")
+    text = annotations_of(replica_set).get(name, "")
     return int(text) if _INTEGER_PATTERN.fullmatch(text) else None
 
 
-def replica_count_annotations(deployment: Object) -> dict[str, str]:
+def replica_count_annotations(deployment: Deployment) -> dict[str, str]:
     """Return the desired-replicas and max-replicas annotations, which record the Deployment's size on a ReplicaSet."""
     wanted = replicas_of(deployment)
     return {DESIRED_REPLICAS: str(wanted), MAX_REPLICAS: str(wanted + max_surge(deployment))}
 
 
-def annotations_to_sync(deployment: Object, replica_set: Object, revision: int) -> dict[str, str]:
+def annotations_to_sync(deployment: Deployment, replica_set: ReplicaSet, revision: int) -> dict[str, str]:
     """Return the annotations to update on the new ReplicaSet: those copied from the Deployment, and the revision."""
     current = annotations_of(replica_set)
     wanted = {name: value for name, value in annotations_of(deployment).items() if name not in _ANNOTATIONS_NOT_COPIED}
@@ -154,29 +161,29 @@ def _append_to_revision_history(history: str, revision: int) -> str:
     return ",".join(entries)
 
 
-def new_replica_set_name(deployment: Object) -> str:
+def new_replica_set_name(deployment: Deployment) -> str:
     """Return the name for the ReplicaSet that runs a Deployment's current Pod template."""
     return f"{deployment['metadata']['name']}-{_current_template_hash(deployment)}"
 
 
-def _current_template_hash(deployment: Object) -> str:
+def _current_template_hash(deployment: Deployment) -> str:
     collisions = (deployment.get("status") or {}).get("collisionCount") or 0
     return template_hash(deployment["spec"]["template"], collisions)
 
 
-def new_replica_set(deployment: Object, revision: int, replicas: int) -> Object:
+def new_replica_set(deployment: Deployment, revision: int, replicas: int) -> ReplicaSet:
     """Return the ReplicaSet to create for the Deployment's template."""
     metadata, spec = deployment["metadata"], deployment["spec"]
     hash_ = _current_template_hash(deployment)
-    template = deep_copy(spec["template"])
+    template: PodTemplateSpec = deep_copy(spec["template"])
     template_metadata = template.setdefault("metadata", {})
     template_metadata["labels"] = {**(template_metadata.get("labels") or {}), HASH_LABEL: hash_}
-    selector = deep_copy(spec["selector"])
+    selector: LabelSelector = deep_copy(spec["selector"])
     selector["matchLabels"] = {**(selector.get("matchLabels") or {}), HASH_LABEL: hash_}
     annotations = {
         name: value for name, value in annotations_of(deployment).items() if name not in _ANNOTATIONS_NOT_COPIED
     }
-    replica_set_spec: Object = {"replicas": replicas, "selector": selector, "template": template}
+    replica_set_spec: ReplicaSetSpec = {"replicas": replicas, "selector": selector, "template": template}
     if spec.get("minReadySeconds"):
         replica_set_spec["minReadySeconds"] = spec["minReadySeconds"]
     return {
@@ -193,7 +200,7 @@ def new_replica_set(deployment: Object, revision: int, replicas: int) -> Object:
     }
 
 
-def replica_sets_to_prune(deployment: Object, old: Sequence[Object]) -> list[Object]:
+def replica_sets_to_prune(deployment: Deployment, old: Sequence[ReplicaSet]) -> list[ReplicaSet]:
     """Return the empty old ReplicaSets beyond `spec.revisionHistoryLimit`, lowest revision first."""
     limit = deployment["spec"].get("revisionHistoryLimit")
     if limit is None or limit == 2**31 - 1:
@@ -203,7 +210,7 @@ def replica_sets_to_prune(deployment: Object, old: Sequence[Object]) -> list[Obj
     return [found for found in by_revision[: max(len(alive) - limit, 0)] if _is_empty(found)]
 
 
-def _is_empty(replica_set: Object) -> bool:
+def _is_empty(replica_set: ReplicaSet) -> bool:
     status = replica_set.get("status") or {}
     observed = status.get("observedGeneration", 0) >= replica_set["metadata"].get("generation", 0)
     return observed and replicas_of(replica_set) == 0 and not status.get("replicas")

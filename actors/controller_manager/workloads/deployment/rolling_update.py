@@ -5,11 +5,17 @@ it scales down the old ones as far as maxUnavailable allows, unhealthy Pods firs
 next step.
 """
 
-from collections.abc import Iterable
+from __future__ import annotations
 
-from kubus.actors.controller_manager.objects.pods import Pod, is_terminal, replicas_of
+from collections.abc import Iterable
+from typing import TYPE_CHECKING
+
+from kubus.actors.controller_manager.objects.pods import is_terminal, replicas_of
 from kubus.actors.controller_manager.workloads.deployment.rollout import Rollout, status_count
 from kubus.actors.controller_manager.workloads.deployment.strategy import is_rolling, max_surge, min_available
+
+if TYPE_CHECKING:
+    from kubus.api_types.core_v1 import Pod
 
 
 def new_replica_set_size(rollout: Rollout) -> int:

@@ -5,6 +5,10 @@ version does not get all added Pods. An annotation on each ReplicaSet records th
 out of date, scaling happens before the rollout continues.
 """
 
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
 from kubus.actors.controller_manager.objects.pods import replicas_of
 from kubus.actors.controller_manager.objects.timestamps import to_epoch_seconds
 from kubus.actors.controller_manager.workloads.deployment.revisions import (
@@ -15,7 +19,9 @@ from kubus.actors.controller_manager.workloads.deployment.revisions import (
 )
 from kubus.actors.controller_manager.workloads.deployment.rollout import Rollout, status_count
 from kubus.actors.controller_manager.workloads.deployment.strategy import is_rolling, max_surge
-from kubus.api.meta import Object
+
+if TYPE_CHECKING:
+    from kubus.api_types.apps_v1 import ReplicaSet
 
 
 def is_scaling_event(rollout: Rollout) -> bool:
@@ -40,7 +46,7 @@ def scale(rollout: Rollout) -> None:
         _scale_in_proportion(rollout)
 
 
-def _active_or_latest_replica_set(rollout: Rollout) -> Object | None:
+def _active_or_latest_replica_set(rollout: Rollout) -> ReplicaSet | None:
     """Return the only ReplicaSet with replicas, or the newest if none has any. Return None if several are active."""
     active = [found for found in rollout.all_replica_sets if rollout.size(found) > 0]
     if len(active) == 1:
@@ -84,13 +90,13 @@ def _scale_in_proportion(rollout: Rollout) -> None:
         rollout.annotate(replica_set, replica_count_annotations(rollout.deployment))
 
 
-def _scaling_sort_key(replica_set: Object, rollout: Rollout, *, growing: bool) -> tuple[int, float, str]:
+def _scaling_sort_key(replica_set: ReplicaSet, rollout: Rollout, *, growing: bool) -> tuple[int, float, str]:
     """Return a sort key with the largest ReplicaSet first. On a tie, the newest grows and the oldest shrinks first."""
     created = to_epoch_seconds(replica_set["metadata"].get("creationTimestamp"))
     return -rollout.size(replica_set), -created if growing else created, replica_set["metadata"]["name"]
 
 
-def _replica_share(replica_set: Object, rollout: Rollout, change: int, moved: int) -> int:
+def _replica_share(replica_set: ReplicaSet, rollout: Rollout, change: int, moved: int) -> int:
     """Return how many replicas to add to or remove from a ReplicaSet when a Deployment is scaled proportionally."""
     left = change - moved
     if left == 0:
@@ -99,7 +105,7 @@ def _replica_share(replica_set: Object, rollout: Rollout, change: int, moved: in
     return min(max(fraction, 0), left) if change > 0 else max(min(fraction, 0), left)
 
 
-def _proportional_change(replica_set: Object, rollout: Rollout) -> int:
+def _proportional_change(replica_set: ReplicaSet, rollout: Rollout) -> int:
     """Return the change in replicas that preserves a ReplicaSet's proportion of the Deployment's total."""
     size, wanted = rollout.size(replica_set), replicas_of(rollout.deployment)
     if wanted == 0:

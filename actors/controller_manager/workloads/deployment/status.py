@@ -4,27 +4,36 @@ Deployment conditions also have a `lastUpdateTime`, which changes with the reaso
 from it (see `progress`).
 """
 
-from kubus.actors.controller_manager.objects.conditions import remove_condition, set_or_remove_field
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from kubus.actors.controller_manager.objects.conditions import (
+    remove_condition,
+    set_or_remove_fields,
+)
 from kubus.actors.controller_manager.objects.pods import condition
-from kubus.actors.controller_manager.workloads.deployment.rollout import Rollout, status_count
+from kubus.actors.controller_manager.workloads.deployment.rollout import Rollout, StatusCounter, status_count
 from kubus.actors.controller_manager.workloads.deployment.strategy import min_available
 from kubus.api import features
-from kubus.api.meta import Object, deep_copy, rfc3339
+from kubus.api.meta import deep_copy, get_condition, rfc3339
+
+if TYPE_CHECKING:
+    from kubus.api_types.apps_v1 import DeploymentCondition, DeploymentStatus
 
 
-def calculate_status(rollout: Rollout, now: float) -> Object:
+def calculate_status(rollout: Rollout, now: float) -> DeploymentStatus:
     """Return the status with updated counters and Available condition. Other conditions are unchanged."""
-    status = deep_copy(rollout.deployment.get("status") or {})
+    status: DeploymentStatus = deep_copy(rollout.deployment.get("status") or {})
     available = _sum_status_field(rollout, "availableReplicas")
-    counts = {
+    counts: DeploymentStatus = {
         "replicas": _sum_status_field(rollout, "replicas"),
         "updatedReplicas": status_count(rollout.new, "replicas") if rollout.new is not None else 0,
         "readyReplicas": _sum_status_field(rollout, "readyReplicas"),
         "availableReplicas": available,
         "unavailableReplicas": max(rollout.total_replicas(rollout.all_replica_sets) - available, 0),
     }
-    for name, count in counts.items():
-        set_or_remove_field(status, name, count)
+    set_or_remove_fields(status, counts)
     status.pop("terminatingReplicas", None)
     if features.enabled("DeploymentReplicaSetTerminatingReplicas"):
         status["terminatingReplicas"] = _sum_status_field(rollout, "terminatingReplicas")
@@ -33,11 +42,11 @@ def calculate_status(rollout: Rollout, now: float) -> Object:
     return status
 
 
-def _sum_status_field(rollout: Rollout, name: str) -> int:
+def _sum_status_field(rollout: Rollout, name: StatusCounter) -> int:
     return sum(status_count(replica_set, name) for replica_set in rollout.all_replica_sets)
 
 
-def _set_available_condition(status: Object, available: bool, now: float) -> None:
+def _set_available_condition(status: DeploymentStatus, available: bool, now: float) -> None:
     if available:
         message = "Deployment has minimum availability."
         set_condition(status, "Available", "True", "MinimumReplicasAvailable", message, now)
@@ -46,18 +55,18 @@ def _set_available_condition(status: Object, available: bool, now: float) -> Non
         set_condition(status, "Available", "False", "MinimumReplicasUnavailable", message, now)
 
 
-def set_condition(status: Object, type_: str, value: str, reason: str, message: str, now: float) -> None:
+def set_condition(status: DeploymentStatus, type_: str, value: str, reason: str, message: str, now: float) -> None:
     """Set a condition unless it already has the same status and reason."""
-    current = condition({"status": status}, type_)
+    current = get_condition(status.get("conditions"), type_)
     if current is not None and current.get("status") == value and current.get("reason") == reason:
         return
     renew_condition(status, type_, value, reason, message, now)
 
 
-def renew_condition(status: Object, type_: str, value: str, reason: str, message: str, now: float) -> None:
+def renew_condition(status: DeploymentStatus, type_: str, value: str, reason: str, message: str, now: float) -> None:
     """Set a condition and always refresh its lastUpdateTime."""
     stamp = rfc3339(now)
-    entry = {
+    entry: DeploymentCondition = {
         "type": type_,
         "status": value,
         "lastUpdateTime": stamp,
@@ -75,7 +84,7 @@ def renew_condition(status: Object, type_: str, value: str, reason: str, message
     conditions.append(entry)
 
 
-def copy_replica_failure(status: Object, rollout: Rollout, now: float) -> None:
+def copy_replica_failure(status: DeploymentStatus, rollout: Rollout, now: float) -> None:
     """Copy a ReplicaSet's ReplicaFailure condition to the Deployment, preferring the new ReplicaSet's."""
     candidates = [rollout.new, *rollout.old] if rollout.new is not None else rollout.old
     for replica_set in candidates:

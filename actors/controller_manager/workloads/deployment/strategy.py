@@ -4,43 +4,48 @@ Percentages round up for maxSurge and down for maxUnavailable. If both are zero,
 rollout can progress.
 """
 
+from __future__ import annotations
+
 import math
+from typing import TYPE_CHECKING
 
 from kubus.actors.controller_manager.objects.pods import replicas_of
-from kubus.api.meta import Object
+
+if TYPE_CHECKING:
+    from kubus.api_types.apps_v1 import Deployment
 
 ROLLING_UPDATE = "RollingUpdate"
 DEFAULT_SURGE_AND_UNAVAILABLE = "25%"
 NO_PROGRESS_DEADLINE = 2**31 - 1  # the value that means "no deadline" in Kubernetes
 
 
-def is_rolling(deployment: Object) -> bool:
+def is_rolling(deployment: Deployment) -> bool:
     return (deployment["spec"].get("strategy") or {}).get("type", ROLLING_UPDATE) == ROLLING_UPDATE
 
 
-def max_surge(deployment: Object) -> int:
+def max_surge(deployment: Deployment) -> int:
     """Return how many Pods there may be beyond spec.replicas."""
     return _resolve_surge_and_unavailable(deployment)[0] if is_rolling(deployment) else 0
 
 
-def max_unavailable(deployment: Object) -> int:
+def max_unavailable(deployment: Deployment) -> int:
     """Return how many of a Deployment's Pods may be unavailable during a rolling update."""
     if not is_rolling(deployment) or replicas_of(deployment) == 0:
         return 0
     return min(_resolve_surge_and_unavailable(deployment)[1], replicas_of(deployment))
 
 
-def min_available(deployment: Object) -> int:
+def min_available(deployment: Deployment) -> int:
     return replicas_of(deployment) - max_unavailable(deployment)
 
 
-def progress_deadline_s(deployment: Object) -> int | None:
+def progress_deadline_s(deployment: Deployment) -> int | None:
     """Return the seconds without progress after which a rollout counts as stuck, None for never."""
     deadline = deployment["spec"].get("progressDeadlineSeconds")
     return None if deadline is None or deadline == NO_PROGRESS_DEADLINE else deadline
 
 
-def _resolve_surge_and_unavailable(deployment: Object) -> tuple[int, int]:
+def _resolve_surge_and_unavailable(deployment: Deployment) -> tuple[int, int]:
     rolling = (deployment["spec"].get("strategy") or {}).get("rollingUpdate") or {}
     replicas = replicas_of(deployment)
     surge = resolve_int_or_percent(rolling.get("maxSurge", DEFAULT_SURGE_AND_UNAVAILABLE), replicas, round_up=True)

@@ -4,10 +4,12 @@ The Job first gets a SuccessCriteriaMet or FailureTarget condition, and its rema
 have finished and are counted, it gets the Complete or Failed condition with the same reason.
 """
 
-from collections.abc import Sequence
-from typing import NamedTuple
+from __future__ import annotations
 
-from kubus.actors.controller_manager.objects.pods import Pod, condition, is_active, is_terminal
+from collections.abc import Sequence
+from typing import TYPE_CHECKING, NamedTuple
+
+from kubus.actors.controller_manager.objects.pods import condition, is_active, is_terminal
 from kubus.actors.controller_manager.objects.timestamps import to_epoch_seconds
 from kubus.actors.controller_manager.workloads.job.failures import IndexFailures, has_per_index_limit
 from kubus.actors.controller_manager.workloads.job.job_pod import has_failed, is_indexed, total_restarts
@@ -18,7 +20,10 @@ from kubus.actors.controller_manager.workloads.job.policies import (
     match_success_policy,
 )
 from kubus.actors.controller_manager.workloads.job.scaling import is_suspended
-from kubus.api.meta import Object
+
+if TYPE_CHECKING:
+    from kubus.api_types.batch_v1 import Job
+    from kubus.api_types.core_v1 import Pod
 
 SUCCESS_CRITERIA_MET, FAILURE_TARGET = "SuccessCriteriaMet", "FailureTarget"
 TERMINAL_CONDITIONS = {SUCCESS_CRITERIA_MET: "Complete", FAILURE_TARGET: "Failed"}
@@ -31,12 +36,12 @@ class JobOutcome(NamedTuple):
     message: str
 
 
-def is_finished(job: Object) -> bool:
+def is_finished(job: Job) -> bool:
     return any((condition(job, kind) or {}).get("status") == "True" for kind in TERMINAL_CONDITIONS.values())
 
 
 def determine_outcome(
-    job: Object, pods: Sequence[Pod], counted: FinishedPodCounts, failures: IndexFailures, now: float
+    job: Job, pods: Sequence[Pod], counted: FinishedPodCounts, failures: IndexFailures, now: float
 ) -> JobOutcome | None:
     """Return the Job's outcome, or None if it is not decided yet."""
     for kind in TERMINAL_CONDITIONS:
@@ -50,7 +55,7 @@ def determine_outcome(
     )
 
 
-def seconds_until_deadline(job: Object, now: float) -> float | None:
+def seconds_until_deadline(job: Job, now: float) -> float | None:
     """Return the seconds until activeDeadlineSeconds expires, or None if it is unset or the Job is not running."""
     limit_s = job["spec"].get("activeDeadlineSeconds")
     started = (job.get("status") or {}).get("startTime")
@@ -59,7 +64,7 @@ def seconds_until_deadline(job: Object, now: float) -> float | None:
     return to_epoch_seconds(started) + limit_s - now
 
 
-def _failure_outcome(job: Object, pods: Sequence[Pod], counted: FinishedPodCounts, now: float) -> JobOutcome | None:
+def _failure_outcome(job: Job, pods: Sequence[Pod], counted: FinishedPodCounts, now: float) -> JobOutcome | None:
     if job["spec"].get("podFailurePolicy"):
         for pod in pods:
             if (
@@ -77,7 +82,7 @@ def _failure_outcome(job: Object, pods: Sequence[Pod], counted: FinishedPodCount
     return None
 
 
-def _restarts_exceed_backoff_limit(job: Object, pods: Sequence[Pod], limit: int) -> bool:
+def _restarts_exceed_backoff_limit(job: Job, pods: Sequence[Pod], limit: int) -> bool:
     """Return whether container restarts have reached the backoff limit. Applies only to restartPolicy OnFailure."""
     if job["spec"]["template"]["spec"].get("restartPolicy") != "OnFailure":
         return False
@@ -85,7 +90,7 @@ def _restarts_exceed_backoff_limit(job: Object, pods: Sequence[Pod], limit: int)
     return count > 0 if limit == 0 else count >= limit
 
 
-def _failed_indexes_outcome(job: Object, counted: FinishedPodCounts, failures: IndexFailures) -> JobOutcome | None:
+def _failed_indexes_outcome(job: Job, counted: FinishedPodCounts, failures: IndexFailures) -> JobOutcome | None:
     if not has_per_index_limit(job):
         return None
     max_failed = job["spec"].get("maxFailedIndexes")
@@ -97,7 +102,7 @@ def _failed_indexes_outcome(job: Object, counted: FinishedPodCounts, failures: I
     return None
 
 
-def _success_outcome(job: Object, pods: Sequence[Pod], counted: FinishedPodCounts) -> JobOutcome | None:
+def _success_outcome(job: Job, pods: Sequence[Pod], counted: FinishedPodCounts) -> JobOutcome | None:
     completions = job["spec"].get("completions")
     if is_indexed(job) and (message := match_success_policy(job, counted.indexes, completions or 0)):
         return JobOutcome(SUCCESS_CRITERIA_MET, "SuccessPolicy", message)

@@ -1,7 +1,9 @@
 """The control loops for Jobs and for Pods whose Job has been deleted."""
 
+from __future__ import annotations
+
 from collections.abc import Iterable
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from kubus.actors.controller_manager.control_loop.actions import Action, ConfirmAbsent, Failure
 from kubus.actors.controller_manager.control_loop.controller import Controller
@@ -16,7 +18,7 @@ from kubus.actors.controller_manager.control_loop.relations import (
     selector_predicate,
 )
 from kubus.actors.controller_manager.objects.ownership import claim_objects
-from kubus.actors.controller_manager.objects.pods import Pod, is_ready, is_terminal, is_terminating, phase
+from kubus.actors.controller_manager.objects.pods import is_ready, is_terminal, is_terminating, phase
 from kubus.actors.controller_manager.workloads.job.completion import is_finished
 from kubus.actors.controller_manager.workloads.job.job_pod import (
     has_tracking_finalizer,
@@ -25,7 +27,12 @@ from kubus.actors.controller_manager.workloads.job.job_pod import (
 )
 from kubus.actors.controller_manager.workloads.job.reconcile import JOBS, is_managed_by_builtin_controller, reconcile
 from kubus.actors.controller_manager.workloads.job.scaling import JobBackoffTracker
-from kubus.api.meta import Object, controller_of, key_of
+from kubus.api.meta import controller_of, key_of
+from kubus.runtime.objects import ResourceName
+
+if TYPE_CHECKING:
+    from kubus.api_types.batch_v1 import Job
+    from kubus.api_types.core_v1 import Pod
 
 READY_LAG_S = 1.0  # delay that batches Pod readiness changes into one status update, as in Kubernetes
 
@@ -36,11 +43,11 @@ class JobController(Controller):
     throttles_slow_keys = True
 
     def register_watches(self) -> None:
-        self.jobs = self.watch(JOBS, self._keys_affected_by_job)
-        self.pods = self.watch("pods", self._keys_affected_by_pod, after_sync=True)
+        self.jobs = self.watch(ResourceName["Job"](JOBS), self._keys_affected_by_job)
+        self.pods = self.watch(ResourceName["Pod"]("pods"), self._keys_affected_by_pod, after_sync=True)
         index_by_namespace(self.caches, self.jobs)
         index_by_controller(self.caches, self.pods)
-        self._owner_resolver = OwnerResolver(self.jobs, "batch", "Job", selector_matches)
+        self._owner_resolver: OwnerResolver[Job, Pod] = OwnerResolver(self.jobs, "batch", "Job", selector_matches)
         self._results: dict[str, JobBackoffTracker] = {}  # by Job UID
 
     async def compute_actions(self, key: str, failure: Failure | None) -> list[Action]:
@@ -54,7 +61,7 @@ class JobController(Controller):
             key, reconcile, job, pods.owned, self.clock.wall(), was_rejected, results
         )
 
-    def _keys_affected_by_job(self, key: str, old: Object | None, new: Object | None) -> Iterable[str]:
+    def _keys_affected_by_job(self, key: str, old: Job | None, new: Job | None) -> Iterable[str]:
         if old is not None and (new is None or new["metadata"]["uid"] != old["metadata"]["uid"] or is_finished(new)):
             self._results.pop(old["metadata"]["uid"], None)
         return (key,)
@@ -76,13 +83,14 @@ class JobOrphanController(Controller):
     name = "job-orphan"
 
     def register_watches(self) -> None:
-        self.jobs = self.watch(JOBS, self._keys_affected_by_job)
+        self.jobs = self.watch(ResourceName["Job"](JOBS), self._keys_affected_by_job)
         self.pods = self.watch(
-            "pods", lambda key, old, new: (key,) if new is not None and has_tracking_finalizer(new) else ()
+            ResourceName["Pod"]("pods"),
+            lambda key, old, new: (key,) if new is not None and has_tracking_finalizer(new) else (),
         )
         index_by_controller(self.caches, self.pods)
 
-    def object_of_key(self, key: str) -> Object | None:
+    def object_of_key(self, key: str) -> Pod | None:
         return self.pods.get(key)
 
     async def compute_actions(self, key: str, failure: Failure | None) -> list[Action]:
@@ -97,7 +105,7 @@ class JobOrphanController(Controller):
             return []
         return [ConfirmAbsent(JOBS, namespace_of(pod), owner["name"], owner["uid"]), remove_tracking_finalizer(pod)]
 
-    def _keys_affected_by_job(self, key: str, old: Object | None, new: Object | None) -> Iterable[str]:
+    def _keys_affected_by_job(self, key: str, old: Job | None, new: Job | None) -> Iterable[str]:
         if old is None or (new is not None and new["metadata"]["uid"] == old["metadata"]["uid"]):
             return ()
         return [key_of(pod) for pod in self.pods.by_index(BY_CONTROLLER, old["metadata"]["uid"])]

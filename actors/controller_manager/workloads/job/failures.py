@@ -4,10 +4,12 @@ An annotation carries the failure count from a failed Pod to its replacement. Th
 keeps its finalizer until the replacement exists.
 """
 
+from __future__ import annotations
+
 from collections.abc import Sequence
 from dataclasses import dataclass, field
+from typing import TYPE_CHECKING
 
-from kubus.actors.controller_manager.objects.pods import Pod
 from kubus.actors.controller_manager.workloads.job.indexes import IndexSet
 from kubus.actors.controller_manager.workloads.job.job_pod import (
     completion_index,
@@ -17,7 +19,10 @@ from kubus.actors.controller_manager.workloads.job.job_pod import (
     previous_failure_counts,
 )
 from kubus.actors.controller_manager.workloads.job.policies import PodFailurePolicyAction, match_failure_policy
-from kubus.api.meta import Object
+
+if TYPE_CHECKING:
+    from kubus.api_types.batch_v1 import Job
+    from kubus.api_types.core_v1 import Pod
 
 
 @dataclass(slots=True)
@@ -32,11 +37,11 @@ class IndexFailures:
         return {pod["metadata"]["uid"] for pod in self.last.values()}
 
 
-def has_per_index_limit(job: Object) -> bool:
+def has_per_index_limit(job: Job) -> bool:
     return is_indexed(job) and job["spec"].get("backoffLimitPerIndex") is not None
 
 
-def compute_index_failures(job: Object, pods: Sequence[Pod]) -> IndexFailures:
+def compute_index_failures(job: Job, pods: Sequence[Pod]) -> IndexFailures:
     """Return the per-index failures of a Job. The result is empty unless the Job sets `backoffLimitPerIndex`."""
     found = IndexFailures()
     if not has_per_index_limit(job):

@@ -3,11 +3,19 @@
 Each Pod keeps a tracking finalizer until it is counted, so that no result is lost while the controller is down.
 """
 
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
 from kubus.actors.controller_manager.control_loop.actions import Patch, remove_finalizer
-from kubus.actors.controller_manager.objects.pods import Pod, condition, container_statuses, is_terminating, phase
+from kubus.actors.controller_manager.objects.pods import condition, container_statuses, is_terminating, phase
 from kubus.actors.controller_manager.objects.timestamps import to_epoch_seconds
 from kubus.actors.controller_manager.workloads.replicaset.reconcile import pod_from_template
-from kubus.api.meta import Object, parse_time
+from kubus.api.meta import parse_time
+
+if TYPE_CHECKING:
+    from kubus.api_types.batch_v1 import Job
+    from kubus.api_types.core_v1 import Container, EnvVarSource, Pod
 
 TRACKING_FINALIZER = "batch.kubernetes.io/job-tracking"
 INDEX_ANNOTATION = "batch.kubernetes.io/job-completion-index"  # an annotation and a label
@@ -18,11 +26,11 @@ UNKNOWN_INDEX = -1
 MAX_PREFIX_CHARS = 58  # a longer generateName is truncated, which would cut off the index
 
 
-def is_indexed(job: Object) -> bool:
+def is_indexed(job: Job) -> bool:
     return job["spec"].get("completionMode") == "Indexed"
 
 
-def new_pod(job: Object, index: int | None, failures: tuple[int, int] | None) -> Pod:
+def new_pod(job: Job, index: int | None, failures: tuple[int, int] | None) -> Pod:
     """Return a new Pod for a Job. `failures` is the number of counted and of ignored failures of its index so far."""
     pod = pod_from_template(job, job["spec"]["template"])
     metadata = pod["metadata"]
@@ -44,12 +52,12 @@ def new_pod(job: Object, index: int | None, failures: tuple[int, int] | None) ->
     return pod
 
 
-def _with_index_env_var(container: Object) -> Object:
+def _with_index_env_var(container: Container) -> Container:
     """Return the container with the JOB_COMPLETION_INDEX environment variable, unless it already defines one."""
     known = container.get("env") or []
     if any(variable["name"] == INDEX_ENV_VAR for variable in known):
         return container
-    source = {"fieldRef": {"apiVersion": "v1", "fieldPath": f"metadata.labels['{INDEX_ANNOTATION}']"}}
+    source: EnvVarSource = {"fieldRef": {"apiVersion": "v1", "fieldPath": f"metadata.labels['{INDEX_ANNOTATION}']"}}
     return {**container, "env": [*known, {"name": INDEX_ENV_VAR, "valueFrom": source}]}
 
 
@@ -66,12 +74,12 @@ def has_tracking_finalizer(pod: Pod) -> bool:
     return TRACKING_FINALIZER in (pod["metadata"].get("finalizers") or ())
 
 
-def replaces_only_failed_pods(job: Object) -> bool:
+def replaces_only_failed_pods(job: Job) -> bool:
     """Return whether the Job waits for a terminating Pod to finish before replacing it."""
     return job["spec"].get("podReplacementPolicy") == "Failed" or bool(job["spec"].get("podFailurePolicy"))
 
 
-def has_failed(job: Object, pod: Pod) -> bool:
+def has_failed(job: Job, pod: Pod) -> bool:
     """Return whether the Pod counts as failed.
 
     A terminating Pod may never reach phase Failed, so it counts as failed if the Job replaces it immediately.

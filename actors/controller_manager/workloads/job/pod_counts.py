@@ -6,11 +6,14 @@ tracked by its finalizer, listed or counted. A Job's final status also counts Po
 because finished Jobs are not counted again.
 """
 
+from __future__ import annotations
+
 from collections import Counter
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass, field
+from typing import TYPE_CHECKING, Literal
 
-from kubus.actors.controller_manager.objects.pods import Pod, phase
+from kubus.actors.controller_manager.objects.pods import phase
 from kubus.actors.controller_manager.workloads.job.indexes import IndexSet
 from kubus.actors.controller_manager.workloads.job.job_pod import (
     completion_index,
@@ -19,7 +22,10 @@ from kubus.actors.controller_manager.workloads.job.job_pod import (
     is_indexed,
 )
 from kubus.actors.controller_manager.workloads.job.policies import PodFailurePolicyAction, match_failure_policy
-from kubus.api.meta import Object
+
+if TYPE_CHECKING:
+    from kubus.api_types.batch_v1 import Job, UncountedTerminatedPods
+    from kubus.api_types.core_v1 import Pod
 
 MAX_UNCOUNTED_PODS = 500  # limit on uncountedTerminatedPods that keeps the status small, as in Kubernetes
 
@@ -34,7 +40,7 @@ class FinishedPodCounts:
 
     succeeded: int
     failed: int
-    listed: dict[str, list[str]]  # UIDs of uncounted Pods, under "succeeded" and "failed"
+    listed: UncountedTerminatedPods  # always has both lists
     indexes: IndexSet  # succeeded indexes of an Indexed Job
     release: list[Pod]
     tracked: int = 0  # number of Pods that still have the finalizer
@@ -48,7 +54,7 @@ class FinishedPodCounts:
     def total_failed(self) -> int:
         return self.failed + len(self.listed["failed"]) + self.later["failed"]
 
-    def add_uncounted_pod(self, uid: str, result: str) -> None:
+    def add_uncounted_pod(self, uid: str, result: Literal["succeeded", "failed"]) -> None:
         if len(self.release) < MAX_UNCOUNTED_PODS:
             self.listed[result].append(uid)
         else:
@@ -59,12 +65,12 @@ class FinishedPodCounts:
         if len(self.release) < self.tracked:
             return False
         self.succeeded, self.failed = self.total_succeeded, self.total_failed
-        self.listed = {kind: [] for kind in self.listed}
+        self.listed = {"succeeded": [], "failed": []}
         return True
 
 
 def count_finished_pods(
-    job: Object, pods: Sequence[Pod], keep_finalizer: Collection[str], has_succeeded: bool | None = None
+    job: Job, pods: Sequence[Pod], keep_finalizer: Collection[str], has_succeeded: bool | None = None
 ) -> FinishedPodCounts:
     """Count the Job's finished Pods. `keep_finalizer` has the UIDs of Pods that must not be released yet.
 
@@ -74,7 +80,10 @@ def count_finished_pods(
     status = job.get("status") or {}
     tracked = {pod["metadata"]["uid"]: pod for pod in pods if has_tracking_finalizer(pod)}
     before = status.get("uncountedTerminatedPods") or {}
-    listed = {kind: [uid for uid in before.get(kind) or () if uid in tracked] for kind in ("succeeded", "failed")}
+    listed: UncountedTerminatedPods = {
+        "succeeded": [uid for uid in before.get("succeeded") or () if uid in tracked],
+        "failed": [uid for uid in before.get("failed") or () if uid in tracked],
+    }
     completions = job["spec"].get("completions") or 0
     found = FinishedPodCounts(
         succeeded=(status.get("succeeded") or 0) + len(before.get("succeeded") or ()) - len(listed["succeeded"]),
@@ -94,7 +103,7 @@ def count_finished_pods(
 
 
 def _record_finished_pods(
-    job: Object, pods: Sequence[Pod], known: set[str], found: FinishedPodCounts, has_succeeded: bool | None
+    job: Job, pods: Sequence[Pod], known: set[str], found: FinishedPodCounts, has_succeeded: bool | None
 ) -> None:
     done = []
     for pod in pods:
@@ -115,7 +124,7 @@ def _record_finished_pods(
     found.indexes |= [index for index in done if 0 <= index < completions]
 
 
-def _counts_as_failure(job: Object, pod: Pod) -> bool:
+def _counts_as_failure(job: Job, pod: Pod) -> bool:
     """Return whether a failed Pod counts as a Job failure. Ignored failures and out-of-range indexes do not."""
     is_wanted = not is_indexed(job) or 0 <= completion_index(pod) < (job["spec"].get("completions") or 0)
     return is_wanted and match_failure_policy(job, pod).action is not PodFailurePolicyAction.IGNORE

@@ -1,11 +1,17 @@
 """Evaluates a Job's podFailurePolicy and successPolicy."""
 
-import enum
-from typing import NamedTuple
+from __future__ import annotations
 
-from kubus.actors.controller_manager.objects.pods import Pod, condition, container_statuses
+import enum
+from typing import TYPE_CHECKING, NamedTuple
+
+from kubus.actors.controller_manager.objects.pods import condition, container_statuses
 from kubus.actors.controller_manager.workloads.job.indexes import IndexSet
-from kubus.api.meta import Object, key_of
+from kubus.api.meta import key_of
+
+if TYPE_CHECKING:
+    from kubus.api_types.batch_v1 import Job, PodFailurePolicyRule
+    from kubus.api_types.core_v1 import Pod
 
 
 class PodFailurePolicyAction(enum.StrEnum):
@@ -22,7 +28,7 @@ class FailurePolicyMatch(NamedTuple):
     message: str = ""
 
 
-def match_failure_policy(job: Object, pod: Pod) -> FailurePolicyMatch:
+def match_failure_policy(job: Job, pod: Pod) -> FailurePolicyMatch:
     """Return the action and message of the first podFailurePolicy rule that matches a failed Pod."""
     for number, rule in enumerate((job["spec"].get("podFailurePolicy") or {}).get("rules") or ()):
         if reason := _match_exit_codes(rule, pod) or _match_pod_conditions(rule, pod):
@@ -32,7 +38,7 @@ def match_failure_policy(job: Object, pod: Pod) -> FailurePolicyMatch:
     return FailurePolicyMatch(PodFailurePolicyAction.COUNT)
 
 
-def _match_exit_codes(rule: Object, pod: Pod) -> str:
+def _match_exit_codes(rule: PodFailurePolicyRule, pod: Pod) -> str:
     wanted = rule.get("onExitCodes")
     if not wanted:
         return ""
@@ -40,13 +46,13 @@ def _match_exit_codes(rule: Object, pod: Pod) -> str:
         terminated = (container.get("state") or {}).get("terminated")
         if wanted.get("containerName") not in (None, container["name"]) or not terminated or not terminated["exitCode"]:
             continue
-        is_listed = terminated["exitCode"] in wanted["values"]
+        is_listed = terminated["exitCode"] in (wanted["values"] or ())
         if is_listed == (wanted["operator"] == "In"):
             return f"Container {container['name']} for pod {key_of(pod)} failed with exit code {terminated['exitCode']}"
     return ""
 
 
-def _match_pod_conditions(rule: Object, pod: Pod) -> str:
+def _match_pod_conditions(rule: PodFailurePolicyRule, pod: Pod) -> str:
     for wanted in rule.get("onPodConditions") or ():
         found = condition(pod, wanted["type"])
         if found is not None and found.get("status") == wanted.get("status", "True"):
@@ -54,7 +60,7 @@ def _match_pod_conditions(rule: Object, pod: Pod) -> str:
     return ""
 
 
-def match_success_policy(job: Object, succeeded: IndexSet, completions: int) -> str:
+def match_success_policy(job: Job, succeeded: IndexSet, completions: int) -> str:
     """Return a message for the first successPolicy rule that is met, or "" if none is."""
     for number, rule in enumerate((job["spec"].get("successPolicy") or {}).get("rules") or ()):
         wanted = rule.get("succeededIndexes")

@@ -4,7 +4,10 @@ The status is written before finalizers are removed (see `pod_counts`) and befor
 are deleted. A crash therefore never loses a result or its reason.
 """
 
+from __future__ import annotations
+
 from collections.abc import Sequence
+from typing import TYPE_CHECKING
 
 from kubus.actors.controller_manager.control_loop.actions import (
     Action,
@@ -15,9 +18,8 @@ from kubus.actors.controller_manager.control_loop.actions import (
     merge_requeues,
     update_status_if_changed,
 )
-from kubus.actors.controller_manager.objects.conditions import set_condition, set_or_remove_field
+from kubus.actors.controller_manager.objects.conditions import set_condition, set_or_remove_fields
 from kubus.actors.controller_manager.objects.pods import (
-    Pod,
     condition,
     is_active,
     is_ready,
@@ -50,18 +52,22 @@ from kubus.actors.controller_manager.workloads.job.scaling import (
     is_suspended,
     scale_job_pods,
 )
-from kubus.api.meta import Object, deep_copy, rfc3339
+from kubus.api.meta import deep_copy, rfc3339
+
+if TYPE_CHECKING:
+    from kubus.api_types.batch_v1 import Job, JobStatus
+    from kubus.api_types.core_v1 import Pod
 
 JOBS = "jobs.batch"
 CONTROLLER_NAME = "kubernetes.io/job-controller"
 
 
-def is_managed_by_builtin_controller(job: Object) -> bool:
+def is_managed_by_builtin_controller(job: Job) -> bool:
     return job["spec"].get("managedBy") in (None, "", CONTROLLER_NAME)
 
 
 def reconcile(
-    job: Object, pods: Sequence[Pod], now: float, was_rejected: bool = False, backoff: JobBackoffTracker | None = None
+    job: Job, pods: Sequence[Pod], now: float, was_rejected: bool = False, backoff: JobBackoffTracker | None = None
 ) -> list[Action]:
     """Return the actions that advance or finish the Job.
 
@@ -91,7 +97,7 @@ def reconcile(
     return merge_requeues(actions if left_s is None else [*actions, RequeueAfter(max(0.0, left_s))])
 
 
-def _delete_released_pods(job: Object, pods: Sequence[Pod], counted: FinishedPodCounts) -> list[Action]:
+def _delete_released_pods(job: Job, pods: Sequence[Pod], counted: FinishedPodCounts) -> list[Action]:
     """Delete active Pods of a Job whose outcome is decided. Pods that keep their finalizer are deleted later."""
     released = {pod["metadata"]["uid"] for pod in counted.release}
     running = [
@@ -101,14 +107,14 @@ def _delete_released_pods(job: Object, pods: Sequence[Pod], counted: FinishedPod
     return [Batch(deletions, tolerant=True)] if deletions else []
 
 
-def _remove_pod_finalizers(job: Object, pods: Sequence[Pod]) -> list[Action]:
+def _remove_pod_finalizers(job: Job, pods: Sequence[Pod]) -> list[Action]:
     """Remove the finalizers from the Pods of a Job that is finished or terminating."""
     tracked = [pod for pod in pods if has_tracking_finalizer(pod) and (is_terminating(job) or not is_active(pod))]
     releases = tuple(map(remove_tracking_finalizer, tracked[:MAX_POD_WRITES_PER_RECONCILE]))
     return [Batch(releases, tolerant=True)] if releases else []
 
 
-def _set_job_condition(status: Object, type_: str, value: str, reason: str, message: str, now: float) -> None:
+def _set_job_condition(status: JobStatus, type_: str, value: str, reason: str, message: str, now: float) -> None:
     """Set a condition in a Job's status, including its lastProbeTime."""
     set_condition(status, type_, value, reason, message, now)
     for each in status["conditions"]:
@@ -117,13 +123,13 @@ def _set_job_condition(status: Object, type_: str, value: str, reason: str, mess
 
 
 def _next_status(
-    job: Object,
+    job: Job,
     pods: Sequence[Pod],
     counted: FinishedPodCounts,
     failures: IndexFailures,
     outcome: JobOutcome | None,
     now: float,
-) -> tuple[list[Action], Object]:
+) -> tuple[list[Action], JobStatus]:
     """Compute a Job's new status, and return the Events to record together with that status."""
     is_over = outcome is not None and all(map(is_terminal, pods)) and counted.flush_uncounted_pods()
     status = _status_with_counters(job, pods, counted, failures)
@@ -150,24 +156,24 @@ def _next_status(
 
 
 def _status_with_counters(
-    job: Object, pods: Sequence[Pod], counted: FinishedPodCounts, failures: IndexFailures
-) -> Object:
-    status = deep_copy(job.get("status") or {})
+    job: Job, pods: Sequence[Pod], counted: FinishedPodCounts, failures: IndexFailures
+) -> JobStatus:
+    status: JobStatus = deep_copy(job.get("status") or {})
     active = [pod for pod in pods if is_active(pod)]
-    numbers = {"active": len(active), "succeeded": counted.succeeded, "failed": counted.failed}
-    for name, number in numbers.items():
-        set_or_remove_field(status, name, number)
+    numbers: JobStatus = {"active": len(active), "succeeded": counted.succeeded, "failed": counted.failed}
+    if is_indexed(job):
+        numbers["completedIndexes"] = str(counted.indexes)
+    set_or_remove_fields(status, numbers)
     status["ready"] = sum(map(is_ready, active))
     status["terminating"] = sum(is_terminating(pod) and not is_terminal(pod) for pod in pods)
-    status["uncountedTerminatedPods"] = {kind: uids for kind, uids in counted.listed.items() if uids}
-    if is_indexed(job):
-        set_or_remove_field(status, "completedIndexes", str(counted.indexes))
+    status["uncountedTerminatedPods"] = {}
+    set_or_remove_fields(status["uncountedTerminatedPods"], counted.listed)
     if has_per_index_limit(job):
         status["failedIndexes"] = str(failures.failed)
     return status
 
 
-def _suspend_or_resume(job: Object, status: Object, now: float) -> list[Action]:
+def _suspend_or_resume(job: Job, status: JobStatus, now: float) -> list[Action]:
     """Update the Suspended condition and return its Event. Resuming a Job resets its startTime."""
     was_suspended = (condition(job, "Suspended") or {}).get("status") == "True"
     if is_suspended(job) == was_suspended:

@@ -1,11 +1,13 @@
 """Computes how many Pods a Job needs, which Pods to create or delete, and the backoff after failures."""
 
+from __future__ import annotations
+
 import heapq
 from collections.abc import Sequence
+from typing import TYPE_CHECKING
 
 from kubus.actors.controller_manager.control_loop.actions import Action, Batch, RequeueAfter, create_pod, delete_pod
 from kubus.actors.controller_manager.objects.pods import (
-    Pod,
     is_active,
     is_ready,
     is_terminal,
@@ -28,7 +30,10 @@ from kubus.actors.controller_manager.workloads.job.job_pod import (
     replaces_only_failed_pods,
 )
 from kubus.actors.controller_manager.workloads.job.pod_counts import FinishedPodCounts
-from kubus.api.meta import Object
+
+if TYPE_CHECKING:
+    from kubus.api_types.batch_v1 import Job
+    from kubus.api_types.core_v1 import Pod
 
 MAX_POD_WRITES_PER_RECONCILE = 500  # maximum Pod creations or deletions per reconcile, as in Kubernetes
 INITIAL_BACKOFF_S, MAX_BACKOFF_S = 10.0, 600.0  # same as in Kubernetes
@@ -41,7 +46,7 @@ class JobBackoffTracker:
     def __init__(self) -> None:
         self._finished: dict[str, tuple[float, bool]] | None = None  # by UID: the time, and whether the Pod succeeded
 
-    def record(self, job: Object, pods: Sequence[Pod]) -> None:
+    def record(self, job: Job, pods: Sequence[Pod]) -> None:
         """Record a Job's newly finished Pods. The first call includes Pods that a previous leader has counted."""
         finished = self._finished or {}
         for pod in pods if self._finished is None else filter(has_tracking_finalizer, pods):
@@ -55,11 +60,11 @@ class JobBackoffTracker:
         return remaining_failure_backoff_s(failures, results[0][0], now) if results else 0.0
 
 
-def is_suspended(job: Object) -> bool:
+def is_suspended(job: Job) -> bool:
     return bool(job["spec"].get("suspend"))
 
 
-def desired_active_pods(job: Object, active: int, counted: FinishedPodCounts) -> int:
+def desired_active_pods(job: Job, active: int, counted: FinishedPodCounts) -> int:
     """Return the desired number of active Pods."""
     parallelism = job["spec"].get("parallelism")
     parallelism = 1 if parallelism is None else parallelism
@@ -72,7 +77,7 @@ def desired_active_pods(job: Object, active: int, counted: FinishedPodCounts) ->
 
 
 def scale_job_pods(
-    job: Object,
+    job: Job,
     pods: Sequence[Pod],
     counted: FinishedPodCounts,
     failures: IndexFailures,
@@ -100,14 +105,14 @@ def scale_job_pods(
     return [_create_pods_batch(job, [new_pod(job, index, None) for index in indexes])] if indexes else []
 
 
-def _delete_surplus_pods(job: Object, pods: Sequence[Pod]) -> list[Action]:
+def _delete_surplus_pods(job: Job, pods: Sequence[Pod]) -> list[Action]:
     """Delete surplus Pods. Their finalizers are removed first so that they do not count as failures."""
     releases = tuple(remove_tracking_finalizer(pod) for pod in pods if has_tracking_finalizer(pod))
     batches: list[Action] = [Batch(releases)] if releases else []
     return [*batches, Batch(tuple(delete_pod(job, pod) for pod in pods), tolerant=True)]
 
 
-def _select_surplus_pods(job: Object, active: Sequence[Pod], count: int, counted: FinishedPodCounts) -> list[Pod]:
+def _select_surplus_pods(job: Job, active: Sequence[Pod], count: int, counted: FinishedPodCounts) -> list[Pod]:
     """Return the Pods to delete. For an Indexed Job, Pods with a duplicate, completed or invalid index come first."""
     redundant = _pods_with_redundant_indexes(job, active, counted) if is_indexed(job) else []
     if count <= len(redundant):
@@ -117,7 +122,7 @@ def _select_surplus_pods(job: Object, active: Sequence[Pod], count: int, counted
     return redundant + _in_deletion_order(rest)[: count - len(redundant)]
 
 
-def _pods_with_redundant_indexes(job: Object, active: Sequence[Pod], counted: FinishedPodCounts) -> list[Pod]:
+def _pods_with_redundant_indexes(job: Job, active: Sequence[Pod], counted: FinishedPodCounts) -> list[Pod]:
     taken: set[int] = set()
     redundant = []
     for pod in sorted(
@@ -149,7 +154,7 @@ def _in_deletion_order(pods: Sequence[Pod]) -> list[Pod]:
 
 
 def _unused_completion_indexes(
-    job: Object, busy: Sequence[Pod], counted: FinishedPodCounts, failures: IndexFailures, count: int
+    job: Job, busy: Sequence[Pod], counted: FinishedPodCounts, failures: IndexFailures, count: int
 ) -> list[int]:
     taken = counted.indexes | [completion_index(pod) for pod in busy if completion_index(pod) >= 0]
     taken = IndexSet([*taken.intervals(), *failures.failed.intervals()])
@@ -157,7 +162,7 @@ def _unused_completion_indexes(
 
 
 def _create_pods_with_index_backoff(
-    job: Object, busy: Sequence[Pod], count: int, counted: FinishedPodCounts, failures: IndexFailures, now: float
+    job: Job, busy: Sequence[Pod], count: int, counted: FinishedPodCounts, failures: IndexFailures, now: float
 ) -> list[Action]:
     """Return the actions that create Pods for an Indexed Job's missing indexes, each after its own failure backoff."""
     pods: list[Pod] = []
@@ -174,7 +179,7 @@ def _create_pods_with_index_backoff(
     return [*actions, RequeueAfter(min(waits))] if waits else actions
 
 
-def _create_pods_batch(job: Object, pods: Sequence[Pod]) -> Batch:
+def _create_pods_batch(job: Job, pods: Sequence[Pod]) -> Batch:
     return Batch(tuple(create_pod(job, pod) for pod in pods), slow_start=True, tolerant=True)
 
 
@@ -186,7 +191,7 @@ def remaining_failure_backoff_s(failures: int, last_at: float, now: float) -> fl
     return max(0.0, last_at + whole_s - now)
 
 
-def _has_succeeded_or_failed(job: Object, pod: Pod) -> bool:
+def _has_succeeded_or_failed(job: Job, pod: Pod) -> bool:
     """Return whether the Pod succeeded or failed. A surplus Pod that the controller deleted is not a failure."""
     return phase(pod) == "Succeeded" or (
         has_failed(job, pod) and (has_tracking_finalizer(pod) or not is_terminating(pod))

@@ -1,6 +1,9 @@
 """The ReplicaSet and ReplicationController control loops, which watch those objects and their Pods."""
 
+from __future__ import annotations
+
 from collections.abc import Iterable
+from typing import TYPE_CHECKING, Generic, TypeVar
 
 from kubus.actors.controller_manager.control_loop.actions import Action, Failure
 from kubus.actors.controller_manager.control_loop.controller import Controller
@@ -14,7 +17,6 @@ from kubus.actors.controller_manager.control_loop.relations import (
 )
 from kubus.actors.controller_manager.objects.ownership import claim_objects
 from kubus.actors.controller_manager.objects.pods import (
-    Pod,
     fields_affecting_owner,
     is_active,
     replicas_of,
@@ -24,23 +26,32 @@ from kubus.actors.controller_manager.workloads.replicaset.reconcile import (
     REPLICATION_CONTROLLERS,
     reconcile,
 )
-from kubus.api.meta import Object, controller_of
+from kubus.api.meta import controller_of
 from kubus.api.selectors import Selector, from_label_selector, from_labels
+from kubus.runtime.objects import ResourceName
+
+if TYPE_CHECKING:
+    from kubus.actors.controller_manager.workloads.replicaset.reconcile import ReplicaOwner
+    from kubus.api_types.apps_v1 import ReplicaSet
+    from kubus.api_types.core_v1 import Pod, ReplicationController
 
 
-class ReplicaSetController(Controller):
-    name = "replicaset"
+OwnerT = TypeVar("OwnerT", bound="ReplicaOwner")
+
+
+class _ReplicaController(Controller, Generic[OwnerT]):
+    resource: str
+    group: str
+    kind: str
     throttles_slow_keys = True
     # Each reconcile during a scale-up also costs two status writes, one of them by the Deployment controller.
     throttle_threshold_s = 0.0005
     reconcile_time_fraction = 0.03
     defers_large_batches = True
-    resource = REPLICA_SETS
-    group, kind = "apps", "ReplicaSet"
 
     def register_watches(self) -> None:
-        self.owners = self.watch(self.resource)
-        self.pods = self.watch("pods", self._keys_affected_by_pod, after_sync=True)
+        self.owners = self.watch(ResourceName[OwnerT](self.resource))
+        self.pods = self.watch(ResourceName["Pod"]("pods"), self._keys_affected_by_pod, after_sync=True)
         index_by_controller(self.caches, self.owners)
         index_by_namespace(self.caches, self.owners)
         index_by_controller(self.caches, self.pods)
@@ -68,10 +79,10 @@ class ReplicaSetController(Controller):
         )
         return claimed.actions + actions
 
-    def selector_of(self, owner: Object) -> Selector:
-        return from_label_selector(owner["spec"].get("selector"))
+    def selector_of(self, owner: OwnerT) -> Selector:
+        raise NotImplementedError
 
-    def _pods_of_sibling_sets(self, owner: Object, owned: list[Pod]) -> list[Pod]:
+    def _pods_of_sibling_sets(self, owner: OwnerT, owned: list[Pod]) -> list[Pod]:
         """Return the Pods of all ReplicaSets with the same owner, or [] if no Pods need to be deleted."""
         if len(owned) <= replicas_of(owner) or sum(map(is_active, owned)) <= replicas_of(owner):
             return []
@@ -88,14 +99,23 @@ class ReplicaSetController(Controller):
             return ()
         return self._owner_resolver.affected_owner_keys(old, new)
 
-    def _selector_matches(self, owner: Object, pod: Pod) -> bool:
+    def _selector_matches(self, owner: OwnerT, pod: Pod) -> bool:
         return self.selector_of(owner).matches(pod["metadata"].get("labels"))
 
 
-class ReplicationControllerController(ReplicaSetController):
+class ReplicaSetController(_ReplicaController["ReplicaSet"]):
+    name = "replicaset"
+    resource = REPLICA_SETS
+    group, kind = "apps", "ReplicaSet"
+
+    def selector_of(self, owner: ReplicaSet) -> Selector:
+        return from_label_selector(owner["spec"].get("selector"))
+
+
+class ReplicationControllerController(_ReplicaController["ReplicationController"]):
     name = "replication"
     resource = REPLICATION_CONTROLLERS
     group, kind = "", "ReplicationController"
 
-    def selector_of(self, owner: Object) -> Selector:
+    def selector_of(self, owner: ReplicationController) -> Selector:
         return from_labels(owner["spec"].get("selector"))

@@ -4,10 +4,12 @@ Missing Pods are created in slow-start batches, and surplus Pods are deleted in 
 Pods observed before these writes. The resulting watch events trigger another reconcile with the new count.
 """
 
+from __future__ import annotations
+
 from collections import Counter
 from collections.abc import Iterable, Sequence
 from math import floor, log2
-from typing import Any
+from typing import TYPE_CHECKING
 
 from kubus.actors.controller_manager.control_loop.actions import (
     Action,
@@ -18,9 +20,12 @@ from kubus.actors.controller_manager.control_loop.actions import (
     delete_pod,
     update_status_if_changed,
 )
-from kubus.actors.controller_manager.objects.conditions import remove_condition, set_condition, set_or_remove_field
+from kubus.actors.controller_manager.objects.conditions import (
+    remove_condition,
+    set_condition,
+    set_or_remove_fields,
+)
 from kubus.actors.controller_manager.objects.pods import (
-    Pod,
     available_at,
     is_active,
     is_ready,
@@ -34,20 +39,31 @@ from kubus.actors.controller_manager.objects.pods import (
 )
 from kubus.actors.controller_manager.objects.timestamps import to_epoch_seconds
 from kubus.api import features
-from kubus.api.meta import Object, deep_copy, get_condition, owner_reference
+from kubus.api.meta import deep_copy, get_condition, owner_reference
+
+if TYPE_CHECKING:
+    from kubus.api_types.apps_v1 import DaemonSet, ReplicaSet, ReplicaSetStatus, StatefulSet
+    from kubus.api_types.batch_v1 import Job
+    from kubus.api_types.core_v1 import Pod, PodTemplateSpec, ReplicationController
+    from kubus.api_types.meta_v1 import ObjectMeta
+
+    ReplicaOwner = ReplicaSet | ReplicationController
 
 FAILURE_REASONS = {"create": "FailedCreate", "delete": "FailedDelete"}
 
 
-def observed_status(owner: dict[str, Any], pods: Sequence[Pod], failure: Failure | None, now: float) -> dict[str, Any]:
-    """Return the status for these Pods. `failure` is the error from the last attempt to create or delete Pods."""
+def observed_status(owner: ReplicaOwner, pods: Sequence[Pod], failure: Failure | None, now: float) -> ReplicaSetStatus:
+    """Return the status for these Pods. `failure` is the error from the last attempt to create or delete Pods.
+
+    A ReplicationController's status has the same fields as a ReplicaSet's, except for `terminatingReplicas`.
+    """
     spec = owner["spec"]
     active = [pod for pod in pods if is_active(pod)]
     wanted_labels = ((spec.get("template") or {}).get("metadata") or {}).get("labels") or {}
     min_ready_s = spec.get("minReadySeconds") or 0
-    status = deep_copy(owner.get("status") or {})
+    status: ReplicaSetStatus = deep_copy(owner.get("status") or {})
     status["replicas"] = len(active)
-    counters = {
+    counters: ReplicaSetStatus = {
         "fullyLabeledReplicas": sum(_has_labels(pod, wanted_labels) for pod in active),
         "readyReplicas": sum(is_ready(pod) for pod in active),
         "availableReplicas": sum(available_at(pod, min_ready_s) <= now for pod in active),
@@ -55,10 +71,9 @@ def observed_status(owner: dict[str, Any], pods: Sequence[Pod], failure: Failure
     status.pop("terminatingReplicas", None)
     if owner.get("kind") != "ReplicationController" and features.enabled("DeploymentReplicaSetTerminatingReplicas"):
         status["terminatingReplicas"] = sum(is_terminating(pod) and not is_terminal(pod) for pod in pods)
-    for name, count in counters.items():
-        set_or_remove_field(status, name, count)
+    set_or_remove_fields(status, counters)
     status["observedGeneration"] = owner["metadata"].get("generation", 0)
-    _set_replica_failure_condition(status, spec, len(active), failure, now)
+    _set_replica_failure_condition(status, spec.get("replicas") or 0, len(active), failure, now)
     return status
 
 
@@ -67,9 +82,9 @@ def _has_labels(pod: Pod, wanted: dict[str, str]) -> bool:
 
 
 def _set_replica_failure_condition(
-    status: dict[str, Any], spec: dict[str, Any], active: int, failure: Failure | None, now: float
+    status: ReplicaSetStatus, wanted: int, active: int, failure: Failure | None, now: float
 ) -> None:
-    if failure is None or failure.verb not in FAILURE_REASONS or active == (spec.get("replicas") or 0):
+    if failure is None or failure.verb not in FAILURE_REASONS or active == wanted:
         remove_condition(status, "ReplicaFailure")
     elif get_condition(status.get("conditions"), "ReplicaFailure") is None:
         # Keep the first error. Each error names a different Pod, so updating it would requeue the key immediately.
@@ -90,7 +105,7 @@ def rank_for_deletion(pods: Iterable[Pod], related: Iterable[Pod], now: float) -
     return sorted(pods, key=lambda pod: _deletion_sort_key(pod, pods_on_node, now))
 
 
-def _deletion_sort_key(pod: Pod, pods_on_node: Counter[str], now: float) -> tuple[Any, ...]:
+def _deletion_sort_key(pod: Pod, pods_on_node: Counter[str], now: float) -> tuple[int | str, ...]:
     node = pod["spec"].get("nodeName") or ""
     since = ready_since(pod)
     created = to_epoch_seconds(pod["metadata"].get("creationTimestamp"))
@@ -133,7 +148,7 @@ BURST_REPLICAS = 500
 
 
 def reconcile(
-    resource: str, owner: Object, pods: Sequence[Pod], related: Sequence[Pod], failure: Failure | None, now: float
+    resource: str, owner: ReplicaOwner, pods: Sequence[Pod], related: Sequence[Pod], failure: Failure | None, now: float
 ) -> list[Action]:
     """Return the actions that bring `owner` to its desired replica count.
 
@@ -153,7 +168,7 @@ def reconcile(
     return actions
 
 
-def scale_replicas(owner: Object, active: Sequence[Pod], related: Sequence[Pod], now: float) -> list[Action]:
+def scale_replicas(owner: ReplicaOwner, active: Sequence[Pod], related: Sequence[Pod], now: float) -> list[Action]:
     """Return the batch of creations or deletions that brings the active Pods closer to spec.replicas."""
     missing = replicas_of(owner) - len(active)
     if missing > 0:
@@ -165,18 +180,21 @@ def scale_replicas(owner: Object, active: Sequence[Pod], related: Sequence[Pod],
     return []
 
 
-def pod_from_template(owner: Object, template: Object) -> Pod:
+def pod_from_template(owner: ReplicaOwner | StatefulSet | DaemonSet | Job, template: PodTemplateSpec) -> Pod:
     """Return a new Pod from a template, owned by `owner` and with `generateName` set.
 
     The Pod shares nested values with the template to avoid thousands of copies, so callers must not modify them.
     """
     metadata = template.get("metadata") or {}
-    pod_metadata: dict[str, Any] = {
+    pod_metadata: ObjectMeta = {
         "generateName": f"{owner['metadata']['name']}-",
         "namespace": owner["metadata"]["namespace"],
         "ownerReferences": [owner_reference(owner)],
     }
-    for name in ("labels", "annotations", "finalizers"):
-        if metadata.get(name):
-            pod_metadata[name] = metadata[name]
+    if labels := metadata.get("labels"):
+        pod_metadata["labels"] = labels
+    if annotations := metadata.get("annotations"):
+        pod_metadata["annotations"] = annotations
+    if finalizers := metadata.get("finalizers"):
+        pod_metadata["finalizers"] = finalizers
     return {"apiVersion": "v1", "kind": "Pod", "metadata": pod_metadata, "spec": {**template["spec"]}}

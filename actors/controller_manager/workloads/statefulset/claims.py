@@ -5,7 +5,10 @@ deletion. With `whenDeleted: Delete`, the StatefulSet owns the PVC. With `whenSc
 when it is scaled down.
 """
 
+from __future__ import annotations
+
 from collections.abc import Callable
+from typing import TYPE_CHECKING
 
 from kubus.actors.controller_manager.control_loop.actions import (
     ERROR_PLACEHOLDER,
@@ -15,17 +18,21 @@ from kubus.actors.controller_manager.control_loop.actions import (
     EmitEvent,
     conditional_patch,
 )
-from kubus.actors.controller_manager.objects.pods import Pod
 from kubus.actors.controller_manager.workloads.statefulset.identity import claim_name, pod_name
-from kubus.api.meta import Object, deep_copy, owner_reference
+from kubus.api.meta import deep_copy, owner_reference
 
-ClaimLookup = Callable[[str], Object | None]  # looks up a PVC by name
+if TYPE_CHECKING:
+    from kubus.api_types.apps_v1 import StatefulSet
+    from kubus.api_types.core_v1 import PersistentVolumeClaim, Pod
+    from kubus.api_types.meta_v1 import OwnerReference
+
+ClaimLookup = Callable[[str], "PersistentVolumeClaim | None"]  # looks up a PVC by name
 
 CLAIMS = "persistentvolumeclaims"
 DELETE_POLICY = "Delete"
 
 
-def create_missing_claims(stateful_set: Object, ordinal: int, claim_of: ClaimLookup) -> list[Action]:
+def create_missing_claims(stateful_set: StatefulSet, ordinal: int, claim_of: ClaimLookup) -> list[Action]:
     """Return the actions that create an ordinal's missing PersistentVolumeClaims."""
     templates = stateful_set["spec"].get("volumeClaimTemplates") or ()
     names = {claim_name(template, stateful_set, ordinal): template for template in templates}
@@ -36,7 +43,7 @@ def create_missing_claims(stateful_set: Object, ordinal: int, claim_of: ClaimLoo
     ]
 
 
-def has_stale_claims(stateful_set: Object, ordinal: int, claim_of: ClaimLookup) -> bool:
+def has_stale_claims(stateful_set: StatefulSet, ordinal: int, claim_of: ClaimLookup) -> bool:
     """Return whether a StatefulSet Pod must wait because its PVC is terminating, or is about to be.
 
     The garbage collector deletes a PVC whose owner is an earlier Pod or StatefulSet of the same name.
@@ -53,7 +60,7 @@ def has_stale_claims(stateful_set: Object, ordinal: int, claim_of: ClaimLookup) 
 
 
 def update_claim_owners(
-    stateful_set: Object, ordinal: int, pod: Pod | None, is_scaled_down: bool, claim_of: ClaimLookup
+    stateful_set: StatefulSet, ordinal: int, pod: Pod | None, is_scaled_down: bool, claim_of: ClaimLookup
 ) -> list[Action]:
     """Return patches that set the owner references of an ordinal's PVCs according to the retention policy.
 
@@ -79,25 +86,26 @@ def update_claim_owners(
     return patches
 
 
-def _existing_claims(stateful_set: Object, ordinal: int, claim_of: ClaimLookup) -> list[Object]:
+def _existing_claims(stateful_set: StatefulSet, ordinal: int, claim_of: ClaimLookup) -> list[PersistentVolumeClaim]:
     templates = stateful_set["spec"].get("volumeClaimTemplates") or ()
     found = (claim_of(claim_name(template, stateful_set, ordinal)) for template in templates)
     return [claim for claim in found if claim is not None]
 
 
-def _create_claim_action(stateful_set: Object, ordinal: int, template: Object, name: str) -> Create:
+def _create_claim_action(stateful_set: StatefulSet, ordinal: int, template: PersistentVolumeClaim, name: str) -> Create:
     metadata, owner = template["metadata"], stateful_set["metadata"]
-    labels = {**(metadata.get("labels") or {}), **(stateful_set["spec"]["selector"].get("matchLabels") or {})}
+    selector = stateful_set["spec"]["selector"] or {}
+    labels = {**(metadata.get("labels") or {}), **(selector.get("matchLabels") or {})}
     policy = stateful_set["spec"].get("persistentVolumeClaimRetentionPolicy") or {}
-    claim: Object = {
+    claim: PersistentVolumeClaim = {
         "apiVersion": "v1",
         "kind": "PersistentVolumeClaim",
         "metadata": {"name": name, "namespace": owner["namespace"], "labels": labels},
         "spec": deep_copy(template["spec"]),
     }
-    claim["metadata"] |= {
-        field: deep_copy(metadata[field]) for field in ("annotations", "finalizers") if field in metadata
-    }
+    for field in ("annotations", "finalizers"):
+        if field in metadata:
+            claim["metadata"][field] = deep_copy(metadata[field])
     if policy.get("whenDeleted") == DELETE_POLICY:
         claim["metadata"]["ownerReferences"] = [owner_reference(stateful_set)]
     about = f"Claim {NAME_PLACEHOLDER} Pod {pod_name(stateful_set, ordinal)} in StatefulSet {owner['name']}"
@@ -109,15 +117,15 @@ def _create_claim_action(stateful_set: Object, ordinal: int, template: Object, n
     )
 
 
-def _refers_to_stateful_set(reference: Object, stateful_set: Object) -> bool:
+def _refers_to_stateful_set(reference: OwnerReference, stateful_set: StatefulSet) -> bool:
     return reference["kind"] == "StatefulSet" and reference["uid"] == stateful_set["metadata"]["uid"]
 
 
-def _refers_to_predecessor(reference: Object, stateful_set: Object) -> bool:
+def _refers_to_predecessor(reference: OwnerReference, stateful_set: StatefulSet) -> bool:
     metadata = stateful_set["metadata"]
     is_stateful_set = (reference["apiVersion"], reference["kind"]) == ("apps/v1", "StatefulSet")
     return is_stateful_set and reference["name"] == metadata["name"] and reference["uid"] != metadata["uid"]
 
 
-def _refers_to_pod(reference: Object, name: str) -> bool:
+def _refers_to_pod(reference: OwnerReference, name: str) -> bool:
     return reference["kind"] == "Pod" and reference["name"] == name

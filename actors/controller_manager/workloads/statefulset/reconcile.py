@@ -10,10 +10,12 @@ below the partition stay at the current revision.
 `replicas` can be 2**31 - 1, so nothing here visits all desired ordinals.
 """
 
+from __future__ import annotations
+
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from itertools import chain, groupby, islice
-from typing import Any
+from typing import TYPE_CHECKING, TypedDict
 
 from kubus.actors.controller_manager.control_loop.actions import (
     ERROR_PLACEHOLDER,
@@ -29,7 +31,6 @@ from kubus.actors.controller_manager.control_loop.actions import (
     update_status_if_changed,
 )
 from kubus.actors.controller_manager.objects.pods import (
-    Pod,
     is_active,
     is_terminal,
     is_terminating,
@@ -59,7 +60,10 @@ from kubus.actors.controller_manager.workloads.statefulset.status import (
     observed_status,
 )
 from kubus.api import features
-from kubus.api.meta import Object
+
+if TYPE_CHECKING:
+    from kubus.api_types.apps_v1 import ControllerRevision, StatefulSet
+    from kubus.api_types.core_v1 import Pod
 
 STATEFUL_SETS = "statefulsets.apps"
 PARALLEL = "Parallel"
@@ -73,12 +77,17 @@ class ObservedState:
     """The cached state for a StatefulSet: its Pods (including terminating ones), revisions and PVCs."""
 
     pods: Sequence[Pod]
-    revisions: Sequence[Object]
+    revisions: Sequence[ControllerRevision]
     next: UpdateRevision
     claim_of: ClaimLookup
 
 
-def reconcile(stateful_set: Object, observed: ObservedState, now: float) -> list[Action]:
+class _WriteEvents(TypedDict):
+    done: EmitEvent
+    failed: EmitEvent
+
+
+def reconcile(stateful_set: StatefulSet, observed: ObservedState, now: float) -> list[Action]:
     """Return the actions that move the StatefulSet towards its desired Pods."""
     if observed.next.collides:
         return [increment_collision_count(STATEFUL_SETS, stateful_set)]
@@ -101,7 +110,14 @@ def reconcile(stateful_set: Object, observed: ObservedState, now: float) -> list
 class _PodPlanner:
     """The logic that decides which Pods of a StatefulSet to create and delete in one reconcile."""
 
-    def __init__(self, stateful_set: Object, observed: ObservedState, current: Object, update: Object, now: float):
+    def __init__(
+        self,
+        stateful_set: StatefulSet,
+        observed: ObservedState,
+        current: ControllerRevision,
+        update: ControllerRevision,
+        now: float,
+    ):
         self._set = stateful_set
         self._claim_of = observed.claim_of
         self._current, self._update = current, update
@@ -226,7 +242,7 @@ class _PodPlanner:
     def _delete_pod(self, pod: Pod) -> Delete:
         return Delete.of("pods", pod, **self._pod_events("delete"))
 
-    def _pod_events(self, verb: str) -> dict[str, Any]:
+    def _pod_events(self, verb: str) -> _WriteEvents:
         """Return the Events to record when a write to a StatefulSet's Pod succeeds or fails."""
         about = f"{verb} Pod {NAME_PLACEHOLDER} in StatefulSet {self._set['metadata']['name']}"
         failure = f"{about} failed error: {ERROR_PLACEHOLDER}"

@@ -1,10 +1,12 @@
 """Computes the status of a StatefulSet: its replica counters and its current and update revisions."""
 
-from collections.abc import Iterable
+from __future__ import annotations
 
-from kubus.actors.controller_manager.objects.conditions import set_or_remove_field
+from collections.abc import Iterable
+from typing import TYPE_CHECKING
+
+from kubus.actors.controller_manager.objects.conditions import set_or_remove_fields
 from kubus.actors.controller_manager.objects.pods import (
-    Pod,
     is_available,
     is_ready,
     is_terminating,
@@ -12,12 +14,16 @@ from kubus.actors.controller_manager.objects.pods import (
     replicas_of,
 )
 from kubus.actors.controller_manager.workloads.statefulset.identity import revision_of
-from kubus.api.meta import Object, deep_copy
+from kubus.api.meta import deep_copy
+
+if TYPE_CHECKING:
+    from kubus.api_types.apps_v1 import StatefulSet, StatefulSetStatus
+    from kubus.api_types.core_v1 import Pod
 
 ON_DELETE = "OnDelete"
 
 
-def min_ready_s(stateful_set: Object) -> int:
+def min_ready_s(stateful_set: StatefulSet) -> int:
     return stateful_set["spec"].get("minReadySeconds") or 0
 
 
@@ -25,7 +31,7 @@ def is_running_and_ready(pod: Pod) -> bool:
     return phase(pod) == "Running" and is_ready(pod)
 
 
-def is_running_and_available(stateful_set: Object, pod: Pod | None, now: float) -> bool:
+def is_running_and_available(stateful_set: StatefulSet, pod: Pod | None, now: float) -> bool:
     """Return whether the Pod exists, is running and available, and is not terminating."""
     return (
         pod is not None
@@ -36,15 +42,15 @@ def is_running_and_available(stateful_set: Object, pod: Pod | None, now: float) 
 
 
 def observed_status(
-    stateful_set: Object, pods: Iterable[Pod], current: str, update: str, now: float, replaced: int = 0
-) -> Object:
+    stateful_set: StatefulSet, pods: Iterable[Pod], current: str, update: str, now: float, replaced: int = 0
+) -> StatefulSetStatus:
     """Return the status for these Pods. `current` and `update` are revision names.
 
     `replaced` is the number of Pods that are about to be deleted for an update.
     """
     pods = list(pods)
     lasting = [revision_of(pod) for pod in pods if not is_terminating(pod)]
-    counts = {
+    counts: StatefulSetStatus = {
         "readyReplicas": sum(map(is_running_and_ready, pods)),
         "currentReplicas": max(0, lasting.count(current) - replaced),
         "updatedReplicas": lasting.count(update),
@@ -52,9 +58,8 @@ def observed_status(
     is_done = counts["updatedReplicas"] == counts["readyReplicas"] == len(pods) == replicas_of(stateful_set)
     if is_done and stateful_set["spec"].get("updateStrategy", {}).get("type") != ON_DELETE:
         current, counts["currentReplicas"] = update, counts["updatedReplicas"]
-    status = deep_copy(stateful_set.get("status") or {})
-    for name, count in counts.items():
-        set_or_remove_field(status, name, count)
+    status: StatefulSetStatus = deep_copy(stateful_set.get("status") or {})
+    set_or_remove_fields(status, counts)
     available = sum(is_running_and_ready(pod) and is_available(pod, min_ready_s(stateful_set), now) for pod in pods)
     return status | {
         "replicas": len(pods),
