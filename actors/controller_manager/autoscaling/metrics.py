@@ -6,7 +6,6 @@ validated strictly, and an invalid response counts as an unavailable metric.
 
 from __future__ import annotations
 
-import re
 from typing import TYPE_CHECKING, NamedTuple, TypeVar
 from urllib.parse import quote, urlencode
 
@@ -15,6 +14,7 @@ import msgspec
 from kubus.actors.controller_manager.objects.scales import RestMapper, ScaleUnavailableError
 from kubus.actors.controller_manager.objects.timestamps import to_epoch_seconds
 from kubus.api.client import ApiClient
+from kubus.api.durations import parse_duration_s
 from kubus.api.errors import ApiError
 from kubus.api.quantity import BadQuantity
 from kubus.api.quantity import cpu_millis as milli
@@ -28,9 +28,6 @@ if TYPE_CHECKING:
 RESOURCE_METRICS_GROUP = "metrics.k8s.io"
 CUSTOM, EXTERNAL = "custom.metrics.k8s.io", "external.metrics.k8s.io"
 DEFAULT_WINDOW_S = 60.0  # for samples that do not specify their time window
-
-_SECONDS_PER_UNIT = {"h": 3600.0, "m": 60.0, "s": 1.0, "ms": 1e-3, "us": 1e-6, "µs": 1e-6, "ns": 1e-9}
-_DURATION_PATTERN = re.compile(r"([0-9.]+)(h|ms|m|s|us|µs|ns)")
 
 
 class MetricsUnavailableError(Exception):
@@ -131,7 +128,7 @@ class MetricsReader:
             if containers and all(resource in one.usage for one in containers):
                 value = sum(milli(one.usage[resource]) for one in containers)
                 samples[pod.metadata.name] = PodMetricSample(
-                    value, to_epoch_seconds(pod.timestamp), _parse_duration_s(pod.window)
+                    value, to_epoch_seconds(pod.timestamp), _parse_window_s(pod.window)
                 )
         return samples
 
@@ -211,10 +208,9 @@ def _window_or_default(seconds: float | None) -> float:
     return DEFAULT_WINDOW_S if seconds is None else seconds
 
 
-def _parse_duration_s(duration: str) -> float:
-    """Convert a Go duration string to seconds."""
-    parts = _DURATION_PATTERN.findall(duration)
+def _parse_window_s(window: str) -> float:
+    """Return the time window of a resource sample, or the default if it is missing or invalid."""
     try:
-        return sum(float(number) * _SECONDS_PER_UNIT[unit] for number, unit in parts) if parts else DEFAULT_WINDOW_S
+        return parse_duration_s(window)
     except ValueError:
         return DEFAULT_WINDOW_S

@@ -15,7 +15,7 @@ from kubus.actors.controller_manager.autoscaling.samples import (
     calculate_replicas,
     group_pods,
 )
-from kubus.actors.controller_manager.objects.pods import is_ready, phase
+from kubus.api.objects.pods import is_ready, long_running_containers, phase
 from kubus.api.quantity import cpu_millis as milli
 from kubus.api.quantity import format_quantity
 
@@ -150,9 +150,8 @@ def resource_request_milli(pod: Pod, resource: str, container: str) -> int:
     pod_request = ((spec.get("resources") or {}).get("requests") or {}).get(resource)
     if pod_request is not None and not container:
         return milli(pod_request)
-    sidecars = [one for one in spec.get("initContainers") or () if one.get("restartPolicy") == "Always"]
     total = 0
-    for one in [*spec["containers"], *sidecars]:
+    for one in long_running_containers(spec):
         if container in ("", one["name"]):
             amount = ((one.get("resources") or {}).get("requests") or {}).get(resource)
             if amount is None:

@@ -12,8 +12,9 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
 from kubus.actors.controller_manager.autoscaling.metrics import MetricsUnavailableError, PodMetricSample, Samples
-from kubus.actors.controller_manager.objects.pods import condition, is_terminating, phase
 from kubus.actors.controller_manager.objects.timestamps import to_epoch_seconds
+from kubus.api.meta import condition_of, is_terminating
+from kubus.api.objects.pods import phase
 
 if TYPE_CHECKING:
     from kubus.api_types.core_v1 import Pod
@@ -96,7 +97,7 @@ def average_usage(samples: Samples) -> int:
 
 def _is_pod_starting(pod: Pod, sample: PodMetricSample, now: float) -> bool:
     """Return whether the Pod's CPU sample may still reflect its startup instead of its normal load."""
-    ready, started_at = condition(pod, "Ready"), (pod.get("status") or {}).get("startTime")
+    ready, started_at = condition_of(pod, "Ready"), (pod.get("status") or {}).get("startTime")
     if ready is None or not started_at:
         return True
     started, since = to_epoch_seconds(started_at), to_epoch_seconds(ready.get("lastTransitionTime"))

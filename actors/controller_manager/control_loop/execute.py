@@ -40,7 +40,7 @@ from kubus.actors.controller_manager.control_loop.expectations import (
 )
 from kubus.api.client import ApiClient
 from kubus.api.errors import ApiError
-from kubus.api.meta import key_of
+from kubus.api.meta import is_terminating, key_of
 from kubus.bus import BusError
 from kubus.runtime import failpoint
 from kubus.runtime.clock import Clock
@@ -220,7 +220,7 @@ class ActionExecutor:
         if isinstance(action, ConfirmAbsent):
             absent = found is None or (action.uid is not None and metadata["uid"] != action.uid)
             return None if absent else ExecutionOutcome(retry=True)
-        exists = found is not None and metadata["uid"] == action.uid and "deletionTimestamp" not in metadata
+        exists = found is not None and metadata["uid"] == action.uid and not is_terminating(found)
         return None if exists else ExecutionOutcome(retry=True)
 
     def _handle_rejection(self, key: str, write: Write, name: str, error: ApiError) -> ExecutionOutcome | None:
@@ -276,7 +276,7 @@ class ActionExecutor:
                 self.expectations.expect_creation(key, write.resource, name, expires)
         elif isinstance(write, Delete):
             cached = self.cached(write.resource, name)
-            if cached is not None and "deletionTimestamp" not in cached["metadata"]:
+            if cached is not None and not is_terminating(cached):
                 self.expectations.expect_deletion(key, write.resource, name, write.uid or "", expires)
 
     def _expect_after_write(self, key: str, write: Write, name: str, response: Object) -> None:

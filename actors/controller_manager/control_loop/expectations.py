@@ -12,6 +12,7 @@ watch gap.
 import enum
 from dataclasses import dataclass
 
+from kubus.api.meta import is_terminating
 from kubus.runtime.objects import ReadOnlyObject
 
 # client-go waits five minutes. Here each expectation names one object and a relist resolves it, so expiry is a last
@@ -46,7 +47,7 @@ class _Expectation:
             return True
         match self.kind:
             case _ExpectationKind.DELETION:
-                return "deletionTimestamp" in metadata
+                return is_terminating(new)
             case _ExpectationKind.CHANGE:
                 return metadata.get("resourceVersion") != self.version
         return _parse_resource_version(metadata.get("resourceVersion")) >= _parse_resource_version(self.version)

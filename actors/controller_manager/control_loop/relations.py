@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterable
 from typing import Generic, TypeVar
 
 from kubus.actors.controller_manager.control_loop.caches import SharedInformers
-from kubus.api.meta import controller_of, key_of
+from kubus.api.meta import controller_of, is_terminating, key_of
 from kubus.api.selectors import Selector, from_label_selector
 from kubus.runtime.informer import Informer
 from kubus.runtime.objects import ObjectT, ReadOnlyObject
@@ -18,6 +18,7 @@ BY_NODE = "node"
 BY_LABEL = "label"
 BY_SELECTOR = "selector"
 
+OwnerT = TypeVar("OwnerT", bound=ReadOnlyObject)
 DependentT = TypeVar("DependentT", bound=ReadOnlyObject)
 
 
@@ -110,11 +111,11 @@ def _sorted_by_name(found: list[ObjectT]) -> list[ObjectT]:
     return sorted(found, key=lambda obj: obj["metadata"]["name"])
 
 
-class OwnerResolver(Generic[ObjectT, DependentT]):
+class OwnerResolver(Generic[OwnerT, DependentT]):
     """A helper that finds which owners, such as ReplicaSets, must be reconciled when a dependent object changes."""
 
     def __init__(
-        self, informer: Informer[ObjectT], group: str, kind: str, matches: Callable[[ObjectT, DependentT], bool]
+        self, informer: Informer[OwnerT], group: str, kind: str, matches: Callable[[OwnerT, DependentT], bool]
     ):
         """`matches(owner, dependent)` tests the owner's selector against an object."""
         self._informer = informer
@@ -155,7 +156,7 @@ class OwnerResolver(Generic[ObjectT, DependentT]):
     @staticmethod
     def _may_be_adopted(old: DependentT | None, new: DependentT) -> bool:
         """Return whether an object has no controller and was just created, released by its owner or relabeled."""
-        if "deletionTimestamp" in new["metadata"]:
+        if is_terminating(new):
             return False
         if old is None or controller_of(old) is not None:
             return True

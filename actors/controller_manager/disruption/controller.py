@@ -17,10 +17,10 @@ from kubus.actors.controller_manager.control_loop.relations import (
     objects_selecting,
     select_by_labels,
 )
-from kubus.actors.controller_manager.objects.pods import condition, is_ready, is_terminating
 from kubus.actors.controller_manager.objects.scales import ScaleReader, ScaleUnavailableError
-from kubus.api.meta import controller_of, key_of
+from kubus.api.meta import controller_of, has_true_condition, is_terminating, key_of
 from kubus.api.objects.disruption import DISRUPTION_TARGET
+from kubus.api.objects.pods import is_ready
 from kubus.api.selectors import from_label_selector
 from kubus.runtime.informer import Informer
 from kubus.runtime.objects import ResourceName
@@ -104,8 +104,8 @@ class StaleDisruptionController(Controller):
         return [] if pod is None else reset_stale_condition(pod, self.clock.wall())
 
     def _keys_affected_by_pod(self, key: str, old: Pod | None, new: Pod | None) -> Iterable[str]:
-        target = condition(new, DISRUPTION_TARGET) if new is not None and not is_terminating(new) else None
-        return (key,) if target is not None and target.get("status") == "True" else ()
+        is_target = new is not None and not is_terminating(new) and has_true_condition(new, DISRUPTION_TARGET)
+        return (key,) if is_target else ()
 
 
 def _relevant_fields(pod: Pod) -> tuple[str, dict[str, str] | None, bool, bool, str | None]:

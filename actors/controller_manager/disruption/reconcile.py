@@ -17,11 +17,11 @@ from kubus.actors.controller_manager.control_loop.actions import (
     update_status_if_changed,
 )
 from kubus.actors.controller_manager.disruption.scale import ExpectedScale
-from kubus.actors.controller_manager.objects.pods import condition, is_ready, is_terminal, is_terminating
 from kubus.actors.controller_manager.objects.timestamps import to_epoch_seconds
 from kubus.actors.controller_manager.workloads.deployment.strategy import resolve_int_or_percent
-from kubus.api.meta import deep_copy, rfc3339
+from kubus.api.meta import condition_of, deep_copy, is_terminating, rfc3339
 from kubus.api.objects.disruption import DISRUPTION_TARGET, SYNC_FAILED, set_disruption_allowed, sync_disruption_allowed
+from kubus.api.objects.pods import is_ready, is_terminal
 from kubus.runtime.cluster_time import Pace
 
 if TYPE_CHECKING:
@@ -75,7 +75,7 @@ def disallow_disruptions(budget: PodDisruptionBudget, error: str, now: float) ->
 
 def reset_stale_condition(pod: Pod, now: float) -> list[Action]:
     """Return a patch that resets a stale DisruptionTarget condition, or a requeue for when it becomes stale."""
-    target = condition(pod, DISRUPTION_TARGET)
+    target = condition_of(pod, DISRUPTION_TARGET)
     if target is None or not has_expirable_disruption_condition(pod):
         return []
     left_s = to_epoch_seconds(target.get("lastTransitionTime")) + STALE_CONDITION_AGE_S - now
@@ -90,7 +90,7 @@ def reset_stale_condition(pod: Pod, now: float) -> list[Action]:
 
 def has_expirable_disruption_condition(pod: Pod) -> bool:
     """Return whether the Pod's DisruptionTarget condition can expire. A condition set by the kubelet never does."""
-    target = condition(pod, DISRUPTION_TARGET)
+    target = condition_of(pod, DISRUPTION_TARGET)
     if target is None or target.get("status") != "True" or target.get("reason") == "TerminationByKubelet":
         return False
     return not is_terminating(pod) and not is_terminal(pod)

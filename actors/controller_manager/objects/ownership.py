@@ -14,8 +14,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Generic
 
 from kubus.actors.controller_manager.control_loop.actions import Action, ConfirmExists, Patch, conditional_patch
-from kubus.actors.controller_manager.objects.pods import is_terminating
-from kubus.api.meta import controller_of, owner_reference
+from kubus.api.meta import controller_of, is_terminating, owner_reference
 from kubus.runtime.objects import ObjectT, ReadOnlyObject
 
 if TYPE_CHECKING:

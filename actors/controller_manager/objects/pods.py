@@ -6,23 +6,18 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
-from typing import TYPE_CHECKING, Any, Generic, TypedDict
+from typing import TYPE_CHECKING, Any
 
 from kubus.actors.controller_manager.objects.timestamps import to_epoch_seconds
 from kubus.api.meta import get_condition
-from kubus.runtime.objects import Object, ObjectT, ReadOnlyObject
+from kubus.runtime.objects import Object, ReadOnlyObject
 
 if TYPE_CHECKING:
-    from typing_extensions import ReadOnly  # type checkers bundle it
-
-    from kubus.actors.controller_manager.objects.conditions import HasConditions
+    from kubus.api_types import core_v1
     from kubus.api_types.apps_v1 import DaemonSet, Deployment, ReplicaSet, StatefulSet
     from kubus.api_types.core_v1 import ContainerStatus, ReplicationController
 
     Replicated = Deployment | ReplicaSet | ReplicationController | StatefulSet
-
-    class HasStatus(TypedDict, Generic[ObjectT], total=False):
-        status: ReadOnly[HasConditions[ObjectT]]
 
 
 Pod = dict[str, Any]
@@ -31,7 +26,7 @@ TERMINAL_PHASES = frozenset({"Succeeded", "Failed"})
 NEVER = float("inf")
 
 
-def condition(obj: HasStatus[ObjectT] | Object, type_: str) -> ObjectT | None:
+def condition(obj: ReadOnlyObject, type_: str) -> Object | None:
     """Return the status condition of a type, or None."""
     return get_condition((obj.get("status") or {}).get("conditions"), type_)
 
@@ -105,7 +100,7 @@ def fields_affecting_owner(pod: ReadOnlyObject) -> tuple[Any, ...]:
 
 
 def seconds_until_next_available(
-    owner: ReplicaSet | ReplicationController | StatefulSet | DaemonSet, pods: Iterable[ReadOnlyObject], now: float
+    owner: ReplicaSet | ReplicationController | StatefulSet | DaemonSet, pods: Iterable[core_v1.Pod], now: float
 ) -> float | None:
     """Return the seconds until the next ready Pod passes its owner's minReadySeconds, or None if none is waiting."""
     min_ready_s = owner["spec"].get("minReadySeconds") or 0

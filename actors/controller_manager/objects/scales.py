@@ -11,7 +11,6 @@ from typing import TYPE_CHECKING, NamedTuple
 from kubus.api.client import ApiClient
 from kubus.api.errors import ApiError
 from kubus.api.objects.resource_lists import parse_resource_list
-from kubus.runtime.objects import ResourceName
 
 if TYPE_CHECKING:
     from kubus.api_types.autoscaling_v1 import Scale
@@ -82,7 +81,7 @@ class ScaleReader:
         if not found.has_scale:
             raise ScaleUnavailableError(f"{found.name} does not implement the scale subresource")
         try:
-            return found.resource, await self._api.get(ResourceName["Scale"](found.resource), name, namespace, "scale")
+            return found.resource, await self._api.get(found.resource, name, namespace, "scale")
         except ApiError as error:
             if error.reason == "NotFound":
                 self.kinds.forget(api_version, kind)

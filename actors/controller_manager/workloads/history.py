@@ -12,9 +12,8 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from kubus.actors.controller_manager.control_loop.actions import Action, Batch, Create, Delete, Update
-from kubus.actors.controller_manager.objects.pods import is_terminating
 from kubus.actors.controller_manager.workloads.deployment.revisions import are_equivalent, template_hash
-from kubus.api.meta import Object, owner_reference
+from kubus.api.meta import Object, is_terminating, owner_reference
 
 if TYPE_CHECKING:
     from kubus.api_types.apps_v1 import ControllerRevision, DaemonSet, StatefulSet

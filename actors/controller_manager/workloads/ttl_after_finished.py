@@ -7,11 +7,10 @@ from typing import TYPE_CHECKING
 
 from kubus.actors.controller_manager.control_loop.actions import Action, Delete, Failure, RequeueAfter
 from kubus.actors.controller_manager.control_loop.controller import Controller
-from kubus.actors.controller_manager.objects.pods import is_terminating
 from kubus.actors.controller_manager.objects.timestamps import to_epoch_seconds
 from kubus.actors.controller_manager.workloads.job.completion import TERMINAL_CONDITIONS
 from kubus.actors.controller_manager.workloads.job.reconcile import JOBS
-from kubus.api.meta import get_condition
+from kubus.api.meta import get_condition, is_terminating
 from kubus.runtime.objects import ResourceName
 
 if TYPE_CHECKING:

@@ -11,10 +11,11 @@ from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
     from kubus.api_types.apps_v1 import Deployment, DeploymentStatus, ReplicaSet, StatefulSet
+    from kubus.api_types.core_v1 import ReplicationController
     from kubus.runtime.objects import Object, ReadOnlyObject
 
 
-def replicas_of(workload: Deployment | ReplicaSet | StatefulSet | Object) -> int:
+def replicas_of(workload: Deployment | ReplicaSet | ReplicationController | StatefulSet | Object) -> int:
     """Return a workload's `spec.replicas`, which defaults to 1."""
     replicas = workload["spec"].get("replicas")
     return 1 if replicas is None else replicas

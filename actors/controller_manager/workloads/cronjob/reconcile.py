@@ -23,11 +23,17 @@ from kubus.actors.controller_manager.control_loop.actions import (
     RequeueAfter,
     Update,
 )
-from kubus.actors.controller_manager.objects.pods import condition, is_terminating
 from kubus.actors.controller_manager.objects.timestamps import to_epoch_seconds
 from kubus.actors.controller_manager.workloads.job.completion import is_finished
 from kubus.actors.controller_manager.workloads.job.reconcile import JOBS
-from kubus.api.meta import deep_copy, object_reference, owner_reference, rfc3339
+from kubus.api.meta import (
+    deep_copy,
+    has_true_condition,
+    is_terminating,
+    object_reference,
+    owner_reference,
+    rfc3339,
+)
 from kubus.api.objects.cron import Schedule, cron_error
 
 if TYPE_CHECKING:
@@ -157,7 +163,7 @@ def _compute_status(cron_job: CronJob, jobs: Sequence[Job], active: Sequence[Job
     if active:
         recorded = {reference.get("uid"): reference for reference in (cron_job.get("status") or {}).get("active") or ()}
         status["active"] = [recorded.get(job["metadata"]["uid"]) or object_reference(job) for job in active]
-    ends = [(job.get("status") or {}).get("completionTime") for job in jobs if _has_succeeded(job)]
+    ends = [(job.get("status") or {}).get("completionTime") for job in jobs if has_true_condition(job, "Complete")]
     known = [end for end in [*ends, status.get("lastSuccessfulTime")] if end]
     if known:
         status["lastSuccessfulTime"] = max(known)
@@ -197,7 +203,7 @@ def _unexpected_job_events(cron_job: CronJob, jobs: Sequence[Job]) -> list[Actio
 
 
 def _job_completed_event(cron_job: CronJob, job: Job) -> EmitEvent:
-    result = "Complete" if _has_succeeded(job) else "Failed"
+    result = "Complete" if has_true_condition(job, "Complete") else "Failed"
     about = f"Saw completed job: {job['metadata']['name']}, condition: {result}"
     return EmitEvent(cron_job, "Normal", "SawCompletedJob", about)
 
@@ -208,12 +214,8 @@ def _prune_history(cron_job: CronJob, jobs: Sequence[Job]) -> list[Delete]:
     done = sorted(filter(is_finished, jobs), key=_start_time_sort_key, reverse=True)
     for succeeded, limit in (True, spec.get("successfulJobsHistoryLimit")), (False, spec.get("failedJobsHistoryLimit")):
         if limit is not None:
-            gone += [job for job in done if _has_succeeded(job) is succeeded][limit:]
+            gone += [job for job in done if has_true_condition(job, "Complete") is succeeded][limit:]
     return [_delete_job(cron_job, job) for job in gone if not is_terminating(job)]
-
-
-def _has_succeeded(job: Job) -> bool:
-    return (condition(job, "Complete") or {}).get("status") == "True"
 
 
 def _start_time_sort_key(job: Job) -> tuple[float, str]:

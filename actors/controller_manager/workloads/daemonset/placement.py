@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Final
 from kubus.actors.controller_manager.workloads.history import REVISION_LABEL
 from kubus.actors.controller_manager.workloads.replicaset.reconcile import pod_from_template
 from kubus.api.objects.node_selector import matches_pod
-from kubus.api.objects.taints import is_tolerated
+from kubus.api.objects.taints import BLOCKING_EFFECTS, untolerated_taints, with_effects
 
 if TYPE_CHECKING:
     from kubus.api_types.apps_v1 import ControllerRevision, DaemonSet
@@ -45,11 +45,10 @@ def node_should_run(daemon_set: DaemonSet, node: Node) -> NodeShouldRun:
     spec = daemon_set["spec"]["template"]["spec"]
     if spec.get("nodeName") not in (None, "", node["metadata"]["name"]) or not matches_pod(spec, node):
         return NodeShouldRun.NO
-    taints = [taint for taint in node["spec"].get("taints") or () if taint["effect"] != "PreferNoSchedule"]
+    taints = with_effects(node["spec"].get("taints"), BLOCKING_EFFECTS)
     if not taints:
         return NodeShouldRun.YES
-    tolerations = tolerations_of(spec)
-    effects = {taint["effect"] for taint in taints if not is_tolerated(taint, tolerations)}
+    effects = {taint["effect"] for taint in untolerated_taints(taints, tolerations_of(spec), BLOCKING_EFFECTS)}
     if "NoExecute" in effects:
         return NodeShouldRun.NO
     return NodeShouldRun.NO_LONGER if effects else NodeShouldRun.YES

@@ -20,15 +20,7 @@ from kubus.actors.controller_manager.control_loop.actions import (
     update_status_if_changed,
 )
 from kubus.actors.controller_manager.objects.conditions import set_or_remove_fields
-from kubus.actors.controller_manager.objects.pods import (
-    is_active,
-    is_available,
-    is_ready,
-    is_terminal,
-    is_terminating,
-    phase,
-    seconds_until_next_available,
-)
+from kubus.actors.controller_manager.objects.pods import seconds_until_next_available
 from kubus.actors.controller_manager.workloads.daemonset.placement import (
     NodeShouldRun,
     new_pod,
@@ -49,7 +41,8 @@ from kubus.actors.controller_manager.workloads.history import (
     increment_collision_count,
     prune_revisions,
 )
-from kubus.api.meta import deep_copy
+from kubus.api.meta import deep_copy, is_terminating
+from kubus.api.objects.pods import is_active, is_available, is_ready, is_terminal, phase
 
 if TYPE_CHECKING:
     from kubus.api_types.apps_v1 import ControllerRevision, DaemonSet, DaemonSetStatus

@@ -12,8 +12,8 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
-from kubus.actors.controller_manager.objects.pods import is_available, is_ready
 from kubus.actors.controller_manager.workloads.deployment.strategy import resolve_int_or_percent
+from kubus.api.objects.pods import is_available, is_ready
 
 if TYPE_CHECKING:
     from kubus.api_types.apps_v1 import DaemonSet

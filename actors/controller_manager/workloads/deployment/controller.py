@@ -18,11 +18,11 @@ from kubus.actors.controller_manager.control_loop.relations import (
     selector_predicate,
 )
 from kubus.actors.controller_manager.objects.ownership import claim_objects
-from kubus.actors.controller_manager.objects.pods import is_terminal
 from kubus.actors.controller_manager.workloads.deployment import revisions
 from kubus.actors.controller_manager.workloads.deployment.reconcile import ObservedState, reconcile
 from kubus.actors.controller_manager.workloads.deployment.revisions import DEPLOYMENTS, REPLICA_SETS
 from kubus.actors.controller_manager.workloads.deployment.strategy import is_rolling
+from kubus.api.objects.pods import is_terminal
 from kubus.runtime.objects import ResourceName
 
 if TYPE_CHECKING:

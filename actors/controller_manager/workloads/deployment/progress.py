@@ -9,12 +9,12 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final, Literal
 
 from kubus.actors.controller_manager.objects.conditions import remove_condition
-from kubus.actors.controller_manager.objects.pods import condition, replicas_of
 from kubus.actors.controller_manager.objects.timestamps import to_epoch_seconds
-from kubus.actors.controller_manager.workloads.deployment.rollout import Rollout, StatusCounter
+from kubus.actors.controller_manager.workloads.deployment.rollout import Rollout
 from kubus.actors.controller_manager.workloads.deployment.status import renew_condition, set_condition
 from kubus.actors.controller_manager.workloads.deployment.strategy import progress_deadline_s
-from kubus.api.meta import get_condition
+from kubus.api.meta import condition_of, get_condition
+from kubus.api.objects.rollout import is_deployment_complete
 
 if TYPE_CHECKING:
     from kubus.api_types.apps_v1 import Deployment, DeploymentCondition, DeploymentStatus
@@ -52,7 +52,7 @@ def record_replica_set_found(deployment: Deployment, status: DeploymentStatus, n
 
 def record_replica_set_created(deployment: Deployment, status: DeploymentStatus, name: str, now: float) -> None:
     """Set the Progressing condition for a new ReplicaSet, unless the Deployment was just resumed, as in Kubernetes."""
-    was_paused = (condition(deployment, PROGRESSING) or {}).get("reason") == PAUSED
+    was_paused = (condition_of(deployment, PROGRESSING) or {}).get("reason") == PAUSED
     if progress_deadline_s(deployment) is not None and not was_paused:
         message = f'Created new replica set "{name}"'
         set_condition(status, PROGRESSING, "True", "NewReplicaSetCreated", message, now)
@@ -84,7 +84,7 @@ def update_progressing_condition(rollout: Rollout, status: DeploymentStatus, now
         if rollout.new is not None
         else f'Deployment "{deployment["metadata"]["name"]}"'
     )
-    if is_complete(deployment, status):
+    if is_deployment_complete(deployment, status):
         message = f"{subject} has successfully progressed."
         set_condition(status, PROGRESSING, "True", NEW_REPLICA_SET_AVAILABLE, message, now)
     elif _has_progressed(deployment.get("status") or {}, status):
@@ -93,24 +93,13 @@ def update_progressing_condition(rollout: Rollout, status: DeploymentStatus, now
         set_condition(status, PROGRESSING, "False", TIMED_OUT, f"{subject} has timed out progressing.", now)
 
 
-def is_complete(deployment: Deployment, status: DeploymentStatus) -> bool:
-    """Return whether all replicas are updated and available and no old Pods remain."""
-    wanted = replicas_of(deployment)
-    return (
-        _status_count(status, "updatedReplicas") == wanted
-        and _status_count(status, "replicas") == wanted
-        and _status_count(status, "availableReplicas") == wanted
-        and status.get("observedGeneration", 0) >= deployment["metadata"].get("generation", 0)
-    )
-
-
 def seconds_until_deadline_check(deployment: Deployment, status: DeploymentStatus, now: float) -> float | None:
     """Return the seconds until the progress deadline must be checked, or None if no check is needed."""
     deadline = progress_deadline_s(deployment)
     current = get_condition(status.get("conditions"), PROGRESSING)
     if deadline is None or current is None or deployment["spec"].get("paused"):
         return None
-    if current.get("reason") in (TIMED_OUT, NEW_REPLICA_SET_AVAILABLE) or is_complete(deployment, status):
+    if current.get("reason") in (TIMED_OUT, NEW_REPLICA_SET_AVAILABLE) or is_deployment_complete(deployment, status):
         return None
     return max(to_epoch_seconds(current.get("lastUpdateTime"), now) + deadline - now, 0.0) + DEADLINE_MARGIN_S
 
@@ -129,5 +118,7 @@ def _has_timed_out(deployment: Deployment, current: DeploymentCondition | None, 
     return current.get("reason") == TIMED_OUT or to_epoch_seconds(current.get("lastUpdateTime"), now) + deadline < now
 
 
-def _status_count(status: DeploymentStatus, name: StatusCounter | Literal["updatedReplicas"]) -> int:
+def _status_count(
+    status: DeploymentStatus, name: Literal["replicas", "updatedReplicas", "readyReplicas", "availableReplicas"]
+) -> int:
     return status.get(name) or 0

@@ -21,12 +21,13 @@ from kubus.actors.controller_manager.control_loop.actions import (
     RequeueAfter,
     Update,
 )
-from kubus.actors.controller_manager.objects.pods import is_terminating
 from kubus.actors.controller_manager.workloads.deployment import progress, revisions, rolling_update, scaling
 from kubus.actors.controller_manager.workloads.deployment.revisions import DEPLOYMENTS, REPLICA_SETS, REVISION
 from kubus.actors.controller_manager.workloads.deployment.rollout import Rollout
 from kubus.actors.controller_manager.workloads.deployment.status import calculate_status, copy_replica_failure
 from kubus.actors.controller_manager.workloads.deployment.strategy import is_rolling
+from kubus.api.meta import is_terminating
+from kubus.api.objects.rollout import is_deployment_complete
 
 if TYPE_CHECKING:
     from kubus.api_types.apps_v1 import Deployment, DeploymentStatus, ReplicaSet
@@ -73,7 +74,7 @@ def _advance_rollout(rollout: Rollout, observed: ObservedState, status: Deployme
     elif not waits and rollout.new is not None:
         rollout.resize(rollout.new, rolling_update.new_replica_set_size(rollout))
     actions = rollout.patches()
-    if not waits and not rollout.has_size_changes and progress.is_complete(rollout.deployment, status):
+    if not waits and not rollout.has_size_changes and is_deployment_complete(rollout.deployment, status):
         actions += _prune_history(rollout)
     progress.update_progressing_condition(rollout, status, now)
     copy_replica_failure(status, rollout, now)

@@ -14,10 +14,10 @@ from typing import TYPE_CHECKING, Any
 
 import orjson
 
-from kubus.actors.controller_manager.objects.pods import replicas_of
 from kubus.actors.controller_manager.objects.timestamps import to_epoch_seconds
 from kubus.actors.controller_manager.workloads.deployment.strategy import max_surge
-from kubus.api.meta import Object, deep_copy, owner_reference
+from kubus.api.meta import Object, deep_copy, is_terminating, owner_reference
+from kubus.api.objects.rollout import replicas_of
 
 if TYPE_CHECKING:
     from kubus.api_types.apps_v1 import Deployment, ReplicaSet, ReplicaSetSpec
@@ -205,7 +205,7 @@ def replica_sets_to_prune(deployment: Deployment, old: Sequence[ReplicaSet]) -> 
     limit = deployment["spec"].get("revisionHistoryLimit")
     if limit is None or limit == 2**31 - 1:
         return []
-    alive = [replica_set for replica_set in old if "deletionTimestamp" not in replica_set["metadata"]]
+    alive = [replica_set for replica_set in old if not is_terminating(replica_set)]
     by_revision = sorted(alive, key=lambda found: (revision_of(found), found["metadata"]["name"]))
     return [found for found in by_revision[: max(len(alive) - limit, 0)] if _is_empty(found)]
 

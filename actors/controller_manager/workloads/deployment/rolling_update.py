@@ -10,9 +10,10 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import TYPE_CHECKING
 
-from kubus.actors.controller_manager.objects.pods import is_terminal, replicas_of
 from kubus.actors.controller_manager.workloads.deployment.rollout import Rollout, status_count
 from kubus.actors.controller_manager.workloads.deployment.strategy import is_rolling, max_surge, min_available
+from kubus.api.objects.pods import is_terminal
+from kubus.api.objects.rollout import replicas_of
 
 if TYPE_CHECKING:
     from kubus.api_types.core_v1 import Pod

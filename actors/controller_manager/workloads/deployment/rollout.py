@@ -11,12 +11,12 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Literal
 
 from kubus.actors.controller_manager.control_loop.actions import Action, EmitEvent, Patch, conditional_patch
-from kubus.actors.controller_manager.objects.pods import replicas_of
 from kubus.actors.controller_manager.workloads.deployment.revisions import (
     REPLICA_SETS,
     annotations_of,
     replica_count_annotations,
 )
+from kubus.api.objects.rollout import replicas_of
 
 if TYPE_CHECKING:
     from kubus.api_types.apps_v1 import Deployment, ReplicaSet, ReplicaSetSpec

@@ -9,7 +9,6 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from kubus.actors.controller_manager.objects.pods import replicas_of
 from kubus.actors.controller_manager.objects.timestamps import to_epoch_seconds
 from kubus.actors.controller_manager.workloads.deployment.revisions import (
     DESIRED_REPLICAS,
@@ -19,6 +18,7 @@ from kubus.actors.controller_manager.workloads.deployment.revisions import (
 )
 from kubus.actors.controller_manager.workloads.deployment.rollout import Rollout, status_count
 from kubus.actors.controller_manager.workloads.deployment.strategy import is_rolling, max_surge
+from kubus.api.objects.rollout import replicas_of
 
 if TYPE_CHECKING:
     from kubus.api_types.apps_v1 import ReplicaSet

@@ -12,7 +12,6 @@ from kubus.actors.controller_manager.objects.conditions import (
     remove_condition,
     set_or_remove_fields,
 )
-from kubus.actors.controller_manager.objects.pods import condition
 from kubus.actors.controller_manager.workloads.deployment.rollout import Rollout, StatusCounter, status_count
 from kubus.actors.controller_manager.workloads.deployment.strategy import min_available
 from kubus.api import features
@@ -88,7 +87,7 @@ def copy_replica_failure(status: DeploymentStatus, rollout: Rollout, now: float)
     """Copy a ReplicaSet's ReplicaFailure condition to the Deployment, preferring the new ReplicaSet's."""
     candidates = [rollout.new, *rollout.old] if rollout.new is not None else rollout.old
     for replica_set in candidates:
-        failure = condition(replica_set, "ReplicaFailure")
+        failure = get_condition((replica_set.get("status") or {}).get("conditions"), "ReplicaFailure")
         if failure is not None:
             reason, message = failure.get("reason", ""), failure.get("message", "")
             set_condition(status, "ReplicaFailure", failure["status"], reason, message, now)

@@ -9,7 +9,7 @@ from __future__ import annotations
 import math
 from typing import TYPE_CHECKING
 
-from kubus.actors.controller_manager.objects.pods import replicas_of
+from kubus.api.objects.rollout import replicas_of
 
 if TYPE_CHECKING:
     from kubus.api_types.apps_v1 import Deployment

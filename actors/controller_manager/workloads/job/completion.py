@@ -9,7 +9,6 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, NamedTuple
 
-from kubus.actors.controller_manager.objects.pods import condition, is_active, is_terminal
 from kubus.actors.controller_manager.objects.timestamps import to_epoch_seconds
 from kubus.actors.controller_manager.workloads.job.failures import IndexFailures, has_per_index_limit
 from kubus.actors.controller_manager.workloads.job.job_pod import has_failed, is_indexed, total_restarts
@@ -20,6 +19,8 @@ from kubus.actors.controller_manager.workloads.job.policies import (
     match_success_policy,
 )
 from kubus.actors.controller_manager.workloads.job.scaling import is_suspended
+from kubus.api.meta import get_condition, has_true_condition
+from kubus.api.objects.pods import is_active, is_terminal
 
 if TYPE_CHECKING:
     from kubus.api_types.batch_v1 import Job
@@ -37,7 +38,7 @@ class JobOutcome(NamedTuple):
 
 
 def is_finished(job: Job) -> bool:
-    return any((condition(job, kind) or {}).get("status") == "True" for kind in TERMINAL_CONDITIONS.values())
+    return any(has_true_condition(job, kind) for kind in TERMINAL_CONDITIONS.values())
 
 
 def determine_outcome(
@@ -45,7 +46,7 @@ def determine_outcome(
 ) -> JobOutcome | None:
     """Return the Job's outcome, or None if it is not decided yet."""
     for kind in TERMINAL_CONDITIONS:
-        known = condition(job, kind)
+        known = get_condition((job.get("status") or {}).get("conditions"), kind)
         if known is not None and known["status"] == "True":
             return JobOutcome(kind, known.get("reason", ""), known.get("message", ""))
     return (

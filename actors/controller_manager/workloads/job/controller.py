@@ -18,7 +18,6 @@ from kubus.actors.controller_manager.control_loop.relations import (
     selector_predicate,
 )
 from kubus.actors.controller_manager.objects.ownership import claim_objects
-from kubus.actors.controller_manager.objects.pods import is_ready, is_terminal, is_terminating, phase
 from kubus.actors.controller_manager.workloads.job.completion import is_finished
 from kubus.actors.controller_manager.workloads.job.job_pod import (
     has_tracking_finalizer,
@@ -27,7 +26,8 @@ from kubus.actors.controller_manager.workloads.job.job_pod import (
 )
 from kubus.actors.controller_manager.workloads.job.reconcile import JOBS, is_managed_by_builtin_controller, reconcile
 from kubus.actors.controller_manager.workloads.job.scaling import JobBackoffTracker
-from kubus.api.meta import controller_of, key_of
+from kubus.api.meta import controller_of, is_terminating, key_of
+from kubus.api.objects.pods import is_ready, is_terminal, phase
 from kubus.runtime.objects import ResourceName
 
 if TYPE_CHECKING:

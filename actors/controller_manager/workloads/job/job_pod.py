@@ -8,10 +8,10 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from kubus.actors.controller_manager.control_loop.actions import Patch, remove_finalizer
-from kubus.actors.controller_manager.objects.pods import condition, container_statuses, is_terminating, phase
 from kubus.actors.controller_manager.objects.timestamps import to_epoch_seconds
 from kubus.actors.controller_manager.workloads.replicaset.reconcile import pod_from_template
-from kubus.api.meta import parse_time
+from kubus.api.meta import condition_of, is_terminating, parse_time
+from kubus.api.objects.pods import container_statuses, phase, sidecars
 
 if TYPE_CHECKING:
     from kubus.api_types.batch_v1 import Job
@@ -92,15 +92,13 @@ def has_failed(job: Job, pod: Pod) -> bool:
 def finished_at(pod: Pod) -> float:
     """Return when a Pod's containers finished. The fallbacks are when it became unready, was deleted or created."""
     status = pod.get("status") or {}
-    sidecars = {
-        each["name"] for each in pod["spec"].get("initContainers") or () if each.get("restartPolicy") == "Always"
-    }
-    containers = [each for each in status.get("initContainerStatuses") or () if each["name"] in sidecars]
+    sidecar_names = {container["name"] for container in sidecars(pod["spec"])}
+    containers = [each for each in status.get("initContainerStatuses") or () if each["name"] in sidecar_names]
     containers += status.get("containerStatuses") or ()
     ends = [((each.get("state") or {}).get("terminated") or {}).get("finishedAt") for each in containers]
     if ends and all(ends):
         return max(map(to_epoch_seconds, ends))
-    ready = condition(pod, "Ready") or {}
+    ready = condition_of(pod, "Ready") or {}
     if ready.get("status") == "False" and ready.get("lastTransitionTime"):
         return to_epoch_seconds(ready["lastTransitionTime"])
     metadata = pod["metadata"]

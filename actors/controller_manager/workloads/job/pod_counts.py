@@ -13,7 +13,6 @@ from collections.abc import Collection, Sequence
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Literal
 
-from kubus.actors.controller_manager.objects.pods import phase
 from kubus.actors.controller_manager.workloads.job.indexes import IndexSet
 from kubus.actors.controller_manager.workloads.job.job_pod import (
     completion_index,
@@ -22,6 +21,7 @@ from kubus.actors.controller_manager.workloads.job.job_pod import (
     is_indexed,
 )
 from kubus.actors.controller_manager.workloads.job.policies import PodFailurePolicyAction, match_failure_policy
+from kubus.api.objects.pods import phase
 
 if TYPE_CHECKING:
     from kubus.api_types.batch_v1 import Job, UncountedTerminatedPods

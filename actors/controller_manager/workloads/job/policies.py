@@ -5,9 +5,9 @@ from __future__ import annotations
 import enum
 from typing import TYPE_CHECKING, NamedTuple
 
-from kubus.actors.controller_manager.objects.pods import condition, container_statuses
 from kubus.actors.controller_manager.workloads.job.indexes import IndexSet
-from kubus.api.meta import key_of
+from kubus.api.meta import condition_of, key_of
+from kubus.api.objects.pods import container_statuses
 
 if TYPE_CHECKING:
     from kubus.api_types.batch_v1 import Job, PodFailurePolicyRule
@@ -54,7 +54,7 @@ def _match_exit_codes(rule: PodFailurePolicyRule, pod: Pod) -> str:
 
 def _match_pod_conditions(rule: PodFailurePolicyRule, pod: Pod) -> str:
     for wanted in rule.get("onPodConditions") or ():
-        found = condition(pod, wanted["type"])
+        found = condition_of(pod, wanted["type"])
         if found is not None and found.get("status") == wanted.get("status", "True"):
             return f"Pod {key_of(pod)} has condition {wanted['type']}"
     return ""

@@ -19,13 +19,6 @@ from kubus.actors.controller_manager.control_loop.actions import (
     update_status_if_changed,
 )
 from kubus.actors.controller_manager.objects.conditions import set_condition, set_or_remove_fields
-from kubus.actors.controller_manager.objects.pods import (
-    condition,
-    is_active,
-    is_ready,
-    is_terminal,
-    is_terminating,
-)
 from kubus.actors.controller_manager.objects.timestamps import to_epoch_seconds
 from kubus.actors.controller_manager.workloads.job.completion import (
     FAILURE_TARGET,
@@ -52,7 +45,8 @@ from kubus.actors.controller_manager.workloads.job.scaling import (
     is_suspended,
     scale_job_pods,
 )
-from kubus.api.meta import deep_copy, rfc3339
+from kubus.api.meta import deep_copy, has_true_condition, is_terminating, rfc3339
+from kubus.api.objects.pods import is_active, is_ready, is_terminal
 
 if TYPE_CHECKING:
     from kubus.api_types.batch_v1 import Job, JobStatus
@@ -175,8 +169,7 @@ def _status_with_counters(
 
 def _suspend_or_resume(job: Job, status: JobStatus, now: float) -> list[Action]:
     """Update the Suspended condition and return its Event. Resuming a Job resets its startTime."""
-    was_suspended = (condition(job, "Suspended") or {}).get("status") == "True"
-    if is_suspended(job) == was_suspended:
+    if is_suspended(job) == has_true_condition(job, "Suspended"):
         return []
     if is_suspended(job):
         _set_job_condition(status, "Suspended", "True", "JobSuspended", "Job suspended", now)

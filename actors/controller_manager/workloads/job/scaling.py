@@ -7,15 +7,7 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
 from kubus.actors.controller_manager.control_loop.actions import Action, Batch, RequeueAfter, create_pod, delete_pod
-from kubus.actors.controller_manager.objects.pods import (
-    is_active,
-    is_ready,
-    is_terminal,
-    is_terminating,
-    max_container_restarts,
-    phase,
-    ready_since,
-)
+from kubus.actors.controller_manager.objects.pods import max_container_restarts, ready_since
 from kubus.actors.controller_manager.objects.timestamps import to_epoch_seconds
 from kubus.actors.controller_manager.workloads.job.failures import IndexFailures, has_per_index_limit
 from kubus.actors.controller_manager.workloads.job.indexes import IndexSet
@@ -30,6 +22,8 @@ from kubus.actors.controller_manager.workloads.job.job_pod import (
     replaces_only_failed_pods,
 )
 from kubus.actors.controller_manager.workloads.job.pod_counts import FinishedPodCounts
+from kubus.api.meta import is_terminating
+from kubus.api.objects.pods import is_active, is_ready, is_terminal, phase
 
 if TYPE_CHECKING:
     from kubus.api_types.batch_v1 import Job

@@ -16,17 +16,15 @@ from kubus.actors.controller_manager.control_loop.relations import (
     owned_and_orphaned,
 )
 from kubus.actors.controller_manager.objects.ownership import claim_objects
-from kubus.actors.controller_manager.objects.pods import (
-    fields_affecting_owner,
-    is_active,
-    replicas_of,
-)
+from kubus.actors.controller_manager.objects.pods import fields_affecting_owner
 from kubus.actors.controller_manager.workloads.replicaset.reconcile import (
     REPLICA_SETS,
     REPLICATION_CONTROLLERS,
     reconcile,
 )
 from kubus.api.meta import controller_of
+from kubus.api.objects.pods import is_active
+from kubus.api.objects.rollout import replicas_of
 from kubus.api.selectors import Selector, from_label_selector, from_labels
 from kubus.runtime.objects import ResourceName
 

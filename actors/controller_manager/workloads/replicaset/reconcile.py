@@ -26,20 +26,15 @@ from kubus.actors.controller_manager.objects.conditions import (
     set_or_remove_fields,
 )
 from kubus.actors.controller_manager.objects.pods import (
-    available_at,
-    is_active,
-    is_ready,
-    is_terminal,
-    is_terminating,
     max_container_restarts,
-    phase,
     ready_since,
-    replicas_of,
     seconds_until_next_available,
 )
 from kubus.actors.controller_manager.objects.timestamps import to_epoch_seconds
 from kubus.api import features
-from kubus.api.meta import deep_copy, get_condition, owner_reference
+from kubus.api.meta import deep_copy, get_condition, is_terminating, owner_reference
+from kubus.api.objects.pods import available_at, is_active, is_ready, is_terminal, phase
+from kubus.api.objects.rollout import replicas_of
 
 if TYPE_CHECKING:
     from kubus.api_types.apps_v1 import DaemonSet, ReplicaSet, ReplicaSetStatus, StatefulSet

@@ -19,7 +19,7 @@ from kubus.actors.controller_manager.control_loop.actions import (
     conditional_patch,
 )
 from kubus.actors.controller_manager.workloads.statefulset.identity import claim_name, pod_name
-from kubus.api.meta import deep_copy, owner_reference
+from kubus.api.meta import deep_copy, is_terminating, owner_reference
 
 if TYPE_CHECKING:
     from kubus.api_types.apps_v1 import StatefulSet
@@ -50,7 +50,7 @@ def has_stale_claims(stateful_set: StatefulSet, ordinal: int, claim_of: ClaimLoo
     """
     name = pod_name(stateful_set, ordinal)
     return any(
-        "deletionTimestamp" in claim["metadata"]
+        is_terminating(claim)
         or any(
             _refers_to_pod(owner, name) or _refers_to_predecessor(owner, stateful_set)
             for owner in claim["metadata"].get("ownerReferences") or ()

@@ -17,11 +17,12 @@ from kubus.actors.controller_manager.control_loop.relations import (
     selector_predicate,
 )
 from kubus.actors.controller_manager.objects.ownership import claim_objects
-from kubus.actors.controller_manager.objects.pods import fields_affecting_owner, is_terminating
+from kubus.actors.controller_manager.objects.pods import fields_affecting_owner
 from kubus.actors.controller_manager.workloads.history import CONTROLLER_REVISIONS, next_revision, revision_name
 from kubus.actors.controller_manager.workloads.statefulset.claims import CLAIMS
 from kubus.actors.controller_manager.workloads.statefulset.identity import ordinal_of
 from kubus.actors.controller_manager.workloads.statefulset.reconcile import STATEFUL_SETS, ObservedState, reconcile
+from kubus.api.meta import is_terminating
 from kubus.runtime.objects import ResourceName
 
 if TYPE_CHECKING:

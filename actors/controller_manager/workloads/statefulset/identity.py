@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from kubus.actors.controller_manager.objects.pods import replicas_of
 from kubus.actors.controller_manager.workloads.history import REVISION_LABEL
 from kubus.actors.controller_manager.workloads.replicaset.reconcile import pod_from_template
+from kubus.api.objects.rollout import replicas_of
 
 if TYPE_CHECKING:
     from kubus.api_types.apps_v1 import StatefulSet

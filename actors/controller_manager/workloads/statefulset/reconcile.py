@@ -30,14 +30,7 @@ from kubus.actors.controller_manager.control_loop.actions import (
     uid_patch,
     update_status_if_changed,
 )
-from kubus.actors.controller_manager.objects.pods import (
-    is_active,
-    is_terminal,
-    is_terminating,
-    phase,
-    replicas_of,
-    seconds_until_next_available,
-)
+from kubus.actors.controller_manager.objects.pods import seconds_until_next_available
 from kubus.actors.controller_manager.workloads.deployment.strategy import resolve_int_or_percent
 from kubus.actors.controller_manager.workloads.history import (
     UpdateRevision,
@@ -60,6 +53,9 @@ from kubus.actors.controller_manager.workloads.statefulset.status import (
     observed_status,
 )
 from kubus.api import features
+from kubus.api.meta import is_terminating
+from kubus.api.objects.pods import is_active, is_terminal, phase
+from kubus.api.objects.rollout import replicas_of
 
 if TYPE_CHECKING:
     from kubus.api_types.apps_v1 import ControllerRevision, StatefulSet

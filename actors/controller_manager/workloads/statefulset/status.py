@@ -6,15 +6,10 @@ from collections.abc import Iterable
 from typing import TYPE_CHECKING
 
 from kubus.actors.controller_manager.objects.conditions import set_or_remove_fields
-from kubus.actors.controller_manager.objects.pods import (
-    is_available,
-    is_ready,
-    is_terminating,
-    phase,
-    replicas_of,
-)
 from kubus.actors.controller_manager.workloads.statefulset.identity import revision_of
-from kubus.api.meta import deep_copy
+from kubus.api.meta import deep_copy, is_terminating
+from kubus.api.objects.pods import is_available, is_ready, phase
+from kubus.api.objects.rollout import replicas_of
 
 if TYPE_CHECKING:
     from kubus.api_types.apps_v1 import StatefulSet, StatefulSetStatus
