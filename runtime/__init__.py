@@ -20,7 +20,7 @@ user_files/, config        reading the YAML and JSON files that users write; con
 names                      validated names of nodes, clusters, actors, volumes and snapshots
 release                    the version number, and which releases can open a data directory
 tls                        server TLS settings and certificate reloading
-http_server, http_client   HTTP for health checks, metrics, probes and the kubelet
+http_server, http_client   a small HTTP server; the response reader of every HTTP client
 https_server               accepting HTTPS connections within limits
 histograms                 lightweight histograms for Prometheus
 stream_writes              writing to a connection that may be closed

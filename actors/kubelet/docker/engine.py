@@ -14,7 +14,7 @@ from urllib.parse import urlencode
 import orjson
 
 from kubus.node.errors import NotInRuntimeError, RuntimeRejectedError, RuntimeUnreachableError
-from kubus.runtime.http_client import RESPONSE_ERRORS, ResponseHead, read_response_head, write_request_head
+from kubus.runtime.http_client import InvalidResponseError, ResponseReader, read_response_head, write_request_head
 from kubus.runtime.stream_writes import send
 
 MIN_API_VERSION = (1, 41)  # Docker 20.10
@@ -22,7 +22,7 @@ MAX_API_VERSION = (1, 44)  # Docker 25, the oldest version that Docker 29 accept
 READ_TIMEOUT_S = 10.0  # for requests that the daemon serves from memory
 LONG_OPERATION_TIMEOUT_S = 120.0  # for requests that start or stop processes; the upstream kubelet's timeout
 READ_BYTES = 128 * 1024
-NO_BODY_STATUSES = (204, 304)
+MAX_DOCUMENT_BYTES = 64 << 20  # the largest document is the list of containers, with about 2 KB for each
 
 
 class ConflictError(RuntimeRejectedError):
@@ -40,33 +40,26 @@ class UnusableDaemonError(RuntimeRejectedError):
 class Response:
     """A response whose body has not been read. After a protocol upgrade, `reader` and `writer` carry the stream."""
 
-    def __init__(self, head: ResponseHead, reader: asyncio.StreamReader, writer: asyncio.StreamWriter):
-        self.head, self.reader, self.writer = head, reader, writer
-
-    async def chunks(self) -> AsyncGenerator[bytes, None]:
-        """Yield the body as it arrives."""
-        with _translate_connection_errors():
-            if self.head.headers.get("transfer-encoding") == "chunked":
-                while size := int(await self.reader.readline(), 16):
-                    yield (await self.reader.readexactly(size + 2))[:-2]
-            elif "content-length" in self.head.headers:
-                yield await self.reader.readexactly(int(self.head.headers["content-length"]))
-            elif self.head.status not in NO_BODY_STATUSES:
-                yield await self.reader.read()
+    def __init__(self, message: ResponseReader, reader: asyncio.StreamReader, writer: asyncio.StreamWriter):
+        self._message, self.status, self.reader, self.writer = message, message.status, reader, writer
 
     async def documents(self) -> AsyncGenerator[Any, None]:
         """Yield the JSON documents of a body that has one document on each line."""
         rest = b""
-        async with contextlib.aclosing(self.chunks()) as chunks:
-            async for chunk in chunks:
-                *lines, rest = (rest + chunk).split(b"\n")
-                for line in filter(bytes.strip, lines):
-                    yield _parse_json(line)
+        with _translate_connection_errors():
+            async with contextlib.aclosing(self._message.body()) as chunks:
+                async for chunk in chunks:
+                    *lines, rest = (rest + chunk).split(b"\n")
+                    for line in filter(bytes.strip, lines):
+                        yield _parse_json(line)
+                    if len(rest) > MAX_DOCUMENT_BYTES:
+                        raise InvalidResponseError(f"a document is larger than {MAX_DOCUMENT_BYTES} bytes")
         if rest.strip():
             yield _parse_json(rest)
 
     async def body(self) -> bytes:
-        return b"".join([chunk async for chunk in self.chunks()])
+        with _translate_connection_errors():
+            return await self._message.read_body(MAX_DOCUMENT_BYTES)
 
     def close(self) -> None:
         self.writer.close()
@@ -139,9 +132,9 @@ class Engine:
         try:
             with _translate_connection_errors(f" at {self.socket}"):
                 await _write_request(writer, method, target, body, headers)
-                response = Response(await read_response_head(reader), reader, writer)
-            if response.head.status >= 400:
-                raise _error_for_status(response.head.status, await response.body())
+                response = Response(await read_response_head(reader, method), reader, writer)
+            if response.status >= 400:
+                raise _error_for_status(response.status, await response.body())
         except BaseException:
             writer.close()
             raise
@@ -197,5 +190,5 @@ def _translate_connection_errors(location: str = "") -> Iterator[None]:
         yield
     except OSError as error:
         raise RuntimeUnreachableError(f"Docker is unreachable{location}: {error.strerror or error}") from error
-    except RESPONSE_ERRORS as error:
-        raise RuntimeUnreachableError(f"the response from Docker{location} is incomplete or malformed") from error
+    except ValueError as error:
+        raise RuntimeUnreachableError(f"the response from Docker{location} is invalid: {error}") from error

@@ -8,7 +8,7 @@ from urllib.parse import urljoin, urlsplit
 from kubus.actors.kubelet.probes.dial import DialError, dial
 from kubus.api import features
 from kubus.api.addresses import Address
-from kubus.runtime.http_client import MAX_HEAD_BYTES, RESPONSE_ERRORS, send_request
+from kubus.runtime.http_client import MAX_HEAD_BYTES, send_request
 
 MAX_BODY_BYTES = 10 * 1024  # the rest of the body is ignored
 MAX_REDIRECTS = 10
@@ -50,14 +50,14 @@ async def _get_without_redirects(url: str, headers: Sequence[tuple[str, str]]) -
         port = parts.port or (443 if tls else 80)  # a redirect URL can omit the port
         reader, writer = await dial(parts.hostname or "", port, tls=tls, limit=MAX_HEAD_BYTES)
         try:
-            head = await send_request(reader, writer, "GET", url, [*defaults, *headers])
-            return head.status, head.headers.get("location", ""), await reader.read(MAX_BODY_BYTES)
+            response = await send_request(reader, writer, "GET", url, [*defaults, *headers])
+            return response.status, response.header("location"), await response.read_body_start(MAX_BODY_BYTES)
         finally:
             writer.close()
     except ssl.SSLError as error:
         kind = PlainTextResponseError if error.reason in _NO_TLS else HttpProbeError
         raise kind(f'Get "{url}": {error.reason or error}') from error
-    except (DialError, OSError, *RESPONSE_ERRORS) as error:
+    except (DialError, OSError, ValueError) as error:
         text = getattr(error, "strerror", None) or str(error) or type(error).__name__
         raise HttpProbeError(f'Get "{url}": {text}') from error
 

@@ -6,19 +6,18 @@ The number of connections is bounded only by the limit on requests in flight.
 """
 
 import asyncio
-import contextlib
 from collections.abc import Callable
 from dataclasses import dataclass
-from urllib.parse import quote, urlsplit
+from urllib.parse import urlsplit
 
 from kubus.actors.apiserver.http.client.trust import TlsSettings, tls_context
 from kubus.actors.apiserver.verbs.connect.exchange import HeaderList, HttpExchange, encode_request_head
 from kubus.actors.apiserver.verbs.connect.pipe import Pipe, PipeError, TcpPipe, TlsPipe
+from kubus.runtime.http_client import request_target
 
 IDLE_TIMEOUT_S = 90.0  # idle connection timeout, as in Go
 MAX_IDLE_PER_PEER = 25  # idle connections kept per server, as in client-go
 DEFAULT_PORTS = {"http": 80, "https": 443}
-_URL_SAFE_CHARS = "%/?&=+$,:;@!*'()[]"  # not escaped, because the path or query may already be encoded
 
 AddressResolver = Callable[[], tuple[str, int]]  # raises NoEndpointError
 
@@ -111,7 +110,7 @@ class Client:
                 if connection.was_idle and not exchange.has_response_started:
                     raise _StaleConnectionError from error
                 raise
-            reply = Reply(exchange.status, exchange.headers, await _read_body(exchange, request.max_response_bytes))
+            reply = Reply(exchange.status, exchange.headers, await exchange.read_body(request.max_response_bytes))
             is_kept = exchange.is_reusable
         finally:
             if is_kept:
@@ -140,8 +139,7 @@ def _peer_and_request_head(request: Request) -> tuple[Peer, bytes]:
     if not parts.hostname:
         raise ValueError("no Host in request URL")
     peer = Peer(parts.scheme, parts.hostname, parts.port or DEFAULT_PORTS[parts.scheme], request.trust)
-    path = quote(parts.path or "/", safe=_URL_SAFE_CHARS)
-    target = f"{path}?{quote(parts.query, safe=_URL_SAFE_CHARS)}" if parts.query else path
+    target = request_target(request.url)
     host = parts.netloc.rpartition("@")[2]
     return peer, encode_request_head(request.method, target, host, request.headers, len(request.body), is_last=False)
 
@@ -215,14 +213,3 @@ class _Connection:
             ahead.exception()  # mark the exception as retrieved
         if self._forget is not None:
             self.close()
-
-
-async def _read_body(exchange: HttpExchange, most_bytes: int) -> bytes:
-    parts, size = [], 0
-    async with contextlib.aclosing(exchange.body()) as pieces:
-        async for piece in pieces:
-            parts.append(piece)
-            size += len(piece)
-            if size > most_bytes:
-                raise PipeError(f"the response is larger than {most_bytes} bytes")
-    return b"".join(parts)

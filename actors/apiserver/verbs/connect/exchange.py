@@ -5,16 +5,12 @@ Status to its client. If it happens during the body, the proxy's response is tru
 """
 
 import asyncio
-from collections import deque
-from collections.abc import AsyncGenerator, Iterable, Iterator
-
-import httptools
+from collections.abc import Iterable, Iterator
 
 from kubus.actors.apiserver.verbs.connect.pipe import Pipe, PipeError
 from kubus.actors.apiserver.verbs.connect.upgraded_connection import ConnectionClosedError, cancel_and_wait
 from kubus.api.spdy.session import ByteStream
-
-MAX_HEADER_BYTES = 64 * 1024  # for response headers; Go allows 1 MB, but typical servers send a few hundred bytes
+from kubus.runtime.http_client import SWITCHING_PROTOCOLS, ResponseReader
 
 # Headers that apply to a single connection and are not forwarded (RFC 9110, section 7.6.1).
 HOP_BY_HOP_HEADERS = frozenset(
@@ -63,125 +59,28 @@ def encode_request_head(
     return "\r\n".join(lines).encode("latin-1") + b"\r\n\r\n"
 
 
-class HttpExchange:
-    """One HTTP request and its response. `status` and `headers` are set after `send_request` returns."""
+class HttpExchange(ResponseReader):
+    """One HTTP request and its response. The methods raise PipeError."""
 
     def __init__(self, pipe: Pipe, method: str, *, may_upgrade: bool = False) -> None:
+        super().__init__(pipe.read, method, PipeError)
         self._pipe = pipe
         self._may_upgrade = may_upgrade
-        self._is_head = method == "HEAD"
-        self._parser = httptools.HttpResponseParser(self)
-        # Accept lines that end without CR, as RFC 9112 allows and Go clients do.
-        self._parser.set_dangerous_leniencies(lenient_optional_cr_before_lf=True)
-        self._head_bytes = 0
-        self._has_head = False
-        self._pieces: deque[bytes] = deque()
-        self._has_surplus = False  # unexpected data follows the response
-        self._is_last = True  # the connection cannot be reused
-        self.status = 0
-        self.headers: HeaderList = []
-        self.is_whole = False  # the body is complete
-        self.is_upgraded = False
-        self.early = b""  # data of the upgraded protocol that arrived with the headers
+
+    @property
+    def is_upgraded(self) -> bool:
+        return self.status == SWITCHING_PROTOCOLS
 
     async def send_request(self, head: bytes, body: bytes) -> None:
-        """Send the request and read the response headers. Raises PipeError."""
+        """Send the request, and read the response's status and headers."""
         await self._pipe.write(head + body)
-        while not self._has_head:
-            data = await self._pipe.read()
-            if not data:
-                raise PipeError("EOF")
-            self._parse_response_data(data)
-        if self.status == 101 and not (self.is_upgraded and self._may_upgrade):
+        await self.read_head()
+        if self.is_upgraded and not (self._may_upgrade and self.header("upgrade")):
             raise PipeError("unexpected status 101: no protocol upgrade was requested")
-
-    async def body(self) -> AsyncGenerator[bytes, None]:
-        """Yield the response body as it arrives. Raises PipeError if it is truncated."""
-        while True:
-            while self._pieces:
-                yield self._pieces.popleft()
-            if self.is_whole:
-                return
-            data = await self._pipe.read()
-            if data:
-                self._parse_response_data(data)
-            elif self._is_close_delimited:
-                return
-            else:
-                raise PipeError("unexpected EOF")
-
-    def complete_body(self) -> bytes | None:
-        """Return the body if it has arrived completely, or else None."""
-        return b"".join(self._pieces) if self.is_whole else None
-
-    def header(self, name: str) -> str:
-        return next((value for key, value in self.headers if key == name), "")
 
     def forwarded_headers(self) -> HeaderList:
         """Return the response headers that a proxy passes on, apart from Content-Type."""
         return [pair for pair in self.headers if pair[0] not in HOP_BY_HOP_HEADERS and pair[0] != "content-type"]
-
-    @property
-    def has_response_started(self) -> bool:
-        """Whether any response data has arrived."""
-        return self._head_bytes > 0
-
-    @property
-    def is_reusable(self) -> bool:
-        """Whether the connection can be reused for another request."""
-        return self.is_whole and not self._has_surplus and not self._is_last
-
-    @property
-    def _is_close_delimited(self) -> bool:
-        return not self.header("content-length") and "chunked" not in self.header("transfer-encoding").lower()
-
-    def _parse_response_data(self, data: bytes) -> None:
-        if self.is_whole:
-            self._has_surplus = True
-            return
-        if not self._has_head:
-            self._head_bytes += len(data)
-            if self._head_bytes > MAX_HEADER_BYTES + len(data):
-                raise PipeError("the server's response headers are too large")
-        try:
-            self._parser.feed_data(data)
-        except httptools.HttpParserUpgrade as upgrade:
-            self.is_upgraded, self.early = True, data[upgrade.args[0] :]
-        except httptools.HttpParserError as error:
-            if not self.is_whole:
-                raise PipeError(f"malformed HTTP response: {error}") from error
-            self._has_surplus = True
-
-    # Parser callbacks. Data after the complete response is ignored.
-
-    def on_message_begin(self) -> None:
-        self._has_surplus = self.is_whole
-
-    def on_header(self, name: bytes, value: bytes) -> None:
-        if self.is_whole:
-            return
-        self.headers.append((name.decode("latin-1").lower(), value.decode("latin-1")))
-
-    def on_headers_complete(self) -> None:
-        status = self._parser.get_status_code()
-        if self.is_whole or (100 <= status < 200 and status != 101):
-            return
-        self.status = status
-        self._has_head = True
-        self._is_last = not self._parser.should_keep_alive()
-        if self._is_head or status in (101, 204, 304):
-            self.is_whole = True
-
-    def on_body(self, data: bytes) -> None:
-        if self.is_whole:
-            return
-        self._pieces.append(data)
-
-    def on_message_complete(self) -> None:
-        if self._has_head:
-            self.is_whole = True
-        else:
-            self.headers.clear()  # discard the headers of a 1xx response
 
 
 async def copy_bidirectionally(wire: ByteStream, pipe: Pipe, early: bytes) -> None:

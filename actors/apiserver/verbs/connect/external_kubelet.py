@@ -172,13 +172,7 @@ class ExternalKubelet:
 
 async def _response_error(exchange: HttpExchange) -> errors.ApiError:
     """Convert a kubelet's error response to an ApiError. Statuses other than 400 and 404 become internal errors."""
-    body = b""
-    async with aclosing(exchange.body()) as chunks:
-        async for chunk in chunks:
-            body += chunk
-            if len(body) >= MAX_ERROR_BYTES:
-                break
-    message = body[:MAX_ERROR_BYTES].decode(errors="replace").strip()
+    message = (await exchange.read_body_start(MAX_ERROR_BYTES)).decode(errors="replace").strip()
     if exchange.status == 400:
         return errors.bad_request(message)
     if exchange.status == 404:

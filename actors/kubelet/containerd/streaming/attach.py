@@ -16,7 +16,7 @@ from kubus.actors.kubelet.streaming.process import OutputChunk, Stdio
 from kubus.api.spdy.connection import Role, SpdyError
 from kubus.api.spdy.session import Session, SessionEnded, SpdyStream
 from kubus.runtime.background import spawn
-from kubus.runtime.http_client import RESPONSE_ERRORS, send_request
+from kubus.runtime.http_client import SWITCHING_PROTOCOLS, send_request
 from kubus.runtime.stream_writes import send
 
 REMOTE_COMMAND_PROTOCOL = "v4.channel.k8s.io"
@@ -198,13 +198,13 @@ async def _upgrade_to_spdy(url: str) -> SpdyTransport:
     parts = urlsplit(url)
     reader, writer = await asyncio.open_connection(parts.hostname, parts.port, limit=READ_BYTES)
     try:
-        head = await send_request(reader, writer, "POST", url, UPGRADE_HEADERS)
-        if head.status != 101:
-            body = (await reader.read(MAX_ERROR_BYTES)).decode("utf-8", "replace").strip()
+        response = await send_request(reader, writer, "POST", url, UPGRADE_HEADERS)
+        if response.status != SWITCHING_PROTOCOLS:
+            body = (await response.read_body_start(MAX_ERROR_BYTES)).decode("utf-8", "replace").strip()
             raise RuntimeRejectedError(
-                f"containerd's streaming server rejected the attach request: {head.status} {body}"
+                f"containerd's streaming server rejected the attach request: {response.status} {body}"
             )
-    except RESPONSE_ERRORS as error:
+    except ValueError as error:
         writer.close()
         raise RuntimeUnreachableError("containerd's streaming server sent an invalid HTTP response") from error
     except BaseException:

@@ -58,7 +58,7 @@ def test_an_http_hook_sends_its_headers() -> None:
 @pytest.mark.parametrize(
     ("hook", "response", "why"),
     [
-        ({}, b"", "unexpected EOF"),
+        ({}, b"", "EOF"),
         ({"port": "other"}, b"", "couldn't find port: other"),
         ({"scheme": "HTTPS"}, b"", "Get .https://"),
     ],
