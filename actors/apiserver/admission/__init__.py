@@ -1,4 +1,5 @@
 """Admission control, which mutates and validates write requests.
 
-`chain` runs the built-in `plugins` and `pod_security`, and `dynamic` adds the matching `policies` and `webhooks`.
+`table` lists the built-in `plugins` and `pod_security`, `dynamic` selects the matching `policies` and `webhooks`, and
+`chain` runs them all.
 """

@@ -152,7 +152,7 @@ class PodBatch(_Batch):
 
 
 class RenewalBatch(_Batch):
-    """Renewals of node Leases. No built-in admission plugin applies to them, and the history omits them."""
+    """Renewals of node Leases. The history omits them."""
 
     def __init__(self, handler: RequestHandler, call: ApiCall, request: RenewLeasesRequest) -> None:
         """`call` is an update of the first Lease. Raises Refused."""
@@ -164,13 +164,15 @@ class RenewalBatch(_Batch):
 
     async def _start(self, index: int) -> StartedWrite | None:
         server, info, (name, revision) = self._server, self._infos[index], self._request.leases[index]
+        identity = self._calls[index].identity
         attributes = Attributes(info.verb, info.group, info.resource, "", info.namespace, name)
-        if not server.authorizer.allows(self._calls[index].identity, attributes):
+        if not server.authorizer.allows(identity, attributes):
             return None
         entry = self._cached_entry(self._resource.key(info.namespace, name))
         if entry is None or entry.revision != revision:
             return None
-        lease = renew_lease(entry, self._request.renew_time, self._writer)
+        attrs = AdmissionAttributes(server, identity, self._resource, info.namespace, name, "", UPDATE, verb=info.verb)
+        lease = await renew_lease(attrs, entry, self._request.renew_time, self._writer)
         return None if lease is None else server.store.start_write(entry.key, entry, lease)
 
 

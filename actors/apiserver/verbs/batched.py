@@ -3,7 +3,8 @@
 The replicas of a workload differ only in their identity and in a few generated values: the name of the token volume,
 the IP address and the container IDs. Defaulting, validation and field tracking treat all well-formed values of these
 alike. They therefore run for the first replica in a batch, and the others get its result with their own values.
-Preconditions and admission depend on the cluster and on the user, and run for each Pod.
+Preconditions and admission depend on the cluster and on the user, and run for each Pod. The caller has checked that no
+policy or webhook matches.
 """
 
 import re
@@ -12,8 +13,9 @@ from typing import Any
 import orjson
 
 from kubus.actors.apiserver.admission.attributes import UPDATE, AdmissionAttributes
-from kubus.actors.apiserver.admission.chain import admit_create, admit_update, run_validating_admission
+from kubus.actors.apiserver.admission.chain import admit_create, run_plugins, run_validating_admission
 from kubus.actors.apiserver.admission.plugins import namespace_lifecycle, service_account
+from kubus.actors.apiserver.admission.table import NO_STEPS, steps_for
 from kubus.actors.apiserver.request.call import JSON, ApiCall
 from kubus.actors.apiserver.request.offload import offload_if_large_or_slow
 from kubus.actors.apiserver.request.request_info import RequestInfo
@@ -51,7 +53,8 @@ class PodWrites:
         self._patched: dict[bytes, bytes] = {}  # Pod and patch -> status and managedFields
 
     async def bind(self, call: ApiCall, info: RequestInfo, entry: Entry) -> Object | None:
-        binding, _ = await bind.read_binding(self._server, call, info, self._pods)
+        binding, attrs = await bind.read_binding(self._server, call, info, self._pods)
+        await run_plugins(attrs, binding, None)
         # Splitting off the unread parts of a typical Pod takes longer than decoding and encoding them.
         return bind.bind_pod(entry.decode(), binding, self._server.clock)
 
@@ -89,12 +92,13 @@ class PodWrites:
     async def patch_status(self, call: ApiCall, info: RequestInfo, entry: Entry) -> Object | None:
         server, pods, old = self._server, self._pods, entry.decode()
         key, generated = _status_patch_template(call, old)
+        attrs = AdmissionAttributes(
+            server, call.identity, pods, info.namespace, info.name, "status", UPDATE, verb=info.verb
+        )
         if key in self._patched:
             status, managed_fields = _from_template(self._patched[key], generated)
             pod = old | {"metadata": old["metadata"] | {"managedFields": managed_fields}, "status": status}
-            attrs = AdmissionAttributes(server, call.identity, pods, info.namespace, info.name, "status", UPDATE)
-            await admit_update(server.hooks, attrs, pod, old)
-            await run_validating_admission(server.hooks, attrs, pod, old)
+            await run_plugins(attrs, pod, old)
             return pod
 
         def build_object(current: Object) -> Object:
@@ -105,13 +109,19 @@ class PodWrites:
         write = await ObjectUpdate(server, call, info, pods).build_write(build_object, old, entry)
         if write.obj is None or write.obj is old:
             return None
-        if key and (managed_fields := write.obj["metadata"].get("managedFields")):
+        # A mutating plugin may treat each replica differently, and its result must be validated.
+        if key and not steps_for(attrs).mutating and (managed_fields := write.obj["metadata"].get("managedFields")):
             self._patched[key] = _to_template((write.obj["status"], managed_fields), generated)
         return write.obj
 
 
-def renew_lease(entry: Entry, renew_time: str, writer: managers.FieldManager) -> Object | None:
-    """Return the Lease with another `renewTime`, if `writer` is its only field manager."""
+async def renew_lease(
+    attrs: AdmissionAttributes, entry: Entry, renew_time: str, writer: managers.FieldManager
+) -> Object | None:
+    """Return the Lease with another `renewTime`, if `writer` is its only field manager. Raises ApiError if denied."""
+    steps = steps_for(attrs)
+    if steps.mutating:  # only the ordinary verb validates the result
+        return None
     lease = entry.decode()
     try:
         (owner,) = lease["metadata"]["managedFields"]
@@ -121,6 +131,8 @@ def renew_lease(entry: Entry, renew_time: str, writer: managers.FieldManager) ->
     if not is_renewal or managers.entry_identity(owner) != writer.identity(managers.UPDATE):
         return None
     lease["spec"]["renewTime"], owner["time"] = renew_time, writer.now
+    if steps != NO_STEPS:
+        await run_plugins(attrs, lease, entry.decode())
     return lease
 
 

@@ -7,6 +7,7 @@ import orjson
 import pytest
 from msgspec.structs import replace
 
+from kubus.actors.apiserver.admission.table import PLUGINS, Phase, Step, select_steps
 from kubus.actors.apiserver.flowcontrol import pacing
 from kubus.actors.apiserver.messages import (
     MAX_BATCH_ITEMS,
@@ -260,6 +261,84 @@ def test_what_is_rejected_alone_has_no_effect_in_a_batch(cluster):
         before = get(cluster, path)
         assert (statuses(cluster, KUBELET, request), send(cluster, KUBELET, request).status) == ([None], status)
         assert get(cluster, path) == before
+
+
+@pytest.fixture
+def add_plugin(monkeypatch):
+    def add(phase, operation, resource, run):
+        monkeypatch.setitem(PLUGINS, phase, [*PLUGINS[phase], Step("New", [operation], [resource], run)])
+        select_steps.cache_clear()
+
+    yield add
+    select_steps.cache_clear()
+
+
+def replica_writes(cluster, resource, prefix):
+    """Return a sender, and the names and requests of three writes that differ only in generated values."""
+    if resource == "pods":
+        names = [f"{prefix}-{letter * 5}" for letter in "abc"]
+        return CONTROLLERS, names, [creation(name) for name in names]
+    if resource == "pods/binding":
+        names = [create_pod(cluster) for _ in range(3)]
+        return SCHEDULER, names, [binding(name) for name in names]
+    cluster.advance(1 - cluster.now_s % 1)
+    names = [create_pod(cluster, nodeName="w1") for _ in range(3)]
+    return KUBELET, names, [status_patch(name, status=running_status(i + 2)) for i, name in enumerate(names)]
+
+
+@pytest.mark.parametrize("phase", Phase)
+@pytest.mark.parametrize(
+    ("operation", "resource"), [("CREATE", "pods"), ("CREATE", "pods/binding"), ("UPDATE", "pods/status")]
+)
+def test_a_plugin_in_the_table_can_deny_a_pod_write_on_both_paths(cluster, add_plugin, phase, operation, resource):
+    sender, names, requests = replica_writes(cluster, resource, phase.name.lower())
+
+    def deny_the_second(attrs, obj, old):
+        if attrs.name == names[1]:
+            raise attrs.forbidden("denied by the new plugin")
+
+    add_plugin(phase, operation, resource, deny_the_second)
+    success = 201 if operation == "CREATE" else 200
+    assert statuses(cluster, sender, *requests) == [success, None, success]
+    assert b"denied by the new plugin" in send(cluster, sender, requests[1]).body
+
+
+@pytest.mark.parametrize(
+    ("operation", "resource", "part", "field"),
+    [("CREATE", "pods", "spec", "hostname"), ("UPDATE", "pods/status", "status", "message")],
+)
+def test_a_plugin_in_the_table_mutates_each_replica_on_both_paths(
+    cluster, add_plugin, operation, resource, part, field
+):
+    sender, names, requests = replica_writes(cluster, resource, "named")
+
+    async def default_to_the_name(attrs, pod, old):
+        pod[part].setdefault(field, attrs.name)
+
+    add_plugin(Phase.MUTATE, operation, resource, default_to_the_name)
+    assert None not in statuses(cluster, sender, *requests[:2])
+    send(cluster, sender, requests[2])
+    assert [get(cluster, f"{PODS}/{name}")[part][field] for name in names] == names
+
+
+@pytest.mark.parametrize("phase", Phase)
+def test_a_plugin_in_the_table_can_deny_a_renewal_on_both_paths(cluster, add_plugin, phase):
+    def deny(attrs, lease, old):
+        if lease["spec"]["renewTime"] == RENEW_TIME != old["spec"]["renewTime"]:
+            raise attrs.forbidden("denied by the new plugin")
+
+    add_plugin(phase, "UPDATE", "*", deny)
+    assert send(cluster, KUBELET, RenewLeasesRequest([lease_version(cluster, "w1")], RENEW_TIME)).revisions == [0]
+    lease = get(cluster, f"{LEASES}/w1")
+    lease["spec"]["renewTime"] = RENEW_TIME
+    update = ApiRequest("PUT", f"{LEASES}/w1", "", JSON, JSON, orjson.dumps(lease))
+    assert b"denied by the new plugin" in send(cluster, KUBELET, update).body
+
+
+def test_a_plugin_in_the_table_applies_to_a_resource_that_had_none(cluster, add_plugin):
+    add_plugin(Phase.MUTATE, "CREATE", "configmaps", lambda attrs, obj, old: obj.update(data={"by": "plugin"}))
+    created = cluster.run(cluster.api.create("configmaps", {"metadata": {"name": "new"}}, "default"))
+    assert created["data"] == {"by": "plugin"}
 
 
 def test_an_admission_policy_applies_to_batches(cluster):

@@ -1,1 +1,1 @@
-"""The built-in admission plugins. `settings` selects the optional ones, and `admission.chain` defines their order."""
+"""The built-in admission plugins. `settings` selects the optional ones, and `admission.table` lists them all."""

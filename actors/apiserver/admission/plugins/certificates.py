@@ -26,7 +26,7 @@ TRUST_BUNDLES, POD_REQUESTS = f"clustertrustbundles.{GROUP}", f"podcertificatere
 CLIENT_SIGNER = "kubernetes.io/kube-apiserver-client"
 
 
-def admit_create(attrs: "AdmissionAttributes", obj: dict[str, Any]) -> None:
+def admit_create(attrs: "AdmissionAttributes", obj: dict[str, Any], _: None) -> None:
     """Record the requesting user in a new CSR. Raises ApiError if the CSR is for a system:masters client."""
     spec, who = obj.setdefault("spec", {}), attrs.identity
     for name in ("username", "uid", "groups", "extra"):

@@ -146,12 +146,17 @@ LIMIT_RANGES_PREFIX = b"/registry/limitranges/"
 RESIZE_SUBRESOURCE = "resize"
 
 
-async def apply_limit_range_defaults(attrs: AdmissionAttributes, pod: Object) -> None:
+async def apply_limit_range_defaults(attrs: AdmissionAttributes, pod: Object, _: None) -> None:
     for limit_range in _namespace_limit_ranges(attrs):
         await offload_if_large(attrs.size_bytes, set_default_resources, pod, limit_range)
 
 
-async def check_limit_ranges(attrs: AdmissionAttributes, obj: Object) -> None:
+async def apply_defaults_to_resize(attrs: AdmissionAttributes, pod: Object, _: Object) -> None:
+    """Set the defaults of a resized Pod. A resize cannot change the annotation that lists them."""
+    await apply_limit_range_defaults(attrs, {"metadata": {}, "spec": pod["spec"]}, None)
+
+
+async def check_limit_ranges(attrs: AdmissionAttributes, obj: Object, _: Object | None) -> None:
     """Deny an object that violates a LimitRange. Pods are checked only on create and resize, when resources change."""
     ranges = _namespace_limit_ranges(attrs)
     if not ranges:

@@ -12,6 +12,7 @@ from kubus.actors.apiserver.admission.attributes import AdmissionAttributes
 from kubus.actors.apiserver.request.dependencies import Dependencies
 from kubus.actors.apiserver.resources.resource import Resource
 from kubus.api import errors
+from kubus.api.meta import Object
 
 UNDELETABLE_NAMESPACES = frozenset({"default", "kube-system", "kube-public", "kube-node-lease"})
 CACHE_SIZE = 256  # number of namespace bodies for which the terminating check is cached
@@ -60,6 +61,6 @@ async def admit_create(deps: Dependencies, resource: Resource, namespace: str, n
     raise error
 
 
-def admit_delete(attrs: AdmissionAttributes) -> None:
+def admit_delete(attrs: AdmissionAttributes, _: None, namespace: Object) -> None:
     if attrs.name in UNDELETABLE_NAMESPACES:
         raise errors.forbidden("namespaces", attrs.name, "this namespace may not be deleted")

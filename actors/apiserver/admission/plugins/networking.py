@@ -19,7 +19,7 @@ INGRESS_CLASSES_PREFIX = b"/registry/networking.k8s.io/ingressclasses/"
 INGRESS_CLASS_ANNOTATION = "kubernetes.io/ingress.class"
 
 
-def set_default_ingress_class(attrs: AdmissionAttributes, ingress: Object) -> None:
+def set_default_ingress_class(attrs: AdmissionAttributes, ingress: Object, _: None) -> None:
     """Assign the default IngressClass to an Ingress. Of several defaults, use the newest, breaking ties by name."""
     spec = ingress.setdefault("spec", {})
     if spec.get("ingressClassName") is not None or INGRESS_CLASS_ANNOTATION in (

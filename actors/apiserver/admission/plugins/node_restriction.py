@@ -84,7 +84,7 @@ _KUBELET_LABELS = frozenset(
 _KUBELET_LABEL_DOMAINS = ("kubelet.kubernetes.io", "node.kubernetes.io")
 
 
-def admit_create(attrs: AdmissionAttributes, obj: Object) -> None:
+def admit_create(attrs: AdmissionAttributes, obj: Object, _: None) -> None:
     check = _CREATE_CHECKS.get(attrs.resource.group_resource)
     if check is not None:
         check(attrs, obj)
@@ -110,12 +110,11 @@ def admit_update(attrs: AdmissionAttributes, obj: Object, old: Object) -> None:
                 raise attrs.forbidden(f'node "{requesting_node_name(attrs)}" is not allowed to modify {name}')
 
 
-def admit_delete(attrs: AdmissionAttributes, old: Object) -> None:
-    if attrs.resource.group_resource == "pods":
-        _check_pod_is_on_node(attrs, old, "delete pods")
+def admit_delete(attrs: AdmissionAttributes, _: None, pod: Object) -> None:
+    _check_pod_is_on_node(attrs, pod, "delete pods")
 
 
-def admit_token_request(attrs: AdmissionAttributes, request: Object) -> None:
+def admit_token_request(attrs: AdmissionAttributes, request: Object, _: None) -> None:
     """Deny a kubelet's token request unless the token is bound to a Pod on that node."""
     bound = (request.get("spec") or {}).get("boundObjectRef") or {}
     if bound.get("kind") != "Pod" or not bound.get("name"):

@@ -16,9 +16,9 @@ PROTECTION_FINALIZERS = {
 }
 
 
-def add_protection_finalizer(plural: str, obj: Object) -> None:
+def add_protection_finalizer(attrs: AdmissionAttributes, obj: Object, _: None) -> None:
     """Add the protection finalizer to a new PersistentVolume, PersistentVolumeClaim or VolumeAttributesClass."""
-    metadata, finalizer = obj["metadata"], PROTECTION_FINALIZERS[plural]
+    metadata, finalizer = obj["metadata"], PROTECTION_FINALIZERS[attrs.resource.group_resource]
     if finalizer not in (metadata.get("finalizers") or ()):
         metadata["finalizers"] = [*(metadata.get("finalizers") or ()), finalizer]
 
@@ -27,7 +27,7 @@ STORAGE_CLASSES_PREFIX = b"/registry/storage.k8s.io/storageclasses/"
 CLASS_ANNOTATION = "volume.beta.kubernetes.io/storage-class"
 
 
-def set_default_storage_class(attrs: AdmissionAttributes, claim: Object) -> None:
+def set_default_storage_class(attrs: AdmissionAttributes, claim: Object, _: None) -> None:
     """Set the default StorageClass. An empty `storageClassName` explicitly requests no class and is left unchanged."""
     if claim["spec"].get("storageClassName") is not None:
         return

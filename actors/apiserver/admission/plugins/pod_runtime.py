@@ -11,9 +11,10 @@ from kubus.api.meta import Object
 from kubus.api.objects import declared_features
 
 
-def force_image_pulls(spec: Object, old: Object | None) -> None:
+def force_image_pulls(attrs: AdmissionAttributes, pod: Object, old: Object | None) -> None:
     """Set imagePullPolicy to Always on each container of a Pod, unless the old Pod already used its image."""
-    known = {one.get("image") for one in iter_containers(old or {})}
+    spec = pod["spec"]
+    known = {one.get("image") for one in iter_containers(old["spec"] if old else {})}
     for container in iter_containers(spec):
         if container.get("image") not in known:
             container["imagePullPolicy"] = "Always"
@@ -22,8 +23,8 @@ def force_image_pulls(spec: Object, old: Object | None) -> None:
             volume["image"]["pullPolicy"] = "Always"
 
 
-def check_node_supports_resize(attrs: AdmissionAttributes, spec: Object, old_spec: Object) -> None:
-    name, required = spec.get("nodeName"), declared_features.required_for_resize(spec, old_spec)
+def check_node_supports_resize(attrs: AdmissionAttributes, pod: Object, old: Object) -> None:
+    name, required = pod["spec"].get("nodeName"), declared_features.required_for_resize(pod["spec"], old["spec"])
     if not name or not required:
         return
     node = attrs.deps.cache.get_content(b"/registry/nodes/", name)
@@ -37,7 +38,7 @@ def check_node_supports_resize(attrs: AdmissionAttributes, spec: Object, old_spe
 RUNTIME_CLASSES_PREFIX = b"/registry/node.k8s.io/runtimeclasses/"
 
 
-def apply_runtime_class(attrs: AdmissionAttributes, pod: Object) -> None:
+def apply_runtime_class(attrs: AdmissionAttributes, pod: Object, _: None) -> None:
     """Copy the overhead, node selector and tolerations from the Pod's RuntimeClass."""
     spec = pod["spec"]
     name = spec.get("runtimeClassName")

@@ -12,12 +12,19 @@ PREEMPT_LOWER_PRIORITY = "PreemptLowerPriority"
 _GLOBAL_DEFAULT_MARKER = b'"globalDefault":true'
 
 
-def admit_delete(attrs: AdmissionAttributes) -> None:
+def admit_delete(attrs: AdmissionAttributes, _: None, priority_class: Object) -> None:
     if attrs.name in SYSTEM_PRIORITIES:
         raise attrs.forbidden("this is a system priority class and cannot be deleted")
 
 
-def set_pod_priority(attrs: AdmissionAttributes, pod: Object) -> None:
+def restore_pod_priority(attrs: AdmissionAttributes, pod: Object, old: Object) -> None:
+    """Restore the priority of a Pod if an update omits it."""
+    for name in ("priority", "preemptionPolicy"):
+        if name in old["spec"]:
+            pod["spec"].setdefault(name, old["spec"][name])
+
+
+def set_pod_priority(attrs: AdmissionAttributes, pod: Object, _: None) -> None:
     spec = pod["spec"]
     name, value, policy = _resolve_priority_class(attrs, spec.get("priorityClassName", ""))
     if name:
@@ -37,7 +44,7 @@ def set_pod_priority(attrs: AdmissionAttributes, pod: Object) -> None:
     spec["priority"], spec["preemptionPolicy"] = value, policy
 
 
-def check_single_default_class(attrs: AdmissionAttributes, obj: Object) -> None:
+def check_single_default_class(attrs: AdmissionAttributes, obj: Object, _: Object | None) -> None:
     """Deny the request if it would create a second default PriorityClass."""
     if not obj.get("globalDefault"):
         return

@@ -21,6 +21,7 @@ from kubus.api import errors
 from kubus.api.meta import Object
 
 GROUP = "rbac.authorization.k8s.io"
+RESOURCES = [f"{plural}.{GROUP}" for plural in ("roles", "clusterroles", "rolebindings", "clusterrolebindings")]
 MAX_LISTED_RULES = 200  # missing rules listed in one error message
 RULE_BYTES = 100  # minimum size of a rule
 

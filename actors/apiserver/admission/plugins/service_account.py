@@ -27,8 +27,8 @@ TOKEN_LIFETIME_S = 3607  # the extra 7 s distinguish this token from explicitly 
 _TOKEN_FILE_MODE = 0o644
 
 
-async def apply_service_account(attrs: AdmissionAttributes, pod: Object) -> None:
-    spec = pod.setdefault("spec", {})
+async def apply_service_account(attrs: AdmissionAttributes, pod: Object, _: None) -> None:
+    spec = pod["spec"]
     if is_mirror(pod):
         return
     name = _account_name(spec)

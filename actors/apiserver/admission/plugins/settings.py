@@ -29,8 +29,6 @@ from kubus.api.config import AccessConfig, ApiServerConfig
 API_VERSIONS = ("apiserver.config.k8s.io/v1",)
 POD_SECURITY = "PodSecurity"
 POD_SECURITY_VERSIONS = ("pod-security.admission.config.k8s.io/v1",)
-ALWAYS_PULL_IMAGES, DENY_SERVICE_EXTERNAL_IPS = "AlwaysPullImages", "DenyServiceExternalIPs"
-OWNER_REFERENCES = "OwnerReferencesPermissionEnforcement"
 
 
 @dataclass(frozen=True, slots=True)

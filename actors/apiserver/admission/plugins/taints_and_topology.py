@@ -17,12 +17,13 @@ NODES_PREFIX = b"/registry/nodes/"
 TOPOLOGY_LABELS = ("topology.kubernetes.io/zone", "topology.kubernetes.io/region")
 
 
-def copy_topology_labels(attrs: AdmissionAttributes, obj: Object, node: str) -> None:
+def copy_topology_labels(attrs: AdmissionAttributes, obj: Object, _: None) -> None:
     """Copy the Node's topology labels to a Pod or a Binding."""
+    node = obj["target"]["name"] if attrs.subresource else obj["spec"].get("nodeName")
     entry = attrs.deps.cache.get(NODES_PREFIX, node) if node else None
     if entry is None or not features.enabled("PodTopologyLabelsAdmission"):
         return
-    of_node, _ = entry.labels_and_fields(attrs.deps.cache.for_prefix(NODES_PREFIX).fields)
+    of_node = entry.labels_and_fields(attrs.deps.cache.for_prefix(NODES_PREFIX).fields)[0]
     found = {name: of_node[name] for name in TOPOLOGY_LABELS if name in of_node}
     if found:
         metadata = obj["metadata"]
@@ -32,7 +33,7 @@ def copy_topology_labels(attrs: AdmissionAttributes, obj: Object, node: str) -> 
 NOT_READY_TAINT = {"key": "node.kubernetes.io/not-ready", "effect": "NoSchedule"}
 
 
-def add_not_ready_taint(node: Object) -> None:
+def add_not_ready_taint(attrs: AdmissionAttributes, node: Object, _: None) -> None:
     spec = node.setdefault("spec", {})
     taints = spec.get("taints") or []
     if not any(taint.get("key") == NOT_READY_TAINT["key"] and taint.get("effect") == "NoSchedule" for taint in taints):
@@ -42,7 +43,10 @@ def add_not_ready_taint(node: Object) -> None:
 NODE_FAILURE_TAINTS = ("node.kubernetes.io/not-ready", "node.kubernetes.io/unreachable")
 
 
-def add_default_tolerations(spec: Object, seconds: int) -> None:
+def add_default_tolerations(attrs: AdmissionAttributes, pod: Object, old: Object | None) -> None:
+    spec, seconds = pod["spec"], attrs.deps.config.controllers.pod_eviction_toleration_s
+    if old is not None and spec == old["spec"]:
+        return
     tolerations = spec.get("tolerations") or []
     missing = [
         taint for taint in NODE_FAILURE_TAINTS if not any(_tolerates_no_execute(one, taint) for one in tolerations)

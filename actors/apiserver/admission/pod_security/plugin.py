@@ -60,7 +60,7 @@ def check_pod(attrs: AdmissionAttributes, pod: Object, old: Object | None) -> No
     _report_violations(attrs, policy.audit, policy.warn, pod["metadata"], pod["spec"])
 
 
-def check_workload(attrs: AdmissionAttributes, obj: Object) -> None:
+def check_workload(attrs: AdmissionAttributes, obj: Object, old: Object | None) -> None:
     """Report audit and warn violations in the Pod template of a workload resource."""
     if attrs.subresource or _is_exempt(attrs):
         return

@@ -2,7 +2,6 @@
 
 from kubus.actors.apiserver.admission.attributes import AdmissionAttributes
 from kubus.actors.apiserver.admission.chain import admit_subresource_body
-from kubus.actors.apiserver.admission.plugins import taints_and_topology
 from kubus.actors.apiserver.request.call import ApiCall, ApiResponse
 from kubus.actors.apiserver.request.request_info import RequestInfo
 from kubus.actors.apiserver.request.server import Server
@@ -39,7 +38,7 @@ async def handle_binding(server: Server, call: ApiCall, info: RequestInfo, pods:
 async def read_binding(
     server: Server, call: ApiCall, info: RequestInfo, pods: Resource
 ) -> tuple[Object, AdmissionAttributes]:
-    """Decode and validate a Binding, and run the built-in admission plugin on it. Raises ApiError."""
+    """Decode and validate a Binding. Raises ApiError."""
     binding, _ = await read_body_as_kind(call, info, "", "v1", "Binding")
     metadata = binding.setdefault("metadata", {})
     check_namespace(pods, info, metadata)
@@ -49,7 +48,6 @@ async def read_binding(
         server, call.identity, pods, info.namespace, name, "binding", dry_run=is_dry_run(info),
         options=admission_options("CreateOptions", info), annotations=call.annotations,
     )  # fmt: skip
-    taints_and_topology.copy_topology_labels(attrs, binding, binding["target"]["name"])
     return binding, attrs
 
 

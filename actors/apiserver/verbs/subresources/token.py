@@ -2,7 +2,6 @@
 
 from kubus.actors.apiserver.admission.attributes import AdmissionAttributes
 from kubus.actors.apiserver.admission.chain import admit_subresource_body
-from kubus.actors.apiserver.admission.plugins.node_restriction import admit_token_request
 from kubus.actors.apiserver.authentication.tokens import MAX_LIFETIME_S, MIN_LIFETIME_S
 from kubus.actors.apiserver.request.call import ApiCall, ApiResponse, object_response
 from kubus.actors.apiserver.request.request_info import RequestInfo
@@ -45,8 +44,6 @@ async def create_token(server: Server, call: ApiCall, info: RequestInfo, account
         server, call.identity, accounts, info.namespace, info.name, "token", dry_run=is_dry_run(info),
         options=admission_options("CreateOptions", info), annotations=call.annotations,
     )  # fmt: skip
-    if call.identity.nodes:
-        admit_token_request(attrs, request)
     await admit_subresource_body(server.hooks, attrs, request)
     spec = request.get("spec") or {}
     lifetime_s = _requested_lifetime_s(spec)
