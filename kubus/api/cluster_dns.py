@@ -6,11 +6,13 @@ a selector, it belongs to a custom DNS server such as CoreDNS, and traffic goes 
 
 from typing import Any
 
+from kubus.runtime.objects import ReadOnlyObject
+
 DNS_SERVICE_KEY = "kube-system/kube-dns"
 OWNER_LABEL, OWNER = "app.kubernetes.io/managed-by", "kubus"
 
 
-def is_builtin_dns(service: dict[str, Any]) -> bool:
+def is_builtin_dns(service: ReadOnlyObject) -> bool:
     """Return whether the built-in DNS server of Kubus, and not one such as CoreDNS, serves this Service."""
     labels = service["metadata"].get("labels") or {}
     return labels.get(OWNER_LABEL) == OWNER and not service["spec"].get("selector")

@@ -9,6 +9,8 @@ from collections.abc import Awaitable, Sequence
 from dataclasses import dataclass
 from typing import Any, Self
 
+from kubus.runtime.objects import ObjectT
+
 MAX_CAUSES = 200  # maximum causes in one response
 
 # Exceptions that an unexpectedly shaped object can trigger. They must be reported and fail only the work on that
@@ -190,7 +192,7 @@ def _retry_details(after_s: int) -> dict[str, Any]:
     return {"retryAfterSeconds": after_s} if after_s else {}
 
 
-async def none_if_not_found(request: Awaitable[dict[str, Any]]) -> dict[str, Any] | None:
+async def none_if_not_found(request: Awaitable[ObjectT]) -> ObjectT | None:
     """Await an API request and return its result, or None if it fails with NotFound."""
     try:
         return await request

@@ -7,8 +7,15 @@ Releases up to 0.2.0 use an annotation instead, which tools report as drift. It 
 it. It takes precedence, because their controller manager updates the annotation and not the condition.
 """
 
+from __future__ import annotations
+
 import ipaddress
-from typing import Any
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from kubus.api_types.core_v1 import Service
+    from kubus.api_types.meta_v1 import Condition
+    from kubus.runtime.objects import Object
 
 LOAD_BALANCER = "LoadBalancer"  # the Service type
 CONDITION = "kubus.io/Announced"  # on every Service whose addresses Kubus assigned; its message is the announcer
@@ -19,33 +26,33 @@ BY_NOBODY = "none"  # announcer: no node is currently eligible to announce the a
 MAX_ADDRESSES = 65_536  # pool size limit per IP family, which bounds the search for a free address
 
 
-def has_load_balancer(service: dict[str, Any]) -> bool:
+def has_load_balancer(service: Service | Object) -> bool:
     """Return whether a Service requests a load balancer or still has one that Kubus assigned."""
     return service["spec"].get("type") == LOAD_BALANCER or is_managed_by_kubus(service)
 
 
-def is_managed_by_kubus(service: dict[str, Any]) -> bool:
+def is_managed_by_kubus(service: Service | Object) -> bool:
     """Return whether Kubus assigned the Service's load balancer addresses."""
     return _recorded_announcer(service) is not None
 
 
-def announcer(service: dict[str, Any]) -> str:
+def announcer(service: Service | Object) -> str:
     """Return the address of the machine that announces a Service's load balancer IPs on the LAN, or "" if none."""
     named = _recorded_announcer(service) or ""
     return "" if named in (BY_NODES, BY_NOBODY) else named
 
 
-def has_pool_addresses(service: dict[str, Any]) -> bool:
+def has_pool_addresses(service: Service | Object) -> bool:
     """Return whether a Service has dedicated addresses from a pool instead of the nodes' addresses."""
     return _recorded_announcer(service) not in (None, BY_NODES)
 
 
-def announcement_condition(service: dict[str, Any]) -> dict[str, Any] | None:
+def announcement_condition(service: Service | Object) -> Condition | None:
     conditions = (service.get("status") or {}).get("conditions") or ()
     return next((condition for condition in conditions if condition.get("type") == CONDITION), None)
 
 
-def _recorded_announcer(service: dict[str, Any]) -> str | None:
+def _recorded_announcer(service: Service | Object) -> str | None:
     annotations = service["metadata"].get("annotations") or {}
     if ANNOUNCED_BY in annotations:
         return str(annotations[ANNOUNCED_BY])

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 
 from kubus.actors.controller_manager.control_loop.actions import Action, Failure, Update
 from kubus.actors.controller_manager.control_loop.controller import Controller
-from kubus.actors.controller_manager.objects.pods import is_terminating
+from kubus.api.meta import is_terminating
 from kubus.api.selectors import from_label_selector
 from kubus.runtime.objects import ResourceName
 

@@ -4,11 +4,17 @@ A `targetPort` can be the name of a container port, so two Pods of one Service m
 are grouped by their resolved ports.
 """
 
-import ipaddress
-from collections.abc import Iterable
+from __future__ import annotations
 
-from kubus.actors.controller_manager.objects.pods import Pod, is_ready, is_terminal, is_terminating
-from kubus.api.meta import Object
+import ipaddress
+from typing import TYPE_CHECKING
+
+from kubus.api.meta import is_terminating
+from kubus.api.objects.pods import is_ready, is_terminal, long_running_containers, pod_ips
+
+if TYPE_CHECKING:
+    from kubus.api_types.core_v1 import EndpointPort, ObjectReference, Pod, Service
+    from kubus.api_types.discovery_v1 import Endpoint, EndpointConditions, EndpointHints
 
 Ports = tuple[tuple[str, str, int, str], ...]  # (name, protocol, port, appProtocol), in the Service's order
 
@@ -20,17 +26,17 @@ PREFER_SAME_NODE = "PreferSameNode"
 PREFER_SAME_ZONE = ("PreferSameZone", "PreferClose", PREFER_SAME_NODE)  # PreferSameNode falls back to the zone
 
 
-def selects_pods(service: Object) -> bool:
+def selects_pods(service: Service) -> bool:
     """Return whether the Service's endpoints are managed automatically: it has a selector and is not ExternalName."""
     spec = service["spec"]
     return bool(spec.get("selector")) and spec.get("type") != "ExternalName"
 
 
-def is_headless(service: Object) -> bool:
+def is_headless(service: Service) -> bool:
     return service["spec"].get("clusterIP") == "None"
 
 
-def address_families(service: Object) -> list[str]:
+def address_families(service: Service) -> list[str]:
     """Return the address types (IPv4, IPv6) of a Service's EndpointSlices."""
     families = service["spec"].get("ipFamilies")
     if families:
@@ -41,24 +47,22 @@ def address_families(service: Object) -> list[str]:
 
 def pod_ip_of_family(pod: Pod, family: str) -> str | None:
     """Return the Pod's IP address of the given family, or None if it has none yet."""
-    status = pod.get("status") or {}
-    found = [entry.get("ip") for entry in status.get("podIPs") or ()] or [status.get("podIP")]
-    for address in found:
+    for address in pod_ips(pod):
         if address and f"IPv{ipaddress.ip_address(address).version}" == family:
             return address
     return None
 
 
-def endpoint_conditions(pod: Pod, service: Object) -> dict[str, bool]:
+def endpoint_conditions(pod: Pod, service: Service) -> EndpointConditions:
     """Return the `ready`, `serving` and `terminating` conditions of the Pod's endpoint."""
     serving, terminating = is_ready(pod), is_terminating(pod)
     ready = bool(service["spec"].get("publishNotReadyAddresses")) or (serving and not terminating)
     return {"ready": ready, "serving": serving, "terminating": terminating}
 
 
-def routing_hints(endpoint: Object, distribution: str | None) -> Object:
+def routing_hints(endpoint: Endpoint, distribution: str | None) -> EndpointHints:
     """Return the endpoint's routing hints for the Service's `trafficDistribution` (KEP-4444)."""
-    hints: Object = {}
+    hints: EndpointHints = {}
     if distribution in PREFER_SAME_ZONE and (zone := endpoint.get("zone")):
         hints["forZones"] = [{"name": zone}]
     if distribution == PREFER_SAME_NODE and (node := endpoint.get("nodeName")):
@@ -71,13 +75,13 @@ def can_be_endpoint(pod: Pod) -> bool:
     return not is_terminal(pod)
 
 
-def target_ref(pod: Pod) -> Object:
+def target_ref(pod: Pod) -> ObjectReference:
     metadata = pod["metadata"]
     kind = pod.get("kind") or "Pod"
     return {"kind": kind, "namespace": metadata["namespace"], "name": metadata["name"], "uid": metadata["uid"]}
 
 
-def host_name_of(pod: Pod, service: Object) -> str | None:
+def host_name_of(pod: Pod, service: Service) -> str | None:
     """Return the Pod's DNS hostname if its subdomain is this Service, otherwise None."""
     spec, metadata = pod["spec"], pod["metadata"]
     same = (
@@ -87,7 +91,7 @@ def host_name_of(pod: Pod, service: Object) -> str | None:
     return spec.get("hostname") if same else None
 
 
-def resolve_service_ports(pod: Pod, service: Object) -> Ports:
+def resolve_service_ports(pod: Pod, service: Service) -> Ports:
     """Return the Service's ports resolved for this Pod, omitting named ports that no container declares."""
     found = []
     for port in service["spec"].get("ports") or ():
@@ -101,29 +105,22 @@ def resolve_service_ports(pod: Pod, service: Object) -> Ports:
 def target_port(pod: Pod, target: int | str, protocol: str) -> int | None:
     """Resolve a targetPort to a number. Return None if no container declares a port with that name."""
     if pod.get("kind") == ACTOR_KIND:
-        return pod["spec"]["ports"].get(target)
+        metrics = pod["spec"]["containers"][0]["ports"][0]
+        return metrics["hostPort"] if target in (metrics["name"], metrics["containerPort"]) else None
     if isinstance(target, int):
         return target
-    for container in _containers_and_sidecars(pod):
+    for container in long_running_containers(pod["spec"]):
         for port in container.get("ports") or ():
             if port.get("name") == target and port.get("protocol", "TCP") == protocol:
                 return port["containerPort"]
     return None
 
 
-def _containers_and_sidecars(pod: Pod) -> Iterable[Object]:
-    """Yield the Pod's regular containers and sidecar containers."""
-    yield from pod["spec"].get("containers") or ()
-    for container in pod["spec"].get("initContainers") or ():
-        if container.get("restartPolicy") == "Always":
-            yield container
-
-
-def port_objects(ports: Ports) -> list[Object]:
+def port_objects(ports: Ports) -> list[EndpointPort]:
     """Convert ports to the format used in EndpointSlices and Endpoints subsets."""
     objects = []
     for name, protocol, number, app_protocol in ports:
-        entry: Object = {"name": name, "port": number, "protocol": protocol}
+        entry: EndpointPort = {"name": name, "port": number, "protocol": protocol}
         if app_protocol:
             entry["appProtocol"] = app_protocol
         objects.append(entry)

@@ -4,14 +4,16 @@ A headless Service in kube-system that selects a component's labels gets the com
 and so does the built-in kube-dns Service. The reconcilers receive each component in the shape of a Pod.
 """
 
+from __future__ import annotations
+
 from collections.abc import Iterable
+from typing import TYPE_CHECKING
 
 from kubus.actors.controller_manager.endpoints.addresses import ACTOR_KIND, is_headless, resolve_service_ports
-from kubus.actors.controller_manager.objects.pods import Pod
 from kubus.api.addresses import DNS, Address
 from kubus.api.cluster_dns import DNS_SERVICE_KEY, is_builtin_dns
 from kubus.api.config import ClusterConfig
-from kubus.api.meta import Object, key_of
+from kubus.api.meta import key_of
 from kubus.api.monitoring.targets import (
     COMPONENT_BY_ROLE,
     NAMESPACE,
@@ -21,12 +23,15 @@ from kubus.api.monitoring.targets import (
     parse_node_targets,
 )
 
+if TYPE_CHECKING:
+    from kubus.api_types.core_v1 import ContainerPort, Node, Pod, Service
 
-def is_builtin_dns_service(service: Object) -> bool:
+
+def is_builtin_dns_service(service: Service) -> bool:
     return key_of(service) == DNS_SERVICE_KEY and is_builtin_dns(service)
 
 
-def roles_selected_by_service(service: Object) -> list[str]:
+def roles_selected_by_service(service: Service) -> list[str]:
     """Return the Kubus components, such as the scheduler or proxy, whose labels a Service's selector matches."""
     if service["metadata"].get("namespace") != NAMESPACE:
         return []
@@ -38,11 +43,11 @@ def roles_selected_by_service(service: Object) -> list[str]:
     return [role for role, component in COMPONENT_BY_ROLE.items() if selector.items() <= component.labels.items()]
 
 
-def node_metrics_addresses_annotation(node: Object | None) -> str:
-    return str((node["metadata"].get("annotations") or {}).get(NODE_ANNOTATION, "")) if node is not None else ""
+def node_metrics_addresses_annotation(node: Node | None) -> str:
+    return (node["metadata"].get("annotations") or {}).get(NODE_ANNOTATION, "") if node is not None else ""
 
 
-def components_selected_by_service(service: Object, config: ClusterConfig, nodes: Iterable[Object]) -> list[Pod]:
+def components_selected_by_service(service: Service, config: ClusterConfig, nodes: Iterable[Node]) -> list[Pod]:
     """Return a Pod-like object for each Kubus component whose labels and metrics port a Service selects."""
     roles = roles_selected_by_service(service)
     found = [
@@ -58,11 +63,15 @@ def components_selected_by_service(service: Object, config: ClusterConfig, nodes
 
 
 def _component_as_pod(role: str, node: str, address: Address, *, has_node: bool = False) -> Pod:
-    """Return a Pod-like object that represents a Kubus component as a metrics endpoint. It is always ready."""
-    name, port = f"{role}@{node}", COMPONENT_BY_ROLE[role].port
+    """Return a Pod-like object that represents a Kubus component as a metrics endpoint. It is always ready.
+
+    Services refer to the port that the component has in Kubernetes (`containerPort`). The actor listens on `hostPort`.
+    """
+    name = f"{role}@{node}"
+    port: ContainerPort = {"name": "metrics", "containerPort": COMPONENT_BY_ROLE[role].port, "hostPort": address.port}
     return {
         "kind": ACTOR_KIND,
         "metadata": {"name": name, "namespace": NAMESPACE, "uid": name},
-        "spec": {"nodeName": node if has_node else "", "ports": {port: address.port, "metrics": address.port}},
+        "spec": {"nodeName": node if has_node else "", "containers": [{"ports": [port]}]},
         "status": {"phase": "Running", "podIP": address.host, "conditions": [{"type": "Ready", "status": "True"}]},
     }

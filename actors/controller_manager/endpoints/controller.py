@@ -4,20 +4,29 @@ Pods are indexed by label, and Services by one label of their selector. A Pod's 
 therefore be found without scanning the namespace.
 """
 
+from __future__ import annotations
+
 from collections.abc import Iterable
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from kubus.actors.controller_manager.control_loop.actions import Action, Delete, Failure
 from kubus.actors.controller_manager.control_loop.controller import Controller
 from kubus.actors.controller_manager.control_loop.relations import index_by_label, namespace_of, select_by_labels
 from kubus.actors.controller_manager.endpoints import components, legacy, mirror, slices
 from kubus.actors.controller_manager.endpoints.addresses import selects_pods
-from kubus.actors.controller_manager.objects.pods import Pod, is_ready, is_terminal, is_terminating
-from kubus.api.meta import Object, key_of
+from kubus.api.meta import is_terminating, key_of
 from kubus.api.monitoring.targets import NODE_ROLES, is_actor_pod
+from kubus.api.objects.pods import is_ready, is_terminal
+from kubus.api.objects.services import service_key_of_slice
 from kubus.api.selectors import from_labels
+from kubus.runtime.objects import ResourceName
+
+if TYPE_CHECKING:
+    from kubus.api_types.core_v1 import Endpoints, Node, Pod, Service
+    from kubus.api_types.discovery_v1 import EndpointSlice
 
 SERVICES = "services"
+ENDPOINTS: ResourceName[Endpoints] = ResourceName(legacy.ENDPOINTS)
 _BY_SELECTOR = "selector"
 _BY_COMPONENT = "component"
 _BY_SERVICE = "service"
@@ -30,14 +39,14 @@ class _ServiceEndpointsController(Controller):
     throttles_slow_keys = True
 
     def register_watches(self) -> None:
-        self.services = self.watch(SERVICES, self._keys_affected_by_service)
-        self.pods = self.watch("pods", self._keys_affected_by_pod, after_sync=True)
+        self.services = self.watch(ResourceName["Service"](SERVICES), self._keys_affected_by_service)
+        self.pods = self.watch(ResourceName["Pod"]("pods"), self._keys_affected_by_pod, after_sync=True)
         self.caches.index(self.services, _BY_SELECTOR, _selector_index_values)
-        self.nodes = self.watch("nodes", self._keys_affected_by_node)
+        self.nodes = self.watch(ResourceName["Node"]("nodes"), self._keys_affected_by_node)
         self.caches.index(self.services, _BY_COMPONENT, components.roles_selected_by_service)
         index_by_label(self.caches, self.pods)
 
-    def selected_pods(self, service: Object) -> list[Pod]:
+    def selected_pods(self, service: Service) -> list[Pod]:
         """Return the Pods that a Service selects, sorted by name, and the selected Kubus components as Pods."""
         actors = []
         if components.roles_selected_by_service(service):
@@ -50,12 +59,12 @@ class _ServiceEndpointsController(Controller):
             matching = [pod for pod in matching if not is_actor_pod(pod)]
         return sorted(matching, key=lambda pod: pod["metadata"]["name"]) + actors
 
-    def _keys_affected_by_node(self, key: str, old: Object | None, new: Object | None) -> Iterable[str]:
+    def _keys_affected_by_node(self, key: str, old: Node | None, new: Node | None) -> Iterable[str]:
         if components.node_metrics_addresses_annotation(old) == components.node_metrics_addresses_annotation(new):
             return ()
         return {key_of(service) for role in NODE_ROLES for service in self.services.by_index(_BY_COMPONENT, role)}
 
-    def _keys_affected_by_service(self, key: str, old: Object | None, new: Object | None) -> Iterable[str]:
+    def _keys_affected_by_service(self, key: str, old: Service | None, new: Service | None) -> Iterable[str]:
         return (key,)
 
     def _keys_affected_by_pod(self, key: str, old: Pod | None, new: Pod | None) -> Iterable[str]:
@@ -82,7 +91,8 @@ class EndpointSliceController(_ServiceEndpointsController):
     def register_watches(self) -> None:
         super().register_watches()
         self.slices = self.watch(
-            slices.ENDPOINT_SLICES, lambda key, old, new: _service_keys(slices.MANAGED_BY, old, new)
+            ResourceName["EndpointSlice"](slices.ENDPOINT_SLICES),
+            lambda key, old, new: _service_keys(slices.MANAGED_BY, old, new),
         )
         self.caches.index(self.slices, _BY_SERVICE, lambda found: _service_keys(slices.MANAGED_BY, found))
 
@@ -101,10 +111,10 @@ class EndpointsController(_ServiceEndpointsController):
 
     def register_watches(self) -> None:
         super().register_watches()
-        self.endpoints = self.watch(legacy.ENDPOINTS)
+        self.endpoints = self.watch(ENDPOINTS)
         self._left_behind: dict[str, str] = {}  # UIDs of the Endpoints of deleted Services, by key
 
-    def _keys_affected_by_service(self, key: str, old: Object | None, new: Object | None) -> Iterable[str]:
+    def _keys_affected_by_service(self, key: str, old: Service | None, new: Service | None) -> Iterable[str]:
         if new is None and (current := self.endpoints.get(key)) is not None:
             self._left_behind[key] = current["metadata"]["uid"]
         return (key,)
@@ -129,10 +139,11 @@ class EndpointSliceMirroringController(Controller):
     name = "endpoint-slice-mirroring"
 
     def register_watches(self) -> None:
-        self.services = self.watch(SERVICES)
-        self.endpoints = self.watch(legacy.ENDPOINTS)
+        self.services = self.watch(ResourceName["Service"](SERVICES))
+        self.endpoints = self.watch(ENDPOINTS)
         self.slices = self.watch(
-            slices.ENDPOINT_SLICES, lambda key, old, new: _service_keys(mirror.MANAGED_BY, old, new)
+            ResourceName["EndpointSlice"](slices.ENDPOINT_SLICES),
+            lambda key, old, new: _service_keys(mirror.MANAGED_BY, old, new),
         )
         self.caches.index(self.slices, _BY_MIRRORED_ENDPOINTS, lambda found: _service_keys(mirror.MANAGED_BY, found))
 
@@ -144,11 +155,11 @@ class EndpointSliceMirroringController(Controller):
         return mirror.reconcile(endpoints, existing)
 
 
-def _has_managed_endpoints(service: Object) -> bool:
+def _has_managed_endpoints(service: Service) -> bool:
     return selects_pods(service) or components.is_builtin_dns_service(service)
 
 
-def _selector_index_values(service: Object) -> tuple[str, ...]:
+def _selector_index_values(service: Service) -> tuple[str, ...]:
     """Return the index key of a Service, built from one label of its selector, so that Pods can find the Service."""
     if not selects_pods(service):
         return ()
@@ -156,14 +167,14 @@ def _selector_index_values(service: Object) -> tuple[str, ...]:
     return (f"{namespace_of(service)}/{label}={value}",)
 
 
-def _service_keys(manager: str, *endpoint_slices: Object | None) -> set[str]:
+def _service_keys(manager: str, *endpoint_slices: EndpointSlice | None) -> set[str]:
     """Return the keys of the Services of those EndpointSlices whose managed-by label is `manager`."""
     return {
-        slices.service_key_of_slice(found)
+        key
         for found in endpoint_slices
         if found is not None
-        and (labels := found["metadata"].get("labels") or {}).get(slices.MANAGED_BY_LABEL) == manager
-        and labels.get(slices.SERVICE_NAME_LABEL)
+        and (found["metadata"].get("labels") or {}).get(slices.MANAGED_BY_LABEL) == manager
+        and (key := service_key_of_slice(found))
     }
 
 

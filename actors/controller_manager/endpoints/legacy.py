@@ -4,7 +4,10 @@ Ports with the same addresses share a subset. Terminating Pods are omitted. The 
 and the object is then annotated as over capacity.
 """
 
+from __future__ import annotations
+
 from collections.abc import Iterable
+from typing import TYPE_CHECKING
 
 from kubus.actors.controller_manager.control_loop.actions import Action, Create, EmitEvent, Update
 from kubus.actors.controller_manager.endpoints.addresses import (
@@ -19,9 +22,13 @@ from kubus.actors.controller_manager.endpoints.addresses import (
     resolve_service_ports,
     target_ref,
 )
-from kubus.actors.controller_manager.objects.pods import Pod, is_ready, is_terminating
 from kubus.api import features
-from kubus.api.meta import Object, key_of
+from kubus.api.meta import is_terminating, key_of
+from kubus.api.objects.pods import is_ready
+
+if TYPE_CHECKING:
+    from kubus.api_types.core_v1 import EndpointAddress, EndpointPort, Endpoints, EndpointSubset, Pod, Service
+    from kubus.api_types.meta_v1 import ObjectMeta
 
 ENDPOINTS = "endpoints"
 MAX_ADDRESSES = 1000  # the Kubernetes limit for one Endpoints object
@@ -31,7 +38,7 @@ MANAGED_BY_LABEL = "endpoints.kubernetes.io/managed-by"
 MANAGED_BY = "endpoint-controller"
 
 
-def reconcile(service: Object, pods: Iterable[Pod], current: Object | None) -> list[Action]:
+def reconcile(service: Service, pods: Iterable[Pod], current: Endpoints | None) -> list[Action]:
     """Return the action that creates or updates a Service's Endpoints object to list the Pods that it selects."""
     subsets, truncated = _build_subsets(service, pods)
     labels = dict(service["metadata"].get("labels") or {})
@@ -40,7 +47,7 @@ def reconcile(service: Object, pods: Iterable[Pod], current: Object | None) -> l
     labels.pop(HEADLESS_LABEL, None)
     if is_headless(service):
         labels[HEADLESS_LABEL] = ""
-    annotations = dict((current or {"metadata": {}})["metadata"].get("annotations") or {})
+    annotations = dict(current["metadata"].get("annotations") or {}) if current is not None else {}
     annotations.pop(OVER_CAPACITY_ANNOTATION, None)
     if truncated:
         annotations[OVER_CAPACITY_ANNOTATION] = TRUNCATED
@@ -48,17 +55,21 @@ def reconcile(service: Object, pods: Iterable[Pod], current: Object | None) -> l
         return [_create_endpoints(service, subsets, labels, annotations)]
     metadata = current["metadata"]
     unchanged = (
-        _normalize_subsets(current.get("subsets") or []) == _normalize_subsets(subsets)
+        _subset_fields(current.get("subsets") or []) == _subset_fields(subsets)
         and (metadata.get("labels") or {}) == labels
         and (metadata.get("annotations") or {}) == annotations
     )
     if unchanged:
         return []
-    wanted = {**current, "metadata": {**metadata, "labels": labels, "annotations": annotations}, "subsets": subsets}
+    wanted: Endpoints = {
+        **current,
+        "metadata": {**metadata, "labels": labels, "annotations": annotations},
+        "subsets": subsets,
+    }
     return [Update(ENDPOINTS, wanted, failed=_failure_event(service, "FailedToUpdateEndpoint"))]
 
 
-def _build_subsets(service: Object, pods: Iterable[Pod]) -> tuple[list[Object], bool]:
+def _build_subsets(service: Service, pods: Iterable[Pod]) -> tuple[list[EndpointSubset], bool]:
     family = address_families(service)[0]
     publish_all = bool(service["spec"].get("publishNotReadyAddresses"))
     addresses = []
@@ -81,15 +92,15 @@ def _build_subsets(service: Object, pods: Iterable[Pod]) -> tuple[list[Object], 
         groups[tuple(range(len(kept)))] = ()
     subsets = []
     for members, ports in groups.items():
-        by_readiness: tuple[list[Object], list[Object]] = ([], [])
+        by_readiness: tuple[list[EndpointAddress], list[EndpointAddress]] = ([], [])
         for unready, address, pod in (kept[position] for position in members):
             by_readiness[unready].append(_build_endpoint_address(service, pod, address))
         subsets.append(_build_subset(ports, *by_readiness))
     return subsets, len(addresses) > MAX_ADDRESSES
 
 
-def _build_endpoint_address(service: Object, pod: Pod, address: str) -> Object:
-    entry: Object = {"ip": address, "targetRef": target_ref(pod)}
+def _build_endpoint_address(service: Service, pod: Pod, address: str) -> EndpointAddress:
+    entry: EndpointAddress = {"ip": address, "targetRef": target_ref(pod)}
     if pod["spec"].get("nodeName"):
         entry["nodeName"] = pod["spec"]["nodeName"]
     host_name = host_name_of(pod, service)
@@ -98,29 +109,40 @@ def _build_endpoint_address(service: Object, pod: Pod, address: str) -> Object:
     return entry
 
 
-def _build_subset(ports: Ports, ready: list[Object], not_ready: list[Object]) -> Object:
-    subset = {"addresses": ready, "notReadyAddresses": not_ready, "ports": port_objects(ports)}
-    return {name: entries for name, entries in subset.items() if entries}
+def _build_subset(ports: Ports, ready: list[EndpointAddress], not_ready: list[EndpointAddress]) -> EndpointSubset:
+    subset: EndpointSubset = {}
+    if ready:
+        subset["addresses"] = ready
+    if not_ready:
+        subset["notReadyAddresses"] = not_ready
+    if ports:
+        subset["ports"] = port_objects(ports)
+    return subset
 
 
-def _normalize_subsets(subsets: list[Object]) -> list[Object]:
-    """Return the subsets without the empty fields that the API server adds."""
-    return [{name: value for name, value in subset.items() if value} for subset in subsets]
+def _subset_fields(
+    subsets: list[EndpointSubset],
+) -> list[tuple[list[EndpointAddress], list[EndpointAddress], list[EndpointPort]]]:
+    """Return the fields of each subset, so that an empty field that the API server adds equals a missing one."""
+    return [
+        (subset.get("addresses") or [], subset.get("notReadyAddresses") or [], subset.get("ports") or [])
+        for subset in subsets
+    ]
 
 
 def _create_endpoints(
-    service: Object, subsets: list[Object], labels: dict[str, str], annotations: dict[str, str]
+    service: Service, subsets: list[EndpointSubset], labels: dict[str, str], annotations: dict[str, str]
 ) -> Create:
-    metadata: Object = {
+    metadata: ObjectMeta = {
         "name": service["metadata"]["name"],
         "namespace": service["metadata"]["namespace"],
         "labels": labels,
     }
     if annotations:
         metadata["annotations"] = annotations
-    obj = {"apiVersion": "v1", "kind": "Endpoints", "metadata": metadata, "subsets": subsets}
+    obj: Endpoints = {"apiVersion": "v1", "kind": "Endpoints", "metadata": metadata, "subsets": subsets}
     return Create(ENDPOINTS, obj, failed=_failure_event(service, "FailedToCreateEndpoint"))
 
 
-def _failure_event(service: Object, reason: str) -> EmitEvent:
+def _failure_event(service: Service, reason: str) -> EmitEvent:
     return EmitEvent(service, "Warning", reason, f"Failed to update endpoint {key_of(service)}: {{error}}")

@@ -4,8 +4,11 @@ The proxy and DNS read only EndpointSlices. Each subset becomes one or more slic
 up to date are not rewritten.
 """
 
+from __future__ import annotations
+
 import ipaddress
 from collections.abc import Sequence
+from typing import TYPE_CHECKING
 
 from kubus.actors.controller_manager.control_loop.actions import Action, Create, Delete, EmitEvent, Update
 from kubus.actors.controller_manager.endpoints.addresses import IPV4, IPV6, Ports, port_objects
@@ -14,12 +17,17 @@ from kubus.actors.controller_manager.endpoints.slices import (
     ENDPOINT_SLICES,
     MANAGED_BY_LABEL,
     MAX_ENDPOINTS_PER_SLICE,
-    SERVICE_NAME_LABEL,
     TRIGGER_TIME_ANNOTATION,
     parse_ports,
 )
-from kubus.api.meta import Object, key_of, owner_reference
+from kubus.api.meta import key_of, owner_reference
 from kubus.api.names import unambiguous_address
+from kubus.api.objects.services import SERVICE_NAME_LABEL
+
+if TYPE_CHECKING:
+    from kubus.api_types.core_v1 import EndpointAddress, Endpoints, Service
+    from kubus.api_types.discovery_v1 import Endpoint, EndpointSlice
+    from kubus.api_types.meta_v1 import ObjectMeta
 
 MANAGED_BY = "endpointslicemirroring-controller.k8s.io"
 SKIP_LABEL = "endpointslice.kubernetes.io/skip-mirror"
@@ -31,7 +39,7 @@ MAX_ENDPOINTS_PER_SUBSET = 1000  # the Kubernetes default; further addresses are
 SliceGroupKey = tuple[str, Ports]  # the address family and ports that the endpoints of a slice share
 
 
-def is_mirrored(endpoints: Object | None, service: Object | None) -> bool:
+def is_mirrored(endpoints: Endpoints | None, service: Service | None) -> bool:
     """Return whether the Service's Endpoints should be mirrored to EndpointSlices."""
     if endpoints is None or service is None or service["spec"].get("selector") or is_builtin_dns_service(service):
         return False
@@ -40,9 +48,9 @@ def is_mirrored(endpoints: Object | None, service: Object | None) -> bool:
     return not skips and LEADER_ANNOTATION not in (metadata.get("annotations") or {})
 
 
-def reconcile(endpoints: Object, slices: Sequence[Object]) -> list[Action]:
+def reconcile(endpoints: Endpoints, slices: Sequence[EndpointSlice]) -> list[Action]:
     """Return the actions that create, update or delete EndpointSlices so that they mirror an Endpoints object."""
-    by_key: dict[SliceGroupKey, list[Object]] = {}
+    by_key: dict[SliceGroupKey, list[EndpointSlice]] = {}
     for found in sorted(slices, key=lambda one: one["metadata"]["name"]):
         by_key.setdefault((found["addressType"], parse_ports(found)), []).append(found)
     creations: list[Action] = []
@@ -61,8 +69,8 @@ def reconcile(endpoints: Object, slices: Sequence[Object]) -> list[Action]:
     return [*creations, *updates, *(Delete.of(ENDPOINT_SLICES, found) for left in by_key.values() for found in left)]
 
 
-def _desired_endpoints(endpoints: Object) -> dict[SliceGroupKey, list[Object]]:
-    found: dict[SliceGroupKey, list[Object]] = {}
+def _desired_endpoints(endpoints: Endpoints) -> dict[SliceGroupKey, list[Endpoint]]:
+    found: dict[SliceGroupKey, list[Endpoint]] = {}
     for subset in endpoints.get("subsets") or ():
         ports = parse_ports(subset)
         addresses = [(one, True) for one in subset.get("addresses") or ()]
@@ -73,33 +81,41 @@ def _desired_endpoints(endpoints: Object) -> dict[SliceGroupKey, list[Object]]:
     return found
 
 
-def _build_endpoint(address: Object, is_ready: bool) -> Object:
-    entry: Object = {"addresses": [unambiguous_address(address["ip"])], "conditions": {"ready": is_ready}}
-    return entry | {name: address[name] for name in ("hostname", "nodeName", "targetRef") if address.get(name)}
+def _build_endpoint(address: EndpointAddress, is_ready: bool) -> Endpoint:
+    entry: Endpoint = {"addresses": [unambiguous_address(address["ip"])], "conditions": {"ready": is_ready}}
+    if address.get("hostname"):
+        entry["hostname"] = address["hostname"]
+    if address.get("nodeName"):
+        entry["nodeName"] = address["nodeName"]
+    if address.get("targetRef"):
+        entry["targetRef"] = address["targetRef"]
+    return entry
 
 
-def _build_slice(endpoints: Object, key: SliceGroupKey, entries: list[Object]) -> Object:
+def _build_slice(endpoints: Endpoints, key: SliceGroupKey, entries: list[Endpoint]) -> EndpointSlice:
     metadata = endpoints["metadata"]
     labels = {**(metadata.get("labels") or {}), SERVICE_NAME_LABEL: metadata["name"], MANAGED_BY_LABEL: MANAGED_BY}
     annotations = {k: v for k, v in (metadata.get("annotations") or {}).items() if k not in _UNMIRRORED_ANNOTATIONS}
     owner = owner_reference({"apiVersion": "v1", "kind": "Endpoints", **endpoints})
-    desired: Object = {
+    desired: ObjectMeta = {
         "generateName": f"{metadata['name']}-",
         "namespace": metadata["namespace"],
         "labels": labels,
         "ownerReferences": [owner],
     }
+    if annotations:
+        desired["annotations"] = annotations
     return {
         "apiVersion": "discovery.k8s.io/v1",
         "kind": "EndpointSlice",
-        "metadata": desired | ({"annotations": annotations} if annotations else {}),
+        "metadata": desired,
         "addressType": key[0],
         "endpoints": entries,
         "ports": port_objects(key[1]),
     }
 
 
-def _is_up_to_date(found: Object, desired: Object) -> bool:
+def _is_up_to_date(found: EndpointSlice, desired: EndpointSlice) -> bool:
     """Return whether a stored slice matches the desired one, ignoring empty fields added by the API server."""
     for name in ("labels", "annotations"):
         if (found["metadata"].get(name) or {}) != (desired["metadata"].get(name) or {}):
@@ -108,11 +124,12 @@ def _is_up_to_date(found: Object, desired: Object) -> bool:
     return stored == desired["endpoints"]
 
 
-def _updated_slice(found: Object, desired: Object) -> Object:
-    own = {name: desired["metadata"].get(name) or {} for name in ("labels", "annotations")}
-    return {**found, "metadata": {**found["metadata"], **own}, "endpoints": desired["endpoints"]}
+def _updated_slice(found: EndpointSlice, desired: EndpointSlice) -> EndpointSlice:
+    labels, annotations = desired["metadata"]["labels"], desired["metadata"].get("annotations") or {}
+    metadata: ObjectMeta = {**found["metadata"], "labels": labels, "annotations": annotations}
+    return {**found, "metadata": metadata, "endpoints": desired["endpoints"]}
 
 
-def _failure_event(endpoints: Object) -> EmitEvent:
+def _failure_event(endpoints: Endpoints) -> EmitEvent:
     message = f"Error updating mirrored Endpoint Slices for Endpoints {key_of(endpoints)}: {{error}}"
     return EmitEvent(endpoints, "Warning", "FailedToUpdateEndpointSlices", message)

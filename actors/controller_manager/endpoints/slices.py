@@ -5,7 +5,10 @@ fullest slice with free capacity, then to new slices. Adding or removing one Pod
 of the Service's size.
 """
 
+from __future__ import annotations
+
 from collections.abc import Callable, Iterable, Sequence
+from typing import TYPE_CHECKING
 
 from kubus.actors.controller_manager.control_loop.actions import Action, Create, Delete, EmitEvent, Update
 from kubus.actors.controller_manager.endpoints.addresses import (
@@ -23,24 +26,28 @@ from kubus.actors.controller_manager.endpoints.addresses import (
     routing_hints,
     target_ref,
 )
-from kubus.actors.controller_manager.objects.pods import Pod, condition
 from kubus.actors.controller_manager.objects.timestamps import to_epoch_seconds
-from kubus.api.meta import Object, key_of, owner_reference, rfc3339
+from kubus.api.meta import condition_of, key_of, owner_reference, rfc3339
+from kubus.api.objects.services import SERVICE_NAME_LABEL, service_key_of_slice  # noqa: F401 - ingress imports it
+
+if TYPE_CHECKING:
+    from kubus.api_types.core_v1 import EndpointSubset, Node, Pod, Service
+    from kubus.api_types.discovery_v1 import Endpoint, EndpointSlice
+    from kubus.api_types.meta_v1 import ObjectMeta
 
 ENDPOINT_SLICES = "endpointslices.discovery.k8s.io"
-SERVICE_NAME_LABEL = "kubernetes.io/service-name"
 MANAGED_BY_LABEL = "endpointslice.kubernetes.io/managed-by"
 MANAGED_BY = "endpointslice-controller.k8s.io"
 TRIGGER_TIME_ANNOTATION = "endpoints.kubernetes.io/last-change-trigger-time"
 
 MAX_ENDPOINTS_PER_SLICE = 100  # the Kubernetes default; slices are small because every node receives each change
 
-NodeLookup = Callable[[str], Object | None]
+NodeLookup = Callable[[str], "Node | None"]
 EndpointIdentity = tuple[str, str]  # (uid of the Pod, address)
 
 
 def reconcile(
-    service: Object, pods: Iterable[Pod], slices: Sequence[Object], node_of: NodeLookup, now: float
+    service: Service, pods: Iterable[Pod], slices: Sequence[EndpointSlice], node_of: NodeLookup, now: float
 ) -> list[Action]:
     """Return the writes that make this controller's `slices` match `pods`.
 
@@ -59,9 +66,9 @@ def reconcile(
 
 
 def _endpoints_by_ports(
-    service: Object, pods: Iterable[Pod], family: str, node_of: NodeLookup
-) -> dict[Ports, dict[EndpointIdentity, Object]]:
-    found: dict[Ports, dict[EndpointIdentity, Object]] = {}
+    service: Service, pods: Iterable[Pod], family: str, node_of: NodeLookup
+) -> dict[Ports, dict[EndpointIdentity, Endpoint]]:
+    found: dict[Ports, dict[EndpointIdentity, Endpoint]] = {}
     for pod in pods:
         address = pod_ip_of_family(pod, family) if can_be_endpoint(pod) else None
         if address is None:
@@ -73,9 +80,9 @@ def _endpoints_by_ports(
     return found
 
 
-def build_endpoint(pod: Pod, service: Object, address: str, node_of: NodeLookup) -> Object:
+def build_endpoint(pod: Pod, service: Service, address: str, node_of: NodeLookup) -> Endpoint:
     """Return the entry for a Pod in the `endpoints` list of an EndpointSlice."""
-    entry: Object = {
+    entry: Endpoint = {
         "addresses": [address],
         "conditions": endpoint_conditions(pod, service),
         "targetRef": target_ref(pod),
@@ -96,14 +103,14 @@ def build_endpoint(pod: Pod, service: Object, address: str, node_of: NodeLookup)
 
 
 def _reconcile_ip_family(
-    service: Object,
+    service: Service,
     family: str,
-    wanted: dict[Ports, dict[EndpointIdentity, Object]],
-    existing: Sequence[Object],
+    wanted: dict[Ports, dict[EndpointIdentity, Endpoint]],
+    existing: Sequence[EndpointSlice],
     pods: Sequence[Pod],
     now: float,
 ) -> list[Action]:
-    by_ports: dict[Ports, list[Object]] = {}
+    by_ports: dict[Ports, list[EndpointSlice]] = {}
     for found in existing:
         by_ports.setdefault(parse_ports(found), []).append(found)
     plan = _DesiredSlices(service, family)
@@ -116,7 +123,7 @@ def _reconcile_ip_family(
     return plan.actions(_last_change_trigger_time(service, plan.touched, pods, existing), now)
 
 
-def parse_ports(found: Object) -> Ports:
+def parse_ports(found: EndpointSlice | EndpointSubset) -> Ports:
     """Return the ports of an EndpointSlice or of an Endpoints subset."""
     return tuple(
         (port.get("name") or "", port.get("protocol", "TCP"), port.get("port") or 0, port.get("appProtocol") or "")
@@ -124,24 +131,25 @@ def parse_ports(found: Object) -> Ports:
     )
 
 
-def _endpoint_identity(entry: Object) -> EndpointIdentity:
-    return (entry.get("targetRef") or {}).get("uid", ""), entry["addresses"][0]
+def _endpoint_identity(entry: Endpoint) -> EndpointIdentity:
+    addresses = entry["addresses"]
+    return (entry.get("targetRef") or {}).get("uid", ""), addresses[0] if addresses else ""
 
 
 class _DesiredSlices:
     """The desired EndpointSlices of one Service and address family."""
 
-    def __init__(self, service: Object, family: str):
+    def __init__(self, service: Service, family: str):
         self._service = service
         self._family = family
         self._labels = slice_labels(service)
-        self._kept: list[tuple[Object, list[Object], Ports]] = []  # (slice, desired endpoints, ports)
-        self._new: list[tuple[list[Object], Ports]] = []
-        self._removed: list[Object] = []
+        self._kept: list[tuple[EndpointSlice, list[Endpoint], Ports]] = []  # (slice, desired endpoints, ports)
+        self._new: list[tuple[list[Endpoint], Ports]] = []
+        self._removed: list[EndpointSlice] = []
         self.touched: set[str] = set()  # UIDs of Pods whose endpoint was added or changed
 
     def distribute_endpoints(
-        self, ports: Ports, wanted: dict[EndpointIdentity, Object], existing: list[Object]
+        self, ports: Ports, wanted: dict[EndpointIdentity, Endpoint], existing: list[EndpointSlice]
     ) -> None:
         """Distribute the desired endpoints that have the given ports over existing and new EndpointSlices."""
         rests = [(found, *self._pop_endpoints_in_slice(found, wanted)) for found in existing]
@@ -164,8 +172,8 @@ class _DesiredSlices:
             waiting = waiting[MAX_ENDPOINTS_PER_SLICE:]
 
     def _pop_endpoints_in_slice(
-        self, found: Object, wanted: dict[EndpointIdentity, Object]
-    ) -> tuple[list[Object], bool]:
+        self, found: EndpointSlice, wanted: dict[EndpointIdentity, Endpoint]
+    ) -> tuple[list[Endpoint], bool]:
         """Return the desired endpoints that an EndpointSlice already holds, and whether it needs an update.
 
         The returned endpoints are removed from `wanted`.
@@ -182,7 +190,7 @@ class _DesiredSlices:
             entries.append(new)
         return entries, changed
 
-    def keep_placeholder_slice(self, leftover: list[Object]) -> None:
+    def keep_placeholder_slice(self, leftover: list[EndpointSlice]) -> None:
         """Keep one empty slice for a Service without endpoints, so that consumers know it was reconciled."""
         if leftover:
             keep = min(leftover, key=lambda found: (bool(found.get("endpoints")), found["metadata"]["name"]))
@@ -191,7 +199,7 @@ class _DesiredSlices:
         else:
             self._new.append(([], ()))
 
-    def remove(self, slices: Iterable[Object]) -> None:
+    def remove(self, slices: Iterable[EndpointSlice]) -> None:
         self._removed += slices
 
     def actions(self, trigger_time: str | None, now: float) -> list[Action]:
@@ -202,14 +210,14 @@ class _DesiredSlices:
         return [*creations, *updates, *(Delete.of(ENDPOINT_SLICES, found) for found in self._removed)]
 
     def _update_slice_action(
-        self, found: Object, entries: list[Object], ports: Ports, trigger_time: str | None
+        self, found: EndpointSlice, entries: list[Endpoint], ports: Ports, trigger_time: str | None
     ) -> Update | None:
         current = found.get("endpoints") or []
         labels = found["metadata"].get("labels") or {}
         same_entries = len(current) == len(entries) and all(map(_same_endpoint, current, entries))
         if same_entries and parse_ports(found) == ports and labels == self._labels:
             return None
-        metadata = {**found["metadata"], "labels": self._labels}
+        metadata: ObjectMeta = {**found["metadata"], "labels": self._labels}
         annotations = dict(metadata.get("annotations") or {})
         annotations.pop(TRIGGER_TIME_ANNOTATION, None)
         if trigger_time:
@@ -221,9 +229,9 @@ class _DesiredSlices:
             failed=self._failure_event(),
         )
 
-    def _create_slice_action(self, entries: list[Object], ports: Ports, trigger_time: str | None) -> Create:
+    def _create_slice_action(self, entries: list[Endpoint], ports: Ports, trigger_time: str | None) -> Create:
         metadata = self._service["metadata"]
-        obj: Object = {
+        obj: EndpointSlice = {
             "apiVersion": "discovery.k8s.io/v1",
             "kind": "EndpointSlice",
             "metadata": {
@@ -245,12 +253,7 @@ class _DesiredSlices:
         return EmitEvent(self._service, "Warning", "FailedToUpdateEndpointSlices", message)
 
 
-def service_key_of_slice(endpoint_slice: Object) -> str:
-    metadata = endpoint_slice["metadata"]
-    return f"{metadata['namespace']}/{(metadata.get('labels') or {}).get(SERVICE_NAME_LABEL, '')}"
-
-
-def slice_labels(service: Object) -> dict[str, str]:
+def slice_labels(service: Service) -> dict[str, str]:
     """Return the labels for a slice: the Service's labels plus the service-name, managed-by and headless labels."""
     labels = dict(service["metadata"].get("labels") or {})
     labels.pop(HEADLESS_LABEL, None)
@@ -261,14 +264,14 @@ def slice_labels(service: Object) -> dict[str, str]:
     return labels
 
 
-def _same_endpoint(left: Object, right: Object) -> bool:
+def _same_endpoint(left: Endpoint, right: Endpoint) -> bool:
     """Return whether two endpoints are equal, ignoring empty fields added by the API server."""
     fields = ("addresses", "conditions", "targetRef", "nodeName", "zone", "hints", "hostname")
     return all((left.get(name) or None) == (right.get(name) or None) for name in fields)
 
 
 def _last_change_trigger_time(
-    service: Object, touched: set[str], pods: Sequence[Pod], existing: Sequence[Object]
+    service: Service, touched: set[str], pods: Sequence[Pod], existing: Sequence[EndpointSlice]
 ) -> str | None:
     """Return the value of the last-change-trigger-time annotation for an EndpointSlice update.
 
@@ -282,7 +285,7 @@ def _last_change_trigger_time(
 
 
 def _pod_change_time(pod: Pod) -> float:
-    ready = condition(pod, "Ready") or {}
+    ready = condition_of(pod, "Ready") or {}
     return to_epoch_seconds(ready.get("lastTransitionTime")) or to_epoch_seconds(
         pod["metadata"].get("creationTimestamp")
     )

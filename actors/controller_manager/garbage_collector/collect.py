@@ -5,13 +5,18 @@ finalizer when no dependent blocks it. This follows the Kubernetes documentation
 `propagationPolicy`.
 """
 
+from __future__ import annotations
+
 import enum
 from collections.abc import Mapping, Sequence
+from typing import TYPE_CHECKING
 
 from kubus.actors.controller_manager.control_loop.actions import Action, Batch, Delete, Patch
 from kubus.actors.controller_manager.garbage_collector.graph import FOREGROUND_FINALIZER, ORPHAN_FINALIZER, GraphNode
 from kubus.api.client.api_client import Propagation
-from kubus.api.meta import Object
+
+if TYPE_CHECKING:
+    from kubus.api_types.meta_v1 import ObjectMeta, OwnerReference
 
 
 class OwnerState(enum.Enum):
@@ -61,7 +66,7 @@ def _delete_in_foreground(item: GraphNode, dependents: Sequence[GraphNode]) -> l
     """
     has_cycle = any(dependent.is_deleting_dependents and item.is_blocked_by(dependent) for dependent in dependents)
     if has_cycle and any(reference.get("blockOwnerDeletion") for reference in item.owners):
-        references = [{**reference, "blockOwnerDeletion": False} for reference in item.owners]
+        references: list[OwnerReference] = [{**reference, "blockOwnerDeletion": False} for reference in item.owners]
         unblock = _patch_metadata(item, {"ownerReferences": references})
         return [unblock, Delete(item.resource, item.namespace or None, item.name, item.uid, propagation="Foreground")]
     return [_delete_action(item, "Foreground")]
@@ -88,6 +93,6 @@ def _remove_finalizer_patch(item: GraphNode, finalizer: str) -> Patch:
     return _patch_metadata(item, {"finalizers": [entry for entry in item.finalizers if entry != finalizer]})
 
 
-def _patch_metadata(item: GraphNode, change: Object) -> Patch:
+def _patch_metadata(item: GraphNode, change: ObjectMeta) -> Patch:
     metadata = {"uid": item.uid, "resourceVersion": item.resource_version, **change}
     return Patch(item.resource, item.namespace or None, item.name, {"metadata": metadata})

@@ -4,10 +4,12 @@ A cache miss alone never causes a deletion. An owner that is not in the graph is
 absent only if no object has that name, or the object has a different UID.
 """
 
+from __future__ import annotations
+
 import asyncio
 import contextlib
 from collections import OrderedDict
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from kubus.actors.controller_manager.control_loop.actions import Action, Failure, RequeueAfter
 from kubus.actors.controller_manager.control_loop.controller import Controller, ControllerContext
@@ -21,6 +23,9 @@ from kubus.bus import BusError
 from kubus.runtime import cluster_time
 from kubus.runtime.cluster_time import Pace
 from kubus.runtime.informer import Informer
+
+if TYPE_CHECKING:
+    from kubus.api_types.meta_v1 import OwnerReference
 
 # Events are neither owners nor dependents, and watching them would cost more than all other resources combined.
 IGNORED_RESOURCES = frozenset({"events", "events.events.k8s.io"})
@@ -97,7 +102,7 @@ class GarbageCollector(Controller):
         actions = collect_object(item, owners, self.graph.dependents(key))
         return [*actions, RequeueAfter(UNWATCHED_OWNER_POLL_S, Pace.POLL)] if needs_polling else actions
 
-    async def _owner_state(self, item: GraphNode, reference: Object) -> tuple[OwnerState, bool]:
+    async def _owner_state(self, item: GraphNode, reference: OwnerReference) -> tuple[OwnerState, bool]:
         """Return the state of an object's owner, and whether a watch reports changes to that state."""
         uid = reference["uid"]
         owner = self.graph.get(uid)
@@ -117,7 +122,7 @@ class GarbageCollector(Controller):
             return OwnerState.ABSENT, True
         return OwnerState.EXISTS, False
 
-    async def _is_owner_absent(self, type_: ResourceType, item: GraphNode, reference: Object) -> bool:
+    async def _is_owner_absent(self, type_: ResourceType, item: GraphNode, reference: OwnerReference) -> bool:
         namespace = item.namespace if type_.namespaced else None
         found = await none_if_not_found(self.context.api.get(type_.resource, reference["name"], namespace))
         if found is not None and found["metadata"]["uid"] == reference["uid"]:
@@ -126,7 +131,7 @@ class GarbageCollector(Controller):
             self._cache_absent_owner(reference["uid"])
         return True
 
-    def _report_invalid_owner(self, item: GraphNode, reference: Object) -> None:
+    def _report_invalid_owner(self, item: GraphNode, reference: OwnerReference) -> None:
         about = {
             "apiVersion": item.api_version,
             "kind": item.kind,

@@ -4,11 +4,17 @@ An owner may be missing because it has not been seen yet, is not watched, or was
 indexed under its UID. `put` and `remove` return the UIDs that need to be reconciled.
 """
 
+from __future__ import annotations
+
 from collections.abc import Iterable, Iterator
+from typing import TYPE_CHECKING
 
 import msgspec
 
-from kubus.api.meta import Object
+from kubus.runtime.objects import ReadOnlyObject
+
+if TYPE_CHECKING:
+    from kubus.api_types.meta_v1 import ObjectMeta, OwnerReference
 
 FOREGROUND_FINALIZER = "foregroundDeletion"
 ORPHAN_FINALIZER = "orphan"
@@ -24,7 +30,7 @@ class GraphNode(msgspec.Struct, frozen=True, eq=False, gc=False):
     name: str
     uid: str
     resource_version: str
-    owners: tuple[Object, ...] = ()  # its ownerReferences
+    owners: tuple[OwnerReference, ...] = ()  # its ownerReferences
     finalizers: tuple[str, ...] = ()
     is_deleting: bool = False
 
@@ -37,10 +43,10 @@ class GraphNode(msgspec.Struct, frozen=True, eq=False, gc=False):
     def is_orphaning_dependents(self) -> bool:
         return self.is_deleting and ORPHAN_FINALIZER in self.finalizers
 
-    def is_blocked_by(self, dependent: "GraphNode") -> bool:
+    def is_blocked_by(self, dependent: GraphNode) -> bool:
         return any(ref["uid"] == self.uid and ref.get("blockOwnerDeletion") for ref in dependent.owners)
 
-    def is_owner_of(self, dependent: "GraphNode", reference: Object) -> bool:
+    def is_owner_of(self, dependent: GraphNode, reference: OwnerReference) -> bool:
         """Return whether an owner reference matches this object by group, kind, name and namespace, not only by UID."""
         if self.name != reference["name"] or self.kind != reference["kind"]:
             return False
@@ -49,8 +55,8 @@ class GraphNode(msgspec.Struct, frozen=True, eq=False, gc=False):
         return same_group and self.namespace in ("", dependent.namespace)
 
 
-def build_graph_node(resource: str, api_version: str, kind: str, obj: Object) -> GraphNode:
-    metadata = obj["metadata"]
+def build_graph_node(resource: str, api_version: str, kind: str, obj: ReadOnlyObject) -> GraphNode:
+    metadata: ObjectMeta = obj["metadata"]
     return GraphNode(
         resource=resource,
         api_version=api_version,
@@ -92,7 +98,7 @@ class OwnershipGraph:
             affected |= self._dependents.get(item.uid, set())
         return affected
 
-    def try_update_version(self, old: Object, new: Object) -> bool:
+    def try_update_version(self, old: ObjectMeta, new: ObjectMeta) -> bool:
         """Apply a change of metadata if it needs no reconcile, like a status update. Return whether it was applied."""
         item = self._items.get(old["uid"])
         if item is None or item.uid != new["uid"] or item.is_deleting or "deletionTimestamp" in new:
@@ -126,7 +132,7 @@ class OwnershipGraph:
     def uids_of_resource(self, resource: str) -> list[str]:
         return [item.uid for item in self._items.values() if item.resource == resource]
 
-    def _is_live_owner(self, item: GraphNode, reference: Object) -> bool:
+    def _is_live_owner(self, item: GraphNode, reference: OwnerReference) -> bool:
         owner = self._items.get(reference["uid"])
         return owner is not None and owner.is_owner_of(item, reference) and not owner.is_deleting_dependents
 

@@ -4,15 +4,22 @@ As with cloud providers, only Ready nodes are used. With `externalTrafficPolicy:
 used. If there are none, the address does not move, because clients keep using it.
 """
 
+from __future__ import annotations
+
 import zlib
 from collections import Counter
 from collections.abc import Collection, Iterable, Mapping
-from typing import NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
 from kubus.actors.controller_manager.load_balancer.node_ports import Port
-from kubus.actors.controller_manager.objects.pods import is_ready, is_terminating
 from kubus.api.load_balancer import ip_family
-from kubus.api.meta import Object
+from kubus.api.meta import has_true_condition, is_terminating
+from kubus.api.objects.nodes import internal_ips
+from kubus.api.objects.services import is_endpoint_ready
+
+if TYPE_CHECKING:
+    from kubus.api_types.core_v1 import Node
+    from kubus.api_types.discovery_v1 import EndpointSlice
 
 EXCLUDE_NODE_LABEL = "node.kubernetes.io/exclude-from-external-load-balancers"
 AUTOSCALER_DELETION_TAINT = "ToBeDeletedByClusterAutoscaler"
@@ -31,12 +38,12 @@ class BackendNode(NamedTuple):
         return self.ipv6 if family == "IPv6" else self.address
 
 
-def backend_for_node(node: Object | None) -> BackendNode | None:
+def backend_for_node(node: Node | None) -> BackendNode | None:
     """Return the node as a load balancer backend, or None if it is not eligible."""
     if (
         node is None
         or is_terminating(node)
-        or not is_ready(node)
+        or not has_true_condition(node, "Ready")
         or EXCLUDE_NODE_LABEL in (node["metadata"].get("labels") or {})
     ):
         return None
@@ -49,7 +56,7 @@ def backend_for_node(node: Object | None) -> BackendNode | None:
     return BackendNode(address, kubelet.get("Port") or 0, ipv6) if address else None
 
 
-def node_runs_older_kubus_release(node: Object | None) -> bool:
+def node_runs_older_kubus_release(node: Node | None) -> bool:
     """Return whether a Node runs Kubus 0.2.0 or earlier. Call this only if load balancer addresses are configured."""
     info = ((node or {}).get("status") or {}).get("nodeInfo") or {}
     return "+kubus" in info.get("kubeletVersion", "") and not info.get("kubeProxyVersion")
@@ -64,24 +71,19 @@ def backends_for_family(backends: Mapping[str, BackendNode], family: str) -> dic
     }
 
 
-def internal_ips(node: Object) -> list[str]:
-    addresses = (node.get("status") or {}).get("addresses") or ()
-    return [item["address"] for item in addresses if item.get("type") == "InternalIP"]
-
-
 def dual_stack_addresses_of_node(backends: Mapping[str, BackendNode], address: str) -> set[str]:
     """Return the IPv4 and IPv6 addresses of every node that has the given address."""
     found = [(backend.address, backend.ipv6) for backend in backends.values()]
     return {each for addresses in found if address in addresses for each in addresses}
 
 
-def nodes_with_endpoints(slices: Iterable[Object]) -> set[str]:
+def nodes_with_endpoints(slices: Iterable[EndpointSlice]) -> set[str]:
     """Return the nodes that have a ready endpoint."""
     return {
         endpoint["nodeName"]
         for found in slices
         for endpoint in found.get("endpoints") or ()
-        if endpoint.get("nodeName") and (endpoint.get("conditions") or {}).get("ready") is not False
+        if endpoint.get("nodeName") and is_endpoint_ready(endpoint)
     }
 
 

@@ -4,11 +4,14 @@ Allocations of pool addresses and node ports are kept in memory. A new leader re
 Services. A Service that cannot get an allocation waits until another Service releases one.
 """
 
+from __future__ import annotations
+
 from collections.abc import Iterable
+from typing import TYPE_CHECKING
 
 from kubus.actors.controller_manager.control_loop.actions import Action, Failure
 from kubus.actors.controller_manager.control_loop.controller import Controller
-from kubus.actors.controller_manager.endpoints.slices import ENDPOINT_SLICES, service_key_of_slice
+from kubus.actors.controller_manager.endpoints.slices import ENDPOINT_SLICES
 from kubus.actors.controller_manager.load_balancer.backends import (
     BackendNode,
     backend_for_node,
@@ -18,7 +21,6 @@ from kubus.actors.controller_manager.load_balancer.backends import (
     choose_announcing_node,
     dual_stack_addresses_of_node,
     eligible_addresses,
-    internal_ips,
     node_runs_older_kubus_release,
     nodes_with_endpoints,
     truncate_address_list,
@@ -27,7 +29,6 @@ from kubus.actors.controller_manager.load_balancer.node_ports import (
     NodePortAllocator,
     Port,
     cluster_reserved_ports,
-    host_ports,
     service_ports,
 )
 from kubus.actors.controller_manager.load_balancer.pool import (
@@ -41,12 +42,10 @@ from kubus.actors.controller_manager.load_balancer.reconcile import (
     LoadBalancerAddresses,
     hand_over_service_to_other_controller,
     ingress_ips,
-    load_balancer_ingress,
     publish_addresses,
     report_sync_failure,
     unpublish_addresses,
 )
-from kubus.actors.controller_manager.objects.pods import is_active, is_terminating
 from kubus.api.load_balancer import (
     BY_NOBODY,
     BY_NODES,
@@ -55,8 +54,16 @@ from kubus.api.load_balancer import (
     has_load_balancer,
     is_managed_by_kubus,
 )
-from kubus.api.meta import Object, key_of, now_rfc3339
+from kubus.api.meta import is_terminating, key_of, now_rfc3339
+from kubus.api.objects.nodes import internal_ips
+from kubus.api.objects.pods import host_ports, is_active
+from kubus.api.objects.services import load_balancer_ingress, service_key_of_slice
 from kubus.api.selectors import from_labels
+from kubus.runtime.objects import ResourceName
+
+if TYPE_CHECKING:
+    from kubus.api_types.core_v1 import Node, Pod, Service
+    from kubus.api_types.discovery_v1 import EndpointSlice
 
 _BY_TYPE = "type"
 _BY_SERVICE_NAME = "named service"
@@ -75,12 +82,12 @@ class ServiceController(Controller):
         self._old_nodes: set[str] = set()  # nodes whose proxy needs the annotation of earlier releases
         self._backends: dict[str, BackendNode] = {}
         self._given: dict[str, tuple[tuple[str, ...], ...]] = {}  # per Service, its previous and its assigned addresses
-        self.services = self.watch(SERVICES, _keys_affected_by_service)
+        self.services = self.watch(ResourceName["Service"](SERVICES), _keys_affected_by_service)
         self.caches.index(self.services, _BY_TYPE, lambda service: [service["spec"].get("type", "")])
-        self.nodes = self.watch("nodes", self._keys_affected_by_node)
-        self.slices = self.watch(ENDPOINT_SLICES, self._keys_affected_by_slice)
+        self.nodes = self.watch(ResourceName["Node"]("nodes"), self._keys_affected_by_node)
+        self.slices = self.watch(ResourceName["EndpointSlice"](ENDPOINT_SLICES), self._keys_affected_by_slice)
         self.caches.index(self.slices, _BY_SERVICE_NAME, lambda found: [service_key_of_slice(found)])
-        self.pods = self.watch("pods", self._keys_affected_by_pod)
+        self.pods = self.watch(ResourceName["Pod"]("pods"), self._keys_affected_by_pod)
         self.caches.index(self.pods, _BY_HOST_PORT, lambda pod: map(str, _occupied_host_ports(pod)))
 
     async def on_caches_synced(self) -> None:
@@ -93,7 +100,7 @@ class ServiceController(Controller):
                         "could not restore a Service's address allocation", key=key_of(service), error=str(error)
                     )
 
-    def _restore_allocation(self, key: str, service: Object, present: Iterable[str]) -> None:
+    def _restore_allocation(self, key: str, service: Service, present: Iterable[str]) -> None:
         if self._config.addresses:
             self._pool.reserve_existing(key, present)
         else:
@@ -107,7 +114,7 @@ class ServiceController(Controller):
                 self.queue.add(other)
         return actions
 
-    def _reconcile_service(self, key: str, service: Object | None) -> list[Action]:
+    def _reconcile_service(self, key: str, service: Service | None) -> list[Action]:
         if (
             service is None
             or is_terminating(service)
@@ -134,11 +141,11 @@ class ServiceController(Controller):
         self._waiting.discard(key)
         return self._publish_addresses(key, service, assigned)
 
-    def _publish_addresses(self, key: str, service: Object, assigned: LoadBalancerAddresses) -> list[Action]:
+    def _publish_addresses(self, key: str, service: Service, assigned: LoadBalancerAddresses) -> list[Action]:
         self._given[key] = (tuple(ingress_ips(service)), assigned.addresses)
         return publish_addresses(service, assigned, now_rfc3339(self.clock), bool(self._old_nodes))
 
-    def _is_managed_externally(self, key: str, service: Object) -> bool:
+    def _is_managed_externally(self, key: str, service: Service) -> bool:
         """Return whether another controller, such as MetalLB, assigned the Service's address.
 
         This controller then yields, so that the two do not overwrite each other forever. An address outside the pool or
@@ -155,12 +162,12 @@ class ServiceController(Controller):
         known = any(address in (backend.address, backend.ipv6) for backend in self._backends.values())
         return known or any(address in internal_ips(node) for node in self.nodes.list())
 
-    def _should_handle_service(self, service: Object) -> bool:
+    def _should_handle_service(self, service: Service) -> bool:
         spec, config = service["spec"], self._config
         is_served = config.enabled and (spec.get("loadBalancerClass") or "") == config.class_name
         return is_served and spec.get("type") == LOAD_BALANCER
 
-    def _assign_pool_addresses(self, key: str, service: Object) -> LoadBalancerAddresses:
+    def _assign_pool_addresses(self, key: str, service: Service) -> LoadBalancerAddresses:
         families = supported_ip_families(service, self._pool.families)
         addresses = self._pool.allocate(
             key, families, service["spec"].get("loadBalancerIP") or "", ingress_ips(service)
@@ -169,7 +176,7 @@ class ServiceController(Controller):
         nodes = eligible_addresses(self._backends, self._local_endpoint_nodes(service), {by})
         return LoadBalancerAddresses(addresses, choose_announcing_node(nodes, key, by) if nodes else by or BY_NOBODY)
 
-    def _assign_node_addresses(self, key: str, service: Object) -> LoadBalancerAddresses:
+    def _assign_node_addresses(self, key: str, service: Service) -> LoadBalancerAddresses:
         """Return the node IPs to publish for a LoadBalancer Service, skipping nodes on which its ports are in use."""
         ports, present = service_ports(service), ingress_ips(service)
         requested = service["spec"].get("loadBalancerIP") or ""
@@ -196,7 +203,7 @@ class ServiceController(Controller):
             tuple(each for family in served for each in truncate_address_list(found[family], present)), BY_NODES
         )
 
-    def _nodes_with_port_conflict(self, service: Object, ports: Iterable[Port]) -> set[str]:
+    def _nodes_with_port_conflict(self, service: Service, ports: Iterable[Port]) -> set[str]:
         """Return the nodes where a Pod that the Service does not select uses one of the ports as a hostPort."""
         selector = from_labels(service["spec"].get("selector") or {})
         return {
@@ -206,13 +213,13 @@ class ServiceController(Controller):
             if not (service["spec"].get("selector") and selector.matches(pod["metadata"].get("labels")))
         }
 
-    def _local_endpoint_nodes(self, service: Object) -> set[str] | None:
+    def _local_endpoint_nodes(self, service: Service) -> set[str] | None:
         """Return the nodes with a ready endpoint if `externalTrafficPolicy` is Local, otherwise None."""
         if service["spec"].get("externalTrafficPolicy") != "Local":
             return None
         return nodes_with_endpoints(self.slices.by_index(_BY_SERVICE_NAME, key_of(service)))
 
-    def _keys_affected_by_node(self, key: str, old: Object | None, new: Object | None) -> Iterable[str]:
+    def _keys_affected_by_node(self, key: str, old: Node | None, new: Node | None) -> Iterable[str]:
         before, backend = self._backends.pop(key, None), backend_for_node(new)
         if backend is not None:
             self._backends[key] = backend
@@ -227,7 +234,9 @@ class ServiceController(Controller):
         served = self.services.by_index(_BY_TYPE, LOAD_BALANCER)
         return [key_of(service) for service in served if self._is_affected_by_node_change(service, before, backend)]
 
-    def _is_affected_by_node_change(self, service: Object, before: BackendNode | None, now: BackendNode | None) -> bool:
+    def _is_affected_by_node_change(
+        self, service: Service, before: BackendNode | None, now: BackendNode | None
+    ) -> bool:
         """Return whether a change to a Node can change a Service's load balancer addresses."""
         if self._local_endpoint_nodes(service) is not None:
             return True
@@ -238,21 +247,23 @@ class ServiceController(Controller):
         allocated = before is not None and not {before.address, before.ipv6}.isdisjoint(present)
         return allocated or (now is not None and can_add_address(present, service_ip_families(service), now))
 
-    def _keys_affected_by_slice(self, key: str, old: Object | None, new: Object | None) -> Iterable[str]:
+    def _keys_affected_by_slice(self, key: str, old: EndpointSlice | None, new: EndpointSlice | None) -> Iterable[str]:
         found = new or old
         service = self.services.get(service_key_of_slice(found)) if found is not None else None
         return [key_of(service)] if service is not None and self._local_endpoint_nodes(service) is not None else []
 
-    def _keys_affected_by_pod(self, key: str, old: Object | None, new: Object | None) -> Iterable[str]:
+    def _keys_affected_by_pod(self, key: str, old: Pod | None, new: Pod | None) -> Iterable[str]:
         changed = _occupied_host_ports(old) ^ _occupied_host_ports(new)
         return {holder for port in changed if (holder := self._ports.service_using(port))}
 
 
-def _keys_affected_by_service(key: str, old: Object | None, new: Object | None) -> Iterable[str]:
+def _keys_affected_by_service(key: str, old: Service | None, new: Service | None) -> Iterable[str]:
     found = [service for service in (old, new) if service is not None]
     return [key] if any(map(has_load_balancer, found)) else []
 
 
-def _occupied_host_ports(pod: Object | None) -> frozenset[Port]:
-    """Return the host ports that an active Pod occupies on its node."""
-    return host_ports(pod) if pod is not None and pod["spec"].get("nodeName") and is_active(pod) else frozenset()
+def _occupied_host_ports(pod: Pod | None) -> set[Port]:
+    """Return the host ports that an active Pod occupies on any address of its node."""
+    if pod is None or not pod["spec"].get("nodeName") or not (ports := host_ports(pod["spec"])) or not is_active(pod):
+        return set()
+    return {Port(protocol, number) for _, protocol, number in ports}

@@ -1,7 +1,9 @@
 """Allocates ports on the nodes' own addresses to LoadBalancer Services, excluding ports that the cluster needs."""
 
+from __future__ import annotations
+
 from collections.abc import Iterable
-from typing import NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
 from kubus.actors.controller_manager.load_balancer.pool import AddressUnavailableError
 from kubus.api.addresses import (
@@ -16,7 +18,9 @@ from kubus.api.addresses import (
     parse_address,
 )
 from kubus.api.config import ClusterConfig
-from kubus.api.meta import Object
+
+if TYPE_CHECKING:
+    from kubus.api_types.core_v1 import Service
 
 
 class Port(NamedTuple):
@@ -62,18 +66,8 @@ class NodePortAllocator:
             del self._service_of_port[port]
 
 
-def service_ports(service: Object) -> frozenset[Port]:
+def service_ports(service: Service) -> frozenset[Port]:
     return frozenset(Port(port.get("protocol") or "TCP", port["port"]) for port in service["spec"].get("ports") or ())
-
-
-def host_ports(pod: Object) -> frozenset[Port]:
-    """Return the host ports that the Pod's containers declare."""
-    return frozenset(
-        Port(port.get("protocol") or "TCP", port["hostPort"])
-        for container in pod["spec"].get("containers") or ()
-        for port in container.get("ports") or ()
-        if port.get("hostPort")
-    )
 
 
 def cluster_reserved_ports(config: ClusterConfig) -> dict[Port, str]:

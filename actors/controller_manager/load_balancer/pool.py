@@ -4,13 +4,18 @@ An address is reserved as soon as it is chosen, before it appears in the Service
 Service's name until it is released.
 """
 
+from __future__ import annotations
+
 import bisect
 import itertools
 from collections.abc import Collection, Iterable, Sequence
 from ipaddress import AddressValueError, IPv4Address, IPv6Address
+from typing import TYPE_CHECKING
 
 from kubus.api.load_balancer import address_range, ip_family
-from kubus.api.meta import Object
+
+if TYPE_CHECKING:
+    from kubus.api_types.core_v1 import Service
 
 # Some devices treat addresses that end in these octets as network or broadcast addresses. They are assigned on request.
 AVOIDED_LAST_OCTETS = (0, 255)
@@ -151,12 +156,12 @@ class _SingleFamilyPool:
         return IPv6Address(address) if self._family == "IPv6" else IPv4Address(address)
 
 
-def service_ip_families(service: Object) -> list[str]:
+def service_ip_families(service: Service) -> list[str]:
     """Return the Service's IP families, primary first."""
     return service["spec"].get("ipFamilies") or ["IPv4"]
 
 
-def supported_ip_families(service: Object, known: Collection[str]) -> list[str]:
+def supported_ip_families(service: Service, known: Collection[str]) -> list[str]:
     """Return the Service's IP families that are in `known`.
 
     Raises AddressUnavailableError if there are none, or if one is missing and the policy is RequireDualStack.

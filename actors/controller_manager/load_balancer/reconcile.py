@@ -4,7 +4,9 @@ One patch sets the addresses, condition and finalizer, so a crash cannot leave t
 addresses while it has the standard Kubernetes cleanup finalizer.
 """
 
-from typing import NamedTuple
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, NamedTuple
 
 from kubus.actors.controller_manager.control_loop.actions import Action, EmitEvent, Patch
 from kubus.api.load_balancer import (
@@ -17,6 +19,11 @@ from kubus.api.load_balancer import (
 )
 from kubus.api.meta import Object
 from kubus.api.names import unambiguous_address
+from kubus.api.objects.services import load_balancer_ingress
+
+if TYPE_CHECKING:
+    from kubus.api_types.core_v1 import LoadBalancerIngress, Service
+    from kubus.api_types.meta_v1 import Condition
 
 SERVICES = "services"
 FINALIZER = "service.kubernetes.io/load-balancer-cleanup"
@@ -30,19 +37,25 @@ class LoadBalancerAddresses(NamedTuple):
     announced_by: str  # an IPv4 address, BY_NODES or BY_NOBODY
 
 
-def ingress_ips(service: Object) -> list[str]:
+def ingress_ips(service: Service | Object) -> list[str]:
     return [unambiguous_address(point["ip"]) for point in load_balancer_ingress(service) if point.get("ip")]
 
 
-def publish_addresses(service: Object, wanted: LoadBalancerAddresses, now: str, has_old_proxies: bool) -> list[Action]:
+def publish_addresses(service: Service, wanted: LoadBalancerAddresses, now: str, has_old_proxies: bool) -> list[Action]:
     """Return the patch that publishes the Service's addresses, or [] if they are up to date."""
     metadata, by, present = service["metadata"], wanted.announced_by, announcement_condition(service) or {}
-    ingress = [{"ip": address, "ipMode": "VIP"} for address in wanted.addresses]
+    ingress: list[LoadBalancerIngress] = [{"ip": address, "ipMode": "VIP"} for address in wanted.addresses]
     annotation = by if has_old_proxies and by != BY_NODES else None
     status = "False" if by == BY_NOBODY else "True"
     since = present.get("lastTransitionTime") if present.get("status") == status else now
     reason = _REASONS.get(by, "PoolAddresses")
-    condition = {"type": CONDITION, "status": status, "reason": reason, "message": by, "lastTransitionTime": since}
+    condition: Condition = {
+        "type": CONDITION,
+        "status": status,
+        "reason": reason,
+        "message": by,
+        "lastTransitionTime": since,
+    }
     is_changed = ingress != load_balancer_ingress(service)
     is_annotated = (metadata.get("annotations") or {}).get(ANNOUNCED_BY) == annotation
     if not is_changed and is_annotated and condition == present and FINALIZER in (metadata.get("finalizers") or ()):
@@ -53,13 +66,13 @@ def publish_addresses(service: Object, wanted: LoadBalancerAddresses, now: str, 
     return [_build_service_patch(service, condition, annotation, ingress, event)]
 
 
-def unpublish_addresses(service: Object) -> list[Action]:
+def unpublish_addresses(service: Service) -> list[Action]:
     """Return the patch that removes this controller's addresses, condition and finalizer from the Service."""
     event = EmitEvent(service, "Normal", "DeletedLoadBalancer", "Deleted load balancer")
     return [_build_service_patch(service, None, None, [], event)]
 
 
-def hand_over_service_to_other_controller(service: Object) -> list[Action]:
+def hand_over_service_to_other_controller(service: Service) -> list[Action]:
     """Return the patch that hands the Service over to another controller that has assigned it an address."""
     return (
         [_build_service_patch(service, None, None, load_balancer_ingress(service), None)]
@@ -68,13 +81,17 @@ def hand_over_service_to_other_controller(service: Object) -> list[Action]:
     )
 
 
-def report_sync_failure(service: Object, reason: str) -> list[Action]:
+def report_sync_failure(service: Service, reason: str) -> list[Action]:
     message = f"Error syncing load balancer: failed to ensure load balancer: {reason}"
     return [EmitEvent(service, "Warning", "SyncLoadBalancerFailed", message)]
 
 
 def _build_service_patch(
-    service: Object, condition: Object | None, annotation: str | None, ingress: list[Object], event: EmitEvent | None
+    service: Service,
+    condition: Condition | None,
+    annotation: str | None,
+    ingress: list[LoadBalancerIngress],
+    event: EmitEvent | None,
 ) -> Patch:
     """Return the patch that sets a Service's load balancer status. If `condition` is None, it removes the finalizer."""
     metadata, status = service["metadata"], service.get("status") or {}
@@ -92,7 +109,3 @@ def _build_service_patch(
         "status": {"loadBalancer": {"ingress": ingress or None}, "conditions": conditions or None},
     }
     return Patch(SERVICES, metadata["namespace"], metadata["name"], patch, subresource="status", done=event)
-
-
-def load_balancer_ingress(service: Object) -> list[Object]:
-    return ((service.get("status") or {}).get("loadBalancer") or {}).get("ingress") or []

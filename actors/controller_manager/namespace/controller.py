@@ -1,7 +1,10 @@
 """The namespace controller, which lists the objects that remain in a terminating Namespace."""
 
+from __future__ import annotations
+
 import asyncio
 from collections.abc import Iterable
+from typing import TYPE_CHECKING
 
 from kubus.actors.controller_manager.control_loop.actions import Action, Failure
 from kubus.actors.controller_manager.control_loop.controller import Controller
@@ -10,6 +13,11 @@ from kubus.actors.controller_manager.control_loop.relations import namespace_of
 from kubus.actors.controller_manager.namespace.reconcile import NAMESPACES, needs_cleanup, reconcile
 from kubus.api.errors import none_if_not_found
 from kubus.api.meta import Object
+from kubus.runtime.informer import Informer
+from kubus.runtime.objects import ResourceName
+
+if TYPE_CHECKING:
+    from kubus.api_types.core_v1 import Namespace, Pod
 
 # Maximum objects listed per resource in one reconcile. Later reconciles handle the rest.
 LIST_PAGE_SIZE = 500
@@ -23,8 +31,8 @@ class NamespaceController(Controller):
     max_retry_delay_s = 60.0  # as in Kubernetes
 
     def register_watches(self) -> None:
-        self.namespaces = self.watch(NAMESPACES)
-        self.pods = self.cache("pods")
+        self.namespaces: Informer[Namespace] = self.watch(ResourceName["Namespace"](NAMESPACES))
+        self.pods = self.cache(ResourceName["Pod"]("pods"))
         self.pods.on_change(self._on_pod_changed)
         self._lists = asyncio.Semaphore(CONCURRENT_LISTS)
 
@@ -32,7 +40,7 @@ class NamespaceController(Controller):
         cached = self.namespaces.get(key)
         if cached is None or not needs_cleanup(cached):
             return []
-        namespace = await none_if_not_found(self.context.api.get(NAMESPACES, key))
+        namespace = await none_if_not_found(self.context.api.get(ResourceName["Namespace"](NAMESPACES), key))
         # Do not delete the content of a new Namespace that has the same name.
         if (
             namespace is None
@@ -56,7 +64,7 @@ class NamespaceController(Controller):
             found = await none_if_not_found(self.context.api.list(type_.resource, namespace, limit=LIST_PAGE_SIZE))
         return (found or {}).get("items") or []  # NotFound means that the resource is no longer served
 
-    def _on_pod_changed(self, key: str, old: Object | None, new: Object | None) -> None:
+    def _on_pod_changed(self, key: str, old: Pod | None, new: Pod | None) -> None:
         """Enqueue a terminating Namespace when one of its Pods is deleted, because deletion waits for the Pods."""
         if new is None and old is not None:
             namespace = self.namespaces.get(namespace_of(old))

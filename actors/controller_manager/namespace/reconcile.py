@@ -5,8 +5,11 @@ Namespace is empty and discovery was complete, the `kubernetes` finalizer is rem
 Namespace. Until then, the status lists the remaining resources and finalizers.
 """
 
+from __future__ import annotations
+
 from collections import Counter
 from collections.abc import Mapping, Sequence
+from typing import TYPE_CHECKING
 
 from kubus.actors.controller_manager.control_loop.actions import (
     Action,
@@ -19,10 +22,12 @@ from kubus.actors.controller_manager.control_loop.actions import (
 )
 from kubus.actors.controller_manager.control_loop.discovery import ResourceType
 from kubus.actors.controller_manager.objects.conditions import set_condition
-from kubus.actors.controller_manager.objects.pods import is_terminating
 from kubus.api import features
-from kubus.api.meta import Object, deep_copy
+from kubus.api.meta import Object, deep_copy, is_terminating
 from kubus.runtime.cluster_time import Pace
+
+if TYPE_CHECKING:
+    from kubus.api_types.core_v1 import Namespace, NamespaceStatus
 
 NAMESPACES = "namespaces"
 FINALIZER = "kubernetes"
@@ -36,13 +41,13 @@ WAIT_FOR_FINALIZERS_S = 2.0
 ObjectsByResource = Mapping[ResourceType, Sequence[Object]]
 
 
-def needs_cleanup(namespace: Object) -> bool:
+def needs_cleanup(namespace: Namespace) -> bool:
     """Return whether the Namespace is terminating and still has the `kubernetes` finalizer."""
     return is_terminating(namespace) and FINALIZER in (namespace["spec"].get("finalizers") or ())
 
 
 def reconcile(
-    namespace: Object, content: ObjectsByResource, failures: Mapping[str, str], failure: Failure | None, now: float
+    namespace: Namespace, content: ObjectsByResource, failures: Mapping[str, str], failure: Failure | None, now: float
 ) -> list[Action]:
     """Return the actions for the next step of a Namespace deletion.
 
@@ -77,17 +82,17 @@ def _delete_remaining_objects(namespace: str, type_: ResourceType, items: Sequen
     ]
 
 
-def _finalize_namespace(namespace: Object) -> Update:
+def _finalize_namespace(namespace: Namespace) -> Update:
     finalizers = [entry for entry in namespace["spec"]["finalizers"] if entry != FINALIZER]
     spec = {**namespace["spec"], "finalizers": finalizers}
     return Update(NAMESPACES, {**namespace, "spec": spec}, subresource="finalize")
 
 
 def observed_status(
-    namespace: Object, left: ObjectsByResource, failures: Mapping[str, str], failure: Failure | None, now: float
-) -> Object:
+    namespace: Namespace, left: ObjectsByResource, failures: Mapping[str, str], failure: Failure | None, now: float
+) -> NamespaceStatus:
     """Return a Namespace status whose conditions explain what blocks the deletion."""
-    status = deep_copy(namespace.get("status") or {})
+    status: NamespaceStatus = deep_copy(namespace.get("status") or {})
     status["phase"] = "Terminating"
     conditions = (
         _discovery_failure_condition(failures),

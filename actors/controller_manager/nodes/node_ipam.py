@@ -4,14 +4,20 @@ A subnet is reserved as soon as it is chosen and stays reserved until the Node i
 cache therefore cannot assign it twice. A new leader first rebuilds the reservations from all Nodes.
 """
 
+from __future__ import annotations
+
 import ipaddress
 from collections.abc import Sequence
+from typing import TYPE_CHECKING
 
 from kubus.actors.controller_manager.control_loop.actions import Action, EmitEvent, Failure, uid_patch
 from kubus.actors.controller_manager.control_loop.controller import Controller
-from kubus.actors.controller_manager.objects.pods import is_terminating
-from kubus.api.meta import Object
-from kubus.api.names import unambiguous_cidr
+from kubus.api.meta import is_terminating
+from kubus.api.objects.nodes import pod_cidrs
+from kubus.runtime.objects import ResourceName
+
+if TYPE_CHECKING:
+    from kubus.api_types.core_v1 import Node
 
 # Maximum difference in prefix length between the Pod network and a Node's subnet, as in Kubernetes. It bounds the
 # search for a free subnet.
@@ -76,7 +82,7 @@ class SubnetPool:
     def _overlapping_subnet_indexes(self, subnet: str) -> set[int]:
         """Return the indexes of the pool's subnets that overlap a given CIDR."""
         try:
-            network = ipaddress.ip_network(unambiguous_cidr(subnet))
+            network = ipaddress.ip_network(subnet)
         except ValueError:
             return set()
         if network.version != self._network.version or not network.overlaps(self._network):
@@ -91,21 +97,16 @@ class SubnetPool:
         return f"{address}/{self._prefix_length}"
 
 
-def reserve_existing_subnets(node: Object, pools: Sequence[SubnetPool]) -> bool:
+def reserve_existing_subnets(node: Node, pools: Sequence[SubnetPool]) -> bool:
     """Reserve a Node's existing subnets. Return False if one is outside its pool or overlaps another Node's."""
-    reserved = zip(pools, subnets_of(node), strict=False)  # a Node created before dual-stack was enabled has only one
+    reserved = zip(pools, pod_cidrs(node), strict=False)  # a Node created before dual-stack was enabled has only one
     return all([pool.occupy(node["metadata"]["name"], subnet) for pool, subnet in reserved])
 
 
-def subnets_of(node: Object) -> list[str]:
-    spec = node["spec"]
-    return spec.get("podCIDRs") or ([spec["podCIDR"]] if spec.get("podCIDR") else [])
-
-
-def reconcile(node: Object, *pools: SubnetPool) -> list[Action]:
+def reconcile(node: Node, *pools: SubnetPool) -> list[Action]:
     """Return the patch that assigns a Node one Pod CIDR per IP family, if it has none. Raises PoolExhaustedError."""
     metadata = node["metadata"]
-    if subnets_of(node):
+    if pod_cidrs(node):
         reserve_existing_subnets(node, pools)
         return []
     if is_terminating(node):
@@ -122,13 +123,13 @@ class NodeIpamController(Controller):
         lengths = (network.node_cidr_mask, network.node_cidr_mask_ipv6)
         self._pools = [SubnetPool(*each) for each in zip(network.pod_cidrs, lengths, strict=False)]
         self._waiting: set[str] = set()
-        self.nodes = self.watch("nodes", self._keys_affected_by_node)
+        self.nodes = self.watch(ResourceName["Node"]("nodes"), self._keys_affected_by_node)
 
     async def on_caches_synced(self) -> None:
         for node in self.nodes.list():
             if not reserve_existing_subnets(node, self._pools):
                 message = "a node's pod CIDR is outside the pod network or overlaps another node's"
-                self.log.warning(message, podCIDR=", ".join(subnets_of(node)))
+                self.log.warning(message, podCIDR=", ".join(pod_cidrs(node)))
 
     async def compute_actions(self, key: str, failure: Failure | None) -> list[Action]:
         node = self.nodes.get(key)
@@ -142,7 +143,7 @@ class NodeIpamController(Controller):
         self._waiting.discard(key)
         return actions
 
-    def _keys_affected_by_node(self, key: str, old: Object | None, new: Object | None) -> set[str]:
+    def _keys_affected_by_node(self, key: str, old: Node | None, new: Node | None) -> set[str]:
         if new is None:
             self._waiting.discard(key)
             return set(self._waiting) if any([pool.release(key) for pool in self._pools]) else set()

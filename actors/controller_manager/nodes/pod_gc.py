@@ -5,7 +5,10 @@ registering again. Terminating Pods on an unreachable Node may still be running,
 with the same name. They are deleted only when the Node has the node.kubernetes.io/out-of-service taint.
 """
 
+from __future__ import annotations
+
 from collections.abc import Iterable
+from typing import TYPE_CHECKING
 
 from kubus.actors.controller_manager.control_loop.actions import (
     Action,
@@ -18,10 +21,14 @@ from kubus.actors.controller_manager.control_loop.actions import (
 )
 from kubus.actors.controller_manager.control_loop.controller import Controller
 from kubus.actors.controller_manager.control_loop.relations import BY_NODE, index_by_node
-from kubus.actors.controller_manager.objects.pods import Pod, is_ready, is_terminal, is_terminating
 from kubus.actors.controller_manager.objects.timestamps import to_epoch_seconds
-from kubus.api.meta import Object, key_of
+from kubus.api.meta import Object, has_true_condition, is_terminating, key_of
 from kubus.api.objects.disruption import disruption_target
+from kubus.api.objects.pods import is_terminal
+from kubus.runtime.objects import ResourceName
+
+if TYPE_CHECKING:
+    from kubus.api_types.core_v1 import Node, Pod
 
 MISSING_NODE_GRACE_S = 40.0  # delay before the Pods of a missing Node are deleted, as in Kubernetes
 TERMINATED_THRESHOLD = 12_500  # finished Pods kept for their logs and status; the oldest are deleted first
@@ -32,7 +39,7 @@ OUT_OF_SERVICE_TAINT = "node.kubernetes.io/out-of-service"
 TERMINATED_PODS_KEY = "finished pods"  # queue key for the threshold check; Pod keys never contain a space
 
 
-def reconcile(pod: Pod, node: Object | None, missing_for_s: float, now: float) -> list[Action]:
+def reconcile(pod: Pod, node: Node | None, missing_for_s: float, now: float) -> list[Action]:
     """Return the actions that delete a Pod if its Node is gone or out of service, or if it terminates unscheduled."""
     name = pod["spec"].get("nodeName")
     if not name:
@@ -46,9 +53,9 @@ def reconcile(pod: Pod, node: Object | None, missing_for_s: float, now: float) -
     return [ConfirmAbsent("nodes", None, name), *_mark_pod_failed(pod, gone), _force_delete_pod(pod)]
 
 
-def is_out_of_service(node: Object) -> bool:
+def is_out_of_service(node: Node) -> bool:
     is_tainted = any(taint["key"] == OUT_OF_SERVICE_TAINT for taint in node["spec"].get("taints") or ())
-    return is_tainted and not is_ready(node)
+    return is_tainted and not has_true_condition(node, "Ready")
 
 
 def delete_excess_terminated_pods(finished: Iterable[Pod], threshold: int) -> list[Action]:
@@ -79,8 +86,8 @@ class PodGcController(Controller):
     def register_watches(self) -> None:
         self._missing_since: dict[str, float] = {}
         self._finished: set[str] = set()
-        self.nodes = self.watch("nodes", self._keys_affected_by_node)
-        self.pods = self.watch("pods", self._keys_affected_by_pod, after_sync=True)
+        self.nodes = self.watch(ResourceName["Node"]("nodes"), self._keys_affected_by_node)
+        self.pods = self.watch(ResourceName["Pod"]("pods"), self._keys_affected_by_pod, after_sync=True)
         index_by_node(self.caches, self.pods)
 
     async def on_caches_synced(self) -> None:
@@ -108,7 +115,7 @@ class PodGcController(Controller):
             missing_for_s = monotonic - self._missing_since.setdefault(name, monotonic)
         return reconcile(pod, node, missing_for_s, self.clock.wall())
 
-    def _keys_affected_by_node(self, key: str, old: Object | None, new: Object | None) -> Iterable[str]:
+    def _keys_affected_by_node(self, key: str, old: Node | None, new: Node | None) -> Iterable[str]:
         if new is None:
             self._missing_since[key] = self.clock.monotonic()
         else:

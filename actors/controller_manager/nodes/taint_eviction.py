@@ -5,8 +5,10 @@ taint's `timeAdded`. The deadline then stays fixed until the Pod needs no timer 
 again.
 """
 
+from __future__ import annotations
+
 from collections.abc import Iterable, Sequence
-from typing import NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
 from kubus.actors.controller_manager.control_loop.actions import (
     Action,
@@ -18,10 +20,14 @@ from kubus.actors.controller_manager.control_loop.actions import (
 )
 from kubus.actors.controller_manager.control_loop.controller import Controller
 from kubus.actors.controller_manager.control_loop.relations import BY_NODE, index_by_node
-from kubus.actors.controller_manager.objects.pods import NEVER, Pod, is_terminating
-from kubus.api.meta import Object, key_of
+from kubus.api.meta import is_terminating, key_of
 from kubus.api.objects.disruption import disruption_target
-from kubus.api.objects.taints import tolerates
+from kubus.api.objects.pods import NEVER
+from kubus.api.objects.taints import EVICTING_EFFECTS, tolerates, with_effects
+from kubus.runtime.objects import ResourceName
+
+if TYPE_CHECKING:
+    from kubus.api_types.core_v1 import Node, Pod, Taint
 
 
 class EvictorIdentity(NamedTuple):
@@ -35,7 +41,7 @@ class EvictorIdentity(NamedTuple):
 NODE_TAINT_EVICTOR = EvictorIdentity("TaintManagerEviction", "DeletionByTaintManager", "Taint manager")
 
 
-def toleration_s(pod: Pod, taints: Sequence[Object]) -> float | None:
+def toleration_s(pod: Pod, taints: Sequence[Taint]) -> float | None:
     """Return how many seconds a Pod tolerates NoExecute taints, NEVER if indefinitely, or None if not at all."""
     shortest = NEVER
     for taint in taints:
@@ -64,9 +70,9 @@ def evict_when_due(pod: Pod, due: float, now: float, evictor: EvictorIdentity) -
     return [*actions, Delete.of("pods", pod)]
 
 
-def no_execute_taints(node: Object | None) -> list[Object]:
-    taints = (node["spec"].get("taints") or ()) if node is not None else ()
-    return [taint for taint in taints if taint["effect"] == "NoExecute"]
+def no_execute_taints(node: Node | None) -> list[Taint]:
+    taints = node["spec"].get("taints") if node is not None else None
+    return with_effects(taints, EVICTING_EFFECTS) if taints else []
 
 
 class _EvictionTimer(NamedTuple):
@@ -79,8 +85,8 @@ class TaintEvictionController(Controller):
 
     def register_watches(self) -> None:
         self._timers: dict[str, _EvictionTimer] = {}
-        self.nodes = self.watch("nodes", self._keys_affected_by_node)
-        self.pods = self.watch("pods", self._keys_affected_by_pod, after_sync=True)
+        self.nodes = self.watch(ResourceName["Node"]("nodes"), self._keys_affected_by_node)
+        self.pods = self.watch(ResourceName["Pod"]("pods"), self._keys_affected_by_pod, after_sync=True)
         index_by_node(self.caches, self.pods)
 
     async def on_caches_synced(self) -> None:
@@ -103,7 +109,7 @@ class TaintEvictionController(Controller):
         timer = self._timers[key] = timer or _EvictionTimer(uid, now + seconds)
         return evict_when_due(pod, timer.due, now, NODE_TAINT_EVICTOR)
 
-    def _keys_affected_by_node(self, key: str, old: Object | None, new: Object | None) -> Iterable[str]:
+    def _keys_affected_by_node(self, key: str, old: Node | None, new: Node | None) -> Iterable[str]:
         return () if no_execute_taints(new) == no_execute_taints(old) else self._pod_keys_on_node(key)
 
     def _keys_affected_by_pod(self, key: str, old: Pod | None, new: Pod | None) -> Iterable[str]:
@@ -115,7 +121,7 @@ class TaintEvictionController(Controller):
         is_same = old is not None and old["metadata"]["uid"] == new["metadata"]["uid"] and old["spec"] == new["spec"]
         return () if is_same else (key,)
 
-    def _taints_of(self, pod: Pod) -> list[Object]:
+    def _taints_of(self, pod: Pod) -> list[Taint]:
         return no_execute_taints(self.nodes.get(pod["spec"].get("nodeName") or ""))
 
     def _pod_keys_on_node(self, node: str) -> list[str]:

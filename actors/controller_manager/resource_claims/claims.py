@@ -4,7 +4,10 @@ An unused claim is deallocated. A claim generated for a Pod is deleted as soon a
 object that owns it may remain for a long time.
 """
 
+from __future__ import annotations
+
 from collections.abc import Callable
+from typing import TYPE_CHECKING
 
 from kubus.actors.controller_manager.control_loop.actions import (
     Action,
@@ -13,14 +16,17 @@ from kubus.actors.controller_manager.control_loop.actions import (
     Update,
     remove_finalizer,
 )
-from kubus.actors.controller_manager.objects.pods import Pod, is_terminating
 from kubus.actors.controller_manager.resource_claims.pods import CLAIMS, is_pod_finished
-from kubus.api.meta import Object, controller_of
+from kubus.api.meta import controller_of, is_terminating
+
+if TYPE_CHECKING:
+    from kubus.api_types.core_v1 import Pod
+    from kubus.api_types.resource_v1 import ResourceClaim, ResourceClaimConsumerReference
 
 FINALIZER = "resource.kubernetes.io/delete-protection"  # set on allocated claims
 
 
-def reconcile_claim(claim: Object, pod_of: Callable[[str], Pod | None]) -> list[Action]:
+def reconcile_claim(claim: ResourceClaim, pod_of: Callable[[str], Pod | None]) -> list[Action]:
     """Return the next actions for a ResourceClaim. `pod_of` looks up a Pod by name in the claim's namespace."""
     status = claim.get("status") or {}
     reserved = status.get("reservedFor") or []
@@ -50,15 +56,19 @@ def reconcile_claim(claim: Object, pod_of: Callable[[str], Pod | None]) -> list[
     return [Delete.of(CLAIMS, claim)]
 
 
-def _is_reserving_pod_gone(consumer: Object, pod: Pod | None) -> bool:
+def _is_reserving_pod_gone(consumer: ResourceClaimConsumerReference, pod: Pod | None) -> bool:
     return pod is None or pod["metadata"]["uid"] != consumer["uid"] or is_pod_finished(pod)
 
 
-def _build_status_update(claim: Object, reserved: list[Object], deallocate: bool) -> Update:
+def _build_status_update(
+    claim: ResourceClaim, reserved: list[ResourceClaimConsumerReference], deallocate: bool
+) -> Update:
     """Return the update of a ResourceClaim's status.reservedFor. `deallocate` also clears the allocation."""
-    status = {name: value for name, value in claim["status"].items() if name != "reservedFor"}
+    status = claim["status"].copy()
+    status.pop("reservedFor", None)
     if deallocate:
-        status = {name: value for name, value in status.items() if name not in ("allocation", "devices")}
+        status.pop("allocation", None)
+        status.pop("devices", None)
     if reserved:
         status["reservedFor"] = reserved
     return Update(CLAIMS, {**claim, "status": status}, "status")

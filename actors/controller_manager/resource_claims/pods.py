@@ -4,7 +4,10 @@ A generated claim is identified by its owner and an annotation, so a crash befor
 duplicate.
 """
 
+from __future__ import annotations
+
 from collections.abc import Iterable, Mapping
+from typing import TYPE_CHECKING
 
 from kubus.actors.controller_manager.control_loop.actions import (
     ERROR_PLACEHOLDER,
@@ -14,8 +17,14 @@ from kubus.actors.controller_manager.control_loop.actions import (
     Update,
     uid_patch,
 )
-from kubus.actors.controller_manager.objects.pods import Pod, is_terminal, is_terminating
-from kubus.api.meta import Object, is_controlled_by, owner_reference
+from kubus.api.meta import is_controlled_by, is_terminating, owner_reference
+from kubus.api.objects.pods import is_terminal
+from kubus.api.objects.resource_claims import extended_resource_claim_name, resource_claim_names
+
+if TYPE_CHECKING:
+    from kubus.api_types.core_v1 import Pod
+    from kubus.api_types.meta_v1 import ObjectMeta
+    from kubus.api_types.resource_v1 import ResourceClaim, ResourceClaimConsumerReference, ResourceClaimTemplate
 
 CLAIMS = "resourceclaims.resource.k8s.io"
 TEMPLATES = "resourceclaimtemplates.resource.k8s.io"
@@ -39,18 +48,14 @@ def claim_names(pod: Pod) -> dict[str, str]:
 
     The result includes the claim that the scheduler created for extended resources.
     """
-    status = pod.get("status") or {}
-    names = {one["name"]: one.get("resourceClaimName") or "" for one in status.get("resourceClaimStatuses") or ()}
-    names[EXTENDED_RESOURCES_CLAIM_NAME] = (status.get("extendedResourceClaimStatus") or {}).get(
-        "resourceClaimName"
-    ) or ""
-    for one in pod["spec"].get("resourceClaims") or ():
-        if one.get("resourceClaimName"):
-            names[one["name"]] = one["resourceClaimName"]
+    names = resource_claim_names(pod)
+    names[EXTENDED_RESOURCES_CLAIM_NAME] = extended_resource_claim_name(pod)
     return {name: claim for name, claim in names.items() if claim}
 
 
-def reconcile_pod(pod: Pod, claims: Mapping[str, Object], templates: Mapping[str, Object]) -> list[Action]:
+def reconcile_pod(
+    pod: Pod, claims: Mapping[str, ResourceClaim], templates: Mapping[str, ResourceClaimTemplate]
+) -> list[Action]:
     """Return the actions for a Pod. `claims` has the ResourceClaims that it references or owns, keyed by name."""
     if is_terminating(pod) or is_terminal(pod):
         return []
@@ -70,19 +75,19 @@ def reconcile_pod(pod: Pod, claims: Mapping[str, Object], templates: Mapping[str
     return [*actions, *_record_claim_names(pod, names), *_reserve_claims(pod, names.values(), claims)]
 
 
-def _is_owned_by_pod(claim: Object | None, pod: Pod) -> bool:
+def _is_owned_by_pod(claim: ResourceClaim | None, pod: Pod) -> bool:
     return claim is not None and is_controlled_by(claim, pod)
 
 
-def _find_generated_claim(pod: Pod, name: str, claims: Iterable[Object]) -> Object | None:
+def _find_generated_claim(pod: Pod, name: str, claims: Iterable[ResourceClaim]) -> ResourceClaim | None:
     own = [claim for claim in claims if is_controlled_by(claim, pod) and not is_terminating(claim)]
     own = [claim for claim in own if (claim["metadata"].get("annotations") or {}).get(POD_CLAIM_ANNOTATION) == name]
     return min(own, key=lambda claim: claim["metadata"]["name"], default=None)
 
 
-def _create_claim(pod: Pod, name: str, template: Object) -> Create:
+def _create_claim(pod: Pod, name: str, template: ResourceClaimTemplate) -> Create:
     given = template["spec"].get("metadata") or {}
-    metadata: Object = {
+    metadata: ObjectMeta = {
         "generateName": _generate_name_prefix(pod["metadata"]["name"], name),
         "namespace": pod["metadata"]["namespace"],
         "annotations": {**(given.get("annotations") or {}), POD_CLAIM_ANNOTATION: name},
@@ -90,7 +95,7 @@ def _create_claim(pod: Pod, name: str, template: Object) -> Create:
     }
     if given.get("labels"):
         metadata["labels"] = given["labels"]
-    claim = {"apiVersion": "resource.k8s.io/v1", "kind": "ResourceClaim", "metadata": metadata}
+    claim: ResourceClaim = {"apiVersion": "resource.k8s.io/v1", "kind": "ResourceClaim", "metadata": metadata}
     failed = EmitEvent(pod, "Warning", "FailedResourceClaimCreation", f"PodResourceClaim {name}: {ERROR_PLACEHOLDER}")
     return Create(CLAIMS, {**claim, "spec": template["spec"]["spec"]}, failed=failed)
 
@@ -114,11 +119,15 @@ def _record_claim_names(pod: Pod, names: Mapping[str, str]) -> list[Action]:
     return [uid_patch("pods", pod, {"status": {"resourceClaimStatuses": statuses}}, "status")]
 
 
-def _reserve_claims(pod: Pod, names: Iterable[str], claims: Mapping[str, Object]) -> list[Action]:
+def _reserve_claims(pod: Pod, names: Iterable[str], claims: Mapping[str, ResourceClaim]) -> list[Action]:
     """Return updates that add a scheduled Pod to its ResourceClaims' reservedFor, if the scheduler did not."""
     if not pod["spec"].get("nodeName"):
         return []
-    consumer = {"resource": "pods", "name": pod["metadata"]["name"], "uid": pod["metadata"]["uid"]}
+    consumer: ResourceClaimConsumerReference = {
+        "resource": "pods",
+        "name": pod["metadata"]["name"],
+        "uid": pod["metadata"]["uid"],
+    }
     actions: list[Action] = []
     for claim in (claims[name] for name in names if name in claims):
         status = claim.get("status") or {}
@@ -126,6 +135,6 @@ def _reserve_claims(pod: Pod, names: Iterable[str], claims: Mapping[str, Object]
         if not status.get("allocation") or is_terminating(claim) or len(reserved) >= MAX_RESERVATIONS:
             continue
         if all(one["uid"] != consumer["uid"] for one in reserved):
-            changed = {**claim, "status": {**status, "reservedFor": [*reserved, consumer]}}
+            changed: ResourceClaim = {**claim, "status": {**status, "reservedFor": [*reserved, consumer]}}
             actions.append(Update(CLAIMS, changed, "status"))
     return actions

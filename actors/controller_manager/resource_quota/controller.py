@@ -4,19 +4,21 @@ This order ensures that the lists include everything that was charged when the q
 the quota's resourceVersion, so the update conflicts and is retried. A recount therefore never undoes a charge.
 """
 
+from __future__ import annotations
+
 import asyncio
 from collections.abc import Mapping, Sequence
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from kubus.actors.controller_manager.control_loop.actions import Action, Failure, RequeueAfter, Update
 from kubus.actors.controller_manager.control_loop.controller import Controller
 from kubus.actors.controller_manager.control_loop.discovery import discover_resources
 from kubus.actors.controller_manager.control_loop.relations import namespace_of
-from kubus.actors.controller_manager.objects.pods import is_terminal
 from kubus.api.client.list_watch import LIST_PAGE
 from kubus.api.errors import none_if_not_found
 from kubus.api.meta import Object, key_of
 from kubus.api.objects.held_resources import held_spec
+from kubus.api.objects.pods import init_and_regular_containers, is_terminal
 from kubus.api.objects.quota.amounts import Amounts, add_amounts, amounts, to_resource_list
 from kubus.api.objects.quota.usage import (
     DEVICE_CLASSES,
@@ -28,10 +30,14 @@ from kubus.api.objects.quota.usage import (
 )
 from kubus.runtime.cluster_time import Pace
 from kubus.runtime.informer import Informer
+from kubus.runtime.objects import ResourceName
+
+if TYPE_CHECKING:
+    from kubus.api_types.core_v1 import ResourceQuota
 
 
 def reconcile(
-    quota: Object,
+    quota: ResourceQuota,
     content: Mapping[str, Sequence[Object]],
     now: float,
     device_classes: Sequence[Object] = (),
@@ -77,7 +83,7 @@ def may_release_quota(resource: str, old: Object | None, new: Object | None) -> 
 def _pod_resource_fields(pod: Object) -> list[Any]:
     """Return the mutable Pod fields that affect its quota usage and scopes, including resources in its status."""
     spec = held_spec({"spec": {}} | pod)
-    containers = (*(spec.get("containers") or ()), *(spec.get("initContainers") or ()))
+    containers = init_and_regular_containers(spec)
     return [spec.get("activeDeadlineSeconds"), spec.get("resources"), *(one.get("resources") for one in containers)]
 
 
@@ -104,7 +110,7 @@ class ResourceQuotaController(Controller):
 
     def register_watches(self) -> None:
         self._followed: dict[str, Informer] = {}
-        self.quotas = self.watch(QUOTAS, self._keys_affected_by_quota)
+        self.quotas = self.watch(ResourceName["ResourceQuota"](QUOTAS), self._keys_affected_by_quota)
         self.caches.index(self.quotas, BY_COUNTED_RESOURCE, counted_resources)
         self.caches.informer(CRD_RESOURCE, metadata_only=True).on_change(self._on_crd_changed)
         for resource in _FULLY_CACHED_RESOURCES:
@@ -115,7 +121,9 @@ class ResourceQuotaController(Controller):
         if cached is None:
             return []
         metadata = cached["metadata"]
-        quota = await none_if_not_found(self.context.api.get(QUOTAS, metadata["name"], metadata["namespace"]))
+        quota = await none_if_not_found(
+            self.context.api.get(ResourceName["ResourceQuota"](QUOTAS), metadata["name"], metadata["namespace"])
+        )
         if quota is None:
             return []
         wanted = counted_resources(quota)
@@ -139,7 +147,7 @@ class ResourceQuotaController(Controller):
         actions = await self.decide(key, reconcile, quota, content, self.clock.wall(), classes or (), counted)
         return [*actions, RequeueAfter(RESYNC_S, Pace.POLL)]
 
-    async def _count_pods(self, quota: Object) -> Amounts:
+    async def _count_pods(self, quota: ResourceQuota) -> Amounts:
         """Return the usage of a namespace's Pods. They are counted page by page, because there can be very many."""
         used: Amounts = {}
         token = ""
@@ -172,7 +180,9 @@ class ResourceQuotaController(Controller):
             if quota["metadata"]["namespace"] == namespace:
                 self.queue.add_after(key_of(quota), RECOUNT_DEBOUNCE_S)
 
-    def _keys_affected_by_quota(self, key: str, old: Object | None, new: Object | None) -> tuple[str, ...]:
+    def _keys_affected_by_quota(
+        self, key: str, old: ResourceQuota | None, new: ResourceQuota | None
+    ) -> tuple[str, ...]:
         """Return a quota's key if the quota is new, its spec has changed or its status is incomplete."""
         if new is None:
             return ()

@@ -14,6 +14,7 @@ from kubus.api.addresses import MASTER_ROLES
 from kubus.api.config import NodeConfig
 from kubus.api.meta import Object
 from kubus.bus.keys import ACTOR_NAME_PATTERN, is_z85_key
+from kubus.runtime.objects import ReadOnlyObject
 from kubus.thread_safety import prepared
 
 NAMESPACE = "kube-system"
@@ -47,7 +48,7 @@ def secret_of(node: str, known: JoinedNode) -> Object:
     }
 
 
-def node_from_secret(secret: Object) -> JoinedNode | None:
+def node_from_secret(secret: ReadOnlyObject) -> JoinedNode | None:
     """Decode a node's record from a Secret, or return None if the Secret is corrupt or has another type.
 
     Keys that a node is not allowed to have are omitted.

@@ -128,6 +128,18 @@ def test_node_with_conflicting_host_port_is_skipped():
     assert addresses(simulation, "web") == ["10.0.0.1"]
 
 
+@pytest.mark.parametrize(
+    ("policy", "expected"), [({"restartPolicy": "Always"}, ["10.0.0.1"]), ({}, ["10.0.0.1", "10.0.0.2"])]
+)
+def test_host_port_of_an_init_container_conflicts_only_if_it_is_a_sidecar(policy, expected):
+    init = {"name": "i", "image": "c:1", "ports": [{"containerPort": 80, "hostPort": 80}], **policy}
+    spec = {"nodeName": "w2", "initContainers": [init], "containers": [{"name": "c", "image": "c:1"}]}
+    simulation = cluster()
+    put_service(simulation.world, "web")
+    simulation.world.put("pods", {"metadata": {"name": "another", "namespace": "default"}, "spec": spec})
+    assert addresses(simulation, "web") == expected
+
+
 def test_local_traffic_policy_uses_nodes_with_endpoints():
     simulation = cluster(nodes=3)
     put_service(simulation.world, "web", externalTrafficPolicy="Local")

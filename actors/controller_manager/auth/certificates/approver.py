@@ -5,6 +5,10 @@ requires `nodeclient`. Kubelets on worker machines also renew their serving cert
 the names in the cluster config or in the node's join record. All other CSRs need manual approval.
 """
 
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
 import msgspec
 
 from kubus.actors.controller_manager.auth.certificates.signers import (
@@ -25,10 +29,16 @@ from kubus.api.addresses import kubelet_names, nodes_on_same_machine
 from kubus.api.config import ClusterConfig
 from kubus.api.errors import none_if_not_found
 from kubus.api.machine.joined_nodes import NAMESPACE, node_from_secret, secret_name
-from kubus.api.meta import Object
 from kubus.api.names import dns_subdomain
+from kubus.runtime.objects import ResourceName
 
-SUBJECT_ACCESS_REVIEWS = "subjectaccessreviews.authorization.k8s.io"
+if TYPE_CHECKING:
+    from kubus.api_types.authorization_v1 import ResourceAttributes, SubjectAccessReview, SubjectAccessReviewSpec
+    from kubus.api_types.certificates_v1 import CertificateSigningRequest
+    from kubus.api_types.core_v1 import Secret
+
+SECRETS: ResourceName[Secret] = ResourceName("secrets")
+SUBJECT_ACCESS_REVIEWS = ResourceName["SubjectAccessReview"]("subjectaccessreviews.authorization.k8s.io")
 NODE_CLIENT, SELF_NODE_CLIENT = "nodeclient", "selfnodeclient"
 SERVING_CERT_PERMISSION = "serving"
 _APPROVAL_MESSAGES = {
@@ -38,7 +48,7 @@ _APPROVAL_MESSAGES = {
 }
 
 
-def permissions_needed_for_approval(csr: Object) -> list[str]:
+def permissions_needed_for_approval(csr: CertificateSigningRequest) -> list[str]:
     """Return the permissions of which the requester needs one for a CSR to be auto-approved, or [] if it cannot be."""
     if has_condition(csr, ("Approved", "Denied", "Failed")) or not is_valid_for_signer(csr, KUBELET_CLIENT_SIGNER):
         return []
@@ -46,7 +56,7 @@ def permissions_needed_for_approval(csr: Object) -> list[str]:
     return [SELF_NODE_CLIENT, NODE_CLIENT] if is_own else [NODE_CLIENT]
 
 
-def is_own_serving_request(csr: Object, config: ClusterConfig) -> bool:
+def is_own_serving_request(csr: CertificateSigningRequest, config: ClusterConfig) -> bool:
     """Return whether a kubelet requests a serving certificate that contains only the names of its own machine."""
     if has_condition(csr, ("Approved", "Denied", "Failed")) or not is_valid_for_signer(csr, KUBELET_SERVING_SIGNER):
         return False
@@ -58,16 +68,16 @@ def is_own_serving_request(csr: Object, config: ClusterConfig) -> bool:
     return names <= set(kubelet_names(config, nodes_on_same_machine(config, node)))
 
 
-def build_access_review(csr: Object, permission: str) -> Object:
+def build_access_review(csr: CertificateSigningRequest, permission: str) -> SubjectAccessReview:
     """Return a SubjectAccessReview that checks whether a CSR's requester has a permission such as `nodeclient`."""
     spec = csr["spec"]
-    subject = {
+    subject: SubjectAccessReviewSpec = {
         "user": spec.get("username", ""),
         "uid": spec.get("uid", ""),
         "groups": spec.get("groups") or [],
         "extra": spec.get("extra") or {},
     }
-    attributes = {
+    attributes: ResourceAttributes = {
         "group": "certificates.k8s.io",
         "resource": "certificatesigningrequests",
         "subresource": permission,
@@ -81,7 +91,7 @@ def build_access_review(csr: Object, permission: str) -> Object:
     }
 
 
-def approve_request(csr: Object, permission: str, now_s: float) -> list[Action]:
+def approve_request(csr: CertificateSigningRequest, permission: str, now_s: float) -> list[Action]:
     approved = status_with_condition(csr, "Approved", "AutoApproved", _APPROVAL_MESSAGES[permission], now_s)
     return [Update(RESOURCE, {**csr, "status": approved}, subresource="approval")]
 
@@ -91,7 +101,7 @@ class CsrApprovingController(Controller):
     workers = 2
 
     def register_watches(self) -> None:
-        self.requests = self.watch(RESOURCE)
+        self.requests = self.watch(ResourceName["CertificateSigningRequest"](RESOURCE))
 
     async def compute_actions(self, key: str, failure: Failure | None) -> list[Action]:
         csr = self.requests.get(key)
@@ -105,12 +115,12 @@ class CsrApprovingController(Controller):
                 return approve_request(csr, permission, self.clock.wall())
         return []
 
-    async def _config_with_joined_node(self, csr: Object) -> ClusterConfig:
+    async def _config_with_joined_node(self, csr: CertificateSigningRequest) -> ClusterConfig:
         """Return the cluster config, extended with the requesting node if that node joined later."""
         config, node = self.context.config, csr["spec"].get("username", "").removeprefix(NODE_PREFIX)
         if csr["spec"].get("signerName") != KUBELET_SERVING_SIGNER or node in config.nodes or dns_subdomain(node):
             return config
-        secret = await none_if_not_found(self.context.api.get("secrets", secret_name(node), NAMESPACE))
+        secret = await none_if_not_found(self.context.api.get(SECRETS, secret_name(node), NAMESPACE))
         if secret is None:
             return config
         known = node_from_secret(secret)

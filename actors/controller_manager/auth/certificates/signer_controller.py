@@ -4,10 +4,12 @@ A certificate contains only the request's subject, public key, subject alternati
 requested duration, but for at most one year and never longer than the cluster's CA certificate.
 """
 
+from __future__ import annotations
+
 import base64
 import datetime
 from pathlib import Path
-from typing import Any, cast
+from typing import TYPE_CHECKING, cast
 
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
@@ -26,8 +28,11 @@ from kubus.actors.controller_manager.auth.certificates.signers import (
 )
 from kubus.actors.controller_manager.control_loop.actions import Action, Failure, Update
 from kubus.actors.controller_manager.control_loop.controller import Controller
-from kubus.api.meta import Object
 from kubus.runtime import cluster_time
+from kubus.runtime.objects import ResourceName
+
+if TYPE_CHECKING:
+    from kubus.api_types.certificates_v1 import CertificateSigningRequest, CertificateSigningRequestSpec
 
 MAX_LIFETIME_S = 365 * 24 * 3600  # Kubernetes' --cluster-signing-duration
 MIN_LIFETIME_S = 600
@@ -42,10 +47,10 @@ class CertificateAuthority:
         self._key = cast(CertificateIssuerPrivateKeyTypes, serialization.load_pem_private_key(key_pem, password=None))
 
     @classmethod
-    def from_directory(cls, directory: Path) -> "CertificateAuthority":
+    def from_directory(cls, directory: Path) -> CertificateAuthority:
         return cls((directory / "ca.crt").read_bytes(), (directory / "ca.key").read_bytes())
 
-    def issue(self, csr: dict[str, Any], now_s: float) -> str:
+    def issue(self, csr: CertificateSigningRequest, now_s: float) -> str:
         """Return a base64-encoded PEM certificate for the request. Raises MalformedRequestError if it is malformed."""
         spec, request = csr["spec"], parse_certificate_request(csr)
         usages = set(spec.get("usages") or ())
@@ -81,7 +86,7 @@ class CertificateAuthority:
         return base64.b64encode(certificate.public_bytes(serialization.Encoding.PEM)).decode()
 
 
-def _certificate_lifetime_s(spec: dict[str, Any]) -> int:
+def _certificate_lifetime_s(spec: CertificateSigningRequestSpec) -> int:
     wanted = spec.get("expirationSeconds")
     return MAX_LIFETIME_S if wanted is None else max(MIN_LIFETIME_S, min(MAX_LIFETIME_S, wanted))
 
@@ -94,7 +99,7 @@ def _key_usage(usages: set[str]) -> x509.KeyUsage:
     )  # fmt: skip
 
 
-def reconcile(csr: Object, authority: CertificateAuthority, now_s: float) -> list[Action]:
+def reconcile(csr: CertificateSigningRequest, authority: CertificateAuthority, now_s: float) -> list[Action]:
     """Return a status update that adds either the certificate or a Failed condition to an approved request."""
     status = csr.get("status") or {}
     if csr["spec"].get("signerName") not in SIGNERS or status.get("certificate"):
@@ -117,7 +122,7 @@ class CsrSigningController(Controller):
     workers = 2
 
     def register_watches(self) -> None:
-        self.requests = self.watch(RESOURCE)
+        self.requests = self.watch(ResourceName["CertificateSigningRequest"](RESOURCE))
 
     async def on_caches_synced(self) -> None:
         self._authority = CertificateAuthority.from_directory(Path(self.context.data_dir) / "pki")

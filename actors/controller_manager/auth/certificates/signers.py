@@ -4,14 +4,24 @@ Requests for other signers are ignored. This includes `kubernetes.io/legacy-unkn
 which the v1 API rejects. The rules follow the Kubernetes documentation on certificate signing requests.
 """
 
+from __future__ import annotations
+
 import base64
 import binascii
 from collections.abc import Iterable
+from typing import TYPE_CHECKING
 
 from cryptography import x509
 from cryptography.x509.oid import ExtensionOID, NameOID
 
-from kubus.api.meta import Object, rfc3339
+from kubus.api.meta import rfc3339
+
+if TYPE_CHECKING:
+    from kubus.api_types.certificates_v1 import (
+        CertificateSigningRequest,
+        CertificateSigningRequestCondition,
+        CertificateSigningRequestStatus,
+    )
 
 RESOURCE = "certificatesigningrequests.certificates.k8s.io"
 API_CLIENT_SIGNER = "kubernetes.io/kube-apiserver-client"
@@ -27,7 +37,7 @@ class MalformedRequestError(Exception):
     """`spec.request` is not a PEM-encoded PKCS#10 certificate request."""
 
 
-def parse_certificate_request(csr: Object) -> x509.CertificateSigningRequest:
+def parse_certificate_request(csr: CertificateSigningRequest) -> x509.CertificateSigningRequest:
     """Parse `spec.request` of a CertificateSigningRequest. Raises MalformedRequestError if it is malformed."""
     try:
         return x509.load_pem_x509_csr(base64.b64decode(csr["spec"].get("request") or "", validate=True))
@@ -35,7 +45,7 @@ def parse_certificate_request(csr: Object) -> x509.CertificateSigningRequest:
         raise MalformedRequestError(str(error)) from error
 
 
-def rejection_reason(csr: Object) -> str:
+def rejection_reason(csr: CertificateSigningRequest) -> str:
     """Return why the signer rejects the request, or "" if it is valid. Raises MalformedRequestError."""
     spec, request = csr["spec"], parse_certificate_request(csr)
     usages = frozenset(spec.get("usages") or ())
@@ -52,7 +62,7 @@ def rejection_reason(csr: Object) -> str:
     return _serving_request_error(request, usages)
 
 
-def is_valid_for_signer(csr: Object, signer: str) -> bool:
+def is_valid_for_signer(csr: CertificateSigningRequest, signer: str) -> bool:
     """Return whether a request names the given signer and meets that signer's rules."""
     try:
         return csr["spec"].get("signerName") == signer and not rejection_reason(csr)
@@ -112,13 +122,22 @@ def _subject_attribute_values(request: x509.CertificateSigningRequest, kind: x50
     return [str(attribute.value) for attribute in request.subject.get_attributes_for_oid(kind)]
 
 
-def has_condition(csr: Object, kinds: Iterable[str]) -> bool:
+def has_condition(csr: CertificateSigningRequest, kinds: Iterable[str]) -> bool:
     wanted = frozenset(kinds)
     return any(c.get("type") in wanted for c in (csr.get("status") or {}).get("conditions") or ())
 
 
-def status_with_condition(csr: Object, type_: str, reason: str, message: str, now_s: float) -> Object:
+def status_with_condition(
+    csr: CertificateSigningRequest, type_: str, reason: str, message: str, now_s: float
+) -> CertificateSigningRequestStatus:
     """Return the request's status with one more condition, such as Approved or Failed."""
-    status, times = csr.get("status") or {}, dict.fromkeys(("lastUpdateTime", "lastTransitionTime"), rfc3339(now_s))
-    condition = {"type": type_, "status": "True", "reason": reason, "message": message, **times}
+    status, now = csr.get("status") or {}, rfc3339(now_s)
+    condition: CertificateSigningRequestCondition = {
+        "type": type_,
+        "status": "True",
+        "reason": reason,
+        "message": message,
+        "lastUpdateTime": now,
+        "lastTransitionTime": now,
+    }
     return {**status, "conditions": [*(status.get("conditions") or ()), condition]}

@@ -4,17 +4,23 @@ The Secret names its ServiceAccount in an annotation. It receives a non-expiring
 certificate. It is deleted if the ServiceAccount is deleted or recreated with a different UID.
 """
 
+from __future__ import annotations
+
 import base64
 from collections.abc import Callable
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 from kubus.actors.controller_manager.control_loop.actions import Action, ConfirmAbsent, Delete, Failure, Update
 from kubus.actors.controller_manager.control_loop.controller import Controller
-from kubus.actors.controller_manager.objects.pods import is_terminating
-from kubus.api.meta import Object, key_of
+from kubus.api.meta import is_terminating, key_of
 from kubus.api.token_keys import TokenKeys
+from kubus.runtime.objects import ResourceName
 
-TokenSigner = Callable[[Object], str]  # claims -> token
+if TYPE_CHECKING:
+    from kubus.api_types.core_v1 import Secret, ServiceAccount
+
+TokenSigner = Callable[[dict[str, str]], str]  # claims -> token
 
 SECRET_TYPE = "kubernetes.io/service-account-token"
 ACCOUNT_NAME_ANNOTATION = "kubernetes.io/service-account.name"
@@ -24,7 +30,7 @@ JWT_CLAIM_PREFIX = "kubernetes.io/serviceaccount/"
 _BY_ACCOUNT = "by-account"
 
 
-def reconcile(secret: Object, account: Object | None, authority: bytes, sign: TokenSigner) -> list[Action]:
+def reconcile(secret: Secret, account: ServiceAccount | None, authority: bytes, sign: TokenSigner) -> list[Action]:
     """Return the actions that populate a token Secret, or delete it if its ServiceAccount is gone."""
     metadata = secret["metadata"]
     annotations = metadata.get("annotations") or {}
@@ -47,7 +53,7 @@ def reconcile(secret: Object, account: Object | None, authority: bytes, sign: To
     return [Update("secrets", {**secret, "metadata": new_metadata, "data": data})]
 
 
-def build_jwt_claims(secret: Object, account: str, uid: str) -> Object:
+def build_jwt_claims(secret: Secret, account: str, uid: str) -> dict[str, str]:
     namespace = secret["metadata"]["namespace"]
     return {
         "iss": ISSUER,
@@ -59,7 +65,7 @@ def build_jwt_claims(secret: Object, account: str, uid: str) -> Object:
     }
 
 
-def service_account_key(secret: Object) -> str:
+def service_account_key(secret: Secret) -> str:
     """Return the cache key of the ServiceAccount that the Secret refers to."""
     name = (secret["metadata"].get("annotations") or {}).get(ACCOUNT_NAME_ANNOTATION, "")
     return f"{secret['metadata']['namespace']}/{name}"
@@ -70,9 +76,9 @@ class ServiceAccountTokenController(Controller):
     workers = 2
 
     def register_watches(self) -> None:
-        self.secrets = self.watch("secrets", field_selector=f"type={SECRET_TYPE}")
+        self.secrets = self.watch(ResourceName["Secret"]("secrets"), field_selector=f"type={SECRET_TYPE}")
         self.caches.index(self.secrets, _BY_ACCOUNT, lambda secret: (service_account_key(secret),))
-        self.accounts = self.watch("serviceaccounts", self._keys_affected_by_account)
+        self.accounts = self.watch(ResourceName["ServiceAccount"]("serviceaccounts"), self._keys_affected_by_account)
 
     async def on_caches_synced(self) -> None:
         self._pki = Path(self.context.data_dir) / "pki"
@@ -84,11 +90,11 @@ class ServiceAccountTokenController(Controller):
             return []
         return reconcile(secret, self.accounts.get(service_account_key(secret)), self._authority, self._sign_token)
 
-    def _keys_affected_by_account(self, key: str, old: Object | None, new: Object | None) -> list[str]:
+    def _keys_affected_by_account(self, key: str, old: ServiceAccount | None, new: ServiceAccount | None) -> list[str]:
         if old is not None and new is not None and old["metadata"]["uid"] == new["metadata"]["uid"]:
             return []
         return [key_of(secret) for secret in self.secrets.by_index(_BY_ACCOUNT, key)]
 
-    def _sign_token(self, claims: Object) -> str:
+    def _sign_token(self, claims: dict[str, str]) -> str:
         """Sign the JWT claims. The key is read on every call, because it can be rotated and token Secrets are rare."""
         return TokenKeys((self._pki / "sa.key").read_bytes(), (self._pki / "sa.pub").read_bytes()).sign(claims)

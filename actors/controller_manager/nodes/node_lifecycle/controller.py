@@ -5,7 +5,10 @@ expired. All ready Nodes with a Lease share one timer. Before it marks a Node, t
 because its informer may lag.
 """
 
+from __future__ import annotations
+
 from collections.abc import Iterable
+from typing import TYPE_CHECKING
 
 from kubus.actors.controller_manager.control_loop.actions import Action, Failure, RequeueAfter, merge_requeues
 from kubus.actors.controller_manager.control_loop.controller import Controller
@@ -15,11 +18,16 @@ from kubus.actors.controller_manager.nodes.node_lifecycle import health, taints
 from kubus.actors.controller_manager.nodes.node_lifecycle.health import HeartbeatTracker, ObservationClock
 from kubus.actors.controller_manager.nodes.node_lifecycle.taints import EvictionDecision
 from kubus.actors.controller_manager.nodes.node_lifecycle.zones import ZoneHealthTracker, ZoneState
-from kubus.actors.controller_manager.objects.pods import condition
 from kubus.api.errors import none_if_not_found
-from kubus.api.meta import Object
+from kubus.api.meta import condition_of, has_true_condition
 from kubus.runtime import cluster_time
 from kubus.runtime.clock import with_real_durations
+from kubus.runtime.informer import Informer
+from kubus.runtime.objects import ResourceName
+
+if TYPE_CHECKING:
+    from kubus.api_types.coordination_v1 import Lease
+    from kubus.api_types.core_v1 import Node, Pod
 
 LEASES = "leases.coordination.k8s.io"
 NODE_LEASE_NAMESPACE = "kube-node-lease"
@@ -49,9 +57,9 @@ class NodeLifecycleController(Controller):
         self._all_lost = False
         self._ready_nodes: dict[str, None] = {}  # those that rely on the shared timer
         self._marked: dict[str, str] = {}  # Node -> the NotReady transition for which its Pods were marked
-        self.nodes = self.watch(health.NODES, self._on_node_changed)
-        self.cache(LEASES).on_change(self._on_lease_changed)
-        self.pods = self.cache("pods")
+        self.nodes = self.watch(ResourceName["Node"](health.NODES), self._on_node_changed)
+        self.cache(ResourceName["Lease"](LEASES)).on_change(self._on_lease_changed)
+        self.pods: Informer[Pod] = self.cache("pods")
         index_by_node(self.caches, self.pods)
 
     async def compute_actions(self, key: str, failure: Failure | None) -> list[Action]:
@@ -68,7 +76,7 @@ class NodeLifecycleController(Controller):
         actions = self._check_heartbeat(key, node)
         if _has_writes(actions):
             return actions  # the status update triggers another reconcile, which sets the taints
-        if self._heartbeats.has_lease(key) and health.ready_status(node) == "True":
+        if self._heartbeats.has_lease(key) and has_true_condition(node, "Ready"):
             (recheck,) = actions
             assert isinstance(recheck, RequeueAfter), "a ready Node is either marked or checked again"
             self.queue.add_after(READY_NODES_KEY, recheck.delay_s, recheck.pace)
@@ -97,7 +105,7 @@ class NodeLifecycleController(Controller):
     def _observed_time(self) -> float:
         return self._observation.now(self._real_clock.monotonic())
 
-    def _check_heartbeat(self, key: str, node: Object) -> list[Action]:
+    def _check_heartbeat(self, key: str, node: Node) -> list[Action]:
         grace_s = health.grace_period_s(node, self.context.config.controllers.node_monitor_grace_period_s)
         elapsed_s = self._heartbeats.seconds_since_heartbeat(key, self._observed_time())
         elapsed_s += self._heartbeats.seconds_advanced(key, cluster_time.of_process().offset_s)
@@ -109,11 +117,11 @@ class NodeLifecycleController(Controller):
 
     async def _read_live_lease(self, key: str) -> None:
         """Record any renewal of a Node's Lease that the informer has not delivered yet. Raises ApiError or BusError."""
-        lease = await none_if_not_found(self.context.api.get(LEASES, key, NODE_LEASE_NAMESPACE))
+        lease = await none_if_not_found(self.context.api.get(ResourceName["Lease"](LEASES), key, NODE_LEASE_NAMESPACE))
         if lease is not None and self.nodes.get(key) is not None:
             self._heartbeats.observe_live_lease(key, lease, self._observed_time())
 
-    def _eviction_decision(self, node: Object, monotonic: float) -> tuple[EvictionDecision, float | None]:
+    def _eviction_decision(self, node: Node, monotonic: float) -> tuple[EvictionDecision, float | None]:
         if self._zones.are_all_nodes_not_ready:
             return EvictionDecision.SUSPENDED, None
         if not taints.needs_no_execute_taint(node):
@@ -121,12 +129,12 @@ class NodeLifecycleController(Controller):
         wait_s = self._zones.take_eviction_slot(node["metadata"]["name"], monotonic)
         return (EvictionDecision.NOW, None) if wait_s == 0.0 else (EvictionDecision.NOT_YET, wait_s)
 
-    def _mark_pods_not_ready(self, key: str, node: Object, now: float) -> list[Action]:
+    def _mark_pods_not_ready(self, key: str, node: Node, now: float) -> list[Action]:
         """Mark a Node's Pods as not ready, once per transition of the Node to not ready."""
         if health.ready_status(node) in (None, "True"):
             self._marked.pop(key, None)
             return []
-        transition = str((condition(node, "Ready") or {}).get("lastTransitionTime"))
+        transition = str((condition_of(node, "Ready") or {}).get("lastTransitionTime"))
         if self._marked.get(key) == transition:
             return []
         marks = health.mark_pods_not_ready(self.pods.by_index(BY_NODE, key), now)
@@ -135,14 +143,14 @@ class NodeLifecycleController(Controller):
             return [health.not_ready_event(node)]
         return marks
 
-    def _on_lease_changed(self, key: str, old: Object | None, new: Object | None) -> None:
+    def _on_lease_changed(self, key: str, old: Lease | None, new: Lease | None) -> None:
         now = self._observation.record_lease_change(
             self._real_clock.monotonic(), is_leader_lease=key == LEADER_LEASE_KEY
         )
         if new is not None and namespace_of(new) == NODE_LEASE_NAMESPACE:
             self._heartbeats.observe_lease(new["metadata"]["name"], new, now)
 
-    def _on_node_changed(self, key: str, old: Object | None, new: Object | None) -> Iterable[str]:
+    def _on_node_changed(self, key: str, old: Node | None, new: Node | None) -> Iterable[str]:
         if new is None:
             self._heartbeats.forget(key)
             self._ready_nodes.pop(key, None)
@@ -152,12 +160,12 @@ class NodeLifecycleController(Controller):
                 self._record_node_event(old, "RemovingNode", f"Removing Node {key} from Controller")
         else:
             self._heartbeats.observe_node_status(key, new, self._observed_time())
-            self._zones.update_node(key, _zone_of(new), health.ready_status(new) == "True")
+            self._zones.update_node(key, _zone_of(new), has_true_condition(new, "Ready"))
             if old is None and self.nodes.has_synced:
                 self._record_node_event(new, "RegisteredNode", f"Registered Node {key} in Controller")
         return {key} | self._nodes_of_changed_zones()
 
-    def _record_node_event(self, node: Object, reason: str, what: str) -> None:
+    def _record_node_event(self, node: Node, reason: str, what: str) -> None:
         self.recorder.event(node, "Normal", reason, f"Node {node['metadata']['name']} event: {what}")
 
     def _nodes_of_changed_zones(self) -> set[str]:
@@ -175,6 +183,6 @@ def _has_writes(actions: list[Action]) -> bool:
     return any(not isinstance(action, RequeueAfter) for action in actions)
 
 
-def _zone_of(node: Object) -> str:
+def _zone_of(node: Node) -> str:
     labels = node["metadata"].get("labels") or {}
     return f"{labels.get(REGION_LABEL, '')}:{labels.get(ZONE_LABEL, '')}"

@@ -4,7 +4,10 @@ A heartbeat is any change of the Lease's renewTime or the Ready condition's last
 controller's monotonic clock. The timestamps themselves are ignored, because the Node's clock may be wrong.
 """
 
+from __future__ import annotations
+
 from collections.abc import Iterable
+from typing import TYPE_CHECKING
 
 from kubus.actors.controller_manager.control_loop.actions import (
     Action,
@@ -15,8 +18,12 @@ from kubus.actors.controller_manager.control_loop.actions import (
     Update,
     conditional_patch,
 )
-from kubus.actors.controller_manager.objects.pods import Pod, condition, is_ready, is_terminal
-from kubus.api.meta import Object, deep_copy, rfc3339
+from kubus.api.meta import condition_of, deep_copy, rfc3339
+from kubus.api.objects.pods import is_ready, is_terminal
+
+if TYPE_CHECKING:
+    from kubus.api_types.coordination_v1 import Lease
+    from kubus.api_types.core_v1 import Node, NodeCondition, Pod, PodCondition
 
 
 class ObservationClock:
@@ -52,20 +59,20 @@ class HeartbeatTracker:
         self._last_seen: dict[str, float] = {}
         self._advanced_s: dict[str, float] = {}  # the offset of cluster time when each Node was last seen
 
-    def observe_lease(self, node: str, lease: Object, now: float) -> None:
+    def observe_lease(self, node: str, lease: Lease, now: float) -> None:
         if node in self._lease_versions:
             if _version_of(lease) < self._lease_versions[node]:
                 return
             del self._lease_versions[node]
         self._record_heartbeat(node, "lease", str((lease.get("spec") or {}).get("renewTime")), now)
 
-    def observe_live_lease(self, node: str, lease: Object, now: float) -> None:
+    def observe_live_lease(self, node: str, lease: Lease, now: float) -> None:
         """Record a Lease that was read from the API server. Older versions from the informer are then ignored."""
         self.observe_lease(node, lease, now)
         self._lease_versions[node] = _version_of(lease)
 
-    def observe_node_status(self, node: str, obj: Object, now: float) -> None:
-        ready = condition(obj, "Ready") or {}
+    def observe_node_status(self, node: str, obj: Node, now: float) -> None:
+        ready = condition_of(obj, "Ready") or {}
         self._record_heartbeat(node, "status", str(ready.get("lastHeartbeatTime")), now)
 
     def seconds_since_heartbeat(self, node: str, now: float) -> float:
@@ -101,7 +108,7 @@ class HeartbeatTracker:
             self._advanced_s.pop(node, None)
 
 
-def _version_of(lease: Object) -> int:
+def _version_of(lease: Lease) -> int:
     return int(lease["metadata"]["resourceVersion"])
 
 
@@ -114,21 +121,21 @@ STARTUP_GRACE_S = 60.0
 KUBELET_CONDITION_TYPES = ("Ready", "MemoryPressure", "DiskPressure", "PIDPressure")
 
 
-def ready_status(node: Object) -> str | None:
+def ready_status(node: Node) -> str | None:
     """Return the status of the Ready condition, None while the Node has none."""
-    ready = condition(node, "Ready")
+    ready = condition_of(node, "Ready")
     return ready.get("status") if ready is not None else None
 
 
-def grace_period_s(node: Object, configured_s: float) -> float:
+def grace_period_s(node: Node, configured_s: float) -> float:
     return configured_s if ready_status(node) is not None else max(configured_s, STARTUP_GRACE_S)
 
 
-def check_heartbeat(node: Object, elapsed_s: float, grace_s: float, now: float) -> list[Action]:
+def check_heartbeat(node: Node, elapsed_s: float, grace_s: float, now: float) -> list[Action]:
     """Return a status update if the Node's grace period has expired, or a requeue for when it will."""
     if elapsed_s < grace_s:
         return [RequeueAfter(grace_s - elapsed_s)]
-    conditions = deep_copy((node.get("status") or {}).get("conditions") or [])
+    conditions: list[NodeCondition] = deep_copy((node.get("status") or {}).get("conditions") or [])
     changed = [_set_condition_unknown(conditions, type_, node, now) for type_ in KUBELET_CONDITION_TYPES]
     if not any(changed):
         return []
@@ -136,7 +143,7 @@ def check_heartbeat(node: Object, elapsed_s: float, grace_s: float, now: float) 
     return [Update(NODES, {**node, "status": status}, subresource="status")]
 
 
-def _set_condition_unknown(conditions: list[Object], type_: str, node: Object, now: float) -> bool:
+def _set_condition_unknown(conditions: list[NodeCondition], type_: str, node: Node, now: float) -> bool:
     for entry in conditions:
         if entry["type"] != type_:
             continue
@@ -162,7 +169,7 @@ def _set_condition_unknown(conditions: list[Object], type_: str, node: Object, n
     return True
 
 
-def not_ready_event(node: Object) -> EmitEvent:
+def not_ready_event(node: Node) -> EmitEvent:
     name = node["metadata"]["name"]
     return EmitEvent(node, "Normal", "NodeNotReady", f"Node {name} status is now: NodeNotReady")
 
@@ -174,7 +181,7 @@ def mark_pods_not_ready(pods: Iterable[Pod], now: float) -> list[Action]:
 
 
 def _pod_not_ready_patch(pod: Pod, now: float) -> Patch:
-    conditions = [
+    conditions: list[PodCondition] = [
         {**entry, "status": "False", "lastTransitionTime": rfc3339(now)} if entry["type"] == "Ready" else entry
         for entry in pod["status"]["conditions"]
     ]

@@ -3,11 +3,17 @@
 Other taints are left unchanged. NoExecute taints are rate-limited by `zones`.
 """
 
+from __future__ import annotations
+
 import enum
+from typing import TYPE_CHECKING
 
 from kubus.actors.controller_manager.control_loop.actions import Action, conditional_patch
 from kubus.actors.controller_manager.nodes.node_lifecycle.health import NODES, ready_status
-from kubus.api.meta import Object, rfc3339
+from kubus.api.meta import rfc3339
+
+if TYPE_CHECKING:
+    from kubus.api_types.core_v1 import Node, Taint
 
 NOT_READY = "node.kubernetes.io/not-ready"
 UNREACHABLE = "node.kubernetes.io/unreachable"
@@ -37,7 +43,7 @@ class EvictionDecision(enum.Enum):
     SUSPENDED = "suspended"  # evictions are suspended, so also remove an existing one
 
 
-def needs_no_execute_taint(node: Object) -> bool:
+def needs_no_execute_taint(node: Node) -> bool:
     """Return whether the Node's Ready condition requires a NoExecute taint that it does not have yet."""
     key = _NO_EXECUTE_TAINT_BY_READY_STATUS.get(ready_status(node) or "")
     return key is not None and all(
@@ -45,7 +51,7 @@ def needs_no_execute_taint(node: Object) -> bool:
     )
 
 
-def reconcile(node: Object, eviction: EvictionDecision, now: float) -> list[Action]:
+def reconcile(node: Node, eviction: EvictionDecision, now: float) -> list[Action]:
     """Return the patch that makes a Node's taints match its conditions."""
     current = _node_taints(node)
     wanted = _desired_taints(node, current, eviction)
@@ -61,7 +67,7 @@ def reconcile(node: Object, eviction: EvictionDecision, now: float) -> list[Acti
     return [conditional_patch(NODES, node, {"spec": {"taints": kept + added or None}})]
 
 
-def _desired_taints(node: Object, current: list[Object], eviction: EvictionDecision) -> set[tuple[str, str]]:
+def _desired_taints(node: Node, current: list[Taint], eviction: EvictionDecision) -> set[tuple[str, str]]:
     conditions = (node.get("status") or {}).get("conditions") or ()
     keys = [_NO_SCHEDULE_TAINT_BY_CONDITION.get((entry["type"], entry["status"])) for entry in conditions]
     wanted = {(key, "NoSchedule") for key in keys if key is not None}
@@ -80,7 +86,7 @@ def _desired_taints(node: Object, current: list[Object], eviction: EvictionDecis
     return wanted
 
 
-def _new_taint(identity: tuple[str, str], current: list[Object], now: float) -> Object:
+def _new_taint(identity: tuple[str, str], current: list[Taint], now: float) -> Taint:
     key, effect = identity
     # Keep timeAdded when switching between not-ready and unreachable, so that tolerations do not restart.
     managed = [old for old in current if _taint_key_and_effect(old) in _MANAGED_TAINTS]
@@ -88,9 +94,9 @@ def _new_taint(identity: tuple[str, str], current: list[Object], now: float) -> 
     return {"key": key, "effect": effect, "timeAdded": min(times, default=rfc3339(now))}
 
 
-def _taint_key_and_effect(taint: Object) -> tuple[str, str]:
+def _taint_key_and_effect(taint: Taint) -> tuple[str, str]:
     return taint["key"], taint["effect"]
 
 
-def _node_taints(node: Object) -> list[Object]:
+def _node_taints(node: Node) -> list[Taint]:
     return node["spec"].get("taints") or []

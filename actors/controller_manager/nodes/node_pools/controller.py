@@ -3,8 +3,10 @@
 One queue key covers the sizes of all pools. Each Node has its own key, so a slow machine does not delay the others.
 """
 
+from __future__ import annotations
+
 from collections.abc import Collection, Iterable
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from kubus.actors.controller_manager.control_loop.actions import (
     Action,
@@ -22,23 +24,28 @@ from kubus.actors.controller_manager.nodes.node_pools.machine_lifecycle import M
 from kubus.actors.controller_manager.nodes.node_pools.machines import MachineError, is_provisioned_by_user_script
 from kubus.actors.controller_manager.nodes.node_pools.replacement import NotReadyTimers
 from kubus.actors.controller_manager.nodes.node_pools.sizes import NODES, PoolNode
-from kubus.actors.controller_manager.objects.pods import Pod, is_terminating
 from kubus.api.config import PoolConfig
 from kubus.api.errors import ApiError
-from kubus.api.meta import Object
+from kubus.api.meta import has_true_condition, is_terminating
 from kubus.api.objects.drain import eviction_of
 from kubus.api.objects.node_pools import SUPERVISOR, machine_creator, pool_of
 from kubus.api.objects.node_volumes import DISCARD_VOLUMES, describe, node_selector_of, volumes_only_on
 from kubus.runtime.cluster_time import Pace
+from kubus.runtime.informer import Informer
+from kubus.runtime.objects import ResourceName
+
+if TYPE_CHECKING:
+    from kubus.api_types.core_v1 import Node, PersistentVolume, Pod
+    from kubus.api_types.policy_v1 import PodDisruptionBudget
 
 
-def claims_with_local_data(volumes: Collection[Object]) -> frozenset[str]:
+def claims_with_local_data(volumes: Collection[PersistentVolume]) -> frozenset[str]:
     """Return the keys of the PVCs whose data is stored on an existing machine. A new Node cannot mount them."""
     claims = (volume["spec"].get("claimRef") for volume in volumes if node_selector_of(volume) is not None)
     return frozenset(f"{claim['namespace']}/{claim['name']}" for claim in claims if claim)
 
 
-def reason_to_keep_machine(node: Object, nodes: Collection[Object], volumes: Collection[Object]) -> str:
+def reason_to_keep_machine(node: Node, nodes: Collection[Node], volumes: Collection[PersistentVolume]) -> str:
     """Return a message if the Node's machine holds the only copy of a PersistentVolume, otherwise "".
 
     A pool's hook command destroys a machine together with its disks. Such a Node is therefore never removed as idle and
@@ -73,10 +80,14 @@ class NodePoolController(Controller):
         self._not_ready_timers = NotReadyTimers()
         self._idle_since: dict[str, float] = {}
         self._confirmed: set[str] = set()  # Nodes whose machine this leader has requested
-        self._volumes = self.cache("persistentvolumes")
-        self.nodes = self.watch(NODES, self._keys_affected_by_node)
-        self.pods = self.watch("pods", self._keys_affected_by_pod) if self._has_autoscaled_pool else self.cache("pods")
-        self._budgets = self.cache("poddisruptionbudgets.policy")
+        self._volumes = self.cache(ResourceName["PersistentVolume"]("persistentvolumes"))
+        self.nodes = self.watch(ResourceName["Node"](NODES), self._keys_affected_by_node)
+        self.pods = (
+            self.watch(ResourceName["Pod"]("pods"), self._keys_affected_by_pod)
+            if self._has_autoscaled_pool
+            else self.cache(ResourceName["Pod"]("pods"))
+        )
+        self._budgets: Informer[PodDisruptionBudget] = self.cache("poddisruptionbudgets.policy")
         index_by_node(self.caches, self.pods)
         self.caches.index(
             self.pods, PENDING_PODS_INDEX, lambda pod: (PENDING_PODS_INDEX,) if needs_new_node(pod) else ()
@@ -102,7 +113,7 @@ class NodePoolController(Controller):
         except MachineError as error:
             return [EmitEvent(node, "Warning", "MachineFailed", str(error)), RequeueAfter(RETRY_S)]
 
-    def _next_machine_step(self, node: Object, pods: list[Pod]) -> MachineLifecycleStep:
+    def _next_machine_step(self, node: Node, pods: list[Pod]) -> MachineLifecycleStep:
         """Return the next step in creating or removing a pool Node's machine.
 
         A new leader requests each local machine again, because a cluster that was restored from a backup lacks them.
@@ -114,7 +125,7 @@ class NodePoolController(Controller):
             return MachineLifecycleStep.CREATE
         return step
 
-    def _reason_to_keep_machine(self, node: Object) -> str:
+    def _reason_to_keep_machine(self, node: Node) -> str:
         """Return why removing a Node's machine would lose volumes, or "". Only hook commands destroy disks."""
         if not is_provisioned_by_user_script(machine_creator(node), self._pools.get(pool_of(node) or "")):
             return ""
@@ -123,7 +134,9 @@ class NodePoolController(Controller):
     async def _resize_all_pools(self) -> list[Action]:
         now = self.clock.monotonic()
         nodes = [node for node in self.nodes.list() if not is_terminating(node)]
-        self._not_ready_timers.update({node["metadata"]["name"]: ready_status(node) == "True" for node in nodes}, now)
+        self._not_ready_timers.update(
+            {node["metadata"]["name"]: has_true_condition(node, "Ready") for node in nodes}, now
+        )
         members: dict[str, list[PoolNode]] = {name: [] for name in self._pools}
         for node in nodes:
             if (pool := pool_of(node)) in members:
@@ -158,7 +171,7 @@ class NodePoolController(Controller):
         idle = await self._select_idle_node(pool, nodes, demand, {member.name for member in members} if more else kept)
         return sizes.reconcile(name, pool, members, majority_ready, more, idle)
 
-    async def _select_idle_node(self, pool: PoolConfig, nodes: list[Object], demand: PoolDemand, kept: set[str]) -> str:
+    async def _select_idle_node(self, pool: PoolConfig, nodes: list[Node], demand: PoolDemand, kept: set[str]) -> str:
         """Return the name of one idle Node to remove from a pool, or "". Nodes in `kept` never count as idle."""
         now, all_nodes = self.clock.monotonic(), {node["metadata"]["name"]: node for node in self.nodes.list()}
         idle: set[str] = set()
@@ -177,14 +190,14 @@ class NodePoolController(Controller):
             return ""
         return min(expired, key=lambda name: (len(self.pods.by_index(BY_NODE, name)), self._idle_since[name], name))
 
-    def _build_pool_node(self, node: Object, now: float) -> PoolNode:
+    def _build_pool_node(self, node: Node, now: float) -> PoolNode:
         name = node["metadata"]["name"]
         pods = len(self.pods.by_index(BY_NODE, name))
         return PoolNode(
             node, self._not_ready_timers.not_ready_duration_s(name, now), pods, bool(self._reason_to_keep_machine(node))
         )
 
-    async def _run_machine_step(self, step: MachineLifecycleStep, node: Object, pods: list[Pod]) -> list[Action]:
+    async def _run_machine_step(self, step: MachineLifecycleStep, node: Node, pods: list[Pod]) -> list[Action]:
         """Run one step in creating or removing a machine. Raises MachineError, NotLeader, BusError or ApiError."""
         name, pool_name = node["metadata"]["name"], pool_of(node) or ""
         pool, machines = self._pools.get(pool_name), self.context.machines
@@ -225,7 +238,7 @@ class NodePoolController(Controller):
         is_new = new is not None and needs_new_node(new) and not (old is not None and needs_new_node(old))
         return (POOL_SIZES_KEY,) if is_new else ()
 
-    def _keys_affected_by_node(self, key: str, old: Object | None, new: Object | None) -> Iterable[str]:
+    def _keys_affected_by_node(self, key: str, old: Node | None, new: Node | None) -> Iterable[str]:
         if new is None:
             self._confirmed.discard(key)
             self._idle_since.pop(key, None)
@@ -234,7 +247,7 @@ class NodePoolController(Controller):
         return [*([POOL_SIZES_KEY] if self._pools else []), *([key] if new is not None and pool_of(new) else [])]
 
 
-def _relevant_fields(node: Object | None) -> Any:
+def _relevant_fields(node: Node | None) -> Any:
     """Return the Node fields that affect node pools. Heartbeats change none of them."""
     if node is None:
         return None

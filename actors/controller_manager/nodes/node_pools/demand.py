@@ -5,16 +5,23 @@ empty Nodes of the pool are filled first, because a Pod that the scheduler does 
 a new one either.
 """
 
-from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from __future__ import annotations
 
-from kubus.actors.controller_manager.nodes.node_lifecycle.health import ready_status
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from typing import TYPE_CHECKING
+
 from kubus.actors.controller_manager.nodes.node_pools.capacity import NodeCapacity, placement_signature
 from kubus.actors.controller_manager.nodes.node_pools.scale_down import is_idle
 from kubus.actors.controller_manager.nodes.node_pools.sizes import new_node
-from kubus.actors.controller_manager.objects.pods import Pod, condition, is_terminating
 from kubus.api.config import PoolConfig
-from kubus.api.meta import Object, key_of
+from kubus.api.meta import condition_of, has_true_condition, is_terminating, key_of
 from kubus.api.objects.drain import is_skipped_by_drain
+from kubus.api.objects.pods import priority
+from kubus.api.objects.volume_matching import claim_keys_of_pod
+
+if TYPE_CHECKING:
+    from kubus.api_types.core_v1 import Node, Pod
+    from kubus.api_types.policy_v1 import PodDisruptionBudget
 
 MIN_PRIORITY = -10  # Pods with a lower priority never trigger a scale-up
 # In the scheduler's message: the Pod waits for a claim that is missing, unbound or in use, which no new Node changes.
@@ -27,14 +34,14 @@ PVC_ERROR_FRAGMENTS = (
 
 def needs_new_node(pod: Pod) -> bool:
     """Return whether the Pod is unschedulable for a reason that a new Node could fix."""
-    scheduled = condition(pod, "PodScheduled") or {}
+    scheduled = condition_of(pod, "PodScheduled") or {}
     return (
         scheduled.get("reason") == "Unschedulable"
         and not any(problem in (scheduled.get("message") or "") for problem in PVC_ERROR_FRAGMENTS)
         and not pod["spec"].get("nodeName")
         and not is_terminating(pod)
         and not (pod.get("status") or {}).get("nominatedNodeName")
-        and (pod["spec"].get("priority") or 0) >= MIN_PRIORITY
+        and priority(pod) >= MIN_PRIORITY
     )
 
 
@@ -78,7 +85,7 @@ class PoolDemand:
         self._pending = pending
         self._pods_of = pods_of
 
-    def nodes_to_add(self, name: str, pool: PoolConfig, nodes: Sequence[Object]) -> int:
+    def nodes_to_add(self, name: str, pool: PoolConfig, nodes: Sequence[Node]) -> int:
         """Return how many Nodes the pool should add. Pods that fit on them are not counted again for later pools."""
         capacities = [
             NodeCapacity(node, pods)
@@ -94,11 +101,10 @@ class PoolDemand:
         return count
 
     def _uses_existing_local_volume(self, pod: Pod) -> bool:
-        sources = (volume.get("persistentVolumeClaim") for volume in pod["spec"].get("volumes") or ())
-        return any(f"{pod['metadata']['namespace']}/{each['claimName']}" in self._placed for each in sources if each)
+        return any(key in self._placed for key in claim_keys_of_pod(pod))
 
     def _new_node_capacity_estimator(
-        self, name: str, pool: PoolConfig, nodes: Sequence[Object]
+        self, name: str, pool: PoolConfig, nodes: Sequence[Node]
     ) -> Callable[[], NodeCapacity]:
         """Return a function that estimates a new Node's free capacity from an existing Node of the pool."""
         template = new_node(name, pool)
@@ -109,14 +115,14 @@ class PoolDemand:
         return lambda: NodeCapacity(template | {"status": {"allocatable": allocatable}}, daemons)
 
     def idle_node_names(
-        self, nodes: Sequence[Object], all_nodes: Mapping[str, Object], budgets: Collection[Object]
+        self, nodes: Sequence[Node], all_nodes: Mapping[str, Node], budgets: Collection[PodDisruptionBudget]
     ) -> set[str]:
         """Return the names of the pool's Nodes whose Pods would fit elsewhere, considering one Node at a time."""
         schedulable = [node for node in all_nodes.values() if _is_schedulable(node)]
         return {
             key_of(node)
             for node in nodes
-            if ready_status(node) == "True"
+            if has_true_condition(node, "Ready")
             and is_idle(
                 node,
                 self._pods_of(key_of(node)),
@@ -126,5 +132,5 @@ class PoolDemand:
         }
 
 
-def _is_schedulable(node: Object) -> bool:
-    return ready_status(node) == "True" and not node["spec"].get("unschedulable")
+def _is_schedulable(node: Node) -> bool:
+    return has_true_condition(node, "Ready") and not node["spec"].get("unschedulable")

@@ -5,11 +5,16 @@ Nodes are Ready, so neither half of a split cluster replaces the other. All time
 small pool replaces one Node at a time, and waits until the replacement is Ready or has timed out.
 """
 
-from collections.abc import Mapping, Sequence
+from __future__ import annotations
 
-from kubus.actors.controller_manager.objects.pods import condition
+from collections.abc import Mapping, Sequence
+from typing import TYPE_CHECKING
+
 from kubus.api.config import PoolConfig
-from kubus.api.meta import Object
+from kubus.api.meta import condition_of
+
+if TYPE_CHECKING:
+    from kubus.api_types.core_v1 import Node
 
 NODES_PER_CONCURRENT_REPLACEMENT = 10  # one concurrent replacement per this many Nodes, and at least one
 LOCAL_STARTUP_GRACE_S = 60.0  # minimum time for a new local Node to become Ready
@@ -36,9 +41,9 @@ class NotReadyTimers:
         return now - self._since[node] if node in self._since else None
 
 
-def not_ready_timeout_s(node: Object, pool: PoolConfig) -> float:
+def not_ready_timeout_s(node: Node, pool: PoolConfig) -> float:
     """Return how long a Node may be not Ready before it is replaced. New Nodes get extra time to start."""
-    ready = condition(node, "Ready")
+    ready = condition_of(node, "Ready")
     if ready is not None and ready.get("reason") != "NodeStatusNeverUpdated":
         return pool.replace_after_s
     return max(pool.replace_after_s, HOOK_STARTUP_GRACE_S if pool.hook else LOCAL_STARTUP_GRACE_S)

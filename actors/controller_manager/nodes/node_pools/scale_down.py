@@ -5,13 +5,19 @@ Pod cannot be evicted if it has no controller, uses local storage, runs in kube-
 (PDB), is blocked by a PDB, or is annotated with cluster-autoscaler.kubernetes.io/safe-to-evict=false.
 """
 
+from __future__ import annotations
+
 from collections.abc import Collection, Iterable, Sequence
+from typing import TYPE_CHECKING
 
 from kubus.actors.controller_manager.nodes.node_pools.capacity import NodeCapacity, has_supported_affinity
 from kubus.actors.controller_manager.nodes.node_pools.machine_lifecycle import pods_to_drain
-from kubus.actors.controller_manager.objects.pods import Pod
-from kubus.api.meta import Object, controller_of
+from kubus.api.meta import controller_of
 from kubus.api.selectors import matches
+
+if TYPE_CHECKING:
+    from kubus.api_types.core_v1 import Node, Pod, Volume
+    from kubus.api_types.policy_v1 import PodDisruptionBudget
 
 AUTOSCALER_ANNOTATION_PREFIX = "cluster-autoscaler.kubernetes.io"
 SAFE_TO_EVICT_ANNOTATION = f"{AUTOSCALER_ANNOTATION_PREFIX}/safe-to-evict"
@@ -20,7 +26,9 @@ SCALE_DOWN_DISABLED_ANNOTATION = f"{AUTOSCALER_ANNOTATION_PREFIX}/scale-down-dis
 UTILIZATION_THRESHOLD = 0.5  # CPU or memory utilization at which a Node is no longer idle
 
 
-def is_idle(node: Object, pods: Sequence[Pod], budgets: Collection[Object], others: Iterable[NodeCapacity]) -> bool:
+def is_idle(
+    node: Node, pods: Sequence[Pod], budgets: Collection[PodDisruptionBudget], others: Iterable[NodeCapacity]
+) -> bool:
     """Return whether a Node is underutilized and its Pods fit on other Nodes. Their capacity is reduced accordingly."""
     if (node["metadata"].get("annotations") or {}).get(SCALE_DOWN_DISABLED_ANNOTATION) == "true":
         return False
@@ -33,14 +41,12 @@ def is_idle(node: Object, pods: Sequence[Pod], budgets: Collection[Object], othe
     return all(any(capacity.try_add_pod(pod) for capacity in capacities) for pod in moving)
 
 
-def _utilization(node: Object, pods: Sequence[Pod]) -> float:
+def _utilization(node: Node, pods: Sequence[Pod]) -> float:
     allocatable, left = NodeCapacity(node, []).free, NodeCapacity(node, pods).free
-    return max(
-        (float(1 - left[name] / allocatable[name]) for name in ("cpu", "memory") if allocatable.get(name)), default=0.0
-    )
+    return max((1 - left[name] / allocatable[name] for name in ("cpu", "memory") if allocatable.get(name)), default=0.0)
 
 
-def is_evictable(pod: Pod, budgets: Collection[Object]) -> bool:
+def is_evictable(pod: Pod, budgets: Collection[PodDisruptionBudget]) -> bool:
     metadata = pod["metadata"]
     covering = [
         budget
@@ -65,5 +71,5 @@ def _has_local_storage(pod: Pod) -> bool:
     )
 
 
-def _is_local_volume(volume: Object) -> bool:
+def _is_local_volume(volume: Volume) -> bool:
     return "hostPath" in volume or ("emptyDir" in volume and (volume["emptyDir"] or {}).get("medium") != "Memory")

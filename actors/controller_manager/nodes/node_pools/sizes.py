@@ -1,16 +1,21 @@
 """Creates and deletes Node objects to bring a node pool to its desired size."""
 
+from __future__ import annotations
+
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
-from typing import Any
+from typing import TYPE_CHECKING
 
 from kubus.actors.controller_manager.control_loop.actions import Action, Create, Delete, EmitEvent, RequeueAfter
 from kubus.actors.controller_manager.nodes.node_lifecycle.taints import NOT_READY
 from kubus.actors.controller_manager.nodes.node_pools.replacement import not_ready_timeout_s, select_nodes_to_replace
 from kubus.actors.controller_manager.objects.timestamps import to_epoch_seconds
 from kubus.api.config import PoolConfig
-from kubus.api.meta import Object
+from kubus.api.meta import deep_copy
 from kubus.api.objects.node_pools import MACHINE_FINALIZER, POOL_LABEL
+
+if TYPE_CHECKING:
+    from kubus.api_types.core_v1 import Node, Taint
 
 NODES = "nodes"
 
@@ -22,14 +27,14 @@ MIN_REQUEUE_S = 0.1  # minimum requeue delay for a Node that is close to its dea
 class PoolNode:
     """A Node of a pool that is not being deleted."""
 
-    node: Object
+    node: Node
     not_ready_s: float | None  # seconds since the Node stopped being Ready; None if it is Ready
     pods: int
     holds_volumes: bool = False  # whether removing its machine would lose volume data
 
     @property
     def name(self) -> str:
-        return str(self.node["metadata"]["name"])
+        return self.node["metadata"]["name"]
 
 
 def reconcile(
@@ -69,7 +74,7 @@ def reconcile(
     ]
 
 
-def _removal_sort_key(member: PoolNode) -> tuple[Any, ...]:
+def _removal_sort_key(member: PoolNode) -> tuple[bool, float, int, float, str]:
     """Return a key that sorts Nodes for removal. Nodes without volumes come first, then unready, empty and new ones."""
     return (
         member.holds_volumes,
@@ -90,9 +95,9 @@ def _requeue_at_deadline(left_s: Mapping[str, float], lost: Collection[str]) -> 
     return [RequeueAfter(max(MIN_REQUEUE_S, min(waits)))] if waits else []
 
 
-def new_node(name: str, pool: PoolConfig) -> Object:
+def new_node(name: str, pool: PoolConfig) -> Node:
     """Return a new Node object for the pool, tainted so that it gets no Pods until it is Ready."""
-    taints = [dict(taint) for taint in pool.node.taints or ()]
+    taints: list[Taint] = deep_copy(pool.node.taints or [])
     return {
         "kind": "Node",
         "apiVersion": "v1",

@@ -5,7 +5,10 @@ that, so its volumes are force-detached after a timeout, or immediately if it ha
 VolumeAttachments that other clients created under different names are ignored.
 """
 
+from __future__ import annotations
+
 from collections.abc import Callable, Sequence
+from typing import TYPE_CHECKING
 
 from kubus.actors.controller_manager.control_loop.actions import (
     ERROR_PLACEHOLDER,
@@ -17,10 +20,13 @@ from kubus.actors.controller_manager.control_loop.actions import (
     uid_patch,
 )
 from kubus.actors.controller_manager.nodes.pod_gc import is_out_of_service
-from kubus.actors.controller_manager.objects.pods import Pod, condition, is_terminating
 from kubus.actors.controller_manager.objects.timestamps import to_epoch_seconds
-from kubus.api.meta import Object
+from kubus.api.meta import condition_of, is_terminating
 from kubus.api.objects.attachments import ATTACHMENTS, attachment_name, unique_name
+
+if TYPE_CHECKING:
+    from kubus.api_types.core_v1 import Node, PersistentVolume, Pod
+    from kubus.api_types.storage_v1 import CSIDriver, VolumeAttachment, VolumeAttachmentSpec
 
 CSI_DRIVERS = "csidrivers.storage.k8s.io"
 MULTI_NODE_ACCESS_MODES = frozenset({"ReadOnlyMany", "ReadWriteMany"})
@@ -28,11 +34,11 @@ FORCE_DETACH_TIMEOUT_S = 360.0  # time from a node becoming NotReady to a forced
 
 
 def reconcile(
-    volume: Object,
-    driver: Object | None,
+    volume: PersistentVolume,
+    driver: CSIDriver | None,
     users: Sequence[Pod],
-    attachments: Sequence[Object],
-    node_of: Callable[[str], Object | None],
+    attachments: Sequence[VolumeAttachment],
+    node_of: Callable[[str], Node | None],
     now: float,
 ) -> list[Action]:
     """Return the actions that attach and detach a volume. `users` are the scheduled, unfinished Pods that use it."""
@@ -63,15 +69,15 @@ def reconcile(
 
 
 def update_volumes_attached(
-    node: Object, attachments: Sequence[Object], volume_of: Callable[[str], Object | None]
+    node: Node, attachments: Sequence[VolumeAttachment], volume_of: Callable[[str], PersistentVolume | None]
 ) -> list[Action]:
     """Return the patch for a Node's `status.volumesAttached`, which its kubelet waits for before mounting."""
-    sources = [
-        (volume_of(found["spec"]["source"].get("persistentVolumeName") or "") or {"spec": {}})["spec"].get("csi")
+    volumes = [
+        volume_of(found["spec"]["source"].get("persistentVolumeName") or "")
         for found in attachments
         if (found.get("status") or {}).get("attached") and not is_terminating(found)
     ]
-    names = sorted({unique_name(source) for source in sources if source})
+    names = sorted({unique_name(source) for volume in volumes if volume and (source := volume["spec"].get("csi"))})
     status = node.get("status") or {}
     if names == sorted(item["name"] for item in status.get("volumesAttached") or ()):
         return []
@@ -79,10 +85,14 @@ def update_volumes_attached(
     return [uid_patch("nodes", node, {"status": {"volumesAttached": attached or None}}, "status")]
 
 
-def _create_attachment(volume: Object, node: str, pod: Pod) -> Create:
+def _create_attachment(volume: PersistentVolume, node: str, pod: Pod) -> Create:
     source, name = volume["spec"]["csi"], volume["metadata"]["name"]
-    spec = {"attacher": source["driver"], "nodeName": node, "source": {"persistentVolumeName": name}}
-    obj = {
+    spec: VolumeAttachmentSpec = {
+        "attacher": source["driver"],
+        "nodeName": node,
+        "source": {"persistentVolumeName": name},
+    }
+    obj: VolumeAttachment = {
         "apiVersion": "storage.k8s.io/v1",
         "kind": "VolumeAttachment",
         "metadata": {"name": attachment_name(source, node)},
@@ -92,10 +102,12 @@ def _create_attachment(volume: Object, node: str, pod: Pod) -> Create:
     return Create(ATTACHMENTS, obj, failed=EmitEvent(pod, "Warning", "FailedAttachVolume", reason))
 
 
-def _detach_actions(attachment: Object, volume: Object, node: Object | None, now: float) -> list[Action]:
+def _detach_actions(
+    attachment: VolumeAttachment, volume: PersistentVolume, node: Node | None, now: float
+) -> list[Action]:
     """Return the deletion of a VolumeAttachment, unless the volume is mounted and a forced detach is not yet due."""
     if node is not None and _is_mounted(volume, node) and not is_out_of_service(node):
-        ready = condition(node, "Ready") or {}
+        ready = condition_of(node, "Ready") or {}
         if ready.get("status") == "True":
             return []
         left_s = to_epoch_seconds(ready.get("lastTransitionTime"), now) + FORCE_DETACH_TIMEOUT_S - now
@@ -104,11 +116,11 @@ def _detach_actions(attachment: Object, volume: Object, node: Object | None, now
     return [Delete.of(ATTACHMENTS, attachment)]
 
 
-def _is_mounted(volume: Object, node: Object) -> bool:
+def _is_mounted(volume: PersistentVolume, node: Node) -> bool:
     return unique_name(volume["spec"]["csi"]) in ((node.get("status") or {}).get("volumesInUse") or ())
 
 
-def _attach_error_events(attachment: Object, pods: Sequence[Pod]) -> list[Action]:
+def _attach_error_events(attachment: VolumeAttachment, pods: Sequence[Pod]) -> list[Action]:
     error = (attachment.get("status") or {}).get("attachError")
     if not error:
         return []
@@ -117,7 +129,9 @@ def _attach_error_events(attachment: Object, pods: Sequence[Pod]) -> list[Action
     return [EmitEvent(pod, "Warning", "FailedAttachVolume", reason) for pod in pods]
 
 
-def _multi_attach_events(volume: Object, by_node: dict[str, list[Pod]], node: str, attached: set[str]) -> list[Action]:
+def _multi_attach_events(
+    volume: PersistentVolume, by_node: dict[str, list[Pod]], node: str, attached: set[str]
+) -> list[Action]:
     """Return Multi-Attach error Events for Pods whose single-node volume is attached to another node."""
     holders = sorted(pod["metadata"]["name"] for other in attached for pod in by_node.get(other, ()))
     reason = "Volume is already exclusively attached to one node and can't be attached to another"

@@ -1,13 +1,14 @@
 """The control loop for the data of local volumes. Its keys are the names of PersistentVolumes."""
 
+from __future__ import annotations as _annotations  # this module imports a function named `annotations`
+
 from collections.abc import Iterable
 from dataclasses import replace
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from kubus.actors.controller_manager.control_loop.actions import Action, Failure, RequeueAfter
 from kubus.actors.controller_manager.control_loop.controller import Controller
-from kubus.actors.controller_manager.objects.pods import is_ready
 from kubus.actors.controller_manager.volumes.local_volumes import lifecycle
 from kubus.actors.controller_manager.volumes.local_volumes.state import (
     VolumePlan,
@@ -20,8 +21,9 @@ from kubus.actors.controller_manager.volumes.persistent_volume import provisione
 from kubus.actors.controller_manager.volumes.persistent_volume.controller import BY_CLAIM, index_pods_by_claim
 from kubus.actors.kubelet.messages import FindVolumeRequest, VolumeCopies
 from kubus.api.errors import ApiError
-from kubus.api.meta import Object, key_of
+from kubus.api.meta import has_true_condition, key_of
 from kubus.api.objects import local_volumes as local
+from kubus.api.objects.pods import phase
 from kubus.api.objects.volume_matching import (
     CLAIMS,
     CLASSES,
@@ -32,6 +34,12 @@ from kubus.api.objects.volume_matching import (
     storage_class_name,
 )
 from kubus.bus import BusError
+from kubus.runtime.informer import Informer
+from kubus.runtime.objects import ResourceName
+
+if TYPE_CHECKING:
+    from kubus.api_types.core_v1 import Node, PersistentVolume, PersistentVolumeClaim, Pod
+    from kubus.api_types.storage_v1 import StorageClass
 
 RETRY_S = 2.0  # after a kubelet whose Node is Ready has failed a request
 BY_VOLUME = "volume"
@@ -42,11 +50,13 @@ class LocalVolumeController(Controller):
     workers = 32  # a request to a machine that has just failed occupies a worker until it times out
 
     def register_watches(self) -> None:
-        self.volumes = self.watch(VOLUMES)
-        self.claims = self.watch(CLAIMS, lambda key, old, new: _volume_names(new or old))
-        self.pods = self.watch("pods", self._keys_affected_by_pod)
-        self.nodes = self.watch("nodes", self._keys_affected_by_node)
-        self.classes = self.cache(CLASSES)
+        self.volumes = self.watch(ResourceName["PersistentVolume"](VOLUMES))
+        self.claims = self.watch(
+            ResourceName["PersistentVolumeClaim"](CLAIMS), lambda key, old, new: _volume_names(new or old)
+        )
+        self.pods = self.watch(ResourceName["Pod"]("pods"), self._keys_affected_by_pod)
+        self.nodes = self.watch(ResourceName["Node"]("nodes"), self._keys_affected_by_node)
+        self.classes: Informer[StorageClass] = self.cache(CLASSES)
         index_pods_by_claim(self, self.pods)
         self.caches.index(self.claims, BY_VOLUME, _volume_names)
 
@@ -65,7 +75,7 @@ class LocalVolumeController(Controller):
         retry = [RequeueAfter(RETRY_S)] if len(reports) < len(names) else []
         return [*await self._send_kubelet_requests(state, lifecycle.plan_volume_changes(state)), *retry]
 
-    def _build_volume_state(self, volume: Object) -> VolumeState:
+    def _build_volume_state(self, volume: PersistentVolume) -> VolumeState:
         claim = self.claims.get(claim_key(volume))
         if claim is not None and not _is_bound_to(claim, volume):
             claim = None
@@ -96,40 +106,47 @@ class LocalVolumeController(Controller):
         """Return the action that creates an empty volume for a PVC whose lost volume was deleted before a crash."""
         for claim in self.claims.by_index(BY_VOLUME, name):
             accepts_loss = annotations(claim).get(local.ACCEPT_DATA_LOSS) == "true"
-            storage_class = self.classes.get(storage_class_name(claim)) or {"provisioner": local.PROVISIONER}
+            storage_class: StorageClass = self.classes.get(storage_class_name(claim)) or {
+                "provisioner": local.PROVISIONER
+            }
             is_ours = name == provisioner.volume_name(claim) and storage_class["provisioner"] == local.PROVISIONER
             if accepts_loss and is_ours:
                 return [provisioner.create_volume(claim, storage_class, Path(self.context.data_dir))]
         return []
 
-    def _keys_affected_by_pod(self, key: str, old: Object | None, new: Object | None) -> Iterable[str]:
+    def _keys_affected_by_pod(self, key: str, old: Pod | None, new: Pod | None) -> Iterable[str]:
         pod = new or old
         if pod is None or not (names := claims_of_pod(pod)) or _relevant_pod_fields(old) == _relevant_pod_fields(new):
             return ()
         claims = (self.claims.get(f"{pod['metadata']['namespace']}/{name}") for name in names)
         return [name for claim in claims for name in _volume_names(claim)]
 
-    def _keys_affected_by_node(self, key: str, old: Object | None, new: Object | None) -> Iterable[str]:
+    def _keys_affected_by_node(self, key: str, old: Node | None, new: Node | None) -> Iterable[str]:
         return () if _relevant_node_fields(old) == _relevant_node_fields(new) else list(self.volumes.keys())
 
 
-def _volume_names(claim: Object | None) -> list[str]:
+def _volume_names(claim: PersistentVolumeClaim | None) -> list[str]:
     """Return the name of a PVC's PersistentVolume. An unbound PVC may already have one that is named after its UID."""
     return [] if claim is None else [claim["spec"].get("volumeName") or provisioner.volume_name(claim)]
 
 
-def _is_bound_to(claim: Object, volume: Object) -> bool:
+def _is_bound_to(claim: PersistentVolumeClaim, volume: PersistentVolume) -> bool:
     is_same = claim["metadata"]["uid"] == volume["spec"]["claimRef"].get("uid")
     return is_same and claim["spec"].get("volumeName") in (None, "", volume["metadata"]["name"])
 
 
-def _relevant_pod_fields(pod: Object | None) -> tuple[Any, ...]:
+def _relevant_pod_fields(pod: Pod | None) -> tuple[Any, ...]:
     if pod is None:
         return ()
-    return pod["spec"].get("nodeName"), has_started_containers(pod), (pod.get("status") or {}).get("phase")
+    return pod["spec"].get("nodeName"), has_started_containers(pod), phase(pod)
 
 
-def _relevant_node_fields(node: Object | None) -> tuple[Any, ...]:
+def _relevant_node_fields(node: Node | None) -> tuple[Any, ...]:
     if node is None:
         return ()
-    return local.node_store_ids(node), node_volume_directory_id(node), has_real_kubelet(node), is_ready(node)
+    return (
+        local.node_store_ids(node),
+        node_volume_directory_id(node),
+        has_real_kubelet(node),
+        has_true_condition(node, "Ready"),
+    )

@@ -1,6 +1,8 @@
 """A client for sending bus requests to the kubelet of any node, including nodes that were added after startup."""
 
-from typing import Any
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any
 
 from kubus.api.addresses import bus_endpoints
 from kubus.api.client import ApiClient
@@ -9,7 +11,12 @@ from kubus.api.errors import none_if_not_found
 from kubus.api.machine import joined_nodes
 from kubus.bus import Client, Directory, Request
 from kubus.bus.address import with_server_name
+from kubus.runtime.objects import ResourceName
 
+if TYPE_CHECKING:
+    from kubus.api_types.core_v1 import Secret
+
+SECRETS: ResourceName[Secret] = ResourceName("secrets")
 TIMEOUT_S = 10.0  # every request is idempotent, and is sent again after a timeout
 
 
@@ -35,5 +42,5 @@ class KubeletClient:
         return self._directory.work(name)
 
     async def _get_joined_node(self, node: str) -> joined_nodes.JoinedNode | None:
-        read = self._api.get("secrets", joined_nodes.secret_name(node), joined_nodes.NAMESPACE)
+        read = self._api.get(SECRETS, joined_nodes.secret_name(node), joined_nodes.NAMESPACE)
         return None if (secret := await none_if_not_found(read)) is None else joined_nodes.node_from_secret(secret)

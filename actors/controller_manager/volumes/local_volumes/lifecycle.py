@@ -8,7 +8,6 @@ user accepts the loss with an annotation.
 from collections.abc import Iterator
 
 from kubus.actors.controller_manager.control_loop.actions import Action, Delete, remove_finalizer
-from kubus.actors.controller_manager.objects.pods import is_ready, is_terminal
 from kubus.actors.controller_manager.volumes.local_volumes import migration
 from kubus.actors.controller_manager.volumes.local_volumes.state import (
     FINALIZER,
@@ -18,8 +17,10 @@ from kubus.actors.controller_manager.volumes.local_volumes.state import (
     node_volume_directory_id,
 )
 from kubus.actors.kubelet.messages import CreateVolumeRequest, DeleteVolumeRequest
+from kubus.api.meta import has_true_condition, is_terminating
 from kubus.api.objects import local_volumes as local
-from kubus.api.objects.volume_matching import BOUND, FAILED, RELEASED, SELECTED_NODE, VOLUMES, is_deleting, phase_of
+from kubus.api.objects.pods import is_terminal
+from kubus.api.objects.volume_matching import BOUND, FAILED, RELEASED, SELECTED_NODE, VOLUMES, phase_of
 
 
 def nodes_to_search_for_volume(state: VolumeState) -> list[str]:
@@ -40,7 +41,7 @@ def nodes_to_search_for_volume(state: VolumeState) -> list[str]:
 def plan_volume_changes(state: VolumeState) -> VolumePlan:
     if _must_delete_volume(state):
         return _plan_deletion(state)
-    if is_deleting(state.volume) and phase_of(state.volume) != BOUND:
+    if is_terminating(state.volume) and phase_of(state.volume) != BOUND:
         return VolumePlan(_remove_finalizer(state))
     if local.is_unused(state.volume):
         return _plan_initial_placement(state)
@@ -66,7 +67,7 @@ def _plan_initial_placement(state: VolumeState) -> VolumePlan:
         return VolumePlan([state.assign_to_store(local.SIMULATED_STORE, name)])
     if not node_volume_directory_id(node):  # a kubelet of an earlier release creates the directory itself
         return VolumePlan(state.annotate({local.UNUSED: "", local.NODES: name, local.MOUNTED: "false"}))
-    if not stores or not is_ready(node):
+    if not stores or not has_true_condition(node, "Ready"):
         reason = "is not ready" if stores else "cannot write to volumes/ in its data directory; see the kubelet's log"
         return VolumePlan([*reschedule, state.event("Warning", "ProvisioningFailed", f"Node {name} {reason}.")])
     request = CreateVolumeRequest(state.name, stores[0], state.claim_key)
@@ -76,8 +77,8 @@ def _plan_initial_placement(state: VolumeState) -> VolumePlan:
 def _nodes_of_pods_using_volume(state: VolumeState) -> Iterator[str]:
     """Yield the nodes on which Pods are about to mount a new volume, or on which an older kubelet may have done so."""
     for pod in state.pods:
-        name = pod["spec"].get("nodeName")
-        is_over = is_terminal(pod) or is_deleting(pod)
+        name = pod["spec"].get("nodeName") or ""
+        is_over = is_terminal(pod) or is_terminating(pod)
         if name in state.nodes and not (is_over and node_volume_directory_id(state.nodes[name])):
             yield name
 
@@ -134,7 +135,7 @@ def _plan_deletion(state: VolumeState) -> VolumePlan:
     """Plan the deletion of a local volume: first its files, and then its PersistentVolume."""
     metadata, store = state.volume["metadata"], local.volume_store_id(state.volume)
     delete = Delete(VOLUMES, None, state.name, metadata["uid"], metadata["resourceVersion"])
-    done: list[Action] = _remove_finalizer(state) if is_deleting(state.volume) else [delete]
+    done: list[Action] = _remove_finalizer(state) if is_terminating(state.volume) else [delete]
     if local.is_unused(state.volume) or store == local.SIMULATED_STORE:
         return VolumePlan(done)
     if not store:
@@ -145,7 +146,7 @@ def _plan_deletion(state: VolumeState) -> VolumePlan:
         requests = {name: DeleteVolumeRequest(state.name, each, state.path) for name, each in stores.items()}
         return VolumePlan(done, requests, "VolumeFailedDelete")
     holders = state.nodes_with_store(store)
-    if not holders and is_deleting(state.volume):
+    if not holders and is_terminating(state.volume):
         return VolumePlan(done)
     if not holders:
         hint = f"If the machine is lost, run: kubectl delete pv {state.name}"
@@ -170,4 +171,4 @@ def _remove_finalizer(state: VolumeState) -> list[Action]:
 
 
 def _ready_nodes_with_volume_store(state: VolumeState, store: str) -> list[str]:
-    return [name for name in state.nodes_with_store(store) if is_ready(state.nodes[name])]
+    return [name for name in state.nodes_with_store(store) if has_true_condition(state.nodes[name], "Ready")]

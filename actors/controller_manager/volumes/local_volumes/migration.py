@@ -6,10 +6,12 @@ volume's Pods on the nodes where it was last used. If several copies have data, 
 deletes a file.
 """
 
+from __future__ import annotations as _annotations  # this module imports a function named `annotations`
+
 from dataclasses import dataclass
+from typing import TYPE_CHECKING
 
 from kubus.actors.controller_manager.control_loop.actions import Action, Delete, RequeueAfter
-from kubus.actors.controller_manager.objects.pods import is_ready, is_terminal
 from kubus.actors.controller_manager.volumes.local_volumes.state import (
     VolumePlan,
     VolumeState,
@@ -18,11 +20,15 @@ from kubus.actors.controller_manager.volumes.local_volumes.state import (
     node_volume_directory_id,
 )
 from kubus.actors.kubelet.messages import AdoptVolumeRequest
-from kubus.api.meta import Object
+from kubus.api.meta import controller_of, has_true_condition
 from kubus.api.objects import local_volumes as local
 from kubus.api.objects.node_selector import matches_selector
+from kubus.api.objects.pods import is_terminal
 from kubus.api.objects.volume_matching import annotations
 from kubus.runtime.cluster_time import Pace
+
+if TYPE_CHECKING:
+    from kubus.api_types.core_v1 import Node, Pod
 
 RECHECK_S = 30.0  # no watch reports that a user has restored a directory, or removed one of several copies
 
@@ -47,8 +53,8 @@ def nodes_that_may_hold_volume(state: VolumeState) -> list[str]:
     )
 
 
-def kubelet_can_search_for_volumes(node: Object) -> bool:
-    return bool(node_volume_directory_id(node) and local.node_store_ids(node)) and is_ready(node)
+def kubelet_can_search_for_volumes(node: Node) -> bool:
+    return bool(node_volume_directory_id(node) and local.node_store_ids(node)) and has_true_condition(node, "Ready")
 
 
 def plan_migration(state: VolumeState) -> VolumePlan:
@@ -94,7 +100,7 @@ def plan_migration(state: VolumeState) -> VolumePlan:
     )
 
 
-def _pods_on_real_nodes(state: VolumeState) -> list[Object]:
+def _pods_on_real_nodes(state: VolumeState) -> list[Pod]:
     """Return a volume's Pods that are scheduled to a node with a real (not simulated) Kubus kubelet."""
     pods = [pod for pod in state.pods if pod["spec"].get("nodeName")]
     return [pod for pod in pods if (node := state.nodes.get(pod["spec"]["nodeName"])) is None or has_real_kubelet(node)]
@@ -104,7 +110,7 @@ def _nodes_that_used_volume(state: VolumeState) -> set[str]:
     """Return the nodes on which the volume has been mounted, or is about to be."""
     found = set(local.last_seen_nodes(state.volume))
     for pod in state.pods:
-        name = pod["spec"].get("nodeName")
+        name = pod["spec"].get("nodeName") or ""
         node = state.nodes.get(name)
         # An older kubelet mounts any volume.
         is_earlier_kubelet = node is not None and not node_volume_directory_id(node)
@@ -176,9 +182,7 @@ def _pods_on_wrong_machine(state: VolumeState, holders: list[str]) -> list[str]:
     return [
         pod["metadata"]["uid"]
         for pod in _pods_on_real_nodes(state)
-        if pod["spec"]["nodeName"] not in holders
-        and not has_started_containers(pod)
-        and any(owner.get("controller") for owner in pod["metadata"].get("ownerReferences") or ())
+        if pod["spec"]["nodeName"] not in holders and not has_started_containers(pod) and controller_of(pod) is not None
     ]
 
 

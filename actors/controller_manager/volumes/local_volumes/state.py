@@ -1,7 +1,10 @@
 """The input and the output of the local volume controller's decision about one volume."""
 
+from __future__ import annotations as _annotations  # this module imports a function named `annotations`
+
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
+from typing import TYPE_CHECKING
 
 from kubus.actors.controller_manager.control_loop.actions import (
     Action,
@@ -11,31 +14,34 @@ from kubus.actors.controller_manager.control_loop.actions import (
     Patch,
     conditional_patch,
 )
-from kubus.actors.controller_manager.objects.pods import container_statuses
 from kubus.actors.kubelet.messages import SIMULATED_RUNTIME_NAME, VolumeCopies
-from kubus.api.meta import Object
+from kubus.api.meta import Object, is_terminating
 from kubus.api.objects import local_volumes as local
-from kubus.api.objects.volume_matching import CLAIMS, VOLUMES, annotations, claim_key, is_deleting
+from kubus.api.objects.pods import container_statuses
+from kubus.api.objects.volume_matching import CLAIMS, VOLUMES, annotations, claim_key
 from kubus.bus import Request
+
+if TYPE_CHECKING:
+    from kubus.api_types.core_v1 import Node, PersistentVolume, PersistentVolumeClaim, Pod
 
 FINALIZER = "volumes.kubus.dev/reclaim"  # holds a deleted PersistentVolume until its reclaim policy was applied
 
 
 @dataclass(frozen=True, slots=True)
 class VolumeState:
-    volume: Object
-    claim: Object | None  # the PersistentVolumeClaim that the volume is bound to
-    pods: Sequence[Object]  # the Pods that use the claim
-    nodes: Mapping[str, Object]  # all Nodes, by name
+    volume: PersistentVolume
+    claim: PersistentVolumeClaim | None  # the PersistentVolumeClaim that the volume is bound to
+    pods: Sequence[Pod]  # the Pods that use the claim
+    nodes: Mapping[str, Node]  # all Nodes, by name
     reports: Mapping[str, VolumeCopies] = field(default_factory=dict)  # search results from kubelets, by node
 
     @property
     def name(self) -> str:
-        return str(self.volume["metadata"]["name"])
+        return self.volume["metadata"]["name"]
 
     @property
     def path(self) -> str:
-        return str(self.volume["spec"]["hostPath"]["path"])
+        return self.volume["spec"]["hostPath"]["path"]
 
     @property
     def claim_key(self) -> str:
@@ -71,7 +77,7 @@ class VolumeState:
         cleared = dict.fromkeys((local.UNUSED, local.UNCHECKED, local.MOUNTED, local.CONFLICT))
         placed = {local.STORE: store, local.NODES: node, local.STRANDED: ",".join(stranded) or None}
         metadata: Object = {"annotations": cleared | placed}
-        if not is_deleting(self.volume) and FINALIZER not in finalizers(self.volume):
+        if not is_terminating(self.volume) and FINALIZER not in finalizers(self.volume):
             metadata["finalizers"] = [*finalizers(self.volume), FINALIZER]
         affinity = self.volume["spec"].get("nodeAffinity") or local.affinity_to(store)
         return conditional_patch(VOLUMES, self.volume, {"metadata": metadata, "spec": {"nodeAffinity": affinity}})
@@ -115,16 +121,16 @@ class VolumePlan:
     on_failure: list[Action] = field(default_factory=list)
 
 
-def finalizers(volume: Object) -> list[str]:
+def finalizers(volume: PersistentVolume) -> list[str]:
     return list(volume["metadata"].get("finalizers") or ())
 
 
-def node_volume_directory_id(node: Object) -> str:
+def node_volume_directory_id(node: Node) -> str:
     """Return the ID of the physical directory that holds a Node's volumes, or "" if the Node has none."""
-    return str((node["metadata"].get("labels") or {}).get(local.INSTANCE_LABEL, ""))
+    return (node["metadata"].get("labels") or {}).get(local.INSTANCE_LABEL, "")
 
 
-def has_real_kubelet(node: Object) -> bool:
+def has_real_kubelet(node: Node) -> bool:
     """Return whether a Node has a real Kubus kubelet, of this or an earlier release."""
     info = (node.get("status") or {}).get("nodeInfo") or {}
     is_real = "+kubus" in info.get("kubeletVersion", "") and SIMULATED_RUNTIME_NAME not in info.get(
@@ -133,5 +139,5 @@ def has_real_kubelet(node: Object) -> bool:
     return bool(node_volume_directory_id(node)) or (is_real and not local.node_store_ids(node))
 
 
-def has_started_containers(pod: Object) -> bool:
+def has_started_containers(pod: Pod) -> bool:
     return any(container.get("containerID") or container.get("lastState") for container in container_statuses(pod))

@@ -7,16 +7,19 @@ For a WaitForFirstConsumer PVC, the scheduler either sets a volume's claimRef, o
 selected-node annotation. The binder only completes that choice.
 """
 
+from __future__ import annotations as _annotations  # this module imports a function named `annotations`
+
 from collections.abc import Iterable
 from dataclasses import dataclass
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 from kubus.actors.controller_manager.control_loop.actions import Action, Create, EmitEvent, Patch, conditional_patch
-from kubus.actors.controller_manager.objects.pods import is_terminal
 from kubus.actors.controller_manager.volumes.persistent_volume import provisioner
-from kubus.api.meta import Object, is_controlled_by, owner_reference
+from kubus.api.meta import Object, is_controlled_by, is_terminating, owner_reference
 from kubus.api.objects.local_volumes import PROVISIONED_BY, PROVISIONER
 from kubus.api.objects.node_selector import matches_selector
+from kubus.api.objects.pods import is_terminal, volume_claim_name
 from kubus.api.objects.volume_matching import (
     BIND_COMPLETED,
     BOUND,
@@ -32,7 +35,6 @@ from kubus.api.objects.volume_matching import (
     capacity_bytes,
     claim_ref_matches,
     is_bound_to,
-    is_deleting,
     matching_volumes,
     mismatch_reason,
     node_affinity_of,
@@ -43,6 +45,17 @@ from kubus.api.objects.volume_matching import (
     waits_for_consumer,
 )
 from kubus.api.quantity import bytes_of
+
+if TYPE_CHECKING:
+    from kubus.api_types.core_v1 import (
+        Node,
+        PersistentVolume,
+        PersistentVolumeClaim,
+        PersistentVolumeClaimTemplate,
+        Pod,
+    )
+    from kubus.api_types.meta_v1 import ObjectMeta
+    from kubus.api_types.storage_v1 import StorageClass
 
 PROVISIONER_ANNOTATIONS = ("volume.kubernetes.io/storage-provisioner", "volume.beta.kubernetes.io/storage-provisioner")
 # The CSI drivers that provision volumes for the StorageClasses of removed in-tree plugins.
@@ -57,15 +70,14 @@ MIGRATED_PROVISIONERS = {
 }
 
 
-def create_ephemeral_claims(pod: Object, claims: dict[str, Object]) -> list[Action]:
+def create_ephemeral_claims(pod: Pod, claims: dict[str, PersistentVolumeClaim]) -> list[Action]:
     """Return actions that create the Pod's missing ephemeral volume claims. `claims` has the existing ones by name."""
-    if is_deleting(pod) or is_terminal(pod):
+    if is_terminating(pod) or is_terminal(pod):
         return []
     actions: list[Action] = []
     for volume in pod["spec"].get("volumes") or ():
-        if not volume.get("ephemeral"):
+        if not volume.get("ephemeral") or not (name := volume_claim_name(pod["metadata"]["name"], volume)):
             continue
-        name = f"{pod['metadata']['name']}-{volume['name']}"
         existing = claims.get(name)
         if existing is None:
             actions.append(
@@ -77,14 +89,20 @@ def create_ephemeral_claims(pod: Object, claims: dict[str, Object]) -> list[Acti
     return actions
 
 
-def has_ephemeral_volumes(pod: Object) -> bool:
+def has_ephemeral_volumes(pod: Pod) -> bool:
     return any(volume.get("ephemeral") for volume in pod["spec"].get("volumes") or ())
 
 
-def _build_ephemeral_claim(pod: Object, name: str, template: Object) -> Object:
+def _build_ephemeral_claim(pod: Pod, name: str, template: PersistentVolumeClaimTemplate) -> PersistentVolumeClaim:
     given = template.get("metadata") or {}
-    metadata: Object = {field: given[field] for field in ("labels", "annotations") if given.get(field)}
-    metadata |= {"name": name, "namespace": pod["metadata"]["namespace"], "ownerReferences": [owner_reference(pod)]}
+    metadata: ObjectMeta = {
+        "name": name,
+        "namespace": pod["metadata"]["namespace"],
+        "ownerReferences": [owner_reference(pod)],
+    }
+    for field in ("labels", "annotations"):
+        if given.get(field):
+            metadata[field] = given[field]
     return {"kind": "PersistentVolumeClaim", "apiVersion": "v1", "metadata": metadata, "spec": template["spec"]}
 
 
@@ -99,18 +117,18 @@ class ClaimContext:
     pending_pods   the names of the unscheduled Pods that use the claim
     """
 
-    volumes: Iterable[Object]
-    storage_class: Object | None
+    volumes: Iterable[PersistentVolume]
+    storage_class: StorageClass | None
     default_class: str
-    node: Object | None
+    node: Node | None
     data_dir: Path
     pending_pods: tuple[str, ...] = ()
 
-    def volume(self, name: str) -> Object | None:
+    def volume(self, name: str) -> PersistentVolume | None:
         return next((item for item in self.volumes if item["metadata"]["name"] == name), None)
 
 
-def reconcile_claim(claim: Object, context: ClaimContext) -> list[Action]:
+def reconcile_claim(claim: PersistentVolumeClaim, context: ClaimContext) -> list[Action]:
     if BIND_COMPLETED in annotations(claim):
         return _reconcile_bound(claim, context)
     if claim["spec"].get("volumeName"):
@@ -118,7 +136,7 @@ def reconcile_claim(claim: Object, context: ClaimContext) -> list[Action]:
     return _reconcile_unbound(claim, context)
 
 
-def _reconcile_unbound(claim: Object, context: ClaimContext) -> list[Action]:
+def _reconcile_unbound(claim: PersistentVolumeClaim, context: ClaimContext) -> list[Action]:
     volume = choose_volume(claim, context)
     if volume is not None:
         return _bind_claim(claim, volume)
@@ -131,7 +149,7 @@ def _reconcile_unbound(claim: Object, context: ClaimContext) -> list[Action]:
     return [*_set_phase(claim, PENDING), EmitEvent(claim, "Normal", reason, message)]
 
 
-def choose_volume(claim: Object, context: ClaimContext) -> Object | None:
+def choose_volume(claim: PersistentVolumeClaim, context: ClaimContext) -> PersistentVolume | None:
     """Return the PersistentVolume that best matches a PVC, or None. Volumes with fewer access modes are preferred."""
     volumes = matching_volumes(claim, context.volumes)
     if waits_for_consumer(context.storage_class):
@@ -144,7 +162,7 @@ def choose_volume(claim: Object, context: ClaimContext) -> Object | None:
     return min(volumes, key=lambda volume: len(set(volume["spec"].get("accessModes") or ())), default=None)
 
 
-def _provision_volume(claim: Object, context: ClaimContext) -> list[Action]:
+def _provision_volume(claim: PersistentVolumeClaim, context: ClaimContext) -> list[Action]:
     name = storage_class_name(claim)
     if not name and context.default_class and claim["spec"].get("storageClassName") is None:
         return [conditional_patch(CLAIMS, claim, {"spec": {"storageClassName": context.default_class}})]
@@ -172,7 +190,7 @@ def _provision_volume(claim: Object, context: ClaimContext) -> list[Action]:
             "by the system administrator."
         )
         return [EmitEvent(claim, "Normal", "ExternalProvisioning", message)]
-    if is_deleting(claim):
+    if is_terminating(claim):
         return []
     if reason := provisioner.unsupported_claim_reason(claim):
         message = f'failed to provision volume with StorageClass "{name}": {reason}'
@@ -182,13 +200,13 @@ def _provision_volume(claim: Object, context: ClaimContext) -> list[Action]:
     return [create, EmitEvent(claim, "Normal", "ProvisioningSucceeded", success_message)]
 
 
-def _clear_selected_node(claim: Object, message: str) -> list[Action]:
+def _clear_selected_node(claim: PersistentVolumeClaim, message: str) -> list[Action]:
     """Remove the selected-node annotation so that the scheduler picks another node."""
     deselect = conditional_patch(CLAIMS, claim, {"metadata": {"annotations": {SELECTED_NODE: None}}})
     return [deselect, EmitEvent(claim, "Warning", "FailedBinding", message)]
 
 
-def _reconcile_prebound(claim: Object, context: ClaimContext) -> list[Action]:
+def _reconcile_prebound(claim: PersistentVolumeClaim, context: ClaimContext) -> list[Action]:
     """Reconcile a claim that has a volumeName, set either by the user or by an interrupted binding."""
     volume = context.volume(claim["spec"]["volumeName"])
     if volume is None:
@@ -204,7 +222,7 @@ def _reconcile_prebound(claim: Object, context: ClaimContext) -> list[Action]:
     return _bind_claim(claim, volume)
 
 
-def _reconcile_bound(claim: Object, context: ClaimContext) -> list[Action]:
+def _reconcile_bound(claim: PersistentVolumeClaim, context: ClaimContext) -> list[Action]:
     """Reconcile a claim whose binding has completed, marking it as Lost if its volume is gone or misbound."""
     name = claim["spec"].get("volumeName")
     volume = context.volume(name) if name else None
@@ -222,7 +240,7 @@ def _reconcile_bound(claim: Object, context: ClaimContext) -> list[Action]:
     return _bind_claim(claim, volume)
 
 
-def _bind_claim(claim: Object, volume: Object) -> list[Action]:
+def _bind_claim(claim: PersistentVolumeClaim, volume: PersistentVolume) -> list[Action]:
     """Return the next writes that bind a PVC to a PersistentVolume, or [] if the binding is complete."""
     name = volume["metadata"]["name"]
     if not is_bound_to(volume, claim):
@@ -235,7 +253,7 @@ def _bind_claim(claim: Object, volume: Object) -> list[Action]:
         if claim["spec"].get("volumeName") != name:
             marks[BOUND_BY_CONTROLLER] = "yes"
         return [conditional_patch(CLAIMS, claim, {"metadata": {"annotations": marks}, "spec": {"volumeName": name}})]
-    status = {"phase": BOUND, "accessModes": volume["spec"].get("accessModes")}
+    status: Object = {"phase": BOUND, "accessModes": volume["spec"].get("accessModes")}
     if phase_of(claim) != BOUND:  # after binding, the resizer owns status.capacity
         status["capacity"] = {"storage": volume["spec"]["capacity"]["storage"]}
     if phase_of(claim) == PENDING and (attributes := volume["spec"].get("volumeAttributesClassName")):
@@ -246,13 +264,13 @@ def _bind_claim(claim: Object, volume: Object) -> list[Action]:
     return [conditional_patch(CLAIMS, claim, {"status": status}, "status")]
 
 
-def _set_phase(claim: Object, phase: str) -> list[Action]:
+def _set_phase(claim: PersistentVolumeClaim, phase: str) -> list[Action]:
     if phase_of(claim) == phase:
         return []
     return [conditional_patch(CLAIMS, claim, {"status": {"phase": phase}}, "status")]
 
 
-def _mark_claim_lost(claim: Object, reason: str, message: str) -> list[Action]:
+def _mark_claim_lost(claim: PersistentVolumeClaim, reason: str, message: str) -> list[Action]:
     if phase_of(claim) == LOST:
         return []
     status = {"phase": LOST} | dict.fromkeys(("accessModes", "capacity", "currentVolumeAttributesClassName"))
@@ -262,7 +280,7 @@ def _mark_claim_lost(claim: Object, reason: str, message: str) -> list[Action]:
     ]
 
 
-def expand_volume(claim: Object, volume: Object) -> list[Action]:
+def expand_volume(claim: PersistentVolumeClaim, volume: PersistentVolume) -> list[Action]:
     """Return the next write that expands the volume and claim to the requested size, or [] if they are large enough.
 
     Volumes of the built-in provisioner are directories without a size limit, so only the API objects are updated. Other

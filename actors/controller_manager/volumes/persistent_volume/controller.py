@@ -4,14 +4,15 @@ The binder's keys are `claim NAMESPACE/NAME`, `volume NAME` and `class`. It has 
 could be matched to the same volume.
 """
 
+from __future__ import annotations as _annotations  # this module imports a function named `annotations`
+
 from collections.abc import Iterable
 from itertools import islice
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING
 
 from kubus.actors.controller_manager.control_loop.actions import Action, Batch, Failure, RequeueAfter, remove_finalizer
 from kubus.actors.controller_manager.control_loop.controller import Controller
-from kubus.actors.controller_manager.objects.pods import is_ready
 from kubus.actors.controller_manager.volumes.local_volumes.state import has_real_kubelet
 from kubus.actors.controller_manager.volumes.persistent_volume import protection, provisioner
 from kubus.actors.controller_manager.volumes.persistent_volume.claims import (
@@ -23,7 +24,8 @@ from kubus.actors.controller_manager.volumes.persistent_volume.claims import (
 from kubus.actors.controller_manager.volumes.persistent_volume.volumes import mark_volume_failed, reconcile_volume
 from kubus.actors.kubelet.messages import RemoveVolumeRequest
 from kubus.api.client.list_watch import LIST_PAGE
-from kubus.api.meta import Object, key_of, split_key
+from kubus.api.meta import has_true_condition, key_of, split_key
+from kubus.api.objects.default_classes import default_class_name
 from kubus.api.objects.node_selector import matches_selector
 from kubus.api.objects.volume_matching import (
     BIND_COMPLETED,
@@ -40,6 +42,12 @@ from kubus.api.objects.volume_matching import (
 )
 from kubus.bus import RemoteError
 from kubus.runtime.cluster_time import Pace
+from kubus.runtime.informer import Informer
+from kubus.runtime.objects import ResourceName
+
+if TYPE_CHECKING:
+    from kubus.api_types.core_v1 import Node, PersistentVolume, PersistentVolumeClaim, Pod
+    from kubus.api_types.storage_v1 import StorageClass
 
 CLAIM, VOLUME, CLASS = "claim ", "volume ", "class"
 NODE_WAIT_S = 10.0  # between checks whether the node of a released hostPath volume is ready again
@@ -49,15 +57,15 @@ MAX_RELEASES = 500  # in one reconcile; their watch events trigger the next one
 UNCACHED_POD_POLL_S = 5.0  # a Pod that comes and goes during a gap in the watch causes no event
 
 
-def index_pods_by_claim(controller: Controller, pods: Any) -> None:
+def index_pods_by_claim(controller: Controller, pods: Informer[Pod]) -> None:
     controller.caches.index(pods, BY_CLAIM, claim_keys_of_pod)
 
 
-def _is_unclaimed(volume: Object) -> bool:
+def _is_unclaimed(volume: PersistentVolume) -> bool:
     return not volume["spec"].get("claimRef")
 
 
-def _is_unschedulable(pod: Object | None) -> bool:
+def _is_unschedulable(pod: Pod | None) -> bool:
     return pod is not None and not pod["spec"].get("nodeName") and bool((pod.get("status") or {}).get("conditions"))
 
 
@@ -66,11 +74,11 @@ class PersistentVolumeBinder(Controller):
     workers = 1
 
     def register_watches(self) -> None:
-        self.claims = self.watch(CLAIMS, self._keys_affected_by_claim)
-        self.volumes = self.watch(VOLUMES, self._keys_affected_by_volume)
-        self.classes = self.watch(CLASSES, self._keys_affected_by_class)
-        self.pods = self.watch("pods", self._keys_affected_by_pod, after_sync=True)
-        self.nodes = self.watch("nodes", self._keys_affected_by_node)
+        self.claims = self.watch(ResourceName["PersistentVolumeClaim"](CLAIMS), self._keys_affected_by_claim)
+        self.volumes = self.watch(ResourceName["PersistentVolume"](VOLUMES), self._keys_affected_by_volume)
+        self.classes = self.watch(ResourceName["StorageClass"](CLASSES), self._keys_affected_by_class)
+        self.pods = self.watch(ResourceName["Pod"]("pods"), self._keys_affected_by_pod, after_sync=True)
+        self.nodes = self.watch(ResourceName["Node"]("nodes"), self._keys_affected_by_node)
         index_pods_by_claim(self, self.pods)
         self.caches.index(self.volumes, BY_CLASS, lambda volume: (storage_class_name(volume),))
         self.caches.index(self.volumes, BY_CLAIM, lambda volume: (claim_key(volume),))
@@ -81,7 +89,7 @@ class PersistentVolumeBinder(Controller):
     async def on_caches_synced(self) -> None:
         self.queue.add(CLASS)
 
-    def object_of_key(self, key: str) -> Object | None:
+    def object_of_key(self, key: str) -> PersistentVolumeClaim | PersistentVolume | None:
         return self.claims.get(key.removeprefix(CLAIM)) or self.volumes.get(key.removeprefix(VOLUME))
 
     async def compute_actions(self, key: str, failure: Failure | None) -> list[Action]:
@@ -99,7 +107,7 @@ class PersistentVolumeBinder(Controller):
             return actions
         return await self._remove_host_path(volume, directory) or actions
 
-    async def _remove_host_path(self, volume: Object, directory: Path) -> list[Action]:
+    async def _remove_host_path(self, volume: PersistentVolume, directory: Path) -> list[Action]:
         """Remove the directory of a user-created hostPath volume.
 
         The directory is removed on the nodes in the volume's node affinity, or else on this machine, as in Kubernetes.
@@ -112,12 +120,15 @@ class PersistentVolumeBinder(Controller):
         elif self.context.config.private_host_paths:  # each node has its own copy
             names = list(nodes)
         else:
-            names = sorted(filter(kubelets.is_on_this_machine, nodes), key=lambda name: not is_ready(nodes[name]))[:1]
+            names = sorted(
+                filter(kubelets.is_on_this_machine, nodes),
+                key=lambda name: not has_true_condition(nodes[name], "Ready"),
+            )[:1]
         if nodes and not names:
             return mark_volume_failed(
                 volume, "VolumeFailedDelete", f"no node is known to have {directory}; remove it by hand"
             )
-        if not all(is_ready(nodes[name]) for name in names):
+        if not all(has_true_condition(nodes[name], "Ready") for name in names):
             return [RequeueAfter(NODE_WAIT_S, Pace.POLL)]
         for name in names:
             self.context.fence()
@@ -127,7 +138,7 @@ class PersistentVolumeBinder(Controller):
                 return mark_volume_failed(volume, "VolumeFailedDelete", error.message)
         return []
 
-    def _build_claim_context(self, claim: Object) -> ClaimContext:
+    def _build_claim_context(self, claim: PersistentVolumeClaim) -> ClaimContext:
         volumes = [named] if (named := self.volumes.get(claim["spec"].get("volumeName") or "")) else []
         if not claim["spec"].get("volumeName"):
             of_class = self.volumes.by_index(BY_CLASS, storage_class_name(claim))
@@ -136,18 +147,22 @@ class PersistentVolumeBinder(Controller):
         return ClaimContext(
             volumes=volumes,
             storage_class=self.classes.get(storage_class_name(claim)),
-            default_class=provisioner.default_class_name(self.classes.list()),
+            default_class=default_class_name("StorageClass", self.classes.list()),
             node=self.nodes.get(selected_node(claim)),
             data_dir=Path(self.context.data_dir),
             pending_pods=tuple(sorted(pod["metadata"]["name"] for pod in pods if not pod["spec"].get("nodeName"))),
         )
 
-    def _keys_affected_by_claim(self, key: str, old: Object | None, new: Object | None) -> Iterable[str]:
+    def _keys_affected_by_claim(
+        self, key: str, old: PersistentVolumeClaim | None, new: PersistentVolumeClaim | None
+    ) -> Iterable[str]:
         named = {item["spec"]["volumeName"] for item in (old, new) if item and item["spec"].get("volumeName")}
         named |= {item["metadata"]["name"] for item in self.volumes.by_index(BY_CLAIM, key)}
         return [CLAIM + key, *(VOLUME + name for name in sorted(named))]
 
-    def _keys_affected_by_volume(self, key: str, old: Object | None, new: Object | None) -> Iterable[str]:
+    def _keys_affected_by_volume(
+        self, key: str, old: PersistentVolume | None, new: PersistentVolume | None
+    ) -> Iterable[str]:
         """Return the keys of a changed PersistentVolume and of the PVCs that are, or could be, bound to it."""
         keys = [VOLUME + key, *(CLAIM + key_of(claim) for claim in self.claims.by_index(BY_VOLUME, key))]
         keys += [CLAIM + name for item in (old, new) if item is not None and (name := claim_key(item))]
@@ -155,17 +170,17 @@ class PersistentVolumeBinder(Controller):
             keys += self._unbound_claim_keys(storage_class_name(new))
         return dict.fromkeys(keys)
 
-    def _keys_affected_by_class(self, key: str, old: Object | None, new: Object | None) -> Iterable[str]:
+    def _keys_affected_by_class(self, key: str, old: StorageClass | None, new: StorageClass | None) -> Iterable[str]:
         return [*self._unbound_claim_keys(key), *self._unbound_claim_keys("")] if new is not None else ()
 
-    def _keys_affected_by_pod(self, key: str, old: Object | None, new: Object | None) -> Iterable[str]:
+    def _keys_affected_by_pod(self, key: str, old: Pod | None, new: Pod | None) -> Iterable[str]:
         """Return the keys of a Pod's PVCs if the Pod started or stopped waiting, so that their Events are updated."""
         pod = new or old
         if pod is None or _is_unschedulable(old) == _is_unschedulable(new) or pod["spec"].get("nodeName"):
             return ()
         return [CLAIM + name for name in claim_keys_of_pod(pod)]
 
-    def _keys_affected_by_node(self, key: str, old: Object | None, new: Object | None) -> Iterable[str]:
+    def _keys_affected_by_node(self, key: str, old: Node | None, new: Node | None) -> Iterable[str]:
         """Return the keys of the PVCs whose selected-node annotation names a Node that was deleted."""
         return [CLAIM + key_of(claim) for claim in self.claims.by_index(BY_NODE, key)] if new is None else ()
 
@@ -182,8 +197,8 @@ class PvcProtectionController(Controller):
     throttles_slow_keys = True
 
     def register_watches(self) -> None:
-        self.claims = self.watch(CLAIMS, self._keys_affected_by_claim)
-        self.pods = self.watch("pods", self._keys_affected_by_pod, after_sync=True)
+        self.claims = self.watch(ResourceName["PersistentVolumeClaim"](CLAIMS), self._keys_affected_by_claim)
+        self.pods = self.watch(ResourceName["Pod"]("pods"), self._keys_affected_by_pod, after_sync=True)
         index_pods_by_claim(self, self.pods)
         self.caches.index(self.claims, BY_AWAITED_RELEASE, _namespaces_awaiting_release)
 
@@ -206,7 +221,9 @@ class PvcProtectionController(Controller):
         requeue: list[Action] = []
         token = ""
         while unused:
-            page = await self.context.api.list("pods", namespace, limit=LIST_PAGE, continue_token=token)
+            page = await self.context.api.list(
+                ResourceName["Pod"]("pods"), namespace, limit=LIST_PAGE, continue_token=token
+            )
             for pod in page.get("items") or ():
                 for key in claim_keys_of_pod(pod):
                     if key in unused and protection.holds_claim(pod, unused[key]):
@@ -217,15 +234,17 @@ class PvcProtectionController(Controller):
         releases = tuple(remove_finalizer(CLAIMS, claim, protection.CLAIM_FINALIZER) for claim in unused.values())
         return [Batch(releases, tolerant=True), *requeue] if releases else requeue
 
-    def _keys_affected_by_claim(self, key: str, old: Object | None, new: Object | None) -> Iterable[str]:
+    def _keys_affected_by_claim(
+        self, key: str, old: PersistentVolumeClaim | None, new: PersistentVolumeClaim | None
+    ) -> Iterable[str]:
         return [key, *_namespaces_awaiting_release(old, new)]
 
-    def _keys_affected_by_pod(self, key: str, old: Object | None, new: Object | None) -> Iterable[str]:
+    def _keys_affected_by_pod(self, key: str, old: Pod | None, new: Pod | None) -> Iterable[str]:
         """An update can also release a claim: the Pod has shut down, or a relist found a new Pod with its name."""
         return _namespaces_awaiting_release(*map(self.claims.get, claim_keys_of_pod(old))) if old else ()
 
 
-def _namespaces_awaiting_release(*claims: Object | None) -> list[str]:
+def _namespaces_awaiting_release(*claims: PersistentVolumeClaim | None) -> list[str]:
     return [claim["metadata"]["namespace"] for claim in claims if claim and protection.awaits_release(claim)]
 
 
@@ -234,7 +253,7 @@ class PvProtectionController(Controller):
     workers = 2
 
     def register_watches(self) -> None:
-        self.volumes = self.watch(VOLUMES)
+        self.volumes = self.watch(ResourceName["PersistentVolume"](VOLUMES))
 
     async def compute_actions(self, key: str, failure: Failure | None) -> list[Action]:
         volume = self.volumes.get(key)
@@ -249,8 +268,13 @@ class EphemeralVolumeController(Controller):
     workers = 2
 
     def register_watches(self) -> None:
-        self.pods = self.watch("pods", lambda key, old, new: (key,) if new and has_ephemeral_volumes(new) else ())
-        self.claims = self.watch(CLAIMS, lambda key, old, new: self._keys_affected_by_claim(key) if new is None else ())
+        self.pods = self.watch(
+            ResourceName["Pod"]("pods"), lambda key, old, new: (key,) if new and has_ephemeral_volumes(new) else ()
+        )
+        self.claims = self.watch(
+            ResourceName["PersistentVolumeClaim"](CLAIMS),
+            lambda key, old, new: self._keys_affected_by_claim(key) if new is None else (),
+        )
         index_pods_by_claim(self, self.pods)
 
     async def compute_actions(self, key: str, failure: Failure | None) -> list[Action]:

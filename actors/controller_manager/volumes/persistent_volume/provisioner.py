@@ -5,32 +5,37 @@ scheduled, so a claim binds immediately and its Pod can still run on any machine
 is the volume's location on a kubelet that shares the controller manager's data directory.
 """
 
-from collections.abc import Iterable
+from __future__ import annotations
+
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 from kubus.actors.controller_manager.control_loop.actions import Create
 from kubus.api.machine import volume_store
-from kubus.api.meta import Object
+from kubus.api.objects.default_classes import DEFAULT_STORAGE_CLASS_ANNOTATION
 from kubus.api.objects.local_volumes import PROVISIONED_BY, PROVISIONER, UNUSED
 from kubus.api.objects.volume_matching import (
     BOUND_BY_CONTROLLER,
     CLASSES,
     VOLUMES,
-    annotations,
     claim_reference,
     storage_class_name,
     volume_mode,
 )
 
+if TYPE_CHECKING:
+    from kubus.api_types.core_v1 import PersistentVolume, PersistentVolumeClaim, PersistentVolumeSpec
+    from kubus.api_types.meta_v1 import ObjectMeta
+    from kubus.api_types.storage_v1 import StorageClass
+
 DEFAULT_CLASS = "standard"
-IS_DEFAULT_CLASS_ANNOTATION = "storageclass.kubernetes.io/is-default-class"
 DELETABLE_HOST_PATH_ROOT = Path("/tmp")  # Kubernetes deletes user-created hostPath volumes only under this directory
 
 
 def create_default_class(binding_mode: str) -> Create:
     """Return the action that creates the default StorageClass."""
-    metadata = {"name": DEFAULT_CLASS, "annotations": {IS_DEFAULT_CLASS_ANNOTATION: "true"}}
-    obj = {
+    metadata: ObjectMeta = {"name": DEFAULT_CLASS, "annotations": {DEFAULT_STORAGE_CLASS_ANNOTATION: "true"}}
+    obj: StorageClass = {
         "kind": "StorageClass",
         "apiVersion": "storage.k8s.io/v1",
         "metadata": metadata,
@@ -42,18 +47,11 @@ def create_default_class(binding_mode: str) -> Create:
     return Create(CLASSES, obj, expected=False)
 
 
-def default_class_name(classes: Iterable[Object]) -> str:
-    """Return the name of the newest class that is marked as the default."""
-    marked = [item["metadata"] for item in classes if annotations(item).get(IS_DEFAULT_CLASS_ANNOTATION) == "true"]
-    newest = max(marked, key=lambda item: (item.get("creationTimestamp", ""), item["name"]), default=None)
-    return newest["name"] if newest is not None else ""
-
-
-def volume_name(claim: Object) -> str:
+def volume_name(claim: PersistentVolumeClaim) -> str:
     return f"pvc-{claim['metadata']['uid']}"
 
 
-def unsupported_claim_reason(claim: Object) -> str:
+def unsupported_claim_reason(claim: PersistentVolumeClaim) -> str:
     """Return why this provisioner cannot satisfy the claim, or "" if it can."""
     if volume_mode(claim) == "Block":
         return "volumeMode Block is not supported: volumes of this class are directories"
@@ -66,10 +64,10 @@ def unsupported_claim_reason(claim: Object) -> str:
     return ""
 
 
-def new_volume(claim: Object, storage_class: Object, data_dir: Path) -> Object:
+def new_volume(claim: PersistentVolumeClaim, storage_class: StorageClass, data_dir: Path) -> PersistentVolume:
     """Return a new PersistentVolume for a PVC, with its claimRef already set to that PVC."""
     name = volume_name(claim)
-    spec: Object = {
+    spec: PersistentVolumeSpec = {
         "capacity": {"storage": claim["spec"]["resources"]["requests"]["storage"]},
         "accessModes": list(claim["spec"]["accessModes"]),
         "persistentVolumeReclaimPolicy": storage_class.get("reclaimPolicy") or "Delete",
@@ -89,11 +87,11 @@ def new_volume(claim: Object, storage_class: Object, data_dir: Path) -> Object:
     }
 
 
-def create_volume(claim: Object, storage_class: Object, data_dir: Path) -> Create:
+def create_volume(claim: PersistentVolumeClaim, storage_class: StorageClass, data_dir: Path) -> Create:
     return Create(VOLUMES, new_volume(claim, storage_class, data_dir))
 
 
-def directory_to_remove(volume: Object) -> Path:
+def directory_to_remove(volume: PersistentVolume) -> Path:
     """Return the hostPath directory to delete for a user-created volume. Raises ValueError unless it is under /tmp."""
     source = volume["spec"].get("hostPath")
     if source is None:

@@ -3,7 +3,10 @@
 The data is removed before the object, because nothing would clean up the directory afterwards.
 """
 
+from __future__ import annotations as _annotations  # this module imports a function named `annotations`
+
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 from kubus.actors.controller_manager.control_loop.actions import (
     Action,
@@ -13,7 +16,7 @@ from kubus.actors.controller_manager.control_loop.actions import (
     conditional_patch,
 )
 from kubus.actors.controller_manager.volumes.persistent_volume import provisioner
-from kubus.api.meta import Object
+from kubus.api.meta import Object, is_terminating
 from kubus.api.objects.local_volumes import PROVISIONED_BY, is_local
 from kubus.api.objects.volume_matching import (
     AVAILABLE,
@@ -24,12 +27,14 @@ from kubus.api.objects.volume_matching import (
     RELEASED,
     VOLUMES,
     annotations,
-    is_deleting,
     phase_of,
 )
 
+if TYPE_CHECKING:
+    from kubus.api_types.core_v1 import PersistentVolume, PersistentVolumeClaim
 
-def reconcile_volume(volume: Object, claim: Object | None) -> tuple[Path | None, list[Action]]:
+
+def reconcile_volume(volume: PersistentVolume, claim: PersistentVolumeClaim | None) -> tuple[Path | None, list[Action]]:
     """Reconcile a PersistentVolume. Return a directory to remove first (or None) and the actions to run afterwards.
 
     `claim` is the existing PVC that the volume's claimRef names.
@@ -45,7 +50,7 @@ def reconcile_volume(volume: Object, claim: Object | None) -> tuple[Path | None,
     return None, _set_phase(volume, BOUND) if named else []  # the claim's reconcile completes the binding
 
 
-def _release_and_reclaim(volume: Object) -> tuple[Path | None, list[Action]]:
+def _release_and_reclaim(volume: PersistentVolume) -> tuple[Path | None, list[Action]]:
     """Mark a volume whose claim is gone as Released, and then apply its reclaim policy."""
     phase = phase_of(volume)
     if phase not in (RELEASED, FAILED):
@@ -53,14 +58,14 @@ def _release_and_reclaim(volume: Object) -> tuple[Path | None, list[Action]]:
         gone = ConfirmAbsent(CLAIMS, reference["namespace"], reference["name"], reference["uid"])
         return None, [gone, *_set_phase(volume, RELEASED)]
     policy = volume["spec"].get("persistentVolumeReclaimPolicy") or "Retain"
-    if policy == "Retain" or is_deleting(volume) or phase == FAILED:
+    if policy == "Retain" or is_terminating(volume) or phase == FAILED:
         return None, []
     if policy == "Recycle":
         return None, mark_volume_failed(volume, "VolumeFailedRecycle", "Recycle is not supported: use Retain or Delete")
     return _reclaim_by_deletion(volume)
 
 
-def _reclaim_by_deletion(volume: Object) -> tuple[Path | None, list[Action]]:
+def _reclaim_by_deletion(volume: PersistentVolume) -> tuple[Path | None, list[Action]]:
     if is_local(volume):
         return None, []  # the local-volume controller deletes it, on the machine that holds it
     try:
@@ -73,7 +78,7 @@ def _reclaim_by_deletion(volume: Object) -> tuple[Path | None, list[Action]]:
     return directory, [Delete.of(VOLUMES, volume, resource_version=metadata["resourceVersion"])]
 
 
-def _unbind_volume(volume: Object) -> tuple[Path | None, list[Action]]:
+def _unbind_volume(volume: PersistentVolume) -> tuple[Path | None, list[Action]]:
     """Release or unbind a PersistentVolume whose claimRef names a PVC that is bound to another volume."""
     is_disposable = volume["spec"].get("persistentVolumeReclaimPolicy") == "Delete" or is_local(volume)
     if PROVISIONED_BY in annotations(volume) and is_disposable:
@@ -86,7 +91,7 @@ def _unbind_volume(volume: Object) -> tuple[Path | None, list[Action]]:
     return None, [conditional_patch(VOLUMES, volume, changes)]
 
 
-def mark_volume_failed(volume: Object, reason: str, message: str) -> list[Action]:
+def mark_volume_failed(volume: PersistentVolume, reason: str, message: str) -> list[Action]:
     """Return the actions that mark a volume as Failed because its reclaim policy could not be applied."""
     status = {"phase": FAILED, "message": message}
     return [
@@ -95,7 +100,7 @@ def mark_volume_failed(volume: Object, reason: str, message: str) -> list[Action
     ]
 
 
-def _set_phase(volume: Object, phase: str) -> list[Action]:
+def _set_phase(volume: PersistentVolume, phase: str) -> list[Action]:
     if phase_of(volume) == phase:
         return []
     return [conditional_patch(VOLUMES, volume, {"status": {"phase": phase, "message": None}}, "status")]

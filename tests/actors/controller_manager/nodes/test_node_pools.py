@@ -245,10 +245,14 @@ def volume_on(name):
     return {"kind": "PersistentVolume", "apiVersion": "v1", "metadata": {"name": "pv"}, "spec": spec}
 
 
-def test_a_pod_whose_volume_is_on_another_machine_grows_only_a_local_pool():
-    waiting = needing("p")
-    waiting["spec"]["volumes"] = [{"name": "v", "persistentVolumeClaim": {"claimName": "data"}}]
-    wanted = PoolDemand([waiting], lambda name: [], claims_with_local_data([volume_on("gone")]))
+@pytest.mark.parametrize(
+    "source", [{"persistentVolumeClaim": {"claimName": "p-data"}}, {"ephemeral": {"volumeClaimTemplate": {"spec": {}}}}]
+)
+def test_a_pod_whose_volume_is_on_another_machine_grows_only_a_local_pool(source):
+    waiting, volume = needing("p"), volume_on("gone")
+    waiting["spec"]["volumes"] = [{"name": "data", **source}]
+    volume["spec"]["claimRef"]["name"] = "p-data"
+    wanted = PoolDemand([waiting], lambda name: [], claims_with_local_data([volume]))
     assert wanted.nodes_to_add("cloud", pool(max=3, hook=["make"]), []) == 0
     assert wanted.nodes_to_add("web", pool(max=3), []) == 1
 
@@ -296,7 +300,29 @@ def listening(name, node=None):
     return found
 
 
-@pytest.mark.parametrize("make", [avoiding, listening])
+def listening_in_sidecar(name, node=None):
+    found = needing(name, cpu="10m", node=node)
+    ports = [{"containerPort": 80, "hostPort": 80}]
+    found["spec"]["initContainers"] = [{"name": "proxy", "restartPolicy": "Always", "ports": ports}]
+    return found
+
+
+@pytest.mark.parametrize(("second_ip", "nodes"), [("127.0.0.2", 1), ("127.0.0.1", 2), ("0.0.0.0", 2)])
+def test_pods_share_a_node_if_their_host_port_is_on_different_addresses(second_ip, nodes):
+    first, second = listening("p"), listening("q")
+    first["spec"]["containers"][0]["ports"][0]["hostIP"] = "127.0.0.1"
+    second["spec"]["containers"][0]["ports"][0]["hostIP"] = second_ip
+    assert demand([first, second]).nodes_to_add("web", pool(max=5), []) == nodes
+
+
+def test_a_pod_that_is_being_shrunk_still_occupies_its_allocated_resources():
+    moving, shrinking = needing("p", "1", "a"), needing("q", "1", "b")
+    assert idle([moving, shrinking]) == {"a"}
+    shrinking["status"]["containerStatuses"] = [{"name": "c", "allocatedResources": {"cpu": "4"}}]
+    assert idle([moving, shrinking]) == set()
+
+
+@pytest.mark.parametrize("make", [avoiding, listening, listening_in_sidecar])
 def test_pods_that_cannot_share_a_node_get_one_each_and_keep_it(make):
     assert demand([make("p"), make("q")]).nodes_to_add("web", pool(max=5), []) == 2
     nodes = {name: sized(name) for name in "ab"}

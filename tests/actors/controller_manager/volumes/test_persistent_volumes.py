@@ -324,6 +324,18 @@ def selected(name: str = "w1", **annotations: str) -> dict[str, str]:
     return {"volume.kubernetes.io/selected-node": name} | annotations
 
 
+@pytest.mark.parametrize("domain", ["storageclass.kubernetes.io", "storageclass.beta.kubernetes.io"])
+def test_binder_assigns_the_first_by_name_of_equally_new_default_classes(domain):
+    simulation = Simulation(0, [PersistentVolumeBinder])
+    world = simulation.world
+    world.put("persistentvolumeclaims", plain(claim(storage_class=None)))
+    for name in ("a", "b"):
+        marked = {"name": name, "annotations": {f"{domain}/is-default-class": "true"}}
+        world.put("storageclasses.storage.k8s.io", {"metadata": marked, "provisioner": "example.com/disks"})
+    simulation.run()
+    assert world.all("persistentvolumeclaims")[0]["spec"].get("storageClassName") == "a"
+
+
 def test_a_bound_claim_keeps_its_capacity():
     """The resizer updates the claim's capacity, after it has also expanded the file system."""
     bound = claim(spec={"volumeName": "pv"}, annotations={"pv.kubernetes.io/bind-completed": "yes"})
