@@ -24,7 +24,7 @@ def addresses_of(service: dict[str, Any] | None) -> list[str]:
     return (service["spec"].get("clusterIPs") or [first]) if service is not None and first else []
 
 
-def address_of(service: dict[str, Any] | None) -> str:
+def address_of(service: ReadOnlyObject | None) -> str:
     """Return a Service's cluster IP, or "" if the Service is missing or headless."""
     address = service["spec"].get("clusterIP") if service is not None else ""
     return address if address and address != "None" else ""

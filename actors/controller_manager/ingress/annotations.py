@@ -4,15 +4,21 @@ An annotation that may restrict access is either enforced, or all requests for i
 annotations that cannot be applied only cause a warning.
 """
 
+from __future__ import annotations
+
 import base64
 import ipaddress
 import re
 from collections.abc import Callable, Mapping
+from typing import TYPE_CHECKING
 
 from msgspec.structs import replace
 
-from kubus.api.meta import Object
 from kubus.api.objects.ingress import BACKEND_PROTOCOLS, MAX_PATH_BYTES, AccessRules, RouteOptions
+
+if TYPE_CHECKING:
+    from kubus.api_types.core_v1 import Secret
+    from kubus.api_types.networking_v1 import Ingress
 
 NGINX_PREFIX = "nginx.ingress.kubernetes.io/"
 CONTROLLER_ANNOTATION = re.compile(
@@ -42,7 +48,7 @@ USER_AND_HASH = re.compile(
 class ParsedAnnotations:
     """The route options and warnings for the annotations of one Ingress."""
 
-    def __init__(self, annotations: Mapping[str, str], namespace: str, find_secret: Callable[[str], Object | None]):
+    def __init__(self, annotations: Mapping[str, str], namespace: str, find_secret: Callable[[str], Secret | None]):
         self._unread = {name: value.strip() for name, value in annotations.items() if CONTROLLER_ANNOTATION.match(name)}
         self._namespace, self._find_secret = namespace, find_secret
         self._refusals: list[str] = []
@@ -147,7 +153,7 @@ class ParsedAnnotations:
         return tuple({entry[1]: entry[2] for entry in reversed(entries) if entry}.items())  # the first entry counts
 
 
-def is_canary(ingress: Object) -> bool:
+def is_canary(ingress: Ingress) -> bool:
     return (ingress["metadata"].get("annotations") or {}).get(NGINX_PREFIX + "canary") in TRUE_VALUES
 
 

@@ -5,11 +5,14 @@ not allow the cluster to impersonate other sites. Clients reject the wildcard `*
 top-level domain, so the certificate lists each name.
 """
 
+from __future__ import annotations
+
 import base64
 import datetime
 import functools
 import ipaddress
 from collections.abc import Collection
+from typing import TYPE_CHECKING
 
 from cryptography import x509
 from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
@@ -18,7 +21,8 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.asymmetric.types import PrivateKeyTypes
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
-from kubus.api.meta import Object
+if TYPE_CHECKING:
+    from kubus.api_types.core_v1 import Secret
 
 CA_LIFETIME = datetime.timedelta(days=3650)
 LIFETIME = datetime.timedelta(days=365)
@@ -32,7 +36,7 @@ class InvalidCertificateError(Exception):
     """A Secret does not contain a certificate and its private key. The message never contains the key."""
 
 
-def pem_of_secret(secret: Object) -> str:
+def pem_of_secret(secret: Secret) -> str:
     """Return the certificate chain and key of a TLS Secret as one PEM text. Raises InvalidCertificateError."""
     data = secret.get("data") or {}
     return _normalize_pem(data.get("tls.crt") or "", data.get("tls.key") or "")
@@ -58,7 +62,7 @@ def _normalize_pem(encoded_chain: str, encoded_key: str) -> str:
     return b"".join([*map(_certificate_pem, chain), _key_pem(key)]).decode()
 
 
-def create_ca(now: datetime.datetime) -> Object:
+def create_ca(now: datetime.datetime) -> dict[str, str]:
     """Create a CA for names under `localhost`, and return it as the `data` of a TLS Secret."""
     key, name = ec.generate_private_key(ec.SECP256R1()), _x509_name("Kubus Ingress CA")
     loopback = (x509.IPAddress(ipaddress.ip_network(network)) for network in ("127.0.0.0/8", "::1/128"))
@@ -77,7 +81,7 @@ def create_ca(now: datetime.datetime) -> Object:
     return {file: base64.b64encode(content).decode() for file, content in files.items()}
 
 
-def ensure_default_certificate(current: str, ca_secret: Object, hosts: Collection[str], now: datetime.datetime) -> str:
+def ensure_default_certificate(current: str, ca_secret: Secret, hosts: Collection[str], now: datetime.datetime) -> str:
     """Return `current` if it is still valid for the `localhost` names among `hosts`, and otherwise a new PEM text.
 
     Raises InvalidCertificateError if the CA's Secret is invalid.

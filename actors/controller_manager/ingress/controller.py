@@ -6,8 +6,11 @@ has an IngressClass. When the last such Ingress is deleted, the controller delet
 and 443 and stops HAProxy.
 """
 
+from __future__ import annotations
+
 import datetime
 from collections.abc import Iterable
+from typing import TYPE_CHECKING
 
 from kubus.actors.controller_manager.control_loop.actions import (
     ERROR_PLACEHOLDER,
@@ -22,7 +25,6 @@ from kubus.actors.controller_manager.control_loop.actions import (
     conditional_patch,
 )
 from kubus.actors.controller_manager.control_loop.controller import Controller
-from kubus.actors.controller_manager.endpoints.slices import ENDPOINT_SLICES, service_key_of_slice
 from kubus.actors.controller_manager.ingress import certificates
 from kubus.actors.controller_manager.ingress.routing import (
     MergedIngresses,
@@ -30,15 +32,24 @@ from kubus.actors.controller_manager.ingress.routing import (
     merge_ingresses,
     referenced_secrets,
 )
-from kubus.actors.controller_manager.load_balancer.reconcile import ingress_ips, load_balancer_ingress
-from kubus.actors.controller_manager.objects.pods import is_terminating
 from kubus.api.cluster_dns import OWNER, OWNER_LABEL
 from kubus.api.errors import none_if_not_found
-from kubus.api.meta import Object, key_of
+from kubus.api.meta import is_terminating, key_of
+from kubus.api.names import unambiguous_address
 from kubus.api.objects import ingress as contract
+from kubus.api.objects.services import service_key_of_slice
 from kubus.runtime.informer import Informer
+from kubus.runtime.objects import ResourceName
+
+if TYPE_CHECKING:
+    from kubus.api_types.core_v1 import Secret, Service, ServiceSpec
+    from kubus.api_types.discovery_v1 import EndpointSlice
+    from kubus.api_types.meta_v1 import ObjectMeta
+    from kubus.api_types.networking_v1 import Ingress, IngressClass, IngressClassSpec
 
 INGRESSES, INGRESS_CLASSES = contract.RESOURCE, "ingressclasses.networking.k8s.io"
+SECRETS = ResourceName["Secret"]("secrets")
+ENDPOINT_SLICES = ResourceName["EndpointSlice"]("endpointslices.discovery.k8s.io")
 CONTROLLER_NAME = "kubus.io/ingress"
 DEFAULT_CLASS_ANNOTATION = "ingressclass.kubernetes.io/is-default-class"
 CA_SECRET_NAME = "kubus-ingress-ca"
@@ -61,27 +72,29 @@ class IngressController(Controller):
         self._reported: set[tuple[str, str]] = set()  # Ingress UID and warning
         self._reported_at_s = self.clock.monotonic()
         self._served: set[str] = set()  # UIDs of the Ingresses that the last reconcile served
-        self.ingresses = self.watch(INGRESSES, lambda key, old, new: [contract.KEY])
-        self.classes = self.watch(INGRESS_CLASSES, lambda key, old, new: [contract.KEY])
-        self.services = self.watch("services", self._keys_affected_by_service_or_secret)
+        self.ingresses = self.watch(ResourceName["Ingress"](INGRESSES), lambda key, old, new: [contract.KEY])
+        self.classes = self.watch(ResourceName["IngressClass"](INGRESS_CLASSES), lambda key, old, new: [contract.KEY])
+        self.services = self.watch(ResourceName["Service"]("services"), self._keys_affected_by_service_or_secret)
         self.secrets = self.watch(
-            "secrets", self._keys_affected_by_service_or_secret, field_selector=f"type={TLS_SECRET_TYPE}"
+            SECRETS, self._keys_affected_by_service_or_secret, field_selector=f"type={TLS_SECRET_TYPE}"
         )
         # Secrets of other types can be many and large, so only those that an Ingress names are read and kept.
-        self._secret_metadata: Informer = self.cache("secrets", metadata_only=True)
+        self._secret_metadata: Informer[Secret] = self.cache(SECRETS, metadata_only=True)
         self._secret_metadata.on_change(self._on_secret_metadata_changed)
-        self._other_secrets: dict[str, Object] = {}
+        self._other_secrets: dict[str, Secret] = {}
         self.slices = self.watch(ENDPOINT_SLICES, self._keys_affected_by_slice)
         self.caches.index(self.slices, _BY_SERVICE, lambda found: [service_key_of_slice(found)])
 
-    def _keys_affected_by_service_or_secret(self, key: str, old: Object | None, new: Object | None) -> Iterable[str]:
+    def _keys_affected_by_service_or_secret(
+        self, key: str, old: Service | Secret | None, new: Service | Secret | None
+    ) -> Iterable[str]:
         return [contract.KEY] if key in self._referenced else []
 
-    def _on_secret_metadata_changed(self, key: str, old: Object | None, new: Object | None) -> None:
+    def _on_secret_metadata_changed(self, key: str, old: Secret | None, new: Secret | None) -> None:
         if key in self._referenced:
             self.triggers.enqueue([contract.KEY], None)
 
-    async def _read_other_secrets(self, served: list[Object]) -> None:
+    async def _read_other_secrets(self, served: list[Ingress]) -> None:
         """Read the referenced Secrets that do not have the TLS type, if they are new or have changed."""
         keys = {key for ingress in served for key in referenced_secrets(ingress)}
         self._referenced |= keys  # before the first read, so that a change during a read causes another reconcile
@@ -91,14 +104,12 @@ class IngressController(Controller):
                 continue
             metadata, secret = listed["metadata"], self._other_secrets.get(key)
             if secret is None or secret["metadata"]["resourceVersion"] != metadata["resourceVersion"]:
-                secret = await none_if_not_found(
-                    self.context.api.get("secrets", metadata["name"], metadata["namespace"])
-                )
+                secret = await none_if_not_found(self.context.api.get(SECRETS, metadata["name"], metadata["namespace"]))
             if secret is not None:
                 secrets[key] = secret
         self._other_secrets = secrets
 
-    def _keys_affected_by_slice(self, key: str, old: Object | None, new: Object | None) -> Iterable[str]:
+    def _keys_affected_by_slice(self, key: str, old: EndpointSlice | None, new: EndpointSlice | None) -> Iterable[str]:
         return [contract.KEY for found in (old, new) if found and service_key_of_slice(found) in self._headless]
 
     async def compute_actions(self, key: str, failure: Failure | None) -> list[Action]:
@@ -118,18 +129,18 @@ class IngressController(Controller):
         warnings = self._new_warnings(MergedIngresses())
         return [*released, *warnings, *deletions, *([RequeueAfter(RESYNC_PERIOD_S)] if self._reported else [])]
 
-    def _clear_status_of_unserved_ingresses(self, served: list[Object], service: Object | None) -> list[Action]:
+    def _clear_status_of_unserved_ingresses(self, served: list[Ingress], service: Service | None) -> list[Action]:
         """Return actions that clear the status of the Ingresses that are no longer served, and record an Event."""
         before, self._served = self._served, {ingress["metadata"]["uid"] for ingress in served}
         uids = before - self._served
         released = [ingress for ingress in self.ingresses.list() if ingress["metadata"]["uid"] in uids]
         message = f"the built-in controller no longer serves this Ingress; it serves the class {contract.CLASS_NAME}"
-        with_own_addresses = [ingress for ingress in released if ingress_ips(ingress) == ingress_ips(service or {})]
+        with_own_addresses = [ingress for ingress in released if _status_ips(ingress) == _status_ips(service)]
         events = [EmitEvent(ingress, "Normal", "Released", message) for ingress in released]
         return [*events, *_status_updates(with_own_addresses, None)]
 
     def _actions_for_ingresses(
-        self, served: list[Object], service: Object | None, secret: Object | None
+        self, served: list[Ingress], service: Service | None, secret: Secret | None
     ) -> list[Action]:
         failed = EmitEvent(served[0], "Warning", "SyncFailed", f"could not set up Ingress: {ERROR_PLACEHOLDER}")
         now = datetime.datetime.fromtimestamp(self.clock.wall(), datetime.UTC)
@@ -149,19 +160,19 @@ class IngressController(Controller):
         actions += _status_updates(served, service)
         return [*self._new_warnings(merged), *actions]
 
-    def _merge_ingress_routes(self, served: list[Object]) -> MergedIngresses:
+    def _merge_ingress_routes(self, served: list[Ingress]) -> MergedIngresses:
         """Merge the Ingresses into one routing table, and remember which Services and Secrets they reference."""
         self._referenced, self._headless = {contract.KEY, CA_SECRET_KEY}, set()
 
-        def find_service(key: str) -> Object | None:
+        def find_service(key: str) -> Service | None:
             self._referenced.add(key)
             return self.services.get(key)
 
-        def find_slices(key: str) -> list[Object]:
+        def find_slices(key: str) -> list[EndpointSlice]:
             self._headless.add(key)
             return self.slices.by_index(_BY_SERVICE, key)
 
-        def find_secret(key: str) -> Object | None:
+        def find_secret(key: str) -> Secret | None:
             self._referenced.add(key)
             return self.secrets.get(key) or self._other_secrets.get(key)
 
@@ -178,7 +189,7 @@ class IngressController(Controller):
         reported, self._reported = self._reported, set(current)
         return [event for identity, event in current.items() if identity not in reported]
 
-    def _warnings_of(self, ingress: Object, merged: MergedIngresses) -> list[tuple[str, str]]:
+    def _warnings_of(self, ingress: Ingress, merged: MergedIngresses) -> list[tuple[str, str]]:
         """Return the reason and message of each warning for an Ingress."""
         if key_of(ingress) in merged.warnings:
             return [("NotFullyServed", warning) for warning in merged.warnings[key_of(ingress)]]
@@ -192,21 +203,28 @@ class IngressController(Controller):
         return [("UnknownIngressClass", message)]
 
 
-def _status_updates(served: list[Object], service: Object | None) -> list[Action]:
+def _status_ips(obj: Ingress | Service | None) -> list[str]:
+    status = obj.get("status") if obj else None
+    load_balancer = status.get("loadBalancer") if status else None
+    points = load_balancer.get("ingress") if load_balancer else None
+    return [unambiguous_address(point["ip"]) for point in points or () if point.get("ip")]
+
+
+def _status_updates(served: list[Ingress], service: Service | None) -> list[Action]:
     """Return the patches that copy the load balancer addresses of the Ingress Service into each Ingress's status."""
-    addresses = [{"ip": address} for address in ingress_ips(service or {})]
+    addresses = [{"ip": address} for address in _status_ips(service)]
     status = {"status": {"loadBalancer": {"ingress": addresses or None}}}
     patches = [
         conditional_patch(INGRESSES, each, status, "status")
         for each in served
-        if load_balancer_ingress(each) != addresses
+        if (((each.get("status") or {}).get("loadBalancer") or {}).get("ingress") or []) != addresses
     ]
     return [Batch(tuple(patches), tolerant=True)] if patches else []
 
 
 def served_ingresses(
-    ingresses: Iterable[Object], classes: Iterable[Object], more_names: Iterable[str] = ()
-) -> list[Object]:
+    ingresses: Iterable[Ingress], classes: Iterable[IngressClass], more_names: Iterable[str] = ()
+) -> list[Ingress]:
     """Return the Ingresses that the built-in controller serves."""
     by_name = {each["metadata"]["name"]: each for each in classes}
     own = {name for name, each in by_name.items() if each["spec"].get("controller") == CONTROLLER_NAME}
@@ -219,7 +237,7 @@ def served_ingresses(
 
 
 def _publish_routing_table(
-    merged: MergedIngresses, secret: Object | None, ca: Object, now: datetime.datetime, failed: EmitEvent
+    merged: MergedIngresses, secret: Secret | None, ca: Secret, now: datetime.datetime, failed: EmitEvent
 ) -> list[Action]:
     published = contract.decode_routing_table(secret)
     hosts = {route.host for route in merged.routes}
@@ -234,11 +252,11 @@ def _publish_routing_table(
     return [Update("secrets", {**secret, "data": data}, failed=failed)]
 
 
-def _managed_object_metadata(name: str) -> Object:
+def _managed_object_metadata(name: str) -> ObjectMeta:
     return {"name": name, "namespace": contract.NAMESPACE, "labels": {OWNER_LABEL: OWNER}}
 
 
-def _tls_secret(name: str, data: Object) -> Object:
+def _tls_secret(name: str, data: dict[str, str]) -> Secret:
     return {
         "apiVersion": "v1",
         "kind": "Secret",
@@ -248,13 +266,16 @@ def _tls_secret(name: str, data: Object) -> Object:
     }
 
 
-def _load_balancer_service() -> Object:
-    ports = [{"name": name, "port": port} for name, port in contract.PORTS.items()]
-    spec = {"type": "LoadBalancer", "allocateLoadBalancerNodePorts": False, "ports": ports}
+def _load_balancer_service() -> Service:
+    spec: ServiceSpec = {
+        "type": "LoadBalancer",
+        "allocateLoadBalancerNodePorts": False,
+        "ports": [{"name": name, "port": port} for name, port in contract.PORTS.items()],
+    }
     return {"apiVersion": "v1", "kind": "Service", "metadata": _managed_object_metadata(contract.NAME), "spec": spec}
 
 
-def _ingress_class() -> Object:
-    metadata = {"name": contract.CLASS_NAME, "labels": {OWNER_LABEL: OWNER}}
-    spec = {"controller": CONTROLLER_NAME}
+def _ingress_class() -> IngressClass:
+    metadata: ObjectMeta = {"name": contract.CLASS_NAME, "labels": {OWNER_LABEL: OWNER}}
+    spec: IngressClassSpec = {"controller": CONTROLLER_NAME}
     return {"apiVersion": "networking.k8s.io/v1", "kind": "IngressClass", "metadata": metadata, "spec": spec}

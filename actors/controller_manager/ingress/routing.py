@@ -4,9 +4,12 @@ An exact host takes precedence over a wildcard, and a wildcard over a rule witho
 path wins, and an Exact path wins over a Prefix. If two Ingresses claim the same path or TLS host, the older one wins.
 """
 
+from __future__ import annotations
+
 import re
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
+from typing import TYPE_CHECKING
 
 import msgspec
 from msgspec.structs import replace
@@ -14,7 +17,7 @@ from msgspec.structs import replace
 from kubus.actors.controller_manager.ingress.annotations import NGINX_PREFIX, ParsedAnnotations, is_canary
 from kubus.actors.controller_manager.ingress.certificates import InvalidCertificateError, pem_of_secret
 from kubus.api import cluster_dns
-from kubus.api.meta import Object, key_of
+from kubus.api.meta import key_of
 from kubus.api.names import unambiguous_address
 from kubus.api.objects.ingress import (
     MAX_PATH_BYTES,
@@ -24,6 +27,12 @@ from kubus.api.objects.ingress import (
     RouteOptions,
     refusal_for,
 )
+from kubus.api.objects.services import is_endpoint_ready
+
+if TYPE_CHECKING:
+    from kubus.api_types.core_v1 import Secret, Service
+    from kubus.api_types.discovery_v1 import EndpointSlice
+    from kubus.api_types.networking_v1 import HTTPIngressPath, Ingress, IngressBackend
 
 MAX_MERGED_BYTES = MAX_ROUTING_TABLE_BYTES // 2
 MAX_REFUSAL_BYTES = MAX_ROUTING_TABLE_BYTES // 3  # the rest of the table is for the default certificate
@@ -36,9 +45,9 @@ Rank = tuple[int, ...]  # the matching route with the lowest rank applies
 class ObjectLookups:
     """Functions that find the objects that an Ingress references, by namespace/name."""
 
-    service: Callable[[str], Object | None]
-    endpoint_slices: Callable[[str], Iterable[Object]]  # takes the key of their Service
-    secret: Callable[[str], Object | None]
+    service: Callable[[str], Service | None]
+    endpoint_slices: Callable[[str], Iterable[EndpointSlice]]  # takes the key of their Service
+    secret: Callable[[str], Secret | None]
 
 
 @dataclass(slots=True)
@@ -49,7 +58,7 @@ class MergedIngresses:
     dns_address: str = ""
 
 
-def merge_ingresses(ingresses: Iterable[Object], lookups: ObjectLookups) -> MergedIngresses:
+def merge_ingresses(ingresses: Iterable[Ingress], lookups: ObjectLookups) -> MergedIngresses:
     merged, size, refusal_size = MergedIngresses(), 0, 0
     owners: dict[tuple[str, ...], str] = {}
     ranked: list[tuple[Rank, Route]] = []
@@ -60,8 +69,8 @@ def merge_ingresses(ingresses: Iterable[Object], lookups: ObjectLookups) -> Merg
         for host, path in _paths_of(ingress)
         if annotations.makes_regex(path.get("path") or "/")
     }
-    for ingress, annotations in annotated:
-        parsed = _ParsedIngress(ingress, annotations, lookups, owners, regex_hosts)
+    for ingress, parsed_annotations in annotated:
+        parsed = _ParsedIngress(ingress, parsed_annotations, lookups, owners, regex_hosts)
         merged.warnings[parsed.key] = parsed.warnings
         added = _encoded_size([*(route for _, route in parsed.routes), *parsed.certificates])
         if size + added <= MAX_MERGED_BYTES:
@@ -85,7 +94,7 @@ def merge_ingresses(ingresses: Iterable[Object], lookups: ObjectLookups) -> Merg
     return merged
 
 
-def referenced_secrets(ingress: Object) -> list[str]:
+def referenced_secrets(ingress: Ingress) -> list[str]:
     """Return the keys of the Secrets that the merge may look up for an Ingress."""
     metadata, prefix = ingress["metadata"], f"{ingress['metadata']['namespace']}/"
     names = [tls.get("secretName") for tls in (ingress.get("spec") or {}).get("tls") or ()]
@@ -93,17 +102,17 @@ def referenced_secrets(ingress: Object) -> list[str]:
     return [prefix + name for name in names if name]
 
 
-def _seniority(ingress: Object) -> tuple[bool, str, str]:
+def _seniority(ingress: Ingress) -> tuple[bool, str, str]:
     """A canary comes last. Its weight has no effect, so it would otherwise take all requests from a newer Ingress."""
     return is_canary(ingress), ingress["metadata"]["creationTimestamp"], key_of(ingress)
 
 
-def _parse_annotations(ingress: Object, lookups: ObjectLookups) -> ParsedAnnotations:
+def _parse_annotations(ingress: Ingress, lookups: ObjectLookups) -> ParsedAnnotations:
     metadata = ingress["metadata"]
     return ParsedAnnotations(metadata.get("annotations") or {}, metadata["namespace"], lookups.secret)
 
 
-def _paths_of(ingress: Object) -> list[tuple[str, Object]]:
+def _paths_of(ingress: Ingress) -> list[tuple[str, HTTPIngressPath]]:
     rules = (ingress.get("spec") or {}).get("rules") or ()
     return [(rule.get("host") or "", path) for rule in rules for path in (rule.get("http") or {}).get("paths") or ()]
 
@@ -136,7 +145,7 @@ class _ParsedIngress:
 
     def __init__(
         self,
-        ingress: Object,
+        ingress: Ingress,
         annotations: ParsedAnnotations,
         lookups: ObjectLookups,
         owners: dict[tuple[str, ...], str],
@@ -182,7 +191,7 @@ class _ParsedIngress:
             options = replace(self._options(host, "/"), redirect=(302, self._annotations.app_root))
             self.routes.append((_rank(host, "/", is_exact=True), Route(host, "/", True, (), options=options)))
 
-    def _add_path(self, host: str, path: Object) -> None:
+    def _add_path(self, host: str, path: HTTPIngressPath) -> None:
         path_type, text = path.get("pathType"), path.get("path") or "/"
         is_exact, follows_nginx = path_type == "Exact", path_type == "ImplementationSpecific"
         has_regex_host = (self._namespace, host) in self._regex_hosts
@@ -205,13 +214,13 @@ class _ParsedIngress:
         has_tls = not self._tls_hosts.isdisjoint((host, f"*.{host.partition('.')[2]}"))
         return self._annotations.options_for(path, has_tls=has_tls)
 
-    def _with_backend(self, route: Route, backend: Object) -> Route:
+    def _with_backend(self, route: Route, backend: IngressBackend) -> Route:
         target = () if route.options.redirect else self._resolve_backend(backend)
         if isinstance(target, _ExternalName):
             return replace(route, external=(target.name, target.port))
         return replace(route, addresses=target)
 
-    def _resolve_backend(self, backend: Object) -> Addresses | _ExternalName:
+    def _resolve_backend(self, backend: IngressBackend) -> Addresses | _ExternalName:
         """Return the cluster IP of a backend's Service, or its ready endpoints if the Service is headless."""
         if not (reference := backend.get("service")):
             return self._unavailable_backend("resource backends are not supported")
@@ -226,8 +235,10 @@ class _ParsedIngress:
         if spec.get("type") == "ExternalName" and (port or attribute == "port"):  # such a Service need not list ports
             if not _dns_address(self._lookups):
                 return self._unavailable_backend(f"the cluster has no DNS Service that could resolve Service {key}")
-            number = port.get("targetPort") if port else value
-            return _ExternalName(spec["externalName"], number if isinstance(number, int) else (port or {})["port"])
+            if port is None:
+                return _ExternalName(spec["externalName"], wanted["number"])
+            number = port.get("targetPort")
+            return _ExternalName(spec["externalName"], number if isinstance(number, int) else port["port"])
         if port is None:
             return self._unavailable_backend(f"Service {key} has no TCP port {value}")
         if spec.get("clusterIP") != "None":
@@ -257,14 +268,14 @@ class _ParsedIngress:
             self.certificates.append(Certificate(key, claimed, pem))
 
 
-def _ready_endpoints(slices: Iterable[Object], port_name: str) -> Addresses:
-    found = {
-        (unambiguous_address(endpoint["addresses"][0]), port["port"])
+def _ready_endpoints(slices: Iterable[EndpointSlice], port_name: str) -> Addresses:
+    addresses = {
+        (unambiguous_address(ips[0]), port["port"])
         for endpoint_slice in slices
         if endpoint_slice.get("addressType") != "FQDN"
         for port in endpoint_slice.get("ports") or ()
         if port.get("port") and (port.get("name") or "") == port_name
         for endpoint in endpoint_slice.get("endpoints") or ()
-        if endpoint.get("addresses") and (endpoint.get("conditions") or {}).get("ready") is not False
+        if (ips := endpoint.get("addresses")) and is_endpoint_ready(endpoint)
     }
-    return tuple(sorted(found))
+    return tuple(sorted(addresses))
