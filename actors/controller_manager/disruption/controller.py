@@ -26,7 +26,7 @@ from kubus.runtime.informer import Informer
 from kubus.runtime.objects import ResourceName
 
 if TYPE_CHECKING:
-    from kubus.actors.controller_manager.objects.pods import Replicated
+    from kubus.actors.controller_manager.disruption.scale import Replicated
     from kubus.api_types.core_v1 import Pod
     from kubus.api_types.meta_v1 import ObjectMeta
     from kubus.api_types.policy_v1 import PodDisruptionBudget

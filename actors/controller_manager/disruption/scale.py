@@ -15,10 +15,12 @@ from kubus.api.errors import ApiError
 from kubus.api.meta import controller_of
 
 if TYPE_CHECKING:
-    from kubus.actors.controller_manager.objects.pods import Replicated
+    from kubus.api_types.apps_v1 import Deployment, ReplicaSet, StatefulSet
     from kubus.api_types.autoscaling_v1 import Scale
-    from kubus.api_types.core_v1 import Pod
+    from kubus.api_types.core_v1 import Pod, ReplicationController
     from kubus.api_types.meta_v1 import OwnerReference
+
+    Replicated = Deployment | ReplicaSet | ReplicationController | StatefulSet
 
 # Maps (group, kind) to the resource for owners whose replica count is cached.
 CACHED_OWNER_RESOURCES = {

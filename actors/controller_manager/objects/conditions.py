@@ -17,7 +17,7 @@ class HasConditions(TypedDict, Generic[ObjectT], total=False):
 
 
 def set_condition(
-    status: HasConditions[ObjectT] | Object, type_: str, value: str, reason: str, message: str, now: float
+    status: HasConditions[ObjectT], type_: str, value: str, reason: str, message: str, now: float
 ) -> None:
     conditions = status.get("conditions")
     status["conditions"] = meta.set_condition(conditions, type_, value, reason, message, meta.rfc3339(now))
@@ -28,14 +28,16 @@ def with_observed_condition(
 ) -> Object:
     """Return a copy of an object's status with a metav1.Condition, which has a message and the object's generation."""
     status = dict(obj.get("status") or {})
-    set_condition(status, type_, value, reason, message, now)
+    status["conditions"] = meta.set_condition(
+        status.get("conditions"), type_, value, reason, message, meta.rfc3339(now)
+    )
     condition = next(entry for entry in status["conditions"] if entry["type"] == type_)
     condition["message"] = message
     set_or_remove_fields(condition, {"observedGeneration": obj["metadata"].get("generation", 0)})
     return status
 
 
-def remove_condition(status: HasConditions[ObjectT] | Object, type_: str) -> None:
+def remove_condition(status: HasConditions[ObjectT], type_: str) -> None:
     conditions = status.get("conditions")
     if not conditions:
         return

@@ -27,13 +27,13 @@ from kubus.actors.controller_manager.autoscaling.reconcile import (
     report_scale_error,
 )
 from kubus.actors.controller_manager.control_loop.actions import Action, EmitEvent, Failure, RequeueAfter, Update
-from kubus.actors.controller_manager.objects.pods import is_ready
 from kubus.actors.controller_manager.objects.scales import RestMapper
 from kubus.actors.controller_manager.workloads.replicaset.controller import ReplicaSetController
 from kubus.api import features
 from kubus.api.config import ClusterConfig, ControllerConfig
 from kubus.api.errors import ApiError, not_found
 from kubus.api.meta import get_condition, rfc3339
+from kubus.api.objects.pods import is_ready
 from tests.actors.controller_manager.objects import NOW, Object, metadata, pod, replica_set
 from tests.actors.controller_manager.simulation import Simulation
 

@@ -8,10 +8,12 @@ from kubus.actors.controller_manager.endpoints.controller import (
     EndpointSliceMirroringController,
 )
 from kubus.actors.controller_manager.garbage_collector.controller import GarbageCollector
-from kubus.actors.controller_manager.objects.pods import condition, is_active, is_ready, replicas_of
 from kubus.actors.controller_manager.workloads.deployment.controller import DeploymentController
 from kubus.actors.controller_manager.workloads.deployment.strategy import max_surge, min_available
 from kubus.actors.controller_manager.workloads.replicaset.controller import ReplicaSetController
+from kubus.api.meta import condition_of
+from kubus.api.objects.pods import is_active, is_ready
+from kubus.api.objects.rollout import replicas_of
 from tests.actors.controller_manager.objects import deployment, plain, pod, reference, replica_set, service, template
 from tests.actors.controller_manager.simulation import Simulation
 
@@ -78,7 +80,7 @@ def test_rolling_update_stays_within_limits(seed, surge, unavailable):
     world = simulation.world
     (found,) = world.all("deployments.apps")
     assert len(active_pods(world, "web:2")) == len(active_pods(world)) == 7
-    assert condition(found, "Progressing")["reason"] == "NewReplicaSetAvailable"
+    assert condition_of(found, "Progressing")["reason"] == "NewReplicaSetAvailable"
     assert found["status"]["observedGeneration"] == found["metadata"]["generation"]
     assert found["metadata"]["annotations"]["deployment.kubernetes.io/revision"] == "2"
 
@@ -110,13 +112,13 @@ def test_rollback_from_unready_version_succeeds(seed):
     world.edit("deployments.apps", "default/web", {"spec": {"template": template("web:broken")}})
     simulation.run()
     (found,) = world.all("deployments.apps")
-    assert condition(found, "Progressing")["reason"] == "ProgressDeadlineExceeded"
+    assert condition_of(found, "Progressing")["reason"] == "ProgressDeadlineExceeded"
     world.edit("deployments.apps", "default/web", {"spec": {"template": template("web:1")}})
     simulation.run()
     (found,) = world.all("deployments.apps")
     assert len(active_pods(world, "web:1")) == len(active_pods(world)) == 5
     assert found["metadata"]["annotations"]["deployment.kubernetes.io/revision"] == "3"
-    assert condition(found, "Progressing")["reason"] == "NewReplicaSetAvailable"
+    assert condition_of(found, "Progressing")["reason"] == "NewReplicaSetAvailable"
 
 
 def least_ready(world, count):

@@ -16,8 +16,8 @@ from kubus.actors.controller_manager.nodes.pod_gc import (
 )
 from kubus.actors.controller_manager.nodes.pod_gc import reconcile as collect
 from kubus.actors.controller_manager.nodes.taint_eviction import TaintEvictionController, toleration_s
-from kubus.actors.controller_manager.objects.pods import NEVER, condition
-from kubus.api.meta import rfc3339
+from kubus.api.meta import condition_of, rfc3339
+from kubus.api.objects.pods import NEVER
 from kubus.api.objects.taints import tolerates
 from tests.actors.controller_manager.objects import NOW, metadata, node, pod
 from tests.actors.controller_manager.simulation import Simulation
@@ -57,7 +57,7 @@ def test_healthy_node_is_requeued_at_end_of_grace_period():
 def test_missed_heartbeats_set_conditions_unknown():
     (update,) = health.check_heartbeat(node(), 41.0, GRACE_S, NOW)
     assert update.subresource == "status"
-    ready = condition(update.obj, "Ready")
+    ready = condition_of(update.obj, "Ready")
     assert ready is not None
     assert (ready["status"], ready["reason"], ready["message"]) == (
         "Unknown",
@@ -65,7 +65,7 @@ def test_missed_heartbeats_set_conditions_unknown():
         "Kubelet stopped posting node status.",
     )
     assert ready["lastTransitionTime"] == rfc3339(NOW)
-    pids = condition(update.obj, "PIDPressure")
+    pids = condition_of(update.obj, "PIDPressure")
     assert pids is not None
     assert pids["reason"] == "NodeStatusNeverUpdated"
     assert health.check_heartbeat(update.obj, 100.0, GRACE_S, NOW + 60) == []

@@ -2,7 +2,6 @@
 
 import pytest
 
-from kubus.actors.controller_manager.objects.pods import is_ready, is_terminating
 from kubus.actors.controller_manager.workloads.daemonset.controller import DaemonSetController
 from kubus.actors.controller_manager.workloads.daemonset.placement import (
     NodeShouldRun,
@@ -10,6 +9,8 @@ from kubus.actors.controller_manager.workloads.daemonset.placement import (
     target_node_name,
     tolerations_of,
 )
+from kubus.api.meta import is_terminating
+from kubus.api.objects.pods import is_ready
 from tests.actors.controller_manager.objects import Object, node, template
 from tests.actors.controller_manager.simulation import Simulation
 

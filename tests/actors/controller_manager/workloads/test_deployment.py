@@ -1,9 +1,8 @@
 from kubus.actors.controller_manager.control_loop.actions import Create, Delete, Failure, Patch, RequeueAfter, Update
-from kubus.actors.controller_manager.objects.pods import condition
 from kubus.actors.controller_manager.workloads.deployment import progress, revisions
 from kubus.actors.controller_manager.workloads.deployment.reconcile import ObservedState, reconcile
 from kubus.actors.controller_manager.workloads.deployment.strategy import max_surge, max_unavailable
-from kubus.api.meta import rfc3339
+from kubus.api.meta import condition_of, rfc3339
 from tests.actors.controller_manager.objects import NOW, deployment, pod, replica_set, template
 
 
@@ -68,7 +67,7 @@ def test_a_new_deployment_gets_a_replica_set():
         "deployment.kubernetes.io/max-replicas": "4",
     }
     assert create.done.message == f"Scaled up replica set web-{hash_} from 0 to 3"
-    progressing = condition({"status": status_of(actions)}, "Progressing")
+    progressing = condition_of({"status": status_of(actions)}, "Progressing")
     assert progressing["reason"] == "NewReplicaSetCreated"
     assert "pod-template-hash" not in found["spec"]["template"]["metadata"]["labels"]
 
@@ -102,7 +101,7 @@ def test_name_conflict_increments_collision_count():
 def test_rejected_creation_is_reported_and_retried():
     found = deployment()
     actions = decide(found, failure=Failure("create", "replicasets.apps", "Forbidden", "quota"))
-    progressing = condition({"status": status_of(actions)}, "Progressing")
+    progressing = condition_of({"status": status_of(actions)}, "Progressing")
     assert (progressing["status"], progressing["reason"]) == ("False", "ReplicaSetCreateError")
     assert [type(action) for action in actions] == [Update, Create]
 
@@ -183,8 +182,8 @@ def test_finished_rollout_is_reported_and_causes_no_writes():
         "availableReplicas": 3,
     }
     assert "unavailableReplicas" not in status
-    assert condition(done, "Available")["reason"] == "MinimumReplicasAvailable"
-    progressing = condition(done, "Progressing")
+    assert condition_of(done, "Available")["reason"] == "MinimumReplicasAvailable"
+    progressing = condition_of(done, "Progressing")
     assert progressing["reason"] == "NewReplicaSetAvailable"
     assert progressing["message"] == 'ReplicaSet "web-new" has successfully progressed.'
     assert decide(done, new, now=NOW + 10_000) == []
@@ -202,7 +201,7 @@ def test_no_progress_for_the_deadline_times_out():
     found = deployment(status={"replicas": 3, "updatedReplicas": 3, "unavailableReplicas": 3, "conditions": [moving]})
     stuck = rs_of(found, "web-new", 3, status={"replicas": 3, "observedGeneration": 1})
     actions = decide(found, stuck)
-    progressing = condition({"status": status_of(actions)}, "Progressing")
+    progressing = condition_of({"status": status_of(actions)}, "Progressing")
     assert (progressing["status"], progressing["reason"]) == ("False", "ProgressDeadlineExceeded")
     assert not of_type(actions, RequeueAfter)
     earlier = decide(found, stuck, now=NOW - 301)
@@ -216,7 +215,7 @@ def test_a_paused_deployment_scales_but_does_not_roll():
     actions = decide(found, old)
     assert not of_type(actions, Create)
     assert sizes(actions) == {"web-old": 5}
-    assert condition({"status": status_of(actions)}, "Progressing")["reason"] == "DeploymentPaused"
+    assert condition_of({"status": status_of(actions)}, "Progressing")["reason"] == "DeploymentPaused"
 
 
 def test_resuming_restarts_progress_deadline():
@@ -238,7 +237,7 @@ def test_deployment_that_is_resumed_without_a_replica_set_stays_resumed_until_it
     found["status"] = {"conditions": [{"type": "Progressing", "status": "Unknown", "reason": "DeploymentPaused"}]}
     actions = decide(found)
     assert len(of_type(actions, Create)) == 1
-    assert condition({"status": status_of(actions)}, "Progressing")["reason"] == "DeploymentResumed"
+    assert condition_of({"status": status_of(actions)}, "Progressing")["reason"] == "DeploymentResumed"
 
 
 def test_empty_revisions_beyond_limit_are_deleted():
@@ -271,7 +270,7 @@ def test_replica_failure_is_copied_to_deployment():
     found = deployment()
     failure = {"type": "ReplicaFailure", "status": "True", "reason": "FailedCreate", "message": "quota"}
     new = rs_of(found, "web-new", 3, status={"observedGeneration": 1, "conditions": [failure]})
-    shown = condition({"status": status_of(decide(found, new))}, "ReplicaFailure")
+    shown = condition_of({"status": status_of(decide(found, new))}, "ReplicaFailure")
     assert (shown["reason"], shown["message"]) == ("FailedCreate", "quota")
 
 
@@ -335,14 +334,14 @@ def test_recreate_deployment_is_available_only_with_all_replicas():
     found = deployment(replicas=2, recreate=True)
     for available, expected in ((1, "False"), (2, "True")):
         status = status_of(decide(found, rs_of(found, "web-a", 2, status={"availableReplicas": available})))
-        assert condition({"status": status}, "Available")["status"] == expected
+        assert condition_of({"status": status}, "Available")["status"] == expected
         assert status["terminatingReplicas"] == 0
 
 
 def test_deployment_that_is_created_paused_gets_a_status():
     status = status_of(decide(deployment(spec={"paused": True})))
     assert status["observedGeneration"] == 1
-    assert condition({"status": status}, "Progressing")["reason"] == "DeploymentPaused"
+    assert condition_of({"status": status}, "Progressing")["reason"] == "DeploymentPaused"
 
 
 def test_recreate_keeps_an_old_replica_set_until_its_pods_have_stopped():
@@ -354,4 +353,4 @@ def test_recreate_keeps_an_old_replica_set_until_its_pods_have_stopped():
 def test_stopped_old_pods_count_as_progress_when_the_new_replica_set_is_created():
     found = deployment(replicas=1, image="web:2", recreate=True, status={"replicas": 1})
     status = status_of(decide(found, rs_of(found, "web-old", 0, status={"observedGeneration": 1})))
-    assert condition({"status": status}, "Progressing")["reason"] == "ReplicaSetUpdated"
+    assert condition_of({"status": status}, "Progressing")["reason"] == "ReplicaSetUpdated"

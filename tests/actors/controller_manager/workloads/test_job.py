@@ -2,12 +2,12 @@
 
 import pytest
 
-from kubus.actors.controller_manager.objects.pods import condition, is_active, is_terminal, phase
 from kubus.actors.controller_manager.workloads.job.controller import JobController, JobOrphanController
 from kubus.actors.controller_manager.workloads.job.indexes import IndexSet
 from kubus.actors.controller_manager.workloads.job.job_pod import TRACKING_FINALIZER, completion_index, new_pod
 from kubus.actors.controller_manager.workloads.job.reconcile import reconcile
-from kubus.api.meta import rfc3339
+from kubus.api.meta import condition_of, rfc3339
+from kubus.api.objects.pods import is_active, is_terminal, phase
 from tests.actors.controller_manager.objects import Object, job
 from tests.actors.controller_manager.simulation import Simulation
 
@@ -34,7 +34,7 @@ class World(Simulation):
         return [pod for pod in self.world.all("pods") if is_active(pod)]
 
     def why(self, kind: str) -> str | None:
-        found = condition(self.job, kind)
+        found = condition_of(self.job, kind)
         return found["reason"] if found and found["status"] == "True" else None
 
     def _may_move(self, pod: Object) -> bool:
@@ -174,7 +174,7 @@ def test_failure_policy_ignores_or_fails_by_exit_code():
     ended = World(5, job(5, 2, podFailurePolicy=rules("FailJob", 42)), {}, fate=lambda pod: 42)
     ended.run()
     assert ended.why("Failed") == "PodFailurePolicy"
-    assert "failed with exit code 42 matching FailJob rule at index 0" in condition(ended.job, "Failed")["message"]
+    assert "failed with exit code 42 matching FailJob rule at index 0" in condition_of(ended.job, "Failed")["message"]
 
 
 @pytest.mark.parametrize("seed", SEEDS)

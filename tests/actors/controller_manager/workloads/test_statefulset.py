@@ -3,13 +3,13 @@
 import pytest
 
 from kubus.actors.controller_manager.garbage_collector.controller import GarbageCollector
-from kubus.actors.controller_manager.objects.pods import is_ready, is_terminating
 from kubus.actors.controller_manager.workloads.history import template_of
 from kubus.actors.controller_manager.workloads.statefulset import reconcile as stateful_sets
 from kubus.actors.controller_manager.workloads.statefulset.controller import StatefulSetController
 from kubus.actors.controller_manager.workloads.statefulset.identity import ordinal_of, revision_of
 from kubus.api import errors, features
-from kubus.api.meta import deep_copy
+from kubus.api.meta import deep_copy, is_terminating
+from kubus.api.objects.pods import is_ready
 from tests.actors.controller_manager.objects import Object, claim_spec, metadata, stateful_set, template
 from tests.actors.controller_manager.simulation import Simulation
 
