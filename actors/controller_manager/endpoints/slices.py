@@ -28,7 +28,7 @@ from kubus.actors.controller_manager.endpoints.addresses import (
 )
 from kubus.actors.controller_manager.objects.timestamps import to_epoch_seconds
 from kubus.api.meta import condition_of, key_of, owner_reference, rfc3339
-from kubus.api.objects.services import SERVICE_NAME_LABEL, service_key_of_slice  # noqa: F401 - ingress imports it
+from kubus.api.objects.services import SERVICE_NAME_LABEL
 
 if TYPE_CHECKING:
     from kubus.api_types.core_v1 import EndpointSubset, Node, Pod, Service

@@ -17,7 +17,6 @@ from kubus.api.load_balancer import (
     announcement_condition,
     is_managed_by_kubus,
 )
-from kubus.api.meta import Object
 from kubus.api.names import unambiguous_address
 from kubus.api.objects.services import load_balancer_ingress
 
@@ -37,7 +36,7 @@ class LoadBalancerAddresses(NamedTuple):
     announced_by: str  # an IPv4 address, BY_NODES or BY_NOBODY
 
 
-def ingress_ips(service: Service | Object) -> list[str]:
+def ingress_ips(service: Service) -> list[str]:
     return [unambiguous_address(point["ip"]) for point in load_balancer_ingress(service) if point.get("ip")]
 
 
