@@ -52,6 +52,8 @@ SLOW = ("chaos", "e2e", "large", "sim")  # directories of tests that take second
 CLUSTERS = {"own_real_cluster", "real_cluster", "shared_cluster", "simulated_cluster"}
 CLUSTER_S = 180.0
 
+FAILURE_LINES = 12  # of a failure's traceback, printed before the summary
+
 # With Python's default of 700, the objects of each in-process cluster are scanned again and again.
 GC_THRESHOLD = 50_000
 
@@ -183,6 +185,12 @@ def pytest_runtest_setup(item: pytest.Item) -> None:
         pytest.skip(f"needs root: {item.nodeid.partition('::')[0]}")  # the summary has one line for each reason
     random.seed(item.nodeid)  # so that a test sees the same jitter and choices in each run
     environment.OPERATING_SYSTEM.random = random.Random(item.nodeid)
+
+
+def pytest_runtest_logreport(report: pytest.TestReport) -> None:
+    """Name a failure at once in a parallel run, whose summary can be half an hour away."""
+    if report.failed and hasattr(report, "node"):  # only the reports of pytest-xdist's workers have a node
+        print(f"\n{report.nodeid} failed:", *report.longreprtext.splitlines()[-FAILURE_LINES:], sep="\n", flush=True)
 
 
 @pytest.hookimpl(wrapper=True)
