@@ -25,7 +25,7 @@ from tests.process_guard import guard
 
 WORKING_DIRECTORY = Path("/")  # for commands that need no directory of their own: outside the checkout
 SOURCES = ("actors", "bus", "configs", "examples", "kubus", "runtime")
-METADATA = ("setup.cfg", "pyproject.toml", "README.md", "LICENSE")
+METADATA = ("setup.cfg", "setup.py", "pyproject.toml", "README.md", "LICENSE")
 PIP = (sys.executable, "-m", "pip", "--disable-pip-version-check")
 SITE_PACKAGES = Path(sysconfig.get_path("purelib"))
 BUILD_LIMIT_S = 600.0
@@ -54,7 +54,7 @@ def search_path(*, wheel: bool = False) -> str:
 @functools.cache
 def _directory_with_link(kubectl: Path) -> Path:
     """Only kubectl may come first on the PATH, not the other programs in its directory."""
-    directory = _temporary_directory()
+    directory = temporary_directory()
     (directory / "kubectl").symlink_to(kubectl)
     return directory
 
@@ -64,22 +64,32 @@ def is_editable() -> bool:
     return not (SITE_PACKAGES / "kubus").is_dir()
 
 
-@guard.starts_processes
-@functools.cache
-def built_wheel() -> Path:
-    """Build the wheel from a copy of the sources, so that no stale build/ directory contributes to it."""
-    source = _temporary_directory()
+def copy_sources() -> Path:
+    """Return a new copy of the sources, to which no stale build/ directory contributes."""
+    source = temporary_directory()
     for name in SOURCES:
         shutil.copytree(ROOT / name, source / name, symlinks=True, ignore=shutil.ignore_patterns("__pycache__"))
     for name in METADATA:
         shutil.copy(ROOT / name, source)
-    isolation = ["--no-build-isolation"] if _can_build_wheels() else []
-    _run(*PIP, "wheel", "--quiet", "--no-deps", *isolation, "--wheel-dir", source / "dist", source)
-    (wheel,) = source.glob("dist/*.whl")
+    return source
+
+
+@guard.starts_processes
+@functools.cache
+def built_wheel() -> Path:
+    return build_wheel(copy_sources())
+
+
+def build_wheel(source: str | Path) -> Path:
+    """Build the wheel that `pip install SOURCE` would install."""
+    directory = temporary_directory()
+    isolation = ["--no-build-isolation"] if can_build_wheels() else []
+    run(*PIP, "wheel", "--quiet", "--no-deps", *isolation, "--wheel-dir", directory, source)
+    (wheel,) = directory.glob("*.whl")
     return wheel
 
 
-def _can_build_wheels() -> bool:
+def can_build_wheels() -> bool:
     """Setuptools has contained `bdist_wheel` since 70.1."""
     if importlib.util.find_spec("setuptools") is None:
         return False
@@ -90,21 +100,25 @@ def _can_build_wheels() -> bool:
 @guard.starts_processes
 @functools.cache
 def _wheel_environment() -> Path:
-    """Create a virtual environment with the wheel. It takes the dependencies from the test environment."""
-    home = _temporary_directory()
-    _run(sys.executable, "-m", "venv", "--without-pip", home)
-    _run(*PIP, "--python", home / "bin" / "python", "install", "--quiet", "--no-deps", built_wheel())
+    return create_environment(built_wheel())
+
+
+def create_environment(*arguments: str | Path) -> Path:
+    """Create a virtual environment with `pip install ARGUMENTS`. It takes the dependencies from the test's."""
+    home = temporary_directory()
+    run(sys.executable, "-m", "venv", "--without-pip", home)
+    run(*PIP, "--python", home / "bin" / "python", "install", "--quiet", "--no-deps", *arguments)
     (home / SITE_PACKAGES.relative_to(sys.prefix) / "dependencies.pth").write_text(f"{SITE_PACKAGES}\n")
     return home
 
 
-def _temporary_directory() -> Path:
+def temporary_directory() -> Path:
     directory = Path(tempfile.mkdtemp(prefix="kubus-wheel-"))
     directory.chmod(0o755)  # the control plane runs as another user
     atexit.register(shutil.rmtree, directory)
     return directory
 
 
-def _run(*words: str | Path) -> None:
+def run(*words: str | Path) -> None:
     done = subprocess.run(words, cwd=WORKING_DIRECTORY, capture_output=True, text=True, timeout=BUILD_LIMIT_S)
     assert done.returncode == 0, f"{words}: exit {done.returncode}\n{done.stdout}{done.stderr}"

@@ -1,17 +1,18 @@
-"""The wheel contains every source file, and the clusters of end-to-end tests run it."""
+"""The wheel contains every source file, however it is built, and the clusters of end-to-end tests run it."""
 
 import json
 import os
 import subprocess
 import sys
 import urllib.request
+import zipfile
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
 from kubus.dashboard.server import CONTENT_TYPES
-from tests import command_coverage, installed
+from tests import command_coverage, distributions, installed
 from tests.cluster import Cluster
 from tests.kubus.dashboard.browser import served
 from tests.pages import ROOT
@@ -53,6 +54,14 @@ def source_files() -> dict[Path, Path]:
 def installed_path(package: Path, name: Path) -> Path:
     is_alias = name.parts[0] == "former_names" and len(name.parts) > 2
     return package.parent.joinpath(*name.parts[1:]) if is_alias else package / name
+
+
+def test_a_zip_archive_builds_the_installed_wheel(package: Path):
+    """tox installs from the source distribution. tests/e2e/long_installers.py starts a cluster from every form."""
+    with zipfile.ZipFile(installed.build_wheel(distributions.FORMS["zip"]())) as wheel:
+        built = {package.parent / name: wheel.read(name) for name in wheel.namelist() if ".dist-info/" not in name}
+    assert built.keys() == {installed_path(package, name) for name in source_files()}
+    assert [path for path, content in built.items() if path.read_bytes() != content] == []
 
 
 def test_the_wheel_contains_exactly_the_source_files(package: Path):

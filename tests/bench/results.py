@@ -14,7 +14,7 @@ from tests.differential import reference
 from tests.pages import ROOT
 
 RESULTS = ROOT / "tests/bench/results.json"
-PRODUCT = (*installed.SOURCES, "setup.cfg")
+PRODUCT = (*installed.SOURCES, "setup.cfg", "setup.py")
 
 
 class PartResult(msgspec.Struct):

@@ -1,4 +1,7 @@
-"""The wheel as pipx and `uv tool` install it: in a private home directory, with only a link on the PATH."""
+"""Kubus starts from each form that pip installs, and from the wheel as pipx and `uv tool` install it.
+
+These two use a private home directory, and put only a link on the PATH.
+"""
 
 import os
 import subprocess
@@ -7,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from tests import installed
+from tests import distributions, installed
 from tests.cluster import Cluster
 from tests.envtest.control_plane import ControlPlane, programs_in
 from tests.pages import ROOT
@@ -52,3 +55,21 @@ def test_envtest_starts_its_programs(program, tmp_path, monkeypatch):
     assets = Path(subprocess.check_output([program, "envtest"], cwd=tmp_path, text=True).strip())
     with ControlPlane(programs_in(assets), tmp_path) as plane:
         assert "default" in plane.admin.names("/api/v1/namespaces")
+
+
+@pytest.mark.parametrize("form", [*distributions.FORMS, "editable"])
+def test_a_cluster_starts_after_pip_install(form, tmp_path, monkeypatch):
+    arguments = ["--editable", installed.copy_sources()] if form == "editable" else [distributions.FORMS[form]()]
+    programs = installed.create_environment("--no-compile", *arguments) / "bin"
+    monkeypatch.setattr(Cluster, "command", lambda self, *words: [str(programs / "kubus"), *words])
+    installed.run(programs / "python", "-c", "from bus import Client; from actors.api.client import ApiClient")
+    installed.run(programs / "kubus", "examples", tmp_path)
+    cluster = Cluster(real=False)
+    try:
+        cluster.up()
+        cluster.kubectl("apply", "-f", str(tmp_path / "web.yaml"))
+        cluster.kubectl("-n", "web", "rollout", "status", "deployment/web")
+        assert cluster.get("-n", "web", "deployment", "web")["status"]["readyReplicas"] == 3
+    finally:
+        cluster.purge()
+        cluster.forget()
