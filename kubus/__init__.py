@@ -28,10 +28,12 @@ Test with pytest. The fixture `kubus_cluster` starts a temporary cluster, and re
 A request that the Kubernetes API rejects raises `ApiError`. A failed call to an actor raises a `BusError`.
 `Unavailable`, `Overloaded` and `DeadlineExceeded` are transient, but a call that timed out may have taken effect.
 
-The names in `__all__` are stable across releases. `kubus.api_types` has the types of Kubernetes objects, for use with
-`ResourceName`. All other submodules are internal. In the repository, see docs/guides/python.md and
-docs/reference/python-api.md.
+The names in `__all__` are stable across releases. So are `kubus.bus.Client`, the fixture, and `kubus.api_types`, which
+has the types of Kubernetes objects for use with `ResourceName`. Everything else is internal. In the repository, see
+docs/guides/python.md and docs/reference/python-api.md.
 """
+
+import sys
 
 # Each name is imported on first use, which keeps `import kubus` fast. `__init__.pyi` lists them for type checkers.
 _PLACES = {
@@ -67,3 +69,18 @@ def __getattr__(name: str) -> object:
 
 def __dir__() -> list[str]:
     return sorted({*globals(), *__all__})
+
+
+class _FormerModules:
+    """The last import hook. It loads `kubus.former_names` when a program imports a module that no longer exists."""
+
+    @staticmethod
+    def find_spec(name: str, path: object = None, target: object = None) -> object:
+        if not name.startswith("kubus."):
+            return None
+        from kubus.former_names import find_renamed_module
+
+        return find_renamed_module(name)
+
+
+sys.meta_path.append(_FormerModules)

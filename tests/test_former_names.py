@@ -58,6 +58,31 @@ def test_every_promised_name_of_the_first_release_is_imported(tmp_path, path):
     assert python(tmp_path, path, "-c", EACH_NAME, str(ROOT / "tests" / "released_names.txt")) == ""
 
 
+@pytest.mark.parametrize(
+    "imports",
+    [
+        "from actors.api.meta import copied",
+        "from actors.api.meta import *",
+        "from actors.api import meta; copied = meta.copied",
+        "import kubus.api.meta, actors.api; copied = actors.api.meta.copied",
+        "from kubus.actors.api.meta import copied",
+    ],
+)
+def test_a_former_attribute_is_found_by_every_form_of_import(tmp_path, imports):
+    assert python(tmp_path, INSTALLED, "-c", f"{imports}; print(copied.__name__)") == "deep_copy\n"
+
+
+def test_only_the_import_of_a_former_module_loads_the_former_names(tmp_path):
+    code = """
+import sys, kubus.actors, kubus.api.meta, kubus.cli.main
+assert "kubus.former_names" not in sys.modules
+from kubus.api.manifest_yaml import ManifestLoader
+from kubus.testing import waiting
+print(waiting.__name__)
+"""
+    assert python(tmp_path, INSTALLED, "-c", code) == "kubus.harness.waiting\n"
+
+
 def test_the_command_line_runs_under_its_former_name(tmp_path):
     for path in (INSTALLED, str(ROOT)):
         for name in ("actors.cluster.cli", "kubus.actors.cluster.cli"):

@@ -5,7 +5,6 @@ errors                             API errors and their `Status` objects
 features/                          Kubernetes versions and feature gates
 meta, names, selectors, quantity   object metadata, name validation, label and field selectors, quantities
 durations                          Go durations, such as 1h30m
-manifest_yaml                      the released interface to the YAML reader in `runtime.user_files`
 monitoring/                        the metrics endpoints of components, and their addresses
 objects/                           the rules about Pods and other kinds, each defined once for all roles
 config, addresses, cluster_dns     the cluster config and the listen addresses of its servers

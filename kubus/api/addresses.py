@@ -260,11 +260,3 @@ def is_unspecified(host: str) -> bool:
         return ipaddress.ip_address(host).is_unspecified
     except ValueError:
         return False
-
-
-# Former names, kept for compatibility.
-beside = nodes_on_same_machine
-is_for_masters = serves_remote_kubelets
-bus_places = node_bus_addresses
-reachable = connectable_address
-ipv6_of = derive_ipv6_address

@@ -28,8 +28,3 @@ def address_of(service: ReadOnlyObject | None) -> str:
     """Return a Service's cluster IP, or "" if the Service is missing or headless."""
     address = service["spec"].get("clusterIP") if service is not None else ""
     return address if address and address != "None" else ""
-
-
-# Former names, kept for compatibility.
-KEY = DNS_SERVICE_KEY
-is_own_dns = is_builtin_dns

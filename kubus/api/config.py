@@ -514,8 +514,3 @@ def cluster_config_from_settings(settings: dict[str, Any]) -> ClusterConfig:
 def node_config_from_settings(settings: dict[str, Any]) -> NodeConfig:
     """Return the config of an actor's node from its settings."""
     return msgspec.convert(settings["node"], prepared(NodeConfig))
-
-
-# Former names, kept for compatibility.
-of_settings = cluster_config_from_settings
-node_of_settings = node_config_from_settings

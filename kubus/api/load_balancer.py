@@ -80,8 +80,3 @@ def address_range(text: str) -> range:
 def ip_family(address: str) -> str:
     """Return the IP family of an address or range, as named in a Service's `ipFamilies`."""
     return "IPv6" if ":" in address else "IPv4"
-
-
-# Former names, kept for compatibility.
-is_ours = is_managed_by_kubus
-has_own_addresses = has_pool_addresses

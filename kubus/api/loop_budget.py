@@ -31,10 +31,3 @@ def run_with_loop_budget(do: Callable[..., T], *args: Any) -> T:
         return do(*args)
     finally:
         _HAS_LOOP_BUDGET.reset(token)
-
-
-# Former names, kept for compatibility.
-QUICK_S = LOOP_BUDGET_S
-TakesLong = LoopBudgetExceededError
-is_hurried = has_loop_budget
-hurried = run_with_loop_budget

@@ -167,7 +167,3 @@ def set_condition(
     if before is None:
         return [*rest, condition]
     return [condition if old is before else old for old in rest]
-
-
-# Former names, kept for compatibility.
-copied = deep_copy

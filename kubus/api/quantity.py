@@ -92,8 +92,3 @@ def format_quantity(amount: Decimal | int, *, binary: bool = False) -> str:
         if scaled == scaled.to_integral_value():
             return f"{int(scaled)}{suffix}"
     return f"{int((amount / NANO).to_integral_value(rounding=ROUND_UP))}n"
-
-
-# Former names, kept for compatibility.
-exact = parse_uncapped
-whole = to_integer

@@ -121,11 +121,3 @@ def _parse_encryption_file(text: str) -> dict[str, Any]:
 
 def _encryption_providers(document: dict[str, Any]) -> list[dict[str, Any]]:
     return document["resources"][0]["providers"] if document else []
-
-
-# Former names, kept for compatibility.
-HEAD = FILE_HEADER
-mode_of = file_mode
-keys_of = encryption_keys
-is_on = is_encryption_enabled
-with_keys = render_encryption_file

@@ -69,9 +69,3 @@ class SettleRequest(Request, frozen=True, array_like=True, gc=False):
     stream: ClassVar[bool] = True
 
     timeout_s: float = ADVANCE_TIMEOUT_S
-
-
-# Former names, kept for compatibility.
-KEEPERS = AUTHORIZED_ROLES
-ADD_S = ADD_TIMEOUT_S
-REMOVE_S = REMOVE_TIMEOUT_S

@@ -65,8 +65,3 @@ def _load_public_key(block: bytes) -> EllipticCurvePublicKey:
     if not isinstance(key, EllipticCurvePublicKey):
         raise ValueError("the keys of service account tokens must be EC keys on P-256")
     return key
-
-
-# Former names, kept for compatibility.
-blocks_of = split_pem_blocks
-public_of = public_key_pem

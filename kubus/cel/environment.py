@@ -10,7 +10,6 @@ from typing import Any
 from google.protobuf.duration_pb2 import Duration
 from google.protobuf.timestamp_pb2 import Timestamp
 
-from kubus.cel import self_check
 from kubus.cel.compiler.static_types import Type
 from kubus.cel.errors import CompileError
 from kubus.cel.evaluation.interpreter import Interpreter
@@ -54,9 +53,3 @@ def dynamic_environment(*names: str) -> Environment:
 def prechecked_environment(*names: str) -> Environment:
     """Return a dynamically typed environment for expressions that were already type-checked, such as CRD rules."""
     return Environment({name: DYN for name in names}, is_typed=True)
-
-
-# Former names, kept for compatibility.
-dynamic = dynamic_environment
-typed = prechecked_environment
-sampled = self_check.evaluate_sample

@@ -41,12 +41,3 @@ def no_such_overload(function: str, *arguments: object) -> EvaluationError:
     if not function[0].isalpha():
         return EvaluationError("no such overload")
     return EvaluationError(f"no such overload: {function}({', '.join(type_of(one).name for one in arguments)})")
-
-
-# Former names, kept for compatibility.
-def compile_error(error: Exception) -> CompileError:
-    return CompileError(str(error))
-
-
-Stopped = EvaluationAbortedError
-OutOfTime = CpuTimeExceededError

@@ -194,7 +194,3 @@ def _invalid_literal_errors(parsed: tree.Tree, calls: list[Any]) -> Iterator[Sou
 def _string_literal_value(node: Any) -> str | None:
     constant = node.const_expr
     return constant.string_value if constant.WhichOneof("kind") == "string_value" else None
-
-
-# Former names, kept for compatibility.
-unreadable = find_invalid_literal

@@ -61,10 +61,3 @@ def run_self_check() -> str:
     message = format_failure(fault)
     LOG.error("expressions cannot be evaluated", why=message)
     return message
-
-
-# Former names, kept for compatibility.
-GIVEN = SAMPLE_INPUT
-first_fault = find_first_failure
-explained = format_failure
-problem = run_self_check

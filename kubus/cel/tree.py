@@ -147,17 +147,6 @@ def subexpressions(root: Any) -> Iterator[tuple[str, Any]]:
             waiting += (loop.iter_range, loop.accu_init, loop.loop_condition, loop.loop_step, loop.result)
 
 
-def nodes(root: Any) -> Iterator[Any]:
-    """Yield all Protobuf messages of an AST. Kept for compatibility; `subexpressions` is faster."""
-    waiting = [root]
-    while waiting:
-        message = waiting.pop()
-        yield message
-        for field, value in message.ListFields():
-            if field.message_type is not None:
-                waiting.extend([value] if hasattr(value, "ListFields") else value)
-
-
 def identifiers(serialized: bytes, *, is_bound: bool = False) -> frozenset[str]:
     """Return the identifiers that an expression uses, including loop variables.
 

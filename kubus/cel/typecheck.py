@@ -10,8 +10,3 @@ from kubus.cel.environment import Environment
 def checking_environment(variables: Mapping[str, Declared]) -> Environment:
     """Return an environment that type-checks against these variables."""
     return Environment({name: from_declared(value) for name, value in variables.items()}, is_new=True)
-
-
-def checked(variables: Mapping[str, Declared], made: object = None) -> Environment:
-    """The former name of `checking_environment`. Environments are cheap, so the cache `made` stays empty."""
-    return checking_environment(variables)

@@ -181,9 +181,3 @@ def to_python(value: Any) -> Any:
     if isinstance(value, Duration):
         return value.ToTimedelta()
     return value
-
-
-# Former names, kept for compatibility.
-same = are_equal
-joined = concatenate_lists
-exposed = to_python

@@ -1,4 +1,12 @@
-"""Import aliases for the old names `bus`, `runtime` and `actors`, and for modules that have moved since a release.
+"""Everything that exists only for programs that were written for an earlier release. Kubus itself uses none of it.
+
+attributes                   the former names of functions, classes and constants
+definitions                  released functions and constants that have no successor
+cel_methods, manifest_yaml   released modules that have no successor
+bus/, runtime/, actors/      aliases for the former top-level packages
+
+This module has the former names of modules, and the import hooks. The first import of a former module installs them,
+so no other program pays for them.
 
 The packages in this directory are installed as top-level packages next to `kubus` (`package_dir` in setup.cfg).
 Importing an old name returns the same module object as the current name, so that no class exists twice. If a user has a
@@ -6,14 +14,17 @@ package with one of these names, that package comes first on `sys.path` and take
 user's directory that has such a name but no `__init__.py`.
 """
 
+import functools
 import sys
 from collections.abc import Sequence
 from importlib import import_module
 from importlib.abc import InspectLoader, MetaPathFinder
-from importlib.machinery import ModuleSpec, PathFinder
+from importlib.machinery import ModuleSpec, PathFinder, SourceFileLoader
 from importlib.util import find_spec, spec_from_loader
 from pathlib import Path
 from types import CodeType, ModuleType
+
+from kubus.former_names.attributes import FORMER_ATTRIBUTES
 
 # Applied in this order, each to the result of the rules before it. A rule for a package also moves its modules.
 RENAMED_MODULES = {
@@ -26,6 +37,7 @@ RENAMED_MODULES = {
     "kubus.api.election": "kubus.api.client.election",
     "kubus.api.events": "kubus.api.client.events",
     "kubus.api.hurry": "kubus.api.loop_budget",
+    "kubus.api.manifest_yaml": "kubus.former_names.manifest_yaml",
     "kubus.api.network": "kubus.api.machine.network",
     "kubus.api.node_selector": "kubus.api.objects.node_selector",
     "kubus.api.protobuf_wire": "kubus.api.protobuf.wire",
@@ -37,6 +49,14 @@ RENAMED_MODULES = {
     "kubus.cel.evaluation.reading": "kubus.cel.evaluation.field_access",
     "kubus.cel.library.authorizing": "kubus.cel.library.authorization",
     "kubus.cel.library.declaring": "kubus.cel.library.declarations",
+    "kubus.testing.clean_state": "kubus.harness.clean_state",
+    "kubus.testing.failure_report": "kubus.harness.failure_report",
+    "kubus.testing.launched_cluster": "kubus.harness.launched_cluster",
+    "kubus.testing.network": "kubus.harness.network",
+    "kubus.testing.pod_access": "kubus.harness.pod_access",
+    "kubus.testing.redaction": "kubus.harness.redaction",
+    "kubus.testing.resource_names": "kubus.harness.resource_names",
+    "kubus.testing.waiting": "kubus.harness.waiting",
 }
 MODULES_TURNED_PACKAGES = {"actors.api.client": "kubus.api.client.api_client"}  # the current name is a package
 
@@ -96,17 +116,59 @@ class _RenamedModuleFinder(MetaPathFinder, InspectLoader):
         return found.loader.get_source(found.name) if found and isinstance(found.loader, InspectLoader) else None
 
 
-RENAMED_MODULE_FINDER = _RenamedModuleFinder("kubus")
+def _former_attribute(module: ModuleType, name: str) -> object:
+    """The `__getattr__` of a module with former attributes. It is lazy, because a successor may import the module."""
+    successors = FORMER_ATTRIBUTES[module.__name__]
+    if name == "__all__":  # for `import *`
+        return [*(current for current in vars(module) if not current.startswith("_")), *successors]
+    if name not in successors:
+        raise AttributeError(f"module {module.__name__!r} has no attribute {name!r}", name=name, obj=module)
+    place, _, successor = successors[name].rpartition(":")
+    return getattr(import_module(place) if place else module, successor)
 
 
-def install_renamed_module_finder() -> None:
-    """Install the import hook that resolves the old module names in `RENAMED_MODULES`, unless it is installed."""
-    if RENAMED_MODULE_FINDER not in sys.meta_path:
-        sys.meta_path.insert(0, RENAMED_MODULE_FINDER)
+def _add_former_attributes(module: ModuleType) -> None:
+    vars(module)["__getattr__"] = functools.partial(_former_attribute, module)
+
+
+class _FormerAttributeLoader(SourceFileLoader):
+    def exec_module(self, module: ModuleType) -> None:
+        _add_former_attributes(module)
+        super().exec_module(module)
+
+
+class _FormerAttributeFinder(MetaPathFinder):
+    """An import hook for current module names, because `from actors.api import meta` imports `kubus.api.meta`."""
+
+    def find_spec(
+        self, fullname: str, path: Sequence[str] | None, target: ModuleType | None = None
+    ) -> ModuleSpec | None:
+        spec = PathFinder.find_spec(fullname, path) if fullname in FORMER_ATTRIBUTES else None
+        if spec is not None and spec.origin is not None:
+            spec.loader = _FormerAttributeLoader(fullname, spec.origin)
+        return spec
+
+
+_RENAMED_MODULE_FINDER = _RenamedModuleFinder("kubus")
+
+
+def _install_hooks() -> None:
+    if _RENAMED_MODULE_FINDER not in sys.meta_path:
+        sys.meta_path[:0] = [_RENAMED_MODULE_FINDER, _FormerAttributeFinder()]
+        for name in FORMER_ATTRIBUTES.keys() & sys.modules.keys():
+            _add_former_attributes(sys.modules[name])
+
+
+def find_renamed_module(name: str) -> ModuleSpec | None:
+    """Return the spec for the former name of a module below `kubus`, or None if no release had that module."""
+    spec = _RENAMED_MODULE_FINDER.find_spec(name, None)
+    if spec is not None:
+        _install_hooks()
+    return spec
 
 
 def install_package_alias(package: str) -> None:
     """Make the top-level name `package` an alias of `kubus.<package>`. That package calls this when it is imported."""
-    install_renamed_module_finder()
+    _install_hooks()
     sys.meta_path.insert(0, _RenamedModuleFinder(package))
     sys.modules[package] = import_module(f"kubus.{package}")

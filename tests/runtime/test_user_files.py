@@ -23,12 +23,12 @@ from kubus.actors.kubelet.devices import cdi
 from kubus.actors.kubelet.pods.config.manifest import InvalidManifestError, read_manifest
 from kubus.actors.kubelet.pods.config.static_pods import StaticPods, _read_manifest_file
 from kubus.api.config import AccessConfig, ApiServerConfig, AuditConfig, ClusterConfig
-from kubus.api.manifest_yaml import ManifestLoader
 from kubus.cluster.client.manifests import parse_manifest
 from kubus.cluster.keys import kubeconfig_merge
 from kubus.cluster.keys.user_kubeconfig import KubeconfigUpdateError, merge_context
 from kubus.cluster.up.manifests import ManifestError, read_manifests
 from kubus.explore.scenario import ExplorationError, load_scenario
+from kubus.former_names.manifest_yaml import ManifestLoader
 from kubus.runtime import config
 from kubus.runtime.user_files.documents import MANIFESTS, SETTINGS, parse_document, parse_documents
 from kubus.runtime.user_files.files import UserFileError
@@ -58,7 +58,8 @@ def test_only_the_reader_uses_a_yaml_library():
     uses_yaml = re.compile(r"^\s*(import|from) (yaml|ruamel)\b|msgspec(\.| import .*)yaml|ManifestLoader", re.MULTILINE)
     sources = {path.resolve() for top in ("actors", "bus", "kubus", "runtime") for path in (ROOT / top).rglob("*.py")}
     users = {str(path.relative_to(ROOT.resolve())) for path in sources if uses_yaml.search(path.read_text())}
-    assert {name for name in users if not name.startswith("runtime/user_files/")} == {"kubus/api/manifest_yaml.py"}
+    others = {name for name in users if not name.startswith("runtime/user_files/")}
+    assert others == {"kubus/former_names/manifest_yaml.py"}
 
 
 def test_the_documented_limits_are_those_of_the_reader():

@@ -1,6 +1,6 @@
 """The Kubernetes API client for components, comparable to client-go."""
 
 from kubus.api.client.api_client import ApiClient, path_of
-from kubus.api.client.list_watch import CollectionSource, ListWatch
+from kubus.api.client.list_watch import ListWatch
 
-__all__ = ["ApiClient", "CollectionSource", "ListWatch", "path_of"]
+__all__ = ["ApiClient", "ListWatch", "path_of"]

@@ -22,14 +22,7 @@ import orjson
 
 from kubus.actors.apiserver.messages import STATUS, ApiReply, ApiRequest, ApiStreamRequest, RenewLeasesRequest
 from kubus.api.client.client_servers import Servers, endpoints_for
-from kubus.api.client.list_watch import (  # noqa: F401 - earlier releases defined these names here
-    LIST_PAGE,
-    MANAGED_FIELDS,
-    CollectionSource,
-    Decode,
-    Item,
-    ListWatch,
-)
+from kubus.api.client.list_watch import Decode, ListWatch
 from kubus.api.client.request_batcher import BATCHED_FLOWS, RequestBatcher
 from kubus.api.client.request_window import RequestWindow
 from kubus.api.client.trigger import current_trigger

@@ -25,7 +25,6 @@ CONNECT_S = 0.2  # connect timeout per server, so that a dead server does not us
 PAUSE_S = 0.01  # initial retry delay; doubles on each attempt
 MAX_PAUSE_S = 0.2
 ANSWER_TIMEOUT_S = 1.0  # interval of health checks while a request is pending or a stream is open
-PATIENCE_S = ANSWER_TIMEOUT_S  # former name, kept for compatibility
 HEALTH_CHECK_TIMEOUT_S = 1.5  # health check timeout; even a busy API server responds in milliseconds
 
 HEALTH_CHECK_REQUEST = ApiRequest("GET", "/livez")
@@ -171,8 +170,3 @@ class Servers:
                 if not await self._health_check(endpoint):
                     for records in [each for each, where in self._streams.items() if where == endpoint]:
                         records.give_up(f"API server {endpoint} is unresponsive")
-
-
-# Former names, kept for compatibility.
-SIGN_TIMEOUT_S = HEALTH_CHECK_TIMEOUT_S
-SIGN_OF_LIFE = HEALTH_CHECK_REQUEST

@@ -267,7 +267,3 @@ async def _cancel_and_wait(work: "asyncio.Future[None]") -> None:
     if not work.done():
         work.cancel()
         await asyncio.wait((work,))
-
-
-# Former names, kept for compatibility.
-release_of = release_dead_holder

@@ -123,9 +123,6 @@ class EventBroadcaster:
             self._sent_events.popitem(last=False)
 
 
-Outbox = EventBroadcaster  # former name, kept for compatibility
-
-
 class EventRecorder:
     """A recorder that emits Events on behalf of one component and, optionally, one node."""
 
@@ -186,11 +183,3 @@ class EventRecorder:
             "reportingComponent": self._source["component"],
             "reportingInstance": self._source.get("host", ""),
         }
-
-
-# Former names, kept for compatibility.
-QUEUE = MAX_QUEUED_EVENTS
-SENT_PER_S = EVENT_QPS
-SENT_AT_ONCE = EVENT_BURST
-GIVE_WAY_S = MAX_DEFERRAL_S
-REMEMBERED = MAX_CACHED_EVENTS

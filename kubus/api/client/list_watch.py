@@ -219,6 +219,3 @@ def _metadata_field(raw: RawObject, name: str) -> str:
 def _key_of_raw(raw: RawObject) -> str:
     namespace, name = _metadata_field(raw, "namespace"), _metadata_field(raw, "name")
     return f"{namespace}/{name}" if namespace else name
-
-
-CollectionSource = ListWatch  # former name, kept for compatibility

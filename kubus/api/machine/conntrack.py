@@ -10,7 +10,6 @@ The entries are read and deleted over netlink. The constants come from linux/net
 import asyncio
 import contextlib
 import os
-import re
 import socket
 import struct
 from collections.abc import Collection, Iterable, Iterator, Mapping
@@ -45,7 +44,6 @@ _UDP_ATTRIBUTE = encode_attribute(_PROTOCOL, _UDP)
 _RECEIVE_BYTES = 65536  # the kernel sends at most half as much in one datagram
 
 # Captures the original destination address and port, and the source address and port of the reply.
-_CONNTRACK_LINE_PATTERN = re.compile(r"\bdst=(\S+) sport=\d+ dport=(\d+) .*?\bsrc=(\S+) dst=\S+ sport=(\d+)")
 
 
 class Frontend(NamedTuple):
@@ -70,12 +68,6 @@ def local_addresses() -> set[str]:
     """Return the machine's own addresses."""
     found = (item for items in psutil.net_if_addrs().values() for item in items)
     return {item.address for item in found if item.family in (socket.AF_INET, socket.AF_INET6)}
-
-
-def parse_flows(listing: str) -> list[Flow]:
-    """Parse the output of `conntrack -L`. Kubus no longer calls this function, but releases have made it public."""
-    found = map(_CONNTRACK_LINE_PATTERN.search, listing.splitlines())
-    return [Flow(match[1], int(match[2]), (match[3], int(match[4]))) for match in found if match]
 
 
 def find_stale_flows(flows: Iterable[Flow], current: EndpointsByFrontend, node_ips: Collection[str]) -> list[Flow]:

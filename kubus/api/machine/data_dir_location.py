@@ -89,9 +89,3 @@ def _read_bytes_or_empty(path: Path) -> bytes:
         return path.read_bytes()
     except FileNotFoundError:
         return b""
-
-
-# Former names, kept for compatibility.
-here = current_location
-recorded = recorded_location
-former = previous_path

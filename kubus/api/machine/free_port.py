@@ -19,7 +19,3 @@ def free_port(address: str) -> int:
         with contextlib.suppress(OSError), socket.create_server((address, port), family=family):
             return port
     return 0
-
-
-# Former names, kept for compatibility.
-NEVER_GIVEN = NON_EPHEMERAL_PORTS

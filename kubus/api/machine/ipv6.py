@@ -65,10 +65,3 @@ def interfaces_with_advertised_route(routes: str) -> set[str]:
     """Return the interfaces whose default route came from a router advertisement, from /proc/net/ipv6_route text."""
     found = (line.split() for line in routes.splitlines())
     return {device for *_, flags, device in found if int(flags, 16) & ROUTER_ADVERTISED_FLAGS}
-
-
-# Former names, kept for compatibility.
-LEARNED = ROUTER_ADVERTISED_FLAGS
-forwards = is_forwarding_enabled
-forward = enable_forwarding
-listening = interfaces_with_advertised_route

@@ -73,8 +73,3 @@ def _is_bus_key_allowed_for_node(node: str, name: str, key: str) -> bool:
         and bool(ACTOR_NAME_PATTERN.fullmatch(name))
         and is_z85_key(key.encode())
     )
-
-
-# Former names, kept for compatibility.
-MASTERS_OWN = CONTROL_PLANE_ONLY_ROLES
-of_secret = node_from_secret

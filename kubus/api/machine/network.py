@@ -129,9 +129,3 @@ def default_node_numbers(config: ClusterConfig) -> dict[str, int]:
 
 def _has_pod_network(node: NodeConfig) -> bool:
     return "kubelet" in node.roles and node.runtime != "simulated"
-
-
-# Former names, kept for compatibility.
-cable_name = veth_name
-numbers = read_node_numbers
-numbers_in = default_node_numbers

@@ -83,8 +83,3 @@ def parse_attributes(data: bytes) -> dict[int, bytes]:
         found[kind & 0x3FFF] = data[ATTRIBUTE.size : size]
         data = data[size + -size % 4 :]
     return found
-
-
-# Former names, kept for compatibility.
-ANSWER_S = REPLY_TIMEOUT_S
-drops = has_drop_policy

@@ -73,7 +73,3 @@ def ipv6_on_same_interface(address: str) -> str:
 def _is_routable(text: str) -> bool:
     address = ipaddress.IPv6Address(text)
     return not address.is_link_local and not address.is_loopback
-
-
-# Former names, kept for compatibility.
-ipv6_beside = ipv6_on_same_interface

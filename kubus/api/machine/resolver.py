@@ -85,7 +85,3 @@ def resolv_conf(text: str) -> Dns:
 
 def _read_resolv_conf(path: Path) -> Dns:
     return resolv_conf(path.read_text(errors="replace")) if path.is_file() else Dns()
-
-
-# Former names, kept for compatibility.
-BEHIND_RESOLVED = SYSTEMD_UPSTREAM_RESOLV_CONF

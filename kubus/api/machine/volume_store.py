@@ -15,7 +15,6 @@ from pathlib import Path
 from kubus.runtime.names import InvalidNameError, parse_volume_name
 
 VOLUMES, STORES, CLAIMS = "volumes", ".stores", ".claims"
-LOST_AND_FOUND = "lost+found"  # in the root of a dedicated file system
 
 
 @dataclass(frozen=True, slots=True)

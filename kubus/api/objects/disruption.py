@@ -48,8 +48,3 @@ def disruption_target(
     conditions = set_condition(conditions, DISRUPTION_TARGET, "True", reason, message, rfc3339(now))
     generation = {"observedGeneration": pod["metadata"].get("generation", 0)} if observed else {}
     return {"conditions": [{**one, **generation} if one["type"] == DISRUPTION_TARGET else one for one in conditions]}
-
-
-# Former names, kept for compatibility.
-tell_allowed = sync_disruption_allowed
-tell = set_disruption_allowed

@@ -57,10 +57,3 @@ def eviction_of(pod: Pod | Object) -> Object:
         "metadata": {"name": metadata["name"], "namespace": metadata["namespace"]},
         "deleteOptions": {"preconditions": {"uid": metadata["uid"]}},
     }
-
-
-# Former names, kept for compatibility.
-MIRROR = MIRROR_ANNOTATION
-ENDED = TERMINAL_PHASES
-stays = is_skipped_by_drain
-losses = data_loss_warnings

@@ -95,12 +95,3 @@ def recovery_instructions(namespace: str, claim: str) -> str:
 
 def _get_annotation(volume: PersistentVolume | Object, key: str) -> str:
     return str((volume["metadata"].get("annotations") or {}).get(key) or "")
-
-
-# Former names, kept for compatibility.
-store_of = volume_store_id
-nodes_of = last_seen_nodes
-is_confined = is_pinned_to_nodes
-stores_of = node_store_ids
-no_node_has = missing_store_message
-remedy = recovery_instructions

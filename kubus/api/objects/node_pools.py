@@ -27,10 +27,3 @@ def pool_of(node: Node | Object) -> str | None:
 def machine_creator(node: Node | Object) -> str:
     """Return whether the local supervisor or a hook command created a pool Node's machine, or "" if it has none yet."""
     return str((node["metadata"].get("annotations") or {}).get(CREATOR_ANNOTATION, ""))
-
-
-# Former names, kept for compatibility.
-POOL = POOL_LABEL
-MACHINE = MACHINE_FINALIZER
-MADE_BY = CREATOR_ANNOTATION
-made_by = machine_creator

@@ -35,8 +35,3 @@ def parse_resource_list(document: Any) -> list[Row]:
 def decode_resource_list(body: bytes) -> list[Row]:
     """Return the entries of a JSON-encoded APIResourceList. Raises ValueError if it is invalid."""
     return msgspec.json.decode(body, type=prepared(_ResourceList)).resources or []
-
-
-# Former names, kept for compatibility.
-rows_of = parse_resource_list
-rows_in = decode_resource_list

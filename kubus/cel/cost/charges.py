@@ -214,11 +214,3 @@ def find_cost_function(function: str, overloads: tuple[str, ...], is_typed: bool
     if fixed is not None:
         return fixed
     return _VALUE_DEPENDENT_COSTS.get(function) if is_typed or len(overloads) == 1 else None
-
-
-# Former names, kept for compatibility.
-CHECK = AUTHORIZATION_CHECK_COST
-through = scan_cost
-traversal = deep_traversal_cost
-pattern = regex_match_cost
-charge_of = find_cost_function

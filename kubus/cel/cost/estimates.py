@@ -277,7 +277,3 @@ def estimate_call(function: str, overload: str, args: list[Argument]) -> Call:
     """Return the estimated cost and result size of a call to one overload of a CEL function."""
     estimate = OF_FUNCTIONS.get(function) or OF_OVERLOADS.get(overload)
     return Call(ONE) if estimate is None else estimate(args)
-
-
-# Former names, kept for compatibility.
-of_call = estimate_call

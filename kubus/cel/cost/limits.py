@@ -19,7 +19,7 @@ RUNTIME_COST_BUDGET = 10_000_000  # budget for all rules of a custom resource, o
 MATCH_CONDITIONS = 2_500_000  # budget for the match conditions of one webhook or policy
 CHECK_FREQUENCY = 100  # loop iterations between CPU time checks
 CHECK_COST = 20_000  # cost units between CPU time checks outside loops; a few milliseconds
-MAX_CPU_TIME_S = 5.0  # CPU time limit per budget; twice the slowest measured use of RUNTIME units
+MAX_CPU_TIME_S = 5.0  # CPU time limit per budget; twice the slowest measured use of a whole one
 
 
 class Budget:
@@ -54,8 +54,3 @@ class Budget:
             raise CpuTimeExceededError("operation interrupted")
 
     look_at_the_clock = check_time_limit  # former name, kept for compatibility
-
-
-# Former names, kept for compatibility.
-RUNTIME = RUNTIME_COST_BUDGET
-LONGEST_S = MAX_CPU_TIME_S

@@ -215,8 +215,3 @@ SPECIAL_FORMS: Mapping[str, Callable[[list[Step]], Step]] = {
     "orValue": _compile_or_value,
     "or": _compile_optional_or,
 }
-
-
-# Former names, kept for compatibility.
-SPECIAL = SPECIAL_FORMS
-caller = compile_call

@@ -173,11 +173,3 @@ def compile_has_macro(operand: Step, name: str) -> Step:
         return isinstance(value, Lookup) and value.has(name)  # scalars have no fields
 
     return Step(has_field)
-
-
-# Former names, kept for compatibility.
-Later = LazyValue
-reader = compile_variable_lookup
-qualified = add_qualifier
-of_attribute = compile_attribute
-presence = compile_has_macro

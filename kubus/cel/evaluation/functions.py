@@ -72,7 +72,3 @@ def _call_overload(one: Implementation, args: Sequence[Any]) -> Any:
         raise
     except (ValueError, TypeError, ArithmeticError) as error:
         raise EvaluationError(str(error)) from error
-
-
-# Former names, kept for compatibility.
-function_of = resolve_function

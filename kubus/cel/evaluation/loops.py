@@ -228,12 +228,3 @@ class Loop:
             return self._result(frame)
         finally:
             frame.variables = outside
-
-
-# Former names, kept for compatibility.
-binding = compile_bind
-quantifier = compile_quantifier
-single = compile_exists_one
-listing = compile_list_comprehension
-mapping = compile_map_comprehension
-Turns = LoopRange

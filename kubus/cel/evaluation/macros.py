@@ -99,10 +99,3 @@ def _single_argument_of_call(node: Any, function: str) -> Any | None:
 
 def _is_accumulator(node: Any, loop: Any) -> bool:
     return node.HasField("ident_expr") and node.ident_expr.name == loop.accu_var
-
-
-# Former names, kept for compatibility.
-quantifier = match_quantifier
-single = match_exists_one
-listing = match_list_comprehension
-mapping = match_map_comprehension

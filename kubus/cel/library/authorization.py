@@ -92,7 +92,3 @@ def functions() -> list[Any]:
         declare("errored", method("decision_errored", BOOL, [AUTHORIZER], lambda value: False)),
         declare("error", method("decision_error", STRING, [AUTHORIZER], lambda value: "")),
     ]
-
-
-# Former names, kept for compatibility.
-deciding = use_authorizer

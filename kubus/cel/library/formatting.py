@@ -191,7 +191,3 @@ _FORMATTERS_BY_VERB: dict[str, Callable[[Any, int], str]] = {
     "x": _format_hexadecimal,
     "X": lambda value, precision: _format_hexadecimal(value, precision).upper(),
 }
-
-
-# Former names, kept for compatibility.
-formatted = format_string

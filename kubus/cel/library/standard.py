@@ -163,7 +163,3 @@ def _math() -> Iterator[_Signature]:
             yield _function(f"math.{name}", [integer, integer], integer)
         for name in ("bitShiftLeft", "bitShiftRight"):
             yield _function(f"math.{name}", [integer, INT], integer)
-
-
-# Former names, kept for compatibility.
-REDECLARED = (*_COMPARISONS, "string")

@@ -100,8 +100,3 @@ def functions() -> list[Any]:
         declare("format", method("string_format", STRING, [STRING, Type.List(Type.DYN)], format_string)),
         declare("strings.quote", function("strings_quote", STRING, [STRING], quoted)),
     ]
-
-
-# Former names, kept for compatibility.
-found_at = index_of
-last_found_at = last_index_of

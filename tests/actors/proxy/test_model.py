@@ -9,7 +9,8 @@ from kubus.actors.proxy.nftables.elements import can_write_over_netlink
 from kubus.actors.proxy.nftables.model import Chain, Element, Ruleset
 from kubus.actors.proxy.nftables.render import ProxyLocality, render_service
 from kubus.actors.proxy.nftables.transaction import render_full_sync, render_incremental_sync
-from kubus.api.machine.conntrack import Flow, find_stale_flows, parse_flows
+from kubus.api.machine.conntrack import Flow, find_stale_flows
+from kubus.former_names.definitions import parse_flows
 from tests.actors.proxy.objects import NODE, endpoint, endpoint_slice, service
 
 items = st.one_of(

@@ -221,7 +221,7 @@ def test_ipv6_load_balancer_ip_is_announced(net):
     with net.announcing(balancer, in_order=True):
         eventually(lambda: net.has(BALANCER_IPV6), "the node has the address")
         eventually(lambda: net.fetch("outside", BALANCER_IPV6) == ["ConnectionRefusedError"], "it answers", 20)
-        known_by = "from kubus.api.machine.own_address import ipv6_beside; print(ipv6_beside(sys.argv[1]))"
+        known_by = "from kubus.api.machine import own_address; print(own_address.ipv6_on_same_interface(sys.argv[1]))"
         found = net.inside("node", sys.executable, "-c", f"import sys; {known_by}", NODE_IP)
         assert found == "fd00:b::1\n", "the machine itself is known by its own address"
     assert not net.has(BALANCER_IPV6), "a proxy that stops leaves it to others"

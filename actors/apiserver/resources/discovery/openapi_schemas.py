@@ -12,8 +12,8 @@ from kubus.actors.apiserver.resources.discovery.openapi_rendering import V2_REF_
 from kubus.actors.apiserver.resources.resource import Resource
 from kubus.actors.apiserver.resources.schema.definitions import OPENAPI_FILE, non_null_type, read_definitions, ref_name
 from kubus.api import features
-from kubus.api.manifest_yaml import load_document
 from kubus.api.meta import Object
+from kubus.runtime.user_files.documents import MANIFESTS, parse_document
 
 _OMITTED_KEYWORDS = ("type", "enum", "properties", "items", "additionalProperties", "oneOf", "$ref")
 KEYWORDS_FILE = Path(__file__).with_name("openapi_keywords.yaml")
@@ -59,7 +59,7 @@ def collect_definitions(names: Iterable[str], is_v2: bool) -> Steps[Object]:
 
 def _read_keywords() -> tuple[dict[str, list[str]], Object]:
     """Return the enums and the defaults that the cluster's version publishes, by field."""
-    keywords = load_document(KEYWORDS_FILE.read_bytes())
+    keywords = parse_document(KEYWORDS_FILE.read_bytes(), KEYWORDS_FILE.name, MANIFESTS).value
     enums = {field: enum["values"] for enum in keywords["enums"] for field in enum["fields"]}
     for change, field, added in _ADDED_ENUM_VALUES:
         if not features.enabled(change):

@@ -87,10 +87,3 @@ def masked(listed: Mapping[str, Amount], names: Iterable[str]) -> Amounts:
 def format_amounts(listed: Mapping[str, Amount]) -> str:
     """Format amounts for a message, for example `cpu=2,pods=1`."""
     return ",".join(f"{name}={listed[name]}" for name in sorted(listed))
-
-
-# Former names, kept for compatibility.
-written = to_resource_list
-added = add_amounts
-largest = max_amounts
-shown = format_amounts

@@ -258,10 +258,3 @@ def _service_usage(service: Object) -> Amounts:
         "services.nodeports": Amount(Decimal(node_ports)),
         "services.loadbalancers": ONE if kind == "LoadBalancer" else ZERO,
     }
-
-
-# Former names, kept for compatibility.
-DEMANDED = REQUIRED_CONTAINER_RESOURCES
-matching = matching_resource_names
-speaks_of = quota_applies
-undeclared = describe_missing_resources

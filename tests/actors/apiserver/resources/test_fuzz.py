@@ -25,7 +25,7 @@ from kubus.actors.apiserver.serializer.decode import decode
 from kubus.actors.apiserver.storage.cache.entry import with_resource_version
 from kubus.actors.apiserver.storage.stored import encode_stored
 from kubus.api.errors import ApiError
-from kubus.api.meta import copied
+from kubus.api.meta import deep_copy
 from tests.actors.apiserver.resources.objects import MINIMAL, NOW, UID, created
 
 KINDS = sorted((r for r in REGISTRY if r.verbs != GET_LIST_VERBS), key=lambda r: (r.group, r.kind))
@@ -90,7 +90,7 @@ def test_random_create_succeeds_or_raises_api_error(sent):
         return
     stored = orjson.loads(with_resource_version(encode_stored(fill_zero_values(made)), 7))
     again, warnings = decode(resource, orjson.dumps(stored), "application/json", "Strict")
-    assert (fill_zero_values(copied(again)), warnings) == (stored, []), "what is stored is in stored form"
+    assert (fill_zero_values(deep_copy(again)), warnings) == (stored, []), "what is stored is in stored form"
     to_table(resource, [stored], 0.0)
     validate_object(resource, again, prepare_for_update(resource, again, stored))
     to_table(resource, [{**stored, "status": obj.get("status") or {}}], 0.0)

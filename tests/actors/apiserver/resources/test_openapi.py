@@ -13,7 +13,7 @@ from kubus.actors.apiserver.resources.discovery.openapi import DocumentFormat, O
 from kubus.actors.apiserver.resources.discovery.openapi_schemas import INT_OR_STRING, KEYWORDS_FILE
 from kubus.actors.apiserver.resources.registry import REGISTRY, build_registry
 from kubus.api.config import NetworkConfig
-from kubus.api.manifest_yaml import load_document
+from kubus.former_names.manifest_yaml import load_document
 from tests.actors.apiserver.generators import run_generator_to_end
 
 Object = dict[str, Any]

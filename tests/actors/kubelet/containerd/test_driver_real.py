@@ -35,11 +35,11 @@ from kubus.actors.kubelet.runtime.runtime import (
     RuntimeUnreachableError,
     Seccomp,
 )
-from kubus.api.machine.conntrack import parse_flows
 from kubus.cluster.purge.leftovers import find_machine_resources
 from kubus.containerd.handlers import HANDLER_NAMES
 from kubus.containerd.paths import containerd_paths, shim_socket
 from kubus.containerd.unsynced_images import UnflushedImageMarker
+from kubus.former_names.definitions import parse_flows
 from kubus.node.images.archive import ImageDescription, LayerEntry, build_image_archive
 from kubus.node.images.pull_errors import (
     ImageNotFoundError,

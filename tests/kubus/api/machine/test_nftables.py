@@ -14,7 +14,7 @@ table ip kubus-x {
 """
 LOOK = """
 from kubus.api.machine import nftables
-look = lambda chain: (nftables.has_rules("kubus-x", chain), nftables.drops("kubus-x", chain))
+look = lambda chain: (nftables.has_rules("kubus-x", chain), nftables.has_drop_policy("kubus-x", chain))
 print(look("dropping"), look("open"), look("nowhere"))
 """
 

@@ -1,3 +1,0 @@
-"""A released name of `kubus.harness.network`."""
-
-from kubus.harness.network import *  # noqa: F403

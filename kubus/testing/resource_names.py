@@ -1,3 +1,0 @@
-"""A released name of `kubus.harness.resource_names`."""
-
-from kubus.harness.resource_names import *  # noqa: F403

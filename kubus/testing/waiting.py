@@ -1,3 +1,0 @@
-"""A released name of `kubus.harness.waiting`."""
-
-from kubus.harness.waiting import *  # noqa: F403
