@@ -14,7 +14,14 @@ from packaging.requirements import Requirement
 from tests import installed
 from tests.pages import ROOT
 
-COMMITS = {"0.1.0": "1491554a", "0.2.0": "f6f697cf", "0.3.0": "015e090a", "0.4.0": "cf75e9fa", "0.5.0": "28495710"}
+COMMITS = {
+    "0.1.0": "1491554a",
+    "0.2.0": "f6f697cf",
+    "0.3.0": "015e090a",
+    "0.4.0": "cf75e9fa",
+    "0.5.0": "28495710",
+    "0.6.0": "469f5f8d",
+}
 LATEST = list(COMMITS)[-1]
 LIMIT_S = 300.0
 

@@ -1,22 +1,28 @@
 """Describe the interface that a release promises to programs, and compare today's with it.
 
-The interface is a map from a name to its parameters. It covers the Python API with its former names, the commands, the
-config keys and the bus methods. To record a release, run this file in a checkout of that release:
+The interface is a map from a name to its parameters. It covers what the manual offers: the Python API, the options of
+the pytest plugin, the commands, the config keys, the HTTP routes and the bus methods. Releases up to 0.5.0 also
+promised every name in kubus/api/, so their records have more. To record a release, run this in a checkout of it:
 
-    PYTHONPATH=. python tests/compatibility/interface.py >tests/compatibility/releases/VERSION.txt
+    PYTHONPATH=. python tests/compatibility/interface.py >tests/compatibility/releases/VERSION-COMMIT.txt
 
-The file imports nothing from `tests`, so that it also runs against releases that do not contain it.
+The file imports nothing from `tests`, so that a later version of it also runs against that checkout.
 """
 
 import ast
 import enum
+import functools
 import importlib
 import inspect
+import json
 import os
+import pkgutil
+import re
 import sys
+import typing
 from collections.abc import Iterable, Iterator
 from pathlib import Path
-from types import ModuleType
+from types import SimpleNamespace
 
 import click
 import msgspec
@@ -25,9 +31,24 @@ import msgspec
 Interface = dict[str, list[str]]
 NOT_CALLABLE = "-"
 
+# The manual offers the `__all__` of these modules, and these single names, each with its public members.
+PROMISED_MODULES = ("kubus", "bus")
+PROMISED_NAMES = (
+    "kubus.bus:Client",
+    *(f"runtime.actor:{name}" for name in ("Actor", "CannotServe", "Setup", "run")),
+    "actors.api.client:ApiClient",
+    "actors.api.errors:ApiError",
+)
+FIXTURE_CLASS = "kubus.testing.cluster:Cluster"  # only the members that the manual names; the fixture constructs it
+PYTHON_API_PAGE = Path("docs/reference/python-api.md")
+ROUTE_PAGES = (Path("docs/reference/kubelet.md"), Path("docs/guides/monitoring.md"))
+KUBELET_PROXY = "/api/v1/nodes/w1/proxy"
+
 
 def parameters(thing: object) -> list[str]:
-    """Return the parameters of a function or class."""
+    """Return the parameters of a function or class, or the keys of a TypedDict."""
+    if typing.is_typeddict(thing):
+        return ["*", *(key if key in thing.__required_keys__ else f"{key}=" for key in thing.__annotations__)]
     if not (inspect.isroutine(thing) or inspect.isclass(thing)) or isinstance(thing, enum.EnumType):
         return [NOT_CALLABLE]
     try:
@@ -74,40 +95,55 @@ def _variadic(names: list[str]) -> set[str]:
 
 
 def resolve(name: str) -> object:
-    """Return the object that `module:name` or `module:Class.member` refers to."""
+    """Return the object that `module:name` or `module:Class.member` refers to. Raises AttributeError or ImportError.
+
+    A member must be defined by a class of Kubus. If an override is deleted, a library's base class still has the name,
+    but not the released behaviour. An instance attribute resolves to None.
+    """
     module, _, path = name.partition(":")
-    found: object = importlib.import_module(module)
-    for part in path.split("."):
-        found = getattr(found, part)
-    return found
+    top, _, member = path.partition(".")
+    value = getattr(importlib.import_module(module), top)
+    if not member:
+        return value
+    if member in _class_members(value):
+        return getattr(value, member)
+    if member in _instance_attributes(value):
+        return None
+    raise AttributeError(f"no class of Kubus defines {name}")
 
 
-def python_names() -> Iterator[str]:
-    """Yield the promised Python names, with the public members of classes."""
-    api = Path(importlib.import_module("actors.api").__file__ or "").parent
-    files = [path.relative_to(api).with_suffix("").parts for path in sorted(api.rglob("*.py"))]
-    modules = [".".join(("actors.api", *parts)).removesuffix(".__init__") for parts in files if "_pb2" not in parts[-1]]
-    for name in ["bus", "runtime.actor", *modules, *(["kubus"] if Path("kubus").is_dir() else [])]:
-        if name.startswith("actors.api.client."):
-            continue  # under its former name, `client` is a module and has no submodules
-        module = importlib.import_module(name)
-        for public in _public_names(module):
-            yield f"{name}:{public}"
-            if inspect.isclass(found := getattr(module, public)) and _is_kubus(found):
-                own = [base for base in found.__mro__ if _is_kubus(base)]
-                members = {member for base in own for member in vars(base) if not member.startswith("_")}
-                yield from (f"{name}:{public}.{member}" for member in sorted(members) if hasattr(found, member))
+def python_api() -> Interface:
+    """Return the Python names that a new release promises, with the members of classes."""
+    documented = set(re.findall(r"`(?:async )?(\w+)[`(]", PYTHON_API_PAGE.read_text()))
+    names = [f"{module}:{name}" for module in PROMISED_MODULES for name in importlib.import_module(module).__all__]
+    names += PROMISED_NAMES
+    for name in list(names):
+        if inspect.isclass(kind := resolve(name)):
+            members = _class_members(kind) | (_instance_attributes(kind) & documented)
+            names += [f"{name}.{member}" for member in members]
+    fixture = resolve(FIXTURE_CLASS)
+    members = (_class_members(fixture) | _instance_attributes(fixture)) & documented
+    names += [*(f"{FIXTURE_CLASS}.{member}" for member in members), *_api_types()]
+    return {name: parameters(resolve(name)) for name in sorted(names)} | {FIXTURE_CLASS: [NOT_CALLABLE]}
 
 
-def _public_names(module: ModuleType) -> Iterable[str]:
-    """Return `__all__`, or else the names that the module defines itself."""
-    if hasattr(module, "__all__"):
-        return sorted(module.__all__)
-    names = set()
-    for node in ast.parse(Path(module.__file__ or "").read_text()).body:
-        targets = node.targets if isinstance(node, ast.Assign) else [getattr(node, "target", node)]
-        names |= {getattr(target, "id", "") or getattr(target, "name", "") for target in targets}
-    return sorted(name for name in names if name and not name.startswith("_") and hasattr(module, name))
+def _api_types() -> Iterator[str]:
+    for entry in pkgutil.iter_modules(importlib.import_module("kubus.api_types").__path__, "kubus.api_types."):
+        module = importlib.import_module(entry.name)
+        yield from (f"{entry.name}:{name}" for name, kind in vars(module).items() if typing.is_typeddict(kind))
+
+
+def _class_members(kind: type) -> set[str]:
+    names = {name for base in filter(_is_kubus, kind.__mro__) for name in vars(base)}
+    return {name for name in names if not name.startswith("_") and hasattr(kind, name)}
+
+
+@functools.cache
+def _instance_attributes(kind: type) -> set[str]:
+    """Return the names that the methods of a class assign to `self`."""
+    trees = [ast.parse(inspect.getsource(base)) for base in filter(_is_kubus, kind.__mro__)]
+    attributes = [node for tree in trees for node in ast.walk(tree) if isinstance(node, ast.Attribute)]
+    return {node.attr for node in attributes if isinstance(node.ctx, ast.Store) and ast.unparse(node.value) == "self"}
 
 
 def _is_kubus(kind: type) -> bool:
@@ -130,6 +166,52 @@ def commands() -> Interface:
             context = click.Context(command)
             pending += [(f"{name} {sub}", command.get_command(context, sub)) for sub in command.list_commands(context)]
     return found
+
+
+def pytest_options() -> Interface:
+    """Return the flags, ini keys and fixture of the pytest plugin."""
+    plugin = importlib.import_module("kubus.testing.plugin")
+    names = [plugin.kubus_cluster.__name__]
+
+    def add(name: str, *_: object, **__: object) -> None:
+        names.append(name)
+
+    plugin.pytest_addoption(SimpleNamespace(addini=add, getgroup=lambda *_: SimpleNamespace(addoption=add)))
+    return {"pytest plugin": ["*", *(f"{name}=" for name in names)]}
+
+
+def api_routes(version: str, paths: Iterable[str]) -> Interface:
+    """Return the resources that a cluster serves with their verbs, and those of `paths` that answer a GET request."""
+    routes: Interface = {}
+    with importlib.import_module("kubus.simulation.cluster").InProcessCluster(
+        nodes=1, kubernetes_version=version
+    ) as cluster:
+        for path in sorted({*paths, *json.loads(cluster.request("GET", "/").body)["paths"]}):
+            reply = cluster.request("GET", path, accept="*/*")
+            if reply.status == 200:
+                routes[f"route {version} {path}"] = ["*", "get="]
+            if reply.status == 200 and re.fullmatch(r"/api/v1|/apis/[^/]+/[^/]+", path):
+                for resource in json.loads(reply.body)["resources"]:
+                    verbs = [f"{verb}=" for verb in resource["verbs"]]
+                    routes[f"resource {version} {path}/{resource['name']}"] = ["*", *verbs]
+    return routes
+
+
+def _documented_paths() -> list[str]:
+    """Return the candidates for routes: each path in the manual, on the API server and on a kubelet."""
+    paths = {path for page in ROUTE_PAGES for path in re.findall(r"`(/[a-z/]+)`", page.read_text())}
+    return [prefix + path for path in paths for prefix in ("", KUBELET_PROXY)]
+
+
+def envtest_routes() -> Interface:
+    """Return the paths of envtest's control API, with the fields of their requests."""
+    prefix = importlib.import_module("kubus.envtest.server").CONTROL_PREFIX
+    actor = SimpleNamespace(setup=SimpleNamespace(data_dir=Path(), run_dir=Path()))
+    operations = importlib.import_module("kubus.envtest.control_api").ControlApi(actor, None)._operations
+    return {
+        f"envtest route {prefix}{name}": ["*", *_fields(msgspec.inspect.type_info(request))]
+        for name, (request, _) in operations.items()
+    }
 
 
 def config_keys() -> Interface:
@@ -179,6 +261,7 @@ def load(path: Path) -> Interface:
 
 if __name__ == "__main__":
     sys.path[0] = os.getcwd()
-    interface = {name: parameters(resolve(name)) for name in python_names()}
-    for name, names in (interface | commands() | config_keys() | bus_methods()).items():
+    routes = api_routes(importlib.import_module("kubus.api.features").DEFAULT_VERSION, _documented_paths())
+    parts = (python_api(), pytest_options(), commands(), config_keys(), routes, envtest_routes(), bus_methods())
+    for name, names in (row for part in parts for row in part.items()):
         print(f"{name}({', '.join(names)})")

@@ -1,12 +1,19 @@
-"""Every call, command line, config and bus message that a release accepted is still accepted."""
+"""Every call, command line, config, HTTP request and bus message that a release accepted is still accepted."""
 
+import importlib
+import re
 from pathlib import Path
 
 import msgspec
 import pytest
+import yaml
 
 from kubus.api.config import ClusterConfig
+from kubus.former_names.attributes import FORMER_ATTRIBUTES
+from kubus.runtime.release import VERSION
+from tests import releases
 from tests.compatibility import interface
+from tests.pages import ROOT
 
 RELEASES = sorted((Path(__file__).parent / "releases").glob("*.txt"))
 
@@ -20,7 +27,12 @@ REPLACED = "actors.api.network:node_suffix"
 
 @pytest.fixture(scope="module")
 def current():
-    return interface.commands() | interface.config_keys() | interface.bus_methods()
+    names = {name for release in RELEASES for name in interface.load(release)}
+    routes = [name.split()[1:] for name in names if name.startswith("route ")]
+    current = interface.commands() | interface.config_keys() | interface.bus_methods()
+    for version in {version for version, _ in routes}:
+        current |= interface.api_routes(version, [path for _, path in routes])
+    return current | interface.pytest_options() | interface.envtest_routes()
 
 
 def current_parameters(name, current):
@@ -43,6 +55,40 @@ def test_released_signatures_are_still_accepted(release, current):
         if reasons:
             broken[name] = reasons
     assert broken == {}
+
+
+def test_every_earlier_release_has_a_record():
+    recorded = [path.stem for path in RELEASES]
+    assert sorted(["0.1.0-55727b9", *map("-".join, releases.COMMITS.items())]) == recorded
+    assert VERSION not in releases.COMMITS
+
+
+def test_a_new_record_has_what_the_manual_imports_and_no_internal_name(monkeypatch):
+    monkeypatch.chdir(ROOT)
+    names = interface.python_api()
+    pages = [ROOT / "README.md", *ROOT.glob("docs/**/*.md"), *ROOT.glob("examples/*.py")]
+    imports = [match for page in pages for match in re.findall(r"from (kubus\S*) import (\w+)", page.read_text())]
+    assert imports and {f"{module}:{name}" for module, name in imports} <= names.keys()
+    assert {"kubus.bus:Client.request", "kubus:Actor.log", "kubus.testing.cluster:Cluster.wait"} <= names.keys()
+    shared = {name.partition(":")[2].partition(".")[0] for name in names if re.match(r"(actors|kubus)\.api\b", name)}
+    assert shared == {"ApiClient", "ApiError"}
+
+
+def test_a_member_that_only_a_library_still_defines_is_gone(monkeypatch):
+    name = "actors.api.manifest_yaml:ManifestLoader.yaml_constructors"
+    loader = interface.resolve(name.rpartition(".")[0])
+    assert interface.resolve(name) is loader.yaml_constructors
+    monkeypatch.delattr(loader, "yaml_constructors")
+    assert loader.yaml_constructors is yaml.CSafeLoader.yaml_constructors
+    with pytest.raises(AttributeError):
+        interface.resolve(name)
+
+
+def test_every_former_attribute_has_a_successor_and_is_not_shadowed():
+    importlib.import_module("actors.api")
+    for name, successors in FORMER_ATTRIBUTES.items():
+        module = importlib.import_module(name)
+        assert [former for former in successors if former in vars(module) or not hasattr(module, former)] == [], name
 
 
 def test_new_config_keys_are_not_recorded_unless_they_are_set():

@@ -5,7 +5,9 @@ the script `earlier/create`. `earlier/first.tar.xz` is a simulated cluster with 
 55727b9: `kubus up` with CONFIG, some objects, `kubus snapshot save`, `kubus down`.
 
 Every fixture has a snapshot of format 2. From release 0.5.0 on, it also has a built image, and a snapshot of format 3
-with the volume and that image.
+with the volume and that image. From 0.6.0 on, its node has private files, which the Pod writes through a hostPath.
+
+CI starts the first fixture of each format. The others have the marker `long`, and run in a campaign.
 """
 
 import base64
@@ -30,6 +32,14 @@ SNAPSHOT, FULL_SNAPSHOT = "cluster.snapshot", "full.snapshot"
 BUILT_IMAGE = "docker.io/library/built:1"
 WITHOUT_HISTORY = {"55727b9", *(COMMITS[version] for version in ("0.1.0", "0.2.0", "0.3.0"))}
 WITHOUT_IMAGES = {*WITHOUT_HISTORY, COMMITS["0.4.0"]}
+WITHOUT_PRIVATE_FILES = {*WITHOUT_IMAGES, COMMITS["0.5.0"]}
+PRIVATE_FILES = "nodes/w1/rootfs"
+FIRST_OF_EACH_FORMAT = {
+    "55727b9": SNAPSHOT,  # format 2
+    COMMITS["0.1.0"]: SNAPSHOT,  # format 2 with encrypted Secrets
+    COMMITS["0.5.0"]: FULL_SNAPSHOT,  # format 3; the data directory has images and the object history
+    COMMITS["0.6.0"]: FULL_SNAPSHOT,  # private node files, which the snapshot lists as left out
+}
 CONFIG = """
 name: old
 apiserver:
@@ -108,12 +118,9 @@ def real() -> Iterator[Cluster]:
 
 def sources() -> Iterator[object]:
     for commit in ("55727b9", *COMMITS.values()):
-        yield commit, "data directory"
-        if commit in WITHOUT_IMAGES:
-            yield commit, SNAPSHOT
-        else:
-            yield commit, FULL_SNAPSHOT
-            yield pytest.param(commit, SNAPSHOT, marks=pytest.mark.long)
+        in_ci = ("data directory", FIRST_OF_EACH_FORMAT[commit]) if commit in FIRST_OF_EACH_FORMAT else ()
+        for source in ("data directory", SNAPSHOT, *(() if commit in WITHOUT_IMAGES else [FULL_SNAPSHOT])):
+            yield pytest.param(commit, source, marks=() if source in in_ci else pytest.mark.long)
 
 
 @pytest.mark.real
@@ -141,6 +148,12 @@ def test_a_pod_finds_its_volume_and_its_secret(real: Cluster, tmp_path: Path, co
     eventually(lambda: real.kubectl(*logs) == "correct horse start start\n", "the Pod appends to its old data", 120)
     (starts,) = real.data_dir.glob("volumes/pvc-*/starts")
     assert starts.read_text() == "start\nstart\n"
+    if commit not in WITHOUT_PRIVATE_FILES:
+        private_starts = (real.data_dir / PRIVATE_FILES / "var/lib/kubus-earlier/starts").read_text().split()
+        if source == "data directory":
+            assert private_starts == ["start", "start"]
+        else:
+            assert private_starts == ["start"] and PRIVATE_FILES in printed
     if source == "data directory" and commit not in WITHOUT_HISTORY:
         history = real.kubus("history", "secret/password", "--show-secrets").stdout
         assert "created by kubernetes-admin" in history and base64.b64encode(b"correct horse").decode() in history
@@ -150,7 +163,13 @@ def test_a_pod_finds_its_volume_and_its_secret(real: Cluster, tmp_path: Path, co
         real.kubus("image", "build", str(tmp_path), "check:1")
 
 
-@pytest.mark.parametrize("commit", ["55727b9", *COMMITS.values()])
+@pytest.mark.parametrize(
+    "commit",
+    [
+        pytest.param(commit, marks=() if commit in FIRST_OF_EACH_FORMAT else pytest.mark.long)
+        for commit in ("55727b9", *COMMITS.values())
+    ],
+)
 def test_a_stopped_data_directory_is_saved_with_its_volumes_before_its_first_start(tmp_path: Path, commit: str):
     old, new, file = tmp_path / "old", tmp_path / "new", tmp_path / "file"
     old.mkdir()
