@@ -70,8 +70,17 @@ FORMER_ATTRIBUTES = {
     "kubus.api.machine.resolver": {"BEHIND_RESOLVED": "SYSTEMD_UPSTREAM_RESOLV_CONF"},
     "kubus.api.machine.volume_store": {"LOST_AND_FOUND": "kubus.former_names.definitions:LOST_AND_FOUND"},
     "kubus.api.meta": {"copied": "deep_copy"},
+    "kubus.api.objects.device_taints": {
+        "Object": "kubus.runtime.objects:Object",
+        "tolerates": "kubus.api.objects.taints:tolerates",
+    },
     "kubus.api.objects.disruption": {"tell_allowed": "sync_disruption_allowed", "tell": "set_disruption_allowed"},
-    "kubus.api.objects.drain": {"stays": "is_skipped_by_drain", "losses": "data_loss_warnings"},
+    "kubus.api.objects.drain": {
+        "stays": "is_skipped_by_drain",
+        "losses": "data_loss_warnings",
+        "MIRROR": "kubus.api.objects.pods:MIRROR_ANNOTATION",
+        "ENDED": "kubus.api.objects.pods:TERMINAL_PHASES",
+    },
     "kubus.api.objects.local_volumes": {
         "store_of": "volume_store_id",
         "nodes_of": "last_seen_nodes",
@@ -92,6 +101,8 @@ FORMER_ATTRIBUTES = {
         "largest": "max_amounts",
         "shown": "format_amounts",
     },
+    "kubus.api.objects.quota.pod_resources": {"is_sidecar": "kubus.api.objects.pods:is_sidecar"},
+    "kubus.api.objects.quota.scopes": {"Object": "kubus.runtime.objects:Object"},
     "kubus.api.objects.quota.usage": {
         "DEMANDED": "REQUIRED_CONTAINER_RESOURCES",
         "matching": "matching_resource_names",
@@ -99,6 +110,8 @@ FORMER_ATTRIBUTES = {
         "undeclared": "describe_missing_resources",
     },
     "kubus.api.objects.resource_lists": {"rows_of": "parse_resource_list", "rows_in": "decode_resource_list"},
+    "kubus.api.objects.taints": {"Object": "kubus.runtime.objects:Object"},
+    "kubus.api.objects.volume_matching": {"is_deleting": "is_terminating"},
     "kubus.api.quantity": {"exact": "parse_uncapped", "whole": "to_integer"},
     "kubus.api.shared_keys": {
         "HEAD": "FILE_HEADER",

@@ -1,10 +1,7 @@
-"""Matches DeviceTaintRules to devices. Earlier releases defined `tolerates` here, so it is exported too."""
+"""Matches DeviceTaintRules to devices."""
 
 from kubus.api import features
-from kubus.api.objects.taints import tolerates
-from kubus.runtime.objects import Object, ReadOnlyObject
-
-__all__ = ["TAINT_RULES", "Object", "has_taint_rules", "rule_selects", "tolerates"]
+from kubus.runtime.objects import ReadOnlyObject
 
 TAINT_RULES = "devicetaintrules.resource.k8s.io"
 

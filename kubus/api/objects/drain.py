@@ -9,7 +9,7 @@ from collections.abc import Iterable
 from typing import TYPE_CHECKING, TypeVar
 
 from kubus.api.meta import Object, controller_of, key_of
-from kubus.api.objects.pods import MIRROR_ANNOTATION, TERMINAL_PHASES, is_mirror, is_terminal
+from kubus.api.objects.pods import is_mirror, is_terminal
 
 if TYPE_CHECKING:
     from kubus.api_types.core_v1 import Pod

@@ -2,7 +2,7 @@
 
 from collections.abc import Collection, Iterable
 
-from kubus.runtime.objects import Object, ObjectT, ReadOnlyObject  # noqa: F401 - `Object` is released under this name
+from kubus.runtime.objects import ObjectT, ReadOnlyObject
 
 BLOCKING_EFFECTS = frozenset({"NoSchedule", "NoExecute"})  # keep new Pods away
 EVICTING_EFFECTS = frozenset({"NoExecute"})  # also apply to Pods that are already bound

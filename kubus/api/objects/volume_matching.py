@@ -173,7 +173,3 @@ def claim_keys_of_pod(pod: Pod | Object) -> list[str]:
     """Return the namespace/name of each PVC that a Pod uses."""
     names = claims_of_pod(pod)
     return [f"{pod['metadata']['namespace']}/{name}" for name in names] if names else []
-
-
-# Former names, kept for compatibility.
-is_deleting = is_terminating

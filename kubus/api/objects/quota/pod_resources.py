@@ -6,7 +6,6 @@ from typing import TYPE_CHECKING
 
 from kubus.api.meta import Object
 from kubus.api.objects.effective_resources import effective_limits, effective_requests
-from kubus.api.objects.pods import is_sidecar  # noqa: F401 - earlier releases defined it here
 from kubus.api.objects.quota.amounts import Amounts, amounts
 
 if TYPE_CHECKING:

@@ -9,7 +9,7 @@ from typing import Any
 
 from kubus.api.objects.qos import BEST_EFFORT, qos_class
 from kubus.api.selectors import from_match
-from kubus.runtime.objects import Object, ReadOnlyObject  # noqa: F401 - earlier releases defined Object here
+from kubus.runtime.objects import ReadOnlyObject
 
 
 def requirements(quota: ReadOnlyObject) -> list[Mapping[str, Any]]:
