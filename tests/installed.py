@@ -108,7 +108,8 @@ def create_environment(*arguments: str | Path) -> Path:
     home = temporary_directory()
     run(sys.executable, "-m", "venv", "--without-pip", home)
     run(*PIP, "--python", home / "bin" / "python", "install", "--quiet", "--no-deps", *arguments)
-    (home / SITE_PACKAGES.relative_to(sys.prefix) / "dependencies.pth").write_text(f"{SITE_PACKAGES}\n")
+    dependencies = "".join(f"{place}\n" for place in sys.path if Path(place).name == SITE_PACKAGES.name)
+    (home / SITE_PACKAGES.relative_to(sys.prefix) / "dependencies.pth").write_text(dependencies)
     return home
 
 
