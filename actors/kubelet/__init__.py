@@ -13,4 +13,5 @@ containerd/    the containerd runtime driver
 docker/        the Docker runtime driver
 server/        the kubelet API, on the bus and on port 10250
 streaming/     exec, attach and port-forward
+resources.py   the typed names of API resources
 """

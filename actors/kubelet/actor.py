@@ -9,6 +9,8 @@ The kubelet can safely crash at any point. Containers keep running, and the rest
 the runtime and the disk. During an API server outage, containers keep running and status updates are retried.
 """
 
+from __future__ import annotations
+
 import asyncio
 import functools
 import socket
@@ -26,6 +28,7 @@ from kubus.actors.kubelet.node.paths import KubeletPaths
 from kubus.actors.kubelet.node.shared import BY_NODE_INDEX, SharedDependencies, node_name_index_keys
 from kubus.actors.kubelet.pods.isolation import NetworkIsolation, local_proxy_endpoints
 from kubus.actors.kubelet.pods.pod_workers.sync_queue import SyncQueue
+from kubus.actors.kubelet.resources import NODES, PODS, SERVICES
 from kubus.actors.kubelet.runtime.runtime import RuntimeDriver
 from kubus.actors.kubelet.runtime.simulated.driver import SimulatedDriver
 from kubus.actors.kubelet.server.bus_requests import ContainerHandlers, PodLookupResult
@@ -53,11 +56,13 @@ from kubus.runtime.actor import Actor
 from kubus.runtime.clock import ClusterClock, wall_clock_jumps
 from kubus.runtime.http_server import StartableServer
 from kubus.runtime.informer import Informer, ListerWatcher
+from kubus.runtime.objects import ObjectT, ResourceName
 from kubus.runtime.task_throttle import TaskThrottle
 
 if TYPE_CHECKING:
     from kubus.actors.kubelet.actor_pods.sync import ActorPods
     from kubus.actors.kubelet.node.lease_renewer import LeaseRenewer
+    from kubus.api_types.core_v1 import Node, Pod
 
 # Limits on concurrent API writes. Without them, a process that simulates a thousand nodes overloads the API server
 # until requests time out and are all retried.
@@ -74,7 +79,7 @@ FAILPOINTS = (
 
 class KubeletActor(Actor):
     clock_type = ClusterClock
-    _actor_pods: "ActorPods | None" = None
+    _actor_pods: ActorPods | None = None
 
     async def start(self) -> None:
         self._cluster: ClusterConfig = cluster_config_from_settings(self.setup.settings)
@@ -84,10 +89,10 @@ class KubeletActor(Actor):
         directory = self.setup.directory
         api = ApiClient.of_node(self.client, directory, self.setup.node)
         names = self._node_names()
-        self._pods = self._create_node_informer(api, "pods", "spec.nodeName", names)
+        self._pods = self._create_node_informer(api, PODS, "spec.nodeName", names)
         self._pods.add_index(BY_NODE_INDEX, node_name_index_keys)
-        self._nodes = self._create_node_informer(api, "nodes", "metadata.name", names)
-        services = None if self._simulated else self._create_informer(api.source("services"), "services")
+        self._nodes = self._create_node_informer(api, NODES, "metadata.name", names)
+        services = None if self._simulated else self._create_informer(api.source(SERVICES), "services")
         self._port = open_port(
             preferred_port(self._cluster, self.setup.node),
             self.setup.data_dir / "pki",
@@ -173,7 +178,7 @@ class KubeletActor(Actor):
     def _leadership_status(self) -> None:
         """A kubelet has no leader. `inspect` would visit each simulated node for each health check."""
 
-    def _create_lease_renewer(self, api: ApiClient) -> "LeaseRenewer":
+    def _create_lease_renewer(self, api: ApiClient) -> LeaseRenewer:
         from kubus.actors.kubelet.node.lease_renewer import LeaseRenewer
 
         return LeaseRenewer(api, self._config.kubelet.lease_renew_s, self.clock)
@@ -200,7 +205,7 @@ class KubeletActor(Actor):
             self.spawn(self._actor_pods.run(), "mirror Pods of actors")
         self._actor_pods.schedule_sync()
 
-    def _find_actor_pods(self, key: str) -> "ActorPods | None":
+    def _find_actor_pods(self, key: str) -> ActorPods | None:
         pod = self._pods.get(key)
         return self._actor_pods if pod is not None and is_actor_pod(pod) else None
 
@@ -237,15 +242,17 @@ class KubeletActor(Actor):
         kubelets = kubelet_by_simulated_node(self._cluster, self.setup.node, additional)
         return [name for name, actor in kubelets.items() if actor == self.setup.name]
 
-    def _create_node_informer(self, api: ApiClient, resource: str, field: str, names: list[str]) -> Informer:
+    def _create_node_informer(
+        self, api: ApiClient, resource: ResourceName[ObjectT], field: str, names: list[str]
+    ) -> Informer[ObjectT]:
         """Create an informer of the objects whose `field` is the name of one of this process's nodes."""
         if len(names) == 1:
-            return self._create_informer(api.source(resource, field_selector=f"{field}={names[0]}"), resource)
-        source = api.source(resource, field_selector="spec.nodeName!=" if resource == "pods" else "")
+            return self._create_informer(api.source(resource, field_selector=f"{field}={names[0]}"), resource.name)
+        source = api.source(resource, field_selector="spec.nodeName!=" if resource is PODS else "")
         own, (section, key) = frozenset(names), field.split(".")
-        return self._create_informer(OwnObjects(source, lambda found: found[section].get(key) in own), resource)
+        return self._create_informer(OwnObjects(source, lambda found: found[section].get(key) in own), resource.name)
 
-    def _create_informer(self, source: ListerWatcher, name: str) -> Informer:
+    def _create_informer(self, source: ListerWatcher[ObjectT], name: str) -> Informer[ObjectT]:
         return Informer(source, name=name, log=self.log, clock=self.clock, in_slices=True)
 
     def _create_runtime_driver(self, name: str) -> RuntimeDriver:
@@ -276,7 +283,7 @@ class KubeletActor(Actor):
     async def _check_sandbox(self, request: CheckSandboxRequest, context: Context) -> CheckSandboxReply:
         return await self._kubelets[self.setup.node].check_sandbox(force=request.force)
 
-    def _pod_changed(self, key: str, old: dict[str, Any] | None, new: dict[str, Any] | None) -> None:
+    def _pod_changed(self, key: str, old: Pod | None, new: Pod | None) -> None:
         if old is not None and new is not None and old["spec"].get("nodeName") != new["spec"].get("nodeName"):
             self._pod_changed(key, old, None)  # a relist found another Pod with the same name on another node
             old = None
@@ -287,14 +294,14 @@ class KubeletActor(Actor):
         if found is not None and is_actor_pod(found):
             self._sync_actor_pods()
 
-    def _on_node_changed(self, key: str, old: dict[str, Any] | None, new: dict[str, Any] | None) -> None:
+    def _on_node_changed(self, key: str, old: Node | None, new: Node | None) -> None:
         kubelet = self._kubelets.get(key)
         if kubelet is not None:
             kubelet.node_changed()
         if self._cluster.mirror_pods and old is None:
             self._sync_actor_pods()
 
-    def _pods_on_node(self, node: str) -> list[dict[str, Any]]:
+    def _pods_on_node(self, node: str) -> list[Pod]:
         return self._pods.by_index(BY_NODE_INDEX, node)
 
     async def _sync_pods_after_list(self) -> None:

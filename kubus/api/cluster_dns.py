@@ -4,7 +4,6 @@ The API server creates the Service without a selector, and the `dns` actor on ea
 a selector, it belongs to a custom DNS server such as CoreDNS, and traffic goes to its endpoints.
 """
 
-from typing import Any
 
 from kubus.runtime.objects import ReadOnlyObject
 
@@ -18,7 +17,7 @@ def is_builtin_dns(service: ReadOnlyObject) -> bool:
     return labels.get(OWNER_LABEL) == OWNER and not service["spec"].get("selector")
 
 
-def addresses_of(service: dict[str, Any] | None) -> list[str]:
+def addresses_of(service: ReadOnlyObject | None) -> list[str]:
     """Return a Service's cluster IPs, one per IP family. The list is empty if the Service is missing or headless."""
     first = address_of(service)
     return (service["spec"].get("clusterIPs") or [first]) if service is not None and first else []

@@ -1,15 +1,22 @@
 """Pure functions that describe actors as Pods, with the names and labels of a cluster that kubeadm has created."""
 
+from __future__ import annotations
+
 import hashlib
 from collections.abc import Sequence
+from typing import TYPE_CHECKING
 
 from kubus.actors.kubelet.pods.config.static_pods import build_mirror_pod
-from kubus.actors.kubelet.pods.pod import CONFIG_MIRROR
 from kubus.api.config import ClusterConfig
-from kubus.api.meta import Object, rfc3339
+from kubus.api.meta import is_terminating, rfc3339
 from kubus.api.monitoring.targets import ACTOR_ANNOTATION, COMPONENT_BY_ROLE, NAMESPACE
+from kubus.api.objects.pods import MIRROR_ANNOTATION
 from kubus.runtime.release import VERSION
 from kubus.runtime.supervisor.messages import ActorRuns, Run
+
+if TYPE_CHECKING:
+    from kubus.api_types.core_v1 import ContainerStatus, Node, Pod, PodSpec, PodStatus
+    from kubus.api_types.meta_v1 import ObjectMeta
 
 CONTROL_PLANE_LABEL = "node-role.kubernetes.io/control-plane"
 CONTROL_PLANE_NAMES = {"apiserver": "kube-apiserver", "state": "etcd"}
@@ -43,12 +50,12 @@ def actors_by_pod_name(config: ClusterConfig, node: str, actors: Sequence[ActorR
     return shown
 
 
-def build_pod(name: str, actor: ActorRuns, node: Object, supervisor_started_s: float) -> Object:
+def build_pod(name: str, actor: ActorRuns, node: Node, supervisor_started_s: float) -> Pod:
     """Return an actor's Pod. A new supervisor counts restarts from 0, so its Pods have another hash."""
     component, labels = component_of(actor.role)
     digest = hashlib.sha256(f"{actor.name} {supervisor_started_s}".encode()).hexdigest()[:32]
-    metadata = {"name": name, "namespace": NAMESPACE, "uid": digest, "labels": labels}
-    spec = {
+    metadata: ObjectMeta = {"name": name, "namespace": NAMESPACE, "uid": digest, "labels": labels}
+    spec: PodSpec = {
         "nodeName": node["metadata"]["name"],
         "hostNetwork": True,
         "priorityClassName": "system-node-critical",
@@ -60,13 +67,13 @@ def build_pod(name: str, actor: ActorRuns, node: Object, supervisor_started_s: f
     )
 
 
-def is_outdated(pod: Object, wanted: Object | None) -> bool:
-    if wanted is None or "deletionTimestamp" in pod["metadata"]:
+def is_outdated(pod: Pod, wanted: Pod | None) -> bool:
+    if wanted is None or is_terminating(pod):
         return True
-    return bool(pod["metadata"]["annotations"][CONFIG_MIRROR] != wanted["metadata"]["annotations"][CONFIG_MIRROR])
+    return pod["metadata"]["annotations"][MIRROR_ANNOTATION] != wanted["metadata"]["annotations"][MIRROR_ANNOTATION]
 
 
-def build_status(pod: Object, actor: ActorRuns, host_ip: str, pod_ip: str, now_s: float) -> Object:
+def build_status(pod: Pod, actor: ActorRuns, host_ip: str, pod_ip: str, now_s: float) -> PodStatus:
     """Return the Pod's status, which equals the present one if the actor has not changed."""
     container = _container_status(actor)
     status = pod.get("status") or {}
@@ -94,10 +101,10 @@ def last_ended_run(actor: ActorRuns) -> Run | None:
     return next((run for run in actor.runs if run.exit_code is not None), None)
 
 
-def _container_status(actor: ActorRuns) -> Object:
+def _container_status(actor: ActorRuns) -> ContainerStatus:
     is_running = bool(actor.runs) and actor.runs[0].exit_code is None
     reason = "CrashLoopBackOff" if actor.health in ("backoff", "failed") else "ContainerCreating"
-    status: Object = {
+    status: ContainerStatus = {
         "name": component_of(actor.role)[0],
         "image": f"kubus.local/{actor.role}:{VERSION}",
         "imageID": "",
@@ -111,7 +118,7 @@ def _container_status(actor: ActorRuns) -> Object:
         status["state"] = {"running": {"startedAt": rfc3339(actor.runs[0].started_s)}}
     if actor.runs:  # log collectors notice a restart by a new ID
         status["containerID"] = f"kubus://{actor.name}-{actor.runs[0].started_s:.3f}"
-    if run := last_ended_run(actor):
+    if (run := last_ended_run(actor)) and run.exit_code is not None:
         status["lastState"]["terminated"] = {
             "exitCode": run.exit_code,
             "reason": "Error" if run.exit_code else "Completed",

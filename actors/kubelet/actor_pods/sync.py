@@ -1,23 +1,29 @@
 """Keeps the mirror Pods of actors in step with the supervisor. Changing or deleting a Pod does not affect its actor."""
 
+from __future__ import annotations
+
 import asyncio
 import contextlib
 from collections.abc import AsyncGenerator, Sequence
+from typing import TYPE_CHECKING
 
 from kubus.actors.kubelet.actor_pods import logs, objects
 from kubus.actors.kubelet.logs.reader import LogOptions
 from kubus.actors.kubelet.messages import NOT_FOUND, LogsRequest
 from kubus.actors.kubelet.node.shared import BY_NODE_INDEX, SharedDependencies
 from kubus.actors.kubelet.pods import pod as pods
+from kubus.actors.kubelet.resources import PODS
 from kubus.api.addresses import nodes_gateway
 from kubus.api.errors import ApiError
-from kubus.api.meta import Object
 from kubus.api.monitoring.targets import NAMESPACE, is_actor_pod
 from kubus.bus import BusError, Client, RemoteError
 from kubus.bus.address import ipc_endpoint
 from kubus.runtime.actor import Setup
 from kubus.runtime.retry_log import RetryLog
 from kubus.runtime.supervisor.messages import SUPERVISOR_NAME, ActorRuns, RunsReply, RunsRequest
+
+if TYPE_CHECKING:
+    from kubus.api_types.core_v1 import Pod
 
 POLL_INTERVAL_S = 1.0  # until a Pod shows a change of its actor
 REQUEST_TIMEOUT_S = 5.0  # the supervisor responds from memory
@@ -79,14 +85,15 @@ class ActorPods:
             if error is not None and not (isinstance(error, ApiError) and error.reason in STALE_CACHE_REASONS):
                 raise error
 
-    async def _sync_pod(self, pod: Object | None, wanted: Object | None, actor: ActorRuns | None) -> None:
+    async def _sync_pod(self, pod: Pod | None, wanted: Pod | None, actor: ActorRuns | None) -> None:
         api, config = self._shared.api, self._shared.cluster
         if pod is not None and objects.is_outdated(pod, wanted):
-            await api.delete("pods", pods.name(pod), NAMESPACE, uid=pod["metadata"]["uid"], grace_period_s=0)
+            await api.delete(PODS, pods.name(pod), NAMESPACE, uid=pod["metadata"]["uid"], grace_period_s=0)
         elif wanted is not None and actor is not None:
-            pod = pod or await api.create("pods", wanted, NAMESPACE)
+            pod = pod or await api.create(PODS, wanted, NAMESPACE)
             host_ip = self._addresses[0]
             pod_ip = host_ip if actor.node == self._setup.node else nodes_gateway(config) or host_ip
             status = objects.build_status(pod, actor, host_ip, pod_ip, self._shared.clock.wall())
             if status != pod.get("status"):
-                await api.update("pods", {**pod, "status": status}, "status")
+                updated: Pod = {**pod, "status": status}
+                await api.update(PODS, updated, "status")

@@ -5,18 +5,23 @@ socket in plugins_registry. If its ListAndWatch stream closes, its devices stay 
 until it registers again.
 """
 
+from __future__ import annotations
+
 import asyncio
 from collections.abc import Callable, Coroutine, ItemsView, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import msgspec
 
-from kubus.actors.kubelet.node.node import is_extended_resource
 from kubus.actors.kubelet.node.paths import KubeletPaths
 from kubus.actors.kubelet.plugins.plugin import Plugin, PluginCallError, PluginRejectedError
+from kubus.api.objects.effective_resources import is_extended_resource
 from kubus.runtime.system.files import write_if_changed
+
+if TYPE_CHECKING:
+    from structlog.typing import FilteringBoundLogger
 
 DEVICE_PLUGIN_API_VERSION = "v1beta1"
 KUBELET_SOCKET_NAME = "kubelet.sock"
@@ -37,7 +42,7 @@ class PluginResource:
     numa_nodes: Mapping[str, Sequence[int]] = field(default_factory=dict)  # by device ID, if known
     has_preferred_allocation: bool = False  # the plugin implements GetPreferredAllocation
     needs_pre_start: bool = False  # the plugin requires PreStartContainer
-    watch_task: "asyncio.Task[Any] | None" = None
+    watch_task: asyncio.Task[Any] | None = None
 
     @property
     def healthy_device_ids(self) -> set[str]:
@@ -45,7 +50,7 @@ class PluginResource:
 
 
 class DevicePlugins:
-    def __init__(self, paths: KubeletPaths, changed: Callable[[], None], spawn: Spawn, log: Any):
+    def __init__(self, paths: KubeletPaths, changed: Callable[[], None], spawn: Spawn, log: FilteringBoundLogger):
         """Create the device plugin registry. `changed` is called when the node's devices or their health change."""
         self._folder = paths.device_plugins
         self._changed, self._spawn, self._log = changed, spawn, log

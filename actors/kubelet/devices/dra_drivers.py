@@ -5,6 +5,8 @@ deletes all of a node's ResourceSlices when its kubelet starts. Kubus instead re
 so that a kubelet restart affects neither running drivers nor slices that were written by hand.
 """
 
+from __future__ import annotations
+
 import asyncio
 import contextlib
 import math
@@ -12,7 +14,7 @@ import os
 import socket
 from collections.abc import Callable
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import msgspec
 
@@ -22,6 +24,9 @@ from kubus.api.errors import ApiError
 from kubus.bus import BusError
 from kubus.runtime.linux.files import open_path
 from kubus.runtime.system.files import make_directory, write_if_changed
+
+if TYPE_CHECKING:
+    from structlog.typing import FilteringBoundLogger
 
 DRA_SERVICE_VERSION = "v1.DRAPlugin"  # the service version that drivers must advertise
 DRA_CALL_TIMEOUT_S = 45.0  # the call timeout; the Kubernetes default
@@ -88,7 +93,7 @@ def _accepts_connections(path: Path) -> bool:
 class ResourceSliceCleaner:
     """Deletes the node's ResourceSlices of each driver that has been unavailable for `SLICE_CLEANUP_DELAY_S`."""
 
-    def __init__(self, file: Path, node: str, drivers: DraDrivers, api: ApiClient, log: Any):
+    def __init__(self, file: Path, node: str, drivers: DraDrivers, api: ApiClient, log: FilteringBoundLogger):
         """Create the cleaner. `file` stores the names of the DRA drivers that may have ResourceSlices on this node."""
         self._file, self._node, self._drivers, self._api, self._log = file, node, drivers, api, log
         self._recorded = msgspec.json.decode(file.read_bytes(), type=list[str]) if file.is_file() else []

@@ -3,14 +3,19 @@
 The health of a device is Unknown if its driver has no open stream, or has not reported it within its timeout.
 """
 
+from __future__ import annotations
+
 import asyncio
 from collections.abc import Callable, Iterable
-from typing import Any, NamedTuple
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 from kubus.actors.kubelet.devices.device_plugins import Spawn
 from kubus.actors.kubelet.devices.dra_drivers import DraDrivers
 from kubus.actors.kubelet.plugins.plugin import Plugin, PluginCallError
 from kubus.runtime.clock import Clock, with_real_durations
+
+if TYPE_CHECKING:
+    from structlog.typing import FilteringBoundLogger
 
 HEALTH_SERVICES = ("v1.DRAResourceHealth", "v1alpha1.DRAResourceHealth")  # in order of preference
 DEFAULT_TIMEOUT_S = 30  # as in Kubernetes
@@ -25,7 +30,9 @@ class Health(NamedTuple):
 
 
 class DraHealth:
-    def __init__(self, drivers: DraDrivers, changed: Callable[[], None], spawn: Spawn, clock: Clock, log: Any) -> None:
+    def __init__(
+        self, drivers: DraDrivers, changed: Callable[[], None], spawn: Spawn, clock: Clock, log: FilteringBoundLogger
+    ) -> None:
         """`changed` is called when the health of a device changes."""
         self._drivers, self._changed, self._spawn, self._log = drivers, changed, spawn, log
         self._clock = with_real_durations(clock)  # drivers report in real time

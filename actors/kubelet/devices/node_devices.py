@@ -1,5 +1,7 @@
 """A single interface to the devices from ResourceClaims and from device plugins."""
 
+from __future__ import annotations
+
 from collections.abc import Iterable, Iterator
 from typing import TYPE_CHECKING
 
@@ -11,14 +13,14 @@ from kubus.actors.kubelet.pods import pod as pods
 from kubus.api import features
 
 if TYPE_CHECKING:
-    from kubus.api_types.core_v1 import ResourceHealth, ResourceStatus
+    from kubus.api_types.core_v1 import Container, Pod, ResourceHealth, ResourceStatus
 
 
 class NodeDevices:
     def __init__(self, claims: PodClaims, plugin_devices: PluginDevices, dra_health: DraHealth):
         self._claims, self._plugin_devices, self._dra_health = claims, plugin_devices, dra_health
 
-    async def prepare(self, pod: pods.Pod) -> None:
+    async def prepare(self, pod: Pod) -> None:
         """Prepare all devices of a Pod. Raises `DevicePreparationError` or `BusError` on failure."""
         await self._plugin_devices.prepare(pod)
         if pod["spec"].get("resourceClaims") or pods.extended_resource_claim_status(pod):
@@ -29,7 +31,7 @@ class NodeDevices:
         await self._claims.release(uid)
         self._plugin_devices.release(uid)
 
-    async def for_container(self, pod: pods.Pod, container: pods.ContainerDict) -> ContainerDevices:
+    async def for_container(self, pod: Pod, container: Container) -> ContainerDevices:
         """Return the devices for a new container. Raises `DevicePreparationError` on failure."""
         devices = await self._plugin_devices.for_container(pod, container["name"])
         return devices + ContainerDevices(cdi_ids=self._claims.cdi_ids(pod, container))
@@ -38,7 +40,7 @@ class NodeDevices:
         """Return the UIDs of Pods that hold devices."""
         return {*self._claims.pod_uids_with_devices(), *self._plugin_devices.pod_uids_with_devices()}
 
-    def health(self, pod: pods.Pod) -> dict[str, list["ResourceStatus"]]:
+    def health(self, pod: Pod) -> dict[str, list[ResourceStatus]]:
         """Return the `allocatedResourcesStatus` of each regular container that has devices."""
         by_container = {}
         for container in pods.containers(pod):
@@ -47,7 +49,7 @@ class NodeDevices:
                 by_container[name] = statuses
         return by_container
 
-    def _claim_health(self, pod: pods.Pod, container: pods.ContainerDict) -> Iterator["ResourceStatus"]:
+    def _claim_health(self, pod: Pod, container: Container) -> Iterator[ResourceStatus]:
         for claim in (container.get("resources") or {}).get("claims") or ():
             request = claim.get("request") or ""
             by_id: dict[str, ResourceHealth] = {}  # several devices can have the same CDI name

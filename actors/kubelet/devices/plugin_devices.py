@@ -4,6 +4,8 @@ Devices of init containers are reused by later containers of the same Pod. Plugi
 container gets the same devices after a container or kubelet restart.
 """
 
+from __future__ import annotations
+
 import asyncio
 from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path
@@ -17,12 +19,13 @@ from kubus.actors.kubelet.devices.pod_claims import DevicePreparationError
 from kubus.actors.kubelet.plugins.plugin import PluginCallError
 from kubus.actors.kubelet.pods import pod as pods
 from kubus.actors.kubelet.runtime.runtime import Device, Mount
+from kubus.api.objects.pods import init_and_regular_containers, is_sidecar
 from kubus.api.quantity import to_integer
 from kubus.runtime.system.files import atomic_write, make_directory
 from kubus.thread_safety import prepared
 
 if TYPE_CHECKING:
-    from kubus.api_types.core_v1 import ResourceHealth, ResourceStatus
+    from kubus.api_types.core_v1 import Container, Pod, ResourceHealth, ResourceStatus
 
 
 class DeviceAllocation(msgspec.Struct, frozen=True):
@@ -43,14 +46,14 @@ class PluginDevices:
             file.stem: msgspec.json.decode(file.read_bytes(), type=prepared(list[DeviceAllocation])) for file in files
         }
 
-    async def prepare(self, pod: pods.Pod) -> None:
+    async def prepare(self, pod: Pod) -> None:
         """Allocate devices to each container of a Pod. Raises `DevicePreparationError` on failure."""
-        for container in (*pods.init_containers(pod), *pods.containers(pod)):
+        for container in init_and_regular_containers(pod["spec"]):
             for resource, count in self._requested_resources(pod, container):
                 async with self._lock:
                     await self._allocate_for_container(pod, container["name"], resource, count)
 
-    async def for_container(self, pod: pods.Pod, container: str) -> ContainerDevices:
+    async def for_container(self, pod: Pod, container: str) -> ContainerDevices:
         """Return the devices for a new container. Raises `DevicePreparationError` on failure."""
         allocations = self.allocations_for_container(pods.uid(pod), container)
         for allocation in allocations:
@@ -62,7 +65,7 @@ class PluginDevices:
     def allocations_for_container(self, uid: str, container: str) -> list[DeviceAllocation]:
         return [allocation for allocation in self._allocations.get(uid, ()) if allocation.container == container]
 
-    def health(self, uid: str, container: str) -> Iterator["ResourceStatus"]:
+    def health(self, uid: str, container: str) -> Iterator[ResourceStatus]:
         for allocation in self.allocations_for_container(uid, container):
             offered = self._plugins.get(allocation.resource)
             healthy = offered.healthy_device_ids if offered is not None else set()
@@ -79,18 +82,18 @@ class PluginDevices:
     def pod_uids_with_devices(self) -> Iterable[str]:
         return self._allocations.keys()
 
-    def _requested_resources(self, pod: pods.Pod, container: pods.ContainerDict) -> Iterator[tuple[str, int]]:
+    def _requested_resources(self, pod: Pod, container: Container) -> Iterator[tuple[str, int]]:
         """Yield (resource, count) for a container's device plugin resources. Other extended resources are skipped."""
         claimed = pods.dra_backed_resources(pod)
         for resource, amount in ((container.get("resources") or {}).get("limits") or {}).items():
             if resource not in claimed and self._plugins.get(resource) is not None and to_integer(amount):
                 yield resource, to_integer(amount)
 
-    async def _allocate_for_container(self, pod: pods.Pod, container: str, resource: str, count: int) -> None:
+    async def _allocate_for_container(self, pod: Pod, container: str, resource: str, count: int) -> None:
         uid, allocations = pods.uid(pod), self._allocations.get(pods.uid(pod), [])
         if any((one.container, one.resource) == (container, resource) for one in allocations):
             return
-        init_names = {one["name"] for one in pods.init_containers(pod) if not pods.is_sidecar(one)}
+        init_names = {one["name"] for one in pods.init_containers(pod) if not is_sidecar(one)}
         of_init, of_others = set[str](), set[str]()
         for allocation in allocations:
             if allocation.resource == resource:

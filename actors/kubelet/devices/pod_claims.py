@@ -4,23 +4,36 @@ A claim is prepared before its first Pod's sandbox is created, and unprepared af
 Pod's final status is written only after that, because it allows the devices to be reallocated.
 """
 
+from __future__ import annotations
+
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import asynccontextmanager
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import msgspec
 
 from kubus.actors.kubelet.devices.dra_drivers import DraDrivers
 from kubus.actors.kubelet.plugins.plugin import PluginCallError
 from kubus.actors.kubelet.pods import pod as pods
+from kubus.actors.kubelet.resources import RESOURCE_CLAIMS
 from kubus.api.errors import ApiError
 from kubus.api.meta import is_controlled_by
+from kubus.api.objects.resource_claims import (
+    allocation_of,
+    allocation_results,
+    extended_resource_claim_name,
+    resource_claim_names,
+)
 from kubus.runtime.failpoint import trigger_if_armed
-from kubus.runtime.objects import Object
+from kubus.runtime.objects import ResourceName
 from kubus.runtime.system.files import atomic_write, make_directory
 from kubus.thread_safety import prepared
+
+if TYPE_CHECKING:
+    from kubus.api_types.core_v1 import Container, Pod
+    from kubus.api_types.resource_v1 import ResourceClaim
 
 
 class PreparedDevice(msgspec.Struct, frozen=True):
@@ -89,10 +102,9 @@ class PreparedClaims:
         return self._folder / f"{claim.uid}.json"
 
 
-RESOURCE_CLAIMS_RESOURCE = "resourceclaims.resource.k8s.io"
 EXTENDED_RESOURCES_CLAIM_KEY = "<extended-resources>"  # not a valid claim name, so it cannot collide
 
-GetObject = Callable[[str, str, str], Awaitable[Object]]  # resource, name, namespace
+GetObject = Callable[[ResourceName["ResourceClaim"], str, str], Awaitable["ResourceClaim"]]  # resource, name, namespace
 
 
 class DevicePreparationError(Exception):
@@ -106,7 +118,7 @@ class PodClaims:
         self._get = get
         self._locks: dict[str, asyncio.Lock] = {}  # by claim UID
 
-    async def prepare(self, pod: pods.Pod) -> None:
+    async def prepare(self, pod: Pod) -> None:
         """Prepare all ResourceClaims of a Pod. Raises `DevicePreparationError` or `BusError` on failure.
 
         Nothing is checkpointed until all drivers are registered, so that a missing driver cannot block termination.
@@ -137,14 +149,12 @@ class PodClaims:
                 trigger_if_armed("kubelet.devices-released")
                 self._prepared.remove(claim)
 
-    def cdi_ids(self, pod: pods.Pod, container: pods.ContainerDict) -> Sequence[str]:
+    def cdi_ids(self, pod: Pod, container: Container) -> Sequence[str]:
         """Return the CDI names of the devices that a container requests."""
         found = (name for _, devices in self.for_container(pod, container) for one in devices for name in one.cdi_ids)
         return tuple(dict.fromkeys(found))
 
-    def for_container(
-        self, pod: pods.Pod, container: pods.ContainerDict
-    ) -> Iterator[tuple[PreparedClaim, list[PreparedDevice]]]:
+    def for_container(self, pod: Pod, container: Container) -> Iterator[tuple[PreparedClaim, list[PreparedDevice]]]:
         """Yield each claim that a container uses, with the devices that the container requests from it."""
         names, requests = claim_names(pod), dict[str, list[str]]()
         for wanted in (container.get("resources") or {}).get("claims") or ():
@@ -157,7 +167,7 @@ class PodClaims:
             if claim is not None:
                 yield claim, [item for item in claim.devices if any(_matches_request(item, one) for one in requested)]
 
-    def devices_of_request(self, pod: pods.Pod, claim_name: str, request: str) -> list[PreparedDevice]:
+    def devices_of_request(self, pod: Pod, claim_name: str, request: str) -> list[PreparedDevice]:
         """Return the prepared devices for an entry of a container's `resources.claims`."""
         claim = self._prepared.find_by_name(pods.namespace(pod), claim_names(pod).get(claim_name) or "")
         return [device for device in claim.devices if _matches_request(device, request)] if claim else []
@@ -166,7 +176,7 @@ class PodClaims:
         """Return the UIDs of Pods that use prepared claims."""
         return self._prepared.pod_uids()
 
-    async def _fetch_pod_claims(self, pod: pods.Pod) -> AsyncIterator[Object]:
+    async def _fetch_pod_claims(self, pod: Pod) -> AsyncIterator[ResourceClaim]:
         templated = {
             one["name"] for one in pod["spec"].get("resourceClaims") or () if one.get("resourceClaimTemplateName")
         }
@@ -177,7 +187,7 @@ class PodClaims:
             if not name:
                 continue
             try:
-                claim = await self._get(RESOURCE_CLAIMS_RESOURCE, name, pods.namespace(pod))
+                claim = await self._get(RESOURCE_CLAIMS, name, pods.namespace(pod))
             except ApiError as error:
                 raise DevicePreparationError(f"fetch ResourceClaim {name}: {error.message}") from error
             if reason := _claim_access_error(pod, claim, requested in templated):
@@ -224,18 +234,12 @@ class PodClaims:
             self._locks.pop(uid, None)
 
 
-def claim_names(pod: pods.Pod) -> Mapping[str, str | None]:
+def claim_names(pod: Pod) -> Mapping[str, str | None]:
     """Map the Pod's claim names to ResourceClaim names, including the claim for extended resources.
 
     The value is None if the ResourceClaim has not been created yet, and empty if none is needed.
     """
-    statuses = (pod.get("status") or {}).get("resourceClaimStatuses") or ()
-    from_status = {one["name"]: one.get("resourceClaimName") or "" for one in statuses}
-    requested = pod["spec"].get("resourceClaims") or ()
-    found = {one["name"]: one.get("resourceClaimName") or from_status.get(one["name"]) for one in requested}
-    return found | {
-        EXTENDED_RESOURCES_CLAIM_KEY: pods.extended_resource_claim_status(pod).get("resourceClaimName") or ""
-    }
+    return resource_claim_names(pod) | {EXTENDED_RESOURCES_CLAIM_KEY: extended_resource_claim_name(pod)}
 
 
 def _to_prepared_device(driver: str, device: Any) -> PreparedDevice:
@@ -249,7 +253,7 @@ def _matches_request(device: PreparedDevice, request: str) -> bool:
     return not request or not names or request in names
 
 
-def _claim_access_error(pod: pods.Pod, claim: Object, is_generated_for_pod: bool) -> str:
+def _claim_access_error(pod: Pod, claim: ResourceClaim, is_generated_for_pod: bool) -> str:
     """Return why a Pod is not allowed to use a claim, or an empty string."""
     name, status = claim["metadata"]["name"], claim.get("status") or {}
     if is_generated_for_pod and not is_controlled_by(claim, pod):
@@ -258,10 +262,10 @@ def _claim_access_error(pod: pods.Pod, claim: Object, is_generated_for_pod: bool
     if all(one["uid"] != pods.uid(pod) for one in status.get("reservedFor") or ()):
         uid = claim["metadata"]["uid"]
         return f"pod {pods.name(pod)} ({pods.uid(pod)}) is not allowed to use ResourceClaim {name} ({uid})"
-    return "" if status.get("allocation") else f"ResourceClaim {name}: not allocated"
+    return "" if allocation_of(claim) else f"ResourceClaim {name}: not allocated"
 
 
-def _to_claim_checkpoint(claim: Object) -> PreparedClaim:
-    metadata, devices = claim["metadata"], claim["status"]["allocation"].get("devices") or {}
-    drivers = sorted({result["driver"] for result in devices.get("results") or ()})
+def _to_claim_checkpoint(claim: ResourceClaim) -> PreparedClaim:
+    metadata = claim["metadata"]
+    drivers = sorted({result["driver"] for result in allocation_results(claim)})
     return PreparedClaim(metadata["uid"], metadata["namespace"], metadata["name"], drivers, ())

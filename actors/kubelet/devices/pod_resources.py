@@ -3,10 +3,12 @@
 No CPUs or memory are reported, because containers never get exclusive ones.
 """
 
+from __future__ import annotations
+
 import asyncio
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from kubus.actors.kubelet.devices.device_plugins import DevicePlugins
 from kubus.actors.kubelet.devices.plugin_devices import PluginDevices
@@ -14,7 +16,11 @@ from kubus.actors.kubelet.devices.pod_claims import PodClaims, PreparedClaim, Pr
 from kubus.actors.kubelet.plugins.plugin import PluginCallError
 from kubus.actors.kubelet.plugins.proto import pod_resources_pb2 as messages
 from kubus.actors.kubelet.pods import pod as pods
+from kubus.api.objects.pods import sidecars
 from kubus.runtime.clock import Clock
+
+if TYPE_CHECKING:
+    from kubus.api_types.core_v1 import Container, Pod
 
 POD_RESOURCES_SOCKET_NAME = "kubelet.sock"
 RATE_LIMIT_QPS, RATE_LIMIT_BURST = 100, 10  # the rate limit and burst, as in the upstream kubelet
@@ -27,8 +33,8 @@ class PodResources:
         plugins: DevicePlugins,
         plugin_devices: PluginDevices,
         claims: PodClaims,
-        admitted: Callable[[], list[pods.Pod]],
-        find: Callable[[str], pods.Pod | None],
+        admitted: Callable[[], list[Pod]],
+        find: Callable[[str], Pod | None],
         clock: Clock,
     ):
         """Create the PodResources server. `admitted` returns the admitted Pods, and `find` looks up one Pod."""
@@ -82,11 +88,11 @@ class PodResources:
             raise PluginCallError("RESOURCE_EXHAUSTED", "rejected by rate limit")
         self._tokens -= 1
 
-    def _pod_resources_message(self, pod: pods.Pod) -> Any:
-        containers = [self._container_message(pod, item) for item in (*pods.sidecars(pod), *pods.containers(pod))]
+    def _pod_resources_message(self, pod: Pod) -> Any:
+        containers = [self._container_message(pod, item) for item in (*sidecars(pod["spec"]), *pods.containers(pod))]
         return messages.PodResources(name=pods.name(pod), namespace=pods.namespace(pod), containers=containers)
 
-    def _container_message(self, pod: pods.Pod, container: pods.ContainerDict) -> Any:
+    def _container_message(self, pod: Pod, container: Container) -> Any:
         allocations = self._plugin_devices.allocations_for_container(pods.uid(pod), container["name"])
         return messages.ContainerResources(
             name=container["name"],

@@ -3,13 +3,18 @@
 The API server validates field paths, so an unknown path comes from a newer API version and raises `ConfigError`.
 """
 
+from __future__ import annotations
+
 import re
 from collections.abc import Mapping, Sequence
 from decimal import ROUND_CEILING, Decimal
-from typing import Any
+from typing import TYPE_CHECKING
 
 from kubus.actors.kubelet.pods import pod as pods
 from kubus.api.quantity import parse_quantity
+
+if TYPE_CHECKING:
+    from kubus.api_types.core_v1 import Pod, ResourceFieldSelector
 
 _LABEL_OR_ANNOTATION_PATH = re.compile(r"^metadata\.(labels|annotations)\['([^']+)'\]$")
 
@@ -18,13 +23,13 @@ class ConfigError(Exception):
     """A missing or invalid input for a container, reported as CreateContainerConfigError."""
 
 
-def field_ref_value(pod: pods.Pod, path: str, pod_ips: Sequence[str], host_ips: Sequence[str]) -> str:
+def field_ref_value(pod: Pod, path: str, pod_ips: Sequence[str], host_ips: Sequence[str]) -> str:
     """Return the value of a fieldRef. IP addresses are empty until they are known."""
     subscript = _LABEL_OR_ANNOTATION_PATH.match(path)
     if subscript:
-        return (pod["metadata"].get(subscript[1]) or {}).get(subscript[2], "")
+        return _labels_or_annotations(pod, subscript[1]).get(subscript[2], "")
     if path in ("metadata.labels", "metadata.annotations"):
-        return _format_key_value_lines(pod["metadata"].get(path.removeprefix("metadata.")) or {})
+        return _format_key_value_lines(_labels_or_annotations(pod, path.removeprefix("metadata.")))
     values = {
         "metadata.name": pods.name(pod),
         "metadata.namespace": pods.namespace(pod),
@@ -43,7 +48,7 @@ def field_ref_value(pod: pods.Pod, path: str, pod_ips: Sequence[str], host_ips: 
 
 
 def resource_field_value(
-    pod: pods.Pod, container_name: str, ref: dict[str, Any], allocatable: Mapping[str, str]
+    pod: Pod, container_name: str, ref: ResourceFieldSelector, allocatable: Mapping[str, str]
 ) -> str:
     """Return the value of a resourceFieldRef, in units of its divisor and rounded up.
 
@@ -53,12 +58,17 @@ def resource_field_value(
     if container is None:
         raise ConfigError(f"container {ref.get('containerName')} not found")
     which, _, resource = ref["resource"].partition(".")
-    amounts = (container.get("resources") or {}).get(which) or {}
+    resources = container.get("resources") or {}
+    amounts = (resources.get("limits") if which == "limits" else resources.get("requests")) or {}
     of_pod = ((pod["spec"].get("resources") or {}).get("limits") or {}).get(resource)
     fallback = of_pod or allocatable.get(resource, "0") if which == "limits" else "0"
     amount: Decimal = parse_quantity(amounts.get(resource) or fallback)
     divisor = parse_quantity(ref.get("divisor") or "1") or Decimal(1)
     return str(int((amount / divisor).to_integral_value(rounding=ROUND_CEILING)))
+
+
+def _labels_or_annotations(pod: Pod, field: str) -> dict[str, str]:
+    return (pod["metadata"].get("labels") if field == "labels" else pod["metadata"].get("annotations")) or {}
 
 
 def _format_key_value_lines(pairs: Mapping[str, str]) -> str:

@@ -4,25 +4,52 @@ The precedence from lowest to highest is Service variables, envFrom entries in o
 missing reference raises `ConfigError`, which is reported in the Pod's status and in an Event.
 """
 
+from __future__ import annotations
+
 import base64
 import re
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
-from typing import Any
+from typing import TYPE_CHECKING, Literal
 
 from kubus.actors.kubelet.environment import env_files
 from kubus.actors.kubelet.environment.downward import ConfigError, field_ref_value, resource_field_value
 from kubus.actors.kubelet.environment.env_files import EnvFiles
 from kubus.actors.kubelet.pods import pod as pods
+from kubus.api.objects.pods import all_containers
+
+if TYPE_CHECKING:
+    from kubus.api_types.certificates_v1 import ClusterTrustBundle
+    from kubus.api_types.core_v1 import (
+        ConfigMap,
+        ConfigMapEnvSource,
+        ConfigMapKeySelector,
+        Container,
+        EnvFromSource,
+        EnvVar,
+        FileKeySelector,
+        Pod,
+        PodCertificateProjection,
+        Secret,
+        SecretEnvSource,
+        SecretKeySelector,
+        Service,
+    )
 
 # ("configmaps" or "secrets", name) -> the object in the Pod's namespace.
-ObjectLookup = Callable[[str, str], dict[str, Any] | None]
+ObjectLookup = Callable[[str, str], "ConfigMap | Secret | None"]
 
 MAX_ENV_AND_ARGS_LENGTH = 8 << 20  # the total size limit in characters; Linux passes at most 6 MiB to a program
 
 _VARIABLE_REFERENCE_PATTERN = re.compile(r"\$(\$|\(([^()]+)\))")
-_RESOURCE_BY_ENV_FROM_FIELD = {"configMapRef": "configmaps", "secretRef": "secrets"}
-_RESOURCE_BY_KEY_REF_FIELD = {"configMapKeyRef": "configmaps", "secretKeyRef": "secrets"}
+_RESOURCE_BY_ENV_FROM_FIELD: dict[Literal["configMapRef", "secretRef"], str] = {
+    "configMapRef": "configmaps",
+    "secretRef": "secrets",
+}
+_RESOURCE_BY_KEY_REF_FIELD: dict[Literal["configMapKeyRef", "secretKeyRef"], str] = {
+    "configMapKeyRef": "configmaps",
+    "secretKeyRef": "secrets",
+}
 
 
 @dataclass(frozen=True, slots=True)
@@ -30,17 +57,17 @@ class PodEnvironment:
     """The data, apart from the Pod object, from which environment variables and projected files are computed."""
 
     lookup: ObjectLookup
-    services: Sequence[dict[str, Any]] = ()  # those in the Pod's namespace, and default/kubernetes
+    services: Sequence[Service] = ()  # those in the Pod's namespace, and default/kubernetes
     pod_ips: Sequence[str] = ()
     host_ips: Sequence[str] = ()
     allocatable: Mapping[str, str] | None = None
     env_file: env_files.ReadEnvFile = lambda volume, path: None  # by default, every env file is missing
-    trust_bundles: Sequence[dict[str, Any]] | None = None  # None if the feature is off or unused
+    trust_bundles: Sequence[ClusterTrustBundle] | None = None  # None if the feature is off or unused
     # Returns the key and the chain of a podCertificate source. None if the feature is off.
-    certificate: Callable[[dict[str, Any]], tuple[bytes, bytes]] | None = None
+    certificate: Callable[[PodCertificateProjection], tuple[bytes, bytes]] | None = None
 
 
-def environment(pod: pods.Pod, container: pods.ContainerDict, sources: PodEnvironment) -> list[tuple[str, str]]:
+def environment(pod: Pod, container: Container, sources: PodEnvironment) -> list[tuple[str, str]]:
     """Return the variables of a container, in a stable order."""
     variables = service_variables(pod, sources.services)
     files = EnvFiles(sources.env_file)
@@ -97,10 +124,10 @@ def expand_variables_in_list(texts: Iterable[str], variables: Mapping[str, str])
     return expanded
 
 
-def referenced_objects(pod: pods.Pod) -> set[tuple[str, str]]:
+def referenced_objects(pod: Pod) -> set[tuple[str, str]]:
     """Return the (kind, name) of every ConfigMap and Secret that the Pod's environment references."""
     found: set[tuple[str, str]] = set()
-    for container in pods.all_containers(pod):
+    for container in all_containers(pod["spec"]):
         for source in container.get("envFrom") or ():
             found |= {
                 (kind, source[field]["name"])
@@ -115,12 +142,13 @@ def referenced_objects(pod: pods.Pod) -> set[tuple[str, str]]:
     return found
 
 
-def decoded_data(kind: str, found: dict[str, Any]) -> dict[str, bytes]:
+def decoded_data(kind: str, found: ConfigMap | Secret) -> dict[str, bytes]:
     """Return the data of a ConfigMap or Secret as bytes."""
     if kind == "secrets":
         return {key: base64.b64decode(value) for key, value in (found.get("data") or {}).items()}
     text = {key: value.encode() for key, value in (found.get("data") or {}).items()}
-    return text | {key: base64.b64decode(value) for key, value in (found.get("binaryData") or {}).items()}
+    binary = found.get("binaryData")  # a Secret has no such field
+    return text | {key: base64.b64decode(value) for key, value in binary.items()} if isinstance(binary, dict) else text
 
 
 def _decode_value(kind: str, value: str) -> str:
@@ -128,9 +156,9 @@ def _decode_value(kind: str, value: str) -> str:
 
 
 def _variable_value(
-    pod: pods.Pod,
-    container: pods.ContainerDict,
-    entry: dict[str, Any],
+    pod: Pod,
+    container: Container,
+    entry: EnvVar,
     sources: PodEnvironment,
     files: EnvFiles,
     known: Mapping[str, str],
@@ -151,7 +179,9 @@ def _variable_value(
     raise ConfigError(f"environment variable {entry['name']} has an unknown source")
 
 
-def find_referenced_object(kind: str, ref: dict[str, Any], lookup: ObjectLookup) -> dict[str, Any] | None:
+def find_referenced_object(
+    kind: str, ref: ConfigMapEnvSource | SecretEnvSource, lookup: ObjectLookup
+) -> ConfigMap | Secret | None:
     """Return a referenced ConfigMap or Secret. A missing one raises `ConfigError`, or gives None if it is optional."""
     found = lookup(kind, ref["name"])
     if found is None and not ref.get("optional"):
@@ -159,7 +189,7 @@ def find_referenced_object(kind: str, ref: dict[str, Any], lookup: ObjectLookup)
     return found
 
 
-def _key_ref_value(kind: str, ref: dict[str, Any], lookup: ObjectLookup) -> str | None:
+def _key_ref_value(kind: str, ref: ConfigMapKeySelector | SecretKeySelector, lookup: ObjectLookup) -> str | None:
     found = find_referenced_object(kind, ref, lookup)
     if found is None:
         return None
@@ -172,7 +202,7 @@ def _key_ref_value(kind: str, ref: dict[str, Any], lookup: ObjectLookup) -> str 
     return _decode_value(kind, data[ref["key"]])
 
 
-def _file_key_value(ref: dict[str, Any], files: EnvFiles) -> str | None:
+def _file_key_value(ref: FileKeySelector, files: EnvFiles) -> str | None:
     found = files.variables(ref["volumeName"], ref["path"])
     value = None if found is None else found.get(ref["key"])
     if value is not None or ref.get("optional"):
@@ -182,7 +212,7 @@ def _file_key_value(ref: dict[str, Any], files: EnvFiles) -> str | None:
     raise ConfigError(f'environment variable key "{ref["key"]}" not found in file "{ref["path"]}"')
 
 
-def _env_from_variables(source: dict[str, Any], lookup: ObjectLookup) -> dict[str, str]:
+def _env_from_variables(source: EnvFromSource, lookup: ObjectLookup) -> dict[str, str]:
     """Return the variables of one envFrom entry, with its prefix applied. `binaryData` cannot be used for variables."""
     for field, kind in _RESOURCE_BY_ENV_FROM_FIELD.items():
         if source.get(field):
@@ -195,7 +225,7 @@ def _env_from_variables(source: dict[str, Any], lookup: ObjectLookup) -> dict[st
 # -- services ---------------------------------------------------------------------------------------------------------
 
 
-def service_variables(pod: pods.Pod, services: Iterable[dict[str, Any]]) -> dict[str, str]:
+def service_variables(pod: Pod, services: Iterable[Service]) -> dict[str, str]:
     """Return the variables for the `kubernetes` Service and, with enableServiceLinks, for the namespace's Services."""
     wants_all = pod["spec"].get("enableServiceLinks", True)
     variables: dict[str, str] = {}
@@ -207,7 +237,7 @@ def service_variables(pod: pods.Pod, services: Iterable[dict[str, Any]]) -> dict
     return variables
 
 
-def _service_env(service: dict[str, Any]) -> dict[str, str]:
+def _service_env(service: Service) -> dict[str, str]:
     address, ports = service["spec"].get("clusterIP"), service["spec"].get("ports") or ()
     if not address or address == "None" or not ports:
         return {}

@@ -3,18 +3,19 @@
 `PodFiles` implements it for real nodes.
 """
 
+from __future__ import annotations
+
 from collections.abc import Mapping, Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from kubus.actors.kubelet.devices.container_devices import NO_DEVICES, ContainerDevices
-from kubus.actors.kubelet.pods import pod as pods
 from kubus.actors.kubelet.runtime.runtime import ContainerStatus, Device, Dns, ImageAuth, Mount
 from kubus.actors.kubelet.volumes.volumes import VolumeError
 from kubus.runtime.histograms import DurationHistograms
 
 if TYPE_CHECKING:
-    from kubus.api_types.core_v1 import ResourceStatus
+    from kubus.api_types.core_v1 import Container, Pod, ResourceStatus, Volume
 
 UNKNOWN_POD = ("unknown", "unknown")  # namespace and name
 
@@ -24,64 +25,64 @@ Environment = Sequence[tuple[str, str]]
 class PodFileManager:
     """The interface for managing a Pod's files and volumes. Simulated nodes use this base class, which does nothing."""
 
-    async def prepare(self, pod: pods.Pod) -> Sequence[VolumeError]:
+    async def prepare(self, pod: Pod) -> Sequence[VolumeError]:
         """Create or refresh the Pod's volumes and files. Return the errors for existing volumes that stayed stale.
 
         Raises `VolumeError`, `ClaimNotReadyError`, `ApiError` or `BusError` if the Pod cannot start.
         """
         return ()
 
-    def next_refresh_time_s(self, pod: pods.Pod) -> float | None:
+    def next_refresh_time_s(self, pod: Pod) -> float | None:
         """Return the wall-clock time at which the Pod's volumes must be refreshed, for example to renew a token."""
         return None
 
-    async def environment(self, pod: pods.Pod, container: pods.ContainerDict, pod_ips: Sequence[str]) -> Environment:
+    async def environment(self, pod: Pod, container: Container, pod_ips: Sequence[str]) -> Environment:
         return ()
 
     def mounts(
-        self, pod: pods.Pod, container: pods.ContainerDict, count: int, pod_ips: Sequence[str], env: Environment
+        self, pod: Pod, container: Container, count: int, pod_ips: Sequence[str], env: Environment
     ) -> Sequence[Mount]:
         return ()
 
-    def devices(self, pod: pods.Pod, container: pods.ContainerDict) -> Sequence[Device]:
+    def devices(self, pod: Pod, container: Container) -> Sequence[Device]:
         return ()
 
-    async def prepare_devices(self, pod: pods.Pod) -> None:
+    async def prepare_devices(self, pod: Pod) -> None:
         """Prepare the Pod's devices. Raises `DevicePreparationError` or `BusError` on failure."""
 
-    def device_health(self, pod: pods.Pod) -> dict[str, list["ResourceStatus"]]:
+    def device_health(self, pod: Pod) -> dict[str, list[ResourceStatus]]:
         """Return the `allocatedResourcesStatus` of each container that has devices."""
         return {}
 
     async def release_devices(self, uid: str) -> None:
         """Release the Pod's devices after its processes have exited. Raises `PluginCallError` on failure."""
 
-    async def container_devices(self, pod: pods.Pod, container: pods.ContainerDict) -> ContainerDevices:
+    async def container_devices(self, pod: Pod, container: Container) -> ContainerDevices:
         """Return the devices for a container. Raises `DevicePreparationError` on failure."""
         return NO_DEVICES
 
-    def needs_mount_flags(self, pod: pods.Pod) -> bool:
+    def needs_mount_flags(self, pod: Pod) -> bool:
         """Return whether a volume has noexec, nosuid or nodev flags that must also apply in containers."""
         return False
 
-    def first_host_uid(self, pod: pods.Pod) -> int:
+    def first_host_uid(self, pod: Pod) -> int:
         """Return the first host UID of the Pod's user namespace. Raises `NoFreeIdRangeError` or `OSError`."""
         return 0
 
-    def dns(self, pod: pods.Pod) -> Dns | None:
+    def dns(self, pod: Pod) -> Dns | None:
         return None
 
-    def image_pull_credentials(self, pod: pods.Pod, reference: str) -> Sequence[ImageAuth]:
+    def image_pull_credentials(self, pod: Pod, reference: str) -> Sequence[ImageAuth]:
         return ()
 
-    def missing_pull_secrets(self, pod: pods.Pod) -> Sequence[str]:
+    def missing_pull_secrets(self, pod: Pod) -> Sequence[str]:
         """Return the names of the Pod's image pull Secrets that do not exist."""
         return ()
 
-    def is_image_volume_mounted(self, pod: pods.Pod, volume: str) -> bool:
+    def is_image_volume_mounted(self, pod: Pod, volume: str) -> bool:
         return True
 
-    async def mount_image(self, pod: pods.Pod, volume: str, image_id: str) -> None:
+    async def mount_image(self, pod: Pod, volume: str, image_id: str) -> None:
         """Mount an image as a volume. Raises ContainerRuntimeError or OSError."""
 
     async def remove_volumes(self, uid: str) -> None:
@@ -91,24 +92,24 @@ class PodFileManager:
         fails.
         """
 
-    async def remove(self, pod: pods.Pod) -> None:
+    async def remove(self, pod: Pod) -> None:
         """Remove all files of a deleted Pod."""
 
     def remove_container(self, status: ContainerStatus) -> None:
         """Remove the logs and termination message of one container instance."""
 
-    def create_container_log_symlink(self, pod: pods.Pod, container: str, count: int, identity: str) -> None:
+    def create_container_log_symlink(self, pod: Pod, container: str, count: int, identity: str) -> None:
         """Create the /var/log/containers symlink through which log collectors find a container's log."""
 
     def pods_on_disk(self) -> dict[str, tuple[str, str]]:
         """Return (namespace, name) by UID for all Pods that have files on the node, or `UNKNOWN_POD` if unknown."""
         return {}
 
-    def has_volume(self, pod: pods.Pod, volume: dict[str, Any]) -> bool:
+    def has_volume(self, pod: Pod, volume: Volume) -> bool:
         """Return whether a Pod's volume has been set up."""
         return True
 
-    def pvc_volume_paths(self, pod: pods.Pod) -> Mapping[str, tuple[str, Path]]:
+    def pvc_volume_paths(self, pod: Pod) -> Mapping[str, tuple[str, Path]]:
         """Return the PVC name and host path of each PVC volume, except block volumes."""
         return {}
 

@@ -1,10 +1,16 @@
 """Pure functions that generate a Pod's /etc/hosts file and DNS configuration."""
 
+from __future__ import annotations
+
 from collections.abc import Sequence
+from typing import TYPE_CHECKING
 
 from kubus.actors.kubelet.pods import pod as pods
 from kubus.actors.kubelet.pods.kuberuntime.container_spec import fqdn_of, hostname_of
 from kubus.api.machine.resolver import Dns
+
+if TYPE_CHECKING:
+    from kubus.api_types.core_v1 import Pod, PodDNSConfig
 
 HOSTS_HEADER = "# Kubernetes-managed hosts file.\n"
 HOSTS_HEADER_HOST_NETWORK = "# Kubernetes-managed hosts file (host network).\n"
@@ -21,7 +27,7 @@ MAX_SEARCH_DOMAINS = 32  # the API limit; extra search domains are dropped
 MAX_NAMESERVERS = 3  # the resolver limit; extra nameservers are dropped
 
 
-def hosts_file(pod: pods.Pod, pod_ips: Sequence[str], domain: str, node_hosts: str) -> str:
+def hosts_file(pod: Pod, pod_ips: Sequence[str], domain: str, node_hosts: str) -> str:
     """Return the Pod's /etc/hosts. For a hostNetwork Pod, it is based on the node's file, `node_hosts`."""
     if pods.is_host_network(pod):
         text = HOSTS_HEADER_HOST_NETWORK + node_hosts
@@ -38,7 +44,7 @@ def hosts_file(pod: pods.Pod, pod_ips: Sequence[str], domain: str, node_hosts: s
     return text
 
 
-def pod_dns_config(pod: pods.Pod, cluster_dns: Sequence[str], domain: str, node: Dns) -> Dns:
+def pod_dns_config(pod: Pod, cluster_dns: Sequence[str], domain: str, node: Dns) -> Dns:
     """Return the Pod's DNS configuration from its dnsPolicy and dnsConfig. `node` is the node's configuration."""
     spec = pod["spec"]
     policy, extra = spec.get("dnsPolicy") or "ClusterFirst", spec.get("dnsConfig") or {}
@@ -56,7 +62,7 @@ def pod_dns_config(pod: pods.Pod, cluster_dns: Sequence[str], domain: str, node:
     return _apply_dns_config(base, extra)
 
 
-def _apply_dns_config(base: Dns, extra: dict) -> Dns:
+def _apply_dns_config(base: Dns, extra: PodDNSConfig) -> Dns:
     options = {option.partition(":")[0]: option for option in base.options}
     for option in extra.get("options") or ():
         value = option.get("value")

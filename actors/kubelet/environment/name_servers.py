@@ -3,13 +3,18 @@
 If the Service belongs to the built-in DNS server and none runs on this machine, Pods use the node's nameservers.
 """
 
+from __future__ import annotations
+
 from dataclasses import dataclass
-from typing import Any
+from typing import TYPE_CHECKING
 
 from kubus.api.addresses import has_dns
 from kubus.api.cluster_dns import address_of, is_builtin_dns
 from kubus.api.config import ClusterConfig, NodeConfig
 from kubus.api.machine.resolver import Dns, node_dns
+
+if TYPE_CHECKING:
+    from kubus.api_types.core_v1 import Service
 
 
 @dataclass(frozen=True, slots=True)
@@ -20,7 +25,7 @@ class NameServers:
     resolver: str | None = None
     has_dns: bool = False  # the built-in DNS server runs on this machine
 
-    def cluster_dns_addresses(self, service: dict[str, Any] | None) -> tuple[str, ...]:
+    def cluster_dns_addresses(self, service: Service | None) -> tuple[str, ...]:
         """Return the cluster DNS addresses. `service` is the kube-dns Service, if it exists."""
         if self.configured:
             return self.configured

@@ -4,13 +4,21 @@ A kubelet is only authorized to read the objects that its Pods reference, so eac
 shared between Pods and stops when the last one releases it.
 """
 
+from __future__ import annotations
+
 import asyncio
 from collections.abc import Callable, Iterable
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from kubus.api.client import ApiClient
 from kubus.runtime.clock import Clock
 from kubus.runtime.informer import Informer
+from kubus.runtime.objects import ObjectT, ResourceName
+
+if TYPE_CHECKING:
+    from structlog.typing import FilteringBoundLogger
+
+    from kubus.api_types.certificates_v1 import ClusterTrustBundle
 
 WATCH_BATCH_SIZE = 100  # watches to start before yielding to the event loop; takes a few milliseconds
 
@@ -22,7 +30,7 @@ ALL_TRUST_BUNDLES: ObjectReference = ("clustertrustbundles.certificates.k8s.io",
 class _ObjectWatch:
     __slots__ = ("informer", "task", "users")
 
-    def __init__(self, informer: Informer, task: "asyncio.Task[None]"):
+    def __init__(self, informer: Informer[Any], task: asyncio.Task[None]):
         self.informer, self.task = informer, task
         self.users: set[str] = set()
 
@@ -31,9 +39,9 @@ class ObjectCache:
     def __init__(
         self,
         api: ApiClient,
-        spawn: Callable[[Any, str], "asyncio.Task[None]"],
+        spawn: Callable[[Any, str], asyncio.Task[None]],
         on_change: Callable[[str], None],
-        log: Any,
+        log: FilteringBoundLogger,
         clock: Clock,
     ):
         """Create an empty cache. `on_change` is called with the UID of each Pod that references a changed object."""
@@ -53,11 +61,11 @@ class ObjectCache:
     def release(self, uid: str) -> None:
         self._release_watches(uid, keep=set())
 
-    def get(self, kind: str, namespace: str, name: str) -> dict[str, Any] | None:
-        watched = self._watched.get((kind, namespace, name))
+    def get(self, kind: ResourceName[ObjectT] | str, namespace: str, name: str) -> ObjectT | None:
+        watched = self._watched.get((str(kind), namespace, name))
         return watched.informer.get(f"{namespace}/{name}") if watched else None
 
-    def trust_bundles(self) -> list[dict[str, Any]] | None:
+    def trust_bundles(self) -> list[ClusterTrustBundle] | None:
         watched = self._watched.get(ALL_TRUST_BUNDLES)
         return list(watched.informer.list()) if watched else None
 

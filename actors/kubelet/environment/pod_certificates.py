@@ -18,21 +18,28 @@ import orjson
 
 from kubus.actors.kubelet.environment.downward import ConfigError
 from kubus.actors.kubelet.pods import pod as pods
+from kubus.actors.kubelet.resources import NODES, POD_CERTIFICATE_REQUESTS, SERVICE_ACCOUNTS
 from kubus.api.client import ApiClient
 from kubus.api.errors import ApiError
-from kubus.api.meta import Object, parse_time
+from kubus.api.meta import parse_time
 from kubus.api.pem import normalized_certificates
 from kubus.bus import BusError
 from kubus.runtime import cluster_time, environment
 from kubus.runtime.clock import Clock
 from kubus.runtime.informer import Informer
-from kubus.runtime.objects import ResourceName
 
 if TYPE_CHECKING:
-    from kubus.api_types.certificates_v1 import PodCertificateRequest, PodCertificateRequestStatus
+    from structlog.typing import FilteringBoundLogger
+
+    from kubus.api_types.certificates_v1 import (
+        PodCertificateRequest,
+        PodCertificateRequestSpec,
+        PodCertificateRequestStatus,
+    )
+    from kubus.api_types.core_v1 import Node, Pod, PodCertificateProjection, ServiceAccount
+    from kubus.api_types.meta_v1 import ObjectMeta, OwnerReference
 
 
-REQUESTS = "podcertificaterequests.certificates.k8s.io"
 # A request without an outcome is replaced after this time, because it may have been deleted.
 REQUEST_TIMEOUT_S = 600.0
 NOT_ISSUED = "credential bundle is not issued yet"
@@ -57,7 +64,7 @@ class PodCertificates:
         api: ApiClient,
         spawn: Callable[[Any, str], object],
         on_change: Callable[[str], None],
-        log: Any,
+        log: FilteringBoundLogger,
         clock: Clock,
     ) -> None:
         """`on_change` is called with a Pod's UID when one of its requests has an outcome."""
@@ -66,7 +73,7 @@ class PodCertificates:
         self._is_watching = False
         self._by_pod: dict[str, dict[bytes, _Credential]] = {}
 
-    async def acquire(self, pod: pods.Pod, sources: Iterable[Object]) -> None:
+    async def acquire(self, pod: Pod, sources: Iterable[PodCertificateProjection]) -> None:
         """Send the requests that are due, without waiting for the signer. `get` reports failures."""
         for source in sources:
             credential = self._by_pod.setdefault(pods.uid(pod), {}).setdefault(_source_key(source), _Credential())
@@ -77,7 +84,7 @@ class PodCertificates:
                     credential.error = f"while creating PodCertificateRequest: {error}"
                     self._log.warning("could not request a Pod certificate", pod=pods.key(pod), error=str(error))
 
-    def get(self, pod: pods.Pod, source: Object) -> tuple[bytes, bytes]:
+    def get(self, pod: Pod, source: PodCertificateProjection) -> tuple[bytes, bytes]:
         """Return the private key and the certificate chain. Raises ConfigError if there is no valid certificate."""
         credential = self._by_pod[pods.uid(pod)][_source_key(source)]
         if credential.issued is None or credential.expires_s <= self._real_time_s():
@@ -94,26 +101,26 @@ class PodCertificates:
     def _real_time_s(self) -> float:
         return self._clock.wall() - cluster_time.of_process().offset_s
 
-    async def _request(self, pod: pods.Pod, source: Object, credential: _Credential) -> None:
+    async def _request(self, pod: Pod, source: PodCertificateProjection, credential: _Credential) -> None:
         self._watch_requests()
         account = await self._api.get(
-            "serviceaccounts", pod["spec"].get("serviceAccountName") or "default", pods.namespace(pod)
+            SERVICE_ACCOUNTS, pod["spec"].get("serviceAccountName") or "default", pods.namespace(pod)
         )
-        node = await self._api.get("nodes", self._node)
+        node = await self._api.get(NODES, self._node)
         # From here on, the outcome of an earlier request is ignored.
         name = credential.request_name = f"req-{environment.random_hex(8)}"
         credential.next_key = credential.next_key or await asyncio.to_thread(generate_key, source["keyType"])
-        await self._api.create(REQUESTS, _build_request(name, source, credential.next_key[1], pod, account, node))
+        await self._api.create(
+            POD_CERTIFICATE_REQUESTS, _build_request(name, source, credential.next_key[1], pod, account, node)
+        )
         if credential.request_name:  # the outcome can arrive before the response
             credential.request_at_s, credential.error = self._real_time_s() + REQUEST_TIMEOUT_S, NOT_ISSUED
 
     def _watch_requests(self) -> None:
         if not self._is_watching:
             self._is_watching = True
-            source = self._api.source(
-                ResourceName["PodCertificateRequest"](REQUESTS), field_selector=f"spec.nodeName={self._node}"
-            )
-            informer = Informer(source, name=REQUESTS, log=self._log, clock=self._clock)
+            source = self._api.source(POD_CERTIFICATE_REQUESTS, field_selector=f"spec.nodeName={self._node}")
+            informer = Informer(source, name=POD_CERTIFICATE_REQUESTS.name, log=self._log, clock=self._clock)
             informer.on_change(self._on_request_changed)
             self._spawn(informer.run(), informer.name)
 
@@ -149,17 +156,25 @@ def generate_key(key_type: str) -> tuple[bytes, bytes]:
     return key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption()), request.public_bytes(Encoding.DER)
 
 
-def _build_request(name: str, source: Object, stub: bytes, pod: pods.Pod, account: Object, node: Object) -> Object:
-    spec = {
+def _build_request(
+    name: str, source: PodCertificateProjection, stub: bytes, pod: Pod, account: ServiceAccount, node: Node
+) -> PodCertificateRequest:
+    spec: PodCertificateRequestSpec = {
         "signerName": source["signerName"],
-        "maxExpirationSeconds": source.get("maxExpirationSeconds"),
-        "unverifiedUserAnnotations": source.get("userAnnotations"),
         "stubPKCS10Request": base64.b64encode(stub).decode(),
+        "podName": pod["metadata"]["name"],
+        "podUID": pod["metadata"]["uid"],
+        "serviceAccountName": account["metadata"]["name"],
+        "serviceAccountUID": account["metadata"]["uid"],
+        "nodeName": node["metadata"]["name"],
+        "nodeUID": node["metadata"]["uid"],
     }
-    for prefix, subject in (("pod", pod), ("serviceAccount", account), ("node", node)):
-        spec |= {f"{prefix}Name": subject["metadata"]["name"], f"{prefix}UID": subject["metadata"]["uid"]}
-    owner = {"apiVersion": "v1", "kind": "Pod", "name": pods.name(pod), "uid": pods.uid(pod)}
-    metadata = {"name": name, "namespace": pods.namespace(pod), "ownerReferences": [owner]}
+    if "maxExpirationSeconds" in source:
+        spec["maxExpirationSeconds"] = source["maxExpirationSeconds"]
+    if "userAnnotations" in source:
+        spec["unverifiedUserAnnotations"] = source["userAnnotations"]
+    owner: OwnerReference = {"apiVersion": "v1", "kind": "Pod", "name": pods.name(pod), "uid": pods.uid(pod)}
+    metadata: ObjectMeta = {"name": name, "namespace": pods.namespace(pod), "ownerReferences": [owner]}
     return {"apiVersion": "certificates.k8s.io/v1", "kind": "PodCertificateRequest", "metadata": metadata, "spec": spec}
 
 
@@ -179,5 +194,5 @@ def _record_outcome(credential: _Credential, status: PodCertificateRequestStatus
     credential.request_name, credential.next_key = "", None
 
 
-def _source_key(source: Object) -> bytes:
+def _source_key(source: PodCertificateProjection) -> bytes:
     return orjson.dumps(source, option=orjson.OPT_SORT_KEYS)

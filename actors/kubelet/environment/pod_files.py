@@ -1,10 +1,12 @@
 """The `PodFileManager` implementation for real nodes: volumes, environment, /etc/hosts, DNS, logs and credentials."""
 
+from __future__ import annotations
+
 import functools
 import os
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from kubus.actors.kubelet.devices.container_devices import ContainerDevices
 from kubus.actors.kubelet.devices.node_devices import NodeDevices
@@ -21,9 +23,10 @@ from kubus.actors.kubelet.logs.rotation import log_files
 from kubus.actors.kubelet.node.paths import KubeletPaths
 from kubus.actors.kubelet.pods import pod as pods
 from kubus.actors.kubelet.pods.kuberuntime.container_spec import DEFAULT_TERMINATION_LOG_PATH, log_directory, log_path
+from kubus.actors.kubelet.resources import ENVIRONMENT_SOURCES, PERSISTENT_VOLUME_CLAIMS, SECRETS
 from kubus.actors.kubelet.runtime.runtime import ContainerStatus, Device, Dns, ImageAuth, Mount, RuntimeDriver
 from kubus.actors.kubelet.volumes import content
-from kubus.actors.kubelet.volumes.claims import CLAIMS, PvcResolver, claim_volumes
+from kubus.actors.kubelet.volumes.claims import PvcResolver, claim_volumes
 from kubus.actors.kubelet.volumes.cluster_keys import ClusterKeyMasker
 from kubus.actors.kubelet.volumes.csi.csi_volume import is_resize_pending
 from kubus.actors.kubelet.volumes.image_volumes import ImageVolumes
@@ -32,6 +35,7 @@ from kubus.actors.kubelet.volumes.volumes import VolumeError, Volumes
 from kubus.api import features
 from kubus.api.cluster_dns import DNS_SERVICE_KEY as DNS_SERVICE
 from kubus.api.errors import ApiError
+from kubus.api.objects.pods import all_containers
 from kubus.bus import BusError
 from kubus.node.images.pull_secrets import credentials_for_image
 from kubus.node.system_logs import SystemLogs, container_log_link_name
@@ -40,8 +44,10 @@ from kubus.runtime.informer import Informer
 from kubus.runtime.offload import is_large_data, run_in_thread_if
 
 if TYPE_CHECKING:
+    from structlog.typing import FilteringBoundLogger
+
     from kubus.actors.kubelet.volumes.csi.csi_volumes import CsiVolumes
-    from kubus.api_types.core_v1 import ResourceStatus
+    from kubus.api_types.core_v1 import Container, Pod, ResourceStatus, Secret, Service, Volume
 
 NODE_HOSTS_FILE = Path("/etc/hosts")
 TERMINATION_LOG_MODE = 0o666  # writable by any container user
@@ -54,14 +60,14 @@ class PodFiles(PodFileManager):
         objects: ObjectCache,
         claims: PvcResolver,
         tokens: TokenCache,
-        services: Informer,
+        services: Informer[Service],
         domain: str,
         host_ips: Sequence[str],
         allocatable: Callable[[], Mapping[str, str]],
         driver: RuntimeDriver,
-        csi: "CsiVolumes",
+        csi: CsiVolumes,
         node_devices: NodeDevices,
-        log: Any,
+        log: FilteringBoundLogger,
         name_servers: NameServers = NameServers(),  # noqa: B008 - immutable
         keys: ClusterKeyMasker | None = None,
         certificates: PodCertificates | None = None,
@@ -77,7 +83,7 @@ class PodFiles(PodFileManager):
         self._user_ids = UidRangeAllocator(paths, str(paths.root))
         services.add_index("namespace", lambda service: [service["metadata"]["namespace"]])
 
-    async def prepare(self, pod: pods.Pod) -> Sequence[VolumeError]:
+    async def prepare(self, pod: Pod) -> Sequence[VolumeError]:
         pod, namespace = pods.without_unused_volumes(pod), pods.namespace(pod)
         references = (
             environment.referenced_objects(pod)
@@ -86,11 +92,11 @@ class PodFiles(PodFileManager):
         )
         references |= {("secrets", item["name"]) for item in pod["spec"].get("imagePullSecrets") or ()}
         watched = [(kind, namespace, name) for kind, name in references]
-        if content.projected_sources(pod, "clusterTrustBundle") and features.enabled("ClusterTrustBundleProjection"):
+        if content.has_trust_bundle_source(pod) and features.enabled("ClusterTrustBundleProjection"):
             watched.append(ALL_TRUST_BUNDLES)
         await self._objects.acquire(pods.uid(pod), watched)
         if self._certificates is not None:
-            await self._certificates.acquire(pod, content.projected_sources(pod, "podCertificate"))
+            await self._certificates.acquire(pod, content.certificate_sources(pod))
         try:
             await self._tokens.acquire(pod, content.token_sources(pod))
         except (ApiError, BusError):
@@ -102,11 +108,11 @@ class PodFiles(PodFileManager):
             await self._services.synced()
         outdated += await self._prepare_volumes(pod)
         directory = log_directory(self._paths.logs, pod).name
-        names = [container["name"] for container in pods.all_containers(pod)]
+        names = [container["name"] for container in all_containers(pod["spec"])]
         await run_in_thread_if(is_large_data(pod), self._logs.create_pod_log_directory, directory, names)
         return outdated
 
-    async def _mount_csi_volumes(self, pod: pods.Pod) -> list[VolumeError]:
+    async def _mount_csi_volumes(self, pod: Pod) -> list[VolumeError]:
         """Mount and expand the Pod's CSI volumes. Return the errors for volumes that are already mounted."""
         uid, failures = pods.uid(pod), []
         for location in self._claims.locations(uid):
@@ -119,10 +125,13 @@ class PodFiles(PodFileManager):
                     failures.append(error)
         return failures + await self._expand_csi_volumes(pod)
 
-    async def _expand_csi_volumes(self, pod: pods.Pod) -> list[VolumeError]:
+    async def _expand_csi_volumes(self, pod: Pod) -> list[VolumeError]:
         uid, failures = pods.uid(pod), []
         for volume, (name, _) in claim_volumes(pod).items():
-            location, claim = self._claims.location(uid, volume), self._objects.get(CLAIMS, pods.namespace(pod), name)
+            location, claim = (
+                self._claims.location(uid, volume),
+                self._objects.get(PERSISTENT_VOLUME_CLAIMS, pods.namespace(pod), name),
+            )
             if location is None or location.csi is None or claim is None or not is_resize_pending(claim):
                 continue
             try:
@@ -131,33 +140,33 @@ class PodFiles(PodFileManager):
                 failures.append(error)
         return failures
 
-    async def _prepare_volumes(self, pod: pods.Pod) -> Sequence[VolumeError]:
+    async def _prepare_volumes(self, pod: Pod) -> Sequence[VolumeError]:
         """Set up a Pod's volumes. A thread is used for large objects and for PVCs, which may need a recursive chown."""
         is_slow = bool(claim_volumes(pod)) or self._has_large_data(pod, content.referenced_objects(pod))
         is_slow = is_slow or is_large_data(*self._objects.trust_bundles() or ())
         token = functools.partial(self._tokens.get, pod)
         return await run_in_thread_if(is_slow, self._volumes.prepare, pod, self._pod_environment(pod, ()), token)
 
-    def _has_large_data(self, pod: pods.Pod, references: Iterable[tuple[str, str]]) -> bool:
+    def _has_large_data(self, pod: Pod, references: Iterable[tuple[str, str]]) -> bool:
         """Return whether the Pod and its referenced objects are large enough to be processed in a thread."""
         namespace = pods.namespace(pod)
         return is_large_data(pod, *(self._objects.get(kind, namespace, name) for kind, name in references))
 
-    def next_refresh_time_s(self, pod: pods.Pod) -> float | None:
+    def next_refresh_time_s(self, pod: Pod) -> float | None:
         tokens = content.token_sources(pods.without_unused_volumes(pod))
         times = [self._tokens.next_refresh_time_s(pod, tokens), self._csi.next_refresh_time_s(pods.uid(pod))]
         if self._certificates is not None:
             times.append(self._certificates.next_refresh_time_s(pods.uid(pod)))
         return min((at_s for at_s in times if at_s is not None), default=None)
 
-    async def environment(self, pod: pods.Pod, container: pods.ContainerDict, pod_ips: Sequence[str]) -> Environment:
+    async def environment(self, pod: Pod, container: Container, pod_ips: Sequence[str]) -> Environment:
         is_slow = self._has_large_data(pod, environment.referenced_objects(pod))
         return await run_in_thread_if(
             is_slow, environment.environment, pod, container, self._pod_environment(pod, pod_ips)
         )
 
     def mounts(
-        self, pod: pods.Pod, container: pods.ContainerDict, count: int, pod_ips: Sequence[str], env: Environment
+        self, pod: Pod, container: Container, count: int, pod_ips: Sequence[str], env: Environment
     ) -> Sequence[Mount]:
         mounts = self._volumes.mounts(pod, container, dict(env))
         targets = {mount.container_path for mount in mounts}
@@ -168,46 +177,46 @@ class PodFiles(PodFileManager):
             mounts.append(self._create_termination_log_mount(pod, container["name"], count, message_path))
         return mounts
 
-    def devices(self, pod: pods.Pod, container: pods.ContainerDict) -> Sequence[Device]:
+    def devices(self, pod: Pod, container: Container) -> Sequence[Device]:
         return self._volumes.devices(pod, container)
 
-    async def prepare_devices(self, pod: pods.Pod) -> None:
+    async def prepare_devices(self, pod: Pod) -> None:
         await self._node_devices.prepare(pod)
 
-    def device_health(self, pod: pods.Pod) -> dict[str, list["ResourceStatus"]]:
+    def device_health(self, pod: Pod) -> dict[str, list[ResourceStatus]]:
         return self._node_devices.health(pod) if features.enabled("ResourceHealthStatus") else {}
 
     async def release_devices(self, uid: str) -> None:
         await self._node_devices.release(uid)
 
-    async def container_devices(self, pod: pods.Pod, container: pods.ContainerDict) -> ContainerDevices:
+    async def container_devices(self, pod: Pod, container: Container) -> ContainerDevices:
         return await self._node_devices.for_container(pod, container)
 
-    def needs_mount_flags(self, pod: pods.Pod) -> bool:
+    def needs_mount_flags(self, pod: Pod) -> bool:
         return self._volumes.needs_mount_flags(pods.without_unused_volumes(pod))
 
-    def is_image_volume_mounted(self, pod: pods.Pod, volume: str) -> bool:
+    def is_image_volume_mounted(self, pod: Pod, volume: str) -> bool:
         return self._image_volumes.is_mounted(pods.uid(pod), volume)
 
-    async def mount_image(self, pod: pods.Pod, volume: str, image_id: str) -> None:
+    async def mount_image(self, pod: Pod, volume: str, image_id: str) -> None:
         await self._image_volumes.mount(pods.uid(pod), volume, image_id)
 
-    def first_host_uid(self, pod: pods.Pod) -> int:
+    def first_host_uid(self, pod: Pod) -> int:
         return self._user_ids.first_host_uid(pods.uid(pod))
 
-    def dns(self, pod: pods.Pod) -> Dns | None:
+    def dns(self, pod: Pod) -> Dns | None:
         cluster = self._name_servers.cluster_dns_addresses(self._services.get(DNS_SERVICE))
         return pod_dns_config(pod, cluster, self._domain, self._name_servers.node_dns_config())
 
-    def image_pull_credentials(self, pod: pods.Pod, reference: str) -> Sequence[ImageAuth]:
+    def image_pull_credentials(self, pod: Pod, reference: str) -> Sequence[ImageAuth]:
         return credentials_for_image(reference, (secret for _, secret in self._pull_secrets(pod) if secret is not None))
 
-    def missing_pull_secrets(self, pod: pods.Pod) -> Sequence[str]:
+    def missing_pull_secrets(self, pod: Pod) -> Sequence[str]:
         return [name for name, secret in self._pull_secrets(pod) if secret is None]
 
-    def _pull_secrets(self, pod: pods.Pod) -> list[tuple[str, dict[str, Any] | None]]:
+    def _pull_secrets(self, pod: Pod) -> list[tuple[str, Secret | None]]:
         names = [item["name"] for item in pod["spec"].get("imagePullSecrets") or ()]
-        return [(name, self._objects.get("secrets", pods.namespace(pod), name)) for name in names]
+        return [(name, self._objects.get(SECRETS, pods.namespace(pod), name)) for name in names]
 
     async def remove_volumes(self, uid: str) -> None:
         await self._csi.unmount(uid)
@@ -219,11 +228,11 @@ class PodFiles(PodFileManager):
         await self._image_volumes.release(uid)
         await self._volumes.remove(uid)
 
-    async def remove(self, pod: pods.Pod) -> None:
+    async def remove(self, pod: Pod) -> None:
         await self.remove_volumes(pods.uid(pod))
         self._logs.remove(log_directory(self._paths.logs, pod).name)
 
-    def create_container_log_symlink(self, pod: pods.Pod, container: str, count: int, identity: str) -> None:
+    def create_container_log_symlink(self, pod: Pod, container: str, count: int, identity: str) -> None:
         link = container_log_link_name(pods.name(pod), pods.namespace(pod), container, identity)
         self._logs.add_link(log_directory(self._paths.logs, pod).name, log_path(container, count), link)
 
@@ -245,10 +254,10 @@ class PodFiles(PodFileManager):
             | references
         )
 
-    def has_volume(self, pod: pods.Pod, volume: dict[str, Any]) -> bool:
+    def has_volume(self, pod: Pod, volume: Volume) -> bool:
         return self._volumes.exists(pod, volume)
 
-    def pvc_volume_paths(self, pod: pods.Pod) -> Mapping[str, tuple[str, Path]]:
+    def pvc_volume_paths(self, pod: Pod) -> Mapping[str, tuple[str, Path]]:
         found = {}
         for volume, (claim, _) in claim_volumes(pod).items():
             location = self._claims.location(pods.uid(pod), volume)
@@ -260,13 +269,13 @@ class PodFiles(PodFileManager):
     def volume_setup_durations(self) -> DurationHistograms:
         return self._volumes.mounts_s
 
-    def _pod_environment(self, pod: pods.Pod, pod_ips: Sequence[str]) -> PodEnvironment:
+    def _pod_environment(self, pod: Pod, pod_ips: Sequence[str]) -> PodEnvironment:
         namespace = pods.namespace(pod)
         services = [*self._services.by_index("namespace", namespace)]
         if namespace != "default":
             services += self._services.by_index("namespace", "default")
         return PodEnvironment(
-            lookup=lambda kind, name: self._objects.get(kind, namespace, name),
+            lookup=lambda kind, name: self._objects.get(ENVIRONMENT_SOURCES[kind], namespace, name),
             services=services,
             pod_ips=pod_ips or (self._host_ips if pods.is_host_network(pod) else ()),
             host_ips=self._host_ips,
@@ -276,7 +285,7 @@ class PodFiles(PodFileManager):
             certificate=functools.partial(self._certificates.get, pod) if self._certificates else None,
         )
 
-    def _create_hosts_file_mount(self, pod: pods.Pod, pod_ips: Sequence[str]) -> Mount:
+    def _create_hosts_file_mount(self, pod: Pod, pod_ips: Sequence[str]) -> Mount:
         path = self._paths.hosts_file(pods.uid(pod))
         path.parent.mkdir(parents=True, exist_ok=True)
         own = NODE_HOSTS_FILE.read_text() if pods.is_host_network(pod) and NODE_HOSTS_FILE.is_file() else ""
@@ -286,7 +295,7 @@ class PodFiles(PodFileManager):
             path.chmod(0o644)
         return Mount(str(path), "/etc/hosts")
 
-    def _create_termination_log_mount(self, pod: pods.Pod, name: str, count: int, target: str) -> Mount:
+    def _create_termination_log_mount(self, pod: Pod, name: str, count: int, target: str) -> Mount:
         path = self._paths.termination_log(pods.uid(pod), name, count)
         path.parent.mkdir(parents=True, exist_ok=True)
         path.touch()

@@ -4,10 +4,12 @@ As in Kubernetes, a token is renewed after 80 % of its lifetime or after one day
 used until it expires.
 """
 
+from __future__ import annotations
+
 import asyncio
 from collections.abc import Iterable
 from dataclasses import dataclass
-from typing import Any
+from typing import TYPE_CHECKING
 
 from kubus.actors.kubelet.environment.downward import ConfigError
 from kubus.actors.kubelet.pods import pod as pods
@@ -16,6 +18,14 @@ from kubus.api.errors import ApiError
 from kubus.api.meta import parse_time, rfc3339
 from kubus.bus import BusError
 from kubus.runtime.clock import Clock
+
+if TYPE_CHECKING:
+    from structlog.typing import FilteringBoundLogger
+
+    from kubus.api_types.core_v1 import Pod, ServiceAccountTokenProjection
+    from kubus.api_types.storage_v1 import TokenRequest
+
+    TokenSource = ServiceAccountTokenProjection | TokenRequest  # of a projected volume, or of a CSIDriver
 
 DEFAULT_EXPIRATION_S = 3600
 RENEW_AT_LIFETIME_FRACTION = 0.8  # a fraction of the token's lifetime
@@ -38,11 +48,11 @@ class _Token:
 
 
 class TokenCache:
-    def __init__(self, api: ApiClient, clock: Clock, log: Any):
+    def __init__(self, api: ApiClient, clock: Clock, log: FilteringBoundLogger):
         self._api, self._clock, self._log = api, clock, log
         self._tokens: dict[_TokenKey, _Token] = {}
 
-    async def acquire(self, pod: pods.Pod, sources: Iterable[dict[str, Any]]) -> None:
+    async def acquire(self, pod: Pod, sources: Iterable[TokenSource]) -> None:
         """Ensure that each serviceAccountToken volume of a Pod has a valid token. Raises ApiError or BusError."""
         wanted = list({_token_cache_key(pod, source): source for source in sources}.items())
         for first in range(0, len(wanted), MAX_CONCURRENT_REQUESTS):
@@ -53,19 +63,19 @@ class TokenCache:
                 )
             )
 
-    def get(self, pod: pods.Pod, source: dict[str, Any]) -> str:
+    def get(self, pod: Pod, source: TokenSource) -> str:
         """Return the cached token for a serviceAccountToken volume source. Raises `ConfigError` if there is none."""
         token = self._tokens.get(_token_cache_key(pod, source))
         if token is None:
             raise ConfigError("failed to fetch token: the API server has not issued one")
         return token.text
 
-    def status(self, pod: pods.Pod, source: dict[str, Any]) -> dict[str, str]:
+    def status(self, pod: Pod, source: TokenSource) -> dict[str, str]:
         """Return the token and expiry time for a serviceAccountToken volume source, as a TokenRequest status."""
         token = self._tokens[_token_cache_key(pod, source)]
         return {"token": token.text, "expirationTimestamp": rfc3339(token.expires_s)}
 
-    def next_refresh_time_s(self, pod: pods.Pod, sources: Iterable[dict[str, Any]]) -> float | None:
+    def next_refresh_time_s(self, pod: Pod, sources: Iterable[TokenSource]) -> float | None:
         """Return the earliest wall-clock time at which one of the given service account tokens must be renewed."""
         known = (self._tokens.get(_token_cache_key(pod, source)) for source in sources)
         return min((token.next_refresh_time_s() for token in known if token is not None), default=None)
@@ -74,7 +84,7 @@ class TokenCache:
         for key in [key for key in self._tokens if key[0] == uid]:
             del self._tokens[key]
 
-    async def _ensure_valid_token(self, pod: pods.Pod, key: _TokenKey, source: dict[str, Any]) -> None:
+    async def _ensure_valid_token(self, pod: Pod, key: _TokenKey, source: TokenSource) -> None:
         token, now_s = self._tokens.get(key), self._clock.wall()
         if token is not None and now_s < token.next_refresh_time_s():
             return
@@ -85,7 +95,7 @@ class TokenCache:
                 raise
             self._log.warning("could not renew a service account token", pod=pods.key(pod), error=str(error))
 
-    async def _request_token(self, pod: pods.Pod, source: dict[str, Any], now_s: float) -> _Token:
+    async def _request_token(self, pod: Pod, source: TokenSource, now_s: float) -> _Token:
         request = {
             "apiVersion": "authentication.k8s.io/v1",
             "kind": "TokenRequest",
@@ -107,5 +117,5 @@ class TokenCache:
         return _Token(response["status"]["token"], now_s, parse_time(response["status"]["expirationTimestamp"]))
 
 
-def _token_cache_key(pod: pods.Pod, source: dict[str, Any]) -> _TokenKey:
+def _token_cache_key(pod: Pod, source: TokenSource) -> _TokenKey:
     return pods.uid(pod), source.get("audience") or "", source.get("expirationSeconds") or DEFAULT_EXPIRATION_S

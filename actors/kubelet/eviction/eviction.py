@@ -3,10 +3,12 @@
 Pods that exceed their ephemeral storage limits are evicted regardless of node pressure.
 """
 
+from __future__ import annotations
+
 import asyncio
 from collections import Counter
 from collections.abc import Callable, Iterable
-from typing import Any, NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
 from kubus.actors.kubelet.eviction.garbage_collection import (
     ImageGC,
@@ -43,6 +45,11 @@ from kubus.runtime import cluster_time, environment
 from kubus.runtime.clock import Clock
 from kubus.runtime.retry_log import RetryLog
 
+if TYPE_CHECKING:
+    from structlog.typing import FilteringBoundLogger
+
+    from kubus.api_types.core_v1 import Container, Pod, Volume
+
 EPHEMERAL_STORAGE = "ephemeral-storage"
 # The signal names under which these evictions are counted in metrics.
 EMPTY_DIR_LIMIT_SIGNAL = "emptydirfs.limit"
@@ -55,7 +62,7 @@ class LimitViolation(NamedTuple):
     message: str
 
 
-def has_ephemeral_storage_limit(pod: pods.Pod) -> bool:
+def has_ephemeral_storage_limit(pod: Pod) -> bool:
     """Return whether a Pod has any ephemeral storage limit, so that its disk usage must be measured."""
     volumes = pod["spec"].get("volumes") or ()
     if any((volume.get("emptyDir") or {}).get("sizeLimit") for volume in volumes if _is_disk_backed(volume)):
@@ -63,7 +70,7 @@ def has_ephemeral_storage_limit(pod: pods.Pod) -> bool:
     return any(_ephemeral_storage_limit(container) for container in pods.containers(pod))
 
 
-def find_exceeded_storage_limit(pod: pods.Pod, usage: PodUsage) -> LimitViolation | None:
+def find_exceeded_storage_limit(pod: Pod, usage: PodUsage) -> LimitViolation | None:
     """Return the first ephemeral storage limit that the Pod exceeds, or None."""
     for volume in pod["spec"].get("volumes") or ():
         limit = (volume.get("emptyDir") or {}).get("sizeLimit")
@@ -84,11 +91,11 @@ def find_exceeded_storage_limit(pod: pods.Pod, usage: PodUsage) -> LimitViolatio
     return None
 
 
-def _is_disk_backed(volume: dict) -> bool:
+def _is_disk_backed(volume: Volume) -> bool:
     return (volume.get("emptyDir") or {}).get("medium") != "Memory"
 
 
-def _ephemeral_storage_limit(container: pods.ContainerDict) -> str:
+def _ephemeral_storage_limit(container: Container) -> str:
     return str(((container.get("resources") or {}).get("limits") or {}).get(EPHEMERAL_STORAGE) or "")
 
 
@@ -113,7 +120,7 @@ class EvictionManager:
         record_node_event: RecordNodeEvent,
         changed: Callable[[], None],
         clock: Clock,
-        log: Any,
+        log: FilteringBoundLogger,
         records: PullRecords | None = None,
     ):
         """Create a node's eviction manager. `changed` is called when the node's pressure conditions change."""

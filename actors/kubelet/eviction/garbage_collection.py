@@ -6,12 +6,14 @@ Unlike in Kubernetes, neither are images that cannot be pulled again, because th
 Last-use times are not persisted across kubelet restarts.
 """
 
+from __future__ import annotations
+
 import asyncio
 import shlex
 from collections.abc import Callable, Collection, Iterable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING
 
 from kubus.actors.kubelet.pods.kuberuntime.observed import PodRuntime, has_exited
 from kubus.actors.kubelet.runtime.runtime import ContainerRuntimeError, Image, ImagePullError, RuntimeDriver
@@ -20,6 +22,9 @@ from kubus.api.machine.state_inventory import BUILT_IN_IMAGES
 from kubus.node.images.image_names import with_default_tag
 from kubus.node.images.pull_records import PullRecords
 from kubus.node.records import image_ids_in_use
+
+if TYPE_CHECKING:
+    from structlog.typing import FilteringBoundLogger
 
 MIN_IMAGE_AGE_S = 120.0  # Kubernetes' imageMinimumGCAge: an image may have been pulled for a pod that is about to start
 KEPT_IMAGES_REPORT_INTERVAL_S = 300.0  # more frequent Events would use up the Node's rate limit for Events
@@ -80,7 +85,7 @@ class ImageGC:
         limits: ImageGCThresholds,
         volumes: Callable[[], Iterable[str]],
         record_node_event: RecordNodeEvent,
-        log: Any,
+        log: FilteringBoundLogger,
         records: PullRecords | None = None,
     ):
         """Create the image garbage collector. `volumes` returns the images that image volumes use."""

@@ -4,23 +4,28 @@ Concurrent anonymous pulls of the same reference are shared. A failed pull is re
 up to 5 minutes.
 """
 
+from __future__ import annotations
+
 import asyncio
 import contextlib
 from collections.abc import Sequence
-from typing import Any
+from typing import TYPE_CHECKING
 
 from kubus.actors.kubelet.pods import pod as pods
 from kubus.actors.kubelet.pods.events import RecordEvent
 from kubus.actors.kubelet.pods.kuberuntime.backoff import Backoff
 from kubus.actors.kubelet.runtime.runtime import ContainerRuntimeError, Image, ImageAuth, ImagePullError, RuntimeDriver
+from kubus.api.objects.container_defaults import default_pull_policy
 from kubus.node.images.image_names import (
     LOCAL_REGISTRY,
     is_valid_reference,
-    split_reference,
     with_default_tag,
 )
 from kubus.node.images.pull_records import PullRecords
 from kubus.runtime.clock import Clock
+
+if TYPE_CHECKING:
+    from kubus.api_types.core_v1 import Container, Pod
 
 ERR_IMAGE_PULL_DISPLAY_S = 2.0  # how long the status shows ErrImagePull before ImagePullBackOff
 RETRY_DELAY_S = 10.0  # the retry delay for errors that need a user to import the image or fix its name
@@ -53,7 +58,7 @@ class ImagePuller:
         self._pulling: dict[str, asyncio.Task[str]] = {}
         self._slots = asyncio.Semaphore(MAX_PARALLEL_PULLS)
 
-    async def ensure(self, pod: pods.Pod, container: pods.ContainerDict, auths: Sequence[ImageAuth]) -> Image:
+    async def ensure(self, pod: Pod, container: Container, auths: Sequence[ImageAuth]) -> Image:
         """Return a container's image, pulling it if required. Raises ImageNotReadyError or ContainerRuntimeError."""
         reference, name = with_default_tag(container.get("image", "")), container.get("name", "")
         policy = pull_policy(container)
@@ -91,7 +96,7 @@ class ImagePuller:
             return True
         return self._records.can_use_cached_image(reference, image.id, auths)
 
-    def _invalid_name_error(self, pod: pods.Pod, container: pods.ContainerDict, reason: str) -> ImageNotReadyError:
+    def _invalid_name_error(self, pod: Pod, container: Container, reason: str) -> ImageNotReadyError:
         image_name = container.get("image", "")
         message = (
             f'Failed to apply default image tag "{image_name}": couldn\'t parse image name "{image_name}": {reason}'
@@ -99,9 +104,7 @@ class ImagePuller:
         self._record_event(pod, "Warning", "InspectFailed", message, container.get("name", ""))
         return ImageNotReadyError("InvalidImageName", message, self._clock.wall() + RETRY_DELAY_S)
 
-    async def _pull(
-        self, pod: pods.Pod, container: pods.ContainerDict, reference: str, auths: Sequence[ImageAuth]
-    ) -> str:
+    async def _pull(self, pod: Pod, container: Container, reference: str, auths: Sequence[ImageAuth]) -> str:
         image_name, name = container["image"], container.get("name", "")
         key = f"{pods.uid(pod)}/{reference}"
         failed_s, reason = self._failures.get(key, (0.0, ""))
@@ -122,9 +125,7 @@ class ImagePuller:
         self._record_event(pod, "Normal", "Pulled", f'Successfully pulled image "{image_name}" in {took_s:.3f}s', name)
         return image_id
 
-    def _record_pull_failure(
-        self, pod: pods.Pod, key: str, container: pods.ContainerDict, reason: str
-    ) -> ImageNotReadyError:
+    def _record_pull_failure(self, pod: Pod, key: str, container: Container, reason: str) -> ImageNotReadyError:
         name = container.get("name", "")
         now_s = self._clock.wall()
         self._backoff.record_retry(key, now_s, now_s)
@@ -145,7 +146,7 @@ class ImagePuller:
             task.add_done_callback(lambda done: self._on_pull_done(reference, done))
         return await asyncio.shield(task)
 
-    def _on_pull_done(self, reference: str, task: "asyncio.Task[str]") -> None:
+    def _on_pull_done(self, reference: str, task: asyncio.Task[str]) -> None:
         self._pulling.pop(reference, None)
         if not task.cancelled():
             task.exception()  # marks the exception as retrieved, in case all waiters were cancelled
@@ -173,10 +174,6 @@ class ImagePuller:
             del self._failures[key]
 
 
-def pull_policy(container: dict[str, Any]) -> str:
-    """Return the imagePullPolicy. The default is Always for the tag `latest`, and IfNotPresent otherwise."""
-    policy = container.get("imagePullPolicy")
-    if policy:
-        return str(policy)
-    _, tag, digest = split_reference(container.get("image", ""))
-    return "Always" if not digest and tag in ("", "latest") else "IfNotPresent"
+def pull_policy(container: Container) -> str:
+    """Return the imagePullPolicy, which static Pods and image volumes may omit."""
+    return container.get("imagePullPolicy") or default_pull_policy(container.get("image", ""))

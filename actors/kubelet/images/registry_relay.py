@@ -1,15 +1,20 @@
 """Relays image pulls from a node's network namespace to registries and proxies on the machine's localhost."""
 
+from __future__ import annotations
+
 import asyncio
 import contextlib
 import functools
 from collections.abc import Mapping
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING
 
 from kubus.actors.kubelet.streaming.namespace import SocketConnection, connect
 from kubus.actors.kubelet.streaming.process import UnreachableError
 from kubus.runtime.supervisor.datadir import lock_holder_pid
+
+if TYPE_CHECKING:
+    from structlog.typing import FilteringBoundLogger
 
 LOOPBACK = "127.0.0.1"
 MAX_CONNECTIONS = 64  # far more than containerd opens; further clients are disconnected
@@ -18,7 +23,7 @@ MAX_CONNECTIONS = 64  # far more than containerd opens; further clients are disc
 class RegistryRelay:
     """A TCP relay from localhost in a node's network namespace to registries on the host's localhost."""
 
-    def __init__(self, data_dir: Path, log: Any) -> None:
+    def __init__(self, data_dir: Path, log: FilteringBoundLogger) -> None:
         self._data_dir, self._log = data_dir, log
         self._slots = asyncio.Semaphore(MAX_CONNECTIONS)
 

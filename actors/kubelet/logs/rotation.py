@@ -4,15 +4,20 @@ A rotated file gets a timestamp suffix, and the runtime then reopens the log. If
 steps, the next check finds the log missing and makes the runtime reopen it.
 """
 
+from __future__ import annotations
+
 import asyncio
 import contextlib
 import time
 from collections.abc import Callable, Iterable
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING
 
 from kubus.actors.kubelet.pods.kuberuntime.observed import is_running
 from kubus.actors.kubelet.runtime.runtime import ContainerRuntimeError, ContainerStatus, RuntimeDriver
+
+if TYPE_CHECKING:
+    from structlog.typing import FilteringBoundLogger
 
 MAX_LOG_FILE_BYTES = 10 * 1024 * 1024
 MAX_LOG_FILES = 5  # per container, including the current file
@@ -45,7 +50,7 @@ def rotate_file(path: Path, wall_s: float) -> None:
 
 
 async def rotate_container_logs(
-    driver: RuntimeDriver, containers: Iterable[ContainerStatus], wall_s: float, log: Any
+    driver: RuntimeDriver, containers: Iterable[ContainerStatus], wall_s: float, log: FilteringBoundLogger
 ) -> None:
     """Rotate the logs of all running containers that need it."""
     for status in containers:
@@ -73,7 +78,10 @@ def _undo_rotation(path: Path) -> None:
 
 
 async def run_rotation_loop(
-    driver: RuntimeDriver, containers: Callable[[], list[ContainerStatus]], wall: Callable[[], float], log: Any
+    driver: RuntimeDriver,
+    containers: Callable[[], list[ContainerStatus]],
+    wall: Callable[[], float],
+    log: FilteringBoundLogger,
 ) -> None:
     """Rotate container logs periodically until cancelled."""
     while True:

@@ -1,8 +1,10 @@
 """Pure functions that build the Node and its Lease: capacity, labels, addresses and conditions."""
 
+from __future__ import annotations
+
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Any
+from typing import TYPE_CHECKING, Any, Final, cast
 
 from kubus.actors.kubelet.eviction.thresholds import resolve_threshold
 from kubus.actors.kubelet.runtime.runtime import Image, RuntimeFeatures
@@ -12,13 +14,20 @@ from kubus.api.addresses import serves_remote_kubelets
 from kubus.api.config import ClusterConfig, NodeConfig
 from kubus.api.meta import get_condition, rfc3339, rfc3339_micro
 from kubus.api.objects import declared_features
+from kubus.api.objects.effective_resources import is_extended_resource
 from kubus.api.quantity import bytes_of, cpu_millis, format_quantity, parse_quantity
+from kubus.runtime.objects import ReadOnlyObject
+
+if TYPE_CHECKING:
+    from kubus.api_types.coordination_v1 import Lease
+    from kubus.api_types.core_v1 import ContainerImage, Node, NodeCondition, NodeRuntimeHandler, NodeStatus, Taint
+    from kubus.api_types.meta_v1 import ObjectMeta, OwnerReference
 
 MAX_IMAGES_IN_STATUS = 50  # the Node status lists only the largest images, as in Kubernetes
 MAX_NAMES_PER_IMAGE = 5
 NOT_READY_TAINT = "node.kubernetes.io/not-ready"
 CONTROL_PLANE_TAINT = "node-role.kubernetes.io/control-plane"
-HEARTBEAT_FIELD = "lastHeartbeatTime"
+HEARTBEAT_FIELD: Final = "lastHeartbeatTime"
 
 NO_PRESSURE_CONDITIONS = (
     ("MemoryPressure", "KubeletHasSufficientMemory", "kubelet has sufficient memory available"),
@@ -69,26 +78,23 @@ class NodeObservation:
     devices: Mapping[str, tuple[str, str]] = field(default_factory=dict)
 
 
-def initial_taints(cluster: ClusterConfig, node: NodeConfig) -> list[dict[str, str]]:
+def initial_taints(cluster: ClusterConfig, node: NodeConfig) -> list[Taint]:
     """Return the taints that the cluster config specifies for a new Node."""
     if node.taints is not None:
-        return list(node.taints)
+        return cast("list[Taint]", list(node.taints))  # the config cannot name a generated type
     return (
         [{"key": CONTROL_PLANE_TAINT, "effect": "NoSchedule"}] if serves_remote_kubelets(cluster, node.address) else []
     )
 
 
-def new_node(
-    name: str, machine: Machine, labels: Mapping[str, str], taints: Sequence[Mapping[str, str]]
-) -> dict[str, Any]:
+def new_node(name: str, machine: Machine, labels: Mapping[str, str], taints: Sequence[Taint]) -> Node:
     """Return the Node to register. It is tainted not-ready until the node controller sees it Ready."""
     own = default_labels(name, machine) | dict(labels)
-    tainted = [dict(taint) for taint in taints] + [{"key": NOT_READY_TAINT, "effect": "NoSchedule"}]
     return {
         "kind": "Node",
         "apiVersion": "v1",
         "metadata": {"name": name, "labels": own},
-        "spec": {"taints": tainted},
+        "spec": {"taints": [*taints, {"key": NOT_READY_TAINT, "effect": "NoSchedule"}]},
     }
 
 
@@ -103,7 +109,7 @@ def default_labels(name: str, machine: Machine) -> dict[str, str]:
     }
 
 
-def node_status(name: str, machine: Machine, observed: NodeObservation, previous: dict[str, Any]) -> dict[str, Any]:
+def node_status(name: str, machine: Machine, observed: NodeObservation, previous: NodeStatus) -> dict[str, Any]:
     """Return the NodeStatus. The caller must preserve conditions that other components own."""
     addresses = [{"type": "InternalIP", "address": item} for item in machine.addresses]
     extended = _extended_resources(machine.capacity, previous)
@@ -159,19 +165,17 @@ def node_status_patch(status: dict[str, Any]) -> dict[str, Any]:
     return {**status, "addresses": [*status["addresses"], {"$patch": "replace"}]}
 
 
-def _runtime_handlers(features: RuntimeFeatures) -> dict[str, Any]:
+def _runtime_handlers(features: RuntimeFeatures) -> NodeStatus:
     """Return the `runtimeHandlers` status field, if the runtime reports handler features."""
-    found = [
-        {
-            **({"name": name} if name else {}),
-            "features": {
-                "recursiveReadOnlyMounts": handler.recursive_readonly,
-                "userNamespaces": handler.user_namespaces,
-            },
+    handlers: list[NodeRuntimeHandler] = []
+    for name, handler in sorted(features.handlers.items()):
+        entry: NodeRuntimeHandler = {"name": name} if name else {}
+        entry["features"] = {
+            "recursiveReadOnlyMounts": handler.recursive_readonly,
+            "userNamespaces": handler.user_namespaces,
         }
-        for name, handler in sorted(features.handlers.items())
-    ]
-    return {"runtimeHandlers": found} if found else {}
+        handlers.append(entry)
+    return {"runtimeHandlers": handlers} if handlers else {}
 
 
 def allocatable(machine: Machine) -> dict[str, str]:
@@ -202,19 +206,13 @@ def reserved_resources(
     return {name: format_quantity(amount) for name, amount in reserved.items() if amount}
 
 
-def is_extended_resource(resource: str) -> bool:
-    """Return whether a name is an extended resource, such as example.com/dongle."""
-    domain, slash, _ = resource.partition("/")
-    return bool(slash) and domain != "kubernetes.io" and not domain.endswith(".kubernetes.io")
-
-
-def _extended_resources(capacity: Mapping[str, str], previous: dict[str, Any]) -> dict[str, str]:
+def _extended_resources(capacity: Mapping[str, str], previous: NodeStatus) -> dict[str, str]:
     """Return the extended resources that other clients added to the Node. They are fully allocatable."""
     written = previous.get("capacity") or {}
     return {name: amount for name, amount in written.items() if is_extended_resource(name) and name not in capacity}
 
 
-def transition_events(name: str, before: dict[str, Any], after: dict[str, Any]) -> list[tuple[str, str, str]]:
+def transition_events(name: str, before: ReadOnlyObject, after: ReadOnlyObject) -> list[tuple[str, str, str]]:
     """Return the type, reason and message of the Events to record for a reboot and for changed Node conditions."""
     events = []
     booted, boot = ((status.get("nodeInfo") or {}).get("bootID") for status in (before, after))
@@ -233,11 +231,11 @@ def has_status_changed(new: dict[str, Any], old: dict[str, Any]) -> bool:
     return _without_heartbeat_times(new) != _without_heartbeat_times({field: old.get(field) for field in new})
 
 
-def build_node_lease(name: str, now_s: float, duration_s: int, node: dict[str, Any] | None) -> dict[str, Any]:
+def build_node_lease(name: str, now_s: float, duration_s: int, node: Node | None) -> Lease:
     """Return the Lease that serves as the node's heartbeat."""
-    metadata: dict[str, Any] = {"name": name, "namespace": "kube-node-lease"}
+    metadata: ObjectMeta = {"name": name, "namespace": "kube-node-lease"}
     if node is not None:
-        owner = {"apiVersion": "v1", "kind": "Node", "name": name, "uid": node["metadata"]["uid"]}
+        owner: OwnerReference = {"apiVersion": "v1", "kind": "Node", "name": name, "uid": node["metadata"]["uid"]}
         metadata["ownerReferences"] = [owner]
     return {
         "kind": "Lease",
@@ -247,7 +245,7 @@ def build_node_lease(name: str, now_s: float, duration_s: int, node: dict[str, A
     }
 
 
-def _node_conditions(observed: NodeObservation, previous: Sequence[dict[str, Any]]) -> list[dict[str, Any]]:
+def _node_conditions(observed: NodeObservation, previous: Sequence[NodeCondition]) -> list[NodeCondition]:
     conditions = []
     for kind, reason, message in NO_PRESSURE_CONDITIONS:
         has_pressure = kind in observed.pressures
@@ -264,8 +262,8 @@ def _node_conditions(observed: NodeObservation, previous: Sequence[dict[str, Any
 
 
 def _build_condition(
-    kind: str, is_true: bool, reason: str, message: str, previous: Sequence[dict[str, Any]], now_s: float
-) -> dict[str, Any]:
+    kind: str, is_true: bool, reason: str, message: str, previous: Sequence[NodeCondition], now_s: float
+) -> NodeCondition:
     value, now = "True" if is_true else "False", rfc3339(now_s)
     before = get_condition(previous, kind)
     transition_time = before["lastTransitionTime"] if before and before.get("status") == value else now
@@ -290,6 +288,6 @@ def _without_heartbeat_times(status: dict[str, Any]) -> dict[str, Any]:
     return {**status, "conditions": reserved}
 
 
-def _image_status_entry(image: Image) -> dict[str, Any]:
+def _image_status_entry(image: Image) -> ContainerImage:
     names = [*image.digests, *image.tags][:MAX_NAMES_PER_IMAGE]
     return {"names": names, "sizeBytes": image.size_bytes}

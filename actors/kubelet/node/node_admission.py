@@ -1,8 +1,10 @@
 """Admission of new Pods and resizes, by applying `pods.admission` to the node's current state."""
 
+from __future__ import annotations
+
 import asyncio
 from collections.abc import Callable, Mapping, Sequence
-from typing import Any
+from typing import TYPE_CHECKING
 
 from msgspec.structs import replace
 
@@ -16,11 +18,14 @@ from kubus.actors.kubelet.pods.pod_workers.pod_worker import PodWorker
 from kubus.actors.kubelet.pods.resize import pending_resize_reason
 from kubus.actors.kubelet.status.container_status import TerminationReason
 
+if TYPE_CHECKING:
+    from kubus.api_types.core_v1 import Node, Pod
+
 
 class NodeAdmission:
     def __init__(
         self,
-        node: Callable[[], dict[str, Any] | None],
+        node: Callable[[], Node | None],
         machine: Machine,
         node_pods: Callable[[], NodePods],
         base_info: Callable[[], NodeInfo],
@@ -31,13 +36,13 @@ class NodeAdmission:
         self._node, self._machine, self._node_pods = node, machine, node_pods
         self._base_info, self._spawn = base_info, spawn
 
-    def check(self, pod: pods.Pod) -> TerminationReason | None:
+    def check(self, pod: Pod) -> TerminationReason | None:
         """Return the reason to reject a new Pod, or None to admit it."""
         if self.is_shutting_down:
             return TerminationReason("NodeShutdown", "Pod was rejected as the node is shutting down.")
         return check_admission(pod, self._node_info())
 
-    def preempt_for_critical_pod(self, pod: pods.Pod) -> bool:
+    def preempt_for_critical_pod(self, pod: Pod) -> bool:
         """Start preempting Pods to make room for a critical Pod. Return whether the critical Pod will then fit."""
         chosen = [] if self.is_shutting_down else select_victims(pod, self._node_info())
         uids = {pods.uid(victim) for victim in chosen}
@@ -53,7 +58,7 @@ class NodeAdmission:
         await asyncio.gather(*(worker.wait_terminated() for worker in victims))
         self._node_pods().schedule_sync(uid)
 
-    def check_resize(self, pod: pods.Pod) -> TerminationReason | None:
+    def check_resize(self, pod: Pod) -> TerminationReason | None:
         """Return the reason why a Pod's resize is deferred or infeasible, or None if it fits."""
         free = self._allocatable()
         others = NodeInfo(allocatable=free, others=self._node_pods().admitted_pods())

@@ -3,6 +3,8 @@
 A kubelet process runs one node, or many with the simulated runtime.
 """
 
+from __future__ import annotations
+
 import asyncio
 import functools
 from collections.abc import Callable, Iterable, Sequence
@@ -38,9 +40,8 @@ from kubus.actors.kubelet.node.sandbox_check import SandboxCheck
 from kubus.actors.kubelet.node.shared import BY_NODE_INDEX, SharedDependencies
 from kubus.actors.kubelet.plugins.plugin import CSI, DEVICE, DRA, PluginHandler
 from kubus.actors.kubelet.plugins.watcher import PluginWatcher
-from kubus.actors.kubelet.pods import pod as pods
 from kubus.actors.kubelet.pods.admission import NodeInfo
-from kubus.actors.kubelet.pods.config.static_pods import StaticPods, is_mirror
+from kubus.actors.kubelet.pods.config.static_pods import StaticPods
 from kubus.actors.kubelet.pods.events import field_path
 from kubus.actors.kubelet.pods.kuberuntime.backoff import restart_backoff
 from kubus.actors.kubelet.pods.kuberuntime.container_spec import NodeSettings
@@ -81,6 +82,7 @@ from kubus.api.client.events import EventRecorder
 from kubus.api.config import SHUTDOWN_SLACK_S, SYSTEM_CRITICAL, KubeletConfig, PriorityGrace
 from kubus.api.monitoring.targets import format_node_targets, is_actor_pod
 from kubus.api.objects.local_volumes import INSTANCE_LABEL, SIMULATED_STORE, STORE_LABEL
+from kubus.api.objects.pods import is_mirror, priority
 from kubus.api.quantity import bytes_of, cpu_millis
 from kubus.node.images.pull_records import PullRecords, VerificationPolicy
 from kubus.runtime import cluster_time, environment
@@ -89,10 +91,10 @@ from kubus.runtime.workqueue import RetryLimiter
 NODE_SHUTDOWN_MESSAGE = "Pod was terminated in response to imminent node shutdown."
 
 
-def graceful_shutdown_group(pod: pods.Pod, groups: Sequence[PriorityGrace]) -> PriorityGrace:
+def graceful_shutdown_group(pod: Pod, groups: Sequence[PriorityGrace]) -> PriorityGrace:
     """Return the highest graceful shutdown group for which a Pod's priority qualifies, or else the lowest group."""
-    priority = SYSTEM_CRITICAL if is_critical(pod) else int(pod["spec"].get("priority") or 0)
-    return next((group for group in reversed(groups) if priority >= group.priority), groups[0])
+    pod_priority = SYSTEM_CRITICAL if is_critical(pod) else priority(pod)
+    return next((group for group in reversed(groups) if pod_priority >= group.priority), groups[0])
 
 
 async def terminate_all_pods(workers: Callable[[], Iterable[PodWorker]], config: KubeletConfig) -> None:
@@ -121,6 +123,7 @@ async def _terminate_group(workers: list[PodWorker], grace_s: float) -> None:
 if TYPE_CHECKING:
     from kubus.actors.kubelet.devices.pod_resources import PodResources
     from kubus.actors.kubelet.volumes.csi.csi_volumes import CsiVolumes
+    from kubus.api_types.core_v1 import Node, Pod
 
 
 class NodeKubelet:
@@ -220,7 +223,7 @@ class NodeKubelet:
             await terminate_all_pods(self.pods.workers, self._shared.config.kubelet)
         await self.driver.close()
 
-    def pod_changed(self, key: str, old: pods.Pod | None, new: pods.Pod | None) -> None:
+    def pod_changed(self, key: str, old: Pod | None, new: Pod | None) -> None:
         """Handle a Pod watch event. Mirror Pods go to the static Pod manager instead of a Pod worker."""
         if is_mirror(new or old or {"metadata": {}}):
             self.static.on_mirror_pod_changed(key, new)
@@ -377,7 +380,7 @@ class NodeKubelet:
             self.pods.pod_changed, shared.log,
         )  # fmt: skip
 
-    def _mirror_pods(self) -> list[pods.Pod] | None:
+    def _mirror_pods(self) -> list[Pod] | None:
         if not self._shared.pods.has_synced:
             return None
         return [
@@ -432,17 +435,17 @@ class NodeKubelet:
         )
         return NodeDevices(claims, plugin_devices, self._dra_health)
 
-    def _node(self) -> dict[str, Any] | None:
+    def _node(self) -> Node | None:
         return self._shared.nodes.get(self.name)
 
-    def _admitted_pods(self) -> list[pods.Pod]:
+    def _admitted_pods(self) -> list[Pod]:
         return self.pods.admitted_pods()
 
-    def _find_pod(self, key: str) -> pods.Pod | None:
+    def _find_pod(self, key: str) -> Pod | None:
         worker = self.pods.find(key)
         return worker.pod if worker is not None else None
 
-    def _create_csi_volumes(self, tokens: TokenCache) -> "CsiVolumes":
+    def _create_csi_volumes(self, tokens: TokenCache) -> CsiVolumes:
         # Imported lazily because simulated nodes do not need the CSI protobuf messages.
         from kubus.actors.kubelet.volumes.csi.csi_volumes import CsiApiObjectReader, CsiVolumes
         from kubus.actors.kubelet.volumes.csi.drivers import CsiDrivers
@@ -479,10 +482,10 @@ class NodeKubelet:
         changed = lambda uid: self.pods.on_probe_result_changed(uid)  # noqa: E731 - self.pods does not exist yet
         return Prober(run_probe, changed, self._record_probe_event, self._shared.clock, self._machine.addresses)
 
-    def _record_probe_event(self, pod: pods.Pod, container: str, reason: str, message: str) -> None:
+    def _record_probe_event(self, pod: Pod, container: str, reason: str, message: str) -> None:
         self.record_pod_event(pod, "Warning", reason, message, container)
 
-    def record_pod_event(self, pod: pods.Pod, kind: str, reason: str, message: str, container: str = "") -> None:
+    def record_pod_event(self, pod: Pod, kind: str, reason: str, message: str, container: str = "") -> None:
         if self._shared.broadcaster.is_full:
             self.recorder.dropped += 1
         elif "apiVersion" in pod:  # an orphaned Pod has no API object to attach an Event to

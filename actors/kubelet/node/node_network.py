@@ -4,12 +4,19 @@ A setup error is reported in the Node's Ready condition. An unreachable runtime 
 is retried in both cases, because a single call can time out while the runtime stays connected.
 """
 
-import asyncio
-from collections.abc import Awaitable, Callable, Mapping, Sequence
-from typing import Any
+from __future__ import annotations
 
-from kubus.api.names import unambiguous_cidr
+import asyncio
+from collections.abc import Awaitable, Callable, Sequence
+from typing import TYPE_CHECKING
+
+from kubus.api.objects.nodes import pod_cidrs
 from kubus.node.errors import ContainerRuntimeError, RuntimeUnreachableError
+
+if TYPE_CHECKING:
+    from structlog.typing import FilteringBoundLogger
+
+    from kubus.api_types.core_v1 import Node
 
 REPAIR_INTERVAL_S = 2.0  # interval between checks for deleted network rules
 RETRY_DELAY_RANGE_S = (0.1, 5.0)  # initial and maximum retry delay
@@ -21,10 +28,10 @@ class NodeNetwork:
         self,
         name: str,
         make: Callable[[Sequence[str]], Awaitable[None]],
-        node: Callable[[], Mapping[str, Any] | None],
+        node: Callable[[], Node | None],
         is_reachable: Callable[[], bool],
         changed: Callable[[], None],
-        log: Any,
+        log: FilteringBoundLogger,
     ):
         """`is_reachable` checks the container runtime. `changed` is called when the Pod network's error changes."""
         self.fault = WAITING_FOR_POD_CIDR_MESSAGE  # why the network is not ready; empty when it is
@@ -44,7 +51,7 @@ class NodeNetwork:
         while True:
             await self._due.wait()
             self._due.clear()
-            cidrs = pod_cidrs(self._node())
+            cidrs = tuple(pod_cidrs(self._node() or {}))
             if not self._is_reachable():
                 self._configured_cidrs = ()
                 continue
@@ -84,9 +91,3 @@ class NodeNetwork:
             self.fault = fault
             self._log.info("pod network status changed", node=self._name, fault=fault)
             self._on_change()
-
-
-def pod_cidrs(node: Mapping[str, Any] | None) -> tuple[str, ...]:
-    """Return the Node's podCIDRs."""
-    spec = (node or {}).get("spec") or {}
-    return tuple(map(unambiguous_cidr, spec.get("podCIDRs") or ((spec["podCIDR"],) if spec.get("podCIDR") else ())))

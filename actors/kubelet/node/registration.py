@@ -4,10 +4,12 @@ The Lease is a cheap, frequent heartbeat. The status is written when it changes,
 deleted Node is registered again.
 """
 
+from __future__ import annotations
+
 import asyncio
 import contextlib
 from collections.abc import Awaitable, Callable
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from kubus.actors.kubelet.node.node import (
     Machine,
@@ -20,10 +22,11 @@ from kubus.actors.kubelet.node.node import (
     node_status_patch,
     transition_events,
 )
+from kubus.actors.kubelet.resources import LEASES, NODES
 from kubus.api.client import ApiClient
 from kubus.api.config import KubeletConfig
 from kubus.api.errors import ApiError
-from kubus.api.meta import get_condition
+from kubus.api.meta import condition_of
 from kubus.api.monitoring.targets import NODE_ANNOTATION
 from kubus.api.objects.local_volumes import INSTANCE_LABEL, STORE_LABEL
 from kubus.bus import BusError
@@ -33,14 +36,20 @@ from kubus.runtime.informer import Informer
 from kubus.runtime.retry_log import RetryLog
 from kubus.runtime.workqueue import RetryLimiter
 
+if TYPE_CHECKING:
+    from structlog.typing import FilteringBoundLogger
+
+    from kubus.api_types.coordination_v1 import Lease
+    from kubus.api_types.core_v1 import Node, NodeStatus, Taint
+    from kubus.api_types.meta_v1 import ObjectMeta
+
 STATUS_REPORT_INTERVAL_S = 300.0  # interval for rewriting an unchanged status
 MAX_RETRY_S = 5.0
 # Maximum wait for the runtime and network before the first status. It grows with the nodes of the process, because they
 # get their podCIDRs one after the other.
 STARTUP_WAIT_TIMEOUT_S, STARTUP_WAIT_PER_NODE_S = 10.0, 0.03
-LEASES = "leases.coordination.k8s.io"
 
-ObserveNodeState = Callable[[], Any]  # -> awaitable of Observation
+ObserveNodeState = Callable[[], Awaitable[NodeObservation]]
 RecordEvent = Callable[[str, str, str], None]  # (type, reason, message)
 
 
@@ -48,8 +57,8 @@ def ignore_event(kind: str, reason: str, message: str) -> None:
     """Discard an Event, for a node that records no Events."""
 
 
-def _is_marked_unresponsive(node: dict[str, Any]) -> bool:
-    ready = get_condition((node.get("status") or {}).get("conditions"), "Ready")
+def _is_marked_unresponsive(node: Node) -> bool:
+    ready = condition_of(node, "Ready")
     return ready is not None and ready.get("status") == "Unknown"
 
 
@@ -60,14 +69,14 @@ class NodeRegistration:
         machine: Machine,
         config: KubeletConfig,
         labels: dict[str, str],
-        taints: list[dict[str, str]],
+        taints: list[Taint],
         observe: ObserveNodeState,
-        nodes: Informer,
+        nodes: Informer[Node],
         api: ApiClient,
         write_slots: asyncio.Semaphore,
         record_event: RecordEvent,
         clock: Clock,
-        log: Any,
+        log: FilteringBoundLogger,
         store_labels: Callable[[], dict[str, str]] = dict,
         metrics_targets: str = "",
         simulated_runtime_synced: asyncio.Event | None = None,
@@ -94,11 +103,11 @@ class NodeRegistration:
         self._written_s = float("-inf")
         self._written: dict[str, Any] = {}
         self._changed = asyncio.Event()
-        self._lease_metadata: dict[str, Any] | None = None
-        self._uncached_node: dict[str, Any] | None = None  # the newly registered Node, until the informer has it
+        self._lease_metadata: ObjectMeta | None = None
+        self._uncached_node: Node | None = None  # the newly registered Node, until the informer has it
 
     @property
-    def node(self) -> dict[str, Any] | None:
+    def node(self) -> Node | None:
         """The Node from the informer's cache."""
         return self._nodes.get(self.name)
 
@@ -173,14 +182,14 @@ class NodeRegistration:
         await self._patch_local_storage_labels(node)
         if not self.settled.is_set():
             await self._wait_for_runtime_and_network()
-        observed: NodeObservation = await self._observe()
+        observed = await self._observe()
         status = node_status(self.name, self.machine, observed, node.get("status") or {})
         if self._time_until_report_s() > 0 and not has_status_changed(status, self._written):
             return
         patch = {"metadata": {"uid": node["metadata"]["uid"]}, "status": node_status_patch(status)}
         try:
             async with self._write_slots:
-                response = await self._api.patch("nodes", self.name, patch, subresource="status", kind="strategic")
+                response = await self._api.patch(NODES, self.name, patch, subresource="status", kind="strategic")
         except ApiError:
             self._uncached_node = None  # the Node may have been deleted or replaced before the informer saw it
             raise
@@ -188,7 +197,7 @@ class NodeRegistration:
         self._written, self._written_s = status, self._clock.monotonic()
         self._log.debug("node status written", node=self.name, version=response["metadata"]["resourceVersion"])
 
-    async def _patch_local_storage_labels(self, node: dict[str, Any]) -> None:
+    async def _patch_local_storage_labels(self, node: Node) -> None:
         """Update the Node labels that identify the local volume directory. A new disk or machine changes them."""
         labels, wanted = node["metadata"].get("labels") or {}, self._store_labels()
         stale = [key for key in labels if key.startswith((STORE_LABEL, INSTANCE_LABEL)) and key not in wanted]
@@ -196,12 +205,12 @@ class NodeRegistration:
         if changes:
             try:
                 async with self._write_slots:
-                    await self._api.patch("nodes", self.name, {"metadata": {"labels": changes}})
+                    await self._api.patch(NODES, self.name, {"metadata": {"labels": changes}})
             except ApiError:
                 self._uncached_node = None
                 raise
 
-    def _record_condition_events(self, before: dict[str, Any], after: dict[str, Any]) -> None:
+    def _record_condition_events(self, before: NodeStatus, after: dict[str, Any]) -> None:
         if not self._start_recorded:
             self._start_recorded = True
             self._record_event("Normal", "Starting", "Starting kubelet.")
@@ -209,7 +218,7 @@ class NodeRegistration:
             self._record_event(*event)
 
     @property
-    def registered_node(self) -> dict[str, Any] | None:
+    def registered_node(self) -> Node | None:
         """The Node if it is registered, even if the informer has not received it yet."""
         if not self.registered.is_set():
             return None
@@ -229,13 +238,13 @@ class NodeRegistration:
                     await self.settled.wait()
         self.settled.set()
 
-    async def _register(self) -> dict[str, Any]:
+    async def _register(self) -> Node:
         """Create the Node, or update the labels of the existing one."""
         wanted = new_node(self.name, self.machine, self._labels | self._store_labels(), self._taints)
         if self._metrics_targets:
             wanted["metadata"]["annotations"] = {NODE_ANNOTATION: self._metrics_targets}
         try:
-            node = await self._api.create("nodes", wanted)
+            node = await self._api.create(NODES, wanted)
         except ApiError as error:
             if error.reason != "AlreadyExists":
                 raise
@@ -245,16 +254,16 @@ class NodeRegistration:
         self.registered.set()
         return node
 
-    async def _update_existing_node(self, wanted: dict[str, Any]) -> dict[str, Any]:
-        node = await self._api.get("nodes", self.name)
+    async def _update_existing_node(self, wanted: Node) -> Node:
+        node = await self._api.get(NODES, self.name)
         labels = node["metadata"].get("labels") or {}
         own = default_labels(self.name, self.machine) | self._labels
         missing = {name: value for name, value in own.items() if labels.get(name) != value}
         if missing:
-            node = await self._api.patch("nodes", self.name, {"metadata": {"labels": missing}})
+            node = await self._api.patch(NODES, self.name, {"metadata": {"labels": missing}})
         if (node["metadata"].get("annotations") or {}).get(NODE_ANNOTATION, "") != self._metrics_targets:
             annotations = {NODE_ANNOTATION: self._metrics_targets or None}
-            node = await self._api.patch("nodes", self.name, {"metadata": {"annotations": annotations}})
+            node = await self._api.patch(NODES, self.name, {"metadata": {"annotations": annotations}})
         return node
 
     async def _renew_lease(self) -> None:
@@ -274,11 +283,12 @@ class NodeRegistration:
             stored = await self._api.update(LEASES, lease | {"metadata": stored["metadata"]})
         self._remember_lease(stored)
 
-    def _remember_lease(self, lease: dict[str, Any]) -> None:
+    def _remember_lease(self, lease: Lease) -> None:
         """Keep the metadata for the next renewal. An update that omits `managedFields` preserves the stored value."""
-        self._lease_metadata = {key: value for key, value in lease["metadata"].items() if key != "managedFields"}
+        self._lease_metadata = lease["metadata"].copy()
+        self._lease_metadata.pop("managedFields", None)
 
-    async def _create_or_read_lease(self, lease: dict[str, Any]) -> tuple[dict[str, Any], bool]:
+    async def _create_or_read_lease(self, lease: Lease) -> tuple[Lease, bool]:
         """Return the Lease and whether this call created it."""
         try:
             return await self._api.create(LEASES, lease), True

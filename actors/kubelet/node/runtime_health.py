@@ -1,8 +1,10 @@
 """The container runtime's version, features, images and health, for the Node status."""
 
+from __future__ import annotations
+
 import asyncio
 from collections.abc import Callable, Sequence
-from typing import Any
+from typing import TYPE_CHECKING
 
 from kubus.actors.kubelet.pods.pleg import Pleg
 from kubus.actors.kubelet.runtime.runtime import (
@@ -14,12 +16,15 @@ from kubus.actors.kubelet.runtime.runtime import (
 )
 from kubus.runtime.clock import Clock
 
+if TYPE_CHECKING:
+    from structlog.typing import FilteringBoundLogger
+
 UNREACHABLE_GRACE_PERIOD_S = 5.0  # tolerates a runtime restart, during which Pods keep running
 RETRY_DELAY_RANGE_S = (0.1, 5.0)  # initial and maximum retry delay
 
 
 class RuntimeHealth:
-    def __init__(self, driver: RuntimeDriver, pleg: Pleg, clock: Clock, log: Any):
+    def __init__(self, driver: RuntimeDriver, pleg: Pleg, clock: Clock, log: FilteringBoundLogger):
         self.features = RuntimeFeatures()
         self.version = RuntimeVersion("", "")
         self._driver, self._pleg, self._clock, self._log = driver, pleg, clock, log

@@ -4,10 +4,12 @@ A runtime can report that it is healthy although it rejects every Pod, for examp
 The sandbox has no API object. Its UID is fixed, so that a later check finds whatever an interrupted check has left.
 """
 
+from __future__ import annotations
+
 import asyncio
 import os
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING
 
 from kubus.actors.kubelet.messages import CheckSandboxReply
 from kubus.actors.kubelet.node.node_network import NodeNetwork
@@ -23,13 +25,16 @@ from kubus.actors.kubelet.runtime.runtime import (
 from kubus.actors.kubelet.runtime.runtime_specs import TEST_SANDBOX_UID, Resources
 from kubus.runtime.offload import run_to_completion
 
+if TYPE_CHECKING:
+    from structlog.typing import FilteringBoundLogger
+
 NAME = "kubus-sandbox-check"
 CPU_SHARES = 1024  # the default weight; with less, a busy machine delays the check by seconds
 PERSISTENT_FAILURES = 4  # attempts to set up the node after which an error is reported; they take about a second
 
 
 class SandboxCheck:
-    def __init__(self, driver: RuntimeDriver, pleg: Pleg, owner: str, record: Path, log: Any):
+    def __init__(self, driver: RuntimeDriver, pleg: Pleg, owner: str, record: Path, log: FilteringBoundLogger):
         """`record` is the file that remembers a successful check."""
         self._driver, self._pleg, self._record, self._log = driver, pleg, record, log
         self._spec = SandboxSpec(

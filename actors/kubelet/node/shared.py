@@ -1,12 +1,13 @@
 """Dependencies shared by all nodes of one kubelet process, which can simulate many nodes."""
 
+from __future__ import annotations
+
 import asyncio
 from collections.abc import Awaitable, Callable, Coroutine
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
-from kubus.actors.kubelet.pods import pod as pods
 from kubus.actors.kubelet.pods.isolation import NetworkIsolation
 from kubus.actors.kubelet.pods.pod_workers.sync_queue import SyncQueue
 from kubus.actors.kubelet.server.port import KUBELET_PORT
@@ -18,14 +19,19 @@ from kubus.runtime.clock import Clock
 from kubus.runtime.informer import Informer
 from kubus.runtime.task_throttle import TaskThrottle
 
+if TYPE_CHECKING:
+    from structlog.typing import FilteringBoundLogger
+
+    from kubus.api_types.core_v1 import Node, Pod, Service
+
 BY_NODE_INDEX = "by-node"  # the name of the Pod informer's index by node name
 
 Spawn = Callable[[Coroutine[Any, Any, Any], str], "asyncio.Task[Any]"]
 
 
-def node_name_index_keys(pod: pods.Pod) -> list[str]:
+def node_name_index_keys(pod: Pod) -> list[str]:
     """Return the keys under which the informer indexes a Pod by the name of its node."""
-    return [str(pod["spec"].get("nodeName") or "")]
+    return [pod["spec"].get("nodeName") or ""]
 
 
 @dataclass(frozen=True, slots=True)
@@ -38,12 +44,12 @@ class SharedDependencies:
     broadcaster: EventBroadcaster
     status_writes: WriteSlots  # limits concurrent Pod status writes
     heartbeats: asyncio.Semaphore  # limits Node writes, which must not queue behind Pods
-    nodes: Informer
-    pods: Informer  # with an index BY_NODE_INDEX
-    services: Informer | None  # None with simulated nodes
+    nodes: Informer[Node]
+    pods: Informer[Pod]  # with an index BY_NODE_INDEX
+    services: Informer[Service] | None  # None with simulated nodes
     spawn: Spawn
     clock: Clock
-    log: Any
+    log: FilteringBoundLogger
     port: int = KUBELET_PORT  # the HTTPS port
     isolation: NetworkIsolation | None = None  # None on simulated nodes, which have no network traffic
     turns: TaskThrottle = field(default_factory=TaskThrottle)  # throttles Pod workers

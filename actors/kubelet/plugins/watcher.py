@@ -5,18 +5,23 @@ the plugin. Existing sockets are registered again after a kubelet restart, and a
 others.
 """
 
+from __future__ import annotations
+
 import asyncio
 import os
 import stat
 from collections.abc import Callable, Coroutine, Iterator, Mapping
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from kubus.actors.kubelet.node.paths import KUBELET_ROOT, KubeletPaths
 from kubus.actors.kubelet.plugins.plugin import Plugin, PluginCallError, PluginHandler, PluginRejectedError
 from kubus.runtime.clock import Clock
 from kubus.runtime.workqueue import RetryLimiter
+
+if TYPE_CHECKING:
+    from structlog.typing import FilteringBoundLogger
 
 RETRY_DELAY_RANGE_S = (0.5, 122.0)  # initial and maximum retry delay, as in Kubernetes
 
@@ -94,7 +99,12 @@ Spawn = Callable[[Coroutine[Any, Any, Any], str], "asyncio.Task[Any]"]
 
 class PluginWatcher:
     def __init__(
-        self, paths: KubeletPaths, handlers: Mapping[str, PluginHandler], spawn: Spawn, clock: Clock, log: Any
+        self,
+        paths: KubeletPaths,
+        handlers: Mapping[str, PluginHandler],
+        spawn: Spawn,
+        clock: Clock,
+        log: FilteringBoundLogger,
     ):
         """Create the watcher. `handlers` has a handler for each plugin type: CSIPlugin, DRAPlugin or DevicePlugin."""
         self._paths, self._handlers = paths, handlers

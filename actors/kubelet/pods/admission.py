@@ -4,9 +4,10 @@ The checks overlap with the scheduler's, because a Pod can come from another sch
 scheduled on stale data. A rejected Pod never starts. It enters the Failed phase, so that its controller replaces it.
 """
 
-from collections import defaultdict
+from __future__ import annotations
+
 from collections.abc import Callable, Iterable, Iterator, Mapping
-from typing import Any
+from typing import TYPE_CHECKING
 
 from msgspec import Struct
 from msgspec.structs import replace
@@ -16,10 +17,14 @@ from kubus.actors.kubelet.pods import pod as pods
 from kubus.actors.kubelet.pods import qos
 from kubus.actors.kubelet.status.container_status import TerminationReason
 from kubus.actors.kubelet.status.pod_status import EVICTED
+from kubus.api.objects.effective_resources import effective_requests, integer_amount, integer_amounts
 from kubus.api.objects.node_selector import matches_pod
+from kubus.api.objects.pods import all_containers, host_ports, host_ports_conflict
 from kubus.api.objects.qos import BEST_EFFORT
 from kubus.api.objects.taints import is_tolerated
-from kubus.api.quantity import bytes_of, cpu_millis
+
+if TYPE_CHECKING:
+    from kubus.api_types.core_v1 import Container, Node, Pod, PodSpec, Taint
 
 # The Kubernetes set of safe sysctls. They are namespaced and cannot affect other Pods.
 SAFE_SYSCTLS = frozenset(
@@ -38,18 +43,21 @@ SAFE_SYSCTLS = frozenset(
         "net.ipv4.tcp_wmem",
     }
 )
-ANY_ADDRESS = "0.0.0.0"  # the default hostIP of a host port
 OUT_OF_RESOURCE_REASON_PREFIX = "OutOf"  # prefix of rejection reasons such as OutOfcpu
 MEMORY_PRESSURE_TAINT = "node.kubernetes.io/memory-pressure"
+
+
+def _effective_request(pod: Pod, resource: str) -> int:
+    return effective_requests(pod["spec"], integer_amounts).get(resource, 0)
 
 
 class NodeInfo(Struct, frozen=True):
     """The node state against which a new Pod is admitted."""
 
-    node: dict[str, Any] | None = None  # the Node object, if known
+    node: Node | None = None  # the Node object, if known
     allocatable: Mapping[str, str] | None = None  # None disables the resource check
-    others: Iterable[pods.Pod] = ()  # Pods that are already admitted
-    request_of: Callable[[pods.Pod, str], int] = qos.pod_request  # returns a Pod's request for a resource
+    others: Iterable[Pod] = ()  # Pods that are already admitted
+    request_of: Callable[[Pod, str], int] = _effective_request  # returns a Pod's request for a resource
     conditions: frozenset[str] = frozenset()
     sysctls: Iterable[str] = ()  # allowed unsafe sysctls; patterns such as "net.*" work
     has_apparmor: bool = True
@@ -59,7 +67,7 @@ class NodeInfo(Struct, frozen=True):
 _UNKNOWN_NODE = NodeInfo()
 
 
-def check_admission(pod: pods.Pod, node_info: NodeInfo = _UNKNOWN_NODE) -> TerminationReason | None:
+def check_admission(pod: Pod, node_info: NodeInfo = _UNKNOWN_NODE) -> TerminationReason | None:
     """Return the reason to reject the Pod, or None to admit it. The checks have the same order as in Kubernetes."""
     checks = (
         _check_node_pressure,
@@ -78,10 +86,10 @@ def _rejection(reason: str, message: str) -> TerminationReason:
     return TerminationReason(reason, f"Pod was rejected: {message}")
 
 
-def _check_node_pressure(pod: pods.Pod, node_info: NodeInfo) -> TerminationReason | None:
+def _check_node_pressure(pod: Pod, node_info: NodeInfo) -> TerminationReason | None:
     if not node_info.conditions or is_critical(pod):
         return None
-    taint = {"key": MEMORY_PRESSURE_TAINT, "effect": "NoSchedule"}
+    taint: Taint = {"key": MEMORY_PRESSURE_TAINT, "effect": "NoSchedule"}
     is_spared = qos.qos_class(pod) != BEST_EFFORT or is_tolerated(taint, pod["spec"].get("tolerations"))
     if node_info.conditions == {"MemoryPressure"} and is_spared:
         return None
@@ -89,7 +97,7 @@ def _check_node_pressure(pod: pods.Pod, node_info: NodeInfo) -> TerminationReaso
     return _rejection(EVICTED, f"The node had condition: [{names}]. ")
 
 
-def _check_os(pod: pods.Pod, node_info: NodeInfo) -> TerminationReason | None:
+def _check_os(pod: Pod, node_info: NodeInfo) -> TerminationReason | None:
     wanted = (pod["spec"].get("os") or {}).get("name")
     labels = ((node_info.node or {}).get("metadata") or {}).get("labels") or {}
     if wanted and labels and labels.get("kubernetes.io/os", wanted) != wanted:
@@ -97,37 +105,37 @@ def _check_os(pod: pods.Pod, node_info: NodeInfo) -> TerminationReason | None:
     return None
 
 
-def _check_node_affinity(pod: pods.Pod, node_info: NodeInfo) -> TerminationReason | None:
+def _check_node_affinity(pod: Pod, node_info: NodeInfo) -> TerminationReason | None:
     if node_info.node is None or matches_pod(pod["spec"], node_info.node):
         return None
     text = "Predicate NodeAffinity failed: node(s) didn't match Pod's node affinity/selector"
     return _rejection("NodeAffinity", text)
 
 
-def check_resources(pod: pods.Pod, node_info: NodeInfo) -> TerminationReason | None:
+def check_resources(pod: Pod, node_info: NodeInfo) -> TerminationReason | None:
     """Return a rejection if the node has insufficient resources for the Pod."""
     if node_info.allocatable is None:
         return None
     return next((_out_of_resource_rejection(*figures) for figures in _insufficient_resources(pod, node_info)), None)
 
 
-def _insufficient_resources(pod: pods.Pod, node_info: NodeInfo) -> Iterator[tuple[str, int, int, int]]:
+def _insufficient_resources(pod: Pod, node_info: NodeInfo) -> Iterator[tuple[str, int, int, int]]:
     """Yield (name, requested, used, capacity) for each insufficient resource."""
     free = node_info.allocatable or {}
     uid = pods.uid(pod)
     others = [other for other in node_info.others if pods.uid(other) != uid]
-    room = _parse_resource_amount("pods", free.get("pods", "0"))
+    room = integer_amount("pods", free.get("pods", "0"))
     if len(others) + 1 > room:
         yield "pods", 1, len(others), room
-    for name in sorted(_requested_resources(pod) - pods.dra_backed_resources(pod)):
-        capacity = _parse_resource_amount(name, free.get(name, "0"))
-        wanted = node_info.request_of(pod, name)
+    requests = effective_requests(pod["spec"], integer_amounts)
+    for name in sorted(requests.keys() - pods.dra_backed_resources(pod)):
+        wanted, capacity = requests[name], integer_amount(name, free.get(name, "0"))
         used = sum(node_info.request_of(other, name) for other in others) if wanted and capacity else 0
         if wanted and wanted + used > capacity:
             yield name, wanted, used, capacity
 
 
-def resources_to_free(pod: pods.Pod, node_info: NodeInfo) -> dict[str, int]:
+def resources_to_free(pod: Pod, node_info: NodeInfo) -> dict[str, int]:
     """Return how much of each resource must be freed for the Pod, or {} if freeing resources would not admit it."""
     found = check_admission(pod, node_info)
     if found is None or not found.reason.startswith(OUT_OF_RESOURCE_REASON_PREFIX):
@@ -142,49 +150,21 @@ def resources_to_free(pod: pods.Pod, node_info: NodeInfo) -> dict[str, int]:
     return missing
 
 
-def _requested_resources(pod: pods.Pod) -> set[str]:
-    found = set(pod["spec"].get("overhead") or {}) | set((pod["spec"].get("resources") or {}).get("requests") or {})
-    for container in (*pods.init_containers(pod), *pods.containers(pod)):
-        resources = container.get("resources") or {}
-        found |= {*(resources.get("requests") or {}), *(resources.get("limits") or {})}
-    return found
-
-
 def _out_of_resource_rejection(name: str, wanted: int, used: int, capacity: int) -> TerminationReason:
     text = f"Node didn't have enough resource: {name}, requested: {wanted}, used: {used}, capacity: {capacity}"
     return _rejection(f"{OUT_OF_RESOURCE_REASON_PREFIX}{name}", text)
 
 
-def _parse_resource_amount(name: str, quantity: str) -> int:
-    return cpu_millis(quantity) if name == "cpu" else bytes_of(quantity)
-
-
-def _check_host_ports(pod: pods.Pod, node_info: NodeInfo) -> TerminationReason | None:
-    wanted = _host_ports(pod)
-    if not wanted:
+def _check_host_ports(pod: Pod, node_info: NodeInfo) -> TerminationReason | None:
+    uid = pods.uid(pod)
+    taken = (port for other in node_info.others if pods.uid(other) != uid for port in host_ports(other["spec"]))
+    if not host_ports_conflict(host_ports(pod["spec"]), taken):
         return None
-    taken: dict[tuple[str, int], set[str]] = defaultdict(set)  # (protocol, port) -> host IPs
-    for other in node_info.others:
-        for protocol, address, number in _host_ports(other) if pods.uid(other) != pods.uid(pod) else ():
-            taken[protocol, number].add(address)
-    for protocol, address, number in wanted:
-        addresses = taken.get((protocol, number), set())
-        if address in addresses or ANY_ADDRESS in addresses or (addresses and address == ANY_ADDRESS):
-            text = "Predicate NodePorts failed: node(s) didn't have free ports for the requested pod ports"
-            return _rejection("NodePorts", text)
-    return None
+    text = "Predicate NodePorts failed: node(s) didn't have free ports for the requested pod ports"
+    return _rejection("NodePorts", text)
 
 
-def _host_ports(pod: pods.Pod) -> set[tuple[str, str, int]]:
-    return {
-        (port.get("protocol") or "TCP", port.get("hostIP") or ANY_ADDRESS, port["hostPort"])
-        for container in pods.containers(pod)
-        for port in container.get("ports") or ()
-        if port.get("hostPort")
-    }
-
-
-def _check_sysctls(pod: pods.Pod, node_info: NodeInfo) -> TerminationReason | None:
+def _check_sysctls(pod: Pod, node_info: NodeInfo) -> TerminationReason | None:
     for item in (pod["spec"].get("securityContext") or {}).get("sysctls") or ():
         reason = _sysctl_error(pod, item["name"].replace("/", "."), node_info.sysctls)
         if reason:
@@ -192,7 +172,7 @@ def _check_sysctls(pod: pods.Pod, node_info: NodeInfo) -> TerminationReason | No
     return None
 
 
-def _sysctl_error(pod: pods.Pod, name: str, allowed: Iterable[str]) -> str:
+def _sysctl_error(pod: Pod, name: str, allowed: Iterable[str]) -> str:
     """Return why a Pod may not set a sysctl, or "". It must be allowlisted and must not affect a host namespace."""
     if name not in SAFE_SYSCTLS and not any(_matches_sysctl(pattern, name) for pattern in allowed):
         return "not allowlisted"
@@ -207,17 +187,17 @@ def _matches_sysctl(pattern: str, name: str) -> bool:
     return name.startswith(pattern[:-1]) if pattern.endswith("*") else name == pattern
 
 
-def _check_apparmor(pod: pods.Pod, node_info: NodeInfo) -> TerminationReason | None:
+def _check_apparmor(pod: Pod, node_info: NodeInfo) -> TerminationReason | None:
     if node_info.has_apparmor:
         return None
-    owners = [pod["spec"], *pods.all_containers(pod)]
+    owners: list[PodSpec | Container] = [pod["spec"], *all_containers(pod["spec"])]
     profiles = [(owner.get("securityContext") or {}).get("appArmorProfile") or {} for owner in owners]
     if any(profile.get("type") not in (None, "Unconfined") for profile in profiles):
         return _rejection("AppArmor", "Cannot enforce AppArmor: AppArmor is not enabled on the host")
     return None
 
 
-def _check_groups_policy(pod: pods.Pod, node_info: NodeInfo) -> TerminationReason | None:
+def _check_groups_policy(pod: Pod, node_info: NodeInfo) -> TerminationReason | None:
     """Reject supplementalGroupsPolicy: Strict if the runtime would ignore it and grant extra groups."""
     policy = (pod["spec"].get("securityContext") or {}).get("supplementalGroupsPolicy")
     if policy != "Strict" or node_info.has_strict_groups:

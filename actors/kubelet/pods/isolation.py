@@ -4,8 +4,10 @@ The kubelet calls the machine's kube-proxy equivalent once per sandbox to write 
 out, the Pod starts anyway, because otherwise no Pod could start on a node without nftables.
 """
 
+from __future__ import annotations
+
 from collections.abc import Sequence
-from typing import Any
+from typing import TYPE_CHECKING
 
 from kubus.actors.kubelet.pods import pod as pods
 from kubus.actors.kubelet.runtime.runtime import SandboxStatus
@@ -15,15 +17,20 @@ from kubus.api.config import ClusterConfig
 from kubus.bus import BusError, Client
 from kubus.bus.address import Directory
 
+if TYPE_CHECKING:
+    from structlog.typing import FilteringBoundLogger
+
+    from kubus.api_types.core_v1 import Pod
+
 PROXY_CALL_TIMEOUT_S = 5.0  # long enough for a crashed proxy to restart
 
 
 class NetworkIsolation:
-    def __init__(self, client: Client, proxies: Sequence[str], log: Any) -> None:
+    def __init__(self, client: Client, proxies: Sequence[str], log: FilteringBoundLogger) -> None:
         """Prepare to apply NetworkPolicies. `proxies` are the endpoints of this machine's kube-proxy equivalents."""
         self._client, self._proxies, self._log = client, proxies, log
 
-    async def apply_network_policies(self, pod: pods.Pod, sandbox: SandboxStatus) -> None:
+    async def apply_network_policies(self, pod: Pod, sandbox: SandboxStatus) -> None:
         if not self._proxies or not sandbox.ips or sandbox.host_network:
             return
         known = {"podIP": sandbox.ips[0], "podIPs": [{"ip": ip} for ip in sandbox.ips]}

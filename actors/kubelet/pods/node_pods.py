@@ -4,19 +4,25 @@ An orphan is a Pod that exists on the node but not in the API, for example becau
 down. Orphans are terminated and removed only after both the Pod informer and the PLEG have synced.
 """
 
+from __future__ import annotations
+
 import asyncio
 from collections.abc import Callable
-from typing import Any
+from typing import TYPE_CHECKING
 
 from kubus.actors.kubelet.environment.files import UNKNOWN_POD
 from kubus.actors.kubelet.pods import pod as pods
-from kubus.actors.kubelet.pods import qos
 from kubus.actors.kubelet.pods.kuberuntime.observed import PodRuntime
 from kubus.actors.kubelet.pods.pleg import Pleg
 from kubus.actors.kubelet.pods.pod_workers.dependencies import WorkerDependencies
 from kubus.actors.kubelet.pods.pod_workers.pod_worker import PodWorker
 from kubus.actors.kubelet.runtime.runtime_specs import TEST_SANDBOX_UID
 from kubus.api.client.shared_values import share
+from kubus.api.objects.effective_resources import effective_requests, integer_amounts
+from kubus.api.objects.pods import is_terminal
+
+if TYPE_CHECKING:
+    from kubus.api_types.core_v1 import Pod, PodSpec
 
 ORPHAN_CHECK_INTERVAL_S = 10.0  # interval between checks for orphans
 
@@ -29,8 +35,8 @@ class NodePods:
         self._workers: dict[str, PodWorker] = {}
         self._on_finished = self._on_worker_finished  # one bound method for all workers
         self._by_key: dict[str, str] = {}
-        self._next: dict[str, pods.Pod] = {}  # static Pods by key, waiting for their predecessor's removal
-        self._requests: dict[str, tuple[Any, dict[str, int]]] = {}  # UID -> (spec, cached resource requests)
+        self._next: dict[str, Pod] = {}  # static Pods by key, waiting for their predecessor's removal
+        self._requests: dict[str, tuple[PodSpec, dict[str, int]]] = {}  # UID -> (spec, cached resource requests)
 
     def __len__(self) -> int:
         return len(self._workers)
@@ -39,14 +45,14 @@ class NodePods:
         """Return the worker of the current Pod with this namespace/name key."""
         return self._workers.get(self._by_key.get(key, ""))
 
-    def active_pods(self) -> list[pods.Pod]:
+    def active_pods(self) -> list[Pod]:
         """Return the Pods that are not in a terminal phase."""
-        return [worker.pod for worker in self._workers.values() if not pods.is_terminal(worker.pod)]
+        return [worker.pod for worker in self._workers.values() if not is_terminal(worker.pod)]
 
     def workers(self) -> list[PodWorker]:
         return list(self._workers.values())
 
-    def admitted_pods(self) -> list[pods.Pod]:
+    def admitted_pods(self) -> list[Pod]:
         """Return the admitted Pods that have not terminated, with their allocated resources."""
         return [
             worker.pod_with_allocated_resources
@@ -54,26 +60,24 @@ class NodePods:
             if worker.is_admitted and not worker.is_terminated
         ]
 
-    def deleted_pods_awaiting_cleanup(self) -> list[pods.Pod]:
+    def deleted_pods_awaiting_cleanup(self) -> list[Pod]:
         """Return the deleted Pods that have released their processes and IPs but are not yet cleaned up."""
         return [worker.pod for worker in self._workers.values() if worker.is_gone and worker.is_terminated]
 
-    def resource_request(self, pod: pods.Pod, resource: str) -> int:
+    def resource_request(self, pod: Pod, resource: str) -> int:
         """Return a Pod's request for a resource. It is cached, because each admission adds up all Pods' requests."""
         uid, spec = pods.uid(pod), pod["spec"]
         known = self._requests.get(uid)
         if known is None or known[0] is not spec:
-            known = spec, {}
-        if resource not in known[1]:
-            known = self._requests[uid] = spec, share(known[1] | {resource: qos.pod_request(pod, resource)})
-        return known[1][resource]
+            known = self._requests[uid] = spec, share(effective_requests(spec, integer_amounts))
+        return known[1].get(resource, 0)
 
-    def pods_with_runtime_state(self) -> list[tuple[pods.Pod, PodRuntime]]:
+    def pods_with_runtime_state(self) -> list[tuple[Pod, PodRuntime]]:
         """Return the API object and runtime state of each Pod that has not terminated."""
         runtime_state = self._deps.pleg.pod
         return [(worker.pod, runtime_state(uid)) for uid, worker in self._workers.items() if not worker.is_terminated]
 
-    def pod_changed(self, key: str, old: pods.Pod | None, new: pods.Pod | None) -> None:
+    def pod_changed(self, key: str, old: Pod | None, new: Pod | None) -> None:
         """Handle a Pod watch event. A changed UID means that the old Pod was deleted and a new one created."""
         if old is not None and (new is None or pods.uid(old) != pods.uid(new)):
             self._handle_deletion(key, pods.uid(old))
@@ -89,7 +93,7 @@ class NodePods:
         """Return whether a deleted Pod with this key is still being removed, and so may hold host ports or files."""
         return any(worker.is_gone and pods.key(worker.pod) == key for worker in self._workers.values())
 
-    def _add_or_update(self, key: str, new: pods.Pod) -> None:
+    def _add_or_update(self, key: str, new: Pod) -> None:
         uid = pods.uid(new)
         self._by_key[key] = uid
         worker = self._workers.get(uid)
@@ -136,7 +140,7 @@ class NodePods:
             if uid not in self._workers and self._can_detect_orphans():
                 self._terminate_orphan(uid, key)
 
-    def _add_worker(self, pod: pods.Pod) -> PodWorker:
+    def _add_worker(self, pod: Pod) -> PodWorker:
         worker = self._workers[pods.uid(pod)] = PodWorker(self._deps, pod, self._on_finished)
         return worker
 
@@ -173,7 +177,7 @@ class NodePods:
         self._add_worker(pod).mark_deleted()
 
 
-def placeholder_pod_for_orphan(uid: str, pleg: Pleg, key: tuple[str, str]) -> dict[str, Any]:
+def placeholder_pod_for_orphan(uid: str, pleg: Pleg, key: tuple[str, str]) -> Pod:
     """Return a minimal Pod object for a Pod that is on the node but not in the API. `key` is the fallback name."""
     runtime = pleg.pod(uid)
     namespace, name = key

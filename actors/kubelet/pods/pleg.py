@@ -5,13 +5,15 @@ order, so each query takes a ticket (a sequence number), and a response never ov
 event can precede the status change that it announces, so the runtime is polled until its status matches.
 """
 
+from __future__ import annotations
+
 import asyncio
 import itertools
 from collections import Counter
-from collections.abc import AsyncIterator, Callable, Iterable, Iterator
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator
 from contextlib import aclosing, asynccontextmanager, contextmanager
 from functools import partial
-from typing import Any
+from typing import TYPE_CHECKING
 
 from kubus.actors.kubelet.pods.kuberuntime.observed import PodRuntime, has_exited, is_running
 from kubus.actors.kubelet.runtime.runtime import (
@@ -32,6 +34,9 @@ from kubus.actors.kubelet.runtime.runtime import (
 from kubus.runtime.background import spawn
 from kubus.runtime.histograms import Histogram
 
+if TYPE_CHECKING:
+    from structlog.typing import FilteringBoundLogger
+
 RELIST_PERIOD_S = 20.0  # catches missed events
 INITIAL_RELIST_DELAY_S = 1.0  # short, because calls from a previous kubelet process may still be running
 RECONNECT_DELAY_RANGE_S = (0.1, 5.0)  # initial and maximum reconnect delay
@@ -48,7 +53,7 @@ class Pleg:
         on_change: Callable[[str], None],
         complete: Callable[[ContainerStatus], ContainerStatus],
         owner: str,
-        log: Any,
+        log: FilteringBoundLogger,
         *,
         can_miss_events: bool = True,
     ):
@@ -179,7 +184,9 @@ class Pleg:
             self._remove_from_cache(runtime_id, ticket)
         sandboxes = (item for item in state.sandboxes if item.annotations.get(OWNER_ANNOTATION) == self._owner)
         containers = (item for item in state.containers if item.annotations.get(OWNER_ANNOTATION) == self._owner)
-        changed: list[Any] = [self.refresh_sandbox(item.id) for item in sandboxes if self._has_sandbox_changed(item)]
+        changed: list[Awaitable[SandboxStatus | ContainerStatus | None]] = [
+            self.refresh_sandbox(item.id) for item in sandboxes if self._has_sandbox_changed(item)
+        ]
         changed += [self.refresh_container(item.id) for item in containers if self._has_container_changed(item)]
         await _gather_bounded(changed)
         self.relist_s.observe(asyncio.get_running_loop().time() - begun_s)
@@ -202,7 +209,7 @@ class Pleg:
             await asyncio.sleep(pause_s)
             pause_s = min(pause_s * 2, RECONNECT_DELAY_RANGE_S[1])
 
-    async def _watch_and_relist(self, events: Any) -> None:
+    async def _watch_and_relist(self, events: AsyncIterator[RuntimeEvent]) -> None:
         """Process events and relist periodically until either task fails. Both tasks are stopped on exit."""
         both = [asyncio.ensure_future(self._relist_loop()), asyncio.ensure_future(self._consume_events(events))]
         try:
@@ -222,7 +229,7 @@ class Pleg:
             await self.relist()
             pause_s = min(pause_s * 2, RELIST_PERIOD_S)
 
-    async def _consume_events(self, events: Any) -> None:
+    async def _consume_events(self, events: AsyncIterator[RuntimeEvent]) -> None:
         async for event in events:
             if event.id not in self._suppressed and not self._is_known_start(event):
                 self._start_status_poll(event)
@@ -235,7 +242,7 @@ class Pleg:
     def _is_known_start(self, event: RuntimeEvent) -> bool:
         return event.kind is EventKind.STARTED and is_running(self._containers.get(event.id))
 
-    def _on_status_poll_done(self, event_key: tuple[EventKind, str], _: "asyncio.Task[None]") -> None:
+    def _on_status_poll_done(self, event_key: tuple[EventKind, str], _: asyncio.Task[None]) -> None:
         del self._status_polls[event_key]
 
     async def _poll_until_status_matches(self, event: RuntimeEvent) -> None:
@@ -337,10 +344,10 @@ class Pleg:
             self.on_reachable()
 
 
-async def _gather_bounded(coroutines: Iterable[Any]) -> None:
+async def _gather_bounded(coroutines: Iterable[Awaitable[SandboxStatus | ContainerStatus | None]]) -> None:
     slots = asyncio.Semaphore(MAX_CONCURRENT_QUERIES)
 
-    async def run_with_limit(coroutine: Any) -> None:
+    async def run_with_limit(coroutine: Awaitable[SandboxStatus | ContainerStatus | None]) -> None:
         async with slots:
             await coroutine
 

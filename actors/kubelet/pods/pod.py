@@ -1,21 +1,30 @@
-"""Accessors for Pod objects, with the API defaults applied.
+"""The kubelet's accessors for Pods. The rules that other roles share are in `kubus.api.objects.pods`.
 
 Pods are plain dicts that are shared with the informer's cache, so these functions never modify them.
 """
 
+from __future__ import annotations
+
 import functools
 import hashlib
-from collections.abc import Iterator, Sequence
-from typing import Any
+from collections.abc import Sequence
+from typing import TYPE_CHECKING
 
-Pod = dict[str, Any]
-ContainerDict = dict[str, Any]
+from kubus.api.objects.pods import all_containers, container_statuses
+
+if TYPE_CHECKING:
+    from kubus.api_types.core_v1 import (
+        Container,
+        ContainerStatus,
+        EphemeralContainer,
+        LifecycleHandler,
+        Pod,
+        PodExtendedResourceClaimStatus,
+    )
 
 CONFIG_SOURCE = "kubernetes.io/config.source"  # "file" on static Pods
 CONFIG_HASH = "kubernetes.io/config.hash"
-CONFIG_MIRROR = "kubernetes.io/config.mirror"  # on a mirror Pod; holds the static Pod's hash
 FILE_CONFIG_SOURCE = "file"
-TERMINAL_PHASES = frozenset({"Succeeded", "Failed"})
 DEFAULT_GRACE_PERIOD_S = 30
 MAX_GRACE_PERIOD_S = 3e8  # about ten years; the API accepts any int64, but runtimes overflow beyond 292 years
 
@@ -25,90 +34,63 @@ def uid(pod: Pod) -> str:
     metadata = pod["metadata"]
     own = metadata.get("annotations")
     if own and own.get(CONFIG_SOURCE) == FILE_CONFIG_SOURCE and CONFIG_HASH in own:
-        return str(own[CONFIG_HASH])
-    return str(metadata["uid"])
+        return own[CONFIG_HASH]
+    return metadata["uid"]
 
 
 def name(pod: Pod) -> str:
-    return str(pod["metadata"]["name"])
+    return pod["metadata"]["name"]
 
 
 def namespace(pod: Pod) -> str:
-    return str(pod["metadata"]["namespace"])
+    return pod["metadata"]["namespace"]
 
 
 def key(pod: Pod) -> str:
     return f"{namespace(pod)}/{name(pod)}"
 
 
-def containers(pod: Pod) -> list[ContainerDict]:
+def containers(pod: Pod) -> list[Container]:
     return pod["spec"].get("containers") or []
 
 
-def init_containers(pod: Pod) -> list[ContainerDict]:
+def init_containers(pod: Pod) -> list[Container]:
     return pod["spec"].get("initContainers") or []
 
 
-def ephemeral_containers(pod: Pod) -> list[ContainerDict]:
+def ephemeral_containers(pod: Pod) -> list[EphemeralContainer]:
     return pod["spec"].get("ephemeralContainers") or []
-
-
-def all_containers(pod: Pod) -> Iterator[ContainerDict]:
-    yield from init_containers(pod)
-    yield from containers(pod)
-    yield from ephemeral_containers(pod)
 
 
 def without_unused_volumes(pod: Pod) -> Pod:
     """Return the Pod without the volumes that no container uses. As in Kubernetes, the kubelet does not set them up."""
     used = set()
-    for container in all_containers(pod):
-        used |= {use["name"] for field in ("volumeMounts", "volumeDevices") for use in container.get(field) or ()}
+    for container in all_containers(pod["spec"]):
+        used |= {mount["name"] for mount in container.get("volumeMounts") or ()}
+        used |= {device["name"] for device in container.get("volumeDevices") or ()}
         sources = (variable.get("valueFrom") or {} for variable in container.get("env") or ())
         used |= {source["fileKeyRef"]["volumeName"] for source in sources if source.get("fileKeyRef")}
     volumes = [volume for volume in pod["spec"].get("volumes") or () if volume["name"] in used]
     return {**pod, "spec": {**pod["spec"], "volumes": volumes}}
 
 
-def find_container(pod: Pod, wanted: str) -> ContainerDict | None:
-    return next((container for container in all_containers(pod) if container["name"] == wanted), None)
+def find_container(pod: Pod, wanted: str) -> Container | None:
+    return next((container for container in all_containers(pod["spec"]) if container["name"] == wanted), None)
 
 
-def post_start_hook(pod: Pod, container_name: str) -> dict[str, Any] | None:
+def post_start_hook(pod: Pod, container_name: str) -> LifecycleHandler | None:
     """Return a container's postStart hook."""
     container = find_container(pod, container_name) or {}
     return (container.get("lifecycle") or {}).get("postStart")
 
 
-def is_sidecar(container: ContainerDict) -> bool:
-    """Return whether an init container is a sidecar (KEP-753)."""
-    return container.get("restartPolicy") == "Always"
-
-
-def sidecars(pod: Pod) -> list[ContainerDict]:
-    return [container for container in init_containers(pod) if is_sidecar(container)]
-
-
 def restart_policy(pod: Pod) -> str:
-    return str(pod["spec"].get("restartPolicy") or "Always")
-
-
-def is_deleting(pod: Pod) -> bool:
-    return bool(pod["metadata"].get("deletionTimestamp"))
+    return pod["spec"].get("restartPolicy") or "Always"
 
 
 def is_static(pod: Pod) -> bool:
     """Return whether a Pod comes from a static Pod manifest."""
-    return annotations(pod).get(CONFIG_SOURCE) == FILE_CONFIG_SOURCE
-
-
-def phase(pod: Pod) -> str:
-    return str((pod.get("status") or {}).get("phase") or "Pending")
-
-
-def is_terminal(pod: Pod) -> bool:
-    """Return whether the Pod's phase is Succeeded or Failed. Such a Pod never starts again."""
-    return phase(pod) in TERMINAL_PHASES
+    return annotations_of(pod).get(CONFIG_SOURCE) == FILE_CONFIG_SOURCE
 
 
 def grace_period_s(pod: Pod) -> float:
@@ -128,11 +110,11 @@ def pod_ips_or_host_ips(pod: Pod, of_sandbox: Sequence[str], of_node: Sequence[s
     return tuple(of_sandbox) or (tuple(of_node) if is_host_network(pod) else ())
 
 
-def annotations(pod: Pod) -> dict[str, str]:
+def annotations_of(pod: Pod) -> dict[str, str]:
     return pod["metadata"].get("annotations") or {}
 
 
-def container_hash(container: ContainerDict) -> str:
+def container_hash(container: Container) -> str:
     """Return a hash of the container's name and image. A running container restarts when the hash changes."""
     return _hash_name_and_image(container["name"], container.get("image", ""))
 
@@ -142,14 +124,13 @@ def _hash_name_and_image(container_name: str, image: str) -> str:
     return hashlib.sha256(f"{container_name}\0{image}".encode()).hexdigest()[:16]
 
 
-def container_statuses_by_name(pod: Pod) -> dict[str, dict[str, Any]]:
+def container_statuses_by_name(pod: Pod) -> dict[str, ContainerStatus]:
     """Return all container statuses in the Pod's status, by container name."""
-    status = pod.get("status") or {}
-    fields = ("ephemeralContainerStatuses", "initContainerStatuses", "containerStatuses")
-    return {item["name"]: item for field in fields for item in status.get(field) or ()}
+    ephemeral = (pod.get("status") or {}).get("ephemeralContainerStatuses") or ()
+    return {item["name"]: item for item in (*ephemeral, *container_statuses(pod))}
 
 
-def extended_resource_claim_status(pod: Pod) -> dict[str, Any]:
+def extended_resource_claim_status(pod: Pod) -> PodExtendedResourceClaimStatus:
     """Return the Pod's extendedResourceClaimStatus, or an empty dict."""
     return (pod.get("status") or {}).get("extendedResourceClaimStatus") or {}
 

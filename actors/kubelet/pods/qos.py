@@ -3,15 +3,27 @@
 The values match Kubernetes: 1,024 CPU shares per CPU, a 100 ms quota period, and OOM scores by QoS class.
 """
 
-from collections.abc import Callable
+from __future__ import annotations
+
 from dataclasses import replace
-from typing import Any
+from typing import TYPE_CHECKING
 
 from kubus.actors.kubelet.pods import pod as pods
 from kubus.actors.kubelet.runtime.runtime import Resources
+from kubus.api.objects.effective_resources import (
+    container_totals,
+    effective_limits,
+    effective_requests,
+    integer_amount,
+    integer_amounts,
+)
+from kubus.api.objects.pods import init_and_regular_containers, is_sidecar, long_running_containers
 from kubus.api.objects.qos import BEST_EFFORT, GUARANTEED
 from kubus.api.objects.qos import qos_class as class_of_spec
 from kubus.api.quantity import bytes_of, cpu_millis
+
+if TYPE_CHECKING:
+    from kubus.api_types.core_v1 import Container, Pod, ResourceRequirements
 
 MIN_SHARES = 2  # the kernel's minimum, also used for containers without a request
 MAX_SHARES = 262_144  # the kernel's upper bound
@@ -26,12 +38,12 @@ HUGEPAGES_RESOURCE_PREFIX = "hugepages-"
 NODE_CRITICAL_PRIORITY_CLASS = "system-node-critical"  # the priority class of Pods that are essential to a node
 
 
-def qos_class(pod: pods.Pod) -> str:
+def qos_class(pod: Pod) -> str:
     """Return the Pod's QoS class, which never changes."""
     return class_of_spec(pod["spec"])
 
 
-def container_resources(pod: pods.Pod, container: pods.ContainerDict, node_memory_bytes: int) -> Resources:
+def container_resources(pod: Pod, container: Container, node_memory_bytes: int) -> Resources:
     """Return a container's cgroup parameters. Pod-level limits apply where the container sets none."""
     resources = _resource_requirements(container)
     requests = resources.get("requests") or {}
@@ -51,47 +63,23 @@ def container_resources(pod: pods.Pod, container: pods.ContainerDict, node_memor
     )
 
 
-def pod_resources(pod: pods.Pod) -> Resources:
+def pod_resources(pod: Pod) -> Resources:
     """Return the Pod's cgroup parameters. A resource is limited only if the Pod or all its containers set a limit."""
-    overhead = pod["spec"].get("overhead") or {}
-    request_milli = pod_request(pod, "cpu")
-    cpu_limit, memory_limit = _pod_limit(pod, "cpu"), _pod_limit(pod, "memory")
+    limits = effective_limits(pod["spec"], integer_amounts)
+    cpu_limit, memory_limit = (
+        limits[name] if name in limits and _is_limited(pod, name) else 0 for name in ("cpu", "memory")
+    )
     return Resources(
-        cpu_shares=milli_cpu_to_shares(request_milli),
-        cpu_quota_us=milli_cpu_to_quota(cpu_limit + cpu_millis(overhead.get("cpu") or 0)) if cpu_limit else 0,
+        cpu_shares=milli_cpu_to_shares(effective_requests(pod["spec"], integer_amounts).get("cpu", 0)),
+        cpu_quota_us=milli_cpu_to_quota(cpu_limit),
         cpu_period_us=CPU_QUOTA_PERIOD_US,
-        memory_limit_bytes=min(memory_limit + bytes_of(overhead.get("memory") or 0), MAX_MEMORY_LIMIT_BYTES)
-        if memory_limit
-        else 0,
+        memory_limit_bytes=min(memory_limit, MAX_MEMORY_LIMIT_BYTES),
     )
 
 
 def without_limits(resources: Resources) -> Resources:
     """Return the cgroup parameters without CPU and memory limits, for use during a resize."""
     return replace(resources, cpu_quota_us=0, memory_limit_bytes=0)
-
-
-def pod_request(pod: pods.Pod, name: str) -> int:
-    """Return a Pod's effective request as the scheduler counts it, in millicores for CPU and whole units otherwise."""
-    amount = cpu_millis if name == "cpu" else bytes_of
-    level = (_pod_level_resources(pod).get("requests") or {}).get(name)
-    overhead = amount((pod["spec"].get("overhead") or {}).get(name) or 0)
-    if level is not None:
-        return amount(level) + overhead
-    return _peak_container_total(pod, lambda container: amount(_container_request(container, name))) + overhead
-
-
-def _peak_container_total(pod: pods.Pod, amount_of: Callable[[pods.ContainerDict], int]) -> int:
-    """Return the largest total of a resource over those containers of a Pod that can run at the same time."""
-    sidecars = peak = 0
-    for container in pods.init_containers(pod):
-        amount = amount_of(container)
-        if pods.is_sidecar(container):
-            sidecars += amount
-            peak = max(peak, sidecars)
-        else:
-            peak = max(peak, sidecars + amount)
-    return max(peak, sidecars + sum(map(amount_of, pods.containers(pod))))
 
 
 def milli_cpu_to_shares(milli: int) -> int:
@@ -102,7 +90,7 @@ def milli_cpu_to_quota(milli: int) -> int:
     return min(max(milli * CPU_QUOTA_PERIOD_US // 1000, MIN_QUOTA_US), MAX_QUOTA_US) if milli else 0
 
 
-def oom_score_adj(pod: pods.Pod, container: pods.ContainerDict, node_memory_bytes: int) -> int:
+def oom_score_adj(pod: Pod, container: Container, node_memory_bytes: int) -> int:
     """Return a container's OOM score adjustment. Containers with smaller memory requests are killed first.
 
     A sidecar is not killed before the regular containers. Any Pod-level request in excess of the container requests is
@@ -113,47 +101,40 @@ def oom_score_adj(pod: pods.Pod, container: pods.ContainerDict, node_memory_byte
         return GUARANTEED_OOM_SCORE_ADJ
     if quality == BEST_EFFORT:
         return BEST_EFFORT_OOM_SCORE_ADJ
-    request = bytes_of(_container_request(container, "memory"))
-    if pods.is_sidecar(container) and container in pods.init_containers(pod):
-        request = max(request, min(bytes_of(_container_request(item, "memory")) for item in pods.containers(pod)))
+    request = _memory_request(container)
+    if is_sidecar(container) and container in pods.init_containers(pod):
+        request = max(request, min(map(_memory_request, pods.containers(pod))))
     request += _unassigned_pod_memory_per_container(pod)
     adjustment = 1000 - 1000 * request // max(node_memory_bytes, 1)
     lowest = 1000 + GUARANTEED_OOM_SCORE_ADJ
     return min(max(adjustment, lowest), BEST_EFFORT_OOM_SCORE_ADJ - 1)
 
 
-def _unassigned_pod_memory_per_container(pod: pods.Pod) -> int:
+def _unassigned_pod_memory_per_container(pod: Pod) -> int:
     """Return each container's share of the Pod-level memory request that exceeds the container requests."""
     level = (_pod_level_resources(pod).get("requests") or {}).get("memory")
     if level is None:
         return 0
-    claimed = _peak_container_total(pod, lambda container: bytes_of(_container_request(container, "memory")))
-    sharers = len(pods.containers(pod)) + len(pods.sidecars(pod))
+    claimed = container_totals(pod["spec"], "requests", integer_amounts).get("memory", 0)
+    sharers = len(long_running_containers(pod["spec"]))
     return max(0, bytes_of(level) - claimed) // sharers
 
 
-def _resource_requirements(container: pods.ContainerDict) -> dict[str, Any]:
+def _resource_requirements(container: Container) -> ResourceRequirements:
     return container.get("resources") or {}
 
 
-def _pod_level_resources(pod: pods.Pod) -> dict[str, Any]:
+def _pod_level_resources(pod: Pod) -> ResourceRequirements:
     return pod["spec"].get("resources") or {}
 
 
-def _container_request(container: pods.ContainerDict, name: str) -> Any:
-    """Return a container's request for a resource, which defaults to its limit."""
-    resources = _resource_requirements(container)
-    return (resources.get("requests") or {}).get(name) or (resources.get("limits") or {}).get(name) or 0
+def _memory_request(container: Container) -> int:
+    return bytes_of((_resource_requirements(container).get("requests") or {}).get("memory") or 0)
 
 
-def _pod_limit(pod: pods.Pod, name: str) -> int:
-    amount = cpu_millis if name == "cpu" else bytes_of
-    level = (_pod_level_resources(pod).get("limits") or {}).get(name)
-    if level is not None:
-        return amount(level)
-
-    def limit_of(container: pods.ContainerDict) -> int:
-        return amount((_resource_requirements(container).get("limits") or {}).get(name) or 0)
-
-    is_limited = all(map(limit_of, (*pods.init_containers(pod), *pods.containers(pod))))
-    return _peak_container_total(pod, limit_of) if is_limited else 0
+def _is_limited(pod: Pod, name: str) -> bool:
+    """Return whether the Pod, or else each of its containers, has a limit for a resource."""
+    return name in (_pod_level_resources(pod).get("limits") or ()) or all(
+        integer_amount(name, (_resource_requirements(container).get("limits") or {}).get(name) or 0)
+        for container in init_and_regular_containers(pod["spec"])
+    )

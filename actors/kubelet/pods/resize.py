@@ -5,27 +5,36 @@ then applied to each container, in place or by a restart according to its resize
 Pod's conditions and container statuses, from which a restarted kubelet recovers them.
 """
 
+from __future__ import annotations
+
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
-from typing import Any
+from typing import TYPE_CHECKING
 
 from kubus.actors.kubelet.pods import pod as pods
 from kubus.actors.kubelet.pods import qos
 from kubus.actors.kubelet.pods.kuberuntime.observed import PodRuntime, is_running
 from kubus.actors.kubelet.runtime.runtime import ContainerStatus, Resources
-from kubus.actors.kubelet.status.container_status import TerminationReason
+from kubus.actors.kubelet.status.container_status import TerminationReason, limits_and_requests
 from kubus.api import features
 from kubus.api.client.shared_values import share
-from kubus.api.quantity import bytes_of, cpu_millis
+from kubus.api.objects.effective_resources import integer_amount
+from kubus.api.objects.pods import all_containers, container_statuses, sidecars
+
+if TYPE_CHECKING:
+    from kubus.api_types import core_v1
+    from kubus.api_types.core_v1 import Container, Pod, PodSpec, PodStatus, ResourceRequirements
 
 PENDING, IN_PROGRESS = "PodResizePending", "PodResizeInProgress"
 DEFERRED, INFEASIBLE, ERROR = "Deferred", "Infeasible", "Error"
 RESIZE_RETRY_DELAY_S = 10.0  # retry delay for a deferred or failed resize
 POD_LEVEL_KEY = ""  # the key for Pod-level resources, used in place of a container name
-_EMPTY: dict[str, Any] = {}  # shared by all Pods, and never modified
+# Shared by all Pods, and never modified.
+_NO_RESOURCES: ResourceRequirements = {}
+_NO_CONTAINERS: dict[str, ResourceRequirements] = {}
 
-Allocation = Mapping[str, dict[str, Any]]  # container -> resources
-AdmissionCheck = Callable[[pods.Pod], TerminationReason | None]
+Allocation = Mapping[str, "ResourceRequirements"]  # container -> resources
+AdmissionCheck = Callable[["Pod"], TerminationReason | None]
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,12 +46,12 @@ class ContainerResize:
     restarts: bool
 
 
-def resizable_init_containers(pod: pods.Pod) -> Sequence[pods.ContainerDict]:
+def resizable_init_containers(pod: Pod) -> Sequence[Container]:
     all_are_resizable = features.enabled("InPlacePodVerticalScalingInitContainers")
-    return pods.init_containers(pod) if all_are_resizable else pods.sidecars(pod)
+    return pods.init_containers(pod) if all_are_resizable else sidecars(pod["spec"])
 
 
-def desired_resources(pod: pods.Pod) -> dict[str, dict[str, Any]]:
+def desired_resources(pod: Pod) -> dict[str, ResourceRequirements]:
     """Return the desired resources of the resizable containers by name, and the Pod-level resources."""
     found = {
         item["name"]: item.get("resources") or {} for item in (*pods.containers(pod), *resizable_init_containers(pod))
@@ -51,34 +60,35 @@ def desired_resources(pod: pods.Pod) -> dict[str, dict[str, Any]]:
     return found | {POD_LEVEL_KEY: pod_level} if pod_level else found
 
 
-def with_resources(pod: pods.Pod, allocation: Allocation) -> pods.Pod:
+def with_resources(pod: Pod, allocation: Allocation) -> Pod:
     """Return a copy of the Pod with the allocated resources in its spec."""
 
-    def apply_allocation(container: pods.ContainerDict) -> pods.ContainerDict:
+    def apply_allocation(container: Container) -> Container:
         resources = allocation.get(container["name"])
         return container if resources is None else {**container, "resources": resources}
 
-    fields = ("containers", "initContainers")
-    lists = {field: [apply_allocation(item) for item in pod["spec"][field]] for field in fields
-             if pod["spec"].get(field)}  # fmt: skip
-    pod_level = {"resources": allocation[POD_LEVEL_KEY]} if POD_LEVEL_KEY in allocation else {}
-    return {**pod, "spec": {**pod["spec"], **lists, **pod_level}}
+    spec = pod["spec"].copy()
+    for field in ("containers", "initContainers"):
+        if spec.get(field):
+            spec[field] = [apply_allocation(item) for item in spec[field]]
+    if POD_LEVEL_KEY in allocation:
+        spec["resources"] = allocation[POD_LEVEL_KEY]
+    return {**pod, "spec": spec}
 
 
-def recover_allocation(pod: pods.Pod, status: Mapping[str, Any]) -> dict[str, dict[str, Any]]:
+def recover_allocation(pod: Pod, status: PodStatus) -> dict[str, ResourceRequirements]:
     """Recover the resource allocation from the Pod's status, using the spec for missing entries."""
     found = desired_resources(pod)
-    for field in ("containerStatuses", "initContainerStatuses"):
-        for item in status.get(field) or ():
-            if item["name"] in found and item.get("resources"):
-                claims = found[item["name"]].get("claims")  # the status contains only quantities
-                found[item["name"]] = {**item["resources"], **({"claims": claims} if claims else {})}
+    for item in container_statuses({"status": status}):
+        if item["name"] in found and item.get("resources"):
+            claims = found[item["name"]].get("claims")  # the status contains only quantities
+            found[item["name"]] = {**item["resources"], "claims": claims} if claims else item["resources"]
     if POD_LEVEL_KEY in found and status.get("resources"):
         found[POD_LEVEL_KEY] = status["resources"]
     return found
 
 
-def needs_restart(container: pods.ContainerDict, before: Mapping[str, Any], after: Mapping[str, Any]) -> bool:
+def needs_restart(container: Container, before: ResourceRequirements, after: ResourceRequirements) -> bool:
     """Return whether the container's resizePolicy requires a restart for any changed resource."""
     policies = {item["resourceName"]: item["restartPolicy"] for item in container.get("resizePolicy") or ()}
     return any(
@@ -87,21 +97,20 @@ def needs_restart(container: pods.ContainerDict, before: Mapping[str, Any], afte
     )
 
 
-def resources_differ(before: Mapping[str, Any], after: Mapping[str, Any]) -> bool:
+def resources_differ(before: ResourceRequirements, after: ResourceRequirements) -> bool:
     return any(_request_and_limit(before, name) != _request_and_limit(after, name) for name in ("cpu", "memory"))
 
 
-def _request_and_limit(resources: Mapping[str, Any], name: str) -> tuple[int, int]:
-    amount = cpu_millis if name == "cpu" else bytes_of
+def _request_and_limit(resources: ResourceRequirements, name: str) -> tuple[int, int]:
     requests, limits = resources.get("requests") or {}, resources.get("limits") or {}
-    limit = amount(limits.get(name) or 0)
-    return amount(requests.get(name) or 0) or limit, limit
+    limit = integer_amount(name, limits.get(name) or 0)
+    return integer_amount(name, requests.get(name) or 0) or limit, limit
 
 
-def with_pod_limits(own: Mapping[str, Any], pod_level: Mapping[str, Any]) -> dict[str, Any]:
+def with_pod_limits(own: ResourceRequirements, pod_level: ResourceRequirements) -> ResourceRequirements:
     """Return a container's resources, with Pod-level limits filled in where it sets none."""
     limits = {**(pod_level.get("limits") or {}), **(own.get("limits") or {})}
-    return {**own, "limits": limits} if limits else dict(own)
+    return {**own, "limits": limits} if limits else own
 
 
 class ResizeState:
@@ -113,21 +122,21 @@ class ResizeState:
     )
 
     def __init__(self) -> None:
-        self._allocated_spec: dict[str, Any] | None = None  # the last spec that was found to match the allocation
-        self._allocated: dict[str, dict[str, Any]] | None = None  # None until the Pod is admitted
-        self._actual: dict[str, dict[str, Any]] = _EMPTY  # container id -> resources
-        self._pod_level: dict[str, Any] = _EMPTY  # the Pod-level resources applied to the Pod's cgroup
+        self._allocated_spec: PodSpec | None = None  # the last spec that was found to match the allocation
+        self._allocated: dict[str, ResourceRequirements] | None = None  # None until the Pod is admitted
+        self._actual: dict[str, ResourceRequirements] = _NO_CONTAINERS  # container id -> resources
+        self._pod_level = _NO_RESOURCES  # the Pod-level resources applied to the Pod's cgroup
         # Container ID -> Pod-level resources applied to it.
-        self._pod_level_by_container: dict[str, dict[str, Any]] = _EMPTY
+        self._pod_level_by_container: dict[str, ResourceRequirements] = _NO_CONTAINERS
         self._pending: tuple[str, str] | None = None  # reason, message
         self._error = ""
         self._in_progress = False
 
-    def admit(self, pod: pods.Pod, status: Mapping[str, Any]) -> None:
+    def admit(self, pod: Pod, status: PodStatus) -> None:
         """Initialize the Pod's allocated resources at admission. After a kubelet restart, they come from its status."""
         if self._allocated is None:
             self._allocated = share(recover_allocation(pod, status))
-            self._pod_level = self._allocated.get(POD_LEVEL_KEY, _EMPTY)
+            self._pod_level = self._allocated.get(POD_LEVEL_KEY, _NO_RESOURCES)
 
     def record_resources_of_new_containers(self, runtime: PodRuntime) -> None:
         """Record that newly created containers already have the Pod's currently allocated resources."""
@@ -141,19 +150,19 @@ class ResizeState:
             for item in runtime.containers
         }
 
-    def has_desired_resources(self, pod: pods.Pod) -> bool:
+    def has_desired_resources(self, pod: Pod) -> bool:
         """Return whether the allocation matches the Pod's spec. Each admission checks this for all Pods."""
         if pod["spec"] is not self._allocated_spec and self._allocated == desired_resources(pod):
             self._allocated_spec = pod["spec"]
         return pod["spec"] is self._allocated_spec
 
-    def pod_with_allocated_resources(self, pod: pods.Pod) -> pods.Pod:
+    def pod_with_allocated_resources(self, pod: Pod) -> Pod:
         """Return the Pod with its allocated resources in place of the desired ones."""
         if pod["spec"] is self._allocated_spec or self._allocated is None or self.has_desired_resources(pod):
             return pod
         return with_resources(pod, self._allocated)
 
-    def allocate(self, pod: pods.Pod, check_fit: AdmissionCheck) -> bool:
+    def allocate(self, pod: Pod, check_fit: AdmissionCheck) -> bool:
         """Allocate the desired resources if they fit on the node. Return whether the allocation changed."""
         wanted = desired_resources(pod)
         if self._allocated is None or wanted == self._allocated:
@@ -166,11 +175,11 @@ class ResizeState:
             self._pending = rejection.reason, rejection.message
         return rejection is None
 
-    def pending_container_resizes(self, pod: pods.Pod, runtime: PodRuntime) -> list[ContainerResize]:
+    def pending_container_resizes(self, pod: Pod, runtime: PodRuntime) -> list[ContainerResize]:
         """Return the changes needed to bring running containers to their allocated resources."""
         found, allocated = [], self._allocated or {}
         view, pod_level = self.pod_with_allocated_resources(pod), allocated.get(POD_LEVEL_KEY, {})
-        named = {container["name"]: container for container in pods.all_containers(view)}
+        named = {container["name"]: container for container in all_containers(view["spec"])}
         for name, resources in allocated.items():
             status, container = runtime.newest_instance(name), named.get(name)
             if status is None or container is None or not is_running(status):
@@ -204,16 +213,16 @@ class ResizeState:
         self._pod_level_by_container = self._pod_level_by_container | {identity: self._allocated_pod_level}
 
     @property
-    def _allocated_pod_level(self) -> dict[str, Any]:
+    def _allocated_pod_level(self) -> ResourceRequirements:
         return (self._allocated or {}).get(POD_LEVEL_KEY, {})
 
-    def pod_level_status(self) -> dict[str, Any]:
+    def pod_level_status(self) -> PodStatus:
         """Return the Pod-level `allocatedResources` and `resources` status fields."""
         allocated = self._allocated_pod_level
         if not allocated:
             return {}
         requests = {**(allocated.get("limits") or {}), **(allocated.get("requests") or {})}
-        return {"allocatedResources": requests, "resources": _limits_and_requests(self._pod_level)}
+        return {"allocatedResources": requests, "resources": limits_and_requests(self._pod_level)}
 
     def mark_failed(self, error: str) -> None:
         self._error = error
@@ -233,29 +242,25 @@ class ResizeState:
             found[IN_PROGRESS] = (ERROR if self._error else "", self._error)
         return found
 
-    def container_resource_statuses(self, runtime: PodRuntime) -> dict[str, dict[str, Any]]:
+    def container_resource_statuses(self, runtime: PodRuntime) -> dict[str, core_v1.ContainerStatus]:
         """Return the `allocatedResources` and `resources` status fields, by container name."""
-        found: dict[str, dict[str, Any]] = {}
+        found: dict[str, core_v1.ContainerStatus] = {}
         for name, resources in (self._allocated or {}).items():
             if not resources or name == POD_LEVEL_KEY:
                 continue
-            fields: dict[str, Any] = {}
+            fields: core_v1.ContainerStatus = {}
             requests = {**(resources.get("limits") or {}), **(resources.get("requests") or {})}
             if requests:
                 fields["allocatedResources"] = requests
             newest = runtime.newest_instance(name)
             actual = self._actual.get(newest.container.id) if newest is not None and is_running(newest) else None
-            fields["resources"] = _limits_and_requests(resources if actual is None else actual)
+            fields["resources"] = limits_and_requests(resources if actual is None else actual)
             found[name] = fields
         return found
 
 
-def _limits_and_requests(resources: Mapping[str, Any]) -> dict[str, Any]:
-    return {field: resources[field] for field in ("limits", "requests") if resources.get(field)}
-
-
 def pending_resize_reason(
-    pod: pods.Pod, on_empty_node: TerminationReason | None, with_other_pods: TerminationReason | None
+    pod: Pod, on_empty_node: TerminationReason | None, with_other_pods: TerminationReason | None
 ) -> TerminationReason | None:
     """Return why a resize is Infeasible (rejected even on an empty node, `on_empty_node`) or Deferred, or else None."""
     if on_empty_node is not None:

@@ -3,16 +3,21 @@
 A check returns a `ProbeResult` with the message for an Unhealthy Event. Container behaviour never causes an exception.
 """
 
+from __future__ import annotations
+
 import asyncio
 from collections.abc import Sequence
 from dataclasses import dataclass
-from typing import Any
+from typing import TYPE_CHECKING
 
 from kubus.actors.kubelet.probes.dial import DialError, dial
 from kubus.actors.kubelet.probes.http_get import HttpProbeError, http_get
 from kubus.actors.kubelet.runtime.runtime import ContainerRuntimeError, ExecTimeoutError, RuntimeDriver
 from kubus.api.addresses import Address
 from kubus.api.protobuf.wire import delimited
+
+if TYPE_CHECKING:
+    from kubus.api_types.core_v1 import Container, ExecAction, GRPCAction, HTTPGetAction, Probe, TCPSocketAction
 
 MAX_EXEC_OUTPUT_BYTES = 10 * 1024  # bytes of exec output to include in a message
 GRPC_HEALTH_METHOD = "/grpc.health.v1.Health/Check"
@@ -36,7 +41,7 @@ class ProbeTarget:
     """The container to check, with its IP addresses and named ports."""
 
     container_id: str
-    container: dict[str, Any]
+    container: Container
     ips: Sequence[str]
 
     def port(self, wanted: int | str) -> int:
@@ -48,15 +53,15 @@ class ProbeTarget:
                 return int(port["containerPort"])
         raise ValueError(f"couldn't find port: {wanted}")
 
-    def host(self, action: dict[str, Any]) -> str:
-        host = action.get("host") or (self.ips[0] if self.ips else "")
+    def host(self, wanted: str | None = None) -> str:
+        host = wanted or (self.ips[0] if self.ips else "")
         if not host:
             raise ValueError("the pod has no IP address to connect to")
-        return str(host)
+        return host
 
 
 async def run_probe_handler(
-    driver: RuntimeDriver, target: ProbeTarget, handler: dict[str, Any], timeout_s: float
+    driver: RuntimeDriver, target: ProbeTarget, handler: Probe, timeout_s: float
 ) -> ProbeResult:
     try:
         if handler.get("httpGet"):
@@ -72,14 +77,16 @@ async def run_probe_handler(
     return ProbeResult(False, "missing probe handler")
 
 
-async def _check_http(target: ProbeTarget, action: dict[str, Any], timeout_s: float) -> ProbeResult:
+async def _check_http(target: ProbeTarget, action: HTTPGetAction, timeout_s: float) -> ProbeResult:
     headers = [(item["name"], item["value"]) for item in action.get("httpHeaders") or ()]
     scheme, port = (action.get("scheme") or "HTTP").lower(), target.port(action["port"])
     try:
         async with asyncio.timeout(timeout_s):
-            status, body = await http_get(scheme, target.host(action), port, action.get("path") or "/", headers)
+            status, body = await http_get(
+                scheme, target.host(action.get("host")), port, action.get("path") or "/", headers
+            )
     except TimeoutError:
-        url = f"{scheme}://{target.host(action)}:{port}{action.get('path') or '/'}"
+        url = f"{scheme}://{target.host(action.get('host'))}:{port}{action.get('path') or '/'}"
         return ProbeResult(False, f'Get "{url}": context deadline exceeded')
     except HttpProbeError as error:
         return ProbeResult(False, str(error))
@@ -90,8 +97,8 @@ async def _check_http(target: ProbeTarget, action: dict[str, Any], timeout_s: fl
     return ProbeResult(False, f"HTTP probe failed with statuscode: {status}")
 
 
-async def _check_tcp(target: ProbeTarget, action: dict[str, Any], timeout_s: float) -> ProbeResult:
-    host, port = target.host(action), target.port(action["port"])
+async def _check_tcp(target: ProbeTarget, action: TCPSocketAction, timeout_s: float) -> ProbeResult:
+    host, port = target.host(action.get("host")), target.port(action["port"])
     try:
         async with asyncio.timeout(timeout_s):
             _, writer = await dial(host, port)
@@ -103,9 +110,7 @@ async def _check_tcp(target: ProbeTarget, action: dict[str, Any], timeout_s: flo
     return ProbeResult(True)
 
 
-async def _check_exec(
-    driver: RuntimeDriver, target: ProbeTarget, action: dict[str, Any], timeout_s: float
-) -> ProbeResult:
+async def _check_exec(driver: RuntimeDriver, target: ProbeTarget, action: ExecAction, timeout_s: float) -> ProbeResult:
     try:
         result = await driver.exec_sync(target.container_id, action.get("command") or (), timeout_s)
     except ExecTimeoutError:
@@ -117,8 +122,8 @@ async def _check_exec(
     return ProbeResult(False, (result.stdout + result.stderr)[:MAX_EXEC_OUTPUT_BYTES].decode(errors="replace"))
 
 
-async def _check_grpc(target: ProbeTarget, action: dict[str, Any], timeout_s: float) -> ProbeResult:
-    address = str(Address(target.host(action), target.port(action["port"])))
+async def _check_grpc(target: ProbeTarget, action: GRPCAction, timeout_s: float) -> ProbeResult:
+    address = str(Address(target.host(), target.port(action["port"])))
     failure = await check_grpc_health(address, action.get("service") or "", timeout_s)
     return ProbeResult(not failure, failure)
 

@@ -5,12 +5,18 @@ effect after `failureThreshold` consecutive failures or `successThreshold` conse
 a startup or liveness probe has failed, because the container will be killed.
 """
 
+from __future__ import annotations
+
 import enum
 from collections.abc import Container
 from dataclasses import dataclass
-from typing import Any
+from typing import TYPE_CHECKING, Literal
 
 from kubus.actors.kubelet.pods.kuberuntime.compute import ProbeHealth
+
+if TYPE_CHECKING:
+    from kubus.api_types import core_v1
+    from kubus.api_types.core_v1 import Probe
 
 DEFAULT_PERIOD_S = 10
 DEFAULT_TIMEOUT_S = 1
@@ -24,7 +30,7 @@ class ProbeKind(enum.Enum):
     READINESS = "Readiness"
 
 
-SPEC_FIELD_BY_PROBE_KIND = {
+SPEC_FIELD_BY_PROBE_KIND: dict[ProbeKind, Literal["startupProbe", "livenessProbe", "readinessProbe"]] = {
     ProbeKind.STARTUP: "startupProbe",
     ProbeKind.LIVENESS: "livenessProbe",
     ProbeKind.READINESS: "readinessProbe",
@@ -33,7 +39,7 @@ SPEC_FIELD_BY_PROBE_KIND = {
 
 @dataclass(frozen=True, slots=True)
 class ProbeSpec:
-    handler: dict[str, Any]  # the probe itself: exec | httpGet | tcpSocket | grpc
+    handler: Probe  # the probe itself: exec | httpGet | tcpSocket | grpc
     initial_delay_s: float
     period_s: float
     timeout_s: float
@@ -42,7 +48,7 @@ class ProbeSpec:
     grace_s: float | None
 
     @staticmethod
-    def from_probe(probe: dict[str, Any]) -> "ProbeSpec":
+    def from_probe(probe: Probe) -> ProbeSpec:
         grace = probe.get("terminationGracePeriodSeconds")
         return ProbeSpec(
             handler=probe,
@@ -76,7 +82,7 @@ class _ProbeState:
 class ContainerProbes:
     """The probes of one running container instance. Times are the caller's monotonic seconds."""
 
-    def __init__(self, container: dict[str, Any], started_s: float):
+    def __init__(self, container: core_v1.Container, started_s: float):
         self._states: dict[ProbeKind, _ProbeState] = {}
         for kind, field in SPEC_FIELD_BY_PROBE_KIND.items():
             if container.get(field):
@@ -86,7 +92,7 @@ class ContainerProbes:
         self._is_terminating = False
 
     @staticmethod
-    def has_probes(container: dict[str, Any]) -> bool:
+    def has_probes(container: core_v1.Container) -> bool:
         return any(container.get(field) for field in SPEC_FIELD_BY_PROBE_KIND.values())
 
     def spec(self, kind: ProbeKind) -> ProbeSpec:

@@ -4,11 +4,13 @@ Each probed container has one timer, and a task exists only while a probe runs. 
 previous run has finished, so that hanging probes cannot pile up.
 """
 
+from __future__ import annotations
+
 import asyncio
 from collections import Counter
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Any, Protocol
+from typing import TYPE_CHECKING, Protocol
 
 from kubus.actors.kubelet.pods import pod as pods
 from kubus.actors.kubelet.pods.kuberuntime.compute import ProbeHealth
@@ -16,21 +18,25 @@ from kubus.actors.kubelet.pods.kuberuntime.observed import PodRuntime, is_runnin
 from kubus.actors.kubelet.probes.checks import ProbeResult, ProbeTarget
 from kubus.actors.kubelet.probes.probe import ContainerProbes, ProbeKind
 from kubus.api import features
+from kubus.api.objects.pods import all_containers
 from kubus.runtime.background import spawn
 from kubus.runtime.clock import Clock
 from kubus.runtime.histograms import DurationHistograms
+
+if TYPE_CHECKING:
+    from kubus.api_types.core_v1 import Pod, Probe
 
 NS_PER_S = 1_000_000_000
 PROBE_LABELS = ("probe_type", "result", "container", "pod", "namespace", "pod_uid")
 DURATION_LABELS = ("probe_type", "container", "pod", "namespace")
 
-ProbeRunner = Callable[[ProbeTarget, dict[str, Any], float], Awaitable[ProbeResult]]
+ProbeRunner = Callable[[ProbeTarget, "Probe", float], Awaitable[ProbeResult]]
 
 
 class ProberInterface(Protocol):
     """The prober interface that Pod workers use, for real and simulated containers."""
 
-    def sync_pod_probes(self, pod: pods.Pod, runtime: PodRuntime) -> None: ...
+    def sync_pod_probes(self, pod: Pod, runtime: PodRuntime) -> None: ...
 
     def health_by_container(self, uid: str) -> Mapping[str, ProbeHealth]: ...
 
@@ -48,11 +54,11 @@ class ProberInterface(Protocol):
 
 @dataclass(slots=True)
 class _ProbedContainer:
-    pod: pods.Pod
+    pod: Pod
     target: ProbeTarget
     probes: ContainerProbes
     timer: asyncio.TimerHandle | None = None
-    running: dict[ProbeKind, "asyncio.Task[None]"] = field(default_factory=dict)
+    running: dict[ProbeKind, asyncio.Task[None]] = field(default_factory=dict)
 
 
 class Prober:
@@ -60,7 +66,7 @@ class Prober:
         self,
         check: ProbeRunner,
         on_change: Callable[[str], None],
-        on_failure: Callable[[pods.Pod, str, str, str], None],
+        on_failure: Callable[[Pod, str, str, str], None],
         clock: Clock,
         host_ips: Sequence[str] = (),
     ):
@@ -75,11 +81,11 @@ class Prober:
         self._results: dict[str, Counter[tuple[str, ...]]] = {}  # Pod UID -> other labels -> count
         self._durations: dict[str, DurationHistograms] = {}  # by Pod UID
 
-    def sync_pod_probes(self, pod: pods.Pod, runtime: PodRuntime) -> None:
+    def sync_pod_probes(self, pod: Pod, runtime: PodRuntime) -> None:
         """Start probing the Pod's running containers, and stop probing the others."""
         of_pod = self._watched.get(pods.uid(pod), {})
         wanted = {}
-        for container in pods.all_containers(pod):
+        for container in all_containers(pod["spec"]):
             status = runtime.newest_instance(container["name"])
             if status is not None and is_running(status) and ContainerProbes.has_probes(container):
                 wanted[status.container.id] = (container, status)

@@ -1,10 +1,12 @@
 """The kubelet's handlers for container log and non-streaming exec requests that arrive over Kubus' message bus."""
 
+from __future__ import annotations
+
 import asyncio
 import contextlib
 from collections.abc import AsyncGenerator, Callable
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from kubus.actors.kubelet.logs.file_watch import FileWatch
 from kubus.actors.kubelet.logs.reader import LogOptions, LogReader
@@ -23,23 +25,25 @@ from kubus.actors.kubelet.pods import pod as pods
 from kubus.actors.kubelet.pods.kuberuntime.observed import PodRuntime, has_exited, is_running
 from kubus.actors.kubelet.runtime.runtime import ContainerRuntimeError, ContainerStatus, ExecTimeoutError, RuntimeDriver
 from kubus.api.meta import parse_time
+from kubus.api.objects.pods import all_containers
 from kubus.bus import Context, RemoteError, Server
 from kubus.runtime.clock import Clock
 
 if TYPE_CHECKING:
     from kubus.actors.kubelet.actor_pods.sync import ActorPods
+    from kubus.api_types.core_v1 import Container, Pod
 
 EXIT_POLL_INTERVAL_S = 0.5  # how often to check the PLEG cache for the exit of a container that logs nothing
 POST_ROTATION_WAIT_S = 0.1  # the runtime can briefly keep writing to the old file after a rotation
 DEFAULT_CONTAINER_ANNOTATION = "kubectl.kubernetes.io/default-container"
 
-PodLookupResult = tuple[pods.Pod, Callable[[], PodRuntime], RuntimeDriver]
+PodLookupResult = tuple["Pod", Callable[[], PodRuntime], RuntimeDriver]
 PodLookup = Callable[[str], PodLookupResult | None]  # Pod key -> (Pod, getter for its runtime state, runtime driver)
 
 
 class ContainerHandlers:
     def __init__(
-        self, find: PodLookup, clock: Clock, find_actor_pods: "Callable[[str], ActorPods | None]" = lambda key: None
+        self, find: PodLookup, clock: Clock, find_actor_pods: Callable[[str], ActorPods | None] = lambda key: None
     ):
         self._find, self._clock, self._find_actor_pods = find, clock, find_actor_pods
 
@@ -115,24 +119,24 @@ def find_pod(find: PodLookup, namespace: str, name: str, uid: str) -> PodLookupR
     return found
 
 
-def resolve_container(pod: pods.Pod, wanted: str) -> dict[str, Any]:
+def resolve_container(pod: Pod, wanted: str) -> Container:
     """Return the named container, or else the Pod's default or only container."""
     if wanted:
         container = pods.find_container(pod, wanted)
         if container is None:
             raise RemoteError(f"container {wanted} is not valid for pod {pods.name(pod)}", kind=BAD_REQUEST)
         return container
-    default = pods.find_container(pod, pods.annotations(pod).get(DEFAULT_CONTAINER_ANNOTATION, ""))
+    default = pods.find_container(pod, pods.annotations_of(pod).get(DEFAULT_CONTAINER_ANNOTATION, ""))
     if default is not None:
         return default
-    if len(list(pods.all_containers(pod))) == 1:
+    if len(all_containers(pod["spec"])) == 1:
         return pods.containers(pod)[0]
-    names = " ".join(item["name"] for item in pods.all_containers(pod))
+    names = " ".join(item["name"] for item in all_containers(pod["spec"]))
     message = f"a container name must be specified for pod {pods.name(pod)}, choose one of: [{names}]"
     raise RemoteError(message, kind=BAD_REQUEST)
 
 
-def _container_instance_for_logs(pod: pods.Pod, name: str, runtime: PodRuntime, previous: bool) -> ContainerStatus:
+def _container_instance_for_logs(pod: Pod, name: str, runtime: PodRuntime, previous: bool) -> ContainerStatus:
     """Return the container instance whose log to read: the latest that has run, or its predecessor with `previous`."""
     newest = runtime.newest_instance(name)
     begun = [item for item in runtime.instances(name) if item.started_ns or has_exited(item)]
@@ -150,7 +154,7 @@ def _container_instance_for_logs(pod: pods.Pod, name: str, runtime: PodRuntime, 
     return begun[0]
 
 
-def _is_waiting(pod: pods.Pod, name: str) -> bool:
+def _is_waiting(pod: Pod, name: str) -> bool:
     """Return whether the Pod's status reports the named container as Waiting."""
     return "waiting" in ((pods.container_statuses_by_name(pod).get(name) or {}).get("state") or {})
 

@@ -4,14 +4,19 @@ Kubelets on one machine use the ports 10250, 10350, 10450 and so on, in config o
 by another cluster, any free port is chosen. The Node's `daemonEndpoints` reports the actual port.
 """
 
+from __future__ import annotations
+
 import socket
 from collections.abc import Callable
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING
 
 from kubus.api.addresses import nodes_of_role
 from kubus.api.config import ClusterConfig
 from kubus.runtime.http_server import LazyListener, StartableServer
+
+if TYPE_CHECKING:
+    from structlog.typing import FilteringBoundLogger
 
 KUBELET_PORT = 10250
 PORT_STEP_PER_KUBELET = 100  # the ports just above 10250 belong to other components
@@ -55,7 +60,7 @@ def serving_cert_paths(pki: Path) -> tuple[Path, Path]:
 
 
 def open_port(
-    port: int | None, pki: Path, create_server: Callable[[socket.socket], StartableServer], log: Any
+    port: int | None, pki: Path, create_server: Callable[[socket.socket], StartableServer], log: FilteringBoundLogger
 ) -> LazyListener | None:
     """Open the kubelet's port. Return None if it is disabled, has no serving certificate, or cannot be opened."""
     if port is None:

@@ -1,11 +1,13 @@
 """The kubelet's HTTPS server, which authorizes each request and limits its size and time."""
 
+from __future__ import annotations
+
 import asyncio
 import socket
 from collections.abc import AsyncIterator
 from contextlib import aclosing, asynccontextmanager
 from pathlib import Path
-from typing import Any, cast
+from typing import TYPE_CHECKING, Any, cast
 
 from kubus.actors.kubelet.messages import NodeReply
 from kubus.actors.kubelet.server.access import AccessControl, authorization_verb, subresources_for_path
@@ -16,6 +18,9 @@ from kubus.runtime.http_server import MalformedRequestError, Request, encode_chu
 from kubus.runtime.https_server import FIRST_REQUEST_TIMEOUT_S, BaseHttpsServer
 from kubus.runtime.stream_writes import send, write
 from kubus.runtime.tls import ReloadingContext, server_context
+
+if TYPE_CHECKING:
+    from structlog.typing import FilteringBoundLogger
 
 IDLE_TIMEOUT_S = 90.0  # keeps connections open for scrape intervals of up to a minute
 WRITE_TIMEOUT_S = 60.0  # the write timeout
@@ -28,7 +33,14 @@ def load_tls_context(pki: Path) -> ReloadingContext:
 
 
 class HttpsServer(BaseHttpsServer):
-    def __init__(self, listener: socket.socket, pki: Path, access: AccessControl, handlers: HttpHandlers, log: Any):
+    def __init__(
+        self,
+        listener: socket.socket,
+        pki: Path,
+        access: AccessControl,
+        handlers: HttpHandlers,
+        log: FilteringBoundLogger,
+    ):
         super().__init__(listener, load_tls_context(pki), log)
         self._access, self._handlers = access, handlers
 
@@ -144,7 +156,7 @@ async def _cancel_on_disconnect(writer: asyncio.StreamWriter) -> AsyncIterator[N
     task = cast("asyncio.Task[None]", asyncio.current_task())
     watch = asyncio.ensure_future(writer.wait_closed())
 
-    def on_connection_lost(watch: "asyncio.Future[None]") -> None:
+    def on_connection_lost(watch: asyncio.Future[None]) -> None:
         if not watch.cancelled():
             watch.exception()  # marks the exception as retrieved
             task.cancel()

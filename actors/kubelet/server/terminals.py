@@ -4,11 +4,13 @@ A message's first byte is its channel: 0 stdin, 1 stdout, 2 stderr, 3 the final 
 adds 255, followed by the number of a closed channel. Requests through the API server do not use this module.
 """
 
+from __future__ import annotations
+
 import asyncio
 import json
 from collections.abc import AsyncGenerator, AsyncIterator
 from contextlib import aclosing
-from typing import Any
+from typing import TYPE_CHECKING
 
 from websockets.frames import CloseCode, Frame, Opcode
 from websockets.protocol import Protocol, Side, State
@@ -28,6 +30,9 @@ from kubus.actors.kubelet.messages import (
 from kubus.bus import RemoteError
 from kubus.runtime.http_server import Request, encode_response_head
 from kubus.runtime.stream_writes import write
+
+if TYPE_CHECKING:
+    from kubus.api_types.meta_v1 import Status
 
 WEBSOCKET_SUBPROTOCOLS = ("v5.channel.k8s.io", "v4.channel.k8s.io")
 MAX_MESSAGE_BYTES = 1 << 20
@@ -107,7 +112,7 @@ class ChannelWebSocket:
             self._socket.send_binary(bytes((channel,)) + data)
             await self._flush()
 
-    async def send_status_and_close(self, status: dict[str, Any]) -> None:
+    async def send_status_and_close(self, status: Status) -> None:
         await self.send(ERROR, json.dumps(status).encode())
         if self._socket.state is State.OPEN:
             self._socket.send_close(CloseCode.NORMAL_CLOSURE)
@@ -138,7 +143,7 @@ def decode_input(message: bytes) -> ProcessInput | None:
 
 async def forward_output(terminal: ChannelWebSocket, outputs: AsyncIterator[ProcessOutput]) -> None:
     """Send a process's output to the client, followed by its exit status."""
-    status: dict[str, Any] = {"metadata": {}, "status": "Success"}
+    status: Status = {"metadata": {}, "status": "Success"}
     try:
         async with aclosing(outputs) as items:  # type: ignore[type-var]
             async for item in items:
@@ -151,7 +156,7 @@ async def forward_output(terminal: ChannelWebSocket, outputs: AsyncIterator[Proc
     await terminal.send_status_and_close(status)
 
 
-def _exit_status(exit_code: int) -> dict[str, Any]:
+def _exit_status(exit_code: int) -> Status:
     return {
         "metadata": {},
         "status": "Failure",

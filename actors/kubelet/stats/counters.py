@@ -3,10 +3,16 @@
 They are plain numbers, converted to Prometheus metrics only during a scrape.
 """
 
+from __future__ import annotations
+
 from collections import Counter
+from typing import TYPE_CHECKING
 
 from kubus.actors.kubelet.pods import pod as pods
 from kubus.runtime.histograms import DurationHistograms, Histogram
+
+if TYPE_CHECKING:
+    from kubus.api_types.core_v1 import Pod
 
 # These bucket bounds match the upstream kubelet, because existing queries refer to them.
 POD_START_BUCKETS_S = (
@@ -25,7 +31,7 @@ class NodeCounters:
         self.pod_syncs = DurationHistograms()  # by operation: "create", "sync" or "kill"
 
 
-def container_type(pod: pods.Pod, name: str) -> str:
+def container_type(pod: Pod, name: str) -> str:
     if any(item["name"] == name for item in pods.init_containers(pod)):
         return "init_container"
     if any(item["name"] == name for item in pods.ephemeral_containers(pod)):

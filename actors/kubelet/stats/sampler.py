@@ -4,11 +4,13 @@ A sample reads three small files per container and two per Pod. Disk usage is me
 which walks emptyDirs and log directories in a thread.
 """
 
+from __future__ import annotations
+
 import asyncio
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import replace
 from pathlib import Path
-from typing import Any, Protocol
+from typing import TYPE_CHECKING, Protocol
 
 from kubus.actors.kubelet.node.paths import KubeletPaths
 from kubus.actors.kubelet.pods import pod as pods
@@ -37,16 +39,21 @@ from kubus.api import features
 from kubus.api.quantity import bytes_of, cpu_millis
 from kubus.runtime.clock import Clock
 
+if TYPE_CHECKING:
+    from structlog.typing import FilteringBoundLogger
+
+    from kubus.api_types.core_v1 import Container, Pod
+
 SAMPLE_INTERVAL_S = 15.0  # the resolution of metrics-server; rates cover at least MAX_SAMPLE_AGE_S
 MAX_SAMPLE_AGE_S = 2.0  # a sample younger than this is reused
 
-PodsToSample = tuple[pods.Pod, PodRuntime]
+PodsToSample = tuple["Pod", PodRuntime]
 
 
 class UsageReader(Protocol):
     """A source of resource usage data for Pods and their node. `pod_usage` returns None for a Pod without data."""
 
-    def pod_usage(self, pod: pods.Pod, runtime: PodRuntime) -> PodUsage | None: ...
+    def pod_usage(self, pod: Pod, runtime: PodRuntime) -> PodUsage | None: ...
 
     def read_node_usage(self) -> NodeUsage: ...
 
@@ -64,7 +71,7 @@ class KernelUsageReader:
     def __init__(self, cgroup_of: Callable[..., str], node_fs: Path, cgroups: CgroupReader | None = None):
         self._cgroup_of, self._node_fs, self._cgroups = cgroup_of, node_fs, cgroups or CgroupReader()
 
-    def pod_usage(self, pod: pods.Pod, runtime: PodRuntime) -> PodUsage | None:
+    def pod_usage(self, pod: Pod, runtime: PodRuntime) -> PodUsage | None:
         parent = self._cgroup_of(pods.uid(pod))
         whole = self._cgroups.read(parent)
         if whole is None:
@@ -113,7 +120,7 @@ class SimulatedUsageReader:
         self._used = (0.0, 0)  # (core-seconds, bytes) of the Pods read since the last `node` call
         self._rates: dict[str, int] = {"": 0}
 
-    def pod_usage(self, pod: pods.Pod, runtime: PodRuntime) -> PodUsage | None:
+    def pod_usage(self, pod: Pod, runtime: PodRuntime) -> PodUsage | None:
         found = []
         for container in pods.containers(pod):
             status = runtime.newest_instance(container["name"])
@@ -149,18 +156,18 @@ class SimulatedUsageReader:
         return {}
 
 
-def max_simulated_usage(node_pods: Iterable[pods.Pod], capacity_bytes: int) -> NodeUsage:
+def max_simulated_usage(node_pods: Iterable[Pod], capacity_bytes: int) -> NodeUsage:
     """Return the memory usage that a simulated node has if all containers of its Pods are running."""
     memory = sum(map(max_simulated_memory, node_pods))
     return NodeUsage(Usage(0, memory, memory, memory), capacity_bytes - memory, capacity_bytes)
 
 
-def max_simulated_memory(pod: pods.Pod) -> int:
+def max_simulated_memory(pod: Pod) -> int:
     return sum([max(0, _simulated_cpu_and_memory(pod, container)[1]) for container in pods.containers(pod)])
 
 
-def _simulated_cpu_and_memory(pod: pods.Pod, container: pods.ContainerDict) -> tuple[float, int]:
-    rules, requests = pods.annotations(pod), (container.get("resources") or {}).get("requests") or {}
+def _simulated_cpu_and_memory(pod: Pod, container: Container) -> tuple[float, int]:
+    rules, requests = pods.annotations_of(pod), (container.get("resources") or {}).get("requests") or {}
     cpu = rules.get(SIMULATION_ANNOTATION_PREFIX + "cpu") or requests.get("cpu") or 0
     memory = rules.get(SIMULATION_ANNOTATION_PREFIX + "memory") or requests.get("memory") or 0
     try:
@@ -169,7 +176,7 @@ def _simulated_cpu_and_memory(pod: pods.Pod, container: pods.ContainerDict) -> t
         return 0.0, 0
 
 
-def _pod_usage(pod: pods.Pod, usage: Usage, containers: Iterable[ContainerUsage]) -> PodUsage:
+def _pod_usage(pod: Pod, usage: Usage, containers: Iterable[ContainerUsage]) -> PodUsage:
     started = (pod.get("status") or {}).get("startTime") or ""
     return PodUsage(pods.uid(pod), pods.namespace(pod), pods.name(pod), usage, tuple(containers), started)
 
@@ -182,8 +189,8 @@ class UsageSampler:
         driver: RuntimeDriver,
         paths: KubeletPaths,
         clock: Clock,
-        log: Any,
-        claimed: Callable[[pods.Pod], Mapping[str, tuple[str, Path]]] = lambda pod: {},
+        log: FilteringBoundLogger,
+        claimed: Callable[[Pod], Mapping[str, tuple[str, Path]]] = lambda pod: {},
     ):
         """Create a sampler. `watched` returns the Pods to sample, and `claimed` returns a Pod's PVC names and paths."""
         self._claimed = claimed
@@ -256,7 +263,7 @@ class UsageSampler:
             self._log.debug("could not read container stats from the runtime", error=str(error))
             return {}
 
-    def _add_pod_disk_usage(self, usage: PodUsage, pod: pods.Pod, layers: dict[str, int]) -> PodUsage:
+    def _add_pod_disk_usage(self, usage: PodUsage, pod: Pod, layers: dict[str, int]) -> PodUsage:
         logs = log_directory(self._paths.logs, pod)
         containers = tuple(
             replace(item, rootfs_bytes=layers.get(item.id, 0), logs_bytes=directory_bytes(logs / item.name))

@@ -3,8 +3,10 @@
 Data that the runtime has lost, through garbage collection or a machine failure, comes from the previous status.
 """
 
+from __future__ import annotations
+
 from collections.abc import Mapping, Sequence
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Literal
 
 from msgspec import Struct, field
 
@@ -16,13 +18,27 @@ from kubus.actors.kubelet.pods.kuberuntime.restart_rules import (
     should_restart_after_exit,
 )
 from kubus.actors.kubelet.runtime.runtime import ContainerState, ContainerStatus
-from kubus.api.meta import rfc3339
+from kubus.api.meta import is_terminating, rfc3339
+from kubus.api.objects.pods import is_sidecar
 
 if TYPE_CHECKING:
-    from kubus.api_types.core_v1 import ResourceStatus
+    from kubus.api_types import core_v1
+    from kubus.api_types.core_v1 import (
+        Container,
+        ContainerStateTerminated,
+        ContainerStateWaiting,
+        LinuxContainerUser,
+        Pod,
+        PodStatus,
+        ResourceRequirements,
+        ResourceStatus,
+        VolumeMountStatus,
+    )
+
+StatusListName = Literal["containerStatuses", "initContainerStatuses", "ephemeralContainerStatuses"]
 
 NS_PER_S = 1_000_000_000
-CONTAINER_STATUS_UNKNOWN_STATE = {
+CONTAINER_STATUS_UNKNOWN_STATE: ContainerStateTerminated = {
     "exitCode": 137,  # reported as killed, because the exit was not observed
     "reason": "ContainerStatusUnknown",
     "message": "The container could not be located when the pod was terminated",
@@ -60,9 +76,11 @@ class StatusInputs(Struct, frozen=True):
     healths: HealthByContainerId = field(default_factory=dict)
     waiting: Mapping[str, WaitingReason] = field(default_factory=dict)
     post_start_container: str = ""  # the container whose postStart hook is running
-    resources: Mapping[str, Mapping[str, Any]] = field(default_factory=dict)  # resource status fields, by container
-    device_health: Mapping[str, list["ResourceStatus"]] = field(default_factory=dict)  # by container
-    pod_level_resources: Mapping[str, Any] = field(default_factory=dict)  # Pod-level resource status fields
+    resources: Mapping[str, core_v1.ContainerStatus] = field(
+        default_factory=dict
+    )  # resource status fields, by container
+    device_health: Mapping[str, list[ResourceStatus]] = field(default_factory=dict)  # by container
+    pod_level_resources: PodStatus | None = None  # Pod-level resource status fields
     more_conditions: Mapping[str, tuple[str, str]] = field(default_factory=dict)  # type -> (reason, message)
     finished: bool = False  # no container will be started again
     ending: TerminationReason | None = None
@@ -70,13 +88,13 @@ class StatusInputs(Struct, frozen=True):
 
 
 def container_statuses(
-    pod: pods.Pod,
-    containers: list[pods.ContainerDict],
+    pod: Pod,
+    containers: Sequence[Container],
     runtime: PodRuntime,
-    previous: dict[str, Any],
+    previous: PodStatus,
     inputs: StatusInputs,
-    list_name: str,
-) -> list[dict[str, Any]]:
+    list_name: StatusListName,
+) -> list[core_v1.ContainerStatus]:
     """Return the statuses of the Pod's regular, init or ephemeral containers, in spec order."""
     before = {item["name"]: item for item in previous.get(list_name) or ()}
     missed = _containers_due_to_start(pod, runtime) if inputs.finished else frozenset()
@@ -92,13 +110,14 @@ def container_statuses(
         ):
             status = earlier
         if list_name == "ephemeralContainerStatuses":
-            status = {key: value for key, value in status.items() if key != "started"}
+            status = status.copy()
+            status.pop("started", None)
         statuses.append(status)
     return statuses
 
 
 def _is_permanently_terminated(
-    pod: pods.Pod, container: pods.ContainerDict, status: dict[str, Any], list_name: str
+    pod: Pod, container: Container, status: core_v1.ContainerStatus, list_name: StatusListName
 ) -> bool:
     """Return whether a container has terminated for good, so that the API server rejects any other state for it.
 
@@ -119,19 +138,19 @@ class _ContainerListInfo(Struct, frozen=True):
     is_init: bool
     missed: frozenset[str]  # the containers whose turn to start had come when the Pod finished
 
-    def is_non_sidecar_init_container(self, container: pods.ContainerDict) -> bool:
+    def is_non_sidecar_init_container(self, container: Container) -> bool:
         """Return whether this is a non-sidecar init container, which is ready once it has succeeded."""
-        return self.is_init and not pods.is_sidecar(container)
+        return self.is_init and not is_sidecar(container)
 
 
 def _build_container_status(
-    pod: pods.Pod,
-    container: pods.ContainerDict,
+    pod: Pod,
+    container: Container,
     runtime: PodRuntime,
-    before: dict[str, Any] | None,
+    before: core_v1.ContainerStatus | None,
     inputs: StatusInputs,
     list_info: _ContainerListInfo,
-) -> dict[str, Any]:
+) -> core_v1.ContainerStatus:
     name = container["name"]
     newest = runtime.newest_instance(name)
     if newest is None:
@@ -143,7 +162,7 @@ def _build_container_status(
         ready = has_exited(newest) and newest.exit_code == 0
         started = running
     count = restart_count_of(newest)
-    return {
+    status: core_v1.ContainerStatus = {
         "name": name,
         "state": state,
         "lastState": last,
@@ -157,30 +176,41 @@ def _build_container_status(
         **_volume_mounts(container, inputs),
         **_user_status_field(newest),
         **(inputs.resources.get(name) or _resource_status_from_spec(container)),
-        **({"allocatedResourcesStatus": inputs.device_health[name]} if name in inputs.device_health else {}),
     }
+    if name in inputs.device_health:
+        status["allocatedResourcesStatus"] = inputs.device_health[name]
+    return status
 
 
-def _resource_status_from_spec(container: pods.ContainerDict) -> dict[str, Any]:
+def _resource_status_from_spec(container: Container) -> core_v1.ContainerStatus:
     """Return the resource fields of a container's status from its spec, for a container that is not being resized."""
     resources = container.get("resources") or {}
-    fields: dict[str, Any] = {
-        "resources": {key: resources[key] for key in ("limits", "requests") if resources.get(key)}
-    }
-    return fields | {"allocatedResources": resources["requests"]} if resources.get("requests") else fields
+    fields: core_v1.ContainerStatus = {"resources": limits_and_requests(resources)}
+    if resources.get("requests"):
+        fields["allocatedResources"] = resources["requests"]
+    return fields
 
 
-def _stop_signal(container: pods.ContainerDict) -> dict[str, Any]:
+def limits_and_requests(resources: ResourceRequirements) -> ResourceRequirements:
+    """Return resources as a status reports them: without claims and empty lists."""
+    reported: ResourceRequirements = {}
+    for kind in ("limits", "requests"):
+        if resources.get(kind):
+            reported[kind] = resources[kind]
+    return reported
+
+
+def _stop_signal(container: Container) -> core_v1.ContainerStatus:
     """Return the `stopSignal` status field, if the spec sets one."""
     signal = (container.get("lifecycle") or {}).get("stopSignal")
     return {"stopSignal": signal} if signal else {}
 
 
-def _volume_mounts(container: pods.ContainerDict, inputs: StatusInputs) -> dict[str, Any]:
+def _volume_mounts(container: Container, inputs: StatusInputs) -> core_v1.ContainerStatus:
     """Return the `volumeMounts` status field, including whether read-only mounts are recursive."""
     mounts = []
     for wanted in container.get("volumeMounts") or ():
-        mount = {"name": wanted["name"], "mountPath": wanted["mountPath"]}
+        mount: VolumeMountStatus = {"name": wanted["name"], "mountPath": wanted["mountPath"]}
         if wanted.get("readOnly"):
             is_recursive = wanted.get("recursiveReadOnly") in ("Enabled", "IfPossible") and inputs.recursive_readonly
             mount |= {"readOnly": True, "recursiveReadOnly": "Enabled" if is_recursive else "Disabled"}
@@ -188,20 +218,18 @@ def _volume_mounts(container: pods.ContainerDict, inputs: StatusInputs) -> dict[
     return {"volumeMounts": mounts} if mounts else {}
 
 
-def _user_status_field(status: ContainerStatus) -> dict[str, Any]:
+def _user_status_field(status: ContainerStatus) -> core_v1.ContainerStatus:
     """Return the `user` status field, if the runtime reports the user of the container's first process."""
     if status.user is None:
         return {}
     uid, gid, groups = status.user
-    linux: dict[str, Any] = {"uid": uid, "gid": gid}
+    linux: LinuxContainerUser = {"uid": uid, "gid": gid}
     if groups:
         linux["supplementalGroups"] = list(groups)
     return {"user": {"linux": linux}}
 
 
-def started_and_ready(
-    container: pods.ContainerDict, status: ContainerStatus, healths: HealthByContainerId
-) -> tuple[bool, bool]:
+def started_and_ready(container: Container, status: ContainerStatus, healths: HealthByContainerId) -> tuple[bool, bool]:
     """Return the `started` and `ready` fields of a container's status. A probe without a result has not passed."""
     if not is_running(status):
         return False, False
@@ -217,13 +245,13 @@ def container_id(runtime_name: str, identity: str) -> str:
 
 
 def _current_and_last_state(
-    pod: pods.Pod,
-    container: pods.ContainerDict,
+    pod: Pod,
+    container: Container,
     runtime: PodRuntime,
     newest: ContainerStatus,
-    before: dict[str, Any] | None,
+    before: core_v1.ContainerStatus | None,
     inputs: StatusInputs,
-) -> tuple[dict[str, Any], dict[str, Any]]:
+) -> tuple[core_v1.ContainerState, core_v1.ContainerState]:
     """Return the `state` and `lastState` fields of a container's status."""
     waiting = inputs.waiting.get(container["name"])
     if is_alive(newest) and container["name"] == inputs.post_start_container:
@@ -246,8 +274,8 @@ def _current_and_last_state(
 
 
 def _last_state(
-    runtime: PodRuntime, newest: ContainerStatus, before: dict[str, Any] | None, inputs: StatusInputs
-) -> dict[str, Any]:
+    runtime: PodRuntime, newest: ContainerStatus, before: core_v1.ContainerStatus | None, inputs: StatusInputs
+) -> core_v1.ContainerState:
     """Return the `lastState` of a container: how its previous instance ended, from the runtime or the old status."""
     for item in runtime.instances(newest.container.name):
         if item is not newest and has_exited(item):
@@ -261,8 +289,8 @@ def _last_state(
     return {}
 
 
-def _terminated_state(status: ContainerStatus, runtime_name: str) -> dict[str, Any]:
-    state: dict[str, Any] = {
+def _terminated_state(status: ContainerStatus, runtime_name: str) -> ContainerStateTerminated:
+    state: ContainerStateTerminated = {
         "exitCode": status.exit_code,
         "reason": status.reason or ("Completed" if status.exit_code == 0 else "Error"),
         "startedAt": rfc3339(max(status.started_ns, 0) / NS_PER_S),  # the epoch, if the start failed
@@ -274,27 +302,27 @@ def _terminated_state(status: ContainerStatus, runtime_name: str) -> dict[str, A
     return state
 
 
-def _waiting_state(waiting: WaitingReason) -> dict[str, Any]:
-    state = {"reason": waiting.reason}
+def _waiting_state(waiting: WaitingReason) -> core_v1.ContainerState:
+    state: ContainerStateWaiting = {"reason": waiting.reason}
     if waiting.message:
         state["message"] = waiting.message
     return {"waiting": state}
 
 
-def _default_waiting(pod: pods.Pod) -> WaitingReason:
+def _default_waiting(pod: Pod) -> WaitingReason:
     return WaitingReason("PodInitializing" if pods.init_containers(pod) else "ContainerCreating")
 
 
 def _status_without_runtime_container(
-    pod: pods.Pod,
-    container: pods.ContainerDict,
-    before: dict[str, Any] | None,
+    pod: Pod,
+    container: Container,
+    before: core_v1.ContainerStatus | None,
     inputs: StatusInputs,
     list_info: _ContainerListInfo,
-) -> dict[str, Any]:
+) -> core_v1.ContainerStatus:
     """Return the status of a container that has no instance in the runtime, because it never ran or was lost."""
     waiting = (None if inputs.finished else inputs.waiting.get(container["name"])) or _default_waiting(pod)
-    status: dict[str, Any] = {
+    status: core_v1.ContainerStatus = {
         "name": container["name"],
         "state": _waiting_state(waiting),
         "lastState": (before or {}).get("lastState") or {},
@@ -315,7 +343,7 @@ def _status_without_runtime_container(
     if ended is None and "running" in (before.get("state") or {}):
         ended = CONTAINER_STATUS_UNKNOWN_STATE
     is_done = ended is not None and list_info.is_non_sidecar_init_container(container) and ended["exitCode"] == 0
-    if ended is not None and (is_done or inputs.finished or pods.is_deleting(pod)):
+    if ended is not None and (is_done or inputs.finished or is_terminating(pod)):
         status["state"] = {"terminated": ended}
         status["ready"] = is_done
     elif ended is not None:
@@ -323,11 +351,11 @@ def _status_without_runtime_container(
     return status
 
 
-def _containers_due_to_start(pod: pods.Pod, runtime: PodRuntime) -> frozenset[str]:
+def _containers_due_to_start(pod: Pod, runtime: PodRuntime) -> frozenset[str]:
     """Return the names of a Pod's regular containers if it is initialized, or else of its first init container."""
     inits = pods.init_containers(pod)
     instances = ((item, runtime.newest_instance(item["name"])) for item in inits)
-    if all(_has_run(newest) if pods.is_sidecar(item) else has_succeeded(newest) for item, newest in instances):
+    if all(_has_run(newest) if is_sidecar(item) else has_succeeded(newest) for item, newest in instances):
         return frozenset(item["name"] for item in pods.containers(pod))
     return frozenset({inits[0]["name"]})
 

@@ -5,7 +5,9 @@ reported only when no container is running, and never changes afterwards. Fields
 the Kubernetes documentation.
 """
 
-from typing import Any
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
 
 from kubus.actors.kubelet.pods import pod as pods
 from kubus.actors.kubelet.pods import qos
@@ -17,7 +19,11 @@ from kubus.actors.kubelet.pods.kuberuntime.restart_rules import (
 )
 from kubus.actors.kubelet.status.container_status import StatusInputs, container_statuses
 from kubus.api.features.fields import drop_disabled
-from kubus.api.meta import rfc3339
+from kubus.api.meta import is_terminating, rfc3339
+from kubus.api.objects.pods import TERMINAL_PHASES, is_sidecar, sidecars
+
+if TYPE_CHECKING:
+    from kubus.api_types.core_v1 import Container, ContainerStatus, Pod, PodCondition, PodStatus
 
 EVICTED = "Evicted"
 KUBELET_OWNED_CONDITIONS = (
@@ -25,19 +31,17 @@ KUBELET_OWNED_CONDITIONS = (
 )  # fmt: skip
 
 
-def generate_pod_status(
-    pod: pods.Pod, runtime: PodRuntime, previous: dict[str, Any], inputs: StatusInputs
-) -> dict[str, Any]:
+def generate_pod_status(pod: Pod, runtime: PodRuntime, previous: PodStatus, inputs: StatusInputs) -> PodStatus:
     """Return the PodStatus fields that the kubelet owns, without the conditions of other components."""
     regular = container_statuses(pod, pods.containers(pod), runtime, previous, inputs, "containerStatuses")
     inits = container_statuses(pod, pods.init_containers(pod), runtime, previous, inputs, "initContainerStatuses")
     ephemeral = container_statuses(
         pod, pods.ephemeral_containers(pod), runtime, previous, inputs, "ephemeralContainerStatuses"
     )
-    phase = _compute_phase(pod, regular, inits, inputs, str(previous.get("phase") or "Pending"))
-    if phase in pods.TERMINAL_PHASES and runtime.running_containers():
-        phase = str(previous.get("phase") or "Pending")
-    status: dict[str, Any] = {"phase": phase}
+    phase = _compute_phase(pod, regular, inits, inputs, previous.get("phase") or "Pending")
+    if phase in TERMINAL_PHASES and runtime.running_containers():
+        phase = previous.get("phase") or "Pending"
+    status: PodStatus = {"phase": phase}
     if pod["metadata"].get("generation"):
         status["observedGeneration"] = pod["metadata"]["generation"]
     status["conditions"] = _pod_conditions(pod, runtime, regular, inits, phase, previous, inputs)
@@ -52,14 +56,14 @@ def generate_pod_status(
         status["initContainerStatuses"] = inits
     if ephemeral:
         status["ephemeralContainerStatuses"] = ephemeral
-    status |= inputs.pod_level_resources
+    status |= inputs.pod_level_resources or {}
     status["qosClass"] = previous.get("qosClass") or qos.qos_class(pod)
     status |= _reason_and_message_fields(previous, inputs)
     drop_disabled("pods", {"status": status})  # otherwise the stored status would never equal this one
     return status
 
 
-def _was_rejected(runtime: PodRuntime, previous: dict[str, Any], inputs: StatusInputs) -> bool:
+def _was_rejected(runtime: PodRuntime, previous: PodStatus, inputs: StatusInputs) -> bool:
     """Return whether the Pod failed before any sandbox or container started, for example at admission."""
     begun = runtime.sandboxes or runtime.containers or previous.get("containerStatuses")
     return inputs.ending is not None and not begun
@@ -68,8 +72,10 @@ def _was_rejected(runtime: PodRuntime, previous: dict[str, Any], inputs: StatusI
 # -- phase ------------------------------------------------------------------------------------------------------------
 
 
-def _compute_phase(pod: pods.Pod, regular: list[Any], inits: list[Any], inputs: StatusInputs, previous: str) -> str:
-    if previous in pods.TERMINAL_PHASES:
+def _compute_phase(
+    pod: Pod, regular: list[ContainerStatus], inits: list[ContainerStatus], inputs: StatusInputs, previous: str
+) -> str:
+    if previous in TERMINAL_PHASES:
         return previous
     if inputs.ending is not None:
         return "Failed"
@@ -93,28 +99,28 @@ def _compute_phase(pod: pods.Pod, regular: list[Any], inits: list[Any], inputs: 
     return "Succeeded" if all(code == 0 for code in codes) else "Failed"
 
 
-def _will_restart(pod: pods.Pod, container: pods.ContainerDict, status: dict[str, Any]) -> bool:
+def _will_restart(pod: Pod, container: Container, status: ContainerStatus) -> bool:
     code = _exit_code(status)
     return code is not None and should_restart_after_exit(pod, container, code)
 
 
-def _has_any_container_started(regular: list[Any]) -> bool:
+def _has_any_container_started(regular: list[ContainerStatus]) -> bool:
     return any("waiting" not in item["state"] or item["lastState"] for item in regular)
 
 
-def _exit_code(status: dict[str, Any]) -> int | None:
+def _exit_code(status: ContainerStatus) -> int | None:
     terminated = status["state"].get("terminated")
     return None if terminated is None else int(terminated["exitCode"])
 
 
-def _incomplete_init_containers(pod: pods.Pod, inits: list[Any]) -> list[str]:
+def _incomplete_init_containers(pod: Pod, inits: list[ContainerStatus]) -> list[str]:
     """Return the names of the init containers that have not completed. `inits` has their statuses in spec order."""
     both = zip(pods.init_containers(pod), inits, strict=True)
     return [container["name"] for container, status in both if not _is_init_container_done(container, status)]
 
 
-def _is_init_container_done(container: pods.ContainerDict, status: dict[str, Any]) -> bool:
-    if pods.is_sidecar(container):
+def _is_init_container_done(container: Container, status: ContainerStatus) -> bool:
+    if is_sidecar(container):
         return bool(status.get("started")) or _exit_code(status) is not None
     return _exit_code(status) == 0
 
@@ -123,15 +129,15 @@ def _is_init_container_done(container: pods.ContainerDict, status: dict[str, Any
 
 
 def _pod_conditions(
-    pod: pods.Pod,
+    pod: Pod,
     runtime: PodRuntime,
-    regular: list[Any],
-    inits: list[Any],
+    regular: list[ContainerStatus],
+    inits: list[ContainerStatus],
     phase: str,
-    previous: dict[str, Any],
+    previous: PodStatus,
     inputs: StatusInputs,
-) -> list[dict[str, Any]]:
-    has_sandbox = _is_sandbox_ready(runtime) and phase not in pods.TERMINAL_PHASES
+) -> list[PodCondition]:
+    has_sandbox = _is_sandbox_ready(runtime) and phase not in TERMINAL_PHASES
     containers_ready = _containers_ready_condition(regular, inits, pod, phase)
     results = {
         "PodReadyToStartContainers": (has_sandbox, "", ""),
@@ -149,7 +155,7 @@ def _pod_conditions(
         _build_condition(kind, *verdict, before.get(kind), generation, inputs.now_s)
         for kind, verdict in results.items()
     ]
-    for kind, (reason, message) in () if phase in pods.TERMINAL_PHASES else inputs.more_conditions.items():
+    for kind, (reason, message) in () if phase in TERMINAL_PHASES else inputs.more_conditions.items():
         resizing = _build_condition(kind, True, reason, message, before.get(kind), generation, inputs.now_s)
         conditions.append(resizing | {"lastProbeTime": resizing["lastTransitionTime"]})
     if inputs.ending is not None and inputs.ending.is_disruption:
@@ -163,13 +169,13 @@ def _build_condition(
     is_true: bool,
     reason: str,
     message: str,
-    before: dict[str, Any] | None,
+    before: PodCondition | None,
     generation: int | None,
     now_s: float,
-) -> dict[str, Any]:
+) -> PodCondition:
     value = "True" if is_true else "False"
     same = before is not None and before.get("status") == value and before.get("lastTransitionTime")
-    condition: dict[str, Any] = {
+    condition: PodCondition = {
         "type": kind,
         "status": value,
         "lastTransitionTime": before["lastTransitionTime"] if same and before else rfc3339(now_s),
@@ -188,14 +194,16 @@ def _is_sandbox_ready(runtime: PodRuntime) -> bool:
     return sandbox is not None and sandbox.sandbox.ready and (sandbox.host_network or bool(sandbox.ips))
 
 
-def _initialized_condition(pod: pods.Pod, regular: list[Any], inits: list[Any], phase: str) -> tuple[bool, str, str]:
+def _initialized_condition(
+    pod: Pod, regular: list[ContainerStatus], inits: list[ContainerStatus], phase: str
+) -> tuple[bool, str, str]:
     if phase == "Succeeded":
         return True, "PodCompleted", ""
     both = zip(pods.init_containers(pod), inits, strict=True)
     missing = [
         container["name"]
         for container, item in both
-        if not (item.get("started") if pods.is_sidecar(container) else _exit_code(item) == 0)
+        if not (item.get("started") if is_sidecar(container) else _exit_code(item) == 0)
     ]
     if not missing or any(item.get("containerID") or item.get("lastState") for item in regular):
         return True, "", ""
@@ -203,30 +211,30 @@ def _initialized_condition(pod: pods.Pod, regular: list[Any], inits: list[Any], 
 
 
 def _containers_ready_condition(
-    regular: list[Any], inits: list[Any], pod: pods.Pod, phase: str
+    regular: list[ContainerStatus], inits: list[ContainerStatus], pod: Pod, phase: str
 ) -> tuple[bool, str, str]:
     if phase == "Succeeded":
         return False, "PodCompleted", ""
     if phase == "Failed":
         return False, "PodFailed", ""
-    sidecars = {item["name"] for item in pods.sidecars(pod)}
-    serving = [item for item in inits if item["name"] in sidecars] + regular
+    sidecar_names = {item["name"] for item in sidecars(pod["spec"])}
+    serving = [item for item in inits if item["name"] in sidecar_names] + regular
     unready = [item["name"] for item in serving if not item["ready"]]
     if not unready:
         return True, "", ""
     return False, "ContainersNotReady", f"containers with unready status: [{' '.join(unready)}]"
 
 
-def _all_containers_restarting_condition(pod: pods.Pod, runtime: PodRuntime, phase: str) -> tuple[bool, str, str]:
+def _all_containers_restarting_condition(pod: Pod, runtime: PodRuntime, phase: str) -> tuple[bool, str, str]:
     """Return (status, reason, message) of the AllContainersRestarting condition (KEP-5532)."""
-    if phase in pods.TERMINAL_PHASES:
+    if phase in TERMINAL_PHASES:
         return False, "PodCompleted" if phase == "Succeeded" else "PodFailed", ""
     if is_restarting_all_containers(pod, runtime):
         return True, "RestartAllContainersStarted", "container exited with restart policy rule"
     return False, "", ""
 
 
-def _ready_condition(pod: pods.Pod, containers_ready: tuple[bool, str, str]) -> tuple[bool, str, str]:
+def _ready_condition(pod: Pod, containers_ready: tuple[bool, str, str]) -> tuple[bool, str, str]:
     """Return (status, reason, message) of the Ready condition, which needs ready containers and readiness gates."""
     if not containers_ready[0]:
         return containers_ready
@@ -248,9 +256,9 @@ def _ready_condition(pod: pods.Pod, containers_ready: tuple[bool, str, str]) -> 
 # -- addresses and reason
 
 
-def _ip_fields(pod: pods.Pod, runtime: PodRuntime, previous: dict[str, Any], inputs: StatusInputs) -> dict[str, Any]:
+def _ip_fields(pod: Pod, runtime: PodRuntime, previous: PodStatus, inputs: StatusInputs) -> PodStatus:
     """Return the host and Pod IP fields. A terminating Pod keeps its last IPs after its network is torn down."""
-    fields: dict[str, Any] = {}
+    fields: PodStatus = {}
     if inputs.host_ips:
         fields["hostIP"] = inputs.host_ips[0]
         fields["hostIPs"] = [{"ip": ip} for ip in inputs.host_ips]
@@ -259,7 +267,7 @@ def _ip_fields(pod: pods.Pod, runtime: PodRuntime, previous: dict[str, Any], inp
         ips = list(inputs.host_ips)
     else:
         ips = list(sandbox.ips) if sandbox is not None else []
-    if not ips and (inputs.finished or inputs.ending or pods.is_deleting(pod)):
+    if not ips and (inputs.finished or inputs.ending or is_terminating(pod)):
         ips = [item["ip"] for item in previous.get("podIPs") or ()]
     if ips:
         fields["podIP"] = ips[0]
@@ -267,9 +275,12 @@ def _ip_fields(pod: pods.Pod, runtime: PodRuntime, previous: dict[str, Any], inp
     return fields
 
 
-def _reason_and_message_fields(previous: dict[str, Any], inputs: StatusInputs) -> dict[str, Any]:
+def _reason_and_message_fields(previous: PodStatus, inputs: StatusInputs) -> PodStatus:
     if inputs.ending is not None:
         return {"reason": inputs.ending.reason, "message": inputs.ending.message}
-    if previous.get("phase") in pods.TERMINAL_PHASES:
-        return {key: previous[key] for key in ("reason", "message") if previous.get(key)}
-    return {}
+    fields: PodStatus = {}
+    if previous.get("phase") in TERMINAL_PHASES:
+        for key in ("reason", "message"):
+            if previous.get(key):
+                fields[key] = previous[key]
+    return fields

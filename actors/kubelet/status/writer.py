@@ -5,10 +5,13 @@ conditions also has the resourceVersion, because other components write to that 
 Failed writes are retried until the Pod no longer exists.
 """
 
+from __future__ import annotations
+
 import asyncio
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from kubus.actors.kubelet.pods import pod as pods
+from kubus.actors.kubelet.resources import PODS
 from kubus.actors.kubelet.status.write_slots import WriteSlots
 from kubus.api import features
 from kubus.api.client import ApiClient
@@ -17,36 +20,42 @@ from kubus.bus import BusError
 from kubus.runtime import cluster_time
 from kubus.runtime.background import spawn
 from kubus.runtime.failpoint import trigger_if_armed
+from kubus.runtime.objects import ReadOnlyObject
 from kubus.runtime.workqueue import RetryLimiter
+
+if TYPE_CHECKING:
+    from structlog.typing import FilteringBoundLogger
+
+    from kubus.api_types.core_v1 import Pod, PodCondition, PodStatus
 
 MAX_RETRY_DELAY_S = 10.0
 # Owned by the kubelet, and removed when not true.
 TRANSIENT_CONDITIONS = frozenset({"PodResizePending", "PodResizeInProgress"})
 # Status fields that other components own.
 EXTERNAL_FIELDS = ("nominatedNodeName", "resourceClaimStatuses", "extendedResourceClaimStatus", "resize")
-NULL_TIMES = {"lastProbeTime": None, "lastTransitionTime": None}
+NULL_TIMES: PodCondition = {"lastProbeTime": None, "lastTransitionTime": None}
 
 
 class _PendingStatus:
     __slots__ = ("gone", "pod", "task", "wanted", "written")
 
-    def __init__(self, pod: pods.Pod):
+    def __init__(self, pod: Pod):
         self.pod = pod  # the newest known version, from the informer or the last write
-        self.wanted: dict[str, Any] | None = None
-        self.written: dict[str, Any] | None = None  # as sent; the API server may normalize it
+        self.wanted: PodStatus | None = None
+        self.written: PodStatus | None = None  # as sent; the API server may normalize it
         self.task: asyncio.Task[None] | None = None
         self.gone = False
 
 
 class StatusWriter:
-    def __init__(self, api: ApiClient, write_slots: WriteSlots, log: Any):
+    def __init__(self, api: ApiClient, write_slots: WriteSlots, log: FilteringBoundLogger):
         """Create a status writer. `write_slots` limits concurrent writes. A newer status replaces a waiting one."""
         self._api, self._write_slots, self._log = api, write_slots, log
         self._entries: dict[str, _PendingStatus] = {}
         self._limiter = RetryLimiter(limit_s=MAX_RETRY_DELAY_S)
         self.writes = 0
 
-    def submit(self, pod: pods.Pod, status: dict[str, Any]) -> None:
+    def submit(self, pod: Pod, status: PodStatus) -> None:
         """Queue a status for writing, without blocking."""
         uid = pod["metadata"]["uid"]
         entry = self._entries.get(uid)
@@ -61,7 +70,7 @@ class StatusWriter:
         else:
             entry.task = spawn(self._write_until_up_to_date(uid, entry), f"status of {pods.key(pod)}")
 
-    def observe(self, pod: pods.Pod) -> None:
+    def observe(self, pod: Pod) -> None:
         """Record a newer version of a Pod. If another client overwrote the kubelet's conditions, write them again."""
         entry = self._entries.get(pod["metadata"]["uid"])
         if entry is None:
@@ -75,14 +84,14 @@ class StatusWriter:
         elif entry.task is None:
             _share_stored_status(entry)
 
-    def last_status(self, pod: pods.Pod) -> dict[str, Any]:
+    def last_status(self, pod: Pod) -> PodStatus:
         """Return the last submitted status, or else the status in the Pod object."""
         entry = self._entries.get(pod["metadata"]["uid"])
         if entry is not None and entry.wanted is not None:
             return entry.wanted
         return pod.get("status") or {}
 
-    def last_submitted_phase(self, pod: pods.Pod) -> str:
+    def last_submitted_phase(self, pod: Pod) -> str:
         """Return the last submitted phase of a Pod, or an empty string."""
         entry = self._entries.get(pod["metadata"]["uid"])
         return str((entry.wanted or {}).get("phase", "")) if entry is not None else ""
@@ -116,7 +125,7 @@ class StatusWriter:
                 patch, sent = _status_patch(entry), entry.wanted
                 if patch is None:
                     return False
-                response = await self._api.patch("pods", name, patch, namespace, subresource="status")
+                response = await self._api.patch(PODS, name, patch, namespace, subresource="status")
             trigger_if_armed("kubelet.status-written")
             self.writes += 1
             entry.pod = _newer_pod_version(response, entry.pod)  # a tie keeps the informer's copy
@@ -145,7 +154,7 @@ class StatusWriter:
 
     async def _refetch_pod(self, uid: str, entry: _PendingStatus) -> None:
         try:
-            found = await self._api.get("pods", pods.name(entry.pod), pods.namespace(entry.pod))
+            found = await self._api.get(PODS, pods.name(entry.pod), pods.namespace(entry.pod))
         except ApiError as error:
             entry.gone = error.reason == "NotFound"
             if not entry.gone:
@@ -170,12 +179,12 @@ def _share_stored_status(entry: _PendingStatus) -> None:
         entry.wanted, entry.written = stored, None if entry.written is None else stored
 
 
-def _comparable_status(status: dict[str, Any]) -> dict[str, Any]:
+def _comparable_status(status: PodStatus) -> dict[str, Any]:
     """Return a status without the differences that writing it causes: the order of conditions, and null times."""
-    return status | {"conditions": {item["type"]: NULL_TIMES | item for item in status.get("conditions") or ()}}
+    return {**status, "conditions": {item["type"]: NULL_TIMES | item for item in status.get("conditions") or ()}}
 
 
-def _newer_pod_version(one: pods.Pod, other: pods.Pod) -> pods.Pod:
+def _newer_pod_version(one: Pod, other: Pod) -> Pod:
     """Return the newer of two Pod versions. Resource versions are datastore revisions, so they compare as numbers."""
     if one is other:
         return other
@@ -185,7 +194,7 @@ def _newer_pod_version(one: pods.Pod, other: pods.Pod) -> pods.Pod:
     return one if int(versions[0]) > int(versions[1]) else other
 
 
-def _were_conditions_overwritten(written: dict[str, Any], pod: pods.Pod) -> bool:
+def _were_conditions_overwritten(written: PodStatus, pod: Pod) -> bool:
     """Return whether another client, such as the node controller, changed a Pod condition that the kubelet owns."""
     stored = {item["type"]: item["status"] for item in (pod.get("status") or {}).get("conditions") or ()}
     return any(stored.get(item["type"], item["status"]) != item["status"] for item in written.get("conditions") or ())
@@ -195,10 +204,10 @@ def _status_patch(entry: _PendingStatus) -> dict[str, Any] | None:
     """Return the merge patch from the current to the desired status, or None if nothing changed."""
     assert entry.wanted is not None
     metadata = entry.pod["metadata"]
-    stored = entry.pod.get("status") or {}
+    stored: ReadOnlyObject = entry.pod.get("status") or {}
     if stored.get("conditions"):  # the API server adds unset times as null, which is no change
         conditions = [{key: value for key, value in item.items() if value is not None} for item in stored["conditions"]]
-        stored = stored | {"conditions": conditions}
+        stored = {**stored, "conditions": conditions}
     known = stored if entry.written is None else entry.written
     changed = {field: value for field, value in entry.wanted.items() if known.get(field) != value}
     changed |= {field: None for field in known if field not in entry.wanted and field not in EXTERNAL_FIELDS}
@@ -206,9 +215,8 @@ def _status_patch(entry: _PendingStatus) -> dict[str, Any] | None:
     if has_resize_field and (progress := _resize_progress(entry.wanted)) != stored["resize"]:
         changed["resize"] = progress
     if "conditions" in changed:
-        conditions = _merge_conditions(stored.get("conditions") or [], changed["conditions"])
-        changed["conditions"] = conditions
-        if conditions == stored.get("conditions"):
+        changed["conditions"] = _merge_conditions(stored.get("conditions") or [], entry.wanted["conditions"])
+        if changed["conditions"] == stored.get("conditions"):
             del changed["conditions"]
     if not changed:
         return None
@@ -218,13 +226,13 @@ def _status_patch(entry: _PendingStatus) -> dict[str, Any] | None:
     return {"metadata": guard, "status": changed}
 
 
-def _resize_progress(status: dict[str, Any]) -> str | None:
+def _resize_progress(status: PodStatus) -> str | None:
     """Return the value that replaces the API server's `status.resize: Proposed`, or None once the resize is done."""
     reasons = {item["type"]: item.get("reason") for item in status.get("conditions") or ()}
     return reasons.get("PodResizePending") or ("InProgress" if "PodResizeInProgress" in reasons else None)
 
 
-def _merge_conditions(now: list[dict[str, Any]], own: list[dict[str, Any]]) -> list[dict[str, Any]]:
+def _merge_conditions(now: list[PodCondition], own: list[PodCondition]) -> list[PodCondition]:
     """Merge the kubelet's conditions into the current list, preserving those of other components."""
     own_by_type = {item["type"]: item for item in own}
     stored = [item for item in now if item["type"] in own_by_type or item["type"] not in TRANSIENT_CONDITIONS]

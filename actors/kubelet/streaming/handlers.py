@@ -7,10 +7,12 @@ A missing or stopped container is reported before Accepted, and a command that f
 FAILED. A closed port is reported as UNREACHABLE.
 """
 
+from __future__ import annotations
+
 import asyncio
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable
 from contextlib import aclosing
-from typing import Any
+from typing import TYPE_CHECKING
 
 from kubus.actors.kubelet.messages import (
     BAD_REQUEST,
@@ -26,6 +28,7 @@ from kubus.actors.kubelet.messages import (
     Input,
     InputEnd,
     Output,
+    ProcessInput,
     ProcessOutput,
     Resize,
     ScriptRequest,
@@ -39,13 +42,15 @@ from kubus.actors.kubelet.runtime.simulated.responses import find_exec_response,
 from kubus.actors.kubelet.server.bus_requests import PodLookup, find_pod, resolve_container
 from kubus.actors.kubelet.streaming.namespace import SocketConnection, connect
 from kubus.actors.kubelet.streaming.process import NoStreams, Process, Stdio, StreamsUnsupportedError, UnreachableError
+from kubus.api.objects.pods import pod_ips
 from kubus.bus import BusError, Context, RemoteError, Server
 from kubus.bus.record import Empty
 
+if TYPE_CHECKING:
+    from kubus.api_types.core_v1 import Container
+
 LOOPBACK_ADDRESSES = ["127.0.0.1", "::1"]
 MAX_PORT = 65_535
-
-ProcessInputStream = AsyncIterator[Any]
 
 
 class StreamHandlers:
@@ -64,7 +69,7 @@ class StreamHandlers:
         return Empty()
 
     async def exec(
-        self, request: ExecStreamRequest, context: Context, inputs: ProcessInputStream
+        self, request: ExecStreamRequest, context: Context, inputs: AsyncIterator[ProcessInput]
     ) -> AsyncGenerator[ProcessOutput, None]:
         if not request.command:
             raise RemoteError("you must specify at least one command for the container", kind=BAD_REQUEST)
@@ -85,7 +90,7 @@ class StreamHandlers:
                 yield item
 
     async def attach(
-        self, request: AttachRequest, context: Context, inputs: ProcessInputStream
+        self, request: AttachRequest, context: Context, inputs: AsyncIterator[ProcessInput]
     ) -> AsyncGenerator[ProcessOutput, None]:
         container, status, driver = self._find_running(request)
         tty = bool(container.get("tty"))
@@ -98,7 +103,7 @@ class StreamHandlers:
                 yield item
 
     async def tunnel(
-        self, request: TunnelRequest, context: Context, inputs: ProcessInputStream
+        self, request: TunnelRequest, context: Context, inputs: AsyncIterator[TunnelData]
     ) -> AsyncGenerator[TunnelData, None]:
         if not 0 < request.port <= MAX_PORT:
             raise RemoteError(f"{request.port} is not a valid port number", kind=BAD_REQUEST)
@@ -134,15 +139,14 @@ class StreamHandlers:
         namespace = await driver.streams.network_namespace_path(found.sandbox.id)
         if request.inside:
             return await connect(namespace, LOOPBACK_ADDRESSES, request.port)
-        status = pod.get("status") or {}
-        addresses = list(found.ips) or [item["ip"] for item in status.get("podIPs") or ()]
+        addresses = list(found.ips) or pod_ips(pod)
         if not addresses:
             raise RemoteError(f"pod {pods.name(pod)} has no address", kind=NOT_RUNNING)
         return await connect(None, addresses, request.port)
 
     def _find_running(
         self, request: ExecStreamRequest | AttachRequest, *, is_scripted: bool = False
-    ) -> tuple[pods.ContainerDict, ContainerStatus, RuntimeDriver]:
+    ) -> tuple[Container, ContainerStatus, RuntimeDriver]:
         pod, runtime_state, driver = find_pod(self._find, request.namespace, request.pod, request.uid)
         container = resolve_container(pod, request.container)
         status = runtime_state().newest_instance(container["name"])
@@ -153,7 +157,9 @@ class StreamHandlers:
         return container, status, driver
 
 
-async def _run_process(start: Awaitable[Process], inputs: ProcessInputStream) -> AsyncGenerator[ProcessOutput, None]:
+async def _run_process(
+    start: Awaitable[Process], inputs: AsyncIterator[ProcessInput]
+) -> AsyncGenerator[ProcessOutput, None]:
     """Start or attach to a process, forward input to it, and yield its output until it exits."""
     try:
         process = await start
@@ -175,7 +181,9 @@ async def _run_process(start: Awaitable[Process], inputs: ProcessInputStream) ->
             await process.close()
 
 
-async def _forward_input_to_process(process: Process, inputs: ProcessInputStream, client_gone: asyncio.Event) -> None:
+async def _forward_input_to_process(
+    process: Process, inputs: AsyncIterator[ProcessInput], client_gone: asyncio.Event
+) -> None:
     """Forward the caller's input to the process. Errors from a process that stopped reading are ignored."""
     try:
         async for item in inputs:
@@ -195,7 +203,7 @@ async def _forward_input_to_process(process: Process, inputs: ProcessInputStream
         return
 
 
-async def _forward_input_to_connection(connection: SocketConnection, inputs: ProcessInputStream) -> None:
+async def _forward_input_to_connection(connection: SocketConnection, inputs: AsyncIterator[TunnelData]) -> None:
     try:
         async for item in inputs:
             await connection.write(item.data)
@@ -212,7 +220,7 @@ async def _read_chunk(connection: SocketConnection) -> bytes:
         return b""
 
 
-async def _cancel_input_task(input_task: "asyncio.Future[None]") -> None:
+async def _cancel_input_task(input_task: asyncio.Future[None]) -> None:
     """Cancel an input-forwarding task, and re-raise any unexpected exception from it."""
     input_task.cancel()
     await asyncio.wait([input_task])

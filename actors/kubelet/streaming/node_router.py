@@ -3,8 +3,10 @@
 It serves `kubectl get --raw /api/v1/nodes/NAME/proxy/PATH`.
 """
 
+from __future__ import annotations
+
 from collections.abc import Awaitable, Callable, Iterable
-from typing import Any
+from typing import TYPE_CHECKING
 
 import orjson
 
@@ -12,6 +14,9 @@ from kubus.actors.kubelet.logs.node_logs import is_logs_path, serve_node_logs
 from kubus.actors.kubelet.messages import NOT_FOUND, NodeReply, NodeRequest
 from kubus.api.monitoring.zpages import ZPages
 from kubus.bus import Context, RemoteError, Server
+
+if TYPE_CHECKING:
+    from kubus.api_types.core_v1 import Pod
 
 JSON, TEXT = "application/json", "text/plain; charset=utf-8"
 
@@ -22,7 +27,7 @@ PathHandler = Callable[[str, str], Response]  # (node name, query string) -> res
 class NodeRouter:
     """A router from URL paths to handlers. `pods` returns the Pod objects of a node."""
 
-    def __init__(self, nodes: Iterable[str], pods: Callable[[str], Iterable[dict[str, Any]]]) -> None:
+    def __init__(self, nodes: Iterable[str], pods: Callable[[str], Iterable[Pod]]) -> None:
         self._nodes = frozenset(nodes)
         self._pods = pods
         self.zpages: ZPages | None = None

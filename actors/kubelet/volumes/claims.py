@@ -7,31 +7,40 @@ retried when the PVC changes. A ReadWriteOncePod PVC stays with its first Pod un
 Volumes of the default StorageClass are in this node's volume `store`. This module never creates their directories.
 """
 
+from __future__ import annotations
+
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, replace
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 from kubus.actors.kubelet.node.paths import KubeletPaths
 from kubus.actors.kubelet.pods import pod as pods
+from kubus.actors.kubelet.resources import PERSISTENT_VOLUME_CLAIMS, PERSISTENT_VOLUMES
 from kubus.actors.kubelet.volumes.csi import csi_volume, records
 from kubus.actors.kubelet.volumes.csi.csi_volume import CsiVolume
 from kubus.actors.kubelet.volumes.store import VolumeStore
 from kubus.api.client import ApiClient
 from kubus.api.errors import ApiError
-from kubus.api.meta import is_controlled_by
+from kubus.api.meta import is_controlled_by, is_terminating
 from kubus.api.objects import local_volumes
 from kubus.api.objects.node_selector import matches_selector
+from kubus.api.objects.pods import container_statuses, volume_claim_name
 from kubus.runtime import cluster_time
-from kubus.runtime.objects import Object
+from kubus.runtime.objects import ResourceName
 from kubus.runtime.offload import run_in_thread
+
+if TYPE_CHECKING:
+    from kubus.api_types.core_v1 import Node, PersistentVolume, PersistentVolumeClaim, Pod
 
 BLOCK_DEVICE = "BlockDevice"  # the hostPath type for block devices
 READ_WRITE_ONCE_POD = "ReadWriteOncePod"
-CLAIMS, VOLUMES = "persistentvolumeclaims", "persistentvolumes"
 # A Pod that bypasses the scheduler gets here while the controller manager is still placing its volume.
 VOLUME_CREATION_POLL_DELAYS_S = (0.05, 0.1, 0.25, 0.5, 1.0, 2.0)
 
-Lookup = Callable[[str, str, str], Object | None]  # (kind, namespace, name)
+Lookup = Callable[
+    [ResourceName["PersistentVolumeClaim"], str, str], "PersistentVolumeClaim | None"
+]  # (kind, namespace, name)
 
 
 class ClaimNotReadyError(Exception):
@@ -66,32 +75,31 @@ class VolumeLocation:
         return self.csi is None and not self.if_lost
 
 
-def claim_volumes(pod: pods.Pod) -> dict[str, tuple[str, bool]]:
+def claim_volumes(pod: Pod) -> dict[str, tuple[str, bool]]:
     """Return (PVC name, read-only) for each PVC and generic ephemeral volume of a Pod, by volume name."""
-    found = {}
-    for volume in pod["spec"].get("volumes") or ():
-        source = volume.get("persistentVolumeClaim")
-        if source:
-            found[volume["name"]] = (source["claimName"], bool(source.get("readOnly")))
-        elif "ephemeral" in volume:
-            found[volume["name"]] = (f"{pods.name(pod)}-{volume['name']}", False)
-    return found
+    return {
+        volume["name"]: (claim, bool((volume.get("persistentVolumeClaim") or {}).get("readOnly")))
+        for volume in pod["spec"].get("volumes") or ()
+        if (claim := volume_claim_name(pods.name(pod), volume))
+    }
 
 
-def check_claim(pod: pods.Pod, name: str, claim: Object | None) -> str:
+def check_claim(pod: Pod, name: str, claim: PersistentVolumeClaim | None) -> str:
     """Return the name of a PVC's PersistentVolume. Raises `ClaimNotReadyError` if the PVC is not usable."""
     key = f"{pods.namespace(pod)}/{name}"
     if claim is None:
         raise ClaimNotReadyError(f'error processing PVC {key}: persistentvolumeclaim "{name}" not found')
-    if "deletionTimestamp" in claim["metadata"]:
+    if is_terminating(claim):
         raise ClaimNotReadyError(f"error processing PVC {key}: PVC is being deleted")
     volume = claim["spec"].get("volumeName")
     if not volume or (claim.get("status") or {}).get("phase") != "Bound":
         raise ClaimNotReadyError(f"error processing PVC {key}: PVC is not bound")
-    return str(volume)
+    return volume
 
 
-def volume_location(claim: Object, volume: Object, node: Object | None, readonly: bool) -> VolumeLocation:
+def volume_location(
+    claim: PersistentVolumeClaim, volume: PersistentVolume, node: Node | None, readonly: bool
+) -> VolumeLocation:
     """Return a bound volume's location. Raises `ClaimNotReadyError` if it cannot be used on this node."""
     name, spec = volume["metadata"]["name"], volume["spec"]
     _check_claim_binding(claim, volume)
@@ -113,7 +121,7 @@ def volume_location(claim: Object, volume: Object, node: Object | None, readonly
 
 
 def location_in_volume_store(
-    store: VolumeStore, claim: Object, volume: Object, node: Object, has_run: bool
+    store: VolumeStore, claim: PersistentVolumeClaim, volume: PersistentVolume, node: Node, has_run: bool
 ) -> VolumeLocation:
     """Return the location of a default StorageClass volume, which is in this node's store regardless of its hostPath.
 
@@ -143,7 +151,7 @@ def location_in_volume_store(
     return VolumeLocation(store.path(name), is_owned=True, if_lost=lost, name=name)
 
 
-def _move_volume_data_into_store(store: VolumeStore, volume: Object, node: str, has_run: bool) -> None:
+def _move_volume_data_into_store(store: VolumeStore, volume: PersistentVolume, node: str, has_run: bool) -> None:
     """Move a volume's data into the node's volume directory. Raises `ClaimNotReadyError` if that is not safe."""
     name, legacy_path = volume["metadata"]["name"], Path(volume["spec"]["hostPath"]["path"])
     copies = store.find(name, Path() if local_volumes.volume_store_id(volume) else legacy_path).copies
@@ -160,12 +168,12 @@ def _move_volume_data_into_store(store: VolumeStore, volume: Object, node: str, 
     store.adopt(name, legacy_path, Path(copies[0].path))
 
 
-def _check_claim_binding(claim: Object, volume: Object) -> None:
+def _check_claim_binding(claim: PersistentVolumeClaim, volume: PersistentVolume) -> None:
     if (volume["spec"].get("claimRef") or {}).get("uid") != claim["metadata"]["uid"]:
         raise ClaimNotReadyError(f'PersistentVolume "{volume["metadata"]["name"]}" is not bound to this claim')
 
 
-def _check_volume_node_affinity(volume: Object, node: Object | None) -> None:
+def _check_volume_node_affinity(volume: PersistentVolume, node: Node | None) -> None:
     name, affinity = volume["metadata"]["name"], (volume["spec"].get("nodeAffinity") or {}).get("required")
     if node is not None and not matches_selector(affinity, node):
         raise ClaimNotReadyError(
@@ -185,15 +193,14 @@ def with_csi_mount_path(location: VolumeLocation, paths: KubeletPaths, uid: str)
     return replace(location, path=records.published_volume_record(paths, uid, location.csi).path)
 
 
-def is_read_write_once_pod(claim: Object) -> bool:
+def is_read_write_once_pod(claim: PersistentVolumeClaim) -> bool:
     return READ_WRITE_ONCE_POD in (claim["spec"].get("accessModes") or ())
 
 
-def pvc_precedence_sort_key(pod: pods.Pod) -> tuple[bool, str, str, str]:
+def pvc_precedence_sort_key(pod: Pod) -> tuple[bool, str, str, str]:
     """Return the key that ranks Pods competing for one PVC: Pods that have already run first, then older Pods."""
     status, metadata = pod.get("status") or {}, pod["metadata"]
-    has_run = any(item.get("containerID") for item in (*(status.get("initContainerStatuses") or ()),
-                                                       *(status.get("containerStatuses") or ())))  # fmt: skip
+    has_run = any(item.get("containerID") for item in container_statuses(pod))
     return not has_run, status.get("startTime") or "~", metadata.get("creationTimestamp") or "~", pods.uid(pod)
 
 
@@ -202,8 +209,8 @@ class PvcResolver:
         self,
         api: ApiClient,
         lookup: Lookup,
-        node: Callable[[], Object | None],
-        others: Callable[[], Iterable[pods.Pod]],
+        node: Callable[[], Node | None],
+        others: Callable[[], Iterable[Pod]],
         wake: Callable[[str], None],
         paths: KubeletPaths,
     ):
@@ -217,17 +224,17 @@ class PvcResolver:
         self._waiting: set[str] = set()  # UIDs of Pods waiting for a ReadWriteOncePod PVC
         self._locations: dict[str, Mapping[str, VolumeLocation]] = {}  # pod uid -> volume name -> location
 
-    def referenced_pvcs(self, pod: pods.Pod) -> Iterable[tuple[str, str]]:
+    def referenced_pvcs(self, pod: Pod) -> Iterable[tuple[str, str]]:
         """Return the (kind, name) of the PVCs to watch for a Pod."""
-        return {(CLAIMS, claim) for claim, _ in claim_volumes(pod).values()}
+        return {(PERSISTENT_VOLUME_CLAIMS.name, claim) for claim, _ in claim_volumes(pod).values()}
 
-    async def resolve(self, pod: pods.Pod) -> None:
+    async def resolve(self, pod: Pod) -> None:
         """Locate a Pod's PVCs and CSI volumes. Raises `ClaimNotReadyError`, `ApiError` or `BusError`."""
         locations = dict(self._locations.get(pods.uid(pod), {}))  # resolved volumes are kept even if their PVC changes
         for volume, (name, readonly) in claim_volumes(pod).items():
             if volume in locations:
                 continue
-            claim = self._lookup(CLAIMS, pods.namespace(pod), name)
+            claim = self._lookup(PERSISTENT_VOLUME_CLAIMS, pods.namespace(pod), name)
             bound = check_claim(pod, name, claim)
             assert claim is not None, "the PVC is missing, although check_claim accepted it"
             _check_ephemeral_pvc_owner(pod, volume, claim)
@@ -239,7 +246,7 @@ class PvcResolver:
         uid = pods.uid(pod)
         self._locations[uid] = {name: with_csi_mount_path(found, self._paths, uid) for name, found in locations.items()}
 
-    async def _locate_volume(self, pod: pods.Pod, claim: Object, name: str, readonly: bool) -> VolumeLocation:
+    async def _locate_volume(self, pod: Pod, claim: PersistentVolumeClaim, name: str, readonly: bool) -> VolumeLocation:
         volume = await self._fetch_persistent_volume(name)
         if not local_volumes.is_local(volume):
             return volume_location(claim, volume, self._node(), readonly)
@@ -254,7 +261,7 @@ class PvcResolver:
             await run_in_thread(location_in_volume_store, self._store, claim, volume, node, has_run), readonly=readonly
         )
 
-    def _check_not_used_by_other_pod(self, pod: pods.Pod, volume: str, claim: str) -> None:
+    def _check_not_used_by_other_pod(self, pod: Pod, volume: str, claim: str) -> None:
         """Raise `ClaimNotReadyError` if another Pod uses a ReadWriteOncePod PVC or has precedence for it."""
         for other in self._others():
             if pods.uid(other) == pods.uid(pod) or pods.namespace(other) != pods.namespace(pod):
@@ -281,14 +288,14 @@ class PvcResolver:
         for other in sorted(waiting):
             self._wake(other)
 
-    async def _fetch_persistent_volume(self, name: str) -> Object:
+    async def _fetch_persistent_volume(self, name: str) -> PersistentVolume:
         try:
-            return await self._api.get(VOLUMES, name)
+            return await self._api.get(PERSISTENT_VOLUMES, name)
         except ApiError as error:
             raise ClaimNotReadyError(f'failed to fetch PersistentVolume "{name}": {error.message}') from error
 
 
-def _check_ephemeral_pvc_owner(pod: pods.Pod, volume: str, claim: Object) -> None:
+def _check_ephemeral_pvc_owner(pod: Pod, volume: str, claim: PersistentVolumeClaim) -> None:
     """Raise `ClaimNotReadyError` if the PVC of a generic ephemeral volume is not controlled by this Pod."""
     source = next(item for item in pod["spec"]["volumes"] if item["name"] == volume)
     if "ephemeral" in source and not is_controlled_by(claim, pod):

@@ -3,15 +3,34 @@
 A missing object or key raises `ConfigError`, unless it is optional.
 """
 
+from __future__ import annotations
+
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
-from typing import Any
+from typing import TYPE_CHECKING, Final, Literal
 
 from kubus.actors.kubelet.environment.downward import ConfigError, field_ref_value, resource_field_value
 from kubus.actors.kubelet.environment.environment import PodEnvironment, decoded_data, find_referenced_object
 from kubus.actors.kubelet.pods import pod as pods
 from kubus.api import selectors
+from kubus.api.objects.pods import init_and_regular_containers
 from kubus.api.pem import normalized_certificates
+
+if TYPE_CHECKING:
+    from kubus.api_types.certificates_v1 import ClusterTrustBundle
+    from kubus.api_types.core_v1 import (
+        ClusterTrustBundleProjection,
+        ConfigMapProjection,
+        DownwardAPIProjection,
+        DownwardAPIVolumeFile,
+        KeyToPath,
+        Pod,
+        PodCertificateProjection,
+        SecretProjection,
+        ServiceAccountTokenProjection,
+        Volume,
+        VolumeProjection,
+    )
 
 DEFAULT_MODE = 0o644
 RESTRICTED_TOKEN_MODE = 0o600  # the mode of tokens and certificates if the Pod has an fsGroup or a single runAsUser
@@ -25,97 +44,101 @@ class VolumeFile:
 
 
 VolumePayload = Mapping[str, VolumeFile]
-Tokens = Callable[[dict[str, Any]], str]  # a serviceAccountToken source -> its current token
+Tokens = Callable[["ServiceAccountTokenProjection"], str]  # a serviceAccountToken source -> its current token
 
-CONTENT_SOURCES = ("configMap", "secret", "downwardAPI", "projected")
-_RESOURCE_BY_SOURCE_TYPE = {"configMap": "configmaps", "secret": "secrets"}
+CONTENT_SOURCES: Final = ("configMap", "secret", "downwardAPI", "projected")
+_RESOURCE_BY_SOURCE_TYPE: dict[Literal["configMap", "secret"], str] = {"configMap": "configmaps", "secret": "secrets"}
 _MISSING_KEY_MESSAGES = {  # the upstream error messages
     "configmaps": "configmap references non-existent config key",
     "secrets": "references non-existent secret key",
 }
 
 
-def build_volume_files(
-    pod: pods.Pod, volume: dict[str, Any], sources: PodEnvironment, tokens: Tokens
-) -> dict[str, VolumeFile]:
+def build_volume_files(pod: Pod, volume: Volume, sources: PodEnvironment, tokens: Tokens) -> dict[str, VolumeFile]:
     """Return the files of a volume whose source is one of CONTENT_SOURCES."""
-    for field in CONTENT_SOURCES:
-        source = volume.get(field)
-        if source is None:
-            continue
-        mode = source.get("defaultMode", DEFAULT_MODE)
-        if field != "projected":
-            return _source_files(pod, field, _with_secret_name_as_name(field, source), mode, sources, tokens)
-        files: dict[str, VolumeFile] = {}
-        for projection in source.get("sources") or ():
-            for kind, part in projection.items():
-                files |= _source_files(pod, kind, part, mode, sources, tokens)
-        return files
-    raise ConfigError(f"volume {volume['name']} has no configMap, secret, downwardAPI or projected source")
+    source = next((volume[field] for field in CONTENT_SOURCES if volume.get(field) is not None), None)
+    if source is None:
+        raise ConfigError(f"volume {volume['name']} has no configMap, secret, downwardAPI or projected source")
+    files: dict[str, VolumeFile] = {}
+    for projection in _projections(volume):
+        files |= _projection_files(pod, projection, source.get("defaultMode", DEFAULT_MODE), sources, tokens)
+    return files
 
 
-def referenced_objects(pod: pods.Pod) -> set[tuple[str, str]]:
+def referenced_objects(pod: Pod) -> set[tuple[str, str]]:
     """Return the (kind, name) of every ConfigMap and Secret that the Pod's volumes reference."""
-    found: set[tuple[str, str]] = set()
-    for volume in pod["spec"].get("volumes") or ():
-        parts = [
-            (field, _with_secret_name_as_name(field, volume[field]))
-            for field in _RESOURCE_BY_SOURCE_TYPE
-            if volume.get(field)
-        ]
-        for projection in (volume.get("projected") or {}).get("sources") or ():
-            parts += list(projection.items())
-        found |= {
-            (_RESOURCE_BY_SOURCE_TYPE[kind], part["name"]) for kind, part in parts if kind in _RESOURCE_BY_SOURCE_TYPE
-        }
-    return found
+    return {
+        (resource, part["name"])
+        for projection in _pod_projections(pod)
+        for field, resource in _RESOURCE_BY_SOURCE_TYPE.items()
+        if (part := projection.get(field))
+    }
 
 
-def projected_sources(pod: pods.Pod, kind: str) -> list[dict[str, Any]]:
-    """Return the sources of one kind, such as serviceAccountToken, from all projected volumes of a Pod."""
-    return [
-        projection[kind]
-        for volume in pod["spec"].get("volumes") or ()
-        for projection in (volume.get("projected") or {}).get("sources") or ()
-        if projection.get(kind)
-    ]
+def token_sources(pod: Pod) -> list[ServiceAccountTokenProjection]:
+    return [part for projection in _pod_projections(pod) if (part := projection.get("serviceAccountToken"))]
 
 
-def token_sources(pod: pods.Pod) -> list[dict[str, Any]]:
-    return projected_sources(pod, "serviceAccountToken")
+def certificate_sources(pod: Pod) -> list[PodCertificateProjection]:
+    return [part for projection in _pod_projections(pod) if (part := projection.get("podCertificate"))]
 
 
-def _with_secret_name_as_name(field: str, source: dict[str, Any]) -> dict[str, Any]:
-    """Normalize a secret volume's `secretName` to `name`, which all other sources use."""
-    return {**source, "name": source["secretName"]} if field == "secret" else source
+def has_trust_bundle_source(pod: Pod) -> bool:
+    return any(projection.get("clusterTrustBundle") for projection in _pod_projections(pod))
 
 
-def _source_files(
-    pod: pods.Pod, kind: str, part: dict[str, Any], mode: int, sources: PodEnvironment, tokens: Tokens
+def _pod_projections(pod: Pod) -> list[VolumeProjection]:
+    return [projection for volume in pod["spec"].get("volumes") or () for projection in _projections(volume)]
+
+
+def _projections(volume: Volume) -> list[VolumeProjection]:
+    """Return the sources of a projected volume, or the equivalent of a configMap, secret or downwardAPI volume."""
+    if projected := volume.get("projected"):
+        return projected.get("sources") or []
+    if config_map := volume.get("configMap"):
+        return [{"configMap": config_map}]
+    if secret := volume.get("secret"):
+        name, items, is_optional = secret["secretName"], secret.get("items") or [], bool(secret.get("optional"))
+        return [{"secret": {"name": name, "items": items, "optional": is_optional}}]
+    if downward_api := volume.get("downwardAPI"):
+        return [{"downwardAPI": downward_api}]
+    return []
+
+
+def _projection_files(
+    pod: Pod, projection: VolumeProjection, mode: int, sources: PodEnvironment, tokens: Tokens
 ) -> dict[str, VolumeFile]:
-    if kind in _RESOURCE_BY_SOURCE_TYPE:
-        return _object_files(_RESOURCE_BY_SOURCE_TYPE[kind], part, mode, sources)
-    if kind == "downwardAPI":
-        return _downward_files(pod, part, mode, sources)
+    """Return the files of a projection, which has at most one source."""
+    for field, resource in _RESOURCE_BY_SOURCE_TYPE.items():
+        if field in projection:
+            return _object_files(resource, projection[field], mode, sources)
+    if "downwardAPI" in projection:
+        return _downward_files(pod, projection["downwardAPI"], mode, sources)
     user = common_run_as_user(pod)
     if user is not None or (pod["spec"].get("securityContext") or {}).get("fsGroup") is not None:
         mode = RESTRICTED_TOKEN_MODE
-    return {path: VolumeFile(data, mode, user) for path, data in _credentials(kind, part, sources, tokens).items()}
+    return {path: VolumeFile(data, mode, user) for path, data in _credentials(projection, sources, tokens).items()}
 
 
-def _credentials(kind: str, part: dict[str, Any], sources: PodEnvironment, tokens: Tokens) -> dict[str, bytes]:
-    if kind == "serviceAccountToken":
-        return {part["path"]: tokens(part).encode()}
-    if kind == "clusterTrustBundle" and sources.trust_bundles is not None:
-        return {part["path"]: _trust_anchors(part, sources.trust_bundles)}
-    if kind == "podCertificate" and sources.certificate is not None:
-        key, chain = sources.certificate(part)
-        by_field = {"credentialBundlePath": key + chain, "keyPath": key, "certificateChainPath": chain}
-        return {part[field]: data for field, data in by_field.items() if part.get(field)}
-    raise ConfigError(f"projected volume source {kind} is not supported")
+def _credentials(projection: VolumeProjection, sources: PodEnvironment, tokens: Tokens) -> dict[str, bytes]:
+    if token := projection.get("serviceAccountToken"):
+        return {token["path"]: tokens(token).encode()}
+    if (bundle := projection.get("clusterTrustBundle")) and sources.trust_bundles is not None:
+        return {bundle["path"]: _trust_anchors(bundle, sources.trust_bundles)}
+    if (certificate := projection.get("podCertificate")) and sources.certificate is not None:
+        key, chain = sources.certificate(certificate)
+        paths = (
+            certificate.get("credentialBundlePath"),
+            certificate.get("keyPath"),
+            certificate.get("certificateChainPath"),
+        )
+        return {path: data for path, data in zip(paths, (key + chain, key, chain), strict=True) if path}
+    if projection:
+        raise ConfigError(f"projected volume source {next(iter(projection))} is not supported")
+    return {}
 
 
-def _trust_anchors(part: dict[str, Any], bundles: Sequence[dict[str, Any]]) -> bytes:
+def _trust_anchors(part: ClusterTrustBundleProjection, bundles: Sequence[ClusterTrustBundle]) -> bytes:
     """Return the distinct certificates of the selected bundles. A missing label selector selects none."""
     if "name" in part:
         selected = [bundle for bundle in bundles if bundle["metadata"]["name"] == part["name"]]
@@ -132,17 +155,19 @@ def _trust_anchors(part: dict[str, Any], bundles: Sequence[dict[str, Any]]) -> b
     )
 
 
-def common_run_as_user(pod: pods.Pod) -> int | None:
+def common_run_as_user(pod: Pod) -> int | None:
     """Return the runAsUser shared by all containers of a Pod, or None if it is unset or differs."""
     of_pod = (pod["spec"].get("securityContext") or {}).get("runAsUser")
     users = {
         (container.get("securityContext") or {}).get("runAsUser", of_pod)
-        for container in (*pods.init_containers(pod), *pods.containers(pod))
+        for container in init_and_regular_containers(pod["spec"])
     }
     return users.pop() if len(users) == 1 else None
 
 
-def _object_files(kind: str, part: dict[str, Any], mode: int, sources: PodEnvironment) -> dict[str, VolumeFile]:
+def _object_files(
+    kind: str, part: ConfigMapProjection | SecretProjection, mode: int, sources: PodEnvironment
+) -> dict[str, VolumeFile]:
     found = find_referenced_object(kind, part, sources.lookup)
     if found is None:
         return {}
@@ -159,7 +184,7 @@ def _object_files(kind: str, part: dict[str, Any], mode: int, sources: PodEnviro
     return files
 
 
-def _downward_files(pod: pods.Pod, part: dict[str, Any], mode: int, sources: PodEnvironment) -> dict[str, VolumeFile]:
+def _downward_files(pod: Pod, part: DownwardAPIProjection, mode: int, sources: PodEnvironment) -> dict[str, VolumeFile]:
     files = {}
     for item in part.get("items") or ():
         if item.get("fieldRef"):
@@ -172,16 +197,16 @@ def _downward_files(pod: pods.Pod, part: dict[str, Any], mode: int, sources: Pod
     return files
 
 
-def _with_kubelet_annotations(pod: pods.Pod) -> pods.Pod:
+def _with_kubelet_annotations(pod: Pod) -> Pod:
     """Return the Pod with the annotations that the upstream kubelet adds and exposes through the downward API.
 
     The creation time is used as the time at which the Pod was first seen, so a restart does not change the file.
     """
     metadata = pod["metadata"]
     own = {"kubernetes.io/config.seen": metadata.get("creationTimestamp") or "", "kubernetes.io/config.source": "api"}
-    return {**pod, "metadata": {**metadata, "annotations": own | pods.annotations(pod)}}
+    return {**pod, "metadata": {**metadata, "annotations": own | pods.annotations_of(pod)}}
 
 
-def _file_mode(item: Mapping[str, Any], default: int) -> int:
+def _file_mode(item: KeyToPath | DownwardAPIVolumeFile, default: int) -> int:
     """Return a file's mode, or the default if it is unset. 0 is a valid mode."""
     return default if item.get("mode") is None else int(item["mode"])

@@ -4,28 +4,32 @@ The image is resolved once per Pod, when the first container that mounts it star
 under a key derived from the Pod's UID and the volume name, so that they can be released after a crash.
 """
 
+from __future__ import annotations
+
 import os
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING
 
 from kubus.actors.kubelet.node.paths import KubeletPaths
-from kubus.actors.kubelet.pods import pod as pods
 from kubus.actors.kubelet.runtime.runtime import RuntimeDriver
 from kubus.node import mounting
 from kubus.runtime.failpoint import trigger_if_armed
 from kubus.runtime.offload import run_in_thread, run_to_completion
 from kubus.runtime.system import deletion
 
+if TYPE_CHECKING:
+    from kubus.api_types.core_v1 import Container, Pod, Volume
+
 IMAGE_VOLUME_PLUGIN_NAME = "image"
 
 
-def image_volumes_of_container(pod: pods.Pod, container: pods.ContainerDict) -> list[dict[str, Any]]:
+def image_volumes_of_container(pod: Pod, container: Container) -> list[Volume]:
     """Return the image volumes that a container mounts."""
     names = {mount["name"] for mount in container.get("volumeMounts") or ()}
     return [item for item in pod["spec"].get("volumes") or () if "image" in item and item["name"] in names]
 
 
-def image_references(pod: pods.Pod) -> list[str]:
+def image_references(pod: Pod) -> list[str]:
     """Return the image references of a Pod's image volumes."""
     sources = (volume.get("image") for volume in pod["spec"].get("volumes") or ())
     return [source["reference"] for source in sources if source and source.get("reference")]

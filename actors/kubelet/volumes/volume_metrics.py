@@ -3,9 +3,12 @@
 They are collected during the scrape, with one statvfs(2) call per PVC.
 """
 
+from __future__ import annotations
+
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
+from typing import TYPE_CHECKING
 
 from prometheus_client.core import GaugeMetricFamily, HistogramMetricFamily, Metric
 from prometheus_client.registry import Collector
@@ -14,6 +17,9 @@ from kubus.actors.kubelet.environment.files import PodFileManager
 from kubus.actors.kubelet.pods import pod as pods
 from kubus.actors.kubelet.volumes.space import file_system_usage
 from kubus.actors.kubelet.volumes.volumes import volume_plugin_name
+
+if TYPE_CHECKING:
+    from kubus.api_types.core_v1 import Pod
 
 CLAIM_LABELS = ("namespace", "persistentvolumeclaim")
 VOLUME_STATS = {
@@ -31,7 +37,7 @@ class VolumeMetrics(Collector):
     """A collector for volume metrics. `watched` returns the Pods whose volumes to report."""
 
     files: PodFileManager
-    watched: Callable[[], Iterable[pods.Pod]]
+    watched: Callable[[], Iterable[Pod]]
 
     def collect(self) -> Iterator[Metric]:
         yield self._volume_count_metric()

@@ -4,6 +4,8 @@ The state is on disk and setup is idempotent, so a restarted kubelet can resume.
 emptyDirs each get a tmpfs. Without CAP_SYS_ADMIN they are plain directories, and a warning is logged once.
 """
 
+from __future__ import annotations
+
 import asyncio
 import errno
 import os
@@ -11,7 +13,7 @@ import stat
 import time
 from collections.abc import Callable, Iterator, Mapping
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING
 
 from kubus.actors.kubelet.environment import env_files
 from kubus.actors.kubelet.environment.downward import ConfigError
@@ -25,12 +27,18 @@ from kubus.actors.kubelet.volumes.claims import VolumeLocation
 from kubus.actors.kubelet.volumes.cluster_keys import ClusterKeyMasker
 from kubus.actors.kubelet.volumes.content import Tokens
 from kubus.actors.kubelet.volumes.node_filesystem import NodeFile, NodeFilesystem
+from kubus.api.objects.pods import all_containers
 from kubus.api.quantity import bytes_of
 from kubus.node import mounting
 from kubus.runtime.failpoint import trigger_if_armed
 from kubus.runtime.histograms import DurationHistograms
 from kubus.runtime.system import deletion
 from kubus.runtime.system.user_namespace import check_not_in_memory
+
+if TYPE_CHECKING:
+    from structlog.typing import FilteringBoundLogger
+
+    from kubus.api_types.core_v1 import Container, EmptyDirVolumeSource, Pod, PodSpec, Volume, VolumeMount
 
 # Network plugins, device plugins and log collectors mount these paths, whose content need not outlive the containers.
 TRANSIENT_HOST_PATHS = ("/etc/cdi", "/etc/cni", "/var/lib/cni", "/var/lib/containerd", "/var/lib/docker")
@@ -80,7 +88,7 @@ class Volumes:
         self,
         paths: KubeletPaths,
         location_of: VolumeLocator,
-        log: Any,
+        log: FilteringBoundLogger,
         keys: ClusterKeyMasker | None = None,
         filesystem: NodeFilesystem | None = None,
     ):
@@ -94,7 +102,7 @@ class Volumes:
         self._set_up_volumes: dict[str, set[str]] = {}  # Pod UID -> volumes that this kubelet process has set up
         self.mounts_s = DurationHistograms(MOUNT_DURATION_BUCKETS_S)  # by plugin and outcome
 
-    def prepare(self, pod: pods.Pod, sources: PodEnvironment, tokens: Tokens) -> list[VolumeError]:
+    def prepare(self, pod: Pod, sources: PodEnvironment, tokens: Tokens) -> list[VolumeError]:
         """Create or update all volumes of a Pod. Raises `VolumeError` for the first one that cannot be created.
 
         An existing volume keeps its content if the update fails, and the errors for such volumes are returned.
@@ -118,17 +126,17 @@ class Volumes:
                 self.mounts_s.observe(time.perf_counter() - begun_s, volume_plugin_name(volume), status)
         return outdated
 
-    def are_projected_volumes_populated(self, pod: pods.Pod) -> bool:
+    def are_projected_volumes_populated(self, pod: Pod) -> bool:
         """Return whether every configMap, secret, downwardAPI and projected volume has been written."""
         return all(self._was_set_up(pod, item) for item in pod["spec"].get("volumes") or () if _is_projected(item))
 
-    def _was_set_up(self, pod: pods.Pod, volume: dict[str, Any]) -> bool:
+    def _was_set_up(self, pod: Pod, volume: Volume) -> bool:
         """Return whether a Pod's volume has been set up. Projected volumes are detected even after a restart."""
         if _is_projected(volume):
             return (self.path(pod, volume) / atomic.DATA_LINK_NAME).is_dir()
         return volume["name"] in self._set_up_volumes.get(pods.uid(pod), ())
 
-    def path(self, pod: pods.Pod, volume: dict[str, Any]) -> Path:
+    def path(self, pod: Pod, volume: Volume) -> Path:
         """Return a volume's path on the node."""
         if file := self._node_file(pod, volume):
             return file.path
@@ -143,7 +151,7 @@ class Volumes:
         source = next((name for name in volume if name != "name"), "none")
         raise ConfigError(f"volume source {source} is not supported on this node")
 
-    def _node_file(self, pod: pods.Pod, volume: dict[str, Any], subpath: str = "") -> NodeFile | None:
+    def _node_file(self, pod: Pod, volume: Volume, subpath: str = "") -> NodeFile | None:
         """Resolve a hostPath or local volume in the node's private file tree, if it has one. Raises ConfigError."""
         if self._filesystem is None:
             return None
@@ -151,7 +159,7 @@ class Volumes:
         if "hostPath" in volume:
             path = volume["hostPath"]["path"]
         elif location is not None and location.is_node_path:
-            path = location.path
+            path = str(location.path)
         else:
             return None
         try:
@@ -162,7 +170,7 @@ class Volumes:
             raise ConfigError(f"hostPath {path} cannot be used: {error}") from error
         return file
 
-    def _nested_node_mounts(self, file: NodeFile, outer: Mount, container: pods.ContainerDict) -> Iterator[Mount]:
+    def _nested_node_mounts(self, file: NodeFile, outer: Mount, container: Container) -> Iterator[Mount]:
         """Yield the node's mounts below a volume, except where the container mounts other volumes."""
         assert self._filesystem is not None, "only a private file tree has mounts"
         if outer.propagation is Propagation.BIDIRECTIONAL:  # they would propagate into the node's directory
@@ -177,7 +185,7 @@ class Volumes:
         except OSError as error:
             raise ConfigError(f"hostPath {file.node_path} cannot be used: {error}") from error
 
-    def needs_mount_flags(self, pod: pods.Pod) -> bool:
+    def needs_mount_flags(self, pod: Pod) -> bool:
         """Return whether one of a Pod's volumes has the noexec, nosuid or nodev flag on the host.
 
         Image volumes always have these flags. With hostIPC, the node's /dev/shm is checked too.
@@ -191,14 +199,14 @@ class Volumes:
                 sources.append(self.path(pod, volume))
         return any(mounting.has_restrictive_mount_flags(source) for source in sources)
 
-    def exists(self, pod: pods.Pod, volume: dict[str, Any]) -> bool:
+    def exists(self, pod: Pod, volume: Volume) -> bool:
         """Return whether a volume's path exists on the node."""
         try:
             return self.path(pod, volume).exists()
         except ConfigError:
             return False
 
-    def read_env_file(self, pod: pods.Pod, name: str, path: str) -> bytes | None:
+    def read_env_file(self, pod: Pod, name: str, path: str) -> bytes | None:
         """Read an env file from an emptyDir. Return None if it is missing, and raise ConfigError if it is
         unreadable.
         """
@@ -212,7 +220,7 @@ class Volumes:
         except OSError as error:
             raise ConfigError(f'can\'t read env file "{path}" of volume "{name}": {error.strerror}') from error
 
-    def mounts(self, pod: pods.Pod, container: pods.ContainerDict, variables: Mapping[str, str]) -> list[Mount]:
+    def mounts(self, pod: Pod, container: Container, variables: Mapping[str, str]) -> list[Mount]:
         """Return a container's mounts, and create the bind mounts for its subPaths."""
         volumes = {volume["name"]: volume for volume in pod["spec"].get("volumes") or ()}
         mounts = []
@@ -224,9 +232,7 @@ class Volumes:
             mounts += self._mount_volume(pod, container, volume, index, subpath)
         return mounts
 
-    def _mount_volume(
-        self, pod: pods.Pod, container: pods.ContainerDict, volume: dict[str, Any], index: int, subpath: str
-    ) -> list[Mount]:
+    def _mount_volume(self, pod: Pod, container: Container, volume: Volume, index: int, subpath: str) -> list[Mount]:
         """Return the mounts for one of a container's volumeMounts."""
         wanted, location = container["volumeMounts"][index], self._location_of(pods.uid(pod), volume["name"])
         if location is not None and location.is_block:
@@ -263,7 +269,7 @@ class Volumes:
                 mounts += self._keys.mounts_hiding_cluster_keys(Path(mount.host_path), mount.container_path)
         return mounts
 
-    def devices(self, pod: pods.Pod, container: pods.ContainerDict) -> list[Device]:
+    def devices(self, pod: Pod, container: Container) -> list[Device]:
         """Return the block devices of a container."""
         found = []
         for wanted in container.get("volumeDevices") or ():
@@ -272,7 +278,7 @@ class Volumes:
                 raise ConfigError(
                     f"volume {wanted['name']} has volumeMode Filesystem, but is specified in volumeDevices"
                 )
-            file = self._node_file(pod, wanted)
+            file = self._node_file(pod, {"name": wanted["name"]})
             is_readonly = location.readonly or (file is not None and file.mount.writers == "none")
             found.append(Device(str((file or location).path), wanted["devicePath"], "r" if is_readonly else "rwm"))
         return found
@@ -293,7 +299,7 @@ class Volumes:
         trigger_if_armed("kubelet.unmounted")
         deletion.remove_tree(root, inside=self._paths.pods)
 
-    def _prepare(self, pod: pods.Pod, volume: dict[str, Any], sources: PodEnvironment, tokens: Tokens) -> None:
+    def _prepare(self, pod: Pod, volume: Volume, sources: PodEnvironment, tokens: Tokens) -> None:
         path = self.path(pod, volume)
         if "hostPath" in volume:
             kind = volume["hostPath"].get("type") or ""
@@ -322,7 +328,7 @@ class Volumes:
         for nested in _nested_mount_paths(pod, volume["name"]):  # the runtime cannot write to a read-only volume
             mounting.create_mount_point_in_volume(path, nested)
 
-    def _apply_fs_group(self, pod: pods.Pod, volume: str) -> str:
+    def _apply_fs_group(self, pod: Pod, volume: str) -> str:
         """Apply fsGroup to a local PersistentVolume, and return a warning, if any."""
         location = self._location_of(pods.uid(pod), volume)
         if location is None or not location.is_owned:
@@ -336,7 +342,7 @@ class Volumes:
         )
 
     def _prepare_empty_dir(
-        self, path: Path, source: dict[str, Any], group: int | None, pod: pods.Pod, sources: PodEnvironment
+        self, path: Path, source: EmptyDirVolumeSource, group: int | None, pod: Pod, sources: PodEnvironment
     ) -> None:
         medium, size_bytes = source.get("medium") or "", bytes_of(source.get("sizeLimit") or 0)
         was_used = path.is_dir() and self._paths.containers(pods.uid(pod)).exists()
@@ -369,7 +375,7 @@ class Volumes:
             self._log.warning("cannot mount tmpfs; storing Secrets and memory volumes on disk", error=str(error))
 
 
-def volume_plugin_name(volume: dict[str, Any]) -> str:
+def volume_plugin_name(volume: Volume) -> str:
     """Return the volume plugin name to use in metrics."""
     if "hostPath" in volume:
         return "kubernetes.io/host-path"
@@ -381,19 +387,19 @@ def volume_plugin_name(volume: dict[str, Any]) -> str:
     )
 
 
-def memory_size_limit(pod: pods.Pod, size_bytes: int, sources: PodEnvironment) -> int:
+def memory_size_limit(pod: Pod, size_bytes: int, sources: PodEnvironment) -> int:
     """Return a tmpfs volume's size: the lowest of sizeLimit, the Pod's memory limit and allocatable memory, or 0."""
     of_node = bytes_of((sources.allocatable or {}).get("memory") or 0)
     bounds = (size_bytes, qos.pod_resources(pod).memory_limit_bytes, of_node)
     return min((bound for bound in bounds if bound), default=0)
 
 
-def huge_page_bytes(medium: str, pod: pods.Pod) -> int:
+def huge_page_bytes(medium: str, pod: Pod) -> int:
     """Return the huge page size of an emptyDir, from its medium (HugePages-2Mi) or else from the Pod's requests.
 
     Raises `ConfigError` if the Pod requests no matching size or more than one.
     """
-    owners = [*pods.all_containers(pod), pod["spec"]]
+    owners: list[Container | PodSpec] = [*all_containers(pod["spec"]), pod["spec"]]
     names = {name for owner in owners for name in (owner.get("resources") or {}).get("requests") or {}}
     requested = {
         bytes_of(name.removeprefix(qos.HUGEPAGES_RESOURCE_PREFIX))
@@ -413,7 +419,7 @@ def _check_volume_data_exists(location: VolumeLocation) -> None:
         raise ConfigError(location.if_lost)
 
 
-def _should_mount_recursive_readonly(wanted: dict[str, Any]) -> bool:
+def _should_mount_recursive_readonly(wanted: VolumeMount) -> bool:
     """Return whether to make a mount recursively read-only. Raises `ConfigError` if required but unsupported."""
     mode = wanted.get("recursiveReadOnly") or "Disabled"
     if mode == "Disabled" or not wanted.get("readOnly"):
@@ -423,29 +429,29 @@ def _should_mount_recursive_readonly(wanted: dict[str, Any]) -> bool:
     return mounting.supports_recursive_readonly()
 
 
-def _nested_mount_paths(pod: pods.Pod, volume: str) -> Iterator[str]:
+def _nested_mount_paths(pod: Pod, volume: str) -> Iterator[str]:
     """Yield the relative paths in a volume at which containers mount other volumes."""
-    for container in pods.all_containers(pod):
+    for container in all_containers(pod["spec"]):
         mounts = container.get("volumeMounts") or ()
         for outer in (_absolute_mount_path(mount) for mount in mounts if mount["name"] == volume):
             inner = (_absolute_mount_path(mount) for mount in mounts)
             yield from (path.removeprefix(f"{outer}/") for path in inner if path.startswith(f"{outer}/"))
 
 
-def _absolute_mount_path(mount: dict[str, Any]) -> str:
+def _absolute_mount_path(mount: VolumeMount) -> str:
     return os.path.normpath(os.path.join("/", mount["mountPath"]))
 
 
-def _is_projected(volume: dict[str, Any]) -> bool:
+def _is_projected(volume: Volume) -> bool:
     """Return whether the volume is a configMap, secret, downwardAPI or projected volume."""
     return any(source in volume for source in content.CONTENT_SOURCES)
 
 
-def _is_privileged(container: pods.ContainerDict) -> bool:
+def _is_privileged(container: Container) -> bool:
     return bool((container.get("securityContext") or {}).get("privileged"))
 
 
-def _build_mount(wanted: dict[str, Any], source: Path, is_readonly: bool = False) -> Mount:
+def _build_mount(wanted: VolumeMount, source: Path, is_readonly: bool = False) -> Mount:
     return Mount(
         host_path=str(source),
         container_path=wanted["mountPath"] if wanted["mountPath"].startswith("/") else f"/{wanted['mountPath']}",

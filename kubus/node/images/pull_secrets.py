@@ -8,7 +8,7 @@ import base64
 import binascii
 import fnmatch
 import json
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from typing import Any
 
 from kubus.node.images.image_names import DEFAULT_REGISTRY, full_repository_of
@@ -22,7 +22,7 @@ _SECRET_TYPE_BY_DATA_KEY = {
 }
 
 
-def credentials_for_image(reference: str, secrets: Iterable[dict[str, Any]]) -> list[ImageAuth]:
+def credentials_for_image(reference: str, secrets: Iterable[Mapping[str, Any]]) -> list[ImageAuth]:
     """Return the matching credentials for an image, most specific first. Malformed Secrets are skipped."""
     image = full_repository_of(reference)
     found: list[tuple[str, ImageAuth]] = []
@@ -39,7 +39,7 @@ def credentials_for_image(reference: str, secrets: Iterable[dict[str, Any]]) -> 
     return [auth for _, auth in sorted(found, key=lambda item: item[0], reverse=True)]
 
 
-def _credentials_by_server(secret: dict[str, Any]) -> dict[str, dict[str, Any]]:
+def _credentials_by_server(secret: Mapping[str, Any]) -> dict[str, dict[str, Any]]:
     """Return the credentials by server from a dockerconfigjson or dockercfg Secret."""
     data = secret.get("data") or {}
     for key, kind in _SECRET_TYPE_BY_DATA_KEY.items():
@@ -74,7 +74,7 @@ def _server_matches_image(where: str, image: str) -> bool:
     )
 
 
-def _parse_auth(secret: dict[str, Any], entry: dict[str, Any]) -> ImageAuth:
+def _parse_auth(secret: Mapping[str, Any], entry: dict[str, Any]) -> ImageAuth:
     """Return the credentials in a Docker config entry, without its server address, which the runtime could reject."""
     username, password = str(entry.get("username") or ""), str(entry.get("password") or "")
     if entry.get("auth"):

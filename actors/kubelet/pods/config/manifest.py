@@ -5,20 +5,29 @@ invalid file is rejected with the location of the error instead of crashing the 
 remaining fields when the mirror Pod is created.
 """
 
+from __future__ import annotations
+
 import hashlib
 from collections.abc import Iterator
 from itertools import chain
-from typing import Annotated, Any, Literal
+from typing import TYPE_CHECKING, Annotated, Any, Literal
 
 import msgspec
 
 from kubus.actors.kubelet.pods import pod as pods
 from kubus.actors.kubelet.pods.pod import CONFIG_HASH, CONFIG_SOURCE, FILE_CONFIG_SOURCE
 from kubus.api import names
+from kubus.api.meta import deep_copy
+from kubus.api.objects.container_defaults import default_requests_to_limits
+from kubus.api.objects.pods import all_containers, init_and_regular_containers
 from kubus.api.quantity import parse_quantity
 from kubus.runtime.user_files.documents import SETTINGS, Document, Rules, parse_document, parse_key_path
 from kubus.runtime.user_files.files import UserFileError, Warn, log_warning
 from kubus.thread_safety import prepared
+
+if TYPE_CHECKING:
+    from kubus.api_types import core_v1
+    from kubus.api_types.core_v1 import Pod
 
 _RULES = Rules(SETTINGS.limits, SETTINGS.line_depth)  # the lower limits, because the kubelet's event loop parses
 MAX_MANIFEST_BYTES = _RULES.limits.max_bytes
@@ -307,7 +316,7 @@ class Manifest(msgspec.Struct, rename="camel"):
     spec: PodSpec
 
 
-def read_manifest(data: bytes, path: str, node: str, warn: Warn = log_warning) -> pods.Pod:
+def read_manifest(data: bytes, path: str, node: str, warn: Warn = log_warning) -> Pod:
     """Parse a static Pod manifest. The node name is appended to the Pod name, and the UID is a hash of the file."""
     try:
         document = parse_document(data, path, _RULES)
@@ -315,8 +324,8 @@ def read_manifest(data: bytes, path: str, node: str, warn: Warn = log_warning) -
     except UserFileError as error:
         raise InvalidManifestError(str(error)) from error
     document.warn_about_duplicates(warn)
-    pod = document.value
-    metadata, spec = dict(pod["metadata"]), dict(pod["spec"])
+    pod: Pod = document.value
+    metadata, spec = pod["metadata"].copy(), pod["spec"].copy()
     digest = hashlib.md5(f"{node}\0{path}\0".encode() + data, usedforsecurity=False).hexdigest()
     metadata |= {
         "name": f"{metadata['name']}-{node}",
@@ -362,13 +371,13 @@ def _validation_errors(shape: Manifest, node: str) -> Iterator[str]:
             yield f"{name}: {error}"
 
 
-def _reference_errors(pod: pods.Pod) -> Iterator[str]:
+def _reference_errors(pod: Pod) -> Iterator[str]:
     """Yield an error for each reference to an API object, because static Pods must run without the API server."""
     for where in _api_references(pod):
         yield f"{where} references an API object, which static Pods cannot do"
 
 
-def _api_references(pod: pods.Pod) -> Iterator[str]:
+def _api_references(pod: Pod) -> Iterator[str]:
     """Yield the paths of the Pod fields that reference API objects."""
     spec = pod["spec"]
     if spec.get("ephemeralContainers"):
@@ -379,7 +388,7 @@ def _api_references(pod: pods.Pod) -> Iterator[str]:
         yield from (f"volumes[{volume['name']}].{source}" for source in API_VOLUME_SOURCES if source in volume)
         for part in (volume.get("projected") or {}).get("sources") or ():
             yield from (f"volumes[{volume['name']}].projected.{kind}" for kind in API_PROJECTED_SOURCES if kind in part)
-    for container in pods.all_containers(pod):
+    for container in all_containers(pod["spec"]):
         where = f"containers[{container['name']}]"
         if container.get("envFrom"):
             yield f"{where}.envFrom"
@@ -388,7 +397,7 @@ def _api_references(pod: pods.Pod) -> Iterator[str]:
             yield from (f"{where}.env[{variable['name']}].{kind}" for kind in API_ENV_SOURCES if kind in source)
 
 
-def _apply_defaults(spec: dict[str, Any], node: str) -> None:
+def _apply_defaults(spec: core_v1.PodSpec, node: str) -> None:
     """Apply the API server defaults that the kubelet relies on."""
     spec["nodeName"] = node
     spec.setdefault("restartPolicy", "Always")
@@ -396,5 +405,10 @@ def _apply_defaults(spec: dict[str, Any], node: str) -> None:
     tolerations = list(spec.get("tolerations") or ())
     spec["tolerations"] = [*tolerations, {"operator": "Exists", "effect": "NoExecute"}]
     spec["priority"] = spec.get("priority") or 0
-    for name in ("serviceAccountName", "serviceAccount", "affinity"):
-        spec.pop(name, None)
+    spec.pop("serviceAccountName", None)
+    spec.pop("serviceAccount", None)
+    spec.pop("affinity", None)
+    for container in init_and_regular_containers(spec):
+        if container.get("resources"):
+            container["resources"] = deep_copy(container["resources"])  # a YAML alias may share the requests
+            default_requests_to_limits(container["resources"])

@@ -5,51 +5,63 @@ mirror Pod to make each static Pod visible in the API, and recreates it if it is
 the Kubernetes documentation.
 """
 
+from __future__ import annotations
+
 import asyncio
 from collections.abc import Callable
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Final
 
 from kubus.actors.kubelet.pods import pod as pods
 from kubus.actors.kubelet.pods.config.manifest import MAX_MANIFEST_BYTES, InvalidManifestError, read_manifest
-from kubus.actors.kubelet.pods.pod import CONFIG_MIRROR
+from kubus.actors.kubelet.resources import PODS
 from kubus.api.client import ApiClient
 from kubus.api.errors import ApiError
-from kubus.api.meta import deep_copy, key_of, split_key
+from kubus.api.meta import deep_copy, is_terminating, key_of, split_key
+from kubus.api.objects.pods import MIRROR_ANNOTATION
 from kubus.bus import BusError
 from kubus.runtime.retry_log import RetryLog
 from kubus.runtime.user_files.files import UserFileError, find_files, read_bytes
 
+if TYPE_CHECKING:
+    from structlog.typing import FilteringBoundLogger
+
+    from kubus.api_types.core_v1 import Node, Pod, PodSpec
+    from kubus.api_types.meta_v1 import ObjectMeta
+
 POLL_INTERVAL_S = 1.0  # the polling interval for the manifest directory
-MIRRORED_METADATA = ("uid", "resourceVersion", "generation")
+MIRRORED_METADATA: Final = ("uid", "resourceVersion", "generation")
 
-PodChanged = Callable[[str, pods.Pod | None, pods.Pod | None], None]
+PodChanged = Callable[[str, "Pod | None", "Pod | None"], None]
 
 
-def build_mirror_pod(pod: pods.Pod, node: dict[str, Any] | None) -> pods.Pod:
+def build_mirror_pod(pod: Pod, node: Node | None) -> Pod:
     """Return the mirror Pod for a static Pod."""
     metadata = pod["metadata"]
-    own: dict[str, Any] = {field: metadata[field] for field in ("name", "namespace", "labels") if metadata.get(field)}
-    own["annotations"] = {**metadata["annotations"], CONFIG_MIRROR: pods.uid(pod)}
+    own: ObjectMeta = {"name": metadata["name"], "namespace": metadata["namespace"]}
+    if metadata.get("labels"):
+        own["labels"] = metadata["labels"]
+    own["annotations"] = {**metadata["annotations"], MIRROR_ANNOTATION: pods.uid(pod)}
     if node is not None:
         own["ownerReferences"] = [
             {"apiVersion": "v1", "kind": "Node", "name": node["metadata"]["name"], "uid": node["metadata"]["uid"],
              "controller": True}
         ]  # fmt: skip
-    spec = {name: value for name, value in deep_copy(pod["spec"]).items() if name != "priority" or value}
+    spec: PodSpec = deep_copy(pod["spec"])
+    if not spec.get("priority"):
+        spec.pop("priority", None)
     return {"kind": "Pod", "apiVersion": "v1", "metadata": own, "spec": spec}
 
 
-def with_mirror_uid_and_status(pod: pods.Pod, mirror: pods.Pod | None) -> pods.Pod:
+def with_mirror_uid_and_status(pod: Pod, mirror: Pod | None) -> Pod:
     """Return a static Pod with the identity and status of its mirror Pod, to which status updates are written."""
     if mirror is None:
         return pod
-    there = {field: mirror["metadata"][field] for field in MIRRORED_METADATA if field in mirror["metadata"]}
-    return {**pod, "metadata": {**pod["metadata"], **there}, "status": mirror.get("status") or {}}
-
-
-def is_mirror(pod: pods.Pod) -> bool:
-    return CONFIG_MIRROR in pods.annotations(pod)
+    metadata = pod["metadata"].copy()
+    for field in MIRRORED_METADATA:
+        if field in mirror["metadata"]:
+            metadata[field] = mirror["metadata"][field]
+    return {**pod, "metadata": metadata, "status": mirror.get("status") or {}}
 
 
 class StaticPods:
@@ -58,15 +70,15 @@ class StaticPods:
         directory: Path,
         node: str,
         api: ApiClient,
-        mirrors: Callable[[], list[pods.Pod] | None],
-        node_object: Callable[[], dict[str, Any] | None],
+        mirrors: Callable[[], list[Pod] | None],
+        node_object: Callable[[], Node | None],
         changed: PodChanged,
-        log: Any,
+        log: FilteringBoundLogger,
     ):
         """Manage the static Pods in `directory`. `mirrors` returns their mirror Pods, or None before the first list."""
         self._directory, self._node, self._api = directory, node, api
         self._mirrors, self._node_object, self._changed, self._log = mirrors, node_object, changed, log
-        self._pods: dict[str, pods.Pod] = {}  # static Pods by key, not merged with their mirror Pods
+        self._pods: dict[str, Pod] = {}  # static Pods by key, not merged with their mirror Pods
         self._logged_errors: dict[str, str] = {}  # path -> last logged error
         self._logged_warnings: set[str] = set()  # of the last scan
         self._wake = asyncio.Event()
@@ -89,10 +101,14 @@ class StaticPods:
             except TimeoutError:
                 continue
 
-    def on_mirror_pod_changed(self, key: str, mirror: pods.Pod | None) -> None:
+    def on_mirror_pod_changed(self, key: str, mirror: Pod | None) -> None:
         """Handle a watch event for a mirror Pod."""
         pod = self._pods.get(key)
-        if pod is not None and mirror is not None and pods.annotations(mirror).get(CONFIG_MIRROR) == pods.uid(pod):
+        if (
+            pod is not None
+            and mirror is not None
+            and pods.annotations_of(mirror).get(MIRROR_ANNOTATION) == pods.uid(pod)
+        ):
             self._changed(key, pod, with_mirror_uid_and_status(pod, mirror))
         self._wake.set()
 
@@ -110,8 +126,8 @@ class StaticPods:
                 self._log.info("loaded a static pod manifest", pod=key)
                 self._changed(key, before, with_mirror_uid_and_status(pod, self._find_mirror_pod(pod)))
 
-    def _read_manifests(self) -> dict[str, pods.Pod]:
-        found: dict[str, pods.Pod] = {}
+    def _read_manifests(self) -> dict[str, Pod]:
+        found: dict[str, Pod] = {}
         warnings: list[str] = []
         for path in self._find_manifests(warnings):
             try:
@@ -141,9 +157,9 @@ class StaticPods:
 
     # -- mirrors
 
-    def _find_mirror_pod(self, pod: pods.Pod) -> pods.Pod | None:
+    def _find_mirror_pod(self, pod: Pod) -> Pod | None:
         for mirror in self._mirrors() or ():
-            if key_of(mirror) == key_of(pod) and pods.annotations(mirror).get(CONFIG_MIRROR) == pods.uid(pod):
+            if key_of(mirror) == key_of(pod) and pods.annotations_of(mirror).get(MIRROR_ANNOTATION) == pods.uid(pod):
                 return mirror
         return None
 
@@ -155,25 +171,25 @@ class StaticPods:
         known = {key_of(mirror): mirror for mirror in there}
         for key, mirror in known.items():
             pod = self._pods.get(key)
-            outdated = pod is None or pods.annotations(mirror)[CONFIG_MIRROR] != pods.uid(pod)
-            if outdated or pods.is_deleting(mirror):
+            outdated = pod is None or pods.annotations_of(mirror)[MIRROR_ANNOTATION] != pods.uid(pod)
+            if outdated or is_terminating(mirror):
                 await self._delete_mirror_pod(mirror)
         for key, pod in list(self._pods.items()):
             if key not in known:
                 await self._create_mirror_pod(pod)
 
-    async def _create_mirror_pod(self, pod: pods.Pod) -> None:
+    async def _create_mirror_pod(self, pod: Pod) -> None:
         namespace, _ = split_key(key_of(pod))
         try:
-            await self._api.create("pods", build_mirror_pod(pod, self._node_object()), namespace)
+            await self._api.create(PODS, build_mirror_pod(pod, self._node_object()), namespace)
         except ApiError as error:
             if error.reason != "AlreadyExists":
                 raise
 
-    async def _delete_mirror_pod(self, mirror: pods.Pod) -> None:
+    async def _delete_mirror_pod(self, mirror: Pod) -> None:
         uid = mirror["metadata"]["uid"]
         try:
-            await self._api.delete("pods", pods.name(mirror), pods.namespace(mirror), uid=uid, grace_period_s=0)
+            await self._api.delete(PODS, pods.name(mirror), pods.namespace(mirror), uid=uid, grace_period_s=0)
         except ApiError as error:
             if error.reason not in ("NotFound", "Conflict"):
                 raise

@@ -7,8 +7,10 @@ probe or a container exit. Deleted and finished Pods are terminated by `pod_work
 The rules follow the Kubernetes Pod lifecycle documentation, KEP-753 (sidecars) and KEP-277 (ephemeral containers).
 """
 
+from __future__ import annotations
+
 from collections.abc import Mapping
-from typing import Any
+from typing import TYPE_CHECKING
 
 from msgspec import Struct, field
 from msgspec.structs import replace
@@ -22,6 +24,11 @@ from kubus.actors.kubelet.pods.kuberuntime.restart_rules import (
     should_restart_after_kill,
 )
 from kubus.actors.kubelet.runtime.runtime import CONTAINER_HASH, RESTART_COUNT, ContainerState, ContainerStatus
+from kubus.api.objects.pods import all_containers, is_sidecar
+
+if TYPE_CHECKING:
+    from kubus.api_types import core_v1
+    from kubus.api_types.core_v1 import Container, Pod
 
 NS_PER_S = 1_000_000_000
 EXITED_CONTAINERS_KEPT = 1  # the last dead instance of a container stays, for `logs --previous` and lastState
@@ -82,7 +89,7 @@ class PodActions(Struct, frozen=True):
 
 
 def compute_pod_actions(
-    pod: pods.Pod, runtime: PodRuntime, healths: HealthByContainerId, backoff: Backoff, now_s: float
+    pod: Pod, runtime: PodRuntime, healths: HealthByContainerId, backoff: Backoff, now_s: float
 ) -> PodActions:
     """Return the actions that move the Pod toward its spec. Does not modify `backoff`."""
     planner = _ActionPlanner(pod, runtime, healths)
@@ -96,7 +103,7 @@ def compute_pod_actions(
 class _ActionPlanner:
     """The state of one `compute_pod_actions` call, which collects the containers to start and kill."""
 
-    def __init__(self, pod: pods.Pod, runtime: PodRuntime, healths: HealthByContainerId):
+    def __init__(self, pod: Pod, runtime: PodRuntime, healths: HealthByContainerId):
         self.pod, self.runtime, self.healths = pod, runtime, healths
         self.policy = pods.restart_policy(pod)
         self.all_restart_ns = last_restart_all_containers_time_ns(pod, runtime)
@@ -133,7 +140,7 @@ class _ActionPlanner:
             start=tuple(self._build_start_action(item) for item in first),
         )
 
-    def _has_exited_permanently(self, container: pods.ContainerDict) -> bool:
+    def _has_exited_permanently(self, container: Container) -> bool:
         status = self.runtime.newest_instance(container["name"])
         return has_exited(status) and not self._should_restart(container, status)
 
@@ -171,7 +178,7 @@ class _ActionPlanner:
         status = self.runtime.newest_instance(name)
         return status if status is not None and status.container.created_ns > self.all_restart_ns else None
 
-    def _plan_regular_container(self, container: pods.ContainerDict) -> bool:
+    def _plan_regular_container(self, container: Container) -> bool:
         """Compute the actions for a regular container. Return whether it is running or will run."""
         status = self._newest_instance(container["name"])
         if status is None or not is_alive(status):
@@ -182,7 +189,7 @@ class _ActionPlanner:
         self._plan_kill_if_needed(container, status, restart=should_restart_after_kill(self.pod, container))
         return True
 
-    def _plan_kill_if_needed(self, container: pods.ContainerDict, status: ContainerStatus, restart: bool) -> None:
+    def _plan_kill_if_needed(self, container: Container, status: ContainerStatus, restart: bool) -> None:
         """Schedule a kill, and possibly a restart, if a container is in an unknown state, outdated or unhealthy."""
         name, running = container["name"], status.container
         health = self.healths.get(running.id)
@@ -207,7 +214,7 @@ class _ActionPlanner:
         inits = pods.init_containers(self.pod)
         initialized = self._was_initialized()
         for container in inits:
-            if pods.is_sidecar(container):
+            if is_sidecar(container):
                 if not self._plan_sidecar(container) and not initialized:
                     return "incomplete"
             elif not initialized:
@@ -227,7 +234,7 @@ class _ActionPlanner:
             for item in self.runtime.containers
         )
 
-    def _plan_init_container(self, container: pods.ContainerDict) -> str:
+    def _plan_init_container(self, container: Container) -> str:
         status = self._container_status_in_current_sandbox(container)
         if has_succeeded(status):
             return "complete"
@@ -242,7 +249,7 @@ class _ActionPlanner:
         self._schedule_start(container)
         return "incomplete"
 
-    def _plan_sidecar(self, container: pods.ContainerDict) -> bool:
+    def _plan_sidecar(self, container: Container) -> bool:
         """Compute the actions for a sidecar. Return whether it has started, which the next container waits for."""
         status = self._container_status_in_current_sandbox(container)
         if status is None or not is_alive(status):
@@ -255,7 +262,7 @@ class _ActionPlanner:
         health = self.healths.get(status.container.id)
         return health.started if health is not None else not container.get("startupProbe")
 
-    def _container_status_in_current_sandbox(self, container: pods.ContainerDict) -> ContainerStatus | None:
+    def _container_status_in_current_sandbox(self, container: Container) -> ContainerStatus | None:
         status, sandbox = self._newest_instance(container["name"]), self.runtime.sandbox
         if status is None or sandbox is None or status.container.sandbox_id != sandbox.sandbox.id:
             return None
@@ -263,16 +270,16 @@ class _ActionPlanner:
 
     # -- starting
 
-    def _should_restart(self, container: pods.ContainerDict, status: ContainerStatus | None) -> bool:
+    def _should_restart(self, container: Container, status: ContainerStatus | None) -> bool:
         """Return whether a container should restart. A container that is missing from the runtime counts as failed."""
         return should_restart_after_exit(self.pod, container, 1 if status is None else status.exit_code)
 
-    def _build_start_action(self, container: pods.ContainerDict) -> StartContainerAction:
+    def _build_start_action(self, container: Container) -> StartContainerAction:
         name = container["name"]
         newest = self.runtime.newest_instance(name)
         return StartContainerAction(name, next_restart_count(newest, self.recorded.get(name)), newest)
 
-    def _schedule_start(self, container: pods.ContainerDict) -> None:
+    def _schedule_start(self, container: Container) -> None:
         created = self._container_status_in_current_sandbox(container)
         start = self._build_start_action(container)
         if created is not None and _is_created_but_not_started(container, created):
@@ -286,7 +293,7 @@ def restart_count_of(status: ContainerStatus) -> int:
     return int(text) if text.isdigit() else status.container.attempt
 
 
-def next_restart_count(newest: ContainerStatus | None, recorded: dict[str, Any] | None) -> int:
+def next_restart_count(newest: ContainerStatus | None, recorded: core_v1.ContainerStatus | None) -> int:
     """Return the restart count for a container's next instance. Instances that never started do not count.
 
     `recorded` is the container's status in the API.
@@ -300,12 +307,12 @@ def next_restart_count(newest: ContainerStatus | None, recorded: dict[str, Any] 
     return max(counts, default=0)
 
 
-def _has_outdated_spec(container: pods.ContainerDict, status: ContainerStatus) -> bool:
+def _has_outdated_spec(container: Container, status: ContainerStatus) -> bool:
     container_hash = status.container.annotations.get(CONTAINER_HASH)
     return container_hash is not None and container_hash != pods.container_hash(container)
 
 
-def _is_created_but_not_started(container: pods.ContainerDict, status: ContainerStatus) -> bool:
+def _is_created_but_not_started(container: Container, status: ContainerStatus) -> bool:
     """Return whether an up-to-date instance was created but has not started.
 
     The kubelet or runtime crashed between the two calls, or the start is in progress. Creating another instance could
@@ -315,7 +322,7 @@ def _is_created_but_not_started(container: pods.ContainerDict, status: Container
     return is_fresh and not _has_outdated_spec(container, status)
 
 
-def _add_container_removals(pod: pods.Pod, runtime: PodRuntime, actions: PodActions) -> PodActions:
+def _add_container_removals(pod: Pod, runtime: PodRuntime, actions: PodActions) -> PodActions:
     """Return `actions` plus the removal of old exited containers and of replaced containers that never started."""
     starting = {item.name for item in actions.start}
     adopted = {item.adopts for item in actions.start}
@@ -329,10 +336,10 @@ def _add_container_removals(pod: pods.Pod, runtime: PodRuntime, actions: PodActi
     return replace(actions, remove=tuple(sorted(remove))) if remove else actions
 
 
-def _apply_backoff(pod: pods.Pod, actions: PodActions, backoff: Backoff, now_s: float) -> PodActions:
+def _apply_backoff(pod: Pod, actions: PodActions, backoff: Backoff, now_s: float) -> PodActions:
     """Postpone the planned starts of containers that are in CrashLoopBackOff."""
     delayed: dict[str, float] = {}
-    named = {container["name"]: container for container in pods.all_containers(pod)} if actions.start else {}
+    named = {container["name"]: container for container in all_containers(pod["spec"])} if actions.start else {}
     for item in actions.start:
         if item.replaces is None or item.replaces.container.state is ContainerState.CREATED:
             continue
@@ -349,12 +356,12 @@ def exit_time_s(status: ContainerStatus, now_s: float) -> float:
     return min(status.finished_ns / NS_PER_S, now_s) if has_exited(status) else now_s
 
 
-def backoff_key(pod: pods.Pod, container_name: str) -> str:
+def backoff_key(pod: Pod, container_name: str) -> str:
     """Return a container's backoff key. It depends on the image, so that a new image starts without delay."""
     return _backoff_key(pod, pods.find_container(pod, container_name) or {"name": container_name})
 
 
-def _backoff_key(pod: pods.Pod, container: pods.ContainerDict) -> str:
+def _backoff_key(pod: Pod, container: Container) -> str:
     return f"{backoff_prefix(pods.uid(pod))}{container['name']}/{pods.container_hash(container)}"
 
 

@@ -1,8 +1,11 @@
 """Pure functions that build sandbox and container specs from a Pod. The caller supplies environment and mounts."""
 
+from __future__ import annotations
+
 from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 from kubus.actors.kubelet.environment.environment import expand_variables_in_list
 from kubus.actors.kubelet.pods import pod as pods
@@ -35,6 +38,10 @@ from kubus.actors.kubelet.runtime.runtime import (
     Resources,
     SandboxSpec,
 )
+from kubus.api.objects.pods import all_containers, is_sidecar
+
+if TYPE_CHECKING:
+    from kubus.api_types.core_v1 import Container, Pod
 
 MAX_HOSTNAME_LENGTH = 63  # Kubernetes truncates Pod hostnames to this length; the kernel allows 64
 DEFAULT_TERMINATION_LOG_PATH = "/dev/termination-log"
@@ -55,7 +62,7 @@ class NodeSettings:
     is_simulated: bool = False  # its specs omit the settings that only real processes need
 
 
-def log_directory(logs_root: Path, pod: pods.Pod) -> Path:
+def log_directory(logs_root: Path, pod: Pod) -> Path:
     """Return a Pod's log directory. Log collectors identify the Pod by its name."""
     return logs_root / f"{pods.namespace(pod)}_{pods.name(pod)}_{pods.uid(pod)}"
 
@@ -64,7 +71,7 @@ def log_path(container_name: str, restart_count: int) -> str:
     return f"{container_name}/{restart_count}.log"
 
 
-def hostname_of(pod: pods.Pod, domain: str) -> str:
+def hostname_of(pod: Pod, domain: str) -> str:
     """Return the hostname that the Pod's processes see."""
     if pod["spec"].get("hostnameOverride"):
         return str(pod["spec"]["hostnameOverride"])
@@ -75,7 +82,7 @@ def hostname_of(pod: pods.Pod, domain: str) -> str:
     return hostname
 
 
-def fqdn_of(pod: pods.Pod, domain: str) -> str:
+def fqdn_of(pod: Pod, domain: str) -> str:
     """Return the Pod's FQDN, or an empty string if it has no subdomain or overrides its hostname."""
     subdomain = pod["spec"].get("subdomain")
     if not subdomain or pod["spec"].get("hostnameOverride"):
@@ -85,7 +92,7 @@ def fqdn_of(pod: pods.Pod, domain: str) -> str:
 
 
 def sandbox_spec(
-    pod: pods.Pod,
+    pod: Pod,
     attempt: int,
     dns: Dns | None,
     logs: Path,
@@ -94,7 +101,7 @@ def sandbox_spec(
     needs_mount_flags: bool = False,
     first_host_id: int = 0,
 ) -> SandboxSpec:
-    spec, annotations = pod["spec"], pods.annotations(pod) | {OWNER_ANNOTATION: node.owner}
+    spec, annotations = pod["spec"], pods.annotations_of(pod) | {OWNER_ANNOTATION: node.owner}
     network = NamespaceMode.NODE if pods.is_host_network(pod) else NamespaceMode.POD
     if node.is_simulated:
         identity = pods.name(pod), pods.namespace(pod), pods.uid(pod), attempt
@@ -130,8 +137,8 @@ def sandbox_spec(
 
 
 def container_spec(
-    pod: pods.Pod,
-    container: pods.ContainerDict,
+    pod: Pod,
+    container: Container,
     restart_count: int,
     image: Image,
     env: Sequence[tuple[str, str]],
@@ -174,18 +181,18 @@ def container_spec(
     )
 
 
-def _runs_to_completion(pod: pods.Pod, container: pods.ContainerDict) -> bool:
+def _runs_to_completion(pod: Pod, container: Container) -> bool:
     owners = pod["metadata"].get("ownerReferences") or ()
     of_job = any(owner["kind"] == "Job" for owner in owners)
-    return of_job or (container in pods.init_containers(pod) and not pods.is_sidecar(container))
+    return of_job or (container in pods.init_containers(pod) and not is_sidecar(container))
 
 
-def _pod_labels(pod: pods.Pod) -> dict[str, str]:
+def _pod_labels(pod: Pod) -> dict[str, str]:
     return {POD_NAME_LABEL: pods.name(pod), POD_NAMESPACE_LABEL: pods.namespace(pod), POD_UID_LABEL: pods.uid(pod)}
 
 
-def host_port_mappings(pod: pods.Pod) -> tuple[PortMapping, ...]:
-    ports = [port for item in pods.all_containers(pod) for port in item.get("ports") or () if port.get("hostPort")]
+def host_port_mappings(pod: Pod) -> tuple[PortMapping, ...]:
+    ports = [port for item in all_containers(pod["spec"]) for port in item.get("ports") or () if port.get("hostPort")]
     return tuple(
         PortMapping(port.get("protocol") or "TCP", port["containerPort"], port["hostPort"], port.get("hostIP") or "")
         for port in ports

@@ -5,25 +5,31 @@ all containers, including init containers, in the existing sandbox. Instances cr
 then ignored (see `last_restart_all_containers_time_ns`). See KEP-5307 and KEP-5532.
 """
 
-from typing import Any
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
 
 from kubus.actors.kubelet.pods import pod as pods
 from kubus.actors.kubelet.pods.kuberuntime.observed import PodRuntime, has_exited
+from kubus.api.objects.pods import init_and_regular_containers
+
+if TYPE_CHECKING:
+    from kubus.api_types.core_v1 import Container, ContainerRestartRuleOnExitCodes, Pod
 
 RESTART, RESTART_ALL = "Restart", "RestartAllContainers"
 
 
-def effective_restart_policy(pod: pods.Pod, container: pods.ContainerDict) -> str:
+def effective_restart_policy(pod: Pod, container: Container) -> str:
     """Return a container's effective restart policy. Not valid for ephemeral containers."""
     return str(container.get("restartPolicy") or pods.restart_policy(pod))
 
 
-def should_restart_after_kill(pod: pods.Pod, container: pods.ContainerDict) -> bool:
+def should_restart_after_kill(pod: Pod, container: Container) -> bool:
     """Return whether a container restarts after the kubelet kills it, for example for a failed probe."""
     return effective_restart_policy(pod, container) != "Never"
 
 
-def should_restart_after_exit(pod: pods.Pod, container: pods.ContainerDict, exit_code: int) -> bool:
+def should_restart_after_exit(pod: Pod, container: Container, exit_code: int) -> bool:
     """Return whether a container restarts after exiting with `exit_code`. The first matching rule decides."""
     if matching_rule_action(container, exit_code) in (RESTART, RESTART_ALL):
         return True
@@ -31,7 +37,7 @@ def should_restart_after_exit(pod: pods.Pod, container: pods.ContainerDict, exit
     return policy == "Always" or (policy == "OnFailure" and exit_code != 0)
 
 
-def matching_rule_action(container: pods.ContainerDict, exit_code: int) -> str:
+def matching_rule_action(container: Container, exit_code: int) -> str:
     """Return the action of the first restart rule that matches the exit code, or an empty string."""
     for rule in container.get("restartPolicyRules") or ():
         if _matches_exit_code(rule.get("exitCodes") or {}, exit_code):
@@ -39,10 +45,10 @@ def matching_rule_action(container: pods.ContainerDict, exit_code: int) -> str:
     return ""
 
 
-def last_restart_all_containers_time_ns(pod: pods.Pod, runtime: PodRuntime) -> int:
+def last_restart_all_containers_time_ns(pod: Pod, runtime: PodRuntime) -> int:
     """Return the time of the last exit in this sandbox that triggered RestartAllContainers, or 0."""
     sandbox = runtime.sandbox
-    ruled = [item for item in (*pods.init_containers(pod), *pods.containers(pod)) if item.get("restartPolicyRules")]
+    ruled = [item for item in init_and_regular_containers(pod["spec"]) if item.get("restartPolicyRules")]
     ends = (
         status.finished_ns
         for container in ruled
@@ -55,13 +61,13 @@ def last_restart_all_containers_time_ns(pod: pods.Pod, runtime: PodRuntime) -> i
     return max(ends, default=0)
 
 
-def has_restart_all_containers_rule(pod: pods.Pod) -> bool:
+def has_restart_all_containers_rule(pod: Pod) -> bool:
     """Return whether any container of the Pod has a RestartAllContainers rule."""
-    every = (*pods.init_containers(pod), *pods.containers(pod))
+    every = init_and_regular_containers(pod["spec"])
     return any(rule.get("action") == RESTART_ALL for item in every for rule in item.get("restartPolicyRules") or ())
 
 
-def is_restarting_all_containers(pod: pods.Pod, runtime: PodRuntime) -> bool:
+def is_restarting_all_containers(pod: Pod, runtime: PodRuntime) -> bool:
     """Return whether RestartAllContainers was triggered and no container has been created since."""
     since_ns = last_restart_all_containers_time_ns(pod, runtime)
     ephemeral = {item["name"] for item in pods.ephemeral_containers(pod)}
@@ -69,6 +75,6 @@ def is_restarting_all_containers(pod: pods.Pod, runtime: PodRuntime) -> bool:
     return since_ns > 0 and all(item.created_ns <= since_ns for item in made)
 
 
-def _matches_exit_code(codes: dict[str, Any], exit_code: int) -> bool:
+def _matches_exit_code(codes: ContainerRestartRuleOnExitCodes, exit_code: int) -> bool:
     listed = exit_code in (codes.get("values") or ())
     return listed if codes.get("operator") == "In" else not listed

@@ -1,13 +1,19 @@
 """Explains why a Pod cannot run in a rootless cluster, where the container runtime would only report an errno."""
 
+from __future__ import annotations
+
 from dataclasses import dataclass
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 from kubus.actors.kubelet.environment.downward import ConfigError
-from kubus.actors.kubelet.pods import pod as pods
 from kubus.actors.kubelet.pods.kuberuntime.security import sandbox_security
 from kubus.actors.kubelet.runtime.runtime import ContainerSecurity
+from kubus.api.objects.pods import init_and_regular_containers
 from kubus.runtime.system.user_namespace import is_rootless
+
+if TYPE_CHECKING:
+    from kubus.api_types.core_v1 import Pod
 
 
 class RootlessLimitError(ConfigError):
@@ -21,7 +27,7 @@ class RootlessLimits:
     max_user_id: int
     max_group_id: int
 
-    def check_pod(self, pod: pods.Pod) -> None:
+    def check_pod(self, pod: Pod) -> None:
         """Raise RootlessLimitError if the Pod's volumes or its sandbox cannot be created."""
         if pod["spec"].get("hostPID"):
             raise RootlessLimitError(
@@ -33,7 +39,7 @@ class RootlessLimits:
                 "a rootless cluster does not support hostUsers: false; remove that field, or run Kubus as root"
             )
         self.check_ids(sandbox_security(pod))
-        for container in (*pods.init_containers(pod), *pods.containers(pod)):  # their user may own the Pod's token
+        for container in init_and_regular_containers(pod["spec"]):  # their user may own the Pod's token
             self.check_ids(ContainerSecurity(run_as_user=(container.get("securityContext") or {}).get("runAsUser")))
 
     def check_ids(self, security: ContainerSecurity, image_user: str = "") -> None:

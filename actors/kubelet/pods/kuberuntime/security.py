@@ -3,28 +3,42 @@
 The only I/O is resolving symlinks in the seccomp profile directory.
 """
 
+from __future__ import annotations
+
 from dataclasses import replace
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, TypeVar
 
 from kubus.actors.kubelet.environment.downward import ConfigError
-from kubus.actors.kubelet.pods import pod as pods
 from kubus.actors.kubelet.runtime.runtime import ContainerSecurity, Image, Seccomp
+from kubus.api.objects.pods import all_containers
+
+if TYPE_CHECKING:
+    from kubus.api_types.core_v1 import (
+        AppArmorProfile,
+        Container,
+        Pod,
+        PodSecurityContext,
+        SeccompProfile,
+        SecurityContext,
+    )
+
+Setting = TypeVar("Setting")
 
 
 def container_security(
-    pod: pods.Pod, container: pods.ContainerDict, seccomp_root: Path, seccomp_default: bool = False
+    pod: Pod, container: Container, seccomp_root: Path, seccomp_default: bool = False
 ) -> ContainerSecurity:
     """Return a container's effective security settings.
 
     `seccomp_root` holds Localhost profiles. With `seccomp_default`, the default profile is RuntimeDefault.
     """
-    of_pod, of_container = _security_context(pod["spec"]), _security_context(container)
+    of_pod, of_container = _pod_security_context(pod), _security_context(container)
     capabilities = of_container.get("capabilities") or {}
     unmasked = of_container.get("procMount") == "Unmasked"
     return ContainerSecurity(
-        run_as_user=_container_or_pod_setting("runAsUser", of_container, of_pod),
-        run_as_group=_container_or_pod_setting("runAsGroup", of_container, of_pod),
+        run_as_user=_or_inherited(of_container.get("runAsUser"), of_pod.get("runAsUser")),
+        run_as_group=_or_inherited(of_container.get("runAsGroup"), of_pod.get("runAsGroup")),
         supplemental_groups=_supplemental_groups(of_pod),
         strict_groups=of_pod.get("supplementalGroupsPolicy") == "Strict",
         privileged=bool(of_container.get("privileged")),
@@ -32,9 +46,13 @@ def container_security(
         no_new_privileges=of_container.get("allowPrivilegeEscalation") is False and not of_container.get("privileged"),
         add_capabilities=_normalize_capabilities(capabilities.get("add")),
         drop_capabilities=_normalize_capabilities(capabilities.get("drop")),
-        seccomp=_parse_security_profile(_container_or_pod_setting("seccompProfile", of_container, of_pod), seccomp_root)
+        seccomp=_parse_security_profile(
+            _or_inherited(of_container.get("seccompProfile"), of_pod.get("seccompProfile")), seccomp_root
+        )
         or (Seccomp("RuntimeDefault") if seccomp_default else None),
-        apparmor=_parse_security_profile(_container_or_pod_setting("appArmorProfile", of_container, of_pod), None),
+        apparmor=_parse_security_profile(
+            _or_inherited(of_container.get("appArmorProfile"), of_pod.get("appArmorProfile")), None
+        ),
         masked_paths=() if unmasked else None,
         readonly_paths=() if unmasked else None,
     )
@@ -48,27 +66,27 @@ def with_image_user(security: ContainerSecurity, image: Image) -> ContainerSecur
     return replace(security, run_as_user=int(user)) if user.isdecimal() else replace(security, run_as_username=user)
 
 
-def sandbox_security(pod: pods.Pod) -> ContainerSecurity:
+def sandbox_security(pod: Pod) -> ContainerSecurity:
     """Return the sandbox's security settings. It is privileged if any container is.
 
     The Pod's seccomp profile is not applied, because it can be too strict for the sandbox to start.
     """
-    of_pod = _security_context(pod["spec"])
+    of_pod = _pod_security_context(pod)
     return ContainerSecurity(
         run_as_user=of_pod.get("runAsUser"),
         run_as_group=of_pod.get("runAsGroup"),
         supplemental_groups=_supplemental_groups(of_pod),
         strict_groups=of_pod.get("supplementalGroupsPolicy") == "Strict",
-        privileged=any(_security_context(item).get("privileged") for item in pods.all_containers(pod)),
+        privileged=any(_security_context(item).get("privileged") for item in all_containers(pod["spec"])),
     )
 
 
-def check_non_root(pod: pods.Pod, container: pods.ContainerDict, image: Image) -> None:
+def check_non_root(pod: Pod, container: Container, image: Image) -> None:
     """Raise `ConfigError` if a container has runAsNonRoot but could run as root."""
-    of_container, of_pod = _security_context(container), _security_context(pod["spec"])
-    if not _container_or_pod_setting("runAsNonRoot", of_container, of_pod):
+    of_container, of_pod = _security_context(container), _pod_security_context(pod)
+    if not _or_inherited(of_container.get("runAsNonRoot"), of_pod.get("runAsNonRoot")):
         return
-    wanted = _container_or_pod_setting("runAsUser", of_container, of_pod)
+    wanted = _or_inherited(of_container.get("runAsUser"), of_pod.get("runAsUser"))
     if wanted is not None:
         if wanted == 0:
             raise ConfigError("container's runAsUser breaks non-root policy")
@@ -82,15 +100,20 @@ def check_non_root(pod: pods.Pod, container: pods.ContainerDict, image: Image) -
         )
 
 
-def _security_context(owner: dict[str, Any]) -> dict[str, Any]:
-    return owner.get("securityContext") or {}
+def _pod_security_context(pod: Pod) -> PodSecurityContext:
+    return pod["spec"].get("securityContext") or {}
 
 
-def _container_or_pod_setting(field: str, of_container: dict[str, Any], of_pod: dict[str, Any]) -> Any:
-    return of_container[field] if of_container.get(field) is not None else of_pod.get(field)
+def _security_context(container: Container) -> SecurityContext:
+    return container.get("securityContext") or {}
 
 
-def _supplemental_groups(of_pod: dict[str, Any]) -> tuple[int, ...]:
+def _or_inherited(of_container: Setting | None, of_pod: Setting | None) -> Setting | None:
+    """Return a container's setting, or the Pod's if the container has none."""
+    return of_pod if of_container is None else of_container
+
+
+def _supplemental_groups(of_pod: PodSecurityContext) -> tuple[int, ...]:
     groups = list(of_pod.get("supplementalGroups") or ())
     if of_pod.get("fsGroup") is not None:
         groups.append(of_pod["fsGroup"])
@@ -101,7 +124,7 @@ def _normalize_capabilities(names: list[str] | None) -> tuple[str, ...]:
     return tuple(name.upper().removeprefix("CAP_") for name in names or ())
 
 
-def _parse_security_profile(profile: dict[str, Any] | None, root: Path | None) -> Seccomp | None:
+def _parse_security_profile(profile: SeccompProfile | AppArmorProfile | None, root: Path | None) -> Seccomp | None:
     if not profile:
         return None
     local = profile.get("localhostProfile") or ""

@@ -4,8 +4,10 @@ Failures raise `StartError`, which has a status reason and a retry time. Anythin
 is visible in the runtime to the next sync.
 """
 
+from __future__ import annotations
+
 from collections.abc import Awaitable, Callable, Sequence
-from typing import Any
+from typing import TYPE_CHECKING
 
 from kubus.actors.kubelet.devices.pod_claims import DevicePreparationError
 from kubus.actors.kubelet.environment.downward import ConfigError
@@ -26,6 +28,7 @@ from kubus.actors.kubelet.pods.kuberuntime.observed import has_exited, is_runnin
 from kubus.actors.kubelet.pods.pleg import Pleg
 from kubus.actors.kubelet.probes.checks import ProbeTarget
 from kubus.actors.kubelet.probes.hooks import HTTP_FALLBACK_EVENT_REASON, POST_START_TIMEOUT_S, HookError, run_hook
+from kubus.actors.kubelet.resources import RUNTIME_CLASSES
 from kubus.actors.kubelet.runtime.runtime import (
     ContainerRuntimeError,
     ContainerSpec,
@@ -42,8 +45,15 @@ from kubus.api.errors import ApiError
 from kubus.node.images.image_names import with_default_tag
 from kubus.runtime.clock import Clock
 from kubus.runtime.failpoint import trigger_if_armed
+from kubus.runtime.objects import ResourceName
 from kubus.runtime.offload import is_large_data, run_in_thread_if
 from kubus.runtime.system.user_namespace import is_rootless
+
+if TYPE_CHECKING:
+    from structlog.typing import FilteringBoundLogger
+
+    from kubus.api_types.core_v1 import Container, Pod
+    from kubus.api_types.node_v1 import RuntimeClass
 
 START_POLL_INTERVAL_S = 0.5  # polling interval for a start that a previous kubelet process requested
 # Highest priority first, so that Pods in progress finish before others begin.
@@ -51,13 +61,12 @@ START_CONTAINER_PRIORITY, CREATE_CONTAINER_PRIORITY, CREATE_SANDBOX_PRIORITY = r
 CONTAINER_CREATING = "ContainerCreating"  # not counted as a failure
 PREPARE_DEVICES_FAILED_REASON = "FailedPrepareDynamicResources"
 RETRY_DELAY_S = 10.0  # retry delay for failures that have no backoff
-RUNTIME_CLASSES = "runtimeclasses.node.k8s.io"
 ROOTLESS_HOST_PORT_MESSAGE = (
     "The cluster is rootless, so the Pod's host ports are open only in the cluster's network namespace. To reach the "
     "Pod on localhost, create a Service of type NodePort or LoadBalancer."
 )
 
-GetObject = Callable[[str, str], Awaitable[dict[str, Any]]]  # (resource, name) -> object
+GetObject = Callable[[ResourceName["RuntimeClass"], str], Awaitable["RuntimeClass"]]  # (resource, name) -> object
 
 
 class StartError(Exception):
@@ -83,7 +92,7 @@ class ContainerStarter:
         slots: ContainerStartLimiter,
         counts: NodeCounters,
         clock: Clock,
-        log: Any,
+        log: FilteringBoundLogger,
     ):
         """Create the starter. `network_fault` returns the Pod network's error, and `get_object` reads API objects."""
         self._get_object = get_object
@@ -94,12 +103,12 @@ class ContainerStarter:
         self._logs_dir = paths.logs
         self._rootless = node.rootless
 
-    def check_supported(self, pod: pods.Pod) -> None:
+    def check_supported(self, pod: Pod) -> None:
         """Raise RootlessLimitError if this node cannot create the Pod's volumes or its sandbox."""
         if self._rootless:
             self._rootless.check_pod(pod)
 
-    async def start_sandbox(self, pod: pods.Pod, attempt: int) -> SandboxStatus:
+    async def start_sandbox(self, pod: Pod, attempt: int) -> SandboxStatus:
         fault = "" if pods.is_host_network(pod) else self._network_fault()
         if fault:
             self._record_event(pod, "Warning", "NetworkNotReady", f"network is not ready: {fault}")
@@ -135,7 +144,7 @@ class ContainerStarter:
             self._record_event(pod, "Warning", "HostPortNotForwarded", ROOTLESS_HOST_PORT_MESSAGE)
         return status
 
-    async def start_container(self, pod: pods.Pod, sandbox: SandboxStatus, start: StartContainerAction) -> None:
+    async def start_container(self, pod: Pod, sandbox: SandboxStatus, start: StartContainerAction) -> None:
         """Create a container unless it exists, start it, and run its postStart hook."""
         kind = container_type(pod, start.name)
         self._counts.container_starts[kind] += 1
@@ -146,7 +155,7 @@ class ContainerStarter:
                 self._counts.container_faults[(kind, error.reason)] += 1
             raise
 
-    async def _start_container(self, pod: pods.Pod, sandbox: SandboxStatus, start: StartContainerAction) -> None:
+    async def _start_container(self, pod: Pod, sandbox: SandboxStatus, start: StartContainerAction) -> None:
         container = pods.find_container(pod, start.name)
         assert container is not None, f"{start.name} is not in {pods.key(pod)}"
         ips = pods.pod_ips_or_host_ips(pod, sandbox.ips, self._node.host_ips)
@@ -165,7 +174,7 @@ class ContainerStarter:
         await self._run_post_start_hook(pod, container, runtime_id, ips)
 
     async def _handle_start_error(
-        self, pod: pods.Pod, start: StartContainerAction, runtime_id: str, error: ContainerRuntimeError
+        self, pod: Pod, start: StartContainerAction, runtime_id: str, error: ContainerRuntimeError
     ) -> None:
         """Raise `StartError` for a failed container start, unless a previous kubelet process started the container."""
         status = await self._pleg.refresh_container(runtime_id)
@@ -179,8 +188,8 @@ class ContainerStarter:
 
     async def _create_container(
         self,
-        pod: pods.Pod,
-        container: pods.ContainerDict,
+        pod: Pod,
+        container: Container,
         sandbox: SandboxStatus,
         start: StartContainerAction,
         ips: Sequence[str],
@@ -213,7 +222,7 @@ class ContainerStarter:
         self._record_event(pod, "Normal", "Created", f"Created container: {start.name}", start.name)
         return runtime_id
 
-    def _warn_missing_pull_secrets(self, pod: pods.Pod) -> None:
+    def _warn_missing_pull_secrets(self, pod: Pod) -> None:
         if missing := self._files.missing_pull_secrets(pod):
             message = f"Unable to retrieve some image pull secrets ({', '.join(missing)}); attempting to pull the " \
                 "image may not succeed."  # fmt: skip
@@ -221,8 +230,8 @@ class ContainerStarter:
 
     def _build_container_spec(
         self,
-        pod: pods.Pod,
-        container: pods.ContainerDict,
+        pod: Pod,
+        container: Container,
         start: StartContainerAction,
         ips: Sequence[str],
         image: Image,
@@ -233,9 +242,10 @@ class ContainerStarter:
         devices = self._files.devices(pod, container)
         return container_spec(pod, container, start.restart_count, image, env, mounts, self._node, devices, target)
 
-    def _target_container_id(self, pod: pods.Pod, container: pods.ContainerDict) -> str:
+    def _target_container_id(self, pod: Pod, container: Container) -> str:
         """Return the ID of an ephemeral container's target. Raises `ConfigError` if the target is not running."""
-        name = container.get("targetContainerName")
+        targets = {item["name"]: item.get("targetContainerName") for item in pods.ephemeral_containers(pod)}
+        name = targets.get(container["name"])
         if not name:
             return ""
         status = self._pleg.pod(pods.uid(pod)).newest_instance(name)
@@ -243,25 +253,23 @@ class ContainerStarter:
             raise ConfigError(f"unable to find target container {name}")
         return status.container.id
 
-    async def _mount_image_volumes(self, pod: pods.Pod, container: pods.ContainerDict) -> None:
+    async def _mount_image_volumes(self, pod: Pod, container: Container) -> None:
         """Mount a container's image volumes, each once per Pod."""
         for volume in image_volumes.image_volumes_of_container(pod, container):
             if self._files.is_image_volume_mounted(pod, volume["name"]):
                 continue
             source = volume["image"]
-            wanted = {"image": source.get("reference", ""), "imagePullPolicy": source.get("pullPolicy")}
+            wanted: Container = {"image": source.get("reference", ""), "imagePullPolicy": source.get("pullPolicy", "")}
             image = await self._images.ensure(
                 pod, wanted, self._files.image_pull_credentials(pod, with_default_tag(wanted["image"]))
             )
             await self._files.mount_image(pod, volume["name"], image.id)
 
-    def _start_error(self, pod: pods.Pod, name: str, reason: str, error: Exception) -> StartError:
+    def _start_error(self, pod: Pod, name: str, reason: str, error: Exception) -> StartError:
         self._record_event(pod, "Warning", "Failed", f"Error: {error}", name)
         return StartError(reason, str(error), self._clock.wall() + RETRY_DELAY_S)
 
-    async def _run_post_start_hook(
-        self, pod: pods.Pod, container: dict[str, Any], runtime_id: str, ips: Sequence[str]
-    ) -> None:
+    async def _run_post_start_hook(self, pod: Pod, container: Container, runtime_id: str, ips: Sequence[str]) -> None:
         hook = pods.post_start_hook(pod, container["name"])
         if not hook:
             return
@@ -284,7 +292,7 @@ class RuntimeClassError(Exception):
     """An error for a RuntimeClass that does not exist or cannot be read. The message is used in an Event."""
 
 
-async def resolve_runtime_handler(pod: pods.Pod, get: GetObject) -> str:
+async def resolve_runtime_handler(pod: Pod, get: GetObject) -> str:
     """Return the handler of the Pod's RuntimeClass, or "" for the default. Raises `RuntimeClassError` or `BusError`.
 
     The RuntimeClass is read directly and not watched, because sandbox starts are rare.
@@ -296,4 +304,4 @@ async def resolve_runtime_handler(pod: pods.Pod, get: GetObject) -> str:
         found = await get(RUNTIME_CLASSES, name)
     except ApiError as error:
         raise RuntimeClassError(f'failed to get sandbox runtime: RuntimeClass "{name}": {error.message}') from error
-    return str(found["handler"])
+    return found["handler"]

@@ -7,10 +7,12 @@ other containers have exited, and get at least `MIN_GRACE_S`. A shortened grace 
 Runtime failures raise `ContainerRuntimeError`. All operations are idempotent, so the Pod worker retries.
 """
 
+from __future__ import annotations
+
 import asyncio
 import contextlib
-from collections.abc import Collection, Iterable, Sequence
-from typing import Any
+from collections.abc import Awaitable, Collection, Iterable, Sequence
+from typing import TYPE_CHECKING
 
 from kubus.actors.kubelet.pods import pod as pods
 from kubus.actors.kubelet.pods.events import RecordEvent
@@ -19,8 +21,14 @@ from kubus.actors.kubelet.pods.pleg import Pleg
 from kubus.actors.kubelet.probes.checks import ProbeTarget
 from kubus.actors.kubelet.probes.hooks import HTTP_FALLBACK_EVENT_REASON, HookError, run_hook
 from kubus.actors.kubelet.runtime.runtime import ContainerStatus, RuntimeDriver
+from kubus.api.objects.pods import sidecars
 from kubus.runtime import cluster_time
 from kubus.runtime.clock import Clock
+
+if TYPE_CHECKING:
+    from structlog.typing import FilteringBoundLogger
+
+    from kubus.api_types.core_v1 import Container, LifecycleHandler, Pod
 
 MIN_GRACE_S = 2.0  # the minimum time to exit, even if a hook or other containers used up the grace period
 
@@ -49,18 +57,25 @@ class GracePeriod:
 
 
 class ContainerTerminator:
-    def __init__(self, driver: RuntimeDriver, pleg: Pleg, record_event: RecordEvent, host_ips: Sequence[str], log: Any):
+    def __init__(
+        self,
+        driver: RuntimeDriver,
+        pleg: Pleg,
+        record_event: RecordEvent,
+        host_ips: Sequence[str],
+        log: FilteringBoundLogger,
+    ):
         """Set up container termination. `host_ips` are the addresses for the preStop hooks of hostNetwork Pods."""
         self._driver, self._pleg, self._record_event = driver, pleg, record_event
         self._host_ips, self._log = host_ips, log
 
-    async def stop_pod(self, pod: pods.Pod, runtime: PodRuntime, grace: GracePeriod) -> None:
+    async def stop_pod(self, pod: Pod, runtime: PodRuntime, grace: GracePeriod) -> None:
         """Stop all containers and then all sandboxes of a Pod, without removing them or their files."""
-        sidecars = dict.fromkeys(item["name"] for item in pods.sidecars(pod))
-        ordinary = [item for item in runtime.running_containers() if item.container.name not in sidecars]
+        sidecar_names = dict.fromkeys(item["name"] for item in sidecars(pod["spec"]))
+        ordinary = [item for item in runtime.running_containers() if item.container.name not in sidecar_names]
         preceding = [asyncio.ensure_future(self.stop_container(pod, item, grace, "")) for item in ordinary]
         stops = list(preceding)
-        for name in reversed(sidecars):
+        for name in reversed(sidecar_names):
             alive = [item for item in runtime.instances(name) if is_alive(item)]
             if alive:  # the tasks in `preceding` already wait for all earlier containers
                 preceding = [
@@ -75,11 +90,11 @@ class ContainerTerminator:
 
     async def stop_container(
         self,
-        pod: pods.Pod,
+        pod: Pod,
         status: ContainerStatus,
         grace: GracePeriod,
         message: str,
-        preceding: Collection["asyncio.Task[None]"] = (),
+        preceding: Collection[asyncio.Task[None]] = (),
     ) -> None:
         """Stop one container after the tasks in `preceding` finish. `message` overrides the Killing Event's message."""
         name, container_id = status.container.name, status.container.id
@@ -110,10 +125,10 @@ class ContainerTerminator:
 
     async def _run_pre_stop_hook(
         self,
-        pod: pods.Pod,
+        pod: Pod,
         status: ContainerStatus,
-        container: dict[str, Any],
-        hook: dict[str, Any],
+        container: Container,
+        hook: LifecycleHandler,
         grace: GracePeriod,
     ) -> None:
         target = ProbeTarget(status.container.id, container, self._pod_ips(pod))
@@ -130,12 +145,12 @@ class ContainerTerminator:
             running.cancel()
             shortened.cancel()
 
-    def _pod_ips(self, pod: pods.Pod) -> Sequence[str]:
+    def _pod_ips(self, pod: Pod) -> Sequence[str]:
         sandbox = self._pleg.pod(pods.uid(pod)).ready_sandbox
         return pods.pod_ips_or_host_ips(pod, sandbox.ips if sandbox is not None else (), self._host_ips)
 
 
-async def _wait_for_preceding_stops(preceding: Collection["asyncio.Task[None]"], grace: GracePeriod) -> None:
+async def _wait_for_preceding_stops(preceding: Collection[asyncio.Task[None]], grace: GracePeriod) -> None:
     """Wait until the `preceding` tasks have stopped their containers, or the grace period ends."""
     left = set(preceding)
     while left and grace.remaining_s > 0:
@@ -151,7 +166,7 @@ async def _wait_for_preceding_stops(preceding: Collection["asyncio.Task[None]"],
             left.discard(end)
 
 
-async def _wait_for_all(stops: Iterable[Any]) -> None:
+async def _wait_for_all(stops: Iterable[Awaitable[None]]) -> None:
     """Wait for all tasks to finish, then raise the first exception, if any."""
     for result in await asyncio.gather(*stops, return_exceptions=True):
         if isinstance(result, BaseException):

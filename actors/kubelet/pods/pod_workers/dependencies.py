@@ -1,13 +1,14 @@
 """Dependencies shared by all Pod workers of one node."""
 
+from __future__ import annotations
+
 import asyncio
 from collections.abc import Callable, Coroutine, Sequence
 from dataclasses import dataclass
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from kubus.actors.kubelet.environment.files import PodFileManager
 from kubus.actors.kubelet.images.images import ImagePuller
-from kubus.actors.kubelet.pods import pod as pods
 from kubus.actors.kubelet.pods.events import RecordEvent
 from kubus.actors.kubelet.pods.isolation import NetworkIsolation
 from kubus.actors.kubelet.pods.kuberuntime.backoff import Backoff
@@ -25,6 +26,11 @@ from kubus.runtime.clock import Clock
 from kubus.runtime.task_throttle import TaskThrottle
 from kubus.runtime.workqueue import RetryLimiter
 
+if TYPE_CHECKING:
+    from structlog.typing import FilteringBoundLogger
+
+    from kubus.api_types.core_v1 import Pod
+
 INTERMEDIATE_STATUS_DELAY_S = 1.0  # an intermediate status is written only if starting or stopping takes longer
 
 
@@ -38,19 +44,19 @@ class WorkerDependencies:
     starter: ContainerStarter
     terminator: ContainerTerminator
     writer: StatusWriter
-    check_resize: Callable[[pods.Pod], TerminationReason | None]  # returns why a resize does not fit
-    check_admission: Callable[[pods.Pod], TerminationReason | None]  # returns why a new Pod is rejected
-    preempt_for: Callable[[pods.Pod], bool]  # preempts Pods for a critical Pod; returns whether it did
+    check_resize: Callable[[Pod], TerminationReason | None]  # returns why a resize does not fit
+    check_admission: Callable[[Pod], TerminationReason | None]  # returns why a new Pod is rejected
+    preempt_for: Callable[[Pod], bool]  # preempts Pods for a critical Pod; returns whether it did
     api: ApiClient
     backoff: Backoff
     limiter: RetryLimiter
     record_event: RecordEvent
     counts: NodeCounters
     isolation: NetworkIsolation | None  # None on simulated nodes
-    spawn: Callable[[Coroutine[Any, Any, Any], str], "asyncio.Task[Any]"]
+    spawn: Callable[[Coroutine[Any, Any, Any], str], asyncio.Task[Any]]
     turns: TaskThrottle
     sync_queue: SyncQueue | None  # None on real nodes, which must start Pods even without an API server
     runtime_name: Callable[[], str]
     host_ips: Sequence[str]
     clock: Clock
-    log: Any
+    log: FilteringBoundLogger

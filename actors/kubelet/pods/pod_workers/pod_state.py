@@ -8,13 +8,20 @@ A Pod terminates when it is deleted, when all its containers have finished, or w
 deadline, rejection, shutdown). Transitions are irreversible.
 """
 
+from __future__ import annotations
+
 import asyncio
 from collections.abc import Awaitable
 from enum import Enum
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from kubus.actors.kubelet.pods import pod as pods
 from kubus.actors.kubelet.status.container_status import TerminationReason
+from kubus.api.meta import is_terminating
+from kubus.api.objects.pods import is_terminal
+
+if TYPE_CHECKING:
+    from kubus.api_types.core_v1 import Pod
 
 
 class PodWorkerState(Enum):
@@ -29,7 +36,7 @@ _NEXT_STATE = {PodWorkerState.SYNC: PodWorkerState.TERMINATING, PodWorkerState.T
 class PodState:
     __slots__ = ("_interruption", "_state", "ending", "is_gone", "pod", "uid", "was_interrupted")
 
-    def __init__(self, pod: pods.Pod):
+    def __init__(self, pod: Pod):
         self.pod = pod  # the latest API object
         self.uid = pods.uid(pod)
         self.is_gone = False  # the Pod no longer exists in the API
@@ -82,7 +89,7 @@ class PodState:
     def _should_terminate(self) -> bool:
         if self.is_gone or self.ending is not None:
             return True
-        return pods.is_deleting(self.pod) or pods.is_terminal(self.pod)
+        return is_terminating(self.pod) or is_terminal(self.pod)
 
     def _transition(self, state: PodWorkerState) -> None:
         assert _NEXT_STATE.get(self._state) is state, (

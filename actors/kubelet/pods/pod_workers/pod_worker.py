@@ -5,9 +5,11 @@ different Pods run concurrently. All state can be recovered from the API, the ru
 crash at any point.
 """
 
+from __future__ import annotations
+
 import asyncio
 from collections.abc import Callable
-from typing import Any
+from typing import TYPE_CHECKING, Final
 
 from kubus.actors.kubelet.plugins.plugin import PluginCallError
 from kubus.actors.kubelet.pods import pod as pods
@@ -24,11 +26,15 @@ from kubus.actors.kubelet.runtime.runtime import ContainerRuntimeError
 from kubus.actors.kubelet.status.container_status import StatusInputs, TerminationReason
 from kubus.actors.kubelet.status.pod_status import KUBELET_OWNED_CONDITIONS, generate_pod_status
 from kubus.api.errors import DATA_ERRORS, ApiError
-from kubus.api.meta import parse_time
+from kubus.api.meta import is_terminating, parse_time
+from kubus.api.objects.pods import is_terminal, phase
 from kubus.bus import BusError
 from kubus.node import mounting
 from kubus.runtime import cluster_time
 from kubus.runtime.retry_log import RetryLog
+
+if TYPE_CHECKING:
+    from kubus.api_types.core_v1 import Pod, PodCondition
 
 MAX_RETRY_DELAY_S = 10.0
 
@@ -39,7 +45,7 @@ class PodWorker:
         *("_resizing", "_resizer", "_pod_sync", "_termination", "_retries"),
     )
 
-    def __init__(self, deps: WorkerDependencies, pod: pods.Pod, on_removed: Callable[["PodWorker"], None]):
+    def __init__(self, deps: WorkerDependencies, pod: Pod, on_removed: Callable[[PodWorker], None]):
         self.is_admitted = False  # admitted Pods count against the node's allocatable resources
         self._is_new = True
         self._deps = deps
@@ -48,7 +54,7 @@ class PodWorker:
         self._is_scheduled = False  # a task is running, or the worker is in the sync queue
         self._dirty = False
         # The time at which the Pod was first seen. Cleared when it leaves the Pending phase.
-        self._seen_s = deps.clock.monotonic() if pods.phase(pod) == "Pending" else None
+        self._seen_s = deps.clock.monotonic() if phase(pod) == "Pending" else None
         self._timer: tuple[float, cluster_time.Timer] | None = None
         self._state = state = PodState(pod)
         self._resizing = ResizeState()
@@ -59,7 +65,7 @@ class PodWorker:
 
     # -- notifications
 
-    def update(self, pod: pods.Pod) -> None:
+    def update(self, pod: Pod) -> None:
         """Handle a new version of the Pod object."""
         before, self._state.pod = self._state.pod, pod
         self._deps.writer.observe(pod)
@@ -71,7 +77,7 @@ class PodWorker:
         if pods.ephemeral_containers(before) != pods.ephemeral_containers(pod):
             self._pod_sync.files_are_stale = True  # the new container may use more volumes, ConfigMaps and Secrets
             self._pod_sync.retry_s.clear()
-        if pods.is_deleting(pod) and self._termination is not None:
+        if is_terminating(pod) and self._termination is not None:
             self._termination.shorten_grace_period()
         if before["spec"] != pod["spec"]:
             self._pod_sync.retry_s.clear()
@@ -126,12 +132,12 @@ class PodWorker:
         await self._deps.writer.wait_until_written(self.pod["metadata"]["uid"])
 
     @property
-    def pod(self) -> pods.Pod:
+    def pod(self) -> Pod:
         """The latest Pod object."""
         return self._state.pod
 
     @property
-    def pod_with_allocated_resources(self) -> pods.Pod:
+    def pod_with_allocated_resources(self) -> Pod:
         """The Pod with its allocated resources, which differ from the spec while a resize is pending."""
         return self._resizing.pod_with_allocated_resources(self.pod)
 
@@ -269,7 +275,7 @@ class PodWorker:
     def _check_deadline(self, now_s: float) -> None:
         limit_s = self.pod["spec"].get("activeDeadlineSeconds")
         begun = self._deps.writer.last_status(self.pod).get("startTime") if limit_s else None
-        if not limit_s or not begun or self._state.ending is not None or pods.is_terminal(self.pod):
+        if not limit_s or not begun or self._state.ending is not None or is_terminal(self.pod):
             return
         if now_s >= parse_time(begun) + limit_s:
             message = "Pod was active on the node longer than the specified deadline"
@@ -344,25 +350,25 @@ class PodWorker:
             self._deps.counts.pod_starts.observe(self._deps.clock.monotonic() - self._seen_s)
         self._seen_s = None
 
-    def _needs_sync(self, before: pods.Pod, after: pods.Pod) -> bool:
+    def _needs_sync(self, before: Pod, after: Pod) -> bool:
         """Return whether a Pod update requires a sync. The kubelet's own status updates do not require one."""
-        if pods.phase(after) != pods.phase(before):
-            is_echo = pods.phase(after) == self._deps.writer.last_submitted_phase(after)
-            if pods.is_terminal(after) or not is_echo:
+        if phase(after) != phase(before):
+            is_echo = phase(after) == self._deps.writer.last_submitted_phase(after)
+            if is_terminal(after) or not is_echo:
                 return True
         return _has_fields_changed_by_other_clients(before, after)
 
 
-def _has_fields_changed_by_other_clients(before: pods.Pod, after: pods.Pod) -> bool:
+def _has_fields_changed_by_other_clients(before: Pod, after: Pod) -> bool:
     """Return whether a relevant Pod field that the kubelet does not own has changed."""
     if before["spec"] != after["spec"]:
         return True
-    fields = ("uid", "deletionTimestamp", "deletionGracePeriodSeconds", "labels", "annotations", "generation")
+    fields: Final = ("uid", "deletionTimestamp", "deletionGracePeriodSeconds", "labels", "annotations", "generation")
     if any(before["metadata"].get(field) != after["metadata"].get(field) for field in fields):
         return True
     return _external_conditions(before) != _external_conditions(after)
 
 
-def _external_conditions(pod: pods.Pod) -> list[dict[str, Any]]:
+def _external_conditions(pod: Pod) -> list[PodCondition]:
     conditions = (pod.get("status") or {}).get("conditions") or ()
     return [item for item in conditions if item["type"] not in KUBELET_OWNED_CONDITIONS]

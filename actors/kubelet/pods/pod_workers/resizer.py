@@ -1,8 +1,10 @@
 """Application of a Pod resize, by updating cgroup limits in place or by restarting containers."""
 
+from __future__ import annotations
+
 import json
 from collections.abc import Callable
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from kubus.actors.kubelet.pods import pod as pods
 from kubus.actors.kubelet.pods import qos
@@ -20,6 +22,9 @@ from kubus.actors.kubelet.pods.resize import (
 )
 from kubus.actors.kubelet.runtime.runtime import ContainerRuntimeError, RuntimeUnreachableError
 from kubus.api import features
+
+if TYPE_CHECKING:
+    from kubus.api_types.core_v1 import Container, Pod, ResourceRequirements
 
 STARTED, COMPLETED = "started", "completed"
 
@@ -87,7 +92,7 @@ class PodResizer:
             deps.record_event(self._state.pod, "Warning", "ResizeError", f"Error resizing: {error}")
 
 
-def resize_event_message(pod: pods.Pod, stage: str, error: str = "") -> str:
+def resize_event_message(pod: Pod, stage: str, error: str = "") -> str:
     """Return a resize Event message in the upstream format, which programs parse.
 
     `stage` is STARTED, COMPLETED, or the reason why the resize is pending.
@@ -102,7 +107,10 @@ def resize_event_message(pod: pods.Pod, stage: str, error: str = "") -> str:
     return f"Pod resize {stage}: {json.dumps(details, separators=(',', ':'))}"
 
 
-def _desired_resources(container: pods.ContainerDict) -> dict[str, Any]:
+def _desired_resources(container: Container) -> Container:
     resources = container.get("resources") or {}
-    amounts = {kind: dict(sorted(resources[kind].items())) for kind in ("limits", "requests") if resources.get(kind)}
+    amounts: ResourceRequirements = {}
+    for kind in ("limits", "requests"):
+        if resources.get(kind):
+            amounts[kind] = dict(sorted(resources[kind].items()))
     return {"name": container["name"], "resources": amounts}

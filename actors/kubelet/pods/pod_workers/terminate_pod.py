@@ -15,6 +15,7 @@ from kubus.actors.kubelet.pods.pleg import STATUS_POLL_DELAY_RANGE_S
 from kubus.actors.kubelet.pods.pod_workers.dependencies import INTERMEDIATE_STATUS_DELAY_S, WorkerDependencies
 from kubus.actors.kubelet.pods.pod_workers.pod_state import PodState
 from kubus.api.errors import ApiError
+from kubus.api.meta import is_terminating
 from kubus.runtime import cluster_time
 from kubus.runtime.failpoint import trigger_if_armed
 
@@ -46,7 +47,7 @@ class PodTermination:
             await self._stop_processes()
         if not self.volumes_removed:
             await self._remove_volumes()
-        if self._state.is_gone or pods.is_deleting(self._state.pod):
+        if self._state.is_gone or is_terminating(self._state.pod):
             await self._remove_from_node()
 
     async def _stop_processes(self) -> None:

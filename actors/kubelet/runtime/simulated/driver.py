@@ -4,12 +4,14 @@ The state is lost when the process exits. `restore` rebuilds it from Pod statuse
 a kubelet restart. Each sandbox and container costs one record, plus a timer if it exits by itself.
 """
 
+from __future__ import annotations
+
 import asyncio
 import dataclasses
 import ipaddress
 import itertools
-from collections.abc import AsyncGenerator, Iterator, Mapping, Sequence
-from typing import Any, TypeVar, cast
+from collections.abc import AsyncGenerator, Iterator, Sequence
+from typing import TYPE_CHECKING, Any, TypeVar, cast
 
 from kubus.actors.kubelet.messages import SIMULATED_RUNTIME_NAME
 from kubus.actors.kubelet.pods import pod as pods
@@ -47,9 +49,14 @@ from kubus.actors.kubelet.runtime.simulated.rules import ContainerBehavior, cont
 from kubus.actors.kubelet.stats.histograms import RuntimeOperationMetrics
 from kubus.actors.kubelet.streaming.process import NoStreams
 from kubus.api.meta import parse_time
+from kubus.api.objects.pods import all_containers, container_statuses, is_sidecar, is_terminal, pod_ips
 from kubus.runtime import cluster_time, environment
 from kubus.runtime.clock import Clock
 from kubus.runtime.histograms import DurationHistograms
+
+if TYPE_CHECKING:
+    from kubus.api_types import core_v1
+    from kubus.api_types.core_v1 import ContainerStateTerminated, Pod
 
 T = TypeVar("T")
 READY, UNREADY = ProbeHealth(), ProbeHealth(ready=False)
@@ -61,12 +68,12 @@ class SimulatedProber:
     def __init__(self) -> None:
         self._healths: dict[str, dict[str, ProbeHealth]] = {}
 
-    def sync_pod_probes(self, pod: pods.Pod, runtime: PodRuntime) -> None:
+    def sync_pod_probes(self, pod: Pod, runtime: PodRuntime) -> None:
         healths = {}
-        for container in pods.all_containers(pod):
+        for container in all_containers(pod["spec"]):
             status = runtime.newest_instance(container["name"])
             if status is not None and is_running(status) and ContainerProbes.has_probes(container):
-                fails = container.get("readinessProbe") and not is_ready(pods.annotations(pod))
+                fails = container.get("readinessProbe") and not is_ready(pods.annotations_of(pod))
                 healths[status.container.id] = UNREADY if fails else READY
         if healths:
             self._healths[pods.uid(pod)] = healths
@@ -150,7 +157,7 @@ class SimulatedDriver:
         self._subscribers.append(queue)
         return self._iter_events(queue)
 
-    async def _iter_events(self, queue: "asyncio.Queue[RuntimeEvent]") -> AsyncGenerator[RuntimeEvent, None]:
+    async def _iter_events(self, queue: asyncio.Queue[RuntimeEvent]) -> AsyncGenerator[RuntimeEvent, None]:
         try:
             while True:
                 yield await queue.get()
@@ -296,37 +303,44 @@ class SimulatedDriver:
 
     # -- restoring --------------------------------------------------------------------------------------------------
 
-    def restore(self, pod: pods.Pod, owner: str) -> None:
+    def restore(self, pod: Pod, owner: str) -> None:
         """Recreate a Pod's sandbox and containers from its status, after a kubelet restart."""
         statuses = [
             item
-            for item in _all_container_statuses(pod)
+            for item in container_statuses(pod)
             if item.get("containerID", "").startswith(f"{SIMULATED_RUNTIME_NAME}://")
         ]
-        if not statuses or pods.is_terminal(pod):
+        if not statuses or is_terminal(pod):
             return
         sandbox_id = environment.random_hex(32)
         host_network = pods.is_host_network(pod)
-        ips = () if host_network else tuple(item["ip"] for item in pod["status"].get("podIPs") or ())
+        ips = () if host_network else tuple(pod_ips(pod))
         self._used.update(ips)
-        annotations = self._reuse_if_equal("sandbox", pods.annotations(pod) | {OWNER_ANNOTATION: owner})
+        annotations = self._reuse_if_equal("sandbox", pods.annotations_of(pod) | {OWNER_ANNOTATION: owner})
         sandbox = PodSandbox(
             sandbox_id, pods.uid(pod), pods.name(pod), pods.namespace(pod), 0, True, self._now_ns(), annotations
         )
         self._sandboxes[sandbox_id] = SandboxStatus(sandbox, ips, host_network)
-        named = {container["name"]: container for container in pods.all_containers(pod)}
-        finite = {container["name"] for container in pods.init_containers(pod) if not pods.is_sidecar(container)}
+        named = {container["name"]: container for container in all_containers(pod["spec"])}
+        finite = {container["name"] for container in pods.init_containers(pod) if not is_sidecar(container)}
         for status in statuses:
             if (container := named.get(status["name"])) is not None:
                 self._restore_container(container, sandbox, status, owner, status["name"] in finite)
 
     def _restore_container(
-        self, container: pods.ContainerDict, sandbox: PodSandbox, status: Mapping[str, Any], owner: str, is_finite: bool
+        self,
+        container: core_v1.Container,
+        sandbox: PodSandbox,
+        status: core_v1.ContainerStatus,
+        owner: str,
+        is_finite: bool,
     ) -> None:
         runtime_id, count = status["containerID"].partition("://")[2], int(status.get("restartCount", 0))
         running, ended = status["state"].get("running"), status["state"].get("terminated")
         state = ContainerState.RUNNING if running else ContainerState.EXITED
-        times = running or ended or (status.get("lastState") or {}).get("terminated") or {}
+        times: ContainerStateTerminated = ended or (status.get("lastState") or {}).get("terminated") or {}
+        if running:
+            times = {"startedAt": running.get("startedAt")}
         annotations = {
             OWNER_ANNOTATION: owner,
             CONTAINER_HASH: pods.container_hash(container),
@@ -410,11 +424,6 @@ class SimulatedDriver:
 def _pop_all(free: list[str]) -> Iterator[str]:
     while free:
         yield free.pop(0)
-
-
-def _all_container_statuses(pod: pods.Pod) -> list[dict[str, Any]]:
-    status = pod.get("status") or {}
-    return [*(status.get("initContainerStatuses") or ()), *(status.get("containerStatuses") or ())]
 
 
 def _time_to_ns(time: str | None) -> int:

@@ -5,15 +5,22 @@ kubelet therefore first adds the volume to `volumesInUse`, then waits until the 
 `volumesAttached`.
 """
 
+from __future__ import annotations
+
 import asyncio
 from collections.abc import Callable
+from typing import TYPE_CHECKING
 
+from kubus.actors.kubelet.resources import VOLUME_ATTACHMENTS
 from kubus.actors.kubelet.volumes.csi.csi_volume import CsiVolume
 from kubus.api.client import ApiClient
 from kubus.api.errors import ApiError
-from kubus.api.objects.attachments import ATTACHMENTS, attachment_name
+from kubus.api.meta import is_terminating
+from kubus.api.objects.attachments import attachment_name
 from kubus.bus import BusError
-from kubus.runtime.objects import Object
+
+if TYPE_CHECKING:
+    from kubus.api_types.core_v1 import Node
 
 ATTACH_TIMEOUT_S = 123.0  # the attach timeout, after which an Event is recorded, as in Kubernetes
 
@@ -23,7 +30,7 @@ class NotAttachedError(Exception):
 
 
 class VolumeAttachmentWaiter:
-    def __init__(self, api: ApiClient, name: str, node: Callable[[], Object | None]):
+    def __init__(self, api: ApiClient, name: str, node: Callable[[], Node | None]):
         """Track the volume attachments of the node `name`. `node` returns its Node object."""
         self._api, self._name, self._node = api, name, node
         self._changed = asyncio.Event()
@@ -52,12 +59,12 @@ class VolumeAttachmentWaiter:
         """Return a volume's CSI publish context from its VolumeAttachment, after checking that it is attached."""
         name = attachment_name(volume.source, self._name)
         try:
-            found = await self._api.get(ATTACHMENTS, name)
+            found = await self._api.get(VOLUME_ATTACHMENTS, name)
         except (ApiError, BusError) as error:
             raise NotAttachedError(
                 f"volume {volume.name} has GET error for volume attachment {name}: {error}"
             ) from error
-        if "deletionTimestamp" in found["metadata"]:
+        if is_terminating(found):
             raise NotAttachedError("volume attachment is being deleted")
         status = found.get("status") or {}
         if not status.get("attached"):

@@ -1,17 +1,25 @@
 """Publication of a node's CSI drivers in its CSINode object, and in the Node's topology labels and annotations."""
 
+from __future__ import annotations
+
 import asyncio
 import json
 from collections.abc import Mapping
 from dataclasses import dataclass
+from typing import TYPE_CHECKING
 
 from kubus.actors.kubelet.plugins.plugin import PluginRejectedError
+from kubus.actors.kubelet.resources import CSI_NODES, NODES
 from kubus.api.client import ApiClient
 from kubus.api.errors import ApiError
 from kubus.bus import BusError
 from kubus.runtime.objects import Object
 
-CSI_NODES = "csinodes.storage.k8s.io"
+if TYPE_CHECKING:
+    from kubus.api_types.core_v1 import Node
+    from kubus.api_types.meta_v1 import ObjectMeta, OwnerReference
+    from kubus.api_types.storage_v1 import CSINode, CSINodeDriver
+
 NODE_ID_ANNOTATION = "csi.volume.kubernetes.io/nodeid"  # a Node annotation with a JSON map from driver to node ID
 MAX_VOLUMES = 2**31 - 1
 
@@ -26,28 +34,31 @@ class NodeInfo:
     max_volumes: int = 0
 
 
-def csi_node_with_driver(found: Object, info: NodeInfo) -> Object | None:
+def csi_node_with_driver(found: CSINode, info: NodeInfo) -> CSINode | None:
     """Return the CSINode with the driver's entry added or updated, or None if it is unchanged."""
-    entry: Object = {"name": info.name, "nodeID": info.node_id, "topologyKeys": sorted(info.topology) or None}
+    entry: CSINodeDriver = {"name": info.name, "nodeID": info.node_id}
+    if info.topology:
+        entry["topologyKeys"] = sorted(info.topology)
     if info.max_volumes > 0:
         entry["allocatable"] = {"count": min(info.max_volumes, MAX_VOLUMES)}
     drivers = found["spec"].get("drivers") or []
     before = next((item for item in drivers if item["name"] == info.name), None)
-    if before is not None and all(before.get(key) == entry.get(key) for key in (*entry, "allocatable")):
+    if before is not None and all(
+        before.get(key) == entry.get(key) for key in ("nodeID", "topologyKeys", "allocatable")
+    ):
         return None
     others = [item for item in drivers if item["name"] != info.name]
-    kept = {key: value for key, value in entry.items() if value is not None}
-    return {**found, "spec": {**found["spec"], "drivers": [*others, kept]}}
+    return {**found, "spec": {**found["spec"], "drivers": [*others, entry]}}
 
 
-def csi_node_without_driver(found: Object, name: str) -> Object | None:
+def csi_node_without_driver(found: CSINode, name: str) -> CSINode | None:
     """Return the CSINode without the driver's entry, or None if it is unchanged."""
     drivers = found["spec"].get("drivers") or []
     others = [item for item in drivers if item["name"] != name]
     return {**found, "spec": {**found["spec"], "drivers": others}} if len(others) < len(drivers) else None
 
 
-def node_patch_adding_driver(node: Object, info: NodeInfo) -> Object | None:
+def node_patch_adding_driver(node: Node, info: NodeInfo) -> Object | None:
     """Return the patch that adds a CSI driver to a Node, if needed. Raises PluginRejectedError for a label conflict."""
     labels = node["metadata"].get("labels") or {}
     for key, value in info.topology.items():
@@ -65,7 +76,7 @@ def node_patch_adding_driver(node: Object, info: NodeInfo) -> Object | None:
     return {"metadata": changed} if changed else None
 
 
-def node_patch_removing_driver(node: Object, name: str) -> Object | None:
+def node_patch_removing_driver(node: Node, name: str) -> Object | None:
     """Return the Node patch that removes a driver's node ID. Topology labels stay, because volumes rely on them."""
     ids = _node_ids(node)
     if ids.pop(name, None) is None:
@@ -73,7 +84,7 @@ def node_patch_removing_driver(node: Object, name: str) -> Object | None:
     return {"metadata": {"annotations": {NODE_ID_ANNOTATION: json.dumps(ids) if ids else None}}}
 
 
-def _node_ids(node: Object) -> dict[str, str]:
+def _node_ids(node: Node) -> dict[str, str]:
     text = (node["metadata"].get("annotations") or {}).get(NODE_ID_ANNOTATION) or "{}"
     try:
         found = json.loads(text)
@@ -91,7 +102,7 @@ class CsiNode:
         """Add a driver to the CSINode and Node objects. Raises `PluginRejectedError` on failure."""
         try:
             async with self._lock:
-                node = await self._api.get("nodes", self._name)
+                node = await self._api.get(NODES, self._name)
                 await self._patch_node(node_patch_adding_driver(node, info))
                 await self._update_csi_node(csi_node_with_driver(await self._ensure_csi_node(node), info))
         except (ApiError, BusError) as error:
@@ -101,15 +112,15 @@ class CsiNode:
         """Remove a driver from the CSINode and Node objects. Raises `PluginRejectedError` on failure."""
         try:
             async with self._lock:
-                node = await self._api.get("nodes", self._name)
+                node = await self._api.get(NODES, self._name)
                 await self._update_csi_node(csi_node_without_driver(await self._ensure_csi_node(node), driver))
                 await self._patch_node(node_patch_removing_driver(node, driver))
         except (ApiError, BusError) as error:
             raise PluginRejectedError(f"error uninstalling CSI driver from CSINode object {error}") from error
 
-    async def _ensure_csi_node(self, node: Object) -> Object:
+    async def _ensure_csi_node(self, node: Node) -> CSINode:
         """Return the CSINode, creating it if it is missing or belongs to an earlier Node with the same name."""
-        owner = {"apiVersion": "v1", "kind": "Node", "name": self._name, "uid": node["metadata"]["uid"]}
+        owner: OwnerReference = {"apiVersion": "v1", "kind": "Node", "name": self._name, "uid": node["metadata"]["uid"]}
         try:
             found = await self._api.get(CSI_NODES, self._name)
         except ApiError as error:
@@ -119,14 +130,19 @@ class CsiNode:
             if any(item.get("uid") == owner["uid"] for item in found["metadata"].get("ownerReferences") or ()):
                 return found
             await self._api.delete(CSI_NODES, self._name, uid=found["metadata"]["uid"])
-        metadata = {"name": self._name, "ownerReferences": [owner]}
-        made = {"apiVersion": "storage.k8s.io/v1", "kind": "CSINode", "metadata": metadata, "spec": {"drivers": []}}
-        return await self._api.create(CSI_NODES, made)
+        metadata: ObjectMeta = {"name": self._name, "ownerReferences": [owner]}
+        csi_node: CSINode = {
+            "apiVersion": "storage.k8s.io/v1",
+            "kind": "CSINode",
+            "metadata": metadata,
+            "spec": {"drivers": []},
+        }
+        return await self._api.create(CSI_NODES, csi_node)
 
     async def _patch_node(self, patch: Object | None) -> None:
         if patch is not None:
-            await self._api.patch("nodes", self._name, patch)
+            await self._api.patch(NODES, self._name, patch)
 
-    async def _update_csi_node(self, changed: Object | None) -> None:
+    async def _update_csi_node(self, changed: CSINode | None) -> None:
         if changed is not None:
             await self._api.update(CSI_NODES, changed)

@@ -3,14 +3,29 @@
 The rules follow the upstream CSI volume plugin and the CSIDriver API reference.
 """
 
+from __future__ import annotations
+
 import hashlib
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
+from typing import TYPE_CHECKING
 
 from kubus.actors.kubelet.pods import pod as pods
+from kubus.api.meta import has_true_condition
 from kubus.api.objects import attachments
 from kubus.api.quantity import parse_quantity
 from kubus.runtime.objects import Object
+
+if TYPE_CHECKING:
+    from kubus.api_types.core_v1 import (
+        CSIPersistentVolumeSource,
+        PersistentVolume,
+        PersistentVolumeClaim,
+        Pod,
+        SecretReference,
+        Volume,
+    )
+    from kubus.api_types.storage_v1 import CSIDriver
 
 SINGLE_NODE_ACCESS_MODES = frozenset({"ReadWriteOnce", "ReadWriteOncePod"})
 
@@ -40,7 +55,7 @@ class CsiVolume:
     expand_secret: Secret | None = None
 
     @property
-    def source(self) -> Object:
+    def source(self) -> CSIPersistentVolumeSource:
         return {"driver": self.driver, "volumeHandle": self.handle}
 
     @property
@@ -48,7 +63,7 @@ class CsiVolume:
         return attachments.unique_name(self.source)
 
 
-def from_persistent_volume(volume: Object, readonly: bool) -> CsiVolume:
+def from_persistent_volume(volume: PersistentVolume, readonly: bool) -> CsiVolume:
     """Return the CSI volume of a PersistentVolume. `readonly` is the Pod's requested access."""
     spec, source = volume["spec"], volume["spec"]["csi"]
     return CsiVolume(
@@ -67,7 +82,7 @@ def from_persistent_volume(volume: Object, readonly: bool) -> CsiVolume:
     )
 
 
-def from_inline_volume(pod: pods.Pod, volume: Object) -> CsiVolume:
+def from_inline_volume(pod: Pod, volume: Volume) -> CsiVolume:
     """Return the CSI ephemeral volume that a Pod defines inline."""
     source = volume["csi"]
     identity = hashlib.sha256(f"{pod['metadata']['uid']}{volume['name']}".encode()).hexdigest()
@@ -84,11 +99,11 @@ def from_inline_volume(pod: pods.Pod, volume: Object) -> CsiVolume:
     )
 
 
-def _secret_reference(reference: Object | None) -> Secret | None:
+def _secret_reference(reference: SecretReference | None) -> Secret | None:
     return (reference["namespace"], reference["name"]) if reference else None
 
 
-def check_lifecycle_mode(volume: CsiVolume, driver: Object | None) -> None:
+def check_lifecycle_mode(volume: CsiVolume, driver: CSIDriver | None) -> None:
     """Raise `InvalidVolumeError` unless the CSIDriver object (None if missing) supports the volume's lifecycle mode."""
     mode = "Ephemeral" if volume.is_inline else "Persistent"
     if driver is None:
@@ -105,11 +120,11 @@ def check_lifecycle_mode(volume: CsiVolume, driver: Object | None) -> None:
         )
 
 
-def must_be_attached(volume: CsiVolume, driver: Object | None) -> bool:
+def must_be_attached(volume: CsiVolume, driver: CSIDriver | None) -> bool:
     return not volume.is_inline and (driver is None or driver["spec"].get("attachRequired") is not False)
 
 
-def supports_fs_group(volume: CsiVolume, driver: Object | None) -> bool:
+def supports_fs_group(volume: CsiVolume, driver: CSIDriver | None) -> bool:
     """Return whether the driver's fsGroupPolicy lets the kubelet apply fsGroup to the volume."""
     policy = ((driver or {}).get("spec") or {}).get("fsGroupPolicy") or "ReadWriteOnceWithFSType"
     if policy == "None" or volume.readonly or volume.is_block:
@@ -117,7 +132,7 @@ def supports_fs_group(volume: CsiVolume, driver: Object | None) -> bool:
     return policy == "File" or (bool(volume.fs_type) and not SINGLE_NODE_ACCESS_MODES.isdisjoint(volume.access_modes))
 
 
-def pod_attributes(pod: pods.Pod, volume: CsiVolume, driver: Object | None) -> dict[str, str]:
+def pod_attributes(pod: Pod, volume: CsiVolume, driver: CSIDriver | None) -> dict[str, str]:
     """Return the Pod's details for the volume context, if the driver sets podInfoOnMount."""
     if driver is None or not driver["spec"].get("podInfoOnMount"):
         return {}
@@ -135,26 +150,23 @@ RESIZE_PENDING_CONDITION = "FileSystemResizePending"
 RESIZE_CONDITIONS = frozenset({RESIZE_PENDING_CONDITION, "Resizing", "ControllerResizeError", "NodeResizeError"})
 
 
-def is_resize_pending(claim: Object | None) -> bool:
+def is_resize_pending(claim: PersistentVolumeClaim | None) -> bool:
     """Return whether a PVC has the FileSystemResizePending condition.
 
     The external resizer sets it after growing the volume. The kubelet then has the driver expand the file system, and
     updates the PVC's status.
     """
-    status = (claim or {}).get("status") or {}
-    return any(
-        item["type"] == RESIZE_PENDING_CONDITION and item["status"] == "True" for item in status.get("conditions") or ()
-    )
+    return claim is not None and has_true_condition(claim, RESIZE_PENDING_CONDITION)
 
 
-def pending_resize_capacity(claim: Object, volume: Object) -> str:
+def pending_resize_capacity(claim: PersistentVolumeClaim, volume: PersistentVolume) -> str:
     """Return a PersistentVolume's capacity if it exceeds the capacity of its PVC, or else an empty string."""
     size = volume["spec"]["capacity"]["storage"]
     had = ((claim.get("status") or {}).get("capacity") or {}).get("storage") or "0"
     return str(size) if parse_quantity(had) < parse_quantity(size) else ""
 
 
-def expansion_done_patch(claim: Object, size: str) -> Object:
+def expansion_done_patch(claim: PersistentVolumeClaim, size: str) -> Object:
     """Return the PVC status patch that marks the expansion as complete."""
     kept = [item for item in claim["status"].get("conditions") or () if item["type"] not in RESIZE_CONDITIONS]
     status = {"capacity": {"storage": size}, "conditions": kept or None, "allocatedResourceStatuses": {"storage": None}}

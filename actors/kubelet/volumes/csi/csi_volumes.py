@@ -8,18 +8,21 @@ A failed mount raises `VolumeError` and is retried with backoff. A failed unmoun
 remains until a retry succeeds.
 """
 
+from __future__ import annotations
+
 import asyncio
 import base64
 import json
 from collections.abc import Callable, Coroutine
 from dataclasses import dataclass, field
-from typing import Any
+from typing import TYPE_CHECKING, Any, Literal
 
 from kubus.actors.kubelet.environment.tokens import TokenCache
 from kubus.actors.kubelet.node.paths import KubeletPaths
 from kubus.actors.kubelet.plugins.plugin import PluginCallError, PluginRejectedError
 from kubus.actors.kubelet.plugins.proto import csi_pb2 as csi
 from kubus.actors.kubelet.pods import pod as pods
+from kubus.actors.kubelet.resources import CSI_DRIVERS, PERSISTENT_VOLUME_CLAIMS, PERSISTENT_VOLUMES, SECRETS
 from kubus.actors.kubelet.volumes import ownership
 from kubus.actors.kubelet.volumes.csi import csi_volume, records, requests
 from kubus.actors.kubelet.volumes.csi.attachments import NotAttachedError, VolumeAttachmentWaiter
@@ -34,12 +37,16 @@ from kubus.api.quantity import bytes_of
 from kubus.bus import BusError
 from kubus.runtime.clock import Clock
 from kubus.runtime.failpoint import trigger_if_armed
-from kubus.runtime.objects import Object
 from kubus.runtime.offload import run_in_thread
 from kubus.runtime.system import deletion
 from kubus.runtime.workqueue import RetryLimiter
 
-CSI_DRIVERS = "csidrivers.storage.k8s.io"
+if TYPE_CHECKING:
+    from structlog.typing import FilteringBoundLogger
+
+    from kubus.api_types.core_v1 import PersistentVolumeClaim, Pod
+    from kubus.api_types.storage_v1 import CSIDriver
+
 SERVICE_ACCOUNT_TOKENS_KEY = "csi.storage.k8s.io/serviceAccount.tokens"
 
 
@@ -52,7 +59,7 @@ class CsiApiObjectReader:
     def __init__(self, api: ApiClient, tokens: TokenCache):
         self._api, self._tokens = api, tokens
 
-    async def csi_driver(self, name: str) -> Object | None:
+    async def csi_driver(self, name: str) -> CSIDriver | None:
         """Return a driver's CSIDriver object, or None if it has none. Raises `ApiError` or `BusError`."""
         try:
             return await self._api.get(CSI_DRIVERS, name)
@@ -67,7 +74,7 @@ class CsiApiObjectReader:
             return {}
         namespace, name = secret
         try:
-            found = await self._api.get("secrets", name, namespace)
+            found = await self._api.get(SECRETS, name, namespace)
         except ApiError as error:
             raise InvalidVolumeError(f"fetching {field_name} {namespace}/{name} failed: {error}") from error
         try:
@@ -77,7 +84,7 @@ class CsiApiObjectReader:
                 f"{field_name} {namespace}/{name} contains binary data, but CSI secrets must be UTF-8"
             ) from error
 
-    async def tokens(self, pod: pods.Pod, csi_driver: Object | None) -> dict[str, str]:
+    async def tokens(self, pod: Pod, csi_driver: CSIDriver | None) -> dict[str, str]:
         """Return the service account tokens for the driver's tokenRequests. Raises `ApiError` or `BusError`."""
         sources = (csi_driver or {"spec": {}})["spec"].get("tokenRequests") or ()
         if not sources:
@@ -113,10 +120,10 @@ class _MountRequest:
     context     the publish context from the VolumeAttachment
     """
 
-    pod: pods.Pod
+    pod: Pod
     volume: CsiVolume
     driver: Driver
-    csi_driver: Object | None
+    csi_driver: CSIDriver | None
     context: dict[str, str]
 
     @property
@@ -125,10 +132,9 @@ class _MountRequest:
 
     @property
     def fs_group(self) -> int | None:
-        group: int | None = (self.pod["spec"].get("securityContext") or {}).get("fsGroup")
-        return group
+        return (self.pod["spec"].get("securityContext") or {}).get("fsGroup")
 
-    def is_driver_option_set(self, field_name: str) -> bool:
+    def is_driver_option_set(self, field_name: Literal["requiresRepublish", "serviceAccountTokenInSecrets"]) -> bool:
         """Return whether a boolean field, such as `requiresRepublish`, is true in the CSIDriver's spec."""
         return bool(((self.csi_driver or {}).get("spec") or {}).get(field_name))
 
@@ -146,7 +152,7 @@ class CsiVolumes:
         api: ApiClient,
         report: Callable[[], None],
         clock: Clock,
-        log: Any,
+        log: FilteringBoundLogger,
     ):
         """Set up the CSI volume manager of a node. `report` schedules a Node status update."""
         self.drivers = drivers
@@ -171,7 +177,7 @@ class CsiVolumes:
         due = (due_s for (owner, _), due_s in self._published.items() if owner == uid and due_s < NEVER_REPUBLISH)
         return min(due, default=None)
 
-    async def mount(self, pod: pods.Pod, volume: CsiVolume) -> None:
+    async def mount(self, pod: Pod, volume: CsiVolume) -> None:
         """Stage and publish a volume for a Pod. Raises `VolumeError` on failure."""
         key = (pods.uid(pod), volume.name)
         if self._published.get(key, 0.0) > self._clock.wall():
@@ -197,19 +203,19 @@ class CsiVolumes:
         must_republish = mount.is_driver_option_set("requiresRepublish")
         self._published[key] = self._clock.wall() + REPUBLISH_INTERVAL_S if must_republish else NEVER_REPUBLISH
 
-    async def expand(self, uid: str, volume: CsiVolume, claim: Object) -> None:
+    async def expand(self, uid: str, volume: CsiVolume, claim: PersistentVolumeClaim) -> None:
         """Expand a resized volume's file system and update the PVC's status. Raises `VolumeError` on failure."""
         state = self._volumes[volume.unique_name]
         try:
             async with state.lock:
-                found = await self._api.get("persistentvolumes", volume.name)
+                found = await self._api.get(PERSISTENT_VOLUMES, volume.name)
                 size = csi_volume.pending_resize_capacity(claim, found)
                 if size and size != state.expanded_size:  # Pods that share the volume all see the pending claim
                     await self._expand_file_system(state, uid, volume, bytes_of(size))
                     state.expanded_size = size
                 patch = csi_volume.expansion_done_patch(claim, found["spec"]["capacity"]["storage"])
                 namespace, name = claim["metadata"]["namespace"], claim["metadata"]["name"]
-                await self._api.patch("persistentvolumeclaims", name, patch, namespace, subresource="status")
+                await self._api.patch(PERSISTENT_VOLUME_CLAIMS, name, patch, namespace, subresource="status")
         except (PluginCallError, InvalidVolumeError, ApiError, BusError) as error:
             raise VolumeError(volume.name, str(error), "NodeExpandVolume") from error
 
@@ -283,7 +289,7 @@ class CsiVolumes:
         )
 
     async def _wait_for_attach(
-        self, state: _VolumeState, volume: CsiVolume, csi_driver: Object | None
+        self, state: _VolumeState, volume: CsiVolume, csi_driver: CSIDriver | None
     ) -> dict[str, str]:
         """Wait until a volume is attached, if required, and return its publish context."""
         if not csi_volume.must_be_attached(volume, csi_driver):
@@ -337,7 +343,7 @@ class CsiVolumes:
         if mount.key not in self._published and not was_used:
             await self._apply_fs_group(mount, record)
 
-    def _is_mount_in_use(self, pod: pods.Pod, record: MountRecord) -> bool:
+    def _is_mount_in_use(self, pod: Pod, record: MountRecord) -> bool:
         """Return whether the Pod's containers already use a CSI mount, which is the case after a kubelet restart."""
         return self._paths.containers(pods.uid(pod)).exists() and record.path.is_dir() and any(record.path.iterdir())
 

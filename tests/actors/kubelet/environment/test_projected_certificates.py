@@ -10,7 +10,8 @@ from cryptography.hazmat.primitives.serialization import load_pem_private_key
 
 from kubus.actors.kubelet.environment.downward import ConfigError
 from kubus.actors.kubelet.environment.environment import PodEnvironment
-from kubus.actors.kubelet.environment.pod_certificates import REQUEST_TIMEOUT_S, REQUESTS, PodCertificates
+from kubus.actors.kubelet.environment.pod_certificates import REQUEST_TIMEOUT_S, PodCertificates
+from kubus.actors.kubelet.resources import POD_CERTIFICATE_REQUESTS
 from kubus.actors.kubelet.volumes.content import build_volume_files
 from kubus.api import features
 from kubus.api.meta import Object
@@ -59,13 +60,15 @@ def test_certificate_is_requested_renewed_and_finally_denied(start_cluster: Star
 
     async def requests_at(ahead_s: float) -> list[Object]:
         """Sync the Pod with the kubelet's clock set ahead, and return the requests that this creates."""
-        before = (await cluster.api.list(REQUESTS))["items"]
+        before = (await cluster.api.list(POD_CERTIFICATE_REQUESTS))["items"]
         clock.ahead_s = ahead_s
         await certificates.acquire(owner, [source])
-        return [request for request in (await cluster.api.list(REQUESTS))["items"] if request not in before]
+        return [
+            request for request in (await cluster.api.list(POD_CERTIFICATE_REQUESTS))["items"] if request not in before
+        ]
 
     async def conclude(request: Object, status: Object) -> None:
-        await cluster.api.update(REQUESTS, request | {"status": status}, "status")
+        await cluster.api.update(POD_CERTIFICATE_REQUESTS, request | {"status": status}, "status")
         assert await changed.get() == owner["metadata"]["uid"]
 
     async def play() -> None:

@@ -4,7 +4,7 @@ from msgspec.structs import replace
 
 from kubus.actors.apiserver.messages import RenewLeasesRequest
 from kubus.actors.kubelet.node import lease_renewer
-from kubus.actors.kubelet.node.registration import LEASES
+from kubus.actors.kubelet.resources import LEASES
 from kubus.simulation import setup
 from kubus.simulation.cluster import InProcessCluster
 

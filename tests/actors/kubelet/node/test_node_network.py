@@ -7,7 +7,8 @@ from typing import Any
 import pytest
 import structlog
 
-from kubus.actors.kubelet.node.node_network import WAITING_FOR_POD_CIDR_MESSAGE, NodeNetwork, pod_cidrs
+from kubus.actors.kubelet.node.node_network import WAITING_FOR_POD_CIDR_MESSAGE, NodeNetwork
+from kubus.api.objects.nodes import pod_cidrs
 from kubus.node.errors import ContainerRuntimeError, RuntimeRejectedError, RuntimeUnreachableError
 from tests.sim.virtual_time import run
 
@@ -81,8 +82,8 @@ def test_failed_network_setup_is_retried(fault: ContainerRuntimeError, expected:
 
 
 def test_pod_cidrs_are_read_from_the_node() -> None:
-    assert pod_cidrs(None) == pod_cidrs({"spec": {}}) == ()
-    assert pod_cidrs({"spec": {"podCIDR": "a", "podCIDRs": ["a", "b"]}}) == ("a", "b")
+    assert pod_cidrs({}) == pod_cidrs({"spec": {}}) == []
+    assert pod_cidrs({"spec": {"podCIDR": "a", "podCIDRs": ["a", "b"]}}) == ["a", "b"]
 
 
 def test_deleted_network_rules_are_restored() -> None:

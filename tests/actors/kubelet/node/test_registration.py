@@ -6,7 +6,8 @@ from typing import Any
 import structlog
 
 from kubus.actors.kubelet.node.node import Machine, NodeObservation
-from kubus.actors.kubelet.node.registration import LEASES, NodeRegistration
+from kubus.actors.kubelet.node.registration import NodeRegistration
+from kubus.actors.kubelet.resources import LEASES
 from kubus.api.config import KubeletConfig
 from tests.actors.kubelet.api_server import RecordingApiServer
 from tests.polling import until
@@ -63,7 +64,7 @@ def live(test):
     async def main():
         life = Life()
         try:
-            await until(lambda: life.writes("patch", "nodes") and life.writes("create", LEASES))
+            await until(lambda: life.writes("patch", "nodes") and life.writes("create", LEASES.name))
             await test(life)
         finally:
             await life.end()
@@ -79,8 +80,8 @@ def live(test):
 async def test_a_node_that_the_informer_has_not_seen_yet_is_not_registered_again(life):
     await life.sync_status()
     await life.sync_status()
-    assert (life.writes("create", "nodes"), life.writes("create", LEASES)) == (1, 1)
-    (made,) = life.api.objects[LEASES].values()
+    assert (life.writes("create", "nodes"), life.writes("create", LEASES.name)) == (1, 1)
+    (made,) = life.api.objects[LEASES.name].values()
     assert made["metadata"]["ownerReferences"][0]["uid"] == life.api.objects["nodes"]["w1"]["metadata"]["uid"]
 
 
@@ -113,7 +114,7 @@ async def test_condition_change_emits_one_event(life):
 
 @live
 async def test_lease_is_renewed_immediately_after_a_conflict(life):
-    life.api.edit(LEASES, "kube-node-lease/w1", {"spec": None})
+    life.api.edit(LEASES.name, "kube-node-lease/w1", {"spec": None})
     await life.registration._renew_lease()
-    (renewed,) = life.api.objects[LEASES].values()
+    (renewed,) = life.api.objects[LEASES.name].values()
     assert renewed["spec"]["holderIdentity"] == "w1"

@@ -106,7 +106,7 @@ def test_malformed_pod_does_not_block_other_pods(tmp_path: Path) -> None:
     async def play(world: World) -> None:
         await world.kill()
         world.create(name="odd")
-        malformed = container("web", resources={"limits": {"cpu": "a lot"}})
+        malformed = container("web", resources={"requests": {"cpu": "a lot"}})
         world.api.edit_stored("pods", "default/odd", {"spec": {"containers": [malformed]}})
         await world.start()
         world.create(name="even")

@@ -13,9 +13,10 @@ from kubus.actors.kubelet.pods.config.manifest import MAX_MANIFEST_BYTES, Invali
 from kubus.actors.kubelet.pods.config.static_pods import (
     _read_manifest_file,
     build_mirror_pod,
-    is_mirror,
     with_mirror_uid_and_status,
 )
+from kubus.api.meta import is_terminating
+from kubus.api.objects.pods import is_mirror
 from tests.actors.kubelet.node.world import World, scenario
 
 MANIFEST = {
@@ -38,6 +39,15 @@ def test_manifest_is_parsed_into_a_pod_bound_to_the_node() -> None:
     assert "serviceAccountName" not in made["spec"]
     assert pods.uid(made) == made["metadata"]["uid"] != pods.uid(read(MANIFEST, "/m/other.yaml"))
     assert pods.uid(read({**MANIFEST, "metadata": {"name": "web"}})) != pods.uid(made), "a changed file is another pod"
+
+
+def test_requests_default_to_limits() -> None:
+    resources = {"limits": {"cpu": "1", "memory": "1Gi"}, "requests": {"cpu": "100m"}}
+    containers = {
+        field: [{"name": field[0], "image": "i", "resources": resources}] for field in ("containers", "initContainers")
+    }
+    spec = read(MANIFEST | {"spec": containers})["spec"]
+    assert [spec[field][0]["resources"]["requests"] for field in containers] == [{"cpu": "100m", "memory": "1Gi"}] * 2
 
 
 @pytest.mark.parametrize(
@@ -91,7 +101,7 @@ def test_static_pod_takes_only_the_identity_of_its_mirror() -> None:
     seen = with_mirror_uid_and_status(made, mirror)
     assert seen["metadata"]["uid"] == "m1"
     assert pods.uid(seen) == pods.uid(made)
-    assert not pods.is_deleting(seen), "deleting the mirror Pod does not stop the static Pod"
+    assert not is_terminating(seen), "deleting the mirror Pod does not stop the static Pod"
 
 
 def write(world: World, **changes: Any) -> Path:

@@ -11,12 +11,12 @@ import pytest
 from kubus.actors.kubelet.containerd.cri import requests
 from kubus.actors.kubelet.environment.downward import ConfigError
 from kubus.actors.kubelet.environment.hosts import hosts_file, pod_dns_config
-from kubus.actors.kubelet.images.images import pull_policy, split_reference, with_default_tag
+from kubus.actors.kubelet.images.images import pull_policy, with_default_tag
 from kubus.actors.kubelet.pods import qos
 from kubus.actors.kubelet.pods.kuberuntime.container_spec import NodeSettings, container_spec, hostname_of, sandbox_spec
 from kubus.actors.kubelet.runtime import runtime as rt
 from kubus.api.machine.resolver import resolv_conf
-from kubus.node.images.image_names import repository_of
+from kubus.node.images.image_names import repository_of, split_reference
 from kubus.node.images.pull_secrets import credentials_for_image
 from tests.actors.kubelet.sample_pods import container, pod
 
@@ -105,8 +105,12 @@ def test_pod_request_accounts_for_init_containers_and_sidecars() -> None:
         return container(name, resources={"requests": {"cpu": cpu}}, **fields)
 
     inits = (container_requesting("s", "100m", restartPolicy="Always"), container_requesting("big", "1"))
-    assert qos.pod_request(pod(container_requesting("web", "200m"), inits=inits), "cpu") == 1100
-    assert qos.pod_request(pod(container_requesting("web", "2"), inits=inits), "cpu") == 2100
+    assert qos.pod_resources(
+        pod(container_requesting("web", "200m"), inits=inits)
+    ).cpu_shares == qos.milli_cpu_to_shares(1100)
+    assert qos.pod_resources(pod(container_requesting("web", "2"), inits=inits)).cpu_shares == qos.milli_cpu_to_shares(
+        2100
+    )
 
 
 def test_a_containers_security_context_overrides_its_pods() -> None:

@@ -14,10 +14,11 @@ import structlog
 from kubus.actors.kubelet.environment.tokens import TokenCache
 from kubus.actors.kubelet.node.paths import KubeletPaths
 from kubus.actors.kubelet.plugins.plugin import CSI, Plugin, PluginCallError
+from kubus.actors.kubelet.resources import CSI_DRIVERS, CSI_NODES
 from kubus.actors.kubelet.volumes.csi.attachments import VolumeAttachmentWaiter
-from kubus.actors.kubelet.volumes.csi.csi_node import CSI_NODES, CsiNode
+from kubus.actors.kubelet.volumes.csi.csi_node import CsiNode
 from kubus.actors.kubelet.volumes.csi.csi_volume import CsiVolume, from_inline_volume
-from kubus.actors.kubelet.volumes.csi.csi_volumes import CSI_DRIVERS, CsiApiObjectReader, CsiVolumes
+from kubus.actors.kubelet.volumes.csi.csi_volumes import CsiApiObjectReader, CsiVolumes
 from kubus.actors.kubelet.volumes.csi.drivers import CsiDrivers
 from kubus.actors.kubelet.volumes.volumes import VolumeError
 from kubus.api.meta import rfc3339
@@ -44,7 +45,7 @@ class World:
         self.driver = FolderDriver(self.places)
         self.came: list[str] = []
         self.api.put("nodes", {"metadata": {"name": "w1"}, "status": {}})
-        self.api.put(CSI_DRIVERS, {"metadata": {"name": NAME}, "spec": {"attachRequired": False, **driver}})
+        self.api.put(CSI_DRIVERS.name, {"metadata": {"name": NAME}, "spec": {"attachRequired": False, **driver}})
         self.api.put("namespaces", {"metadata": {"name": "storage"}})
         secret = {"user": base64.b64encode(b"ada").decode()}
         self.api.put("secrets", {"metadata": {"name": "key", "namespace": "storage"}, "data": secret})
@@ -138,7 +139,7 @@ def test_registered_drivers_are_published_in_the_api(tmp_path: Path) -> None:
         world = World(tmp_path)
         async with world.driver.running():
             await world.drivers.register(world.plugin)
-        found = world.api.objects[CSI_NODES]["w1"]
+        found = world.api.objects[CSI_NODES.name]["w1"]
         assert found["spec"]["drivers"] == [
             {"name": NAME, "nodeID": "node-7", "topologyKeys": ["example.com/rack"], "allocatable": {"count": 16}}
         ]
@@ -149,7 +150,7 @@ def test_registered_drivers_are_published_in_the_api(tmp_path: Path) -> None:
         await world.drivers.deregister(successor)
         assert world.drivers.find(NAME), "that was another one"
         await world.drivers.deregister(world.plugin)
-        assert world.api.objects[CSI_NODES]["w1"]["spec"]["drivers"] is None
+        assert world.api.objects[CSI_NODES.name]["w1"]["spec"]["drivers"] is None
 
     asyncio.run(scenario())
 
@@ -307,7 +308,7 @@ def test_volume_limit_is_updated_periodically_until_the_driver_deregisters(tmp_p
     async def scenario() -> None:
         world = World(tmp_path)
         # gRPC needs real time, and the API accepts no period below ten seconds.
-        world.api.edit_stored(CSI_DRIVERS, NAME, {"spec": {"nodeAllocatableUpdatePeriodSeconds": 0.01}})
+        world.api.edit_stored(CSI_DRIVERS.name, NAME, {"spec": {"nodeAllocatableUpdatePeriodSeconds": 0.01}})
         async with world.driver.running(), asyncio.timeout(20):
             await world.drivers.register(world.plugin)
             changes = world.api.client.source(CSI_NODES).watch(str(world.api.feed.revision))
@@ -318,7 +319,7 @@ def test_volume_limit_is_updated_periodically_until_the_driver_deregisters(tmp_p
                 assert csi_node["spec"]["drivers"][0]["allocatable"] == {"count": limit}
             await world.drivers.deregister(world.plugin)
             await updates
-        assert world.api.objects[CSI_NODES]["w1"]["spec"]["drivers"] is None
+        assert world.api.objects[CSI_NODES.name]["w1"]["spec"]["drivers"] is None
 
     asyncio.run(scenario())
 
