@@ -10,12 +10,19 @@ from msgspec.structs import replace
 
 from kubus.actors.kubelet.eviction.preemption import PREEMPTION_MESSAGE, PREEMPTION_REASON, select_victims
 from kubus.actors.kubelet.node.node import Machine, allocatable
-from kubus.actors.kubelet.node.shared import Spawn
+from kubus.actors.kubelet.node.shared import SharedDependencies
 from kubus.actors.kubelet.pods import pod as pods
-from kubus.actors.kubelet.pods.admission import NodeInfo, check_admission, check_resources
+from kubus.actors.kubelet.pods.admission import (
+    NODE_AFFINITY,
+    TAINT_TOLERATION,
+    NodeInfo,
+    check_admission,
+    check_resources,
+)
 from kubus.actors.kubelet.pods.node_pods import NodePods
 from kubus.actors.kubelet.pods.pod_workers.pod_worker import PodWorker
 from kubus.actors.kubelet.pods.resize import pending_resize_reason
+from kubus.actors.kubelet.resources import NODES
 from kubus.actors.kubelet.status.container_status import TerminationReason
 
 if TYPE_CHECKING:
@@ -25,32 +32,45 @@ if TYPE_CHECKING:
 class NodeAdmission:
     def __init__(
         self,
-        node: Callable[[], Node | None],
+        name: str,
         machine: Machine,
         node_pods: Callable[[], NodePods],
         base_info: Callable[[], NodeInfo],
-        spawn: Spawn,
+        shared: SharedDependencies,
     ):
-        """Set up Pod admission. `node`, `node_pods` and `base_info` return the Node, its Pods, and its state."""
+        """Set up Pod admission. `node_pods` and `base_info` return the node's Pods and its state."""
         self.is_shutting_down = False
-        self._node, self._machine, self._node_pods = node, machine, node_pods
-        self._base_info, self._spawn = base_info, spawn
+        self._name, self._machine, self._node_pods = name, machine, node_pods
+        self._base_info, self._shared = base_info, shared
 
-    def check(self, pod: Pod) -> TerminationReason | None:
-        """Return the reason to reject a new Pod, or None to admit it."""
+    async def check(self, pod: Pod) -> TerminationReason | None:
+        """Return the reason to reject a new Pod, or None to admit it. Raises ApiError or BusError.
+
+        A rejection is final, and the scheduler may have seen a newer Node than the cached one. A rejection for the
+        Node's labels or taints is therefore checked again with the Node from the API server. Nothing is awaited after
+        the last check, so two Pods cannot be admitted to the same resources.
+        """
+        if not pods.is_static(pod):  # static Pods must start without the API server
+            await self._shared.nodes.synced()
+        rejection = self._check_against(pod, self._node())
+        if rejection is not None and rejection.reason in (NODE_AFFINITY, TAINT_TOLERATION):
+            return self._check_against(pod, await self._shared.api.get(NODES, self._name))
+        return rejection
+
+    def _check_against(self, pod: Pod, node: Node | None) -> TerminationReason | None:
         if self.is_shutting_down:
             return TerminationReason("NodeShutdown", "Pod was rejected as the node is shutting down.")
-        return check_admission(pod, self._node_info())
+        return check_admission(pod, self._node_info(node))
 
     def preempt_for_critical_pod(self, pod: Pod) -> bool:
         """Start preempting Pods to make room for a critical Pod. Return whether the critical Pod will then fit."""
-        chosen = [] if self.is_shutting_down else select_victims(pod, self._node_info())
+        chosen = [] if self.is_shutting_down else select_victims(pod, self._node_info(self._node()))
         uids = {pods.uid(victim) for victim in chosen}
         victims = [worker for worker in self._node_pods().workers() if worker.uid in uids]
         for worker in victims:
             worker.terminate(TerminationReason(PREEMPTION_REASON, PREEMPTION_MESSAGE, is_disruption=True))
         if victims:
-            self._spawn(self._sync_after_preemption(victims, pods.uid(pod)), f"room for {pods.key(pod)}")
+            self._shared.spawn(self._sync_after_preemption(victims, pods.uid(pod)), f"room for {pods.key(pod)}")
         return bool(victims)
 
     async def _sync_after_preemption(self, victims: Sequence[PodWorker], uid: str) -> None:
@@ -66,11 +86,14 @@ class NodeAdmission:
             pod, check_resources(pod, NodeInfo(allocatable=free)), check_resources(pod, others)
         )
 
-    def _node_info(self) -> NodeInfo:
+    def _node(self) -> Node | None:
+        return self._shared.nodes.get(self._name)
+
+    def _node_info(self, node: Node | None) -> NodeInfo:
         node_pods = self._node_pods()
         return replace(
             self._base_info(),
-            node=self._node(),
+            node=node,
             allocatable=self._allocatable(),
             others=node_pods.admitted_pods(),
             request_of=node_pods.resource_request,

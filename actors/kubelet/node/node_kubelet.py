@@ -158,9 +158,7 @@ class NodeKubelet:
         )
         self.pleg.on_reachable = self._on_runtime_changed
         self._runtime = RuntimeHealth(driver, self.pleg, shared.clock, shared.log)
-        self._admission = NodeAdmission(
-            self._node, machine, lambda: self.pods, self._node_info_for_admission, shared.spawn
-        )
+        self._admission = NodeAdmission(name, machine, lambda: self.pods, self._node_info_for_admission, shared)
         record = shared.sandbox_check_record
         self._sandbox_check = SandboxCheck(driver, self.pleg, self._owner, record, shared.log) if record else None
         self._network = NodeNetwork(

@@ -21,7 +21,7 @@ from kubus.api.objects.effective_resources import effective_requests, integer_am
 from kubus.api.objects.node_selector import matches_pod
 from kubus.api.objects.pods import all_containers, host_ports, host_ports_conflict
 from kubus.api.objects.qos import BEST_EFFORT
-from kubus.api.objects.taints import is_tolerated
+from kubus.api.objects.taints import EVICTING_EFFECTS, is_tolerated, untolerated_taints
 
 if TYPE_CHECKING:
     from kubus.api_types.core_v1 import Container, Node, Pod, PodSpec, Taint
@@ -44,6 +44,8 @@ SAFE_SYSCTLS = frozenset(
     }
 )
 OUT_OF_RESOURCE_REASON_PREFIX = "OutOf"  # prefix of rejection reasons such as OutOfcpu
+NODE_AFFINITY, TAINT_TOLERATION = "NodeAffinity", "TaintToleration"  # rejection reasons
+OS_LABEL = "kubernetes.io/os"
 MEMORY_PRESSURE_TAINT = "node.kubernetes.io/memory-pressure"
 
 
@@ -77,6 +79,7 @@ def check_admission(pod: Pod, node_info: NodeInfo = _UNKNOWN_NODE) -> Terminatio
         check_resources,
         _check_node_affinity,
         _check_host_ports,
+        _check_taints,
         _check_apparmor,
     )
     return next((found for check in checks if (found := check(pod, node_info)) is not None), None)
@@ -98,10 +101,14 @@ def _check_node_pressure(pod: Pod, node_info: NodeInfo) -> TerminationReason | N
 
 
 def _check_os(pod: Pod, node_info: NodeInfo) -> TerminationReason | None:
-    wanted = (pod["spec"].get("os") or {}).get("name")
-    labels = ((node_info.node or {}).get("metadata") or {}).get("labels") or {}
-    if wanted and labels and labels.get("kubernetes.io/os", wanted) != wanted:
-        return _rejection("PodOSNotSupported", f"Failed to admit pod as the OS field {wanted!r} doesn't match node OS")
+    node_os = (((node_info.node or {}).get("metadata") or {}).get("labels") or {}).get(OS_LABEL)
+    if node_os is None:
+        return None
+    if (pod["metadata"].get("labels") or {}).get(OS_LABEL, node_os) != node_os:
+        text = f"Failed to admit pod as the `{OS_LABEL}` label doesn't match node label"
+        return _rejection("PodOSSelectorNodeLabelDoesNotMatch", text)
+    if (pod["spec"].get("os") or {}).get("name", node_os) != node_os:
+        return _rejection("PodOSNotSupported", "Failed to admit pod as the OS field doesn't match node OS")
     return None
 
 
@@ -109,7 +116,7 @@ def _check_node_affinity(pod: Pod, node_info: NodeInfo) -> TerminationReason | N
     if node_info.node is None or matches_pod(pod["spec"], node_info.node):
         return None
     text = "Predicate NodeAffinity failed: node(s) didn't match Pod's node affinity/selector"
-    return _rejection("NodeAffinity", text)
+    return _rejection(NODE_AFFINITY, text)
 
 
 def check_resources(pod: Pod, node_info: NodeInfo) -> TerminationReason | None:
@@ -162,6 +169,16 @@ def _check_host_ports(pod: Pod, node_info: NodeInfo) -> TerminationReason | None
         return None
     text = "Predicate NodePorts failed: node(s) didn't have free ports for the requested pod ports"
     return _rejection("NodePorts", text)
+
+
+def _check_taints(pod: Pod, node_info: NodeInfo) -> TerminationReason | None:
+    """Reject a Pod that does not tolerate a NoExecute taint. The defaults of a static Pod tolerate them all."""
+    taints = ((node_info.node or {}).get("spec") or {}).get("taints")
+    if not taints or not untolerated_taints(taints, pod["spec"].get("tolerations"), EVICTING_EFFECTS):
+        return None
+    return _rejection(
+        TAINT_TOLERATION, "Predicate TaintToleration failed: node(s) had taints that the pod didn't tolerate"
+    )
 
 
 def _check_sysctls(pod: Pod, node_info: NodeInfo) -> TerminationReason | None:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Coroutine, Sequence
+from collections.abc import Awaitable, Callable, Coroutine, Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
@@ -45,7 +45,7 @@ class WorkerDependencies:
     terminator: ContainerTerminator
     writer: StatusWriter
     check_resize: Callable[[Pod], TerminationReason | None]  # returns why a resize does not fit
-    check_admission: Callable[[Pod], TerminationReason | None]  # returns why a new Pod is rejected
+    check_admission: Callable[[Pod], Awaitable[TerminationReason | None]]  # returns why a new Pod is rejected
     preempt_for: Callable[[Pod], bool]  # preempts Pods for a critical Pod; returns whether it did
     api: ApiClient
     backoff: Backoff

@@ -14,7 +14,6 @@ from typing import TYPE_CHECKING, Final
 from kubus.actors.kubelet.plugins.plugin import PluginCallError
 from kubus.actors.kubelet.pods import pod as pods
 from kubus.actors.kubelet.pods.kuberuntime.compute import PodActions, compute_pod_actions
-from kubus.actors.kubelet.pods.kuberuntime.observed import PodRuntime
 from kubus.actors.kubelet.pods.kuberuntime.starter import RETRY_DELAY_S
 from kubus.actors.kubelet.pods.pod_workers.dependencies import WorkerDependencies
 from kubus.actors.kubelet.pods.pod_workers.pod_state import PodState
@@ -230,13 +229,14 @@ class PodWorker:
             return
         now_s = self._deps.clock.wall()  # read once; anything due later is handled by the next sync
         self._check_deadline(now_s)
-        runtime = self._deps.pleg.pod(self.uid)
-        self._check_admission(runtime)
+        if not self.is_admitted and not self._state.is_terminating:
+            await self._check_admission()
         if self._state.is_terminating:
             await self._ensure_termination().run()
             return
         if not self.is_admitted:
             return  # waiting for preempted Pods to terminate
+        runtime = self._deps.pleg.pod(self.uid)
         self._deps.prober.sync_pod_probes(self.pod, runtime)
         if self._resizer is None and not self._resizing.has_desired_resources(self.pod):
             self._resizer = PodResizer(self._deps, self._state, self._resizing, self._report_status)
@@ -259,14 +259,13 @@ class PodWorker:
         """Return whether a simulated Pod has just started, so that the sync that follows at once reports its status."""
         return self._deps.sync_queue is not None and self._is_new and self._dirty and not self._pod_sync.waiting
 
-    def _check_admission(self, runtime: PodRuntime) -> None:
+    async def _check_admission(self) -> None:
         """Admit or reject the Pod. A Pod that was admitted before a kubelet restart is not checked again."""
-        if self.is_admitted or self._state.is_terminating:
-            return
+        runtime = self._deps.pleg.pod(self.uid)
         if not (runtime.sandboxes or runtime.containers or self._deps.writer.last_status(self.pod).get("startTime")):
-            rejection = self._deps.check_admission(self.pod)
+            rejection = await self._deps.check_admission(self.pod)
             if rejection is not None:
-                if not self._deps.preempt_for(self.pod):
+                if not self.is_terminating and not self._deps.preempt_for(self.pod):
                     self.terminate(rejection)
                 return
         self.is_admitted = True

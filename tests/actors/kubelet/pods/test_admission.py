@@ -3,6 +3,7 @@
 import pytest
 
 from kubus.actors.kubelet.pods.admission import NodeInfo, check_admission
+from kubus.api import features
 from tests.actors.kubelet.sample_pods import container, pod
 
 
@@ -52,6 +53,43 @@ def test_pod_with_several_problems_gets_the_reason_that_kubernetes_reports():
     assert check_admission(unsafe, full).reason == "SysctlForbidden"
     assert check_admission(safe, full).reason == "OutOfpods"
     assert check_admission(safe, empty).reason == "NodeAffinity"
+
+
+def test_pod_for_another_operating_system_is_rejected():
+    linux = NodeInfo({"metadata": {"name": "w1", "labels": {"kubernetes.io/os": "linux"}}})
+    assert check_admission(pod(os={"name": "linux"}), linux) is None
+    assert check_admission(pod(os={"name": "windows"}), linux).reason == "PodOSNotSupported"
+    labelled = pod()
+    labelled["metadata"]["labels"] = {"kubernetes.io/os": "windows"}
+    assert check_admission(labelled, linux).reason == "PodOSSelectorNodeLabelDoesNotMatch"
+
+
+@pytest.mark.parametrize(
+    ("version", "policy", "reason"), [("1.34", "Always", "NodePorts"), ("1.33", "Always", None), ("1.34", None, None)]
+)
+def test_host_ports_of_sidecars_conflict_from_kubernetes_1_34(version, policy, reason):
+    init = container("side", restartPolicy=policy, ports=[{"containerPort": 80, "hostPort": 8080}])
+    first, second = pod(inits=(init,)), pod(inits=(init,))
+    second["metadata"]["uid"] = "u2"
+    with features.using(features.FeatureSet(version)):
+        rejection = check_admission(second, NodeInfo(others=[first, second]))
+    assert (rejection and rejection.reason) == reason
+
+
+@pytest.mark.parametrize(
+    ("effect", "tolerations", "reason"),
+    [
+        ("NoExecute", [], "TaintToleration"),
+        ("NoExecute", [{"key": "k", "value": "other"}], "TaintToleration"),
+        ("NoExecute", [{"key": "k", "value": "v", "effect": "NoSchedule"}], "TaintToleration"),
+        ("NoExecute", [{"key": "k", "value": "v", "effect": "NoExecute", "tolerationSeconds": 0}], None),
+        ("NoSchedule", [], None),
+    ],
+)
+def test_only_an_untolerated_no_execute_taint_rejects_a_pod(effect, tolerations, reason):
+    node = {"metadata": {"name": "w1"}, "spec": {"taints": [{"key": "k", "value": "v", "effect": effect}]}}
+    rejection = check_admission(pod(tolerations=tolerations), NodeInfo(node))
+    assert (rejection and rejection.reason) == reason
 
 
 def test_strict_supplemental_groups_require_runtime_support():
