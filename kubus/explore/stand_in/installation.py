@@ -7,6 +7,7 @@ from dataclasses import dataclass
 
 from kubus.api.meta import Object, key_of
 from kubus.explore.scenario import ExplorationError, missing_namespaces
+from kubus.runtime.objects import ReadOnlyObject
 
 WEBHOOK_KINDS = ("MutatingWebhookConfiguration", "ValidatingWebhookConfiguration")
 # No scheduler has this name. The operator's Pod therefore exists, for operators that read it, but never changes.
@@ -123,7 +124,7 @@ def plan_installation(manifests: Sequence[Object], deployment_name: str = "") ->
     return installation
 
 
-def main_container(pod: Object) -> Object:
+def main_container(pod: ReadOnlyObject) -> Object:
     """Return the operator's container. Older Kubebuilder projects list a proxy for the metrics first."""
     default = (pod["metadata"].get("annotations") or {}).get("kubectl.kubernetes.io/default-container", "manager")
     containers: list[Object] = pod["spec"]["containers"]

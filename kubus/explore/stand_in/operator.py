@@ -10,6 +10,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
+from typing import TYPE_CHECKING, cast
 from urllib.parse import urlsplit
 
 from kubus.actors.kubelet.environment.downward import ConfigError
@@ -30,6 +31,10 @@ from kubus.harness.cluster import Cluster
 from kubus.harness.launched_cluster import eventually
 from kubus.runtime.system import deletion
 
+if TYPE_CHECKING:
+    from kubus.actors.kubelet.environment.environment import ObjectLookup
+    from kubus.api_types.core_v1 import Container, Pod
+
 POD_TIMEOUT_S = 60.0  # until the Deployment has a Pod or an error; only a hang takes this long
 ARGUMENTS_PLACEHOLDER = "{args}"
 # Outside a Pod, controller-runtime cannot find the namespace for its Lease.
@@ -46,8 +51,8 @@ class StandIn(Command):
         self._directory = cluster.data_dir / "admin" / "stand-in"
         self._volumes = self._directory / "volumes"
         self._webhooks: list[Object] = []
-        self._pod: Object = {}
-        self._sources = PodEnvironment(self._find_object, pod_ips=[LOOPBACK], host_ips=[LOOPBACK])
+        self._pod: Pod = {}
+        self._sources = PodEnvironment(cast("ObjectLookup", self._find_object), pod_ips=[LOOPBACK], host_ips=[LOOPBACK])
         self.service_ports = installation.service_ports()
         self._sandbox = Sandbox(self._directory, set(self.service_ports.values())) if spec.sandbox else None
         if self._sandbox is not None:
@@ -72,7 +77,7 @@ class StandIn(Command):
                 notes.append(f"Skipped {subject}: {error}.")
             except ApiError as error:
                 raise ExplorationError(f"cannot install {subject}: {error}") from error
-        self._pod = eventually(self._find_pod, "the operator's Deployment has a Pod", POD_TIMEOUT_S)
+        self._pod = cast("Pod", eventually(self._find_pod, "the operator's Deployment has a Pod", POD_TIMEOUT_S))
         spec, main = self._pod["spec"], main_container(self._pod)
         others = [container for container in init_and_regular_containers(spec) if container != main]
         return notes + [
@@ -111,7 +116,7 @@ class StandIn(Command):
             self._sandbox.close()
 
     def _launch(self, command: Sequence[str], variables: Mapping[str, str]) -> None:
-        container = main_container(self._pod)
+        container = cast("Container", main_container(self._pod))
         try:
             mounts = self._write_volumes()
             own = {"HOSTNAME": self._pod["metadata"]["name"]} | dict(environment(self._pod, container, self._sources))

@@ -28,9 +28,9 @@ class Node:
         self.drivers = DraDrivers(lambda name: None)
         self.claims = PodClaims(self._folder / "claims", self.drivers, self._get)
 
-    async def _get(self, resource: str, name: str, namespace: str) -> Object:
+    async def _get(self, resource, name: str, namespace: str) -> Object:
         if name not in self.stored:
-            raise not_found(resource, name)
+            raise not_found(resource.name, name)
         return self.stored[name]
 
     def prepare(self, request: Any) -> Any:

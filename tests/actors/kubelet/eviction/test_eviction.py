@@ -333,7 +333,7 @@ def test_pod_with_insufficient_resources_is_rejected() -> None:
     assert reason(big("2"), allocatable=ROOM) == "OutOfcpu"
     assert reason(big("600m"), allocatable=ROOM, others=[big("500m")]) == "OutOfcpu"
     assert reason(named("c"), allocatable=ROOM, others=[named("a"), named("b")]) == "OutOfpods"
-    gpu = pod(container("c", resources={"limits": {"example.com/gpu": "1"}}))
+    gpu = pod(container("c", resources={"requests": {"example.com/gpu": "1"}}))
     assert reason(gpu, allocatable=ROOM) == "OutOfexample.com/gpu"
     found = check_admission(big("2"), NodeInfo(allocatable=ROOM))
     assert found is not None
