@@ -1,7 +1,7 @@
 """Translates the annotations of ingress-nginx, which most published Ingresses have, into route options.
 
-An annotation that may restrict access is either enforced, or all requests for its Ingress are refused. Other
-annotations that cannot be applied only cause a warning.
+An annotation is applied, or it is known to be harmless and causes a warning, or the requests that it could affect are
+refused.
 """
 
 from __future__ import annotations
@@ -9,25 +9,19 @@ from __future__ import annotations
 import base64
 import ipaddress
 import re
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
 from typing import TYPE_CHECKING
 
 from msgspec.structs import replace
 
+from kubus.actors.controller_manager.ingress import unapplied
+from kubus.actors.controller_manager.ingress.unapplied import NGINX_PREFIX
 from kubus.api.objects.ingress import BACKEND_PROTOCOLS, MAX_PATH_BYTES, AccessRules, RouteOptions
 
 if TYPE_CHECKING:
     from kubus.api_types.core_v1 import Secret
     from kubus.api_types.networking_v1 import Ingress
 
-NGINX_PREFIX = "nginx.ingress.kubernetes.io/"
-CONTROLLER_ANNOTATION = re.compile(
-    r"(([a-z0-9.-]+\.)?ingress\.kubernetes\.io|haproxy\.(org|com)|haproxy-ingress\.github\.io|nginx\.(org|com)"
-    r"|konghq\.com)/"
-)
-# Middlewares and plugins are defined in other objects, so their purpose is unknown.
-RESTRICTING_NAME = re.compile(r"auth|jwt|(white|allow|black|deny)-?list|source-range|cidrs|middlewares|plugins")
-RESTRICTING_SNIPPET = re.compile(r"\b(deny|reject|internal|auth|auth_\w+|ssl_verify_client|return\s+4\d\d)\b")
 TRUE_VALUES = ("1", "t", "T", "true", "True", "TRUE")  # as in Go's strconv.ParseBool
 FALSE_VALUES = ("0", "f", "F", "false", "False", "FALSE")
 REDIRECT_CODES = ("301", "302", "303", "307", "308")
@@ -35,7 +29,7 @@ REDIRECT_CODES = ("301", "302", "303", "307", "308")
 ACME_CHALLENGE_PATH = re.compile(r"/\.well-known/acme-challenge(/[\w-]*)?")
 
 _PATH_CHARACTER = r"[A-Za-z0-9._~!&'()*+,;=:@/%-]"
-REWRITE_TARGET = re.compile(rf"(?!https?://)({_PATH_CHARACTER}|\$[1-9])+")
+REWRITE_TARGET = re.compile(rf"({_PATH_CHARACTER}|\$[1-9])+")
 APP_ROOT = re.compile(rf"/({_PATH_CHARACTER}|[?#])*")
 REDIRECT_URL = re.compile(rf"https?://({_PATH_CHARACTER}|[][?#]|\$request_uri\b)+")
 REALM = re.compile(r"[ !#-\[\]-~]{1,200}")  # printable ASCII that needs no escape in a quoted header value
@@ -48,20 +42,40 @@ USER_AND_HASH = re.compile(
 class ParsedAnnotations:
     """The route options and warnings for the annotations of one Ingress."""
 
-    def __init__(self, annotations: Mapping[str, str], namespace: str, find_secret: Callable[[str], Secret | None]):
-        self._unread = {name: value.strip() for name, value in annotations.items() if CONTROLLER_ANNOTATION.match(name)}
-        self._namespace, self._find_secret = namespace, find_secret
+    def __init__(self, ingress: Ingress, find_secret: Callable[[str], Secret | None]):
+        self._unread = {
+            name: value.strip()
+            for name, value in (ingress["metadata"].get("annotations") or {}).items()
+            if unapplied.CONTROLLER_ANNOTATION.match(name)
+        }
+        self._namespace, self._find_secret = ingress["metadata"]["namespace"], find_secret
+        spec = ingress.get("spec") or {}
+        hosts = [rule.get("host") or "" for rule in spec.get("rules") or ()]
+        self._tls_hosts = {host for tls in spec.get("tls") or () for host in tls.get("hosts") or hosts}
         self._refusals: list[str] = []
         self.warnings: list[str] = []
-        rewrite_target = self._read_matching("rewrite-target", REWRITE_TARGET, "a path, which may contain $1 to $9")
+        # ingress-nginx rejects an Ingress for some invalid values, so such an Ingress opens no protected path.
+        self.has_invalid_value = any(
+            self._unread.get(NGINX_PREFIX + name, "") not in ("", *TRUE_VALUES, *FALSE_VALUES)
+            for name in ("from-to-www-redirect", "relative-redirects")
+        )
+        self.refuses_hosts = False  # the refusal also covers the other Ingresses of the same hosts
+        self._may_change_matching = False
+        self.is_canary = self._read_flag("canary")
+        aliases = self._unread.pop(NGINX_PREFIX + "server-alias", "").lower().split(",")
+        self.aliases = [alias.strip() for alias in aliases if alias.strip()]
+        rewrite_target = self._read_target("rewrite-target", REWRITE_TARGET, "a path or URL, with only $1 to $9")
         self._uses_regex = self._read_flag("use-regex")
         self.app_root = self._read_matching("app-root", APP_ROOT, "a path")
         self._redirects_tls_hosts = self._read_flag("ssl-redirect")
+        protocol = self._read_choice("backend-protocol", BACKEND_PROTOCOLS) or "HTTP"
+        # A backend that speaks TLS still checks client certificates itself, and the proxy presents none.
+        self._ignored = [name for name in self._unread if name.endswith("/ssl-passthrough") and protocol.endswith("S")]
         self.options = RouteOptions(
             rewrite_target=rewrite_target,
             redirect=self._read_redirect("temporal", "302") or self._read_redirect("permanent", "301"),
             redirects_to_https=self._read_flag("force-ssl-redirect"),
-            protocol=self._read_choice("backend-protocol", BACKEND_PROTOCOLS) or "HTTP",
+            protocol=protocol,
             access=self._read_access_rules(),  # last, because it examines the annotations that remain
         )
         if self._unread:
@@ -70,22 +84,27 @@ class ParsedAnnotations:
     def makes_regex(self, path: str) -> bool:
         return self._uses_regex or self.options.rewrite_target not in ("", path)
 
-    def options_for(self, path: str, *, has_tls: bool) -> RouteOptions:
+    def may_make_regex(self, path: str) -> bool:
+        """Return whether the controller that the Ingress was written for may read a path as a regular expression."""
+        return self._may_change_matching or self.makes_regex(path)
+
+    def options_for(self, host: str, path: str) -> RouteOptions:
         """Return the options for a path as the Ingress spells it."""
         options = self.options
-        if has_tls and self._redirects_tls_hosts:
+        if self._redirects_tls_hosts and not self._tls_hosts.isdisjoint((host, f"*.{host.partition('.')[2]}")):
             options = replace(options, redirects_to_https=True)
         if options.rewrite_target == path:  # many Ingresses have the target / for the path /, and expect no rewrite
             options = replace(options, rewrite_target="")
         if ACME_CHALLENGE_PATH.fullmatch(path):
-            access = options.access and replace(options.access, users=())
-            options = replace(options, redirects_to_https=False, access=access)
+            access = options.access and replace(options.access, users=(), realm="")
+            options = replace(options, redirects_to_https=False, access=None if access == AccessRules() else access)
         return options
 
     def _read(self, name: str) -> str:
         return self._unread.pop(NGINX_PREFIX + name, "")
 
     def _ignore(self, name: str, expected: str) -> str:
+        self.has_invalid_value = True
         self.warnings.append(f"{NGINX_PREFIX}{name} has no effect, because its value is not {expected}")
         return ""
 
@@ -93,6 +112,15 @@ class ParsedAnnotations:
         value = self._read(name)
         is_valid = not value or (len(value) <= MAX_PATH_BYTES and pattern.fullmatch(value))
         return value if is_valid else self._ignore(name, expected)
+
+    def _read_target(self, name: str, pattern: re.Pattern[str], expected: str) -> str:
+        """Read where requests go instead. Without the target, they would reach a path that is not meant for them."""
+        value = self._read(name)
+        if not value or (len(value) <= MAX_PATH_BYTES and pattern.fullmatch(value)):
+            return value
+        self._may_change_matching |= name == "rewrite-target"
+        self._refusals.append(f"the value of {NGINX_PREFIX}{name} is not {expected}")
+        return ""
 
     def _read_choice(self, name: str, choices: tuple[str, ...]) -> str:
         value = self._read(name).upper()
@@ -105,7 +133,7 @@ class ParsedAnnotations:
         return value in TRUE_VALUES
 
     def _read_redirect(self, kind: str, default_code: str) -> tuple[int, str] | None:
-        url = self._read_matching(f"{kind}-redirect", REDIRECT_URL, "an HTTP or HTTPS URL")
+        url = self._read_target(f"{kind}-redirect", REDIRECT_URL, "an HTTP or HTTPS URL")
         return (int(self._read_choice(f"{kind}-redirect-code", REDIRECT_CODES) or default_code), url) if url else None
 
     def _read_access_rules(self) -> AccessRules | None:
@@ -114,15 +142,24 @@ class ParsedAnnotations:
         denied = self._read_networks("denylist-source-range")
         realm = self._read_matching("auth-realm", REALM, "printable ASCII without quotes")
         users = self._read_users() if self._unread.get(NGINX_PREFIX + "auth-type") == "basic" else ()
-        for name, value in sorted(self._unread.items()):
-            if _may_restrict_access(name, value):
-                self._refusals.append(f"the annotation {name} may restrict access, and Kubus cannot enforce it")
-                del self._unread[name]
+        self._refuse_unapplied_annotations()
         if self._refusals:
-            self.warnings += [f"all requests are refused with status 403: {reason}" for reason in self._refusals]
+            subject = "all requests for the hosts of this Ingress" if self.refuses_hosts else "all requests"
+            self.warnings += [f"{subject} are refused with status 403: {reason}" for reason in self._refusals]
             return AccessRules(refuses_all=True)
         rules = AccessRules(False, allowed or allowed_by_former_name, denied, users, realm if users else "")
         return rules if rules != AccessRules() else None
+
+    def _refuse_unapplied_annotations(self) -> None:
+        for name, value in sorted(self._unread.items()):
+            if name in self._ignored or unapplied.is_harmless(name, value):
+                continue
+            del self._unread[name]
+            self.refuses_hosts |= bool(unapplied.HOST_WIDE_NAME.search(name))
+            self._may_change_matching |= bool(unapplied.PATH_MATCHING_NAME.search(name))
+            self._refusals.append(
+                f"Kubus cannot apply the annotation {name}, which may restrict access or change what a path covers"
+            )
 
     def _read_networks(self, name: str) -> tuple[str, ...]:
         if NGINX_PREFIX + name not in self._unread:
@@ -137,7 +174,11 @@ class ParsedAnnotations:
     def _read_users(self) -> tuple[tuple[str, str], ...]:
         self._read("auth-type")
         name = self._read("auth-secret").removeprefix(f"{self._namespace}/")
-        is_map = self._read("auth-secret-type") == "auth-map"
+        secret_type = self._read("auth-secret-type")
+        if secret_type not in ("", "auth-file", "auth-map"):
+            self._refusals.append(f"the value of {NGINX_PREFIX}auth-secret-type is not auth-file or auth-map")
+            return ()
+        is_map = secret_type == "auth-map"
         secret = self._find_secret(f"{self._namespace}/{name}")
         if secret is None:
             self._refusals.append(f"{NGINX_PREFIX}auth-secret names no Secret in the namespace {self._namespace}")
@@ -151,14 +192,3 @@ class ParsedAnnotations:
         elif not all(entries):
             self.warnings.append(f"some users in Secret {name} have an unsupported password hash; {remedy}")
         return tuple({entry[1]: entry[2] for entry in reversed(entries) if entry}.items())  # the first entry counts
-
-
-def is_canary(ingress: Ingress) -> bool:
-    return (ingress["metadata"].get("annotations") or {}).get(NGINX_PREFIX + "canary") in TRUE_VALUES
-
-
-def _may_restrict_access(annotation: str, value: str) -> bool:
-    name = annotation.partition("/")[2]
-    if value.lower() in ("", "off", "none", "false"):
-        return False
-    return bool(RESTRICTING_NAME.search(name) or ("snippet" in name and RESTRICTING_SNIPPET.search(value)))

@@ -242,7 +242,7 @@ def _publish_routing_table(
     published = contract.decode_routing_table(secret)
     hosts = {route.host for route in merged.routes}
     pem = certificates.ensure_default_certificate(published.default_pem if published else "", ca, hosts, now)
-    table = contract.RoutingTable(tuple(merged.routes), tuple(merged.certificates), pem, merged.dns_address)
+    table = merged.table(pem)
     if table == published:
         return []
     # The Secret has the TLS type, which requires these two keys, because 0.5.0 watches no other type.

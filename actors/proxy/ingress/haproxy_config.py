@@ -2,6 +2,9 @@
 
 Hosts, paths and annotations come from users. The rules contain them only in hexadecimal, so that HAProxy never reads
 them as configuration syntax. The exceptions are numbers, IP addresses and DNS names, which are checked here.
+
+The frontend first stores the matching route in `txn.route`. It then collects the access rules of that route and of
+every scope that covers the request, and checks each of them once. Only then does the request go to the route's backend.
 """
 
 import ipaddress
@@ -12,7 +15,16 @@ from urllib.parse import unquote_to_bytes
 import msgspec
 
 from kubus.api.addresses import Address
-from kubus.api.objects.ingress import MAX_PATH_BYTES, AccessRules, Route
+from kubus.api.objects.ingress import (
+    MAX_PATH_BYTES,
+    MAX_PATH_RANK,
+    AccessRules,
+    Guard,
+    HostRank,
+    Route,
+    Scope,
+    Specificity,
+)
 
 TLS_HOST = re.compile(r"(\*\.)?[a-z0-9][a-z0-9.-]{0,252}")
 DNS_NAME = re.compile(r"[a-z0-9][a-z0-9.-]{0,253}")
@@ -35,7 +47,15 @@ PATH_NORMALIZATION = (
     f"  http-request set-var(txn.normal_hex) var(txn.normal),bytes(0,{MAX_PATH_BYTES + 1}),hex",
     "  acl is_ambiguous var(txn.normal) -m reg /[.][.]?(/|;|$)",
     "  acl is_ambiguous path -m reg %(00|.?$|.?[^0-9A-Fa-f])",
+    r"  acl is_ambiguous url -m reg ^(?!/|(?i:https?)://[^/?]*/)|\x23",  # a target without a path, or with a fragment
 )
+# A backend trusts these headers to come from the proxy. CGI and WSGI servers read an underscore as a hyphen.
+FORGEABLE_HEADERS = (
+    "forwarded(-for)?|x-forwarded(-.*)?|x-original-.*|x-rewrite-url|x-real-ip|(x-|x-cluster-|true-)?client-ip"
+    "|x-(url-)?scheme|front-end-https|(x-)?ssl-client-.*|proxy"
+).replace("-", "[-_]")
+# The fields of txn.route, which are separated by slashes
+ROUTE_BACKEND, ROUTE_RANKS, ROUTE_ACCESS, ROUTE_NEEDS_HTTPS = (f"var(txn.route),field({n},/)" for n in (2, 3, 4, 5))
 
 # Each request gets its own backend connection, so that the Service's rules balance requests and not only clients.
 PREAMBLE = f"""\
@@ -69,34 +89,58 @@ backend undecided
   http-request deny content-type text/plain string "The pattern of a protected path is too costly for this request.\\n"
 frontend ingress
   default_backend not_found
-  http-request del-header Forwarded
+  http-request deny status 400 unless {{ req.fhdr(host) -m found }} || {{ url -m beg / }}  # its URL would name a host
+  http-request del-header ^({FORGEABLE_HEADERS})$ -m reg
   http-request set-header X-Forwarded-For %[src]
   http-request set-header X-Real-IP %[src]
   http-request set-header X-Forwarded-Host %[req.fhdr(host)]
   http-request set-header X-Forwarded-Proto %[ssl_fc,iif(https,http)]
-  http-request del-header X-Forwarded-Port
+  http-request set-header X-Forwarded-Scheme %[ssl_fc,iif(https,http)]
+  http-request set-header X-Scheme %[ssl_fc,iif(https,http)]
   http-request set-var(txn.name) req.fhdr(host),field(1,:),lower,rtrim(.)
   http-request set-var(txn.host) var(txn.name),hex
-  http-request set-var(txn.wildcard) var(txn.name),regsub(^[^.]+,*),hex
+  http-request set-var(txn.wildcard) var(txn.name),regsub(^[a-z0-9_-]+,*),hex
+  http-request unset-var(txn.wildcard) if {{ var(txn.name) -m beg * }}
   http-request set-var(txn.path) path,bytes(0,{MAX_PATH_BYTES + 1}),hex
+  acl is_routed var(txn.route) -m found
 """
 
 
 def render_config(
-    routes: Sequence[Route], http_fd: int, https_fd: int, certificate_list: str, dns_address: str = ""
+    routes: Sequence[Route],
+    http_fd: int,
+    https_fd: int,
+    certificate_list: str,
+    dns_address: str = "",
+    guards: Sequence[Guard] = (),
 ) -> str:
     """Return the configuration for two inherited listening sockets. Raises ValueError for an invalid address."""
     backends = {key: f"backend{number}" for number, key in enumerate(dict.fromkeys(map(_backend_key, routes)))}
+    all_access = filter(None, [*(route.options.access for route in routes), *(guard.access for guard in guards)])
+    checks = {access: f"access{number}" for number, access in enumerate(dict.fromkeys(all_access))}
     lines = [f"  bind fd@{http_fd}", f"  bind fd@{https_fd} ssl crt-list {certificate_list} alpn h2,http/1.1"]
-    if strict_hosts := sorted({route.host for route in routes if route.options.access or route.options.rewrite_target}):
+    strict_hosts = {route.host for route in routes if route.options.access or route.options.rewrite_target}
+    strict_hosts |= {scope.host for guard in guards for scope in guard.scopes}
+    if strict_hosts:
         lines += PATH_NORMALIZATION
-        lines += [f"  http-request deny status 400 if {_host_condition(host)} is_ambiguous" for host in strict_hosts]
-    for route in routes:
-        name, host = backends[_backend_key(route)], _host_condition(route.host)
-        lines += [f"  use_backend {name} if {host} {condition}" for condition in _path_conditions(route)]
-        lines += [f"  use_backend undecided if {host} {condition}" for condition in _undecided_conditions(route)]
+    lines += [
+        f"  http-request deny status 400 if {_host_condition(host)} is_ambiguous" for host in sorted(strict_hosts)
+    ]
+    rules = [
+        rule
+        for number, route in enumerate(routes)
+        for rule in _routing_rules(number, route, backends[_backend_key(route)], checks)
+    ]
+    rules.append("http-request set-var(txn.route) str(/not_found/0:0//) unless is_routed")
+    rules += _guard_rules(routes, guards, checks)
+    rules += _check_rules(checks)
+    lines += [f"  {rule}" for rule in (*rules, f"use_backend %[{ROUTE_BACKEND}]")]
     for route, name in backends.items():
         lines += _backend_section(name, route)
+    for access, name in checks.items():
+        if access.users:
+            lines.append(f"userlist {name}")
+            lines += [f"  user {_escape(user)} password {_escape(digest)}" for user, digest in access.users]
     if dns_address and any(route.external for route in routes):
         lines += ["resolvers cluster", f"  nameserver dns {_backend_server_address(dns_address, 53)}"]
         lines.append("  accepted_payload_size 4096")
@@ -115,6 +159,72 @@ def render_certificate_list(default_file: str, files: Iterable[tuple[str, Sequen
     return "\n".join(lines) + "\n"
 
 
+def _routing_rules(number: int, route: Route, backend: str, checks: dict[AccessRules, str]) -> list[str]:
+    host_rank = route.specificity.host_rank if route.specificity else HostRank.NONE
+    ranks = "{}:{}".format(*_combined_ranks(Specificity(host_rank, 0, 0, "")))
+    check = checks[route.options.access] if route.options.access else ""
+    value = f"{number}/{backend}/{ranks}/{check}/{'yes' if route.options.redirects_to_https else ''}"
+    choices = [(value, condition) for condition in _path_conditions(route)]
+    if route.is_regex and route.options.access:  # a request that may be for this route must not try the others
+        choices += [(f"/undecided/{ranks}//", condition) for condition in _undecided_conditions(route.path)]
+    return [
+        f"http-request set-var(txn.route) str({value}) if {_host_condition(route.host)} !is_routed {condition}"
+        for value, condition in choices
+    ]
+
+
+def _guard_rules(routes: Sequence[Route], guards: Sequence[Guard], checks: dict[AccessRules, str]) -> list[str]:
+    """Return the rules that set a variable for the access rules of each scope that covers the request."""
+    if not guards:
+        return []
+    rules = [f"http-request set-var(txn.ranks) {ROUTE_RANKS}"]
+    for number, route in enumerate(routes):
+        if route.specificity and route.specificity.pattern:
+            path_rank, literal_rank = _combined_ranks(route.specificity)
+            rules.append(
+                f"http-request set-var(txn.ranks) str({path_rank}:{literal_rank}) if "
+                f"{{ var(txn.route) -m beg {number}/ }} "
+                f"{{ var(txn.normal) -m reg {_bounded_pattern(route.specificity.pattern)} }}"
+            )
+    guarded_scopes = [(guard, scope) for guard in guards for scope in guard.scopes]
+    for number, (guard, scope) in enumerate(guarded_scopes):
+        rules += [
+            f"acl not_exempt{number} var(txn.ranks),field({field},:) -m int le {rank}"
+            for field, rank in enumerate(_combined_ranks(scope), 1)
+        ]
+        conditions = _match_conditions(scope.pattern) if scope.pattern else [""]
+        conditions += _undecided_conditions(scope.pattern) if scope.is_custom else []
+        rules += [
+            f"http-request set-var(txn.{variable}) bool(1) if {_host_condition(scope.host)} not_exempt{number} {match}"
+            for variable in (checks[guard.access], *(["needs_https"] if guard.redirects_to_https else []))
+            for match in conditions
+        ]
+    return rules
+
+
+def _combined_ranks(ranked: Specificity | Scope) -> tuple[int, int]:
+    """Return the path rank and the literal rank, each with the host rank as its most significant part."""
+    base = ranked.host_rank * (MAX_PATH_RANK + 1)
+    return base + ranked.path_rank, base + ranked.literal_rank
+
+
+def _check_rules(checks: dict[AccessRules, str]) -> list[str]:
+    """Return the rules that enforce access. No client is asked for a password over HTTP, or if it is refused anyway."""
+    rules = [
+        "acl needs_https var(txn.needs_https) -m found",
+        f"acl needs_https {ROUTE_NEEDS_HTTPS} -m str yes",
+        "http-request redirect code 308 location https://%[var(txn.name)]%[pathq] if needs_https !{ ssl_fc }",
+    ]
+    for access, name in checks.items():
+        rules += [f"acl {name} var(txn.{name}) -m found", f"acl {name} {ROUTE_ACCESS} -m str {name}"]
+        rules += _refusal_rules(name, access)
+    with_users = {name: access for access, name in checks.items() if access.users}
+    for name, access in with_users.items():
+        realm = _escape(access.realm or "Authentication Required")
+        rules.append(f"http-request auth realm {realm} if {name} !{{ http_auth({name}) }}")
+    return rules + [f"http-request del-header Authorization if {name}" for name in with_users]
+
+
 def _host_condition(host: str) -> str:
     return _acl_match("wildcard" if host.startswith("*") else "host", "str", host.encode()) if host else "TRUE"
 
@@ -122,8 +232,7 @@ def _host_condition(host: str) -> str:
 def _path_conditions(route: Route) -> list[str]:
     """Return the HAProxy ACL conditions for a route's path. A request matches if any one of them is true."""
     if route.is_regex:
-        samples = PROTECTED_PATH_SAMPLES if route.options.access else ("path",)
-        return [f"{{ {sample} -m reg {_path_pattern(route)} }}" for sample in samples]
+        return _match_conditions(route.path, PROTECTED_PATH_SAMPLES if route.options.access else ("path",))
     if not route.path:
         return [""]
     forms = [("path", route.path.encode())]
@@ -133,16 +242,17 @@ def _path_conditions(route: Route) -> list[str]:
     return exact if route.is_exact else exact + [_acl_match(variable, "beg", path + b"/") for variable, path in forms]
 
 
-def _undecided_conditions(route: Route) -> list[str]:
-    """Return the conditions under which a request that did not match a protected pattern must not try other routes.
+def _match_conditions(pattern: str, samples: Sequence[str] = PROTECTED_PATH_SAMPLES) -> list[str]:
+    return [f"{{ {sample} -m reg {_bounded_pattern(pattern)} }}" for sample in samples]
 
-    HAProxy reports an abandoned match as a mismatch. A request therefore continues only if the negation matches.
+
+def _undecided_conditions(pattern: str) -> list[str]:
+    """Return the conditions under which a request may match a pattern, although HAProxy found no match.
+
+    HAProxy reports an abandoned match as a mismatch, so only a match of the negation proves that there is none.
     """
-    if not (route.is_regex and route.options.access):
-        return []
-    any_start = "(?s:.*?)" if "|" in route.path else ""  # ^ anchors only the first alternative
-    negation = _bounded_pattern(rf"(?!{any_start}(?:^{route.path}\E))")
-    return [f"!{{ {sample} -m reg {negation} }}" for sample in PROTECTED_PATH_SAMPLES]
+    any_start = "(?s:.*?)" if "|" in pattern else ""  # ^ anchors only the first alternative
+    return [f"!{condition}" for condition in _match_conditions(rf"(?!{any_start}(?:^{pattern}\E))")]
 
 
 def _path_pattern(route: Route) -> str:
@@ -166,15 +276,12 @@ def _escape(text: str) -> str:
 def _backend_key(route: Route) -> Route:
     """Return a route without what only selects requests, so that routes with equal behavior share a section."""
     path = route.path if route.options.rewrite_target else ""
-    return msgspec.structs.replace(route, host="", path=path, is_exact=False)
+    options = msgspec.structs.replace(route.options, access=None, redirects_to_https=False)
+    return msgspec.structs.replace(route, host="", path=path, is_exact=False, options=options, specificity=None)
 
 
 def _backend_section(name: str, route: Route) -> list[str]:
     options, rules = route.options, []
-    if options.redirects_to_https:  # first, so that no client is asked for a password over HTTP
-        rules.append("http-request redirect code 308 location https://%[var(txn.name)]%[pathq] unless { ssl_fc }")
-    if options.access:
-        rules += _access_rules(name, options.access)
     if options.redirect:
         code, url = options.redirect
         location = _escape(url.replace("%", "%%").replace("$request_uri", "%[pathq]"))
@@ -183,6 +290,8 @@ def _backend_section(name: str, route: Route) -> list[str]:
         target = _escape("/" + options.rewrite_target.replace("%", "%%").replace("$", "\\"))
         rules.append(f"http-request replace-path {_path_pattern(route)} {target}")
         rules.append(r"http-request replace-path ^/+(.*) /\1")
+    if route.rewrites_to_url:  # the path is now the URL after a slash
+        rules.append("http-request redirect code 302 location %[pathq,bytes(1)]")
     addresses = route.addresses
     if route.external:
         rules += _external_name_rules(route.external[0])
@@ -191,29 +300,18 @@ def _backend_section(name: str, route: Route) -> list[str]:
         f"server s{number} {_backend_server_address(*address)}{SERVER_OPTIONS.get(options.protocol, '')}"
         for number, address in enumerate(addresses)
     ]
-    lines = [f"backend {name}", *(f"  {rule}" for rule in rules)]
-    if options.access and options.access.users:
-        lines.append(f"userlist {name}")
-        lines += [f"  user {_escape(user)} password {_escape(digest)}" for user, digest in options.access.users]
-    return lines
+    return [f"backend {name}", *(f"  {rule}" for rule in rules)]
 
 
-def _access_rules(user_list: str, access: AccessRules) -> list[str]:
+def _refusal_rules(check: str, access: AccessRules) -> list[str]:
     if access.refuses_all:
-        message = r"Kubus cannot enforce the access rules of this Ingress. See its Events, and kubus status.\n"
-        return [f'http-request deny content-type text/plain string "{message}"']
+        message = r"Kubus cannot enforce the access rules of an Ingress. See its Events, and kubus status.\n"
+        return [f'http-request deny content-type text/plain string "{message}" if {check}']
     rules = []
-    for name, condition, sources in (
-        ("allowed", "unless", access.allowed_sources),
-        ("denied", "if", access.denied_sources),
-    ):
+    for name, negation, sources in (("allowed", "!", access.allowed_sources), ("denied", "", access.denied_sources)):
         if sources:
-            rules += [f"acl {name} src {_network(source)}" for source in sources]
-            rules.append(f"http-request deny {condition} {name}")
-    if access.users:
-        realm = _escape(access.realm or "Authentication Required")
-        rules.append(f"http-request auth realm {realm} unless {{ http_auth({user_list}) }}")
-        rules.append("http-request del-header Authorization")
+            rules += [f"acl {check}_{name} src {_network(source)}" for source in sources]
+            rules.append(f"http-request deny if {check} {negation}{check}_{name}")
     return rules
 
 

@@ -24,7 +24,17 @@ from kubus.actors.proxy.ingress.haproxy_config import (
     render_readiness_check,
 )
 from kubus.api.machine.network import IP_FREEBIND
-from kubus.api.objects.ingress import PORTS, AccessRules, Certificate, Route, RouteOptions, RoutingTable, refusal_for
+from kubus.api.objects.ingress import (
+    PORTS,
+    AccessRules,
+    Certificate,
+    Route,
+    RouteOptions,
+    RoutingTable,
+    Scope,
+    refusal_for,
+    widened,
+)
 from kubus.runtime.clock import Clock
 from kubus.runtime.linux.files import anonymous_file
 from kubus.runtime.system.command import CommandError, find_program
@@ -91,9 +101,9 @@ class HaproxyProcesses:
             self._draining.pop(0).close()
         for name in PORTS.keys() - self._listeners.keys():
             self._listeners[name] = _listen(self._address)
-        parts: dict[Part, None] = dict.fromkeys(
-            [*table.certificates, *(route.path for route in table.routes if route.is_regex)]
-        )
+        patterns = [route.path for route in table.routes if route.is_regex]
+        patterns += [scope.pattern for guard in table.guards for scope in guard.scopes if scope.is_custom]
+        parts: dict[Part, None] = dict.fromkeys([*table.certificates, *patterns])
         self.rejected = {part: reason for part, reason in self.rejected.items() if part in parts}
         try:
             process = await self._start(self._without_rejected_parts(table))
@@ -123,7 +133,11 @@ class HaproxyProcesses:
             elif route.options.access:
                 routes.append(refusal_for(route))
         certificates = tuple(certificate for certificate in table.certificates if certificate not in self.rejected)
-        return replace(table, routes=tuple(routes), certificates=certificates)
+        guards = tuple(replace(guard, scopes=tuple(map(self._valid_scope, guard.scopes))) for guard in table.guards)
+        return replace(table, routes=tuple(routes), certificates=certificates, guards=guards)
+
+    def _valid_scope(self, scope: Scope) -> Scope:
+        return widened(scope) if scope.is_custom and scope.pattern in self.rejected else scope
 
     async def _find_rejected(self, parts: Sequence[Part], default_pem: str) -> None:
         if not parts or not (reason := await self._check(parts, default_pem)):
@@ -185,7 +199,9 @@ class HaproxyProcesses:
 
             pem_files = [(create_file(certificate.pem), certificate.hosts) for certificate in table.certificates]
             certificate_list = create_file(render_certificate_list(create_file(table.default_pem), pem_files))
-            config = render_config(table.routes, inherited[0], inherited[1], certificate_list, table.dns_address)
+            config = render_config(
+                table.routes, inherited[0], inherited[1], certificate_list, table.dns_address, table.guards
+            )
             if readiness_fd is not None:
                 config += render_readiness_check(readiness_fd)
                 inherited.append(readiness_fd)

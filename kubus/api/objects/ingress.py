@@ -6,6 +6,7 @@ also creates a LoadBalancer Service without a selector, whose endpoint on each n
 """
 
 import base64
+import enum
 import re
 import zlib
 from typing import TYPE_CHECKING
@@ -28,7 +29,8 @@ PORTS = {"http": 80, "https": 443}
 ROUTING_TABLE_KEY = "routes.json.zlib"  # the key in the Secret's data
 MAX_PATH_BYTES = 4096  # HAProxy's buffer must hold the path in hexadecimal
 MAX_ROUTING_TABLE_BYTES = 1_000_000  # before compression, so that the table always fits in a Secret of 1 MiB
-MAX_REFUSED_PREFIX_CHARS = 64  # keeps a refusal small, because it must fit where its route does not
+MAX_PREFIX_CHARS = 64  # keeps a widened scope small, because it must fit where the original does not
+MAX_PATH_RANK = 4 * MAX_PATH_BYTES  # above the rank of every path that is served
 BACKEND_PROTOCOLS = ("HTTP", "HTTPS", "GRPC", "GRPCS")
 
 
@@ -48,8 +50,53 @@ class RouteOptions(msgspec.Struct, frozen=True, omit_defaults=True):
     access: AccessRules | None = None
     redirects_to_https: bool = False
     redirect: tuple[int, str] | None = None  # the status, and a URL that may contain $request_uri
-    rewrite_target: str = ""  # the new path, in which $1 to $9 stand for the groups of the route's path
+    rewrite_target: str = ""  # the new path or a URL, in which $1 to $9 stand for the groups of the route's path
     protocol: str = "HTTP"  # one of BACKEND_PROTOCOLS
+
+
+class HostRank(enum.IntEnum):
+    """The precedence of a rule by its host."""
+
+    NONE = 0
+    ANY = 1
+    WILDCARD = 2
+    ALIAS = 3
+    EXACT = 4
+
+    @classmethod
+    def of(cls, host: str) -> "HostRank":
+        return cls.ANY if not host else cls.WILDCARD if host.startswith("*") else cls.EXACT
+
+
+class Specificity(msgspec.Struct, frozen=True, array_like=True):
+    """The ranks that exempt a route's requests from less specific scopes.
+
+    A route is exempt if its host rank is higher than the scope's, or if that is equal and both other ranks are higher.
+    """
+
+    host_rank: HostRank
+    path_rank: int  # grows with the length of the path
+    literal_rank: int  # grows with the length of the path's fixed start, so that a long catch-all has a low one
+    pattern: str  # unless the normalized path matches this regular expression, both path ranks count as 0
+
+
+class Scope(msgspec.Struct, frozen=True, array_like=True):
+    """The requests that a protecting rule could cover. The ranks are those of `Specificity`."""
+
+    host: str  # as in a route
+    pattern: str  # a regular expression for the start of the path, in any case, as sent or normalized
+    is_custom: bool  # a user wrote the pattern, so it may be invalid or too costly for a request
+    host_rank: HostRank
+    path_rank: int
+    literal_rank: int
+
+
+class Guard(msgspec.Struct, frozen=True, omit_defaults=True):
+    """Access rules that the requests in some scopes must pass, whichever route serves them."""
+
+    access: AccessRules
+    scopes: tuple[Scope, ...]
+    redirects_to_https: bool = False
 
 
 class Route(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -62,6 +109,12 @@ class Route(msgspec.Struct, frozen=True, omit_defaults=True):
     external: tuple[str, int] | None = None  # the name and port of an ExternalName Service
     is_regex: bool = False  # `path` is a regular expression for the start of the path, in any case
     options: RouteOptions = RouteOptions()
+    specificity: Specificity | None = None  # without one, the route is exempt from no scope
+
+    @property
+    def rewrites_to_url(self) -> bool:
+        """Whether the rewrite redirects the client. As in ingress-nginx, a default backend has no rewrite."""
+        return bool(self.path) and self.options.rewrite_target.startswith(("http://", "https://"))
 
 
 class Certificate(msgspec.Struct, frozen=True):
@@ -75,17 +128,25 @@ class RoutingTable(msgspec.Struct, frozen=True):
     certificates: tuple[Certificate, ...]
     default_pem: str  # the certificate and key for all other hosts
     dns_address: str = ""  # of the server that resolves external names
+    guards: tuple[Guard, ...] = ()  # in addition to the access rules of the route itself
+
+
+def literal_prefix(pattern: str) -> str:
+    """Return a text with which every match of a regular expression starts, even if the expression is invalid."""
+    if "|" in re.sub(r"\\.|\([^][()\\]*\)", "", pattern):
+        return ""  # an alternative outside a simple group can start with anything
+    return re.split(r"[^A-Za-z0-9/_-]|.[?*{]", pattern, maxsplit=1)[0][:MAX_PREFIX_CHARS]
+
+
+def widened(scope: Scope) -> Scope:
+    """Return a scope with a short and valid pattern that covers at least the same requests."""
+    return msgspec.structs.replace(scope, pattern=literal_prefix(scope.pattern.replace("\\-", "-")), is_custom=False)
 
 
 def refusal_for(route: Route) -> Route:
-    """Return a route that refuses at least the requests of a protected route that cannot be served.
-
-    If the protected route were only left out, its requests would match another route, often with the same backend.
-    """
-    prefix = re.split(r"[^A-Za-z0-9/_-]|.[?*{]", route.path, maxsplit=1)[0][:MAX_REFUSED_PREFIX_CHARS]
-    if route.is_regex and "|" in re.sub(r"\\.|\([^][()\\]*\)", "", route.path):
-        prefix = ""  # an alternative outside a simple group can start with anything
-    return Route(route.host, prefix, False, (), is_regex=True, options=RouteOptions(AccessRules(refuses_all=True)))
+    """Return a route that refuses at least the requests of a protected route whose pattern is invalid."""
+    refusal = RouteOptions(AccessRules(refuses_all=True))
+    return Route(route.host, literal_prefix(route.path), False, (), is_regex=True, options=refusal)
 
 
 def class_of(ingress: "Ingress | Object") -> str:

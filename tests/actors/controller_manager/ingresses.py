@@ -27,6 +27,7 @@ $bob#:$5$abc$qsg6EHbUzHQzF1POlD7zUwBINSELQxypPaeDcZe6vH0
 """
 SECRETS = {
     "shop/users": {"data": {"auth": base64.b64encode(USERS + APACHE_MD5_USER).decode()}},
+    "shop/bob": {"data": {"auth": base64.b64encode(USERS.splitlines()[1]).decode()}},
     "shop/apache": {"data": {"auth": base64.b64encode(APACHE_MD5_USER).decode()}},
     "office/users": {"data": {"auth": base64.b64encode(USERS).decode()}},
     "shop/good": CA,

@@ -11,8 +11,19 @@ from cryptography.x509.verification import PolicyBuilder, Store, VerificationErr
 from kubus.actors.controller_manager.ingress import certificates
 from kubus.actors.controller_manager.ingress.controller import CONTROLLER_NAME, served_ingresses
 from kubus.actors.controller_manager.ingress.routing import MergedIngresses, ObjectLookups, merge_ingresses
-from kubus.actors.proxy.ingress.haproxy_config import PREAMBLE, render_certificate_list, render_config
-from kubus.api.objects.ingress import CLASS_ANNOTATION, Route, RoutingTable, decode_routing_table, encode_routing_table
+from kubus.actors.proxy.ingress.haproxy_config import render_certificate_list, render_config
+from kubus.api.objects.ingress import (
+    CLASS_ANNOTATION,
+    AccessRules,
+    Guard,
+    HostRank,
+    Route,
+    RoutingTable,
+    Scope,
+    Specificity,
+    decode_routing_table,
+    encode_routing_table,
+)
 from tests.actors.controller_manager.ingresses import (
     CA,
     NOW,
@@ -28,6 +39,9 @@ from tests.actors.controller_manager.ingresses import (
 )
 
 Object = dict[str, Any]
+
+
+OFFICE = nginx(allowlist_source_range="10.0.0.0/8")
 
 
 def merge(*ingresses: Object) -> MergedIngresses:
@@ -87,8 +101,11 @@ def test_unusable_backend_gets_a_warning_and_no_addresses(to: Object, reason: st
         nginx(proxy_body_size="8m"),
         nginx(enable_global_auth="false"),
         nginx(configuration_snippet='more_set_headers "X-Frame-Options: DENY";'),
-        nginx(rewrite_target="/$host"),
-        nginx(permanent_redirect="https://a.test/\r\nSet-Cookie: x"),
+        nginx(server_snippet="# no deny\nproxy_set_header Upgrade $http_upgrade;\nproxy_read_timeout 60;"),
+        nginx(limit_whitelist="10.0.0.0/8"),
+        nginx(server_alias="b.test"),
+        {"traefik.ingress.kubernetes.io/router.entrypoints": "web"},
+        {"alb.ingress.kubernetes.io/scheme": "internet-facing"},
         nginx(backend_protocol="FCGI"),
         nginx(use_regex="yes"),
     ],
@@ -117,12 +134,56 @@ def test_annotations_that_are_not_applied_get_a_warning(annotations: Object):
         {"alb.ingress.kubernetes.io/inbound-cidrs": "10.0.0.0/8"},
         {"haproxy.org/allow-list": "10.0.0.0/8"},
         {"nginx.org/basic-auth-secret": "users"},
+        {"nginx.org/path-regex": "case_sensitive"},
+        {"konghq.com/methods": "GET"},
+        {"alb.ingress.kubernetes.io/scheme": "internal"},
+        {"k8s.apisix.apache.org/blocklist-source-range": "10.0.0.0/8"},
+        {"nginx.ingress.kubernets.io/auth-type": "basic"},
+        nginx(auth_type="basic", auth_secret="users", auth_secret_type="map"),
+        nginx(auth_tls_secret="none"),
+        nginx(an_unknown_name="x"),
+        nginx(enable_modsecurity="true"),
+        nginx(ssl_passthrough="true"),
+        nginx(rewrite_target="/$host"),
+        nginx(permanent_redirect="https://a.test/\r\nSet-Cookie: x"),
+        nginx(configuration_snippet="if ($http_x_key != 1) { rewrite ^ /login; }"),
+        nginx(configuration_snippet="add_header A b#c; access_by_lua_file check.lua;"),
+        nginx(configuration_snippet='proxy_set_header X-User "";'),
     ],
 )
 def test_access_rules_that_cannot_be_enforced_refuse_all_requests(annotations: Object):
     merged = merge(ingress("a", rule("a.test", "/x"), defaultBackend=backend(), annotations=annotations))
     assert [route.options.access.refuses_all for route in merged.routes] == [True, True]
-    assert merged.warnings["shop/a"][0].startswith("all requests are refused")
+    assert [guard.access.refuses_all for guard in merged.guards] == [True]
+    assert merged.warnings["shop/a"][0].startswith("all requests") and "refused" in merged.warnings["shop/a"][0]
+
+
+def test_passthrough_to_a_backend_that_speaks_tls_is_served():
+    merged = merge(ingress("a", rule("a.test"), annotations=nginx(ssl_passthrough="true", backend_protocol="HTTPS")))
+    assert merged.guards == [] and merged.routes[0].options.access is None
+
+
+@pytest.mark.parametrize(
+    ("protected", "other", "cause"),
+    [
+        (rule("a.test", "/x"), rule("a.test", "/x"), "the path /x of host a.test"),
+        (rule("a.test", "/x"), rule("*.test"), "the unmatched paths of host a.test"),
+        (rule("a.test", "/x"), rule("a.test"), None),
+        (rule("a.test", "/x"), rule("a.test", "/y"), None),
+        (rule("a.test"), rule("a.test", "/x"), None),
+        (rule("a.test"), rule(""), None),
+        (rule(""), rule("a.test"), None),
+    ],
+)
+def test_an_open_rule_that_another_ingress_protects_gets_a_warning(protected: Object, other: Object, cause: str | None):
+    merged = merge(ingress("b", protected, annotations=OFFICE), ingress("a", other))
+    assert [f"Ingress shop/b sets for {cause}," in text for text in merged.warnings["shop/a"]] == [True] * bool(cause)
+
+
+def test_a_client_certificate_warns_every_ingress_of_its_host():
+    solver = ingress("b", rule("a.test", "/.well-known/acme-challenge/token", "Exact"))
+    merged = merge(ingress("a", rule("a.test"), annotations=nginx(auth_tls_secret="shop/good")), solver)
+    assert "Ingress shop/a sets for all paths of host a.test" in merged.warnings["shop/b"][0]
 
 
 def test_configured_classes_are_served_unless_another_controller_has_them():
@@ -132,12 +193,19 @@ def test_configured_classes_are_served_unless_another_controller_has_them():
     assert served_ingresses(ingresses, [other], ["nginx"]) == []
 
 
-def test_oversized_protected_ingress_refuses_its_paths_before_an_open_route():
+def test_oversized_protected_ingress_refuses_its_paths():
     rules = [rule("a.test", f"/{'x' * 4000}{number}") for number in range(200)]
-    huge = ingress("a", *rules, annotations=nginx(allowlist_source_range="10.0.0.0/8"))
-    *refusals, last = merge(huge, ingress("b", rule("a.test", "/" + "x" * 100))).routes
-    assert {(route.path, route.options.access.refuses_all) for route in refusals} == {("/" + "x" * 63, True)}
-    assert last.addresses == WEB
+    merged = merge(ingress("a", *rules, annotations=OFFICE), ingress("b", rule("a.test")))
+    (guard,), (route,) = merged.guards, merged.routes
+    assert guard.access.refuses_all and {scope.pattern for scope in guard.scopes} == {"/" + "x" * 63, ""}
+    assert route.addresses == WEB
+
+
+def test_no_route_serves_a_host_whose_guards_do_not_fit():
+    huge = ingress("a", *(rule("a.test", f"/{number:060}") for number in range(6000)), annotations=OFFICE)
+    merged = merge(huge, *(ingress(f"b{host}", rule(host)) for host in ("a.test", "*.test", "", "b.test")))
+    assert [route.host for route in merged.routes] == ["b.test"] and "not served" in merged.warnings["shop/b"][0]
+    assert decode_routing_table({"data": encode_routing_table(merged.table("pem"))}) == merged.table("pem")
 
 
 @pytest.mark.parametrize(("namespace", "is_regex"), [("shop", True), ("office", False)])
@@ -150,6 +218,7 @@ def test_regular_expressions_spread_over_a_host_only_within_their_namespace(name
 def test_older_canary_does_not_take_the_requests_of_its_main_ingress():
     canary = ingress("a", rule("a.test", to=backend("headless")), year=2020, annotations=nginx(canary="true"))
     assert merge(canary, ingress("b", rule("a.test"))).routes == [Route("a.test", "", False, WEB)]
+    assert merge(canary).routes == [] and merge(canary).warnings["shop/a"] == ["a canary Ingress receives no requests"]
 
 
 def test_oversized_ingress_does_not_displace_others():
@@ -232,6 +301,12 @@ def test_routing_table_survives_encoding_and_a_damaged_one_is_ignored():
 
 def test_text_from_users_never_appears_in_the_haproxy_configuration():
     text = "x }\n  lua-load evil # ${HOME}"
-    config = render_config([Route(text, text, False, ((f"fe80::1%{text}", 80),))], 3, 4, "list").removeprefix(PREAMBLE)
-    assert "evil" not in config and len(config.splitlines()) == 6
+
+    def render(text: str) -> str:
+        specificity = Specificity(HostRank.EXACT, 2, 2, text)
+        route = Route(text, text, False, ((f"fe80::1%{text}", 80),), specificity=specificity)
+        guard = Guard(AccessRules(users=((text, text),), realm=text), (Scope(text, text, True, HostRank.EXACT, 2, 2),))
+        return render_config([route], 3, 4, "list", "", [guard])
+
+    assert "evil" not in render(text) and len(render(text).splitlines()) == len(render("x").splitlines())
     assert render_certificate_list("a", [("b", [text, "ok.test\n", "*.test"])]) == "a default.invalid\nb *.test\n"

@@ -1,123 +1,32 @@
 """Ingresses from the controller's merge to a real HAProxy, in a network namespace without a cluster."""
 
-import asyncio
 import base64
+import collections
 import contextlib
-import datetime
-import http.client
-import http.server
 import itertools
 import json
 import random
 import re
-import socketserver
-import ssl
+import socket
 import subprocess
 import sys
 import threading
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-import dns.message
-import dns.rrset
 import pytest
 
-from kubus.actors.controller_manager.ingress import certificates
-from kubus.actors.controller_manager.ingress.routing import ObjectLookups, merge_ingresses
-from kubus.actors.proxy.ingress.processes import MAX_DRAINING_PROCESSES, MIN_DRAINING_S, HaproxyProcesses
-from kubus.api.cluster_dns import DNS_SERVICE_KEY
-from kubus.api.objects.ingress import MAX_PATH_BYTES, RoutingTable, decode_routing_table, encode_routing_table
-from kubus.runtime.clock import ManualClock
-from tests.actors.controller_manager.ingresses import SECRETS, backend, ingress, nginx, rule
-from tests.actors.kubelet.containerd.node import own_network
+from kubus.actors.proxy.ingress.processes import MAX_DRAINING_PROCESSES, MIN_DRAINING_S
+from kubus.api.objects.ingress import MAX_PATH_BYTES
+from tests.actors.controller_manager.ingresses import backend, ingress, nginx, rule
+from tests.actors.proxy.real_ingress import ADDRESS, CA, request
+from tests.actors.proxy.real_ingress import proxy as proxy
 from tests.polling import eventually
-from tests.real_tier import need_real
 
 pytestmark = pytest.mark.real
 
 # gRPC opens sockets in threads that it shares within a process, and those may be in another network namespace.
 GRPC_PROGRAM = Path(__file__).with_name("grpc_calls.py")
-ADDRESS = "192.0.2.1"
-NOW = datetime.datetime.now(datetime.UTC)  # gRPC clients always verify the certificate
-CA = {"data": certificates.create_ca(NOW)}
-PEM = certificates.ensure_default_certificate("", CA, ["a.localhost"], NOW)
-RECORDS = {"outside.test.": ADDRESS, "loopback.test.": "127.0.0.1"}
-SERVICES = {
-    DNS_SERVICE_KEY: {"spec": {"clusterIP": ADDRESS, "clusterIPs": [ADDRESS]}},
-    "shop/web": {"spec": {"clusterIP": ADDRESS, "ports": [{"port": port} for port in (80, 443, 81, 444)]}},
-} | {
-    f"shop/{name}": {"spec": {"type": "ExternalName", "externalName": name}}
-    for name in ("outside.test", "loopback.test", "unknown.test", ADDRESS)
-}
-
-
-class Echo(http.server.BaseHTTPRequestHandler):
-    def do_GET(self):
-        body = json.dumps({"path": self.requestline.split()[1], "headers": dict(self.headers)}).encode()
-        self.send_response(200)
-        self.send_header("Content-Length", str(len(body)))
-        self.end_headers()
-        self.wfile.write(body)
-
-    def log_message(self, *arguments):
-        pass
-
-
-class Resolver(socketserver.BaseRequestHandler):
-    def handle(self):
-        query = dns.message.from_wire(self.request[0])
-        response, name = dns.message.make_response(query), query.question[0].name.to_text()
-        if name in RECORDS:
-            response.answer.append(dns.rrset.from_text(name, 5, "IN", "A", RECORDS[name]))
-        else:
-            response.set_rcode(dns.rcode.NXDOMAIN)
-        self.request[1].sendto(response.to_wire(), self.client_address)
-
-
-class Proxy:
-    def __init__(self):
-        self.clock = ManualClock()
-        self.processes = HaproxyProcesses(ADDRESS, self.clock)
-
-    def serve(self, *ingresses):
-        merged = merge_ingresses(ingresses, ObjectLookups(SERVICES.get, lambda key: [], SECRETS.get))
-        table = RoutingTable(tuple(merged.routes), tuple(merged.certificates), PEM, merged.dns_address)
-        self.warnings = merged.warnings
-        assert self.processes.reap() == []
-        asyncio.run(self.processes.serve(decode_routing_table({"data": encode_routing_table(table)})))
-        return self.processes.table == table
-
-    def connect(self, source="127.0.0.1"):
-        return http.client.HTTPConnection(ADDRESS, self.processes.ports["http"], 60, (source, 0))
-
-    def get(self, path="/", host="a.test", source="127.0.0.1", **headers):
-        with contextlib.closing(self.connect(source)) as connection:
-            return request(connection, path, host, **headers)
-
-
-def request(connection, path="/", host="a.test", **headers):
-    connection.request("GET", path, headers={"Host": host, **headers})
-    response = connection.getresponse()
-    response.body = response.read().decode()
-    return response
-
-
-@pytest.fixture
-def proxy(tmp_path):
-    need_real()
-    (tmp_path / "pem").write_text(PEM)
-    tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-    tls.load_cert_chain(tmp_path / "pem")
-    with own_network(), contextlib.ExitStack() as stack:
-        subprocess.run(["ip", "address", "add", ADDRESS, "dev", "lo"], check=True)
-        plain, secure = (socketserver.ThreadingTCPServer(("", port), Echo) for port in (80, 443))
-        secure.socket = tls.wrap_socket(secure.socket, server_side=True)
-        for server in (plain, secure, socketserver.UDPServer((ADDRESS, 53), Resolver)):
-            threading.Thread(target=stack.enter_context(server).serve_forever, args=[0.01]).start()
-            stack.callback(server.shutdown)
-        proxy = Proxy()
-        stack.callback(proxy.processes.close)
-        yield proxy
 
 
 def test_a_password_is_required_and_does_not_reach_the_backend(proxy):
@@ -196,7 +105,7 @@ def test_a_protected_path_that_cannot_be_matched_does_not_reach_an_open_route(pr
     }
     annotations = nginx(use_regex="true", allowlist_source_range="10.0.0.0/8")
     protected = ingress("a", *(rule(host, case[0]) for host, case in cases.items()), annotations=annotations)
-    proxy.serve(protected, ingress("open", rule("")))
+    proxy.serve(protected, ingress("open", rule(""), *(rule(host) for host in cases)))
     for host, (_, path, status) in cases.items():
         assert [proxy.get(sent, host).status for sent in (path, "/public" * 1000)] == [403, status], host
         assert proxy.get(path, "other").status == 200
@@ -223,6 +132,91 @@ def test_paths_mean_what_they_mean_in_ingress_nginx(proxy):
         (f"{challenge}/../../..", "acme"): 400,
     }
     assert {sent: proxy.get(*sent).status for sent in expected} == expected
+
+
+LOGIN = nginx(auth_type="basic", auth_secret="users")
+ADA = {"Authorization": b"Basic " + base64.b64encode(b"ada:secret")}
+
+
+@pytest.mark.parametrize("is_regex", ["false", "true"])
+def test_more_specific_public_paths_stay_open_without_a_warning(proxy, is_regex):
+    own_type, challenge = "ImplementationSpecific", "/.well-known/acme-challenge/token"
+    proxy.serve(
+        ingress("site", rule("a.test"), rule("*.test"), rule(""), annotations=LOGIN | nginx(use_regex=is_regex)),
+        ingress("public", rule("a.test", "/public"), rule("a.test", "/robots.txt", "Exact"), rule("b.test")),
+        ingress("solver", rule("a.test", challenge, own_type), annotations=nginx(whitelist_source_range="0.0.0.0/0")),
+        ingress("site2", rule("c.test", "/?(.*)", own_type), annotations=LOGIN | nginx(rewrite_target="/$1")),
+        ingress("hooks", rule("c.test", "/(hooks|health)/.*", own_type), annotations=nginx(use_regex="true")),
+    )
+    expected = {
+        200: [("/public/a%20b",), ("/robots.txt",), (challenge,), ("/", "b.test"), ("/health/x", "c.test")],
+        401: [("/",), ("/publicity",), ("/robots.txt/x",), ("/", "d.test"), ("/", "other"), ("/x", "c.test")],
+    }
+    for status, requests in expected.items():
+        assert [sent for sent in requests if proxy.get(*sent).status != status] == []
+    assert [proxy.warnings[f"shop/{name}"] for name in ("public", "solver", "hooks")] == [[], [], []]
+
+
+def test_an_exact_public_path_stays_open_beside_the_same_protected_prefix(proxy):
+    proxy.serve(ingress("site", rule("a.test"), annotations=LOGIN), ingress("home", rule("a.test", "/", "Exact")))
+    assert [proxy.get(path).status for path in ("/", "/x")] == [200, 401]
+
+
+def test_a_catch_all_that_wins_is_checked_with_the_rules_of_the_protected_path(proxy):
+    catch_all = ingress("all", rule("a.test", "/()(.*)"), annotations=nginx(rewrite_target="/all/$2"))
+    secure = ingress("secure", rule("a.test", "/pay"), annotations=LOGIN | nginx(force_ssl_redirect="true"))
+    proxy.serve(catch_all, secure, ingress("admin", rule("a.test", "/admin"), annotations=LOGIN))
+    assert [proxy.get(path).status for path in ("/x", "/admin/x", "/ADMIN", "/pay")] == [200, 401, 401, 308]
+    received = json.loads(proxy.get("/admin/x", **ADA).body)
+    assert received["path"] == "/all/admin/x" and "authorization" not in received["headers"]
+    assert "must also pass the access rules that Ingress shop/admin sets" in proxy.warnings["shop/all"][0]
+
+
+def test_other_forms_of_a_request_do_not_avoid_protection(proxy):
+    proxy.serve(ingress("admin", rule("a.test", "/admin"), annotations=LOGIN), ingress("all", rule("a.test"), rule("")))
+
+    def status(target, *hosts):
+        head = f"GET {target} HTTP/1.1\r\n" + "".join(f"Host: {host}\r\n" for host in hosts)
+        with socket.create_connection((ADDRESS, proxy.processes.ports["http"]), 60) as connection:
+            connection.sendall(f"{head}\r\n".encode())
+            return int(connection.makefile().readline().split()[1])
+
+    assert status("http://a.test/x", "a.test") == 200
+    for sent in (
+        ("http://a.test/admin", "a.test"),
+        ("http://a.test/admin", "b.test"),
+        ("http://a.test/admin",),
+        ("/admin", "b.test", "a.test"),
+        ("/admin", "A.Test.:80"),
+        ("/admin#x", "a.test"),
+        ("admin/x", "a.test"),
+    ):
+        assert status(*sent) in (400, 401), sent
+
+
+def test_forwarding_headers_of_the_client_do_not_reach_the_backend(proxy):
+    proxy.serve(ingress("a", rule("a.test")))
+    names = (
+        "Forwarded X-Forwarded-For X-Forwarded-Host X-Forwarded-Proto X-Forwarded-Port X-Forwarded-Scheme X-Scheme "
+        "X-Forwarded-Prefix X-Forwarded-Ssl X-Forwarded-Client-Cert X-Real-IP X-Original-Forwarded-For X-Original-URI "
+        "X-Original-URL X-Rewrite-URL True-Client-IP ssl-client-verify ssl-client-subject-dn Proxy X_Forwarded_For"
+    )
+    received = json.loads(proxy.get(**dict.fromkeys(names.split(), "forged"), **{"X-Request-ID": "1"}).body)["headers"]
+    assert received == {
+        "host": "a.test",
+        "accept-encoding": "identity",
+        "connection": "close",
+        "x-request-id": "1",
+        "x-forwarded-host": "a.test",
+        **dict.fromkeys(["x-forwarded-for", "x-real-ip"], "127.0.0.1"),
+        **dict.fromkeys(["x-forwarded-proto", "x-forwarded-scheme", "x-scheme"], "http"),
+    }
+
+
+def test_a_rewrite_to_a_url_redirects(proxy):
+    proxy.serve(ingress("a", rule("a.test", "/old/(.+)"), annotations=nginx(rewrite_target="https://b.test/$1")))
+    response = proxy.get("/old/a%20b?q=1")
+    assert (response.status, response.getheader("Location")) == (302, "https://b.test/a%20b?q=1")
 
 
 def test_redirects(proxy):
@@ -295,6 +289,9 @@ def test_routing_agrees_with_a_model(proxy, seed):
         assert proxy.get(path + suffix, host).getheader("Location") == model(host, path + suffix), (host, path, suffix)
 
 
+_Rule = collections.namedtuple("_Rule", "name host path pattern is_regex is_denied")
+
+
 @pytest.mark.parametrize("seed", [0, *(pytest.param(seed, marks=pytest.mark.long) for seed in range(1, 10))])
 def test_a_full_table_with_patterns_and_access_rules_agrees_with_a_model(proxy, seed):
     chance = random.Random(seed)
@@ -307,16 +304,33 @@ def test_a_full_table_with_patterns_and_access_rules_agrees_with_a_model(proxy, 
         annotations |= nginx(denylist_source_range="127.0.0.1") if is_denied else {}
         ingresses.append(ingress(name, rule(host, path), annotations=annotations))
         pattern = f"(?i){path}" if is_regex else f"{re.escape(path)}(/|$)"
-        rules.append((-len(path), name, host, pattern, 403 if is_denied else f"http://rule/{name}"))
+        rules.append(_Rule(name, host, path, pattern, is_regex, is_denied))
     proxy.serve(*ingresses)
-    served = sorted(entry for entry in rules if not proxy.warnings[f"shop/{entry[1]}"])
+    served = [
+        entry for entry in rules if not any("not served" in text for text in proxy.warnings[f"shop/{entry.name}"])
+    ]
+    served.sort(key=lambda entry: (len(entry.path), entry.path), reverse=True)
     assert 1000 < len(served) < len(rules)
+    compared = 0
     for _ in range(300):
         host = chance.choice(hosts)
         path = "/" + "/".join(chance.choices(["a", "A", "ab", "bb", "b+", "a" * 5000], k=chance.randint(1, 4)))
-        results = (result for *_, name, pattern, result in served if name == host and re.match(pattern, path))
+        winner = next((entry for entry in served if entry.host == host and re.match(entry.pattern, path)), None)
+        expected = {404 if winner is None else 403 if winner.is_denied else f"http://rule/{winner.name}"}
+        covers = (
+            f"(?i){entry.path}|{re.escape(entry.path)}" for entry in rules if entry.host == host and entry.is_denied
+        )
+        # As a regular expression, the path b+ does not match itself, so the request can count as unmatched.
+        if (
+            winner is None
+            or (not winner.is_regex and "+" in winner.path)
+            or any(re.match(pattern, path) for pattern in covers)
+        ):
+            expected.add(403)  # test_real_ingress_protection.py checks which of these are refused
+        compared += len(expected) == 1
         response = proxy.get(path, host)
-        assert (response.getheader("Location") or response.status) == next(results, 404), (host, path)
+        assert (response.getheader("Location") or response.status) in expected, (host, path)
+    assert compared > 50
 
 
 def numbered(number):
