@@ -12,6 +12,7 @@ over HTTP, and then uses the message bus. All sockets and files of both programs
     report          the record of the control planes that the command has started
     __main__        the entry point of the executables
     flags           the flags of both programs, their parser and `--help`
+    unserved        the requests for APIs that are not served, which the summary names
     features        the feature gates and admission plugins that the flags can name
     process         the data directory, and running an actor in this process
     etcd            the `etcd` program and its HTTP endpoint

@@ -9,6 +9,7 @@ from collections import Counter
 
 VARIABLE = "KUBUS_ENVTEST_REPORT"  # the path of the file
 STARTED, FAILED, OTHER = "started", "failed", "other"
+UNSERVED, SERVED_LATER = "unserved", "served later"  # about an API that a suite requested
 
 
 def append(kind: str, text: str) -> None:
@@ -28,7 +29,9 @@ def summarize(content: str) -> tuple[list[str], bool]:
             lines.append(f"{control_planes} ran on Kubus as Kubernetes {text}")
         elif kind == OTHER:
             lines.append(f"warning: {control_planes} did not run on Kubus, because the suite selects {text}")
-        else:
+        elif kind == UNSERVED and count > counts[SERVED_LATER, text]:
+            lines.append(f"warning: the suite requested {text}, which was not served")
+        elif kind == FAILED:
             lines.append(f"a control plane failed to start: {text}")
     was_used = any(kind == STARTED for kind, _ in counts)
     return lines if was_used else [*lines, "Kubus was not used: the command started no control plane on it"], was_used

@@ -21,6 +21,7 @@ from kubus.api.meta import Object, has_true_condition
 from kubus.envtest import components, process, report
 from kubus.envtest.controllers import Child
 from kubus.envtest.options import WORKER, WORKER_COUNT, Options
+from kubus.envtest.unserved import UnservedApis
 from kubus.runtime.actor import CannotServe, Setup
 
 if TYPE_CHECKING:
@@ -44,6 +45,14 @@ class ControlledHandler(RequestHandler):
         super().__init__(*arguments)
         self._actor = actor
         self._control: ControlApi | None = None
+        self._unserved = UnservedApis(self.server)
+
+    def record_metrics(
+        self, call: ApiCall, info: RequestInfo | None, response: ApiResponse | StreamResponse, began: float
+    ) -> None:
+        super().record_metrics(call, info, response, began)
+        if info is not None and not call.over_bus:
+            self._unserved.observe(info, response.status)
 
     def _dispatch_request(self, call: ApiCall, info: RequestInfo) -> Awaitable[ApiResponse | StreamResponse]:
         if call.raw_path.startswith(CONTROL_PREFIX):

@@ -50,6 +50,7 @@ def test_a_makefile_runs_on_kubus_with_the_selected_controllers(tmp_path: Path, 
         assert programs == programs_in(Path(os.environ["KUBEBUILDER_ASSETS"]))
         with ControlPlane(programs, tmp_path) as plane:
             assert plane.admin.get("/version")["minor"] == "33"
+            assert plane.admin.request("GET", "/apis/batch/v1beta1/cronjobs")[0] == 404
             check_etcd_api(plane)
             check_only_selected_controllers_run(plane.admin)
             check_faults(plane)
@@ -58,6 +59,7 @@ def test_a_makefile_runs_on_kubus_with_the_selected_controllers(tmp_path: Path, 
         summary = command.communicate(timeout=TIMEOUT_S)[1]
     assert command.returncode == 0
     assert "1 control plane ran on Kubus as Kubernetes 1.33 (requested by the Makefile)" in summary
+    assert "the suite requested cronjobs in batch/v1beta1, which was not served" in summary
 
 
 def check_etcd_api(plane: ControlPlane) -> None:

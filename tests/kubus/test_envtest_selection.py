@@ -2,8 +2,10 @@
 
 import pytest
 
+from kubus.actors.apiserver.request.request_info import parse_request_info
 from kubus.api.features import DEFAULT_VERSION
 from kubus.envtest import components, flags, report, requested_version
+from kubus.envtest.unserved import UnservedApis
 
 
 @pytest.mark.parametrize(
@@ -54,6 +56,33 @@ def test_controllers_can_have_the_names_of_kube_controller_manager():
 def test_an_invalid_list_of_controllers_is_rejected(text: str, message: str):
     with pytest.raises(ValueError, match=message):
         components.parse(text)
+
+
+def test_the_summary_names_the_apis_that_were_requested_and_never_served(start_cluster, tmp_path, monkeypatch):
+    (path := tmp_path / "report").write_text("started\t1.34\n")
+    monkeypatch.setenv(report.VARIABLE, str(path))
+    cluster = start_cluster(nodes=0)
+    unserved = UnservedApis(cluster.actors["apiserver@m1"]._server)
+
+    def get(path):
+        unserved.observe(parse_request_info("GET", path, ""), cluster.request("GET", path).status)
+
+    for _ in range(2):
+        get("/apis/batch/v1beta1")
+        get("/apis/batch/v1/namespaces/default/widgets")
+        get("/api/v1/namespaces/default/pods/missing")
+        get("/apis/example.com/v1")
+    version = {"name": "v1", "served": True, "storage": True, "schema": {"openAPIV3Schema": {"type": "object"}}}
+    names = {"plural": "things", "kind": "Thing"}
+    spec = {"group": "example.com", "scope": "Cluster", "names": names, "versions": [version]}
+    definition = {"metadata": {"name": "things.example.com"}, "spec": spec}
+    cluster.run(cluster.api.create("customresourcedefinitions.apiextensions.k8s.io", definition))
+    cluster.settle()
+    get("/apis/example.com/v1")
+    assert report.summarize(path.read_text())[0][1:] == [
+        "warning: the suite requested batch/v1beta1, which was not served",
+        "warning: the suite requested widgets in batch/v1, which was not served",
+    ]
 
 
 def test_other_programs_and_failed_starts_do_not_count_as_a_use_of_kubus():
