@@ -18,11 +18,13 @@ def command(names: tuple[str, ...], masters: bool, data_dir: Path) -> None:
 
     Each of NAMES is the name of a component, such as scheduler@m1, or the name of a node, which selects all components
     of that node. Each actor must be serving again before the next one is stopped, so `kubus restart m1 m2 m3` restarts
-    three control-plane nodes without a failed request.
+    three control-plane nodes without a failed request. If an actor fails to start or keeps crashing, the command prints
+    the cause and restarts no further actors.
     """
     run_dir, _ = require_running_cluster(data_dir)
     from kubus.cli.nodes.member import create_datastore_member_lister
     from kubus.cli.running_cluster import fetch_status, find_actor, open_bus_client, supervisor_endpoint
+    from kubus.cluster.client.actor_problems import ActorFailedError
     from kubus.cluster.control_plane.rolling_restart import RestartTimeoutError, RollingRestart, actors_in_restart_order
     from kubus.runtime.supervisor.messages import RestartRequest
 
@@ -40,10 +42,11 @@ def command(names: tuple[str, ...], masters: bool, data_dir: Path) -> None:
         nodes = {row.node for row in rows}
         wanted = [each if each in nodes else find_actor([row.name for row in rows], each) for each in wanted]
         rolling = RollingRestart(
+            data_dir,
             lambda name: blocking.request(supervisor_endpoint(run_dir), RestartRequest(name)),
             fetch_actor_statuses,
             create_datastore_member_lister(data_dir),
             echo,
         )
-        with exit_on_error(RestartTimeoutError):
+        with exit_on_error(ActorFailedError, RestartTimeoutError):
             rolling.restart(actors_in_restart_order(rows, wanted))

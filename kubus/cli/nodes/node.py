@@ -89,9 +89,6 @@ def add(name: str, data_dir: Path, like: str | None, address: str, output: Path 
     With --address, or if the config places NAME on another machine, the command prints a bundle. Run `kubus up --bundle
     FILE` on that machine to join it. Keep the bundle secret. Creating another bundle for NAME revokes the previous one.
     """
-    from kubus.cluster.nodes.readiness import wait_until_node_ready
-    from kubus.cluster.up.readiness import NotReadyError
-
     data_dir = data_dir.absolute()
     with admin_lock(data_dir):
         require_running_cluster(data_dir)
@@ -104,9 +101,7 @@ def add(name: str, data_dir: Path, like: str | None, address: str, output: Path 
         if output is not None:
             fail("--output writes the join bundle for another machine; specify its --address too", exits.USAGE)
         _create_local_node(data_dir, name, like)
-
-    with exit_on_error(NotReadyError):
-        _run_with_api_client(data_dir, lambda api: wait_until_node_ready(api, name, NODE_READY_TIMEOUT_S))
+    _wait_for_local_node(data_dir, name)
     echo(f"{name} is Ready")
 
 
@@ -157,7 +152,7 @@ def remove(name: str, data_dir: Path, timeout: float, force: bool, yes: bool) ->
         else:
             _remove_remote_node(data_dir, name)
     if is_for_pool:
-        _run_with_api_client(data_dir, lambda api: removal.wait_until_removed(api, name, timeout))
+        _run_with_api_client(data_dir, lambda api: removal.wait_until_removed(api, name, timeout, echo))
     echo(f"{name} is removed")
 
 
@@ -200,6 +195,23 @@ def _set_unschedulable(data_dir: Path, name: str, *, unschedulable: bool) -> Non
     from kubus.cluster.nodes import node_drain
 
     _run_with_api_client(data_dir, lambda api: node_drain.cordon(api, name, unschedulable))
+
+
+def _wait_for_local_node(data_dir: Path, name: str) -> None:
+    """Wait until a new node is Ready. Exit with the cause if one of its actors does not start."""
+    from kubus.cli.running_cluster import fetch_status, open_bus_client
+    from kubus.cluster.client.actor_problems import ActorFailedError, check_actors_are_starting
+    from kubus.cluster.nodes.readiness import wait_until_node_ready
+    from kubus.cluster.up.readiness import NotReadyError
+
+    run_dir, _ = require_running_cluster(data_dir)
+    with open_bus_client() as blocking, exit_on_error(ActorFailedError, NotReadyError):
+
+        def check_actors() -> None:
+            actors = fetch_status(blocking, run_dir, memory=False).actors
+            check_actors_are_starting(data_dir, [actor for actor in actors if actor.node == name])
+
+        _run_with_api_client(data_dir, lambda api: wait_until_node_ready(api, name, NODE_READY_TIMEOUT_S, check_actors))
 
 
 def _create_local_node(data_dir: Path, name: str, like: str | None) -> None:

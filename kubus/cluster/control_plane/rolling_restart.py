@@ -7,8 +7,10 @@ request fails.
 
 import time
 from collections.abc import Callable, Mapping, Sequence
+from pathlib import Path
 
 from kubus.actors.state.messages import MembersReply
+from kubus.cluster.client.actor_problems import check_actors_are_starting
 from kubus.runtime.supervisor.messages import ChildStatus
 
 RESTART_ORDER = ("scheduler", "controller-manager", "proxy", "dns", "kubelet", "balancer", "apiserver", "state")
@@ -42,40 +44,44 @@ class RollingRestart:
 
     def __init__(
         self,
+        data_dir: Path,
         request_restart: Callable[[str], None],
         get_statuses: Callable[[], Sequence[ChildStatus]],
         members: Callable[[], MembersReply] | None,
         report: Callable[[str], None],
     ):
+        self._data_dir = data_dir
         self._request_restart = request_restart
         self._get_statuses = get_statuses
         self._members = members
         self._report = report
 
     def restart(self, names: Sequence[str]) -> None:
-        """Restart the named actors one at a time. Raises RestartTimeoutError."""
+        """Restart the named actors one at a time. Raises ActorFailedError or RestartTimeoutError."""
         for name in names:
             self._restart_actor(name)
 
     def _restart_actor(self, name: str) -> None:
         is_member = name.startswith("state@")
         if is_member:
-            self._wait_until(
-                lambda: self._other_members_caught_up(name), f"cannot restart {name} safely: other members still lag"
-            )
+            lagging = f"cannot restart {name} safely: other members still lag"
+            self._wait_until(lambda: "" if self._other_members_caught_up(name) else lagging)
         begun, before = time.monotonic(), self._statuses_by_name()[name]
         self._request_restart(name)
-        self._wait_until(lambda: self._is_serving_again(name, before), f"{name} is still not serving")
+        self._wait_until(lambda: self._why_not_serving(name, before))
         if is_member:
-            self._wait_until(lambda: self._other_members_caught_up(""), f"{name} has not caught up")
+            self._wait_until(lambda: "" if self._other_members_caught_up("") else f"{name} has not caught up")
         self._report(f"{name} is serving again after {time.monotonic() - begun:.1f} s")
 
     def _statuses_by_name(self) -> Mapping[str, ChildStatus]:
         return {row.name: row for row in self._get_statuses()}
 
-    def _is_serving_again(self, name: str, before: ChildStatus) -> bool:
+    def _why_not_serving(self, name: str, before: ChildStatus) -> str:
         row = self._statuses_by_name()[name]
-        return row.health == SERVING and row.pid not in (0, before.pid)
+        check_actors_are_starting(self._data_dir, [row], before.restarts + 1)  # the requested restart counts too
+        if row.health == SERVING and row.pid not in (0, before.pid):
+            return ""
+        return f"{name} is still not serving ({row.reason or row.health})"
 
     def _other_members_caught_up(self, name: str) -> bool:
         """Return whether all datastore members except `name` are active and have caught up with the leader."""
@@ -84,9 +90,10 @@ class RollingRestart:
         others = [each for each in self._members().members if each.name != name]
         return all(each.is_active and each.behind < MAX_LAG_ENTRIES for each in others)
 
-    def _wait_until(self, condition: Callable[[], bool], problem: str) -> None:
+    def _wait_until(self, find_obstacle: Callable[[], str]) -> None:
+        """Wait until `find_obstacle` returns ""."""
         deadline = time.monotonic() + RESTART_TIMEOUT_S
-        while not condition():
+        while problem := find_obstacle():
             if time.monotonic() > deadline:
                 raise RestartTimeoutError(
                     f"{problem} after {RESTART_TIMEOUT_S:.0f} s; no further actors were restarted"

@@ -20,6 +20,7 @@ from cryptography.x509.oid import NameOID
 from kubus.api.addresses import kubelet_names
 from kubus.api.client import ApiClient
 from kubus.api.config import ClusterConfig
+from kubus.api.errors import forbidden
 from kubus.bus import Directory
 from kubus.bus.address import node_of
 from kubus.cluster.client.identity import create_bus_client
@@ -75,6 +76,10 @@ def build_csr(node: str, names: Collection[str], key: ec.EllipticCurvePrivateKey
 async def _request_certificate(api: ApiClient, request: dict[str, Any]) -> bytes:
     made = await api.create(CSR_RESOURCE, request)
     while not (status := made.get("status") or {}).get("certificate"):
+        for condition in status.get("conditions") or ():
+            if condition["type"] in ("Denied", "Failed"):
+                cause = condition.get("message") or condition.get("reason") or "no reason was given"
+                raise forbidden(CSR_RESOURCE, made["metadata"]["name"], f"{condition['type']}: {cause}")
         await asyncio.sleep(POLL_INTERVAL_S)
         made = await api.get(CSR_RESOURCE, made["metadata"]["name"])
     return base64.b64decode(status["certificate"])

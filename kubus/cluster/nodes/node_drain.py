@@ -47,6 +47,8 @@ async def drain(api: ApiClient, node: str, *, force: bool, within_s: float, repo
             if "deletionTimestamp" in pod["metadata"]:
                 continue
             if refusal := await _evict(api, pod):
+                if refused.get(key_of(pod)) != refusal:
+                    report(f"cannot evict {key_of(pod)} yet; will retry: {refusal}")
                 refused[key_of(pod)] = refusal
             elif key_of(pod) not in reported:
                 reported.add(key_of(pod))

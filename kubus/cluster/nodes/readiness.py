@@ -2,6 +2,7 @@
 
 import asyncio
 import time
+from collections.abc import Callable
 
 from kubus.api.client import ApiClient
 from kubus.api.errors import ApiError
@@ -11,10 +12,11 @@ from kubus.cluster.up.readiness import NotReadyError
 NODE_POLL_INTERVAL_S = 0.05
 
 
-async def wait_until_node_ready(api: ApiClient, name: str, within_s: float) -> None:
-    """Wait until a Node is Ready. Raises NotReadyError after `within_s`."""
+async def wait_until_node_ready(api: ApiClient, name: str, within_s: float, check_actors: Callable[[], None]) -> None:
+    """Wait until a Node is Ready. Raises NotReadyError after `within_s`, and the errors of `check_actors`."""
     deadline, reason = time.monotonic() + within_s, "the Node has not registered"
     while time.monotonic() < deadline:
+        check_actors()
         try:
             node = await api.get("nodes", name)
         except ApiError as error:

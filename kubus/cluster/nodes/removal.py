@@ -105,10 +105,17 @@ async def delete_pool_node(api: ApiClient, target: NodeToRemove) -> None:
         await api.delete("nodes", target.name)
 
 
-async def wait_until_removed(api: ApiClient, name: str, within_s: float) -> None:
-    """Wait until the pool controller has removed a node. Raises ApiError, RemovalError."""
-    deadline = time.monotonic() + within_s
+async def wait_until_removed(api: ApiClient, name: str, within_s: float, report: Callable[[str], None]) -> None:
+    """Wait until the pool controller has removed a node, and report its new warnings. Raises ApiError, RemovalError."""
+    deadline, reported = time.monotonic() + within_s, set[str]()
+    selector = f"involvedObject.kind=Node,involvedObject.name={name},type=Warning"
+    earlier = (await api.list("events", field_selector=selector))["items"]
+    earlier_versions = {event["metadata"]["resourceVersion"] for event in earlier}
     while await machines.get_node_readiness(api, name) is not None:
+        for event in (await api.list("events", field_selector=selector))["items"]:
+            if event["metadata"]["resourceVersion"] not in earlier_versions and event.get("message") not in reported:
+                reported.add(event.get("message"))
+                report(f"warning: {event.get('message')}")
         if time.monotonic() > deadline:
             advice = f"The pool controller keeps retrying; see `kubectl describe node {name}`"
             raise RemovalError(f"the pool has not removed {name} after {within_s:g} s. {advice}")

@@ -72,12 +72,16 @@ async def distribute_replaced_keys(
     up_options: UpOptions, cluster: ClusterSettings, client: Client, log: Callable[[str, str], None]
 ) -> None:
     """Send the bus keys that `kubus member reset` created to all other machines, and then delete `reset.json`."""
+    logged = ""
     while (record := reset_record.read(cluster.data_dir)) is not None:
         try:
             missed = await _send_keys(up_options, cluster, client, record)
         except (BusError, OSError) as error:
             missed = str(error)
         if missed:
+            if missed != logged:
+                log("reset", f"the keys of the lost members are not yet revoked everywhere; will retry: {missed}")
+            logged = missed
             await asyncio.sleep(RETRY_DELAY_S)
         else:
             (cluster.data_dir / reset_record.FILE_NAME).unlink()

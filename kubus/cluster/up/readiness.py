@@ -13,12 +13,13 @@ from kubus.bus.errors import BusError
 
 POLL_INTERVAL_S = 0.02  # polling is cheap, because the API server responds from memory
 REQUEST_TIMEOUT_S = 2.0
-FORBIDDEN = 403
+FORBIDDEN, NOT_FOUND = 403, 404
 
 
 class _Condition(msgspec.Struct):
     type: str
     status: str
+    message: str = ""
 
 
 class _NodeStatus(msgspec.Struct):
@@ -82,7 +83,20 @@ class ReadinessWaiter:
                 await asyncio.sleep(POLL_INTERVAL_S * (1 + len(names) // 200))  # poll less often when the list is large
         if missing:
             some = ", ".join(sorted(missing)[:5])
-            raise NotReadyError(f"{len(missing)} of {len(names)} nodes are not Ready: {some}")
+            raise NotReadyError(
+                f"{len(missing)} of {len(names)} nodes are not Ready: {some}{await self._explain(min(missing))}"
+            )
+
+    async def _explain(self, name: str) -> str:
+        """Return why a Node is not Ready, as the end of a sentence, or "" if that is unknown."""
+        try:
+            reply = await self._get(f"/api/v1/nodes/{name}")
+        except BusError as error:
+            return f" ({error.message})"
+        if reply.status != 200:
+            return f" ({name} has not registered)" if reply.status == NOT_FOUND else ""
+        conditions = _node_decoder.decode(reply.body).status.conditions
+        return next((f" ({name}: {each.message})" for each in conditions if each.type == "Ready" and each.message), "")
 
     async def _fetch_ready_nodes(self, names: Collection[str]) -> set[str]:
         """Return the named Nodes that are Ready. A worker is not allowed to list Nodes, so it fetches each one."""

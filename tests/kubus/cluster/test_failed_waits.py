@@ -1,0 +1,88 @@
+"""A command that waits reports a failure as soon as it is known."""
+
+import asyncio
+from unittest.mock import AsyncMock, Mock
+
+import orjson
+import pytest
+
+from kubus.actors.apiserver.messages import ApiReply
+from kubus.api.errors import ApiError, not_found
+from kubus.cluster.client.actor_problems import ActorFailedError, check_actors_are_starting
+from kubus.cluster.control_plane.rolling_restart import RollingRestart
+from kubus.cluster.keys.kubelet_certificate import _request_certificate
+from kubus.cluster.nodes import node_drain, removal
+from kubus.cluster.nodes.readiness import wait_until_node_ready
+from kubus.cluster.up.readiness import NotReadyError, ReadinessWaiter
+from kubus.runtime.supervisor.messages import ChildStatus
+from tests.sim import virtual_time
+
+
+def row(health, restarts, pid=0, reason=""):
+    return ChildStatus("idle@m1", "idle", "m1", pid, health, None, 0.0, restarts, 0.0, reason)
+
+
+def restart(data_dir, *rows):
+    """Restart an actor whose status is the next of `rows` at each poll, and return the output."""
+    output = []
+    RollingRestart(data_dir, Mock(), Mock(side_effect=[[each] for each in rows]), None, output.append).restart(
+        ["idle@m1"]
+    )
+    return output
+
+
+def test_a_restart_ends_with_the_error_that_the_supervisor_knows(tmp_path):
+    with pytest.raises(ActorFailedError, match=r"idle@m1 failed: SyntaxError: \[2J"):
+        restart(tmp_path, row("serving", 0, 1), row("starting", 1, 2), row("failed", 2, reason="SyntaxError: \x1b[2J"))
+
+
+def test_a_restart_ends_with_the_logged_error_of_an_actor_that_keeps_crashing(tmp_path):
+    (tmp_path / "logs").mkdir()
+    (tmp_path / "logs" / "idle@m1.log").write_text('{"level": "error", "error": "KeyError(1)"}\nprinted\n[]\n')
+    with pytest.raises(ActorFailedError, match=r"idle@m1 keeps crashing: KeyError\(1\)"):
+        restart(tmp_path, row("serving", 0, 1), row("backoff", 4, reason="exit code 1"))
+
+
+def test_a_restart_succeeds_after_earlier_failures_and_a_single_crash(tmp_path):
+    (line,) = restart(tmp_path, row("failed", 20), row("backoff", 22), row("serving", 22, 2))
+    assert "serving again" in line
+
+
+def test_the_wait_for_a_new_node_ends_when_its_kubelet_fails(tmp_path):
+    api = Mock(get=AsyncMock(side_effect=not_found("nodes", "w2")))
+    statuses = iter([row("starting", 0, 1), row("failed", 1, reason="no runtime")])
+    waiting = wait_until_node_ready(api, "w2", 600, lambda: check_actors_are_starting(tmp_path, [next(statuses)]))
+    with pytest.raises(ActorFailedError, match="no runtime"):
+        virtual_time.run(waiting)
+
+
+def test_a_start_that_times_out_gives_the_reason_of_a_node():
+    ready = {"type": "Ready", "status": "False", "message": "the runtime is down"}
+    body = orjson.dumps({"metadata": {"name": "w1"}, "status": {"conditions": [ready]}})
+    client = Mock(request=AsyncMock(return_value=Mock(ApiReply, status=200, body=body)))
+    with pytest.raises(NotReadyError, match=r"not Ready: w1 \(w1: the runtime is down\)"):
+        asyncio.run(ReadinessWaiter(client, [], deadline=0.0).wait_for_nodes(["w1"]))
+
+
+def test_a_denied_certificate_request_is_not_awaited():
+    denied = {"type": "Denied", "message": "unknown machine"}
+    request = {"metadata": {"name": "csr"}, "status": {"conditions": [denied]}}
+    with pytest.raises(ApiError, match="Denied: unknown machine"):
+        virtual_time.run(_request_certificate(Mock(create=AsyncMock(return_value=request)), {}))
+
+
+def test_a_drain_reports_a_refused_eviction_once_while_it_waits(monkeypatch):
+    pod, output = {"metadata": {"namespace": "a", "name": "b"}}, []
+    monkeypatch.setattr(node_drain, "_list_pods_to_evict", AsyncMock(side_effect=[[pod]] * 3 + [[]]))
+    monkeypatch.setattr(node_drain, "_evict", AsyncMock(side_effect=["no budget", "no budget", ""]))
+    virtual_time.run(node_drain.drain(AsyncMock(), "w1", force=True, within_s=600, report=output.append))
+    assert output == ["cannot evict a/b yet; will retry: no budget", "evicting a/b"]
+
+
+def test_the_removal_of_a_pool_node_reports_its_new_warnings(monkeypatch):
+    old, new = ({"metadata": {"resourceVersion": text}, "message": text} for text in ("old", "the hook failed"))
+    api = Mock(list=AsyncMock(side_effect=[{"items": items} for items in ([old], [old, new], [old, new])]))
+    monkeypatch.setattr(removal.machines, "get_node_readiness", AsyncMock(side_effect=[True, True, None]))
+    output = []
+    virtual_time.run(removal.wait_until_removed(api, "w1", 600, output.append))
+    assert output == ["warning: the hook failed"]
