@@ -11,7 +11,7 @@ objects                    the static types of API objects
 clock                      injectable clocks
 cluster_time, quiescence   timers that follow an advance of time; reporting whether an actor is idle
 background, offload        background tasks; running slow work in a thread
-retry_log                  warnings for a step that keeps failing
+retry_log, problems        warnings for a step that keeps failing; the failures that `kubus status` prints
 task_throttle              throttling of tasks that become ready together
 fair_share                 limits that one client cannot use up
 round_robin                a queue that serves its flows in turn

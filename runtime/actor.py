@@ -47,6 +47,7 @@ from kubus.runtime.messages import (
     Traffic,
     TrafficRequest,
 )
+from kubus.runtime.problems import current_problems
 from kubus.runtime.process import logging, task_dump
 from kubus.runtime.process.exits import EXIT_CANNOT_SERVE, EXIT_CRASHED, EXIT_DISK_FULL, EXIT_ORPHANED, exit_reason_path
 from kubus.runtime.sandbox import gateway
@@ -288,7 +289,9 @@ class Actor:
         self.log.info("stopped")
 
     def _handle_health(self, request: HealthRequest, context: Context) -> Health:
-        return Health(self.state, leader=self._leadership_status() if self.state == "serving" else None)
+        if self.state != "serving":
+            return Health(self.state)
+        return Health(self.state, "\n".join(current_problems()), self._leadership_status())
 
     def _leadership_status(self) -> bool | None:
         return self.inspect().get("leader")

@@ -4,13 +4,14 @@ from collections.abc import Callable
 from typing import Any
 
 from kubus.runtime import environment
+from kubus.runtime.problems import set_problem
 
 WARN_AFTER_S = 30.0  # longer than the restart of a component or a leader election
 WARN_INTERVAL_S = 300.0  # so that a long outage does not fill the log
 
 
 class RetryLog:
-    """Logs a brief failure at the level debug, and a lasting failure as a warning."""
+    """Logs a brief failure at the level debug, and a lasting failure as a warning and a problem of the actor."""
 
     __slots__ = ("_failing_since_s", "_log", "_message", "_monotonic", "_warn_at_s")
 
@@ -25,6 +26,8 @@ class RetryLog:
         now_s = self._monotonic()
         if self._failing_since_s is None:
             self._failing_since_s, self._warn_at_s = now_s, now_s + WARN_AFTER_S
+        if now_s - self._failing_since_s >= WARN_AFTER_S:
+            set_problem(self._message, ": ".join(map(str, (*fields.values(), error))))
         if now_s < self._warn_at_s:
             self._log.debug(self._message, error=str(error), **fields)
             return
@@ -32,4 +35,6 @@ class RetryLog:
         self._log.warning(self._message, error=str(error), failing_s=round(now_s - self._failing_since_s), **fields)
 
     def record_success(self) -> None:
-        self._failing_since_s = None
+        if self._failing_since_s is not None:
+            self._failing_since_s = None
+            set_problem(self._message)

@@ -35,6 +35,7 @@ from kubus.api.monitoring.server import READINESS_CHECK, serve_metrics
 from kubus.runtime.actor import Actor, Setup
 from kubus.runtime.http_server import PROMETHEUS_TEXT, Response, start_http_server
 from kubus.runtime.informer import Informer, Transform, TransformingListerWatcher
+from kubus.runtime.problems import set_problem
 
 RESOLV_CONF_REFRESH_S = 1.0  # minimum interval between reads of resolv.conf
 
@@ -214,11 +215,13 @@ class DnsActor(Actor):
             try:
                 made = bind_socket(address, port, kind)
                 self._problems.pop(server, None)
+                set_problem(f"cannot listen on {server}")
                 return made
             except OSError as error:
                 if server not in self._problems:
                     self.log.warning("could not bind DNS server port; will retry", server=server, error=str(error))
                 self._problems[server] = str(error)
+                set_problem(f"cannot listen on {server}", str(error))
             await asyncio.sleep(BIND_RETRY_DELAY_S)
 
 

@@ -59,6 +59,7 @@ from kubus.bus.record import Empty
 from kubus.runtime.actor import Actor, Setup
 from kubus.runtime.informer import Informer
 from kubus.runtime.offload import is_large_data, run_in_thread_if
+from kubus.runtime.problems import add_permanent_problem, set_problem
 from kubus.runtime.system.command import CommandError, run
 
 if TYPE_CHECKING:
@@ -109,6 +110,7 @@ MAX_RETRY_DELAY_S = 30.0
 POLICY_SYNC_TIMEOUT_S = 30.0  # an API server of an earlier release does not let the proxy read NetworkPolicies
 RULE_CHECK_PERIOD_S = 2.0  # how often to check whether another program flushed the rules
 ROUTE_CHECK_PERIOD_S = 2.0  # the bridge is created with the node's first Pod and may be recreated later
+RULE_SYNC_PROBLEM = "cannot write the nftables rules"
 NODE_RULES_KEY = ""  # the ruleset owner key of items that belong to the node rather than a Service
 
 
@@ -217,6 +219,7 @@ class ProxyActor(Actor):
             self._problems = await kernel.enable_forwarding(self._families)
             for problem in self._problems:
                 self.log.warning("degraded", problem=problem)
+                add_permanent_problem("cannot configure the kernel", problem)
             self.spawn(self._maintain_service_routes(), "route")
             self.spawn(self._maintain_addresses(), "addresses")
             has_own_network = node_config_from_settings(self.setup.settings).own_network
@@ -430,6 +433,7 @@ class ProxyActor(Actor):
     def _on_rules_synced(self) -> None:
         self._programming.sync_finished()
         self._checks.record_sync()
+        set_problem(RULE_SYNC_PROBLEM)
         self._announced.on_rules_written()
         self._first_sync_done.set()
         if self._udp.changed:
@@ -443,6 +447,7 @@ class ProxyActor(Actor):
         if error_text != self._error:
             self.log.error("could not write the nftables rules; will retry", error=error_text)
         self._error = error_text
+        set_problem(RULE_SYNC_PROBLEM, error_text)
 
     async def _render_rules_for_key(self, key: str) -> None:
         if key == NODE_RULES_KEY:
@@ -494,6 +499,7 @@ class ProxyActor(Actor):
         except CommandError as error:
             self._problems.append(f"{error}; a delayed TCP segment can reset a connection to a Service")
             self.log.warning("degraded", problem=self._problems[-1])
+            add_permanent_problem("cannot configure the kernel", self._problems[-1])
 
     async def _delete_stale_flows(self) -> None:
         """Delete the conntrack entries of UDP flows to removed endpoints after each rule sync."""
@@ -528,6 +534,7 @@ class ProxyActor(Actor):
                 if str(error) != last_error:
                     last_error = str(error)
                     self.log.warning("could not add a route to the Service CIDR", error=last_error)
+            set_problem("cannot add a route to the Service CIDR", last_error)
             await asyncio.sleep(ROUTE_CHECK_PERIOD_S)
 
     async def _ensure_service_route(self, cidr: str) -> bool:
@@ -544,9 +551,12 @@ class ProxyActor(Actor):
         await self._first_sync_done.wait()
         instance = instance_id(self.setup.data_dir)
         while True:
+            cause = ""
             try:
                 for address in self._pod_facing_addresses():
                     await kernel.ensure_address(address, instance)
             except CommandError as error:
-                self.log.warning("could not set up the API server or DNS address for Pods", error=str(error))
+                cause = str(error)
+                self.log.warning("could not set up the API server or DNS address for Pods", error=cause)
+            set_problem("cannot set up the API server or DNS address for Pods", cause)
             await asyncio.sleep(ROUTE_CHECK_PERIOD_S)

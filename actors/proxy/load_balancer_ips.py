@@ -29,6 +29,7 @@ from kubus.api.machine.conntrack import local_addresses
 from kubus.api.machine.network import load_balancer_label, metric_of
 from kubus.runtime.linux.sockets import open_link_layer
 from kubus.runtime.objects import Object
+from kubus.runtime.problems import set_problem
 from kubus.runtime.system.command import CommandError, run
 
 ETHERTYPE_ARP = 0x0806
@@ -144,6 +145,7 @@ class AnnouncedAddresses:
                 if str(error) != last_error:
                     last_error = str(error)
                     self._log.warning("could not assign or announce load balancer IPs", error=last_error)
+            set_problem("cannot assign or announce load balancer IPs", last_error)
             await self._wait_for_next_sync(is_periodic=bool(wanted or last_error))
 
     async def _wait_for_next_sync(self, *, is_periodic: bool) -> None:

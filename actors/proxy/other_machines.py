@@ -11,6 +11,7 @@ from kubus.actors.proxy.pod_routes import internal_ip, pod_cidrs_of, remote_api_
 from kubus.api.machine.conntrack import local_addresses
 from kubus.api.meta import Object
 from kubus.runtime.informer import Informer
+from kubus.runtime.problems import set_problem
 from kubus.runtime.system.command import CommandError
 
 ROUTE_CHECK_PERIOD_S = 2.0  # how often to repair routes that another program changed
@@ -49,6 +50,7 @@ class RemoteRouteManager:
                 if str(error) != last_error:
                     last_error = str(error)
                     self._log.warning("could not set up routes to Pods on other machines", error=last_error)
+            set_problem("cannot set up routes to Pods on other machines", last_error)
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(ROUTE_CHECK_PERIOD_S):
                     await self._changed.wait()

@@ -9,6 +9,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from kubus.runtime.http_server import PathHandler, start_http_server
+from kubus.runtime.problems import set_problem
 
 MAX_CONNECTIONS = 64  # per port
 BIND_RETRY_DELAY_S = 5.0  # after failing to bind a port
@@ -39,6 +40,7 @@ class HealthServers:
             while True:
                 self._changed.clear()
                 await self._reconcile()
+                set_problem("a health check port is not open", *self.bind_errors)
                 with contextlib.suppress(TimeoutError):
                     async with asyncio.timeout(BIND_RETRY_DELAY_S if self._refused else None):
                         await self._changed.wait()

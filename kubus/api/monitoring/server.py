@@ -34,6 +34,7 @@ from kubus.runtime.http_server import (
     StartableServer,
     start_http_server,
 )
+from kubus.runtime.problems import set_problem
 
 READINESS_CHECK = "informer-sync"  # waiting for the API server is no reason for a restart
 MAX_CONNECTIONS = 16  # of a plain HTTP server
@@ -105,12 +106,14 @@ async def _listen_with_retry(address: Address, log: Any) -> socket.socket:
             listener.bind(address)
             listener.listen(BACKLOG)
             listener.setblocking(False)
+            set_problem(f"cannot serve metrics at {address}")
             return listener
         except OSError as error:
             listener.close()
             if not is_logged:
                 log.warning("cannot open the metrics port; will retry", address=str(address), error=str(error))
             is_logged = True
+            set_problem(f"cannot serve metrics at {address}", str(error))
         await asyncio.sleep(BIND_RETRY_DELAY_S)
 
 

@@ -43,8 +43,8 @@ def command(data_dir: Path, output: str) -> None:
     (PSS), and user. On a control-plane machine, the command also checks that the datastore has quorum and that no
     member lags. It then lists the Service and Ingress ports at 127.0.0.1, and warns if a firewall blocks Pods.
 
-    A custom actor is `degraded` while RBAC denies its requests or the resource of an informer is not served. The
-    command prints what is missing and how to grant it. A degraded actor counts as serving.
+    An actor is `degraded` while part of its work keeps failing, for example because a port is in use, or because RBAC
+    denies the requests of a custom actor. The command prints the causes. A degraded actor counts as serving.
 
     The exit status is 1 if an actor is not serving, the datastore has no quorum, or one of its members is unhealthy.
     """
