@@ -16,7 +16,7 @@ from collections.abc import Callable, Iterable
 from functools import partial
 from typing import TYPE_CHECKING, Any, TypeVar
 
-from kubus.actors.scheduler.binding import BindingError, bind_pod, unschedulable_status_patch
+from kubus.actors.scheduler.binding import BindingError, BindingRejectedError, bind_pod, unschedulable_status_patch
 from kubus.actors.scheduler.claims import device_claims
 from kubus.actors.scheduler.claims.device_binding import RESOURCE_CLAIMS, ResourceClaimBinder
 from kubus.actors.scheduler.claims.extended_resources import extended_claim_status
@@ -366,6 +366,9 @@ class SchedulerActor(Actor):
             await bind_pod(self.api, decision.pod, decision.node)
         except (BindingError, NotLeader, BusError) as error:
             self._handle_binding_failure(decision, error)
+            if isinstance(error, BindingRejectedError):
+                message = f'running Bind plugin "DefaultBinder": {error}'
+                self._start_report(NotScheduledDecision(decision.key, decision.pod, SCHEDULER_ERROR, message))
             if isinstance(error, BindingError):
                 await self._release_devices(decision, deallocate=False)
         else:
@@ -409,6 +412,8 @@ class SchedulerActor(Actor):
             await self._victim_deletion.delete_victims(decision.victims, decision.pod, decision.nominated or "")
         except (ApiError, BusError, NotLeader) as error:
             self.log.info("could not delete all preemption victims", pod=decision.key, error=str(error))
+            if isinstance(error, ApiError):
+                self.recorder.event(decision.pod, "Warning", "FailedScheduling", f"preemption failed: {error.message}")
             self.core.preemption_failed(decision.key, self.clock.monotonic())
             self._wake.set()
 

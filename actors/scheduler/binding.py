@@ -27,6 +27,10 @@ class BindingError(Exception):
     """Binding a Pod to its node failed. The message gives the reason."""
 
 
+class BindingRejectedError(BindingError):
+    """The API server rejected the Binding of a Pod that is still unscheduled, for example because of a webhook."""
+
+
 def build_binding(pod: Pod, node: str) -> Binding:
     metadata = pod["metadata"]
     return {
@@ -44,7 +48,8 @@ async def bind_pod(api: ApiClient, pod: Pod, node: str) -> None:
     try:
         await api.create(_BINDINGS, build_binding(pod, node), namespace, subresource="binding", name=name)
     except ApiError as error:
-        raise BindingError(error.message) from error
+        is_stale = error.reason in ("Conflict", "NotFound")  # the Pod may be bound, so its status must not be changed
+        raise (BindingError if is_stale else BindingRejectedError)(error.message) from error
     except BusError as error:
         if not await _is_pod_bound(api, pod, node):
             raise BindingError(f"the API server did not respond and the Pod is not bound: {error}") from error

@@ -31,6 +31,9 @@ class Cause:
         return {name: text for name, text in made.items() if text}
 
 
+OVERLOAD_CODES = frozenset({429, 503, 504})  # components emit no Event for these, which would add to the load
+
+
 class ApiError(Exception):
     """An error response of the Kubernetes API. `retry_after_s` is set for transient errors."""
 

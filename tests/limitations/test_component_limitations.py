@@ -71,7 +71,9 @@ def test_kubelet_cannot_request_volume_statistics_from_a_driver():
 def test_pod_starts_if_the_proxy_does_not_isolate_it():
     client, log = mock.Mock(request=mock.AsyncMock(side_effect=DeadlineExceeded("no reply"))), mock.Mock()
     pod, sandbox = {"metadata": {"namespace": "a", "name": "a"}}, mock.Mock(ips=["10.244.0.5"], host_network=False)
-    asyncio.run(NetworkIsolation(client, ["proxy"], log).apply_network_policies(pod, sandbox))
+    record_event = mock.Mock()
+    asyncio.run(NetworkIsolation(client, ["proxy"], log).apply_network_policies(pod, sandbox, record_event))
+    assert record_event.call_args.args[:3] == (pod, "Warning", "NetworkPolicyNotApplied")
     log.warning.assert_called_once()
 
 

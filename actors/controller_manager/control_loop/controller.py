@@ -21,7 +21,7 @@ from typing import Any, ParamSpec, TypeVar, overload
 
 from kubus.actors.controller_manager.control_loop.actions import Action, Batch, Failure
 from kubus.actors.controller_manager.control_loop.caches import SharedInformers
-from kubus.actors.controller_manager.control_loop.execute import ActionExecutor, ExecutionOutcome, Recorder
+from kubus.actors.controller_manager.control_loop.execute import ActionExecutor, ExecutionOutcome, Recorder, is_lasting
 from kubus.actors.controller_manager.control_loop.expectations import Expectations
 from kubus.actors.controller_manager.control_loop.metrics import ControllerMetrics
 from kubus.actors.controller_manager.control_loop.slow_keys import SlowKeys
@@ -286,6 +286,8 @@ class Controller:
             return 0.0
         except (ApiError, BusError) as error:  # a read in `compute_actions` failed
             self.log.info("API read failed during reconcile", key=key, error=str(error))
+            if isinstance(error, ApiError) and is_lasting(error):
+                self._emit_warning(key, "ReconcileFailed", error.message)
             outcome = ExecutionOutcome(retry=True)
         except CpuLimitExceededError as error:
             self.log.warning("reconcile interrupted", key=key, error=str(error), exc_info=error)

@@ -39,7 +39,7 @@ from kubus.actors.controller_manager.control_loop.expectations import (
     Expectations,
 )
 from kubus.api.client import ApiClient
-from kubus.api.errors import ApiError
+from kubus.api.errors import OVERLOAD_CODES, ApiError
 from kubus.api.meta import is_terminating, key_of
 from kubus.bus import BusError
 from kubus.runtime import failpoint
@@ -55,7 +55,6 @@ _SUFFIX_ALPHABET = "bcdfghjklmnpqrstvwxz2456789"  # same as the API server: no v
 CONCURRENT_WRITES = 32
 
 _STALE_CACHE_REASONS = frozenset({"Conflict", "AlreadyExists", "NotFound"})
-_INVALID_DATA_CODES = frozenset({400, 413, 422})  # a retry with the same data is rejected again
 
 
 class Recorder(Protocol):
@@ -72,7 +71,7 @@ class ExecutionOutcome:
     failure: Failure | None = None
     requeue_after_s: float | None = None
     requeue_pace: Pace = Pace.DEADLINE
-    unreported_error: str = ""  # why a write that has no failure Event was rejected as invalid
+    unreported_error: str = ""  # why a write that has no failure Event was rejected
 
     def merge_action_outcome(self, failed: "ExecutionOutcome | None") -> bool:
         """Merge the outcome of one action into this one and return whether the action succeeded."""
@@ -243,7 +242,7 @@ class ActionExecutor:
         outcome = ExecutionOutcome(True, Failure(verb, write.resource, error.reason, error.message, error.details))
         if write.failed is not None:
             self._emit_event(write.failed, name=name.rpartition("/")[2], error=error.message)
-        elif error.code in _INVALID_DATA_CODES:
+        elif is_lasting(error):
             outcome.unreported_error = f"cannot {verb} {write.resource} {name}: {error.message}"
         return outcome
 
@@ -314,6 +313,11 @@ class ActionExecutor:
 
     def _deadline_after(self, seconds: float) -> float:
         return self.clock.monotonic() + seconds
+
+
+def is_lasting(error: ApiError) -> bool:
+    """Return whether a retry is likely to fail too, so that the user must be told."""
+    return error.code not in OVERLOAD_CODES and error.reason not in _STALE_CACHE_REASONS
 
 
 def _key_of_write(write: Write) -> str:

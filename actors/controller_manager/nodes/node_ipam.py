@@ -130,6 +130,7 @@ class NodeIpamController(Controller):
             if not reserve_existing_subnets(node, self._pools):
                 message = "a node's pod CIDR is outside the pod network or overlaps another node's"
                 self.log.warning(message, podCIDR=", ".join(pod_cidrs(node)))
+                self.recorder.event(node, "Warning", "CIDRAssignmentFailed", message)
 
     async def compute_actions(self, key: str, failure: Failure | None) -> list[Action]:
         node = self.nodes.get(key)

@@ -172,12 +172,14 @@ class EvictionManager:
                 retries.record_success()
             except ContainerRuntimeError as error:  # a sandbox that cannot be removed must not let images fill the disk
                 retries.record_failure(error)
+                self._record_node_event("Warning", "ContainerGCFailed", str(error))
             if self._clock.monotonic() >= due_s:
                 due_s = self._clock.monotonic() + IMAGE_GC_INTERVAL_S
                 try:
                     await self._garbage_collect_images()
                 except ContainerRuntimeError as error:
                     self._log.warning("image garbage collection failed", error=str(error))
+                    self._record_node_event("Warning", "ImageGCFailed", str(error))
 
     async def synchronize(self) -> bool:
         """Run one eviction check. Return whether a Pod was evicted or is still terminating."""

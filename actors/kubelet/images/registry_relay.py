@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING
 
 from kubus.actors.kubelet.streaming.namespace import SocketConnection, connect
 from kubus.actors.kubelet.streaming.process import UnreachableError
+from kubus.runtime.problems import add_permanent_problem
 from kubus.runtime.supervisor.datadir import lock_holder_pid
 
 if TYPE_CHECKING:
@@ -35,6 +36,7 @@ class RegistryRelay:
                     server = await asyncio.start_server(functools.partial(self._relay, target), LOOPBACK, port)
                 except OSError as error:
                     self._log.warning("cannot relay image pulls", to=f"localhost:{target}", problem=str(error))
+                    add_permanent_problem(f"cannot relay image pulls to localhost:{target}", str(error))
                 else:
                     servers.callback(server.close)
             await asyncio.Event().wait()

@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING
 
 from kubus.actors.kubelet.pods.kuberuntime.observed import is_running
 from kubus.actors.kubelet.runtime.runtime import ContainerRuntimeError, ContainerStatus, RuntimeDriver
+from kubus.runtime.problems import set_problem
 
 if TYPE_CHECKING:
     from structlog.typing import FilteringBoundLogger
@@ -53,6 +54,7 @@ async def rotate_container_logs(
     driver: RuntimeDriver, containers: Iterable[ContainerStatus], wall_s: float, log: FilteringBoundLogger
 ) -> None:
     """Rotate the logs of all running containers that need it."""
+    failures = []
     for status in containers:
         path = Path(status.log_path)
         if not status.log_path or not is_running(status) or not needs_rotation(path):
@@ -61,12 +63,15 @@ async def rotate_container_logs(
             rotate_file(path, wall_s)
         except OSError as error:  # on a full disk, even a rename can fail
             log.warning("could not rotate a container's log", path=str(path), error=str(error))
+            failures.append(f"{path}: {error}")
             continue
         try:
             await driver.reopen_log(status.container.id)
         except ContainerRuntimeError as error:
             log.warning("could not reopen a container's log", path=str(path), error=str(error))
+            failures.append(f"{path}: {error}")
             _undo_rotation(path)
+    set_problem("cannot rotate a container's log", *failures)
 
 
 def _undo_rotation(path: Path) -> None:

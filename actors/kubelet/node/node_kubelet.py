@@ -86,6 +86,7 @@ from kubus.api.objects.pods import is_mirror, priority
 from kubus.api.quantity import bytes_of, cpu_millis
 from kubus.node.images.pull_records import PullRecords, VerificationPolicy
 from kubus.runtime import cluster_time, environment
+from kubus.runtime.problems import add_permanent_problem
 from kubus.runtime.workqueue import RetryLimiter
 
 NODE_SHUTDOWN_MESSAGE = "Pod was terminated in response to imminent node shutdown."
@@ -165,7 +166,7 @@ class NodeKubelet:
             name, self._set_up_network, lambda: self.registration.node, lambda: self.pleg.reachable,
             self._on_network_changed, shared.log,
         )  # fmt: skip
-        self.writer = StatusWriter(shared.api, shared.status_writes, shared.log)
+        self.writer = StatusWriter(shared.api, shared.status_writes, shared.log, self.record_pod_event)
         deps = self._worker_dependencies()
         self.pods = NodePods(deps, lambda: shared.pods.has_synced)
         self.sampler = self._create_sampler(deps.files)
@@ -278,6 +279,7 @@ class NodeKubelet:
             return self.store.labels()
         except OSError as error:
             self._shared.log.error("cannot initialize the volume store", path=str(self.store.root), error=str(error))
+            add_permanent_problem("cannot initialize the volume store", str(error))
             return {INSTANCE_LABEL: "unavailable"}
 
     def _worker_dependencies(self) -> WorkerDependencies:

@@ -18,6 +18,7 @@ from typing import TYPE_CHECKING, Any
 from kubus.actors.kubelet.node.paths import KUBELET_ROOT, KubeletPaths
 from kubus.actors.kubelet.plugins.plugin import Plugin, PluginCallError, PluginHandler, PluginRejectedError
 from kubus.runtime.clock import Clock
+from kubus.runtime.problems import set_problem
 from kubus.runtime.workqueue import RetryLimiter
 
 if TYPE_CHECKING:
@@ -110,6 +111,7 @@ class PluginWatcher:
         self._paths, self._handlers = paths, handlers
         self._spawn, self._clock, self._log = spawn, clock, log
         self._registrations = PluginRegistrationTracker()
+        self._errors: dict[Path, str] = {}  # of the failed registrations, by socket
 
     async def run(self) -> None:
         """Poll the plugins_registry directory for plugin sockets until cancelled."""
@@ -119,6 +121,8 @@ class PluginWatcher:
             for action in self._registrations.reconcile(found, self._clock.monotonic()):
                 work = self._register(action) if isinstance(action, RegisterAction) else self._deregister(action)
                 self._spawn(work, f"driver at {action.socket.name}")
+            self._errors = {socket: error for socket, error in self._errors.items() if socket in found}
+            set_problem("cannot register a plugin", *(f"{socket}: {error}" for socket, error in self._errors.items()))
             await asyncio.sleep(POLL_INTERVAL_S)
 
     async def _register(self, action: RegisterAction) -> None:
@@ -126,8 +130,10 @@ class PluginWatcher:
             plugin = await self._run_registration_handshake(action.socket)
         except (PluginCallError, PluginRejectedError) as error:
             self._log.warning("could not register a plugin", socket=str(action.socket), error=str(error))
+            self._errors[action.socket] = str(error)
             self._registrations.mark_failed(action.socket, self._clock.monotonic())
         else:
+            self._errors.pop(action.socket, None)
             self._log.info("registered a plugin", kind=plugin.kind, name=plugin.name)
             self._registrations.mark_registered(action.socket, plugin)
 

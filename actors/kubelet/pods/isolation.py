@@ -10,6 +10,7 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
 from kubus.actors.kubelet.pods import pod as pods
+from kubus.actors.kubelet.pods.events import RecordEvent
 from kubus.actors.kubelet.runtime.runtime import SandboxStatus
 from kubus.actors.proxy.messages import IsolateRequest
 from kubus.api.addresses import nodes_on_same_machine
@@ -30,7 +31,7 @@ class NetworkIsolation:
         """Prepare to apply NetworkPolicies. `proxies` are the endpoints of this machine's kube-proxy equivalents."""
         self._client, self._proxies, self._log = client, proxies, log
 
-    async def apply_network_policies(self, pod: Pod, sandbox: SandboxStatus) -> None:
+    async def apply_network_policies(self, pod: Pod, sandbox: SandboxStatus, record_event: RecordEvent) -> None:
         if not self._proxies or not sandbox.ips or sandbox.host_network:
             return
         known = {"podIP": sandbox.ips[0], "podIPs": [{"ip": ip} for ip in sandbox.ips]}
@@ -39,6 +40,8 @@ class NetworkIsolation:
             await self._client.request(self._proxies, request, timeout_s=PROXY_CALL_TIMEOUT_S, retry=True)
         except BusError as error:
             self._log.warning("starting a pod before its NetworkPolicies apply", pod=pods.key(pod), error=str(error))
+            message = f"Starting the Pod before its NetworkPolicies apply: {error}"
+            record_event(pod, "Warning", "NetworkPolicyNotApplied", message)
 
 
 def local_proxy_endpoints(config: ClusterConfig, node: str, directory: Directory) -> list[str]:

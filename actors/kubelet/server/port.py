@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING
 from kubus.api.addresses import nodes_of_role
 from kubus.api.config import ClusterConfig
 from kubus.runtime.http_server import LazyListener, StartableServer
+from kubus.runtime.problems import add_permanent_problem
 
 if TYPE_CHECKING:
     from structlog.typing import FilteringBoundLogger
@@ -68,9 +69,11 @@ def open_port(
     if not serving_cert_paths(pki)[0].exists():
         reason = f"{pki / BUNDLE_CERT_FILE} does not exist; install a new bundle on this machine"
         log.warning("cannot open the kubelet's HTTPS port", problem=reason)
+        add_permanent_problem("cannot open the HTTPS port", reason)
         return None
     try:
         return LazyListener(listen(port), create_server)
     except OSError as error:
         log.warning("cannot open the kubelet's HTTPS port", problem=str(error))
+        add_permanent_problem(f"cannot open the HTTPS port {port}", str(error))
         return None

@@ -11,11 +11,12 @@ import asyncio
 from typing import TYPE_CHECKING, Any
 
 from kubus.actors.kubelet.pods import pod as pods
+from kubus.actors.kubelet.pods.events import RecordEvent
 from kubus.actors.kubelet.resources import PODS
 from kubus.actors.kubelet.status.write_slots import WriteSlots
 from kubus.api import features
 from kubus.api.client import ApiClient
-from kubus.api.errors import ApiError
+from kubus.api.errors import OVERLOAD_CODES, ApiError
 from kubus.bus import BusError
 from kubus.runtime import cluster_time
 from kubus.runtime.background import spawn
@@ -48,9 +49,10 @@ class _PendingStatus:
 
 
 class StatusWriter:
-    def __init__(self, api: ApiClient, write_slots: WriteSlots, log: FilteringBoundLogger):
+    def __init__(self, api: ApiClient, write_slots: WriteSlots, log: FilteringBoundLogger, record_event: RecordEvent):
         """Create a status writer. `write_slots` limits concurrent writes. A newer status replaces a waiting one."""
         self._api, self._write_slots, self._log = api, write_slots, log
+        self._record_event = record_event
         self._entries: dict[str, _PendingStatus] = {}
         self._limiter = RetryLimiter(limit_s=MAX_RETRY_DELAY_S)
         self.writes = 0
@@ -150,6 +152,8 @@ class StatusWriter:
             await self._refetch_pod(uid, entry)
             return
         self._log.warning("the API server rejected a pod's status", pod=pods.key(entry.pod), error=error.message)
+        if error.code not in OVERLOAD_CODES:
+            self._record_event(entry.pod, "Warning", "FailedStatusUpdate", error.message)
         await cluster_time.sleep(self._limiter.delay_s(uid))
 
     async def _refetch_pod(self, uid: str, entry: _PendingStatus) -> None:

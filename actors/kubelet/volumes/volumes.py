@@ -32,6 +32,7 @@ from kubus.api.quantity import bytes_of
 from kubus.node import mounting
 from kubus.runtime.failpoint import trigger_if_armed
 from kubus.runtime.histograms import DurationHistograms
+from kubus.runtime.problems import add_permanent_problem
 from kubus.runtime.system import deletion
 from kubus.runtime.system.user_namespace import check_not_in_memory
 
@@ -373,6 +374,7 @@ class Volumes:
                 raise
             self._may_mount = False
             self._log.warning("cannot mount tmpfs; storing Secrets and memory volumes on disk", error=str(error))
+            add_permanent_problem("cannot mount tmpfs, so Secrets and memory volumes are stored on disk", str(error))
 
 
 def volume_plugin_name(volume: Volume) -> str:

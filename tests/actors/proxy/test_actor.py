@@ -11,6 +11,7 @@ import pytest
 from kubus.actors.proxy.messages import IsolateRequest
 from kubus.api.machine.network import proxy_table
 from kubus.bus import Client
+from kubus.runtime.messages import HealthRequest
 from kubus.runtime.system import command
 from tests.actors.control_plane import ControlPlane, control_plane, until
 
@@ -170,6 +171,8 @@ def test_missing_nft_is_reported_and_the_proxy_keeps_running(tmp_path, netns, mo
 
             state = await until(complained, "no error")
             assert state["error"] == "nft is not installed"
+            health = await plane.client.request(plane.directory.control("proxy@m1"), HealthRequest(), timeout_s=30)
+            assert "cannot write the nftables rules: nft is not installed" in health.detail
             assert not state["synced"]
             assert plane.processes["proxy@m1"].is_alive()
 

@@ -15,6 +15,7 @@ from kubus.actors.proxy.healthcheck.health import (
 from kubus.actors.proxy.healthcheck.health_server import MAX_CONNECTIONS, HealthServers
 from kubus.actors.proxy.node import is_eligible_for_load_balancing, node_port_networks
 from kubus.runtime.http_server import MAX_HEAD_BYTES, Response
+from kubus.runtime.problems import current_problems
 from tests.actors.proxy.objects import service
 from tests.idle_connections import idle_connections, until_open
 from tests.ports import own_ports
@@ -135,9 +136,11 @@ def test_port_in_use_is_reported_until_it_is_free():
                 while not servers.bind_errors:
                     await asyncio.sleep(0.01)
             assert f"127.0.0.1:{port}" in servers.bind_errors[0]
+            assert servers.bind_errors[0] in "".join(current_problems())
         servers.set_listeners({"web": ("127.0.0.1", port, lambda path: Response(200, b"ok"))})
         assert (await send_when_open(port, b"GET / HTTP/1.1\r\n\r\n")).endswith(b"ok")
         assert servers.bind_errors == []
+        assert f":{port}" not in "".join(current_problems())
         running.cancel()
 
     asyncio.run(scenario())

@@ -20,6 +20,7 @@ from kubus.api.errors import ApiError
 from kubus.api.meta import deep_copy, is_terminating, key_of, split_key
 from kubus.api.objects.pods import MIRROR_ANNOTATION
 from kubus.bus import BusError
+from kubus.runtime.problems import set_problem
 from kubus.runtime.retry_log import RetryLog
 from kubus.runtime.user_files.files import UserFileError, find_files, read_bytes
 
@@ -129,11 +130,13 @@ class StaticPods:
     def _read_manifests(self) -> dict[str, Pod]:
         found: dict[str, Pod] = {}
         warnings: list[str] = []
+        invalid: list[str] = []
         for path in self._find_manifests(warnings):
             try:
                 pod = read_manifest(_read_manifest_file(path), str(path), self._node, warnings.append)
             except (OSError, InvalidManifestError) as error:
                 self._log_once(path, str(error))
+                invalid.append(f"{path.name}: {error}")
                 continue
             self._logged_errors.pop(str(path), None)
             if found.setdefault(key_of(pod), pod) is not pod:
@@ -141,6 +144,7 @@ class StaticPods:
         for warning in sorted(set(warnings) - self._logged_warnings):
             self._log.warning("ignoring part of the static pod manifests", reason=warning)
         self._logged_warnings = set(warnings)
+        set_problem("ignoring a static Pod manifest", *invalid)
         return found
 
     def _find_manifests(self, warnings: list[str]) -> list[Path]:

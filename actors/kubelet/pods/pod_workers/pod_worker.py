@@ -41,7 +41,7 @@ MAX_RETRY_DELAY_S = 10.0
 class PodWorker:
     __slots__ = (
         *("is_admitted", "_is_new", "_deps", "_on_removed", "_is_scheduled", "_dirty", "_seen_s", "_timer", "_state"),
-        *("_resizing", "_resizer", "_pod_sync", "_termination", "_retries"),
+        *("_resizing", "_resizer", "_pod_sync", "_termination", "_retries", "_sync_errors"),
     )
 
     def __init__(self, deps: WorkerDependencies, pod: Pod, on_removed: Callable[[PodWorker], None]):
@@ -50,6 +50,7 @@ class PodWorker:
         self._deps = deps
         self._on_removed = on_removed
         self._retries: RetryLog | None = None  # exists only while syncs fail
+        self._sync_errors: tuple[str, ...] = ()  # of the last two syncs, if they failed
         self._is_scheduled = False  # a task is running, or the worker is in the sync queue
         self._dirty = False
         # The time at which the Pod was first seen. Cleared when it leaves the Pending phase.
@@ -192,25 +193,25 @@ class PodWorker:
                     await self._sync()
                     self._record_sync_metrics(begun_s)
                     limiter.forget(self.uid)
-                    self._retries = None
+                    self._retries, self._sync_errors = None, ()
                 except (ContainerRuntimeError, ApiError, BusError) as error:
                     self._retries = self._retries or RetryLog(self._deps.log, "pod sync failed; will retry")
                     self._retries.record_failure(error, pod=pods.key(self.pod))
-                    self._schedule_retry()
+                    self._schedule_retry(error)
                 except PluginCallError as error:  # log it, or a Pod could be stuck terminating with no visible cause
                     self._deps.log.warning(
                         "plugin call for a pod failed; will retry", pod=pods.key(self.pod), error=str(error)
                     )
-                    self._schedule_retry()
+                    self._schedule_retry(error)
                 except OSError as error:  # for example a full disk; other Pods must keep working
                     self._deps.log.warning(
                         "I/O error in pod sync; will retry", pod=pods.key(self.pod), error=str(error)
                     )
-                    self._schedule_retry()
+                    self._schedule_retry(error)
                 except DATA_ERRORS as error:  # a malformed Pod must not affect other Pods
                     counts.worker_faults += 1
                     self._deps.log.error("unexpected error in pod sync", pod=pods.key(self.pod), exc_info=error)
-                    self._schedule_retry()
+                    self._schedule_retry(error)
         finally:
             self._is_scheduled = False
         if self.is_removed:
@@ -220,7 +221,14 @@ class PodWorker:
         elif self._dirty:
             self.schedule_sync()
 
-    def _schedule_retry(self) -> None:
+    def _schedule_retry(self, error: Exception) -> None:
+        """Retry a failed sync. A second failure in a row gets an Event, and so does each change of its cause."""
+        message = f"{type(error).__name__}: {error}" if isinstance(error, DATA_ERRORS) else str(error)
+        earlier = self._sync_errors
+        if earlier and (len(earlier) == 1 or message != earlier[-1]):
+            reason = "FailedSync" if self._termination is None else "FailedKillPod"
+            self._deps.record_event(self.pod, "Warning", reason, message)
+        self._sync_errors = (*earlier[-1:], message)
         delay_s = min(self._deps.limiter.delay_s(self.uid), MAX_RETRY_DELAY_S)
         self._schedule_sync_at(self._deps.clock.wall() + delay_s)
 

@@ -182,7 +182,7 @@ class PodSync:
         if self._deps.isolation is None or not actions.start or self._isolated_sandbox_id == sandbox.sandbox.id:
             return True
         if not await self._state.run_unless_terminating(
-            self._deps.isolation.apply_network_policies(self._state.pod, sandbox)
+            self._deps.isolation.apply_network_policies(self._state.pod, sandbox, self._deps.record_event)
         ):
             return False
         self._isolated_sandbox_id = sandbox.sandbox.id

@@ -318,7 +318,9 @@ def test_slow_key_is_retried_without_blocking_others(monkeypatch):
 
 
 def test_failed_read_is_retried():
-    asyncio.run(shell([DeadlineExceeded("slow"), errors.internal("oops")], labelled))
+    _, echo = asyncio.run(shell([DeadlineExceeded("slow"), errors.internal("oops"), errors.timeout("busy")], labelled))
+    ((_, reason, message),) = echo.recorder.events
+    assert reason == "ReconcileFailed" and "oops" in message
 
 
 def test_assertion_error_stops_controller():

@@ -378,7 +378,10 @@ def test_images_are_collected_although_a_sandbox_cannot_be_removed(monkeypatch):
     for interval in ("SANDBOX_GC_INTERVAL_S", "IMAGE_GC_INTERVAL_S"):
         monkeypatch.setattr(f"{EvictionManager.__module__}.{interval}", 0)
     remove_sandboxes = AsyncMock(side_effect=[ContainerRuntimeError("busy"), asyncio.CancelledError])
-    manager = Mock(_clock=ManualClock(), _remove_sandboxes=remove_sandboxes, _garbage_collect_images=AsyncMock())
+    collect_images = AsyncMock(side_effect=ContainerRuntimeError("down"))
+    manager = Mock(_clock=ManualClock(), _remove_sandboxes=remove_sandboxes, _garbage_collect_images=collect_images)
     with pytest.raises(asyncio.CancelledError):
         asyncio.run(EvictionManager.run_garbage_collection(manager))
     manager._garbage_collect_images.assert_awaited_once()
+    events = [call.args for call in manager._record_node_event.call_args_list]
+    assert events == [("Warning", "ContainerGCFailed", "busy"), ("Warning", "ImageGCFailed", "down")]

@@ -3,6 +3,7 @@
 import asyncio
 import copy
 from typing import Any
+from unittest.mock import Mock
 
 import structlog
 
@@ -44,7 +45,7 @@ def test_unexpected_write_error_reaches_the_exception_handler() -> None:
     async def scenario() -> None:
         asyncio.get_running_loop().set_exception_handler(lambda loop, context: exceptions.append(context["exception"]))
         api = Broken({})
-        writer = StatusWriter(api, WriteSlots(1), structlog.get_logger())  # type: ignore[arg-type]
+        writer = StatusWriter(api, WriteSlots(1), structlog.get_logger(), Mock())  # type: ignore[arg-type]
         writer.submit(api.pod, READY)
         await writer.wait_until_written(api.pod["metadata"]["uid"])
         await asyncio.sleep(0)
@@ -58,7 +59,7 @@ def test_overwritten_status_is_restored_after_a_kubelet_restart() -> None:
     api = OnePod(READY)
 
     async def scenario() -> None:
-        writer = StatusWriter(api, WriteSlots(1), structlog.get_logger())  # type: ignore[arg-type]
+        writer = StatusWriter(api, WriteSlots(1), structlog.get_logger(), Mock())  # type: ignore[arg-type]
         writer.submit(api.pod, READY)
         assert api.patches == []
         writer.observe(api.change({"conditions": [{"type": "Ready", "status": "False"}]}))
@@ -92,7 +93,7 @@ def test_status_overwritten_during_a_write_is_restored() -> None:
     api = Overtaking(READY)
 
     async def scenario() -> None:
-        writer = StatusWriter(api, WriteSlots(1), structlog.get_logger())  # type: ignore[arg-type]
+        writer = StatusWriter(api, WriteSlots(1), structlog.get_logger(), Mock())  # type: ignore[arg-type]
         api.watched = writer.observe
         writer.submit(api.pod, READY | {"containerStatuses": [{"name": "c", "restartCount": 1}]})
         await writer.wait_until_written(api.pod["metadata"]["uid"])
@@ -118,7 +119,7 @@ def test_failed_reread_after_a_conflict_backs_off() -> None:
     api = Contrary({})
 
     async def scenario() -> None:
-        writer = StatusWriter(api, WriteSlots(1), structlog.get_logger())  # type: ignore[arg-type]
+        writer = StatusWriter(api, WriteSlots(1), structlog.get_logger(), Mock())  # type: ignore[arg-type]
         writer.submit(api.pod, READY)
         for _ in range(200):  # enough event-loop iterations for a hundred retries
             await asyncio.sleep(0)
@@ -132,7 +133,7 @@ def test_null_times_from_the_api_server_are_not_a_change() -> None:
     api = OnePod(READY | {"conditions": [{"type": "Ready", "status": "True", "lastProbeTime": None}]})
 
     async def scenario() -> None:
-        writer = StatusWriter(api, WriteSlots(1), structlog.get_logger())  # type: ignore[arg-type]
+        writer = StatusWriter(api, WriteSlots(1), structlog.get_logger(), Mock())  # type: ignore[arg-type]
         writer.submit(api.pod, READY)
         await writer.wait_until_written(api.pod["metadata"]["uid"])
 
@@ -144,7 +145,7 @@ def test_writer_keeps_no_copy_of_a_stored_status() -> None:
     api = OnePod(READY | {"conditions": [{"type": "Ready", "status": "True", "lastProbeTime": None}]})
 
     async def scenario() -> None:
-        writer = StatusWriter(api, WriteSlots(1), structlog.get_logger())  # type: ignore[arg-type]
+        writer = StatusWriter(api, WriteSlots(1), structlog.get_logger(), Mock())  # type: ignore[arg-type]
         writer.submit(api.pod, READY)
         assert writer.last_status(api.pod) is api.pod["status"]
         gate = {"type": "example.com/gate", "status": "True"}
@@ -161,7 +162,7 @@ def test_proposed_resize_follows_the_conditions_until_it_is_done() -> None:
     api = OnePod(READY | {"resize": "Proposed"})
 
     async def scenario() -> None:
-        writer = StatusWriter(api, WriteSlots(1), structlog.get_logger())  # type: ignore[arg-type]
+        writer = StatusWriter(api, WriteSlots(1), structlog.get_logger(), Mock())  # type: ignore[arg-type]
         for condition in ({"type": "PodResizePending", "reason": "Deferred"}, {"type": "PodResizeInProgress"}, {}):
             writer.submit(api.pod, READY | {"conditions": [{"type": "Ready", "status": "True"} | condition]})
             await writer.wait_until_written(api.pod["metadata"]["uid"])
