@@ -7,10 +7,10 @@ NOT_RUNNING = 3  # no cluster is running on this data directory
 IN_USE = 4  # a cluster is already running on this data directory
 BAD_CONFIG = 5  # the config has an error; the message names file, line and key
 NOT_READY = 6  # the cluster is running but did not become ready in time
-FAULT_NOT_EFFECTIVE = 7  # `kubus chaos` is inconclusive, because a fault did not take effect
+INCONCLUSIVE = 7  # a test has neither failed nor the evidence for a pass
 INTERRUPTED = 130  # interrupted by Ctrl-C; the shell convention
 
 EXIT_STATUS_HELP = """\
 Exit status: 0 success; 1 failure; 2 invalid usage; 3 no cluster is running on this data directory;
 4 a cluster is already running on it; 5 the config is invalid; 6 the cluster did not become ready in time;
-7 a fault of `kubus chaos` did not take effect."""
+7 a test is inconclusive, for example because a fault did not take effect."""

@@ -23,7 +23,7 @@ from kubus.thread_safety import prepared
 
 MAX_DURATION_S = 3600.0
 REPORT_FILE_MODE = 0o666  # the umask decides, as for the redirected output of the command
-EXIT_STATUS_BY_OUTCOME = {"held": exits.OK, "broken": exits.FAILURE, "unproved": exits.FAULT_NOT_EFFECTIVE}
+EXIT_STATUS_BY_OUTCOME = {"held": exits.OK, "broken": exits.FAILURE, "unproved": exits.INCONCLUSIVE}
 
 
 @click.command("chaos")

@@ -161,9 +161,9 @@ def command(**given: Any) -> None:
     if report.findings:
         raise SystemExit(exits.FAILURE)
     if report.stuck_requests:
-        fail("the operator is stuck even without a fault, so the result is inconclusive", exits.FAULT_NOT_EFFECTIVE)
+        fail("the operator is stuck even without a fault, so the result is inconclusive", exits.INCONCLUSIVE)
     if not any(outcome.verdict in ("passed", "accepted") for outcome in report.outcomes):
-        fail("no fault both took effect and passed, so the result is inconclusive", exits.FAULT_NOT_EFFECTIVE)
+        fail("no fault both took effect and passed, so the result is inconclusive", exits.INCONCLUSIVE)
 
 
 class _Output(NamedTuple):

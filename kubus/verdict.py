@@ -1,0 +1,122 @@
+"""The verdict of a testing feature: passed, failed or inconclusive.
+
+That no check failed proves nothing if the subject never ran, or if no fault reached it. A pass therefore cannot be
+constructed without its evidence. A feature reports what it has observed to `decide`, which applies that rule.
+"""
+
+import textwrap
+from collections.abc import Iterable
+from enum import StrEnum
+
+import msgspec
+
+from kubus.cluster import exits
+
+MAX_LISTED_FAULTS = 3  # keeps the text of a pass on about one line; the evidence has all of them
+MAX_OUTPUT_LINES, MAX_OUTPUT_LENGTH = 20, 4000  # enough for a traceback; the end is kept, where the error usually is
+
+
+class Outcome(StrEnum):
+    PASSED = "passed"
+    FAILED = "failed"
+    INCONCLUSIVE = "inconclusive"
+
+    @property
+    def exit_status(self) -> int:
+        return {"passed": exits.OK, "failed": exits.FAILURE, "inconclusive": exits.INCONCLUSIVE}[self]
+
+
+class Evidence(msgspec.Struct, frozen=True):
+    """What a test has observed of its subject, such as "sites@w1" or "the operator".
+
+    `work` has phrases that complete a sentence about the subject, such as "made 12 writes". `faults` lists only the
+    faults that struck while the subject was working. It is None if the user has asked for a test without faults.
+    """
+
+    subject: str
+    work: tuple[str, ...]
+    faults: tuple[str, ...] | None
+
+    @property
+    def gap(self) -> str:
+        """Why this evidence does not support a pass, or "" if it does."""
+        if not self.work:
+            return f"{self.subject} did no work"
+        if self.faults is not None and not self.faults:
+            return f"no fault struck while {self.subject} was working"
+        return ""
+
+    def __str__(self) -> str:
+        work = f"{self.subject} {', '.join(self.work) or 'did no work'}"
+        if self.faults is None:
+            return f"{work}; no faults were requested"
+        count = len(self.faults)
+        listed = "; ".join(self.faults[:MAX_LISTED_FAULTS]) + "; ..." * (count > MAX_LISTED_FAULTS)
+        return f"{work}; {count} fault{'s' * (count != 1)} struck meanwhile" + (listed and f" ({listed})")
+
+
+class Verdict(msgspec.Struct, frozen=True):
+    """The result of a test. `reasons` has the failed checks, or the causes of an inconclusive result.
+
+    Raises ValueError for a pass without sufficient evidence, and for any other outcome without a reason.
+    """
+
+    outcome: Outcome
+    evidence: Evidence
+    reasons: tuple[str, ...] = ()
+    output: str = ""  # the subject's last output, unless it has passed
+
+    def __post_init__(self) -> None:
+        if not self.passed and not self.reasons:
+            raise ValueError(f"the outcome {self.outcome} needs a reason")
+        if self.passed and (objection := self.evidence.gap or "; ".join(self.reasons)):
+            raise ValueError(f"the test has not passed: {objection}")
+
+    @property
+    def passed(self) -> bool:
+        return self.outcome == Outcome.PASSED
+
+    @property
+    def exit_status(self) -> int:
+        return self.outcome.exit_status
+
+    def __bool__(self) -> bool:
+        """Make `assert verdict` fail unless the test has passed."""
+        return self.passed
+
+    def __str__(self) -> str:
+        if self.passed:
+            return f"{self.outcome}: {self.evidence}"
+        text = f"{self.outcome}: {'; '.join(self.reasons)}"
+        if self.output:
+            text += f"\n  Last output of {self.evidence.subject}:\n{textwrap.indent(self.output, '    ')}"
+        return text
+
+
+def decide(
+    evidence: Evidence, *, failures: Iterable[str] = (), doubts: Iterable[str] = (), output: str = ""
+) -> Verdict:
+    """Return the verdict for a test's observations.
+
+    `failures` are the failed checks, which count whatever the evidence is. `doubts` are the causes that the feature
+    knows for an inconclusive result, such as a denied request. `output` is the subject's log, of which the end is kept.
+    """
+    if reasons := tuple(failures):
+        return Verdict(Outcome.FAILED, evidence, reasons, last_lines(output))
+    if reasons := tuple(doubts) or tuple(filter(None, [evidence.gap])):
+        return Verdict(Outcome.INCONCLUSIVE, evidence, reasons, last_lines(output))
+    return Verdict(Outcome.PASSED, evidence)
+
+
+def overall_outcome(outcomes: Iterable[Outcome]) -> Outcome:
+    """Return the outcome of several tests, which pass only if there is at least one and each has passed."""
+    distinct = set(outcomes)
+    if Outcome.FAILED in distinct:
+        return Outcome.FAILED
+    return Outcome.PASSED if distinct == {Outcome.PASSED} else Outcome.INCONCLUSIVE
+
+
+def last_lines(output: str, count: int = MAX_OUTPUT_LINES) -> str:
+    """Return the end of a program's output, without the characters that control a terminal."""
+    lines = output[-MAX_OUTPUT_LENGTH:].expandtabs().strip("\n").rstrip().splitlines()[-count:]
+    return "\n".join("".join(filter(str.isprintable, line)) for line in lines)
