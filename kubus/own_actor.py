@@ -9,6 +9,7 @@ supervisor restarts it. An invalid call is rejected with `RemoteError`, and tran
 
 import importlib
 import inspect
+import itertools
 import sys
 import typing
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator, Mapping
@@ -34,10 +35,12 @@ from kubus.runtime.messages import Health, HealthRequest
 from kubus.runtime.objects import ObjectT, ResourceName
 from kubus.runtime.own_methods import (
     OPERATOR_ROLES,
+    WORK_REPORT_KEY,
     CustomMethodInfo,
     ListCustomMethodsReply,
     MethodArguments,
     MethodResult,
+    WorkReport,
     list_methods_request_type,
     request_type_for_method,
 )
@@ -47,6 +50,7 @@ from kubus.thread_safety import prepared
 # The function attribute with the roles that may call a method. Empty means users and custom actors.
 ROLES_ATTRIBUTE = "__kubus_roles__"
 WORKERS = 4  # default number of keys that `reconcile` processes concurrently
+MAX_REPORTED_KEYS = 3  # failing keys mostly have the same cause
 
 Function = TypeVar("Function", bound=Callable[..., Any])
 Work = Callable[[str], Awaitable[float | None]]
@@ -89,6 +93,9 @@ class Actor(RuntimeActor):
         self.__access = AccessTrackingClient(self.client, endpoints, self.log, self.spawn)
         self.__access.on_grant.append(self.__retry_denied_keys)
         self.__denied_keys: dict[tuple[WorkQueue, str], None] = {}
+        self.__failing_keys: dict[WorkQueue, dict[str, str]] = {}  # the last error of each key
+        self.__started_s = self.clock.monotonic()
+        self._answered_calls = 0
         self.api: ApiClient = self.__access
         self._caller = MethodCaller(self.client, setup.directory)
         self._elector: LeaderElector | None = None
@@ -151,6 +158,7 @@ class Actor(RuntimeActor):
                 await task
         finally:
             queue.shut_down()
+            self.__failing_keys.pop(queue, None)
             for task in tasks:
                 task.cancel()
 
@@ -180,8 +188,17 @@ class Actor(RuntimeActor):
 
     def _collect_diagnostics(self) -> dict[str, Any]:
         leads = {"leader": self._elector.is_leader} if self._elector is not None else {}
+        failures = (f"{key}: {error}" for errors in self.__failing_keys.values() for key, error in errors.items())
+        report = WorkReport(
+            self.__started_s,
+            self.__access.writes,
+            self._answered_calls,
+            self.__access.problems(),
+            list(itertools.islice(failures, MAX_REPORTED_KEYS)),
+        )
+        methods = [each.name + each.signature for each in self._methods]
         return (
-            {"methods": [each.name + each.signature for each in self._methods]} | leads | super()._collect_diagnostics()
+            {"methods": methods, WORK_REPORT_KEY: msgspec.to_builtins(report)} | leads | super()._collect_diagnostics()
         )
 
     def _handle_health(self, request: HealthRequest, context: Context) -> Health:
@@ -208,19 +225,23 @@ class Actor(RuntimeActor):
 
     async def _process_key(self, queue: WorkQueue, work: Work, key: str) -> None:
         self.__denied_keys.pop((queue, key), None)
+        errors = self.__failing_keys.setdefault(queue, {})
         try:
             if self._elector is not None:
                 self._elector.fence()
             requeue_after_s = await work(key)
         except (ApiError, BusError, NotLeader) as error:
             self.log.info("will try again", key=key, error=str(error))
+            errors[key] = str(error)
             if Denial.from_error(error):
                 self.__denied_keys[queue, key] = None
             queue.add_rate_limited(key)
         except DATA_ERRORS as error:  # a malformed object must not block the other keys
             self.log.error("reconcile failed", key=key, error=repr(error), exc_info=error)
+            errors[key] = repr(error)
             queue.add_rate_limited(key)
         else:
+            errors.pop(key, None)
             queue.forget(key)
             if requeue_after_s is not None:
                 queue.add_after(key, requeue_after_s)
@@ -244,11 +265,14 @@ def _register_method(actor: Actor, name: str, function: Callable[..., Any]) -> C
     async def handle_call(request: MethodArguments, context: Context) -> MethodResult:
         with _forward_api_errors():
             given = bound(**parameters.validate_arguments(request.arguments))
-            return _to_method_result(await given if inspect.isawaitable(given) else given)
+            result = _to_method_result(await given if inspect.isawaitable(given) else given)
+        actor._answered_calls += 1
+        return result
 
     async def handle_stream(request: MethodArguments, context: Context) -> AsyncIterator[MethodResult]:
         with _forward_api_errors():
             async for item in bound(**parameters.validate_arguments(request.arguments)):
+                actor._answered_calls += 1
                 yield _to_method_result(item)
 
     actor.server.register(kind, handle_stream if is_stream else handle_call)
@@ -304,7 +328,7 @@ class _UnloadableActor(RuntimeActor):
         raise CannotServe(self._reason)
 
 
-def _add_to_sys_path(directories: Iterable[str]) -> None:
+def add_to_sys_path(directories: Iterable[str]) -> None:
     """Add the user's directories to sys.path, after the standard library and before Kubus' own location.
 
     The user's project may have a package named `actors`, which must take precedence.
@@ -317,7 +341,7 @@ def _add_to_sys_path(directories: Iterable[str]) -> None:
 def create_custom_actor(setup: Setup) -> RuntimeActor:
     """Create the custom actor that the config names for this role and node. Only this process imports its module."""
     target = setup.settings["node"]["actors"][setup.role]
-    _add_to_sys_path(cluster_config_from_settings(setup.settings).python_path)
+    add_to_sys_path(cluster_config_from_settings(setup.settings).python_path)
     module, _, name = target.partition(":")
     try:
         found = getattr(importlib.import_module(module), name)

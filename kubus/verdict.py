@@ -52,7 +52,7 @@ class Evidence(msgspec.Struct, frozen=True):
             return f"{work}; no faults were requested"
         count = len(self.faults)
         listed = "; ".join(self.faults[:MAX_LISTED_FAULTS]) + "; ..." * (count > MAX_LISTED_FAULTS)
-        return f"{work}; {count} fault{'s' * (count != 1)} struck meanwhile" + (listed and f" ({listed})")
+        return f"{work}; {counted(count, 'fault')} struck meanwhile" + (listed and f" ({listed})")
 
 
 class Verdict(msgspec.Struct, frozen=True):
@@ -114,6 +114,10 @@ def overall_outcome(outcomes: Iterable[Outcome]) -> Outcome:
     if Outcome.FAILED in distinct:
         return Outcome.FAILED
     return Outcome.PASSED if distinct == {Outcome.PASSED} else Outcome.INCONCLUSIVE
+
+
+def counted(count: int, noun: str) -> str:
+    return f"{count} {noun}{'s' * (count != 1)}"
 
 
 def last_lines(output: str, count: int = MAX_OUTPUT_LINES) -> str:

@@ -54,6 +54,19 @@ def request_type_for_method(
     )
 
 
+WORK_REPORT_KEY = "work_report"  # in the reply to `control.inspect`
+
+
+class WorkReport(msgspec.Struct, frozen=True):
+    """What one process of a custom actor has done, and what keeps it from working. Tests use this as their evidence."""
+
+    started_s: float = 0.0  # identifies the process
+    writes: int = 0  # to the Kubernetes API, except for Leases and Events
+    calls: int = 0  # of its methods that have succeeded, and the items of its streams
+    access_problems: list[str] = []
+    failing_keys: list[str] = []  # the first keys whose last reconciliation has failed, each with its error
+
+
 def list_methods_request_type(roles: frozenset[str]) -> type[ListCustomMethodsRequest]:
     """Return the request type that lists a user-written component's methods. Only the given roles may send it."""
     return cast(type[ListCustomMethodsRequest], _make_request_subclass(ListCustomMethodsRequest, {"roles": roles}))

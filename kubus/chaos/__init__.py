@@ -7,6 +7,8 @@ timeline       the result of a run, and its recorder
 report         renders a timeline as an HTML report
 verdict        decides whether a run passed, failed or is inconclusive
 steady_state   the background workload of writes and rollouts
+custom_actors  observes the work of the user's actors
+replay         derives the options of a replay from a timeline
 probe          runs the user's availability check
 injector       injects, verifies and reverts a fault
 processes      kills and pauses local actors

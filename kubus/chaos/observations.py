@@ -4,7 +4,10 @@ from enum import StrEnum
 
 import msgspec
 
+from kubus.bus.address import role_of
+from kubus.chaos.faults import fault_targets
 from kubus.chaos.plan import ScheduledFault
+from kubus.verdict import Verdict
 
 # The event types in a fault's lifecycle.
 FAULT_INJECTED, FAULT_VERIFIED, UNPROVED, FAULT_REVERTED = "struck", "proved", "unproved", "undone"
@@ -12,6 +15,9 @@ SHRINK_ATTEMPT_EVENT = "trying"  # a smaller set of faults is tried while shrink
 CLEANUP_FAILED_EVENT = "left"  # cleanup failed
 ACTOR_EVENT = "actor"  # a lifecycle event from the supervisor
 PROBE_EVENT = "probe"  # the probe has begun to fail, or succeeds again
+WAITING_EVENT = "waiting"  # a phase begins that can take long; shown as progress, and not recorded
+
+RECENT_WORK_S = 1.0  # an actor is still considered to be working for this long after a write or a call
 
 
 class Event(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -35,13 +41,37 @@ class Outage(msgspec.Struct):
         return round(self.end_s - self.start_s, 3)
 
 
+class CustomActorRecord(msgspec.Struct):
+    """What a custom actor has done during the test, and its condition at the end."""
+
+    name: str
+    is_selected: bool  # otherwise, it only has to recover from the faults that happen to strike it
+    has_served: bool = False
+    writes: int = 0
+    calls: int = 0
+    last_work_s: float | None = None
+    crashes: int = 0  # exits that no fault has caused
+    down: str = ""  # its health and the reason, unless it is serving
+    access_problems: list[str] = []
+    failing_keys: list[str] = []
+    output: str = ""  # the end of its log
+
+    @property
+    def role(self) -> str:
+        return role_of(self.name)
+
+
 class Outcome(StrEnum):
+    """The names of the outcomes in `Observations.verdict`."""
+
     HELD = "held"
     BROKEN = "broken"
-    UNPROVED = "unproved"  # a fault did not take effect
+    UNPROVED = "unproved"
 
 
-class Verdict(msgspec.Struct, frozen=True):
+class VerdictSummary(msgspec.Struct, frozen=True):
+    """A verdict in the form that scripts and stored timelines of all releases use."""
+
     outcome: Outcome
     reasons: tuple[str, ...]
 
@@ -66,10 +96,36 @@ class Observations(msgspec.Struct):
     answers: list[float] = []  # times of successful probes
     watched_s: float = 0.0  # time at which probing stopped
     left: str = ""  # describes resources that could not be cleaned up
-    verdict: Verdict | None = None
+    verdict: VerdictSummary | None = None
     outages: list[Outage] = []
     slowest_probe_s: float = 0.0  # the longest duration of a successful probe
     unreplaced: str = ""  # describes a killed Pod that was not replaced
+    probe_timeout_s: float | None = None  # None in the timelines of earlier releases
+    actors: list[str] = []  # the names or roles that the user has selected
+    omitted_probe: str = ""  # the recorded shell command that a replay did not run
+    custom_actors: list[CustomActorRecord] = []
+    result: Verdict | None = None
+
+    def conclude(self, result: Verdict) -> None:
+        outcome = {"passed": Outcome.HELD, "failed": Outcome.BROKEN, "inconclusive": Outcome.UNPROVED}[result.outcome]
+        self.result, self.verdict = result, VerdictSummary(outcome, result.reasons or (str(result.evidence),))
+
+    @property
+    def selected_roles(self) -> list[str]:
+        """The roles of the custom actors that are the subjects of the test."""
+        return list(dict.fromkeys(actor.role for actor in self.custom_actors if actor.is_selected))
+
+    def faults_during_work(self, role: str) -> list[str]:
+        """Return the faults that have struck the selected actors of a role before their work had ended."""
+        actors = [actor for actor in self.custom_actors if actor.role == role and actor.is_selected]
+        names = [actor.name for actor in actors]
+        work_times_s = [actor.last_work_s for actor in actors if actor.last_work_s is not None]
+        faults = [
+            self.steps[event.step].fault
+            for event in self.events
+            if event.what == FAULT_VERIFIED and any(event.at_s <= time_s + RECENT_WORK_S for time_s in work_times_s)
+        ]
+        return [str(fault) for fault in faults if {role, *names}.intersection(fault_targets(fault, names))]
 
     @property
     def held(self) -> bool:

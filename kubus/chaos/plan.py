@@ -156,6 +156,14 @@ def validate_schedule(steps: Sequence[ScheduledFault], targets: FaultTargets) ->
             raise InvalidFaultsError(f"{step.fault}: {missing[0]} does not exist on this machine")
 
 
+def validate_selection(steps: Sequence[ScheduledFault], selected: FaultTargets) -> None:
+    """Raise InvalidFaultsError if a replayed fault affects neither Pods nor only the selected actors."""
+    allowed = {*selected.actors, *map(role_of, selected.actors), "Pods"}
+    for step in steps if selected.is_restricted else ():
+        if not allowed.issuperset(fault_targets(step.fault, selected.actors)):
+            raise InvalidFaultsError(f"{step.fault}: replayed faults keep their targets, and this one is not selected")
+
+
 def _fault_generator_for_kind(kind_name: str, targets: FaultTargets) -> FaultGenerator:
     """Return a function that generates a random fault of the named kind."""
     if targets.is_restricted and not _can_affect(kind_name, targets):

@@ -13,11 +13,12 @@ from kubus.api.objects.pods import is_ready
 from kubus.bus import BusError
 from kubus.chaos.faults import PodKillFault
 from kubus.chaos.plan import InvalidFaultsError
-from kubus.chaos.processes import NoEffectError
+from kubus.chaos.processes import NoEffectError, event_loop_time
 
 POLL_INTERVAL_S = 0.2
 KILL_TIMEOUT_S = 30.0  # to find and delete a Pod, while another fault may affect the API server
 REPLACEMENT_TIMEOUT_S = 90.0  # as for the last rollout
+MIN_READY_S = 2.0  # a container without a readiness probe is ready for an instant even if it cannot start
 
 
 class PodKiller:
@@ -44,14 +45,24 @@ class PodKiller:
         report_evidence(f"Pod {key_of(victim)} was deleted")
         try:
             async with asyncio.timeout(REPLACEMENT_TIMEOUT_S):
-                while True:
-                    if any(
-                        pod["metadata"]["uid"] not in before and _has_started(pod) for pod in await self._list(fault)
-                    ):
-                        return ""
-                    await asyncio.sleep(POLL_INTERVAL_S)
+                await self._wait_for_replacement(fault, before)
         except TimeoutError:
             return f"Pod {key_of(victim)} had no ready replacement after {REPLACEMENT_TIMEOUT_S:g} s"
+        return ""
+
+    async def _wait_for_replacement(self, fault: PodKillFault, before: set[str]) -> None:
+        """Wait until a new Pod has succeeded, or has been ready for a while without a restart."""
+        ready_since_s: dict[tuple[str, int], float] = {}  # by UID and number of restarts
+        while True:
+            pods = [pod for pod in await self._list(fault) if pod["metadata"]["uid"] not in before]
+            now_s = event_loop_time()
+            runs = [(pod["metadata"]["uid"], _count_restarts(pod)) for pod in pods if is_ready(pod)]
+            ready_since_s = {run: ready_since_s.get(run, now_s) for run in runs}
+            if any(map(_has_succeeded, pods)) or any(
+                now_s - since_s >= MIN_READY_S for since_s in ready_since_s.values()
+            ):
+                return
+            await asyncio.sleep(POLL_INTERVAL_S)
 
     async def _choose_pod(self, fault: PodKillFault) -> tuple[Object, set[str]]:
         """Return the Pod to kill, and the UIDs of all matching Pods."""
@@ -87,8 +98,12 @@ class PodKiller:
             return []
 
 
-def _has_started(pod: Object) -> bool:
-    return is_ready(pod) or pod.get("status", {}).get("phase") == "Succeeded"
+def _has_succeeded(pod: Object) -> bool:
+    return bool(pod.get("status", {}).get("phase") == "Succeeded")
+
+
+def _count_restarts(pod: Object) -> int:
+    return sum(status.get("restartCount", 0) for status in pod["status"].get("containerStatuses") or ())
 
 
 def _can_kill(pod: Object) -> bool:

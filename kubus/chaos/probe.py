@@ -18,6 +18,7 @@ from kubus.chaos.observations import PROBE_EVENT, Outage
 from kubus.chaos.steady_state import NotSteady
 from kubus.chaos.timeline import TimelineRecorder
 from kubus.chaos.verdict import is_tolerated
+from kubus.verdict import last_lines
 
 PROBE_INTERVAL_S = 0.1  # pause between attempts
 PROBE_TIMEOUT_S = 30.0  # the default for one attempt; a request may have to wait for several pauses of 5 s
@@ -33,13 +34,17 @@ class InvalidProbeError(ValueError):
     """The URL or timeout of a chaos test's availability probe is invalid. The user sees the message."""
 
 
+def is_url(probe: str) -> bool:
+    return probe.startswith(("http://", "https://"))
+
+
 def create_probe(probe: str, networks: Collection[str], environment: Mapping[str, str]) -> Probe:
     """Return a function that runs the user's availability probe once.
 
     A probe command runs in this process's environment, extended by `environment`. Raises InvalidProbeError if the
     address in a probe URL is neither local nor in `networks`.
     """
-    if not probe.startswith(("http://", "https://")):
+    if not is_url(probe):
         return lambda timeout_s: _probe_command(probe, environment, timeout_s)
     parts = urlsplit(probe)
     host = "127.0.0.1" if parts.hostname == "localhost" else parts.hostname or ""
@@ -160,5 +165,4 @@ def _timeout_message(timeout_s: float) -> str:
 
 def _with_output(error: str, output: str) -> str:
     """Append the end of the output, without the characters that control a terminal."""
-    lines = output[-MAX_OUTPUT_LENGTH:].expandtabs().strip().splitlines()[-MAX_OUTPUT_LINES:]
-    return "\n    ".join([error, *("".join(filter(str.isprintable, line)) for line in lines)])
+    return "\n    ".join([error, *last_lines(output[-MAX_OUTPUT_LENGTH:].strip(), MAX_OUTPUT_LINES).splitlines()])

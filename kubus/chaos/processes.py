@@ -7,6 +7,7 @@ direct SIGCONT, which works even if the supervisor does not respond.
 import asyncio
 import contextlib
 import signal
+from collections import Counter
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from pathlib import Path
@@ -41,25 +42,26 @@ class ActorProcesses:
         self._system = system
         self._targets: set[str] = set()  # actors that are being killed
         self._killed: set[int] = set()  # PIDs that this run has killed
+        self.kills: Counter[str] = Counter()  # by actor
 
     async def fetch_pids(self) -> dict[str, int]:
         """Return the PID of each Kubus component on this machine, or 0 for one that is not running."""
-        return {actor.name: actor.pid for actor in await self._fetch_actor_statuses()}
+        return {actor.name: actor.pid for actor in await self.fetch_statuses()}
 
     async def restart_all(self) -> None:
         """Restart this machine's components, in case a fault left one stuck. Raises NoEffectError, BusError."""
-        rows = await self._fetch_actor_statuses()
+        rows = await self.fetch_statuses()
         for name in actors_in_restart_order(rows, list(dict.fromkeys(row.node for row in rows))):
             before, deadline = (await self.fetch_pids())[name], event_loop_time() + RESTART_TIMEOUT_S
             await self.request(messages.SUPERVISOR_NAME, RestartRequest(name), SIGNAL_EFFECT_TIMEOUT_S)
             while not any(
-                row.name == name and _is_serving_with_new_pid(row, before) for row in await self._fetch_actor_statuses()
+                row.name == name and _is_serving_with_new_pid(row, before) for row in await self.fetch_statuses()
             ):
                 if event_loop_time() > deadline:
                     raise NoEffectError(f"{name} did not become ready after a restart")
                 await asyncio.sleep(POLL_INTERVAL_S)
 
-    async def _fetch_actor_statuses(self) -> list[ChildStatus]:
+    async def fetch_statuses(self) -> list[ChildStatus]:
         status: messages.Status = await self.request(
             messages.SUPERVISOR_NAME, StatusRequest(memory=False), SIGNAL_EFFECT_TIMEOUT_S
         )
@@ -85,6 +87,7 @@ class ActorProcesses:
         try:
             pid = await self._send_signal(actor, signal.SIGKILL)
             self._killed.add(pid)
+            self.kills[actor] += 1
         finally:
             self._targets.discard(actor)
         started, deadline = self._system.start_time(pid), event_loop_time() + SIGNAL_EFFECT_TIMEOUT_S

@@ -42,10 +42,12 @@ def render_html_report(timeline: Observations) -> str:
 
 
 def _render_verdict(timeline: Observations) -> Iterator[str]:
-    if timeline.verdict is not None:
-        yield f'<p class="{timeline.verdict.outcome}"><strong>{timeline.verdict.outcome}</strong></p><ul>'
-        yield from (f"<li>{escape(reason)}</li>" for reason in timeline.verdict.reasons)
+    if (result := timeline.result) is not None:
+        yield f'<p class="{result.outcome}"><strong>{result.outcome}</strong></p><ul>'
+        yield from (f"<li>{escape(reason)}</li>" for reason in result.reasons or [str(result.evidence)])
         yield "</ul>"
+        if result.output:
+            yield f"<h2>Last output</h2><pre>{escape(result.output)}</pre>"
 
 
 def _render_faults(timeline: Observations) -> Iterator[tuple[str, ...]]:

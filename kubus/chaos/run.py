@@ -20,6 +20,7 @@ from kubus.api.client import ApiClient
 from kubus.api.meta import rfc3339
 from kubus.bus import BusError, Client, Subscriber, ipc_endpoint
 from kubus.bus.address import role_of
+from kubus.chaos.custom_actors import CustomActorMonitor
 from kubus.chaos.faults import Fault, PodKillFault, fault_targets
 from kubus.chaos.injector import REVERT_TIMEOUT_S, FaultInjector
 from kubus.chaos.observations import (
@@ -30,6 +31,7 @@ from kubus.chaos.observations import (
     FAULT_VERIFIED,
     SHRINK_ATTEMPT_EVENT,
     UNPROVED,
+    WAITING_EVENT,
     Event,
     Outcome,
 )
@@ -44,6 +46,7 @@ from kubus.chaos.plan import (
     restrict_targets,
     shift_schedule_earlier,
     validate_schedule,
+    validate_selection,
 )
 from kubus.chaos.pods import PodKiller
 from kubus.chaos.probe import PROBE_TIMEOUT_S, InvalidProbeError, ProbeMonitor, create_probe
@@ -77,7 +80,7 @@ class ChaosOptions(msgspec.Struct, frozen=True):
     faults: tuple[str, ...] | None
     probe: str = ""
     gap_s: float = 0.0
-    steps: tuple[ScheduledFault, ...] = ()
+    steps: tuple[ScheduledFault, ...] | None = None
     shrink: bool = False  # reduce a failed run to the fewest faults that reproduce the failure
     probe_timeout_s: float = PROBE_TIMEOUT_S
     actors: tuple[str, ...] = ()  # if this or `pods` is set, faults affect only these names or roles and those Pods
@@ -154,24 +157,36 @@ class ChaosRunner:
         """Schedule and inject the faults. If the test fails and `shrink` is set, find a minimal set of faults."""
         if not self._layout.apiservers:
             raise NotSteady("no API server runs on this machine; run the command on a control-plane machine")
-        found = await self.run(options, await self.build_schedule(options), on_event)
+        steps = await self.build_schedule(options)
+        if options.steps and not options.actors:
+            options = msgspec.structs.replace(options, actors=self._infer_selection(steps))
+        found = await self.run(options, steps, on_event)
         return await self.minimize_faults(options, found, on_event) if options.shrink else found
+
+    def _infer_selection(self, steps: Sequence[ScheduledFault]) -> tuple[str, ...]:
+        """Return the custom actors that a schedule strikes, if it strikes no other actor. They are its subjects."""
+        names = [
+            name for step in steps if not isinstance(step.fault, PodKillFault) for name in fault_targets(step.fault, ())
+        ]
+        is_aimed = all(name.partition("@")[0] in self._layout.custom_roles for name in names)
+        return tuple(dict.fromkeys(names)) if is_aimed else ()
 
     async def build_schedule(self, options: ChaosOptions) -> list[ScheduledFault]:
         """Return the fault schedule to replay, or generate a random one. Raises InvalidFaultsError or BusError."""
         targets = await self._discover_targets()
         if options.namespace != "default" and not options.pods:
             raise InvalidFaultsError("a namespace needs a selector for Pods")
-        if not options.steps:
+        if options.steps is None:
             pods = (options.namespace, options.pods) if options.pods else None
             targets = restrict_targets(targets, options.actors, pods)
             kinds = default_fault_kinds(targets) if options.faults is None else options.faults
             steps = generate_schedule(options.seed, options.duration_s, kinds, targets)
-        elif options.actors or options.pods:
-            raise InvalidFaultsError("replayed faults keep their targets, so you cannot select actors or Pods")
+        elif options.pods:
+            raise InvalidFaultsError("replayed faults keep their targets, so you cannot select Pods")
         else:
             steps = list(options.steps)
             validate_schedule(steps, targets)
+            validate_selection(steps, restrict_targets(targets, options.actors, None))
         selectors = {
             (step.fault.namespace, step.fault.selector) for step in steps if isinstance(step.fault, PodKillFault)
         }
@@ -188,14 +203,17 @@ class ChaosRunner:
         probe = create_probe(options.probe, self._layout.addresses, self._layout.environment) if options.probe else None
         began = rfc3339(self._clock.wall())
         timeline = Timeline(options.seed, options.duration_s, list(steps), options.probe, options.gap_s, began)
+        timeline.probe_timeout_s, timeline.actors = options.probe_timeout_s, list(options.actors)
         recorder = TimelineRecorder(timeline, self._clock.monotonic, on_event)
         workload = BackgroundWorkload(self._api, recorder)
         monitor = ProbeMonitor(probe, options.probe_timeout_s, recorder) if probe is not None else None
         with _hold_chaos_lock(self._layout.run_dir):
             await workload.delete_stale_namespace()
             try:
+                recorder.report_progress("for the first rollout")
                 await workload.set_up()
                 if monitor is not None:
+                    recorder.report_progress("for the first successful probe")
                     await monitor.wait_for_first_success()
                 recorder.reset_clock()
                 await self._run_workload_and_faults(recorder, workload, monitor)
@@ -203,7 +221,7 @@ class ChaosRunner:
                 if left := await workload.delete_namespace():
                     timeline.left = left
                     recorder.record_event(CLEANUP_FAILED_EVENT, left)
-        timeline.verdict = evaluate_timeline(timeline)
+        timeline.conclude(evaluate_timeline(timeline))
         return timeline
 
     async def minimize_faults(
@@ -236,6 +254,7 @@ class ChaosRunner:
         self, options: ChaosOptions, steps: Sequence[ScheduledFault], on_event: Callable[[Event], None]
     ) -> Timeline:
         """Restart all actors to undo the effects of earlier faults, and repeat the test with the given faults."""
+        on_event(Event(0.0, WAITING_EVENT, "for all actors to restart"))
         try:
             await self._processes.restart_all()
         except NoEffectError as error:
@@ -250,18 +269,36 @@ class ChaosRunner:
         for actor in actors:
             role = role_of(actor)
             if role != NON_ACTOR_ROLE and role not in failpoints:
-                failpoints[role] = tuple(
-                    (await self._processes.request(actor, FailpointsRequest(), REQUEST_TIMEOUT_S)).names
-                )
+                failpoints[role] = await self._fetch_failpoints(actor)
         networks = self._layout.networks
         return FaultTargets(actors, failpoints, tuple(node.node for node in networks.nodes) if networks else ())
+
+    async def _fetch_failpoints(self, actor: str) -> tuple[str, ...]:
+        try:
+            return tuple((await self._processes.request(actor, FailpointsRequest(), REQUEST_TIMEOUT_S)).names)
+        except BusError:
+            if role_of(actor) not in self._layout.custom_roles:
+                raise
+            return ()  # the verdict reports a custom actor that is down, with its output
+
+    def _monitor_custom_actors(self, recorder: TimelineRecorder, actors: Sequence[str]) -> CustomActorMonitor:
+        """Return a monitor for the custom actors that are selected, or that a fault is going to strike."""
+        timeline = recorder.timeline
+        targets = {name for step in timeline.steps for name in fault_targets(step.fault, actors)}
+        custom = [actor for actor in actors if role_of(actor) in self._layout.custom_roles]
+        selected = [actor for actor in custom if {actor, role_of(actor)}.intersection(timeline.actors)]
+        names = [actor for actor in custom if actor in selected or {actor, role_of(actor)} & targets]
+        return CustomActorMonitor(self._processes, recorder, names, selected)
 
     async def _run_workload_and_faults(
         self, recorder: TimelineRecorder, workload: BackgroundWorkload, monitor: ProbeMonitor | None
     ) -> None:
         """Inject the faults while running the background workload, the availability probe and the event recorder."""
         timeline, actors = recorder.timeline, list(await self._processes.fetch_pids())
+        custom_actors = self._monitor_custom_actors(recorder, actors)
+        await custom_actors.take_baseline()
         async with asyncio.TaskGroup() as tasks:
+            sampling = tasks.create_task(custom_actors.run())
             watching = [tasks.create_task(self._listen(self._layout, recorder))]
             if monitor is not None:
                 watching.append(tasks.create_task(monitor.run()))
@@ -269,7 +306,10 @@ class ChaosRunner:
             await self._inject_all_faults(recorder, actors)
             for task in load:
                 task.cancel()
+            recorder.report_progress("for the last rollout and for all actors to recover")
             await workload.collect_final_state()
+            sampling.cancel()
+            await custom_actors.wait_for_recovery(self._layout.read_output)
             if monitor is not None:
                 await monitor.wait_for_last_result()
             timeline.watched_s = recorder.elapsed_s()

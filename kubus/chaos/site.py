@@ -2,8 +2,9 @@
 
 import os
 import sys
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field
+from functools import partial
 from pathlib import Path
 
 from kubus.bus import Directory
@@ -12,6 +13,7 @@ from kubus.cluster.node_network.desired_state import NodeNetworks, node_networks
 from kubus.cluster.rootless import namespaces
 from kubus.cluster.up.records import recorded_config, recorded_local_nodes
 from kubus.runtime.supervisor.datadir import lock_holder_pid
+from kubus.verdict import MAX_OUTPUT_LENGTH, last_lines
 
 
 @dataclass(frozen=True, slots=True)
@@ -24,6 +26,8 @@ class LocalClusterLayout:
     nsenter_prefix: Sequence[str] = ()
     # environment variables that point programs to this cluster
     environment: Mapping[str, str] = field(default_factory=dict)
+    custom_roles: Collection[str] = ()
+    read_output: Callable[[str], str] = field(default=lambda actor: "")  # returns the end of an actor's log
 
 
 def read_cluster_layout(data_dir: Path, run_dir: Path) -> LocalClusterLayout:
@@ -39,7 +43,18 @@ def read_cluster_layout(data_dir: Path, run_dir: Path) -> LocalClusterLayout:
         node_networks(config, data_dir, local_nodes(config, here)),
         namespaces.nsenter_prefix(data_dir) or _nsenter_prefix(lock_holder_pid(data_dir)),
         {"KUBUS_DATA_DIR": str(data_dir), "KUBECONFIG": str(data_dir / "kubeconfig"), "PATH": path},
+        {role for node in config.nodes.values() for role in node.actors},
+        partial(_read_log, data_dir),
     )
+
+
+def _read_log(data_dir: Path, actor: str) -> str:
+    try:
+        with open(data_dir / "logs" / f"{actor}.log", "rb") as log:
+            log.seek(max(0, os.fstat(log.fileno()).st_size - MAX_OUTPUT_LENGTH))
+            return last_lines(log.read(MAX_OUTPUT_LENGTH).decode(errors="replace"))
+    except OSError as error:
+        return f"(the log cannot be read: {error.strerror})"
 
 
 def _nsenter_prefix(supervisor: int) -> Sequence[str]:

@@ -4,7 +4,7 @@ from collections.abc import Callable
 
 import msgspec
 
-from kubus.chaos.observations import Event, Observations
+from kubus.chaos.observations import WAITING_EVENT, Event, Observations
 from kubus.chaos.report import render_html_report
 
 
@@ -35,6 +35,9 @@ class TimelineRecorder:
 
     def elapsed_s(self) -> float:
         return round(self._now() - self._began, 3)
+
+    def report_progress(self, text: str) -> None:
+        self._on_event(Event(self.elapsed_s(), WAITING_EVENT, text))
 
     def record_event(self, what: str, text: str, step: int = -1) -> None:
         event = Event(self.elapsed_s(), what, text, step)

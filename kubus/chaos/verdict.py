@@ -1,22 +1,25 @@
 """Decides from the recorded data whether a chaos test passed.
 
-The outcome is `broken` (failed) if any check failed, `unproved` (inconclusive, which does not pass) if a fault did not
-take effect, and otherwise `held` (passed).
+The subjects of a test are the custom actors that the user has selected, and otherwise the cluster.
 """
 
 from collections.abc import Iterator
 
-from kubus.chaos.observations import FAULT_VERIFIED, Observations, Outage, Outcome, Verdict
+from kubus.chaos.observations import FAULT_VERIFIED, Observations, Outage
+from kubus.verdict import Evidence, Verdict, counted, decide
 
 MAX_LISTED_OBJECTS = 5  # maximum number of lost objects to list by name
 
 
 def evaluate_timeline(timeline: Observations) -> Verdict:
-    if broken := tuple(_failure_reasons(timeline)):
-        return Verdict(Outcome.BROKEN, broken)
-    if unproved := tuple(_inconclusive_reasons(timeline)):
-        return Verdict(Outcome.UNPROVED, unproved)
-    return Verdict(Outcome.HELD, tuple(_success_summary(timeline)))
+    suspects = [actor for actor in timeline.custom_actors if actor.is_selected or actor.down]
+    outputs = (f"{actor.name}:\n" * (len(suspects) > 1) + actor.output for actor in suspects)
+    return decide(
+        _evidence(timeline),
+        failures=[*_failure_reasons(timeline), *_custom_actor_failures(timeline)],
+        doubts=[*_custom_actor_doubts(timeline), *_inconclusive_reasons(timeline)],
+        output="\n".join(outputs),
+    )
 
 
 def longest_outage(timeline: Observations) -> Outage:
@@ -48,17 +51,51 @@ def _failure_reasons(timeline: Observations) -> Iterator[str]:
         )
 
 
+def _custom_actor_failures(timeline: Observations) -> Iterator[str]:
+    for actor in timeline.custom_actors:
+        if actor.is_selected and actor.crashes:
+            yield f"{actor.name} exited {counted(actor.crashes, 'time')} without being killed"
+        elif actor.has_served and actor.down:
+            yield f"{actor.name} did not recover, and is {actor.down}"
+        elif actor.is_selected and not actor.access_problems:
+            yield from (f"{actor.name} keeps failing to reconcile {failure}" for failure in actor.failing_keys)
+
+
+def _custom_actor_doubts(timeline: Observations) -> Iterator[str]:
+    for role in timeline.selected_roles:
+        actors = [actor for actor in timeline.custom_actors if actor.role == role and actor.is_selected]
+        causes = [f"{actor.name} is {actor.down}" for actor in actors if actor.down]
+        causes += [f"{actor.name}: {problem}" for actor in actors for problem in actor.access_problems]
+        if causes:
+            yield from causes
+        elif all(actor.last_work_s is None for actor in actors):
+            yield f"{role} made no write and answered no call"
+        elif not timeline.faults_during_work(role):
+            yield f"no fault struck while {role} was working"
+
+
 def _inconclusive_reasons(timeline: Observations) -> Iterator[str]:
+    if timeline.omitted_probe:
+        yield "the recorded probe did not run; add --run-recorded-probe to run it, or replace it with --probe"
     proved = {event.step for event in timeline.events if event.what == FAULT_VERIFIED}
     for number, step in enumerate(timeline.steps):
         if number not in proved:
             yield f"{step.fault}: the fault did not take effect"
 
 
-def _success_summary(timeline: Observations) -> Iterator[str]:
-    yield f"faults that took effect: {len(timeline.steps)}"
-    yield f"acknowledged objects (none lost): {len(timeline.acknowledged)}"
-    yield f"rollouts (the last one converged): {timeline.rollouts}"
-    if timeline.probe:
-        yield f"longest outage of the probe: {longest_outage(timeline).length_s:.2f} s"
-        yield f"slowest successful probe: {timeline.slowest_probe_s:.2f} s"
+def _evidence(timeline: Observations) -> Evidence:
+    if roles := timeline.selected_roles:
+        actors = [actor for actor in timeline.custom_actors if actor.is_selected]
+        writes, calls = sum(actor.writes for actor in actors), sum(actor.calls for actor in actors)
+        work = [f"made {counted(writes, 'write')}"] * bool(writes) + [f"answered {counted(calls, 'call')}"] * bool(
+            calls
+        )
+        faults = [fault for role in roles for fault in timeline.faults_during_work(role)]
+    else:
+        kept = len(set(timeline.acknowledged).intersection(timeline.found or ()))
+        work = [f"kept {counted(kept, 'acknowledged object')}", f"ran {counted(timeline.rollouts, 'rollout')}"]
+        faults = [str(timeline.steps[event.step].fault) for event in timeline.events if event.what == FAULT_VERIFIED]
+    if work and timeline.probe:
+        times = f"longest outage {longest_outage(timeline).length_s:.2f} s, slowest {timeline.slowest_probe_s:.2f} s"
+        work.append(f"passed {counted(len(timeline.answers), 'probe')} ({times})")
+    return Evidence(" and ".join(roles) or "the cluster", tuple(work), tuple(faults))

@@ -10,7 +10,9 @@ import msgspec
 import pytest
 
 import kubus
+from kubus.chaos.faults import PauseFault
 from kubus.chaos.observations import FAULT_VERIFIED
+from kubus.chaos.plan import ScheduledFault
 from kubus.chaos.steady_state import NAMESPACE, NotSteady
 from kubus.chaos.timeline import Timeline
 from kubus.cluster import exits
@@ -43,12 +45,24 @@ def ran(cluster: Cluster, example: str, place: Path) -> str:
 
 def test_documented_commands_work(shared_cluster: Cluster, tmp_path):
     said = ran(shared_cluster, short(together(PLAIN, WITH_PROBE, PAGE_OF_RUN, SHRINK)), tmp_path)
-    assert said.startswith("seed 7\n") and "held: " in said
+    assert said.startswith("seed 7\n") and "passed: the cluster" in said
     assert "kubectl get nodes" in (tmp_path / "chaos.html").read_text()
     timeline = msgspec.json.decode((tmp_path / "chaos.json").read_bytes(), type=Timeline)
     assert timeline.held and timeline.answers and FAULT_VERIFIED in {event.what for event in timeline.events}
-    assert str(timeline.steps[0].fault) in ran(shared_cluster, REPLAY, tmp_path)
+    replayed = ran(shared_cluster, REPLAY, tmp_path)
+    assert str(timeline.steps[0].fault) in replayed and re.search(r"passed \d+ probe", replayed)
     assert NAMESPACE not in shared_cluster.kubectl("get", "namespaces")
+
+
+def test_a_recorded_command_is_shown_but_not_run(shared_cluster: Cluster, tmp_path):
+    command, path = f"touch {tmp_path}/ran\r# harmless", tmp_path / "run.json"
+    path.write_text(Timeline(1, 0.1, [ScheduledFault(0.0, PauseFault("scheduler@m1", 0.1))], command, 1.0).json())
+    words = ("chaos", "--replay", str(path))
+    assert "--seed cannot be used" in shared_cluster.kubus(*words, "--seed=2", status=exits.USAGE).stderr
+    output = shared_cluster.kubus(*words, "--timeline", str(path), status=exits.INCONCLUSIVE).stdout
+    assert f"recorded probe (not run): {command!a}" in output and "--run-recorded-probe" in output
+    assert list(tmp_path.iterdir()) == [path]
+    assert msgspec.json.decode(path.read_bytes(), type=Timeline).omitted_probe == command
 
 
 def test_documented_targets_limit_the_faults(shared_cluster: Cluster):
@@ -59,7 +73,7 @@ def test_documented_targets_limit_the_faults(shared_cluster: Cluster):
         shared_cluster.kubectl("create", "deployment", "web", "--image=web", "-n", "shop")
         shared_cluster.kubectl("rollout", "status", "deployment/web", "-n", "shop")
         output = shared_cluster.kubus(*words).stdout
-        assert re.search(r"proved +Pod shop/web-\S+ was deleted", output) and "held: " in output
+        assert re.search(r"proved +Pod shop/web-\S+ was deleted", output) and "passed: " in output
     finally:
         shared_cluster.kubectl("delete", "namespace", "shop", "--wait=false")
 
@@ -68,7 +82,7 @@ def test_documented_python_example_works(shared_cluster: Cluster, monkeypatch, c
     monkeypatch.setenv("KUBUS_DATA_DIR", str(shared_cluster.data_dir))
     monkeypatch.setenv("PATH", shared_cluster.environment()["PATH"])
     exec(compile(short(SCRIPT), "docs/guides/chaos.md", "exec"), {})
-    assert "held: " in capsys.readouterr().out
+    assert "passed: " in capsys.readouterr().out
     names: dict = {}
     exec(compile(short(TEST), "docs/guides/chaos.md", "exec"), names)
     with kubus.connect() as cluster:

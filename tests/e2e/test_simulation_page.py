@@ -38,6 +38,7 @@ class Exits(kubus.Actor):
     async def start(self):
         os._exit(9)
 """
+PLAIN, WITH_MANIFESTS, CHECK, WITH_ACTOR = examples("simulation.md")
 SIMULATE = ("chaos", "--simulate")
 
 
@@ -45,6 +46,7 @@ SIMULATE = ("chaos", "--simulate")
 def kubus(tmp_path):
     shutil.copy(ROOT / "examples" / "sites.py", tmp_path)
     (tmp_path / "faulty.py").write_text(FAULTY_ACTORS)
+    (tmp_path / "checks.py").write_text(CHECK)
     (tmp_path / "app.yaml").write_text(APP)
 
     def run(*words, actor="sites:Sites", status=0):
@@ -57,11 +59,21 @@ def kubus(tmp_path):
 
 
 def test_the_examples_pass_and_the_custom_actor_does_its_work(kubus):
-    plain, custom = map(words_of, examples("simulation.md"))
+    plain, custom = words_of(PLAIN), words_of(WITH_MANIFESTS)
     assert "2 of 2 seeds passed" in kubus(*plain, "--duration=5").stdout
     done = kubus(*custom, "--duration=5", "--trace")
-    assert done.stdout.count("apps/deployments/default/blog: created") == 2
+    assert len(re.findall(r"sites made \d+ change", done.stdout)) == 2
+    assert "apps/deployments/default/blog: created" in done.stdout
     assert "these roles are not simulated: dns, proxy" in done.stderr
+
+
+def test_the_example_check_holds_for_the_operator_and_an_idle_actor_is_inconclusive(kubus):
+    words = [*words_of(WITH_ACTOR), "--duration=5", "--seeds=0:1"]
+    assert "met the checks 4 times" in kubus(*words).stdout
+    report = kubus(*words, "--check-timeout=1", actor="kubus:Actor", status=7).stdout
+    assert "sites changed no object" in report and "0 of 1 seeds passed, 1 inconclusive" in report
+    replay = re.search("replay: (.*)", report)[1]
+    assert all(option in replay for option in ("--actor=sites", "--check=checks:check_sites", "--check-timeout=1"))
 
 
 def test_a_failure_shrinks_to_one_fault_and_its_command_replays_it(kubus):
@@ -69,7 +81,7 @@ def test_a_failure_shrinks_to_one_fault_and_its_command_replays_it(kubus):
     report = kubus(*SIMULATE, "--seed=18", "--duration=6", "--faults=kill", "--config=cluster.yaml", **expected).stdout
     verdict = report.splitlines()[0]
     assert "FAILED no-crash" in verdict and "FileExistsError" in report
-    assert re.findall(r"fault \d+ at .* s: (.*)", report) == ["kill sites@w1"]
+    assert re.findall(r"fault \d+ at .* s: (\S+ \S+)", report) == ["kill sites@w1"]
     replay = words_of(re.search("replay: (.*)", report)[1])
     assert replay[replay.index("--keep") + 1].isdigit()
     assert verdict in kubus(*replay, **expected).stdout.splitlines()
@@ -95,6 +107,8 @@ def test_a_manifest_that_the_api_server_refuses_is_not_a_failed_seed(kubus, tmp_
         ("--simulate --name other", "--name cannot be used with --simulate"),
         ("--simulate --seeds 0:2 --keep 1", "--keep needs --seed"),
         ("--simulate --config ha --nodes 2", "--nodes cannot be used with --config"),
+        ("--simulate --actor scheduler", "no custom actor 'scheduler'"),
+        ("--simulate --check checks.py", "expected MODULE:FUNCTION"),
         ("--simulate --faults flood", "no fault 'flood'"),
     ],
 )

@@ -112,6 +112,7 @@ def test_informer_keeps_objects_when_only_its_version_is_no_longer_served(cluste
 @pytest.mark.processes
 def test_chaos_affects_only_the_selected_custom_actor(cluster: Cluster) -> None:
     before = {name: actor.pid for name, actor in cluster.status().items()}
+    cluster.apply([ADMIN_BINDING, CRD, widget("a")])
     run = cluster.chaos(duration_s=0.1, faults=["kill"], actors=["widgets"], probe="true")
     assert run.held, run.verdict
     assert [name for name, actor in cluster.status().items() if actor.pid != before[name]] == ["widgets@w1"]

@@ -2,24 +2,28 @@
 
 import asyncio
 import signal
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from typing import Any
 from unittest.mock import patch
 
 from kubus.actors.apiserver.messages import ApiBatchRequest, ApiRequest
+from kubus.api.config import ClusterConfig
 from kubus.api.errors import ApiError
+from kubus.api.meta import Object
 from kubus.bus import BusError, Client, Empty, RemoteError, Server, Unavailable, ipc_endpoint
-from kubus.bus.address import node_of
+from kubus.bus.address import node_of, role_of
 from kubus.chaos.observations import ACTOR_EVENT
 from kubus.chaos.processes import ActorProcesses
 from kubus.chaos.run import ChaosOptions, ChaosRunner
 from kubus.chaos.site import LocalClusterLayout
 from kubus.chaos.steady_state import NAMESPACE
 from kubus.chaos.timeline import Timeline, TimelineRecorder
+from kubus.cluster.client.manifests import apply_object
 from kubus.runtime.clock import SystemClock
 from kubus.runtime.supervisor import messages
 from kubus.runtime.supervisor.control import _build_child_status
 from kubus.runtime.supervisor.events import RestartRequested
+from kubus.simulation.campaign.configs import custom_actors
 from kubus.simulation.cluster import InProcessCluster
 from kubus.simulation.world.process import SimulatedProcess
 
@@ -49,7 +53,12 @@ class ChaosHost:
         server.register(messages.KillRequest, self._handle_kill)
         server.register(messages.RestartRequest, self._handle_restart)
         server.start()
-        layout = LocalClusterLayout(cluster.data_dir, cluster.directory.work_of_role("apiserver"))
+        layout = LocalClusterLayout(
+            cluster.data_dir,
+            cluster.directory.work_of_role("apiserver"),
+            custom_roles=set(map(role_of, custom_actors(cluster.config))),
+            read_output=lambda actor: "\n".join(str(line) for line in cluster.world.log if line.process == actor),
+        )
         processes = ActorProcesses(cluster.bus, cluster.directory.run_dir, self)
         runner = ChaosRunner(cluster.bus, layout, SystemClock(), processes, self._listen)
         return await runner.plan_and_run(options, lambda event: None)
@@ -131,9 +140,29 @@ class ChaosHost:
             self._recorder = None
 
 
-def disturb(options: ChaosOptions, bug: Bug = lambda host, event, actor: None) -> Timeline:
-    """Run `kubus chaos` in a new cluster with the same seed."""
-    cluster = InProcessCluster(nodes=1, seed=options.seed)
+class _BuiltInFailures(list[BaseException]):
+    """Lets custom actors crash and restart, as in a real cluster."""
+
+    def __init__(self, custom: list[str]) -> None:
+        self._custom = tuple(custom)
+
+    def append(self, failure: BaseException) -> None:
+        if not str(failure).startswith(self._custom):
+            super().append(failure)
+
+
+def disturb(
+    options: ChaosOptions,
+    bug: Bug = lambda host, event, actor: None,
+    config: ClusterConfig | None = None,
+    objects: Sequence[Object] = (),
+) -> Timeline:
+    """Run `kubus chaos` in a new cluster with the same seed. The `objects` exist before its custom actors start."""
+    cluster = InProcessCluster(nodes=1, seed=options.seed, config=config)
+    custom = custom_actors(cluster.config)
+    cluster.world.failures = _BuiltInFailures(custom)
+    for actor in custom:
+        cluster.stop_actor(actor)
     host, send, crash = ChaosHost(cluster, bug), Client.request, SimulatedProcess.crash
 
     async def send_unless_blocked(client: Client, endpoint: str, request: Any, **keywords: Any) -> Any:
@@ -151,4 +180,10 @@ def disturb(options: ChaosOptions, bug: Bug = lambda host, event, actor: None) -
         patch.object(SimulatedProcess, "crash", report_and_crash),
         cluster,
     ):
+        for obj in objects:
+            cluster.run(apply_object(cluster.api, obj))
+        for actor in custom:
+            cluster.start_actor(actor)
+        if custom or objects:
+            cluster.advance(1)
         return cluster.run(host.run(options), RUN_LIMIT_S)

@@ -8,9 +8,13 @@ import os
 
 import pytest
 
+from kubus.chaos.faults import PodKillFault
 from kubus.chaos.observations import Outcome
 from kubus.chaos.plan import FAULT_GENERATORS, NODE_FAULT_KINDS
+from kubus.chaos.pods import PodKiller
 from kubus.chaos.run import ChaosOptions
+from kubus.chaos.steady_state import deployment_manifest
+from kubus.simulation.cluster import InProcessCluster
 from tests.sim.chaos_runs import API, CONTROLLERS, KUBELET, SCHEDULER, STATE, disturb
 from tests.sim.seeded_runs import seeds
 
@@ -83,6 +87,25 @@ def test_injected_bug_is_found_by_faults_of_its_actor_and_reduced_to_one(number,
     run = disturb(options, PLANTED[number])
     assert (run.verdict.outcome, len(run.steps)) == (Outcome.BROKEN, 1)
     assert run.duration_s < options.duration_s, "the result is that of a reduced run"
+
+
+def test_a_schedule_without_faults_is_not_replaced_by_a_random_one():
+    run = disturb(ChaosOptions(0, 1.0, None, steps=()))
+    assert (run.steps, run.result.outcome) == ([], "inconclusive")
+
+
+@pytest.mark.sweep
+def test_a_replacement_that_is_ready_only_for_an_instant_does_not_count():
+    with InProcessCluster(nodes=1) as cluster:
+        replica_set = deployment_manifest() | {"kind": "ReplicaSet"}
+        cluster.run(cluster.api.create("replicasets.apps", replica_set, "default"))
+        cluster.settle()
+        crashes = {"annotations": {"simulated.kubus.dev/run-seconds": "1", "simulated.kubus.dev/exit-code": "3"}}
+        cluster.run(
+            cluster.api.patch("replicasets.apps", "rollout", {"spec": {"template": {"metadata": crashes}}}, "default")
+        )
+        problem = cluster.run(PodKiller(cluster.api).kill(PodKillFault("default", "app=rollout"), print))
+    assert "had no ready replacement" in problem
 
 
 @pytest.mark.long

@@ -11,7 +11,7 @@ from http import HTTPStatus
 from typing import Any, NamedTuple
 
 from kubus.actors.apiserver.messages import WaitForAccessRequest
-from kubus.api.client.api_client import WATCH_OPEN_TIMEOUT_S, ApiClient
+from kubus.api.client.api_client import WATCH_OPEN_TIMEOUT_S, ApiClient, resource_of_path
 from kubus.api.client.election import LeaderElector
 from kubus.api.errors import ApiError, none_if_not_found
 from kubus.bus import BusError, Client
@@ -31,6 +31,11 @@ _DENIAL = re.compile(
 _INFORMER_VERBS = ("list", "watch")
 _LEASE_VERBS = ("get", "watch", "create", "update")
 _APPLY_VERBS = ("create", "patch")
+
+
+def is_work(verb: str, path: str) -> bool:
+    """Return whether a request is a write that shows progress. Even an idle or stuck actor writes Leases and Events."""
+    return verb != "GET" and resource_of_path(path) not in ("leases", "events")
 
 
 class Denial(NamedTuple):
@@ -89,6 +94,7 @@ class AccessTrackingClient(ApiClient):
         self._spawn = spawn
         self._denials: dict[Denial, str] = {}
         self.missing_resources: list[str] = []
+        self.writes = 0  # the successful requests that are work
         self.on_grant: list[Callable[[], None]] = []
 
     def problems(self) -> list[str]:
@@ -99,12 +105,14 @@ class AccessTrackingClient(ApiClient):
         ]
         return [*self._denials.values(), *missing]
 
-    async def call(self, *arguments: Any, **options: Any) -> Any:
+    async def call(self, verb: str, path: str, *arguments: Any, **options: Any) -> Any:
         try:
-            return await super().call(*arguments, **options)
+            response = await super().call(verb, path, *arguments, **options)
         except ApiError as error:
             self._record(error, is_apply="apply-patch" in options.get("content_type", ""))
             raise
+        self.writes += is_work(verb, path)
+        return response
 
     async def stream(self, *arguments: Any, **options: Any) -> AsyncIterator[bytes]:
         try:

@@ -298,7 +298,7 @@ class ApiClient:
         encoded = orjson.dumps(body) if body is not None else b""
         request = ApiRequest(verb, path, query, content_type if encoded else "", accept, encoded, current_trigger())
         began_s = time.perf_counter()
-        resource = _resource_of_path(path)
+        resource = resource_of_path(path)
         window, flow = self._lease_requests if resource == "leases" else self._requests, (verb, resource)
         needs_leadership = False
         if not window.try_acquire(flow):
@@ -376,7 +376,7 @@ class ApiClient:
         return ListWatch(self, str(resource), namespace, label_selector, field_selector, unhurried, shape)
 
 
-def _resource_of_path(path: str) -> str:
+def resource_of_path(path: str) -> str:
     """Return the resource and subresource that a URL path addresses, such as `pods/status`, or "" if it has none."""
     parts = path.split("/")[3 if path.startswith("/api/") else 4 :]
     if len(parts) > 2 and parts[0] == "namespaces":

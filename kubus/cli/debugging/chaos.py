@@ -3,16 +3,17 @@
 import random
 import signal
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import click
 
-from kubus.cli.debugging.chaos_simulation import MAX_SEED, with_simulation
+from kubus.cli.debugging.chaos_simulation import MAX_SEED, refuse_given, with_simulation
 from kubus.cli.parameter_types import PathType
 from kubus.cli.shared_options import (
     check_output_path,
     data_dir_option,
     echo,
+    echo_data,
     fail,
     in_cluster_namespaces,
     print_or_write,
@@ -21,9 +22,14 @@ from kubus.cluster import exits
 from kubus.runtime.system.output_files import own_file_predicate_by_content
 from kubus.thread_safety import prepared
 
+if TYPE_CHECKING:
+    from kubus.chaos.observations import Event
+    from kubus.chaos.replay import Replay
+    from kubus.chaos.timeline import Timeline
+
 MAX_DURATION_S = 3600.0
 REPORT_FILE_MODE = 0o666  # the umask decides, as for the redirected output of the command
-EXIT_STATUS_BY_OUTCOME = {"held": exits.OK, "broken": exits.FAILURE, "unproved": exits.INCONCLUSIVE}
+RECORDED_PARAMETERS = ("seed", "duration", "faults", "actors", "pods", "namespace")  # a replay takes them from its file
 
 
 @click.command("chaos")
@@ -71,7 +77,12 @@ EXIT_STATUS_BY_OUTCOME = {"held": exits.OK, "broken": exits.FAILURE, "unproved":
 @click.option(
     "--replay",
     type=PathType(exists=True, dir_okay=False),
-    help="Replay the faults from a file written by --timeline.",
+    help="Repeat the run that --timeline has recorded in this file, with its faults and its probe.",
+)
+@click.option(
+    "--run-recorded-probe",
+    is_flag=True,
+    help="Let --replay run the shell command that the file has as its probe. Without it, such a replay cannot pass.",
 )
 @click.option("--shrink", is_flag=True, help="If the run fails, find the fewest faults that reproduce the failure.")
 @click.option("--timeline", type=PathType(dir_okay=False), help="Write the events of the run to this JSON file.")
@@ -90,6 +101,7 @@ def command(
     gap: float | None,
     probe_timeout: float | None,
     replay: Path | None,
+    run_recorded_probe: bool,
     shrink: bool,
     timeline: Path | None,
     page: Path | None,
@@ -106,41 +118,58 @@ def command(
     kubus chaos --faults state.persisted --probe 'kubectl get nodes' --gap 5
     kubus chaos --actor greeter --pods app=web
     kubus chaos --simulate --seeds 0:100
+    kubus chaos --simulate --config cluster.yaml -f app.yaml --actor sites --check checks:check_sites
 
-    The exit status is 1 if a check failed, and 7 if the run is inconclusive because a fault did not take effect.
+    The exit status is 1 if a check failed, and 7 if the run is inconclusive: a fault did not take effect, a selected
+    custom actor did no work, or a recorded probe did not run.
     """
-    if bool(probe) != (gap is not None):
-        raise click.UsageError("--probe and --gap must be used together")
-    if probe_timeout is not None and not probe:
-        raise click.UsageError("--probe-timeout needs --probe")
-    if pods is not None and not pods.strip():
-        raise click.UsageError("--pods needs a label selector, such as app=web")
-    _check_report_paths(timeline, page)
+    _check_usage(click.get_current_context().params)
     from kubus.chaos.plan import InvalidFaultsError
     from kubus.chaos.probe import InvalidProbeError
     from kubus.chaos.steady_state import NotSteady
     from kubus.cli.running_cluster import connect_to_cluster
 
-    options: dict[str, Any] = {"probe": probe, "gap_s": gap or 0.0, "shrink": shrink, "on_event": _print_event}
-    options |= {"actors": actors, "pods": pods or "", "namespace": namespace, "probe_timeout_s": probe_timeout}
     if replay is not None:
-        options |= _read_fault_plan(replay)
+        options, omitted_probe = _plan_replay(replay, run_recorded_probe, probe, gap, probe_timeout)
     else:
-        chosen = random.randrange(MAX_SEED) if seed is None else seed
         kinds = None if faults is None else [word.strip() for word in faults.split(",")]
-        options |= {"seed": chosen, "duration_s": duration, "faults": kinds}
+        options = {
+            "seed": random.randrange(MAX_SEED) if seed is None else seed,
+            "duration_s": duration,
+            "faults": kinds,
+        }
+        options |= {"actors": actors, "pods": pods or "", "namespace": namespace}
+        options |= {"probe": probe, "gap_s": gap or 0.0, "probe_timeout_s": probe_timeout}
+        omitted_probe = ""
     _install_signal_handlers()
     echo(f"seed {options['seed']}")
     try:
         with connect_to_cluster(data_dir) as cluster:
-            found = cluster.chaos(**options)
+            found = cluster.chaos(**options, shrink=shrink, on_event=_print_event)
     except (InvalidFaultsError, InvalidProbeError) as error:
         fail(str(error), exits.USAGE)
     except NotSteady as error:
         fail(f"no faults were injected: {error}", exits.NOT_READY)
     except KeyboardInterrupt:
         fail("interrupted", exits.INTERRUPTED)
+    found.omitted_probe = omitted_probe
     _report_result(found, timeline, page, shrink=shrink)
+
+
+def _check_usage(values: dict[str, Any]) -> None:
+    if values["replay"] is not None:
+        refuse_given(RECORDED_PARAMETERS, "cannot be used with --replay, which repeats the recorded faults")
+        if values["probe"]:
+            refuse_given(["run_recorded_probe"], "cannot be used with --probe")
+    else:
+        refuse_given(["run_recorded_probe"], "needs --replay")
+        if bool(values["probe"]) != (values["gap"] is not None):
+            raise click.UsageError("--probe and --gap must be used together")
+        if not values["probe"]:
+            refuse_given(["probe_timeout"], "needs --probe")
+    if values["pods"] is not None and not values["pods"].strip():
+        raise click.UsageError("--pods needs a label selector, such as app=web")
+    _check_report_paths(values["timeline"], values["page"])
 
 
 def _check_report_paths(timeline: Path | None, page: Path | None) -> None:
@@ -151,39 +180,61 @@ def _check_report_paths(timeline: Path | None, page: Path | None) -> None:
     check_output_path(page, own_file_predicate_by_content(_is_html_report))
 
 
-def _report_result(found: Any, timeline: Path | None, page: Path | None, *, shrink: bool) -> None:
+def _report_result(found: "Timeline", timeline: Path | None, page: Path | None, *, shrink: bool) -> None:
     """Write the reports, print the verdict, and exit with its status."""
+    from kubus.chaos.verdict import evaluate_timeline
+    from kubus.verdict import Outcome
+
+    result = evaluate_timeline(found)
+    found.conclude(result)
     if timeline is not None:
         print_or_write(found.json(), timeline, own_file_predicate_by_content(_is_timeline), REPORT_FILE_MODE)
     if page is not None:
         print_or_write(found.html(), page, own_file_predicate_by_content(_is_html_report), REPORT_FILE_MODE)
-    assert found.verdict is not None, "the chaos run finished without a verdict"
-    if shrink and not found.held:
+    if shrink and result.outcome == Outcome.FAILED:
         echo(
             "fewest faults: "
             + (", ".join(str(step.fault) for step in found.steps) or "none; the test also fails without faults")
         )
-    echo(str(found.verdict))
-    raise SystemExit(EXIT_STATUS_BY_OUTCOME[found.verdict.outcome.value])
+    echo(str(result))
+    raise SystemExit(result.exit_status)
 
 
-def _read_fault_plan(path: Path) -> dict[str, Any]:
-    """Return the faults to replay from a --timeline file. Its probe is ignored, because that could be any command."""
+def _plan_replay(path: Path, may_run: bool, probe: str, gap_s: float | None, timeout_s: float | None) -> "Replay":
+    """Return the options of a replay, and show the recorded probe with what becomes of it."""
+    from kubus.chaos.replay import plan_replay
+
+    recorded = _read_timeline(path)
+    replay = plan_replay(recorded, may_run_command=may_run, probe=probe, gap_s=gap_s, probe_timeout_s=timeout_s)
+    if recorded_probe := recorded.probe or recorded.omitted_probe:
+        fate = "not run" if replay.omitted_probe else "replaced by --probe" if probe else "used"
+        # Control characters could hide a part of the command.
+        echo_data(
+            f"recorded probe ({fate}): {recorded_probe if recorded_probe.isprintable() else ascii(recorded_probe)}"
+        )
+    elif not probe:
+        refuse_given(["gap", "probe_timeout", "run_recorded_probe"], f"needs a probe, and {path} has none")
+    elif gap_s is None:
+        raise click.UsageError("--probe and --gap must be used together")
+    return replay
+
+
+def _read_timeline(path: Path) -> "Timeline":
     import msgspec
 
     from kubus.chaos.timeline import Timeline
     from kubus.runtime.user_files.files import UserFileError, read_text
 
     try:
-        read = msgspec.json.decode(read_text(path, allow_pipe=True), type=prepared(Timeline))
+        recorded: Timeline = msgspec.json.decode(read_text(path, allow_pipe=True), type=prepared(Timeline))
     except UserFileError as error:
         fail(str(error), exits.USAGE)
     except (OSError, RecursionError, msgspec.MsgspecError) as error:
         fail(f"{path} is not a valid timeline: {error}", exits.USAGE)
-    return {"seed": read.seed, "duration_s": read.duration_s, "steps": read.steps}
+    return recorded
 
 
-def _print_event(event: Any) -> None:
+def _print_event(event: "Event") -> None:
     echo(f"{event.at_s:7.2f} s  {event.what:<9} {event.text}")
 
 

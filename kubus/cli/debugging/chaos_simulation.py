@@ -5,7 +5,8 @@ import random
 import re
 import shlex
 import signal
-from collections.abc import Callable, Collection
+from collections import Counter
+from collections.abc import Callable, Collection, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -17,12 +18,19 @@ from kubus.cli.shared_options import echo, echo_data, fail
 from kubus.cluster import exits
 
 if TYPE_CHECKING:
+    from kubus.api.config import ClusterConfig
     from kubus.simulation.campaign.records import RunOptions, RunResult
+    from kubus.verdict import Outcome
 
 MAX_SEED = 2**32 - 1
 MAX_NODES = 250  # the default Pod network has 256 subnets
-OWN_PARAMETERS = ("seeds", "config", "manifests", "nodes", "control_plane_nodes", "jobs", "keep", "trace", "no_shrink")
-SHARED_PARAMETERS = ("simulate", "seed", "duration", "faults", "shrink")
+OWN_PARAMETERS = (
+    "seeds", "config", "manifests", "nodes", "control_plane_nodes", "checks", "check_timeout", "jobs", "keep", "trace",
+    "no_shrink",
+)  # fmt: skip
+SHARED_PARAMETERS = ("simulate", "seed", "duration", "faults", "actors", "shrink")
+# The command that replays a seed repeats every other option, so that a new one cannot be forgotten.
+UNREPEATED_PARAMETERS = ("simulate", "seed", "seeds", "jobs", "keep", "trace", "shrink", "no_shrink")
 
 
 class _SeedRange(click.ParamType):
@@ -68,6 +76,18 @@ _OPTIONS = (
         show_default=True,
         help="Number of control-plane nodes.",
     ),
+    click.option(
+        "--check",
+        "checks",
+        multiple=True,
+        metavar="MODULE:FUNCTION",
+        help="A function that takes the cluster, and raises an exception if its objects are wrong. Can be repeated.",
+    ),
+    click.option(
+        "--check-timeout",
+        type=click.FloatRange(1, 3600),
+        help="Virtual time that custom actors have to recover and to meet the checks, in seconds. Default: 60.",
+    ),
     click.option("--jobs", type=click.IntRange(1, 1024), help="Number of seeds to run at once. Default: one per core."),
     click.option("--keep", type=_FaultNumbers(), help="Inject only these faults of the seed, such as 2,5 or none."),
     click.option("--no-shrink", is_flag=True, help="Report a failure without searching for its fewest faults."),
@@ -82,10 +102,10 @@ def with_simulation(run_on_cluster: Callable[..., None]) -> Callable[..., None]:
     def select_mode(*, simulate: bool, **values: Any) -> None:
         if simulate:
             names = {parameter.name for parameter in click.get_current_context().command.params}
-            _refuse_given(names.difference(OWN_PARAMETERS, SHARED_PARAMETERS), "cannot be used with --simulate")
+            refuse_given(names.difference(OWN_PARAMETERS, SHARED_PARAMETERS), "cannot be used with --simulate")
             _simulate(values)
         else:
-            _refuse_given(OWN_PARAMETERS, "needs --simulate")
+            refuse_given(OWN_PARAMETERS, "needs --simulate")
             run_on_cluster(**{name: value for name, value in values.items() if name not in OWN_PARAMETERS})
 
     command: Callable[..., None] = select_mode
@@ -103,7 +123,7 @@ def _given(names: Collection[str | None]) -> list[click.Parameter]:
     ]
 
 
-def _refuse_given(names: Collection[str | None], reason: str) -> None:
+def refuse_given(names: Collection[str | None], reason: str) -> None:
     if given := _given(names):
         raise click.UsageError(f"{given[0].opts[-1]} {reason}")
 
@@ -113,6 +133,7 @@ def _simulate(values: dict[str, Any]) -> None:
 
     from kubus.runtime.system.cpu_cores import usable_cores
     from kubus.simulation.campaign.workers import run_seeds
+    from kubus.verdict import overall_outcome
 
     for name, excluded in (
         ("seeds", ["seed"]),
@@ -120,41 +141,45 @@ def _simulate(values: dict[str, Any]) -> None:
         ("shrink", ["no_shrink", "keep"]),
     ):
         if values[name]:
-            _refuse_given(excluded, f"cannot be used with --{name}")
+            refuse_given(excluded, f"cannot be used with --{name}")
     if values["seed"] is None:
-        _refuse_given(["keep"], "needs --seed")
+        refuse_given(["keep"], "needs --seed")
     seeds = values["seeds"] or [random.randrange(MAX_SEED) if values["seed"] is None else values["seed"]]
-    options, report = _read_options(values), _Report(values)
+    options, report = _read_options(values), _Report(values, len(seeds))
     signal.signal(signal.SIGINT, signal.default_int_handler)
     signal.signal(signal.SIGTERM, lambda *_: signal.raise_signal(signal.SIGINT))
     try:
-        asyncio.run(run_seeds(options, seeds, values["jobs"] or usable_cores(), report.add))
+        asyncio.run(run_seeds(options, seeds, values["jobs"] or usable_cores(), report.add, report.show_progress))
     except _InvalidInputError as error:
         fail(str(error), exits.USAGE)
     except KeyboardInterrupt:
         echo(report.summary())
         fail("interrupted", exits.INTERRUPTED)
     echo(report.summary())
-    raise SystemExit(exits.FAILURE if report.failed else exits.OK)
+    raise SystemExit(overall_outcome(report.outcomes).exit_status)
 
 
 def _read_options(values: dict[str, Any]) -> "RunOptions":
     from kubus.cluster.up.manifests import ManifestError, read_manifests
     from kubus.runtime.config import ConfigError
     from kubus.simulation.campaign.configs import built_in_config, load_config
-    from kubus.simulation.campaign.records import RunOptions
-    from kubus.simulation.faults.plan import FAULT_KINDS
+    from kubus.simulation.campaign.records import CHECK_TIMEOUT_S, RunOptions
+    from kubus.simulation.faults.plan import AIMED_FAULT_KINDS, FAULT_KINDS
 
     def warn(message: str) -> None:
         echo(f"warning: {message}", err=True)
 
-    kinds = list(FAULT_KINDS) if values["faults"] is None else [word.strip() for word in values["faults"].split(",")]
-    if unknown := [kind for kind in kinds if kind not in FAULT_KINDS]:
+    known, scope = (AIMED_FAULT_KINDS, " with --actor") if values["actors"] else (FAULT_KINDS, "")
+    kinds = list(known) if values["faults"] is None else [word.strip() for word in values["faults"].split(",")]
+    if unknown := [kind for kind in kinds if kind not in known]:
         raise click.UsageError(
-            f"--faults: a simulation has no fault {unknown[0]!r}; choose from {', '.join(FAULT_KINDS)}"
+            f"--faults: a simulation{scope} has no fault {unknown[0]!r}; choose from {', '.join(known)}"
         )
-    if not values["duration"] > 0:  # click's range accepts nan
-        raise click.UsageError("--duration must be a number")
+    for name in ("duration", "check_timeout"):
+        if values[name] is not None and not values[name] > 0:  # click's range accepts nan
+            raise click.UsageError(f"--{name.replace('_', '-')} must be a number")
+    if malformed := [check for check in values["checks"] if not re.fullmatch(r"[\w.]+:[\w.]+", check)]:
+        raise click.UsageError(f"--check: expected MODULE:FUNCTION, such as checks:check_sites, not {malformed[0]!r}")
     path: Path | None = values["config"]
     try:
         config = load_config(path, warn) if path else built_in_config(values["nodes"], values["control_plane_nodes"])
@@ -163,6 +188,9 @@ def _read_options(values: dict[str, Any]) -> "RunOptions":
         fail(str(error), exits.BAD_CONFIG)
     except ManifestError as error:
         fail(str(error), exits.USAGE)
+    actors = _select_actors(config, values["actors"])
+    if actors and not values["checks"]:
+        warn("without --check, only a crash, stuck work or a built-in invariant can fail a seed")
     return RunOptions(
         config,
         values["duration"],
@@ -171,7 +199,22 @@ def _read_options(values: dict[str, Any]) -> "RunOptions":
         kept_faults=values["keep"],
         shrinks=values["keep"] is None and not values["no_shrink"],
         has_trace=values["trace"],
+        actors=actors,
+        checks=list(values["checks"]),
+        check_timeout_s=values["check_timeout"] or CHECK_TIMEOUT_S,
     )
+
+
+def _select_actors(config: "ClusterConfig", names: Sequence[str]) -> list[str]:
+    """Return the custom actors that have these names or roles."""
+    from kubus.bus.address import role_of
+    from kubus.simulation.campaign.configs import custom_actors
+
+    actors = custom_actors(config)
+    if unknown := [name for name in names if name not in (*actors, *map(role_of, actors))]:
+        advice = f"choose from {', '.join(actors)}" if actors else "pass a --config that has `actors` in a node"
+        raise click.UsageError(f"--actor: the simulation has no custom actor {unknown[0]!r}; {advice}")
+    return [actor for actor in actors if actor in names or role_of(actor) in names]
 
 
 class _InvalidInputError(Exception):
@@ -179,12 +222,13 @@ class _InvalidInputError(Exception):
 
 
 class _Report:
-    def __init__(self, values: dict[str, Any]) -> None:
-        self.passed = self.failed = 0
+    def __init__(self, values: dict[str, Any], seed_count: int) -> None:
+        self.outcomes: Counter[Outcome] = Counter()
+        self._seed_count = seed_count
         self._virtual_s = self._cpu_s = 0.0
-        self._kept_faults = values["keep"] or []
+        self._kept_faults, self._has_kept_faults = values["keep"] or [], values["keep"] is not None
         self._command = ["kubus", "chaos", "--simulate"]
-        for parameter in _given(("duration", "faults", "config", "manifests", "nodes", "control_plane_nodes")):
+        for parameter in _given({*OWN_PARAMETERS, *SHARED_PARAMETERS}.difference(UNREPEATED_PARAMETERS)):
             value = values[parameter.name or ""]
             self._command += [f"{parameter.opts[-1]}={item}" for item in (value if parameter.multiple else [value])]
 
@@ -192,24 +236,33 @@ class _Report:
         from kubus.simulation.campaign.records import INVALID_INPUT
 
         if result.invariant == INVALID_INPUT:
-            raise _InvalidInputError(result.detail)
+            raise _InvalidInputError(result.verdict.reasons[0])
         if result.trace_hash and (missing := sorted(set(self._kept_faults).difference(result.fault_numbers))):
             raise _InvalidInputError(f"--keep: seed {result.seed} has no fault {missing[0]}")
-        self._virtual_s, self._cpu_s = self._virtual_s + result.virtual_s, self._cpu_s + result.cpu_s
-        verdict = f"FAILED {result.invariant}" if result.invariant else "passed"
+        self._virtual_s, self._cpu_s = self._virtual_s + result.total_virtual_s, self._cpu_s + result.cpu_s
+        verdict = result.verdict
+        self.outcomes[verdict.outcome] += 1
+        outcome = "passed" if verdict.passed else f"{verdict.outcome.upper()} {result.invariant}".strip()
         facts = f" at {result.virtual_s:.1f} s; faults: {len(result.faults)}; trace hash: {result.trace_hash}"
-        lines = [*result.trace, f"seed {result.seed}: {verdict}{facts if result.trace_hash else ''}"]
-        if result.invariant:
-            self.failed += 1
-            kept = ["--keep", ",".join(map(str, result.fault_numbers)) or "none"] if result.trace_hash else []
+        details = str(verdict).removeprefix(f"{verdict.outcome}: ").splitlines()
+        if not verdict.passed:
+            is_subset = result.trace_hash and (result.invariant or self._has_kept_faults)
+            kept = ["--keep", ",".join(map(str, result.fault_numbers)) or "none"] if is_subset else []
             replay = shlex.join([*self._command, "--seed", str(result.seed), *kept, "--trace"])
-            lines += [f"  {line}" for line in (*result.detail.splitlines(), *result.faults, f"replay: {replay}")]
-        else:
-            self.passed += 1
-        echo_data("\n".join(lines))
+            details += [*result.faults, f"replay: {replay}"]
+        heading = f"seed {result.seed}: {outcome}{facts if result.trace_hash else ''}"
+        echo_data("\n".join([*result.trace, heading, *(f"  {line}" for line in details)]))
+
+    def show_progress(self, seed: int, text: str) -> None:
+        echo(f"seed {seed} {text} ({self.outcomes.total()} of {self._seed_count} seeds are done)", err=True)
 
     def summary(self) -> str:
+        from kubus.verdict import Outcome
+
+        others = "".join(
+            f", {count} {outcome}" for outcome, count in sorted(self.outcomes.items()) if outcome != "passed"
+        )
         return (
-            f"{self.passed} of {self.passed + self.failed} seeds passed; "
+            f"{self.outcomes[Outcome.PASSED]} of {self.outcomes.total()} seeds passed{others}; "
             f"{self._virtual_s:.0f} s of virtual time took {self._cpu_s:.1f} s of CPU time"
         )

@@ -153,7 +153,7 @@ class Cluster:
         faults: Sequence[str] | None = None,
         probe: str = "",
         gap_s: float = 0.0,
-        steps: Sequence["ScheduledFault"] = (),
+        steps: Sequence["ScheduledFault"] | None = None,
         shrink: bool = False,
         on_event: Callable[["Event"], None] = lambda event: None,
         probe_timeout_s: float | None = None,
@@ -172,8 +172,9 @@ class Cluster:
         kinds = None if faults is None else tuple(faults)
         timeout_s = PROBE_TIMEOUT_S if probe_timeout_s is None else probe_timeout_s
         names = (actors,) if isinstance(actors, str) else tuple(actors)
+        schedule = None if steps is None else tuple(steps)
         wanted = ChaosOptions(
-            seed, duration_s, kinds, probe, gap_s, tuple(steps), shrink, timeout_s, names, pods, namespace
+            seed, duration_s, kinds, probe, gap_s, schedule, shrink, timeout_s, names, pods, namespace
         )
         return self._actor_client.run(lambda client: run_chaos(client, self.data_dir, self._run_dir, wanted, on_event))
 

@@ -30,6 +30,10 @@ def built_in_config(nodes: int, control_plane_nodes: int) -> ClusterConfig:
     )
 
 
+def custom_actors(config: ClusterConfig) -> list[str]:
+    return [f"{role}@{name}" for name, node in config.nodes.items() for role in node.actors]
+
+
 def load_config(path: Path, warn: Callable[[str], None]) -> ClusterConfig:
     """Read a cluster's config, and replace its container runtimes with the simulated one. Raises ConfigError."""
     config = with_absolute_paths(with_version(load_cluster(path).value))

@@ -1,6 +1,7 @@
 """Runs seeds in worker processes, which use all cores and keep a custom actor that exits or hangs from the command.
 
 A worker reads lines of JSON, first the options and then seeds, and writes one line with the result of each seed.
+Before a result, it can write strings that describe its progress.
 """
 
 import asyncio
@@ -10,28 +11,36 @@ import os
 import signal
 import sys
 import tempfile
+import time
 from collections.abc import Callable, Iterable, Iterator
+from typing import BinaryIO
 
 import msgspec
 
 from kubus.runtime.process.logging import configure_logging
-from kubus.simulation.campaign.records import RunOptions, RunResult
+from kubus.simulation.campaign.records import RunOptions, RunResult, aborted_run
 from kubus.thread_safety import prepared
 
 WORKER_EXITED = "worker-exited"  # in place of an invariant
 HANG_TIMEOUT_S = 120.0  # of real time without progress of virtual time; the worker then prints its stack and exits
+PROGRESS_PERIOD_S = 5.0  # of real time; most seeds end sooner, and report only their result
 MAX_RESULT_BYTES = 1 << 30  # a trace is part of the line
 MIN_GC_THRESHOLD = 50_000  # killed actors stay in memory until a run ends, so few collections find garbage
 
 
 async def run_seeds(
-    options: RunOptions, seeds: Iterable[int], jobs: int, on_result: Callable[[RunResult], None]
+    options: RunOptions,
+    seeds: Iterable[int],
+    jobs: int,
+    on_result: Callable[[RunResult], None],
+    on_progress: Callable[[int, str], None],
 ) -> None:
     """Run the seeds, and report each as it finishes. An exception of `on_result` ends all workers."""
     remaining = iter(seeds)
     with tempfile.TemporaryDirectory(prefix="kubus-") as directory:
         tasks = [
-            asyncio.ensure_future(_keep_worker_busy(options, remaining, directory, on_result)) for _ in range(jobs)
+            asyncio.ensure_future(_keep_worker_busy(options, remaining, directory, on_result, on_progress))
+            for _ in range(jobs)
         ]
         try:
             await asyncio.gather(*tasks)
@@ -42,7 +51,11 @@ async def run_seeds(
 
 
 async def _keep_worker_busy(
-    options: RunOptions, seeds: Iterator[int], directory: str, on_result: Callable[[RunResult], None]
+    options: RunOptions,
+    seeds: Iterator[int],
+    directory: str,
+    on_result: Callable[[RunResult], None],
+    on_progress: Callable[[int, str], None],
 ) -> None:
     # Kubus does not depend on the hash seed, but a custom actor that iterates over a set does.
     environment = os.environ | {"PYTHONHASHSEED": "0", "TMPDIR": directory}
@@ -64,11 +77,13 @@ async def _keep_worker_busy(
                 )
             assert worker.stdin is not None and worker.stdout is not None, "both are pipes"
             worker.stdin.write(request)
-            if (line := await worker.stdout.readline()).endswith(b"\n"):
+            while (line := await worker.stdout.readline()).startswith(b'"') and line.endswith(b"\n"):
+                on_progress(seed, msgspec.json.decode(line, type=str))
+            if line.endswith(b"\n"):
                 on_result(msgspec.json.decode(line, type=prepared(RunResult)))
             else:
                 on_result(
-                    RunResult(seed, WORKER_EXITED, f"the worker process exited with status {await worker.wait()}")
+                    aborted_run(seed, WORKER_EXITED, f"the worker process exited with status {await worker.wait()}")
                 )
     finally:
         if worker is not None and worker.returncode is None:
@@ -87,14 +102,22 @@ def _serve_seeds() -> None:
     gc.set_threshold(MIN_GC_THRESHOLD)
     options = msgspec.json.decode(sys.stdin.buffer.readline(), type=prepared(RunOptions))
     for line in sys.stdin.buffer:
-        results.write(msgspec.json.encode(run_and_shrink(options, int(line), _postpone_watchdog)) + b"\n")
+        results.write(msgspec.json.encode(run_and_shrink(options, int(line), _ProgressReporter(results))) + b"\n")
         faulthandler.cancel_dump_traceback_later()
         results.flush()
         gc.collect()
 
 
-def _postpone_watchdog() -> None:
-    faulthandler.dump_traceback_later(HANG_TIMEOUT_S, exit=True)
+class _ProgressReporter:
+    def __init__(self, output: BinaryIO) -> None:
+        self._output, self._reported_s = output, time.monotonic()
+
+    def __call__(self, text: str) -> None:
+        faulthandler.dump_traceback_later(HANG_TIMEOUT_S, exit=True)
+        if time.monotonic() - self._reported_s >= PROGRESS_PERIOD_S:
+            self._reported_s = time.monotonic()
+            self._output.write(msgspec.json.encode(text) + b"\n")
+            self._output.flush()
 
 
 if __name__ == "__main__":

@@ -3,7 +3,7 @@
 import asyncio
 import contextlib
 import signal
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from functools import partial
 from random import Random
 from typing import NamedTuple, TypeVar
@@ -15,7 +15,8 @@ from kubus.runtime import failpoint
 from kubus.simulation.changes import Change
 from kubus.simulation.cluster import PERIODIC_PREFIXES, InProcessCluster
 from kubus.simulation.faults.api_messages import ApiMessageFaults
-from kubus.simulation.faults.plan import LEADER, Fault
+from kubus.simulation.faults.plan import LEADER, NODE_KINDS, UNCERTAIN_KINDS, Fault
+from kubus.simulation.faults.strike import Strike
 from kubus.simulation.machine import Machine
 from kubus.simulation.workload.retries import retry
 from kubus.simulation.world.event_loop import THREAD_DELAY_S
@@ -34,6 +35,7 @@ class _Injection(NamedTuple):
     duration_s: float
     random: Random  # of this fault alone, so that it draws the same values when others are left out
     describe: Callable[[str], None]
+    strike: Strike
 
 
 class FaultInjector:
@@ -41,8 +43,9 @@ class FaultInjector:
 
     def __init__(self, cluster: InProcessCluster, on_fault: Callable[[Fault], None]) -> None:
         self.injected: list[str] = []
+        self.strikes: dict[int, Strike] = {}  # by number
         self._cluster, self._on_fault = cluster, on_fault
-        self._log = cluster.client_process.create_logger("faults")
+        self.log = cluster.client_process.create_logger("faults")
         self._messages = ApiMessageFaults(Random(f"{cluster.world.seed} messages"))
         self._written = asyncio.Event()
         self._outages: list[Machine] = []  # once for each fault that keeps the machine off
@@ -51,8 +54,10 @@ class FaultInjector:
 
     async def inject(self, fault: Fault) -> None:
         """Wait for the fault's time, and return when it has been reverted."""
-        random = Random(f"{self._cluster.world.seed} fault {fault.number}")
+        random = self.random_of(fault)
         await asyncio.sleep(fault.at_s)
+        if fault.is_spare and any(strike.struck for strike in self.strikes.values()):
+            return
         if fault.follows_write:
             self._written.clear()
             with contextlib.suppress(TimeoutError):
@@ -62,25 +67,57 @@ class FaultInjector:
         if node_of(actor) == LEADER:
             role = role_of(actor)
             actor = random.choice(self._cluster.leaders(role) or self._cluster.directory.of_role(role))
-        self._on_fault(fault)
+        await self.apply(fault, actor, random)
+
+    def random_of(self, fault: Fault) -> Random:
+        return Random(f"{self._cluster.world.seed} fault {fault.number}")
+
+    async def apply(self, fault: Fault, actor: str, random: Random, occasion: str = "") -> None:
+        """Inject a fault now, and return when it has been reverted. `occasion` ends its description."""
         inject_kind = getattr(self, f"_inject_{fault.kind.replace('-', '_')}")
-        await inject_kind(_Injection(actor, fault.duration_s, random, partial(self._describe, fault)))
+        with self.striking(fault, self._victims_of(fault.kind, actor)) as strike:
+            describe = partial(self.describe, fault, occasion=occasion)
+            await inject_kind(_Injection(actor, fault.duration_s, random, describe, strike))
+
+    @contextlib.contextmanager
+    def striking(self, fault: Fault, victims: Sequence[str] = ()) -> Iterator[Strike]:
+        """Record that a fault is in effect."""
+        self._on_fault(fault)
+        strike = self.strikes[fault.number] = Strike(self._cluster.now_s, fault.duration_s, victims)
+        yield strike
+        strike.end(self._cluster.now_s)
+
+    def describe(self, fault: Fault, detail: str, occasion: str = "") -> None:
+        text = f"{fault.kind} {detail}" + (f" for {fault.duration_s:g} s" if fault.duration_s else "")
+        self.strikes[fault.number].text = text
+        self.injected.append(f"fault {fault.number} at {self._cluster.now_s:.3f} s: {text}{occasion}")
+        self.log.warning(f"fault {fault.number}: {text}{occasion}")
+
+    def _victims_of(self, kind: str, actor: str) -> list[str]:
+        """Return the running actors that a fault is certain to strike."""
+        if kind in UNCERTAIN_KINDS:
+            return []
+        if kind == "blackout":
+            return list(self._cluster.directory.of_role("state"))
+        return [
+            name for name in self._cluster.machines[node_of(actor)].processes if kind in NODE_KINDS or name == actor
+        ]
 
     def _on_change(self, change: Change) -> None:
         # The workload's counter is a ConfigMap that changes all the time.
         if not change.key.startswith((*PERIODIC_PREFIXES, "/registry/configmaps/default/sim-counter")):
             self._written.set()
 
-    def _describe(self, fault: Fault, detail: str) -> None:
-        text = f"{fault.kind} {detail}" + (f" for {fault.duration_s:g} s" if fault.duration_s else "")
-        self.injected.append(f"fault {fault.number} at {self._cluster.now_s:.3f} s: {text}")
-        self._log.warning(f"fault {fault.number}: {text}")
-
     # -- processes
 
     async def _inject_kill(self, fault: _Injection) -> None:
         fault.describe(fault.actor)
-        self._cluster.kill(fault.actor)
+        if fault.duration_s:  # its restart is delayed
+            self._cluster.stop_actor(fault.actor)
+            await asyncio.sleep(fault.duration_s)
+            self._cluster.start_actor(fault.actor)
+        else:
+            self._cluster.kill(fault.actor)
 
     async def _inject_terminate(self, fault: _Injection) -> None:
         fault.describe(fault.actor)
@@ -100,6 +137,7 @@ class FaultInjector:
             )
             fault.describe(f"{name} of {fault.actor}")
             process = machine.processes[fault.actor]
+            fault.strike.victims, fault.strike.has_effect = [fault.actor], lambda: process.exit_status is not None
             process.call_soon(failpoint.arm, name, "crash", fault.random.randrange(4))
             await asyncio.sleep(fault.duration_s)
             process.call_soon(failpoint.arm, name, "off")
@@ -122,16 +160,15 @@ class FaultInjector:
         await self._delay(node_of(fault.actor), self._draw_peers(fault), fault.duration_s, draw_delay_s)
 
     async def _inject_bad_responses(self, fault: _Injection) -> None:
-        await self._disturb_messages(fault, self._messages.response_rates)
+        await self._disturb_messages(fault, "bad-responses")
 
     async def _inject_stale_watches(self, fault: _Injection) -> None:
-        await self._disturb_messages(fault, self._messages.watch_rates)
+        await self._disturb_messages(fault, "stale-watches")
 
-    async def _disturb_messages(self, fault: _Injection, rates: list[float]) -> None:
+    async def _disturb_messages(self, fault: _Injection, kind: str) -> None:
         rate = fault.random.choice((0.03, 0.1, 0.3))
         fault.describe(f"in {100 * rate:.0f} % of the messages")
-        with _included(rates, rate):
-            await asyncio.sleep(fault.duration_s)
+        await self._messages.disturb(kind, rate, fault.strike, self._cluster.directory.names)
 
     def _draw_peers(self, fault: _Injection) -> list[str]:
         """Return all other nodes, or only some, so that the nodes disagree about which ones are reachable."""

@@ -58,6 +58,10 @@ class World:
             self.disks[process] = SimulatedDisk(Random(f"{self.seed} disk {process}").getrandbits(64))
         return self.disks[process]
 
+    def sender_of(self, message_id: str) -> "SimulatedProcess":
+        """Return the process that has sent the request to which a message belongs."""
+        return self.processes[int(message_id.partition("-")[0]) - 1]
+
     def run_until(self, is_done: Callable[[], object], limit_s: float) -> None:
         """Run until a condition holds or `limit_s` has passed. Raises the first failure of any process."""
         failures = self.failures

@@ -107,7 +107,7 @@ def monitored(attempts: list[tuple[float, str]], gap_s: float = 2.0) -> Timeline
         await asyncio.sleep(30)
         await monitor.wait_for_last_result()
         running.cancel()
-        recorder.timeline.verdict = evaluate_timeline(recorder.timeline)
+        recorder.timeline.conclude(evaluate_timeline(recorder.timeline))
         return recorder.timeline
 
     return virtual_time.run(scenario())

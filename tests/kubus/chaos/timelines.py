@@ -13,6 +13,7 @@ def timeline(**changes) -> Timeline:
         ScheduledFault(3, FailpointFault("state", "a.b", 2)),
     ]
     held = {
+        "steps": steps,
         "events": [Event(1.0 + number, FAULT_VERIFIED, "it did", number) for number in range(3)],
         "acknowledged": ["a", "b"],
         "found": ["a", "b", "unanswered"],
@@ -23,4 +24,4 @@ def timeline(**changes) -> Timeline:
         "answers": [0.5, 2.0, 4.0, 5.9],
         "watched_s": 6.0,
     }
-    return Timeline(7, 5.0, steps, **(held | changes))
+    return Timeline(7, 5.0, **(held | changes))

@@ -1,0 +1,38 @@
+"""A replay keeps the options of the recorded run."""
+
+import msgspec
+import pytest
+
+from kubus.chaos.replay import plan_replay
+from kubus.chaos.run import ChaosOptions
+from kubus.chaos.timeline import Timeline
+from kubus.chaos.verdict import evaluate_timeline
+from tests.kubus.chaos.timelines import timeline
+
+URL = "http://localhost:8080/"
+# The recorded steps are the result of the first three, and the last one does not affect a run.
+UNRECORDED_OPTIONS = {"faults", "pods", "namespace", "shrink"}
+
+
+def test_every_option_of_a_run_is_restored():
+    recorded = timeline(probe=URL, probe_timeout_s=0.5, actors=["state"])
+    replay = plan_replay(msgspec.json.decode(recorded.json(), type=Timeline))
+    assert replay.options == {
+        name: getattr(recorded, name) for name in ChaosOptions.__struct_fields__ if name not in UNRECORDED_OPTIONS
+    }
+
+
+@pytest.mark.parametrize("recorded", [{"probe": "make check"}, {"probe": "", "omitted_probe": "make check"}])
+@pytest.mark.parametrize(
+    ("arguments", "probe", "omitted"),
+    [({}, "", "make check"), ({"may_run_command": True}, "make check", ""), ({"probe": "true"}, "true", "")],
+)
+def test_a_recorded_command_runs_only_on_request_and_is_needed_for_a_pass(recorded, arguments, probe, omitted):
+    replay = plan_replay(timeline(**recorded), **arguments)
+    assert (replay.options["probe"], replay.options["gap_s"], replay.omitted_probe) == (probe, 2.0, omitted)
+    assert evaluate_timeline(timeline(probe=probe, omitted_probe=omitted)).exit_status == (7 if omitted else 0)
+
+
+def test_the_timeline_of_an_earlier_release_is_replayed():
+    stored = b'{"seed": 1, "duration_s": 2, "steps": [], "verdict": {"outcome": "broken", "reasons": ["lost"]}}'
+    assert plan_replay(msgspec.json.decode(stored, type=Timeline)).options["probe_timeout_s"] == 30

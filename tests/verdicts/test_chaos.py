@@ -1,0 +1,42 @@
+"""The verdicts of `kubus chaos --actor` and of its replay, in an in-process cluster."""
+
+import functools
+
+import msgspec
+import pytest
+
+from kubus.chaos.replay import plan_replay
+from kubus.chaos.run import ChaosOptions
+from kubus.chaos.timeline import Timeline
+from tests.sim.chaos_runs import disturb
+from tests.verdicts.custom_actors import ROLE, assert_explained, binding_of, config_of
+from tests.verdicts.subjects import assert_verdict, each_subject
+
+
+@functools.cache
+def record(subject):
+    options = ChaosOptions(0, 2.0, ("kill",), actors=(ROLE,))
+    return disturb(options, config=config_of(subject), objects=[binding_of(subject)])
+
+
+@each_subject
+def test_only_a_working_actor_passes(subject):
+    verdict = record(subject).result
+    assert_verdict(subject, verdict)
+    assert_explained(subject, verdict)
+
+
+@pytest.mark.sweep
+@each_subject
+def test_only_a_working_actor_passes_a_replay(subject):
+    recorded = msgspec.json.decode(record("never quiet").json(), type=Timeline)
+    options = ChaosOptions(faults=None, **plan_replay(recorded).options)
+    verdict = disturb(options, config=config_of(subject), objects=[binding_of(subject)]).result
+    assert_verdict(subject, verdict)
+    assert_explained(subject, verdict)
+
+
+def test_an_actor_that_writes_but_cannot_reconcile_fails():
+    verdict = record("failing handler").result
+    assert verdict.outcome == "failed"
+    assert_explained("failing handler", verdict)
