@@ -4,7 +4,6 @@ The API server creates the Service without a selector, and the `dns` actor on ea
 a selector, it belongs to a custom DNS server such as CoreDNS, and traffic goes to its endpoints.
 """
 
-
 from kubus.runtime.objects import ReadOnlyObject
 
 DNS_SERVICE_KEY = "kube-system/kube-dns"
