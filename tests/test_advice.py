@@ -152,7 +152,6 @@ NO_REMEDY = [
     "cli/lifecycle/up.py:enter_node_namespaces_and_cgroup",
     "cli/nodes/member.py:_run_with_bus_client",
     "cli/nodes/node.py:_warn_about_local_volumes",
-    "cluster/exits.py:EXIT_STATUS_HELP",
     "cluster/keys/key_checks.py:_check_certificates",
     "cluster/machine/service.py:UNIT_TEMPLATE",
     "cluster/nodes/removal.py:wait_until_removed",

@@ -9,9 +9,13 @@ from pathlib import Path
 
 import pytest
 
+from kubus.former_names import RENAMED_MODULES
+from tests.signatures import signatures
+
 ROOT = Path(__file__).resolve().parent.parent
 LINKED = ("bus", "runtime", "actors")  # top-level directories that kubus/ links to
 FILE_LINES, FUNCTION_LINES = 600, 70
+MAX_UNTYPED_SHARE = 0.15  # leaves room for the code that handles objects of any kind, and patches
 VAGUE_NAMES = {"utils", "util", "helpers", "helper", "common", "misc", "manager"}
 BANNED_MODULES = {"pickle", "marshal", "shelve", "dill"}  # nothing that a peer sends is ever unpickled
 GENERATED = re.compile(r"(_pb2|_pb2_grpc|/api_types/\w+_v\d\w*)\.py$")
@@ -133,6 +137,8 @@ def test_every_imported_module_exists():
     for path in [*sources(), *sorted((ROOT / "tests").rglob("*.py"))]:
         for module, several, one in IMPORTED.findall(path.read_text()):
             names = re.findall(r"(?:^|,)\s*(\w+)", several or one)
+            if path.is_relative_to(ROOT / "tests"):  # some tests import former names
+                names = [name for name in names if RENAMED_MODULES.keys().isdisjoint((module, f"{module}.{name}"))]
             gone += [f"{path}: {module} {name}" for name in names if not is_there(module, name)]
     assert gone == []
 
@@ -328,3 +334,10 @@ def test_generated_types_are_imported_only_for_type_checking(trees):
 def test_object_is_defined_once():
     defining = [path for path in sources() if "\nObject = " in path.read_text()]
     assert defining == [ROOT / "runtime/objects.py"], "import Object from kubus.api.meta"
+
+
+@pytest.mark.parametrize("role", ["controller_manager", "kubelet", "scheduler"])
+def test_roles_use_the_generated_types(role):
+    """`python -m tests.signatures actors/ROLE` lists the signatures that have Any or an untyped dict."""
+    counted = list(signatures(ROOT / "actors" / role))
+    assert sum(signature.is_untyped for signature in counted) <= MAX_UNTYPED_SHARE * len(counted)

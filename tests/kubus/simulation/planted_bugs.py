@@ -60,8 +60,8 @@ BUGS = {
     ),
     "a Job counts a Pod again": Edit(
         f"{CONTROLLERS}.workloads.job.pod_counts",
-        "for uid in before.get(kind) or () if uid in tracked]",
-        "for uid in ()]",
+        'before.get("succeeded") or () if uid in tracked],\n        "failed": [uid for uid in before.get("failed") or',
+        '()],\n        "failed": [uid for uid in',
     ),
     "a StatefulSet replaces all Pods at once": Edit(
         f"{CONTROLLERS}.workloads.statefulset.reconcile",
