@@ -37,7 +37,7 @@ def split_key(key: str) -> tuple[str, str]:
 
 def is_terminating(obj: ReadOnlyObject) -> bool:
     """Return whether an object's deletion has been requested."""
-    return obj["metadata"].get("deletionTimestamp") is not None
+    return "deletionTimestamp" in obj["metadata"] and obj["metadata"]["deletionTimestamp"] is not None
 
 
 def rfc3339(wall_s: float) -> str:

@@ -19,7 +19,7 @@ from kubus.actors.scheduler.claims.extended_resources import CLAIM_STATUS_FIELD,
 from kubus.actors.scheduler.claims.pod_devices import ClaimReservation, is_unused_by_other_pods
 from kubus.api.client import ApiClient
 from kubus.api.errors import ApiError
-from kubus.api.meta import get_condition, key_of, now_rfc3339, parse_time, split_key
+from kubus.api.meta import get_condition, is_terminating, key_of, now_rfc3339, parse_time, split_key
 from kubus.api.objects.resource_claims import allocation_of
 from kubus.bus import BusError
 from kubus.runtime import cluster_time
@@ -212,7 +212,7 @@ class ResourceClaimBinder:
     def _pod_exists(self, pod: Pod) -> bool:
         found = self._pod_of(key_of(pod))
         is_same = found is not None and found["metadata"]["uid"] == pod["metadata"]["uid"]
-        return is_same and "deletionTimestamp" not in (found or pod)["metadata"]
+        return is_same and not is_terminating(found or pod)
 
     def _get_cached_claim(self, key: str) -> ResourceClaim:
         claim = self._claim_of(key)

@@ -22,7 +22,7 @@ from kubus.actors.scheduler.cluster_events import (
 )
 from kubus.actors.scheduler.devices.allocator import DeviceAllocator
 from kubus.actors.scheduler.devices.requests import AllocationError
-from kubus.api.meta import is_controlled_by
+from kubus.api.meta import is_controlled_by, is_terminating
 from kubus.api.objects.resource_claims import allocation_of, resource_claim_names
 
 if TYPE_CHECKING:
@@ -123,7 +123,7 @@ class ResourceClaimCache:
         return PodDevices(pod, claims, attempt, extended=extended)
 
     def _claim_unusable_reason(self, key: str, claim: ResourceClaim, pod: Pod, is_generated: bool) -> str:
-        if "deletionTimestamp" in claim["metadata"]:
+        if is_terminating(claim):
             return f'resourceclaim "{claim["metadata"]["name"]}" is being deleted'
         if is_generated and not is_controlled_by(claim, pod):
             owner = _claim_key(pod, pod["metadata"]["name"])

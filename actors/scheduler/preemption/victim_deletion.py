@@ -13,7 +13,7 @@ from kubus.actors.scheduler.cache.cache import PREEMPTION_REASON, PlacedPod
 from kubus.api.client import ApiClient
 from kubus.api.client.events import EventRecorder
 from kubus.api.errors import ApiError
-from kubus.api.meta import get_condition
+from kubus.api.meta import get_condition, is_terminating
 from kubus.api.objects.disruption import DISRUPTION_TARGET, disruption_target
 from kubus.runtime.clock import Clock
 
@@ -50,7 +50,7 @@ class VictimDeleter:
 
     async def _delete_victim(self, victim: PlacedPod, preemptor: Pod, node: str) -> None:
         pod = self._cached(victim.key)
-        if pod is None or pod["metadata"]["uid"] != victim.uid or "deletionTimestamp" in pod["metadata"]:
+        if pod is None or pod["metadata"]["uid"] != victim.uid or is_terminating(pod):
             return
         try:
             await self._set_disruption_target(pod)

@@ -9,7 +9,7 @@ from collections.abc import Collection, Iterable
 from typing import TYPE_CHECKING, NamedTuple
 
 from kubus.api import features
-from kubus.api.meta import condition_of, has_true_condition, is_terminating, parse_time
+from kubus.api.meta import condition_of, is_terminating, parse_time
 
 if TYPE_CHECKING:
     from kubus.api_types.core_v1 import Container, ContainerStatus, Pod, PodSpec, Volume
@@ -33,7 +33,8 @@ def phase(pod: Pod | Object) -> str:
 
 def is_terminal(pod: Pod | Object) -> bool:
     """Return whether the Pod's phase is Succeeded or Failed. Such a Pod never starts again."""
-    return (pod.get("status") or {}).get("phase") in TERMINAL_PHASES
+    status = pod.get("status")
+    return status is not None and "phase" in status and status["phase"] in TERMINAL_PHASES
 
 
 def is_active(pod: Pod | Object) -> bool:
@@ -42,7 +43,8 @@ def is_active(pod: Pod | Object) -> bool:
 
 
 def is_ready(pod: Pod | Object) -> bool:
-    return has_true_condition(pod, "Ready")
+    ready = condition_of(pod, "Ready")
+    return ready is not None and ready.get("status") == "True"
 
 
 def available_at(pod: Pod | Object, min_ready_s: int) -> float:
