@@ -108,6 +108,7 @@ from kubus.runtime import environment
 from kubus.runtime.actor import Actor, CannotServe
 from kubus.runtime.clock import ClusterClock
 from kubus.runtime.histograms import DurationHistograms
+from kubus.runtime.problems import add_permanent_problem
 from kubus.runtime.system.files import write_if_changed
 from kubus.runtime.tls import ReloadingContext
 from kubus.runtime.user_files.files import UserFileError
@@ -332,6 +333,7 @@ class ApiServerActor(Actor):
             listener = open_listening_socket(*self._for_pods, is_shared=self._is_shared, is_early=True)
         except ListenError as error:
             self.log.warning("failed to open the API server listener for Pods", error=str(error))
+            add_permanent_problem("Pods on this machine cannot reach the API server", str(error))
             return None
         return HttpsServer(dispatcher, listener, tls)
 

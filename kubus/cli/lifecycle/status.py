@@ -44,7 +44,8 @@ def command(data_dir: Path, output: str) -> None:
     member lags. It then lists the Service and Ingress ports at 127.0.0.1, and warns if a firewall blocks Pods.
 
     An actor is `degraded` while part of its work keeps failing, for example because a port is in use, or because RBAC
-    denies the requests of a custom actor. The command prints the causes. A degraded actor counts as serving.
+    denies the requests of a custom actor. The command prints the causes. A degraded actor counts as serving. For
+    the other actors, it prints the warnings and errors that they have logged in about the last five minutes.
 
     The exit status is 1 if an actor is not serving, the datastore has no quorum, or one of its members is unhealthy.
     """
@@ -53,15 +54,16 @@ def command(data_dir: Path, output: str) -> None:
         _exit_if_superseded_by_reset(data_dir)
     run_dir, _ = require_running_cluster(data_dir)
     from kubus.cli.running_cluster import fetch_network_status, fetch_status, open_bus_client
-    from kubus.cluster.client.actor_problems import fetch_problems
+    from kubus.cluster.client.actor_problems import fetch_problems, recent_warnings
 
     with open_bus_client() as blocking:
         response = fetch_status(blocking, run_dir, memory=True)
         network = fetch_network_status(blocking, run_dir, response)
         problems = {actor.name: fetch_problems(blocking, run_dir, actor) for actor in response.actors}
     document = build_status_document(response) | network
-    for row in document["actors"]:
-        row["problems"] = problems[row["name"]]
+    for actor, row in zip(response.actors, document["actors"], strict=True):
+        row["problems"] = problems[actor.name]
+        row["recent_warnings"] = recent_warnings(data_dir, actor, time.time())
     document["datastore"] = datastore = _fetch_datastore_health(data_dir, run_dir, document["actors"])
     if output == "json":
         document["snapshot_problem"] = _snapshot_warning(data_dir)
@@ -157,7 +159,13 @@ def _format_status(document: dict[str, Any]) -> str:
     )
     ports = map(_format_localhost_port, document.get("localhost_ports", ()))
     problems = [f"{actor['name']}: {problem}" for actor in actors for problem in actor.get("problems", ())]
-    return "\n".join([*lines, *_format_datastore_lines(document["datastore"]), *ports, *problems])
+    warnings = [
+        f"recently logged by {actor['name']}: {warning}"
+        for actor in actors
+        if not actor.get("problems")  # a problem is logged too
+        for warning in actor.get("recent_warnings", ())
+    ]
+    return "\n".join([*lines, *_format_datastore_lines(document["datastore"]), *ports, *problems, *warnings])
 
 
 def _with_degraded_health(actor: dict[str, Any]) -> dict[str, Any]:

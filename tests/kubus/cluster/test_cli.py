@@ -83,6 +83,9 @@ def test_up_detached_status_kill_and_down(kubus):
     assert Path(f"/proc/{status['supervisor']['pid']}/cmdline").read_bytes().startswith(b"kubus: supervisor")
     assert "kubus: warm-parent" in Path(f"/proc/{status['supervisor']['warm_parent_pid']}/cmdline").read_text()
 
+    kubus.run("call", "scheduler@m1", "control.clock", '{"wall_shift_s": 0}')  # it logs a warning
+    assert "recently logged by scheduler@m1: shifted the wall clock" in kubus.run("status").stdout
+
     assert "Sent SIGKILL" in kubus.run("kill", "scheduler").stdout
     eventually(lambda: [row["restarts"] for row in kubus.status()["actors"]].count(1) == 1)
     eventually(lambda: all(row["health"] == "serving" for row in kubus.status()["actors"]))

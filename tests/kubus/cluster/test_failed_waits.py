@@ -3,12 +3,13 @@
 import asyncio
 from unittest.mock import AsyncMock, Mock
 
+import msgspec
 import orjson
 import pytest
 
 from kubus.actors.apiserver.messages import ApiReply
 from kubus.api.errors import ApiError, not_found
-from kubus.cluster.client.actor_problems import ActorFailedError, check_actors_are_starting
+from kubus.cluster.client.actor_problems import ActorFailedError, check_actors_are_starting, recent_warnings
 from kubus.cluster.control_plane.rolling_restart import RollingRestart
 from kubus.cluster.keys.kubelet_certificate import _request_certificate
 from kubus.cluster.nodes import node_drain, removal
@@ -41,6 +42,34 @@ def test_a_restart_ends_with_the_logged_error_of_an_actor_that_keeps_crashing(tm
     (tmp_path / "logs" / "idle@m1.log").write_text('{"level": "error", "error": "KeyError(1)"}\nprinted\n[]\n')
     with pytest.raises(ActorFailedError, match=r"idle@m1 keeps crashing: KeyError\(1\)"):
         restart(tmp_path, row("serving", 0, 1), row("backoff", 4, reason="exit code 1"))
+
+
+@pytest.mark.parametrize(
+    ("uptime_s", "expected"),
+    [
+        (3600, ["an earlier process", "lost", "cannot renew (2 times): pod=a/b, error=denied[2J"]),
+        (100, ["lost", "cannot renew (2 times): pod=a/b, error=denied[2J"]),
+        (0, []),
+    ],
+)
+def test_the_recent_warnings_of_an_actor(tmp_path, uptime_s, expected):
+    records = [
+        ("00:00", "warning", "long ago", {}),
+        ("07:00", "warning", "an earlier process", {}),
+        ("09:00", "warning", "cannot renew", {"error": "first"}),
+        ("09:10", "error", "lost", {"exception": "Traceback"}),
+        ("09:20", "info", "all is well", {}),
+        ("09:30", "warning", "cannot renew", {"pod": "a/b", "error": "denied\x1b[2J"}),
+    ]
+    (tmp_path / "logs").mkdir()
+    (tmp_path / "logs" / "idle@m1.log").write_bytes(
+        b"\n".join(
+            orjson.dumps({"timestamp": f"1970-01-01T00:{time}.000000Z", "level": level, "event": event} | fields)
+            for time, level, event, fields in records
+        )
+    )
+    actor = msgspec.structs.replace(row("serving", 0, 1), uptime_s=uptime_s)
+    assert recent_warnings(tmp_path, actor, now_s=600) == expected
 
 
 def test_a_restart_succeeds_after_earlier_failures_and_a_single_crash(tmp_path):
