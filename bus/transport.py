@@ -5,6 +5,7 @@ Sending never blocks.
 """
 
 import asyncio
+import contextlib
 import functools
 import operator
 import os
@@ -176,10 +177,14 @@ class _ConnectingPort(_ZmqPort):
         self._socket = LoopSocket(raw, self._on_trusted_frames if self._server_key else self._on_frames)
         self._monitor = LoopSocket(monitor, self._on_monitor_event)
         raw.connect(address)
+        self._address = address
 
     def _replace_socket(self, delay_s: float) -> None:
         """Discard the socket and its queue, and connect again after a delay."""
         self._raw.linger = 0
+        # Closing alone is left to libzmq's reaper thread. If that is late, the socket reconnects and sends its queue.
+        with contextlib.suppress(zmq.ZMQError):  # libzmq has already given the endpoint up
+            self._raw.disconnect(self._address)
         self._disconnect()
         self._cancel_retry()
         self._retry_later(delay_s)

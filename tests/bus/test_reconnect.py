@@ -26,7 +26,25 @@ async def stalled_server(tmp_path):
         yield socket, endpoint, client
 
 
-def test_requests_that_failed_on_a_disconnect_do_not_reach_the_restarted_server(tmp_path):
+@pytest.fixture
+def late_reaper(monkeypatch):
+    """Delay the closing of client sockets until the test ends, as libzmq's reaper thread does on a busy machine."""
+    close, delayed = zmq.Socket.close, []
+
+    def close_later(socket, linger=None):
+        if not socket.closed and socket.type == zmq.DEALER:
+            delayed.append(socket)
+        else:
+            close(socket, linger)
+
+    monkeypatch.setattr(zmq.Socket, "close", close_later)
+    yield
+    assert delayed
+    for socket in delayed:
+        close(socket, 0)
+
+
+def test_requests_that_failed_on_a_disconnect_do_not_reach_the_restarted_server(tmp_path, late_reaper):
     async def scenario():
         async with stalled_server(tmp_path) as (socket, endpoint, client):
             errors = []
