@@ -51,6 +51,7 @@ _PLACES = {
     "RemoteError": "kubus.bus.errors",
     "ResourceName": "kubus.runtime.objects",
     "Unavailable": "kubus.bus.errors",
+    "WaitError": "kubus.harness.wait_loop",
     "WorkQueue": "kubus.runtime.workqueue",
     "connect": "kubus.cluster.client.connection",
     "method": "kubus.own_actor",

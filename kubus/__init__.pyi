@@ -10,6 +10,7 @@ from kubus.chaos.steady_state import NotSteady as NotSteady
 from kubus.cluster.client.connection import Cluster as Cluster
 from kubus.cluster.client.connection import connect as connect
 from kubus.cluster.client.method_calls import NotRunning as NotRunning
+from kubus.harness.wait_loop import WaitError as WaitError
 from kubus.own_actor import Actor as Actor
 from kubus.own_actor import method as method
 from kubus.runtime.informer import Informer as Informer

@@ -1,6 +1,7 @@
 """Temporary clusters, for the pytest plugin, fault exploration and `kubus doctor`.
 
 cluster           a running cluster with its Kubernetes API
+wait_loop         `wait` and its verdict
 waiting           the conditions of `wait`
 uptime            the evidence that a ready Pod stays up
 resource_names    resolves names such as `deploy` through API discovery

@@ -4,12 +4,11 @@ import asyncio
 import copy
 import datetime
 import os
-import time
 import warnings
+from collections import deque
 from collections.abc import Awaitable, Callable, Coroutine, Mapping
 from contextlib import AbstractContextManager
 from functools import partial
-from http import HTTPStatus
 from pathlib import Path
 from typing import Any, TypeVar
 
@@ -17,7 +16,6 @@ import msgspec
 
 from kubus.api.client import ApiClient
 from kubus.api.config import ClusterConfig
-from kubus.api.errors import ApiError
 from kubus.api.meta import key_of
 from kubus.api.supervisor_messages import ADVANCE_TIMEOUT_S
 from kubus.bus.blocking import BlockingClient
@@ -25,7 +23,7 @@ from kubus.bus.client import Client
 from kubus.bus.errors import BusError
 from kubus.cluster.client import connection
 from kubus.cluster.client.actor_problems import fetch_problems
-from kubus.cluster.client.manifests import Manifest, apply_object, discover_resource, parse_manifest
+from kubus.cluster.client.manifests import Manifest, apply_object, parse_manifest
 from kubus.cluster.machine.runtime_choice import FALLBACK_NOTICE
 from kubus.cluster.machine.simulate import has_real_nodes, with_simulated_nodes
 from kubus.cluster.time_advance.client import advance_time, settle
@@ -33,11 +31,13 @@ from kubus.cluster.up.kubernetes_version import version_of, with_version
 from kubus.cluster.up.plan import load_cluster, with_absolute_paths, with_overrides
 from kubus.harness import failure_report, network, pod_access, waiting
 from kubus.harness.clean_state import CleanState
-from kubus.harness.launched_cluster import POLL_S, CommandFailedError, LaunchedCluster
+from kubus.harness.launched_cluster import CommandFailedError, LaunchedCluster
 from kubus.harness.pull_proxy import PullProxy, with_pull_proxy
 from kubus.harness.resource_names import request_resource
 from kubus.harness.uptime import UptimeObserver
+from kubus.harness.wait_loop import DEFAULT_WAIT_TIMEOUT_S, Waiter, WaitError
 from kubus.runtime.objects import Object
+from kubus.verdict import Verdict
 
 
 def load_cluster_config(path: Path | None, root: Path, kubernetes_version: str | None = None) -> ClusterConfig:
@@ -68,8 +68,7 @@ def adapt_config_for_tests(config: ClusterConfig, address: str, *, real: bool) -
     return msgspec.json.format(msgspec.json.encode(made), indent=2).decode()
 
 
-DEFAULT_WAIT_TIMEOUT_S = 60.0
-MAX_LISTED_WORKLOADS = 10  # in the message of a timeout
+MAX_VERDICTS = 1000  # a long-running script forgets the earlier ones
 IMAGE_TIMEOUT_S = 600.0  # allows for an image of several GiB on a slow disk
 DATASTORE_WRITER_IDENTITY = "apiserver@clean-state"  # a bus identity with an API server's write access to the datastore
 
@@ -81,6 +80,7 @@ class Cluster(connection.Cluster):
 
     real        whether containers run; if false, the nodes are simulated
     kubeconfig  the path of a kubeconfig for any Kubernetes client
+    verdicts    the verdict of each `wait` of the current test
     """
 
     def __init__(
@@ -95,6 +95,7 @@ class Cluster(connection.Cluster):
             wanted = with_overrides(wanted, port=0)
         is_isolated = self.real and not self._is_rootless
         self._pull_proxy: PullProxy | None = None
+        self.verdicts: deque[Verdict] = deque(maxlen=MAX_VERDICTS)
         self._launched = LaunchedCluster(
             lambda address: adapt_config_for_tests(
                 with_pull_proxy(wanted, address) if is_isolated else wanted, address, real=self.real
@@ -159,32 +160,22 @@ class Cluster(connection.Cluster):
         """Wait for one object, given as a mapping or by its resource and name, and return it.
 
         `condition` is a condition type such as "Ready" or "Ready=False", or a predicate. By default, the object must
-        exist, and a Pod or workload must be ready and stay up. Without an object, wait for all Pods and workloads; a
-        number as the only argument is `limit_s`. On timeout, raise AssertionError with the last observed state and the
-        last output of failed containers.
+        exist, and a Pod or workload must be ready and stay up. Without an object, wait for all Pods and workloads,
+        of which there must be one; a number as the only argument is `limit_s`. Raises WaitError on timeout.
         """
         __tracebackhide__ = True
-        uptime = UptimeObserver(real=self.real)
-        if target is None or isinstance(target, int | float):
-            if name is not None or condition is not None or deleted or namespace != "default":
-                raise TypeError("a name, condition or namespace needs an object or a resource as the first argument")
-            limit_s = limit_s if target is None else target
-            return self._poll(
-                partial(self._check_workloads, uptime), "all workloads to be ready", limit_s, all_pods=True
-            )
-        goal = waiting.describe_condition(condition, deleted=deleted)
-        uid = None
-        if isinstance(target, Mapping) and name is None:
-            (obj,) = parse_manifest(target)
-            name, uid = obj["metadata"]["name"], obj["metadata"].get("uid")
-            resource, is_namespaced = self._with_api(lambda api: discover_resource(api, obj, limit_s))
-            namespace = (obj["metadata"].get("namespace") or namespace) if is_namespaced else None
-        elif isinstance(target, str) and isinstance(name, str) and name:
-            resource = target
-        else:
-            raise TypeError("expected wait(resource, name, condition) or wait(object, condition=condition)")
-        check = partial(self._check_object, resource, name, namespace, condition, deleted, uid, uptime)
-        return self._poll(check, f"{resource} {'/'.join(filter(None, (namespace, name)))} {goal}", limit_s)
+
+        async def wait_with(client: Client) -> Object | None:
+            api = ApiClient(client, self._names.work_of_role("apiserver"))
+            actors = partial(failure_report.describe_custom_actors, client, self._names, self.data_dir)
+            waiter = Waiter(api, UptimeObserver(), actors, self.verdicts.append)
+            return await waiter.wait(target, name, condition, namespace=namespace, deleted=deleted, limit_s=limit_s)
+
+        with connection.create_blocking_client(self.data_dir) as second:  # a predicate may use the first meanwhile
+            try:
+                return second.run(wait_with)
+            except WaitError as error:
+                raise error.with_traceback(None) from None
 
     def logs(
         self,
@@ -358,60 +349,9 @@ class Cluster(connection.Cluster):
     def _kubelet_endpoint(self, pod: Object) -> str:
         return self._names.work(self._with_api(lambda api: pod_access.find_real_kubelet(api, pod)))
 
-    def _poll(
-        self, check: Callable[[], tuple[str, Object | None]], goal: str, limit_s: float, *, all_pods: bool = False
-    ) -> Object | None:
-        """Repeat a check until it returns no reason to wait, and return the object that it has read."""
-        __tracebackhide__ = True
-        deadline, pause_s = time.monotonic() + limit_s, POLL_S / 8
-        while True:
-            try:
-                reason, found = check()
-            except (ApiError, BusError) as error:
-                reason, found = f"the last request failed: {error}", None
-            if not reason:
-                return found
-            if time.monotonic() > deadline:
-                break
-            time.sleep(pause_s)
-            pause_s = min(2 * pause_s, POLL_S)
-        try:
-            reason = self._with_api(
-                partial(failure_report.describe_timeout, reason=reason, found=found, all_pods=all_pods)
-            )
-        except (ApiError, BusError, TimeoutError) as error:
-            if found is not None:
-                reason = f"the last state is omitted, because the Secrets to redact could not be read: {error}"
-        raise AssertionError(f"timed out after {limit_s:g} s waiting for {goal}: {reason}")
-
-    def _check_workloads(self, uptime: UptimeObserver) -> tuple[str, None]:
-        lines = self._with_api(partial(waiting.unready_workloads, uptime=uptime))
-        return "".join(f"\n{line}" for line in lines[:MAX_LISTED_WORKLOADS]), None
-
-    def _check_object(
-        self,
-        resource: str,
-        name: str,
-        namespace: str | None,
-        condition: waiting.Condition,
-        deleted: bool,
-        uid: str | None,
-        uptime: UptimeObserver,
-    ) -> tuple[str, Object | None]:
-        try:
-            found = self.get(resource, name, namespace)
-        except ApiError as error:
-            if error.code != HTTPStatus.NOT_FOUND:
-                raise
-            if error.details.get("name") != name:  # otherwise a misspelled resource would count as a deletion
-                return waiting.UNKNOWN_RESOURCE_MESSAGE, None
-            return "" if deleted else "the object does not exist", None
-        if not deleted:
-            return self._with_api(lambda api: waiting.check_object(api, found, condition, uptime)), found
-        return ("the object still exists", found) if uid in (None, found["metadata"]["uid"]) else ("", None)
-
     def _mark_start_of_test(self) -> None:
         """Keep the log entries and writes of earlier tests out of `picture`."""
+        self.verdicts.clear()
         self._log_sizes = failure_report.log_sizes(self.data_dir)
         listed = self._with_api(lambda api: api.list("namespaces", limit=1))
         self._start_revision = int(listed["metadata"]["resourceVersion"])

@@ -5,19 +5,22 @@ import json
 import textwrap
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
+from typing import NamedTuple
 
 from kubus.api.client import ApiClient
 from kubus.api.errors import ApiError
 from kubus.api.meta import Object, key_of
 from kubus.api.objects.pods import container_statuses
-from kubus.bus import BusError
+from kubus.bus import BusError, Client, Directory
 from kubus.bus.address import role_of
-from kubus.cluster.client.actor_problems import BUILT_IN_ROLES
+from kubus.cluster.client.actor_problems import BUILT_IN_ROLES, HEALTH_TIMEOUT_S
 from kubus.cluster.history.changes import FieldChange
 from kubus.cluster.history.revisions import Revision
 from kubus.harness.pod_access import read_log
 from kubus.harness.redaction import Redactor, format_object
-from kubus.harness.waiting import check_pod, list_objects, pods_of, unready_workloads
+from kubus.harness.waiting import check_pod, describe_unready, list_objects, list_workloads, pods_of
+from kubus.runtime.messages import HealthRequest
+from kubus.verdict import last_lines
 
 API_TIMEOUT_S = 20.0  # for all requests together, because the test may have broken the API server
 # These limits keep a report to a few screens.
@@ -30,9 +33,18 @@ MAX_LOGS = 5
 MAX_LOG_LINES = 20
 MAX_LOG_BYTES = 256 * 1024  # read from the end of an actor's log
 INCOMPLETE = "The report is incomplete"
+ACTOR_PROBLEMS = "Custom actors"
 _ROUTINE_EVENTS = ("serving", "stopped", "request denied")  # the Actors section lists the denials that remain
 
 Sections = dict[str, list[str]]
+
+
+class TimeoutReport(NamedTuple):
+    """Why `wait` timed out. `text` has the causes, the output and the last state of the object."""
+
+    text: str
+    causes: tuple[str, ...]
+    output: str
 
 
 def format_report(sections: Sections, redactor: Redactor) -> str:
@@ -56,7 +68,7 @@ async def read_api_sections(api: ApiClient) -> tuple[Sections, Redactor]:
         async with asyncio.timeout(API_TIMEOUT_S):
             redactor = await create_redactor(api)
             sections["Custom resources"] = _first(await _describe_custom_resources(api), "objects")
-            sections["Not ready"] = _first(await unready_workloads(api), "objects")
+            sections["Not ready"] = _first(describe_unready(*await list_workloads(api)), "objects")
             sections["Warning Events"] = _describe_warnings(await list_objects(api, "events"))
             sections |= await _read_failed_logs(api, await list_objects(api, "pods"))
     except (ApiError, BusError, TimeoutError) as error:
@@ -64,18 +76,38 @@ async def read_api_sections(api: ApiClient) -> tuple[Sections, Redactor]:
     return sections, redactor
 
 
-async def describe_timeout(api: ApiClient, reason: str, found: Object | None, *, all_pods: bool) -> str:
-    """Return why `wait` timed out, with the object and the last output of its failed containers, all redacted."""
+async def describe_timeout(
+    api: ApiClient, reason: str, found: Object | None, actors: Sections, *, all_pods: bool
+) -> TimeoutReport:
+    """Add the last output of failed containers to a reason and to the result of `describe_custom_actors`, redacted."""
     async with asyncio.timeout(API_TIMEOUT_S):
         redactor = await create_redactor(api)
         pods = await list_objects(api, "pods") if all_pods else await pods_of(api, found or {})
-        logs = await _read_failed_logs(api, pods)
+        logs = actors | await _read_failed_logs(api, pods)
     is_workload = found is not None and found.get("kind") != "Pod"  # otherwise the reason describes the Pods
-    unready = [f"Pod {key_of(pod)}: {why}" for pod in pods if is_workload and (why := check_pod(pod))]
-    details = format_report({"Not ready": _first(unready, "Pods")} | logs, redactor)
+    unready = _first([f"Pod {key_of(pod)}: {why}" for pod in pods if is_workload and (why := check_pod(pod))], "Pods")
+    problems = logs.pop(ACTOR_PROBLEMS, [])
+    causes = tuple(redactor.redact(cause.strip()) for cause in (reason, *unready, *problems))
     if found is not None:
         reason = f"{reason}. The object was:\n{format_object(found)}"
-    return "\n\n".join(filter(None, (redactor.redact(reason), details)))
+    details = format_report({"Not ready": unready, ACTOR_PROBLEMS: problems}, redactor)
+    output = format_report(logs, redactor)
+    return TimeoutReport("\n\n".join(filter(None, (redactor.redact(reason), details, output))), causes, output)
+
+
+async def describe_custom_actors(client: Client, directory: Directory, data_dir: Path) -> Sections:
+    """Return the problems of the custom actors, and the end of their logs."""
+
+    async def fetch_problems(name: str) -> list[str]:
+        try:
+            health = await client.request(directory.control(name), HealthRequest(), timeout_s=HEALTH_TIMEOUT_S)
+        except BusError:
+            return [f"{name} does not respond"]
+        return [f"{name}: {line}" for line in last_lines(health.detail).splitlines()]
+
+    names = [name for name in directory.names if role_of(name) not in BUILT_IN_ROLES]
+    problems = [line for lines in await asyncio.gather(*map(fetch_problems, names)) for line in lines]
+    return {ACTOR_PROBLEMS: problems} | read_actor_logs(data_dir, {}, names)
 
 
 def _first(items: Sequence[str], noun: str, limit: int = MAX_ITEMS) -> list[str]:
@@ -173,10 +205,12 @@ def log_sizes(data_dir: Path) -> dict[str, int]:
     return sizes
 
 
-def read_actor_logs(data_dir: Path, sizes_at_start: Mapping[str, int]) -> Sections:
+def read_actor_logs(data_dir: Path, sizes_at_start: Mapping[str, int], names: Sequence[str] | None = None) -> Sections:
     """Return what custom actors logged during the test, and the warnings and errors of built-in actors."""
     sections: Sections = {}
     for name, size in sorted(log_sizes(data_dir).items()):
+        if names is not None and name not in names:
+            continue
         start = sizes_at_start.get(name, 0)
         start = start if start <= size else 0  # the log was rotated
         try:

@@ -10,6 +10,7 @@ import time
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
+from kubus.actors.kubelet.messages import SIMULATED_RUNTIME_NAME
 from kubus.actors.kubelet.runtime.simulated.rules import container_behavior
 from kubus.api.meta import parse_time
 from kubus.api.monitoring.targets import is_actor_pod
@@ -29,9 +30,8 @@ class UptimeObserver:
     """Remembers since when each container has been seen running, during one call of `wait`."""
 
     def __init__(
-        self, *, real: bool, monotonic: Callable[[], float] = time.monotonic, wall: Callable[[], float] = time.time
+        self, *, monotonic: Callable[[], float] = time.monotonic, wall: Callable[[], float] = time.time
     ) -> None:
-        self._real = real
         self._monotonic = monotonic
         self._wall = wall
         self._first_seen_s: dict[tuple[str, str, str, int], float] = {}
@@ -51,7 +51,7 @@ class UptimeObserver:
     def _can_exit(self, pod: Object, container: str) -> bool:
         """A simulated container fails only if the Pod's annotations make it exit."""
         annotations = pod["metadata"].get("annotations") or {}
-        return self._real or container_behavior(annotations, container, False, 0.0).run_s is not None
+        return not is_simulated(pod) or container_behavior(annotations, container, False, 0.0).run_s is not None
 
     def _check_container(self, pod: Object, status: ContainerStatus) -> str:
         running = (status.get("state") or {}).get("running")
@@ -67,6 +67,12 @@ class UptimeObserver:
         if uptime_s >= required_s:
             return ""
         return f"container {status['name']} has stayed up for only {uptime_s:.1f} of {required_s:g} s"
+
+
+def is_simulated(pod: Object) -> bool:
+    """Return whether a Pod's containers were started by a simulated node."""
+    prefix = f"{SIMULATED_RUNTIME_NAME}://"
+    return any(status.get("containerID", "").startswith(prefix) for status in container_statuses(pod))
 
 
 def _failed_run_s(status: ContainerStatus) -> float:

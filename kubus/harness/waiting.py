@@ -1,14 +1,17 @@
 """The conditions that `Cluster.wait` waits for. Each check returns why it is not met yet, or "" if it is."""
 
-from collections.abc import Callable
+from collections import Counter
+from collections.abc import Callable, Iterable
 from typing import Any
 
 from kubus.api.client import ApiClient
 from kubus.api.meta import Object, condition_of, controller_of, is_terminating, key_of
+from kubus.api.monitoring.targets import is_actor_pod
 from kubus.api.objects.pods import container_statuses, is_ready, phase
 from kubus.api.objects.rollout import is_rolled_out
 from kubus.api.selectors import from_label_selector, from_labels
-from kubus.harness.uptime import UptimeObserver
+from kubus.harness.uptime import MIN_UPTIME_S, UptimeObserver, is_simulated
+from kubus.verdict import counted
 
 WORKLOAD_RESOURCES = {
     ("apps/v1", "Deployment"): "deployments.apps",
@@ -21,6 +24,7 @@ READINESS_CONDITIONS = ("ready", "containersready", "available")  # of Pods and 
 # A predicate raises these if it reads a field that is not set yet, or if it uses `assert`.
 PREDICATE_ERRORS = (LookupError, TypeError, AttributeError, AssertionError)
 UNKNOWN_RESOURCE_MESSAGE = "the API server does not serve this resource. Check its name, group and version"
+SIMULATION_NOTICE = "that Kubus only simulated, so nothing is known about the application"
 
 Condition = str | Callable[[Object], Any] | None
 
@@ -41,6 +45,24 @@ def describe_condition(condition: Condition, *, deleted: bool) -> str:
     return f"to have the condition {kind}={status}"
 
 
+def describe_met_condition(condition: Condition) -> str:
+    if condition is None:
+        return "exists"
+    if isinstance(condition, str):
+        return f"has the condition {'='.join(_parse_condition(condition))}"
+    return f"satisfies {getattr(condition, '__name__', 'the predicate')}"
+
+
+def describe_containers(pods: Iterable[Object], uptime: UptimeObserver) -> tuple[str, ...]:
+    """Return the evidence of the Pods that have succeeded or stayed up. The Pods of actors are not the user's."""
+    counts: Counter[str] = Counter()
+    for pod in pods:
+        if not is_actor_pod(pod) and not _check_pod_stays_up(pod, uptime):
+            result = "that succeeded" if phase(pod) == "Succeeded" else f"that stayed up for {MIN_UPTIME_S:g} s"
+            counts[SIMULATION_NOTICE if is_simulated(pod) else result] += len(pod["spec"]["containers"])
+    return tuple(f"has {counted(count, 'container')} {result}" for result, count in counts.items())
+
+
 async def check_object(api: ApiClient, found: Object, condition: Condition, uptime: UptimeObserver) -> str:
     """Check a condition. One that claims readiness is met only if the Pods also stay up."""
     if condition is None:
@@ -59,9 +81,11 @@ async def check_object(api: ApiClient, found: Object, condition: Condition, upti
 
 
 def check_ready(found: Object) -> str:
-    """Check that a Pod is ready or has succeeded, or that a workload is rolled out. Other objects always pass."""
+    """Check that a Pod is ready or has succeeded, a Job has started, or a workload is rolled out. Other kinds pass."""
     if _is_pod(found):
         return check_pod(found)
+    if _is_job(found):
+        return _check_job(found)
     if not _is_workload(found) or is_rolled_out(found):
         return ""
     status = found.get("status") or {}
@@ -98,24 +122,27 @@ async def list_objects(api: ApiClient, resource: str) -> list[Object]:
     return [head | item for item in found["items"]]
 
 
-async def unready_workloads(api: ApiClient, uptime: UptimeObserver | None = None) -> list[str]:
-    """Return one line for each Pod and workload that is not ready or, with `uptime`, has not stayed up yet."""
-    # The Pods are listed last, so that they include those that a workload's status counts.
+async def list_workloads(api: ApiClient) -> tuple[list[Object], list[Object]]:
+    """Return the workloads and Jobs, and all Pods. The Pods are listed last, to include those that a status counts."""
     workloads = [
         found
-        for resource in WORKLOAD_RESOURCES.values()
+        for resource in (*WORKLOAD_RESOURCES.values(), "jobs.batch")
         for found in await list_objects(api, resource)
         if found["kind"] != "ReplicaSet" or (controller_of(found) or {}).get("kind") != "Deployment"
     ]
-    pods = await list_objects(api, "pods")
-    reasons = [(pod, check_pod(pod) or (_check_uptime(pod, uptime) if uptime else "")) for pod in pods]
+    return workloads, await list_objects(api, "pods")
+
+
+def describe_unready(workloads: list[Object], pods: list[Object], uptime: UptimeObserver | None = None) -> list[str]:
+    """Return one line for each Pod and workload that is not ready or, with `uptime`, has not stayed up yet."""
+    reasons = [(pod, _check_pod_stays_up(pod, uptime) if uptime else check_pod(pod)) for pod in pods]
     reasons += [(workload, check_ready(workload)) for workload in workloads]
     return [f"{found['kind']} {key_of(found)}: {reason}" for found, reason in reasons if reason]
 
 
 async def pods_of(api: ApiClient, found: Object) -> list[Object]:
-    """Return a Pod itself, or the Pods that a workload selects and that are not terminating. Other kinds have none."""
-    if not _is_workload(found):
+    """Return a Pod itself, or the Pods of a workload or Job that are not terminating. Other kinds have none."""
+    if not (_is_workload(found) or _is_job(found)):
         return [found] if _is_pod(found) else []
     parse = from_labels if found["kind"] == "ReplicationController" else from_label_selector
     selector = parse(found["spec"].get("selector"))
@@ -125,6 +152,9 @@ async def pods_of(api: ApiClient, found: Object) -> list[Object]:
 
 async def _check_pods_stay_up(api: ApiClient, found: Object, uptime: UptimeObserver) -> str:
     """A workload's status lags behind its Pods, so each replica that it counts as available must be confirmed."""
+    if _is_job(found) and _needs_pods(found):
+        is_confirmed = any(not _check_pod_stays_up(pod, uptime) for pod in await pods_of(api, found))
+        return "" if is_confirmed else "none of its Pods has succeeded or stayed up"
     if not _is_workload(found):
         return _check_uptime(found, uptime) if _is_pod(found) else ""
     reasons = {pod["metadata"]["name"]: uptime.check(pod) for pod in await pods_of(api, found) if is_ready(pod)}
@@ -133,6 +163,22 @@ async def _check_pods_stay_up(api: ApiClient, found: Object, uptime: UptimeObser
     if confirmed >= available:
         return ""
     return "; ".join([f"{confirmed} of {available} Pods have stayed up", *unconfirmed[:1]])
+
+
+def _check_job(job: Object) -> str:
+    if (failure := condition_of(job, "Failed") or {}).get("status") == "True":
+        return f"the Job has failed: {failure.get('message')}"
+    has_started = any((job.get("status") or {}).get(count) for count in ("active", "succeeded", "failed"))
+    return "the Job has no Pods" if _needs_pods(job) and not has_started else ""
+
+
+def _needs_pods(job: Object) -> bool:
+    is_complete = (condition_of(job, "Complete") or {}).get("status") == "True"
+    return not (is_complete or job["spec"].get("suspend") or job["spec"].get("parallelism") == 0)
+
+
+def _check_pod_stays_up(pod: Object, uptime: UptimeObserver) -> str:
+    return check_pod(pod) or _check_uptime(pod, uptime)
 
 
 def _check_uptime(pod: Object, uptime: UptimeObserver) -> str:
@@ -146,6 +192,10 @@ def _available_replicas(workload: Object) -> int:
 
 def _is_pod(found: Object) -> bool:
     return (found.get("apiVersion"), found.get("kind")) == ("v1", "Pod")
+
+
+def _is_job(found: Object) -> bool:
+    return (found.get("apiVersion"), found.get("kind")) == ("batch/v1", "Job")
 
 
 def _is_workload(found: Object) -> bool:

@@ -18,6 +18,10 @@ if TYPE_CHECKING:
 FIXTURE_NAME = "kubus_cluster"
 NODE_TYPES = ("auto", "real", "simulated")
 REPORT_ATTRIBUTE = "kubus_nodes"  # of a test report, which pytest-xdist sends to the process that prints the summary
+SIMULATION_WARNING = (
+    "wait() passed, but the containers were only simulated, so nothing is known about the application; "
+    "`--kubus-nodes real` runs them"
+)
 _ANNOUNCED_NODES = pytest.StashKey[str]()
 _STARTED_NODES = pytest.StashKey[str]()
 _CLUSTERS = pytest.StashKey["_ClusterManager"]()  # of a test that has received a cluster
@@ -212,14 +216,29 @@ def kubus_cluster(_kubus_clusters: _ClusterManager, request: pytest.FixtureReque
 def pytest_runtest_makereport(
     item: pytest.Item, call: pytest.CallInfo[None]
 ) -> Generator[None, pytest.TestReport, pytest.TestReport]:
-    """Add the cluster's diagnostics to the report of a failed test."""
+    """Add the cluster's diagnostics to the report of a failed test, and qualify a pass on simulated nodes."""
     report = yield
     clusters = item.stash.get(_CLUSTERS, None)
     if clusters is None:
         return report
     if nodes := item.config.stash.get(_STARTED_NODES, ""):
         setattr(report, REPORT_ATTRIBUTE, nodes)
+    if report.when == "call" and report.passed and clusters.cluster is not None:
+        _warn_about_simulated_containers(item, clusters.cluster)
     if report.failed and clusters.cluster is not None:  # the teardown of the last test stops the cluster
         parts = (nodes and f"The cluster has {nodes}.", clusters.cluster.picture())
         report.sections.append(("the cluster", "\n\n".join(filter(None, parts))))
     return report
+
+
+def _warn_about_simulated_containers(item: pytest.Item, cluster: "Cluster") -> None:
+    from kubus.harness.wait_loop import is_only_simulated
+
+    if any(map(is_only_simulated, cluster.verdicts)):
+        try:
+            warnings.warn_explicit(SIMULATION_WARNING, pytest.PytestWarning, "kubus", 0)
+        except pytest.PytestWarning as warning:  # the test has passed, so `-W error` must not abort the session
+            message = warnings.WarningMessage(warning, type(warning), "kubus", 0)
+            item.ihook.pytest_warning_recorded.call_historic(
+                kwargs={"warning_message": message, "when": "runtest", "nodeid": item.nodeid, "location": None}
+            )

@@ -11,6 +11,7 @@ from typing import Any
 
 import pytest
 
+import kubus
 from kubus.bus import Unavailable
 from kubus.harness import failure_report
 from kubus.harness.pod_access import SimulatedNodeError
@@ -136,6 +137,8 @@ def test_wait_for_conditions_predicates_and_deletion(cluster: Cluster) -> None:
     _, made, web = cluster.apply([CRD, widget("a", status={"conditions": conditions}), pod("web")])
     assert cluster.wait("pods", "web", "Ready")["status"]["phase"] == "Running"
     assert cluster.wait(30) is None and cluster.wait(limit_s=30) is None
+    assert "has 1 container that Kubus only simulated" in str(cluster.verdicts[-1])
+    assert cluster.wait(web, condition=lambda found: cluster.objects("nodes")), "a predicate can use the cluster"
     assert cluster.wait(made, condition="ready=false") == cluster.wait("widgets.example.com", "a", lambda found: True)
     assert cluster.wait(CRD, condition="Established")["kind"] == "CustomResourceDefinition"
     for condition, seen in (
@@ -186,6 +189,19 @@ def test_resources_are_named_as_in_kubectl(cluster: Cluster) -> None:
     assert cluster.wait("po", "web") and cluster.logs("po/web") == ""
     with pytest.raises(ValueError, match="expected a Pod's name"):
         cluster.logs("gd/a")
+
+
+@pytest.mark.processes
+def test_a_timeout_has_the_problem_and_the_output_of_an_operator(cluster: Cluster) -> None:
+    cluster.apply([CRD, widget("a")])
+    denied = problem(cluster, "widgets.example.com at the cluster scope")
+    with (cluster.data_dir / "logs" / "widgets@w1.log").open("a") as log:
+        print("its last words", file=log)
+    with pytest.raises(kubus.WaitError, match="(?s)nothing to wait for.*its last words") as timeout:
+        cluster.wait(0)
+    verdict = timeout.value.verdict
+    assert verdict.outcome == "inconclusive" and f"widgets@w1: {denied}" in verdict.reasons
+    assert "its last words" in verdict.output
 
 
 @pytest.mark.processes

@@ -3,43 +3,25 @@
 import pytest
 
 from kubus.api.meta import rfc3339
-from kubus.harness import waiting
+from kubus.harness import uptime, waiting
 from kubus.harness.cluster import Cluster
 from kubus.harness.uptime import MIN_UPTIME_S, UptimeObserver
 from kubus.simulation.world.process import EPOCH_S
+from tests.python.workloads import CRASHES, KINDS, apply, workload
 from tests.real_tier import need_real
 
-KINDS = {kind: (version, resource) for (version, kind), resource in waiting.WORKLOAD_RESOURCES.items()}
-CRASHES = {"simulated.kubus.dev/exit-code": "3", "simulated.kubus.dev/run-seconds": "0.5"}
 POLL_S = 0.1
 
 
-def workload(kind, name="web", annotations=None, script="sleep 1000", **spec):
-    labels = {"app": name}
-    container = {"name": "c", "image": "kubus.local/toolbox:latest", "command": ["sh", "-c", script]}
-    template = {"metadata": {"labels": labels, "annotations": annotations or {}}, "spec": {"containers": [container]}}
-    selector = labels if kind == "ReplicationController" else {"matchLabels": labels}
-    return {
-        "apiVersion": KINDS[kind][0],
-        "kind": kind,
-        "metadata": {"name": name, "namespace": "default"},
-        "spec": {"selector": selector, "template": template} | spec,
-    }
-
-
-def apply(cluster, obj):
-    cluster.run(cluster.api.apply(KINDS[obj["kind"]][1], obj))
-
-
-def poll(cluster, kind, condition=None, *, real=False, limit_s=5):
+def poll(cluster, kind, condition=None, *, limit_s=5):
     """Poll as `wait` does, in virtual time. Return the seconds that this took, and each reason to keep waiting."""
-    uptime = UptimeObserver(real=real, monotonic=lambda: cluster.now_s, wall=lambda: EPOCH_S + cluster.now_s)
+    observer = UptimeObserver(monotonic=lambda: cluster.now_s, wall=lambda: EPOCH_S + cluster.now_s)
 
     async def check():
         if kind is None:
-            return "\n".join(await waiting.unready_workloads(cluster.api, uptime))
+            return "\n".join(waiting.describe_unready(*await waiting.list_workloads(cluster.api), observer))
         found = await cluster.api.get(KINDS[kind][1], "web", "default")
-        return await waiting.check_object(cluster.api, found, condition, uptime)
+        return await waiting.check_object(cluster.api, found, condition, observer)
 
     start_s, reasons = cluster.now_s, []
     while cluster.now_s - start_s < limit_s and (reason := cluster.run(check())):
@@ -77,12 +59,13 @@ def test_a_container_that_is_ready_only_until_it_crashes_is_not_accepted(in_proc
 
 
 @pytest.mark.parametrize("kind", ["Deployment", None])
-def test_only_new_containers_that_can_exit_are_observed(in_process_cluster, kind):
+def test_only_new_containers_that_can_exit_are_observed(in_process_cluster, kind, monkeypatch):
     apply(in_process_cluster, workload("Deployment"))
     assert poll(in_process_cluster, kind)[0] < 1
-    assert 1 < poll(in_process_cluster, kind, real=True)[0] < MIN_UPTIME_S + 2 * POLL_S
+    monkeypatch.setattr(uptime, "is_simulated", lambda pod: False)
+    assert 1 < poll(in_process_cluster, kind)[0] < MIN_UPTIME_S + 2 * POLL_S
     in_process_cluster.advance(1)
-    assert poll(in_process_cluster, kind, real=True)[1] == ""
+    assert poll(in_process_cluster, kind)[1] == ""
 
 
 def running_pod(started_s, restarts=0, previous=None):
@@ -96,15 +79,20 @@ def running_pod(started_s, restarts=0, previous=None):
 
 def test_a_restart_begins_a_new_observation_even_if_the_clock_of_the_cluster_is_ahead():
     times_s = iter([0, 1.5, 3, 3.5])
-    uptime = UptimeObserver(real=True, monotonic=lambda: next(times_s), wall=lambda: 0)
-    assert [not uptime.check(running_pod(86_400, restarts)) for restarts in (0, 1, 1, 1)] == [False, False, False, True]
+    observer = UptimeObserver(monotonic=lambda: next(times_s), wall=lambda: 0)
+    assert [not observer.check(running_pod(86_400, restarts)) for restarts in (0, 1, 1, 1)] == [
+        False,
+        False,
+        False,
+        True,
+    ]
 
 
 @pytest.mark.parametrize(("code", "run_s", "accepted"), [(3, 5, False), (3, 1, True), (0, 5, True), (137, 60, True)])
 def test_a_container_must_outlive_a_previous_run_that_failed_early(code, run_s, accepted):
     previous = {"exitCode": code, "startedAt": rfc3339(100), "finishedAt": rfc3339(100 + run_s)}
-    uptime = UptimeObserver(real=True, monotonic=lambda: 0, wall=lambda: 205)
-    assert (uptime.check(running_pod(200, 1, previous)) == "") == accepted
+    observer = UptimeObserver(monotonic=lambda: 0, wall=lambda: 205)
+    assert (observer.check(running_pod(200, 1, previous)) == "") == accepted
 
 
 @pytest.mark.real
@@ -114,6 +102,7 @@ def test_a_deployment_that_cannot_start_fails_with_its_last_output():
     cluster = Cluster(real=True)
     try:
         cluster.wait(*cluster.apply(workload("Deployment", "healthy")))
+        assert cluster.verdicts[-1].evidence.work == ("exists", "has 1 container that stayed up for 2 s")
         [broken] = cluster.apply(workload("Deployment", script="echo no $((1 + 1)) databases; exit 3"))
         with pytest.raises(AssertionError, match="waiting for deployments.apps.* default/web"):
             cluster.wait(broken, limit_s=3)
@@ -126,5 +115,6 @@ def test_a_deployment_that_cannot_start_fails_with_its_last_output():
         for target in (broken, None):
             with pytest.raises(AssertionError, match=r"(?s)exited with status 3.*Log of Pod .*\n  no 2 databases"):
                 cluster.wait(target, limit_s=0)
+            assert cluster.verdicts[-1].outcome == "failed" and "no 2 databases" in cluster.verdicts[-1].output
     finally:
         cluster.end()

@@ -1,0 +1,166 @@
+"""`Cluster.wait`: polls until a condition is met, and reports a verdict.
+
+A pass states what was observed. With nothing to wait for, or without an answer from the API server, the result is
+inconclusive. Any other timeout is a failure.
+"""
+
+import asyncio
+import logging
+from collections.abc import Awaitable, Callable, Mapping
+from functools import partial
+from http import HTTPStatus
+from typing import Any, NamedTuple
+
+from kubus.api.client import ApiClient
+from kubus.api.errors import ApiError
+from kubus.bus.errors import BusError
+from kubus.cluster.client.manifests import discover_resource, parse_manifest
+from kubus.harness import failure_report, waiting
+from kubus.harness.resource_names import request_resource
+from kubus.harness.uptime import UptimeObserver
+from kubus.runtime.objects import Object
+from kubus.verdict import Evidence, Verdict, decide
+
+DEFAULT_WAIT_TIMEOUT_S = 60.0
+POLL_INTERVAL_RANGE_S = (0.0125, 0.1)  # initial and maximum; backing off leaves CPU time for the cluster
+MAX_LISTED_WORKLOADS = 10  # in the message of a timeout
+NOTHING_TO_WAIT_FOR = "there is nothing to wait for, because no Pod exists and no workload asks for one"
+
+logger = logging.getLogger("kubus")
+
+
+class WaitError(AssertionError):
+    """`wait` has timed out. `verdict` has the causes and the last output of the subject."""
+
+    verdict: Verdict
+
+
+class _Observation(NamedTuple):
+    """The result of one check. Only `work` without a `reason` to keep waiting is a pass."""
+
+    reason: str = ""
+    found: Object | None = None
+    work: tuple[str, ...] = ()
+    is_conclusive: bool = True
+
+
+class Waiter:
+    """One call of `wait`. `describe_actors` reads the state of the custom actors, which often explains a timeout."""
+
+    def __init__(
+        self,
+        api: ApiClient,
+        uptime: UptimeObserver,
+        describe_actors: Callable[[], Awaitable[failure_report.Sections]],
+        on_verdict: Callable[[Verdict], None],
+    ) -> None:
+        self._api, self._uptime = api, uptime
+        self._describe_actors, self._on_verdict = describe_actors, on_verdict
+
+    async def wait(
+        self,
+        target: str | Mapping[str, Any] | float | None = None,
+        name: str | None = None,
+        condition: waiting.Condition = None,
+        *,
+        namespace: str | None = "default",
+        deleted: bool = False,
+        limit_s: float = DEFAULT_WAIT_TIMEOUT_S,
+    ) -> Object | None:
+        if target is None or isinstance(target, int | float):
+            if name is not None or condition is not None or deleted or namespace != "default":
+                raise TypeError("a name, condition or namespace needs an object or a resource as the first argument")
+            limit_s = limit_s if target is None else target
+            return await self._poll(self._check_workloads, "", "all workloads to be ready", limit_s)
+        goal = waiting.describe_condition(condition, deleted=deleted)
+        uid = None
+        if isinstance(target, Mapping) and name is None:
+            (obj,) = parse_manifest(target)
+            name, uid = obj["metadata"]["name"], obj["metadata"].get("uid")
+            resource, is_namespaced = await discover_resource(self._api, obj, limit_s)
+            namespace = (obj["metadata"].get("namespace") or namespace) if is_namespaced else None
+        elif isinstance(target, str) and isinstance(name, str) and name:
+            resource = target
+        else:
+            raise TypeError("expected wait(resource, name, condition) or wait(object, condition=condition)")
+        subject = f"{resource} {'/'.join(filter(None, (namespace, name)))}"
+        check = partial(self._check_object, resource, name, namespace, condition, deleted, uid)
+        return await self._poll(check, subject, f"{subject} {goal}", limit_s)
+
+    async def _poll(
+        self, check: Callable[[], Awaitable[_Observation]], subject: str, goal: str, limit_s: float
+    ) -> Object | None:
+        """Repeat a check until it passes, and return the object that it has read. No `subject` means all workloads."""
+        loop = asyncio.get_running_loop()
+        deadline, pause_s = loop.time() + limit_s, POLL_INTERVAL_RANGE_S[0]
+        while True:
+            try:
+                seen = await check()
+            except (ApiError, BusError) as error:
+                seen = _Observation(f"the last request failed: {error}", is_conclusive=False)
+            evidence = Evidence(subject or "the cluster", seen.work, faults=None)
+            if not seen.reason:
+                self._on_verdict(verdict := decide(evidence))
+                logger.log(logging.WARNING if is_only_simulated(verdict) else logging.INFO, "wait %s", verdict)
+                return seen.found
+            if loop.time() >= deadline:
+                break
+            await asyncio.sleep(pause_s)
+            pause_s = min(2 * pause_s, POLL_INTERVAL_RANGE_S[1])
+        report = await self._describe_timeout(seen, all_pods=not subject)
+        timeout = WaitError(f"timed out after {limit_s:g} s waiting for {goal}: {report.text}")
+        failures = report.causes if seen.is_conclusive else ()
+        timeout.verdict = decide(evidence, failures=failures, doubts=report.causes, output=report.output)
+        self._on_verdict(timeout.verdict)
+        raise timeout
+
+    async def _describe_timeout(self, seen: _Observation, *, all_pods: bool) -> failure_report.TimeoutReport:
+        actors = await self._describe_actors()
+        try:
+            return await failure_report.describe_timeout(self._api, seen.reason, seen.found, actors, all_pods=all_pods)
+        except (ApiError, BusError, TimeoutError) as error:
+            omitted = f"the last state is omitted, because the Secrets to redact could not be read: {error}"
+            reason = seen.reason if seen.found is None else omitted
+            return failure_report.TimeoutReport(reason, (reason,), "")
+
+    async def _check_workloads(self) -> _Observation:
+        workloads, pods = await waiting.list_workloads(self._api)
+        if lines := waiting.describe_unready(workloads, pods, self._uptime):
+            return _Observation("".join(f"\n{line}" for line in lines[:MAX_LISTED_WORKLOADS]))
+        work = waiting.describe_containers(pods, self._uptime)
+        return _Observation(work=work) if work else _Observation(NOTHING_TO_WAIT_FOR, is_conclusive=False)
+
+    async def _check_object(
+        self,
+        resource: str,
+        name: str,
+        namespace: str | None,
+        condition: waiting.Condition,
+        deleted: bool,
+        uid: str | None,
+    ) -> _Observation:
+        is_deleted = _Observation(work=("does not exist",))
+        try:
+            found: Object = await request_resource(
+                self._api, resource, namespace, lambda served, scope: self._api.get(served, name, scope)
+            )
+        except ApiError as error:
+            if error.code != HTTPStatus.NOT_FOUND:
+                raise
+            if error.details.get("name") != name:  # otherwise a misspelled resource would count as a deletion
+                return _Observation(waiting.UNKNOWN_RESOURCE_MESSAGE, is_conclusive=False)
+            return is_deleted if deleted else _Observation("the object does not exist")
+        if deleted:
+            is_same = uid in (None, found["metadata"]["uid"])
+            return _Observation("the object still exists", found) if is_same else is_deleted
+        if reason := await waiting.check_object(self._api, found, condition, self._uptime):
+            return _Observation(reason, found)
+        if condition is None and found["kind"] == "DaemonSet" and not found["status"].get("desiredNumberScheduled"):
+            return _Observation("no node is eligible for its Pods", found, is_conclusive=False)
+        containers = waiting.describe_containers(await waiting.pods_of(self._api, found), self._uptime)
+        return _Observation("", found, (waiting.describe_met_condition(condition), *containers))
+
+
+def is_only_simulated(verdict: Verdict) -> bool:
+    """Return whether a pass relies on containers that did not run."""
+    return verdict.passed and any(phrase.endswith(waiting.SIMULATION_NOTICE) for phrase in verdict.evidence.work)
