@@ -104,7 +104,18 @@ class BlockingClient:
         return await work(client)
 
     def _run_coroutine(self, work: Coroutine[Any, Any, Result]) -> Result:
-        return self._run_outside_loop(lambda: self._runner.run(work))
+        tasks: list[asyncio.Task[Any]] = []
+
+        async def run_as_known_task() -> Result:
+            tasks.extend(filter(None, [asyncio.current_task()]))
+            return await work
+
+        try:
+            return self._run_outside_loop(lambda: self._runner.run(run_as_known_task()))
+        except KeyboardInterrupt:  # as in a notebook; a call that went on in the other thread would block the next one
+            for task in tasks:
+                task.get_loop().call_soon_threadsafe(task.cancel)
+            raise
 
     def _run_outside_loop(self, step: Callable[[], Result]) -> Result:
         """Run a function that uses the private event loop, in a thread that has no other loop running."""
