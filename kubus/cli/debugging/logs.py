@@ -1,5 +1,6 @@
 """`kubus logs`: print an actor's log file. The cluster does not have to be running."""
 
+import json
 import os
 import sys
 import time
@@ -13,6 +14,7 @@ from kubus.cli.parameter_types import ACTOR_NAME
 from kubus.cli.shared_options import data_dir_option, fail
 
 POLL_INTERVAL_S = 0.1  # interval for polling a followed file
+LEVEL_COLORS = {"debug": "blue", "info": "green", "warning": "yellow", "error": "red", "critical": "red"}
 
 
 @click.command("logs")
@@ -23,7 +25,8 @@ POLL_INTERVAL_S = 0.1  # interval for polling a followed file
 def command(actor: str, data_dir: Path, follow: bool, tail: int | None) -> None:
     """Print the log of an actor.
 
-    ACTOR is a name such as state@m1, containerd@w1, supervisor, or a role that only one actor has.
+    ACTOR is a name such as state@m1, containerd@w1, supervisor, or a role that only one actor has. A terminal shows
+    each entry with its time in UTC, its level and its fields. A pipe or a file receives the JSON lines of the log.
     """
     from kubus.cli.running_cluster import find_actor
 
@@ -44,10 +47,42 @@ def command(actor: str, data_dir: Path, follow: bool, tail: int | None) -> None:
 
 
 def _print_lines(lines: Iterable[bytes]) -> None:
-    out = sys.stdout.buffer
+    out, is_terminal = sys.stdout.buffer, sys.stdout.isatty()
     for line in lines:
+        if is_terminal:
+            text = format_entry(line.decode(errors="replace").rstrip("\r\n"))
+            line = f"{click.unstyle(text) if os.environ.get('NO_COLOR') else text}\n".encode()
         out.write(line)
     out.flush()
+
+
+def format_entry(line: str) -> str:
+    """Return a line of a log for a terminal. Values of several lines, such as tracebacks, follow it indented."""
+    try:
+        fields = json.loads(line)
+        timestamp, level, event = (str(fields.pop(key)) for key in ("timestamp", "level", "event"))
+    except (ValueError, LookupError, TypeError, AttributeError, RecursionError):  # the output of another program
+        return _escape(line)
+    fields.pop("actor", None)
+    words = [
+        click.style(_escape(timestamp[:23].replace("T", " ")), dim=True),
+        click.style(_escape(level).ljust(7), fg=LEVEL_COLORS.get(level)),
+        click.style(_escape(event), bold=True),
+    ]
+    below = []
+    for key, value in fields.items():
+        if isinstance(value, str) and "\n" in value:
+            below += [f"  {_escape(key)}:", *(f"    {_escape(each)}" for each in value.rstrip("\n").split("\n"))]
+        else:
+            is_one_word = isinstance(value, str) and value.split() == [value]
+            text = value if is_one_word else json.dumps(value, ensure_ascii=False)
+            words.append(click.style(f"{_escape(key)}=", dim=True) + _escape(text))
+    return "\n".join([" ".join(words), *below])
+
+
+def _escape(text: str) -> str:
+    """Show control characters instead of letting them act. A log can quote what any client or Pod has sent."""
+    return "".join(char if char.isprintable() else ascii(char)[1:-1] for char in text.expandtabs())
 
 
 def _rewind_if_truncated(descriptor: int) -> None:
