@@ -3,12 +3,13 @@
 Start a cluster with the command `kubus up --detach`, and use it with kubectl or any Kubernetes client. This package
 adds three ways to use it from Python.
 
-Control a running cluster. `connect` returns a `Cluster`, which calls, kills and observes actors:
+Control a cluster. `connect` returns a running `Cluster`, and `temporary_cluster` starts one. A `Cluster` reads and
+writes objects, and calls, kills and observes actors. `connect_async` returns its asyncio form.
 
     import kubus
 
     with kubus.connect() as cluster:
-        print(cluster.call("state@m1", "state.status")["revision"])
+        print(cluster.call("state@m1", "state.status")["leader"])
 
 Add a component, such as an operator. Subclass `Actor`, and list the class under a node's `actors` in the config. It
 reaches the Kubernetes API through `ApiClient`, `Informer` and `WorkQueue`:
@@ -30,7 +31,7 @@ A request that the Kubernetes API rejects raises `ApiError`. A failed call to an
 
 The names in `__all__` are stable across releases. So are `kubus.bus.Client`, the fixture, and `kubus.api_types`, which
 has the types of Kubernetes objects for use with `ResourceName`. Everything else is internal. In the repository, see
-docs/guides/python.md and docs/reference/python-api.md.
+docs/guides/bus-client.md, docs/guides/python.md and docs/reference/python-api.md.
 """
 
 import sys
@@ -40,8 +41,9 @@ _PLACES = {
     "Actor": "kubus.own_actor",
     "ApiClient": "kubus.api.client",
     "ApiError": "kubus.api.errors",
+    "AsyncCluster": "kubus.client.async_cluster",
     "BusError": "kubus.bus.errors",
-    "Cluster": "kubus.cluster.client.connection",
+    "Cluster": "kubus.client.cluster",
     "DeadlineExceeded": "kubus.bus.errors",
     "Hint": "kubus.bus.pubsub",
     "Informer": "kubus.runtime.informer",
@@ -50,11 +52,15 @@ _PLACES = {
     "Overloaded": "kubus.bus.errors",
     "RemoteError": "kubus.bus.errors",
     "ResourceName": "kubus.runtime.objects",
+    "TemporaryCluster": "kubus.harness.temporary",
     "Unavailable": "kubus.bus.errors",
-    "WaitError": "kubus.harness.wait_loop",
+    "WaitError": "kubus.client.wait_loop",
+    "WatchEvent": "kubus.client.watch",
     "WorkQueue": "kubus.runtime.workqueue",
-    "connect": "kubus.cluster.client.connection",
+    "connect": "kubus.client.cluster",
+    "connect_async": "kubus.client.async_cluster",
     "method": "kubus.own_actor",
+    "temporary_cluster": "kubus.harness.temporary",
 }
 __all__ = list(_PLACES)
 

@@ -8,7 +8,6 @@ import yaml
 import kubus
 from kubus.api.machine import state_inventory
 from kubus.cli.lifecycle.status import build_status_document
-from kubus.cluster.time_advance.client import settle
 from kubus.harness import network
 from kubus.harness.launched_cluster import STARTUP_TIMEOUT_S, CommandFailedError, LaunchedCluster
 from tests import installed, kubectl_get
@@ -71,7 +70,7 @@ class Cluster(LaunchedCluster):
     def settle(self) -> None:
         """Wait until a simulated cluster has finished its work."""
         with kubus.connect(self.data_dir) as running:
-            settle(running)
+            running.settle()
 
     def actor(self, name: str) -> dict[str, Any]:
         return next(actor for actor in self.status()["actors"] if actor["name"] == name)

@@ -21,7 +21,7 @@ import msgspec
 from kubus.api import config
 from kubus.bus.record import Request
 from kubus.cli.main import kubus
-from kubus.cluster.client import method_calls
+from kubus.cluster.client import method_calls, record_json
 from kubus.cluster.up.checks import ROLES
 from tests import feature_pages
 from tests.differential import intended
@@ -62,11 +62,12 @@ METHODS = """\
 # Bus methods
 
 This page lists the methods that each Kubus component serves on the internal message bus. Call a method with the command
-`kubus call ACTOR METHOD '{"field": value}'`, or from Python with `kubus.bus.Client`. [Bus protocol](wire.md) specifies
-the wire format.
+`kubus call ACTOR METHOD '{"field": value}'`, or [from Python](../guides/bus-client.md). [Bus protocol](wire.md)
+specifies the wire format.
 
 A *unary* method returns one response. A *stream* returns a sequence of records, and a *bidirectional stream* also
-accepts records from the client.
+accepts records from the client. The types have Python's syntax. In JSON, a record is an object, and `bytes` is a string
+or `{"base64": "..."}`. A field with a default is optional.
 """
 
 
@@ -180,15 +181,27 @@ def kind_of(request: type[Request]) -> str:
     return "bidirectional stream" if request.input is not None else "stream" if request.stream else "unary"
 
 
+def code_cell(texts: list[str]) -> str:
+    return ", ".join(f"`{text}`" for text in texts).replace("|", "\\|")
+
+
 def method_rows(title: str, found: dict[str, type[Request]]) -> str:
-    rows = []
+    """Return the table of a socket's methods, and that of the records in their parameters and replies."""
+    rows = ["| Method | Parameters | Reply | Type | Allowed roles | Description |", "|---|---|---|---|---|---|"]
     for name, request in sorted(found.items()):
-        fields = ", ".join(f"`{field.name}`" for field in msgspec.structs.fields(request))
-        about = inspect.cleandoc(request.__doc__ or "").split("\n\n")[0].replace("\n", " ").replace("|", "\\|")
+        fields, reply = (
+            code_cell(record_json.list_fields(request)),
+            code_cell([record_json.describe_type(request.reply)]),
+        )
+        accepts = f" of {code_cell([record_json.describe_type(request.input)])}" if request.input is not None else ""
+        about = method_calls.describe_method(request).description.replace("|", "\\|")
         callers = ", ".join(sorted(request.roles)).replace("*", "all")
-        rows.append(f"| `{name}` | {fields} | {kind_of(request)} | {callers} | {about} |")
-    header = "| Method | Parameters | Type | Allowed roles | Description |"
-    return "\n".join([f"\n## {title}\n", header, "|---|---|---|---|---|", *rows, ""])
+        rows.append(f"| `{name}` | {fields} | {reply} | {kind_of(request)}{accepts} | {callers} | {about} |")
+    records = record_json.records_in(kind for each in found.values() for kind in method_calls.types_of_method(each))
+    assert len({record.__name__ for record in records}) == len(records), f"{title}: two records have the same name"
+    rows += ["", "| Record | Fields |", "|---|---|"]
+    rows += [f"| `{record.__name__}` | {code_cell(record_json.list_fields(record))} |" for record in records]
+    return "\n".join([f"\n## {title}\n", *rows, ""])
 
 
 def pages() -> dict[str, str]:

@@ -80,7 +80,7 @@ from kubus.api.manifest_yaml import ManifestLoader
 from kubus.testing import waiting
 print(waiting.__name__)
 """
-    assert python(tmp_path, INSTALLED, "-c", code) == "kubus.harness.waiting\n"
+    assert python(tmp_path, INSTALLED, "-c", code) == "kubus.client.waiting\n"
 
 
 def test_the_command_line_runs_under_its_former_name(tmp_path):

@@ -65,7 +65,7 @@ def wrong_with(command: str) -> str:
     except click.UsageError as error:
         return "" if LEFT_OPEN.search(error.format_message()) else error.format_message()
     actor, method = params.get("actor"), params.get("method")
-    if words[0] != "call" or not method_calls.is_builtin_role(role := str(actor).partition("@")[0]):
+    if words[0] != "call" or method is None or not method_calls.is_builtin_role(role := str(actor).partition("@")[0]):
         return ""
     answered = method_calls.control_methods() | method_calls.key_methods() | method_calls.role_methods(role)
     return "" if method in answered else f"{role} has no method {method}"

@@ -1,5 +1,7 @@
 """Check that the generated reference pages match the code."""
 
+import re
+
 import pytest
 
 from tests import feature_pages
@@ -26,3 +28,12 @@ def test_limitations_page_lists_the_gates():
 def test_agreement_page_lists_the_upstream_bugs():
     page = AGREEMENT.read_text()
     assert page == intended.with_section(page), "regenerate it: python -m tests.reference"
+
+
+def test_every_record_in_the_types_of_a_method_is_defined():
+    sections = pages()["methods.md"].split("\n## ")[1:]
+    assert "`KeyValue` | `key: bytes`" in "".join(sections)
+    for section in sections:
+        rows = [line.split(" | ") for line in section.splitlines() if line.startswith("| `")]
+        types = re.sub(r'"[^"]*"', "", " ".join(cell for row in rows for cell in row[1:3]))
+        assert set(re.findall(r"\b[A-Z]\w+", types)) - {"Any", "None"} <= {row[0].strip("|` ") for row in rows}

@@ -36,3 +36,25 @@ async def plain_names_give_untyped_objects(actor: kubus.Actor) -> None:
     assert_type(await actor.api.list("pods"), dict[str, Any])
     assert_type(await actor.api.create("pods", {"metadata": {"name": "a"}}), dict[str, Any])
     assert_type(actor.informer("pods").get("default/a"), dict[str, Any] | None)
+
+
+def cluster_returns_the_type_of_the_resource(cluster: kubus.Cluster) -> None:
+    assert_type(cluster.get(PODS, "a"), Pod)
+    assert_type(cluster.objects(PODS), list[Pod])
+    assert_type(cluster.create(PODS, Pod(metadata={"name": "a"})), Pod)
+    assert_type(cluster.patch(PODS, "a", {}), Pod)
+    assert_type(next(cluster.watch(PODS)).object, Pod)
+    assert_type(cluster.get("pods", "a"), dict[str, Any])
+    assert_type(cluster.objects("pods"), list[dict[str, Any]])
+    assert_type(cluster.patch("pods", "a", {}), dict[str, Any])
+    assert_type(cluster.create("pods", {"metadata": {"name": "a"}}), dict[str, Any])
+    assert_type(next(cluster.watch("pods")).object, dict[str, Any])
+    cluster.wait("pods", "a", lambda pod: pod["anything"])
+    cluster.wait(PODS, "a", lambda pod: pod["status"]["phse"])  # type: ignore[typeddict-item]
+    cluster.logs("a", tail="1")  # type: ignore[arg-type]
+
+
+async def asyncio_form_has_the_same_types(cluster: kubus.AsyncCluster) -> None:
+    assert_type(await cluster.get(PODS, "a"), Pod)
+    async for event in cluster.watch(PODS):
+        assert_type(event.object, Pod)

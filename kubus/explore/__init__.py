@@ -12,7 +12,6 @@ pod_proxy    responds to the operator's HTTP requests to simulated Pods
 operators    starts and kills the operator under test
 processes    finds the processes of an operator, and whether they are working
 testbed      a cluster that is prepared for many runs
-guardian     removes clusters and processes after a SIGKILL of the exploration
 run          one run of the scenario, with or without a fault
 observer     follows the API server's recording, and measures for how long the cluster has been quiet
 faults       the names of faults, and the choice of faults from fault-free runs

@@ -20,13 +20,13 @@ from kubus.bus import BusError, RemoteError
 from kubus.cluster.client.method_calls import find_actor
 from kubus.containerd.container_processes import container_pids
 from kubus.containerd.paths import containerd_paths
-from kubus.explore.guardian import Guardian, guard_process_group
 from kubus.explore.pod_proxy import PodProxy
 from kubus.explore.processes import Descendants
 from kubus.explore.scenario import ExplorationError
 from kubus.explore.stand_in.installation import Installation
 from kubus.harness.clean_state import kill_pod_processes
 from kubus.harness.cluster import Cluster
+from kubus.harness.guardian import Guardian, guard_process_group
 from kubus.harness.launched_cluster import eventually
 from kubus.runtime.user_files.documents import LARGE_SETTINGS, read_settings
 from kubus.runtime.user_files.writing import dump_yaml

@@ -19,9 +19,9 @@ from kubus.actors.kubelet.messages import ExecResponse, HttpResponse
 from kubus.api.errors import ApiError
 from kubus.api.meta import Object
 from kubus.cluster.client.manifests import parse_manifest
-from kubus.explore.guardian import guard_process_group
 from kubus.explore.states import Difference
 from kubus.harness.cluster import Cluster
+from kubus.harness.guardian import guard_process_group
 from kubus.runtime.user_files.documents import MANIFESTS, Document, KeyPath, Rules, parse_document
 from kubus.runtime.user_files.files import UserFileError, base_directory, decode_text, log_warning, read_bytes, shorten
 from kubus.thread_safety import prepared

@@ -16,7 +16,6 @@ from kubus.api.config import ClusterConfig
 from kubus.api.errors import ApiError
 from kubus.api.meta import Object
 from kubus.bus import Client, Request
-from kubus.explore.guardian import Guardian
 from kubus.explore.operators import CLASS_ROLE, OperatorSpec
 from kubus.explore.pod_proxy import PodProxy
 from kubus.explore.scenario import COMMAND_TIMEOUT_S, Action, ActionError, ExplorationError, Scenario
@@ -55,32 +54,13 @@ def split_definitions(setup: Sequence[Action]) -> tuple[list[Object], Sequence[A
     return definitions, list(itertools.dropwhile(only_defines, setup))  # any other action may change a CRD
 
 
-class _GuardedCluster(Cluster):
-    """A cluster that is also removed if this process is killed."""
-
-    def __init__(self, *, real: bool, config: Path) -> None:
-        super().__init__(real=real, config=config)
-        launched = self._launched
-        commands = [
-            launched.inside(launched.command("down", "--purge")),
-            ["rm", "-f", str(launched.config)],
-        ]
-        if launched.namespace:
-            commands.append(["ip", "netns", "del", launched.namespace])
-        self._guardian = Guardian(*commands, environment=launched.environment())
-
-    def end(self) -> None:
-        with contextlib.closing(self._guardian):
-            super().end()
-
-
 def start_cluster(config: ClusterConfig, *, real: bool) -> Cluster:
     """Start a temporary cluster. Raises ExplorationError."""
     with tempfile.NamedTemporaryFile(suffix=".yaml") as file:
         file.write(msgspec.json.encode(config))
         file.flush()
         try:
-            return _GuardedCluster(real=real, config=Path(file.name))
+            return Cluster(real=real, config=Path(file.name))
         except CommandFailedError as error:
             raise ExplorationError(f"cannot start a cluster: {error}") from error
 

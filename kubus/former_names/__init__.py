@@ -50,13 +50,13 @@ RENAMED_MODULES = {
     "kubus.cel.library.authorizing": "kubus.cel.library.authorization",
     "kubus.cel.library.declaring": "kubus.cel.library.declarations",
     "kubus.testing.clean_state": "kubus.harness.clean_state",
-    "kubus.testing.failure_report": "kubus.harness.failure_report",
+    "kubus.testing.failure_report": "kubus.client.failure_report",
     "kubus.testing.launched_cluster": "kubus.harness.launched_cluster",
     "kubus.testing.network": "kubus.harness.network",
-    "kubus.testing.pod_access": "kubus.harness.pod_access",
-    "kubus.testing.redaction": "kubus.harness.redaction",
-    "kubus.testing.resource_names": "kubus.harness.resource_names",
-    "kubus.testing.waiting": "kubus.harness.waiting",
+    "kubus.testing.pod_access": "kubus.client.pod_access",
+    "kubus.testing.redaction": "kubus.client.redaction",
+    "kubus.testing.resource_names": "kubus.client.resource_names",
+    "kubus.testing.waiting": "kubus.client.waiting",
 }
 MODULES_TURNED_PACKAGES = {"actors.api.client": "kubus.api.client.api_client"}  # the current name is a package
 

@@ -1,15 +1,10 @@
-"""Temporary clusters, for the pytest plugin, fault exploration and `kubus doctor`.
+"""Temporary clusters, for scripts, the pytest plugin, fault exploration and `kubus doctor`.
 
-cluster           a running cluster with its Kubernetes API
-wait_loop         `wait` and its verdict
-waiting           the conditions of `wait`
-uptime            the evidence that a ready Pod stays up
-resource_names    resolves names such as `deploy` through API discovery
-pod_access        logs, exec and port forwarding
-failure_report    describes the cluster in the report of a failed test
-redaction         keeps Secret values out of test output
+temporary         a `kubus.Cluster` that is started and removed by its program
+cluster           a temporary cluster for tests, with a baseline and diagnostics
 clean_state       resets the running cluster between tests
 launched_cluster  starts and purges a cluster through the command line
+guardian          removes clusters and processes after the death of their program
 network           a network namespace for a cluster that runs containers
 pull_proxy        lets the nodes in that namespace pull images
 """

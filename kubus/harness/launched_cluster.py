@@ -8,7 +8,6 @@ import contextlib
 import json
 import os
 import subprocess
-import sys
 import tempfile
 import time
 from collections.abc import Callable
@@ -17,18 +16,13 @@ from pathlib import Path
 from typing import Any
 
 from kubus.bus.errors import BusError
+from kubus.client.commands import COMMAND_LINE, COMMAND_TIMEOUT_S, CommandFailedError, environment_for
 from kubus.harness.network import Namespace
 from kubus.runtime.system import deletion
 
 STARTUP_TIMEOUT_S = 180.0  # includes a possible installation with apt
 PURGE_TIMEOUT_S = 90.0
-COMMAND_TIMEOUT_S = 60.0
 POLL_S = 0.1
-COMMAND_LINE = (sys.executable, "-m", "kubus.cli.main")
-
-
-class CommandFailedError(AssertionError):
-    """A command exited with an unexpected status. The message contains its output."""
 
 
 class LaunchedCluster:
@@ -108,8 +102,7 @@ class LaunchedCluster:
 
     def environment(self) -> dict[str, str]:
         """Return the environment in which kubectl, kubus and `kubus.connect()` find the cluster."""
-        own = {"KUBUS_DATA_DIR": str(self.data_dir), "KUBECONFIG": str(self.data_dir / "kubeconfig"), "NO_COLOR": "1"}
-        return os.environ | own | {"PATH": f"{Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}"}
+        return environment_for(self.data_dir)
 
     def command(self, *words: str) -> list[str]:
         """Return the command line for `kubus WORDS`."""

@@ -232,7 +232,7 @@ def pytest_runtest_makereport(
 
 
 def _warn_about_simulated_containers(item: pytest.Item, cluster: "Cluster") -> None:
-    from kubus.harness.wait_loop import is_only_simulated
+    from kubus.client.wait_loop import is_only_simulated
 
     if any(map(is_only_simulated, cluster.verdicts)):
         try:

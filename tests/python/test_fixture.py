@@ -13,9 +13,9 @@ import pytest
 
 import kubus
 from kubus.bus import Unavailable
-from kubus.harness import failure_report
-from kubus.harness.pod_access import SimulatedNodeError
-from kubus.harness.redaction import Redactor
+from kubus.client import failure_report
+from kubus.client.pod_access import SimulatedNodeError
+from kubus.client.redaction import Redactor
 from kubus.testing.cluster import Cluster
 from tests import installed
 from tests.polling import eventually

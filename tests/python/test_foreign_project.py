@@ -24,17 +24,11 @@ from tests.pages import ROOT, examples
 
 FILE = re.compile(r"# (\S+\.\w+|\S+/Dockerfile)\n(.*)", re.S)
 MORE_TESTS = """
-import subprocess, sys
 import actors, configs, kubus, tests
 
 def test_imports_are_the_project_s_own():
     assert (actors.OWN, configs.OWN, tests.OWN) == (True, True, True)
     assert "site-packages" in kubus.__file__
-
-def test_the_script_runs(kubus_cluster):
-    command = [sys.executable, "script.py"]
-    done = subprocess.run(command, env=kubus_cluster.environment(), capture_output=True, text=True, timeout=30)
-    assert done.returncode == 0 and "kubelet@w1 serving" in done.stdout, done.stdout + done.stderr
 
 def test_the_operator_works(kubus_cluster):
     metadata = {"name": "sites"}
@@ -79,10 +73,10 @@ LIMIT_S = 900 if PYTHONS else 300  # with the installation of all that Kubus nee
 
 def blocks() -> dict[str, str]:
     """Return the files in python.md. `e2e/test_typed_examples.py` runs the page's one shell command."""
-    script, *others = examples("python.md")
+    others = examples("python.md")
     files = [found.groups() for each in others if (found := FILE.fullmatch(each))]
     assert len(files) == len(others) - 1, "an example does not say which file it is"
-    return {"script.py": script} | dict(files)
+    return dict(files)
 
 
 def readme_project() -> dict[str, str]:
@@ -155,7 +149,7 @@ def test_guide_examples_run_in_a_separate_project(python, place, ordinary):
     more = {f"{name}/__init__.py": "OWN = True\n" for name in ("actors", "configs", "tests")}
     project = files | more | {"actors/sites.py": operator, "tests/test_more.py": MORE_TESTS}
     said = said_of(python, place, project, ordinary=ordinary, status=1)
-    assert "1 failed, 10 passed" in said and "anew" not in said
+    assert "1 failed, 9 passed" in said and "anew" not in said
     assert "tests/test_app.py::test_app\n" in said and "the containers were only simulated" in said
     assert "the cluster" in said and "The cluster has simulated nodes" in said
 

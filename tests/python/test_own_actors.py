@@ -76,6 +76,9 @@ class Asking:
     def call(self, method, **arguments):
         return self._client.run(lambda client: self._of(client).call("greeter", method, arguments))
 
+    def methods(self):
+        return self._client.run(lambda client: self._of(client).list_methods("greeter"))
+
     def items(self, method, **arguments):
         return list(self._client.each(lambda client: self._of(client).stream("greeter", method, arguments)))
 
@@ -84,6 +87,12 @@ class Asking:
 def asking(tmp_path):
     with played(tmp_path, f"{__name__}:Greeter"), BlockingClient("cli@test") as client:
         yield Asking(client, tmp_path)
+
+
+def test_own_and_control_methods_are_listed(asking):
+    listed = {method.name: method for method in asking.methods()}
+    assert listed["greeter.count"][:3] == ("greeter.count", "(to: int)", True)
+    assert listed["control.health"].signature == "() -> Health" and "control.set_time" not in listed
 
 
 def test_methods_accept_and_return_plain_data(asking):

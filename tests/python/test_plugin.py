@@ -5,9 +5,9 @@ from unittest import mock
 
 import pytest
 
+from kubus.client.waiting import SIMULATION_NOTICE
 from kubus.cluster.client.manifests import parse_manifest
 from kubus.cluster.machine import runtime_choice
-from kubus.harness.waiting import SIMULATION_NOTICE
 from kubus.testing import plugin
 from kubus.verdict import Evidence, decide
 

@@ -21,7 +21,6 @@ from cryptography.hazmat.primitives.asymmetric import ec
 
 import kubus
 from kubus.api.meta import parse_time
-from kubus.cluster.time_advance.client import advance_time
 from kubus.runtime.cluster_time import OFFSET_FILE
 from kubus.testing.cluster import Cluster
 from tests import installed
@@ -289,7 +288,7 @@ def test_interrupted_and_concurrent_advances_leave_one_time(cluster):
 
     def advance_on_own_connection(seconds: float) -> datetime.datetime:
         with kubus.connect(cluster.data_dir) as connection:
-            return advance_time(connection, seconds, 300)
+            return connection.advance_time(seconds, timeout_s=300)
 
     with ThreadPoolExecutor() as threads:
         end = max(threads.map(advance_on_own_connection, [DAY, DAY]))

@@ -3,9 +3,9 @@
 import pytest
 
 from kubus.api.meta import rfc3339
-from kubus.harness import uptime, waiting
+from kubus.client import uptime, waiting
+from kubus.client.uptime import MIN_UPTIME_S, UptimeObserver
 from kubus.harness.cluster import Cluster
-from kubus.harness.uptime import MIN_UPTIME_S, UptimeObserver
 from kubus.simulation.world.process import EPOCH_S
 from tests.python.workloads import CRASHES, KINDS, apply, workload
 from tests.real_tier import need_real

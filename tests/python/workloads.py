@@ -1,6 +1,6 @@
 """Workloads for the tests of `wait`."""
 
-from kubus.harness import waiting
+from kubus.client import waiting
 
 KINDS = {kind: (version, resource) for (version, kind), resource in waiting.WORKLOAD_RESOURCES.items()}
 CRASHES = {"simulated.kubus.dev/exit-code": "3", "simulated.kubus.dev/run-seconds": "0.5"}

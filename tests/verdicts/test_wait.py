@@ -4,9 +4,9 @@ from functools import partial
 
 import pytest
 
-from kubus.harness.failure_report import describe_custom_actors
-from kubus.harness.uptime import UptimeObserver
-from kubus.harness.wait_loop import Waiter, WaitError, is_only_simulated
+from kubus.client.failure_report import describe_custom_actors
+from kubus.client.uptime import UptimeObserver
+from kubus.client.wait_loop import Waiter, WaitError, is_only_simulated
 from kubus.simulation.cluster import InProcessCluster
 from kubus.simulation.world.process import EPOCH_S
 from tests.python.workloads import CRASHES, apply, workload

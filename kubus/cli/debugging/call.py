@@ -2,6 +2,7 @@
 
 import json
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 import click
 
@@ -9,21 +10,26 @@ from kubus.cli.parameter_types import ACTOR_NAME
 from kubus.cli.shared_options import data_dir_option, echo_data, fail
 from kubus.cluster import exits
 
+if TYPE_CHECKING:
+    from kubus.cluster.client.method_calls import MethodInfo
+
 
 @click.command("call")
 @click.argument("actor", type=ACTOR_NAME)
-@click.argument("method")
+@click.argument("method", required=False, metavar="[METHOD]")
 @click.argument("argument", default="{}", metavar="[JSON]")
 @data_dir_option
 @click.option(
     "--timeout", type=click.FloatRange(0.001), default=10.0, show_default=True, help="Seconds to wait for the reply."
 )
-def command(actor: str, method: str, argument: str, data_dir: Path, timeout: float) -> None:
-    """Call a bus method of an actor.
+def command(actor: str, method: str | None, argument: str, data_dir: Path, timeout: float) -> None:
+    """Call a bus method of an actor, or list its methods.
 
-    Calls METHOD of ACTOR with the fields given in JSON, and prints the reply as JSON.
+    Calls METHOD of ACTOR with the fields given in JSON, and prints the reply as JSON. Without METHOD, lists the methods
+    that you can call, with the types of their parameters and replies.
 
     \b
+    kubus call state@m1
     kubus call state@m1 control.inspect
     kubus call state state.range '{"range": {"key": "/registry/pods/", "range_end": "/registry/pods0"}}'
     kubus call kubelet@w1 control.failpoint '{"name": "kubelet.status-written", "action": "crash"}'
@@ -40,9 +46,23 @@ def command(actor: str, method: str, argument: str, data_dir: Path, timeout: flo
     from kubus.cli.running_cluster import connect_to_cluster
 
     with connect_to_cluster(data_dir) as cluster:
+        if method is None:
+            _print_methods(cluster.methods(actor, timeout_s=timeout))
+            return
         indent = None if cluster.is_stream(actor, method) else 2
         try:
             for item in cluster.stream(actor, method, arguments, timeout_s=timeout):
                 echo_data(json.dumps(item, indent=indent, ensure_ascii=False))
         except KeyboardInterrupt:
             return
+
+
+def _print_methods(methods: list["MethodInfo"]) -> None:
+    for method in methods:
+        signature = "".join(filter(str.isprintable, method.name + method.signature))  # a custom actor controls it
+        echo_data(signature + " (stream)" * method.stream, bold=True)
+        if method.description:
+            echo_data(f"    {method.description}")
+    echo_data("\nRecords, which are JSON objects:")
+    for record in sorted({record for method in methods for record in method.records}):
+        echo_data(f"    {record}")

@@ -128,6 +128,7 @@ def command(
     from kubus.chaos.probe import InvalidProbeError
     from kubus.chaos.steady_state import NotSteady
     from kubus.cli.running_cluster import connect_to_cluster
+    from kubus.client.cluster import Cluster
 
     if replay is not None:
         options, omitted_probe = _plan_replay(replay, run_recorded_probe, probe, gap, probe_timeout)
@@ -144,7 +145,7 @@ def command(
     _install_signal_handlers()
     echo(f"seed {options['seed']}")
     try:
-        with connect_to_cluster(data_dir) as cluster:
+        with connect_to_cluster(data_dir), Cluster(data_dir) as cluster:
             found = cluster.chaos(**options, shrink=shrink, on_event=_print_event)
     except (InvalidFaultsError, InvalidProbeError) as error:
         fail(str(error), exits.USAGE)

@@ -43,10 +43,9 @@ def advance(duration: float, data_dir: Path, timeout: float) -> None:
     operator, do not follow.
     """
     from kubus.cli.running_cluster import connect_to_cluster
-    from kubus.cluster.time_advance.client import advance_time
 
     with connect_to_cluster(data_dir) as cluster, exit_on_error(ValueError, TimeoutError):
-        advance_time(cluster, duration, timeout)
+        cluster.advance_time(duration, timeout_s=timeout)
     _print_time(data_dir)
 
 

@@ -1,38 +1,54 @@
-"""`kubus.connect()` and `Cluster`, the handle to a running cluster. The command line uses them too.
+"""The bus-level connection to a running cluster, which the command line uses and `kubus.client` extends.
+
+Each operation is a coroutine of `AsyncConnection`. `Cluster` runs the same coroutines on a private event loop.
 
 Any user who can open the data directory can call and kill every actor. In a multi-machine cluster, the data directory
 of a control-plane machine has the keys to reach the actors on all machines.
 """
 
+import copy
+import datetime
 import getpass
 import os
 import signal as signals
 import socket
-from collections.abc import Callable, Iterator, Mapping, Sequence
+import threading
+from collections.abc import AsyncIterator, Callable, Coroutine, Iterator, Mapping
+from contextlib import ExitStack, closing
+from functools import cached_property, wraps
 from pathlib import Path
-from types import TracebackType
-from typing import TYPE_CHECKING, Any, Self
+from typing import TYPE_CHECKING, Any, Concatenate, ParamSpec, Self, TypeVar
 
+from kubus.api.supervisor_messages import ADVANCE_TIMEOUT_S, BAD_ADVANCE, NOT_QUIET
 from kubus.bus.address import Directory, ipc_endpoint
-from kubus.bus.blocking import BlockingClient
+from kubus.bus.blocking import SUBSCRIBE_TIMEOUT_S, BlockingClient
 from kubus.bus.client import Client
-from kubus.bus.pubsub import Hint
-from kubus.cluster.client.method_calls import CALL_TIMEOUT_S, NON_ACTOR_ROLE, MethodCaller, NotRunning, find_actor
+from kubus.bus.errors import RemoteError
+from kubus.bus.keys import Keyring
+from kubus.bus.pubsub import Hint, Subscriber
+from kubus.bus.transport import ZmqTransport
+from kubus.cluster.client.method_calls import (
+    CALL_TIMEOUT_S,
+    NON_ACTOR_ROLE,
+    MethodCaller,
+    MethodInfo,
+    NotRunning,
+    find_actor,
+)
 from kubus.cluster.named_clusters import DEFAULT_NAME, address_cluster, data_dir_for
-from kubus.runtime.supervisor import messages
 from kubus.runtime.supervisor.datadir import lock_holder_pid
-from kubus.runtime.supervisor.messages import ChildStatus, KillRequest, Status, StatusRequest
+from kubus.runtime.supervisor.messages import SUPERVISOR_NAME, ChildStatus, KillRequest, Status, StatusRequest
 from kubus.runtime.supervisor.rundir import find_run_dir
 
 if TYPE_CHECKING:
-    from kubus.chaos.observations import Event
-    from kubus.chaos.plan import ScheduledFault
-    from kubus.chaos.timeline import Timeline
     from kubus.cluster.history.revisions import History
 
+Parameters = ParamSpec("Parameters")
+Result = TypeVar("Result")
 
-class Cluster:
-    """A connection to a running cluster, as returned by `kubus.connect()`. Each call looks up its component."""
+
+class AsyncConnection:
+    """An asyncio connection to the actors of a running cluster. It connects to each actor on first use."""
 
     def __init__(self, data_dir: Path) -> None:
         self.data_dir = Path(os.path.abspath(data_dir))
@@ -40,11 +56,11 @@ class Cluster:
             message = f"no cluster is running in {self.data_dir}; start one with `kubus up`"
             raise NotRunning(address_cluster(message, self.data_dir))
         self._run_dir = find_run_dir(self.data_dir)
-        self._client = BlockingClient(default_sender_name())  # for the local supervisor
-        self._cached_actor_client: BlockingClient | None = None  # for all actors, with keys for those on other machines
-        self._caller: MethodCaller | None = None
+        self._supervisor = ipc_endpoint(self._run_dir, SUPERVISOR_NAME, "control")
+        self._opened = ExitStack()
+        self._supervisor_client = self._opened.enter_context(closing(Client(default_sender_name())))
 
-    def call(
+    async def call(
         self,
         actor: str,
         method: str,
@@ -59,10 +75,7 @@ class Cluster:
         Pass the arguments as keywords or as a mapping. `actor` may be a role if only one actor has it, and the method's
         role prefix may be omitted. Raises BusError.
         """
-        given = {**(arguments or {}), **more}
-        return self._actor_client.run(
-            lambda client: self._get_caller(client).call(actor, method, given, timeout_s=timeout_s)
-        )
+        return await self._caller.call(actor, method, {**(arguments or {}), **more}, timeout_s=timeout_s)
 
     def stream(
         self,
@@ -73,47 +86,54 @@ class Cluster:
         *,
         timeout_s: float = CALL_TIMEOUT_S,
         **more: Any,
-    ) -> Iterator[Any]:
+    ) -> AsyncIterator[Any]:
         """Yield the items of a streaming method until the iterator is closed. A unary method yields its one reply."""
-        given = {**(arguments or {}), **more}
-        return self._actor_client.each(
-            lambda client: self._get_caller(client).stream(actor, method, given, timeout_s=timeout_s)
-        )
+        return self._caller.stream(actor, method, {**(arguments or {}), **more}, timeout_s=timeout_s)
 
-    def is_stream(self, actor: str, method: str) -> bool:
+    async def is_stream(self, actor: str, method: str) -> bool:
         """Return whether a method streams its replies. Raises BusError."""
-        return self._actor_client.run(lambda client: self._get_caller(client).resolve_method(actor, method))[1].stream
+        return (await self._caller.resolve_method(actor, method))[1].stream
 
-    def kill(self, actor: str, signal: int | str = "KILL") -> int:
+    async def methods(self, actor: str, *, timeout_s: float = CALL_TIMEOUT_S) -> list[MethodInfo]:
+        """Return the methods of an actor that `call` and `stream` may use. Raises BusError."""
+        return await self._caller.list_methods(actor, timeout_s)
+
+    async def kill(self, actor: str, signal: int | str = "KILL") -> int:
         """Send a signal to an actor's process or a node's containerd, and return its PID.
 
         The supervisor restarts the process if it exits. Raises BusError, or ValueError for an invalid signal.
         """
         number = signal_number(signal)
-        name = find_actor(list(self.status()), actor)
-        return int(self._client.request(self._supervisor_endpoint, KillRequest(name, number)).pid)
+        name = find_actor(list(await self.status()), actor)
+        return int((await self._supervisor_client.request(self._supervisor, KillRequest(name, number))).pid)
 
-    def tap(self, topic: str = "") -> Iterator[Hint]:
-        """Yield the events that local actors publish under the prefix `topic`, until the iterator is closed.
+    async def tap(self, topic: str = "") -> AsyncIterator[Hint]:
+        """Subscribe to the events that local actors publish under the prefix `topic`, and return their iterator.
 
         Events published between this call and the first iteration are not lost.
         """
-        names = [
-            messages.SUPERVISOR_NAME,
-            *(name for name, actor in self.status().items() if actor.role != NON_ACTOR_ROLE),
-        ]
-        return self._client.hints([ipc_endpoint(self._run_dir, name, "events") for name in names], topic)
+        actors = (name for name, actor in (await self.status()).items() if actor.role != NON_ACTOR_ROLE)
+        endpoints = [ipc_endpoint(self._run_dir, name, "events") for name in (SUPERVISOR_NAME, *actors)]
+        subscriber = self._opened.enter_context(closing(Subscriber(endpoints, [topic])))
+        await subscriber.joined(SUBSCRIBE_TIMEOUT_S)
 
-    def status(self) -> dict[str, ChildStatus]:
+        async def receive() -> AsyncIterator[Hint]:
+            with closing(subscriber):
+                async for hint in subscriber:
+                    yield hint
+
+        return receive()
+
+    async def status(self) -> dict[str, ChildStatus]:
         """Return the status of each of the cluster's processes on this machine, by name."""
-        return {actor.name: actor for actor in self.full_status(memory=False).actors}
+        return {actor.name: actor for actor in (await self.full_status(memory=False)).actors}
 
-    def full_status(self, *, memory: bool = True) -> Status:
+    async def full_status(self, *, memory: bool = True) -> Status:
         """Return the status of the process supervisor and its children. With `memory`, also measure memory use."""
-        response: Status = self._client.request(self._supervisor_endpoint, StatusRequest(memory=memory))
+        response: Status = await self._supervisor_client.request(self._supervisor, StatusRequest(memory=memory))
         return response
 
-    def history(
+    async def history(
         self,
         resource: str,
         name: str,
@@ -130,95 +150,180 @@ class Cluster:
         from kubus.cluster.history.reader import object_history
 
         directory = load_actor_directory(self.data_dir, self._run_dir)
-        return self._actor_client.run(
-            lambda client: object_history(
-                client, directory, resource, name, namespace, show_secrets=show_secrets, limit=limit
-            )
+        return await object_history(
+            self._actor_client, directory, resource, name, namespace, show_secrets=show_secrets, limit=limit
         )
 
-    def recent_history(self, limit: int = 50, *, show_secrets: bool = False) -> "History":
+    async def recent_history(self, limit: int = 50, *, show_secrets: bool = False) -> "History":
         """Return the latest revisions of all objects, oldest first. Raises BusError if no API server responds."""
         from kubus.cluster.history.reader import recent_history
 
         directory = load_actor_directory(self.data_dir, self._run_dir)
-        return self._actor_client.run(
-            lambda client: recent_history(client, directory, limit, show_secrets=show_secrets)
-        )
+        return await recent_history(self._actor_client, directory, limit, show_secrets=show_secrets)
 
-    def chaos(
-        self,
-        *,
-        seed: int = 0,
-        duration_s: float = 30.0,
-        faults: Sequence[str] | None = None,
-        probe: str = "",
-        gap_s: float = 0.0,
-        steps: Sequence["ScheduledFault"] | None = None,
-        shrink: bool = False,
-        on_event: Callable[["Event"], None] = lambda event: None,
-        probe_timeout_s: float | None = None,
-        actors: str | Sequence[str] = (),
-        pods: str = "",
-        namespace: str = "default",
-    ) -> "Timeline":
-        """Inject faults, and return the timeline with its verdict. See docs/guides/chaos.md.
+    async def settle(self, *, timeout_s: float = ADVANCE_TIMEOUT_S) -> None:
+        """Wait until all actors of a simulated cluster have reacted to all changes, so that a test can assert once.
 
-        `steps` replays the faults of an earlier run instead of generating them from `seed`. `shrink` searches for the
-        fewest faults that reproduce a failure. Raises ValueError for invalid faults or probes, NotSteady or BusError.
+        Raises ValueError with real nodes, and TimeoutError, which names the unfinished work, after `timeout_s`.
         """
-        from kubus.chaos.probe import PROBE_TIMEOUT_S
-        from kubus.chaos.run import ChaosOptions, run_chaos
+        await self._follow_time_request("supervisor.settle", timeout_s=float(timeout_s))
 
-        kinds = None if faults is None else tuple(faults)
-        timeout_s = PROBE_TIMEOUT_S if probe_timeout_s is None else probe_timeout_s
-        names = (actors,) if isinstance(actors, str) else tuple(actors)
-        schedule = None if steps is None else tuple(steps)
-        wanted = ChaosOptions(
-            seed, duration_s, kinds, probe, gap_s, schedule, shrink, timeout_s, names, pods, namespace
+    async def advance_time(self, seconds: float, *, timeout_s: float = ADVANCE_TIMEOUT_S) -> datetime.datetime:
+        """Move a simulated cluster's clock forward, run what falls due, and return its time once it is quiet.
+
+        See docs/guides/time.md. Raises ValueError, or TimeoutError after `timeout_s` of real time.
+        """
+        last = await self._follow_time_request(
+            "supervisor.advance_time", seconds=float(seconds), timeout_s=float(timeout_s)
         )
-        return self._actor_client.run(lambda client: run_chaos(client, self.data_dir, self._run_dir, wanted, on_event))
+        return datetime.datetime.fromtimestamp(last["now_s"], datetime.UTC)
+
+    async def close(self) -> None:
+        """Close the connections. The cluster keeps running."""
+        self._opened.close()
+
+    async def __aenter__(self) -> Self:
+        return self
+
+    async def __aexit__(self, kind: object, error: object, trace: object) -> None:
+        await self.close()
+
+    @cached_property
+    def _actor_client(self) -> Client:
+        """The client for all actors. Unlike that for the supervisor, it has the keys for other machines."""
+        sender, keyring = _load_identity(self.data_dir)
+        return self._opened.enter_context(closing(Client(sender, ZmqTransport(keyring))))
+
+    @cached_property
+    def _names(self) -> Directory:
+        return load_actor_directory(self.data_dir, self._run_dir)
+
+    @cached_property
+    def _caller(self) -> MethodCaller:
+        return MethodCaller(self._actor_client, self._names)
+
+    def _connect_again(self) -> Self:
+        return type(self)(self.data_dir)
+
+    async def _follow_time_request(self, method: str, **arguments: float) -> Any:
+        """Return the last progress report of the supervisor."""
+        try:
+            return [progress async for progress in self.stream(SUPERVISOR_NAME, method, arguments)][-1]
+        except RemoteError as error:
+            if error.kind == BAD_ADVANCE:
+                raise ValueError(error.message) from None
+            if error.kind == NOT_QUIET:
+                raise TimeoutError(error.message) from None
+            raise
+
+
+def blocking(
+    method: Callable[Concatenate[Any, Parameters], Coroutine[Any, Any, Result]],
+) -> Callable[Concatenate["Cluster", Parameters], Result]:
+    """Return a method of `Cluster` with the parameters, result and docstring of a coroutine of its connection."""
+
+    @wraps(method)
+    def run(self: "Cluster", /, *arguments: Parameters.args, **options: Parameters.kwargs) -> Result:
+        __tracebackhide__ = True
+        try:
+            return self._run(lambda connection: method(connection, *arguments, **options))
+        except self._test_failures as error:
+            raise error.with_traceback(None) from None
+
+    return run
+
+
+def blocking_iterator(
+    method: Callable[Concatenate[Any, Parameters], AsyncIterator[Result]],
+) -> Callable[Concatenate["Cluster", Parameters], Iterator[Result]]:
+    """Like `blocking`, for a method that returns an asynchronous iterator."""
+
+    @wraps(method)
+    def iterate(self: "Cluster", /, *arguments: Parameters.args, **options: Parameters.kwargs) -> Iterator[Result]:
+        items = method(self._async, *arguments, **options)
+        return self._client.each(lambda client: items)
+
+    return iterate
+
+
+class Cluster:
+    """The synchronous form of `AsyncConnection`."""
+
+    _async_type = AsyncConnection
+    _test_failures: tuple[type[Exception], ...] = ()  # their traceback omits the frames of the event loop
+
+    def __init__(self, data_dir: Path) -> None:
+        self._attach(self._async_type(data_dir))
+
+    call = blocking(AsyncConnection.call)
+    stream = blocking_iterator(AsyncConnection.stream)
+    is_stream = blocking(AsyncConnection.is_stream)
+    methods = blocking(AsyncConnection.methods)
+    kill = blocking(AsyncConnection.kill)
+    status = blocking(AsyncConnection.status)
+    full_status = blocking(AsyncConnection.full_status)
+    history = blocking(AsyncConnection.history)
+    recent_history = blocking(AsyncConnection.recent_history)
+    settle = blocking(AsyncConnection.settle)
+    advance_time = blocking(AsyncConnection.advance_time)
+
+    def tap(self, topic: str = "") -> Iterator[Hint]:
+        """Yield the events that local actors publish after this call under the prefix `topic`."""
+        hints = self._run(lambda connection: connection.tap(topic))
+        return self._client.each(lambda client: hints)
 
     def close(self) -> None:
-        self._client.close()
-        if self._cached_actor_client is not None:
-            self._cached_actor_client.close()
+        """Close the connections. The cluster keeps running."""
+        self._opened.close()
 
     def __enter__(self) -> Self:
         return self
 
-    def __exit__(
-        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
-    ) -> None:
+    def __exit__(self, kind: object, error: object, trace: object) -> None:
         self.close()
 
-    @property
-    def _supervisor_endpoint(self) -> str:
-        return ipc_endpoint(self._run_dir, messages.SUPERVISOR_NAME, "control")
+    def _attach(self, connection: AsyncConnection) -> None:
+        self._async = connection
+        self.data_dir, self._run_dir = connection.data_dir, connection._run_dir
+        self._opened = ExitStack()
+        self._client = self._opened.enter_context(BlockingClient(default_sender_name()))  # its loop runs `_async`
+        self._opened.callback(self._client.run, lambda client: connection.close())
+        self._cached_actor_client: BlockingClient | None = None
+        self._in_use = threading.Lock()
+
+    def _connect_again(self) -> Self:
+        """Return this cluster with new clients, because an event loop serves one call at a time. Close it after use."""
+        second = copy.copy(self)
+        second._attach(self._async._connect_again())
+        return second
+
+    def _run(self, work: Callable[[Any], Coroutine[Any, Any, Result]]) -> Result:
+        """Call a coroutine function with the asyncio connection, and block until it returns."""
+        if not self._in_use.acquire(blocking=False):  # the caller is a callback, such as the predicate of `wait`
+            with closing(self._connect_again()) as second:
+                return second._run(work)
+        try:
+            return self._client.run(lambda client: work(self._async))
+        finally:
+            self._in_use.release()
 
     @property
     def _actor_client(self) -> BlockingClient:
+        """A client for requests that have no method here. It has the keys for the actors on other machines."""
         if self._cached_actor_client is None:
-            self._cached_actor_client = create_blocking_client(self.data_dir)
+            self._cached_actor_client = self._opened.enter_context(create_blocking_client(self.data_dir))
         return self._cached_actor_client
 
-    def _get_caller(self, client: Client) -> MethodCaller:
-        if self._caller is None:
-            self._caller = MethodCaller(client, load_actor_directory(self.data_dir, self._run_dir))
-        return self._caller
 
-
-def connect(data_dir: str | os.PathLike[str] | None = None, *, name: str | None = None) -> Cluster:
-    """Connect to the cluster in `data_dir` or with this `name`. The default is that of the command line.
-
-    Raises NotRunning, or ValueError if the name is invalid or both arguments are given.
-    """
+def select_data_dir(data_dir: str | os.PathLike[str] | None, name: str | None) -> Path:
+    """Return the data directory that the arguments select, or else that of the command line. Raises ValueError."""
     if name is not None and data_dir is not None:
         raise ValueError("data_dir and name both select a cluster; pass only one of them")
     if name is not None:
         data_dir = data_dir_for(name)
     elif data_dir is None:
         data_dir = os.environ.get("KUBUS_DATA_DIR") or data_dir_for(os.environ.get("KUBUS_NAME") or DEFAULT_NAME)
-    return Cluster(Path(data_dir))
+    return Path(data_dir)
 
 
 def default_sender_name() -> str:
@@ -232,12 +337,17 @@ def default_sender_name() -> str:
 
 def create_blocking_client(data_dir: Path) -> BlockingClient:
     """Return a synchronous message bus client for the components of the cluster in a data directory."""
+    sender, keyring = _load_identity(data_dir)
+    return BlockingClient(sender, keyring=keyring)
+
+
+def _load_identity(data_dir: Path) -> tuple[str, Keyring | None]:
     from kubus.cluster.client.identity import load_keyring
     from kubus.cluster.up.records import recorded_config, recorded_local_nodes
 
     config = recorded_config(data_dir)
     keyring = load_keyring(data_dir, config, recorded_local_nodes(data_dir)) if config is not None else None
-    return BlockingClient(keyring.name if keyring is not None else default_sender_name(), keyring=keyring)
+    return keyring.name if keyring is not None else default_sender_name(), keyring
 
 
 def create_async_client(data_dir: Path) -> Client:

@@ -8,13 +8,22 @@ import importlib
 import importlib.util
 import inspect
 from collections.abc import AsyncIterator, Collection, Mapping
-from typing import Any
+from typing import Any, NamedTuple
+
+import msgspec
 
 from kubus.bus.address import Directory, ipc_endpoint, role_of
 from kubus.bus.client import Client
 from kubus.bus.errors import Refused, Unavailable
-from kubus.bus.record import Request
-from kubus.cluster.client.record_json import InvalidArgumentError, to_json_value, to_record
+from kubus.bus.record import ANYONE, Request
+from kubus.cluster.client.record_json import (
+    InvalidArgumentError,
+    describe_type,
+    list_fields,
+    records_in,
+    to_json_value,
+    to_record,
+)
 from kubus.runtime.own_methods import (
     CustomMethodInfo,
     ListCustomMethodsRequest,
@@ -99,6 +108,28 @@ def find_actor(names: Collection[str], wanted: str) -> str:
     raise UnknownActorError(f"no actor {wanted}{hint}")
 
 
+class MethodInfo(NamedTuple):
+    """A method of an actor. `records` defines each record that `signature` refers to, as `NAME(FIELDS)`."""
+
+    name: str
+    signature: str  # in Python syntax, such as `(name: str) -> str`
+    stream: bool
+    description: str = ""
+    records: tuple[str, ...] = ()
+
+
+def types_of_method(kind: type[Request]) -> list[Any]:
+    """Return the types of a method's parameters, reply and input."""
+    return [*(field.type for field in msgspec.structs.fields(kind)), kind.reply, kind.input]
+
+
+def describe_method(kind: type[Request]) -> MethodInfo:
+    signature = f"({', '.join(list_fields(kind))}) -> {describe_type(kind.reply)}"
+    description = " ".join(inspect.cleandoc(kind.__doc__ or "").partition("\n\n")[0].split())
+    records = (f"{each.__name__}({', '.join(list_fields(each))})" for each in records_in(types_of_method(kind)))
+    return MethodInfo(kind.method, signature, kind.stream, description, tuple(records))
+
+
 class MethodCaller:
     """Calls methods by name on a cluster's components and on this machine's process supervisor."""
 
@@ -148,12 +179,33 @@ class MethodCaller:
             raise InvalidCallError(f"{name} has no method {method}; available methods: {', '.join(known_methods)}")
         return await self._resolve_custom_method(name, method, timeout_s)
 
+    async def list_methods(self, actor: str, timeout_s: float = CALL_TIMEOUT_S) -> list[MethodInfo]:
+        """Return a custom actor's own methods, and the declared ones that this client may call without an input stream.
+
+        Raises BusError.
+        """
+        name = find_actor([SUPERVISOR, *self._directory.names], actor)
+        is_custom = name != SUPERVISOR and not is_builtin_role(role_of(name))
+        own = await self._fetch_custom_methods(name, timeout_s) if is_custom else {}
+        caller = ANYONE | {role_of(self._client.sender)}
+        return [MethodInfo(each.name, each.signature, each.stream) for each in own.values()] + [
+            describe_method(kind)
+            for requests in reversed(_declared_methods(name).values())
+            for _, kind in sorted(requests.items())
+            if kind.roles & caller and kind.input is None
+        ]
+
+    async def _fetch_custom_methods(self, name: str, timeout_s: float) -> dict[str, CustomMethodInfo]:
+        endpoint = self._endpoint(name, "work")
+        response = await self._client.request(endpoint, ListCustomMethodsRequest(), timeout_s=timeout_s)
+        self._own[name] = {each.name: each for each in response.methods}
+        return self._own[name]
+
     async def _resolve_custom_method(self, name: str, method: str, timeout_s: float) -> tuple[str, type[Request]]:
         endpoint = self._endpoint(name, "work")
         full = method if "." in method else f"{role_of(name)}.{method}"
         if full not in self._own.get(name, {}):
-            response = await self._client.request(endpoint, ListCustomMethodsRequest(), timeout_s=timeout_s)
-            self._own[name] = {each.name: each for each in response.methods}
+            await self._fetch_custom_methods(name, timeout_s)
         found = self._own[name].get(full)
         if found is None:
             signatures = [f"{each.name}{each.signature}" for each in self._own[name].values()]

@@ -8,6 +8,7 @@ import base64
 import binascii
 import types
 import typing
+from collections.abc import Iterable
 from typing import Any
 
 import msgspec
@@ -57,13 +58,48 @@ def to_json_value(value: Any) -> Any:
     return value
 
 
+def describe_type(kind: Any) -> str:
+    """Return a type in Python's syntax, without module names."""
+    origin, arguments = typing.get_origin(kind), typing.get_args(kind)
+    if origin in (typing.Union, types.UnionType):
+        return " | ".join(map(describe_type, arguments))
+    if origin is typing.Literal:
+        return " | ".join(msgspec.json.encode(value).decode() for value in arguments)
+    if origin is typing.Annotated:
+        return describe_type(arguments[0])
+    if origin is not None:
+        return f"{origin.__name__}[{', '.join(map(describe_type, arguments))}]"
+    return {type(None): "None", ...: "..."}.get(kind) or str(kind.__name__)
+
+
+def list_fields(kind: type[msgspec.Struct]) -> list[str]:
+    """Return each field of a record as `NAME: TYPE`, or as `NAME: TYPE = DEFAULT` with the default in JSON."""
+    tag = kind.__struct_config__.tag
+    fields = [] if tag is None else [f'type: "{tag}"']
+    for field in msgspec.structs.fields(kind):
+        text = f"{field.name}: {describe_type(field.type)}"
+        if not field.required:
+            default = field.default if field.default_factory is msgspec.NODEFAULT else field.default_factory()
+            text += f" = {msgspec.json.encode(to_json_value(default)).decode()}"
+        fields.append(text)
+    return fields
+
+
 def describe_fields(kind: type[Record]) -> str:
     """Return a record's fields in one line, for an error or a help text."""
-    parts = []
-    for field in msgspec.structs.fields(kind):
-        type_name = getattr(field.type, "__name__", str(field.type)).replace("typing.", "")
-        parts.append(f"{field.name}: {type_name}{'' if field.required else ' (optional)'}")
-    return ", ".join(parts) or "nothing"
+    return ", ".join(list_fields(kind)) or "nothing"
+
+
+def records_in(kinds: Iterable[Any]) -> list[type[msgspec.Struct]]:
+    """Return the records that these types are or contain, at any depth, sorted by name."""
+    pending, found = list(kinds), []
+    for kind in pending:
+        if not (isinstance(kind, type) and issubclass(kind, msgspec.Struct)):
+            pending += typing.get_args(kind)
+        elif kind not in found:
+            found.append(kind)
+            pending += [field.type for field in msgspec.structs.fields(kind)]
+    return sorted(found, key=lambda kind: kind.__name__)
 
 
 def _decode_struct(value: Any, kind: type[Record], place: str) -> Record:

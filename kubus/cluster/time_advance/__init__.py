@@ -1,7 +1,6 @@
 """Advances the time of a simulated cluster, or waits until it has settled. See docs/guides/time.md.
 
-client    the requests that `kubus time advance` and the pytest fixture send
-service   the supervisor's handlers of those requests, which refuse unsuitable clusters
+service   the supervisor's handlers of the requests, which refuse unsuitable clusters
 stepper   moves all actors from one due timer to the next
 quiet     decides from the actors' reports whether the cluster is quiet, and which timer is next
 """

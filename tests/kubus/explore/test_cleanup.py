@@ -11,9 +11,9 @@ from click.testing import CliRunner
 
 from kubus.cli.debugging import explore
 from kubus.explore import operators
-from kubus.explore.guardian import guard_process_group
 from kubus.explore.operators import OperatorSpec
 from kubus.explore.report import Outcome, Report
+from kubus.harness.guardian import guard_process_group
 from kubus.harness.launched_cluster import LaunchedCluster
 
 

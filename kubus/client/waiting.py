@@ -10,7 +10,7 @@ from kubus.api.monitoring.targets import is_actor_pod
 from kubus.api.objects.pods import container_statuses, is_ready, phase
 from kubus.api.objects.rollout import is_rolled_out
 from kubus.api.selectors import from_label_selector, from_labels
-from kubus.harness.uptime import MIN_UPTIME_S, UptimeObserver, is_simulated
+from kubus.client.uptime import MIN_UPTIME_S, UptimeObserver, is_simulated
 from kubus.verdict import counted
 
 WORKLOAD_RESOURCES = {
@@ -26,7 +26,7 @@ PREDICATE_ERRORS = (LookupError, TypeError, AttributeError, AssertionError)
 UNKNOWN_RESOURCE_MESSAGE = "the API server does not serve this resource. Check its name, group and version"
 SIMULATION_NOTICE = "that Kubus only simulated, so nothing is known about the application"
 
-Condition = str | Callable[[Object], Any] | None
+Condition = str | Callable[[Any], object] | None
 
 
 def describe_condition(condition: Condition, *, deleted: bool) -> str:

@@ -1,4 +1,4 @@
-"""Logs, exec and port forwarding for tests. They use the message bus, and so need neither kubectl nor a route."""
+"""Logs, exec and port forwarding. They use the message bus, and so need neither kubectl nor a route."""
 
 import asyncio
 import contextlib
@@ -13,9 +13,9 @@ from kubus.actors.kubelet import messages as kubelet
 from kubus.api.client import ApiClient, path_of
 from kubus.api.meta import Object, key_of
 from kubus.bus import BusError, Client, Duplex
+from kubus.client.resource_names import find_resource
+from kubus.client.waiting import check_pod
 from kubus.cluster.client.connection import create_blocking_client
-from kubus.harness.resource_names import find_resource
-from kubus.harness.waiting import check_pod
 
 CHUNK_BYTES = 64 * 1024
 OPEN_TIMEOUT_S = 30.0  # for the kubelet's first response, on a busy machine
@@ -92,7 +92,7 @@ async def find_real_kubelet(api: ApiClient, pod: Object) -> str:
     if runtime.startswith(kubelet.SIMULATED_RUNTIME_NAME):
         raise SimulatedNodeError(
             f"Pod {key_of(pod)} runs no containers, because the node {node} is simulated; "
-            "use real nodes, or skip the test unless kubus_cluster.real is true"
+            "use real nodes, or check `real` of the cluster first"
         )
     return f"kubelet@{node}"
 
@@ -142,7 +142,7 @@ def container_port(pod: Object, named: Object, port: int | str) -> int:
 
 @contextlib.contextmanager
 def forward_port(data_dir: Path, endpoint: str, pod: Object, port: int) -> Iterator[int]:
-    """Forward a free port at 127.0.0.1 to a Pod, and provide its number. A thread serves it while the test blocks."""
+    """Forward a free port at 127.0.0.1 to a Pod, and provide its number. A thread serves it while the caller blocks."""
     request = kubelet.TunnelRequest(pod["metadata"]["namespace"], pod["metadata"]["name"], port)
     errors: list[str] = []
     stop, stopped = socket.socketpair()

@@ -1,4 +1,4 @@
-"""Resolves the names of resources as kubectl does, for the methods of the test cluster."""
+"""Resolves the names of resources as kubectl does."""
 
 from collections.abc import Awaitable, Callable
 from http import HTTPStatus

@@ -1,4 +1,4 @@
-"""Cleans up after an exploration that was killed with SIGKILL.
+"""Cleans up after a program that has exited without doing so, for example because of SIGKILL.
 
 A guardian is a shell that reads from a pipe of this process. The kernel closes the pipe when this process exits for any
 reason, and the shell then runs its commands.

@@ -1,4 +1,4 @@
-"""The description of the cluster in the report of a failed test. A section without content is omitted."""
+"""The description of the cluster after a timeout of `wait` or a failed test. A section without content is omitted."""
 
 import asyncio
 import json
@@ -13,12 +13,12 @@ from kubus.api.meta import Object, key_of
 from kubus.api.objects.pods import container_statuses
 from kubus.bus import BusError, Client, Directory
 from kubus.bus.address import role_of
+from kubus.client.pod_access import read_log
+from kubus.client.redaction import Redactor, format_object
+from kubus.client.waiting import check_pod, describe_unready, list_objects, list_workloads, pods_of
 from kubus.cluster.client.actor_problems import BUILT_IN_ROLES, HEALTH_TIMEOUT_S
 from kubus.cluster.history.changes import FieldChange
 from kubus.cluster.history.revisions import Revision
-from kubus.harness.pod_access import read_log
-from kubus.harness.redaction import Redactor, format_object
-from kubus.harness.waiting import check_pod, describe_unready, list_objects, list_workloads, pods_of
 from kubus.runtime.messages import HealthRequest
 from kubus.verdict import last_lines
 

@@ -14,10 +14,10 @@ from typing import Any, NamedTuple
 from kubus.api.client import ApiClient
 from kubus.api.errors import ApiError
 from kubus.bus.errors import BusError
+from kubus.client import failure_report, waiting
+from kubus.client.resource_names import request_resource
+from kubus.client.uptime import UptimeObserver
 from kubus.cluster.client.manifests import discover_resource, parse_manifest
-from kubus.harness import failure_report, waiting
-from kubus.harness.resource_names import request_resource
-from kubus.harness.uptime import UptimeObserver
 from kubus.runtime.objects import Object
 from kubus.verdict import Evidence, Verdict, decide
 

@@ -1,0 +1,116 @@
+"""`kubus.connect()` and `Cluster`, the synchronous form of `AsyncCluster`."""
+
+import os
+from collections import deque
+from collections.abc import Awaitable, Callable, Coroutine, Sequence
+from functools import partial
+from pathlib import Path
+from typing import Any, Literal, TypeVar
+
+from kubus.api.client import ApiClient
+from kubus.bus.address import Directory
+from kubus.client.async_cluster import AsyncCluster
+from kubus.client.commands import CommandFailedError
+from kubus.client.wait_loop import WaitError
+from kubus.cluster.client import connection
+from kubus.cluster.client.connection import blocking, blocking_iterator, select_data_dir
+from kubus.runtime.objects import ObjectT, ReadOnlyObject, ResourceName
+from kubus.verdict import Verdict
+
+Result = TypeVar("Result")
+
+
+class Cluster(connection.Cluster):
+    """A running cluster, as returned by `kubus.connect()`. Its methods also work inside a running event loop.
+
+    A `resource` is a name such as "pods", "deploy" or "deployments.apps", or a `ResourceName`, which also gives the
+    objects a static type. See docs/reference/python-api.md.
+    """
+
+    _async: AsyncCluster
+    _async_type = AsyncCluster
+    _test_failures = (WaitError, CommandFailedError)
+
+    apply = blocking(AsyncCluster.apply)
+    objects = blocking(AsyncCluster.objects)
+    delete = blocking(AsyncCluster.delete)
+    watch = blocking_iterator(AsyncCluster.watch)
+    wait = blocking(AsyncCluster.wait)
+    logs = blocking(AsyncCluster.logs)
+    exec = blocking(AsyncCluster.exec)
+    port_forward = blocking(AsyncCluster.port_forward)
+    load = blocking(AsyncCluster.load)
+    build = blocking(AsyncCluster.build)
+    run = blocking(AsyncCluster.run)
+    kubectl = blocking(AsyncCluster.kubectl)
+    chaos = blocking(AsyncCluster.chaos)
+
+    # With `blocking`, mypy would not infer the result of these three for a resource that is a plain string.
+
+    def create(
+        self, resource: ResourceName[ObjectT] | str, obj: ReadOnlyObject, namespace: str | None = None
+    ) -> ObjectT:
+        """Create an object, by default in its own namespace or else in `default`, and return it."""
+        return self._run(lambda cluster: cluster.create(resource, obj, namespace))
+
+    def get(self, resource: ResourceName[ObjectT] | str, name: str, namespace: str | None = "default") -> ObjectT:
+        """Return an object."""
+        return self._run(lambda cluster: cluster.get(resource, name, namespace))
+
+    def patch(
+        self,
+        resource: ResourceName[ObjectT] | str,
+        name: str,
+        patch: ReadOnlyObject | Sequence[ReadOnlyObject],
+        namespace: str | None = "default",
+        *,
+        subresource: str | None = None,
+        kind: Literal["json", "merge", "strategic"] = "merge",
+    ) -> ObjectT:
+        """Patch an object, and return its new state."""
+        return self._run(
+            lambda cluster: cluster.patch(resource, name, patch, namespace, subresource=subresource, kind=kind)
+        )
+
+    @property
+    def real(self) -> bool:
+        """Whether containers run. Otherwise, the nodes are simulated."""
+        return self._async.real
+
+    @property
+    def kubeconfig(self) -> Path:
+        """The path of a kubeconfig for any Kubernetes client."""
+        return self._async.kubeconfig
+
+    @property
+    def verdicts(self) -> deque[Verdict]:
+        """The verdict of each `wait`."""
+        return self._async.verdicts
+
+    def environment(self) -> dict[str, str]:
+        """Return the environment in which kubectl, kubus and `kubus.connect()` find this cluster."""
+        return self._async.environment()
+
+    def connect_async(self) -> AsyncCluster:
+        """Return a new asyncio connection to this cluster, for use with `async with`."""
+        return self._async._connect_again()
+
+    @property
+    def _names(self) -> Directory:
+        return self._async._names
+
+    def _with_api(self, work: Callable[[ApiClient], Coroutine[Any, Any, Result]]) -> Result:
+        return self._run(lambda cluster: work(cluster._api))
+
+    def _with_resource(
+        self, resource: str, namespace: str | None, send: Callable[[ApiClient, str, str | None], Awaitable[Result]]
+    ) -> Result:
+        return self._run(lambda cluster: cluster._request(resource, namespace, partial(send, cluster._api)))
+
+
+def connect(data_dir: str | os.PathLike[str] | None = None, *, name: str | None = None) -> Cluster:
+    """Connect to the cluster in `data_dir` or with this `name`. The default is that of the command line.
+
+    Raises NotRunning, or ValueError if the name is invalid or both arguments are given.
+    """
+    return Cluster(select_data_dir(data_dir, name))

@@ -1,0 +1,40 @@
+"""Runs kubus, kubectl and other programs against a cluster."""
+
+import asyncio
+import os
+import subprocess
+import sys
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+
+COMMAND_TIMEOUT_S = 60.0
+COMMAND_LINE = (sys.executable, "-m", "kubus.cli.main")
+
+
+class CommandFailedError(AssertionError):
+    """A command exited with an unexpected status. The message contains its output."""
+
+
+def environment_for(data_dir: Path) -> dict[str, str]:
+    """Return the environment in which kubectl, kubus and `kubus.connect()` find the cluster in `data_dir`."""
+    own = {"KUBUS_DATA_DIR": str(data_dir), "KUBECONFIG": str(data_dir / "kubeconfig"), "NO_COLOR": "1"}
+    return os.environ | own | {"PATH": os.pathsep.join([str(Path(sys.executable).parent), *os.get_exec_path()])}
+
+
+async def run_command(command: Sequence[str], environment: Mapping[str, str], stdin: str, limit_s: float) -> str:
+    """Return a command's output. Cancellation kills it. Raises CommandFailedError or subprocess.TimeoutExpired."""
+    process = _start(command, environment)
+    try:
+        stdout, stderr = await asyncio.to_thread(process.communicate, stdin, limit_s)
+    except BaseException:
+        process.kill()
+        process.wait()
+        raise
+    if process.returncode:
+        raise CommandFailedError(f"{' '.join(command)}: exit {process.returncode}\n{stdout}\n{stderr}")
+    return stdout
+
+
+def _start(command: Sequence[str], environment: Mapping[str, str]) -> "subprocess.Popen[str]":
+    pipe = subprocess.PIPE
+    return subprocess.Popen(command, stdin=pipe, stdout=pipe, stderr=pipe, text=True, env=environment)

@@ -1,0 +1,151 @@
+"""`kubus.temporary_cluster()`: a cluster that exists only as long as the program that has started it."""
+
+import contextlib
+import logging
+import os
+from pathlib import Path
+from typing import Literal
+
+import msgspec
+
+from kubus.api.config import ClusterConfig
+from kubus.client.cluster import Cluster
+from kubus.cluster.machine import runtime_choice
+from kubus.cluster.machine.simulate import has_real_nodes, with_simulated_nodes
+from kubus.cluster.up.kubernetes_version import version_of, with_version
+from kubus.cluster.up.plan import load_cluster, with_absolute_paths, with_overrides
+from kubus.harness import network
+from kubus.harness.guardian import Guardian
+from kubus.harness.launched_cluster import LaunchedCluster
+from kubus.harness.pull_proxy import PullProxy, with_pull_proxy
+
+NODE_TYPES = ("auto", "real", "simulated")
+
+logger = logging.getLogger("kubus")
+
+
+def load_cluster_config(path: Path | None, root: Path, kubernetes_version: str | None = None) -> ClusterConfig:
+    """Load the user's config, or the built-in default. Raises ConfigError.
+
+    `python_path` is resolved against both the working directory and the project's `root`.
+    """
+    config = with_version(load_cluster(path).value, requested=kubernetes_version)
+    config = msgspec.structs.replace(config, kubernetes_version=version_of(config))  # it is a new cluster's config
+    directories = dict.fromkeys(
+        str((place / directory).absolute()) for directory in config.python_path for place in (Path(), root)
+    )
+    return with_absolute_paths(msgspec.structs.replace(config, python_path=list(directories)))
+
+
+def adapt_config_for_tests(config: ClusterConfig, address: str, *, real: bool) -> str:
+    """Return the cluster config as text, adapted so that several test clusters can run on one machine.
+
+    The API server is bound to `address`. A simulated cluster also uses free ports.
+    """
+    if not real:
+        config = with_overrides(with_simulated_nodes(config), port=0)
+    listeners = {
+        "apiserver": msgspec.structs.replace(config.apiserver, bind=address),
+        "balancer": msgspec.structs.replace(config.balancer, bind=address),
+    }
+    made: ClusterConfig = msgspec.structs.replace(config, **listeners)
+    return msgspec.json.format(msgspec.json.encode(made), indent=2).decode()
+
+
+class TemporaryCluster(Cluster):
+    """A `kubus.Cluster` that `end` or the end of a `with` block removes. So does the death of this process.
+
+    kubernetes_version  the version that the cluster serves
+    fallback_reason     why the nodes are simulated although real ones were requested, or ""
+    """
+
+    def __init__(
+        self, *, real: bool, config: Path | None = None, root: Path = Path(), kubernetes_version: str | None = None
+    ) -> None:
+        """Start a cluster. `root` is the root directory of the user's project."""
+        wanted = load_cluster_config(config, root, kubernetes_version)
+        self.kubernetes_version = version_of(wanted)
+        real = real and has_real_nodes(wanted)
+        is_rootless = real and os.geteuid() != 0
+        if is_rootless:  # its API server listens on the host
+            wanted = with_overrides(wanted, port=0)
+        is_isolated = real and not is_rootless
+        self._pull_proxy: PullProxy | None = None
+        self._launched = LaunchedCluster(
+            lambda address: adapt_config_for_tests(
+                with_pull_proxy(wanted, address) if is_isolated else wanted, address, real=real
+            ),
+            network.create_namespace_with_veth if is_isolated else None,
+            rootless=is_rootless,
+        )
+        self._cleanup: contextlib.ExitStack | None = contextlib.ExitStack()  # what follows the purge; None after it
+        try:
+            self._cleanup.callback(_guard(self._launched).close)
+            self._cleanup.callback(self._launched.forget)
+            if self._launched.network:
+                self._pull_proxy = PullProxy(wanted, self._launched.network.path)
+                self._cleanup.callback(self._pull_proxy.close)
+                self._pull_proxy.open_ports()
+            lines = self._launched.up().splitlines()
+            self.fallback_reason = next((line for line in lines if line.endswith(runtime_choice.FALLBACK_NOTICE)), "")
+            super().__init__(self._launched.data_dir)
+            self._async._enter_network = self._launched.inside([])
+        except BaseException:
+            self._remove()
+            raise
+
+    def end(self) -> None:
+        """Stop the cluster and remove all its resources."""
+        try:
+            self.close()
+        finally:
+            self._remove()
+
+    def __exit__(self, kind: object, error: object, trace: object) -> None:
+        self.end()
+
+    def _remove(self) -> None:
+        cleanup, self._cleanup = self._cleanup, None
+        if cleanup is not None:
+            with cleanup:
+                try:
+                    self._launched.purge()
+                except KeyboardInterrupt:
+                    cleanup.pop_all()  # the guardian needs the data directory to repeat the purge
+                    raise
+
+
+def _guard(launched: LaunchedCluster) -> Guardian:
+    commands = [launched.inside(launched.command("down", "--purge")), ["rm", "-f", str(launched.config)]]
+    if launched.namespace:
+        commands.append(["ip", "netns", "del", launched.namespace])
+    return Guardian(*commands, environment=launched.environment())
+
+
+def temporary_cluster(
+    config: str | os.PathLike[str] | None = None,
+    *,
+    nodes: Literal["auto", "real", "simulated"] = "auto",
+    kubernetes_version: str | None = None,
+) -> TemporaryCluster:
+    """Start a cluster in a temporary directory, for use with `with`. Several can run on one machine.
+
+    `config` is a config file or a built-in config such as "ha". With `nodes="auto"`, containers run if this machine
+    allows it. Raises RuntimeError if `nodes` is "real" but no containers can run, ConfigError for an invalid config,
+    and AssertionError with the output of `kubus up` if the cluster does not start.
+    """
+    if nodes not in NODE_TYPES:
+        raise ValueError(f"nodes: expected one of {', '.join(NODE_TYPES)}, got {nodes!r}")
+    obstacle = "" if nodes == "simulated" else runtime_choice.explain_real_nodes_unavailable()
+    if obstacle and nodes == "real":
+        raise RuntimeError(f"nodes is real, but {obstacle}")
+    path = None if config is None else Path(config)
+    is_real = nodes != "simulated" and not obstacle
+    cluster = TemporaryCluster(real=is_real, config=path, kubernetes_version=kubernetes_version)
+    obstacle = obstacle or cluster.fallback_reason
+    if nodes == "real" and not cluster.real:
+        cluster.end()
+        raise RuntimeError(f"nodes is real, but {obstacle or 'the config has no node with a container runtime'}")
+    if obstacle:
+        logger.warning("kubus: the nodes are simulated, and Pods run no containers: %s", obstacle)
+    return cluster

@@ -1,0 +1,150 @@
+"""`kubus.connect()`, its asyncio form and `kubus.temporary_cluster()`, as scripts and notebooks use them."""
+
+import asyncio
+import inspect
+import json
+import os
+import pty
+import re
+import signal
+import subprocess
+from pathlib import Path
+
+import psutil
+import pytest
+
+import kubus
+from kubus.cluster.machine import runtime_choice
+from tests import installed
+from tests.pages import ROOT, examples
+from tests.polling import eventually
+
+pytestmark = [pytest.mark.processes, pytest.mark.timeout(300)]
+PYTHON = str(installed.bin_directory() / "python")
+
+
+@pytest.fixture(scope="module")
+def temporary():
+    with kubus.temporary_cluster(nodes="simulated") as cluster:
+        yield cluster
+    assert not cluster.data_dir.exists()
+
+
+@pytest.fixture
+def cluster(temporary):
+    with kubus.connect(temporary.data_dir) as connection:
+        yield connection
+
+
+def test_both_forms_have_the_same_methods():
+    def signatures(kind):
+        functions = inspect.getmembers(kind, inspect.isfunction)
+        return {name: [*inspect.signature(each).parameters] for name, each in functions if not name.startswith("_")}
+
+    assert signatures(kubus.AsyncCluster).items() <= signatures(kubus.Cluster).items()
+
+
+def test_objects_are_created_patched_and_watched(cluster):
+    made = cluster.create("cm", {"metadata": {"generateName": "a-", "labels": {"test": "watch"}}})
+    name = made["metadata"]["name"]
+    events = cluster.watch("cm", "default", label_selector="test=watch", limit_s=60)
+    assert next(events) == ("ADDED", made)
+    patched = cluster.patch("ConfigMap", name, [{"op": "add", "path": "/data", "value": {"a": "1"}}], kind="json")
+    cluster.kill("apiserver")
+    assert next(events) == ("MODIFIED", patched)
+    eventually(lambda: cluster.get("cm", name), "the API server is back", retry_on=(kubus.BusError, kubus.ApiError))
+    cluster.delete("cm", name)
+    assert next(events).type == "DELETED"
+
+    assert cluster.create("ns", {"metadata": {"name": "shop"}})["status"]["phase"] == "Active"
+    assert cluster.create("cm", {"metadata": {"name": "b", "namespace": "shop"}}) == cluster.get("cm", "b", "shop")
+    for request, code in (
+        (lambda: cluster.create("cm", {"metadata": {"name": "b"}}, "shop"), 409),
+        (lambda: cluster.create("cm", {"metadata": {"name": "c", "namespace": "shop"}}, "default"), 400),
+        (lambda: cluster.patch("cm", "missing", {}), 404),
+        (lambda: next(cluster.watch("misspelled")), 404),
+        (lambda: next(cluster.watch("cm", label_selector="=")), 400),
+    ):
+        with pytest.raises(kubus.ApiError) as refused:
+            request()
+        assert refused.value.code == code
+    with pytest.raises(TimeoutError, match="the watch of ns has reached its limit"):
+        list(cluster.watch("ns", limit_s=0.05))
+
+
+def test_a_notebook_can_interrupt_a_call_and_go_on(cluster):
+    """Its cells run in an event loop, and its kernel raises KeyboardInterrupt in the main thread."""
+
+    def interrupt(found):
+        if not interrupts:
+            interrupts.append(os.kill(os.getpid(), signal.SIGINT))
+
+    async def cell():
+        with pytest.raises(KeyboardInterrupt):
+            cluster.wait("ns", "default", interrupt, limit_s=3600)
+        return cluster.get("ns", "default")
+
+    interrupts = []
+    loop = asyncio.new_event_loop()
+    try:
+        assert loop.run_until_complete(cell())["kind"] == "Namespace"
+    finally:
+        loop.close()
+
+
+def test_the_asyncio_form_runs_calls_concurrently(cluster):
+    async def main():
+        async with cluster.connect_async() as client, asyncio.timeout(60):
+            waiting = asyncio.create_task(client.wait("cm", "later"))
+            hints = await client.tap("state.commits")
+            made = await client.create("cm", {"metadata": {"name": "later"}})
+            assert await waiting == made and (await anext(hints)).body["revision"]
+            assert (await anext(client.watch("cm", field_selector="metadata.name=later"))).object == made
+            with pytest.raises(TimeoutError):
+                await asyncio.wait_for(client.run("sleep", "3600"), 0.1)
+
+    asyncio.run(main())
+    assert "sleep" not in [child.name() for child in psutil.Process().children()]
+
+
+def test_the_examples_of_the_guide_print_what_it_shows(temporary):
+    """In an output, `...` stands for any lines, and numbers vary."""
+    outputs = re.findall(r"\n\n```\n(.*?)```", (ROOT / "docs/guides/bus-client.md").read_text(), re.S)
+    for example, shown in zip(examples("bus-client.md"), outputs, strict=True):
+        command = ["sh", "-c", example] if example.startswith("kubus ") else [PYTHON, "-I", "-c", example]
+        pattern = re.sub(r"\d\d+", r"\\d+", re.escape(shown)).replace(re.escape("...\n"), r"(?:.*\n)*")
+        printed = temporary.run(*command)
+        assert re.fullmatch(pattern, printed), printed
+        eventually(lambda: {actor.health for actor in temporary.status().values()} == {"serving"}, "actors serve")
+
+
+def test_logs_are_formatted_only_on_a_terminal(temporary):
+    command = installed.command("logs", "state", "--tail", "1")
+    piped = json.loads(temporary.run(*command))
+    reader, terminal = pty.openpty()
+    with open(reader, "rb", buffering=0) as screen, open(terminal, "wb") as stdout:
+        subprocess.run(command, env=temporary.environment(), stdout=stdout, check=True)
+        assert re.match(rf"[-\d]+ [:.\d]+ {piped['level']} +{piped['event']}", screen.read(4096).decode())
+
+
+@pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGKILL])
+def test_a_temporary_cluster_does_not_outlive_its_script(number):
+    script = """import kubus
+with kubus.temporary_cluster(nodes="simulated") as cluster:
+    print(cluster.data_dir, cluster.full_status(memory=False).supervisor.pid, flush=True)
+    cluster.wait(3600)"""
+    with subprocess.Popen([PYTHON, "-I", "-c", script], stdout=subprocess.PIPE, text=True) as process:
+        data_dir, supervisor = process.stdout.readline().split()
+        process.send_signal(number)
+    data_dir = Path(data_dir)
+    assert number == signal.SIGKILL or not data_dir.exists()
+    eventually(lambda: not list(data_dir.parent.glob(f"{data_dir.name}*")), "the cluster is removed")
+    eventually(lambda: not psutil.pid_exists(int(supervisor)), "the supervisor has exited")
+
+
+def test_real_nodes_are_never_replaced_in_silence(monkeypatch):
+    monkeypatch.setattr(runtime_choice, "explain_real_nodes_unavailable", lambda: "crun is missing")
+    with pytest.raises(RuntimeError, match="nodes is real, but crun is missing"):
+        kubus.temporary_cluster(nodes="real")
+    with pytest.raises(ValueError, match="expected one of auto, real, simulated"):
+        kubus.temporary_cluster(nodes="fake")
