@@ -1,3 +1,7 @@
+from kubus.actors.scheduler.plugin_api import FilterPlugin as FilterPlugin
+from kubus.actors.scheduler.plugin_api import NodeState as NodeState
+from kubus.actors.scheduler.plugin_api import PodState as PodState
+from kubus.actors.scheduler.plugin_api import ScorePlugin as ScorePlugin
 from kubus.api.client import ApiClient as ApiClient
 from kubus.api.errors import ApiError as ApiError
 from kubus.bus.errors import BusError as BusError

@@ -7,14 +7,11 @@ An exception that neither a method's caller receives nor `Actor.reconcile` retri
 supervisor restarts it. An invalid call is rejected with `RemoteError`, and transient connection errors are retried.
 """
 
-import importlib
 import inspect
 import itertools
-import sys
 import typing
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator, Mapping
 from contextlib import contextmanager
-from pathlib import Path
 from typing import Any, TypeVar
 
 import msgspec
@@ -44,6 +41,7 @@ from kubus.runtime.own_methods import (
     list_methods_request_type,
     request_type_for_method,
 )
+from kubus.runtime.user_modules import UnloadableClassError, import_subclass
 from kubus.runtime.workqueue import QueueShutDownError, WorkQueue
 from kubus.thread_safety import prepared
 
@@ -328,26 +326,12 @@ class _UnloadableActor(RuntimeActor):
         raise CannotServe(self._reason)
 
 
-def add_to_sys_path(directories: Iterable[str]) -> None:
-    """Add the user's directories to sys.path, after the standard library and before Kubus' own location.
-
-    The user's project may have a package named `actors`, which must take precedence.
-    """
-    installed = str(Path(__file__).parents[1])
-    place = sys.path.index(installed) if installed in sys.path else len(sys.path)
-    sys.path[place:place] = [directory for directory in directories if directory not in sys.path]
-
-
 def create_custom_actor(setup: Setup) -> RuntimeActor:
     """Create the custom actor that the config names for this role and node. Only this process imports its module."""
     target = setup.settings["node"]["actors"][setup.role]
-    add_to_sys_path(cluster_config_from_settings(setup.settings).python_path)
-    module, _, name = target.partition(":")
     try:
-        found = getattr(importlib.import_module(module), name)
-    except Exception as error:  # noqa: BLE001 - any import error is reported in the actor's status
-        return _UnloadableActor(setup, f"{target} can't be imported: {error!r}")
-    if not (isinstance(found, type) and issubclass(found, Actor)):
-        return _UnloadableActor(setup, f"{target} is not a subclass of kubus.Actor")
+        found = import_subclass(target, cluster_config_from_settings(setup.settings).python_path, Actor)
+    except UnloadableClassError as error:
+        return _UnloadableActor(setup, str(error))
     actor: RuntimeActor = found(setup)
     return actor

@@ -17,6 +17,7 @@ fair_share                 limits that one client cannot use up
 round_robin                a queue that serves its flows in turn
 advice                     selects the cluster in the commands that messages suggest
 user_files/, config        reading the YAML and JSON files that users write; converting them to typed configuration
+user_modules               importing the classes that a config names
 names                      validated names of nodes, clusters, actors, volumes and snapshots
 release                    the version number, and which releases can open a data directory
 tls                        server TLS settings and certificate reloading

@@ -116,5 +116,5 @@ def test_user_modules_in_a_directory_with_a_former_name_are_found(tmp_path, is_p
     site.mkdir()
     for name in ("kubus", "kubus/former_names/actors"):
         (site / Path(name).name).symlink_to(ROOT / name)
-    of_config = f"from kubus.own_actor import add_to_sys_path; add_to_sys_path([{str(tmp_path)!r}]); {code}"
+    of_config = f"from kubus.runtime.user_modules import add_to_sys_path; add_to_sys_path([{str(tmp_path)!r}]); {code}"
     assert python(shop, str(site), "-c", of_config) == "True\n"

@@ -58,3 +58,10 @@ async def asyncio_form_has_the_same_types(cluster: kubus.AsyncCluster) -> None:
     assert_type(await cluster.get(PODS, "a"), Pod)
     async for event in cluster.watch(PODS):
         assert_type(event.object, Pod)
+
+
+class PluginSeesTypedObjects(kubus.ScorePlugin):
+    def score(self, pod: kubus.PodState, node: kubus.NodeState) -> str:  # type: ignore[override]
+        assert_type(node.pods[0].pod, Pod)
+        assert_type(node.node, Node)
+        return pod.pod["spec"]["nodeName"]

@@ -21,7 +21,7 @@ from kubus.actors.scheduler.claims import device_claims
 from kubus.actors.scheduler.claims.device_binding import RESOURCE_CLAIMS, ResourceClaimBinder
 from kubus.actors.scheduler.claims.extended_resources import extended_claim_status
 from kubus.actors.scheduler.claims.pvc_binding import PvcBinder
-from kubus.actors.scheduler.core import SCHEDULER_NAME, SchedulerCore
+from kubus.actors.scheduler.core import SchedulerCore
 from kubus.actors.scheduler.decisions import SCHEDULER_ERROR, UNSCHEDULABLE, BindDecision, NotScheduledDecision
 from kubus.actors.scheduler.filters import claim_conflicts
 from kubus.actors.scheduler.metrics import SchedulerMetrics
@@ -32,20 +32,22 @@ from kubus.api import features
 from kubus.api.client import ApiClient
 from kubus.api.client.election import LeaderElector, NotLeader
 from kubus.api.client.events import EventBroadcaster, EventRecorder
-from kubus.api.config import cluster_config_from_settings
+from kubus.api.config import SchedulerConfig, cluster_config_from_settings
 from kubus.api.errors import ApiError
 from kubus.api.meta import key_of
 from kubus.api.monitoring.server import READINESS_CHECK, serve_metrics
 from kubus.api.objects.attachments import ATTACHMENTS
 from kubus.api.objects.device_taints import TAINT_RULES, has_taint_rules
 from kubus.api.objects.volume_matching import CLAIMS, CLASSES, VOLUMES, claim_key
+from kubus.api.scheduler_profiles import parse_profiles
 from kubus.bus import BusError
 from kubus.runtime import cluster_time, environment
-from kubus.runtime.actor import Actor, Setup
+from kubus.runtime.actor import Actor, CannotServe, Setup
 from kubus.runtime.clock import ClusterClock
 from kubus.runtime.cluster_time import Pace
 from kubus.runtime.informer import Handler, Informer, ListerWatcher, TransformingListerWatcher
 from kubus.runtime.objects import ObjectT, ResourceName
+from kubus.runtime.user_modules import UnloadableClassError
 
 if TYPE_CHECKING:
     from kubus.api_types.core_v1 import Namespace, Node, PersistentVolume, PersistentVolumeClaim, Pod
@@ -56,6 +58,7 @@ if TYPE_CHECKING:
 LEADER_LEASE_NAME = "kube-scheduler"
 MAX_CONCURRENT_BINDINGS = 128  # concurrent Binding requests; more would delay other requests at the API server
 DECISIONS_PER_BATCH = 64  # decisions before yielding to the event loop, about 3 ms
+DECISIONS_PER_BATCH_WITH_PLUGINS = 1  # custom plugins take milliseconds per Pod, and up to the CPU limit
 MAX_CONCURRENT_STATUS_UPDATES = 32  # concurrent Pod status updates; this limit does not delay bindings
 NON_TERMINAL_PODS_SELECTOR = "status.phase!=Succeeded,status.phase!=Failed"  # finished Pods use no resources
 
@@ -83,10 +86,14 @@ class SchedulerActor(Actor):
     def __init__(self, setup: Setup) -> None:
         super().__init__(setup)
         self.api = ApiClient.of_node(self.client, setup.directory, setup.node)
-        self.core = SchedulerCore(seed=setup.settings.get("seed", environment.random().getrandbits(63)))
-        self.broadcaster = EventBroadcaster(self.api, self.clock)
-        self.recorder = EventRecorder(self.broadcaster, SCHEDULER_NAME, setup.node, self.clock)
         config = cluster_config_from_settings(setup.settings)
+        policy = config.scheduler or SchedulerConfig()
+        profiles = parse_profiles(policy.config or None, policy.plugins)  # `kubus up` has validated them
+        self.core = SchedulerCore(setup.settings.get("seed", environment.random().getrandbits(63)), profiles)
+        self._load_plugins = partial(self.core.load_plugins, policy.plugins, config.python_path)
+        self._batch_size = DECISIONS_PER_BATCH_WITH_PLUGINS if self.core.has_custom_plugins else DECISIONS_PER_BATCH
+        self.broadcaster = EventBroadcaster(self.api, self.clock)
+        self._recorders = {name: EventRecorder(self.broadcaster, name, setup.node, self.clock) for name in profiles}
         features.activate(config.feature_set)
         controllers = config.controllers
         self.elector = LeaderElector(
@@ -112,11 +119,18 @@ class SchedulerActor(Actor):
         self._devices = ResourceClaimBinder(
             self.api, claims.get_claim, self._pods.get, handlers, self.elector.fence, self.clock
         )
-        self._victim_deletion = VictimDeleter(self.api, self.recorder, self.clock, self._pods.get, SCHEDULER_NAME)
+        self._victim_deleters = {
+            name: VictimDeleter(self.api, recorder, self.clock, self._pods.get, name)
+            for name, recorder in self._recorders.items()
+        }
         self._scheduler_metrics = SchedulerMetrics(self.clock, self.core.queue.counts_by_state)
         self.metrics.register(self._scheduler_metrics)
 
     async def start(self) -> None:
+        try:
+            self._load_plugins()
+        except UnloadableClassError as error:  # scheduling without a plugin could misplace Pods for good
+            raise CannotServe(f"scheduler.plugins: {error}") from error
         for informer in self._informers:
             self.spawn(informer.run(), f"informer {informer.name}")
         self.spawn(self.elector.run(self._run_as_leader), "election")
@@ -136,15 +150,17 @@ class SchedulerActor(Actor):
             "binding_volumes": self._claims.changes.count,
             "binding_devices": self._devices.changes.count,
             "synced": all(informer.has_synced for informer in self._informers),
-            "events_dropped": self.recorder.dropped + self.broadcaster.dropped,
+            "events_dropped": sum(recorder.dropped for recorder in self._recorders.values()) + self.broadcaster.dropped,
         }
 
     def _register_watches(self) -> None:
         core, storage, limits = self.core, self.core.volumes, self.core.volume_limits
         self._nodes = self._watch(NODES, self._on_node_event)
         self._watch(NAMESPACES, self._on_namespace_event)
-        pods = self.api.source(PODS, field_selector=NON_TERMINAL_PODS_SELECTOR, shape=CachedPod)
-        self._pods = self._watch(PODS, self._on_pod_event, TransformingListerWatcher(pods, compact_pod))
+        shape = None if core.has_custom_plugins else CachedPod  # a custom plugin may read any field
+        pods = self.api.source(PODS, field_selector=NON_TERMINAL_PODS_SELECTOR, shape=shape)
+        source = TransformingListerWatcher(pods, compact_pod) if shape else pods
+        self._pods = self._watch(PODS, self._on_pod_event, source)
         self._watch(BUDGETS, lambda key, old, new: core.budgets.on_budget_changed(key, new))
 
         self._watch(RESOURCE_CLAIMS, self._on_resource_claim_event)
@@ -245,7 +261,7 @@ class SchedulerActor(Actor):
             self._wake.clear()
             for key in self.core.expire_assumed_pods(now_s):
                 self.log.warning("a Pod was bound, but the watch did not report the binding in time", pod=key)
-            decided = self._schedule_batch(now_s, min(DECISIONS_PER_BATCH, MAX_CONCURRENT_BINDINGS - self._in_flight))
+            decided = self._schedule_batch(now_s, min(self._batch_size, MAX_CONCURRENT_BINDINGS - self._in_flight))
             if decided:
                 await asyncio.sleep(0)  # process responses and watch events between batches
             else:
@@ -344,7 +360,7 @@ class SchedulerActor(Actor):
             if decision.claim_status != extended_claim_status(decision.pod):
                 await self._devices.write_extended_claim_status(decision.pod, decision.claim_status)
             reason = f"waiting for binding conditions for device on node {decision.node}"
-            handler = partial(self.recorder.event, decision.pod, "Normal", "BindingConditionsPending", reason)
+            handler = partial(self._record_event, decision.pod, "Normal", "BindingConditionsPending", reason)
             await self._devices.wait_for_binding_conditions(decision.pod, decision.devices, handler)
         except BindingError:
             await self._release_devices(decision, deallocate=is_reserved)
@@ -375,7 +391,7 @@ class SchedulerActor(Actor):
             self._scheduler_metrics.attempt_finished(decision.key, "scheduled")
             self.core.binding_acknowledged(decision.key, self.clock.monotonic())
             message = f"Successfully assigned {decision.key} to {decision.node}"
-            self.recorder.event(decision.pod, "Normal", "Scheduled", message)
+            self._record_event(decision.pod, "Normal", "Scheduled", message)
         finally:
             self._in_flight -= 1
             self._binding_slot_freed.set()
@@ -409,13 +425,17 @@ class SchedulerActor(Actor):
             await self._clear_nomination(key)
         try:
             self.elector.fence()
-            await self._victim_deletion.delete_victims(decision.victims, decision.pod, decision.nominated or "")
+            deleter = self._victim_deleters[decision.pod["spec"]["schedulerName"]]
+            await deleter.delete_victims(decision.victims, decision.pod, decision.nominated or "")
         except (ApiError, BusError, NotLeader) as error:
             self.log.info("could not delete all preemption victims", pod=decision.key, error=str(error))
             if isinstance(error, ApiError):
-                self.recorder.event(decision.pod, "Warning", "FailedScheduling", f"preemption failed: {error.message}")
+                self._record_event(decision.pod, "Warning", "FailedScheduling", f"preemption failed: {error.message}")
             self.core.preemption_failed(decision.key, self.clock.monotonic())
             self._wake.set()
+
+    def _record_event(self, pod: Pod, kind: str, reason: str, message: str) -> None:
+        self._recorders[pod["spec"]["schedulerName"]].event(pod, kind, reason, message)
 
     async def _clear_nomination(self, key: str) -> None:
         pod = self._pods.get(key)
@@ -440,7 +460,7 @@ class SchedulerActor(Actor):
                 return
             patch = unschedulable_status_patch(pod, decision.reason, decision.message, decision.nominated, self.clock)
             if decision.reason in (UNSCHEDULABLE, SCHEDULER_ERROR):
-                self.recorder.event(pod, "Warning", "FailedScheduling", decision.message)
+                self._record_event(pod, "Warning", "FailedScheduling", decision.message)
             if patch is None:
                 return
             metadata = pod["metadata"]

@@ -23,8 +23,10 @@ RESOURCE_SLICE_CHANGED = "DevicesOffered"  # a ResourceSlice changed
 DEVICE_CLASS_CHANGED = "DeviceClassChanged"
 DEVICES_FREED = "DevicesFreed"  # a ResourceClaim was deallocated
 NAMESPACE_CHANGED = "NamespaceChanged"
+OBJECT_CHANGED = "NodeOrAssignedPodChanged"  # in any field; only while custom plugins are in use
 
 POD_EVENTS = frozenset({POD_ADDED, POD_UPDATED, POD_DELETED})
+CUSTOM_FILTER_EVENTS = frozenset({OBJECT_CHANGED, POD_DELETED})  # the latter also reports a withdrawn reservation
 
 
 def events_for_node_change(old: Node | None, new: Node) -> list[str]:

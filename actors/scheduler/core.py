@@ -7,7 +7,7 @@ immediately, so that the next decision sees it. The caller reports results throu
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Container, Iterable, Mapping, Sequence
 from random import Random
 from typing import TYPE_CHECKING
 from weakref import WeakValueDictionary
@@ -25,6 +25,13 @@ from kubus.actors.scheduler.claims.pod_devices import CANNOT_ALLOCATE_MESSAGE, C
 from kubus.actors.scheduler.claims.volume_limits import VolumeLimits
 from kubus.actors.scheduler.claims.volume_restrictions import PvcUsageIndex
 from kubus.actors.scheduler.claims.volumes import StorageCache, VolumePlacement
+from kubus.actors.scheduler.custom_plugins import (
+    PluginError,
+    PluginRunner,
+    PluginSnapshot,
+    ProfilePlugins,
+    load_plugins,
+)
 from kubus.actors.scheduler.decisions import (
     SCHEDULER_ERROR,
     SCHEDULING_GATED,
@@ -35,6 +42,7 @@ from kubus.actors.scheduler.decisions import (
 )
 from kubus.actors.scheduler.devices.requests import AllocationError
 from kubus.actors.scheduler.diagnosis import SchedulingDiagnosis, diagnose_unschedulable_pod
+from kubus.actors.scheduler.evaluation import Evaluation, run_filters
 from kubus.actors.scheduler.filters import ALL_FILTERS, claim_conflicts, inter_pod_affinity, node_resources_fit
 from kubus.actors.scheduler.filters.node_matching import matching_nodes
 from kubus.actors.scheduler.plans import NO_FEASIBLE_NODE, NodeRankingCache
@@ -48,6 +56,7 @@ from kubus.actors.scheduler.queue import SchedulingQueue
 from kubus.api.objects.held_resources import held_spec
 from kubus.api.objects.pods import is_terminal, priority
 from kubus.api.objects.volume_matching import claim_keys_of_pod
+from kubus.api.scheduler_profiles import DEFAULT_PROFILE, DEFAULT_SCHEDULER_NAME, Profile
 from kubus.runtime.process.cpu_limit import CpuLimit, CpuLimitExceededError, defer_cpu_limit
 
 if TYPE_CHECKING:
@@ -55,14 +64,16 @@ if TYPE_CHECKING:
     from kubus.api_types.resource_v1 import DeviceClass, ResourceClaim
     from kubus.api_types.storage_v1 import CSINode, VolumeAttachment
 
-SCHEDULER_NAME = "default-scheduler"
+PREEMPTION_PLUGIN = "DefaultPreemption"
 # CPU time limit per decision; one normally takes microseconds, or milliseconds with preemption.
 DECISION_CPU_LIMIT_S = 0.5
 SCHEDULING_GATED_MESSAGE = "Scheduling is blocked due to non-empty scheduling gates"
 
 
 class SchedulerCore:
-    def __init__(self, seed: int) -> None:
+    def __init__(self, seed: int, profiles: Mapping[str, Profile] | None = None) -> None:
+        """If a profile has custom plugins, call `load_plugins` before `schedule`, and pass whole Pods."""
+        self.profiles = profiles or {DEFAULT_SCHEDULER_NAME: DEFAULT_PROFILE}
         self.arrays = NodeArrays()
         self.cache = SchedulerCache(self.arrays)
         self.volumes = StorageCache(self.arrays)
@@ -72,7 +83,12 @@ class SchedulerCore:
         self._lost_volumes = LostNodeVolumeTracker(self.volumes)
         claim_plugins = (volume_restrictions, lost_node_volumes, device_claims)
         about_claims = {module.NAME: module.EVENTS for module in claim_plugins}
-        self.queue = SchedulingQueue({f.NAME: f.EVENTS for f in ALL_FILTERS} | about_claims)
+        custom = {
+            name: cluster_events.CUSTOM_FILTER_EVENTS for p in self.profiles.values() for name in p.custom_plugins
+        }
+        self.queue = SchedulingQueue({f.NAME: f.EVENTS for f in ALL_FILTERS} | about_claims | custom)
+        self._snapshot = PluginSnapshot(self.cache) if custom else None
+        self._plugins: dict[str, ProfilePlugins] = {}  # by profile
         self.budgets = DisruptionBudgets()
         self._preemption = PreemptionEvaluator(self.cache, self.budgets)
         self._nominations = Nominations(self.arrays)
@@ -83,8 +99,19 @@ class SchedulerCore:
         self._plans = NodeRankingCache(self.arrays, self._random)
         self._limit = CpuLimit(DECISION_CPU_LIMIT_S)
 
+    @property
+    def has_custom_plugins(self) -> bool:
+        return self._snapshot is not None
+
+    def load_plugins(self, targets: Mapping[str, str], python_path: Sequence[str]) -> None:
+        """Import the custom plugins, given as "module:Class" by name. Raises UnloadableClassError."""
+        self._plugins = {name: load_plugins(profile, targets, python_path) for name, profile in self.profiles.items()}
+
     def node_changed(self, old: Node | None, new: Node | None, now_s: float) -> None:
         """Handle a Node that was added, updated or deleted (`new` is None)."""
+        if self._snapshot is not None and (node := new or old):
+            self._snapshot.node_changed(node["metadata"]["name"], new)
+            self.queue.requeue_for_event(cluster_events.OBJECT_CHANGED, now_s)
         if new is None:
             if old is not None:
                 self._nominations.forget_node(old["metadata"]["name"])
@@ -138,6 +165,12 @@ class SchedulerCore:
 
     def pod_changed(self, key: str, old: Pod | None, new: Pod | None, now_s: float) -> None:
         """Handle a Pod that was added, updated or deleted (`new` is None)."""
+        if self._snapshot is not None:
+            self._snapshot.pod_changed(key, new)
+            if new is not None and new["spec"].get("nodeName"):
+                self.queue.requeue_for_event(cluster_events.OBJECT_CHANGED, now_s)
+            elif new and old and new["metadata"].get("annotations") != old["metadata"].get("annotations"):
+                self.queue.requeue(key, now_s)
         if new is not None and old is not None and old["metadata"].get("uid") != new["metadata"].get("uid"):
             self._on_pod_removed(key, now_s)
             old = None
@@ -148,8 +181,11 @@ class SchedulerCore:
         else:
             self._on_pod_pending(key, old, new, now_s)
 
-    def schedule(self, now_s: float, limit: int) -> list[Decision]:
-        """Return scheduling decisions for up to `limit` Pods from the active queue."""
+    def schedule(self, now_s: float, limit: int, explained: Container[str] = ()) -> list[Decision]:
+        """Return scheduling decisions for up to `limit` Pods from the active queue.
+
+        The BindDecision of a Pod whose key is in `explained` has an explanation. That does not change any decision.
+        """
         decisions: list[Decision] = [
             NotScheduledDecision(key, pod, SCHEDULING_GATED, SCHEDULING_GATED_MESSAGE)
             for key, pod in self._gated.items()
@@ -161,7 +197,7 @@ class SchedulerCore:
                 key = self.queue.pop(now_s)
                 if key is None:
                     break
-                decision = self._schedule_pod_with_cpu_limit(key, self._pending[key], now_s)
+                decision = self._schedule_pod_with_cpu_limit(key, self._pending[key], now_s, key in explained)
                 decisions.append(decision)
                 if isinstance(decision, NotScheduledDecision) and decision.victims:
                     break  # preemption takes as long as many ordinary decisions
@@ -200,23 +236,23 @@ class SchedulerCore:
         """Return when a Pod's backoff or unconfirmed binding next times out, or None if no timeout is pending."""
         return min((at_s for at_s in (self.queue.next_wake_s(), self.cache.next_expiry_s()) if at_s), default=None)
 
-    def _schedule_pod_with_cpu_limit(self, key: str, pod: Pod, now_s: float) -> Decision:
+    def _schedule_pod_with_cpu_limit(self, key: str, pod: Pod, now_s: float, explains: bool) -> Decision:
         """Schedule one Pod within the CPU limit. On timeout, requeue it and discard partly computed caches."""
         try:
             self._limit.renew()
-            return self._schedule_pod(key, pod, now_s)
+            return self._schedule_pod(key, pod, now_s, explains)
         except CpuLimitExceededError as error:
             self._plans.clear()
             self._preemption = PreemptionEvaluator(self.cache, self.budgets)
             self.queue.retry_with_backoff(key, now_s)
             return NotScheduledDecision(key, pod, SCHEDULER_ERROR, f"scheduling exceeded its CPU time limit: {error}")
-        except AllocationError as refused:
+        except (AllocationError, PluginError) as error:
             self._limit.disable()
             self.queue.retry_with_backoff(key, now_s)
-            message = f'running "{device_claims.NAME}" filter plugin: {refused}'
-            return NotScheduledDecision(key, pod, SCHEDULER_ERROR, message)
+            plugin = f'running "{device_claims.NAME}" filter plugin: ' if isinstance(error, AllocationError) else ""
+            return NotScheduledDecision(key, pod, SCHEDULER_ERROR, f"{plugin}{error}")
 
-    def _schedule_pod(self, key: str, pod: Pod, now_s: float) -> Decision:
+    def _schedule_pod(self, key: str, pod: Pod, now_s: float, explains: bool) -> Decision:
         """Choose a node for a Pod. The CPU time limit is disabled before the scheduler's state is changed."""
         placement = self.volumes.evaluate_claims(pod)
         if placement.pending_reason:
@@ -240,22 +276,23 @@ class SchedulerCore:
             with defer_cpu_limit():
                 self._nominations.apply_reservations_for_pod(key, priority(pod))
             nominated_node = self._nominations.nominated_node(key)
-            if (blocked := self._nominations.blocked_nodes(pod, self._pending)) is not None:
+            if (blocked := self._nominations.blocked_nodes(pod, self._pending, self._profile_of(pod))) is not None:
                 conflicts = claim_conflicts.add_node_conflict_flag(conflicts, blocked, claim_conflicts.NOMINATED)
         volumes = self.volume_limits.volume_request_for_pod(pod)
         requirements = self._requirements_of(devices.pod if devices else pod, volumes, conflicts)
+        evaluation = self._evaluate(key, requirements, placement) if requirements.profile.custom_plugins else None
         if claims and (holders := self._claim_users.pods_using_claims(self.volumes.read_write_once_pod_claims(claims))):
-            count = len(self.arrays)
-            why = f"0/{count} nodes are available: {count} {volume_restrictions.READ_WRITE_ONCE_POD_CONFLICT_MESSAGE}."
-            diagnosis = SchedulingDiagnosis(why, frozenset({volume_restrictions.NAME}))
-            return self._try_preemption(key, pod, requirements, diagnosis, now_s, holders)
-        row = self._choose_node(requirements, nominated_node, placement, devices)
+            return self._try_preemption(key, pod, requirements, self._diagnose_used_claim(), evaluation, now_s, holders)
+        row = self._choose_node(requirements, nominated_node, placement, devices, evaluation)
         if row == NO_FEASIBLE_NODE and devices is not None:
-            return self._handle_insufficient_devices(key, pod, devices, requirements, now_s)
+            return self._handle_insufficient_devices(key, pod, devices, requirements, evaluation, now_s)
         if row == NO_FEASIBLE_NODE:
-            diagnosis = self._diagnose_failure(requirements, claims, is_blocked=blocked is not None)
-            return self._try_preemption(key, pod, requirements, diagnosis, now_s)
+            diagnosis = self._diagnose_failure(requirements, evaluation, claims, is_blocked=blocked is not None)
+            return self._try_preemption(key, pod, requirements, diagnosis, evaluation, now_s)
         self._limit.disable()
+        explanation = ""
+        if explains:
+            explanation = (evaluation or self._evaluate(key, requirements, placement)).explain(row, nominated_node)
         node = self.arrays.names[row]
         if nominated_node:
             self._nominations.remove(key)
@@ -269,7 +306,7 @@ class SchedulerCore:
         if choices:
             self.volumes.assume(key, node, choices)
         if devices is None:
-            return BindDecision(key, pod, node, choices)
+            return BindDecision(key, pod, node, choices, explanation=explanation)
         self.device_claims.add_pending_allocations(devices.reservations())
         return BindDecision(
             key,
@@ -279,27 +316,57 @@ class SchedulerCore:
             devices.reservations(),
             devices.claim_to_create(),
             devices.extended_resource_claim_status(),
+            explanation,
         )
 
+    def _evaluate(self, key: str, requirements: PodRequirements, placement: VolumePlacement) -> Evaluation:
+        profile, custom = requirements.profile, None
+        if self._snapshot is not None and profile.custom_plugins:
+            nominated = self._nominations.reserved_pods_by_row()
+            custom = PluginRunner(self._plugins[profile.name], self._snapshot, key, nominated)
+        evaluation = Evaluation(self.arrays, requirements, custom)
+        if claim_conflicts.NAME in profile.weights and (scores := self.volumes.score_nodes(placement)) is not None:
+            evaluation.add_scores(claim_conflicts.NAME, scores)
+        return evaluation
+
     def _choose_node(
-        self, requirements: PodRequirements, nominated_node: str, placement: VolumePlacement, devices: PodDevices | None
+        self,
+        requirements: PodRequirements,
+        nominated_node: str,
+        placement: VolumePlacement,
+        devices: PodDevices | None,
+        evaluation: Evaluation | None,
     ) -> int:
         """Storage scores depend on the Pod's own claims, so they are not part of the cached ranking."""
-        scores = self.volumes.score_nodes(placement)
-        if scores is None and (devices is None or not devices.needs_devices):
+        weights = requirements.profile.weights
+        if evaluation is not None:
+            ranked = evaluation.ranked_nodes(nominated_node, self._random)
+        elif claim_conflicts.NAME in weights and (scores := self.volumes.score_nodes(placement)) is not None:
+            cached, weight = self._plans.ranked_nodes(requirements, nominated_node), weights[claim_conflicts.NAME]
+            ranked = iter(
+                sorted(((row, rank + weight * int(scores[row])) for row, rank in cached), key=lambda n: -n[1])
+            )
+        elif devices is not None and devices.needs_devices:
+            ranked = self._plans.ranked_nodes(requirements, nominated_node)
+        else:
             return self._plans.choose_best_node(requirements, nominated_node)
-        ranked = self._plans.ranked_nodes(requirements, nominated_node)
-        if scores is not None:
-            ranked = iter(sorted(((row, rank + int(scores[row])) for row, rank in ranked), key=lambda node: -node[1]))
         if devices is not None and devices.needs_devices:
-            return devices.choose_node(ranked, self.arrays.infos, self._random)
+            return devices.choose_node(ranked, self.arrays.infos, self._random, weights.get(device_claims.NAME, 0))
         return next((row for row, _ in ranked), NO_FEASIBLE_NODE)
 
+    def _diagnose_used_claim(self) -> SchedulingDiagnosis:
+        count = len(self.arrays)
+        why = f"0/{count} nodes are available: {count} {volume_restrictions.READ_WRITE_ONCE_POD_CONFLICT_MESSAGE}."
+        return SchedulingDiagnosis(why, frozenset({volume_restrictions.NAME}))
+
     def _diagnose_failure(
-        self, requirements: PodRequirements, claims: list[str], *, is_blocked: bool
+        self, requirements: PodRequirements, evaluation: Evaluation | None, claims: list[str], *, is_blocked: bool
     ) -> SchedulingDiagnosis:
         """Explain why a Pod fits on no node. `is_blocked` means that a nominated Pod keeps it off some node."""
-        message, plugins = self._plans.diagnose_failure(requirements)
+        if evaluation is None:
+            message, plugins = self._plans.diagnose_failure(requirements)
+        else:
+            message, plugins = diagnose_unschedulable_pod(len(self.arrays), evaluation.filtered)
         if claims:
             missing = self.volumes.missing_data_message(claims, self._any_node_has_label)
             message, plugins = f"{message} {missing}." if missing else message, plugins | {claim_conflicts.NAME}
@@ -322,9 +389,9 @@ class SchedulerCore:
         self._limit.disable()
         self.queue.mark_unschedulable(key, frozenset({plugin}), now_s)
         message = f"0/{len(self.arrays)} nodes are available: {why}."
-        return NotScheduledDecision(
-            key, pod, UNSCHEDULABLE, f"{message} preemption: {self._preemption.not_helpful_message()}"
-        )
+        if PREEMPTION_PLUGIN in self._profile_of(pod).post_filters:
+            message += f" preemption: {self._preemption.not_helpful_message()}"
+        return NotScheduledDecision(key, pod, UNSCHEDULABLE, message)
 
     def _try_preemption(
         self,
@@ -332,6 +399,7 @@ class SchedulerCore:
         pod: Pod,
         requirements: PodRequirements,
         diagnosis: SchedulingDiagnosis,
+        evaluation: Evaluation | None,
         now_s: float,
         holders: frozenset[str] = frozenset(),
     ) -> NotScheduledDecision:
@@ -340,12 +408,13 @@ class SchedulerCore:
         `holders` are the Pods that use its ReadWriteOncePod claims, which must be preempted.
         """
         message, plugins = diagnosis
-        if not len(self.arrays):
+        if not len(self.arrays) or PREEMPTION_PLUGIN not in requirements.profile.post_filters:
             self._limit.disable()
             self.queue.mark_unschedulable(key, plugins, now_s)
             return NotScheduledDecision(key, pod, UNSCHEDULABLE, message)
         nominated_node = self._nominations.nominated_node(key)
-        attempt = self._preemption.try_preempt(pod, requirements, nominated_node, self._random, holders)
+        custom = evaluation.custom if evaluation else None
+        attempt = self._preemption.try_preempt(pod, requirements, nominated_node, self._random, holders, custom)
         self._limit.disable()
         if attempt.is_hopeless and self._nominations.remove(key):
             self.queue.requeue_for_event(cluster_events.POD_DELETED, now_s)
@@ -357,19 +426,27 @@ class SchedulerCore:
         return NotScheduledDecision(key, pod, UNSCHEDULABLE, message, attempt.node, attempt.victims, displaced)
 
     def _handle_insufficient_devices(
-        self, key: str, pod: Pod, devices: PodDevices, requirements: PodRequirements, now_s: float
+        self,
+        key: str,
+        pod: Pod,
+        devices: PodDevices,
+        requirements: PodRequirements,
+        evaluation: Evaluation | None,
+        now_s: float,
     ) -> NotScheduledDecision:
         """Handle a Pod for which no feasible node has enough devices.
 
         Deallocate a ResourceClaim that restricts the Pod to unsuitable nodes, or else try preemption on nodes with
         devices.
         """
-        diagnosis = diagnose_unschedulable_pod(self.arrays, requirements, CANNOT_ALLOCATE_MESSAGE)
+        filtered = evaluation.filtered if evaluation else run_filters(self.arrays, requirements)
+        diagnosis = diagnose_unschedulable_pod(len(self.arrays), filtered, CANNOT_ALLOCATE_MESSAGE)
         plugins = diagnosis.plugins | {claim_conflicts.NAME, device_claims.NAME}
         diagnosis = diagnosis._replace(
             plugins=plugins | ({node_resources_fit.NAME} if devices.has_extended_resources else set())
         )
-        to_deallocate = devices.claims_to_deallocate(self.arrays.infos)
+        may_deallocate = device_claims.NAME in requirements.profile.post_filters
+        to_deallocate = devices.claims_to_deallocate(self.arrays.infos) if may_deallocate else ()
         if not to_deallocate and devices.pod_for_device_plugins is not None:
             requirements = self._requirements_of(
                 devices.pod_for_device_plugins, requirements.volumes, requirements.claim_conflicts
@@ -382,7 +459,7 @@ class SchedulerCore:
             conflicts = self._add_device_node_conflicts([node_name_term(nodes)], requirements.claim_conflicts)
             requirements = self._requirements_of(devices.pod, requirements.volumes, conflicts)
         if not to_deallocate:
-            return self._try_preemption(key, pod, requirements, diagnosis, now_s)
+            return self._try_preemption(key, pod, requirements, diagnosis, evaluation, now_s)
         self._limit.disable()
         self.queue.mark_unschedulable(key, diagnosis.plugins, now_s)
         return NotScheduledDecision(key, pod, UNSCHEDULABLE, diagnosis.message, claims_to_deallocate=to_deallocate)
@@ -412,8 +489,12 @@ class SchedulerCore:
         )
         requirements = self._compiled.get(digest)
         if requirements is None:
-            requirements = self._compiled[digest] = compile_requirements(pod, volumes, conflicts)
+            requirements = self._compiled[digest] = compile_requirements(pod, volumes, conflicts, self._profile_of(pod))
         return requirements
+
+    def _profile_of(self, pod: Pod) -> Profile:
+        """A Pod of another scheduler only occupies its node, so its profile does not matter."""
+        return self.profiles.get(pod["spec"].get("schedulerName", DEFAULT_SCHEDULER_NAME), DEFAULT_PROFILE)
 
     def _on_pod_removed(self, key: str, now_s: float) -> None:
         self._remove_pending_pod(key, now_s)
@@ -438,7 +519,10 @@ class SchedulerCore:
 
     def _on_pod_pending(self, key: str, old: Pod | None, new: Pod, now_s: float) -> None:
         spec = new["spec"]
-        if spec.get("schedulerName", SCHEDULER_NAME) != SCHEDULER_NAME or "deletionTimestamp" in new["metadata"]:
+        if (
+            spec.get("schedulerName", DEFAULT_SCHEDULER_NAME) not in self.profiles
+            or "deletionTimestamp" in new["metadata"]
+        ):
             self._on_pod_removed(key, now_s)
             return
         known = key in self._pending

@@ -26,6 +26,7 @@ class BindDecision:
     devices          ResourceClaims to reserve for the Pod first
     claim_to_create  a ResourceClaim for extended resources that must be created first
     claim_status     the extendedResourceClaimStatus to write to the Pod
+    explanation      why the node won, if `SchedulerCore.schedule` was asked for it
     """
 
     key: str
@@ -35,6 +36,7 @@ class BindDecision:
     devices: tuple[ClaimReservation, ...] = ()
     claim_to_create: ResourceClaim | None = None
     claim_status: PodExtendedResourceClaimStatus | None = None
+    explanation: str = ""
 
 
 @dataclass(frozen=True, slots=True)

@@ -8,11 +8,8 @@ from collections import Counter
 from collections.abc import Mapping
 from typing import NamedTuple
 
-import numpy as np
-
-from kubus.actors.scheduler.cache.arrays import NodeArrays
+from kubus.actors.scheduler.evaluation import FilterResult
 from kubus.actors.scheduler.filters import ALL_FILTERS
-from kubus.actors.scheduler.pod_info.requirements import PodRequirements
 
 NO_NODES_MESSAGE = "no nodes available to schedule pods"
 
@@ -22,29 +19,17 @@ class SchedulingDiagnosis(NamedTuple):
     plugins: frozenset[str]
 
 
-def diagnose_unschedulable_pod(
-    arrays: NodeArrays, requirements: PodRequirements, otherwise: str = ""
-) -> SchedulingDiagnosis:
+def diagnose_unschedulable_pod(nodes: int, filtered: FilterResult, otherwise: str = "") -> SchedulingDiagnosis:
     """Return the FailedScheduling message for a Pod and the plugins that rejected it.
 
     `otherwise` is the reason to report for the nodes that pass all filters.
     """
-    if not len(arrays):
+    if not nodes:
         return SchedulingDiagnosis(NO_NODES_MESSAGE, frozenset(f.NAME for f in ALL_FILTERS))
-    counts: Counter[str] = Counter()
-    plugins = set()
-    remaining = np.flatnonzero(arrays.valid)
-    for node_filter in ALL_FILTERS:
-        passed = node_filter.feasible_mask(arrays, requirements, remaining)
-        if not passed.all():
-            counts.update(node_filter.count_failure_reasons(arrays, requirements, remaining[~passed]))
-            plugins.add(node_filter.NAME)
-        remaining = remaining[passed]
-        if not remaining.size:
-            break
-    if otherwise:
-        counts[otherwise] += len(remaining)
-    return SchedulingDiagnosis(format_failure_message(len(arrays), counts), frozenset(plugins))
+    counts = Counter({otherwise: filtered.rows.size} if otherwise else None)
+    for rejection in filtered.rejections.values():
+        counts.update(rejection.reasons)
+    return SchedulingDiagnosis(format_failure_message(nodes, counts), frozenset(filtered.rejections))
 
 
 def format_failure_message(nodes: int, counts: Mapping[str, int]) -> str:

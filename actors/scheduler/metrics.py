@@ -8,7 +8,6 @@ from typing import TYPE_CHECKING
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, HistogramMetricFamily, Metric
 from prometheus_client.registry import Collector
 
-from kubus.actors.scheduler.core import SCHEDULER_NAME
 from kubus.runtime.clock import Clock
 from kubus.runtime.histograms import DurationHistograms, Histogram
 
@@ -30,18 +29,19 @@ class SchedulerMetrics(Collector):
         self._attempts_s = DurationHistograms(ATTEMPT_BUCKETS_S)  # by result and profile
         self._pods_s = Histogram(POD_BUCKETS_S)
         self._first_attempt_s: dict[str, float] = {}  # by key, for Pods that are not bound yet
-        self._attempt_s: dict[str, float] = {}  # by key, for Pods that are being bound
+        self._attempts: dict[str, tuple[float, str]] = {}  # start and profile by key, for Pods that are being bound
 
     def attempt_started(self, key: str, pod: Pod, at_s: float) -> None:
         if not pod["spec"].get("schedulingGates"):
             self._first_attempt_s.setdefault(key, at_s)
-        self._attempt_s[key] = at_s
+        self._attempts[key] = at_s, pod["spec"]["schedulerName"]
 
     def attempt_finished(self, key: str, result: str) -> None:
         """Record the duration of a scheduling attempt, whose `result` is "scheduled", "unschedulable" or "error"."""
         now_s = self._clock.monotonic()
-        if (started_s := self._attempt_s.pop(key, None)) is not None:
-            self._attempts_s.observe(now_s - started_s, result, SCHEDULER_NAME)
+        if (attempt := self._attempts.pop(key, None)) is not None:
+            started_s, profile = attempt
+            self._attempts_s.observe(now_s - started_s, result, profile)
 
     def pod_changed(self, key: str, pod: Pod | None) -> None:
         """Record the scheduling latency of a Pod that has been bound, or stop tracking a deleted Pod."""

@@ -16,6 +16,7 @@ import numpy as np
 
 from kubus.actors.scheduler.cache.arrays import NodeArrays, Rows
 from kubus.actors.scheduler.diagnosis import SchedulingDiagnosis, diagnose_unschedulable_pod
+from kubus.actors.scheduler.evaluation import NOMINATED_NODE_RANK, run_filters
 from kubus.actors.scheduler.filters import NODE_FILTERS, POD_FILTERS, USAGE_FILTERS
 from kubus.actors.scheduler.pod_info.requirements import PodRequirements
 from kubus.actors.scheduler.scores import NODE_SCORES, NORMALIZED_SCORES, POD_SCORES, USAGE_SCORES, pod_topology_spread
@@ -30,6 +31,7 @@ class NodeRanking:
     def __init__(self, arrays: NodeArrays, requirements: PodRequirements) -> None:
         self.requirements = requirements
         self._arrays = arrays
+        self._filters, self._weights = requirements.profile.filters, requirements.profile.weights
         self._node_position = NO_FEASIBLE_NODE
         self._usage_position = NO_FEASIBLE_NODE
         self._recompute_all_nodes()
@@ -39,6 +41,7 @@ class NodeRanking:
         self._refresh_scores()
         equals = _best_rows(self._ranked)
         if self._has_inter_pod_constraints():
+            equals = equals if pod_topology_spread.NAME in self._weights else equals[:0]
             # If some nodes are the best both with and without spreading, no other node needs a spreading score.
             equals = pod_topology_spread.rows_with_max_score(self._arrays, self.requirements, equals)
             if not equals.size or self._has_pod_affinity():
@@ -81,10 +84,12 @@ class NodeRanking:
         arrays, rows, requirements = self._arrays, self._arrays.all_rows, self.requirements
         self._passes_node_filters = arrays.valid[rows].copy()
         for node_filter in NODE_FILTERS:
-            self._passes_node_filters &= node_filter.feasible_mask(arrays, requirements, rows)
+            if node_filter.NAME in self._filters:
+                self._passes_node_filters &= node_filter.feasible_mask(arrays, requirements, rows)
         self._fixed = np.zeros(arrays.size, dtype=np.int64)
         for score in NODE_SCORES:
-            self._fixed += score.WEIGHT * score.score(arrays, requirements, rows)
+            if score.NAME in self._weights:
+                self._fixed += self._weights[score.NAME] * score.score(arrays, requirements, rows)
         self._raw = [score.score(arrays, requirements, rows) for score in NORMALIZED_SCORES]
         self._flat = not any(raw.any() for raw in self._raw)
         self._feasible = self._passes_node_filters.copy()
@@ -99,8 +104,12 @@ class NodeRanking:
         arrays, requirements = self._arrays, self.requirements
         feasible = self._passes_node_filters[rows]
         for usage_filter in USAGE_FILTERS:
-            feasible = feasible & usage_filter.feasible_mask(arrays, requirements, rows)
-        usage = sum(score.WEIGHT * score.score(arrays, requirements, rows) for score in USAGE_SCORES)
+            if usage_filter.NAME in self._filters:
+                feasible = feasible & usage_filter.feasible_mask(arrays, requirements, rows)
+        usage: np.ndarray | int = 0
+        for score in USAGE_SCORES:
+            if score.NAME in self._weights:
+                usage = usage + self._weights[score.NAME] * score.score(arrays, requirements, rows)
         self._usage[rows] = usage
         if not self._flat and (self._feasible[rows] != feasible).any():
             self._feasible[rows] = feasible
@@ -115,9 +124,11 @@ class NodeRanking:
         arrays, requirements = self._arrays, self.requirements
         feasible, usage = self._passes_node_filters.item(row), 0
         for usage_filter in USAGE_FILTERS:
-            feasible = feasible and usage_filter.is_row_feasible(arrays, requirements, row)
+            if usage_filter.NAME in self._filters:
+                feasible = feasible and usage_filter.is_row_feasible(arrays, requirements, row)
         for score in USAGE_SCORES:
-            usage += score.WEIGHT * score.score_row(arrays, requirements, row)
+            if score.NAME in self._weights:
+                usage += self._weights[score.NAME] * score.score_row(arrays, requirements, row)
         if not self._flat and self._feasible.item(row) != feasible:
             self._refresh_changed_nodes(arrays.all_rows)
             return
@@ -129,19 +140,21 @@ class NodeRanking:
         """Return each node's total from the score plugins that depend only on Node objects, such as node affinity."""
         total = self._fixed.copy()
         for score, raw in zip(NORMALIZED_SCORES, self._raw, strict=True):
-            total += score.WEIGHT * score.normalize(raw, feasible)
+            if score.NAME in self._weights:
+                total += self._weights[score.NAME] * score.normalize(raw, feasible)
         return total
 
     def _scores_with_inter_pod_plugins(self) -> np.ndarray:
         arrays, requirements, rows = self._arrays, self.requirements, self._arrays.all_rows
         feasible = self._feasible.copy()
         for pod_filter in POD_FILTERS:
-            if pod_filter.applies_to_pod(arrays, requirements):
+            if pod_filter.NAME in self._filters and pod_filter.applies_to_pod(arrays, requirements):
                 feasible &= pod_filter.feasible_mask(arrays, requirements, rows)
         total = self._usage + (self._node_scores if self._flat else self._normalized_scores(feasible))
         for score in POD_SCORES:
-            if score.applies_to_pod(arrays, requirements):
-                total += score.WEIGHT * score.normalize(score.score(arrays, requirements, feasible), feasible)
+            if score.NAME in self._weights and score.applies_to_pod(arrays, requirements):
+                raw = score.score(arrays, requirements, feasible)
+                total += self._weights[score.NAME] * score.normalize(raw, feasible)
         total[~feasible] = NO_FEASIBLE_NODE
         return total
 
@@ -155,12 +168,13 @@ def pod_fits_node(arrays: NodeArrays, requirements: PodRequirements, row: int) -
     """Return whether the node with the array index `row` passes all filter plugins for a Pod."""
     rows = np.array([row])
     return bool(arrays.valid[row]) and all(
-        f.feasible_mask(arrays, requirements, rows)[0] for f in (*NODE_FILTERS, *USAGE_FILTERS, *POD_FILTERS)
+        f.feasible_mask(arrays, requirements, rows)[0]
+        for f in (*NODE_FILTERS, *USAGE_FILTERS, *POD_FILTERS)
+        if f.NAME in requirements.profile.filters
     )
 
 
 MAX_CACHED_RANKINGS = 128  # size of the LRU cache of rankings
-NOMINATED_NODE_RANK = 1 << 40  # rank of a Pod's nominated node, above any score
 
 
 class NodeRankingCache:
@@ -201,7 +215,7 @@ class NodeRankingCache:
         known = self._diagnoses.get(requirements)
         if known is not None and known[0] == position:
             return known[1]
-        diagnosis = diagnose_unschedulable_pod(self._arrays, requirements)
+        diagnosis = diagnose_unschedulable_pod(len(self._arrays), run_filters(self._arrays, requirements))
         if requirements in self._plans:
             self._diagnoses[requirements] = position, diagnosis
         return diagnosis

@@ -193,6 +193,16 @@ class ControllerConfig(msgspec.Struct, forbid_unknown_fields=True, frozen=True):
     disabled: list[str] | msgspec.UnsetType = msgspec.UNSET
 
 
+class SchedulerConfig(msgspec.Struct, forbid_unknown_fields=True, frozen=True):
+    """The scheduler's [plugins and profiles](../guides/extending.md)."""
+
+    # Custom plugins, by name. Each value is the "module:Class" of a kubus.FilterPlugin or kubus.ScorePlugin subclass.
+    plugins: dict[str, str] = {}
+    config: dict[str, Any] = {}  # A KubeSchedulerConfiguration, given inline.
+    # Path of a KubeSchedulerConfiguration, absolute or relative to the config file, with which it is read.
+    config_file: str = ""
+
+
 EVICTION_SIGNALS = ("memory.available", "nodefs.available", "nodefs.inodesFree",
                     "imagefs.available", "imagefs.inodesFree", "pid.available")  # fmt: skip
 # Kubernetes' defaults, plus a PID threshold that keeps a fork bomb from taking down the node.
@@ -432,7 +442,8 @@ class ClusterConfig(msgspec.Struct, forbid_unknown_fields=True, frozen=True):
     nodes: dict[str, NodeConfig]  # The cluster's nodes, by name.
     pools: dict[str, PoolConfig] = {}  # Node pools, by name. The nodes of a pool are named NAME-xxxxx.
     name: str = "kubus"  # Name of the cluster.
-    # Directories to search for the modules of custom actors, relative to the working directory of `kubus up`.
+    # Directories to search for the modules of custom actors and scheduler plugins, relative to the working directory
+    # of `kubus up`.
     python_path: list[str] = msgspec.field(default_factory=lambda: ["."])
     network: NetworkConfig = NetworkConfig()
     apiserver: ApiServerConfig = ApiServerConfig()
@@ -486,6 +497,8 @@ class ClusterConfig(msgspec.Struct, forbid_unknown_fields=True, frozen=True):
     resource_metrics: bool | msgspec.UnsetType = msgspec.UNSET
     # The name under which [`kubus kind`](../guides/kind.md) created the cluster.
     kind_name: str | msgspec.UnsetType = msgspec.UNSET
+    # Plugins and profiles of the scheduler.
+    scheduler: SchedulerConfig | msgspec.UnsetType = msgspec.UNSET
 
     @property
     def feature_set(self) -> features.FeatureSet:
@@ -498,6 +511,12 @@ class ClusterConfig(msgspec.Struct, forbid_unknown_fields=True, frozen=True):
         """Whether some node forwards the traffic of Services, including a node that can join from another machine."""
         nodes = (*self.nodes.values(), *(pool.node for pool in self.pools.values()))
         return any(node.runtime != "simulated" and ("proxy" in node.roles or node.address) for node in nodes)
+
+    @property
+    def uses_python_path(self) -> bool:
+        """Whether the config names a custom actor or a scheduler plugin."""
+        nodes = (*self.nodes.values(), *(pool.node for pool in self.pools.values()))
+        return any(node.actors for node in nodes) or bool(self.scheduler and self.scheduler.plugins)
 
     def takes_snapshots(self, *, is_service: bool) -> bool:
         """Return whether the cluster takes scheduled snapshots."""

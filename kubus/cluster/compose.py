@@ -234,7 +234,9 @@ def _with_dropped_privileges(spec: ChildSpec, config: ClusterConfig, privilege_d
         return spec
     assert isinstance(spec.launch, ActorLaunchSpec), "only actors can drop privileges, not external programs"
     low_ports = any(0 < port < FIRST_UNPRIVILEGED_PORT for port in _listen_ports(spec, config))
-    own = msgspec.structs.replace(privilege_drop, low_ports=low_ports)
+    plugins = config.scheduler.plugins if config.scheduler and spec.role == "scheduler" else {}
+    modules = tuple(target.partition(":")[0] for target in plugins.values())
+    own = msgspec.structs.replace(privilege_drop, low_ports=low_ports, user_modules=modules)
     return msgspec.structs.replace(spec, launch=msgspec.structs.replace(spec.launch, restraint=own))
 
 

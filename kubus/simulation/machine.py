@@ -46,7 +46,7 @@ class Machine:
         self.processes: dict[str, SimulatedProcess] = {}  # those that are alive
         self.actors: dict[str, Actor] = {}
         self.held: set[str] = set()  # actors whose start is postponed
-        self.before_custom_actor: Callable[[], None] = lambda: None  # is called before each one is loaded
+        self.before_user_code: Callable[[], None] = lambda: None  # is called before an actor imports the user's modules
         self.supervisor: _Supervisor | None = None  # None while the machine is off
         self._data_dir, self._on_start = data_dir, on_start
         for spec in specs:
@@ -77,8 +77,8 @@ class Machine:
         module, _, factory = spec.launch.target.partition(":")
         run_dir, names = self.directory.run_dir, list(self.directory.names)
         setup = Setup(spec.name, spec.role, spec.node, spec.launch.settings, self._data_dir, run_dir, names)
-        if spec.role in self.config.nodes[spec.node].actors:
-            self.before_custom_actor()
+        if spec.role in self.config.nodes[spec.node].actors or (spec.role == "scheduler" and self.config.scheduler):
+            self.before_user_code()
         try:
             actor = self.actors[spec.name] = getattr(importlib.import_module(module), factory)(setup)
             self._on_start(actor, process)

@@ -26,6 +26,7 @@ class PrivilegeDropSpec(msgspec.Struct, frozen=True):
     user: int  # the user and group ID to run as
     places: tuple[str, ...] = ()  # directories that the actor must be able to reach
     low_ports: bool = False  # whether it listens on a port below 1024
+    user_modules: tuple[str, ...] = ()  # the modules in `python_path` that it imports
 
 
 class SandboxSpec(msgspec.Struct, frozen=True):

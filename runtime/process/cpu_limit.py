@@ -149,6 +149,21 @@ def defer_cpu_limit() -> Iterator[None]:
             yield
 
 
+def call_interruptibly(function: Callable[[], T]) -> T:
+    """Call a function that the limit may interrupt, even inside `defer_cpu_limit`. The caller must survive that."""
+    limit = CpuLimit._running
+    if limit is None:
+        return function()
+    deferrals = limit._deferrals
+    try:
+        limit._deferrals = 0
+        if limit._is_overdue:
+            limit.raise_if_exceeded()
+        return function()
+    finally:
+        limit._deferrals = deferrals
+
+
 @types.coroutine
 def limit_cpu_per_step(limit: CpuLimit, work: Coroutine[Any, Any, T]) -> Generator[Any, Any, T]:
     """Await a coroutine, applying the CPU limit separately to each step between its awaits."""

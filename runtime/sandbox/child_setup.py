@@ -18,7 +18,7 @@ from kubus.runtime import cluster_time
 from kubus.runtime.actor import Setup
 from kubus.runtime.forkserver.drop_privileges import drop_privileges
 from kubus.runtime.forkserver.link import IMPORT_ROOT
-from kubus.runtime.forkserver.messages import PrivilegeDropSpec, SandboxSpec
+from kubus.runtime.forkserver.messages import PrivilegeDropSpec, SandboxSpec, StartActor
 from kubus.runtime.forkserver.path_access import expose_paths, find_inaccessible_parents
 from kubus.runtime.process.exits import exit_reason_path
 from kubus.runtime.sandbox import code, gateway
@@ -36,7 +36,7 @@ def enter_sandbox(setup: Setup, sandbox: SandboxSpec) -> Setup:
     _chown_directory(home, user)
     hidden = (setup.data_dir, setup.run_dir)
     python_path = code.make_python_path_readable(
-        sandbox.python_path, sandbox.module, own_gateway / "code" / setup.name, hidden
+        sandbox.python_path, [sandbox.module], own_gateway / "code" / setup.name, hidden
     )
     _bind_sockets(setup)
     reason_file = exit_reason_path(setup.run_dir, setup.name)
@@ -48,6 +48,22 @@ def enter_sandbox(setup: Setup, sandbox: SandboxSpec) -> Setup:
     os.environ["HOME"] = str(home)
     settings = setup.settings | {"cluster": setup.settings["cluster"] | {"python_path": python_path}}
     return msgspec.structs.replace(setup, settings=settings, last_words_descriptor=descriptor)
+
+
+def drop_privileges_keeping_user_modules(start: StartActor, restraint: PrivilegeDropSpec) -> StartActor:
+    """Drop a built-in actor's privileges, and return `start` with a `python_path` that it can read. Raises OSError."""
+    settings, data_dir = start.setup["settings"], Path(start.setup["data_dir"])
+    copies = data_dir / "plugin-code" / start.name  # not in a directory that the actor's user can write to
+    umask = os.umask(0o022)
+    python_path = code.make_python_path_readable(
+        settings["cluster"]["python_path"], restraint.user_modules, copies, (data_dir, Path(start.setup["run_dir"]))
+    )
+    os.umask(umask)
+    editable = [path for module in restraint.user_modules for path in _editable_install_dirs(module)]
+    places = [*map(Path, (*restraint.places, *python_path)), *editable]
+    switch_to_user(restraint.user, places, low_ports=restraint.low_ports)
+    settings = settings | {"cluster": settings["cluster"] | {"python_path": python_path}}
+    return msgspec.structs.replace(start, setup=start.setup | {"settings": settings})
 
 
 def switch_to_user(user: int, places: list[Path], *, low_ports: bool = False) -> None:

@@ -23,7 +23,7 @@ WORLD_TRAVERSABLE_BITS = stat.S_IROTH | stat.S_IXOTH
 
 
 def make_python_path_readable(
-    python_path: Sequence[str], module: str, copies: Path, hidden: Collection[Path]
+    python_path: Sequence[str], modules: Collection[str], copies: Path, hidden: Collection[Path]
 ) -> list[str]:
     """Return `python_path` with each unreadable directory replaced by a copy in `copies`. Raises OSError.
 
@@ -31,7 +31,7 @@ def make_python_path_readable(
     """
     deletion.remove_tree(copies, inside=copies.parent)
     roots = [Path(each) for each in python_path if os.path.isdir(each) and not _is_inside(Path(each), hidden)]
-    needed = _find_imported_files(roots, module.partition(".")[0], hidden)
+    needed = _find_imported_files(roots, {module.partition(".")[0] for module in modules}, hidden)
     found = []
     for number, root in enumerate(roots):
         if _is_readable(root, needed[root]):
@@ -41,9 +41,9 @@ def make_python_path_readable(
     return found
 
 
-def _find_imported_files(roots: Sequence[Path], first: str, hidden: Collection[Path]) -> dict[Path, list[Path]]:
+def _find_imported_files(roots: Sequence[Path], first: set[str], hidden: Collection[Path]) -> dict[Path, list[Path]]:
     needed: dict[Path, list[Path]] = {root: [] for root in roots}
-    seen, pending = {first}, [first]
+    seen, pending = set(first), sorted(first)
     while pending:
         name = pending.pop()
         for root in needed:

@@ -34,7 +34,7 @@ def project(tmp_path) -> Path:
 
 def path_of(project: Path) -> list[str]:
     python_path = [str(project), str(project / "missing"), str(project / "data/pki")]
-    return make_python_path_readable(python_path, "actors.shop", project.parent / "copies", [project / "data"])
+    return make_python_path_readable(python_path, ["actors.shop"], project.parent / "copies", [project / "data"])
 
 
 def files_in(directory: str) -> list[str]:

@@ -76,7 +76,7 @@ class NodeArrays:
         self.allocatable = np.zeros((len(BUILTIN_RESOURCES), capacity), dtype=np.int64)
         self.requested = np.zeros((len(BUILTIN_RESOURCES), capacity), dtype=np.int64)
         self.nonzero = np.zeros((2, capacity), dtype=np.int64)  # CPU and memory, with defaults for missing requests
-        self.nominated = np.zeros((2, capacity), dtype=np.int64)  # the CPU and memory in `requested` that is reserved
+        self.nominated = np.zeros_like(self.requested)  # the part of `requested` that is reserved for nominated Pods
         self.labels = LabelColumns(capacity)
         self.taints: dict[Taint, np.ndarray] = {}
         self.images: dict[str, dict[int, int]] = {}  # name -> row -> size in bytes
@@ -103,6 +103,7 @@ class NodeArrays:
             row = np.zeros((1, self.capacity), dtype=np.int64)
             self.allocatable = np.concatenate([self.allocatable, row])
             self.requested = np.concatenate([self.requested, row])
+            self.nominated = np.concatenate([self.nominated, row])
         return column
 
     def memoize(self, key: Hashable, make: Callable[[], MemoizedValue]) -> MemoizedValue:
@@ -171,8 +172,8 @@ class NodeArrays:
         """Make the score plugins ignore a nominated Pod's requests on a node (`sign` 1), or count them again (-1)."""
         self.nonzero[CPU, row] -= sign * requirements.nonzero_cpu_millis
         self.nonzero[MEMORY, row] -= sign * requirements.nonzero_memory_bytes
-        self.nominated[CPU, row] += sign * requirements.requests.get("cpu", 0)
-        self.nominated[MEMORY, row] += sign * requirements.requests.get("memory", 0)
+        for resource, quantity in requirements.requests.items():
+            self.nominated[self.resources[resource], row] += sign * quantity
 
     def _adjust_requested(self, row: int, requirements: PodRequirements, sign: int) -> None:
         requested = self.requested

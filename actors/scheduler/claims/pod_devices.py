@@ -19,7 +19,6 @@ if TYPE_CHECKING:
     from kubus.api_types.resource_v1 import AllocationResult, ResourceClaim
 
 CANNOT_ALLOCATE_MESSAGE = "cannot allocate all claims"
-DEVICE_SCORE_WEIGHT = 2  # score weight for satisfying the preferred alternatives of prioritized requests
 MAX_COMPARED_NODES = 100  # maximum nodes compared for that score; kube-scheduler's minimum number of scored nodes
 
 NodeInfosByRow = Mapping[int, NodeInfo]
@@ -78,10 +77,11 @@ class PodDevices:
     def has_extended_resources(self) -> bool:
         return self._extended is not None
 
-    def choose_node(self, ranked: Iterable[tuple[int, int]], infos: NodeInfosByRow, random: Random) -> int:
+    def choose_node(self, ranked: Iterable[tuple[int, int]], infos: NodeInfosByRow, random: Random, weight: int) -> int:
         """Return the array index of the best node that has devices for all claims, or NO_FEASIBLE_NODE.
 
-        `ranked` yields (array index, rank) pairs, best first. Raises AllocationError.
+        `ranked` yields (array index, rank) pairs, best first. `weight` is that of the score for the preferred
+        alternatives of prioritized requests. Raises AllocationError.
         """
         found: list[tuple[int, int, AllocationOutcome]] = []
         best = self._attempt.best_preference if self._attempt else 0
@@ -92,9 +92,7 @@ class PodDevices:
         if not found:
             return NO_FEASIBLE_NODE
         most = max(allocated.preference for _, _, allocated in found) or 1
-        row, _, self._allocated = max(
-            found, key=lambda one: one[1] + DEVICE_SCORE_WEIGHT * 100 * one[2].preference // most
-        )
+        row, _, self._allocated = max(found, key=lambda one: one[1] + weight * 100 * one[2].preference // most)
         if self._extended is not None:
             self._lacking = self._extended.resources.resources_needing_dra(row) or frozenset()
         return row

@@ -27,6 +27,7 @@ from kubus.actors.scheduler.pod_info.pod_affinity import (
 from kubus.actors.scheduler.pod_info.pod_requests import nonzero_requests, pod_requests
 from kubus.api.objects import declared_features
 from kubus.api.objects.pods import HostPort, host_ports, init_and_regular_containers
+from kubus.api.scheduler_profiles import DEFAULT_PROFILE, Profile
 
 if TYPE_CHECKING:
     from kubus.api_types.core_v1 import Container, NodeSelector, Pod, Toleration
@@ -57,6 +58,8 @@ class PodRequirements:
     volumes: VolumeSlotRequest | None  # None if no node volume limit applies to the Pod
     claim_conflicts: bytes  # the flags of `filters.claim_conflicts` for each row; empty if no node has a conflict
     node_features: frozenset[str]
+    profile: Profile
+    scored_resources: tuple[tuple[str, int, int], ...]  # name, weight and request, for the NodeResourcesFit score
 
     @property
     def has_inter_pod_constraints(self) -> bool:
@@ -66,7 +69,7 @@ class PodRequirements:
     @property
     def required_node_names(self) -> frozenset[str] | None:
         """Return the node names that the Pod's required node affinity allows, or None if it lists no names."""
-        if not self.required_terms:
+        if not self.required_terms or "NodeAffinity" not in self.profile.filters:
             return None
         named = [term.node_names for term in self.required_terms]
         if any(names is None for names in named):
@@ -85,12 +88,9 @@ def requirements_cache_key(
     affinity = spec.get("affinity")
     spread = spec.get("topologySpreadConstraints")
     fields: list[object] = [
-        spec.get("nodeSelector"),
+        *map(spec.get, ("schedulerName", "nodeSelector", "tolerations", "overhead", "resources")),
         affinity,
-        spec.get("tolerations"),
         spread,
-        spec.get("overhead"),
-        spec.get("resources"),
         [_container_scheduling_fields(container) for container in spec["containers"]],
         [_container_scheduling_fields(container) for container in spec.get("initContainers") or ()],
     ]
@@ -116,7 +116,7 @@ def _parse_node_selector_terms(selector: NodeSelector) -> Iterator[NodeSelectorT
 
 
 def compile_requirements(
-    pod: Pod, volumes: VolumeSlotRequest | None = None, claim_conflicts: bytes = b""
+    pod: Pod, volumes: VolumeSlotRequest | None = None, claim_conflicts: bytes = b"", profile: Profile = DEFAULT_PROFILE
 ) -> PodRequirements:
     """Compile the scheduling requirements of a Pod that the API server has already validated."""
     spec, metadata = pod["spec"], pod["metadata"]
@@ -126,10 +126,12 @@ def compile_requirements(
     preferred = node_affinity.get("preferredDuringSchedulingIgnoredDuringExecution") or ()
     cpu_millis, memory_bytes = nonzero_requests(spec)
     namespace, labels = metadata.get("namespace") or "", metadata.get("labels") or {}
+    requests = pod_requests(spec)
+    scored = {"ephemeral-storage": 0} | requests | {"cpu": cpu_millis, "memory": memory_bytes}
     return PodRequirements(
         namespace=namespace,
         labels=labels,
-        requests=pod_requests(spec),
+        requests=requests,
         nonzero_cpu_millis=cpu_millis,
         nonzero_memory_bytes=memory_bytes,
         node_selector=tuple(
@@ -148,4 +150,6 @@ def compile_requirements(
         volumes=volumes,
         claim_conflicts=claim_conflicts,
         node_features=declared_features.required_for_scheduling(spec),
+        profile=profile,
+        scored_resources=tuple([(name, n, scored[name]) for name, n in profile.resource_weights if name in scored]),
     )

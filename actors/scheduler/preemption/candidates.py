@@ -11,6 +11,7 @@ import numpy as np
 
 from kubus.actors.scheduler.cache.arrays import PODS, NodeArrays
 from kubus.actors.scheduler.cache.cache import SchedulerCache
+from kubus.actors.scheduler.custom_plugins import PluginRunner
 from kubus.actors.scheduler.filters import NODE_FILTERS
 from kubus.actors.scheduler.pod_info.requirements import PodRequirements
 from kubus.actors.scheduler.preemption.budgets import DisruptionBudgets
@@ -68,6 +69,7 @@ class PreemptionCandidates:
         lower: LowerPriorityPodResources,
         requirements: PodRequirements,
         priority: int,
+        custom: PluginRunner | None = None,
     ) -> None:
         self._cache = cache
         self._budgets = budgets
@@ -76,7 +78,7 @@ class PreemptionCandidates:
         self._priority = priority
         self._known: dict[int, NodeVictims | None] = {}
         self._seen = (0, 0, 0)  # change log positions and PDB version for which `_known` is valid
-        self._other_pods = PodRemovalSimulation(cache, requirements)
+        self._other_pods = PodRemovalSimulation(cache, requirements, custom=custom)
         self._begin = -1  # row at which the search starts; chosen again after a failed search
 
     def lowest_cost_victims(self, random: Random) -> NodeVictims | None:
@@ -159,7 +161,8 @@ def nodes_feasible_when_empty(arrays: NodeArrays, requirements: PodRequirements)
         rows = arrays.all_rows
         feasible = arrays.valid[rows].copy()
         for node_filter in NODE_FILTERS:
-            feasible &= node_filter.feasible_mask(arrays, requirements, rows)
+            if node_filter.NAME in requirements.profile.filters:
+                feasible &= node_filter.feasible_mask(arrays, requirements, rows)
         for resource, quantity in requirements.requests.items():
             column = arrays.resources.get(resource)
             feasible &= False if column is None else arrays.allocatable[column, rows] >= quantity

@@ -17,6 +17,7 @@ import numpy as np
 from kubus.actors.scheduler.cache.arrays import NodeArrays
 from kubus.actors.scheduler.filters import POD_FILTERS, node_resources_fit
 from kubus.actors.scheduler.pod_info.requirements import PodRequirements, compile_requirements
+from kubus.api.scheduler_profiles import Profile
 from kubus.runtime.process.cpu_limit import defer_cpu_limit
 
 if TYPE_CHECKING:
@@ -49,6 +50,13 @@ class Nominations:
     def lower_priority_pods_on_node(self, priority: int, node: str) -> list[str]:
         """Return the keys of the Pods nominated to the node that have a priority below `priority`."""
         return [key for key, one in self._pods.items() if one.node == node and one.priority < priority]
+
+    def reserved_pods_by_row(self) -> dict[int, list[str]]:
+        """Return the keys of the Pods whose reservations `apply_reservations_for_pod` has applied."""
+        nominated: dict[int, list[str]] = {}
+        for key, row in self._charged.items():
+            nominated.setdefault(row, []).append(key)
+        return nominated
 
     def put(self, key: str, nomination: Nomination) -> None:
         if self._pods.get(key) != nomination:
@@ -90,7 +98,7 @@ class Nominations:
         self._current_pod = key
         self._release_capacity(key)
 
-    def blocked_nodes(self, pod: Pod, pending: Mapping[str, Pod]) -> np.ndarray | None:
+    def blocked_nodes(self, pod: Pod, pending: Mapping[str, Pod], profile: Profile) -> np.ndarray | None:
         """Return a boolean array of the nodes that reject a Pod only because of nominated Pods, or None if none do.
 
         Call this after `apply_reservations_for_pod`. `pending` has the nominated Pods by key.
@@ -99,12 +107,9 @@ class Nominations:
         is_constrained = "podAntiAffinity" in (spec.get("affinity") or {}) or spec.get("topologySpreadConstraints")
         if not is_constrained and not self._anti_affine:
             return None
-        requirements = compile_requirements(pod)  # shared requirements may have the labels of another Pod
-        nominated: dict[int, list[str]] = {}
-        for key, row in self._charged.items():
-            nominated.setdefault(row, []).append(key)
+        requirements = compile_requirements(pod, profile=profile)  # shared ones may have the labels of another Pod
         blocked = np.zeros(arrays.size, dtype=bool)
-        for row, keys in nominated.items():
+        for row, keys in self.reserved_pods_by_row().items():
             if node_resources_fit.is_row_feasible(arrays, requirements, row) and self._passes_pod_filters(
                 requirements, row
             ):
@@ -114,7 +119,8 @@ class Nominations:
         return blocked if blocked.any() else None
 
     def _passes_pod_filters(self, requirements: PodRequirements, row: int) -> bool:
-        return all(one.feasible_mask(self._arrays, requirements, np.array([row]))[0] for one in POD_FILTERS)
+        filters = (one for one in POD_FILTERS if one.NAME in requirements.profile.filters)
+        return all(one.feasible_mask(self._arrays, requirements, np.array([row]))[0] for one in filters)
 
     def _passes_with_nominated_pods(
         self, requirements: PodRequirements, row: int, nominated: Mapping[str, Pod]

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, TypeVar
 
 from kubus.actors.scheduler import diagnosis
 from kubus.actors.scheduler.cache.cache import PlacedPod, SchedulerCache
+from kubus.actors.scheduler.custom_plugins import PluginRunner
 from kubus.actors.scheduler.pod_info.requirements import PodRequirements
 from kubus.actors.scheduler.preemption.budgets import DisruptionBudgets
 from kubus.actors.scheduler.preemption.candidates import (
@@ -54,11 +55,18 @@ class PreemptionEvaluator:
         self._lower: OrderedDict[int, LowerPriorityPodResources] = OrderedDict()
 
     def try_preempt(
-        self, pod: Pod, requirements: PodRequirements, nominated: str, random: Random, holders: frozenset[str]
+        self,
+        pod: Pod,
+        requirements: PodRequirements,
+        nominated: str,
+        random: Random,
+        holders: frozenset[str],
+        custom: PluginRunner | None,
     ) -> PreemptionResult:
         """Choose a node and victims for the Pod, whose current nominated node is `nominated`.
 
         `holders` are the Pods that use its ReadWriteOncePod claims. They must be preempted whichever node is chosen.
+        Raises PluginError.
         """
         priority = pods.priority(pod)
         if pod["spec"].get("preemptionPolicy") == "Never":
@@ -71,11 +79,11 @@ class PreemptionEvaluator:
         if not self._cache.has_pod_below_priority(priority):
             return PreemptionResult(message=self._no_victims_message(requirements), is_hopeless=True)
         if holders:
-            victims = self._victims_including_pvc_users(holders, requirements, priority)
+            victims = self._victims_including_pvc_users(holders, requirements, priority, custom)
             if victims is None:
                 return PreemptionResult(message=self.not_helpful_message(), is_hopeless=True)
         else:
-            candidates = self._candidates_for(requirements, priority)
+            candidates = self._candidates_for(requirements, priority, custom)
             victims = candidates.lowest_cost_victims(random)
             if victims is None:
                 message = diagnosis.format_failure_message(len(arrays), candidates.count_rejection_reasons())
@@ -83,7 +91,7 @@ class PreemptionEvaluator:
         return PreemptionResult(arrays.names[victims.row], victims.pods, is_waiting=True)
 
     def _victims_including_pvc_users(
-        self, holders: frozenset[str], requirements: PodRequirements, priority: int
+        self, holders: frozenset[str], requirements: PodRequirements, priority: int, custom: PluginRunner | None
     ) -> NodeVictims | None:
         """Select preemption victims that include all users of the Pod's ReadWriteOncePod PVCs (`holders`).
 
@@ -95,9 +103,8 @@ class PreemptionEvaluator:
         row = arrays.rows.get(nodes.pop()) if len(nodes) == 1 else None
         if row is None or not nodes_feasible_when_empty(arrays, requirements)[row]:
             return None
-        return select_victims_on_node(
-            self._cache, row, PodRemovalSimulation(self._cache, requirements, holders), priority, self._budgets
-        )
+        simulation = PodRemovalSimulation(self._cache, requirements, holders, custom)
+        return select_victims_on_node(self._cache, row, simulation, priority, self._budgets)
 
     def not_helpful_message(self) -> str:
         """Return the FailedScheduling message which states that preemption would not help on any node."""
@@ -118,11 +125,15 @@ class PreemptionEvaluator:
             return False
         return any(pod.preempted and pod.priority < priority for pod in self._cache.pods_on_node(node))
 
-    def _candidates_for(self, requirements: PodRequirements, priority: int) -> PreemptionCandidates:
+    def _candidates_for(
+        self, requirements: PodRequirements, priority: int, custom: PluginRunner | None
+    ) -> PreemptionCandidates:
         key = requirements, priority
-        if key not in self._candidates:
+        if key not in self._candidates or custom is not None:  # the results of custom filters hold for one attempt
             lower = self._lower.setdefault(priority, LowerPriorityPodResources(self._cache, priority))
-            self._candidates[key] = PreemptionCandidates(self._cache, self._budgets, lower, requirements, priority)
+            self._candidates[key] = PreemptionCandidates(
+                self._cache, self._budgets, lower, requirements, priority, custom
+            )
         if priority in self._lower:  # the candidates can outlive it, because their cache is larger
             self._lower.move_to_end(priority)
         self._candidates.move_to_end(key)

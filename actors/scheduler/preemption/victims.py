@@ -4,7 +4,7 @@ All lower-priority Pods are removed in a simulation. They are then added back on
 Pods protected by a PodDisruptionBudget are tried first, and within each group the most important first.
 """
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator
 from contextlib import contextmanager
 from typing import NamedTuple
 
@@ -13,7 +13,8 @@ import numpy as np
 from kubus.actors.scheduler.cache.arrays import PODS, NodeArrays
 from kubus.actors.scheduler.cache.cache import PlacedPod, SchedulerCache
 from kubus.actors.scheduler.cache.topology import topology_domains
-from kubus.actors.scheduler.filters import POD_FILTERS, node_ports, node_volume_limits
+from kubus.actors.scheduler.custom_plugins import PluginRunner
+from kubus.actors.scheduler.filters import POD_FILTERS, inter_pod_affinity, node_ports, node_volume_limits
 from kubus.actors.scheduler.pod_info.pod_affinity import AffinityTerm, PodSelector
 from kubus.actors.scheduler.pod_info.requirements import PodRequirements
 from kubus.actors.scheduler.preemption.budgets import DisruptionBudgets
@@ -28,11 +29,16 @@ class PodRemovalSimulation:
 
     These are host ports, volume limits, affinity and topology spread. A Pod that conflicts directly with the preemptor,
     by port or anti-affinity, is put in `unwanted` and is always a victim. For other relevant Pods, the filters are
-    rerun without the Pod. Each rerun covers all nodes, so the work is counted in `spent`.
+    rerun without the Pod. Each rerun covers all nodes, so the work is counted in `spent`. Any Pod can matter to a
+    custom filter, so those filters are rerun for each.
     """
 
     def __init__(
-        self, cache: SchedulerCache, requirements: PodRequirements, unwanted: frozenset[str] = frozenset()
+        self,
+        cache: SchedulerCache,
+        requirements: PodRequirements,
+        unwanted: frozenset[str] = frozenset(),
+        custom: PluginRunner | None = None,
     ) -> None:
         self.requirements = requirements
         self.spent = 0
@@ -41,6 +47,9 @@ class PodRemovalSimulation:
         self._removed: dict[str, PlacedPod] = {}
         self._conflicting: set[str] = set()
         self._unwanted = unwanted
+        self._filters = requirements.profile.filters
+        self._custom = custom if custom is not None and custom.filters else None
+        self._absent: set[str] = set()  # the Pods that custom filters do not see
 
     @property
     def has_inter_pod_constraints(self) -> bool:
@@ -51,9 +60,11 @@ class PodRemovalSimulation:
         )
 
     @contextmanager
-    def with_pods_removed(self, row: int, lower: Iterable[PlacedPod]) -> Iterator[None]:
+    def with_pods_removed(self, row: int, lower: Collection[PlacedPod]) -> Iterator[None]:
         """Temporarily remove the lower-priority Pods that affect the preemptor's constraints from a node."""
         self._row, self._removed, self._conflicting = row, {}, set()
+        if self._custom is not None:
+            self._absent = {pod.key for pod in lower}
         for pod in lower if self.has_inter_pod_constraints else ():
             if self._conflicts_with_preemptor(pod):
                 self._conflicting.add(pod.key)
@@ -70,32 +81,44 @@ class PodRemovalSimulation:
 
     def passes_filters(self) -> bool:
         """Return whether the preemptor passes the filters on the node in its simulated state."""
-        if not self.has_inter_pod_constraints:
-            return True
-        self.spent += FILTER_RUN_COST
-        arrays, rows = self._cache.arrays, np.array([self._row])
-        return all(
-            one.is_row_feasible(arrays, self.requirements, self._row) for one in (node_ports, node_volume_limits)
-        ) and all(one.feasible_mask(arrays, self.requirements, rows)[0] for one in POD_FILTERS)
+        if self._custom is not None and not self._custom.passes_filters_without(self._row, self._absent):
+            return False
+        return not self.has_inter_pod_constraints or self._passes_builtin_filters()
 
     def try_restore(self, pod: PlacedPod) -> bool:
         """Put a removed Pod back on the simulated node if the preemptor still fits, and return whether it did."""
         if pod.key in self._unwanted or pod.key in self._conflicting:
             return False
-        if pod.key not in self._removed:
-            return True
-        self._cache.add_pod_usage(self._row, pod)
-        if self.passes_filters():
+        if self._custom is not None:
+            self.spent += FILTER_RUN_COST
+            if not self._custom.passes_filters_without(self._row, self._absent - {pod.key}):
+                return False
+        if pod.key in self._removed:
+            self._cache.add_pod_usage(self._row, pod)
+            if not self._passes_builtin_filters():
+                self._cache.remove_pod_usage(self._row, pod)
+                return False
             del self._removed[pod.key]
-            return True
-        self._cache.remove_pod_usage(self._row, pod)
-        return False
+        if self._custom is not None:
+            self._absent.remove(pod.key)
+        return True
+
+    def _passes_builtin_filters(self) -> bool:
+        self.spent += FILTER_RUN_COST
+        arrays, wanted, row = self._cache.arrays, self.requirements, self._row
+        for one in (node_ports, node_volume_limits):
+            if one.NAME in self._filters and not one.is_row_feasible(arrays, wanted, row):
+                return False
+        rows = np.array([row])
+        return all(one.feasible_mask(arrays, wanted, rows)[0] for one in POD_FILTERS if one.NAME in self._filters)
 
     def _conflicts_with_preemptor(self, pod: PlacedPod) -> bool:
         """Return whether a Pod can never share the node with the preempting Pod, due to host ports or anti-affinity."""
         wanted, placed = self.requirements, pod.requirements
-        if host_ports_conflict(wanted.host_ports, placed.host_ports):
+        if node_ports.NAME in self._filters and host_ports_conflict(wanted.host_ports, placed.host_ports):
             return True
+        if inter_pod_affinity.NAME not in self._filters:
+            return False
         preemptor_terms = (
             term for term in wanted.affinity.required_anti if self._selects_placed_pod(term.selector, pod)
         )

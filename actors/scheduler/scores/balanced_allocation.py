@@ -12,7 +12,6 @@ from kubus.actors.scheduler.scores.normalize import MAX_SCORE
 from kubus.api import features
 
 NAME = "NodeResourcesBalancedAllocation"
-WEIGHT = 1
 HALF_MAX_SCORE = MAX_SCORE // 2
 
 

@@ -11,7 +11,6 @@ from kubus.actors.scheduler.pod_info.requirements import PodRequirements
 from kubus.actors.scheduler.scores.normalize import MAX_SCORE
 
 NAME = "ImageLocality"
-WEIGHT = 1
 MEGABYTE = 1024 * 1024
 MIN_IMAGE_BYTES = 23 * MEGABYTE
 MAX_IMAGE_BYTES_PER_CONTAINER = 1000 * MEGABYTE

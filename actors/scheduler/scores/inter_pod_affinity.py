@@ -8,7 +8,6 @@ from kubus.actors.scheduler.pod_info.requirements import PodRequirements
 from kubus.actors.scheduler.scores.normalize import MAX_SCORE
 
 NAME = "InterPodAffinity"
-WEIGHT = 2
 
 
 def applies_to_pod(arrays: NodeArrays, requirements: PodRequirements) -> bool:

@@ -11,7 +11,6 @@ from kubus.actors.scheduler.pod_info.requirements import PodRequirements
 from kubus.actors.scheduler.scores.normalize import normalize_by_maximum
 
 NAME = "NodeAffinity"
-WEIGHT = 2
 
 
 def score(arrays: NodeArrays, requirements: PodRequirements, rows: Rows) -> np.ndarray:

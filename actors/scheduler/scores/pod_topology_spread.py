@@ -15,7 +15,6 @@ from kubus.actors.scheduler.pod_info.requirements import PodRequirements
 from kubus.actors.scheduler.scores.normalize import MAX_SCORE
 
 NAME = "PodTopologySpread"
-WEIGHT = 2
 MISSING_TOPOLOGY_KEY_SCORE = -1  # raw score of a row that lacks a key
 
 

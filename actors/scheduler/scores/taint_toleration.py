@@ -7,7 +7,6 @@ from kubus.actors.scheduler.pod_info.requirements import PodRequirements
 from kubus.actors.scheduler.scores.normalize import normalize_by_maximum
 
 NAME = "TaintToleration"
-WEIGHT = 3
 PREFER_NO_SCHEDULE = "PreferNoSchedule"
 
 

@@ -21,9 +21,9 @@ class NamedFile(NamedTuple):
 def named_files(config: ClusterConfig, data_dir: Path, here: Collection[str] = ()) -> list[NamedFile]:
     """Return the files, directories and sockets that a config names for the nodes `here`, or for all nodes."""
     nodes = {name: node for name, node in config.nodes.items() if not here or name in here}
-    has_actors = any(node.actors for node in (*nodes.values(), *(pool.node for pool in config.pools.values())))
-    declarations = [key for key in CONFIG_KEYS if has_actors or key is not ACTOR_MODULES]
-    document = msgspec.to_builtins(msgspec.structs.replace(config, nodes=nodes))
+    config = msgspec.structs.replace(config, nodes=nodes)
+    declarations = [key for key in CONFIG_KEYS if config.uses_python_path or key is not ACTOR_MODULES]
+    document = msgspec.to_builtins(config)
     return list(_files_in_document(document, declarations, data_dir, data_dir))
 
 

@@ -8,6 +8,7 @@ free_settings                                      chooses free ports and CIDRs
 changes                                            rejects config changes that would lose existing data
 kubernetes_version, downgrade                      choose the Kubernetes version, and reject a downgrade that loses data
 registries                                         validates registry settings, and copies the files that they name
+scheduler_config                                   validates the scheduler's plugins and profiles
 manifests                                          applies the config's manifests
 bringup                                            the startup sequence
 records                                            the config that is recorded in the data directory

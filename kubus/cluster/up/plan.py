@@ -23,6 +23,7 @@ from kubus.cluster.up.pool_nodes import (
     without_pool_nodes,
 )
 from kubus.cluster.up.registries import with_absolute_registry_files
+from kubus.cluster.up.scheduler_config import with_checked_scheduler
 from kubus.runtime.config import ConfigError, LoadedConfig, load, parse, suggest_key
 from kubus.runtime.user_files.files import base_directory
 
@@ -58,7 +59,7 @@ def _describe_foreign_config(content: object) -> str:
 def validated_cluster(loaded: LoadedConfig[ClusterConfig], base: Path) -> LoadedConfig[ClusterConfig]:
     """Validate a config, resolve its paths against `base`, and add the settings it implies. Raises ConfigError."""
     check(loaded)
-    loaded = replace(loaded, value=_resolve_config_relative_paths(loaded.value, base))
+    loaded = replace(loaded, value=_resolve_config_relative_paths(with_checked_scheduler(loaded, base), base))
     return replace(
         loaded, value=with_dns_role(with_pool_network_settings(_disable_own_network_if_multi_machine(loaded.value)))
     )
@@ -130,7 +131,7 @@ def with_absolute_paths(config: ClusterConfig) -> ClusterConfig:
         for name, pool in config.pools.items()
     }
     config = msgspec.structs.replace(config, pools=pools)
-    if any(node.actors for node in (*config.nodes.values(), *(pool.node for pool in pools.values()))):
+    if config.uses_python_path:
         directories = [str(Path(directory).absolute()) for directory in config.python_path]
         config = msgspec.structs.replace(config, python_path=directories)
     oidc = config.apiserver.oidc

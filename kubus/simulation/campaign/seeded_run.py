@@ -133,7 +133,7 @@ class _Run:
         cluster.observe(self._invariants.observe)
         cluster.after_step.append(LiveInvariants(cluster).check)
         for machine in cluster.machines.values():
-            machine.before_custom_actor = lambda: unload_user_modules(cluster.config.python_path)
+            machine.before_user_code = lambda: unload_user_modules(cluster.config.python_path)
 
     def execute(self) -> None:
         cluster, limit_s = self._cluster, self._options.duration_s + CONVERGENCE_LIMIT_S

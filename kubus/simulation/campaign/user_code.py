@@ -12,7 +12,7 @@ from typing import Any
 from kubus.api.errors import ApiError
 from kubus.api.meta import Object
 from kubus.bus import BusError
-from kubus.own_actor import add_to_sys_path
+from kubus.runtime.user_modules import add_to_sys_path
 from kubus.simulation.cluster import InProcessCluster
 
 

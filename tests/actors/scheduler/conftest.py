@@ -15,6 +15,6 @@ def _cached_pods(monkeypatch):
         return pod and compact_pod(msgspec.convert(pod, CachedPod))
 
     def cached_pod_changed(core, key, old, new, now_s):
-        pod_changed(core, key, cached(old), cached(new), now_s)
+        pod_changed(core, key, *((old, new) if core.has_custom_plugins else (cached(old), cached(new))), now_s)
 
     monkeypatch.setattr(SchedulerCore, "pod_changed", cached_pod_changed)

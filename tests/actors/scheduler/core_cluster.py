@@ -5,14 +5,16 @@ import numpy as np
 from kubus.actors.scheduler.cache.arrays import NodeArrays
 from kubus.actors.scheduler.core import BindDecision, SchedulerCore
 from kubus.actors.scheduler.queue import QueueState, SchedulingQueue
-from tests.actors.scheduler.objects import Object
+from kubus.api.scheduler_profiles import parse_profiles
+from tests.actors.scheduler.objects import Object, configuration
 
 
 class Cluster:
     """A core, and the objects that a watch would have shown it."""
 
-    def __init__(self, *nodes: Object, seed: int = 1) -> None:
-        self.core = SchedulerCore(seed)
+    def __init__(self, *nodes: Object, seed: int = 1, profiles: list[Object] | None = None, **plugins: type) -> None:
+        self.core = SchedulerCore(seed, parse_profiles(configuration(*profiles or ()), plugins))
+        self.core.load_plugins({name: f"{kind.__module__}:{kind.__name__}" for name, kind in plugins.items()}, [])
         self.now_s = 0.0
         self.objects: dict[str, Object] = {}
         for obj in nodes:

@@ -44,4 +44,14 @@ def affinity(kind: str, app: str, key: str, weight: int = 0) -> Object:
     return {kind: {"requiredDuringSchedulingIgnoredDuringExecution": [term]}}
 
 
+def configuration(*profiles: Object) -> Object:
+    kind = {"apiVersion": "kubescheduler.config.k8s.io/v1", "kind": "KubeSchedulerConfiguration"}
+    return kind | {"profiles": list(profiles)}
+
+
+def disabling(**names_by_point: str) -> Object:
+    """Return a profile. Names are separated by spaces."""
+    return {"plugins": {at: {"disabled": [{"name": n} for n in names.split()]} for at, names in names_by_point.items()}}
+
+
 ZONES = tuple(node(f"{zone}{n}", labels={"zone": zone}) for zone in "ab" for n in range(2))

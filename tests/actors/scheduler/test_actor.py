@@ -202,7 +202,7 @@ def test_no_pod_is_scheduled_while_a_relist_is_partly_applied():
 
     async def scenario():
         source, seen = RelistedPods(), []
-        pods, scheduler = Informer(source, name="pods"), Mock(_in_flight=0, _informers=[])
+        pods, scheduler = Informer(source, name="pods"), Mock(_in_flight=0, _batch_size=1, _informers=[])
         scheduler._pods = pods
         scheduler._wait_for_binding_slot = scheduler._wait_for_work = lambda *arguments: asyncio.sleep(0)
         scheduler.core.expire_assumed_pods.return_value = []

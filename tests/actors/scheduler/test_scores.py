@@ -16,9 +16,9 @@ from kubus.actors.scheduler.scores import (
     balanced_allocation,
     image_locality,
     inter_pod_affinity,
-    least_allocated,
     node_affinity,
     pod_topology_spread,
+    resource_allocation,
     taint_toleration,
 )
 from tests.actors.scheduler.objects import ZONES, Object, affinity, node, pod
@@ -47,12 +47,12 @@ def scores(score, arrays: NodeArrays, obj: Object) -> list[int]:
 
 def test_least_allocated_is_the_mean_percentage_left():
     arrays = arrays_of(node("n1", "4", "10000Mi"), placed=(pod("a", "1", "4000Mi", on="n1"),))
-    assert scores(least_allocated, arrays, pod("new", "1", "1000Mi")) == [(50 + 50) // 2]
+    assert scores(resource_allocation, arrays, pod("new", "1", "1000Mi")) == [(50 + 50) // 2]
 
 
 def test_pod_without_requests_is_scored_with_defaults():
     arrays = arrays_of(node("n1", "1", "1000Mi"))
-    assert scores(least_allocated, arrays, pod("new")) == [(90 + 80) // 2]
+    assert scores(resource_allocation, arrays, pod("new")) == [(90 + 80) // 2]
 
 
 def test_balanced_allocation_prefers_the_node_that_the_pod_brings_into_balance():

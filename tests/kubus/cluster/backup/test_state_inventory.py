@@ -37,6 +37,7 @@ NOT_FILES = {
     "preloaded_images_verification_allowlist.* allowed_unsafe_sysctls.* clusterDomain",
     "registries.*.": "mirrors.* username",
     "registry_proxy.": "url no_proxy.* username",
+    "scheduler.": "plugins.* config.* config_file",  # loading a config replaces the file with its content
     "state.": "initial_members.* etcd.bind endpoints.*",
 }
 MAPPINGS = {"nodes": "m1", "pools": "spare", "registries": "registry.example"}  # every other `*` is a list

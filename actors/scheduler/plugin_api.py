@@ -1,0 +1,57 @@
+"""The public classes of custom scheduler plugins, which `kubus` exports.
+
+The scheduler calls a plugin for every Pod and node, and caches no result. A plugin may therefore read any field and
+keep state. It must not block, because it runs on the scheduler's event loop.
+"""
+
+from __future__ import annotations
+
+from abc import ABC, abstractmethod
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from kubus.api_types.core_v1 import Node, Pod
+
+
+@dataclass(frozen=True, slots=True)
+class PodState:
+    """A Pod and its effective resource requests. Amounts are as in `NodeState`."""
+
+    pod: Pod
+    requests: Mapping[str, int]
+
+
+@dataclass(frozen=True, slots=True)
+class NodeState:
+    """A node with the Pods that are bound to it or are being bound. It does not include the Pod to be scheduled.
+
+    Amounts are integers by resource name: millicores of `cpu`, bytes of `memory`, the number of `pods`, and so on. Any
+    other name yields 0.
+    """
+
+    name: str
+    node: Node
+    pods: Sequence[PodState]
+    allocatable: Mapping[str, int]
+    requested: Mapping[str, int]
+
+
+class FilterPlugin(ABC):
+    """A rule that keeps Pods off nodes. List the class in `scheduler.plugins` in the config."""
+
+    @abstractmethod
+    def filter(self, pod: PodState, node: NodeState) -> str | None:
+        """Return None if the Pod may run on the node, or else the reason, such as "node(s) had no GPU".
+
+        It is called for the nodes that pass the built-in filters, and in preemption with possible victims removed.
+        """
+
+
+class ScorePlugin(ABC):
+    """A preference among the nodes that pass all filters. List the class in `scheduler.plugins` in the config."""
+
+    @abstractmethod
+    def score(self, pod: PodState, node: NodeState) -> float:
+        """Return 0 to 100, which is rounded down. The node with the highest weighted sum of all scores wins."""

@@ -1,0 +1,247 @@
+"""Reads a KubeSchedulerConfiguration into profiles, each of which is the policy for one `spec.schedulerName`.
+
+The plugins of a profile are merged as in kube-scheduler. The profile's `multiPoint` changes the default plugins, and
+each extension point then changes the result for itself. Custom plugins count as default plugins with the weight 1.
+"""
+
+from collections.abc import Collection, Iterator, Mapping
+from dataclasses import dataclass, field
+from typing import Any, TypeVar
+
+from kubus.runtime.config import suggest_key
+from kubus.runtime.user_files.documents import KeyPath
+
+API_VERSION, KIND = "kubescheduler.config.k8s.io/v1", "KubeSchedulerConfiguration"
+DEFAULT_SCHEDULER_NAME = "default-scheduler"
+MAX_PLUGIN_WEIGHT = 2**31 - 1  # the field is an int32
+MAX_RESOURCE_WEIGHT = 100  # as in kube-scheduler
+
+EXTENSION_POINTS = ("preEnqueue", "queueSort", "preFilter", "filter", "postFilter", "preScore", "score",
+                    "reserve", "permit", "preBind", "bind", "postBind")  # fmt: skip
+_FILTER, _SCORE, _RESERVE = ("preFilter", "filter"), ("preScore", "score"), ("reserve", "preBind")
+# The extension points at which each plugin of kube-scheduler can be enabled.
+BUILTIN_PLUGINS: dict[str, tuple[str, ...]] = {
+    "SchedulingGates": ("preEnqueue",),
+    "PrioritySort": ("queueSort",),
+    "NodeUnschedulable": ("filter",),
+    "NodeName": ("filter",),
+    "TaintToleration": ("filter", *_SCORE),
+    "NodeAffinity": (*_FILTER, *_SCORE),
+    "NodePorts": _FILTER,
+    "NodeResourcesFit": (*_FILTER, *_SCORE),
+    "VolumeRestrictions": _FILTER,
+    "NodeVolumeLimits": _FILTER,
+    "VolumeBinding": (*_FILTER, *_SCORE, *_RESERVE),
+    "VolumeZone": _FILTER,
+    "PodTopologySpread": (*_FILTER, *_SCORE),
+    "InterPodAffinity": (*_FILTER, *_SCORE),
+    "DynamicResources": ("preEnqueue", *_FILTER, "postFilter", "score", *_RESERVE),
+    "DefaultPreemption": ("preEnqueue", "postFilter"),
+    "NodeResourcesBalancedAllocation": _SCORE,
+    "ImageLocality": ("score",),
+    "DefaultBinder": ("bind",),
+    "NodeDeclaredFeatures": _FILTER,
+}
+CUSTOM_PLUGIN_POINTS = ("filter", "score")
+# Any other plugin has the weight 1.
+DEFAULT_WEIGHTS = {"TaintToleration": 3, "NodeAffinity": 2, "PodTopologySpread": 2, "InterPodAffinity": 2,
+                   "DynamicResources": 2}  # fmt: skip
+# The scheduling cycle is built around these plugins. Only their `score` and `postFilter` can be disabled.
+REQUIRED_PLUGINS = ("SchedulingGates", "PrioritySort", "NodeResourcesFit", "VolumeRestrictions", "VolumeBinding",
+                    "VolumeZone", "DynamicResources", "DefaultBinder")  # fmt: skip
+DEFAULT_RESOURCE_WEIGHTS = (("cpu", 1), ("memory", 1))
+
+T = TypeVar("T")
+
+
+@dataclass(frozen=True, slots=True, eq=False)
+class Profile:
+    name: str
+    filters: frozenset[str]
+    post_filters: frozenset[str]
+    weights: Mapping[str, int]  # of the enabled score plugins
+    prefers_most_allocated: bool = False
+    resource_weights: tuple[tuple[str, int], ...] = DEFAULT_RESOURCE_WEIGHTS
+    # The enabled custom plugins and their arguments. Their classes are not known here, so `filters` and `weights` can
+    # name one that lacks the method.
+    custom_plugins: Mapping[str, Mapping[str, Any]] = field(default_factory=dict)
+    explicit_plugins: tuple[tuple[str, str], ...] = ()  # (extension point, plugin) that the profile itself enables
+
+
+class InvalidProfilesError(Exception):
+    """A KubeSchedulerConfiguration is invalid or unsupported. `problems` has each key path with its message."""
+
+    def __init__(self, problems: list[tuple[KeyPath, str]]) -> None:
+        super().__init__("; ".join(f"{'.'.join(map(str, place))}: {problem}" for place, problem in problems))
+        self.problems = problems
+
+
+def parse_profiles(document: Any, custom_plugins: Collection[str] = ()) -> dict[str, Profile]:
+    """Return the profiles by scheduler name, or the default one for None. Raises InvalidProfilesError."""
+    parser = _Parser(custom_plugins)
+    profiles = parser.parse({"apiVersion": API_VERSION, "kind": KIND} if document is None else document)
+    if parser.problems:
+        raise InvalidProfilesError(parser.problems)
+    return profiles
+
+
+class _Parser:
+    """Records each problem and continues with a default value, so that one run reports all problems."""
+
+    def __init__(self, custom_plugins: Collection[str]) -> None:
+        self.problems: list[tuple[KeyPath, str]] = []
+        self._custom = custom_plugins
+        self._points = BUILTIN_PLUGINS | dict.fromkeys(custom_plugins, CUSTOM_PLUGIN_POINTS)
+
+    def parse(self, document: Any) -> dict[str, Profile]:
+        fields = self._fields(document, (), "apiVersion", "kind", "profiles", "percentageOfNodesToScore")
+        self._check_constant(fields.get("apiVersion"), ("apiVersion",), API_VERSION)
+        self._check_constant(fields.get("kind"), ("kind",), KIND)
+        self._check_percentage(fields, ())
+        known = ("schedulerName", "plugins", "pluginConfig", "percentageOfNodesToScore")
+        entries = list(self._entries(fields.get("profiles") or [{}], ("profiles",), *known))
+        profiles: dict[str, Profile] = {}
+        for place, entry in entries:
+            name = entry.get("schedulerName", DEFAULT_SCHEDULER_NAME if len(entries) == 1 else "")
+            if not isinstance(name, str) or not name or name in profiles:
+                self._report((*place, "schedulerName"), "expected a name that no other profile has")
+            self._check_percentage(entry, place)
+            profiles[str(name)] = self._parse_profile(str(name), entry, place)
+        return profiles
+
+    def _parse_profile(self, name: str, entry: dict[str, Any], place: KeyPath) -> Profile:
+        at = (*place, "plugins")
+        sets = self._fields(entry.get("plugins"), at, "multiPoint", *EXTENSION_POINTS)
+        defaults = {plugin: DEFAULT_WEIGHTS.get(plugin, 1) for plugin in self._points}
+        kept, added = self._parse_plugin_set(sets, at, "multiPoint", defaults)
+        enabled, explicit = {}, []
+        for point in EXTENSION_POINTS:
+            inherited = {plugin: weight for plugin, weight in (kept | added).items() if point in self._points[plugin]}
+            inherited, own = self._parse_plugin_set(sets, at, point, inherited)
+            enabled[point] = inherited | own
+            explicit += [(point, plugin) for plugin in own]
+        self._check_enabled_plugins(enabled, at)
+        arguments = self._parse_plugin_config(entry.get("pluginConfig"), (*place, "pluginConfig"))
+        custom = [plugin for plugin in self._custom if plugin in enabled["filter"] | enabled["score"]]
+        return Profile(
+            name,
+            frozenset(enabled["filter"]),
+            frozenset(enabled["postFilter"]),
+            enabled["score"],
+            *self._parse_scoring_strategy(*arguments.get("NodeResourcesFit", ({}, place))),
+            {plugin: arguments.get(plugin, ({}, place))[0] for plugin in custom},
+            tuple(explicit),
+        )
+
+    def _parse_plugin_set(
+        self, sets: dict[str, Any], place: KeyPath, point: str, inherited: dict[str, int]
+    ) -> tuple[dict[str, int], dict[str, int]]:
+        """Return the weights of the inherited plugins that a set does not disable, and of those that it enables."""
+        place = (*place, point)
+        fields = self._fields(sets.get(point), place, "enabled", "disabled")
+        disabled = dict(self._plugins(fields.get("disabled"), (*place, "disabled"), "weight", allows_all=True))
+        enabled: dict[str, int] = {}
+        for name, (entry, at) in self._plugins(fields.get("enabled"), (*place, "enabled"), "weight"):
+            if name in enabled:
+                self._report(at, f"{name} is listed twice")
+            elif point != "multiPoint" and point not in self._points[name]:
+                self._report(at, f"{name} is not a {point} plugin")
+            enabled[name] = self._weight(entry, at, MAX_PLUGIN_WEIGHT)
+        return {name: weight for name, weight in inherited.items() if disabled.keys().isdisjoint((name, "*"))}, enabled
+
+    def _check_enabled_plugins(self, enabled: dict[str, dict[str, int]], place: KeyPath) -> None:
+        for name, points in BUILTIN_PLUGINS.items():
+            off = [point for point in points if name not in enabled[point]]
+            if name in REQUIRED_PLUGINS and (needed := [p for p in off if p not in (*_SCORE, "postFilter")]):
+                self._report(place, f"Kubus cannot disable {name} at {', '.join(needed)}; enable it")
+                continue
+            for first, second in (_FILTER, _SCORE):
+                if first in off and second not in off:
+                    self._report(place, f"{name} is disabled at {first}; also disable it at {second}")
+            if name == "NodeAffinity" and "filter" in off and "preFilter" not in off:  # which rejects nodes too
+                self._report(place, f"{name} is disabled at filter; also disable it at preFilter")
+
+    def _parse_plugin_config(self, value: Any, place: KeyPath) -> dict[str, tuple[dict[str, Any], KeyPath]]:
+        """Return the arguments of each plugin, and their key path."""
+        found: dict[str, tuple[dict[str, Any], KeyPath]] = {}
+        for name, (entry, at) in self._plugins(value, place, "args"):
+            if name in found:
+                self._report(at, f"{name} is listed twice")
+            elif name != "NodeResourcesFit" and name not in self._custom:
+                self._report(at, f"Kubus does not support the arguments of {name}; remove them")
+            found[name] = self._typed(entry.get("args"), (*at, "args"), dict, "a map"), (*at, "args")
+        return found
+
+    def _parse_scoring_strategy(
+        self, arguments: dict[str, Any], place: KeyPath
+    ) -> tuple[bool, tuple[tuple[str, int], ...]]:
+        fields = self._fields(arguments, place, "apiVersion", "kind", "scoringStrategy")
+        for key, expected in (("apiVersion", API_VERSION), ("kind", "NodeResourcesFitArgs")):
+            self._check_constant(fields.get(key, expected), (*place, key), expected)
+        place = (*place, "scoringStrategy")
+        strategy = self._fields(fields.get("scoringStrategy", {"type": "LeastAllocated"}), place, "type", "resources")
+        self._check_constant(strategy.get("type"), (*place, "type"), "LeastAllocated", "MostAllocated")
+        weights = []
+        for at, entry in self._entries(strategy.get("resources"), (*place, "resources"), "name", "weight"):
+            name = str(entry.get("name", ""))
+            if name not in ("cpu", "memory", "ephemeral-storage") and not (
+                "/" in name or name.startswith("hugepages-")
+            ):
+                expected = "cpu, memory, ephemeral-storage, hugepages-SIZE or an extended resource"
+                self._report((*at, "name"), f"expected {expected}, got {name!r}")
+            weights.append((name, self._weight(entry, at, MAX_RESOURCE_WEIGHT)))
+        return strategy.get("type") == "MostAllocated", tuple(weights) or DEFAULT_RESOURCE_WEIGHTS
+
+    def _plugins(
+        self, value: Any, place: KeyPath, other_key: str, *, allows_all: bool = False
+    ) -> Iterator[tuple[str, tuple[dict[str, Any], KeyPath]]]:
+        """Yield the name, fields and key path of each entry of a list that names a known plugin."""
+        for at, entry in self._entries(value, place, "name", other_key):
+            name = str(entry.get("name", ""))
+            if name in self._points or (allows_all and name == "*"):
+                yield name, (entry, at)
+            else:
+                hint = suggest_key(name, self._points)
+                self._report(at, f"{name!r} is neither built in nor listed in scheduler.plugins; {hint}")
+
+    def _weight(self, entry: dict[str, Any], place: KeyPath, most: int) -> int:
+        """A weight that is missing or 0 means 1, and not the plugin's default weight."""
+        weight = entry.get("weight", 0)
+        if type(weight) is not int or not 0 <= weight <= most:
+            self._report((*place, "weight"), f"expected an integer from 1 to {most}, got {weight!r}")
+            return 1
+        return weight or 1
+
+    def _check_percentage(self, fields: dict[str, Any], place: KeyPath) -> None:
+        if fields.get("percentageOfNodesToScore", 100) != 100:
+            self._report((*place, "percentageOfNodesToScore"), "Kubus scores all nodes; use 100, or remove it")
+
+    def _check_constant(self, value: Any, place: KeyPath, *allowed: str) -> None:
+        if value not in allowed:
+            self._report(place, f"expected {' or '.join(allowed)}, got {'nothing' if value is None else repr(value)}")
+
+    def _entries(self, value: Any, place: KeyPath, *known: str) -> Iterator[tuple[KeyPath, dict[str, Any]]]:
+        for index, item in enumerate(self._typed(value, place, list, "a list")):
+            if isinstance(item, dict):
+                yield (*place, index), self._fields(item, (*place, index), *known)
+            else:
+                self._report((*place, index), f"expected a map such as {{{known[0]}: NAME}}")
+
+    def _fields(self, value: Any, place: KeyPath, *known: str) -> dict[str, Any]:
+        """Return the fields of a map. As in Go, a null field counts as missing."""
+        fields = self._typed(value, place, dict, "a map")
+        for key in fields:
+            if key not in known:
+                self._report((*place, key), f"Kubus does not support this field; use only {', '.join(known)}")
+        return {key: item for key, item in fields.items() if item is not None}
+
+    def _typed(self, value: Any, place: KeyPath, kind: type[T], description: str) -> T:
+        if value is not None and not isinstance(value, kind):
+            self._report(place, f"expected {description}")
+        return value if isinstance(value, kind) else kind()
+
+    def _report(self, place: KeyPath, problem: str) -> None:
+        self.problems.append((place, problem))
+
+
+DEFAULT_PROFILE = parse_profiles(None)[DEFAULT_SCHEDULER_NAME]

@@ -1,0 +1,34 @@
+"""Imports the classes that a config names as "module:Class": custom actors and scheduler plugins."""
+
+import importlib
+import sys
+from collections.abc import Iterable
+from pathlib import Path
+
+
+class UnloadableClassError(Exception):
+    """A user's class cannot be imported, or has the wrong base class. The user sees the message."""
+
+
+def add_to_sys_path(directories: Iterable[str]) -> None:
+    """Add the user's directories to sys.path, after the standard library and before Kubus' own location.
+
+    The user's project may have a package named `actors`, which must take precedence.
+    """
+    installed = str(Path(__file__).parents[2])
+    place = sys.path.index(installed) if installed in sys.path else len(sys.path)
+    sys.path[place:place] = [directory for directory in directories if directory not in sys.path]
+
+
+def import_subclass(target: str, python_path: Iterable[str], *bases: type) -> type:
+    """Return the class `target`, which must extend one of Kubus' public `bases`. Raises UnloadableClassError."""
+    add_to_sys_path(python_path)
+    module, _, name = target.partition(":")
+    try:
+        found = getattr(importlib.import_module(module), name)
+    except (Exception, SystemExit) as error:  # the user's module can raise anything
+        raise UnloadableClassError(f"{target} can't be imported: {error!r}") from error
+    if not (isinstance(found, type) and issubclass(found, bases)):
+        expected = " or ".join(f"kubus.{base.__name__}" for base in bases)
+        raise UnloadableClassError(f"{target} is not a subclass of {expected}")
+    return found
