@@ -5,13 +5,15 @@ and its other documents apply to the whole cluster. Every other node reads only 
 """
 
 from collections.abc import Iterator, Sequence
+from pathlib import Path
 from typing import Any
 
 from kubus.api.quantity import parse_quantity
+from kubus.api.scheduler_profiles import InvalidProfilesError, parse_profiles
 from kubus.kind import schema, settings
 from kubus.kind.draft import Draft, Settings, assign, host_file, merged, mount_source
-from kubus.kind.settings import APISERVER_FLAG, CLUSTER, KUBELET, PROXY
-from kubus.runtime.user_files.documents import SETTINGS, parse_document, parse_documents
+from kubus.kind.settings import APISERVER_FLAG, CLUSTER, KUBELET, PROXY, SCHEDULER_FLAG
+from kubus.runtime.user_files.documents import SETTINGS, format_key_path, parse_document, parse_documents, read_settings
 
 INIT, JOIN = "InitConfiguration", "JoinConfiguration"
 API_VERSIONS = {
@@ -22,6 +24,7 @@ API_VERSIONS = {
 FLAG_SECTIONS = ("extraArgs", "kubeletExtraArgs")
 AUDIT_LOG = f"{APISERVER_FLAG}audit-log-path"
 VOLUMES = f"{CLUSTER}.apiServer.extraVolumes"
+SCHEDULER_CONFIG, SCHEDULER_VOLUMES = f"{SCHEDULER_FLAG}config", f"{CLUSTER}.scheduler.extraVolumes"
 
 Mounts = Sequence[tuple[str, str]]
 
@@ -41,6 +44,10 @@ def translate_patches(draft: Draft, cluster: schema.Cluster, nodes: Sequence[Set
         volumes: Mounts = []
         with draft.translating(VOLUMES):
             volumes = _volumes(values.pop(VOLUMES, []))
+        with draft.translating(SCHEDULER_CONFIG):
+            scheduler_volumes = _volumes(values.pop(SCHEDULER_VOLUMES, []))
+            if path := settings.text(values.pop(SCHEDULER_CONFIG, "")):
+                _translate_scheduler_config(draft, host_file(mount_source(path, scheduler_volumes) or path, mounts))
         for name, value in values.items():
             with draft.translating(name):
                 if name in settings.FILES or name == AUDIT_LOG:
@@ -149,6 +156,22 @@ def _translate_file(draft: Draft, name: str, node_path: str, mounts: Mounts) -> 
     assign(draft.config, "apiserver.audit.log_file", path := mount_source(node_path, mounts))
     if not path:
         draft.warn(name, "is not in extraMounts, so the log is logs/audit.log in the cluster's data directory")
+
+
+def _translate_scheduler_config(draft: Draft, path: str) -> None:
+    try:
+        document = read_settings(Path(path), warn=lambda warning: draft.warn(SCHEDULER_CONFIG, warning)).value or {}
+    except OSError as error:
+        raise ValueError(f"{path}: {error.strerror}") from error
+    for key in ("clientConnection", "leaderElection"):  # kube-scheduler needs them there, so most files have them
+        if isinstance(document, dict) and document.pop(key, None):
+            draft.warn(f"{path}: {key}", "has no effect, because Kubus connects its scheduler and elects the leader")
+    try:
+        parse_profiles(document)
+    except InvalidProfilesError as error:
+        for place, problem in error.problems:
+            draft.reject(f"{path}: {format_key_path(place)}", problem)
+    draft.config["scheduler"] = {"config": document}
 
 
 def _translate_value(draft: Draft, node: Settings, name: str, value: Any) -> None:

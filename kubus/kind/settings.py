@@ -229,7 +229,6 @@ ALTERNATIVES = {
     f"{CLUSTER}.dns": "Kubus has its own DNS server; remove it, and use Kubus' dns settings",
     f"{CLUSTER}.kubernetesVersion": "select the version with the tag of the node image instead",
     f"{CLUSTER}.controlPlaneEndpoint": "use networking.apiServerAddress and apiServer.certSANs instead",
-    f"{SCHEDULER_FLAG}config": "Kubus' scheduler has no profiles; run your scheduler in a Pod instead",
     f"{APISERVER_FLAG}authorization-webhook": "use the flag authorization-config instead",
     f"{APISERVER_FLAG}anonymous-auth": "set anonymous in the file of the flag authentication-config instead",
     f"{APISERVER_FLAG}audit-webhook": "Kubus has no audit webhook; use the flag audit-log-path instead",

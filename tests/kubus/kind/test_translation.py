@@ -9,6 +9,7 @@ import pytest
 from kubus.cli.nodes.node import _worker_template
 from kubus.kind import KindError, schema, settings, translation
 from kubus.runtime.config import ConfigError
+from tests.actors.scheduler.objects import configuration
 from tests.pages import examples
 
 CRI = 'plugins."io.containerd.grpc.v1.cri"'
@@ -120,6 +121,20 @@ def test_files_are_found_through_volumes_and_mounts():
     mounts = "[{hostPath: audit, containerPath: /node}, {hostPath: /logs, containerPath: /node/logs/}]"
     audit = translate(f"{flags}nodes:\n- extraMounts: {mounts}\n  {patches(volumes)}").loaded.value.apiserver.audit
     assert (audit.policy_file, audit.log_file) == (str(Path.cwd() / "audit/policy.yaml"), "/logs/audit")
+
+
+def test_the_scheduler_config_is_read_through_volumes_and_mounts(tmp_path: Path):
+    scheduler = "{extraArgs: {config: /pod/s.yaml}, extraVolumes: [{hostPath: /node, mountPath: /pod}]}"
+    text = patches(f"{{kind: ClusterConfiguration, scheduler: {scheduler}}}")
+    text += f"nodes: [{{extraMounts: [{{hostPath: {tmp_path}, containerPath: /node}}]}}]"
+    document = configuration({"schedulerName": "batch"})
+    (tmp_path / "s.yaml").write_text(json.dumps(document | {"clientConnection": {"kubeconfig": "/etc/s.conf"}}))
+    result = translate(text)
+    assert result.loaded.value.scheduler.config == document
+    assert any("clientConnection: has no effect" in warning for warning in result.warnings)
+    (tmp_path / "s.yaml").write_text(json.dumps(document | {"extenders": []}))
+    with pytest.raises(KindError, match=r"s\.yaml: extenders: Kubus does not support"):
+        translate(text)
 
 
 def test_gates_and_apis_are_switched():
