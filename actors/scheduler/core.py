@@ -7,7 +7,7 @@ immediately, so that the next decision sees it. The caller reports results throu
 
 from __future__ import annotations
 
-from collections.abc import Container, Iterable, Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from random import Random
 from typing import TYPE_CHECKING
 from weakref import WeakValueDictionary
@@ -181,10 +181,10 @@ class SchedulerCore:
         else:
             self._on_pod_pending(key, old, new, now_s)
 
-    def schedule(self, now_s: float, limit: int, explained: Container[str] = ()) -> list[Decision]:
+    def schedule(self, now_s: float, limit: int, explains: bool = False) -> list[Decision]:
         """Return scheduling decisions for up to `limit` Pods from the active queue.
 
-        The BindDecision of a Pod whose key is in `explained` has an explanation. That does not change any decision.
+        With `explains`, each BindDecision has an explanation. That takes longer, but changes no decision.
         """
         decisions: list[Decision] = [
             NotScheduledDecision(key, pod, SCHEDULING_GATED, SCHEDULING_GATED_MESSAGE)
@@ -197,7 +197,7 @@ class SchedulerCore:
                 key = self.queue.pop(now_s)
                 if key is None:
                     break
-                decision = self._schedule_pod_with_cpu_limit(key, self._pending[key], now_s, key in explained)
+                decision = self._schedule_pod_with_cpu_limit(key, self._pending[key], now_s, explains)
                 decisions.append(decision)
                 if isinstance(decision, NotScheduledDecision) and decision.victims:
                     break  # preemption takes as long as many ordinary decisions

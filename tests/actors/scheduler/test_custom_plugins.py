@@ -101,7 +101,7 @@ def test_score_is_weighted_and_is_called_once_even_if_explained(weight: int, win
         score=lambda pod, node: calls.append(node.name) or np.float32(10.9 * (node.name == "small")),
     )
     cluster.pod(pod("new", "2", "4Gi"))
-    (decision,) = cluster.core.schedule(0, 1, {"default/new"})
+    (decision,) = cluster.core.schedule(0, 1, explains=True)
     assert (decision.node, calls) == (winner, ["big", "small"])
     assert f"= Own {10 * weight} + NodeResourcesFit 50" in decision.explanation
 

@@ -135,7 +135,7 @@ def test_explanation_has_the_rejections_and_the_weighted_scores():
     cluster = Cluster(*nodes, profiles=[disabling(score="NodeResourcesBalancedAllocation")])
     for name in ("traced", "other"):
         cluster.pod(pod(name, "2", "4Gi"))
-    traced, other = cluster.core.schedule(0, 2, {"default/traced"})
+    (traced,), (other,) = cluster.core.schedule(0, 1, explains=True), cluster.core.schedule(0, 1)
     assert other.explanation == ""
     assert traced.explanation.splitlines() == [
         "big has the highest score; 2/4 nodes fit; rejected by NodeUnschedulable 1, NodeResourcesFit 1",
@@ -153,7 +153,7 @@ def test_cached_ranking_chooses_the_best_node_of_the_explanation_which_changes_n
         made = random_pod(Random(rng.randrange(6) + 6 * seed), f"p{number}", rng.choice("ab"))
         plain.pod(made)
         explained.pod(made)
-    decisions = explained.core.schedule(0, 100, explained.objects)
+    decisions = explained.core.schedule(0, 100, explains=True)
     bound = {each.key: each for each in decisions if isinstance(each, BindDecision)}
     expected = {each.key: each.node for each in plain.core.schedule(0, 100) if isinstance(each, BindDecision)}
     assert bound and {key: each.node for key, each in bound.items()} == expected
