@@ -58,7 +58,9 @@ if TYPE_CHECKING:
 LEADER_LEASE_NAME = "kube-scheduler"
 MAX_CONCURRENT_BINDINGS = 128  # concurrent Binding requests; more would delay other requests at the API server
 DECISIONS_PER_BATCH = 64  # decisions before yielding to the event loop, about 3 ms
-DECISIONS_PER_BATCH_WITH_PLUGINS = 1  # custom plugins take milliseconds per Pod, and up to the CPU limit
+# Custom plugins can use the whole CPU limit for each Pod, so their batches have one Pod. Between two, the event loop
+# runs often enough to pass a response to its caller and send the next request. Otherwise the Lease would expire.
+LOOP_ITERATIONS_AFTER_PLUGINS = 16
 MAX_CONCURRENT_STATUS_UPDATES = 32  # concurrent Pod status updates; this limit does not delay bindings
 NON_TERMINAL_PODS_SELECTOR = "status.phase!=Succeeded,status.phase!=Failed"  # finished Pods use no resources
 
@@ -91,7 +93,8 @@ class SchedulerActor(Actor):
         profiles = parse_profiles(policy.config or None, policy.plugins)  # `kubus up` has validated them
         self.core = SchedulerCore(setup.settings.get("seed", environment.random().getrandbits(63)), profiles)
         self._load_plugins = partial(self.core.load_plugins, policy.plugins, config.python_path)
-        self._batch_size = DECISIONS_PER_BATCH_WITH_PLUGINS if self.core.has_custom_plugins else DECISIONS_PER_BATCH
+        self._batch_size = 1 if self.core.has_custom_plugins else DECISIONS_PER_BATCH
+        self._iterations_per_batch = LOOP_ITERATIONS_AFTER_PLUGINS if self.core.has_custom_plugins else 1
         self.broadcaster = EventBroadcaster(self.api, self.clock)
         self._recorders = {name: EventRecorder(self.broadcaster, name, setup.node, self.clock) for name in profiles}
         features.activate(config.feature_set)
@@ -263,7 +266,8 @@ class SchedulerActor(Actor):
                 self.log.warning("a Pod was bound, but the watch did not report the binding in time", pod=key)
             decided = self._schedule_batch(now_s, min(self._batch_size, MAX_CONCURRENT_BINDINGS - self._in_flight))
             if decided:
-                await asyncio.sleep(0)  # process responses and watch events between batches
+                for _ in range(self._iterations_per_batch):
+                    await asyncio.sleep(0)  # process responses and watch events between batches
             else:
                 await self._wait_for_work(now_s)
 

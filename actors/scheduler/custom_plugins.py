@@ -92,7 +92,7 @@ class PluginSnapshot:
             self.pods.pop(key, None)
         else:
             requests = pod_requests(held_spec(pod) if pod["spec"].get("nodeName") else pod["spec"])
-            self.pods[key] = PodState(_copy(pod), MappingProxyType(Counter(requests, pods=1)))
+            self.pods[key] = PodState(_copy(pod), MappingProxyType(Counter(requests | {"pods": 1})))
 
     def node_states(self, rows: Iterable[int]) -> list[NodeState]:
         names, changes = self._cache.arrays.names, self._cache.arrays.usage_changes

@@ -52,13 +52,13 @@ def run_child(message: StartActor | StartCommand, parent: int, lifeline: int) ->
         _redirect_stdio(message.log_path)
         if message.network_namespace:
             network_namespace.enter_namespace(message.network_namespace)
-        if isinstance(message, StartActor) and message.restraint is not None:
-            if message.restraint.user_modules:
+        if isinstance(message, StartActor) and (restraint := message.restraint) is not None:
+            if restraint.user_modules:
                 from kubus.runtime.sandbox.child_setup import drop_privileges_keeping_user_modules
 
-                message = drop_privileges_keeping_user_modules(message, message.restraint)
+                message = drop_privileges_keeping_user_modules(message, restraint)
             else:
-                drop_privileges(message.restraint)
+                drop_privileges(restraint)
         if sys.platform == "linux":
             set_parent_death_signal(parent)  # last, because changing the user clears the parent-death signal
         code = _run_actor(message, parent, lifeline) if isinstance(message, StartActor) else _exec_command(message)
