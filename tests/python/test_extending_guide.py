@@ -1,7 +1,10 @@
 """Runs the examples of docs/guides/extending.md."""
 
+import importlib.util
 import os
+import re
 import shlex
+import subprocess
 import sys
 from collections import Counter
 from collections.abc import Iterator
@@ -18,7 +21,7 @@ from tests.cluster import Cluster
 from tests.conformance.access import Api
 from tests.conformance.pods import Space
 from tests.in_process import StartCluster, spaces_of
-from tests.pages import examples
+from tests.pages import ROOT, examples
 from tests.polling import eventually
 
 PLUGINS, PLUGIN_CONFIG, PROFILES, ACTORS, ACTOR_CONFIG, GRANTS = examples("extending.md")
@@ -110,3 +113,16 @@ def test_restart_reloads_private_plugins_and_reports_a_broken_one(project: Path)
     finally:
         cluster.purge()
         cluster.forget()
+
+
+@pytest.mark.processes
+def test_example_compares_two_policies(tmp_path: Path):
+    command = [sys.executable, ROOT / "examples" / "compare_policies.py", "--nodes", "6"]
+    done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True)
+    assert re.findall(r"^(\w+): .* (\d) of 3 large Pods fit", done.stdout, re.M) == [("Default", "0"), ("Pack", "3")], (
+        done
+    )
+    if importlib.util.find_spec("matplotlib"):
+        assert done.returncode == 0 and (tmp_path / "policies.png").read_bytes().startswith(b"\x89PNG")
+    else:
+        assert "pip install matplotlib" in done.stderr
