@@ -1,6 +1,10 @@
 """Fault exploration: runs an operator through a scenario once for each fault, and compares the resulting states.
 
 exploration  runs the fault-free runs and all faults on several clusters, and confirms findings
+options      the options that the command line and pytest share
+workers      the threads, each with its own cluster
+progress     the remaining work and its expected end
+health       finds the signs that an operator does not work without faults
 inputs       combines a scenario, manifests and samples
 scenario     the user's setup, steps and checks
 samples      generates scenarios from sample objects
@@ -17,7 +21,8 @@ run          one run of the scenario, with or without a fault
 observer     follows the API server's recording, and measures for how long the cluster has been quiet
 faults       the names of faults, and the choice of faults from fault-free runs
 states       normalizes and compares the objects of a cluster
-report       the result and its text
+report       the result, its verdict and its text
+report_files the result as JUnit XML and as HTML
 conduct      the conduct report
 least_rbac   the roles that a recording needs
 """

@@ -4,7 +4,7 @@ from collections import Counter, defaultdict
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 
-from kubus.actors.apiserver.fault_injection.messages import BACKGROUND_RESOURCES, RecordedRequest
+from kubus.actors.apiserver.fault_injection.messages import RecordedRequest
 from kubus.api.meta import Object, key_of
 from kubus.explore.least_rbac import least_rbac
 from kubus.explore.states import Difference
@@ -73,7 +73,7 @@ def conduct_report(
 
 
 def stuck_requests(recordings: Sequence[Sequence[RecordedRequest]]) -> list[Difference]:
-    """Return the writes that the operator retries in every fault-free run, and whose last attempts still fail."""
+    """Return the requests that are denied in every fault-free run, and the actions whose retries keep failing."""
     first, *others = map(_repeated_failures, recordings)
     return [failure for failure in first if all(failure in other for other in others)]
 
@@ -81,14 +81,16 @@ def stuck_requests(recordings: Sequence[Sequence[RecordedRequest]]) -> list[Diff
 def _repeated_failures(recording: Sequence[RecordedRequest]) -> list[Difference]:
     codes: dict[tuple[str, str, str], list[int]] = defaultdict(list)
     for request in recording:
-        if (request.is_write or request.subresource == "exec") and request.group_resource not in BACKGROUND_RESOURCES:
+        is_action = request.is_write or request.subresource in _ACTION_SUBRESOURCES
+        if request.resource not in ("", "events"):
             name = f"{request.generate_name}*" if request.generate_name else request.name
-            action = f"{request.verb} {request.subresource}".strip()
-            codes[request.group_resource, f"{request.namespace}/{name}".strip("/"), action].append(request.code)
+            verb = f"{request.verb} {request.subresource}".strip()
+            code = request.code if is_action or request.code == 403 else 200  # a read may probe for an optional API
+            codes[request.group_resource, f"{request.namespace}/{name}".strip("/"), verb].append(code)
     return [
-        Difference(*write, f"keeps failing with status {attempts[-1]}")
-        for write, attempts in codes.items()
-        if len(attempts) >= 2 and all(code >= 400 and code not in ROUTINE_ERRORS for code in attempts[-2:])
+        Difference(*target, "is denied" if attempts[-1] == 403 else f"keeps failing with status {attempts[-1]}")
+        for target, attempts in codes.items()
+        if attempts[-1] == 403 or sum(code >= 400 and code not in ROUTINE_ERRORS for code in attempts[-2:]) == 2
     ]
 
 

@@ -1,26 +1,24 @@
 """Runs the fault-free runs and then all faults, on several clusters side by side, and confirms each finding.
 
 Two fault-free runs show what to expect. A third one waits longer after each step, and shows whether the operator
-pauses for longer than the quiet period. In that case, the exploration begins again with a longer quiet period.
+pauses for longer than the quiet period. In that case, the exploration begins again with a longer quiet period. If the
+operator does not work in these runs, no fault is tried.
 
 With generated steps, each changed field is first tried without faults. Of the fields to which the operator reacts with
 the same writes, only the first gets faults.
 """
 
-import math
-import os
 import threading
 import time
-import zlib
 from collections import deque
-from collections.abc import Callable, Collection, Sequence
-from concurrent.futures import ThreadPoolExecutor
+from collections.abc import Callable, Sequence
 from contextlib import AbstractContextManager, nullcontext
 from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import Any
 
 from kubus.api.errors import ApiError
+from kubus.explore import health
 from kubus.explore.conduct import conduct_report, stuck_requests
 from kubus.explore.faults import (
     CHANGE_STEP,
@@ -39,29 +37,23 @@ from kubus.explore.faults import (
     written_objects,
 )
 from kubus.explore.operators import OperatorSpec
-from kubus.explore.report import Outcome, Report, Verdict, describe_writes, timeline_of
-from kubus.explore.run import (
-    MAX_ACTIVE_S,
-    STARTUP_TIMEOUT_S,
-    DependentRun,
-    FaultRun,
-    Reference,
-    Run,
-    RunResult,
-    Timing,
-    UpdateRun,
-)
+from kubus.explore.options import Options
+from kubus.explore.progress import Phase, format_duration
+from kubus.explore.report import FaultVerdict, Outcome, Report, describe_writes, timeline_of
+from kubus.explore.run import DependentRun, FaultRun, MainRun, Reference, RestartRun, Run, RunResult, UpdateRun
 from kubus.explore.scenario import (
-    COMMAND_TIMEOUT_S,
     CancelledError,
     ExplorationError,
+    OperatorError,
     Scenario,
     StepFailedError,
     Variant,
+    describe_problem,
 )
 from kubus.explore.states import Difference, Expectations, Normalizer, learn_names
 from kubus.explore.testbed import Testbed
 from kubus.explore.updates import DirectCreation, comparable_faults, find_refusal, is_unusable
+from kubus.explore.workers import Worker, WorkerPool
 from kubus.harness.cluster import Cluster
 
 FIRST_PATIENCE_FACTOR = 3.0  # times the quiet period; only the replay of a difference waits for the full patience
@@ -74,50 +66,7 @@ UNSTABLE_COUNT_WARNING = (
     "Warning: the number of {} differs between fault-free runs, so Kubus can miss duplicates that a fault causes. "
     "Check whether the operator creates such an object again because its cache is stale."
 )
-NO_WRITES_WARNING = (
-    "Warning: the operator changed nothing. If it acts on a timer, set --quiet above the timer's interval. "
-    "Otherwise check that the steps create objects that the operator handles."
-)
-
-
-@dataclass(frozen=True)
-class Options:
-    jobs: int = 1
-    faults: Sequence[str] | None = None  # by default, the types depend on whether the steps are generated
-    replay: str = ""
-    fail_fast: bool = False
-    quiet_s: float = 1.0
-    patience_s: float = 12.0
-    budget_s: float = math.inf  # after which no further fault starts
-    shard: int = 1
-    shards: int = 1
-    accepted: Collection[str] = ()  # names of faults whose findings are known
-    startup_timeout_s: float = STARTUP_TIMEOUT_S
-    step_timeout_s: float = MAX_ACTIVE_S
-    command_timeout_s: float = COMMAND_TIMEOUT_S
-
-    def __post_init__(self) -> None:
-        if unknown := [each for each in self.faults or () if each not in FAULT_TYPES]:
-            raise ExplorationError(f"unknown fault type {unknown[0]!r}; expected some of {', '.join(FAULT_TYPES)}")
-        if self.jobs < 1 or not 0 < self.quiet_s <= self.patience_s:
-            raise ExplorationError("jobs and the quiet period must be positive, and the patience at least as long")
-        if not all(limit > 0 for limit in (self.startup_timeout_s, self.step_timeout_s, self.command_timeout_s)):
-            raise ExplorationError("timeouts must be positive")
-        if not 1 <= self.shard <= self.shards:
-            raise ExplorationError(f"the shard must be between 1 and the number of shards, which is {self.shards}")
-
-    def timing(self, quiet_s: float, patience_s: float = 0.0) -> Timing:
-        timeouts = self.startup_timeout_s, self.step_timeout_s, self.command_timeout_s
-        return Timing(quiet_s, patience_s or self.patience_s, *timeouts)
-
-    def is_in_shard(self, fault: Fault) -> bool:
-        """Decide by name and not by position, because timing makes the plans of two shards differ slightly."""
-        return zlib.crc32(str(fault).encode()) % self.shards == self.shard - 1
-
-
-def default_jobs() -> int:
-    """Return a number of clusters that keeps the CPUs busy, because a run mostly waits."""
-    return min(2 * (os.cpu_count() or 1), 8)
+MAX_PROBLEMS = 5  # that an inconclusive verdict names; the later ones are usually consequences
 
 
 @dataclass
@@ -130,32 +79,11 @@ class _Case:
     lock: threading.Lock = field(default_factory=threading.Lock)  # held while the reference grows
 
 
-class _Worker:
-    """A thread with its own testbed, which is created on first use."""
-
-    def __init__(self, create: Callable[["_Worker"], Testbed]) -> None:
-        self.thread = ThreadPoolExecutor(1, "kubus-explore")
-        self.cluster: Cluster | None = None  # set if the exploration has started it
-        self.created: Testbed | None = None
-        self._create = create
-
-    @property
-    def testbed(self) -> Testbed:
-        if self.created is None:
-            self.created = self._create(self)
-        return self.created
-
-    def close(self) -> None:
-        if self.created is not None:
-            self.created.operator.close()
-        if self.cluster is not None:
-            self.cluster.end()
-        elif self.created is not None:
-            self.created.restore()
-
-
 class Exploration:
-    """`cluster` is either a running cluster, or a function that starts one for each job."""
+    """`cluster` is either a running cluster, or a function that starts one for each job.
+
+    `on_progress` receives results and warnings. `on_status` periodically receives a line about the remaining work.
+    """
 
     def __init__(
         self,
@@ -165,6 +93,7 @@ class Exploration:
         options: Options,
         replay_command: Callable[[str], str],
         on_progress: Callable[[Outcome | str], None] = lambda progress: None,
+        on_status: Callable[[str], None] = lambda status: None,
     ) -> None:
         self._scenario = scenario
         self._operator = operator
@@ -184,14 +113,15 @@ class Exploration:
         self._types = default_types if options.faults is None else options.faults
         self._variants = _select_variants(scenario, self._replayed)
         self._cases: dict[str, _Case] = {}  # by changed field, which is "" for the main scenario
-        self._workers = [_Worker(self._create_testbed) for _ in range(options.jobs)]
         self._quiet_s = options.quiet_s
         self._cancelled = threading.Event()
+        self._pool = WorkerPool(options.jobs, self._create_testbed, self._cancelled, lambda: on_status(self._status()))
         self._report_lock = threading.Lock()
         # With fail_fast, other jobs leave the CPUs to the replay that will probably end the exploration.
         self._confirming: AbstractContextManager[object] = threading.Lock() if options.fail_fast else nullcontext()
         self._accepted = {str(parse_fault(name, len(scenario.steps))) for name in options.accepted}
         self._began = time.monotonic()
+        self._phase = Phase("running the scenario without faults", self._began)
         self.report = Report()  # grows during the exploration, so that an interrupted one has a part of it
         self._faulted: list[RunResult] = []
 
@@ -204,14 +134,17 @@ class Exploration:
                 if self._quiet_s == quiet_s:
                     return self.report
                 self._on_progress(f"The operator pauses between changes. Restarting with --quiet {self._quiet_s:g}.")
+        except OperatorError as error:
+            self.report.doubts, self.report.log = [str(error)], error.output
+            return self.report
         finally:
-            self._cancelled.set()
-            for closed in [worker.thread.submit(worker.close) for worker in self._workers]:
-                closed.result()
-            for worker in self._workers:
-                worker.thread.shutdown()
+            self._pool.close()
 
-    def _create_testbed(self, worker: _Worker) -> Testbed:
+    def _status(self) -> str:
+        now = time.monotonic()
+        return f"After {format_duration(now - self._began)}: {self._phase.describe(now)}."
+
+    def _create_testbed(self, worker: Worker) -> Testbed:
         if isinstance(self._cluster, Cluster):
             return Testbed(self._cluster, self._scenario, self._operator)
         worker.cluster = self._cluster()
@@ -221,61 +154,77 @@ class Exploration:
         except ApiError as error:
             raise ExplorationError(f"the setup failed: {error}") from error
         for note in testbed.operator.install():
-            if worker is self._workers[0]:
+            if worker is self._pool.workers[0]:
                 self._on_progress(note)
         return testbed
 
-    def _in_parallel(self, work: Callable[[_Worker], Any], count: int) -> list[Any]:
-        def guarded(worker: _Worker) -> Any:
-            if self._cancelled.is_set():  # a worker whose testbed has failed must not start a second cluster
-                return None
-            try:
-                return work(worker)
-            except CancelledError:
-                return None
-            except BaseException:
-                self._cancelled.set()
-                raise
-
-        workers = [self._workers[number % len(self._workers)] for number in range(count)]
-        return [each.result() for each in [worker.thread.submit(guarded, worker) for worker in workers]]
-
     def _explore(self) -> None:
         self._cancelled.clear()
-        self.report = Report()
-        runs = self._in_parallel(lambda worker: self._run_without_fault(worker, self._scenario, self._quiet_s), 2)
-        if failed := next((run for run in runs if run.differences), None):
-            case = _Case(self._scenario, self._quiet_s, _build_reference([failed]))
-            self._add(self._finding(case, None, failed, failed.differences))
-            self._report_conduct(failed, [])  # a denied request may be the cause
-            return
+        self.report, self._phase = Report(), Phase("running the scenario without faults", time.monotonic())
+        runs = self._pool.run(lambda worker: self._run_without_fault(worker, self._scenario, self._quiet_s), 2)
         main = _Case(self._scenario, self._quiet_s, _build_reference(runs))
         self._cases = {"": main}
-        self._warn_about(main.reference)
+        if not any(run.differences for run in runs):
+            self._pool.run(self._examine_operator, 1)
+            if not self.report.doubts and not self._cancelled.is_set():
+                self._try_faults()
+        self._conclude(main)
+
+    def _examine_operator(self, worker: Worker) -> None:
+        """Record the reasons why the fault-free runs cannot be the reference."""
+        main = self._cases[""]
+        errors = self._lasting_errors(worker, main.reference.runs)
+        if self._doubts(errors):
+            self._complete_reference(worker, main)  # the operator may only be slow
+            self.report.doubts = self._doubts(errors)
+
+    def _lasting_errors(self, worker: Worker, runs: Sequence[RunResult]) -> list[Difference]:
+        scenario, timing = self._scenario, self._options.timing(self._quiet_s)
+        for step in health.steps_with_errors(runs, scenario):
+            if errors := health.fruitless_errors(runs[0], step, scenario):
+                return errors
+            restarted = RestartRun(worker.testbed, scenario, self._cancelled, timing, step).execute()
+            if errors := health.recurring_errors(restarted, scenario):
+                return errors
+        return []
+
+    def _doubts(self, errors: Sequence[Difference]) -> list[str]:
+        reference = self._cases[""].reference
+        problems = [*self._scenario.without_ignored(health.find_problems(reference)), *errors][:MAX_PROBLEMS]
+        return [*map(describe_problem, problems)] or [*filter(None, [health.explain_idleness(reference.runs)])]
+
+    def _try_faults(self) -> None:
+        reference = self._cases[""].reference
+        self.report.work = health.describe_work(reference.runs[0], len(self._scenario.checks))
+        self.report.unstable_counts = [" ".join(identity) for identity in reference.expectations.unstable_counts()]
+        for objects in self.report.unstable_counts:
+            self._on_progress(UNSTABLE_COUNT_WARNING.format(objects))
         if self._variants:
             self._try_changes()
         faults = self._plan()
         if not self._cancelled.is_set():
             self.report.planned += len(faults)
-            writes = sum(len(step.writes) for step in runs[0].steps)
+            writes = sum(len(step.writes) for step in reference.runs[0].steps)
             self._on_progress(f"Writes of the operator without faults: {writes}. Faults to try: {len(faults)}.")
-            if not writes:
-                self._on_progress(NO_WRITES_WARNING)
-            self._work_through([partial(self._try_fault, fault) for fault in faults])
-        *earlier, last = main.reference.runs
-        changes = [case.reference.runs[0] for case in self._cases.values() if case is not main]
-        self._report_conduct(last, [*earlier, *changes, *self._faulted])
+            self._work_through("trying faults", [partial(self._try_fault, fault) for fault in faults])
 
-    def _warn_about(self, reference: Reference) -> None:
-        self.report.unstable_counts = [" ".join(identity) for identity in reference.expectations.unstable_counts()]
-        for objects in self.report.unstable_counts:
-            self._on_progress(UNSTABLE_COUNT_WARNING.format(objects))
-        stuck = self._scenario.without_ignored(stuck_requests([run.requests for run in reference.runs]))
-        self.report.stuck_requests = [str(request) for request in stuck]
-        for request in stuck:
-            self._on_progress(f"Warning: without any fault, {request}.")
-        if any(run.has_crashed for run in reference.runs):
-            self._on_progress("Warning: the operator crashes even without a fault, so a crash is no finding.")
+    def _conclude(self, main: _Case) -> None:
+        """Complete the report. A fault-free run that ended after the first fault began can also have failed."""
+        report, runs = self.report, main.reference.runs
+        changes = [case.reference.runs[0] for case in self._cases.values() if case is not main]
+        if failed := next((run for run in runs if run.differences), None):
+            report.outcomes.append(self._finding(main, None, failed, failed.differences))
+            self._on_progress(report.outcomes[-1])
+        suspects = [*runs, *changes * ("update" not in self._types)]  # an update reports a crash as a finding
+        crashes = self._scenario.without_ignored(health.find_crashes(suspects))
+        report.doubts = report.doubts or [*map(describe_problem, crashes)]
+        report.log = next((run for run in suspects if run.crash), runs[0]).log
+        stuck = self._scenario.without_ignored(stuck_requests([run.requests for run in runs]))
+        report.stuck_requests = [str(request) for request in stuck]
+        *earlier, last = runs
+        objects, user = last.steps[-1].snapshot.values(), self._pool.workers[0].testbed.operator.user
+        faulted = [request for other in (*earlier, *changes, *self._faulted) for request in other.requests]
+        report.conduct = conduct_report(last.requests, objects, user=user, faulted=faulted)
 
     def _plan(self) -> list[Fault]:
         if (replayed := self._replayed) is not None:
@@ -286,7 +235,8 @@ class Exploration:
             if reaction := reaction_to_change(self._cases[name].reference.runs[0].steps, normalizer):
                 fields.setdefault(reaction, name)
         if set(self._types) - {"update"}:
-            self._work_through([partial(self._prepare_change, self._cases[name]) for name in fields.values()])
+            tasks = [partial(self._prepare_change, self._cases[name]) for name in fields.values()]
+            self._work_through("repeating the changes without faults", tasks)
         faults = interleave([self._faults_of(name) for name in ("", *fields.values())])
         if fields:  # a budget rarely covers all faults of so many scenarios
             faults.sort(key=lambda fault: fault.type != "kill")
@@ -301,20 +251,18 @@ class Exploration:
             faults = comparable_faults(faults, runs[0], reference.expectations)
         return [replace(fault, changed_field=changed_field) for fault in faults if fault.step >= first_step]
 
-    def _report_conduct(self, run: RunResult, others: Sequence[RunResult]) -> None:
-        objects, user = run.steps[-1].snapshot.values(), self._workers[0].testbed.operator.user
-        faulted = [request for other in others for request in other.requests]
-        self.report.conduct = conduct_report(run.requests, objects, user=user, faulted=faulted)
+    def _run_without_fault(self, worker: Worker, scenario: Scenario, quiet_s: float) -> RunResult:
+        run_type = MainRun if scenario is self._scenario else Run
+        return run_type(worker.testbed, scenario, self._cancelled, self._options.timing(quiet_s)).execute()
 
-    def _run_without_fault(self, worker: _Worker, scenario: Scenario, quiet_s: float) -> RunResult:
-        return Run(worker.testbed, scenario, self._cancelled, self._options.timing(quiet_s)).execute()
-
-    def _work_through(self, tasks: Sequence[Callable[[_Worker], None]], budget_fraction: float = 1.0) -> int:
+    def _work_through(self, name: str, tasks: Sequence[Callable[[Worker], None]], budget_fraction: float = 1.0) -> int:
         """Run tasks on all workers, and return how many have not started within this part of the budget."""
         queue, deadline = deque(tasks), self._began + budget_fraction * self._options.budget_s
+        workers, run_s = self._pool.workers, self._cases[""].reference.runs[0].duration_s
+        self._phase = phase = Phase(name, time.monotonic(), len(tasks), run_s / len(workers), deadline)
 
-        def work(worker: _Worker) -> None:
-            if worker in self._workers[1:2]:
+        def work(worker: Worker) -> None:
+            if worker in workers[1:2]:
                 self._complete_reference(worker, self._cases[""])
             while True:
                 with self._confirming, self._report_lock:
@@ -322,15 +270,18 @@ class Exploration:
                         return
                     task = queue.popleft()
                 task(worker)
+                with self._report_lock:
+                    phase.done += 1
 
-        self._in_parallel(work, min(len(self._workers), len(queue) + 1))
+        self._pool.run(work, min(len(workers), len(queue) + 1))
         return len(queue)
 
     def _try_changes(self) -> None:
         self._on_progress(f"Fields to change: {', '.join(variant.field for variant in self._variants)}.")
         self.report.planned = sum(len(self._comparisons(variant)) for variant in self._variants)
         tasks = [partial(self._try_change, variant) for variant in self._variants]
-        if (skipped := self._work_through(tasks, CHANGES_BUDGET_FRACTION)) and not self._cancelled.is_set():
+        skipped = self._work_through("changing fields", tasks, CHANGES_BUDGET_FRACTION)
+        if skipped and not self._cancelled.is_set():
             self._on_progress(f"Warning: the budget leaves no time for {skipped} of these fields.")
 
     def _comparisons(self, variant: Variant) -> list[Fault]:
@@ -339,7 +290,7 @@ class Exploration:
             return [fault for fault in faults if fault == self._replayed]
         return list(filter(self._options.is_in_shard, faults)) if "update" in self._types else []
 
-    def _try_change(self, variant: Variant, worker: _Worker) -> None:
+    def _try_change(self, variant: Variant, worker: Worker) -> None:
         """Run the steps of a changed field as far as they are accepted, and compare them with direct creations."""
         scenario, case, reason = variant.updated, None, ""
         while case is None and len(scenario.steps) >= CHANGE_STEP:
@@ -352,11 +303,12 @@ class Exploration:
             try:
                 if case is None or fault.step > len(scenario.steps):
                     raise StepFailedError(fault.step, reason)
-                self._add(self._compare_update(worker, case, variant, fault))
+                outcome = self._compare_update(worker, case, variant, fault)
+                self._add(replace(outcome, struck_during_work=case.reference.has_work_during(fault)))
             except StepFailedError as error:
                 self._add(Outcome(str(fault), fault.describe(), "not triggered", reason=str(error)))
 
-    def _compare_update(self, worker: _Worker, case: _Case, variant: Variant, fault: Fault) -> Outcome:
+    def _compare_update(self, worker: Worker, case: _Case, variant: Variant, fault: Fault) -> Outcome:
         """Raises StepFailedError if the changed sample cannot be created, or the operator refuses the update."""
         main, updated = self._cases[""].reference, case.reference.runs[0].steps[: fault.step + 1]
         if fault.step == len(case.scenario.steps) and (crash := self._confirm_crash(worker, case, fault)):
@@ -371,7 +323,7 @@ class Exploration:
         if differences and (refusal := find_refusal(updated, direct[0].steps)):
             raise StepFailedError(fault.step, refusal)
         if not differences or str(fault) in self._accepted:
-            verdict: Verdict = "accepted" if differences else "passed"
+            verdict: FaultVerdict = "accepted" if differences else "passed"
             return Outcome(str(fault), fault.describe(), verdict, differences=tuple(differences))
         if fault.step == CHANGE_STEP:  # the new value may add random names and fields
             direct.append(self._run_without_fault(worker, variant.direct, FIRST_PATIENCE_FACTOR * case.quiet_s))
@@ -386,14 +338,13 @@ class Exploration:
         finding = self._finding(case, fault, replay, replay.differences)
         return replace(finding, fault_free_timeline=timeline_of(direct[0])[: CREATION_STEP + 1])
 
-    def _confirm_crash(self, worker: _Worker, case: _Case, fault: Fault) -> Outcome | None:
-        """Return a finding if the operator crashes in two runs with a changed field, but not with the sample."""
+    def _confirm_crash(self, worker: Worker, case: _Case, fault: Fault) -> Outcome | None:
+        """Return a finding if the operator crashes in two runs with a changed field."""
         crash = case.scenario.without_ignored([Difference("operator", "", "", "crashed")])
-        is_usual = any(run.has_crashed for run in self._cases[""].reference.runs)
-        if not crash or is_usual or not case.reference.runs[0].has_crashed:
+        if not crash or not case.reference.runs[0].crash:
             return None
         self._repeat_fault_free_run(case, worker)
-        if not (replay := case.reference.runs[1]).has_crashed:
+        if not (replay := case.reference.runs[1]).crash:
             return None
         return replace(
             self._finding(case, fault, replay, crash),
@@ -401,20 +352,22 @@ class Exploration:
             verdict="accepted" if str(fault) in self._accepted else "finding",
         )
 
-    def _try_fault(self, fault: Fault, worker: _Worker) -> None:
+    def _try_fault(self, fault: Fault, worker: Worker) -> None:
         case = self._cases[fault.changed_field]
         if fault.changed_field:
             self._prepare_change(case, worker)
         first = self._run_with_fault(worker, case, fault, self._first_patience_s(case))
+        struck_during_work = first.fired and case.reference.has_work_during(fault)
+        outcome = Outcome(str(fault), fault.describe(), "passed", struck_during_work=struck_during_work)
         if first.differences and str(fault) in self._accepted:
-            self._add(Outcome(str(fault), fault.describe(), "accepted", differences=tuple(first.differences)))
+            self._add(replace(outcome, verdict="accepted", differences=tuple(first.differences)))
         elif first.differences:
             with self._confirming:
-                self._add(self._confirm(worker, case, fault, first))
+                self._add(replace(self._confirm(worker, case, fault, first), struck_during_work=struck_during_work))
         else:
-            self._add(Outcome(str(fault), fault.describe(), "passed" if first.fired else "not triggered"))
+            self._add(outcome if first.fired else replace(outcome, verdict="not triggered"))
 
-    def _prepare_change(self, case: _Case, worker: _Worker) -> None:
+    def _prepare_change(self, case: _Case, worker: Worker) -> None:
         """Complete a field's fault-free runs before its faults, which must not be compared with unfinished steps."""
         self._repeat_fault_free_run(case, worker)
         self._complete_reference(worker, case)
@@ -429,13 +382,13 @@ class Exploration:
         reference.expectations.varying |= self._cases[""].reference.expectations.varying
         return reference
 
-    def _repeat_fault_free_run(self, case: _Case, worker: _Worker) -> None:
+    def _repeat_fault_free_run(self, case: _Case, worker: Worker) -> None:
         """Add the second fault-free run, unless that has been done."""
         if len(case.reference.runs) < 2:
             run = self._run_without_fault(worker, case.scenario, case.quiet_s)
             case.reference = self._reference_of([*case.reference.runs, run])
 
-    def _complete_reference(self, worker: _Worker, case: _Case) -> None:
+    def _complete_reference(self, worker: Worker, case: _Case) -> None:
         """Add the third fault-free run, unless that has been done."""
         with case.lock:
             if len(case.reference.runs) < 3 and not self._cancelled.is_set():
@@ -454,7 +407,7 @@ class Exploration:
         if self._cancelled.is_set():
             raise CancelledError
 
-    def _run_with_fault(self, worker: _Worker, case: _Case, fault: Fault, patience_s: float) -> RunResult:
+    def _run_with_fault(self, worker: Worker, case: _Case, fault: Fault, patience_s: float) -> RunResult:
         if self._cancelled.is_set():
             raise CancelledError
         run_type = DependentRun if fault.type in DEPENDENT_FAULT_TYPES else FaultRun
@@ -463,7 +416,7 @@ class Exploration:
         self._faulted.append(replace(result, settled=None, steps=[replace(step, snapshot={}) for step in result.steps]))
         return result
 
-    def _confirm(self, worker: _Worker, case: _Case, fault: Fault, first: RunResult) -> Outcome:
+    def _confirm(self, worker: Worker, case: _Case, fault: Fault, first: RunResult) -> Outcome:
         """Replay a fault whose first run has differed."""
         first_patience_s = self._first_patience_s(case)
         finding = self._finding(case, fault, first, first.differences)

@@ -60,10 +60,16 @@ class StepTrace:
     changes: list[tuple[Identity, int]] = field(default_factory=list)  # of all objects, with their revisions
     watched: frozenset[str] = frozenset()
     snapshot: Snapshot = field(default_factory=dict)
+    output: str = ""  # only in a run without faults
 
     @property
     def writes(self) -> list[RecordedRequest]:
         return [each for each in self.requests if each.changed and each.group_resource not in BACKGROUND_RESOURCES]
+
+    @property
+    def actions(self) -> list[RecordedRequest]:
+        """The requests that count as work: the writes, and the commands in Pods."""
+        return self.writes + [each for each in self.requests if each.subresource == "exec" and each.code < 300]
 
 
 @dataclass(frozen=True)

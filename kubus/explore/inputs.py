@@ -2,6 +2,7 @@
 
 import os
 import shlex
+import sys
 import warnings
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
@@ -15,8 +16,9 @@ from kubus.api.config import ClusterConfig
 from kubus.api.meta import Object, key_of
 from kubus.cluster.client.manifests import Manifest, parse_manifest
 from kubus.cluster.up.records import running_config
-from kubus.explore.exploration import Exploration, Options
+from kubus.explore.exploration import Exploration
 from kubus.explore.operators import OperatorSpec
+from kubus.explore.options import Options
 from kubus.explore.report import Report
 from kubus.explore.samples import DEFAULT_CHANGES, with_generated_steps
 from kubus.explore.scenario import SECTIONS, ExplorationError, Function, Scenario, build_scenario, load_scenario
@@ -136,7 +138,12 @@ def explore_in_test(
         cluster if is_suitable else lambda: start_cluster(adapted, real=cluster.real and not install),
         chosen,
         lambda fault: f"KUBUS_EXPLORE_REPLAY={shlex.quote(fault)} pytest {shlex.quote(test)}",
+        on_status=lambda status: print(status, file=sys.stderr),
     ).run()
-    if (report.findings or report.stuck_requests) and raise_on_finding:
+    if report.conduct is None:  # the operator has not got through the scenario, so there is no report to examine
+        raise ExplorationError(str(report))
+    if not report.verdict.passed and raise_on_finding:
         raise AssertionError(str(report))
+    if not report.verdict.passed and not report.findings:  # the caller may look only at the findings
+        warnings.warn(str(report.verdict), stacklevel=3)
     return report

@@ -5,8 +5,9 @@ Heartbeats and polling therefore do not count as work. Quiet time passes more sl
 the cluster runs or waits for a CPU, so a busy machine does not make a starting operator look finished.
 """
 
-import contextlib
 import functools
+import math
+import re
 import time
 from collections import Counter
 from collections.abc import Collection
@@ -44,6 +45,9 @@ PERIODIC_CHANGES, PERIODIC_AFTER_S = 5, 4.0  # a field that changes this often i
 # poll that caused it, and an operator that stays silent for longer than the upper limit has probably finished.
 OPERATOR_POLL_RANGE_S = (0.5, 15.0)
 MAX_ANNOUNCED_DELAY_S = 90.0  # covers kopf's default retry delay and the default grace period of a Pod
+RETRY_GRACE_S = 2.0  # for which a retry stays pending after its time, because the handler has yet to run
+MAX_RETRY_DELAY_S = 3600.0  # a later time is a schedule or an expiry rather than a retry
+_RETRY_TIME = re.compile(rf"(?i:delayed|(?<!last)retry|backoff)[^,{{}}]{{0,40}}?({TIMESTAMP.pattern})")  # in JSON
 CRD_RESOURCE = "customresourcedefinitions.apiextensions.k8s.io"
 _API_SERVER_BUNDLE_PREFIX = "kubernetes.io:kube-apiserver-serving:"  # followed by a hash of each cluster's own CA
 _UNOBSERVED_RESOURCES = DERIVED_RESOURCES | {
@@ -71,6 +75,7 @@ class Observer:
         self._repeats: Counter[tuple[object, ...]] = Counter()
         self._state: State = {}
         self._state_version = 0
+        self._retry_times: dict[Identity, list[str]] = {}
         self.reply: RecordingReply = testbed.request(RecordingRequest(0))
         for change in self.reply.changes:
             self._apply(change)
@@ -123,16 +128,22 @@ class Observer:
         }
 
     def announced_delay_s(self) -> float:
-        """Return the time until a retry or deletion that an object announces in its metadata, as kopf does."""
-        now, delays = datetime.now(UTC), [0.0]
+        """Return the time until the last retry, or other time in an object's metadata, that is worth waiting for."""
+        delays = [0.0, *self.retry_delays().values()]
         for obj in self.objects.values():
             metadata = obj["metadata"]
             for text in (metadata.get("deletionTimestamp") or "", *(metadata.get("annotations") or {}).values()):
-                for stamp in TIMESTAMP.findall(text):
-                    with contextlib.suppress(ValueError):  # the digits are not a date
-                        moment = datetime.fromisoformat(stamp)
-                        delays.append((moment.replace(tzinfo=moment.tzinfo or UTC) - now).total_seconds())
+                delays += map(_seconds_until, TIMESTAMP.findall(text))
         return max(delay for delay in delays if delay <= MAX_ANNOUNCED_DELAY_S)
+
+    def retry_delays(self) -> dict[Identity, float]:
+        """Return the time until each retry that an object announces in its annotations or its status, as with kopf."""
+        delays = {}
+        for key, stamps in self._retry_times.items():
+            pending = [delay for delay in map(_seconds_until, stamps) if -RETRY_GRACE_S < delay <= MAX_RETRY_DELAY_S]
+            if pending and key in self.objects:
+                delays[self._normalizer.identity(key[0], self.objects[key])] = max(pending)
+        return delays
 
     def _note_request(self, request: RecordedRequest) -> bool:
         """Record a request, and return whether it is a sign of work."""
@@ -162,7 +173,7 @@ class Observer:
         if obj is not None:
             self._testbed.operator.observe(change.resource, obj)
         if obj is not None and not _is_bootstrap_object(obj) and not self._testbed.operator.is_own_object(obj):
-            self.objects[key] = obj
+            self.objects[key], self._retry_times[key] = obj, _find_retry_times(obj)
             return
         self.objects.pop(key, None)
         if change.resource == CRD_RESOURCE:  # the events of its last objects are gone with its cache
@@ -184,6 +195,18 @@ def _decode(body: bytes) -> Object:
     """Return the same dict in each run for an object that survives the resets, so that it is normalized only once."""
     obj: Object = orjson.loads(body)
     return obj
+
+
+def _find_retry_times(obj: Object) -> list[str]:
+    return _RETRY_TIME.findall(orjson.dumps([obj["metadata"].get("annotations"), obj.get("status")]).decode())
+
+
+def _seconds_until(stamp: str) -> float:
+    try:
+        moment = datetime.fromisoformat(stamp)
+    except ValueError:  # the digits are not a date
+        return -math.inf
+    return (moment.replace(tzinfo=moment.tzinfo or UTC) - datetime.now(UTC)).total_seconds()
 
 
 def _is_bootstrap_object(obj: Object) -> bool:

@@ -2,6 +2,7 @@
 
 import contextlib
 import os
+import re
 import signal
 import subprocess
 import time
@@ -30,6 +31,7 @@ from kubus.harness.cluster import Cluster
 from kubus.harness.launched_cluster import eventually
 from kubus.runtime.user_files.documents import LARGE_SETTINGS, read_settings
 from kubus.runtime.user_files.writing import dump_yaml
+from kubus.verdict import last_lines
 
 DEFAULT_ACCOUNT = "default/kubus-explore"
 ADMIN_BINDING = "kubus-explore"
@@ -39,6 +41,7 @@ TOKEN_LIFETIME_S = 365 * 86400  # a step may advance the cluster's time
 RESTART_DELAYS_S = (0.0, 0.1, 0.5, 1.0)  # after consecutive exits; shorter than a kubelet's, to keep runs short
 CHILDREN_REFRESH_S = 1.0  # listing the children of a process lists all processes
 LOG_LINES = 15
+_COLOR_CODE = re.compile("\x1b\\[[0-9;]*m")
 
 
 @dataclass(frozen=True)
@@ -114,8 +117,15 @@ class Operator:
         """Return whether an object runs the operator, and therefore changes with each kill."""
         return False
 
+    def output(self) -> str:
+        """Return what the operator has printed in this run."""
+        return _COLOR_CODE.sub("", self._read_output())
+
     def log(self) -> str:
-        return ""
+        return last_lines(self.output(), LOG_LINES)
+
+    def _read_output(self) -> str:
+        raise NotImplementedError
 
     def _grant_all_permissions(self) -> None:
         if self.spec.own_rbac or self.spec.service_account or self.spec.installation:
@@ -182,6 +192,7 @@ class Command(Operator):
         # In a Pod, client libraries would prefer the cluster that the Pod runs in.
         inherited = {key: value for key, value in os.environ.items() if not key.startswith("KUBERNETES_SERVICE_")}
         environment = inherited | {"KUBECONFIG": str(self._kubeconfig), "KUBUS_DATA_DIR": str(self.cluster.data_dir)}
+        environment.setdefault("PYTHONUNBUFFERED", "1")  # a kill would lose the buffered output
         self._launch(command, environment | (self.proxy.variables() if self.proxy else {}))
 
     def _launch(self, command: Sequence[str], variables: Mapping[str, str]) -> None:
@@ -236,8 +247,8 @@ class Command(Operator):
             return True
         return False
 
-    def log(self) -> str:
-        return _last_lines(self._log)
+    def _read_output(self) -> str:
+        return _read_text(self._log)
 
 
 class _Actor(Operator):
@@ -288,8 +299,8 @@ class _Actor(Operator):
         self._pid = self._wait_for_process(other_than=self._pid)
         return True
 
-    def log(self) -> str:
-        return _last_lines(self._log, self._log_start)
+    def _read_output(self) -> str:
+        return _read_text(self._log, self._log_start)
 
     def _signal(self, number: int) -> int:
         try:
@@ -357,7 +368,7 @@ class _Deployment(Operator):
             self._ended_pods.add(obj["metadata"]["uid"])
             self.crashes.append(f"exited with status {crash.status}")
 
-    def log(self) -> str:
+    def _read_output(self) -> str:
         try:
             return "\n".join(map(self._pod_log, self._pods()))
         except ApiError as error:
@@ -365,8 +376,8 @@ class _Deployment(Operator):
 
     def _pod_log(self, pod: Object) -> str:
         if crash := _find_crash(pod):
-            return self.cluster.logs(pod, container=crash.container, previous=crash.is_previous, tail=LOG_LINES)
-        return self.cluster.logs(pod, tail=LOG_LINES)
+            return self.cluster.logs(pod, container=crash.container, previous=crash.is_previous)
+        return self.cluster.logs(pod)
 
     def _scale(self, replicas: int) -> None:
         patch = {"spec": {"replicas": replicas}}
@@ -424,6 +435,5 @@ def _split_name(text: str) -> tuple[str, str]:
     return namespace or "default", name
 
 
-def _last_lines(path: Path, start: int = 0) -> str:
-    content = path.read_bytes()[start:] if path.exists() else b""
-    return "\n".join(content.decode(errors="replace").splitlines()[-LOG_LINES:])
+def _read_text(path: Path, start: int = 0) -> str:
+    return path.read_bytes()[start:].decode(errors="replace") if path.exists() else ""

@@ -7,15 +7,18 @@ from dataclasses import dataclass, field
 from fnmatch import fnmatchcase
 from typing import Any, Literal
 
+import msgspec
+
 from kubus.actors.apiserver.fault_injection.messages import BACKGROUND_RESOURCES, RecordedRequest
 from kubus.explore.conduct import ROUTINE_ERRORS, ConductReport
 from kubus.explore.run import RunResult
 from kubus.explore.states import Difference, Identity
+from kubus.verdict import Evidence, Verdict, counted, decide
 
 MAX_DIFFERENCES = 10
 WRITES_BEFORE_FAULT, MAX_WRITES = 8, 25
 
-Verdict = Literal["passed", "finding", "accepted", "not triggered", "not reproduced"]
+FaultVerdict = Literal["passed", "finding", "accepted", "not triggered", "not reproduced"]
 Timeline = tuple[tuple[tuple[float, str], ...], ...]  # for each step, the time and description of each write
 
 
@@ -25,7 +28,7 @@ class Outcome:
 
     fault: str
     description: str
-    verdict: Verdict
+    verdict: FaultVerdict
     after: str = ""  # the step after which the state differed
     differences: tuple[Difference, ...] = ()
     writes: tuple[str, ...] = ()
@@ -35,6 +38,7 @@ class Outcome:
     timeline: Timeline = ()
     fault_free_timeline: Timeline = ()
     reason: str = ""  # why a generated change could not be compared
+    struck_during_work: bool = False  # whether the fault took effect in a step in which the operator has work to do
 
     def __str__(self) -> str:
         if self.verdict != "finding":
@@ -60,23 +64,40 @@ class Report:
     planned: int = 0
     conduct: ConductReport | None = None
     unstable_counts: list[str] = field(default_factory=list)  # objects whose number differs between fault-free runs
-    stuck_requests: list[str] = field(default_factory=list)  # writes that keep failing without any fault
+    stuck_requests: list[str] = field(default_factory=list)  # that are denied or keep failing without any fault
+    work: tuple[str, ...] = ()  # of the operator in a fault-free run
+    doubts: list[str] = field(default_factory=list)  # the causes of an inconclusive result
+    log: str = ""  # the operator's last output in a fault-free run
 
     @property
     def findings(self) -> list[Outcome]:
         return [each for each in self.outcomes if each.verdict == "finding"]
 
+    @property
+    def verdict(self) -> Verdict:
+        decided = [each for each in self.outcomes if each.verdict in ("passed", "accepted", "finding")]
+        struck = tuple(each.fault for each in decided if each.struck_during_work)
+        evidence = Evidence("the operator", self.work, struck)
+        if self.findings:
+            return decide(evidence, failures=[each.description for each in self.findings if not each.same_as])
+        return decide(evidence, doubts=self.doubts or self._explain_lack_of_faults(), output=self.log)
+
+    def _explain_lack_of_faults(self) -> list[str]:
+        if self.outcomes:
+            return []
+        if self.planned:
+            return ["the time ran out before the first fault; raise --budget"]
+        return ["no fault applies to this operator and scenario; check --faults, --replay and --shards"]
+
     def summary(self) -> str:
         counts = Counter(each.verdict for each in self.outcomes if each.verdict != "finding")
-        parts = [f"{len(self.findings)} finding{'s' * (len(self.findings) != 1)}"]
+        parts = [counted(len(self.findings), "finding")]
         parts += [f"{count} {verdict}" for verdict, count in counts.most_common()]
         if self.planned > len(self.outcomes):
             parts.append(f"{self.planned - len(self.outcomes)} not tried")
-        result = f"{self.planned} fault{'s' * (self.planned != 1)}: {', '.join(parts)}"
+        result = f"{counted(self.planned, 'fault')}: {', '.join(parts)}"
         if self.unstable_counts:
             result += f" (warning: the number of {', '.join(self.unstable_counts)} varies even without a fault)"
-        if self.stuck_requests:
-            result += f" (the operator is stuck even without a fault: {'; '.join(self.stuck_requests)})"
         return result
 
     def as_json(self) -> dict[str, Any]:
@@ -86,13 +107,15 @@ class Report:
         ]
         return {
             "planned": self.planned,
+            "verdict": msgspec.to_builtins(self.verdict),
             "outcomes": outcomes,
             "unstable_counts": self.unstable_counts,
             "stuck_requests": self.stuck_requests,
         }
 
     def __str__(self) -> str:
-        return "\n".join([*(str(each) for each in self.outcomes if each.verdict != "passed"), self.summary()])
+        unusual = [each for each in self.outcomes if each.verdict != "passed"]
+        return "\n".join(map(str, [*unusual, self.summary(), self.verdict]))
 
 
 def describe_writes(result: RunResult, fault_step: int) -> tuple[str, ...]:

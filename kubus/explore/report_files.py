@@ -21,23 +21,27 @@ _UNPRINTABLE = re.compile("\x1b\\[[0-9;]*m|[\x00-\x08\x0b\x0c\x0e-\x1f\ud800-\ud
 
 
 def render_junit(report: Report) -> str:
-    """Return one test case for each fault. Those that neither passed nor failed count as skipped."""
+    """Return one test case for each fault. Those that neither passed nor failed count as skipped.
+
+    Unless a fault has failed, a last case has the verdict. CI systems know no inconclusive result, so that is an error.
+    """
     suite = ElementTree.Element("testsuite", name="kubus explore")
 
     def add_case(name: str, tag: str = "", message: str = "", text: str = "") -> None:
         case = ElementTree.SubElement(suite, "testcase", classname="kubus explore", name=name)
         if tag:
-            ElementTree.SubElement(case, tag, message=message).text = text
+            ElementTree.SubElement(case, tag, {"message": message} if message else {}).text = text
 
     for outcome in report.outcomes:
         if outcome.verdict == "finding":
             add_case(outcome.fault or "no fault", "failure", outcome.description, str(outcome))
         else:
             add_case(outcome.fault, "" if outcome.verdict == "passed" else "skipped", outcome.verdict)
-    if report.stuck_requests:
-        add_case("progress without a fault", "error", "the operator is stuck", "\n".join(report.stuck_requests))
     if report.planned > len(report.outcomes):
         add_case("remaining faults", "skipped", f"{report.planned - len(report.outcomes)} not tried")
+    if not report.findings:
+        verdict = report.verdict
+        add_case("verdict", "system-out" if verdict.passed else "error", "; ".join(verdict.reasons), str(verdict))
     for total, tag in (("tests", "testcase"), ("failures", "failure"), ("errors", "error"), ("skipped", "skipped")):
         suite.set(total, str(len(suite.findall(f".//{tag}"))))
     ElementTree.indent(suite)
@@ -48,7 +52,8 @@ def render_html(report: Report) -> str:
     """Return a page that shows each finding's writes beside those of a fault-free run."""
     lines = [
         f'<html lang="en"><meta charset="utf-8"><title>Fault exploration</title><style>{STYLE}</style>',
-        f"<h1>Fault exploration</h1><p>{html.escape(report.summary())}</p>",
+        f"<h1>Fault exploration: {report.verdict.outcome}</h1><p>{html.escape(report.summary())}</p>",
+        f"<pre>{html.escape(str(report.verdict))}</pre>",
         *(_finding_section(finding) for finding in report.findings),
     ]
     return _UNPRINTABLE.sub("", HTML_HEADER + "\n".join(lines) + "\n")

@@ -8,14 +8,23 @@ import threading
 import time
 from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor, wait
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
 from kubus.actors.apiserver.fault_injection.messages import ALL_RESOURCES, InjectRequest, RecordedRequest, WatchFault
 from kubus.api.meta import Object
+from kubus.explore.conduct import stuck_requests
 from kubus.explore.dependents import edit_of
 from kubus.explore.faults import AFTER_WRITE, REQUEST_FAULT_TYPES, Fault, StepTrace, transient_actions
-from kubus.explore.observer import Observer
-from kubus.explore.scenario import Action, ActionError, CancelledError, ExplorationError, Scenario, StepFailedError
+from kubus.explore.observer import RETRY_GRACE_S, Observer
+from kubus.explore.scenario import (
+    Action,
+    ActionError,
+    CancelledError,
+    OperatorError,
+    Scenario,
+    StepFailedError,
+    describe_problem,
+)
 from kubus.explore.states import Difference, Expectations, Identity, Normalizer, Snapshot
 from kubus.explore.testbed import Testbed
 from kubus.explore.updates import DirectCreation, records_history
@@ -50,7 +59,8 @@ class RunResult:
     finalization_s: float = 0.0  # the longest quiet time while a deletion waited for a finalizer
     periodic: set[tuple[Identity, str]] = field(default_factory=set)
     log: str = ""
-    has_crashed: bool = False
+    crash: str = ""  # how the first process ended that failed by itself
+    duration_s: float = 0.0
     settled: tuple[int, Snapshot] | None = None  # the last step and state that were as expected
 
     @property
@@ -67,6 +77,9 @@ class Reference:
 
     def watched(self, step: int) -> frozenset[str]:
         return frozenset.intersection(*(run.steps[step].watched for run in self.runs))
+
+    def has_work_during(self, fault: Fault) -> bool:
+        return any(trace.actions for run in self.runs for trace in run.steps[fault.step : fault.last + 1])
 
     def compare(self, step: int, run: RunResult, snapshot: Snapshot) -> list[Difference]:
         """Return how the state and the actions of a run's step differ from those of all fault-free runs."""
@@ -105,9 +118,11 @@ class Run:
         self._started_at = 0.0
         self._exits = 0
         self._crash_log = ""
+        self._earlier_output = ""
 
     def execute(self) -> RunResult:
         """Raises ExplorationError if the scenario cannot run, and CancelledError."""
+        began = time.monotonic()
         self._testbed.begin_run(self._cancelled, self._timing.command_timeout_s)
         try:
             self._operator.crashes.clear()
@@ -117,17 +132,23 @@ class Run:
                 self._result.steps.append(trace)
                 should_continue = self._run_step(step)
                 trace.snapshot, trace.watched = dict(self._observer.objects), frozenset(self._observer.reply.watched)
+                trace.output = self._new_output()
                 if not should_continue:
                     break
             else:
                 self._result.differences = self._run_checks()
-            self._result.has_crashed = bool(self._operator.crashes)
+            self._result.crash = next(iter(self._operator.crashes), "")
             self._result.differences += self._unexpected_crashes()
-            self._result.log = self._crash_log or (self._operator.log() if self._result.differences else "")
+            self._result.log = self._crash_log or self._operator.log()
         finally:
             self._testbed.end_run()
         self._result.longest_pause_s, self._result.periodic = self._observer.longest_pause_s, self._observer.periodic
+        self._result.duration_s = time.monotonic() - began
         return self._result
+
+    def _new_output(self) -> str:
+        earlier, self._earlier_output = self._earlier_output, self._operator.output()
+        return self._earlier_output.removeprefix(earlier)
 
     def _unexpected_crashes(self) -> list[Difference]:
         return []
@@ -145,30 +166,46 @@ class Run:
                 f"\nThe operator's last output was:\n{self._operator.log()}" if "calling webhook" in str(error) else ""
             )
             raise StepFailedError(step, f"step {step} failed without any fault: {error}{log}") from error
-        observer, deadline = self._observer, None
+        observer, deadline, delay_s = self._observer, None, 0.0
         observer.begin_wait()
         while True:
             # Like `kubectl delete`, wait for finalizers. Otherwise the next step would update the terminating object.
             is_finalizing = bool(observer.finalizing_objects() - terminating)
             needed_s = max(self._quiet_s, self._patience_s) if is_finalizing else self._quiet_s
-            if observer.quiet_s >= needed_s and not observer.is_poll_due() and not self._is_delayed(deadline):
+            if observer.quiet_s >= needed_s and not observer.is_poll_due() and not self._is_delayed(step, deadline):
                 return True
             longest_pause_s = observer.longest_pause_s
             self._poll()
             if is_finalizing:  # this pause needs no longer quiet period
                 self._result.finalization_s = max(self._result.finalization_s, observer.quiet_s)
                 observer.longest_pause_s = longest_pause_s
-            if deadline is None and observer.announced_delay_s():
-                deadline = time.monotonic() + observer.announced_delay_s()
+            if deadline is None and (delay_s := observer.announced_delay_s()):
+                deadline = time.monotonic() + delay_s
             active_s = self._timing.step_timeout_s * (1 if observer.reply.watched else POLLING_ACTIVE_FACTOR)
-            if observer.waited_s > active_s + self._quiet_s and not observer.quiet_s and observer.field_changes:
+            is_overdue = observer.waited_s > active_s + delay_s + self._quiet_s
+            if is_overdue and not observer.quiet_s and observer.field_changes:
                 (resource, name), _ = observer.field_changes.most_common(1)[0][0]
                 cause = f"{resource} {name} keeps changing (--step-timeout)"
                 where = self._scenario.describe_step(step)
                 raise StepFailedError(step, f"the cluster does not become quiet after {where}: {cause}")
 
-    def _is_delayed(self, deadline: float | None) -> bool:
-        return deadline is not None and time.monotonic() < deadline and self._observer.announced_delay_s() > 0
+    def _is_delayed(self, step: int, deadline: float | None) -> bool:
+        """Return whether an announced time has yet to come.
+
+        `deadline` is the first such time of this step. Further retries are awaited only within the step's timeout.
+        """
+        observer, now = self._observer, time.monotonic()
+        retries = self._scenario.without_ignored(
+            Difference(*identity, "retry", "is still pending after --step-timeout")
+            for identity in observer.retry_delays()
+        )
+        if retries and observer.waited_s > self._timing.step_timeout_s and now > (deadline or 0.0) + RETRY_GRACE_S:
+            self._abandon_retry(step, retries[0])
+            return False
+        return bool(retries) or (deadline is not None and now < deadline and observer.announced_delay_s() > 0)
+
+    def _abandon_retry(self, step: int, retry: Difference) -> None:
+        """Go on, because the comparison shows what the operator has left undone."""
 
     def _perform(self, step: int, faults: InjectRequest | None = None) -> None:
         if step:
@@ -188,6 +225,11 @@ class Run:
         self._is_down, self._started_at = False, time.monotonic()
         self._observer.has_operator_started = False
         self._observer.begin_wait()
+
+    def _take_operator_down(self) -> None:
+        self._testbed.request(InjectRequest(blocked=True))
+        self._operator.kill()
+        self._is_down = True
 
     def _poll(self, needed_quiet_s: float = 0.0) -> None:
         if self._cancelled.is_set():
@@ -212,7 +254,8 @@ class Run:
     def _handle_failed_start(self) -> None:
         timeout_s = self._timing.startup_timeout_s
         problem = "keeps exiting" if self._exits else f"sent no request within {timeout_s:g} s (--startup-timeout)"
-        raise ExplorationError(f"the operator {problem}. Its last output was:\n{self._operator.log()}")
+        causes = [f"the operator {problem}", *map(str, stuck_requests([self._result.requests]))]  # such as its Lease
+        raise OperatorError(0, "; ".join(causes), self._operator.log())
 
     def _run_checks(self) -> list[Difference]:
         self._observer.begin_wait()
@@ -228,6 +271,31 @@ class Run:
             next_at = self._observer.waited_s + CHECK_INTERVAL_S
             while self._observer.waited_s < next_at:
                 self._poll()
+
+
+class MainRun(Run):
+    """A run of the main scenario without faults. It is not compared with anything, so it has to finish each step."""
+
+    def _abandon_retry(self, step: int, retry: Difference) -> None:
+        raise OperatorError(step, describe_problem(retry), self._operator.log())
+
+
+class RestartRun(Run):
+    """A run without faults up to `last_step`. In one further step, the operator restarts and handles all objects."""
+
+    def __init__(
+        self, testbed: Testbed, scenario: Scenario, cancelled: threading.Event, timing: Timing, last_step: int
+    ) -> None:
+        steps = [*scenario.steps[:last_step], Action("restart the operator", lambda cluster: None)]
+        super().__init__(testbed, replace(scenario, steps=steps, checks=[]), cancelled, timing)
+
+    def _perform(self, step: int, faults: InjectRequest | None = None) -> None:
+        if step < len(self._scenario.steps):
+            super()._perform(step, faults)
+        else:
+            self._take_operator_down()
+            self._exits = 0
+            self._start_operator()
 
 
 class FaultRun(Run):
@@ -250,11 +318,16 @@ class FaultRun(Run):
         return Observer(self._testbed, expectations.normalizer, expectations.periodic)
 
     def _unexpected_crashes(self) -> list[Difference]:
-        if not self._result.fired or any(run.has_crashed for run in self._reference.runs):
+        if not self._result.fired or any(run.crash for run in self._reference.runs):
             return []
         return self._scenario.without_ignored(Difference("operator", "", "", how) for how in self._operator.crashes[:1])
 
+    def _new_output(self) -> str:
+        return ""
+
     def _handle_failed_start(self) -> None:
+        if time.monotonic() > self._started_at + self._timing.startup_timeout_s:
+            self._operator.crashes.append("sent no request after its restart (--startup-timeout)")
         self._observer.has_operator_started = True  # the comparison shows what the operator has left undone
 
     def _run_step(self, step: int) -> bool:
@@ -314,11 +387,6 @@ class FaultRun(Run):
                             self._end_fault()
             performed.result()
 
-    def _take_operator_down(self) -> None:
-        self._testbed.request(InjectRequest(blocked=True))
-        self._operator.kill()
-        self._is_down = True
-
     def _wait_during_fault(self) -> None:
         observer = self._observer
         observer.begin_wait()
@@ -360,7 +428,7 @@ class FaultRun(Run):
                 (self._patience_s if differences else self._needed_quiet_s(step)) if is_compared else BRIEF_QUIET_S / 2
             )
             result.fired = result.fired or observer.reply.fired
-            is_overdue = observer.waited_s > active_s + 2 * self._patience_s
+            is_overdue = observer.has_operator_started and observer.waited_s > active_s + 2 * self._patience_s
             if observer.quiet_s < BRIEF_QUIET_S and not is_overdue:
                 continue
             if version != observer.version:

@@ -1,6 +1,8 @@
 """A scenario: what happens before the operator starts, the steps that it must react to, and the user's checks."""
 
 import contextlib
+import inspect
+import json
 import os
 import re
 import signal
@@ -30,6 +32,7 @@ COMMAND_TIMEOUT_S = 600.0  # allows for an image build in the setup
 CANCELLATION_POLL_S = 0.2
 MAX_OUTPUT_CHARS = 2000  # of a failed command
 SECTIONS = ("setup", "steps", "checks", "ignore", "responses")
+OUTPUT = "output"  # the resource of a difference whose name is a line of the operator's output
 
 Function = Callable[[Cluster], object]
 
@@ -50,6 +53,14 @@ class StepFailedError(ExplorationError):
     def __init__(self, step: int, message: str) -> None:
         super().__init__(message)
         self.step = step
+
+
+class OperatorError(StepFailedError):
+    """The operator does not start or does not finish a step, without any fault."""
+
+    def __init__(self, step: int, message: str, output: str) -> None:
+        super().__init__(step, message)
+        self.output = output
 
 
 class ActionError(Exception):
@@ -99,6 +110,26 @@ class IgnoreRule(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
             and re.fullmatch(name, difference.name)
             and re.fullmatch(rf"{path}([.\[].*)?", difference.path)
         )
+
+
+def ignore_entry(difference: Difference) -> str:
+    """Return the entry of `ignore` that accepts a difference, as YAML."""
+    name = output_pattern(difference.name) if difference.resource == OUTPUT else difference.name
+    fields = {"resource": difference.resource, "name": name, "path": difference.path}
+    quoted = {key: json.dumps(value, ensure_ascii=False) for key, value in fields.items() if value}
+    return "{" + ", ".join(f"{key}: {value}" for key, value in quoted.items()) + "}"
+
+
+def output_pattern(line: str) -> str:
+    """Return a line with `*` for the words that contain digits, such as times, addresses and IDs."""
+    masked = re.sub(r"[\w-]+", lambda word: "*" if re.search(r"\d", word[0]) else word[0], line)
+    return re.sub(r"\*\W*\*", "*", masked)
+
+
+def describe_problem(problem: Difference) -> str:
+    """Return why a problem of a fault-free run makes the result inconclusive, and how to accept it."""
+    text = f"the operator keeps reporting `{problem.name}`" if problem.resource == OUTPUT else str(problem)
+    return f"without any fault, {text} (to accept that, add `{ignore_entry(problem)}` to the scenario's `ignore`)"
 
 
 @dataclass(frozen=True)
@@ -228,6 +259,8 @@ def _parse_response(entry: object) -> ExecResponse | HttpResponse:
 
 
 def _parse_entry(entry: Function | Mapping[str, Any], directory: Path) -> Action:
+    if inspect.iscoroutinefunction(entry) or inspect.isgeneratorfunction(entry) or inspect.isasyncgenfunction(entry):
+        raise ValueError("a call would not run the body of this function; remove `async` and `yield`")
     if callable(entry):
         return Action(getattr(entry, "__name__", "function"), entry)
     kind, value = next(iter(entry.items())) if isinstance(entry, Mapping) and len(entry) == 1 else ("", None)

@@ -17,7 +17,7 @@ class Cluster(cluster.Cluster):
     """A `kubus.Cluster` for tests, which can also explore faults. See docs/guides/python.md."""
 
     def explore(self, command: Sequence[str | os.PathLike[str]] = (), **options: Any) -> "Report":
-        """Run an operator through a scenario once for each fault. Raises AssertionError if there is a finding.
+        """Run an operator through a scenario once for each fault. Raises AssertionError unless it passes.
 
         See docs/reference/exploration.md for the options.
         """

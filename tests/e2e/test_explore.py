@@ -119,6 +119,12 @@ def test_an_operator_that_cannot_start_is_reported_with_its_output(cluster):
         cluster.explore(["sh", "-c", "echo no such flag; exit 1"])
 
 
+def test_an_idle_operator_fails_a_test(cluster):
+    idle = [sys.executable, "-c", FIXED]  # no ConfigMap has its label
+    with pytest.raises(AssertionError, match="inconclusive: the operator changed nothing"):
+        cluster.explore(idle, quiet_s=0.1)
+
+
 class RecordedClient:
     """An HTTPS client with the identity of the operator under test."""
 

@@ -32,7 +32,7 @@ def explore(controller: str, results: Path, explained: str, *operator: str) -> N
     began = time.monotonic()
     done = subprocess.run(command, cwd=SCENARIOS, env=environment, capture_output=True, text=True)
     assert done.returncode in (0, 1), done.stdout + done.stderr
-    print(f"\n{controller}: {time.monotonic() - began:.0f} s: {done.stdout.splitlines()[-1]}", flush=True)
+    print(f"\n{controller}: {time.monotonic() - began:.0f} s:", *done.stdout.splitlines()[-2:], flush=True)
     outcomes = json.loads(results.read_text())["outcomes"]
     print(*(f"{each['verdict']}: {each['fault']}" for each in outcomes if each["verdict"] != "passed"), sep="\n")
     findings = [each for each in outcomes if each["verdict"] == "finding"]

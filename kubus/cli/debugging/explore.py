@@ -6,13 +6,14 @@ import shlex
 import signal
 import sys
 from collections.abc import Callable
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 import click
 
 from kubus.cli.parameter_types import KUBERNETES_VERSION, PathType
-from kubus.cli.shared_options import check_output_path, echo, fail, print_or_write
+from kubus.cli.shared_options import check_output_path, echo, echo_data, fail, print_or_write
 from kubus.cluster import exits
 from kubus.runtime.system.output_files import own_file_predicate_by_content
 
@@ -131,8 +132,8 @@ def command(**given: Any) -> None:
     kubus explore scenario.yaml --actor my_operator:Operator
     kubus explore scenario.yaml --deployment operators/my-operator
 
-    The exit status is 1 if there is a finding, 2 if the exploration could not run, and 7 if no fault took effect
-    or the operator is stuck even without a fault.
+    The exit status is 1 if there is a finding, 2 if the exploration could not run, and 7 if the result is
+    inconclusive: the operator does not work even without faults, or no fault struck while it was working.
     """
     from kubus.bus import BusError
     from kubus.explore.scenario import ExplorationError
@@ -155,15 +156,11 @@ def command(**given: Any) -> None:
         fail(str(error), exits.USAGE)
     except KeyboardInterrupt:
         if exploration is not None and exploration.report.outcomes:
+            exploration.report.doubts.append("the exploration was interrupted")
             _publish(exploration.report, outputs)
         fail("interrupted", exits.INTERRUPTED)
     _publish(report, outputs)
-    if report.findings:
-        raise SystemExit(exits.FAILURE)
-    if report.stuck_requests:
-        fail("the operator is stuck even without a fault, so the result is inconclusive", exits.INCONCLUSIVE)
-    if not any(outcome.verdict in ("passed", "accepted") for outcome in report.outcomes):
-        fail("no fault both took effect and passed, so the result is inconclusive", exits.INCONCLUSIVE)
+    raise SystemExit(report.verdict.exit_status)
 
 
 class _Output(NamedTuple):
@@ -193,7 +190,7 @@ def _publish(report: "Report", outputs: list[_Output]) -> None:
     for output in outputs:
         if text := output.render(report):
             print_or_write(text, output.path, output.is_own, REPORT_FILE_MODE)
-    echo(report.summary())
+    echo_data(f"{report.summary()}\n{report.verdict}")
 
 
 def _interrupt(number: int, frame: object) -> None:
@@ -204,8 +201,9 @@ def _interrupt(number: int, frame: object) -> None:
 
 
 def _create_exploration(scenario: Path | None, words: tuple[str, ...], **given: Any) -> "Exploration":
-    from kubus.explore.exploration import Exploration, Options, default_jobs
+    from kubus.explore.exploration import Exploration
     from kubus.explore.inputs import choose_operator, complete_scenario
+    from kubus.explore.options import Options, default_jobs
     from kubus.explore.samples import DEFAULT_CHANGES
     from kubus.explore.scenario import ExplorationError, Scenario, load_fault_names, load_scenario
     from kubus.explore.testbed import adapt_config, start_cluster
@@ -239,7 +237,8 @@ def _create_exploration(scenario: Path | None, words: tuple[str, ...], **given: 
     actions = load_scenario(scenario) if scenario else Scenario([], [], [])
     changes = DEFAULT_CHANGES if given["changes"] is None else given["changes"]
     actions = complete_scenario(actions, operator, given["samples"], changes)
-    return Exploration(actions, operator, lambda: start_cluster(config, real=real), options, _replay_command, _print)
+    start = partial(start_cluster, config, real=real)
+    return Exploration(actions, operator, start, options, _replay_command, _print, partial(echo, err=True))
 
 
 def _split(text: str) -> list[str]:

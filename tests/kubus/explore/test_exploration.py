@@ -1,145 +1,19 @@
 """Whole explorations of scripted operators, on a fake cluster with a virtual clock."""
 
-import contextlib
 import itertools
 import threading
-from collections.abc import Callable, Iterator
 from dataclasses import replace
-from datetime import UTC, datetime, timedelta
 from types import SimpleNamespace
 from xml.etree import ElementTree
 
-import orjson
 import pytest
 
-from kubus.actors.apiserver.fault_injection.messages import (
-    InjectRequest,
-    ObjectChange,
-    RecordedRequest,
-    RecordingReply,
-)
-from kubus.explore import exploration, observer, run
-from kubus.explore.exploration import NO_WRITES_WARNING, Exploration, Options
-from kubus.explore.operators import Operator, OperatorSpec
-from kubus.explore.report import Report
+from kubus.explore import run
+from kubus.explore.exploration import Exploration
+from kubus.explore.options import Options
 from kubus.explore.report_files import render_html, render_junit
 from kubus.explore.scenario import Action, ExplorationError, IgnoreRule, Scenario, Variant
-
-SPEC = OperatorSpec(["operator"])
-VIRTUAL_TIMEOUT_S = 1000.0
-
-
-class FakeTestbed(Operator):
-    """Both the testbed and its operator. `script` sends requests for one ConfigMap, and yields its pauses."""
-
-    def __init__(self, script: Callable[["FakeTestbed"], Iterator[float]], scenario: Scenario) -> None:
-        super().__init__(SPEC, None)
-        self.operator, self.scenario, self._script = self, scenario, script
-        self.now, self.watched = 0.0, ["configmaps"]
-        self.cluster, self._is_in_step = self, False
-
-    def begin_run(self, cancelled, command_timeout_s) -> None:
-        self._running, self._wakes_at, self._revision = iter(()), 0.0, 1
-        self._requests, self._changes, self._has_fault, self._has_fired = [], [], "", False
-        self.is_blocked, self.is_requested, self.written = False, False, threading.Event()
-        self.spec_value, self.stored = "", {}
-
-    def end_run(self) -> None:
-        self._running = iter(())
-
-    def install_definitions(self) -> None:
-        assert not self.scenario.setup
-
-    def start(self) -> None:
-        self._running, self._wakes_at = self._script(self), self.now
-
-    def kill(self) -> None:
-        self._running = iter(())
-
-    def is_busy(self, is_runnable) -> bool:
-        return False
-
-    @contextlib.contextmanager
-    def separate_connection(self) -> Iterator[None]:
-        self._is_in_step = True
-        yield
-        self._is_in_step = False
-
-    def sleep(self, seconds: float) -> None:
-        if self._is_in_step and (self.written.is_set() or not self.is_requested):
-            return  # virtual time must not run out while the step's thread waits for a CPU
-        self.now += seconds
-        assert self.now < VIRTUAL_TIMEOUT_S, "the exploration does not end"
-        if self.now >= self._wakes_at:
-            self._wakes_at = self.now + next(self._running, VIRTUAL_TIMEOUT_S)
-
-    def request(self, request) -> RecordingReply | None:
-        if isinstance(request, InjectRequest):
-            self._has_fault, self.is_blocked = request.write.type if request.write else "", request.blocked
-            return None
-        requests, changes, self._requests, self._changes = self._requests, self._changes, [], []
-        return RecordingReply(self._revision, requests, changes, self.watched, 0, self.is_blocked, self._has_fired)
-
-    def send(self, verb: str, name: str = "a", subresource: str = "", **outcome) -> None:
-        self._requests.append(
-            RecordedRequest(self.now, verb, "", "configmaps", subresource, "default", name, **outcome)
-        )
-
-    def write(self, annotations: dict[str, str]) -> bool:
-        if self._has_fault:
-            self.send("patch", code=500, fault=self._has_fault)
-            self.is_blocked, self._has_fault, self._has_fired = self._has_fault == "kill", "", True
-            return False
-        self._revision += 1
-        metadata = {"name": "a", "namespace": "default", "uid": "1", "annotations": annotations}
-        self._changes.append(
-            ObjectChange("configmaps", "default/a", self._revision, orjson.dumps({"metadata": metadata}))
-        )
-        self.send("patch", changed=True)
-        self.written.set()
-        return True
-
-    def store(self, data: dict[str, str] | None, name: str = "b", status=None, **metadata) -> None:
-        """Change or delete an owned ConfigMap without a request."""
-        self._revision += 1
-        self.stored[name] = data
-        metadata |= {
-            "name": name,
-            "namespace": "default",
-            "uid": name,
-            "ownerReferences": [{"name": "owner"}] * (not status),
-        }
-        body = orjson.dumps({"metadata": metadata, "data": data, "status": status}) if data else b""
-        self._changes.append(ObjectChange("configmaps", f"default/{name}", self._revision, body))
-
-    def disturb(self, resource, obj, patch) -> bool:
-        self.store(patch and patch["data"])
-        return True
-
-    def read(self) -> bool:
-        fault, self._has_fault = self._has_fault and "read-error", ""
-        self._has_fired |= bool(fault)
-        self.send("get", code=500 if fault else 200, fault=fault)
-        return not fault
-
-
-@pytest.fixture
-def explore(monkeypatch) -> Callable[..., Report]:
-    def explore(
-        script, checks=(), *, step=None, ignore=(), fault="500", watches=True, on_progress=str, variants=None, **more
-    ) -> Report:
-        scenario = Scenario([], [Action("step", step)] if step else [], checks, ignore)
-        if variants:
-            scenario = replace(scenario, steps=[*scenario.steps] * 3, variants=variants)
-        testbed = FakeTestbed(script, scenario)
-        testbed.watched *= watches
-        monkeypatch.setattr(exploration, "Testbed", lambda *arguments: testbed)
-        for module in (exploration, observer, run):
-            monkeypatch.setattr(module, "time", SimpleNamespace(sleep=testbed.sleep, monotonic=lambda: testbed.now))
-        options = Options(faults=fault.split(), **more)
-        return Exploration(scenario, SPEC, lambda: SimpleNamespace(end=list), options, str, on_progress).run()
-
-    return explore
+from tests.kubus.explore.fake_testbed import SPEC, request_work
 
 
 @pytest.mark.parametrize(("delay_s", "verdict"), [(0.5, "passed"), (8.0, "passed"), (20.0, "finding")])
@@ -158,7 +32,7 @@ def test_an_operator_that_announces_retries_forever_is_a_finding(explore, key):
     def script(api):
         if not api.write({"state": "done"}):
             for number in itertools.count():
-                api.write({key.format(number): f"{number} at {datetime.now(UTC) + timedelta(seconds=60)}"})
+                api.write({key.format(number): f"{number} at {api.date(60)}"})
                 yield 1.0
 
     (finding,) = explore(script).findings
@@ -173,10 +47,6 @@ def test_denied_requests_are_reported_if_a_check_fails_without_any_fault(explore
     report = explore(script, checks=[Action("is_done", lambda cluster: False)])
     assert [each.fault for each in report.findings] == [""]
     assert report.conduct.denied == {"patch configmaps default/a": 1}
-
-
-def request_work(api):
-    api.is_requested = True
 
 
 def worker(interval_s: float, *, retries: bool = True):
@@ -195,12 +65,6 @@ def worker(interval_s: float, *, retries: bool = True):
 def test_a_step_lasts_until_an_operator_without_watches_has_polled(explore, interval_s, retries, verdict):
     report = explore(worker(interval_s, retries=retries), step=request_work, watches=False)
     assert [each.verdict for each in report.outcomes] == [verdict]
-
-
-def test_an_operator_that_changes_nothing_gets_a_warning(explore):
-    progress = []
-    assert explore(worker(5.0), step=request_work, on_progress=progress.append).planned == 0
-    assert NO_WRITES_WARNING in progress
 
 
 def test_the_summary_warns_of_a_number_of_objects_that_varies_without_a_fault(explore):
@@ -280,13 +144,10 @@ def test_each_started_cluster_is_removed_if_it_is_unsuitable():
     assert running == []
 
 
-@pytest.mark.parametrize(
-    ("always", "ignore", "verdict"),
-    [(False, [], "finding"), (False, [IgnoreRule("operator")], "passed"), (True, [], "passed")],
-)
-def test_a_crash_after_a_fault_is_a_finding_even_if_the_restart_repairs_the_state(explore, always, ignore, verdict):
+@pytest.mark.parametrize(("ignore", "verdict"), [([], "finding"), ([IgnoreRule("operator")], "passed")])
+def test_a_crash_after_a_fault_is_a_finding_even_if_the_restart_repairs_the_state(explore, ignore, verdict):
     def script(api):
-        if not api.write({"state": "done"}) or always:
+        if not api.write({"state": "done"}):
             api.crashes.append("exited with status 2")
             yield 0.1
             api.write({"state": "done"})
@@ -317,7 +178,7 @@ def test_an_operator_that_is_stuck_without_a_fault_is_reported(explore, codes, i
             api.send("create", "b", code=code)
             yield 0.1
 
-    assert ("configmaps default/b: create: keeps failing with status 422" in explore(script).summary()) == is_stuck
+    assert ("configmaps default/b: create: keeps failing with status 422" in str(explore(script).verdict)) == is_stuck
 
 
 def give_up_after_an_error(api):
@@ -455,9 +316,8 @@ def test_the_startup_timeout_is_adjustable(explore):
         yield 100.0
         api.send("list")
 
-    with pytest.raises(ExplorationError, match="no request within 90 s"):
-        explore(script)
-    assert explore(script, startup_timeout_s=120).planned == 0
+    assert "no request within 90 s" in str(explore(script).verdict)
+    assert "changed nothing" in str(explore(script, startup_timeout_s=120).verdict)
 
 
 def set_spec(value: str) -> Action:

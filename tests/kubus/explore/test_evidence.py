@@ -1,0 +1,209 @@
+"""What keeps an exploration from passing although no fault changes the state. See also tests/verdicts/."""
+
+import itertools
+import re
+import threading
+from pathlib import Path
+from xml.etree import ElementTree
+
+import pytest
+import yaml
+
+from kubus.explore.progress import Phase
+from kubus.explore.report_files import render_html, render_junit
+from kubus.explore.scenario import Action, ExplorationError, IgnoreRule, build_scenario
+from kubus.explore.workers import WorkerPool
+from tests.kubus.explore.fake_testbed import request_work
+
+GO_ERROR = '{}\tERROR\tReconciler error\t{{"reconcileID": "7f3a-{}", "error": "dial tcp 10.0.0.7:2181: i/o timeout"}}'
+
+
+def reconciling(handle):
+    """Return an operator that writes once the step has asked for it, and then calls `handle`, also after a restart."""
+
+    def script(api):
+        api.send("list")
+        while not api.is_requested:
+            yield 0.1
+        while not api.write({"state": "done"}):
+            yield 0.1
+        yield from handle(api) or ()
+
+    return script
+
+
+CORRECT = reconciling(lambda api: None)
+
+
+def offered_rules(verdict) -> list[IgnoreRule]:
+    entries = [re.search(r"add `(\{.*\})` to", reason)[1] for reason in verdict.reasons]
+    return [*build_scenario(Path(), ignore=[yaml.safe_load(entry) for entry in entries]).ignore]
+
+
+def fail_after_a_creation(api):
+    api.send("create", "b", code=201, changed=True)
+    api.print(GO_ERROR.format(api.date(), api.now))
+
+
+def raise_once(api):
+    if not api.stored:
+        api.store({"handled": "yes"})
+        api.print("Traceback (most recent call last):\n  File 'operator.py', line 3\nKeyError: 'size'")
+
+
+def retry_forever(api):
+    while True:
+        api.write({"kopf/create": f'{{"delayed":"{api.date(60)}","success":false}}'})
+        yield 60.0
+
+
+def lose_connections(api):
+    for _ in range(2):
+        api.send("get", "db", "portforward", code=500)
+
+
+def report_an_error(api):
+    api.send("patch", "b", "status", changed=True)
+    api.store({"size": "1"}, status={"conditions": [{"type": "Ready", "status": "False", "reason": "ReconcileError"}]})
+
+
+@pytest.mark.parametrize(
+    ("handle", "cause"),
+    [
+        (fail_after_a_creation, "10.0.0.7:2181: i/o timeout"),
+        (raise_once, "keeps reporting `KeyError: 'size'`"),
+        (retry_forever, "configmaps default/a: retry: is still pending"),
+        (lose_connections, "default/db: get portforward: keeps failing with status 500"),
+        (report_an_error, "status.conditions[Ready]: has the reason ReconcileError"),
+        (lambda api: api.send("list", "", code=403), "configmaps default: list: is denied"),
+        (lambda api: api.crashes.append("exited with status 1"), "operator: exited with status 1"),
+    ],
+)
+def test_a_failing_operator_is_no_reference_unless_the_offered_entry_accepts_it(explore, handle, cause):
+    report = explore(reconciling(handle), step=request_work)
+    assert (report.verdict.outcome, report.outcomes) == ("inconclusive", [])
+    assert cause in report.verdict.reasons[0]
+    replay = "500:1:patch:configmaps:default/a:1"
+    assert explore(reconciling(handle), step=request_work, ignore=offered_rules(report.verdict), replay=replay).verdict
+
+
+def fail_until_ready(api):
+    if not api.stored:
+        api.send("create", "b", code=201, changed=True)
+        for _ in range(3):
+            api.print(GO_ERROR.format(api.date(), api.now))
+            yield 0.1
+        api.store({"ready": "yes"})
+
+
+def retry_twice(api):
+    for _ in range(2):
+        api.write({"kopf/create": f'{{"delayed":"{api.date(10)}"}}'})
+        yield 10.0
+    api.write({"state": "retried"})
+
+
+def retry_after_a_minute(api):
+    api.store({"size": "1"}, status={"nextRetryTime": api.date(60).isoformat()})
+    yield 60.0
+    api.store(None)
+
+
+@pytest.mark.parametrize(
+    "handle",
+    [
+        fail_until_ready,
+        retry_twice,
+        retry_after_a_minute,
+        lambda api: api.print("ERROR the object has been modified; please apply your changes"),
+        lambda api: api.print("INFO reconciled with 0 errors"),
+    ],
+)
+def test_an_operator_that_overcomes_its_errors_passes(explore, handle):
+    assert explore(reconciling(handle), step=request_work, replay="500:1:patch:configmaps:default/a:1").verdict
+
+
+def test_work_at_the_start_is_evidence_only_in_a_scenario_without_steps(explore):
+    def script(api):
+        api.print("ERROR the optional API is missing")
+        while not api.write({"certificate": "issued"}):
+            yield 0.1
+
+    assert explore(script).verdict.passed
+    assert "changed nothing after its start" in explore(script, step=request_work).verdict.reasons[0]
+
+
+def test_an_operator_that_reacts_after_the_quiet_period_is_not_idle(explore):
+    def script(api):
+        api.send("list")
+        while not api.is_requested:
+            yield 0.1
+        yield 2.0
+        yield from CORRECT(api)
+
+    assert explore(script, step=request_work).verdict.passed
+
+
+@pytest.mark.parametrize(
+    ("options", "cause"),
+    [
+        ({"budget_s": 1}, "raise --budget"),
+        ({"shard": 1, "shards": 1000}, "no fault applies"),
+        ({"fault": "409"}, "no fault applies"),
+        ({"replay": "missed-events:1:secrets"}, "no fault struck while the operator was working"),
+        ({"replay": "down:0"}, "no fault struck while the operator was working"),
+    ],
+)
+def test_a_pass_needs_a_fault_during_the_operators_work(explore, options, cause):
+    report = explore(CORRECT, step=request_work, **options)
+    assert report.verdict.exit_status == 7 and cause in report.verdict.reasons[0]
+    assert report.as_json()["verdict"]["outcome"] == "inconclusive"
+    assert cause in ElementTree.fromstring(render_junit(report).encode()).findtext("testcase/error")
+    assert "Fault exploration: inconclusive" in render_html(report) and cause in render_html(report)
+
+
+def test_a_pass_states_its_evidence(explore):
+    report = explore(CORRECT, [Action("is_done", lambda cluster: True)], step=request_work)
+    text = "passed: the operator made 1 write, passed 1 check; 1 fault struck meanwhile (500:1:patch:configmaps:"
+    assert all(text in output for output in (str(report), render_junit(report), render_html(report)))
+
+
+def test_an_operator_that_hangs_after_its_restart_fails_although_the_state_is_right(explore):
+    def script(api):
+        if not api.stored:
+            api.store({"size": "1"})
+            api.write({})
+        yield 0.1
+
+    (finding,) = explore(script, fault="kill", ignore=[IgnoreRule("configmaps")]).findings
+    assert "sent no request after its restart" in str(finding)
+
+
+def test_a_check_that_fails_in_the_third_run_without_faults_is_a_finding(explore):
+    calls = itertools.count()
+    report = explore(lambda api: iter([api.send("list") or 1.0]), [Action("is_done", lambda cluster: next(calls) < 2)])
+    assert report.verdict.reasons == ("a check fails without any fault",)
+
+
+def test_a_check_whose_body_would_not_run_is_refused():
+    async def check(cluster):
+        raise AssertionError
+
+    with pytest.raises(ExplorationError, match="entry 1 of checks: a call would not run"):
+        build_scenario(Path(), checks=[check])
+
+
+def test_busy_workers_cause_status_lines(monkeypatch):
+    monkeypatch.setattr("kubus.explore.workers.FIRST_TICK_S", 0.0)
+    ticked = threading.Event()
+    pool = WorkerPool(1, None, threading.Event(), ticked.set)
+    assert pool.run(lambda worker: ticked.wait(60), 1) == [True]
+    pool.close()
+
+
+@pytest.mark.parametrize(
+    ("done", "deadline", "left"), [(0, 1e9, "7 min"), (15, 1e9, "3 min"), (15, 60.0, "32 s"), (15, 0.0, "2 s")]
+)
+def test_the_expected_end_follows_the_speed_and_the_budget(done, deadline, left):
+    phase = Phase("trying faults", 0.0, 100, 4.0, deadline, done)
+    assert phase.describe(28.0) == f"trying faults, {done} of 100 done, about {left} left"
