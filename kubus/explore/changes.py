@@ -1,18 +1,22 @@
 """Chooses changes of single fields from a sample and its CRD's schema. The choice is pure and deterministic.
 
-Fields that the sample sets come first, and then the schema's other fields by depth. The API server and the operator's
-webhooks may still reject a value.
+Fields that the sample sets come first, also those in the first item of a list, and then the schema's other fields by
+depth. The API server and the operator's webhooks may still reject a value.
 """
 
+import copy
+import itertools
 import re
 from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Any
 
+from kubus.actors.apiserver.resources.patch.patch import merge_patch
 from kubus.api.meta import Object
 
 MAX_UNSET_DEPTH = 3  # as in spec.service.type; deeper fields mostly belong to embedded Kubernetes types
 NEW_TEXT = "kubus"
+FIRST_ITEM = "[0]"  # in a path
 _NOT_DESIRED_STATE = ("apiVersion", "kind", "metadata", "status")
 # An invented value would name an object that does not exist, or a kind that is not served.
 _REFERENCE = re.compile(r"(?i:name|namespace|secret|ref|class|selector|kind|apiVersion|apiGroup)s?$")
@@ -30,29 +34,40 @@ class Change:
     value: Any
     is_guess: bool = False  # whether it has invented text, which the operator may be unable to use
 
-    def patch(self) -> Object:
-        return _nested(self.path, self.value)
+    @property
+    def field(self) -> str:
+        return ".".join(self.path).replace(f".{FIRST_ITEM}", FIRST_ITEM)
+
+    def patch(self, sample: Object) -> Object:
+        patch: Object = _patch(self.path, self.value, sample)
+        return patch
 
     def reverse_patch(self, sample: Object) -> Object:
+        path = tuple(itertools.takewhile(lambda key: key != FIRST_ITEM, self.path))
         value: Any = sample
-        for depth, key in enumerate(self.path, 1):
+        for depth, key in enumerate(path, 1):
             if (value := value.get(key)) is None:
-                return _nested(self.path[:depth], None)
-        return _nested(self.path, value)
+                return Change(path[:depth], None).patch(sample)
+        return Change(path, value).patch(sample)
 
 
 def choose_changes(sample: Object, schema: Object) -> list[Change]:
     """Return one change for each field that has a plausible other value, the most promising first."""
-    return [change for _, change in sorted(_ranked_changes((), sample, schema), key=lambda ranked: ranked[0])]
+    by_patch: dict[str, Change] = {}  # the change of a list can equal that of a field in its item
+    for _, change in sorted(_ranked_changes((), sample, schema), key=lambda ranked: ranked[0]):
+        by_patch.setdefault(repr(change.patch(sample)), change)
+    return list(by_patch.values())
 
 
-def _ranked_changes(path: tuple[str, ...], value: Any, schema: Object) -> Iterator[tuple[tuple[int, bool], Change]]:
+def _ranked_changes(path: tuple[str, ...], value: Any, schema: Object) -> Iterator[tuple[tuple[bool, int], Change]]:
     """`value` is None for a field that the sample does not set."""
     if path and (path[0] in _NOT_DESIRED_STATE or _PAUSE.search(path[-1])):
         return
     if value is None and (len(path) > MAX_UNSET_DEPTH or _REFERENCE.search(path[-1])):
         return
-    rank = (len(path) if value is None else len(path) - MAX_UNSET_DEPTH, value is None)
+    rank = (value is None, len(path))
+    if isinstance(value, list) and value and isinstance(value[0], dict):
+        yield from _ranked_changes((*path, FIRST_ITEM), value[0], schema.get("items") or {})
     if isinstance(value, dict) or (value is None and schema.get("type") == "object"):
         properties, others = schema.get("properties") or {}, schema.get("additionalProperties")
         others = others if isinstance(others, dict) else {}
@@ -97,7 +112,7 @@ def _other_list(items: list[Any], schema: Object) -> list[Any] | None:
     item_schema = schema.get("items") or {}
     if items and isinstance(items[0], dict):
         changes = (change for change in choose_changes(items[0], item_schema) if len(change.path) == 1)
-        return next(([items[0] | change.patch(), *items[1:]] for change in changes), None)
+        return next(([items[0] | change.patch(items[0]), *items[1:]] for change in changes), None)
     other = _other_value(items[0] if items else None, item_schema)
     return None if other is None else [*items, other]
 
@@ -116,5 +131,10 @@ def _other_text(text: str, schema: Object) -> str | None:
     return other if other != text and len(other) <= schema.get("maxLength", len(other)) else None
 
 
-def _nested(path: tuple[str, ...], value: Any) -> Object:
-    return {path[0]: _nested(path[1:], value) if path[1:] else value}
+def _patch(path: tuple[str, ...], value: Any, current: Any) -> Any:
+    """Return a merge patch that sets a field of `current`. Such a patch can replace a list only as a whole."""
+    if not path:
+        return value
+    if path[0] == FIRST_ITEM:
+        return [merge_patch(copy.deepcopy(current[0]), _patch(path[1:], value, current[0])), *current[1:]]
+    return {path[0]: _patch(path[1:], value, (current or {}).get(path[0]))}

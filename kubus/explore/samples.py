@@ -58,13 +58,14 @@ def _find_schema(sample: Object, objects: Sequence[Object]) -> Object | None:
 
 
 def _variant(base: Scenario, subjects: Sequence[Object], sample: Object, change: Change) -> Variant:
-    name = f"{sample['kind']}/{sample['metadata']['name']}/" * (len(subjects) > 1) + ".".join(change.path)
+    name = f"{sample['kind']}/{sample['metadata']['name']}/" * (len(subjects) > 1) + change.field
+    patch = change.patch(sample)
     steps = [
         apply_action(subjects),
-        Action(f"set {name} to {shorten(json.dumps(change.value))}", partial(_patch, sample, change.patch())),
+        Action(f"set {name} to {shorten(json.dumps(change.value))}", partial(_patch, sample, patch)),
         Action(f"change {name} back", partial(_patch, sample, change.reverse_patch(sample))),
     ]
-    changed = [merge_patch(copy.deepcopy(obj), change.patch()) if obj is sample else obj for obj in subjects]
+    changed = [merge_patch(copy.deepcopy(obj), patch) if obj is sample else obj for obj in subjects]
     return Variant(name, replace(base, steps=steps), replace(base, steps=[apply_action(changed)]), change.is_guess)
 
 

@@ -152,6 +152,18 @@ def test_a_field_gets_another_valid_value(name, value, schema, expected):
     assert [change.value for change in changes] == expected
 
 
+def test_fields_inside_list_items_are_changed_before_unset_fields():
+    def spec(image: str) -> dict:
+        containers = [{"name": "worker", "image": image}]
+        return {"spec": {"groups": [{"template": {"spec": {"containers": containers}}}, {"name": "other"}]}}
+
+    sample = spec("app:1")
+    changes = choose_changes(sample, {"properties": {"spec": {"properties": {"note": TEXT}}}})
+    fields = ["spec.groups", "spec.groups[0].template.spec.containers", "spec.note"]
+    assert [change.field for change in changes] == fields
+    assert (changes[1].patch(sample), changes[1].reverse_patch(sample)) == (spec("app:2"), spec("app:1"))
+
+
 def test_runs_repeat_a_crd_only_if_the_setup_may_have_changed_it():
     crd = {"kind": "CustomResourceDefinition", "metadata": {"name": "databases.example.com"}}
     define, upgrade, command = apply_action([crd]), apply_action([crd | {"spec": {}}]), Action("run", str)
