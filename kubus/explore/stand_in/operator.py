@@ -37,6 +37,8 @@ if TYPE_CHECKING:
 
 POD_TIMEOUT_S = 60.0  # until the Deployment has a Pod or an error; only a hang takes this long
 ARGUMENTS_PLACEHOLDER = "{args}"
+HOSTS_FILE, HTTPS_PORT = Path("/etc/hosts"), 443
+API_SERVER_NAMES = "kubernetes kubernetes.default kubernetes.default.svc kubernetes.default.svc.cluster.local"
 # Outside a Pod, controller-runtime cannot find the namespace for its Lease.
 _LEADER_ELECTION_FLAG = re.compile(r"--?(leader-elect|enable-leader-election)(=true)?")
 
@@ -129,11 +131,21 @@ class StandIn(Command):
             arguments = [relocate(word, mounts) for word in arguments if not _LEADER_ELECTION_FLAG.fullmatch(word)]
             self._spawn(with_arguments(command, arguments), {**variables, **own})
             return
-        api_port = urlsplit(self._server).port or 443
+        api_port = urlsplit(self._server).port or HTTPS_PORT
         in_pod = {"KUBERNETES_SERVICE_HOST": LOOPBACK, "KUBERNETES_SERVICE_PORT": str(api_port), "TMPDIR": "/tmp"}
-        ports = [api_port, *([self.proxy.server_port] if self.proxy else [])]
+        ports = {port: port for port in (api_port, *([self.proxy.server_port] if self.proxy else []))}
+        if HTTPS_PORT not in self._installation.service_ports().values():  # otherwise the operator listens there
+            ports[HTTPS_PORT] = api_port
+            mounts.setdefault(str(HOSTS_FILE), str(self._write_hosts()))
         variables = {**variables, **own, **in_pod}
         self._sandbox.start(self._spawn, with_arguments(command, arguments), variables, mounts, ports)
+
+    def _write_hosts(self) -> Path:
+        """Write a hosts file in which the names of the API server's Service lead to the sandbox's own address."""
+        self._directory.mkdir(parents=True, exist_ok=True)
+        file, existing = self._directory / "hosts", HOSTS_FILE.read_bytes() if HOSTS_FILE.exists() else b""
+        file.write_bytes(f"{LOOPBACK} localhost {API_SERVER_NAMES}\n".encode() + existing)
+        return file
 
     def _write_volumes(self) -> dict[str, str]:
         """Write the container's volumes, and return their paths by mount point. Raises ConfigError."""

@@ -45,12 +45,12 @@ class Sandbox:
         command: Sequence[str],
         environment: Mapping[str, str],
         mounts: Mapping[str, str],
-        reachable_ports: Sequence[int],
+        reachable_ports: Mapping[int, int],
     ) -> None:
-        """Start a command that can connect to `reachable_ports` of the host's loopback address, and nowhere else."""
+        """Start a command that can reach only the ports of the host's loopback address to which its own are mapped."""
         root, file = self._directory / "root", self._directory / "launcher.json"
         root.mkdir(parents=True, exist_ok=True)
-        settings = {"command": command, "environment": environment, "mounts": mounts, "ports": reachable_ports}
+        settings = {"command": command, "environment": environment, "mounts": mounts, "ports": [*reachable_ports]}
         atomic_write(file, json.dumps(settings | {"root": str(root)}), 0o600)
         self._disconnect()
         channel, inherited = socket.socketpair()
@@ -58,7 +58,7 @@ class Sandbox:
             launcher = [sys.executable, "-P", "-m", "kubus.explore.stand_in.launcher"]
             spawn([*launcher, str(file), str(inherited.fileno())], os.environ, [inherited.fileno()])
         with contextlib.suppress(ConnectionError):  # the caller sees the launcher's exit status and output
-            for port in reachable_ports:
+            for port in reachable_ports.values():
                 connect = partial(socket.create_connection, (LOOPBACK, port))
                 self._outbound.append(_Relay(_receive_socket(channel), connect))
         self._channel = channel
@@ -106,7 +106,7 @@ def why_unavailable() -> str:
                 problems.append(output.read().strip() or f"exit status {status}")
 
     with tempfile.TemporaryDirectory() as directory, contextlib.closing(Sandbox(Path(directory), ())) as sandbox:
-        sandbox.start(run, ["/bin/sh", "-c", ""], {}, {}, [])
+        sandbox.start(run, ["/bin/sh", "-c", ""], {}, {}, {})
     return "".join(problems)
 
 

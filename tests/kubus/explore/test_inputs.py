@@ -218,8 +218,8 @@ def test_two_sandboxes_have_the_same_port_and_mount_point(tmp_path):
             (volume := tmp_path / name / "volume").mkdir(parents=True)
             (volume / "name").write_text(name)
             sandbox = stack.enter_context(contextlib.closing(Sandbox(tmp_path / name, [9443])))
-            command = [sys.executable, "-c", SERVER, str(port)]
-            sandbox.start(spawn, command, dict(os.environ), {"/kubus-test-volume": str(volume)}, [port])
+            command = [sys.executable, "-c", SERVER, "443"]
+            sandbox.start(spawn, command, dict(os.environ), {"/kubus-test-volume": str(volume)}, {443: port})
             assert stack.enter_context(host.accept()[0]).recv(1) == b"!"
             addresses[name] = ("127.0.0.1", sandbox.host_ports[9443])
         for name, address in addresses.items():

@@ -2,6 +2,7 @@
 
 import json
 import os
+import socket
 import ssl
 import sys
 import threading
@@ -58,6 +59,11 @@ def fixed(database):
     request("PATCH", f"{STATEFUL_SETS}/server", {"spec": create_server(database, data)})
 
 
+if "KUBERNETES_SERVICE_HOST" in os.environ:  # in the sandbox, connect as kopf does in a Pod
+    host, ca = "kubernetes.default.svc", "/var/run/secrets/kubernetes.io/serviceaccount/ca.crt"
+    ssl.create_default_context(cafile=ca).wrap_socket(
+        socket.create_connection((host, 443)), server_hostname=host
+    ).close()
 tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
 tls.load_cert_chain(*(f"{os.environ['TMPDIR']}/serving-certs/tls.{part}" for part in ("crt", "key")))
 ThreadingTCPServer.allow_reuse_address = True
