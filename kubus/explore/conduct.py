@@ -12,6 +12,8 @@ from kubus.explore.states import Difference
 # A hot loop repeats a request this often within the window. That is the rate to which client-go limits retries.
 HOT_LOOP_REQUESTS = 20
 HOT_LOOP_WINDOW_S = 2.0
+# A starting operator may check each of its permissions. The recording cannot tell these access reviews apart.
+STARTUP_REVIEWS_S = 5.0
 MAX_LINES = 10  # of each list in the text, so that one misbehavior does not hide the others
 
 # Writes to these groups and subresources never store anything.
@@ -107,6 +109,8 @@ def _hot_loops(recording: Sequence[RecordedRequest]) -> dict[str, int]:
     times: dict[str, list[float]] = defaultdict(list)
     changed, hot = set(), set()
     for request in recording:
+        if request.group in _REVIEW_GROUPS and request.time < recording[0].time + STARTUP_REVIEWS_S:
+            continue
         target = (request.group_resource, request.namespace, request.name)
         if request.changed and target not in changed and request.resource != "events":
             changed.add(target)

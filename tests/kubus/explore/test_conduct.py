@@ -148,3 +148,10 @@ def test_text_limits_each_list():
     text = str(report(*(request("patch", name=f"s{number}") for number in range(MAX_LINES + 2))))
     assert "Denied requests: none\nWrites that changed nothing:\n  patch secrets default/s0\n" in text
     assert "  and 2 more\n" in text and "  kind: Role\n" in text
+
+
+@pytest.mark.parametrize(("count", "is_hot"), [(60, False), (600, True)])
+def test_access_reviews_are_a_hot_loop_only_if_they_outlast_the_start(count, is_hot):
+    review = ("create", "authorization.k8s.io", "selfsubjectaccessreviews")
+    recording = [RecordedRequest(30 + number / 50, *review, code=201) for number in range(count)]
+    assert bool(conduct_report(recording, [], user="operator").hot_loops) == is_hot
