@@ -85,7 +85,9 @@ def _parse_stream(content: bytes | str, source: str, warn: Warn) -> Iterator[Doc
     skipped_lines = []
     for document in parse_documents(content, source, MANIFESTS):
         document.warn_about_duplicates(warn)
-        if document.value:
+        if isinstance(document.value, dict) and document.value.keys() == {"Pulled", "Digest"}:
+            warn(f"{source}: skipped the lines that Helm prints when it pulls a chart")
+        elif document.value:
             yield document
         elif document.value is not None:  # such as `{}` or `false`
             skipped_lines.append(str(document.line_of(())))

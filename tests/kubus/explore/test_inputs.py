@@ -48,6 +48,13 @@ def installed_objects(manifests) -> dict[str, dict]:
     return {obj["kind"]: obj for obj in objects}
 
 
+def test_helms_lines_about_a_pulled_chart_are_skipped():
+    text = (
+        "Pulled: registry.example/shop:1.0\nDigest: sha256:00\n---\n{apiVersion: v1, kind: Secret, metadata: {name: a}}"
+    )
+    assert [obj["kind"] for obj in read_manifests([text])] == ["Secret"]
+
+
 def test_a_rendered_chart_is_ordered_and_gets_its_namespace(manifests):
     installation = plan_installation([*manifests.values()])
     kinds = [obj["kind"] for obj in installation.objects]
