@@ -430,6 +430,9 @@ class Exploration:
             replay = self._run_with_fault(worker, case, fault, max(self._options.patience_s, first_patience_s))
             if replay.fired and not replay.differences and replay.longest_pause_s >= first_patience_s:
                 return Outcome(str(fault), fault.describe(), "passed")  # the operator was only slow
+            if replay.fired and replay.distant_retry_s > 0:
+                reason = f"the operator will retry in {replay.distant_retry_s:.0f} s; raise --patience to wait for that"
+                return Outcome(str(fault), fault.describe(), "slow", reason=reason)
             if replay.fired and _places(replay.differences) & _places(first.differences):
                 self._complete_reference(worker, case)
                 if differences := _remaining_differences(replay, reference, case.reference):

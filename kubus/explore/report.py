@@ -18,7 +18,7 @@ from kubus.verdict import Evidence, Verdict, counted, decide
 MAX_DIFFERENCES = 10
 WRITES_BEFORE_FAULT, MAX_WRITES = 8, 25
 
-FaultVerdict = Literal["passed", "finding", "accepted", "not triggered", "not reproduced"]
+FaultVerdict = Literal["passed", "finding", "accepted", "not triggered", "not reproduced", "slow"]
 Timeline = tuple[tuple[tuple[float, str], ...], ...]  # for each step, the time and description of each write
 
 
@@ -37,7 +37,7 @@ class Outcome:
     same_as: str = ""  # an earlier finding with the same differences, from a fault in the same write or watch
     timeline: Timeline = ()
     fault_free_timeline: Timeline = ()
-    reason: str = ""  # why a generated change could not be compared
+    reason: str = ""  # why the state could not be compared
     struck_during_work: bool = False  # whether the fault took effect in a step in which the operator has work to do
 
     def __str__(self) -> str:

@@ -15,7 +15,7 @@ from kubus.api.meta import Object
 from kubus.explore.conduct import stuck_requests
 from kubus.explore.dependents import edit_of
 from kubus.explore.faults import AFTER_WRITE, REQUEST_FAULT_TYPES, Fault, StepTrace, transient_actions
-from kubus.explore.observer import RETRY_GRACE_S, Observer
+from kubus.explore.observer import MAX_ANNOUNCED_DELAY_S, RETRY_GRACE_S, Observer
 from kubus.explore.scenario import (
     Action,
     ActionError,
@@ -37,6 +37,7 @@ STARTUP_TIMEOUT_S = 90.0  # until the operator's first request; allows for `go r
 MAX_EXITS_AT_STARTUP = 3
 MAX_ACTIVE_S = 30.0  # in addition to the quiet periods, for which one step may keep changing objects
 POLLING_ACTIVE_FACTOR = 4  # extends that for an operator without watches, which may make one change in each poll
+MAX_RETRYING_S = 200.0  # after a fault; three of kopf's default delays. An operator that needs more keeps failing.
 CHECK_INTERVAL_S = 1.0
 WAITING_STEP_S = 1.0  # a step that takes longer may be waiting for the operator
 
@@ -61,6 +62,7 @@ class RunResult:
     log: str = ""
     crash: str = ""  # how the first process ended that failed by itself
     duration_s: float = 0.0
+    distant_retry_s: float = 0.0  # the time until an announced retry that was too far away to wait for
     settled: tuple[int, Snapshot] | None = None  # the last step and state that were as expected
 
     @property
@@ -195,14 +197,19 @@ class Run:
         `deadline` is the first such time of this step. Further retries are awaited only within the step's timeout.
         """
         observer, now = self._observer, time.monotonic()
-        retries = self._scenario.without_ignored(
-            Difference(*identity, "retry", "is still pending after --step-timeout")
-            for identity in observer.retry_delays()
-        )
+        retries = list(self._pending_retries())
         if retries and observer.waited_s > self._timing.step_timeout_s and now > (deadline or 0.0) + RETRY_GRACE_S:
             self._abandon_retry(step, retries[0])
             return False
         return bool(retries) or (deadline is not None and now < deadline and observer.announced_delay_s() > 0)
+
+    def _pending_retries(self) -> dict[Difference, float]:
+        """Return the time until each announced retry that the scenario does not ignore."""
+        delays = {
+            Difference(*identity, "retry", "is still pending after --step-timeout"): delay_s
+            for identity, delay_s in self._observer.retry_delays().items()
+        }
+        return {retry: delays[retry] for retry in self._scenario.without_ignored(delays)}
 
     def _abandon_retry(self, step: int, retry: Difference) -> None:
         """Go on, because the comparison shows what the operator has left undone."""
@@ -420,7 +427,7 @@ class FaultRun(Run):
         """Wait until the state is as expected, and return False if it keeps differing."""
         observer, result = self._observer, self._result
         observer.begin_wait()
-        version, differences, deadline = -1, list[Difference](), None
+        version, differences, deadline, began = -1, list[Difference](), 0.0, time.monotonic()
         active_s = self._timing.step_timeout_s * (1 if self._reference.watched(step) else POLLING_ACTIVE_FACTOR)
         while True:
             is_compared = version == observer.version  # otherwise the state is still changing
@@ -441,11 +448,20 @@ class FaultRun(Run):
                     result.settled = step, dict(observer.objects)
                     return True
             elif observer.quiet_s >= self._patience_s or is_overdue:
-                if deadline is None and (delay_s := observer.announced_delay_s()):
-                    deadline = time.monotonic() + delay_s + self._patience_s
-                if deadline is None or time.monotonic() > deadline:
+                deadline = self._extended_deadline(deadline, began)
+                if time.monotonic() > deadline:
                     result.differences = differences
+                    result.distant_retry_s = 0.0 if deadline else max(self._pending_retries().values(), default=0.0)
                     return False
+
+    def _extended_deadline(self, deadline: float, began: float) -> float:
+        """Return until when the state may differ because of announced times, or 0. Only retries can extend it again."""
+        now = time.monotonic()
+        limit_s = min(MAX_ANNOUNCED_DELAY_S, began + MAX_RETRYING_S - now)
+        delays = [delay_s for delay_s in self._pending_retries().values() if delay_s <= limit_s]
+        if not deadline and (delay_s := self._observer.announced_delay_s()):
+            delays.append(delay_s)
+        return max([deadline, *(now + delay_s + self._patience_s for delay_s in delays)])
 
     def _awaits_poll(self, step: int, differences: Sequence[Difference]) -> bool:
         """Return whether the next poll of an operator without watches may still repair or damage the state."""

@@ -35,7 +35,7 @@ MAX_CACHED_OBJECTS, MAX_CACHED_TEXTS = 1024, 16_384
 MISSING, UNSET = "is missing", "not set"
 _IGNORED_PATH = re.compile(
     r"metadata\.(uid|resourceVersion|generation|managedFields|creationTimestamp|deletionGracePeriodSeconds)$"
-    r"|metadata\.annotations\.(deployment\.kubernetes\.io/|.*/touch-dummy$)"
+    r"|metadata\.annotations\.(deployment\.kubernetes\.io/|.*/touch-dummy$)|status\.kopf\.dummy$"
     r"|.*\.conditions\[[^]]*\]\.(message|observedGeneration|last\w+Time)$"
 )
 _IGNORED_PATH_BY_RESOURCE = {

@@ -39,6 +39,24 @@ def test_an_operator_that_announces_retries_forever_is_a_finding(explore, key):
     assert "metadata.annotations.state" in [each.path for each in finding.differences]
 
 
+@pytest.mark.parametrize(
+    ("delays_s", "verdict"), [([60], "passed"), ([60, 60], "passed"), ([60] * 5, "finding"), ([600], "slow")]
+)
+def test_retries_that_the_status_announces_are_slow_and_not_wrong(explore, delays_s, verdict):
+    def script(api):
+        if not api.write({"state": "done"}):
+            for delay_s in delays_s:
+                api.store({"size": "1"}, status={"kopf": {"progress": {"create": {"delayed": str(api.date(delay_s))}}}})
+                yield delay_s
+            api.store(None)
+            yield 0.5
+            api.write({"state": "done"})
+
+    report = explore(script)
+    assert [outcome.verdict for outcome in report.outcomes] == [verdict]
+    assert report.verdict.passed == (verdict == "passed")
+
+
 def test_denied_requests_are_reported_if_a_check_fails_without_any_fault(explore):
     def script(api):
         api.send("patch", code=403)
