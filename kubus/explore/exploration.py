@@ -18,7 +18,7 @@ from functools import partial
 from typing import Any
 
 from kubus.api.errors import ApiError
-from kubus.explore import health
+from kubus.explore import causes, health
 from kubus.explore.conduct import conduct_report, stuck_requests
 from kubus.explore.faults import (
     CHANGE_STEP,
@@ -52,7 +52,7 @@ from kubus.explore.scenario import (
 )
 from kubus.explore.states import Difference, Expectations, Normalizer, learn_names
 from kubus.explore.testbed import Testbed
-from kubus.explore.updates import DirectCreation, comparable_faults, find_refusal, is_unusable
+from kubus.explore.updates import DirectCreation, comparable_faults, find_refusal, has_invalid_write, is_unusable
 from kubus.explore.workers import Worker, WorkerPool
 from kubus.harness.cluster import Cluster
 
@@ -60,8 +60,6 @@ FIRST_PATIENCE_FACTOR = 3.0  # times the quiet period; only the replay of a diff
 REPLAYS = 2  # a bug may need a race that the fault does not always provoke
 PAUSE_MARGIN = 1.5  # the quiet period, relative to the operator's longest pause
 CHANGES_BUDGET_FRACTION = 0.5  # after which no further field is changed, so that time remains for faults
-# Faults of one group reach the same code in an operator: its error handling, or its recovery from an unknown outcome.
-_SIMILAR_FAULT_TYPES = {"429": "500", "lost-response": "kill"}
 UNSTABLE_COUNT_WARNING = (
     "Warning: the number of {} differs between fault-free runs, so Kubus can miss duplicates that a fault causes. "
     "Check whether the operator creates such an object again because its cache is stale."
@@ -119,7 +117,10 @@ class Exploration:
         self._report_lock = threading.Lock()
         # With fail_fast, other jobs leave the CPUs to the replay that will probably end the exploration.
         self._confirming: AbstractContextManager[object] = threading.Lock() if options.fail_fast else nullcontext()
-        self._accepted = {str(parse_fault(name, len(scenario.steps))) for name in options.accepted}
+        self._accepted = {
+            causes.parse_cause(name) if name.startswith(causes.PREFIX) else str(parse_fault(name, len(scenario.steps)))
+            for name in options.accepted
+        }
         self._began = time.monotonic()
         self._phase = Phase("running the scenario without faults", self._began)
         self.report = Report()  # grows during the exploration, so that an interrupted one has a part of it
@@ -346,11 +347,8 @@ class Exploration:
         self._repeat_fault_free_run(case, worker)
         if not (replay := case.reference.runs[1]).crash:
             return None
-        return replace(
-            self._finding(case, fault, replay, crash),
-            description=f"the operator crashes when {fault.changed_field} changes",
-            verdict="accepted" if str(fault) in self._accepted else "finding",
-        )
+        description = f"{fault.changed_field} changes, without any fault"
+        return replace(self._finding(case, fault, replay, crash), description=description)
 
     def _try_fault(self, fault: Fault, worker: Worker) -> None:
         case = self._cases[fault.changed_field]
@@ -358,14 +356,12 @@ class Exploration:
             self._prepare_change(case, worker)
         first = self._run_with_fault(worker, case, fault, self._first_patience_s(case))
         struck_during_work = first.fired and case.reference.has_work_during(fault)
-        outcome = Outcome(str(fault), fault.describe(), "passed", struck_during_work=struck_during_work)
-        if first.differences and str(fault) in self._accepted:
-            self._add(replace(outcome, verdict="accepted", differences=tuple(first.differences)))
-        elif first.differences:
-            with self._confirming:
-                self._add(replace(self._confirm(worker, case, fault, first), struck_during_work=struck_during_work))
-        else:
-            self._add(outcome if first.fired else replace(outcome, verdict="not triggered"))
+        if not first.differences:
+            verdict: FaultVerdict = "passed" if first.fired else "not triggered"
+            self._add(Outcome(str(fault), fault.describe(), verdict, struck_during_work=struck_during_work))
+            return
+        with self._confirming:
+            self._add(replace(self._confirm(worker, case, fault, first), struck_during_work=struck_during_work))
 
     def _prepare_change(self, case: _Case, worker: Worker) -> None:
         """Complete a field's fault-free runs before its faults, which must not be compared with unfinished steps."""
@@ -417,14 +413,12 @@ class Exploration:
         return result
 
     def _confirm(self, worker: Worker, case: _Case, fault: Fault, first: RunResult) -> Outcome:
-        """Replay a fault whose first run has differed."""
+        """Replay a fault whose first run has differed, unless the result is accepted or has been confirmed before."""
         first_patience_s = self._first_patience_s(case)
         finding = self._finding(case, fault, first, first.differences)
-        effect = finding.after, finding.differences
-        equal = [known for known in self.report.findings if (known.after, known.differences) == effect]
-        if first.fired and equal:  # another bug can have the same effect, so only the same cause makes a duplicate
-            duplicates = (known.fault for known in equal if _cause(known.fault) == _cause(finding.fault))
-            return replace(finding, same_as=next(duplicates, ""))
+        effects = [(known.after, known.differences) for known in self.report.findings]
+        if self._is_accepted(finding) or (first.fired and (finding.after, finding.differences) in effects):
+            return finding
         for _ in range(REPLAYS):
             reference = case.reference
             replay = self._run_with_fault(worker, case, fault, max(self._options.patience_s, first_patience_s))
@@ -443,15 +437,18 @@ class Exploration:
         fault_free = case.reference.runs[0]
         written = written_objects([*fault_free.steps, *run.steps], case.reference.expectations.normalizer)
 
-        def is_consequence(difference: Difference) -> bool:
-            return bool(difference.name) and (difference.resource, difference.name) not in written
+        def significance(difference: Difference) -> tuple[bool, bool]:
+            is_consequence = bool(difference.name) and (difference.resource, difference.name) not in written
+            return is_consequence, difference.path.startswith("status.")
 
+        ordered = tuple(sorted(differences, key=significance))
         return Outcome(
             fault=str(fault or ""),
             description=fault.describe() if fault else "a check fails without any fault",
             verdict="finding",
             after=case.scenario.describe_step(len(run.steps) - 1),
-            differences=tuple(sorted(differences, key=is_consequence)),
+            differences=ordered,
+            cause=causes.cause_of(fault, ordered, has_invalid_write=has_invalid_write(run.steps[-1])) if fault else "",
             writes=describe_writes(
                 run, fault.last if fault and fault.type == "stale-restart" else fault.step if fault else 0
             ),
@@ -461,10 +458,18 @@ class Exploration:
             replay=self._replay_command(str(fault)) if fault else "",
         )
 
+    def _is_accepted(self, finding: Outcome) -> bool:
+        return not self._accepted.isdisjoint([finding.fault, finding.cause])
+
     def _add(self, outcome: Outcome) -> None:
         with self._report_lock:
             if self._cancelled.is_set():
                 return
+            if outcome.verdict == "finding" and self._is_accepted(outcome):
+                outcome = replace(outcome, verdict="accepted")
+            elif outcome.verdict == "finding":
+                earlier = (known.fault for known in self.report.findings if known.cause == outcome.cause)
+                outcome = replace(outcome, same_as=next(earlier, ""))
             self.report.outcomes.append(outcome)
             self._on_progress(outcome)
             if outcome.verdict == "finding" and self._options.fail_fast:
@@ -478,11 +483,6 @@ def _select_variants(scenario: Scenario, replayed: Fault | None) -> list[Variant
     if replayed and replayed.changed_field and not variants:
         raise ExplorationError(f"there is no fault {replayed}: no generated step changes {replayed.changed_field}")
     return variants
-
-
-def _cause(fault: str) -> tuple[str, str]:
-    fault_type, _, place = fault.partition(":")
-    return _SIMILAR_FAULT_TYPES.get(fault_type, fault_type), place
 
 
 def _remaining_differences(run: RunResult, used: Reference, current: Reference) -> list[Difference]:

@@ -22,7 +22,7 @@ class Options:
     budget_s: float = math.inf  # after which no further fault starts
     shard: int = 1
     shards: int = 1
-    accepted: Collection[str] = ()  # names of faults whose findings are known
+    accepted: Collection[str] = ()  # names of causes and faults whose findings are known
     startup_timeout_s: float = STARTUP_TIMEOUT_S
     step_timeout_s: float = MAX_ACTIVE_S
     command_timeout_s: float = COMMAND_TIMEOUT_S

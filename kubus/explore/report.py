@@ -10,12 +10,13 @@ from typing import Any, Literal
 import msgspec
 
 from kubus.actors.apiserver.fault_injection.messages import BACKGROUND_RESOURCES, RecordedRequest
+from kubus.explore import causes
 from kubus.explore.conduct import ROUTINE_ERRORS, ConductReport
 from kubus.explore.run import RunResult
 from kubus.explore.states import Difference, Identity
 from kubus.verdict import Evidence, Verdict, counted, decide
 
-MAX_DIFFERENCES = 10
+MAX_DIFFERENCES = MAX_RELATED_FAULTS = 10  # in the text; the JSON has all of them
 WRITES_BEFORE_FAULT, MAX_WRITES = 8, 25
 
 FaultVerdict = Literal["passed", "finding", "accepted", "not triggered", "not reproduced", "slow"]
@@ -34,7 +35,8 @@ class Outcome:
     writes: tuple[str, ...] = ()
     log: str = ""
     replay: str = ""
-    same_as: str = ""  # an earlier finding with the same differences, from a fault in the same write or watch
+    cause: str = ""
+    same_as: str = ""  # the first finding with the same cause
     timeline: Timeline = ()
     fault_free_timeline: Timeline = ()
     reason: str = ""  # why the state could not be compared
@@ -44,7 +46,10 @@ class Outcome:
         if self.verdict != "finding":
             return f"{self.verdict}: {self.fault}" + (self.reason and f" ({self.reason})")
         if self.same_as:
-            return f"FINDING: {self.fault} has the same effect as {self.same_as}"
+            return f"FINDING: {self.fault} probably has the same cause as {self.same_as}"
+        return self.details()
+
+    def details(self) -> str:
         differences = [str(each) for each in self.differences[:MAX_DIFFERENCES]]
         if len(self.differences) > MAX_DIFFERENCES:
             differences.append(f"and {len(self.differences) - MAX_DIFFERENCES} more")
@@ -56,6 +61,43 @@ class Outcome:
         }
         blocks = [f"  {title}:\n{textwrap.indent(text, '    ')}" for title, text in sections.items() if text]
         return "\n".join([f"FINDING: {self.description}", *blocks])
+
+
+@dataclass(frozen=True)
+class FindingGroup:
+    """The findings that probably have one cause. The first has the shortest run."""
+
+    findings: tuple[Outcome, ...]
+
+    @property
+    def question(self) -> str:
+        """What the author has to confirm if the behaviour may be intended, and otherwise ""."""
+        return causes.question_about(self.findings[0].cause)
+
+    @property
+    def accepting_lines(self) -> list[str]:
+        return sorted({finding.cause for finding in self.findings if finding.cause})
+
+    @property
+    def headline(self) -> str:
+        first = self.findings[0]
+        joint = ", and then" if first.fault and not first.fault.startswith("update:") else ":"
+        return f"{first.description}{joint} {causes.describe_loss(first.differences)}"
+
+    def instructions(self) -> list[str]:
+        first, *others = self.findings
+        lines = [self.question, first.replay and f"Replay: {first.replay}"]
+        lines += [
+            f"Also {other.fault}: {causes.describe_loss(other.differences)}" for other in others[:MAX_RELATED_FAULTS]
+        ]
+        if len(others) > MAX_RELATED_FAULTS:
+            lines.append(f"Also {counted(len(others) - MAX_RELATED_FAULTS, 'further fault')}")
+        lines += [f"To accept it, add to the file of --accepted: {line}" for line in self.accepting_lines]
+        return [line for line in lines if line]
+
+    def as_json(self) -> dict[str, Any]:
+        faults, replay = [finding.fault for finding in self.findings], self.findings[0].replay
+        return {"summary": self.headline, "replay": replay, "faults": faults, "accept": self.accepting_lines}
 
 
 @dataclass
@@ -74,12 +116,35 @@ class Report:
         return [each for each in self.outcomes if each.verdict == "finding"]
 
     @property
+    def bugs(self) -> list[FindingGroup]:
+        return [group for group in self._group_findings() if not group.question]
+
+    @property
+    def to_confirm(self) -> list[FindingGroup]:
+        return [group for group in self._group_findings() if group.question]
+
+    def titled_groups(self) -> dict[str, FindingGroup]:
+        sections = {"Bug": self.bugs, "Behaviour to confirm": self.to_confirm}
+        return {f"{name} {number}": group for name in sections for number, group in enumerate(sections[name], 1)}
+
+    def _group_findings(self) -> list[FindingGroup]:
+        """If a kill in the same place does no harm, a lost response belongs to the other errors."""
+        certain = {finding.cause for finding in self.findings if not finding.fault.startswith("lost-response")}
+        groups: dict[str, list[Outcome]] = {}
+        for finding in sorted(self.findings, key=lambda each: (len(each.timeline), sum(map(len, each.timeline)))):
+            candidates = (cause for cause in (finding.cause, causes.as_write_error(finding.cause)) if cause in certain)
+            groups.setdefault(next(candidates, finding.cause), []).append(finding)
+        return [FindingGroup(tuple(findings)) for findings in groups.values()]
+
+    @property
     def verdict(self) -> Verdict:
         decided = [each for each in self.outcomes if each.verdict in ("passed", "accepted", "finding")]
         struck = tuple(each.fault for each in decided if each.struck_during_work)
         evidence = Evidence("the operator", self.work, struck)
         if self.findings:
-            return decide(evidence, failures=[each.description for each in self.findings if not each.same_as])
+            bugs, patterns = len(self.bugs), len(self.to_confirm)
+            failures = [bugs and counted(bugs, "bug"), patterns and f"{counted(patterns, 'behaviour')} to confirm"]
+            return decide(evidence, failures=[failure for failure in failures if failure])
         return decide(evidence, doubts=self.doubts or self._explain_lack_of_faults(), output=self.log)
 
     def _explain_lack_of_faults(self) -> list[str]:
@@ -100,6 +165,14 @@ class Report:
             result += f" (warning: the number of {', '.join(self.unstable_counts)} varies even without a fault)"
         return result
 
+    def conclusion(self) -> str:
+        """Return each bug and each behaviour to confirm, the summary, and the verdict."""
+        entries = [
+            "\n  ".join([f"{title}: {group.headline}.", *group.instructions()]) + "\n"
+            for title, group in self.titled_groups().items()
+        ]
+        return "\n".join([*entries, self.summary(), str(self.verdict)])
+
     def as_json(self) -> dict[str, Any]:
         outcomes = [
             {"fault": each.fault, "verdict": each.verdict, "differences": [str(one) for one in each.differences]}
@@ -108,6 +181,8 @@ class Report:
         return {
             "planned": self.planned,
             "verdict": msgspec.to_builtins(self.verdict),
+            "bugs": [group.as_json() for group in self.bugs],
+            "to_confirm": [group.as_json() for group in self.to_confirm],
             "outcomes": outcomes,
             "unstable_counts": self.unstable_counts,
             "stuck_requests": self.stuck_requests,
@@ -115,7 +190,7 @@ class Report:
 
     def __str__(self) -> str:
         unusual = [each for each in self.outcomes if each.verdict != "passed"]
-        return "\n".join(map(str, [*unusual, self.summary(), self.verdict]))
+        return "\n".join([*map(str, unusual), self.conclusion()])
 
 
 def describe_writes(result: RunResult, fault_step: int) -> tuple[str, ...]:

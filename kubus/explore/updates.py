@@ -58,7 +58,7 @@ def is_unusable(changed: StepTrace, original: StepTrace, *, is_guess: bool) -> b
     reasons = [reason for reason, _ in _false_conditions(changed) - _false_conditions(original)]
     is_suspect = is_guess or any(map(_ERROR_REASON.search, reasons))
     has_given_up = is_suspect and count_creations(changed) < count_creations(original)
-    return has_given_up or (_has_invalid_write(changed) and not _has_invalid_write(original))
+    return has_given_up or (has_invalid_write(changed) and not has_invalid_write(original))
 
 
 def find_refusal(updated: Sequence[StepTrace], direct: Sequence[StepTrace]) -> str:
@@ -66,7 +66,7 @@ def find_refusal(updated: Sequence[StepTrace], direct: Sequence[StepTrace]) -> s
 
     After an invalid write, the condition may only quote the API server, and the operator is stuck.
     """
-    if not _has_invalid_write(updated[-1]):
+    if not has_invalid_write(updated[-1]):
         # If the creation fails to connect too, the operator only monitors its Pods.
         if (targets := _unreachable_servers(updated[-1])) and not _unreachable_servers(direct[CREATION_STEP]):
             return f"the update needs a connection to {min(targets)}; check `responses` and the operator's permissions"
@@ -86,7 +86,7 @@ def _unreachable_servers(trace: StepTrace) -> set[str]:
     return {target for target, code in codes.items() if code >= 400}
 
 
-def _has_invalid_write(trace: StepTrace) -> bool:
+def has_invalid_write(trace: StepTrace) -> bool:
     return any(request.is_write and request.code in (400, 422) for request in trace.requests)
 
 

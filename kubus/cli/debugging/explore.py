@@ -111,7 +111,7 @@ class _ExploreCommand(click.Command):
 @click.option("--shards", type=click.IntRange(1), default=1, help="Divide the faults among this many commands.")
 @click.option("--shard", type=click.IntRange(1), default=1, help="The part of the faults to try, from 1 to --shards.")
 @click.option(
-    "--accepted", type=_FILE, help="File with the names of faults whose findings are known, one on each line."
+    "--accepted", type=_FILE, help="File with the causes or faults whose findings are known, one on each line."
 )
 @click.option("--rbac", type=_FILE, help="Write the least RBAC that the operator needs to this YAML file.")
 @click.option("--json", "json_file", type=_FILE, help="Write the result of each fault to this JSON file.")
@@ -190,7 +190,7 @@ def _publish(report: "Report", outputs: list[_Output]) -> None:
     for output in outputs:
         if text := output.render(report):
             print_or_write(text, output.path, output.is_own, REPORT_FILE_MODE)
-    echo_data(f"{report.summary()}\n{report.verdict}")
+    echo_data(report.conclusion())
 
 
 def _interrupt(number: int, frame: object) -> None:

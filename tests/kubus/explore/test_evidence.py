@@ -182,7 +182,7 @@ def test_an_operator_that_hangs_after_its_restart_fails_although_the_state_is_ri
 def test_a_check_that_fails_in_the_third_run_without_faults_is_a_finding(explore):
     calls = itertools.count()
     report = explore(lambda api: iter([api.send("list") or 1.0]), [Action("is_done", lambda cluster: next(calls) < 2)])
-    assert report.verdict.reasons == ("a check fails without any fault",)
+    assert "Bug 1: a check fails without any fault" in report.conclusion() and report.verdict.exit_status == 1
 
 
 def test_a_check_whose_body_would_not_run_is_refused():

@@ -206,11 +206,17 @@ def give_up_after_an_error(api):
         yield 0.1
 
 
-def test_only_faults_in_the_same_write_are_reported_as_duplicates(explore):
-    findings = explore(give_up_after_an_error, fault="500 429").findings
-    originals = [f"500:0:patch:configmaps:default/a:{number}" for number in (1, 2, 3)]
-    assert [finding.fault for finding in findings if not finding.same_as] == originals
-    assert [finding.same_as for finding in findings if finding.same_as] == originals
+def test_the_findings_of_one_cause_are_one_bug_that_the_offered_line_accepts(explore):
+    report = explore(give_up_after_an_error, fault="500 429 lost-response")
+    (bug,) = report.bugs
+    assert len(bug.findings) == 9 and report.verdict.reasons == ("1 bug",)
+    assert bug.findings[0].fault.endswith(":default/a:1")
+    assert bug.headline.endswith(", and then configmaps default/a is missing")
+    accepted = [line.rpartition(" ")[2] for line in report.conclusion().splitlines() if "--accepted" in line]
+    assert explore(give_up_after_an_error, fault="500 429 lost-response", accepted=accepted).verdict.passed
+    assert explore(give_up_after_an_error, accepted=["cause:write-error:secrets"]).findings
+    with pytest.raises(ExplorationError, match="not the name of a cause"):
+        explore(give_up_after_an_error, accepted=["cause:error:configmaps"])
 
 
 def test_shards_divide_the_faults_and_a_budget_ends_them(explore):
@@ -231,7 +237,9 @@ def test_reports_keep_the_operators_output_as_text_and_skip_accepted_findings(ex
     assert [suite.get(name) for name in ("tests", "failures", "skipped")] == ["3", "2", "1"]
     assert " <script>]]>" in suite.findtext("testcase/failure")
     page = render_html(report)
-    assert "&lt;script&gt;" in page and "<mark>patch configmaps default/a (500)  &lt;- 500</mark>" in page
+    assert "<mark>patch configmaps default/a (500)  &lt;- 500</mark>" in page
+    assert "<details><summary>Last output of the operator</summary><pre>&lt;script&gt;" in page
+    assert '<a href="#1">Bug 1</a>' in page and '<h2 id="1">Bug 1</h2>' in page
 
 
 def test_a_crash_and_an_error_in_one_write_are_separate_findings(explore):
@@ -242,7 +250,7 @@ def test_a_crash_and_an_error_in_one_write_are_separate_findings(explore):
             api.write({"state": "done"})
         yield 0.1
 
-    assert [finding.same_as for finding in explore(script, fault="kill 500").findings] == ["", ""]
+    assert len(explore(script, fault="kill 500").bugs) == 2
 
 
 def test_a_finding_omits_the_writes_of_other_objects(explore):
@@ -364,13 +372,17 @@ def explore_changes(explore, render, *values, delay_s=0.0, **options) -> dict[st
     return explore_variants(explore, script, *values, **options)
 
 
-def explore_variants(explore, script, *values, **options) -> dict[str, str]:
+def report_of_variants(explore, script, *values, **options):
     create = set_spec("small")
     variants = [
         Variant(value, Scenario([], [create, set_spec(value), create], []), Scenario([], [set_spec(value)], []))
         for value in values
     ]
-    report = explore(script, step=create.work, variants=variants, **{"fault": "update"} | options)
+    return explore(script, step=create.work, variants=variants, **{"fault": "update"} | options)
+
+
+def explore_variants(explore, script, *values, **options) -> dict[str, str]:
+    report = report_of_variants(explore, script, *values, **options)
     assert report.planned == len(report.outcomes)
     return {outcome.fault: outcome.verdict for outcome in report.outcomes}
 
@@ -422,6 +434,19 @@ def on_each_spec(handle):
             yield 0.1
 
     return script
+
+
+def test_updates_without_effect_are_one_behaviour_to_confirm_but_a_crash_or_an_invalid_write_is_a_bug(explore):
+    def handle(api, previous):
+        api.crashes += ["exited with status 2"] * (api.spec_value == "fatal")
+        if not previous:
+            api.write({"size": api.spec_value})
+        elif api.spec_value == "immutable":
+            api.send("patch", code=422)
+
+    report = report_of_variants(explore, on_each_spec(handle), "large", "huge", "fatal", "immutable").as_json()
+    assert [group["faults"] for group in report["to_confirm"]] == [["update:2@large", "update:2@huge", "update:2@fatal"]]
+    assert [group["faults"] for group in report["bugs"]] == [["update:2@immutable"], ["update:3@fatal"]]
 
 
 def report_condition(api, reason: str) -> None:

@@ -1,0 +1,84 @@
+"""Guesses the cause of a finding, so that the findings of one bug are reported together. All of it is pure.
+
+A cause is named `cause:TYPE:RESOURCE`. The type says what the operator mishandles. The resource is that of the request
+if the fault hit one, and otherwise that of the first difference. The name depends on neither the step nor the object,
+so it also covers the faults that a budget or a shard has left out.
+"""
+
+import re
+from collections.abc import Sequence
+
+from kubus.explore.faults import REQUEST_FAULT_TYPES, Fault
+from kubus.explore.scenario import ExplorationError
+from kubus.explore.states import Difference
+from kubus.verdict import counted
+
+PREFIX = "cause:"
+CRASH, REJECTED_UPDATE = "crash", "rejected-update"
+# The faults of one type of cause reach the same code in an operator, such as its error handling.
+_TYPES_BY_FAULT = {
+    "kill": "interruption",
+    "lost-response": "interruption",
+    "409": "write-error",
+    "429": "write-error",
+    "500": "write-error",
+    "read-error": "read-error",
+    "down": "missed-change",
+    "missed-events": "missed-change",
+    "stale-cache": "stale-view",
+    "stale-restart": "stale-view",
+    "deleted": "deleted",
+    "edited": "edited",
+    "update": "update",
+}
+# Nothing has failed in such a run. Many operators deliberately leave existing objects alone.
+_QUESTIONS = {
+    "update": "Is it intended that these updates end differently than a direct creation?",
+    "deleted": "Is it intended that the operator does not create such an object again?",
+    "edited": "Is it intended that the operator does not revert such an edit?",
+}
+
+
+def cause_of(fault: Fault, differences: Sequence[Difference], *, has_invalid_write: bool) -> str:
+    """The first difference is the most significant. `has_invalid_write` refers to the last step of the run."""
+    cause_type, resource = _TYPES_BY_FAULT[fault.type], differences[0].resource or "check"
+    if resource == "operator":
+        return f"{PREFIX}{CRASH}:{cause_type}"
+    if fault.type in REQUEST_FAULT_TYPES:
+        resource = f"{fault.write().resource}/{fault.write().subresource}".strip("/")
+    if fault.type == "update" and has_invalid_write:
+        cause_type = REJECTED_UPDATE
+    return f"{PREFIX}{cause_type}:{resource}"
+
+
+def parse_cause(name: str) -> str:
+    """Return the name if it is valid. Raises ExplorationError."""
+    found = re.fullmatch(rf"{PREFIX}([\w-]+):[\w./-]+", name)
+    if found is None or found[1] not in (*_TYPES_BY_FAULT.values(), CRASH, REJECTED_UPDATE):
+        raise ExplorationError(f"{name} is not the name of a cause; copy the name from the report of an exploration")
+    return name
+
+
+def question_about(cause: str) -> str:
+    """Return what the author has to confirm, or "" if the cause is a bug in any case."""
+    return _QUESTIONS.get(cause.removeprefix(PREFIX).partition(":")[0], "")
+
+
+def as_write_error(cause: str) -> str:
+    """Return the other cause that a lost response can have: the operator treats it like any error."""
+    return cause.replace(":interruption", ":write-error", 1)
+
+
+def describe_loss(differences: Sequence[Difference]) -> str:
+    """Return a clause about the first difference."""
+    first = differences[0]
+    subject, message = f"{first.resource} {first.name}", first.message.partition("\n")[0]
+    if not first.resource:
+        clause = f"a {first.path} ({message})"
+    elif not first.name:
+        clause = f"the {first.resource} {message}"
+    elif first.path:
+        clause = f"`{first.path}` of {subject} {message}"
+    else:
+        clause = f"{subject}{' has' * message[0].isdigit()} {message}"
+    return clause + f" (and {counted(len(differences) - 1, 'further difference')})" * (len(differences) > 1)
