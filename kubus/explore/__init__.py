@@ -3,6 +3,7 @@
 exploration  runs the fault-free runs and all faults on several clusters, and confirms findings
 options      the options that the command line and pytest share
 workers      the threads, each with its own cluster
+schedule     the order of faults and changed fields
 progress     the remaining work and its expected end
 health       finds the signs that an operator does not work without faults
 inputs       combines a scenario, manifests and samples

@@ -5,7 +5,7 @@ pauses for longer than the quiet period. In that case, the exploration begins ag
 operator does not work in these runs, no fault is tried.
 
 With generated steps, each changed field is first tried without faults. Of the fields to which the operator reacts with
-the same writes, only the first gets faults.
+the same writes, only the first gets faults. Its further fault-free runs happen only when those faults are next.
 """
 
 import threading
@@ -29,7 +29,6 @@ from kubus.explore.faults import (
     SCENARIO_FAULT_TYPES,
     Fault,
     generated_prefixes,
-    interleave,
     parse_fault,
     plan_faults,
     reaction_to_change,
@@ -50,6 +49,7 @@ from kubus.explore.scenario import (
     Variant,
     describe_problem,
 )
+from kubus.explore.schedule import Schedule
 from kubus.explore.states import Difference, Expectations, Normalizer, learn_names
 from kubus.explore.testbed import Testbed
 from kubus.explore.updates import DirectCreation, comparable_faults, find_refusal, has_invalid_write, is_unusable
@@ -59,7 +59,8 @@ from kubus.harness.cluster import Cluster
 FIRST_PATIENCE_FACTOR = 3.0  # times the quiet period; only the replay of a difference waits for the full patience
 REPLAYS = 2  # a bug may need a race that the fault does not always provoke
 PAUSE_MARGIN = 1.5  # the quiet period, relative to the operator's longest pause
-CHANGES_BUDGET_FRACTION = 0.5  # after which no further field is changed, so that time remains for faults
+# The order of tasks with changed fields, whose faults a budget rarely covers. Kills have found the most bugs.
+KILLS, PLANS, OTHER_FAULTS = range(3)
 UNSTABLE_COUNT_WARNING = (
     "Warning: the number of {} differs between fault-free runs, so Kubus can miss duplicates that a fault causes. "
     "Check whether the operator creates such an object again because its cache is stale."
@@ -75,6 +76,31 @@ class _Case:
     quiet_s: float
     reference: Reference
     lock: threading.Lock = field(default_factory=threading.Lock)  # held while the reference grows
+
+
+class _FieldSelection:
+    """Selects the first field for each reaction of the operator.
+
+    Fields are considered in their given order and not as their runs end, so that all shards select the same ones.
+    """
+
+    def __init__(self, fields: Sequence[str]) -> None:
+        self._undecided = deque(fields)
+        self._reactions: dict[str, frozenset[str]] = {}
+        self._seen: set[frozenset[str]] = {frozenset()}
+        self._lock = threading.Lock()
+
+    def add(self, name: str, reaction: frozenset[str]) -> list[str]:
+        """Return the fields that are selected now that this one's reaction is known."""
+        selected = []
+        with self._lock:
+            self._reactions[name] = reaction
+            while self._undecided and self._undecided[0] in self._reactions:
+                candidate = self._undecided.popleft()
+                if self._reactions[candidate] not in self._seen:
+                    self._seen.add(self._reactions[candidate])
+                    selected.append(candidate)
+        return selected
 
 
 class Exploration:
@@ -200,14 +226,22 @@ class Exploration:
         self.report.unstable_counts = [" ".join(identity) for identity in reference.expectations.unstable_counts()]
         for objects in self.report.unstable_counts:
             self._on_progress(UNSTABLE_COUNT_WARNING.format(objects))
-        if self._variants:
-            self._try_changes()
-        faults = self._plan()
-        if not self._cancelled.is_set():
-            self.report.planned += len(faults)
-            writes = sum(len(step.writes) for step in reference.runs[0].steps)
-            self._on_progress(f"Writes of the operator without faults: {writes}. Faults to try: {len(faults)}.")
-            self._work_through("trying faults", [partial(self._try_fault, fault) for fault in faults])
+        workers, deadline = self._pool.workers, self._began + self._options.budget_s
+        task_s = reference.runs[0].duration_s / len(workers)
+        self._phase = Phase("trying faults", time.monotonic(), task_s=task_s, deadline=deadline)
+        schedule = Schedule(self._phase, self._cancelled, self._confirming)
+        self._schedule_changes(schedule)
+        count, writes = self._schedule_faults(schedule, ""), sum(len(step.writes) for step in reference.runs[0].steps)
+        self._on_progress(f"Writes of the operator without faults: {writes}. Faults to try: {count}.")
+
+        def work(worker: Worker) -> None:
+            if worker in workers[1:2]:
+                self._complete_reference(worker, self._cases[""])
+            schedule.work(worker)
+
+        self._pool.run(work, len(workers))
+        if schedule.changes and not self._cancelled.is_set():
+            self._on_progress(f"Warning: the budget leaves no time to change {len(schedule.changes)} of the fields.")
 
     def _conclude(self, main: _Case) -> None:
         """Complete the report. A fault-free run that ended after the first fault began can also have failed."""
@@ -227,21 +261,43 @@ class Exploration:
         faulted = [request for other in (*earlier, *changes, *self._faulted) for request in other.requests]
         report.conduct = conduct_report(last.requests, objects, user=user, faulted=faulted)
 
-    def _plan(self) -> list[Fault]:
-        if (replayed := self._replayed) is not None:
-            return [replayed] if replayed.type != "update" and replayed.changed_field in self._cases else []
-        normalizer = self._cases[""].reference.expectations.normalizer
-        fields: dict[frozenset[str], str] = {}
-        for name in (variant.field for variant in self._variants if variant.field in self._cases):
-            if reaction := reaction_to_change(self._cases[name].reference.runs[0].steps, normalizer):
-                fields.setdefault(reaction, name)
-        if set(self._types) - {"update"}:
-            tasks = [partial(self._prepare_change, self._cases[name]) for name in fields.values()]
-            self._work_through("repeating the changes without faults", tasks)
-        faults = interleave([self._faults_of(name) for name in ("", *fields.values())])
-        if fields:  # a budget rarely covers all faults of so many scenarios
-            faults.sort(key=lambda fault: fault.type != "kill")
-        return list(filter(self._options.is_in_shard, faults))
+    def _schedule_changes(self, schedule: Schedule) -> None:
+        fields = [variant.field for variant in self._variants]
+        selection = _FieldSelection(fields)
+
+        def plan(name: str, worker: Worker) -> None:
+            # Faults must not be compared with unfinished steps.
+            self._repeat_fault_free_run(self._cases[name], worker)
+            self._complete_reference(worker, self._cases[name])
+            self._on_progress(f"Further faults to try for {name}: {self._schedule_faults(schedule, name)}.")
+
+        def change(variant: Variant, worker: Worker) -> None:
+            self._try_change(variant, worker)
+            case, normalizer = self._cases.get(variant.field), self._cases[""].reference.expectations.normalizer
+            reaction = reaction_to_change(case.reference.runs[0].steps, normalizer) if case else frozenset()
+            selected = [variant.field] if self._replayed and case else selection.add(variant.field, reaction)
+            if set([self._replayed.type] if self._replayed else self._types) - {"update"}:
+                for name in selected:
+                    schedule.add_fault((PLANS, 0), partial(plan, name))
+
+        for variant in self._variants:
+            self.report.planned += len(self._comparisons(variant))
+            schedule.add_change(partial(change, variant))
+        if fields:
+            self._on_progress(f"Fields to change: {', '.join(fields)}.")
+
+    def _schedule_faults(self, schedule: Schedule, changed_field: str) -> int:
+        """Return the number of faults. The scenarios take turns."""
+        if self._replayed:
+            faults = [self._replayed] if self._replayed.changed_field == changed_field else []
+        else:
+            faults = list(filter(self._options.is_in_shard, self._faults_of(changed_field)))
+        with self._report_lock:
+            self.report.planned += len(faults)
+        for turn, fault in enumerate(faults):
+            group = KILLS if fault.type == "kill" and self._variants else OTHER_FAULTS
+            schedule.add_fault((group, turn), partial(self._try_fault, fault))
+        return len(faults)
 
     def _faults_of(self, changed_field: str) -> list[Fault]:
         reference = self._cases[changed_field].reference
@@ -255,35 +311,6 @@ class Exploration:
     def _run_without_fault(self, worker: Worker, scenario: Scenario, quiet_s: float) -> RunResult:
         run_type = MainRun if scenario is self._scenario else Run
         return run_type(worker.testbed, scenario, self._cancelled, self._options.timing(quiet_s)).execute()
-
-    def _work_through(self, name: str, tasks: Sequence[Callable[[Worker], None]], budget_fraction: float = 1.0) -> int:
-        """Run tasks on all workers, and return how many have not started within this part of the budget."""
-        queue, deadline = deque(tasks), self._began + budget_fraction * self._options.budget_s
-        workers, run_s = self._pool.workers, self._cases[""].reference.runs[0].duration_s
-        self._phase = phase = Phase(name, time.monotonic(), len(tasks), run_s / len(workers), deadline)
-
-        def work(worker: Worker) -> None:
-            if worker in workers[1:2]:
-                self._complete_reference(worker, self._cases[""])
-            while True:
-                with self._confirming, self._report_lock:
-                    if not queue or self._cancelled.is_set() or time.monotonic() > deadline:
-                        return
-                    task = queue.popleft()
-                task(worker)
-                with self._report_lock:
-                    phase.done += 1
-
-        self._pool.run(work, min(len(workers), len(queue) + 1))
-        return len(queue)
-
-    def _try_changes(self) -> None:
-        self._on_progress(f"Fields to change: {', '.join(variant.field for variant in self._variants)}.")
-        self.report.planned = sum(len(self._comparisons(variant)) for variant in self._variants)
-        tasks = [partial(self._try_change, variant) for variant in self._variants]
-        skipped = self._work_through("changing fields", tasks, CHANGES_BUDGET_FRACTION)
-        if skipped and not self._cancelled.is_set():
-            self._on_progress(f"Warning: the budget leaves no time for {skipped} of these fields.")
 
     def _comparisons(self, variant: Variant) -> list[Fault]:
         faults = [Fault("update", step, step, changed_field=variant.field) for step in (CHANGE_STEP, REVERSAL_STEP)]
@@ -352,8 +379,6 @@ class Exploration:
 
     def _try_fault(self, fault: Fault, worker: Worker) -> None:
         case = self._cases[fault.changed_field]
-        if fault.changed_field:
-            self._prepare_change(case, worker)
         first = self._run_with_fault(worker, case, fault, self._first_patience_s(case))
         struck_during_work = first.fired and case.reference.has_work_during(fault)
         if not first.differences:
@@ -362,11 +387,6 @@ class Exploration:
             return
         with self._confirming:
             self._add(replace(self._confirm(worker, case, fault, first), struck_during_work=struck_during_work))
-
-    def _prepare_change(self, case: _Case, worker: Worker) -> None:
-        """Complete a field's fault-free runs before its faults, which must not be compared with unfinished steps."""
-        self._repeat_fault_free_run(case, worker)
-        self._complete_reference(worker, case)
 
     def _first_patience_s(self, case: _Case) -> float:
         finalization_s = max(run.finalization_s for run in case.reference.runs)

@@ -215,10 +215,7 @@ def plan_faults(
     """
     faults = [fault for fault in _write_faults(runs, normalizer) if not _is_late_heartbeat(fault.write(), heartbeats)]
     faults += [*_view_faults(runs[0]), *_read_faults(runs, normalizer), *_dependent_faults(runs[0], normalizer)]
-    return interleave([[fault for fault in faults if fault.type == name] for name in FAULT_TYPES if name in types])
-
-
-def interleave(groups: Sequence[Sequence[Fault]]) -> list[Fault]:
+    groups = [[fault for fault in faults if fault.type == name] for name in FAULT_TYPES if name in types]
     return [fault for turn in itertools.zip_longest(*groups) for fault in turn if fault is not None]
 
 

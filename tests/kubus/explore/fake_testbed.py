@@ -15,7 +15,7 @@ from kubus.actors.apiserver.fault_injection.messages import (
     RecordedRequest,
     RecordingReply,
 )
-from kubus.explore import exploration, observer, run
+from kubus.explore import exploration, observer, run, schedule
 from kubus.explore.exploration import Exploration
 from kubus.explore.operators import Operator, OperatorSpec
 from kubus.explore.options import Options
@@ -138,7 +138,7 @@ def explore_script(
     testbed = FakeTestbed(script, scenario)
     testbed.watched *= watches
     monkeypatch.setattr(exploration, "Testbed", lambda *arguments: testbed)
-    for module in (exploration, observer, run):
+    for module in (exploration, observer, run, schedule):
         monkeypatch.setattr(module, "time", SimpleNamespace(sleep=testbed.sleep, monotonic=lambda: testbed.now))
     calendar = SimpleNamespace(now=lambda zone: testbed.date(), fromisoformat=datetime.fromisoformat)
     monkeypatch.setattr(observer, "datetime", calendar)

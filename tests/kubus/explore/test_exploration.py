@@ -2,6 +2,7 @@
 
 import itertools
 import threading
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 from types import SimpleNamespace
 from xml.etree import ElementTree
@@ -11,8 +12,10 @@ import pytest
 from kubus.explore import run
 from kubus.explore.exploration import Exploration
 from kubus.explore.options import Options
+from kubus.explore.progress import Phase
 from kubus.explore.report_files import render_html, render_junit
 from kubus.explore.scenario import Action, ExplorationError, IgnoreRule, Scenario, Variant
+from kubus.explore.schedule import Schedule
 from tests.kubus.explore.fake_testbed import SPEC, request_work
 
 
@@ -421,6 +424,27 @@ def test_only_one_of_the_fields_with_the_same_writes_gets_faults_but_each_can_be
         explore_changes(explore, latest, "large", replay="update:2@tiny")
 
 
+def test_faults_begin_before_the_fields_are_changed_and_a_field_is_repeated_only_for_its_faults(explore):
+    starts = []
+
+    def handle(api, previous):
+        starts.append(api.spec_value)
+        while not api.write({"size": api.spec_value}):
+            yield 0.1
+
+    outcomes = explore_variants(explore, on_each_spec(handle), "large", "huge", fault="500 update")
+    assert [name.partition(":")[0] for name in outcomes][:2] == ["500", "update"] and len(outcomes) == 7
+    assert starts.count("huge") == 2  # its update and its direct creation
+
+
+def test_a_free_job_waits_for_the_tasks_that_a_running_one_adds():
+    schedule, both = Schedule(Phase("", 0.0), threading.Event(), threading.Lock()), threading.Barrier(2, timeout=60)
+    schedule.add_change(lambda worker: [schedule.add_fault((0, 0), lambda worker: both.wait()) for _ in range(2)])
+    with ThreadPoolExecutor(2) as jobs:
+        list(jobs.map(schedule.work, [None, None]))
+    assert (schedule.phase.done, schedule.phase.total) == (3, 3)
+
+
 def on_each_spec(handle):
     """`handle` receives the previous spec, and may return a generator of pauses."""
 
@@ -445,7 +469,9 @@ def test_updates_without_effect_are_one_behaviour_to_confirm_but_a_crash_or_an_i
             api.send("patch", code=422)
 
     report = report_of_variants(explore, on_each_spec(handle), "large", "huge", "fatal", "immutable").as_json()
-    assert [group["faults"] for group in report["to_confirm"]] == [["update:2@large", "update:2@huge", "update:2@fatal"]]
+    assert [group["faults"] for group in report["to_confirm"]] == [
+        ["update:2@large", "update:2@huge", "update:2@fatal"]
+    ]
     assert [group["faults"] for group in report["bugs"]] == [["update:2@immutable"], ["update:3@fatal"]]
 
 
