@@ -149,7 +149,9 @@ class Report:
 
     def _explain_lack_of_faults(self) -> list[str]:
         if self.outcomes:
-            return []
+            struck = {each.verdict for each in self.outcomes if each.struck_during_work}
+            is_open = bool(struck) and struck.isdisjoint(["passed", "accepted"])
+            return [f"each fault that struck is {' or '.join(sorted(struck))}"] * is_open
         if self.planned:
             return ["the time ran out before the first fault; raise --budget"]
         return ["no fault applies to this operator and scenario; check --faults, --replay and --shards"]

@@ -37,7 +37,8 @@ def render_junit(report: Report) -> str:
 
     for outcome in report.outcomes:
         if outcome.verdict == "finding":
-            add_case(outcome.fault or "no fault", "failure", outcome.description, outcome.details())
+            acceptance = outcome.cause and f"\n  Line for --accepted:\n    {outcome.cause}"
+            add_case(outcome.fault or "no fault", "failure", outcome.description, outcome.details() + acceptance)
         else:
             add_case(outcome.fault, "" if outcome.verdict == "passed" else "skipped", outcome.verdict)
     if report.planned > len(report.outcomes):

@@ -29,7 +29,7 @@ from kubus.explore.scenario import ExplorationError, Scenario, build_scenario
 from kubus.testing.cluster import Cluster
 from tests import installed
 from tests.e2e.password_operator import BUGGY, FIXED
-from tests.pages import examples, words_of
+from tests.pages import ROOT, examples, words_of
 from tests.polling import eventually
 
 CONFIG_MAPS = "/api/v1/namespaces/default/configmaps"
@@ -59,6 +59,9 @@ def test_the_command_finds_a_crash_between_two_writes(tmp_path):
     done = kubus(tmp_path, *words)
     assert done.returncode == 1, done.stdout + done.stderr
     assert "secrets default/password-*: 2 objects, expected 1" in done.stdout
+    guide = (ROOT / "docs/guides/fault-exploration.md").read_text().splitlines()
+    headline, acceptance = (line for line in guide if line.startswith(("Bug 1: ", "  To accept it")))
+    assert headline in done.stdout and acceptance in done.stdout, done.stdout
     replay = shlex.split(done.stdout.partition("Replay:\n")[2].splitlines()[0])
     assert replay[replay.index("--replay") + 1] == "kill:1:create:secrets:default/password-*:1"
     for name in ("junit.xml", "report.html"):

@@ -57,7 +57,9 @@ def test_retries_that_the_status_announces_are_slow_and_not_wrong(explore, delay
 
     report = explore(script)
     assert [outcome.verdict for outcome in report.outcomes] == [verdict]
-    assert report.verdict.passed == (verdict == "passed")
+    assert report.verdict.reasons == {"passed": (), "finding": ("1 bug",)}.get(
+        verdict, ("each fault that struck is slow",)
+    )
 
 
 def test_denied_requests_are_reported_if_a_check_fails_without_any_fault(explore):
