@@ -154,6 +154,8 @@ class Exploration:
 
     def run(self) -> Report:
         """Raises ExplorationError, BusError or ResetTimeoutError."""
+        if self._variants:
+            self._on_progress(f"Fields to change: {', '.join(variant.field for variant in self._variants)}.")
         try:
             while True:
                 quiet_s = self._quiet_s
@@ -262,8 +264,7 @@ class Exploration:
         report.conduct = conduct_report(last.requests, objects, user=user, faulted=faulted)
 
     def _schedule_changes(self, schedule: Schedule) -> None:
-        fields = [variant.field for variant in self._variants]
-        selection = _FieldSelection(fields)
+        selection = _FieldSelection([variant.field for variant in self._variants])
 
         def plan(name: str, worker: Worker) -> None:
             # Faults must not be compared with unfinished steps.
@@ -283,8 +284,6 @@ class Exploration:
         for variant in self._variants:
             self.report.planned += len(self._comparisons(variant))
             schedule.add_change(partial(change, variant))
-        if fields:
-            self._on_progress(f"Fields to change: {', '.join(fields)}.")
 
     def _schedule_faults(self, schedule: Schedule, changed_field: str) -> int:
         """Return the number of faults. The scenarios take turns."""
