@@ -60,10 +60,16 @@ class StepTrace:
     changes: list[tuple[Identity, int]] = field(default_factory=list)  # of all objects, with their revisions
     watched: frozenset[str] = frozenset()
     snapshot: Snapshot = field(default_factory=dict)
+    output: str = ""  # only in a run without faults
 
     @property
     def writes(self) -> list[RecordedRequest]:
         return [each for each in self.requests if each.changed and each.group_resource not in BACKGROUND_RESOURCES]
+
+    @property
+    def actions(self) -> list[RecordedRequest]:
+        """The requests that count as work: the writes, and the commands in Pods."""
+        return self.writes + [each for each in self.requests if each.subresource == "exec" and each.code < 300]
 
 
 @dataclass(frozen=True)
@@ -209,10 +215,7 @@ def plan_faults(
     """
     faults = [fault for fault in _write_faults(runs, normalizer) if not _is_late_heartbeat(fault.write(), heartbeats)]
     faults += [*_view_faults(runs[0]), *_read_faults(runs, normalizer), *_dependent_faults(runs[0], normalizer)]
-    return interleave([[fault for fault in faults if fault.type == name] for name in FAULT_TYPES if name in types])
-
-
-def interleave(groups: Sequence[Sequence[Fault]]) -> list[Fault]:
+    groups = [[fault for fault in faults if fault.type == name] for name in FAULT_TYPES if name in types]
     return [fault for turn in itertools.zip_longest(*groups) for fault in turn if fault is not None]
 
 

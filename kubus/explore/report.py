@@ -7,15 +7,19 @@ from dataclasses import dataclass, field
 from fnmatch import fnmatchcase
 from typing import Any, Literal
 
+import msgspec
+
 from kubus.actors.apiserver.fault_injection.messages import BACKGROUND_RESOURCES, RecordedRequest
+from kubus.explore import causes
 from kubus.explore.conduct import ROUTINE_ERRORS, ConductReport
 from kubus.explore.run import RunResult
 from kubus.explore.states import Difference, Identity
+from kubus.verdict import Evidence, Verdict, counted, decide
 
-MAX_DIFFERENCES = 10
+MAX_DIFFERENCES = MAX_RELATED_FAULTS = 10  # in the text; the JSON has all of them
 WRITES_BEFORE_FAULT, MAX_WRITES = 8, 25
 
-Verdict = Literal["passed", "finding", "accepted", "not triggered", "not reproduced"]
+FaultVerdict = Literal["passed", "finding", "accepted", "not triggered", "not reproduced", "slow"]
 Timeline = tuple[tuple[tuple[float, str], ...], ...]  # for each step, the time and description of each write
 
 
@@ -25,22 +29,27 @@ class Outcome:
 
     fault: str
     description: str
-    verdict: Verdict
+    verdict: FaultVerdict
     after: str = ""  # the step after which the state differed
     differences: tuple[Difference, ...] = ()
     writes: tuple[str, ...] = ()
     log: str = ""
     replay: str = ""
-    same_as: str = ""  # an earlier finding with the same differences, from a fault in the same write or watch
+    cause: str = ""
+    same_as: str = ""  # the first finding with the same cause
     timeline: Timeline = ()
     fault_free_timeline: Timeline = ()
-    reason: str = ""  # why a generated change could not be compared
+    reason: str = ""  # why the state could not be compared
+    struck_during_work: bool = False  # whether the fault took effect in a step in which the operator has work to do
 
     def __str__(self) -> str:
         if self.verdict != "finding":
             return f"{self.verdict}: {self.fault}" + (self.reason and f" ({self.reason})")
         if self.same_as:
-            return f"FINDING: {self.fault} has the same effect as {self.same_as}"
+            return f"FINDING: {self.fault} probably has the same cause as {self.same_as}"
+        return self.details()
+
+    def details(self) -> str:
         differences = [str(each) for each in self.differences[:MAX_DIFFERENCES]]
         if len(self.differences) > MAX_DIFFERENCES:
             differences.append(f"and {len(self.differences) - MAX_DIFFERENCES} more")
@@ -54,30 +63,117 @@ class Outcome:
         return "\n".join([f"FINDING: {self.description}", *blocks])
 
 
+@dataclass(frozen=True)
+class FindingGroup:
+    """The findings that probably have one cause. The first has the shortest run."""
+
+    findings: tuple[Outcome, ...]
+
+    @property
+    def question(self) -> str:
+        """What the author has to confirm if the behaviour may be intended, and otherwise ""."""
+        return causes.question_about(self.findings[0].cause)
+
+    @property
+    def accepting_lines(self) -> list[str]:
+        return sorted({finding.cause for finding in self.findings if finding.cause})
+
+    @property
+    def headline(self) -> str:
+        first = self.findings[0]
+        joint = ", and then" if first.fault and not first.fault.startswith("update:") else ":"
+        return f"{first.description}{joint} {causes.describe_loss(first.differences)}"
+
+    def instructions(self) -> list[str]:
+        first, *others = self.findings
+        lines = [self.question, first.replay and f"Replay: {first.replay}"]
+        lines += [
+            f"Also {other.fault}: {causes.describe_loss(other.differences)}" for other in others[:MAX_RELATED_FAULTS]
+        ]
+        if len(others) > MAX_RELATED_FAULTS:
+            lines.append(f"Also {counted(len(others) - MAX_RELATED_FAULTS, 'further fault')}")
+        lines += [f"To accept it, add to the file of --accepted: {line}" for line in self.accepting_lines]
+        return [line for line in lines if line]
+
+    def as_json(self) -> dict[str, Any]:
+        faults, replay = [finding.fault for finding in self.findings], self.findings[0].replay
+        return {"summary": self.headline, "replay": replay, "faults": faults, "accept": self.accepting_lines}
+
+
 @dataclass
 class Report:
     outcomes: list[Outcome] = field(default_factory=list)
     planned: int = 0
     conduct: ConductReport | None = None
     unstable_counts: list[str] = field(default_factory=list)  # objects whose number differs between fault-free runs
-    stuck_requests: list[str] = field(default_factory=list)  # writes that keep failing without any fault
+    stuck_requests: list[str] = field(default_factory=list)  # that are denied or keep failing without any fault
+    work: tuple[str, ...] = ()  # of the operator in a fault-free run
+    doubts: list[str] = field(default_factory=list)  # the causes of an inconclusive result
+    log: str = ""  # the operator's last output in a fault-free run
 
     @property
     def findings(self) -> list[Outcome]:
         return [each for each in self.outcomes if each.verdict == "finding"]
 
+    @property
+    def bugs(self) -> list[FindingGroup]:
+        return [group for group in self._group_findings() if not group.question]
+
+    @property
+    def to_confirm(self) -> list[FindingGroup]:
+        return [group for group in self._group_findings() if group.question]
+
+    def titled_groups(self) -> dict[str, FindingGroup]:
+        sections = {"Bug": self.bugs, "Behaviour to confirm": self.to_confirm}
+        return {f"{name} {number}": group for name in sections for number, group in enumerate(sections[name], 1)}
+
+    def _group_findings(self) -> list[FindingGroup]:
+        """If a kill in the same place does no harm, a lost response belongs to the other errors."""
+        certain = {finding.cause for finding in self.findings if not finding.fault.startswith("lost-response")}
+        groups: dict[str, list[Outcome]] = {}
+        for finding in sorted(self.findings, key=lambda each: (len(each.timeline), sum(map(len, each.timeline)))):
+            candidates = (cause for cause in (finding.cause, causes.as_write_error(finding.cause)) if cause in certain)
+            groups.setdefault(next(candidates, finding.cause), []).append(finding)
+        return [FindingGroup(tuple(findings)) for findings in groups.values()]
+
+    @property
+    def verdict(self) -> Verdict:
+        decided = [each for each in self.outcomes if each.verdict in ("passed", "accepted", "finding")]
+        struck = tuple(each.fault for each in decided if each.struck_during_work)
+        evidence = Evidence("the operator", self.work, struck)
+        if self.findings:
+            bugs, patterns = len(self.bugs), len(self.to_confirm)
+            failures = [bugs and counted(bugs, "bug"), patterns and f"{counted(patterns, 'behaviour')} to confirm"]
+            return decide(evidence, failures=[failure for failure in failures if failure])
+        return decide(evidence, doubts=self.doubts or self._explain_lack_of_faults(), output=self.log)
+
+    def _explain_lack_of_faults(self) -> list[str]:
+        if self.outcomes:
+            struck = {each.verdict for each in self.outcomes if each.struck_during_work}
+            is_open = bool(struck) and struck.isdisjoint(["passed", "accepted"])
+            return [f"each fault that struck is {' or '.join(sorted(struck))}"] * is_open
+        if self.planned:
+            return ["the time ran out before the first fault; raise --budget"]
+        return ["no fault applies to this operator and scenario; check --faults, --replay and --shards"]
+
     def summary(self) -> str:
         counts = Counter(each.verdict for each in self.outcomes if each.verdict != "finding")
-        parts = [f"{len(self.findings)} finding{'s' * (len(self.findings) != 1)}"]
+        parts = [counted(len(self.findings), "finding")]
         parts += [f"{count} {verdict}" for verdict, count in counts.most_common()]
         if self.planned > len(self.outcomes):
             parts.append(f"{self.planned - len(self.outcomes)} not tried")
-        result = f"{self.planned} fault{'s' * (self.planned != 1)}: {', '.join(parts)}"
+        result = f"{counted(self.planned, 'fault')}: {', '.join(parts)}"
         if self.unstable_counts:
             result += f" (warning: the number of {', '.join(self.unstable_counts)} varies even without a fault)"
-        if self.stuck_requests:
-            result += f" (the operator is stuck even without a fault: {'; '.join(self.stuck_requests)})"
         return result
+
+    def conclusion(self) -> str:
+        """Return each bug and each behaviour to confirm, the summary, and the verdict."""
+        entries = [
+            "\n  ".join([f"{title}: {group.headline}.", *group.instructions()]) + "\n"
+            for title, group in self.titled_groups().items()
+        ]
+        return "\n".join([*entries, self.summary(), str(self.verdict)])
 
     def as_json(self) -> dict[str, Any]:
         outcomes = [
@@ -86,13 +182,17 @@ class Report:
         ]
         return {
             "planned": self.planned,
+            "verdict": msgspec.to_builtins(self.verdict),
+            "bugs": [group.as_json() for group in self.bugs],
+            "to_confirm": [group.as_json() for group in self.to_confirm],
             "outcomes": outcomes,
             "unstable_counts": self.unstable_counts,
             "stuck_requests": self.stuck_requests,
         }
 
     def __str__(self) -> str:
-        return "\n".join([*(str(each) for each in self.outcomes if each.verdict != "passed"), self.summary()])
+        unusual = [each for each in self.outcomes if each.verdict != "passed"]
+        return "\n".join([*map(str, unusual), self.conclusion()])
 
 
 def describe_writes(result: RunResult, fault_step: int) -> tuple[str, ...]:

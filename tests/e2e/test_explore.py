@@ -29,7 +29,7 @@ from kubus.explore.scenario import ExplorationError, Scenario, build_scenario
 from kubus.testing.cluster import Cluster
 from tests import installed
 from tests.e2e.password_operator import BUGGY, FIXED
-from tests.pages import examples, words_of
+from tests.pages import ROOT, examples, words_of
 from tests.polling import eventually
 
 CONFIG_MAPS = "/api/v1/namespaces/default/configmaps"
@@ -59,6 +59,9 @@ def test_the_command_finds_a_crash_between_two_writes(tmp_path):
     done = kubus(tmp_path, *words)
     assert done.returncode == 1, done.stdout + done.stderr
     assert "secrets default/password-*: 2 objects, expected 1" in done.stdout
+    guide = (ROOT / "docs/guides/fault-exploration.md").read_text().splitlines()
+    headline, acceptance = (line for line in guide if line.startswith(("Bug 1: ", "  To accept it")))
+    assert headline in done.stdout and acceptance in done.stdout, done.stdout
     replay = shlex.split(done.stdout.partition("Replay:\n")[2].splitlines()[0])
     assert replay[replay.index("--replay") + 1] == "kill:1:create:secrets:default/password-*:1"
     for name in ("junit.xml", "report.html"):
@@ -117,6 +120,12 @@ def test_steps_find_the_version_and_scope_of_a_custom_resource(cluster, tmp_path
 def test_an_operator_that_cannot_start_is_reported_with_its_output(cluster):
     with pytest.raises(ExplorationError, match=r"(?s)keeps exiting.*no such flag"):
         cluster.explore(["sh", "-c", "echo no such flag; exit 1"])
+
+
+def test_an_idle_operator_fails_a_test(cluster):
+    idle = [sys.executable, "-c", FIXED]  # no ConfigMap has its label
+    with pytest.raises(AssertionError, match="inconclusive: the operator changed nothing"):
+        cluster.explore(idle, quiet_s=0.1)
 
 
 class RecordedClient:

@@ -48,6 +48,13 @@ def installed_objects(manifests) -> dict[str, dict]:
     return {obj["kind"]: obj for obj in objects}
 
 
+def test_helms_lines_about_a_pulled_chart_are_skipped():
+    text = (
+        "Pulled: registry.example/shop:1.0\nDigest: sha256:00\n---\n{apiVersion: v1, kind: Secret, metadata: {name: a}}"
+    )
+    assert [obj["kind"] for obj in read_manifests([text])] == ["Secret"]
+
+
 def test_a_rendered_chart_is_ordered_and_gets_its_namespace(manifests):
     installation = plan_installation([*manifests.values()])
     kinds = [obj["kind"] for obj in installation.objects]
@@ -152,6 +159,18 @@ def test_a_field_gets_another_valid_value(name, value, schema, expected):
     assert [change.value for change in changes] == expected
 
 
+def test_fields_inside_list_items_are_changed_before_unset_fields():
+    def spec(image: str) -> dict:
+        containers = [{"name": "worker", "image": image}]
+        return {"spec": {"groups": [{"template": {"spec": {"containers": containers}}}, {"name": "other"}]}}
+
+    sample = spec("app:1")
+    changes = choose_changes(sample, {"properties": {"spec": {"properties": {"note": TEXT}}}})
+    fields = ["spec.groups", "spec.groups[0].template.spec.containers", "spec.note"]
+    assert [change.field for change in changes] == fields
+    assert (changes[1].patch(sample), changes[1].reverse_patch(sample)) == (spec("app:2"), spec("app:1"))
+
+
 def test_runs_repeat_a_crd_only_if_the_setup_may_have_changed_it():
     crd = {"kind": "CustomResourceDefinition", "metadata": {"name": "databases.example.com"}}
     define, upgrade, command = apply_action([crd]), apply_action([crd | {"spec": {}}]), Action("run", str)
@@ -206,8 +225,8 @@ def test_two_sandboxes_have_the_same_port_and_mount_point(tmp_path):
             (volume := tmp_path / name / "volume").mkdir(parents=True)
             (volume / "name").write_text(name)
             sandbox = stack.enter_context(contextlib.closing(Sandbox(tmp_path / name, [9443])))
-            command = [sys.executable, "-c", SERVER, str(port)]
-            sandbox.start(spawn, command, dict(os.environ), {"/kubus-test-volume": str(volume)}, [port])
+            command = [sys.executable, "-c", SERVER, "443"]
+            sandbox.start(spawn, command, dict(os.environ), {"/kubus-test-volume": str(volume)}, {443: port})
             assert stack.enter_context(host.accept()[0]).recv(1) == b"!"
             addresses[name] = ("127.0.0.1", sandbox.host_ports[9443])
         for name, address in addresses.items():
