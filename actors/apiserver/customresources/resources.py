@@ -13,12 +13,12 @@ from kubus.actors.apiserver.customresources.schema.shape import PRESERVE_ALL, Cu
 from kubus.actors.apiserver.customresources.strategy import CustomResourceStrategy
 from kubus.actors.apiserver.customresources.versions import BatchConverter, ConversionSettings, ServedVersion
 from kubus.actors.apiserver.resources.discovery.priorities import version_sort_key
-from kubus.actors.apiserver.resources.resource import STANDARD_VERBS, Resource, Subresource
+from kubus.actors.apiserver.resources.resource import Resource, Subresource
 from kubus.actors.apiserver.resources.resource_builders import SCALE_SUBRESOURCE, status_subresource
 from kubus.actors.apiserver.resources.selectable import FieldReader, format_field_value
 from kubus.actors.apiserver.storage.cache.entry import Entry
 from kubus.actors.apiserver.storage.cache.stored_cache import StorageVersionCache
-from kubus.api.meta import Object, is_terminating
+from kubus.api.meta import Object
 
 _split_object = msgspec.json.Decoder(dict[str, msgspec.Raw]).decode
 _split_objects = msgspec.json.Decoder(list[dict[str, msgspec.Raw]]).decode
@@ -117,7 +117,6 @@ def _build_resource(
         list_kind=accepted.get("listKind") or f"{accepted['kind']}List",
         short_names=tuple(accepted.get("shortNames") or ()),
         categories=tuple(accepted.get("categories") or ()),
-        verbs=_supported_verbs(definition),
         subresources={part.name: part for part in subresources},
         strategy=CustomResourceStrategy(shape, "status" in given, scale),
         columns=printer_columns(version),
@@ -125,13 +124,6 @@ def _build_resource(
         custom=ServedVersion(api_version, shape, conversion, stored, fields, scale),
         warning=_deprecation_warning(definition, version),
     )
-
-
-def _supported_verbs(definition: Object) -> tuple[str, ...]:
-    """Return the supported verbs. A terminating CRD does not allow `create`."""
-    if is_terminating(definition):
-        return tuple(verb for verb in STANDARD_VERBS if verb != "create")
-    return STANDARD_VERBS
 
 
 def _deprecation_warning(definition: Object, version: Object) -> str:

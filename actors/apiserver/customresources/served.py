@@ -6,6 +6,7 @@ resources depend only on the stored CRDs and their conditions, so all API server
 
 import hashlib
 from collections.abc import Callable
+from dataclasses import replace
 from typing import NamedTuple
 
 import orjson
@@ -115,6 +116,8 @@ class ServedResources(Registry):
             if identity:
                 self._add_resources(known)
                 self._identities[name] = identity
+        if identity and is_terminating(definition):
+            self._stop_creation(name)
         self.on_change(name)
         return name
 
@@ -139,6 +142,15 @@ class ServedResources(Registry):
                 assert isinstance(row.custom, ServedVersion)
                 custom_schemas()[row.api_version, row.kind] = row.custom.shape
         self._rows[definition["metadata"]["name"]] = rows
+
+    def _stop_creation(self, name: str) -> None:
+        """Remove the verb `create`. The caches stay, because their watches must report the deletion of the objects."""
+        rows = self._rows[name]
+        for i, row in enumerate(rows):
+            if "create" in row.verbs and self.lookup(row.group, row.version, row.plural) is row:
+                rows[i] = replace(row, verbs=tuple(verb for verb in row.verbs if verb != "create"))
+                self.remove(row)
+                self.add(rows[i])
 
     def _remove_resources(self, name: str) -> None:
         self._identities.pop(name, None)
@@ -168,7 +180,5 @@ def _serving_config_digest(definition: Object, spec: bytes) -> bytes:
     """Return a digest of the CRD fields that determine how its resources are served. When the digest changes, the
     resources are rebuilt and their watches are closed.
     """
-    accepted = definition["status"]["acceptedNames"]
-    deleting = is_terminating(definition)
-    parts = [definition["metadata"]["uid"], accepted, deleting]
+    parts = [definition["metadata"]["uid"], definition["status"]["acceptedNames"]]
     return hashlib.sha256(orjson.dumps(parts) + spec).digest()

@@ -151,6 +151,7 @@ class ServedVersion:
         """
         self._is_closed = True
         if self._cache is not None:
+            self._stored.publish()  # the changes that arrived in one batch with that of the CRD
             self._stored.followers.remove(self._cache)
             self._cache.close()
             self._cache = None
@@ -286,6 +287,7 @@ class ConvertedObjectCache(ServedVersionCache):
         self._is_closed = True
         if self._retry is not None:
             self._retry.cancel()
+        self.flush()
         for watcher in self.watchers():
             watcher.close()
 

@@ -1,7 +1,9 @@
 """Tests for the lifecycle of custom resources through the API."""
 
 import asyncio
+from types import SimpleNamespace
 
+from kubus.actors.apiserver.storage.cache.channel import RATE_LIMITED_WATCHERS
 from tests.actors.apiserver import states
 from tests.actors.apiserver.api_harness import Api, on_every_state, serving, with_api
 from tests.actors.apiserver.customresources.definitions import (
@@ -320,6 +322,34 @@ async def test_a_finalizer_keeps_the_definition(api: Api):
         await asyncio.sleep(0.01)
     await api.patch(f"{TABS}/one", {"metadata": {"finalizers": None}})
     await is_gone(api, f"{DEFINITIONS}/crontabs.stable.example.com")
+
+
+@with_api()
+async def test_watches_report_the_deleted_objects_of_a_deleted_definition(api: Api):
+    await established(api, definition())
+    for name in "ab":
+        await api.must("POST", TABS, cron_tab(name))
+    watches = [await api.watch(f"{TABS}?watch=1") for _ in range(RATE_LIMITED_WATCHERS)]
+    await api.must("DELETE", f"{DEFINITIONS}/crontabs.stable.example.com")
+    for watch in watches:
+        assert sorted(await watch.names(4)) == [("ADDED", "a"), ("ADDED", "b"), ("DELETED", "a"), ("DELETED", "b")]
+        assert await watch.ended()
+
+
+@with_api()
+async def test_deletion_in_one_batch_with_that_of_the_definition_is_reported(api: Api):
+    """An API server that lags behind another one receives both together."""
+    await established(api, definition())
+    await api.must("POST", TABS, cron_tab())
+    watch, revision = await api.watch(f"{TABS}?watch=1"), api.cache.revision
+    keys = (
+        b"/registry/stable.example.com/crontabs/default/one",
+        b"/registry/apiextensions.k8s.io/customresourcedefinitions/crontabs.stable.example.com",
+    )
+    deletions = [SimpleNamespace(deleted=True, kv=SimpleNamespace(key=key, mod_revision=revision + 1)) for key in keys]
+    api.cache.apply(deletions, revision + 1)
+    assert await watch.names(2) == [("ADDED", "one"), ("DELETED", "one")]
+    assert await watch.ended()
 
 
 @on_every_state
