@@ -8,11 +8,12 @@ from pathlib import Path
 from cryptography import x509
 from cryptography.exceptions import UnsupportedAlgorithm
 from cryptography.hazmat.primitives import serialization
-from cryptography.hazmat.primitives.asymmetric import ec
+from cryptography.hazmat.primitives.asymmetric.types import PublicKeyTypes
 
 from kubus.actors.apiserver.aggregator.remote import FrontProxy
 from kubus.actors.apiserver.authentication.tokens import StaticTokenAuthenticator
 from kubus.api.config import ClusterConfig
+from kubus.api.token_keys import algorithm_of
 from kubus.envtest.flags import StartError, Values
 from kubus.runtime.system import deletion
 from kubus.runtime.user_files.files import UserFileError, read_bytes
@@ -114,19 +115,18 @@ def _public_keys(flag: str, path: str) -> list[bytes]:
     """Return the public keys of the certificates and keys in a PEM file."""
     try:
         keys = [_load_public_key(block[1], block[0]) for block in _PEM_BLOCK.finditer(_read(flag, path))]
+        for key in keys:
+            algorithm_of(key)
     except (ValueError, TypeError, UnsupportedAlgorithm) as error:
         raise StartError(f"--{flag}: {path} is invalid: {error}") from error
     if not keys:
         raise StartError(f"--{flag}: {path} contains no PEM certificate or key")
-    found = []
-    for key in keys:
-        if not (isinstance(key, ec.EllipticCurvePublicKey) and isinstance(key.curve, ec.SECP256R1)):
-            raise StartError(f"--{flag}: {path} must contain an EC P-256 key, as current releases of envtest create")
-        found.append(key.public_bytes(serialization.Encoding.PEM, serialization.PublicFormat.SubjectPublicKeyInfo))
-    return found
+    return [
+        key.public_bytes(serialization.Encoding.PEM, serialization.PublicFormat.SubjectPublicKeyInfo) for key in keys
+    ]
 
 
-def _load_public_key(label: bytes, block: bytes) -> object:
+def _load_public_key(label: bytes, block: bytes) -> PublicKeyTypes:
     if label == b"CERTIFICATE":
         return x509.load_pem_x509_certificate(block).public_key()
     if label.endswith(b"PRIVATE KEY"):

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import msgspec
 import pytest
-from cryptography.hazmat.primitives.asymmetric import ec
+from cryptography.hazmat.primitives.asymmetric import ec, rsa
 
 from kubus.api.config import ClusterConfig
 from kubus.envtest import assets as asset_files
@@ -172,10 +172,11 @@ def test_an_unsupported_etcd_url_is_refused(url: str):
         ("client-cert-auth-ca.crt", b"text", "--client-ca-file: .* no valid PEM certificate"),
         ("sa-signer.crt", b"text", "--service-account-key-file: .* no PEM certificate or key"),
         ("sa-signer.key", b"text", "no PEM private key"),
-        ("sa-signer.key", key_pem(ec.generate_private_key(ec.SECP384R1())), "must contain an EC P-256 key"),
+        ("sa-signer.key", key_pem(ec.generate_private_key(ec.SECP256K1())), "must be RSA keys, or EC keys on P-256"),
+        ("sa-signer.key", key_pem(rsa.generate_private_key(65537, 2048)), "does not contain the public key"),
         ("sa-signer.key", key_pem(ec.generate_private_key(ec.SECP256R1())), "does not contain the public key"),
     ],
-    ids=["serving", "client CA", "verification key", "signing key", "curve", "mismatch"],
+    ids=["serving", "client CA", "verification key", "signing key", "curve", "RSA mismatch", "mismatch"],
 )
 def test_an_invalid_key_file_is_refused(name: str, content: bytes, message: str, tmp_path: Path, monkeypatch):
     monkeypatch.setattr(ControlPlane, "has_flag", lambda *arguments: False)

@@ -1,8 +1,8 @@
 """Issues and verifies ServiceAccount tokens, and authenticates tokens from a static token file.
 
-A ServiceAccount token is a JWT (ES256) bound to the account's UID and optionally to a Pod, Secret or Node. The
-signature is verified once. The account and the bound object are looked up in the watch cache on every request, so
-deleting them invalidates the token.
+A ServiceAccount token is a JWT bound to the account's UID and optionally to a Pod, Secret or Node. The signature is
+verified once. The account and the bound object are looked up in the watch cache on every request, so deleting them
+invalidates the token.
 """
 
 import csv
@@ -22,7 +22,7 @@ from kubus.actors.apiserver.resources.prepare import new_uid
 from kubus.actors.apiserver.storage.cache.entry import Entry
 from kubus.actors.apiserver.storage.cache.watch_cache import WatchCache
 from kubus.api.meta import Object, parse_time
-from kubus.api.token_keys import ALGORITHM, TokenKeys
+from kubus.api.token_keys import TokenKeys, algorithm_of
 from kubus.runtime import cluster_time
 from kubus.runtime.clock import Clock
 from kubus.runtime.user_files.files import UserFileError, log_warning, read_text
@@ -151,10 +151,12 @@ class ServiceAccountTokens:
 
     def json_web_key_set(self) -> Object:
         """Return the JSON Web Key Set that other services use to verify these tokens."""
-        keys = [
-            {"use": "sig", "kid": key_id, "alg": ALGORITHM, **jwt.algorithms.ECAlgorithm.to_jwk(key, as_dict=True)}
-            for key_id, key in self.keys.verifying.items()
-        ]
+        keys = []
+        for key_id, key in self.keys.verifying.items():
+            algorithm = algorithm_of(key)
+            parameters = jwt.get_algorithm_by_name(algorithm).to_jwk(key, as_dict=True)
+            parameters.pop("key_ops", None)  # RFC 7517 advises against it beside `use`
+            keys.append({"use": "sig", "kid": key_id, "alg": algorithm, **parameters})
         return {"keys": keys}
 
     def _verify_signature(self, token: str) -> VerifiedToken | None:

@@ -154,13 +154,13 @@ async def _serve_openapi_v3(server: Server, call: ApiCall, name: str) -> ApiResp
 
 
 def _openid_configuration(server: Server) -> dict:
-    issuer = server.tokens.issuer
+    issuer, keys = server.tokens.issuer, server.tokens.json_web_key_set()["keys"]
     return {
         "issuer": issuer,
         "jwks_uri": f"{issuer.rstrip('/')}/openid/v1/jwks",
         "response_types_supported": ["id_token"],
         "subject_types_supported": ["public"],
-        "id_token_signing_alg_values_supported": ["ES256"],
+        "id_token_signing_alg_values_supported": sorted({key["alg"] for key in keys}),
     }
 
 

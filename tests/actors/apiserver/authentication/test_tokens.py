@@ -6,7 +6,7 @@ import base64
 import jwt
 import pytest
 import structlog
-from cryptography.hazmat.primitives.asymmetric import ec
+from cryptography.hazmat.primitives.asymmetric import ec, rsa
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 
 from kubus.actors.apiserver.authentication.jwt_issuers import InvalidClaimsError, issuer_from_oidc
@@ -51,6 +51,27 @@ async def test_token_is_valid_only_for_its_audiences(api):
     ours = (await token_for(api))["status"]["token"]
     assert (await reviewed(api, ours))["audiences"] == ["https://kubernetes.default.svc.cluster.local"]
     assert api.server.bearer.authenticate(ours).user == "system:serviceaccount:default:default"
+
+
+@with_api()
+async def test_token_algorithm_follows_the_signing_key(api):
+    await with_account(api)
+    await api.server.barrier.wait_until_fresh()
+    keys = {
+        "ES384": ec.generate_private_key(ec.SECP384R1()),
+        "ES512": ec.generate_private_key(ec.SECP521R1()),
+        "RS256": rsa.generate_private_key(65537, 2048),
+    }
+    for algorithm, key in keys.items():
+        private = key.private_bytes(Encoding.PEM, PrivateFormat.TraditionalOpenSSL, NoEncryption())
+        api.server.tokens.reload_keys(private, b"".join(map(public_key_pem, keys.values())))
+        token = (await token_for(api))["status"]["token"]
+        assert (await reviewed(api, token))["authenticated"]
+        published = jwt.PyJWKSet.from_dict(await api.must("GET", "/openid/v1/jwks"))
+        verifying = published[jwt.get_unverified_header(token)["kid"]]
+        assert jwt.PyJWS().decode(token, verifying, algorithms=[algorithm])
+    configuration = await api.must("GET", "/.well-known/openid-configuration")
+    assert configuration["id_token_signing_alg_values_supported"] == list(keys)
 
 
 @with_api()
