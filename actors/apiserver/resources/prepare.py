@@ -83,7 +83,6 @@ _RESET_FIELDS = {
     ("certificatesigningrequests.certificates.k8s.io", "status"): from_dotted_paths("spec", "status.conditions"),
     ("certificatesigningrequests.certificates.k8s.io", "approval"): from_dotted_paths("spec", "status.certificate"),
     ("apiservices.apiregistration.k8s.io", "status"): _METADATA_AND_SPEC,
-    ("customresourcedefinitions.apiextensions.k8s.io", "status"): _METADATA_AND_SPEC,
     ("flowschemas.flowcontrol.apiserver.k8s.io", "status"): _METADATA_AND_SPEC,
     ("prioritylevelconfigurations.flowcontrol.apiserver.k8s.io", "status"): _METADATA_AND_SPEC,
     ("servicecidrs.networking.k8s.io", "status"): EMPTY_SET,
@@ -98,6 +97,9 @@ def reset_fields(resource: Resource, subresource: str) -> Fields:
     """Return the fields that a write to a resource or subresource ignores, and that its field manager never owns."""
     if (found := _RESET_FIELDS.get((resource.group_resource, subresource))) is not None:
         return found
+    if subresource == "status" and (resource.custom or resource.kind == "CustomResourceDefinition"):
+        is_discarded = resource.custom is not None  # earlier versions declare the opposite of what they do
+        return _METADATA_AND_SPEC if is_discarded == features.enabled("StatusOwnsWrittenMetadata") else _SPEC
     if subresource == "status":
         return _SPEC
     if resource.kind == "ServiceCIDR" and not resource.custom and not features.enabled("ServiceCIDRStatusFieldWiping"):
