@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 
 from kubus.actors.controller_manager.objects.conditions import set_or_remove_fields
 from kubus.actors.controller_manager.workloads.statefulset.identity import revision_of
+from kubus.api import features
 from kubus.api.meta import deep_copy, is_terminating
 from kubus.api.objects.pods import is_available, is_ready, phase
 from kubus.api.objects.rollout import replicas_of
@@ -51,7 +52,8 @@ def observed_status(
         "updatedReplicas": lasting.count(update),
     }
     is_done = counts["updatedReplicas"] == counts["readyReplicas"] == len(pods) == replicas_of(stateful_set)
-    if is_done and stateful_set["spec"].get("updateStrategy", {}).get("type") != ON_DELETE:
+    is_on_delete = stateful_set["spec"].get("updateStrategy", {}).get("type") == ON_DELETE
+    if is_done and (not is_on_delete or features.enabled("OnDeleteCompletesUpdate")):
         current, counts["currentReplicas"] = update, counts["updatedReplicas"]
     status: StatefulSetStatus = deep_copy(stateful_set.get("status") or {})
     set_or_remove_fields(status, counts)

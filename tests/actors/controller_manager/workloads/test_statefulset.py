@@ -149,6 +149,18 @@ def test_on_delete_updates_only_deleted_pods():
     assert world.images == ["db:1", "db:2", "db:1"]
 
 
+@pytest.mark.parametrize(("version", "completes"), [("1.36", False), ("1.37", True)])
+def test_on_delete_update_completes_when_all_pods_are_replaced(version, completes):
+    with features.using(features.FeatureSet(version)):
+        world = World(2, stateful_set(1, updateStrategy={"type": "OnDelete"}))
+        world.run()
+        world.change(template=template("db:2"))
+        assert world.set["status"]["currentRevision"] != world.set["status"]["updateRevision"]
+        world.world.remove("pods", world.pods[0])
+        world.run()
+    assert (world.set["status"]["currentRevision"] == world.set["status"]["updateRevision"]) == completes
+
+
 def test_rollback_reuses_existing_revision():
     world = World(3, stateful_set(2, revisionHistoryLimit=1))
     world.run()
