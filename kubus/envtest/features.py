@@ -10,7 +10,7 @@ DEFAULT_PLUGINS = frozenset({
     "MutatingAdmissionWebhook", "NamespaceLifecycle", "PersistentVolumeClaimResize", "PodSecurity", "Priority",
     "ResourceQuota", "RuntimeClass", "ServiceAccount", "StorageObjectInUseProtection", "TaintNodesByCondition",
     "ValidatingAdmissionPolicy", "ValidatingAdmissionWebhook", "ClusterTrustBundleAttest",
-    "NodeDeclaredFeatureValidator",
+    "NodeDeclaredFeatureValidator", "PodResizeValidator",
 })  # fmt: skip
 ALWAYS_ENABLED_PLUGINS = frozenset(
     {"AlwaysAdmit", "CertificateApproval", "CertificateSigning", "CertificateSubjectRestriction", "PodTopologyLabels"}

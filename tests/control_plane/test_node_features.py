@@ -4,7 +4,8 @@ import pytest
 
 from kubus.api.objects.declared_features import RESIZE_INIT_CONTAINERS, RESTART_ALL_CONTAINERS
 from tests.conformance.access import Refused
-from tests.conformance.pods import Space, container, pod, status_of
+from tests.conformance.pods import Space, condition_of, container, pod, status_of
+from tests.in_process import spaces_of
 
 STRATEGIC = "application/strategic-merge-patch+json"
 
@@ -45,3 +46,22 @@ def test_init_container_is_resized_only_on_a_node_that_supports_it(newest):
     space.patch("pods", "w1", resize, "resize", STRATEGIC)
     space.settle()
     assert status_of(space.get("pods", "w1"), "init")["resources"] == {"requests": {"cpu": "200m"}}
+
+
+def test_infeasible_resize_reserves_no_resources(start_cluster):
+    """Later versions deny such a resize at admission."""
+    space, _ = spaces_of(start_cluster(nodes=1, kubernetes_version="1.35"))
+    small = container(None, resources={"requests": {"cpu": "200m"}})
+    space.start(pod(small, name="greedy"))
+    space.settle()
+    resize = {"spec": {"containers": [{"name": "c", "resources": {"requests": {"cpu": "9999"}}}]}}
+    space.patch("pods", "greedy", resize, "resize", STRATEGIC)
+    space.settle()
+    assert "Infeasible" in [condition.get("reason") for condition in space.get("pods", "greedy")["status"]["conditions"]]
+    space.start(pod(small, name="scheduled"))
+    space.start(pod(small, name="bound", nodeName="w1"))
+    space.settle()
+    assert [found["status"]["phase"] for found in space.list("pods")] == ["Running"] * 3
+    space.patch("pods", "greedy", {"spec": {"containers": [small]}}, "resize", STRATEGIC)
+    space.settle()
+    assert not condition_of(space.get("pods", "greedy"), "PodResizePending")

@@ -101,6 +101,7 @@ PLUGINS: dict[Phase, list[Step]] = {
         Step("LimitRanger", _WRITE, ["pods", "pods/resize", _PVCS], limit_ranger.check_limit_ranges),
         Step("PersistentVolumeClaimResize", [UPDATE], [_PVCS], persistent_volumes.check_claim_resize),
         Step("NodeDeclaredFeatureValidator", [UPDATE], ["pods/resize"], pod_runtime.check_node_supports_resize),
+        Step("PodResizeValidator", [UPDATE], ["pods/resize"], pod_runtime.check_resize_is_feasible),
         Step("PodSecurity", _WRITE, ["pods/*"], pod_security.check_pod, traverses_object=True),
         Step("PodSecurity", _WRITE, pod_security.WORKLOAD_RESOURCES, pod_security.check_workload,
              traverses_object=True),

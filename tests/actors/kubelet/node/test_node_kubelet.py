@@ -11,6 +11,7 @@ import pytest
 
 from kubus.actors.kubelet.environment.downward import ConfigError
 from kubus.actors.kubelet.runtime.runtime import ExecResult
+from kubus.api import features
 from kubus.api.config import PriorityGrace
 from kubus.api.meta import get_condition
 from tests.actors.kubelet.node.world import World, scenario
@@ -399,7 +400,8 @@ def test_resize_progress_is_reported_in_events(tmp_path: Path) -> None:
         assert refused.pop("error").startswith("Node didn't have enough capacity: cpu")
         assert refused == too_much
 
-    scenario(tmp_path, play)
+    with features.using(features.FeatureSet("1.35")):  # later versions deny an infeasible resize at admission
+        scenario(tmp_path, play)
 
 
 def _condition(world: World, kind: str) -> str:

@@ -66,15 +66,6 @@ def test_running_container_is_resized_in_place(node: Cluster) -> None:
     eventually(lambda: has(node, "grows", "150m"), "also for a new kubelet", 40)
     assert bounds(node, "grows") == {"memory": 48, "pod": 48, "cpu": 150}
     assert (status(node, "grows")["containerID"], status(node, "grows")["restartCount"]) == (identity, 0)
-    resize(node, "grows", "9000", "48Mi")
-
-    def pending() -> Any:
-        conditions = {item["type"]: item for item in pod(node, "grows")["status"]["conditions"]}
-        return conditions.get("PodResizePending", {}).get("reason")
-
-    eventually(lambda: pending() == "Infeasible", "the resize is reported as infeasible", 20)
-    resize(node, "grows", "150m", "48Mi")
-    eventually(lambda: pending() is None, "and taken back", 20)
     remove(node, "grows")
 
 
@@ -111,23 +102,6 @@ def test_pod_level_limits_are_resized(node: Cluster) -> None:
     assert pod(node, "whole")["status"]["allocatedResources"] == whole["requests"]
     assert (status(node, "whole")["containerID"], status(node, "whole")["restartCount"]) == (identity, 0)
     remove(node, "whole")
-
-
-def test_infeasible_resize_reserves_no_resources(node: Cluster) -> None:
-    run_pod(node, "greedy", container(resources=amounts("200m", "16Mi")))
-    await_ready(node, "greedy")
-    resize(node, "greedy", "9999", "16Mi")
-
-    def is_pending() -> bool:
-        conditions = {item["type"]: item for item in pod(node, "greedy")["status"]["conditions"]}
-        return conditions.get("PodResizePending", {}).get("reason") == "Infeasible"
-
-    eventually(is_pending, "the resize is reported as pending", 20)
-    run_pod(node, "scheduled", container(resources=amounts("200m", "16Mi")))
-    run_pod(node, "bound", container(resources=amounts("200m", "16Mi")), nodeName="w1")
-    for name in ("scheduled", "bound"):
-        await_ready(node, name)
-    remove(node, "greedy", "scheduled", "bound")
 
 
 def test_memory_limit_is_not_lowered_below_usage(node: Cluster) -> None:
