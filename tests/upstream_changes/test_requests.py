@@ -52,3 +52,17 @@ async def test_infeasible_resize_is_forbidden(api):
         reason = body.get("message", "").partition("forbidden: ")[2]
         errors.append((body["details"]["causes"][0]["reason"], reason) if reason else None)
     return errors
+
+
+@changes_in("1.35", before=[0, 1, 1], after=[0, 0, 1])
+async def test_service_level_metric_counts_no_scrapes_or_dry_runs(api):
+    def count() -> float:
+        samples = (sample for family in api.metrics.collect() for sample in family.samples)
+        return sum(sample.value for sample in samples if sample.name == "apiserver_request_sli_duration_seconds_count")
+
+    increases = []
+    for request in (("GET", "/metrics"), ("POST", f"{PODS}?dryRun=All", pod("a")), ("POST", PODS, pod("a"))):
+        before = count()
+        await api.must(*request)
+        increases.append(count() - before)
+    return increases

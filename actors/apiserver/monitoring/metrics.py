@@ -17,6 +17,7 @@ from kubus.actors.apiserver.flowcontrol.limits import InFlightLimiter
 from kubus.actors.apiserver.monitoring.component_metrics import DeprecatedApiCollector
 from kubus.actors.apiserver.request.request_info import RequestInfo
 from kubus.actors.apiserver.storage.cache.watch_cache import REGISTRY_PREFIX, WatchCache
+from kubus.api import features
 
 MAX_SERIES = 5_000  # enough for all verbs of a few hundred resources; further series are merged
 LABELS = ["verb", "dry_run", "group", "version", "resource", "subresource", "scope", "component"]
@@ -32,6 +33,7 @@ _VERBS = {
     "delete": "DELETE", "deletecollection": "DELETECOLLECTION", "head": "GET", "post": "POST", "put": "PUT",
 }  # fmt: skip
 _CONNECT_SUBRESOURCES = frozenset({"exec", "attach", "portforward", "proxy", "log"})
+_UNCOUNTED_PATHS = ("/metrics",)  # as in Kubernetes; a slow scrape would count against the objective for reads
 
 SeriesKey = tuple[str, ...]
 
@@ -60,6 +62,8 @@ class RequestMetrics(Collector):
 
     def record_response(self, info: RequestInfo | None, code: int, seconds: float, size_bytes: int | None) -> None:
         """Count a response. For a stream, `size_bytes` is None and neither size nor duration is recorded."""
+        if info is not None and not info.is_resource and info.path.startswith(_UNCOUNTED_PATHS):
+            return
         key = _series_key(info, code)
         series = self._series.get(key)
         if series is None:
@@ -116,7 +120,9 @@ class RequestMetrics(Collector):
         )  # fmt: skip
         skipped = len(DURATION_BOUNDS_S) - len(SERVICE_LEVEL_BOUNDS_S)
         sums: dict[SeriesKey, tuple[list[int], float]] = {}
-        for (verb, _, *others), series in self._series.items():
+        for (verb, dry_run, *others), series in self._series.items():
+            if dry_run and features.enabled("DryRunsOutsideServiceLevels"):
+                continue
             buckets = [sum(series.time_buckets[: skipped + 1]), *series.time_buckets[skipped + 1 :]]
             before, seconds = sums.get((verb, *others), ([0] * len(buckets), 0.0))
             sums[verb, *others] = [a + b for a, b in zip(before, buckets, strict=True)], seconds + series.seconds
