@@ -10,7 +10,7 @@ import orjson
 
 from kubus.actors.apiserver.customresources import conditions, version_checks
 from kubus.actors.apiserver.customresources.schema import structural
-from kubus.actors.apiserver.resources.columns.cells import CREATED_AT_COLUMN, NAME_COLUMN
+from kubus.actors.apiserver.resources.columns.cluster import DEFINITION_COLUMNS
 from kubus.actors.apiserver.resources.kinds.status_strategy import StatusSubresourceStrategy
 from kubus.actors.apiserver.resources.resource import Resource
 from kubus.actors.apiserver.resources.resource_builders import define_resource
@@ -279,5 +279,5 @@ def crd_resource() -> Resource:
         categories=("api-extensions",),
         status=True,
         strategy=CustomResourceDefinitionStrategy(),
-        columns=(NAME_COLUMN, CREATED_AT_COLUMN),
+        columns=DEFINITION_COLUMNS,
     )

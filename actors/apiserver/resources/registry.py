@@ -12,7 +12,7 @@ from kubus.actors.apiserver.resources.columns import cluster as cluster_columns
 from kubus.actors.apiserver.resources.columns import network as network_columns
 from kubus.actors.apiserver.resources.columns import storage_and_policy as storage_columns
 from kubus.actors.apiserver.resources.columns import workloads as workloads_columns
-from kubus.actors.apiserver.resources.columns.cells import AGE_COLUMN, NAME_COLUMN
+from kubus.actors.apiserver.resources.columns.cells import AGE_COLUMN, CREATED_AT_COLUMN, NAME_COLUMN
 from kubus.actors.apiserver.resources.columns.cluster import NODE_METRICS_COLUMNS, POD_METRICS_COLUMNS
 from kubus.actors.apiserver.resources.columns.pods import POD_COLUMNS
 from kubus.actors.apiserver.resources.kinds import cluster, configuration, event
@@ -145,7 +145,7 @@ REGISTRY = Registry((
         selectable=SERVICE_FIELDS, subresources=(Subresource("proxy", "ServiceProxyOptions", "v1", PROXY_VERBS),),
         strategy=service.ServiceStrategy(), columns=network_columns.SERVICE_COLUMNS),
     define_resource("v1", "ServiceAccount", "serviceaccounts", short_names=("sa",),
-        strategy=configuration.ServiceAccountStrategy(), columns=cluster_columns.SERVICE_ACCOUNT_COLUMNS,
+        strategy=configuration.ServiceAccountStrategy(), columns=(NAME_COLUMN, AGE_COLUMN),
         subresources=(Subresource("token", "TokenRequest", "authentication.k8s.io/v1", CREATE_ONLY_VERBS),)),
 
     define_resource("apps/v1", "Deployment", "deployments", short_names=("deploy",), categories=CATEGORY_ALL,
@@ -300,6 +300,16 @@ REGISTRY = Registry((
 ))  # fmt: skip
 
 
+# By kind, the change that introduced the columns above, and the columns before it.
+_EARLIER_COLUMNS = {
+    "CustomResourceDefinition": ("DefinitionColumns", (NAME_COLUMN, CREATED_AT_COLUMN)),
+    "IngressClass": ("DefaultIngressClassMarker", (NAME_COLUMN, *network_columns.INGRESS_CLASS_COLUMNS[1:])),
+    "Node": ("NodeArchitectureCell", cluster_columns.EARLIER_NODE_COLUMNS),
+    "ResourceQuota": ("QuotaAgeLast", (NAME_COLUMN, AGE_COLUMN, *storage_columns.RESOURCE_QUOTA_COLUMNS[1:-1])),
+    "ServiceAccount": ("ServiceAccountsWithoutSecrets", cluster_columns.EARLIER_SERVICE_ACCOUNT_COLUMNS),
+}
+
+
 def build_registry(network: NetworkConfig) -> Registry:
     """Return the built-in resources of a cluster, according to its network and its Kubernetes version."""
     serves = features.current().serves
@@ -316,8 +326,9 @@ def _adapt(resource: Resource, network: NetworkConfig) -> Resource:
         return replace(resource, strategy=ServiceStrategy(IP_FAMILIES))
     if resource.kind == "Endpoints" and not features.enabled("EndpointsDeprecation"):
         return replace(resource, warning="")
-    if resource.kind == "ResourceQuota" and not features.enabled("QuotaAgeLast"):
-        return replace(resource, columns=(NAME_COLUMN, AGE_COLUMN, *resource.columns[1:-1]))
+    change, columns = _EARLIER_COLUMNS.get(resource.kind, ("", ()))
+    if change and not features.enabled(change):
+        resource = replace(resource, columns=columns)
     subresources = {
         name: subresource
         for name, subresource in resource.subresources.items()

@@ -9,6 +9,7 @@ from typing import Any
 from kubus.actors.apiserver.resources.columns.durations import UNKNOWN, Elapsed
 from kubus.actors.apiserver.resources.kinds.scale import format_selector
 from kubus.actors.apiserver.resources.resource import Column
+from kubus.api.objects.default_classes import is_default_class
 
 NONE, UNSET = "<none>", "<unset>"
 WIDE_PRIORITY = 1  # priority of columns that only `-o wide` shows
@@ -37,6 +38,15 @@ NAME_COLUMN = Column(
 )
 AGE_COLUMN = Column("Age", age_cell, description=AGE_DESCRIPTION)
 CREATED_AT_COLUMN = Column("Created At", created_at_cell, type="date", description=AGE_DESCRIPTION)
+
+
+def class_name_column(kind: str) -> Column:
+    """Return the column Name for StorageClasses or IngressClasses, which marks a default class."""
+
+    def cell(obj: dict, now: float) -> str:
+        return obj["metadata"].get("name", "") + (" (default)" if is_default_class(kind, obj) else "")
+
+    return Column("Name", cell, format="name", description=NAME_DESCRIPTION)
 
 
 def read_path(obj: dict, path: str, default: Any = None) -> Any:

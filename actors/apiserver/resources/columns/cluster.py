@@ -13,7 +13,7 @@ from kubus.actors.apiserver.resources.columns.cells import (
 )
 from kubus.actors.apiserver.resources.columns.durations import UNKNOWN, Elapsed
 from kubus.actors.apiserver.resources.resource import Column
-from kubus.api.meta import condition_of
+from kubus.api.meta import condition_of, has_true_condition
 from kubus.api.quantity import bytes_of, cpu_millis, format_quantity
 
 
@@ -56,6 +56,12 @@ def _node_address_column(kind: str) -> Column:
     return computed_column(kind.replace("IP", "-IP"), find_address, WIDE_PRIORITY)
 
 
+def _kernel_and_architecture(node: dict) -> str:
+    kernel = read_path(node, "status.nodeInfo.kernelVersion") or UNKNOWN
+    architecture = read_path(node, "status.nodeInfo.architecture")
+    return f"{kernel} ({architecture})" if architecture else kernel
+
+
 NODE_COLUMNS: tuple[Column, ...] = (
     NAME_COLUMN,
     computed_column("Status", _node_status),
@@ -65,8 +71,13 @@ NODE_COLUMNS: tuple[Column, ...] = (
     _node_address_column("InternalIP"),
     _node_address_column("ExternalIP"),
     string_column("OS-Image", "status.nodeInfo.osImage", UNKNOWN, WIDE_PRIORITY),
-    string_column("Kernel-Version", "status.nodeInfo.kernelVersion", UNKNOWN, WIDE_PRIORITY),
+    computed_column("Kernel-Version", _kernel_and_architecture, WIDE_PRIORITY),
     string_column("Container-Runtime", "status.nodeInfo.containerRuntimeVersion", UNKNOWN, WIDE_PRIORITY),
+)
+EARLIER_NODE_COLUMNS = (
+    *NODE_COLUMNS[:-2],
+    string_column("Kernel-Version", "status.nodeInfo.kernelVersion", UNKNOWN, WIDE_PRIORITY),
+    NODE_COLUMNS[-1],
 )
 
 
@@ -97,7 +108,7 @@ SECRET_COLUMNS: tuple[Column, ...] = (
     computed_column("Data", _count_data_keys),
     AGE_COLUMN,
 )
-SERVICE_ACCOUNT_COLUMNS: tuple[Column, ...] = (
+EARLIER_SERVICE_ACCOUNT_COLUMNS: tuple[Column, ...] = (
     NAME_COLUMN,
     computed_column("Secrets", lambda obj: len(obj.get("secrets") or ())),
     AGE_COLUMN,
@@ -175,4 +186,21 @@ PRIORITY_CLASS_COLUMNS: tuple[Column, ...] = (
     computed_column("Global-Default", lambda obj: bool(obj.get("globalDefault")), type="boolean"),
     AGE_COLUMN,
     string_column("PreemptionPolicy", "preemptionPolicy", ""),
+)
+
+
+def _served_versions(definition: dict) -> str:
+    served = (version for version in definition["spec"]["versions"] if version.get("served"))
+    return ",".join(sorted(version["name"] + ("(storage)" if version.get("storage") else "") for version in served))
+
+
+DEFINITION_COLUMNS: tuple[Column, ...] = (
+    NAME_COLUMN,
+    string_column("Scope", "spec.scope"),
+    computed_column("Versions", _served_versions),
+    CREATED_AT_COLUMN,
+    string_column("Group", "spec.group", priority=WIDE_PRIORITY),
+    string_column("Kind", "spec.names.kind", priority=WIDE_PRIORITY),
+    computed_column("ShortNames", lambda obj: ",".join(read_path(obj, "spec.names.shortNames", ())), WIDE_PRIORITY),
+    computed_column("Established", lambda obj: has_true_condition(obj, "Established"), WIDE_PRIORITY, "boolean"),
 )

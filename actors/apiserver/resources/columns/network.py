@@ -6,6 +6,7 @@ from kubus.actors.apiserver.resources.columns.cells import (
     NONE,
     UNSET,
     WIDE_PRIORITY,
+    class_name_column,
     computed_column,
     format_labels,
     join_with_commas,
@@ -105,7 +106,7 @@ INGRESS_COLUMNS: tuple[Column, ...] = (
 )
 
 INGRESS_CLASS_COLUMNS: tuple[Column, ...] = (
-    NAME_COLUMN,
+    class_name_column("IngressClass"),
     string_column("Controller", "spec.controller"),
     computed_column(
         "Parameters",

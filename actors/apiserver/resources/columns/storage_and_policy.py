@@ -8,6 +8,7 @@ from kubus.actors.apiserver.resources.columns.cells import (
     NAME_COLUMN,
     UNSET,
     WIDE_PRIORITY,
+    class_name_column,
     computed_column,
     integer_column,
     read_path,
@@ -15,7 +16,6 @@ from kubus.actors.apiserver.resources.columns.cells import (
 )
 from kubus.actors.apiserver.resources.columns.durations import Elapsed
 from kubus.actors.apiserver.resources.resource import Column
-from kubus.api.objects.default_classes import is_default_class
 
 MAX_SHOWN_METRICS = 2  # of a HorizontalPodAutoscaler; the rest appear as "+ N more..."
 
@@ -133,15 +133,8 @@ PERSISTENT_VOLUME_CLAIM_COLUMNS: tuple[Column, ...] = (
 )
 
 
-def _format_storage_class_name(obj: dict) -> str:
-    is_default = is_default_class("StorageClass", obj)
-    return obj["metadata"].get("name", "") + (" (default)" if is_default else "")
-
-
 STORAGE_CLASS_COLUMNS: tuple[Column, ...] = (
-    Column(
-        "Name", lambda obj, now: _format_storage_class_name(obj), format="name", description=NAME_COLUMN.description
-    ),
+    class_name_column("StorageClass"),
     string_column("Provisioner", "provisioner", ""),
     string_column("ReclaimPolicy", "reclaimPolicy", "Delete"),
     string_column("VolumeBindingMode", "volumeBindingMode", "Immediate"),
