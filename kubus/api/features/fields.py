@@ -28,13 +28,11 @@ POD_SPEC_PATHS: Mapping[str, FieldPath] = {
     "jobs.batch": _TEMPLATE_SPEC_PATH,
     "cronjobs.batch": ("spec", "jobTemplate", *_TEMPLATE_SPEC_PATH),
 }
-_EMBEDDED_TARGETS: Mapping[str, Mapping[str, FieldPath]] = {
-    "PodSpec": POD_SPEC_PATHS,
-    "ResourceClaimSpec": {
-        "resourceclaims.resource.k8s.io": ("spec",),
-        "resourceclaimtemplates.resource.k8s.io": ("spec", "spec"),
-    },
+CLAIM_SPEC_PATHS: Mapping[str, FieldPath] = {
+    "resourceclaims.resource.k8s.io": ("spec",),
+    "resourceclaimtemplates.resource.k8s.io": ("spec", "spec"),
 }
+_EMBEDDED_TARGETS = {"PodSpec": POD_SPEC_PATHS, "ResourceClaimSpec": CLAIM_SPEC_PATHS}
 _ALIASES = {
     "CONTAINERS": "containers|initContainers|ephemeralContainers",
     "STATUSES": "containerStatuses|initContainerStatuses|ephemeralContainerStatuses",

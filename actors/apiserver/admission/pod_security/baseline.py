@@ -37,6 +37,8 @@ _SAFE_SYSCTLS = {
     "net.ipv4.tcp_keepalive_probes": 29,
     "net.ipv4.tcp_rmem": 32,
     "net.ipv4.tcp_wmem": 32,
+    "net.ipv4.tcp_slow_start_after_idle": 37,
+    "net.ipv4.tcp_notsent_lowat": 37,
 }  # name -> first minor version that allows it
 _CONTAINER_ENGINE_TYPE_MIN_MINOR = 31  # first minor version that allows the SELinux type container_engine_t
 _PROBE_HOST_CHECK_MIN_MINOR = 34

@@ -21,6 +21,7 @@ _STRING_KEYWORDS = ("maxLength", "minLength", "pattern")  # Kubernetes reports o
 _TYPE_NAMES = {str: "string", bool: "boolean", int: "integer", float: "number", dict: "object", list: "array"}
 _VALUE_FORMATS = {bool: "", dict: "", int: "int64", float: "float64"}
 _INTEGER_RANGES = {"int32": (-(2**31), 2**31 - 1), "int64": (-(2**63), 2**63 - 1)}
+_MAX_FLOAT32 = 3.4028234663852886e38
 
 
 def type_name(value: Any) -> str:
@@ -175,6 +176,8 @@ def _compile_format(schema: dict[str, Any]) -> ValueCheck:
             return invalid_value_cause(value, path, f"must be of type integer with format {name}")
 
         return check_range
+    if name == "float":
+        return _check_float_range
     if name not in formats.KNOWN_FORMATS:
         return lambda value, path: None
 
@@ -234,3 +237,9 @@ _CHECK_FACTORIES: dict[str, CheckFactory] = {
     "maxProperties": lambda schema: _compile_max_count(schema["maxProperties"], dict),
     "minProperties": lambda schema: _compile_min_count(schema["minProperties"], dict, "properties"),
 }
+
+
+def _check_float_range(value: Any, path: str) -> Cause | None:
+    if type(value) in (int, float) and abs(value) > _MAX_FLOAT32 and features.enabled("CustomResourceFloatRange"):
+        return invalid_value_cause(value, path, "must be of type number with format float")
+    return None

@@ -55,7 +55,7 @@ class _GroupResources:
         self._names = frozenset(source.get("resourceNames") or ())
 
     def matches(self, info: RequestInfo) -> bool:
-        if info.group != self._group:
+        if self._group not in ("*", info.group):
             return False
         if self._names and info.name not in self._names:
             return False

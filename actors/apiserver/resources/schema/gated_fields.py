@@ -3,13 +3,24 @@
 from collections.abc import Mapping
 
 from kubus.api import features
-from kubus.api.features.fields import POD_SPEC_PATHS, FieldPath, drop_disabled, drop_unless_in_use, holders_of
+from kubus.api.features.fields import (
+    CLAIM_SPEC_PATHS,
+    POD_SPEC_PATHS,
+    FieldPath,
+    drop_disabled,
+    drop_unless_in_use,
+    holders_of,
+)
 from kubus.api.meta import Object
 
 _CONTAINER_LISTS = ("containers", "initContainers", "ephemeralContainers")
 _OBSOLETE_FIELDS: Mapping[str, tuple[FieldPath, ...]] = {
     "nodes": (("spec", "configSource"), ("status", "config")),  # of DynamicKubeletConfig, which was removed
     "endpointslices.discovery.k8s.io": (("endpoints", "deprecatedTopology"),),  # writable only in v1beta1
+}
+_DEVICE_REQUEST_FIELDS: Mapping[str, tuple[FieldPath, ...]] = {  # by gate; the first versions with the gate kept them
+    "DRAConsumableCapacity": (("constraints", "distinctAttribute"),),
+    "DRADeviceTaints": (("requests", "exactly", "tolerations"), ("requests", "firstAvailable", "tolerations")),
 }
 
 
@@ -27,6 +38,10 @@ def drop_disabled_fields(group_resource: str, obj: Object, old: Object | None) -
             _drop_pod_fields(spec, old_spec)
     elif old and group_resource == "resourceclaims.resource.k8s.io":
         _drop_deallocated_devices(obj.get("status") or {}, old.get("status") or {})
+    if (root := CLAIM_SPEC_PATHS.get(group_resource)) and features.enabled("DropsGatedDeviceRequestFields"):
+        for gate, paths in _DEVICE_REQUEST_FIELDS.items():
+            if not features.enabled(gate):
+                drop_unless_in_use(obj, [(*root, "devices", *path) for path in paths], old)
     drop_disabled(group_resource, obj, old, is_decoded=True)
 
 

@@ -17,7 +17,7 @@ from kubus.actors.apiserver.verbs.write_requests import (
     read_body_as_kind,
     success_response,
 )
-from kubus.api import errors, features
+from kubus.api import errors, features, names
 from kubus.api.errors import Cause
 from kubus.api.meta import Object, now_rfc3339, set_condition
 from kubus.runtime.clock import Clock
@@ -67,6 +67,8 @@ def _validate_binding(binding: Object, name: str, metadata: Object) -> None:
         causes.append(field.not_supported("target.kind", target["kind"], ("Node", "<empty>"), keep_order=True))
     if not target.get("name"):
         causes.append(Cause("FieldValueRequired", "Required value", "target.name"))
+    elif features.enabled("BindingNodeNameValidation"):
+        causes += field.to_causes("target.name", target["name"], names.dns_subdomain(target["name"]))
     if causes:
         details = errors.invalid("Binding", name, causes).details
         raise errors.ApiError(422, "Invalid", errors.format_causes(causes), details)

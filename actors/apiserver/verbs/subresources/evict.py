@@ -26,7 +26,7 @@ from kubus.actors.apiserver.verbs.write_requests import (
     read_body_as_kind,
     success_response,
 )
-from kubus.api import errors, meta, selectors
+from kubus.api import errors, features, meta, selectors
 from kubus.api.meta import Object
 from kubus.api.objects.disruption import disruption_target, sync_disruption_allowed
 from kubus.api.objects.pods import TERMINAL_PHASES, is_ready
@@ -179,12 +179,21 @@ def _check_disruptions_allowed(budget: Object, status: Object) -> None:
     if status.get("observedGeneration", 0) < budget["metadata"].get("generation", 0):
         raise _pdb_not_processed_error(name)
     if allowed < 0:
-        raise errors.forbidden("poddisruptionbudget.policy", name, "pdb disruptions allowed is negative")
+        reason = "pdb disruptions allowed is negative"
+        raise _invalid_pdb_error(name, reason, cause=reason)
     if len(status.get("disruptedPods") or ()) > MAX_DISRUPTED_PODS:
         reason = "DisruptedPods map too big - too many evictions not confirmed by PDB controller"
-        raise errors.forbidden("poddisruptionbudget.policy", name, reason)
+        raise _invalid_pdb_error(name, reason, cause="too many pending evictions not confirmed by PDB controller")
     if not allowed:
         raise _pdb_violation_error(_denial_reason(name, status))
+
+
+def _invalid_pdb_error(name: str, reason: str, cause: str) -> errors.ApiError:
+    error = errors.forbidden("poddisruptionbudget.policy", name, reason)
+    if features.enabled("EvictionErrorCauses"):
+        message = f"The disruption budget {name} does not allow evicting pods currently: {cause}"
+        error.details["causes"] = [errors.Cause("DisruptionBudget", message).to_dict()]
+    return error
 
 
 def _denial_reason(name: str, status: Object) -> str:

@@ -105,13 +105,15 @@ class ServiceStrategy(StatusSubresourceStrategy):
             found.append(
                 f"annotation {_TOPOLOGY_HINTS_ANNOTATION} is deprecated, please use {_TOPOLOGY_MODE_ANNOTATION} instead"
             )
-        if kind == "ClusterIP" and spec.get("clusterIP") == "None":
+        if is_headless := kind == "ClusterIP" and spec.get("clusterIP") == "None":
             found += _headless_warnings(spec)
         else:
             for i, address in enumerate(spec.get("clusterIPs") or ()):
                 found += _address_warnings(address, f"spec.clusterIPs[{i}]")
         for i, address in enumerate(external):
             found += _address_warnings(address, f"spec.externalIPs[{i}]")
+        if external and not is_headless and kind != "ExternalName" and features.enabled("ExternalIPsDeprecation"):
+            found.append("spec.externalIPs is deprecated and may no longer be implemented in some clusters")
         if spec.get("loadBalancerIP"):
             found += _address_warnings(spec["loadBalancerIP"], "spec.loadBalancerIP")
         if kind == "ExternalName" and external:

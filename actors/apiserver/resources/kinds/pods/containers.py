@@ -281,7 +281,8 @@ def _validate_init_container(container: Object, at: str) -> list[Cause]:
         if name in container:
             detail = "may not be set for init containers without restartPolicy=Always"
             causes.append(field.forbidden(f"{at}.{name}", detail))
-    if any(policy.get("restartPolicy") == "RestartContainer" for policy in container.get("resizePolicy") or ()):
+    policies = [policy.get("restartPolicy") for policy in container.get("resizePolicy") or ()]
+    if "RestartContainer" in policies and features.enabled("InitContainerResizePolicy"):
         detail = "must not be set to 'RestartContainer' for non-sidecar initContainers"
         causes.append(field.invalid(f"{at}.resizePolicy", container["resizePolicy"], detail))
     return causes

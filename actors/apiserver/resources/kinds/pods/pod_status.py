@@ -155,6 +155,8 @@ def _validate_claim_statuses(spec: Object, status: Object) -> list[Cause]:
             causes.append(field.duplicate(at, name))
         seen.add(name)
         if (generated := claim.get("resourceClaimName")) is not None:
+            if features.enabled("ClaimStatusErrorPath"):
+                at = f"status.resourceClaimStatuses[{i}].resourceClaimName"
             causes += field.to_causes(at, generated, names.dns_subdomain(generated))
     extended, at = status.get("extendedResourceClaimStatus"), "status.extendedResourceClaimStatus"
     if extended is None:

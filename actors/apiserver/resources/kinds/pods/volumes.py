@@ -17,7 +17,7 @@ from kubus.actors.apiserver.resources.kinds.storage.volume_sources import (
 from kubus.actors.apiserver.resources.schema import quantities
 from kubus.actors.apiserver.resources.schema.shapes import VALIDATED_CONSTANTS
 from kubus.actors.apiserver.resources.validation import field
-from kubus.api import names
+from kubus.api import features, names
 from kubus.api.errors import Cause
 from kubus.api.meta import Object
 
@@ -77,18 +77,21 @@ def _validate_source(volume: Object, name: str, at: str) -> list[Cause]:
         causes += _validate_downward_api_files(source, where)
     elif name == "projected" and id(source) not in VALIDATED_CONSTANTS:
         causes += _validate_projected_sources(source.get("sources"), where)
+    elif name == "image" and not source.get("reference") and features.enabled("TemplateImageVolumeValidation"):
+        causes.append(field.required(f"{where}.reference"))
     elif name == "iscsi":
         causes += validate_iscsi_interface(volume.get("name", ""), source, f"{at}.name")
     return causes
 
 
 def validate_image_and_ephemeral_volumes(pod_name: str, volumes: list[dict]) -> list[Cause]:
-    """Validate image references and generated PVC names, which are checked in Pods but not in Pod templates."""
+    """Validate what is checked in Pods but not in Pod templates."""
     causes: list[Cause] = []
+    checks_images = not features.enabled("TemplateImageVolumeValidation")
     generated = {f"{pod_name}-{volume.get('name', '')}" for volume in volumes if "ephemeral" in volume}
     for i, volume in enumerate(volumes):
         at, name = f"spec.volumes[{i}]", volume.get("name", "")
-        if "image" in volume and not volume["image"].get("reference"):
+        if checks_images and "image" in volume and not volume["image"].get("reference"):
             causes.append(field.required(f"{at}.image.reference"))
         if "ephemeral" in volume:
             generated_name = f"{pod_name}-{name}"
