@@ -118,7 +118,7 @@ def test_wait(kubectl):
 
 def test_describe_and_events(kubectl):
     assert "Node:             w1-0/" in kubectl("describe", "pod", "v0")
-    eventually(lambda: "Started container c" in kubectl("describe", "pod", "v0"), "its events are shown")
+    eventually(lambda: "Container started" in kubectl("describe", "pod", "v0"), "its events are shown")
     assert "Started" in kubectl("events", "--for", "pod/v0", "--types=Normal", "--no-headers")
     started = "--field-selector=involvedObject.name=v1,reason=Started"
     eventually(lambda: "pod/v1" in kubectl("get", "events", started), "that of another pod is found")

@@ -17,6 +17,7 @@ from kubus.actors.controller_manager.control_loop.actions import (
     Update,
     uid_patch,
 )
+from kubus.api import features
 from kubus.api.meta import is_controlled_by, is_terminating, owner_reference
 from kubus.api.objects.pods import is_terminal
 from kubus.api.objects.resource_claims import extended_resource_claim_name, resource_claim_names
@@ -87,11 +88,14 @@ def _find_generated_claim(pod: Pod, name: str, claims: Iterable[ResourceClaim]) 
 
 def _create_claim(pod: Pod, name: str, template: ResourceClaimTemplate) -> Create:
     given = template["spec"].get("metadata") or {}
+    owner = owner_reference({"apiVersion": "v1", "kind": "Pod", **pod})
+    if features.enabled("NonBlockingClaimOwners"):
+        del owner["blockOwnerDeletion"]
     metadata: ObjectMeta = {
         "generateName": _generate_name_prefix(pod["metadata"]["name"], name),
         "namespace": pod["metadata"]["namespace"],
         "annotations": {**(given.get("annotations") or {}), POD_CLAIM_ANNOTATION: name},
-        "ownerReferences": [owner_reference({"apiVersion": "v1", "kind": "Pod", **pod})],
+        "ownerReferences": [owner],
     }
     if given.get("labels"):
         metadata["labels"] = given["labels"]

@@ -11,6 +11,7 @@ from pathlib import Path
 import psutil
 
 from kubus.actors.kubelet.node.node import Machine, reserved_resources
+from kubus.api import features
 from kubus.api.config import KubeletConfig
 from kubus.api.machine.own_address import ipv6_on_same_interface, own_address
 from kubus.api.quantity import format_quantity
@@ -27,10 +28,11 @@ def detect_machine(
 ) -> Machine:
     """Detect this machine's capacity and addresses. `overrides` replace the detected capacity."""
     address = address or own_address()
+    disk_bytes, is_decimal = shutil.disk_usage(node_fs).total, features.enabled("DecimalEphemeralStorage")
     capacity = {
         "cpu": str(psutil.cpu_count() or 1),
         "memory": f"{psutil.virtual_memory().total // 1024}Ki",
-        "ephemeral-storage": f"{shutil.disk_usage(node_fs).total // 1024}Ki",
+        "ephemeral-storage": format_quantity(disk_bytes) if is_decimal else f"{disk_bytes // 1024}Ki",
         "pods": str(config.max_pods),
     }
     capacity |= _hugepages_capacity() | dict(overrides)

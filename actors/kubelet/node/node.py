@@ -186,7 +186,8 @@ def allocatable(machine: Machine) -> dict[str, str]:
             free[name] = format_quantity(parse_quantity(f"{max(0, cpu_millis(free[name]) - cpu_millis(reserved))}m"))
         elif name in free:
             left = max(parse_quantity("0"), parse_quantity(free[name]) - parse_quantity(reserved))
-            free[name] = format_quantity(left, binary=True)
+            is_decimal = name == "ephemeral-storage" and not free[name].endswith("i")
+            free[name] = format_quantity(left, binary=not is_decimal)
     return free
 
 

@@ -18,6 +18,7 @@ from kubus.actors.kubelet.pods.kuberuntime.restart_rules import (
     should_restart_after_exit,
 )
 from kubus.actors.kubelet.status.container_status import StatusInputs, container_statuses
+from kubus.api import features
 from kubus.api.features.fields import drop_disabled
 from kubus.api.meta import is_terminating, rfc3339
 from kubus.api.objects.pods import TERMINAL_PHASES, is_sidecar, sidecars
@@ -137,10 +138,9 @@ def _pod_conditions(
     previous: PodStatus,
     inputs: StatusInputs,
 ) -> list[PodCondition]:
-    has_sandbox = _is_sandbox_ready(runtime) and phase not in TERMINAL_PHASES
     containers_ready = _containers_ready_condition(regular, inits, pod, phase)
     results = {
-        "PodReadyToStartContainers": (has_sandbox, "", ""),
+        "PodReadyToStartContainers": _sandbox_condition(runtime, phase),
         "Initialized": _initialized_condition(pod, regular, inits, phase),
         "Ready": _ready_condition(pod, containers_ready),
         "ContainersReady": containers_ready,
@@ -192,6 +192,16 @@ def _build_condition(
 def _is_sandbox_ready(runtime: PodRuntime) -> bool:
     sandbox = runtime.sandbox
     return sandbox is not None and sandbox.sandbox.ready and (sandbox.host_network or bool(sandbox.ips))
+
+
+def _sandbox_condition(runtime: PodRuntime, phase: str) -> tuple[bool, str, str]:
+    is_ready = _is_sandbox_ready(runtime) and phase not in TERMINAL_PHASES
+    if is_ready or not features.enabled("SandboxConditionMessage"):
+        return is_ready, "", ""
+    if runtime.sandbox is None:
+        return False, "PodSandboxNotReady", "no pod sandbox exists"
+    lacks_ip = runtime.sandbox.sandbox.ready and phase not in TERMINAL_PHASES
+    return False, "PodSandboxNotReady", "pod sandbox has no IP address" if lacks_ip else "pod sandbox is not ready"
 
 
 def _initialized_condition(

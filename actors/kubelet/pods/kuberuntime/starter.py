@@ -41,6 +41,7 @@ from kubus.actors.kubelet.runtime.runtime import (
 from kubus.actors.kubelet.runtime.slots import ContainerStartLimiter
 from kubus.actors.kubelet.stats.counters import NodeCounters, container_type
 from kubus.actors.kubelet.volumes import image_volumes
+from kubus.api import features
 from kubus.api.errors import ApiError
 from kubus.node.images.image_names import with_default_tag
 from kubus.runtime.clock import Clock
@@ -169,7 +170,9 @@ class ContainerStarter:
         except ContainerRuntimeError as error:
             await self._handle_start_error(pod, start, runtime_id, error)
         self._files.create_container_log_symlink(pod, start.name, start.restart_count, runtime_id)
-        self._record_event(pod, "Normal", "Started", f"Started container {start.name}", start.name)
+        is_short = features.enabled("ContainerEventsWithoutNames")
+        message = "Container started" if is_short else f"Started container {start.name}"
+        self._record_event(pod, "Normal", "Started", message, start.name)
         await self._pleg.refresh_container(runtime_id)
         await self._run_post_start_hook(pod, container, runtime_id, ips)
 
@@ -194,8 +197,10 @@ class ContainerStarter:
         start: StartContainerAction,
         ips: Sequence[str],
     ) -> str:
+        warns_after_failure = features.enabled("PullSecretEventAfterFailure")
         try:
-            self._warn_missing_pull_secrets(pod)
+            if not warns_after_failure:
+                self._warn_missing_pull_secrets(pod)
             auths = self._files.image_pull_credentials(pod, with_default_tag(container.get("image", "")))
             image = await self._images.ensure(pod, container, auths)
             await self._mount_image_volumes(pod, container)
@@ -211,6 +216,8 @@ class ContainerStarter:
                 runtime_id = await self._driver.create_container(sandbox.sandbox.id, devices.apply_to(spec))
                 self._pleg.start_accepting_events_for(runtime_id)
         except ImageNotReadyError as error:
+            if warns_after_failure and error.reason in ("ErrImagePull", "ImagePullBackOff"):
+                self._warn_missing_pull_secrets(pod)
             self._record_event(pod, "Warning", "Failed", f"Error: {error.reason}", start.name)
             raise StartError(error.reason, error.message, error.retry_s) from error
         except ConfigError as error:
@@ -219,7 +226,9 @@ class ContainerStarter:
             raise
         except (ContainerRuntimeError, DevicePreparationError, OSError) as error:
             raise self._start_error(pod, start.name, "CreateContainerError", error) from error
-        self._record_event(pod, "Normal", "Created", f"Created container: {start.name}", start.name)
+        is_short = features.enabled("ContainerEventsWithoutNames")
+        message = "Container created" if is_short else f"Created container: {start.name}"
+        self._record_event(pod, "Normal", "Created", message, start.name)
         return runtime_id
 
     def _warn_missing_pull_secrets(self, pod: Pod) -> None:

@@ -200,8 +200,8 @@ def test_init_containers_and_sidecars_start_in_order(tmp_path: Path) -> None:
         inits = (container("first"), container("proxy", restartPolicy="Always"), container("second"))
         world.create(container("web"), inits=inits, restartPolicy="Never", rules={"container.web.run-seconds": "3"})
         await world.until(lambda: world.ready())
-        started = [event["message"] for event in world.api.events if event["reason"] == "Started"]
-        assert started == [f"Started container {name}" for name in ("first", "proxy", "second", "web")]
+        started = [event["involvedObject"]["fieldPath"] for event in world.api.events if event["reason"] == "Started"]
+        assert [path.partition("{")[2][:-1] for path in started] == ["first", "proxy", "second", "web"]
         await world.until(lambda: world.status()["phase"] == "Succeeded")
         proxy = next(item for item in world.status()["initContainerStatuses"] if item["name"] == "proxy")
         assert "terminated" in proxy["state"]

@@ -15,6 +15,7 @@ from kubus.actors.kubelet.pods import pod as pods
 from kubus.actors.kubelet.pods.kuberuntime.backoff import Backoff
 from kubus.actors.kubelet.pods.kuberuntime.terminator import GracePeriod
 from kubus.actors.kubelet.runtime.simulated.driver import SimulatedDriver
+from kubus.api import features
 from kubus.containerd.proto import cri_pb2
 from kubus.runtime.clock import ManualClock
 from tests.actors.kubelet.node.world import World, scenario
@@ -49,19 +50,24 @@ def test_disk_error_is_retried_without_crashing_the_kubelet(
     scenario(tmp_path, play)
 
 
-def test_pod_with_missing_pull_secrets_starts_with_a_warning(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+@pytest.mark.parametrize(
+    ("version", "image", "last_event", "warns"),
+    [("1.36", "a:1", "Started", True), ("1.37", "a:1", "Started", False), ("1.37", "nowhere.invalid/a", "BackOff", True)],
+)
+def test_missing_pull_secrets_get_a_warning(tmp_path: Path, monkeypatch, version, image, last_event, warns) -> None:
     monkeypatch.setattr(PodFileManager, "missing_pull_secrets", lambda *_: ("regcred", "other"))
 
     async def play(world: World) -> None:
-        world.create()
-        await world.until(world.ready)
-        messages = [
+        world.create(container("web", image=image))
+        await world.until(lambda: last_event in {event["reason"] for event in world.api.events})
+        messages = {
             event["message"] for event in world.api.events if event["reason"] == "FailedToRetrieveImagePullSecret"
-        ]
+        }
         what = "Unable to retrieve some image pull secrets (regcred, other)"
-        assert messages == [f"{what}; attempting to pull the image may not succeed."]
+        assert messages == ({f"{what}; attempting to pull the image may not succeed."} if warns else set())
 
-    scenario(tmp_path, play)
+    with features.using(features.FeatureSet(version)):
+        scenario(tmp_path, play)
 
 
 def test_backoff_state_is_removed_with_the_pod(tmp_path: Path) -> None:
