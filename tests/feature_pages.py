@@ -62,7 +62,7 @@ def reference_page() -> str:
         gates=table(
             ["Gate", *VERSIONS], [[f"`{gate.name}`", *(cell(gate, version) for version in VERSIONS)] for gate in gates]
         ),
-        apis=table(["API", "Gate that it needs", "Versions"], apis),
+        apis=table(["API", "Gate of its feature", "Versions"], apis),
     )
 
 

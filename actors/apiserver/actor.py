@@ -140,7 +140,7 @@ class ApiServerActor(Actor):
         self._keyring = self._open_keyring(pki, config.apiserver)
         await self._keyring.check_kms_plugins()
         self._state = state = EncryptingStateClient(self._backend.state, self._keyring)
-        self.cache = WatchCache(REGISTRY)
+        self.cache = WatchCache([*REGISTRY, *build_registry(config.network)])  # a beta API may have no stable version
         nodes = JoinedNodes(config, self.setup.keys_dir, self.cache, self.log, self.server.hang_up)
         self._reflector = Reflector(state, self.cache, self.log)
         self._state_health = DatastoreHealthCheck(state)

@@ -174,7 +174,7 @@ def select_apis(values: Values, feature_set: FeatureSet, *, has_nodes: bool) -> 
     }
     settings = {}
     if switches.get("api/beta", switches.get("api/all")):
-        settings = {api.group_version: True for api in optional if not api.gate or feature_set.enabled(api.gate)}
+        settings = {api.group_version: True for api in optional if feature_set.allows(api)}
     for name, is_enabled in switches.items():
         version = "v1" if name in ("api/v1", "/v1") else name
         if any(name in api.config_keys for api in optional):

@@ -6,8 +6,13 @@ import pytest
 import yaml
 
 from kubus.actors.apiserver.resources.losses import find_losses
+from kubus.actors.apiserver.resources.registry import build_registry
+from kubus.api import features
+from kubus.api.config import NetworkConfig
+from kubus.api.features.tables import optional_apis
 from kubus.simulation.cluster import InProcessCluster
 from tests import pages
+from tests.actors.apiserver.admission.plugins.policy_objects import binding, policy
 from tests.conformance.access import Refused
 from tests.in_process import spaces_of
 
@@ -97,6 +102,62 @@ def test_beta_claim_is_allocated_and_survives_an_upgrade(start_cluster):
     restart_with(cluster, kubernetes_version="1.35", feature_gates={}, runtime_config={})
     (upgraded,) = spaces_of(cluster)[0].list(f"{STABLE}/resourceclaims")
     assert (upgraded["spec"], upgraded["status"]) == (claim["spec"], claim["status"])
+
+
+@pytest.mark.parametrize(
+    ("version", "group", "kinds"),
+    [
+        ("1.32", "authentication.k8s.io", {"SelfSubjectReview"}),
+        ("1.33", "admissionregistration.k8s.io", {"ValidatingAdmissionPolicy", "ValidatingAdmissionPolicyBinding"}),
+        ("1.33", "certificates.k8s.io", {"ClusterTrustBundle"}),
+        ("1.34", "admissionregistration.k8s.io", {"MutatingAdmissionPolicy", "MutatingAdmissionPolicyBinding"}),
+        ("1.35", "storagemigration.k8s.io", {"StorageVersionMigration"}),
+    ],
+)
+def test_beta_apis_of_a_version_are_served(version, group, kinds):
+    gates = {api.gate: True for api in optional_apis(version) if api.needs_gate and api.group_version.startswith(group)}
+    with features.using(features.FeatureSet.of(version, gates, {f"{group}/v1beta1": True})):
+        assert {
+            row.kind for row in build_registry(NetworkConfig()).resources_in_group_version(group, "v1beta1")
+        } == kinds
+
+
+def test_beta_policy_is_enforced_and_beta_review_is_answered(start_cluster):
+    admission, authentication = "admissionregistration.k8s.io/v1beta1", "authentication.k8s.io/v1beta1"
+    cluster = start_cluster(nodes=1, kubernetes_version="1.32", runtime_config={admission: True, authentication: True})
+    default, root = spaces_of(cluster)
+    beta = {"apiVersion": admission}
+    root.create(f"{admission}/validatingadmissionpolicies", policy("p", validations=[{"expression": "false"}]) | beta)
+    root.create(f"{admission}/validatingadmissionpolicybindings", binding(to="p") | beta)
+    cluster.settle()
+    with pytest.raises(Refused, match="ValidatingAdmissionPolicy 'p' with binding 'b' denied"):
+        default.create("configmaps", {"metadata": {"name": "a"}})
+    assert root.get(f"{admission}/validatingadmissionpolicies", "p")["status"]["observedGeneration"] == 1
+    review = root.create(f"{authentication}/selfsubjectreviews", {})
+    assert (review["apiVersion"], review["status"]["userInfo"]["username"]) == (authentication, "kubernetes-admin")
+
+
+def test_beta_apis_store_objects_without_their_gates(start_cluster):
+    admission, coordination = "admissionregistration.k8s.io/v1beta1", "coordination.k8s.io/v1beta1"
+    cluster = start_cluster(nodes=1, kubernetes_version="1.34", runtime_config={admission: True, coordination: True})
+    default, root = spaces_of(cluster)
+    failing = [{"patchType": "JSONPatch", "jsonPatch": {"expression": "[JSONPatch{op: 'remove', path: '/absent'}]"}}]
+    mutating, beta = (
+        policy("p", kind="Mutating", mutations=failing, reinvocationPolicy="Never"),
+        {"apiVersion": admission},
+    )
+    root.create(f"{admission}/mutatingadmissionpolicies", mutating | beta)
+    root.create(f"{admission}/mutatingadmissionpolicybindings", binding(kind="Mutating", to="p") | beta)
+    cluster.settle()
+    default.create("configmaps", {"metadata": {"name": "a"}})
+
+    candidates = f"{coordination}/leasecandidates"
+    spec = {"leaseName": "a", "binaryVersion": "1.34.0", "emulationVersion": "1.33.0", "strategy": "a.example/a"}
+    default.create(candidates, {"metadata": {"name": "A_b"}, "spec": spec})
+    assert [candidate["spec"] for candidate in default.list(candidates)] == [spec]
+    for name, value in {"leaseName": "b", "binaryVersion": "1.32.0", "emulationVersion": "1", "strategy": "a"}.items():
+        with pytest.raises(Refused, match=f"spec.{name}"):
+            default.patch(candidates, "A_b", {"spec": {name: value}})
 
 
 def test_downgrade_keeps_workloads_and_names_what_it_would_lose(start_cluster):

@@ -15,6 +15,7 @@ from kubus.actors.apiserver.admission.policies.configuration import (
 )
 from kubus.actors.apiserver.admission.webhooks.configuration import Webhook, assign_call_order, compile_webhooks
 from kubus.actors.apiserver.storage.cache.entry import Entry
+from kubus.api import features
 
 CONFIG_RESOURCES = {
     "mutatingwebhookconfigurations": compile_webhooks,
@@ -46,11 +47,12 @@ class CompiledAdmissionConfig(NamedTuple):
 
     def without_plugins(self, disabled: frozenset[str]) -> "CompiledAdmissionConfig":
         """Return the configuration without the webhooks and policies of disabled admission plugins."""
+        has_mutating_policies = self.mutating_policies and features.enabled("MutatingAdmissionPolicy")
         return CompiledAdmissionConfig(
             self.compiled,
             () if "MutatingAdmissionWebhook" in disabled else self.mutating,
             () if "ValidatingAdmissionWebhook" in disabled else self.validating,
-            () if "MutatingAdmissionPolicy" in disabled else self.mutating_policies,
+            () if "MutatingAdmissionPolicy" in disabled or not has_mutating_policies else self.mutating_policies,
             () if "ValidatingAdmissionPolicy" in disabled else self.validating_policies,
         )
 

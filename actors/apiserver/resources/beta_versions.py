@@ -1,4 +1,4 @@
-"""The beta versions of built-in resources. Objects are always stored in v1, so an upgrade needs no migration.
+"""The beta versions of built-in resources. Objects are stored in v1 if it exists, so an upgrade needs no migration.
 
 Most beta versions differ from v1 only in `apiVersion`. In resource.k8s.io/v1beta1, a request has the fields of
 `exactly` inline, and a device has its fields under `basic`.
@@ -7,6 +7,7 @@ Most beta versions differ from v1 only in `apiVersion`. In resource.k8s.io/v1bet
 from collections.abc import Callable, Iterator
 from dataclasses import replace
 
+from kubus.actors.apiserver.resources.kinds.lease_candidates import LEASE_CANDIDATES
 from kubus.actors.apiserver.resources.resource import Conversion, Registry, Resource, Strategy
 from kubus.actors.apiserver.resources.schema.gated_fields import drop_disabled_fields
 from kubus.api import features
@@ -15,11 +16,12 @@ from kubus.api.features import tables
 from kubus.api.meta import Object
 
 _RESTRUCTURED_VERSION = "resource.k8s.io/v1beta1"
-_GROUPS_WITH_NAMED_REPLACEMENT = (
-    "admissionregistration.k8s.io",
-    "certificates.k8s.io",
-    "storage.k8s.io",
-    "storagemigration.k8s.io",
+_KINDS_WITH_NAMED_REPLACEMENT = (
+    "ClusterTrustBundle",
+    "MutatingAdmissionPolicy",
+    "MutatingAdmissionPolicyBinding",
+    "StorageVersionMigration",
+    "VolumeAttributesClass",
 )
 _REQUEST_FIELDS = ("name", "firstAvailable")  # those that are not part of `exactly`
 
@@ -30,18 +32,19 @@ def enabled_beta_versions(registry: Registry) -> Iterator[Resource]:
     """Yield the versions that `runtime_config` enables, and that have no row of their own in the registry."""
     for api in tables.read_apis():
         group, _, version = api.group_version.rpartition("/")
-        stable = registry.lookup(group, "v1", api.resource)
-        if stable is None or registry.lookup(group, version, api.resource):
+        if registry.lookup(group, version, api.resource) or not features.current().serves(*api[:2]):
             continue
-        if features.current().serves(api.group_version, api.resource):
+        if stable := registry.lookup(group, "v1", api.resource):
             yield _beta_version(stable, version, _deprecation_warning(api, stable))
+        elif api.resource == LEASE_CANDIDATES.plural:
+            yield replace(LEASE_CANDIDATES, warning=_deprecation_warning(api, LEASE_CANDIDATES))
 
 
 def _deprecation_warning(api: tables.Api, stable: Resource) -> str:
     if tables.state_in(features.current().version, api.history) != "deprecated":
         return ""
     deprecated, removed = (entry.partition(":")[0] for entry in api.history[-2:])
-    advice = f"; use {stable.api_version} {stable.kind}" if stable.group in _GROUPS_WITH_NAMED_REPLACEMENT else ""
+    advice = f"; use {stable.api_version} {stable.kind}" if stable.kind in _KINDS_WITH_NAMED_REPLACEMENT else ""
     return f"{api.group_version} {stable.kind} is deprecated in v{deprecated}+, unavailable in v{removed}+{advice}"
 
 

@@ -46,6 +46,10 @@ class FeatureSet(NamedTuple):
         """Return the value of a gate or an ungated change. Raises KeyError for a name that is in neither table."""
         return _values(self)[name]
 
+    def allows(self, api: tables.Api) -> bool:
+        """Return whether the gates allow an API to be served."""
+        return not api.needs_gate or self.enabled(api.gate)
+
     def serves(self, group_version: str, resource: str) -> bool:
         """Return whether clients can use a built-in resource or subresource, such as `pods/resize`."""
         apis = _apis()
@@ -53,7 +57,7 @@ class FeatureSet(NamedTuple):
         if api is None:
             return True
         state = tables.state_in(self.version, api.history)
-        if state in ("", "removed") or (api.gate and not self.enabled(api.gate)):
+        if state in ("", "removed") or not self.allows(api):
             return False
         settings = dict(self.runtime_config)
         keys = (f"{group_version}/{resource.partition('/')[0]}", group_version)
@@ -111,5 +115,5 @@ def _check_runtime_config(feature_set: FeatureSet) -> None:
         if not apis:
             choices = ", ".join(sorted({api.group_version for api in optional})) or "no API"
             raise FeatureError(f"Kubus cannot switch the API {key} in Kubernetes {version}; it can switch {choices}")
-        if is_enabled and all(api.gate and not feature_set.enabled(api.gate) for api in apis):
+        if is_enabled and not any(map(feature_set.allows, apis)):
             raise FeatureError(f"the API {key} needs the feature gate {apis[0].gate}")

@@ -32,6 +32,7 @@ class Api(NamedTuple):
     resource: str
     gate: str
     history: list[str]
+    needs_gate: bool = True  # otherwise, objects are stored without effect while the gate is off
 
     @property
     def config_keys(self) -> tuple[str, str]:
@@ -78,7 +79,7 @@ def read_changes(version: str) -> dict[str, bool]:
 
 def read_apis() -> list[Api]:
     return [
-        Api(group_version, resource, gate.strip("-"), history)
+        Api(group_version, resource, gate.strip("-?"), history, not gate.endswith(("-", "?")))
         for group_version, resources, gate, *history in _rows("apis.txt")
         for resource in resources.split(",")
     ]

@@ -31,7 +31,7 @@ from tests.pages import ROOT
         ("1.33", {"QOSReserved": True}, {}, "QOSReserved cannot be enabled in Kubus"),
         ("1.33", {"PodDeletionCost": False}, {}, "PodDeletionCost cannot be disabled in Kubus"),
         ("1.33", {"DRADeviceTaints": True}, {}, "DRADeviceTaints needs DynamicResourceAllocation"),
-        ("1.33", {}, {"resource.k8s.io/v1beta1": True}, "needs the feature gate DynamicResourceAllocation"),
+        ("1.33", {}, {"certificates.k8s.io/v1beta1": True}, "needs the feature gate ClusterTrustBundle"),
         ("1.37", {}, {"storage.k8s.io/v1beta1": True}, "cannot switch the API storage.k8s.io/v1beta1"),
         ("1.33", {"MutatingAdmissionPolicy": True}, {}, "does not serve the API that it has in Kubernetes 1.33"),
         ("1.33", {}, {"apps/v1": False}, "cannot switch the API apps/v1"),

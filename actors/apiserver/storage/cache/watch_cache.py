@@ -12,7 +12,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import Any
 
 from kubus.actors.apiserver.request.offload import Steps, run_generator_cooperatively
-from kubus.actors.apiserver.resources.resource import Registry, Resource
+from kubus.actors.apiserver.resources.resource import Resource
 from kubus.actors.apiserver.storage.cache.entry import (
     CacheEvent,
     Entry,
@@ -36,7 +36,7 @@ _COMMON_FIELDS = {
 class WatchCache:
     """The caches of all resources, by storage prefix. It must not serve requests before it has loaded a snapshot."""
 
-    def __init__(self, registry: Registry) -> None:
+    def __init__(self, registry: Iterable[Resource]) -> None:
         self._caches: dict[bytes, ResourceCache] = {}
         for resource in sorted(registry, key=lambda r: r.conversion is not None):
             if not resource.is_virtual:
