@@ -33,7 +33,9 @@ _VERBS = {
     "delete": "DELETE", "deletecollection": "DELETECOLLECTION", "head": "GET", "post": "POST", "put": "PUT",
 }  # fmt: skip
 _CONNECT_SUBRESOURCES = frozenset({"exec", "attach", "portforward", "proxy", "log"})
-_UNCOUNTED_PATHS = ("/metrics",)  # as in Kubernetes; a slow scrape would count against the objective for reads
+# The paths other than resources that Kubernetes counts, as values of the label `subresource`. If /metrics were one of
+# them, each slow scrape would count against the latency objective for reads.
+_COUNTED_PATHS = ("/healthz", "/livez", "/readyz", "openapi/v3")
 
 SeriesKey = tuple[str, ...]
 
@@ -56,13 +58,15 @@ class RequestMetrics(Collector):
         self._series: dict[SeriesKey, RequestSeries] = {}
         self.terminated = {429: 0, 504: 0}  # by status code; requests rejected or timed out to protect the server
         self.unauthenticated = 0
+        self._uncounted = 0
         self.deprecated = DeprecatedApiCollector()
         registry.register(self)
         registry.register(self.deprecated)
 
     def record_response(self, info: RequestInfo | None, code: int, seconds: float, size_bytes: int | None) -> None:
         """Count a response. For a stream, `size_bytes` is None and neither size nor duration is recorded."""
-        if info is not None and not info.is_resource and info.path.startswith(_UNCOUNTED_PATHS):
+        if info is not None and not info.is_resource and not _counted_path(info):
+            self._uncounted += 1
             return
         key = _series_key(info, code)
         series = self._series.get(key)
@@ -109,7 +113,8 @@ class RequestMetrics(Collector):
             "authentication_attempts", "Requests by outcome of authentication.", labels=["result"]
         )
         attempts.add_metric(["failure"], self.unauthenticated)
-        attempts.add_metric(["success"], sum(sum(series.codes.values()) for series in self._series.values()))
+        counted = sum(sum(series.codes.values()) for series in self._series.values())
+        attempts.add_metric(["success"], counted + self._uncounted)
         yield attempts
 
     def _sli_duration_metric(self) -> Metric:
@@ -135,10 +140,14 @@ class RequestMetrics(Collector):
 def _series_key(info: RequestInfo | None, code: int) -> SeriesKey:
     if info is None or not info.is_resource or code == 404:
         verb = "" if info is None else _VERBS.get(info.verb, "OTHER")
-        return (verb, "", "", "", "", "", "")
+        return (verb, "", "", "", "", "" if info is None else _counted_path(info), "")
     if not info.series:
         info.series = _request_labels(info)
     return info.series
+
+
+def _counted_path(info: RequestInfo) -> str:
+    return next((path for path in _COUNTED_PATHS if info.path.lstrip("/").startswith(path.lstrip("/"))), "")
 
 
 def _request_labels(info: RequestInfo) -> SeriesKey:
