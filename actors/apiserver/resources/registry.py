@@ -287,7 +287,7 @@ REGISTRY = Registry((
         strategy=devices.ResourceClaimTemplateStrategy(), columns=(NAME_COLUMN, AGE_COLUMN)),
     define_resource(_DRA_V1, "ResourceSlice", "resourceslices", namespaced=False,
         strategy=devices.ResourceSliceStrategy(), columns=storage_columns.RESOURCE_SLICE_COLUMNS,
-        selectable=field_readers("spec.nodeName", "spec.driver")),
+        selectable=field_readers("spec.nodeName", "spec.driver", "spec.pool.name")),
 
     define_resource("storagemigration.k8s.io/v1", "StorageVersionMigration", "storageversionmigrations",
         namespaced=False, status=True, strategy=StorageVersionMigrationStrategy(),
@@ -326,6 +326,8 @@ def _adapt(resource: Resource, network: NetworkConfig) -> Resource:
         return replace(resource, strategy=ServiceStrategy(IP_FAMILIES))
     if resource.kind == "Endpoints" and not features.enabled("EndpointsDeprecation"):
         return replace(resource, warning="")
+    if resource.kind == "ResourceSlice" and not features.enabled("PoolNameFieldSelector"):
+        return replace(resource, selectable_fields=field_readers("spec.nodeName", "spec.driver"))
     change, columns = _EARLIER_COLUMNS.get(resource.kind, ("", ()))
     if change and not features.enabled(change):
         resource = replace(resource, columns=columns)

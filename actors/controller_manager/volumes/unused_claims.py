@@ -28,7 +28,7 @@ def reconcile(claim: PersistentVolumeClaim, pods: Iterable[Pod], now_s: float) -
     before = (claim.get("status") or {}).get("conditions")
     status, reason, message = _UNUSED if all(map(is_terminal, pods)) else _IN_USE
     conditions = set_condition(before, "Unused", status, reason, message, rfc3339(now_s))
-    if conditions == before or is_terminating(claim):
+    if conditions == before or is_terminating(claim) or (claim.get("status") or {}).get("phase") != "Bound":
         return []
     return [conditional_patch(CLAIMS, claim, {"status": {"conditions": conditions}}, "status")]
 

@@ -38,7 +38,9 @@ from kubus.actors.kubelet.stats.usage import DiskUsage, NodeUsage, PodUsage
 from kubus.actors.kubelet.status.container_status import TerminationReason
 from kubus.actors.kubelet.status.pod_status import EVICTED
 from kubus.actors.kubelet.volumes import image_volumes
+from kubus.api import features
 from kubus.api.config import KubeletConfig
+from kubus.api.objects.pods import sidecars
 from kubus.api.quantity import bytes_of
 from kubus.node.images.pull_records import PullRecords
 from kubus.runtime import cluster_time, environment
@@ -67,7 +69,7 @@ def has_ephemeral_storage_limit(pod: Pod) -> bool:
     volumes = pod["spec"].get("volumes") or ()
     if any((volume.get("emptyDir") or {}).get("sizeLimit") for volume in volumes if _is_disk_backed(volume)):
         return True
-    return any(_ephemeral_storage_limit(container) for container in pods.containers(pod))
+    return any(map(_ephemeral_storage_limit, (*pods.containers(pod), *sidecars(pod["spec"]))))
 
 
 def find_exceeded_storage_limit(pod: Pod, usage: PodUsage) -> LimitViolation | None:
@@ -78,11 +80,14 @@ def find_exceeded_storage_limit(pod: Pod, usage: PodUsage) -> LimitViolation | N
             text = f'Usage of EmptyDir volume "{volume["name"]}" exceeds the limit "{limit}". '
             return LimitViolation(EMPTY_DIR_LIMIT_SIGNAL, text)
     limits = {container["name"]: _ephemeral_storage_limit(container) for container in pods.containers(pod)}
+    sidecar_limits = {container["name"]: _ephemeral_storage_limit(container) for container in sidecars(pod["spec"])}
     if limits and all(limits.values()):
-        total = sum(map(bytes_of, limits.values()))
+        total = sum(bytes_of(limit) for limit in (limits | sidecar_limits).values() if limit)
         if usage.disk_bytes > total:
             text = f"Pod ephemeral local storage usage exceeds the total limit of containers {total}. "
             return LimitViolation(POD_LIMIT_SIGNAL, text)
+    if features.enabled("SidecarStorageLimits"):
+        limits |= sidecar_limits
     for item in usage.containers:
         limit = limits.get(item.name)
         if limit and item.rootfs_bytes + item.logs_bytes > bytes_of(limit):

@@ -24,6 +24,11 @@ _QUALIFIED_NAME_RULE = field.rule_from_name_check(names.qualified_name)
 _USER_ID_RULE = field.range_rule(0, containers.MAX_USER_ID)
 
 
+def _validate_reported_uid(uid: int, path: str) -> list[Cause]:
+    rule = field.range_rule(0, 2**32 - 1) if features.enabled("UnsignedUidInStatus") else _USER_ID_RULE
+    return rule(uid, path)
+
+
 def _validate_selinux_change_policy(policy: str, path: str) -> list[Cause]:
     return field.one_of(
         path, policy, ("MountOption", "Recursive") if features.enabled("SELinuxMount") else ("Recursive",)
@@ -75,7 +80,7 @@ TYPE_RULES: dict[str, field.ValidationRule] = {
     "core.PodSpec.serviceAccountName": _SUBDOMAIN,
     "core.PodReadinessGate.conditionType": _QUALIFIED_NAME_RULE,
     "core.LinuxContainerUser.gid": _USER_ID_RULE,
-    "core.LinuxContainerUser.uid": _USER_ID_RULE,
+    "core.LinuxContainerUser.uid": _validate_reported_uid,
     "core.LinuxContainerUser.supplementalGroups": containers.validate_group_ids,
     # Admission policies
     "admissionregistration.ExpressionWarning": validate_expression_warning,

@@ -8,6 +8,7 @@ from kubus.api.objects.pods import all_containers
 from kubus.api.objects.qos import qos_class
 
 _HEALTH_STATES = ("Healthy", "Unhealthy", "Unknown")
+_CLAIM_STATUS_FIELDS = ("resourceClaimStatuses", "extendedResourceClaimStatus")
 _CLAIM_PREFIX = "claim:"  # in the name of a resource that a ResourceClaim provides
 _CONTAINERS_BY_STATUS_LIST = {
     "containerStatuses": "containers",
@@ -35,8 +36,9 @@ def sync_pod_ips(status: Object) -> None:
 
 
 def restore_omitted_status_fields(status: Object, before: Object) -> None:
-    """Restore the qosClass and observedGeneration fields of a Pod status if an update omits them."""
-    for name in ("qosClass", "observedGeneration"):
+    """Restore the fields of a Pod status that an older client omits because it does not know them."""
+    claim_fields = _CLAIM_STATUS_FIELDS if features.enabled("PodStatusKeepsClaims") else ()
+    for name in ("qosClass", "observedGeneration", *claim_fields):
         if name in before:
             status.setdefault(name, before[name])
     observed = {one.get("type"): one.get("observedGeneration") for one in before.get("conditions") or ()}
