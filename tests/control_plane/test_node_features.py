@@ -57,7 +57,9 @@ def test_infeasible_resize_reserves_no_resources(start_cluster):
     resize = {"spec": {"containers": [{"name": "c", "resources": {"requests": {"cpu": "9999"}}}]}}
     space.patch("pods", "greedy", resize, "resize", STRATEGIC)
     space.settle()
-    assert "Infeasible" in [condition.get("reason") for condition in space.get("pods", "greedy")["status"]["conditions"]]
+    assert "Infeasible" in [
+        condition.get("reason") for condition in space.get("pods", "greedy")["status"]["conditions"]
+    ]
     space.start(pod(small, name="scheduled"))
     space.start(pod(small, name="bound", nodeName="w1"))
     space.settle()

@@ -28,7 +28,8 @@ def holds_in(version: str, expected: Any) -> Callable[[Probe], Callable[[], None
 def _expecting(expected: dict[str, Any]) -> Callable[[Probe], Callable[[], None]]:
     def decorate(probe: Probe) -> Callable[[], None]:
         def test() -> None:
-            assert {version: _run(probe, version) for version in expected} == expected
+            found = {version: _run(probe, version) for version in expected}
+            assert found == expected, found
 
         return test
 

@@ -70,6 +70,7 @@ def test_evaluation_errors_name_the_rule():
         "self.map == [self.map[1], self.map[0]]",
         "self.map + [{'k': 'a', 'v': '9'}] == [{'k': 'a', 'v': '9'}, {'k': 'b', 'v': '2'}]",
         "size(self.map + [{'k': 'c', 'v': '9'}]) == 3",
+        "self.set != ['a', 'a', 'b'] && self.map != [self.map[0], self.map[0]]",
         "self.plain != ['b', 'a']",
         "!has(self.nothing) && self.nothings.size() == 2 && self.nothings['a'] == null",
     ],

@@ -51,7 +51,7 @@ def row(kind: str, obj: dict | str) -> dict[str, object]:
         ("Namespace", "Name Status Age"),
         ("ConfigMap", "Name Data Age"),
         ("Secret", "Name Type Data Age"),
-        ("ServiceAccount", "Name Secrets Age"),
+        ("ServiceAccount", "Name Age"),
         ("Lease", "Name Holder Age"),
         ("Role", "Name Created_At"),
         ("ClusterRoleBinding", "Name Role Age Users* Groups* ServiceAccounts*"),

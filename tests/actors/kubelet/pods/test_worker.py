@@ -52,7 +52,11 @@ def test_disk_error_is_retried_without_crashing_the_kubelet(
 
 @pytest.mark.parametrize(
     ("version", "image", "last_event", "warns"),
-    [("1.36", "a:1", "Started", True), ("1.37", "a:1", "Started", False), ("1.37", "nowhere.invalid/a", "BackOff", True)],
+    [
+        ("1.36", "a:1", "Started", True),
+        ("1.37", "a:1", "Started", False),
+        ("1.37", "nowhere.invalid/a", "BackOff", True),
+    ],
 )
 def test_missing_pull_secrets_get_a_warning(tmp_path: Path, monkeypatch, version, image, last_event, warns) -> None:
     monkeypatch.setattr(PodFileManager, "missing_pull_secrets", lambda *_: ("regcred", "other"))
