@@ -25,6 +25,7 @@ from kubus.cluster.client import method_calls
 from kubus.cluster.up.checks import ROLES
 from tests import feature_pages
 from tests.differential import intended
+from tests.upstream_changes import ledger
 
 DOCS = Path(__file__).resolve().parents[1] / "docs" / "reference"
 LIMITATIONS = next(DOCS.parent.glob("*/limitations.md"))
@@ -204,6 +205,7 @@ def pages() -> dict[str, str]:
         "configuration.md": CONFIGURATION + "".join(sections(config.ClusterConfig, "", {})),
         "commands.md": COMMANDS + "".join(commands(kubus, "kubus")),
         "feature-gates.md": feature_pages.reference_page(),
+        "missing-changes.md": ledger.reference_page(),
         "methods.md": METHODS + "".join(tables),
     }
 
