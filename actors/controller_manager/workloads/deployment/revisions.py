@@ -17,6 +17,7 @@ import orjson
 from kubus.actors.controller_manager.objects.timestamps import to_epoch_seconds
 from kubus.actors.controller_manager.workloads.deployment.strategy import max_surge
 from kubus.api.meta import Object, deep_copy, is_terminating, owner_reference
+from kubus.api.names import DNS_SUBDOMAIN_MAX
 from kubus.api.objects.rollout import replicas_of
 
 if TYPE_CHECKING:
@@ -163,7 +164,8 @@ def _append_to_revision_history(history: str, revision: int) -> str:
 
 def new_replica_set_name(deployment: Deployment) -> str:
     """Return the name for the ReplicaSet that runs a Deployment's current Pod template."""
-    return f"{deployment['metadata']['name']}-{_current_template_hash(deployment)}"
+    suffix = f"-{_current_template_hash(deployment)}"
+    return deployment["metadata"]["name"][: DNS_SUBDOMAIN_MAX - len(suffix)].rstrip(".") + suffix
 
 
 def _current_template_hash(deployment: Deployment) -> str:

@@ -33,6 +33,7 @@ from kubus.actors.controller_manager.objects.pods import (
 from kubus.actors.controller_manager.objects.timestamps import to_epoch_seconds
 from kubus.api import features
 from kubus.api.meta import deep_copy, get_condition, is_terminating, owner_reference
+from kubus.api.names import DNS_SUBDOMAIN_MAX
 from kubus.api.objects.pods import available_at, is_active, is_ready, is_terminal, phase
 from kubus.api.objects.rollout import replicas_of
 
@@ -182,7 +183,7 @@ def pod_from_template(owner: ReplicaOwner | StatefulSet | DaemonSet | Job, templ
     """
     metadata = template.get("metadata") or {}
     pod_metadata: ObjectMeta = {
-        "generateName": f"{owner['metadata']['name']}-",
+        "generateName": f"{owner['metadata']['name']}-"[:DNS_SUBDOMAIN_MAX],
         "namespace": owner["metadata"]["namespace"],
         "ownerReferences": [owner_reference(owner)],
     }
