@@ -11,7 +11,7 @@ from kubus.actors.apiserver.request.server import Server
 from kubus.actors.apiserver.resources.prepare import PARTIAL_SUBRESOURCES
 from kubus.actors.apiserver.resources.resource import GET_LIST_VERBS, Resource
 from kubus.actors.apiserver.verbs.computed_resources import serve_component_statuses, serve_resource_metrics
-from kubus.actors.apiserver.verbs.create import handle_create
+from kubus.actors.apiserver.verbs.create import forbid_creation_for_terminating_crd, handle_create
 from kubus.actors.apiserver.verbs.delete import handle_delete, handle_delete_collection
 from kubus.actors.apiserver.verbs.get import handle_get
 from kubus.actors.apiserver.verbs.list import handle_list
@@ -94,6 +94,8 @@ def handler_for(info: RequestInfo, resource: Resource) -> VerbHandler:
         if found is None or (verb not in offered.verbs and verb != "options"):
             raise errors.method_not_allowed()
         return found
+    if verb == "create":
+        forbid_creation_for_terminating_crd(resource, info.name)
     if verb not in resource.verbs or (verb in ("update", "patch") and not info.name):
         raise errors.method_not_allowed()
     if resource.verbs == GET_LIST_VERBS:

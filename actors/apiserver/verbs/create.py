@@ -41,7 +41,7 @@ from kubus.actors.apiserver.verbs.write_requests import (
     read_object,
     write_response,
 )
-from kubus.api import errors
+from kubus.api import errors, features
 from kubus.api.meta import Object
 
 GENERATED_NAME_ATTEMPTS = 8  # retries after name collisions, as in Kubernetes
@@ -59,6 +59,12 @@ async def handle_create(server: Server, call: ApiCall, info: RequestInfo, resour
         reject_resource_version(metadata)
     entry = await create_object(server, call, info, resource, obj, dry_run, warnings)
     return write_response(server, call, info, resource, entry, 201, warnings)
+
+
+def forbid_creation_for_terminating_crd(resource: Resource, name: str) -> None:
+    if resource.custom and "create" not in resource.verbs and features.enabled("TerminatingDefinitionForbids"):
+        reason = "create not allowed while custom resource definition is terminating"
+        raise errors.forbidden(resource.group_resource, name, reason)
 
 
 def check_namespace(resource: Resource, info: RequestInfo, metadata: Object) -> None:

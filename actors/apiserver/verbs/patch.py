@@ -85,6 +85,7 @@ async def _create_by_apply(
 ) -> tuple[Entry, list[str]]:
     attrs = Attributes("create", info.group, info.resource, "", info.namespace, info.name)
     await server.authorizer.check_with_webhooks(call.identity, attrs)
+    create.forbid_creation_for_terminating_crd(resource, info.name)
     if "create" not in resource.verbs:
         raise errors.not_found(resource.group_resource, info.name)
     update.check_name(resource, info, config)

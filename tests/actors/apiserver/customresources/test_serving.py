@@ -317,7 +317,7 @@ async def test_a_finalizer_keeps_the_definition(api: Api):
         found = await api.must("GET", f"{DEFINITIONS}/crontabs.stable.example.com")
         reason = [c["reason"] for c in found["status"]["conditions"] if c["type"] == "Terminating"]
         await asyncio.sleep(0.01)
-    assert (await api.post(TABS, cron_tab("late")))[0] == 405
+    assert (await api.post(TABS, cron_tab("late")))[0] == 403
     while not (await api.must("GET", f"{TABS}/one"))["metadata"].get("deletionTimestamp"):
         await asyncio.sleep(0.01)
     await api.patch(f"{TABS}/one", {"metadata": {"finalizers": None}})
