@@ -9,6 +9,7 @@ from kubus.actors.apiserver.request.request_info import parse_request_info
 from kubus.actors.controller_manager.autoscaling.behavior import tolerance_of
 from kubus.actors.controller_manager.control_loop.actions import Update
 from kubus.actors.controller_manager.resource_claims.claims import reconcile_claim
+from kubus.actors.controller_manager.resource_claims.pods import CLAIMS
 from kubus.actors.controller_manager.volumes import unused_claims
 from kubus.actors.kubelet.eviction.eviction import find_exceeded_storage_limit, has_ephemeral_storage_limit
 from kubus.actors.kubelet.node.machine import detect_machine
@@ -19,7 +20,6 @@ from kubus.actors.kubelet.status.pod_status import generate_pod_status
 from kubus.api.config import KubeletConfig
 from kubus.api.meta import get_condition
 from tests.actors.apiserver.api_harness import ADMIN
-from tests.actors.controller_manager import test_resource_claims as claims
 from tests.actors.kubelet.node.world import World, scenario
 from tests.actors.kubelet.sample_pods import NOW_S, container, pod, runtime, sandbox
 from tests.upstream_changes.probes import changes_in
@@ -76,22 +76,12 @@ def test_kubelet_admits_more_tcp_sysctls():
     assert check_admission(pod(securityContext={"sysctls": sysctls})) is None
 
 
-@changes_in("1.35", before=True, after=False)
-def test_generated_claim_does_not_block_the_deletion_of_its_pod():
-    simulation = claims.started(0)
-    simulation.run()
-    (owner,) = (
-        owner for claim in simulation.world.all(claims.CLAIMS) for owner in claim["metadata"].get("ownerReferences", ())
-    )
-    return owner.get("blockOwnerDeletion", False)
-
-
 def test_claim_keeps_consumers_that_are_not_pods():
     other = {"apiGroup": "a.example", "resource": "things", "name": "consumer", "uid": "1"}
     reserved = [other, {"resource": "pods", "name": "deleted", "uid": "2"}]
     claim = {"metadata": {"name": "a", "namespace": "a"}, "status": {"reservedFor": reserved}}
     assert reconcile_claim(claim, lambda name: None)[-1] == Update(
-        claims.CLAIMS, claim | {"status": {"reservedFor": [other]}}, "status"
+        CLAIMS, claim | {"status": {"reservedFor": [other]}}, "status"
     )
 
 

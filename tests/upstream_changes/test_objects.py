@@ -14,7 +14,7 @@ from kubus.actors.apiserver.resources.validation.validation import validate_stat
 from kubus.api.config import NetworkConfig
 from kubus.api.errors import ApiError
 from tests.actors.apiserver.customresources.definitions import definition, version
-from tests.actors.apiserver.resources.objects import NOW, causes, created, loaded, refused, resource, updated
+from tests.actors.apiserver.resources.objects import NOW, causes, created, loaded, refusal, refused, resource, updated
 from tests.upstream_changes.probes import changes_in, holds_in
 
 CONTAINER = {"name": "a", "image": "a"}
@@ -173,10 +173,8 @@ def test_restricted_level_lets_a_user_namespace_run_as_root():
 
 @changes_in("1.37", before=False, after=True)
 def test_max_unavailable_of_a_stateful_set_is_dropped_without_its_gate():
-    template = {"metadata": {"labels": {"a": "b"}}, "spec": pod()["spec"]}
-    strategy = {"rollingUpdate": {"maxUnavailable": 2}}
-    spec = {"selector": {"matchLabels": {"a": "b"}}, "template": template, "updateStrategy": strategy}
-    return "maxUnavailable" in created("StatefulSet", named(spec))["spec"]["updateStrategy"]["rollingUpdate"]
+    stored = created("StatefulSet", workload(updateStrategy={"rollingUpdate": {"maxUnavailable": 2}}))
+    return "maxUnavailable" in stored["spec"]["updateStrategy"]["rollingUpdate"]
 
 
 @holds_in("1.34", [["spec.resources"], ["spec.containers[0].volumeDevices"]])
@@ -212,6 +210,85 @@ def test_failure_policy_of_a_cron_job_gets_defaults():
 @holds_in("1.33", {})
 def test_load_balancer_can_expose_the_port_of_the_kubelet():
     return errors("Service", named({"type": "LoadBalancer", "ports": [{"port": 10250}]}))
+
+
+def workload(**spec: Any) -> dict[str, Any]:
+    template = {"metadata": {"labels": {"a": "b"}}, "spec": pod()["spec"]}
+    return named({"selector": {"matchLabels": {"a": "b"}}, "template": template, **spec})
+
+
+CLAIM = named({"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1"}}})
+
+
+@pytest.mark.parametrize(
+    ("kind", "obj", "changes"),
+    [
+        ("DaemonSet", workload(), {"spec__minReadySeconds": -1}),
+        ("ReplicaSet", workload(), {"spec__replicas": -1}),
+        ("Role", {"metadata": {"name": "a"}}, {"rules": [{"apiGroups": [""], "resources": ["a"], "verbs": []}]}),
+        ("PersistentVolumeClaim", CLAIM, {"metadata__annotations": {"_": ""}}),
+    ],
+)
+def test_update_reports_an_error_once(kind, obj, changes):
+    (message,) = refusal(kind, created(kind, obj), **changes).values()
+    assert "; " not in message
+
+
+def test_negative_history_limit_of_a_stateful_set_gets_a_warning():
+    (warning,) = warnings("StatefulSet", workload(revisionHistoryLimit=-1))
+    assert warning.startswith("spec.revisionHistoryLimit: a negative value retains all historical revisions")
+
+
+@changes_in("1.33", before=False, after=True)
+def test_quota_can_be_scoped_to_an_attributes_class():
+    scope = {"scopeName": "VolumeAttributesClass", "operator": "In", "values": ["a"]}
+    return not errors(
+        "ResourceQuota", named({"hard": {"requests.storage": "1"}, "scopeSelector": {"matchExpressions": [scope]}})
+    )
+
+
+@holds_in("1.34", False)
+def test_attributes_class_of_a_claim_can_be_removed():
+    bound = created("PersistentVolumeClaim", named(CLAIM["spec"] | {"volumeAttributesClassName": "a"}))
+    bound["status"]["phase"] = "Bound"
+    return (
+        "volumeAttributesClassName"
+        in updated("PersistentVolumeClaim", bound, spec__volumeAttributesClassName=None)["spec"]
+    )
+
+
+@holds_in("1.34", ["status.allocatedResourceStatuses"])
+def test_error_in_a_claim_status_names_its_field():
+    return list(errors("PersistentVolumeClaim", CLAIM, {"allocatedResourceStatuses": {"storage": "a"}}))
+
+
+@holds_in("1.34", True)
+def test_error_for_a_search_domain_allows_underscores():
+    (message,) = errors("Pod", pod(dnsConfig={"searches": ["-"]})).values()
+    return "_?[a-z0-9]" in message
+
+
+@holds_in("1.34", [[], ["status.reservedFor"]])
+def test_claim_can_have_256_consumers():
+    claim = named({"devices": {}})
+    consumers = [{"resource": "pods", "name": "a", "uid": str(i)} for i in range(257)]
+    return [
+        list(errors("ResourceClaim", claim, {"allocation": {}, "reservedFor": consumers[:count]}))
+        for count in (256, 257)
+    ]
+
+
+@changes_in("1.36", before=False, after=True)
+def test_binding_conditions_are_dropped_without_their_gate():
+    device = {"name": "a", "bindingConditions": ["a"], "bindingFailureConditions": ["b"]}
+    spec = {"driver": "a", "nodeName": "a", "pool": {"name": "a", "resourceSliceCount": 1}, "devices": [device]}
+    return "bindingConditions" in created("ResourceSlice", named(spec))["spec"]["devices"][0]
+
+
+@holds_in("1.34", {})
+def test_suspended_job_without_completions_can_complete():
+    conditions = [{"type": kind, "status": "True"} for kind in ("SuccessCriteriaMet", "Complete")]
+    return errors("Job", named(JOB["spec"] | {"completions": 0}), {"conditions": conditions, "completionTime": NOW})
 
 
 JOB = named({"suspend": True, "template": {"spec": {"restartPolicy": "Never", "containers": [CONTAINER]}}})

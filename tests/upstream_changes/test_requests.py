@@ -4,7 +4,7 @@ import orjson
 
 from kubus.actors.apiserver.request.call import ApiCall
 from kubus.api.meta import parse_time
-from tests.actors.apiserver.admission.plugins.policy_objects import binding, policy
+from tests.actors.apiserver.admission.plugins.policy_objects import CONFIG_MAPS, binding, policy
 from tests.actors.apiserver.api_harness import ADMIN, config_map, pod
 from tests.actors.apiserver.customresources.definitions import (
     DEFINITIONS,
@@ -160,6 +160,30 @@ async def test_attributes_class_gets_a_finalizer(api):
 async def test_token_request_checks_the_uid_of_its_account(api):
     path = "/api/v1/namespaces/default/serviceaccounts/default/token"
     return (await api.post(path, {"metadata": {"uid": "another"}, "spec": {}}))[0]
+
+
+@changes_in("1.34", before=[405, 404], after=[403, 403])
+async def test_terminating_definition_allows_no_new_objects(api):
+    crd = definition()
+    crd["metadata"]["finalizers"] = ["a.example/keep"]
+    await established(api, crd)
+    await api.must("DELETE", f"{DEFINITIONS}/{crd['metadata']['name']}")
+    await api.server.barrier.wait_until_fresh()
+    applied = await api.call("PATCH", f"{TABS}/one?fieldManager=a", cron_tab(), content_type=APPLY)
+    return [(await api.post(TABS, cron_tab()))[0], applied[0]]
+
+
+@holds_in("1.36", {"a": "b"})
+async def test_mutating_policy_applies_to_a_pod_with_duplicate_variables(api):
+    expression = "Object{metadata: Object.metadata{labels: {'a': 'b'}}}"
+    mutations = [{"patchType": "ApplyConfiguration", "applyConfiguration": {"expression": expression}}]
+    rule = CONFIG_MAPS | {"resources": ["pods"]}
+    mutating = policy(kind="Mutating", rule=rule, mutations=mutations, reinvocationPolicy="Never")
+    await api.must("POST", f"{ADMISSION}/mutatingadmissionpolicies", mutating)
+    await api.must("POST", f"{ADMISSION}/mutatingadmissionpolicybindings", binding(kind="Mutating"))
+    await api.server.barrier.wait_until_fresh()
+    containers = [{"name": "a", "image": "a", "env": [{"name": "A"}, {"name": "A"}]}]
+    return (await api.must("POST", PODS, pod("a", containers=containers)))["metadata"]["labels"]
 
 
 @holds_in("1.35", 400)

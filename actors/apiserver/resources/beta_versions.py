@@ -32,7 +32,8 @@ def enabled_beta_versions(registry: Registry) -> Iterator[Resource]:
     """Yield the versions that `runtime_config` enables, and that have no row of their own in the registry."""
     for api in tables.read_apis():
         group, _, version = api.group_version.rpartition("/")
-        if registry.lookup(group, version, api.resource) or not features.current().serves(*api[:2]):
+        is_served = features.current().serves(api.group_version, api.resource)
+        if not is_served or registry.lookup(group, version, api.resource):
             continue
         if stable := registry.lookup(group, "v1", api.resource):
             yield _beta_version(stable, version, _deprecation_warning(api, stable))

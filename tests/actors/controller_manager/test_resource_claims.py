@@ -7,6 +7,7 @@ import pytest
 from kubus.actors.controller_manager.resource_claims.claims import FINALIZER
 from kubus.actors.controller_manager.resource_claims.controller import ResourceClaimController
 from kubus.actors.controller_manager.resource_claims.pods import CLAIMS, POD_CLAIM_ANNOTATION, TEMPLATES
+from kubus.api import features
 from kubus.api.meta import owner_reference
 from tests.actors.controller_manager.simulation import Simulation
 
@@ -111,3 +112,14 @@ def test_extended_resource_claim_is_deleted_with_its_pod():
     world.edit("pods", "default/train", {"status": {"phase": "Succeeded"}}, "status")
     simulation.run()
     assert world.all(CLAIMS) == []
+
+
+@pytest.mark.parametrize(("version", "blocks"), [("1.34", True), ("1.35", False)])
+def test_generated_claim_does_not_block_the_deletion_of_its_pod(version, blocks):
+    with features.using(features.FeatureSet(version)):
+        simulation = started(0)
+        simulation.run()
+    (owner,) = (
+        owner for claim in simulation.world.all(CLAIMS) for owner in claim["metadata"].get("ownerReferences", ())
+    )
+    assert owner.get("blockOwnerDeletion", False) == blocks

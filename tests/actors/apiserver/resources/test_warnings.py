@@ -80,8 +80,8 @@ def test_names_and_annotations_of_pods():
          'spec.trafficDistribution: "PreferClose" is deprecated; use "PreferSameZone"'),
         ("Service", "{metadata: {name: x}, spec: {clusterIP: None, externalIPs: [1.2.3.4], ports: [{port: 80}]}}",
          "spec.externalIPs is ignored for headless services"),
-        ("Service", "{metadata: {name: x}, spec: {externalIPs: ['2001:0db8::1'], ports: [{port: 80}]}}",
-         'spec.externalIPs[0]: IPv6 address "2001:0db8::1" should be in RFC 5952 canonical format ("2001:db8::1")'),
+        ("Service", "{metadata: {name: x}, spec: {loadBalancerIP: '2001:0db8::1', ports: [{port: 80}]}}",
+         'spec.loadBalancerIP: IPv6 address "2001:0db8::1" should be in RFC 5952 canonical format ("2001:db8::1")'),
         ("PersistentVolumeClaim", "{metadata: {name: x}, spec: {accessModes: [ReadWriteOnce], resources: {requests: "
          "{storage: 1500m}}}}",
          'spec.resources.requests[storage]: fractional byte value "1500m" is invalid, must be an integer'),
