@@ -329,27 +329,28 @@ async def test_watches_report_the_deleted_objects_of_a_deleted_definition(api: A
     await established(api, definition())
     for name in "ab":
         await api.must("POST", TABS, cron_tab(name))
-    watches = [await api.watch(f"{TABS}?watch=1") for _ in range(RATE_LIMITED_WATCHERS)]
+    watch = await api.watch(f"{TABS}?watch=1")
     await api.must("DELETE", f"{DEFINITIONS}/crontabs.stable.example.com")
-    for watch in watches:
-        assert sorted(await watch.names(4)) == [("ADDED", "a"), ("ADDED", "b"), ("DELETED", "a"), ("DELETED", "b")]
-        assert await watch.ended()
+    assert sorted(await watch.names(4)) == [("ADDED", "a"), ("ADDED", "b"), ("DELETED", "a"), ("DELETED", "b")]
+    assert await watch.ended()
 
 
 @with_api()
 async def test_deletion_in_one_batch_with_that_of_the_definition_is_reported(api: Api):
-    """An API server that lags behind another one receives both together."""
+    """An API server that lags behind another one receives both together. So many watches are rate-limited."""
     await established(api, definition())
-    await api.must("POST", TABS, cron_tab())
-    watch, revision = await api.watch(f"{TABS}?watch=1"), api.cache.revision
-    keys = (
-        b"/registry/stable.example.com/crontabs/default/one",
-        b"/registry/apiextensions.k8s.io/customresourcedefinitions/crontabs.stable.example.com",
-    )
-    deletions = [SimpleNamespace(deleted=True, kv=SimpleNamespace(key=key, mod_revision=revision + 1)) for key in keys]
-    api.cache.apply(deletions, revision + 1)
-    assert await watch.names(2) == [("ADDED", "one"), ("DELETED", "one")]
-    assert await watch.ended()
+    for name in "ab":
+        await api.must("POST", TABS, cron_tab(name))
+    watches = [await api.watch(f"{TABS}?watch=1") for _ in range(RATE_LIMITED_WATCHERS)]
+    prefix = b"/registry/stable.example.com/crontabs/default/"
+    crd_key = b"/registry/apiextensions.k8s.io/customresourcedefinitions/crontabs.stable.example.com"
+    for keys in ([prefix + b"a"], [prefix + b"b", crd_key]):
+        revision = api.cache.revision + 1
+        deletions = [SimpleNamespace(deleted=True, kv=SimpleNamespace(key=key, mod_revision=revision)) for key in keys]
+        api.cache.apply(deletions, revision)
+    for watch in watches:
+        assert await watch.names(4) == [("ADDED", "a"), ("ADDED", "b"), ("DELETED", "a"), ("DELETED", "b")]
+        assert await watch.ended()
 
 
 @on_every_state
