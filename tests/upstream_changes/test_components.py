@@ -12,12 +12,13 @@ from kubus.actors.controller_manager.resource_claims.claims import reconcile_cla
 from kubus.actors.controller_manager.resource_claims.pods import CLAIMS
 from kubus.actors.controller_manager.volumes import unused_claims
 from kubus.actors.kubelet.eviction.eviction import find_exceeded_storage_limit, has_ephemeral_storage_limit
+from kubus.actors.kubelet.node.debug_endpoints import kubelet_configuration
 from kubus.actors.kubelet.node.machine import detect_machine
 from kubus.actors.kubelet.node.node import allocatable
 from kubus.actors.kubelet.pods.admission import check_admission
 from kubus.actors.kubelet.status.container_status import StatusInputs
 from kubus.actors.kubelet.status.pod_status import generate_pod_status
-from kubus.api.config import KubeletConfig
+from kubus.api.config import ClusterConfig, KubeletConfig, NodeConfig
 from kubus.api.meta import get_condition
 from tests.actors.apiserver.api_harness import ADMIN
 from tests.actors.kubelet.node.world import World, scenario
@@ -67,6 +68,11 @@ def test_sidecar_is_evicted_above_its_storage_limit():
     )
     limited = pod(inits=(sidecar,))
     return has_ephemeral_storage_limit(limited) and find_exceeded_storage_limit(limited, usage) is not None
+
+
+@changes_in("1.36", before=None, after="KubeletConfiguration")
+def test_configz_has_a_kind():
+    return kubelet_configuration(ClusterConfig(nodes={}), NodeConfig(roles=["kubelet"])).get("kind")
 
 
 def test_kubelet_admits_more_tcp_sysctls():

@@ -16,6 +16,7 @@ from kubus.actors.kubelet.node.registration import STATUS_REPORT_INTERVAL_S
 from kubus.actors.kubelet.pods.pleg import Pleg
 from kubus.actors.kubelet.runtime.runtime import ContainerState
 from kubus.actors.kubelet.streaming.node_router import JSON, TEXT, PathHandler
+from kubus.api import features
 from kubus.api.addresses import DNS, dns_address, nodes_of_role
 from kubus.api.config import ClusterConfig, KubeletConfig, NodeConfig
 from kubus.api.machine.resolver import resolver_file
@@ -25,7 +26,9 @@ from kubus.api.meta import go_duration
 def kubelet_configuration(cluster: ClusterConfig, node: NodeConfig) -> dict[str, Any]:
     """Return a node's configuration as a KubeletConfiguration."""
     own: KubeletConfig = node.kubelet
+    type_meta = {"kind": "KubeletConfiguration", "apiVersion": "kubelet.config.k8s.io/v1beta1"}
     return {
+        **(type_meta if features.enabled("ConfigzHasKind") else {}),
         "enableServer": True,
         "registerNode": True,
         "clusterDomain": cluster_domain_of(cluster, node),
