@@ -12,7 +12,7 @@ from kubus.actors.apiserver.resources.columns import cluster as cluster_columns
 from kubus.actors.apiserver.resources.columns import network as network_columns
 from kubus.actors.apiserver.resources.columns import storage_and_policy as storage_columns
 from kubus.actors.apiserver.resources.columns import workloads as workloads_columns
-from kubus.actors.apiserver.resources.columns.cells import AGE_COLUMN, NAME_COLUMN
+from kubus.actors.apiserver.resources.columns.cells import AGE_COLUMN, CREATED_AT_COLUMN, NAME_COLUMN
 from kubus.actors.apiserver.resources.columns.cluster import NODE_METRICS_COLUMNS, POD_METRICS_COLUMNS
 from kubus.actors.apiserver.resources.columns.pods import POD_COLUMNS
 from kubus.actors.apiserver.resources.kinds import cluster, configuration, event
@@ -145,7 +145,7 @@ REGISTRY = Registry((
         selectable=SERVICE_FIELDS, subresources=(Subresource("proxy", "ServiceProxyOptions", "v1", PROXY_VERBS),),
         strategy=service.ServiceStrategy(), columns=network_columns.SERVICE_COLUMNS),
     define_resource("v1", "ServiceAccount", "serviceaccounts", short_names=("sa",),
-        strategy=configuration.ServiceAccountStrategy(), columns=cluster_columns.SERVICE_ACCOUNT_COLUMNS,
+        strategy=configuration.ServiceAccountStrategy(), columns=(NAME_COLUMN, AGE_COLUMN),
         subresources=(Subresource("token", "TokenRequest", "authentication.k8s.io/v1", CREATE_ONLY_VERBS),)),
 
     define_resource("apps/v1", "Deployment", "deployments", short_names=("deploy",), categories=CATEGORY_ALL,
@@ -287,7 +287,7 @@ REGISTRY = Registry((
         strategy=devices.ResourceClaimTemplateStrategy(), columns=(NAME_COLUMN, AGE_COLUMN)),
     define_resource(_DRA_V1, "ResourceSlice", "resourceslices", namespaced=False,
         strategy=devices.ResourceSliceStrategy(), columns=storage_columns.RESOURCE_SLICE_COLUMNS,
-        selectable=field_readers("spec.nodeName", "spec.driver")),
+        selectable=field_readers("spec.nodeName", "spec.driver", "spec.pool.name")),
 
     define_resource("storagemigration.k8s.io/v1", "StorageVersionMigration", "storageversionmigrations",
         namespaced=False, status=True, strategy=StorageVersionMigrationStrategy(),
@@ -298,6 +298,16 @@ REGISTRY = Registry((
     *(define_resource(version, "PodMetrics", "pods", verbs=GET_LIST_VERBS, columns=POD_METRICS_COLUMNS)
         for version in _METRICS_VERSIONS),
 ))  # fmt: skip
+
+
+# By kind, the change that introduced the columns above, and the columns before it.
+_EARLIER_COLUMNS = {
+    "CustomResourceDefinition": ("DefinitionColumns", (NAME_COLUMN, CREATED_AT_COLUMN)),
+    "IngressClass": ("DefaultIngressClassMarker", (NAME_COLUMN, *network_columns.INGRESS_CLASS_COLUMNS[1:])),
+    "Node": ("NodeArchitectureCell", cluster_columns.EARLIER_NODE_COLUMNS),
+    "ResourceQuota": ("QuotaAgeLast", (NAME_COLUMN, AGE_COLUMN, *storage_columns.RESOURCE_QUOTA_COLUMNS[1:-1])),
+    "ServiceAccount": ("ServiceAccountsWithoutSecrets", cluster_columns.EARLIER_SERVICE_ACCOUNT_COLUMNS),
+}
 
 
 def build_registry(network: NetworkConfig) -> Registry:
@@ -316,8 +326,11 @@ def _adapt(resource: Resource, network: NetworkConfig) -> Resource:
         return replace(resource, strategy=ServiceStrategy(IP_FAMILIES))
     if resource.kind == "Endpoints" and not features.enabled("EndpointsDeprecation"):
         return replace(resource, warning="")
-    if resource.kind == "ResourceQuota" and not features.enabled("QuotaAgeLast"):
-        return replace(resource, columns=(NAME_COLUMN, AGE_COLUMN, *resource.columns[1:-1]))
+    if resource.kind == "ResourceSlice" and not features.enabled("PoolNameFieldSelector"):
+        return replace(resource, selectable_fields=field_readers("spec.nodeName", "spec.driver"))
+    change, columns = _EARLIER_COLUMNS.get(resource.kind, ("", ()))
+    if change and not features.enabled(change):
+        resource = replace(resource, columns=columns)
     subresources = {
         name: subresource
         for name, subresource in resource.subresources.items()

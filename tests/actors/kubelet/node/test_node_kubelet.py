@@ -11,6 +11,7 @@ import pytest
 
 from kubus.actors.kubelet.environment.downward import ConfigError
 from kubus.actors.kubelet.runtime.runtime import ExecResult
+from kubus.api import features
 from kubus.api.config import PriorityGrace
 from kubus.api.meta import get_condition
 from tests.actors.kubelet.node.world import World, scenario
@@ -199,8 +200,8 @@ def test_init_containers_and_sidecars_start_in_order(tmp_path: Path) -> None:
         inits = (container("first"), container("proxy", restartPolicy="Always"), container("second"))
         world.create(container("web"), inits=inits, restartPolicy="Never", rules={"container.web.run-seconds": "3"})
         await world.until(lambda: world.ready())
-        started = [event["message"] for event in world.api.events if event["reason"] == "Started"]
-        assert started == [f"Started container {name}" for name in ("first", "proxy", "second", "web")]
+        started = [event["involvedObject"]["fieldPath"] for event in world.api.events if event["reason"] == "Started"]
+        assert [path.partition("{")[2][:-1] for path in started] == ["first", "proxy", "second", "web"]
         await world.until(lambda: world.status()["phase"] == "Succeeded")
         proxy = next(item for item in world.status()["initContainerStatuses"] if item["name"] == "proxy")
         assert "terminated" in proxy["state"]
@@ -399,7 +400,8 @@ def test_resize_progress_is_reported_in_events(tmp_path: Path) -> None:
         assert refused.pop("error").startswith("Node didn't have enough capacity: cpu")
         assert refused == too_much
 
-    scenario(tmp_path, play)
+    with features.using(features.FeatureSet("1.35")):  # later versions deny an infeasible resize at admission
+        scenario(tmp_path, play)
 
 
 def _condition(world: World, kind: str) -> str:
