@@ -1,0 +1,71 @@
+"""The records of an assembled trace. Times are seconds since the epoch, by the clock of the actor's machine."""
+
+import dataclasses
+from collections.abc import Mapping
+from typing import Literal
+
+# request: an API server handles a write. commit: the datastore commits it. work: an actor reacts to changes, as in a
+# reconcile. call: a part of that work, such as a call to the container runtime.
+SpanKind = Literal["request", "commit", "work", "call"]
+
+
+class NoTraceError(LookupError):
+    """Tracing is off, or no such change was recorded. The message says which, and what to do."""
+
+
+@dataclasses.dataclass(frozen=True)
+class Span:
+    """One step of a trace, which one actor performed. IDs have the format of W3C Trace Context."""
+
+    id: str  # 16 hexadecimal digits
+    trace_id: str  # 32 hexadecimal digits; the client's, if its request had a `traceparent` header
+    parent_id: str | None  # the span that caused this one; for a root, the client's span from `traceparent` or None
+    kind: SpanKind
+    actor: str  # such as `scheduler@m1`
+    name: str  # such as `create`, `commit`, `deployment controller` or `RunPodSandbox`
+    object: str  # such as `pods/web-1`; empty if the step is not about one object
+    namespace: str
+    start_s: float
+    end_s: float | None  # None while the step is running
+    other_causes: tuple[str, ...] = ()  # IDs of further spans that this one reacted to, possibly of other traces
+    details: Mapping[str, str] = dataclasses.field(default_factory=dict)  # such as `revision`, `user` and `node`
+    error: str = ""  # why the step failed
+    is_critical: bool = False  # whether the step is on the chain of causes of the step that ended last
+
+
+@dataclasses.dataclass(frozen=True)
+class Trace:
+    """A change and all that it caused. `str()` returns it as a tree."""
+
+    spans: tuple[Span, ...]  # depth first, with the root first and the children of a span in the order of their starts
+    waiting_for: tuple[str, ...] = ()  # what an unfinished change waits for, in sentences
+    gaps: tuple[str, ...] = ()  # why spans may be missing, in sentences
+
+    @property
+    def root(self) -> Span:
+        return self.spans[0]
+
+    @property
+    def duration_s(self) -> float:
+        """The time from the start of the change to the last recorded start or end of a step."""
+        return max(span.end_s or span.start_s for span in self.spans) - self.root.start_s
+
+    def children(self, parent: Span) -> list[Span]:
+        return [span for span in self.spans if span.parent_id == parent.id]
+
+
+@dataclasses.dataclass(frozen=True)
+class Change:
+    """A summary of a trace. `root.id` selects it in `read_trace`."""
+
+    root: Span
+    span_count: int
+    duration_s: float
+
+
+@dataclasses.dataclass(frozen=True)
+class SpanBatch:
+    """Spans that have finished since the previous batch. `is_critical` is not set, since their traces may continue."""
+
+    spans: tuple[Span, ...]
+    gaps: tuple[str, ...] = ()
