@@ -9,6 +9,7 @@ import asyncio
 import functools
 from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import asynccontextmanager
+from contextvars import ContextVar
 from typing import Any
 
 from kubus.bus import frames
@@ -25,6 +26,8 @@ CONNECT_TIMEOUT_FRACTION = 0.5  # of the remaining time, to wait for a connectio
 ATTEMPT_TIMEOUT_FRACTION = 0.5  # fraction of the remaining time for each attempt except the last
 MAX_ATTEMPTS = 6  # per request with `retry=True`, across all endpoints
 RETRY_DELAY_S = 0.02  # initial backoff after a failed attempt; doubles each time
+
+default_cause: ContextVar[str] = ContextVar("cause", default="")  # for a request that is sent without a `cause`
 
 Endpoints = str | Sequence[str]
 OnReply = Callable[[Any, BusError | None], None]  # (reply record, None) or (None, error)
@@ -57,7 +60,7 @@ class Client:
         deadline = loop.time() + timeout_s
         candidates = self._ordered_endpoints(endpoints)
         message_id = message_id or self._new_message_id()
-        body = encode(request)
+        body, cause = encode(request), cause or default_cause.get()
         attempts = MAX_ATTEMPTS if retry else len(candidates)
         for attempt in range(attempts):
             endpoint = candidates[attempt % len(candidates)]

@@ -26,7 +26,9 @@ from kubus.api.client.election import LeaderElector, NotLeader
 from kubus.api.config import cluster_config_from_settings
 from kubus.api.errors import DATA_ERRORS, ApiError
 from kubus.bus import BusError, Context, RemoteError
+from kubus.bus.client import default_cause
 from kubus.cluster.client.method_calls import CALL_TIMEOUT_S, MethodCaller
+from kubus.runtime import tracing
 from kubus.runtime.actor import Actor as RuntimeActor
 from kubus.runtime.actor import CannotServe, Setup
 from kubus.runtime.clock import ClusterClock
@@ -117,7 +119,13 @@ class Actor(RuntimeActor):
         **more: Any,
     ) -> Any:
         """Call another actor's method, like `kubus.Cluster.call`. Raises BusError."""
-        return await self._caller.call(actor, method, {**(arguments or {}), **more}, timeout_s=timeout_s)
+        tracer = tracing.of_process()
+        token = default_cause.set(tracer.encode_cause())
+        try:
+            with tracer.call(f"call {actor} {method}"):
+                return await self._caller.call(actor, method, {**(arguments or {}), **more}, timeout_s=timeout_s)
+        finally:
+            default_cause.reset(token)
 
     def publish(self, topic: str, body: Any) -> None:
         """Publish an event under the topic `ROLE.TOPIC`. Delivery is not guaranteed."""
@@ -150,8 +158,7 @@ class Actor(RuntimeActor):
         queue = queue or WorkQueue(self.clock)
         informer.on_change(lambda key, old, new: queue.add(key))
         await informer.synced()
-        for key in list(informer.keys()):
-            queue.add(key)
+        informer.replay(lambda key, old, new: queue.add(key))
         tasks = [self.spawn(self._run_worker(queue, work), f"{informer.name} {number}") for number in range(workers)]
         try:
             for task in tasks:
@@ -263,7 +270,9 @@ def _register_method(actor: Actor, name: str, function: Callable[..., Any]) -> C
     bound = getattr(actor, name)
 
     async def handle_call(request: MethodArguments, context: Context) -> MethodResult:
-        with _forward_api_errors():
+        tracer, caller = tracing.of_process(), tracing.decode_cause(context.cause, context.sender)
+        step = tracer.work(f"method {name}", "", caller.causes if caller else ()) if tracer.is_on else tracing.UNTRACED
+        with _forward_api_errors(), step:
             given = bound(**parameters.validate_arguments(request.arguments))
             result = _to_method_result(await given if inspect.isawaitable(given) else given)
         actor._answered_calls += 1

@@ -7,6 +7,7 @@ sandbox/                   confinement of custom actors to a dedicated user
 process/                   exit codes, logging, garbage collection and limits of one process
 system/                    atomic file writes, guarded deletion, full disks, subprocesses, network namespaces
 informer, workqueue        building blocks for controllers
+tracing                    recording the steps of an actor, and their causes
 objects                    the static types of API objects
 clock                      injectable clocks
 cluster_time, quiescence   timers that follow an advance of time; reporting whether an actor is idle

@@ -23,7 +23,7 @@ from prometheus_client import CollectorRegistry, generate_latest
 from kubus.bus import Client, Context, Directory, Empty, Keyring, RemoteError, Server, keys
 from kubus.bus.address import ipc_endpoint
 from kubus.bus.zeromq.socket import destroy_context
-from kubus.runtime import background, cluster_time, environment, failpoint
+from kubus.runtime import background, cluster_time, environment, failpoint, tracing
 from kubus.runtime.clock import Clock, SystemClock
 from kubus.runtime.key_messages import TrustKeysRequest
 from kubus.runtime.messages import (
@@ -41,9 +41,12 @@ from kubus.runtime.messages import (
     MetricsRequest,
     MetricsText,
     SetTimeRequest,
+    SpansRequest,
     StopRequest,
     TasksRequest,
     TasksText,
+    TracingRequest,
+    TracingState,
     Traffic,
     TrafficRequest,
 )
@@ -59,6 +62,7 @@ if TYPE_CHECKING:
 
 STOP_DEADLINE_S = 8.0  # for a graceful stop; then the process exits anyway
 ORPHAN_DEADLINE_S = 2.0  # the shorter deadline that applies when the supervisor has died
+TRACING_MARKER = "tracing.on"  # in the actor's directory, from `kubus trace --on` until `kubus trace --off`
 
 
 class CannotServe(Exception):
@@ -133,6 +137,8 @@ class Actor:
         self._tasks: set[asyncio.Task[Any]] = set()
         self._stopping = asyncio.Event()
         self._activity_reporter: ActivityReporter | None = None
+        if setup.settings.get("cluster", {}).get("tracing") or (self.dir / TRACING_MARKER).exists():
+            tracing.of_process().switch(self.name, True)
 
     async def start(self) -> None:
         """Open resources, recover state and register handlers. The actor begins serving when this returns."""
@@ -239,6 +245,9 @@ class Actor:
         self._control.register(TrafficRequest, lambda request, context: Traffic(self.server.traffic))
         loop = asyncio.get_running_loop()
         self._control.register(TasksRequest, lambda request, context: TasksText(task_dump.format_tasks(loop)))
+        for server in (self._control, self.server):  # other machines cannot reach the control socket
+            server.register(TracingRequest, self.__handle_tracing)
+            server.register(SpansRequest, lambda request, _: tracing.of_process().read(request.since_s, request.count))
         self._control.start()
         self._open_sandbox_sockets(self._control, "control")
 
@@ -336,6 +345,19 @@ class Actor:
         except ValueError as error:
             raise RemoteError(str(error), kind="invalid") from error
         return Empty()
+
+    def __handle_tracing(self, request: TracingRequest, context: Context) -> TracingState:
+        if request.enabled is not None:
+            marker = self.dir / TRACING_MARKER
+            try:
+                if request.enabled:
+                    marker.touch(0o600)
+                else:
+                    marker.unlink(missing_ok=True)
+            except OSError as error:
+                raise RemoteError(f"cannot change {marker}: {error.strerror}") from error
+            tracing.of_process().switch(self.name, request.enabled)
+        return TracingState(tracing.of_process().is_on)
 
     def _handle_clock_shift(self, request: ClockRequest, context: Context) -> Empty:
         if not isinstance(self.clock, SystemClock):

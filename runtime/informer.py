@@ -14,7 +14,7 @@ from collections.abc import AsyncIterator, Callable, Collection, Iterable, Mappi
 from typing import Any, Generic, NamedTuple, Protocol, runtime_checkable
 
 from kubus.bus import BusError
-from kubus.runtime import cluster_time, environment
+from kubus.runtime import cluster_time, environment, tracing
 from kubus.runtime.clock import Clock
 from kubus.runtime.objects import Object, ObjectT, ReadOnlyObject
 from kubus.runtime.offload import is_large_data, run_in_thread_if
@@ -137,6 +137,7 @@ class Informer(Generic[ObjectT]):
         self._indexes: dict[str, tuple[Callable[[ObjectT], Iterable[str]], dict[str, dict[str, None]]]] = {}
         self._synced = asyncio.Event()
         self._complete = asyncio.Event()
+        self._tracer = tracing.of_process()
         self.relists = 0
 
     def on_change(self, handler: Handler[ObjectT], *, after_sync: bool = False) -> None:
@@ -147,6 +148,11 @@ class Informer(Generic[ObjectT]):
         self._handlers.append(handler)
         if not after_sync:
             self._initial_list_handlers.append(handler)
+
+    def replay(self, handler: Handler[ObjectT]) -> None:
+        """Call `handler(key, None, object)` for each cached object, as if the object had just been listed."""
+        for key, found in builtins.list(self._objects.items()):
+            self._notify((handler,), key, None, found)
 
     def add_index(self, name: str, values: Callable[[ObjectT], Iterable[str]]) -> None:
         """Add an index, which also covers cached objects. The function `values` returns an object's index keys."""
@@ -254,10 +260,10 @@ class Informer(Generic[ObjectT]):
         async def watch_meanwhile() -> None:
             nonlocal version
             try:
-                async for key, found, version in self._source.watch(version):  # noqa: B007, B020
+                async for key, found, version in self._source.watch(version):  # noqa: B020
                     if key:
                         watched.add(key)
-                        self._update_cache(key, found)
+                        self._update_cache(key, found, version)
             except (VersionExpiredError, ListWatchError, BusError) as error:  # `run` resumes the watch after the list
                 self._log.debug("watch failed during a list", informer=self.name, error=str(error))
 
@@ -291,9 +297,9 @@ class Informer(Generic[ObjectT]):
         async for key, found, version in self._source.watch(self._version):
             self._version = version
             if key:
-                self._update_cache(key, found)
+                self._update_cache(key, found, version)
 
-    def _update_cache(self, key: str, new: ObjectT | None) -> None:
+    def _update_cache(self, key: str, new: ObjectT | None, version: str = "") -> None:
         old = self._objects.get(key)
         if old is new:
             return
@@ -309,8 +315,30 @@ class Informer(Generic[ObjectT]):
             del self._objects[key]
         else:
             self._objects[key] = new
-        for handler in self._handlers if self._synced.is_set() else self._initial_list_handlers:
-            handler(key, old, new)
+        handlers = self._handlers if self._synced.is_set() else self._initial_list_handlers
+        if self._tracer.is_on:
+            self._notify(handlers, key, old, new, version)
+        else:
+            for handler in handlers:
+                handler(key, old, new)
+
+    def _notify(
+        self,
+        handlers: Iterable[Handler[ObjectT]],
+        key: str,
+        old: ObjectT | None,
+        new: ObjectT | None,
+        version: str = "",
+    ) -> None:
+        """Call handlers in a step whose cause is the watch event or, for a listed object, the object's last write."""
+        scope = tracing.UNTRACED
+        if self._tracer.is_on:
+            scope = self._tracer.work(
+                "handle", key, tracing.caused_by(version) or tracing.last_write_of(new), self.name
+            )
+        with scope:
+            for handler in handlers:
+                handler(key, old, new)
 
 
 def _add_to_index(keys_by_value: dict[str, dict[str, None]], key: str, values: Iterable[str]) -> None:

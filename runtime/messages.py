@@ -1,6 +1,6 @@
 """The bus methods that every actor serves on its control socket, for the supervisor and the command line."""
 
-from typing import Any, ClassVar
+from typing import Any, ClassVar, Literal
 
 from kubus.bus.record import ANYONE, Empty, Record, Request
 
@@ -170,3 +170,59 @@ class ActivityRequest(Request, frozen=True, array_like=True, gc=False):
     fire_timers: bool = False
     has_changes: bool = False
     is_last_step: bool = False
+
+
+class SpanRecord(Record, frozen=True, array_like=True, gc=False):
+    """A step that an actor has recorded. `kubus.tracing.model` describes the kinds."""
+
+    id: str
+    kind: Literal["request", "commit", "work", "call"]
+    actor: str
+    name: str
+    object: str
+    namespace: str
+    start_s: float
+    end_s: float = 0.0  # 0 if the step is running, or if this is another actor's copy
+    parent: str = ""  # the ID of a span; work has `causes` instead
+    causes: tuple[int, ...] = ()  # revisions
+    details: dict[str, str] = {}
+    error: str = ""
+    revision: int = 0  # of a commit
+    traceparent: str = ""  # of a request
+
+
+class Spans(Record, frozen=True, array_like=True, gc=False):
+    """The spans in an actor's buffer. Times are by the actor's wall clock."""
+
+    is_on: bool
+    since_s: float  # when this process began to record
+    now_s: float
+    count: int  # of the spans that have finished, including dropped ones
+    dropped_until_s: float  # the latest end of a span that the full buffer has dropped
+    finished: list[SpanRecord]
+    running: list[SpanRecord]
+
+
+class SpansRequest(Request, frozen=True, array_like=True, gc=False):
+    """A request for an actor's spans. To skip those of an earlier reply, pass its `since_s` and `count`."""
+
+    method: ClassVar[str] = "control.spans"
+    roles: ClassVar[frozenset[str]] = frozenset({"cli"})
+    reply: ClassVar[type[Record]] = Spans
+
+    since_s: float = 0.0
+    count: int = 0
+
+
+class TracingState(Record, frozen=True, array_like=True, gc=False):
+    is_on: bool
+
+
+class TracingRequest(Request, frozen=True, array_like=True, gc=False):
+    """A request to turn tracing on or off, which outlasts a restart. Without `enabled`, it only returns the state."""
+
+    method: ClassVar[str] = "control.tracing"
+    roles: ClassVar[frozenset[str]] = frozenset({"cli"})
+    reply: ClassVar[type[Record]] = TracingState
+
+    enabled: bool | None = None

@@ -3,6 +3,8 @@
 It gives the same guarantees as client-go's. A key is never processed by two workers concurrently. A key that is added
 while it is being processed is queued again afterwards. Adding a waiting key has no effect unless it makes the key due
 earlier.
+
+While tracing is on, the time from `get` to `done` is a step, with the causes of the steps that have added the key.
 """
 
 import asyncio
@@ -10,7 +12,7 @@ from collections import deque
 from collections.abc import Hashable
 from typing import Any
 
-from kubus.runtime import cluster_time
+from kubus.runtime import cluster_time, tracing
 from kubus.runtime.clock import Clock
 from kubus.runtime.cluster_time import Pace
 from kubus.runtime.histograms import Histogram
@@ -48,7 +50,8 @@ class RetryLimiter:
 class WorkQueue:
     """A queue of keys to reconcile. A worker calls `key = await get()`, processes the key and calls `done(key)`."""
 
-    def __init__(self, clock: Clock, limiter: RetryLimiter | None = None):
+    def __init__(self, clock: Clock, limiter: RetryLimiter | None = None, *, name: str = "reconcile"):
+        """Create a queue. `name` is what a trace calls the processing of a key."""
         self._clock = clock
         self._limiter = limiter or RetryLimiter()
         self._ready: deque[Any] = deque()
@@ -57,6 +60,10 @@ class WorkQueue:
         self._timers: dict[Any, tuple[float, cluster_time.Timer]] = {}
         self._waiters: deque[asyncio.Future[None]] = deque()
         self._closed = False
+        self._name, self._tracer = name, tracing.of_process()
+        self._causes = tracing.PendingCauses()
+        self._timer_causes = tracing.PendingCauses()  # they count only if the timer fires
+        self._scopes: dict[Any, tracing.Scope] = {}  # of the keys in progress
         self.adds = 0
         self.waits_s = Histogram(WAIT_BUCKETS_S)  # from `add` to `get`
         cluster_time.of_process().queues.add(self)
@@ -78,6 +85,8 @@ class WorkQueue:
 
     def add(self, key: Any) -> None:
         """Queue a key, unless it is already waiting. A key that is being processed is queued again afterwards."""
+        if self._tracer.is_on:
+            self.keep_causes(key)
         if self._closed or key in self._dirty:
             return
         self._cancel_timer(key)
@@ -92,9 +101,10 @@ class WorkQueue:
         if delay_s <= 0:
             self.add(key)
             return
-        """Queue a key, unless it is already waiting. A key that is being processed is queued again afterwards."""
         if self._closed or key in self._dirty:
             return
+        if self._tracer.is_on:
+            self._timer_causes.add(key, self._tracer.causes())
         due = self._clock.monotonic() + delay_s
         waiting = self._timers.get(key)
         if waiting is not None:
@@ -106,6 +116,11 @@ class WorkQueue:
         timer = cluster_time.call_later(delay_s, self._on_timer, key, pace=pace)
         self._timers[key] = (due, timer)
 
+    def keep_causes(self, key: Any) -> None:
+        """Pass the causes of the running step on to the next processing of a key, which must follow."""
+        if not self._closed:
+            self._causes.add(key, self._tracer.causes())
+
     def add_delayed_keys_now(self) -> None:
         """Add all keys that are waiting for a delay or a backoff."""
         for key in list(self._timers):
@@ -113,6 +128,7 @@ class WorkQueue:
 
     def add_rate_limited(self, key: Any) -> None:
         """Add the key after an exponential backoff, which doubles with each failure until `forget` resets it."""
+        self.keep_causes(key)
         self.add_after(key, self._limiter.delay_s(key))
 
     def failures(self, key: Any) -> int:
@@ -138,11 +154,22 @@ class WorkQueue:
         key = self._ready.popleft()
         self.waits_s.observe(self._clock.monotonic() - self._dirty.pop(key))
         self._working[key] = asyncio.current_task()
+        causes = self._causes.pop(key, ()) if self._causes else ()
+        if self._tracer.is_on:
+            self._scopes[key] = self._tracer.work(self._name, key, causes)
+            self._scopes[key].__enter__()
         return key
+
+    def end_step(self, key: Any) -> None:
+        """End the traced step of a key before `done`."""
+        if key in self._scopes:
+            self._scopes.pop(key).__exit__()
 
     def done(self, key: Any) -> None:
         """Mark the key as processed, and requeue it if it was added in the meantime."""
         self._working.pop(key, None)
+        if self._scopes:
+            self.end_step(key)
         if key in self._dirty:
             self._ready.append(key)
             self._wake_one_worker()
@@ -157,12 +184,15 @@ class WorkQueue:
 
     def _on_timer(self, key: Any) -> None:
         self._timers.pop(key, None)
+        if self._timer_causes:
+            self._causes.add(key, self._timer_causes.pop(key, ()))
         self.add(key)
 
     def _cancel_timer(self, key: Any) -> None:
         waiting = self._timers.pop(key, None)
         if waiting is not None:
             waiting[1].cancel()
+            self._timer_causes.pop(key, None)
 
     def _wake_one_worker(self) -> None:
         while self._waiters:

@@ -48,6 +48,7 @@ class ApiRequest(Request, frozen=True, array_like=True, gc=False):
     accept: str = "application/json"
     body: bytes = b""
     trigger: Trigger | None = None  # recorded in the object history if the sender is the controller manager
+    cause: str = ""  # the traced step that sends this request; not in the header, because a batch has several causes
 
 
 class ApiBatchReply(Record, frozen=True, array_like=True, gc=False):

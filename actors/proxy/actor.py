@@ -56,6 +56,7 @@ from kubus.api.objects.services import service_key_of_slice
 from kubus.bus import Context, Refused
 from kubus.bus.address import node_of
 from kubus.bus.record import Empty
+from kubus.runtime import tracing
 from kubus.runtime.actor import Actor, Setup
 from kubus.runtime.informer import Informer
 from kubus.runtime.offload import is_large_data, run_in_thread_if
@@ -166,6 +167,7 @@ class ProxyActor(Actor):
         self._dns = dns_addresses(config) if has_dns(config, setup.node) else []
         self._checks = HealthChecks(config.proxy, self.clock, self.log)
         self._dirty: set[str] = set()
+        self._tracer, self._causes = tracing.of_process(), tracing.PendingCauses()
         self._wake = asyncio.Event()
         self._set_up_policies(config)
         self._transaction_lock = asyncio.Lock()  # a concurrent transaction would make nft read the ruleset again
@@ -327,6 +329,8 @@ class ProxyActor(Actor):
 
     def _mark_service_dirty(self, service: str) -> None:
         self._dirty.add(service)
+        if self._tracer.is_on and service != NODE_RULES_KEY and self._first_sync_done.is_set():
+            self._causes.add(service, self._tracer.causes())
         if service == cluster_dns.DNS_SERVICE_KEY:
             self._dirty.add(NODE_RULES_KEY)
         self._checks.record_pending_change()
@@ -367,10 +371,16 @@ class ProxyActor(Actor):
         """Write the pending changes of Service rules. Return whether the kernel's rules are now up to date."""
         with self._sync_s.time():
             dirty, self._dirty = self._dirty, set()
+            causes, self._causes = self._causes, tracing.PendingCauses()
+            steps = {key: self._tracer.step("write the rules of", key, causes[key], "services") for key in causes}
             self._programming.sync_started()
             for service in dirty:
                 await self._render_rules_for_key(service)
             is_written = await (self._rewrite_tables() if self._needs_full_sync else self._write_service_changes())
+        for key, step in steps.items():
+            step.record()
+            step.finish("" if is_written else "the transaction failed")
+            self._causes.add(key, () if is_written else causes[key])
         if is_written:
             self._on_rules_synced()
         return is_written

@@ -12,7 +12,7 @@ from __future__ import annotations
 
 import asyncio
 from collections import OrderedDict
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Coroutine, Iterable
 from functools import partial
 from typing import TYPE_CHECKING, Any, TypeVar
 
@@ -22,7 +22,13 @@ from kubus.actors.scheduler.claims.device_binding import RESOURCE_CLAIMS, Resour
 from kubus.actors.scheduler.claims.extended_resources import extended_claim_status
 from kubus.actors.scheduler.claims.pvc_binding import PvcBinder
 from kubus.actors.scheduler.core import SCHEDULER_NAME, SchedulerCore
-from kubus.actors.scheduler.decisions import SCHEDULER_ERROR, UNSCHEDULABLE, BindDecision, NotScheduledDecision
+from kubus.actors.scheduler.decisions import (
+    SCHEDULER_ERROR,
+    UNSCHEDULABLE,
+    BindDecision,
+    Decision,
+    NotScheduledDecision,
+)
 from kubus.actors.scheduler.filters import claim_conflicts
 from kubus.actors.scheduler.metrics import SchedulerMetrics
 from kubus.actors.scheduler.pod_info.cached_pod import CachedPod, compact_pod
@@ -40,7 +46,7 @@ from kubus.api.objects.attachments import ATTACHMENTS
 from kubus.api.objects.device_taints import TAINT_RULES, has_taint_rules
 from kubus.api.objects.volume_matching import CLAIMS, CLASSES, VOLUMES, claim_key
 from kubus.bus import BusError
-from kubus.runtime import cluster_time, environment
+from kubus.runtime import cluster_time, environment, tracing
 from kubus.runtime.actor import Actor, Setup
 from kubus.runtime.clock import ClusterClock
 from kubus.runtime.cluster_time import Pace
@@ -99,6 +105,7 @@ class SchedulerActor(Actor):
             renew_deadline_s=controllers.renew_deadline_s,
             retry_period_s=controllers.retry_period_s,
         )
+        self._tracer = tracing.of_process()
         self._wake = asyncio.Event()
         self._binding_slot_freed = asyncio.Event()
         self._reports = asyncio.Semaphore(MAX_CONCURRENT_STATUS_UPDATES)
@@ -264,18 +271,26 @@ class SchedulerActor(Actor):
             self._scheduler_metrics.algorithm_s.observe((self.clock.monotonic() - now_s) / len(decisions))
         return len(decisions)
 
+    def _traced(self, decision: Decision, work: Coroutine[Any, Any, None]) -> Coroutine[Any, Any, None]:
+        """Make the work that carries out a decision a step of a trace. `kubus trace` prints all its details."""
+        if not self._tracer.is_on:
+            return work
+        details = {"node": decision.node} if isinstance(decision, BindDecision) else {"result": decision.message}
+        causes = tracing.last_write_of(decision.pod)
+        return self._tracer.work("schedule", decision.key, causes, "pods", **details).run(work)
+
     def _start_binding(self, decision: BindDecision) -> None:
         if decision.claims or decision.devices or decision.claim_status != extended_claim_status(decision.pod):
-            self.spawn(self._bind_claims_then_pod(decision), f"bind claims of {decision.key}")
+            self.spawn(self._traced(decision, self._bind_claims_then_pod(decision)), f"bind claims of {decision.key}")
         else:
             self._in_flight += 1
-            self.spawn(self._bind_pod(decision), f"bind {decision.key}")
+            self.spawn(self._traced(decision, self._bind_pod(decision)), f"bind {decision.key}")
 
     def _start_report(self, decision: NotScheduledDecision) -> None:
         """Handle an unscheduled Pod. Plain reports are queued, because decisions are much faster than status writes."""
         if decision.victims or decision.claims_to_deallocate or decision.nominated is not None:
             self._unreported.pop(decision.key, None)
-            self.spawn(self._handle_unscheduled_pod(decision), f"report {decision.key}")
+            self.spawn(self._traced(decision, self._handle_unscheduled_pod(decision)), f"report {decision.key}")
             return
         self._unreported[decision.key] = decision
         if self._reporters < MAX_CONCURRENT_STATUS_UPDATES:
@@ -285,7 +300,8 @@ class SchedulerActor(Actor):
     async def _write_queued_reports(self) -> None:
         try:
             while self._unreported:
-                await self._report_unschedulable(self._unreported.popitem(last=False)[1])
+                _, decision = self._unreported.popitem(last=False)
+                await self._traced(decision, self._report_unschedulable(decision))
                 await asyncio.sleep(0)  # a report that needs no write does not yield
         finally:
             self._reporters -= 1

@@ -8,6 +8,7 @@ state_machine/   log commands, which every member applies identically
 core             Raft and the state machine of one member; `committer` does the I/O for it
 reads            linearizable reads, using Raft's read index
 housekeeping     lease expiry and history compaction
+traced_commits   the spans of writes, for `kubus trace`
 wal/             the write-ahead log and the data directory
 snapshots/       snapshots and backups
 group/           Raft group membership and peer connections

@@ -27,6 +27,8 @@ from kubus.actors.state.raft.node import Node, RaftTiming
 from kubus.actors.state.raft.recovery import LogLossRecovery
 from kubus.actors.state.service import DatastoreService
 from kubus.actors.state.snapshots.revisions import skip_after_restore
+from kubus.actors.state.state_machine.commands import TxnCommand
+from kubus.actors.state.traced_commits import record_commit
 from kubus.actors.state.wal import damage_marker
 from kubus.actors.state.wal.damage import NoSpaceError, RepairableError, UnusableDataError, member_repair_message
 from kubus.actors.state.wal.data_dir import RecoveredState, Storage
@@ -272,6 +274,8 @@ class StateActor(Actor):
     def _on_applied(self, applied: AppliedCommand) -> None:
         if applied.outcome.changes:
             self._committed.set()
+            if type(applied.command) is TxnCommand and applied.command.txn.trace and self.service is not None:
+                record_commit(applied, applied.command.txn.trace, self.service.committer.core.leader or self.name)
 
     async def _publish_commit_events(self, service: DatastoreService) -> None:
         while True:

@@ -19,7 +19,7 @@ COMMAND_GROUPS = {  # subpackage -> its heading in `kubus --help`, and its comma
     ),
     "debugging": (
         "Debugging Commands",
-        ("logs", "history", "call", "tap", "ui", "kill", "chaos", "explore", "time", "shell"),
+        ("logs", "history", "trace", "call", "tap", "ui", "kill", "chaos", "explore", "time", "shell"),
     ),
     "nodes": ("Node Commands", ("node", "member", "bundle", "image")),
     "keys": ("Key Commands", ("kubeconfig", "certs", "encryption")),

@@ -3,6 +3,10 @@
 Each actor records spans in a bounded buffer while tracing is on. This package collects them and assembles traces.
 
     model       the records of an assembled trace
+    collector   requests the spans of all actors; `kubus.runtime.tracing` records them
+    forest      joins spans into trees, and finds the critical path
+    waiting     explains what an unfinished change waits for
+    text        formats a trace for the terminal
     reader      the functions below; `cluster` is a `kubus.cluster.client.connection.Cluster`
 
     read_trace(cluster, target: str, namespace: str = "default") -> Trace

@@ -30,7 +30,7 @@ class Span:
     other_causes: tuple[str, ...] = ()  # IDs of further spans that this one reacted to, possibly of other traces
     details: Mapping[str, str] = dataclasses.field(default_factory=dict)  # such as `revision`, `user` and `node`
     error: str = ""  # why the step failed
-    is_critical: bool = False  # whether the step is on the chain of causes of the step that ended last
+    is_critical: bool = False  # whether the step that ended last had to wait for this one
 
 
 @dataclasses.dataclass(frozen=True)
@@ -49,6 +49,11 @@ class Trace:
     def duration_s(self) -> float:
         """The time from the start of the change to the last recorded start or end of a step."""
         return max(span.end_s or span.start_s for span in self.spans) - self.root.start_s
+
+    def __str__(self) -> str:
+        from kubus.tracing.text import trace_lines  # that module imports this one
+
+        return "\n".join(trace_lines(self))
 
     def children(self, parent: Span) -> list[Span]:
         return [span for span in self.spans if span.parent_id == parent.id]

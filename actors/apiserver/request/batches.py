@@ -93,6 +93,7 @@ class _Batch:
                 checked_revision = server.cache.revision
                 if self._may_wait():
                     return
+            call.began_s = self._began_s
             try:
                 if write := await self._start(index):
                     started[index] = write
@@ -144,11 +145,12 @@ class PodBatch(_Batch):
         if not info.subresource:
             if (pod := await self._pods.create(call, info)) is None:
                 return None
-            return server.store.start_write(self._resource.key(info.namespace, pod["metadata"]["name"]), None, pod)
+            key = self._resource.key(info.namespace, pod["metadata"]["name"])
+            return server.store.start_write(self._resource, key, None, pod, call)
         if (entry := self._cached_entry(self._resource.key(info.namespace, info.name))) is None:
             return None
         pod = await (self._pods.bind if info.verb == "create" else self._pods.patch_status)(call, info, entry)
-        return None if pod is None else server.store.start_write(entry.key, entry, pod)
+        return None if pod is None else server.store.start_write(self._resource, entry.key, entry, pod, call)
 
 
 class RenewalBatch(_Batch):
@@ -173,7 +175,7 @@ class RenewalBatch(_Batch):
             return None
         attrs = AdmissionAttributes(server, identity, self._resource, info.namespace, name, "", UPDATE, verb=info.verb)
         lease = await renew_lease(attrs, entry, self._request.renew_time, self._writer)
-        return None if lease is None else server.store.start_write(entry.key, entry, lease)
+        return None if lease is None else server.store.start_write(self._resource, entry.key, entry, lease, None)
 
 
 def _route_of(info: RequestInfo) -> tuple[str, ...]:

@@ -30,6 +30,7 @@ from kubus.actors.apiserver.request.handler import RequestHandler
 from kubus.actors.apiserver.request.request_info import parse_request_info
 from kubus.api import errors
 from kubus.bus import Context, Overloaded, Refused, RemoteError
+from kubus.runtime.tracing import decode_cause
 
 USER_AGENT_OF_ROLE = {  # the upstream field manager names
     "controller-manager": "kube-controller-manager",
@@ -112,6 +113,8 @@ class BusRequestHandler:
         call.over_bus = True
         if request.trigger is not None and context.role == "controller-manager":
             call.trigger = request.trigger
+        if request.cause:
+            call.cause = decode_cause(request.cause, context.sender)
         return call
 
     def _build_api_call(self, context: Context, method: str, path: str, query: str) -> ApiCall:

@@ -15,6 +15,7 @@ from kubus.api.errors import ApiError, PageNotFound
 if TYPE_CHECKING:
     from kubus.actors.apiserver.messages import Trigger
     from kubus.actors.apiserver.verbs.connect.upgraded_connection import UpgradedConnection
+    from kubus.runtime.messages import SpanRecord
 
 JSON = "application/json"
 TEXT = "text/plain; charset=utf-8"
@@ -83,7 +84,9 @@ class ApiCall:
         "accept",
         "annotations",
         "audit_id",
+        "began_s",
         "body",
+        "cause",
         "content_type",
         "encoding",
         "error_warnings",
@@ -97,6 +100,7 @@ class ApiCall:
         "raw_path",
         "response_headers",
         "source",
+        "span",
         "task",
         "trigger",
         "unhurried",
@@ -142,6 +146,9 @@ class ApiCall:
         self.encoding: ResponseEncoding | None = None  # response encoding; None for JSON as stored
         self.task: asyncio.Task[None] | None = None  # the task that handles the request, if known
         self.trigger: Trigger | None = None  # the watch event that made a controller send this request
+        self.began_s = 0.0  # on the monotonic clock
+        self.cause: SpanRecord | None = None  # the traced step that has sent this request
+        self.span: SpanRecord | None = None  # set by the first traced write
 
     def add_error_warnings(self, warnings: Sequence[str]) -> None:
         """Record warnings for an error response, such as an unknown field that may explain a missing one."""

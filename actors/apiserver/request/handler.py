@@ -103,6 +103,7 @@ class RequestHandler:
     async def handle(self, call: ApiCall) -> ApiResponse | StreamResponse:
         """Handle an API request and return its response. Errors other than cancellation become error responses."""
         info, trail, began = None, None, self.server.clock.monotonic()
+        call.began_s = began
         try:
             info = parse_request_info(call.method, call.raw_path, call.query)
             if self.auditor is not None:

@@ -41,6 +41,7 @@ from kubus.actors.apiserver.storage.extra_writes import (
 )
 from kubus.actors.apiserver.storage.object_leases import ObjectLeases
 from kubus.actors.apiserver.storage.stored import encode_stored
+from kubus.actors.apiserver.storage.traced_writes import send_traced
 from kubus.actors.state.messages import (
     LEASE_NOT_FOUND,
     Compare,
@@ -56,6 +57,7 @@ from kubus.actors.state.messages import (
 )
 from kubus.api import errors
 from kubus.bus import RemoteError
+from kubus.runtime import tracing
 
 if TYPE_CHECKING:
     from kubus.actors.apiserver.history.recorder import HistoryRecorder
@@ -107,6 +109,7 @@ class Store:
         self._state = state
         self._cache = cache
         self._lifetimes = lifetimes
+        self._tracer = tracing.of_process()
         self.history: HistoryRecorder | None = None
         self.notifies_watchers_first = False  # if set, every write returns only after it has reached the watch cache
 
@@ -158,7 +161,8 @@ class Store:
             txn.compare.extend(_allocation_and_quota_compares(allocations, charges))
             txn.success.extend(_allocation_and_quota_puts(allocations, charges))
             txn.failure.extend(_reads_to_diagnose_conflict(allocations, charges))
-        reply = await (self._run_txn(resource, txn, put.lease) if limited else self._state.txn(txn))
+        is_plain = not limited and not self._tracer.is_on
+        reply = await (self._state.txn(txn) if is_plain else self._run_txn(resource, txn, put.lease, call))
         if reply.result.succeeded:
             entry = Entry.from_stored(key, value, reply.revision)
             if self.history is not None:
@@ -235,12 +239,15 @@ class Store:
             newest = True
         raise errors.conflict(resource.group_resource, name, "the object is being changed too often; try again")
 
-    def start_write(self, key: bytes, replaced: Entry | None, obj: dict[str, Any]) -> StartedWrite:
+    def start_write(
+        self, resource: Resource, key: bytes, replaced: Entry | None, obj: dict[str, Any], call: ApiCall | None
+    ) -> StartedWrite:
         """Start to store a small object that does not expire and affects no other request. This needs no task."""
         value = encode_stored(obj)
         unchanged = Compare(key, "mod", "=", replaced.revision if replaced else 0)
         txn = Txn([unchanged], [Put(key, value)], [] if replaced else [Range(key)])
-        return StartedWrite(key, replaced, value, asyncio.ensure_future(self._state.txn(txn)))
+        reply = send_traced(self._state, txn, resource, call) if self._tracer.is_on else self._state.txn(txn)
+        return StartedWrite(key, replaced, value, asyncio.ensure_future(reply))
 
     def finish_write(self, resource: Resource, write: StartedWrite, call: ApiCall) -> Entry | None:
         """Return the stored object, or None if another write came first. Raises the error of the write's reply."""
@@ -272,9 +279,9 @@ class Store:
         prefix = resource.storage_prefix
         return await self._lifetimes.lease(prefix) if self._lifetimes.has_ttl(prefix) else 0
 
-    async def _run_txn(self, resource: Resource, txn: Txn, lease: int) -> TxnReply:
+    async def _run_txn(self, resource: Resource, txn: Txn, lease: int, call: ApiCall | None) -> TxnReply:
         try:
-            return await self._state.txn(txn)
+            return await (send_traced(self._state, txn, resource, call) if self._tracer.is_on else self._state.txn(txn))
         except RemoteError as error:
             if not lease or error.kind != LEASE_NOT_FOUND:
                 raise
@@ -325,7 +332,7 @@ class Store:
             write,
             [Range(key), *_reads_to_diagnose_conflict(allocations, charges)],
         )
-        reply = await self._run_txn(resource, txn, lease)
+        reply = await self._run_txn(resource, txn, lease, call)
         if reply.result.succeeded:
             entry = old if value is None else Entry.from_stored(key, value, reply.revision)
             if self.history is not None:

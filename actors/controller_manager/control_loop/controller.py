@@ -35,7 +35,7 @@ from kubus.api.client.trigger import TriggerScope
 from kubus.api.config import ClusterConfig
 from kubus.api.errors import DATA_ERRORS, ApiError
 from kubus.bus import BusError
-from kubus.runtime import environment
+from kubus.runtime import environment, tracing
 from kubus.runtime.clock import Clock
 from kubus.runtime.informer import Handler, Informer
 from kubus.runtime.objects import ObjectT, ReadOnlyObject, ResourceName
@@ -107,16 +107,19 @@ class Controller:
         self.caches = context.caches
         self.recorder = context.recorder_of(self.component or f"{self.name}-controller")
         self.log = context.log.bind(controller=self.name)
-        self.queue = WorkQueue(context.clock, RetryLimiter(limit_s=self.max_retry_delay_s))
+        self.queue = WorkQueue(
+            context.clock, RetryLimiter(limit_s=self.max_retry_delay_s), name=f"{self.name} controller"
+        )
         self.triggers = Triggers(self.name, self.queue)
-        self._is_replaying = True
+        self._is_replaying = False
         self.expectations = Expectations()
         self._informers: list[Informer[Any]] = []
         self._watched_informers: dict[str, Informer] = {}
         self._handlers: list[tuple[Informer, Handler]] = []
+        self._handlers_after_sync: list[tuple[Informer, Handler]] = []
         self._failures: dict[str, Failure] = {}
         self._throttled: dict[str, asyncio.TimerHandle] = {}
-        self._turns = Turns(MAX_LARGE_BATCHES, lambda key: self.queue.add(key))
+        self._turns = Turns(MAX_LARGE_BATCHES, self._on_turn_granted)
         self._worker_count = self._waiting_workers = 0
         self._executor = ActionExecutor(
             context.api,
@@ -132,8 +135,7 @@ class Controller:
         self._limit = CpuLimit(DECISION_CPU_LIMIT_S)
         self.slow_keys = SlowKeys(DECISION_CPU_LIMIT_S)
         self.register_watches()
-        self._replay_cached_objects()
-        self._is_replaying = False
+        self._replay_cached_objects(self._handlers)
 
     def register_watches(self) -> None:
         """Register the controller's informers by calling `watch` or `cache`."""
@@ -211,13 +213,20 @@ class Controller:
 
         informer.on_change(on_object_changed, after_sync=after_sync)
         self._handlers.append((informer, on_object_changed))
+        if after_sync:
+            self._handlers_after_sync.append((informer, on_object_changed))
         return informer
 
-    def _replay_cached_objects(self) -> None:
+    def _replay_cached_objects(self, handlers: list[tuple[Informer, Handler]]) -> None:
         """Call the handlers for objects that were cached before this controller started."""
-        for informer, changed in self._handlers:
-            for name in list(informer.keys()):
-                changed(name, None, informer.get(name))
+        self._is_replaying = True
+        for informer, changed in handlers:
+            informer.replay(changed)
+        self._is_replaying = False
+
+    def _on_turn_granted(self, key: str) -> None:
+        with tracing.of_process().resume(None):  # the key that has released the turn is not a cause
+            self.queue.add(key)
 
     def get_cached_object(self, resource: str, name: str) -> ReadOnlyObject | None:
         """Return the cached object of a watched resource, or None."""
@@ -229,6 +238,8 @@ class Controller:
         try:
             for informer in self._informers:
                 await informer.synced()
+            if tracing.of_process().is_on:  # after a failover, any listed object can be the cause of a reconcile
+                self._replay_cached_objects(self._handlers_after_sync)
             await self.on_caches_synced()
             async with asyncio.TaskGroup() as group:
                 self._add_worker(group)
@@ -257,6 +268,7 @@ class Controller:
                 pause_s = await self._reconcile(key)
             finally:
                 if pause_s:
+                    self.queue.end_step(key)
                     loop = asyncio.get_running_loop()
                     self._throttled[key] = loop.call_later(pause_s, self._end_throttle, key)
                 else:
@@ -266,6 +278,7 @@ class Controller:
         """Reconcile one work queue key, and return how many seconds must pass before it is reconciled again."""
         wait_s = self.expectations.remaining_wait_s(key, self.clock.monotonic())
         if wait_s > 0:
+            self.queue.keep_causes(key)
             self.queue.add_after(key, wait_s)
             return 0.0
         began, cpu_s, decided_s = self.clock.monotonic(), environment.cpu_time(), 0.0
@@ -278,6 +291,7 @@ class Controller:
                 has_turn = self._turns.request(key)
                 is_deferred = not has_turn
             if is_deferred:
+                self.queue.keep_causes(key)
                 actions = [action for action in actions if not _is_large_batch(action)]
             with TriggerScope(trigger):
                 outcome = await self._executor.run(key, actions)

@@ -67,6 +67,7 @@ from kubus.containerd.proto import tasks_pb2
 from kubus.containerd.registries import pull_secret_servers
 from kubus.containerd.snapshotter import recorded_snapshotter
 from kubus.node.mounting import is_readonly
+from kubus.runtime import tracing
 from kubus.runtime.actor import Setup
 from kubus.runtime.failpoint import trigger_if_armed
 from kubus.runtime.offload import run_to_completion
@@ -219,7 +220,7 @@ class ContainerdDriver(LinuxDriver):
     async def _call(self, method: str, request: Any, timeout_s: float | None) -> Any:
         """Call a gRPC method of containerd. Failpoints before and after the call let tests crash the kubelet."""
         trigger_if_armed(_failpoint_name(method))
-        with self.operations.timed(OPERATION_LABELS.get(method, "")):
+        with self.operations.timed(OPERATION_LABELS.get(method, "")), tracing.of_process().call(method):
             reply = await self._connection.call(method, request, timeout_s)
         trigger_if_armed(f"{_failpoint_name(method)}.done")
         return reply
@@ -230,7 +231,7 @@ class ContainerdDriver(LinuxDriver):
         """Call containerd over a connection that stays open if the kubelet dies, so that the call completes."""
         assert self._surviving_connection is not None, "the containerd driver was called before `open`"
         trigger_if_armed(_failpoint_name(method))
-        with self.operations.timed(OPERATION_LABELS.get(method, "")):
+        with self.operations.timed(OPERATION_LABELS.get(method, "")), tracing.of_process().call(method):
             reply = await self._surviving_connection.call(method, request, timeout_s or LONG_OPERATION_TIMEOUT_S)
         trigger_if_armed(f"{_failpoint_name(method)}.done")
         return reply

@@ -18,7 +18,7 @@ from kubus.api import features
 from kubus.api.client import ApiClient
 from kubus.api.errors import OVERLOAD_CODES, ApiError
 from kubus.bus import BusError
-from kubus.runtime import cluster_time
+from kubus.runtime import cluster_time, tracing
 from kubus.runtime.background import spawn
 from kubus.runtime.failpoint import trigger_if_armed
 from kubus.runtime.objects import ReadOnlyObject
@@ -38,13 +38,14 @@ NULL_TIMES: PodCondition = {"lastProbeTime": None, "lastTransitionTime": None}
 
 
 class _PendingStatus:
-    __slots__ = ("gone", "pod", "task", "wanted", "written")
+    __slots__ = ("gone", "pod", "step", "task", "wanted", "written")
 
     def __init__(self, pod: Pod):
         self.pod = pod  # the newest known version, from the informer or the last write
         self.wanted: PodStatus | None = None
         self.written: PodStatus | None = None  # as sent; the API server may normalize it
         self.task: asyncio.Task[None] | None = None
+        self.step: tracing.Step | None = None  # the traced step that has submitted `wanted`
         self.gone = False
 
 
@@ -55,6 +56,7 @@ class StatusWriter:
         self._record_event = record_event
         self._entries: dict[str, _PendingStatus] = {}
         self._limiter = RetryLimiter(limit_s=MAX_RETRY_DELAY_S)
+        self._tracer = tracing.of_process()
         self.writes = 0
 
     def submit(self, pod: Pod, status: PodStatus) -> None:
@@ -64,12 +66,15 @@ class StatusWriter:
         if entry is None:
             entry = self._entries[uid] = _PendingStatus(pod)
         entry.pod = _newer_pod_version(entry.pod, pod)
+        if self._tracer.is_on and entry.task is not None and status != entry.wanted:
+            entry.step = self._tracer.capture()
         entry.wanted = status
         if entry.task is not None or entry.gone:
             return
         if _status_patch(entry) is None:
             _share_stored_status(entry)
         else:
+            entry.step = self._tracer.capture()
             entry.task = spawn(self._write_until_up_to_date(uid, entry), f"status of {pods.key(pod)}")
 
     def observe(self, pod: Pod) -> None:
@@ -117,7 +122,7 @@ class StatusWriter:
                     break
             _share_stored_status(entry)
         finally:
-            entry.task = None
+            entry.task = entry.step = None
 
     async def _write(self, uid: str, entry: _PendingStatus) -> bool:
         """Try once to write a Pod's status to the API server. Return False if there was nothing to write."""
@@ -127,7 +132,8 @@ class StatusWriter:
                 patch, sent = _status_patch(entry), entry.wanted
                 if patch is None:
                     return False
-                response = await self._api.patch(PODS, name, patch, namespace, subresource="status")
+                with self._tracer.resume(entry.step):
+                    response = await self._api.patch(PODS, name, patch, namespace, subresource="status")
             trigger_if_armed("kubelet.status-written")
             self.writes += 1
             entry.pod = _newer_pod_version(response, entry.pod)  # a tie keeps the informer's copy

@@ -76,6 +76,7 @@ class Txn(Record, frozen=True, array_like=True, gc=False, tag="txn"):
     compare: list[Compare]
     success: list["Operation"]
     failure: list["Operation"] = []
+    trace: bytes = b""  # encoded spans, which each member records with the revision; the last is that of the commit
 
 
 Operation = Range | Put | DeleteRange | Txn

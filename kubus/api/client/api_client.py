@@ -28,8 +28,9 @@ from kubus.api.client.request_window import RequestWindow
 from kubus.api.client.trigger import current_trigger
 from kubus.api.errors import ApiError
 from kubus.api.meta import Object
-from kubus.bus import Client, Directory, Overloaded, RemoteError
+from kubus.bus import BusError, Client, Directory, Overloaded, RemoteError
 from kubus.bus.address import role_of
+from kubus.runtime import tracing
 from kubus.runtime.histograms import DurationHistograms
 from kubus.runtime.objects import ObjectT, ReadOnlyObject, ResourceName
 
@@ -95,6 +96,7 @@ class ApiClient:
         self._manager = role_of(client.sender)
         self._batcher = RequestBatcher(self._servers, lambda: self.is_leader())
         self._batched_flows = BATCHED_FLOWS.get(self._manager, ())
+        self._tracer = tracing.of_process()
         self.answers: Counter[tuple[str, int]] = Counter()  # response counts by HTTP method and status code
         self.durations = DurationHistograms()  # by HTTP method
         self.is_leader: Callable[[], bool] = lambda: False  # set by a LeaderElector that uses this client
@@ -296,7 +298,9 @@ class ApiClient:
     ) -> Any:
         """Send one REST request and return the decoded response. Raises ApiError for an error response."""
         encoded = orjson.dumps(body) if body is not None else b""
-        request = ApiRequest(verb, path, query, content_type if encoded else "", accept, encoded, current_trigger())
+        cause = self._tracer.encode_cause() if self._tracer.is_on and verb != "GET" else ""
+        content_type = content_type if encoded else ""
+        request = ApiRequest(verb, path, query, content_type, accept, encoded, current_trigger(), cause)
         began_s = time.perf_counter()
         resource = resource_of_path(path)
         window, flow = self._lease_requests if resource == "leases" else self._requests, (verb, resource)
@@ -311,11 +315,17 @@ class ApiClient:
                 reply = await self._request_in_batch(request, flow, timeout_s)
             else:
                 reply = await self._servers.request(request, timeout_s, repeat=verb == "GET")
+        except BusError as error:
+            if cause:
+                self._tracer.add_failed_call(f"{verb} {resource}", f"no response ({error.code})")
+            raise
         finally:
             window.release(flow)
         self.durations.observe(time.perf_counter() - began_s, verb)
         self.answers[verb, reply.status] += 1
         if reply.status >= 300:
+            if cause:
+                self._tracer.add_failed_call(f"{verb} {resource}", f"status {reply.status}")
             raise ApiError.from_status(orjson.loads(reply.body) if reply.body else {}, reply.status)
         return decode(reply.body) if reply.body else {}
 

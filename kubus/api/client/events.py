@@ -17,7 +17,7 @@ from kubus.api.client import ApiClient
 from kubus.api.errors import ApiError
 from kubus.api.meta import Object, object_reference, rfc3339
 from kubus.bus import BusError
-from kubus.runtime import cluster_time
+from kubus.runtime import cluster_time, tracing
 from kubus.runtime.background import spawn
 from kubus.runtime.clock import Clock
 from kubus.runtime.objects import ReadOnlyObject
@@ -40,7 +40,9 @@ class EventBroadcaster:
 
     def __init__(self, api: ApiClient, clock: Clock):
         self._api, self._clock = api, clock
-        self._queue: deque[tuple[float, _AggregationKey, Object]] = deque()  # each entry starts with its enqueue time
+        self._tracer = tracing.of_process()
+        # Each entry starts with its enqueue time.
+        self._queue: deque[tuple[float, _AggregationKey, Object, tracing.Step | None]] = deque()
         self._sent_events: OrderedDict[_AggregationKey, tuple[str, str, int]] = OrderedDict()  # name, namespace, count
         self._sending: asyncio.Task[None] | None = None
         self._tokens, self._refilled_at_s = float(EVENT_BURST), clock.monotonic()
@@ -58,7 +60,7 @@ class EventBroadcaster:
 
     def put(self, key: _AggregationKey, event: Object) -> None:
         """Queue an event without blocking."""
-        self._queue.append((self._clock.monotonic(), key, event))
+        self._queue.append((self._clock.monotonic(), key, event, self._tracer.capture()))
         if self._sending is None or self._sending.done():
             self._sending = spawn(self._send_queued_events(), "events")
 
@@ -73,9 +75,10 @@ class EventBroadcaster:
             with cluster_time.busy("Events are waiting to be sent"):
                 await self._wait_until_idle(self._queue[0][0])
                 await self._wait_for_rate_limit()
-            _, key, event = self._queue.popleft()
+            _, key, event, step = self._queue.popleft()
             try:
-                self._remember_sent_event(key, await self._send_event(key, event))
+                with self._tracer.resume(step):
+                    self._remember_sent_event(key, await self._send_event(key, event))
             except (ApiError, BusError):
                 self.dropped += 1
 

@@ -2,7 +2,9 @@
 
 import contextlib
 import json
+import sys
 from pathlib import Path
+from typing import Any
 
 import click
 
@@ -16,12 +18,21 @@ def command(topic: str, data_dir: Path) -> None:
     """Print the events that actors publish on the bus.
 
     Prints each event whose topic starts with TOPIC as a line of JSON, until you press Ctrl-C. Without TOPIC, it prints
-    all events.
+    all events, except that a terminal does not get those that each Lease renewal causes: requests for Leases, and
+    `state.commits`.
     """
     from kubus.cli.running_cluster import connect_to_cluster
 
+    hides_heartbeats = not topic and sys.stdout.isatty()  # a program may rely on all events
     # Ctrl-C is the normal way to exit.
     with contextlib.suppress(KeyboardInterrupt), connect_to_cluster(data_dir) as cluster:
         for hint in cluster.tap(topic):
+            if hides_heartbeats and is_heartbeat(hint.topic, hint.body):
+                continue
             line = {"topic": hint.topic, "sender": hint.sender, "sequence": hint.sequence, "gap": hint.gap}
             echo_data(json.dumps({**line, "body": hint.body}, default=repr))
+
+
+def is_heartbeat(topic: str, body: Any) -> bool:
+    is_lease_request = topic == "apiserver.requests" and body["path"].startswith("/apis/coordination.k8s.io/")
+    return is_lease_request or topic == "state.commits"

@@ -118,7 +118,7 @@ class EncryptingStateClient:
     async def _run_encrypted_txn(self, txn: Txn) -> TxnReply:
         """Run a transaction on encrypted resources. Nothing is written if encryption fails."""
         self._keyring.refresh()
-        wanted = Txn(txn.compare, self._encrypt_puts(txn.success), self._encrypt_puts(txn.failure))
+        wanted = Txn(txn.compare, self._encrypt_puts(txn.success), self._encrypt_puts(txn.failure), txn.trace)
         written = asyncio.Event()
         self._pending.add(written)
         try:

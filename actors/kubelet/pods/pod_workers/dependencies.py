@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable, Coroutine, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any
 
 from kubus.actors.kubelet.environment.files import PodFileManager
@@ -22,6 +22,7 @@ from kubus.actors.kubelet.stats.counters import NodeCounters
 from kubus.actors.kubelet.status.container_status import TerminationReason
 from kubus.actors.kubelet.status.writer import StatusWriter
 from kubus.api.client import ApiClient
+from kubus.runtime import tracing
 from kubus.runtime.clock import Clock
 from kubus.runtime.task_throttle import TaskThrottle
 from kubus.runtime.workqueue import RetryLimiter
@@ -60,3 +61,4 @@ class WorkerDependencies:
     host_ips: Sequence[str]
     clock: Clock
     log: FilteringBoundLogger
+    tracer: tracing.Tracer = field(default_factory=tracing.of_process)

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable
+from contextlib import AbstractContextManager
 from typing import TYPE_CHECKING, Final
 
 from kubus.actors.kubelet.plugins.plugin import PluginCallError
@@ -26,10 +27,10 @@ from kubus.actors.kubelet.status.container_status import StatusInputs, Terminati
 from kubus.actors.kubelet.status.pod_status import KUBELET_OWNED_CONDITIONS, generate_pod_status
 from kubus.api.errors import DATA_ERRORS, ApiError
 from kubus.api.meta import is_terminating, parse_time
-from kubus.api.objects.pods import is_terminal, phase
+from kubus.api.objects.pods import is_ready, is_terminal, phase
 from kubus.bus import BusError
 from kubus.node import mounting
-from kubus.runtime import cluster_time
+from kubus.runtime import cluster_time, tracing
 from kubus.runtime.retry_log import RetryLog
 
 if TYPE_CHECKING:
@@ -41,7 +42,7 @@ MAX_RETRY_DELAY_S = 10.0
 class PodWorker:
     __slots__ = (
         *("is_admitted", "_is_new", "_deps", "_on_removed", "_is_scheduled", "_dirty", "_seen_s", "_timer", "_state"),
-        *("_resizing", "_resizer", "_pod_sync", "_termination", "_retries", "_sync_errors"),
+        *("_resizing", "_resizer", "_pod_sync", "_termination", "_retries", "_sync_errors", "_causes"),
     )
 
     def __init__(self, deps: WorkerDependencies, pod: Pod, on_removed: Callable[[PodWorker], None]):
@@ -53,6 +54,8 @@ class PodWorker:
         self._sync_errors: tuple[str, ...] = ()  # of the last two syncs, if they failed
         self._is_scheduled = False  # a task is running, or the worker is in the sync queue
         self._dirty = False
+        # Runtime events, probes and timers have no cause of their own, so these last until the Pod is ready.
+        self._causes = deps.tracer.causes() if deps.tracer.is_on else ()
         # The time at which the Pod was first seen. Cleared when it leaves the Pending phase.
         self._seen_s = deps.clock.monotonic() if phase(pod) == "Pending" else None
         self._timer: tuple[float, cluster_time.Timer] | None = None
@@ -69,8 +72,11 @@ class PodWorker:
         """Handle a new version of the Pod object."""
         before, self._state.pod = self._state.pod, pod
         self._deps.writer.observe(pod)
+        if self._causes:
+            self._forget_causes_if_settled()
         if not self._needs_sync(before, pod):
             return
+        self._note_causes()
         if any(before["metadata"].get(field) != pod["metadata"].get(field) for field in ("labels", "annotations")):
             self._pod_sync.files_are_stale = True
             self._pod_sync.retry_s.clear()  # a subPathExpr may have lacked the new value
@@ -86,12 +92,15 @@ class PodWorker:
     def mark_deleted(self) -> None:
         """Handle the Pod's removal from the API."""
         self._state.is_gone = True
+        self._note_causes()
         if self._termination is not None:
             self._termination.shorten_grace_period()
         self.schedule_sync()
 
     def on_referenced_objects_changed(self) -> None:
         """Resync after a change to an object that the Pod's volumes or environment reference."""
+        if not self._causes:  # otherwise the first list of these objects would take over the start of the Pod
+            self._note_causes()
         self._pod_sync.files_are_stale = True
         self.retry_now()
 
@@ -116,7 +125,8 @@ class PodWorker:
     def on_probe_result_changed(self) -> None:
         """Handle a changed probe result. Readiness is still reported while the Pod terminates."""
         if self.is_terminating and not self.is_terminated:
-            self._report_status()
+            with self._traced_step():
+                self._report_status()
         self.schedule_sync()
 
     def terminate(self, ending: TerminationReason) -> None:
@@ -174,6 +184,18 @@ class PodWorker:
     def _mark_dirty(self) -> None:
         self._dirty = True
 
+    def _note_causes(self) -> None:
+        if self._deps.tracer.is_on:
+            self._causes = tracing.merge(self._causes, self._deps.tracer.causes())
+
+    def _forget_causes_if_settled(self) -> None:
+        if not self._dirty and is_ready(self.pod) and not self.is_terminating:
+            self._causes = ()
+
+    def _traced_step(self) -> AbstractContextManager[None]:
+        tracer = self._deps.tracer
+        return tracer.work("sync", pods.key(self.pod), self._causes, "pods") if tracer.is_on else tracing.UNTRACED
+
     def _ensure_termination(self) -> PodTermination:
         if self._termination is None:
             self._termination = PodTermination(self._deps, self._state, self._report_status)
@@ -190,7 +212,10 @@ class PodWorker:
                 self._dirty = False
                 try:
                     begun_s = self._deps.clock.monotonic()
-                    await self._sync()
+                    with self._traced_step():
+                        await self._sync()
+                    if self._causes:
+                        self._forget_causes_if_settled()
                     self._record_sync_metrics(begun_s)
                     limiter.forget(self.uid)
                     self._retries, self._sync_errors = None, ()

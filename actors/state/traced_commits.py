@@ -1,0 +1,24 @@
+"""Records the spans that an API server has attached to a transaction, when this member applies it."""
+
+import msgspec
+from msgspec.structs import replace
+
+from kubus.actors.state.core import AppliedCommand
+from kubus.runtime import environment, tracing
+from kubus.runtime.messages import SpanRecord
+from kubus.thread_safety import prepared
+
+
+def record_commit(applied: AppliedCommand, encoded: bytes, leader: str) -> None:
+    """Record a commit. Spans that cannot be decoded are left out, because the log must be applied in any case."""
+    tracer = tracing.of_process()
+    try:
+        *earlier, commit = msgspec.msgpack.decode(encoded, type=prepared(list[SpanRecord]))
+    except ValueError:
+        return
+    if commit.start_s >= tracer.since_s:  # otherwise a restarted member is replaying its log, and the time is wrong
+        details = {"term": str(applied.term), "index": str(applied.index)}
+        revision = applied.outcome.revision
+        tracer.add(
+            *earlier, replace(commit, actor=leader, end_s=environment.wall(), revision=revision, details=details)
+        )

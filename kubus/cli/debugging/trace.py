@@ -1,0 +1,87 @@
+"""`kubus trace`: show what happened in the cluster because of a change."""
+
+import dataclasses
+import json
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+import click
+
+from kubus.cli.shared_options import data_dir_option, echo, echo_data, exit_on_error, fail, format_table
+from kubus.cluster import exits
+
+if TYPE_CHECKING:
+    from kubus.cluster.client.connection import Cluster
+
+
+@click.command("trace")
+@click.argument("target", required=False, metavar="[TYPE/NAME | ID]")
+@click.option("-n", "--namespace", help="Namespace of the object. The default is `default`.")
+@click.option("--on/--off", "enabled", default=None, help="Start recording, or stop and discard the traces.")
+@click.option("--events", is_flag=True, help="Also show the writes of Events.")
+@click.option(
+    "-o", "--output", type=click.Choice(["text", "json"]), default="text", show_default=True, help="Output format."
+)
+@data_dir_option
+def command(
+    target: str | None, namespace: str | None, enabled: bool | None, events: bool, output: str, data_dir: Path
+) -> None:
+    """Show what happened because of a change.
+
+    Prints the latest change to an object as a tree of steps, each with its actor and time. An asterisk marks the
+    critical path. Without an object, the command lists the latest changes with their IDs.
+
+    \b
+    kubus trace --on
+    kubus trace deployment/web
+    kubus trace
+    """
+    if enabled is not None and (target is not None or output == "json"):
+        fail("--on and --off take no object or format; make the change first, and then show its trace", exits.USAGE)
+    if target is None and (namespace is not None or events):
+        fail("--namespace and --events require an object; the list of changes covers all namespaces", exits.USAGE)
+    from kubus.cli.running_cluster import connect_to_cluster
+    from kubus.tracing.model import NoTraceError
+
+    with connect_to_cluster(data_dir) as cluster, exit_on_error(NoTraceError):
+        if enabled is not None:
+            _switch(cluster, enabled)
+        elif target is None:
+            _print_changes(cluster, output)
+        else:
+            _print_trace(cluster, target, "default" if namespace is None else namespace, output, show_events=events)
+
+
+def _switch(cluster: "Cluster", enabled: bool) -> None:
+    from kubus.tracing.reader import set_tracing
+
+    if failed := set_tracing(cluster, enabled):
+        fail(f"tracing is now {'on' if enabled else 'off'}, except in {', '.join(failed)}; see `kubus status`")
+    echo("Tracing is on. Make a change, and then run `kubus trace`." if enabled else "Tracing is off.")
+
+
+def _print_changes(cluster: "Cluster", output: str) -> None:
+    from kubus.tracing.reader import recent_changes
+    from kubus.tracing.text import change_row
+
+    changes = recent_changes(cluster)
+    if output == "json":
+        echo_data(json.dumps({"changes": [dataclasses.asdict(change) for change in changes]}, indent=2))
+    elif changes:
+        heading = ["ID", "TIME", "TOOK", "STEPS", "BY", "NAMESPACE", "CHANGE"]
+        echo_data("\n".join(format_table([heading, *map(change_row, changes)])))
+    else:
+        echo("No change was recorded since tracing was turned on.", err=True)
+
+
+def _print_trace(cluster: "Cluster", target: str, namespace: str, output: str, *, show_events: bool) -> None:
+    from kubus.tracing.reader import read_trace
+    from kubus.tracing.text import trace_lines
+
+    with exit_on_error(ValueError, status=exits.USAGE):
+        trace = read_trace(cluster, target, namespace)
+    if output == "json":
+        echo_data(json.dumps(dataclasses.asdict(trace), indent=2))
+        return
+    for line in trace_lines(trace, show_events=show_events):
+        echo_data(line, fg="red" if " FAILED: " in line else None, bold=line.startswith("*") or None)

@@ -1,0 +1,106 @@
+"""Formats a trace as a tree for the terminal.
+
+A chain of causes can have hundreds of steps, so the tree is drawn like `git log --graph`. The main effect of a step
+continues in the same column, and only its other effects are indented.
+"""
+
+import datetime
+from collections import defaultdict
+from collections.abc import Iterator
+
+from kubus.tracing.forest import is_event
+from kubus.tracing.model import Change, Span, Trace
+
+MAX_LISTED_REASONS = 10  # of the waits and of the gaps; a large rollout can wait for thousands of Pods
+
+
+def trace_lines(trace: Trace, *, show_events: bool = False) -> Iterator[str]:
+    """Yield the lines of a trace. A line of the critical path starts with an asterisk."""
+    hidden = set() if show_events else _event_spans(trace)
+    spans = [span for span in trace.spans if span.id not in hidden]
+    writes = sum(span.kind == "commit" for span in trace.spans)
+    events = sum(span.kind == "commit" and span.id in hidden for span in trace.spans)
+    shown = f" (Events not shown: {events})" if events else ""
+    duration = _duration(max(span.end_s or span.start_s for span in spans) - trace.root.start_s)
+    yield f"Change {trace.root.id} at {_time(trace.root)}: {writes} write{'s' * (writes != 1)} in {duration}{shown}"
+    width = max(len(span.actor) for span in spans)
+    yield f"  {'START':>9} {'TOOK':>9}  {'ACTOR':{width}}  STEP (* critical path)"
+    for branches, span in _layout(spans):
+        start = _duration(span.start_s - trace.root.start_s)
+        took = "running" if span.end_s is None else _duration(span.end_s - span.start_s)
+        step = _describe(span, is_root=span is trace.root)
+        yield printable(
+            f"{'*' if span.is_critical else ' '} {start:>9} {took:>9}  {span.actor:{width}}  {branches}{step}"
+        )
+    for heading, reasons in (("Waiting for:", trace.waiting_for), ("Incomplete:", trace.gaps)):
+        if reasons:
+            yield heading
+            yield from (printable(f"  {reason}") for reason in reasons[:MAX_LISTED_REASONS])
+        if len(reasons) > MAX_LISTED_REASONS:
+            yield f"  ... and {len(reasons) - MAX_LISTED_REASONS} more"
+
+
+def change_row(change: Change) -> list[str]:
+    root = change.root
+    author = root.details.get("user", root.actor)
+    cells = [root.id, _time(root), _duration(change.duration_s), str(change.span_count), author, root.namespace]
+    return [printable(cell) for cell in (*cells, f"{root.name} {root.object}")]
+
+
+def printable(text: str) -> str:
+    """Escape control characters, because clients choose user agents and some names."""
+    return "".join(each if each.isprintable() else ascii(each)[1:-1] for each in text)
+
+
+def _event_spans(trace: Trace) -> set[str]:
+    """Return the IDs of the writes of Events that have caused nothing."""
+    hidden: set[str] = set()
+    needed = {trace.root.id}
+    for span in reversed(trace.spans):
+        if is_event(span) and span.id not in needed:
+            hidden.add(span.id)
+        else:
+            needed.add(span.parent_id or "")
+    return hidden
+
+
+def _layout(spans: list[Span]) -> Iterator[tuple[str, Span]]:
+    """Yield each span with the lines that precede it. The spans are in depth-first order."""
+    children: defaultdict[str | None, list[Span]] = defaultdict(list)
+    sizes: defaultdict[str | None, int] = defaultdict(int)
+    for span in reversed(spans[1:]):
+        children[span.parent_id].insert(0, span)
+        sizes[span.parent_id] += sizes[span.id] + 1
+    stack = [("", "", spans[0])]
+    while stack:
+        first, indent, span = stack.pop()
+        yield f"{first}● ", span
+        if effects := children[span.id]:
+            # The largest effect, so that the indentation grows with the logarithm of the size. Calls keep their order.
+            main = max(reversed(effects), key=lambda each: sizes[each.id])
+            if main.kind == "call":
+                stack.append((f"{indent}└─", f"{indent}  ", main))
+            else:
+                stack.append((indent, indent, main))
+            stack += [(f"{indent}├─", f"{indent}│ ", each) for each in reversed(effects) if each is not main]
+
+
+def _describe(span: Span, *, is_root: bool) -> str:
+    if span.kind == "commit":
+        raft = (
+            f" (Raft term {span.details['term']}, index {span.details.get('index')})" if "term" in span.details else ""
+        )
+        return f"commit revision {span.details.get('revision')}{raft}"
+    shown = span.details if is_root or span.kind != "request" else {}  # otherwise the user is the parent's actor
+    details = ", ".join(f"{key}: {value}" for key, value in shown.items())
+    return (
+        f"{span.name} {span.object}".strip() + (details and f" ({details})") + (span.error and f" FAILED: {span.error}")
+    )
+
+
+def _duration(seconds: float) -> str:
+    return f"{seconds * 1000:.1f} ms" if abs(seconds) < 1 else f"{seconds:.3f} s"
+
+
+def _time(span: Span) -> str:
+    return f"{datetime.datetime.fromtimestamp(span.start_s, datetime.UTC):%Y-%m-%dT%H:%M:%SZ}"
