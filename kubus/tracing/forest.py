@@ -152,8 +152,8 @@ def mark_critical_path(tree: list[Span]) -> tuple[Span, ...]:
     children: defaultdict[str | None, list[Span]] = defaultdict(list)
     for span in tree:
         children[span.parent_id].append(span)
-    leaves = [span for span in tree if span.kind != "request" and not is_event(span)] or tree
-    leaves = [span for span in leaves if not children[span.id] or span.kind == "commit"] or leaves
+    # A request or work ends after the response, when its effects have long begun.
+    leaves = [span for span in tree if not is_event(span) and all(map(is_event, children[span.id]))] or tree
     step: Span | None = max(reversed(leaves), key=lambda span: (span.end_s is None, span.end_s or span.start_s))
     critical = set()
     while step is not None:

@@ -12,6 +12,7 @@ from kubus.tracing.forest import is_event
 from kubus.tracing.model import Change, Span, Trace
 
 MAX_LISTED_REASONS = 10  # of the waits and of the gaps; a large rollout can wait for thousands of Pods
+SMALL_BRANCH_STEPS = 12  # a branch of this size is indented even if it is the largest
 
 
 def trace_lines(trace: Trace, *, show_events: bool = False) -> Iterator[str]:
@@ -76,8 +77,9 @@ def _layout(spans: list[Span]) -> Iterator[tuple[str, Span]]:
         first, indent, span = stack.pop()
         yield f"{first}● ", span
         if effects := children[span.id]:
-            # The largest effect, so that the indentation grows with the logarithm of the size. Calls keep their order.
-            main = max(reversed(effects), key=lambda each: sizes[each.id])
+            # The last effect keeps the order of time, but only a large one keeps the indentation logarithmic.
+            largest = max(effects, key=lambda each: sizes[each.id])
+            main = effects[-1] if sizes[largest.id] <= sizes[effects[-1].id] + SMALL_BRANCH_STEPS else largest
             if main.kind == "call":
                 stack.append((f"{indent}└─", f"{indent}  ", main))
             else:

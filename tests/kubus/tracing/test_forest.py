@@ -40,7 +40,17 @@ def test_the_tree_marks_the_earlier_work_and_calls_that_the_last_step_waited_for
         *write(20, "events/a", "first"),
     ]
     assert str(trace_of(records)).splitlines() == [
-        "Change r1 at 1970-01-01T00:00:00Z: 4 writes in 8.5 ms",
+        "Change r1 at 1970-01-01T00:00:00Z: 4 writes in 8.5 ms (Events not shown: 1)",
+        "      START      TOOK  ACTOR    STEP (* critical path)",
+        "*    0.0 ms    0.5 ms  api      ● create pods/a",
+        "*    0.0 ms    0.5 ms  state    ● commit revision 1",
+        "*    1.0 ms    6.0 ms  kubelet  ├─● sync pods/a",
+        "*    1.0 ms    5.0 ms  kubelet  │ ├─● RunPodSandbox",
+        "     2.0 ms    0.5 ms  api      │ ● create configmaps/\\x1b[2J",
+        "     2.0 ms    0.5 ms  state    │ ● commit revision 3",
+        "*    7.0 ms    1.0 ms  kubelet  ● sync pods/a",
+        "*    8.0 ms    0.5 ms  api      ● create pods/a",
+        "*    8.0 ms    0.5 ms  state    ● commit revision 9",
     ]
 
 

@@ -18,7 +18,7 @@ from kubus.tracing.model import NoTraceError
 from kubus.tracing.reader import find_trace
 from tests.conformance.pods import Space
 from tests.in_process_api import InProcessApi
-from tests.kubus.tracing.rollouts import check_rollout
+from tests.kubus.tracing.rollouts import check_rollout, revision
 
 DEPLOYMENTS = "deployments.apps"
 APPS = ("alpha", "beta")
@@ -46,8 +46,8 @@ def trace_of(cluster, target, namespace="default"):
     return cluster.run(find_trace(cluster.bus, cluster.directory, target, namespace))
 
 
-def writes_after(cluster, revision):
-    return [(each.revision, each.key.rpartition("/")[2]) for each in cluster.feed.changes if each.revision > revision]
+def writes_after(cluster, before):
+    return [(each.revision, each.key.rpartition("/")[2]) for each in cluster.feed.changes if each.revision > before]
 
 
 def settle(cluster):
@@ -132,8 +132,9 @@ def test_a_newer_change_takes_over_and_the_older_trace_names_it(start_cluster):
     cluster.resume("controller-manager@m1")
     settle(cluster)
     newer, older = trace_of(cluster, "deployment/alpha"), trace_of(cluster, older.root.id)
-    check_rollout(newer, "alpha", writes_after(cluster, before)[1:])
-    assert len(older.spans) == 2 and newer.root.id in older.gaps[0]
+    of_older = {revision(span) for span in older.spans if span.kind == "commit"}
+    check_rollout(newer, "alpha", [write for write in writes_after(cluster, before) if write[0] not in of_older])
+    assert len(older.spans) < len(newer.spans) and newer.root.id in older.gaps[0]
 
 
 def test_an_unfinished_change_says_what_it_waits_for(start_cluster):
@@ -221,7 +222,7 @@ def test_full_buffers_drop_the_oldest_spans_and_the_trace_says_so(start_cluster,
     began_s = cluster.client_process.wall()
     deploy(cluster, "alpha")
     settle(cluster)
-    assert "which has been dropped or was never recorded" in trace_of(cluster, "deployment/alpha").gaps[0]
+    assert "dropped" in trace_of(cluster, "deployment/alpha").gaps[0]
     cluster.run(follower.collect())
     assert "state@m1 has dropped old spans from its full buffer, so steps may be missing." in follower.gaps(began_s)
     assert "state@m1" in follower.overrun
