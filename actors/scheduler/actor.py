@@ -272,10 +272,10 @@ class SchedulerActor(Actor):
         return len(decisions)
 
     def _traced(self, decision: Decision, work: Coroutine[Any, Any, None]) -> Coroutine[Any, Any, None]:
-        """Make the work that carries out a decision a step of a trace. `kubus trace` prints all its details."""
+        """Make the work that carries out a decision a step of a trace. A detail `explanation` can have lines."""
         if not self._tracer.is_on:
             return work
-        details = {"node": decision.node} if isinstance(decision, BindDecision) else {"result": decision.message}
+        details = {"node": decision.node} if isinstance(decision, BindDecision) else {"explanation": decision.message}
         causes = tracing.last_write_of(decision.pod)
         return self._tracer.work("schedule", decision.key, causes, "pods", **details).run(work)
 

@@ -12,6 +12,7 @@ from kubus.tracing.forest import is_event
 from kubus.tracing.model import Change, Span, Trace
 
 MAX_LISTED_REASONS = 10  # of the waits and of the gaps; a large rollout can wait for thousands of Pods
+EXPLANATION = "explanation"  # the key of the details that are printed below their step
 SMALL_BRANCH_STEPS = 12  # a branch of this size is indented even if it is the largest
 
 
@@ -26,13 +27,15 @@ def trace_lines(trace: Trace, *, show_events: bool = False) -> Iterator[str]:
     yield f"Change {trace.root.id} at {_time(trace.root)}: {writes} write{'s' * (writes != 1)} in {duration}{shown}"
     width = max(len(span.actor) for span in spans)
     yield f"  {'START':>9} {'TOOK':>9}  {'ACTOR':{width}}  STEP (* critical path)"
-    for branches, span in _layout(spans):
+    for branches, indent, span in _layout(spans):
         start = _duration(span.start_s - trace.root.start_s)
         took = "running" if span.end_s is None else _duration(span.end_s - span.start_s)
         step = _describe(span, is_root=span is trace.root)
         yield printable(
             f"{'*' if span.is_critical else ' '} {start:>9} {took:>9}  {span.actor:{width}}  {branches}{step}"
         )
+        for line in span.details.get(EXPLANATION, "").splitlines():
+            yield printable(f"{'':{width + 25}}{indent}│   {line}")
     for heading, reasons in (("Waiting for:", trace.waiting_for), ("Incomplete:", trace.gaps)):
         if reasons:
             yield heading
@@ -65,8 +68,8 @@ def _event_spans(trace: Trace) -> set[str]:
     return hidden
 
 
-def _layout(spans: list[Span]) -> Iterator[tuple[str, Span]]:
-    """Yield each span with the lines that precede it. The spans are in depth-first order."""
+def _layout(spans: list[Span]) -> Iterator[tuple[str, str, Span]]:
+    """Yield each span after the prefixes of its first and further lines. The spans are in depth-first order."""
     children: defaultdict[str | None, list[Span]] = defaultdict(list)
     sizes: defaultdict[str | None, int] = defaultdict(int)
     for span in reversed(spans[1:]):
@@ -75,7 +78,7 @@ def _layout(spans: list[Span]) -> Iterator[tuple[str, Span]]:
     stack = [("", "", spans[0])]
     while stack:
         first, indent, span = stack.pop()
-        yield f"{first}● ", span
+        yield f"{first}● ", indent, span
         if effects := children[span.id]:
             # The last effect keeps the order of time, but only a large one keeps the indentation logarithmic.
             largest = max(effects, key=lambda each: sizes[each.id])
@@ -94,7 +97,7 @@ def _describe(span: Span, *, is_root: bool) -> str:
         )
         return f"commit revision {span.details.get('revision')}{raft}"
     shown = span.details if is_root or span.kind != "request" else {}  # otherwise the user is the parent's actor
-    details = ", ".join(f"{key}: {value}" for key, value in shown.items())
+    details = ", ".join(f"{key}: {value}" for key, value in shown.items() if key != EXPLANATION)
     return (
         f"{span.name} {span.object}".strip() + (details and f" ({details})") + (span.error and f" FAILED: {span.error}")
     )

@@ -9,6 +9,7 @@ import msgspec
 import pytest
 from msgspec.structs import replace
 
+from kubus.api.config import ControllerConfig
 from kubus.bus.address import node_of
 from kubus.runtime import tracing
 from kubus.runtime.messages import SpansRequest, TracingRequest
@@ -22,6 +23,7 @@ from tests.kubus.tracing.rollouts import check_rollout, revision
 
 DEPLOYMENTS = "deployments.apps"
 APPS = ("alpha", "beta")
+SHORT_LEASES = ControllerConfig(lease_duration_s=2, renew_deadline_s=1.5, retry_period_s=0.5)
 
 
 def deploy(cluster, app, replicas=2, **pod_spec):
@@ -50,15 +52,11 @@ def writes_after(cluster, before):
     return [(each.revision, each.key.rpartition("/")[2]) for each in cluster.feed.changes if each.revision > before]
 
 
-def settle(cluster):
-    cluster.settle(quiet_s=4)  # longer than an Event is deferred
-
-
 def start_rollouts(cluster):
     """Deploy two applications, start a rollout of each, and return the revision before that."""
     for app in APPS:
         deploy(cluster, app)
-    settle(cluster)
+    cluster.settle()
     before = cluster.feed.revision
     for app in APPS:
         roll_out(cluster, app)
@@ -68,7 +66,7 @@ def start_rollouts(cluster):
 def test_two_rollouts_at_once_each_have_their_own_writes(start_cluster):
     cluster = start_cluster(tracing=True)
     before = start_rollouts(cluster)
-    settle(cluster)
+    cluster.settle()
     for app in APPS:
         trace = trace_of(cluster, f"deploy/{app}")
         check_rollout(trace, app, writes_after(cluster, before))
@@ -77,9 +75,16 @@ def test_two_rollouts_at_once_each_have_their_own_writes(start_cluster):
         assert trace_of(cluster, trace.root.id) == trace
 
 
-@pytest.mark.parametrize("role", ["state", "apiserver", "controller-manager", "scheduler"])
+@pytest.mark.parametrize(
+    "role",
+    [
+        "apiserver",
+        "controller-manager",
+        *(pytest.param(role, marks=pytest.mark.long) for role in ("state", "scheduler")),
+    ],
+)
 def test_no_write_is_lost_in_a_failover(start_cluster, role):
-    cluster = start_cluster(control_plane_nodes=3, nodes=2)
+    cluster = start_cluster(control_plane_nodes=3, nodes=1, controllers=SHORT_LEASES)
     switch(cluster, True)
     before = start_rollouts(cluster)
     (leader,) = cluster.leaders("controller-manager" if role == "apiserver" else role)
@@ -90,10 +95,10 @@ def test_no_write_is_lost_in_a_failover(start_cluster, role):
             cluster.stop_actor(victim)
 
     cluster.observe(kill_during_a_write)
-    cluster.advance(20)
-    assert victim not in cluster.actors
+    cluster.world.run_until(lambda: cluster.feed.revision > before + 60, limit_s=60)
+    assert victim not in cluster.actors and cluster.feed.revision > before + 60, "the others have taken over"
     cluster.start_actor(victim)
-    settle(cluster)
+    cluster.settle()
     for app in APPS:
         trace = trace_of(cluster, f"deployment/{app}")
         check_rollout(trace, app, writes_after(cluster, before))
@@ -107,7 +112,7 @@ def test_batches_keep_the_cause_of_each_item(start_cluster):
     before = cluster.feed.revision
     for app in APPS:
         deploy(cluster, app, replicas=8)
-    settle(cluster)
+    cluster.settle()
     senders = {
         name for name, methods in cluster.actors["apiserver@m1"].server.traffic.items() if "api.batch" in methods
     }
@@ -121,7 +126,7 @@ def test_batches_keep_the_cause_of_each_item(start_cluster):
 def test_a_newer_change_takes_over_and_the_older_trace_names_it(start_cluster):
     cluster = start_cluster(nodes=1, tracing=True)
     deploy(cluster, "alpha")
-    settle(cluster)
+    cluster.settle()
     before = cluster.feed.revision
     cluster.pause("controller-manager@m1")
     roll_out(cluster, "alpha", "2")
@@ -130,7 +135,7 @@ def test_a_newer_change_takes_over_and_the_older_trace_names_it(start_cluster):
     assert older.gaps[0].startswith("controller-manager@m1 did not respond")
     roll_out(cluster, "alpha", "3")
     cluster.resume("controller-manager@m1")
-    settle(cluster)
+    cluster.settle()
     newer, older = trace_of(cluster, "deployment/alpha"), trace_of(cluster, older.root.id)
     of_older = {revision(span) for span in older.spans if span.kind == "commit"}
     check_rollout(newer, "alpha", [write for write in writes_after(cluster, before) if write[0] not in of_older])
@@ -140,12 +145,13 @@ def test_a_newer_change_takes_over_and_the_older_trace_names_it(start_cluster):
 def test_an_unfinished_change_says_what_it_waits_for(start_cluster):
     cluster = start_cluster(nodes=1, tracing=True)
     deploy(cluster, "alpha", replicas=1, nodeSelector={"disk": "ssd"})
-    settle(cluster)
+    cluster.settle()
     of_deployment, _, of_pod = trace_of(cluster, "deployment/alpha").waiting_for
     assert of_deployment == "deployments.apps/alpha wants 1 Pods, and has 0 available, and 1 updated."
+    assert "│   0/1 nodes are available" in str(trace_of(cluster, "deployment/alpha"))
     assert "waits for a node: 0/1 nodes are available: 1 node(s) didn't match" in of_pod
     cluster.run(cluster.api.patch("nodes", "w1", {"metadata": {"labels": {"disk": "ssd"}}}))
-    settle(cluster)
+    cluster.settle()
     trace = trace_of(cluster, "deployment/alpha")
     assert trace.waiting_for == ()
     critical = [(span.name, span.details.get("node")) for span in trace.spans if span.is_critical]
@@ -196,7 +202,7 @@ def test_messages_when_nothing_was_recorded(start_cluster):
     deploy(cluster, "alpha", replicas=1)
     with pytest.raises(NoTraceError, match=r"tracing is off.*`kubus trace --on`"):
         trace_of(cluster, "deployment/alpha")
-    settle(cluster)
+    cluster.settle()
     switch(cluster, True)
     with pytest.raises(NoTraceError, match="no change to deployment/alpha in the namespace default was recorded"):
         trace_of(cluster, "deployment/alpha")
@@ -221,7 +227,7 @@ def test_full_buffers_drop_the_oldest_spans_and_the_trace_says_so(start_cluster,
     cluster.run(follower.collect())
     began_s = cluster.client_process.wall()
     deploy(cluster, "alpha")
-    settle(cluster)
+    cluster.settle()
     assert "dropped" in trace_of(cluster, "deployment/alpha").gaps[0]
     cluster.run(follower.collect())
     assert "state@m1 has dropped old spans from its full buffer, so steps may be missing." in follower.gaps(began_s)
