@@ -196,7 +196,6 @@ class Spans(Record, frozen=True, array_like=True, gc=False):
 
     is_on: bool
     since_s: float  # when this process began to record
-    now_s: float
     count: int  # of the spans that have finished, including dropped ones
     dropped_until_s: float  # the latest end of a span that the full buffer has dropped
     finished: list[SpanRecord]

@@ -125,8 +125,7 @@ class Tracer:
         wanted = self._count - count if since_s == self.since_s else len(self._spans)
         finished = list(itertools.islice(self._spans, max(0, len(self._spans) - wanted), None))
         running = [step.span for step in self.running.values()]
-        now_s = environment.wall()
-        return Spans(self.is_on, self.since_s, now_s, self._count, self._dropped_until_s, finished, running)
+        return Spans(self.is_on, self.since_s, self._count, self._dropped_until_s, finished, running)
 
     # -- steps
 

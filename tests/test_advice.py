@@ -14,6 +14,11 @@ ONE_MACHINE = "e2e/long_following_advice.py"
 MACHINES = "e2e/long_following_advice_on_machines.py"
 
 FOLLOWED = {
+    "e2e/test_tracing.py::test_the_guide": [
+        "cli/debugging/trace.py:_switch",
+        "tracing/collector.py:OFF_MESSAGE",
+        "tracing/reader.py:find_trace",
+    ],
     "kubus/kind/test_commands.py::test_a_missing_program_is_installed_without_starting_another_cluster": [
         "cli/program/kind_lifecycle.py:report_obstacle"
     ],

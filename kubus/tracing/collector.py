@@ -1,6 +1,7 @@
 """Requests the spans of all actors, and explains which of them may be missing."""
 
 import asyncio
+import math
 from collections.abc import Sequence
 from typing import Any
 
@@ -50,11 +51,9 @@ class Collector:
         records = [span for reply in replies.values() for span in (*reply.finished, *reply.running)]
         running = {span.id for reply in replies.values() for span in reply.running}
         # A write can carry the copy of work that its actor had not yet recorded when the actor responded.
-        finished = {span.id for span in records if span.end_s}
-        for span in records:
-            owner = replies.get(span.actor)
-            if span.kind == "work" and span.id not in finished and owner and span.start_s >= owner.now_s:
-                running.add(span.id)
+        # Such work is running, unless the actor has lost it or another record has its end.
+        complete_s = {name: max(each.since_s, each.dropped_until_s) for name, each in replies.items() if each.is_on}
+        running |= {s.id for s in records if s.kind == "work" and s.start_s > complete_s.get(s.actor, math.inf)}
         return self._forest.add(records, running)
 
     def gaps(self, since_s: float) -> list[str]:

@@ -113,6 +113,9 @@ class SimulatedQueue:
     def add_rate_limited(self, key: str) -> None:
         self.add_after(key, self.limiter.delay_s(key))
 
+    def keep_causes(self, key: str) -> None:
+        """Do nothing, because this queue is not traced."""
+
     def forget(self, key: str) -> None:
         self.limiter.forget(key)
 
