@@ -4,8 +4,8 @@ import asyncio
 import contextlib
 import re
 import time
-from collections.abc import Awaitable, Callable, Iterator, Sequence
-from typing import TYPE_CHECKING, TypeVar
+from collections.abc import Callable, Coroutine, Iterator, Sequence
+from typing import TYPE_CHECKING, Any, TypeVar
 
 import orjson
 
@@ -169,7 +169,7 @@ async def _create_collector(client: Client, directory: Directory) -> Collector:
     return Collector(client, directory)
 
 
-def _run(cluster: "Cluster", work: Callable[[Client, Directory], Awaitable[Result]]) -> Result:
+def _run(cluster: "Cluster", work: Callable[[Client, Directory], Coroutine[Any, Any, Result]]) -> Result:
     directory = _directory_of(cluster)
     with _connect(cluster) as blocking:
         return blocking.run(lambda client: work(client, directory))
