@@ -80,9 +80,10 @@ def _layout(spans: list[Span]) -> Iterator[tuple[str, str, Span]]:
         first, indent, span = stack.pop()
         yield f"{first}● ", indent, span
         if effects := children[span.id]:
-            # The last effect keeps the order of time, but only a large one keeps the indentation logarithmic.
-            largest = max(effects, key=lambda each: sizes[each.id])
-            main = effects[-1] if sizes[largest.id] <= sizes[effects[-1].id] + SMALL_BRANCH_STEPS else largest
+            # The critical or last effect reads best, but only a large one keeps the indentation logarithmic.
+            min_size = max(sizes[each.id] for each in effects) - SMALL_BRANCH_STEPS
+            large = [each for each in reversed(effects) if sizes[each.id] >= min_size]
+            main = max(large, key=lambda each: each.is_critical and each.kind != "call")
             if main.kind == "call":
                 stack.append((f"{indent}└─", f"{indent}  ", main))
             else:
