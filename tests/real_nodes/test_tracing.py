@@ -19,6 +19,7 @@ from tests.real_tier import need_real
 pytestmark = [pytest.mark.real, pytest.mark.timeout(600)]
 
 APPS = ("alpha", "beta")
+FAILS_ONCE = "test -e /dev/shm/probed || { : >/dev/shm/probed; false; }"  # a probe that causes an Event
 
 
 @pytest.fixture(scope="module")
@@ -27,7 +28,7 @@ def cluster() -> Iterator[Cluster]:
     for cluster in brought_up(real=True, config=(ROOT / "configs" / "ha.yaml").read_text()):
         cluster.kubus("trace", "--on")
         for app in APPS:
-            probe = {"readinessProbe": {"exec": {"command": ["true"]}, "periodSeconds": 1}}
+            probe = {"readinessProbe": {"exec": {"command": ["sh", "-c", FAILS_ONCE]}, "periodSeconds": 1}}
             workloads.run_workload(cluster, "Deployment", app, workloads.pod_spec(container=probe), replicas=2)
             cluster.kubectl("expose", "deployment", app, "--port=80")
         wait_for_rollouts(cluster)
@@ -70,9 +71,8 @@ def test_each_write_of_two_rollouts_appears_once_under_its_cause(cluster: Cluste
         writes = watched_writes(cluster, version)
         for app in APPS:
             trace = read_trace(running, f"deployment/{app}")
-            print(trace)
             check_rollout(trace, app, writes)
             steps = {(span.actor.partition("@")[0], span.name) for span in trace.spans}
-            calls = {("kubelet", name) for name in ("RunPodSandbox", "StartContainer", "StopContainer")}
+            calls = {("kubelet", name) for name in ("probe", "RunPodSandbox", "StartContainer", "StopContainer")}
             assert calls | {("proxy", "write the rules of"), ("state", "commit"), ("scheduler", "schedule")} <= steps
             assert trace.waiting_for == () and bool(trace.gaps) == (role == "controller-manager")

@@ -483,7 +483,8 @@ class NodeKubelet:
         return Prober(run_probe, changed, self._record_probe_event, self._shared.clock, self._machine.addresses)
 
     def _record_probe_event(self, pod: Pod, container: str, reason: str, message: str) -> None:
-        self.record_pod_event(pod, "Warning", reason, message, container)
+        with self.pods.traced_step(pod["metadata"]["uid"], "probe"):
+            self.record_pod_event(pod, "Warning", reason, message, container)
 
     def record_pod_event(self, pod: Pod, kind: str, reason: str, message: str, container: str = "") -> None:
         if self._shared.broadcaster.is_full:

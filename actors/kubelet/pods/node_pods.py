@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable
+from contextlib import AbstractContextManager
 from typing import TYPE_CHECKING
 
 from kubus.actors.kubelet.environment.files import UNKNOWN_POD
@@ -20,6 +21,7 @@ from kubus.actors.kubelet.runtime.runtime_specs import TEST_SANDBOX_UID
 from kubus.api.client.shared_values import share
 from kubus.api.objects.effective_resources import effective_requests, integer_amounts
 from kubus.api.objects.pods import is_terminal
+from kubus.runtime.tracing import UNTRACED
 
 if TYPE_CHECKING:
     from kubus.api_types.core_v1 import Pod, PodSpec
@@ -115,6 +117,10 @@ class NodePods:
         worker = self._workers.get(uid)
         if worker is not None:
             worker.on_probe_result_changed()
+
+    def traced_step(self, uid: str, name: str) -> AbstractContextManager[None]:
+        worker = self._workers.get(uid)
+        return UNTRACED if worker is None else worker.traced_step(name)
 
     def on_referenced_objects_changed(self, uid: str) -> None:
         worker = self._workers.get(uid)

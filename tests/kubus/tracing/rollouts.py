@@ -14,6 +14,7 @@ CAUSES = {
     "endpoint-slice controller": {"pods", "endpointslices.discovery.k8s.io"},
     "schedule": {"pods"},
     "sync": {"pods"},
+    "probe": {"pods"},
     "write the rules of": {"endpointslices.discovery.k8s.io"},
 }
 
@@ -38,5 +39,5 @@ def check_rollout(trace: Trace, app: str, writes: Iterable[Write]) -> None:
     for work in (span for span in trace.spans if span.kind == "work"):
         cause = by_id[work.parent_id]
         assert cause.kind == "commit" and cause.object.partition("/")[0] in CAUSES[work.name], (work, cause)
-        if work.name in ("schedule", "sync"):
+        if work.name in ("schedule", "sync", "probe"):
             assert work.object == cause.object

@@ -125,7 +125,7 @@ class PodWorker:
     def on_probe_result_changed(self) -> None:
         """Handle a changed probe result. Readiness is still reported while the Pod terminates."""
         if self.is_terminating and not self.is_terminated:
-            with self._traced_step():
+            with self.traced_step():
                 self._report_status()
         self.schedule_sync()
 
@@ -192,9 +192,10 @@ class PodWorker:
         if not self._dirty and is_ready(self.pod) and not self.is_terminating:
             self._causes = ()
 
-    def _traced_step(self) -> AbstractContextManager[None]:
+    def traced_step(self, name: str = "sync") -> AbstractContextManager[None]:
+        """Return a block whose effects are traced to the changes that the worker is carrying out."""
         tracer = self._deps.tracer
-        return tracer.work("sync", pods.key(self.pod), self._causes, "pods") if tracer.is_on else tracing.UNTRACED
+        return tracer.work(name, pods.key(self.pod), self._causes, "pods") if tracer.is_on else tracing.UNTRACED
 
     def _ensure_termination(self) -> PodTermination:
         if self._termination is None:
@@ -212,7 +213,7 @@ class PodWorker:
                 self._dirty = False
                 try:
                     begun_s = self._deps.clock.monotonic()
-                    with self._traced_step():
+                    with self.traced_step():
                         await self._sync()
                     if self._causes:
                         self._forget_causes_if_settled()
