@@ -28,25 +28,21 @@ function draw() {
   drawPanel(any);
 }
 
-// Returns a text such as "20 Pods (1 failing, 2 not ready)".
-function describeCount(total, noun, countsByProblem) {
-  const problems = Object.entries(countsByProblem).filter(([, count]) => count).map(([problem, count]) => `${count} ${problem}`);
-  return pluralize(total, noun) + (problems.length ? ` (${problems.join(", ")})` : "");
-}
-
+// The header lists only problems, the most serious first, or else the size of the cluster.
 function drawSummary() {
   const fault = rows.cluster.get("")?.fault;
-  const down = [...rows.actor.values()].filter((actor) => !isServing(actor)).length;
-  const degraded = [...rows.actor.values()].filter(isDegraded).length;
-  const all = `${rows.actor.size} ${rows.remote.size ? "local actors" : "actors"}`;
-  const actors = down ? `${down} of ${all} not serving` : degraded ? `${degraded} of ${all} degraded` : `All ${all} serving`;
-  const nodesDown = [...rows.node].filter(([name, node]) => nodeTone(name, node) === "bad").length;
-  const [failing, unready] = [podCountsByTone.get("bad"), podCountsByTone.get("busy")];
-  const nodes = describeCount(rows.node.size, "node", { down: nodesDown });
-  const pods = describeCount(rows.pod.size, "Pod", { failing, "not ready": unready });
-  const tone = fault || down || nodesDown || failing ? "bad" : degraded || unready ? "busy" : "good";
-  setText(find("summary"), fault || `${actors}, ${nodes}, ${pods}`);
-  setAttribute(find("summary"), "class", `status ${tone}`);
+  const actors = pluralize(rows.actor.size, rows.remote.size ? "local actor" : "actor");
+  const [nodes, pods] = [pluralize(rows.node.size, "node"), pluralize(rows.pod.size, "Pod")];
+  const problems = [
+    ["bad", [...rows.actor.values()].filter((actor) => !isServing(actor)).length, `${actors} not serving`],
+    ["bad", [...rows.node].filter(([name, node]) => nodeTone(name, node) === "bad").length, `${nodes} down`],
+    ["bad", podCountsByTone.get("bad"), `${pods} failing`],
+    ["busy", [...rows.actor.values()].filter(isDegraded).length, `${actors} degraded`],
+    ["busy", podCountsByTone.get("busy"), `${pods} not ready`],
+  ].filter(([, count]) => count);
+  const text = problems.map(([, count, problem]) => `${count} of ${problem}`).join(", ");
+  setText(find("summary"), fault || text || `All ${actors} serving, ${nodes}, ${pods}`);
+  setAttribute(find("summary"), "class", `status ${fault ? "bad" : (problems[0]?.[0] ?? "good")}`);
 }
 
 function showView() {

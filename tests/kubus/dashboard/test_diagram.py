@@ -144,13 +144,15 @@ def test_age_of_a_pod_is_in_cluster_time(page):
     page.keyboard.press("Escape")
 
 
-def test_header_is_green_only_while_all_nodes_and_pods_are_healthy(page):
+def test_header_leads_with_the_most_serious_problem(page):
     show(page, cluster_rows(1, 1, 4))
     for kind, key, row, tone, text in [
-        ("cluster", "", {}, "bad", "1 node, 4 Pods (1 failing, 1 not ready)"),
-        ("pod", "default/crashing", None, "busy", "1 node, 3 Pods (1 not ready)"),
-        ("pod", "default/pending", pod("w1", "Succeeded"), "good", "1 node, 3 Pods"),
-        ("node", "w1", NODE | {"ready": False}, "bad", "1 node (1 down), 3 Pods"),
+        ("cluster", "", {}, "bad", "1 of 4 Pods failing, 1 of 4 Pods not ready"),
+        ("pod", "default/crashing", None, "busy", "1 of 3 Pods not ready"),
+        ("pod", "default/pending", pod("w1", "Succeeded"), "good", "All 8 actors serving, 1 node, 3 Pods"),
+        ("actor", "dns@w1", actor("dns", "w1", problems=["denied"]), "busy", "1 of 8 actors degraded"),
+        ("node", "w1", NODE | {"ready": False}, "bad", "1 of 1 node down, 1 of 8 actors degraded"),
+        ("actor", "dns@w1", actor("dns", "w1", health="failed"), "bad", "1 of 8 actors not serving, 1 of 1 node down"),
     ]:
         page.put(kind, key, row)
-        assert page.get_by_text(f"All 8 actors serving, {text}", exact=True).get_attribute("class") == f"status {tone}"
+        assert page.get_by_text(text, exact=True).get_attribute("class") == f"status {tone}"

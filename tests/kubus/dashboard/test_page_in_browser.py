@@ -184,8 +184,9 @@ def test_actor_without_permissions_is_degraded(page, cluster):
     page.get_by_text("1 of 6 actors degraded").wait_for()
     page.locator("#details .finding", has_text="kubus:backup cannot list configmaps").wait_for()
     cluster.kubectl("create", "clusterrolebinding", "backup", "--clusterrole=view", "--user=kubus:backup")
-    page.get_by_text("All 6 actors serving").wait_for()
+    page.get_by_role("button", name="backup@m1: Serving").wait_for()
     page.locator("#details .finding").wait_for(state="detached")
+    assert "degraded" not in page.locator("#summary").text_content()
 
 
 def test_chaos_report_is_accessible(page, tmp_path):
