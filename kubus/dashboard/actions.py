@@ -67,6 +67,10 @@ class ActionHandler:
         return {"said": f"{name} {ACTOR_ACTION_MESSAGES[what]}"}
 
     async def _describe(self, resource: object, key: str) -> dict[str, Any]:
+        if resource == "actor":
+            if not self._collector.has_actor(key):
+                return {"fault": f"no actor on this machine is named {key!r}"}
+            return {"details": await self._details.describe_actor(key)}
         if not isinstance(resource, str) or not RESOURCE_NAME.fullmatch(resource):
             return {"fault": "the request does not specify a resource, such as pods or deployments.apps"}
         if not OBJECT_KEY.fullmatch(key) or not key.isprintable():

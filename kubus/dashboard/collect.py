@@ -74,6 +74,9 @@ class DashboardCollector:
             tasks.create_task(self._watch_actor_lifecycle())
             tasks.create_task(self._poll_status_loop())
 
+    def has_actor(self, name: str) -> bool:
+        return name in self._actors
+
     def pod_lifecycle(self, pod: str) -> list[dict[str, Any]]:
         """Return the lifecycle steps of a Pod that were observed since the dashboard started."""
         return self._lifecycles.get(pod, [])

@@ -1,29 +1,40 @@
-"""Reads the content of the side panel on demand: an object's Events and history, and a Pod's problems and log."""
+"""Reads the content of the side panel on demand: the Events, history, problems, state and log of the selection."""
 
 import asyncio
+import itertools
 import json
+import os
 import re
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Iterator
+from pathlib import Path
 from typing import Any
 from urllib.parse import urlencode
 
 from kubus.api.client import ApiClient
 from kubus.api.client.api_client import path_of
 from kubus.api.errors import ApiError
-from kubus.bus import BusError, Client, Directory
+from kubus.bus import BusError, Client, Directory, ipc_endpoint
+from kubus.bus.address import role_of
+from kubus.cluster.client.method_calls import NON_ACTOR_ROLE
 from kubus.cluster.history.reader import UnknownResourceError, object_history, recent_history
 from kubus.cluster.history.revisions import History, Revision
 from kubus.cluster.history.text import describe_cause
 from kubus.dashboard.diagnosis import diagnose_pod, log_source
+from kubus.runtime.messages import Inspection, InspectRequest
 from kubus.runtime.objects import Object
 
 TIMEOUT_S = 5.0  # for each section of the panel; after that, the section shows an error
 LOG_LINES = 12  # as many as fit in the panel
 MAX_LOG_BYTES = 16 * 1024  # longer output is truncated
+INSPECT_TIMEOUT_S = 1.0  # short, because the log of a paused or crashed actor is sent together with its state
+ACTOR_LOG_LINES = 30  # the newest lines; `kubus logs` prints older ones
+MAX_LINE_LENGTH = 2000  # characters of a line of an actor's log, which can hold a traceback; the middle is cut out
+MAX_STATE_FIELDS = 150  # enough for all controllers and caches of a controller manager; the rest is counted
 MAX_EVENTS = 10  # the newest Events of an object
 MAX_REVISIONS = 30  # the newest revisions; `kubus history` prints older ones
 MAX_CHANGES = 12  # changed fields listed for each revision
 MAX_VALUE_LENGTH = 160  # characters of a changed value; the rest is cut off
+_PROCESS_FIELDS = ("name", "pid", "state")  # of an actor's state; the panel already shows them
 # Instructions for a terminal (ECMA-48), which a browser would display as text. A size limit can cut off the last one.
 _TERMINAL_CODES = re.compile(
     r"\x1b\[[0-?]*[ -/]*[@-~]?"  # colors and cursor movements
@@ -34,11 +45,12 @@ _TERMINAL_CODES = re.compile(
 
 
 class DetailReader:
-    def __init__(self, api: ApiClient, client: Client, directory: Callable[[], Directory]) -> None:
+    def __init__(self, api: ApiClient, client: Client, directory: Callable[[], Directory], data_dir: Path) -> None:
         """Create the reader. `directory` returns the current actors, because control-plane nodes can join and leave."""
         self._api = api
         self._client = client
         self._directory = directory
+        self._data_dir = data_dir
 
     async def recent_changes(self) -> Object:
         """Return the section with the latest revisions of all objects."""
@@ -55,6 +67,22 @@ class DetailReader:
         if resource == "pods":
             readers |= {"findings": self._findings(name, namespace), "log": self._log(name, namespace)}
         return dict(zip(readers, await asyncio.gather(*map(_section, readers.values())), strict=True))
+
+    async def describe_actor(self, name: str) -> Object:
+        """Return the panel's sections for an actor on this machine. The caller must have checked the name."""
+        sections = {} if role_of(name) == NON_ACTOR_ROLE else {"state": await _section(self._actor_state(name))}
+        try:
+            return sections | {"log": {"items": _read_log_entries(self._data_dir / "logs" / f"{name}.log")}}
+        except OSError as error:
+            return sections | {"log": {"error": f"cannot read {error.filename}: {error.strerror}"}}
+
+    async def _actor_state(self, name: str) -> list[Object]:
+        endpoint = ipc_endpoint(self._directory().run_dir, name, "control")
+        response: Inspection = await self._client.request(endpoint, InspectRequest(), timeout_s=INSPECT_TIMEOUT_S)
+        fields = _state_fields({key: value for key, value in response.state.items() if key not in _PROCESS_FIELDS})
+        shown = list(itertools.islice(fields, MAX_STATE_FIELDS))
+        omitted = sum(1 for _ in fields)
+        return [*shown, {"path": "…", "value": f"{omitted} more"}] if omitted else shown
 
     async def _findings(self, name: str, namespace: str) -> list[Object]:
         findings = diagnose_pod(await self._api.get("pods", name, namespace))
@@ -116,6 +144,41 @@ def revision_row(revision: Revision) -> Object:
     }
 
 
+def _state_fields(state: dict[Any, Any], prefix: str = "") -> Iterator[Object]:
+    """Yield the path and value of each field of an actor's state. A mapping that is too long for one value is split."""
+    for key, value in state.items():
+        text = _format_value(value) or "null"
+        if isinstance(value, dict) and len(text) > MAX_VALUE_LENGTH:
+            yield from _state_fields(value, f"{prefix}{key}.")
+        else:
+            yield {"path": f"{prefix}{key}"[:MAX_VALUE_LENGTH], "value": text}
+
+
+def _read_log_entries(path: Path) -> list[Object]:
+    """Return the last lines of an actor's log, newest first."""
+    with path.open("rb") as log:
+        start = log.seek(max(0, os.fstat(log.fileno()).st_size - MAX_LOG_BYTES))
+        lines = log.read(MAX_LOG_BYTES).decode(errors="replace").rstrip("\n").split("\n")
+    if start and len(lines) > 1:
+        del lines[0]  # it begins in the middle
+    return [_log_entry(line) for line in reversed(lines[-ACTOR_LOG_LINES:]) if line]
+
+
+def _log_entry(line: str) -> Object:
+    try:
+        fields = json.loads(line)
+        at, level, event = (str(fields.pop(key)) for key in ("timestamp", "level", "event"))
+    except (ValueError, LookupError, TypeError, AttributeError, RecursionError):  # from `print`, or from containerd
+        return {"at": None, "level": "", "event": "", "text": _shorten_line(line)}
+    text = " ".join(f"{key}={value}" for key, value in fields.items() if key != "actor")
+    return {"at": at, "level": level, "event": _shorten_line(event), "text": _shorten_line(text)}
+
+
+def _shorten_line(line: str) -> str:
+    text, half = _plain_text(line), MAX_LINE_LENGTH // 2
+    return text if len(text) <= MAX_LINE_LENGTH else f"{text[:half]} … {text[-half:]}"
+
+
 def _plain_text(output: str) -> str:
     """Remove terminal codes from a container's output, which termination messages and Events can also quote."""
     return _TERMINAL_CODES.sub("", output)
@@ -124,7 +187,7 @@ def _plain_text(output: str) -> str:
 def _format_value(value: Any) -> str | None:
     if value is None:
         return None
-    text = json.dumps(value, ensure_ascii=False)
+    text = json.dumps(value, ensure_ascii=False, skipkeys=True, default=repr)  # an actor's state need not be JSON
     return text if len(text) <= MAX_VALUE_LENGTH else f"{text[:MAX_VALUE_LENGTH]}…"
 
 

@@ -61,7 +61,7 @@ async def _serve_dashboard(data_dir: Path, run_dir: Path, port: int, opens: bool
     )
     collector = DashboardCollector(state, events, partitions, client, api, run_dir, data_dir)
     directory = functools.partial(load_actor_directory, data_dir, run_dir)
-    details = DetailReader(api, client, directory)
+    details = DetailReader(api, client, directory, data_dir)
     actions = ActionHandler(client, run_dir, collector, partitions, details)
     page = DashboardServer(state, actions.perform_action, port)
     echo(page.address)

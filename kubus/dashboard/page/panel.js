@@ -14,6 +14,7 @@ const EVENTS_SHOWN = 50;
 const PAIRS_SHOWN = 20;
 const STATUS_MESSAGE_MS = 10_000;
 const ACTOR_ACTIONS = [["Kill", "kill"], ["Pause", "hang"], ["Resume", "continue"], ["Restart", "restart"]];
+const LOG_TONES = new Map([["warning", "status busy"], ["error", "status bad"], ["critical", "status bad"]]);
 const LOOKUP = /^([a-z0-9][a-z0-9.-]*)[/ ]([^/\s]+)(?: +-n +([^/\s]+))?$/i;
 
 const sections = new Map(); // the panel's sections by name, each with the data from which it was built
@@ -47,7 +48,8 @@ function schedule(delay) {
 }
 
 function request() {
-  if (selection.resource === "actor" || document.hidden || !isConnected()) return schedule(POLL_INTERVAL_MS);
+  const hasNoDetails = selection.resource === "actor" && !rows.actor.has(selection.key);
+  if (hasNoDetails || document.hidden || !isConnected()) return schedule(POLL_INTERVAL_MS);
   clearTimeout(timer?.id);
   [timer, isRequestPending] = [undefined, true];
   if (selection.key) sendAction("describe", selection.key, { resource: selection.resource });
@@ -60,7 +62,7 @@ export function handleAnswer(answer) {
   schedule(POLL_INTERVAL_MS);
   if (answer.changes) sections.set("latest", answer.changes);
   else if (answer.resource === selection.resource && answer.of === selection.key) {
-    const latest = answer.details?.history.items?.find((each) => each.resource);
+    const latest = answer.details?.history?.items?.find((each) => each.resource);
     // The user may have typed a short name, such as deploy.
     if (latest && (latest.resource !== selection.resource || latest.key !== selection.key)) return select(latest.resource, latest.key);
     details = answer.details ?? { error: answer.fault };
@@ -83,7 +85,8 @@ export function drawPanel(any) {
   }
   const isActor = selection.resource === "actor";
   setChildren(find("details-body"), (isActor ? actorSections() : objectSections()).filter(Boolean));
-  setChildren(find("history"), isActor ? [] : historySections().filter(Boolean));
+  setChildren(find("history"), (isActor ? actorLogSections() : historySections()).filter(Boolean));
+  setAttribute(find("history"), "aria-label", isActor ? "Log" : "History");
   for (const update of updaters) update();
 }
 
@@ -176,11 +179,20 @@ function actorSections() {
     isLocal && section("process", process, (pairs) => [facts(pairs)]),
     actor.reason && section("findings", actor.reason, (reason) => [box("div", "finding bad", reason)]),
     actor.problems?.length && section("problems", actor.problems, (problems) => problems.map((text) => box("div", "finding busy", text))),
-    trafficSection("Requests to", "to", (pair) => pair.from === name),
-    trafficSection("Requests from", "from", (pair) => pair.to === name),
     events.length && section("restarts", events, () => [make("h3", "Events"), entries(events.map(([key, each]) => eventEntry(each, key)))]),
     siblings.length > 1 && siblingSection(siblings),
+    details?.state && listSection("state", "State", "This actor reports no state.", stateFields),
+    trafficSection("Requests to", "to", (pair) => pair.from === name),
+    trafficSection("Requests from", "from", (pair) => pair.to === name),
   ];
+}
+
+const stateFields = (fields) => box("dl", "fields", ...fields.map(({ path, value }) => box("div", "", make("dt", path), make("dd", value))));
+
+function actorLogSections() {
+  const line = ({ at, level, event, text }) =>
+    at ? entry(formatTime(at), box("strong", LOG_TONES.get(level), event), text && make("samp", text)) : box("li", "pair", make("samp", text));
+  return [rows.actor.has(selection.key) && listSection("log", "Log, newest first", "The log is empty.", (lines) => entries(lines.map(line)))];
 }
 
 const actionButton = (label, action, name) => button(label, () => sendAction(action, name), { "aria-label": `${label} ${name}` });

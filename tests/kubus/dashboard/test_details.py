@@ -1,18 +1,23 @@
 """Tests of the errors, logs and changes that the side panel shows."""
 
 import asyncio
+import json
+from pathlib import Path
 from unittest import mock
 
 import pytest
 
+from kubus.bus import Directory
 from kubus.cluster.history.changes import FieldChange, changed_fields
 from kubus.cluster.history.reader import UnknownResourceError
 from kubus.dashboard import details
+from kubus.dashboard.actions import ActionHandler
+from kubus.runtime.messages import Inspection
 
 
 def read_changes(monkeypatch, error):
     monkeypatch.setattr(details, "recent_history", mock.AsyncMock(side_effect=error))
-    return asyncio.run(details.DetailReader(mock.Mock(), mock.Mock(), mock.Mock()).recent_changes())
+    return asyncio.run(details.DetailReader(mock.Mock(), mock.Mock(), mock.Mock(), Path()).recent_changes())
 
 
 def test_unknown_resource_becomes_the_error_of_a_section(monkeypatch):
@@ -42,9 +47,48 @@ def test_terminal_codes_are_removed_from_a_containers_output(monkeypatch, output
     api.list.return_value = {"items": [{"involvedObject": {"kind": "Pod"}, "lastTimestamp": "1", "message": output}]}
     api.call.return_value = output
     monkeypatch.setattr(details, "object_history", mock.AsyncMock(return_value=details.History()))
-    sections = asyncio.run(details.DetailReader(api, mock.Mock(), mock.Mock()).describe("pods", "default/a"))
+    sections = asyncio.run(details.DetailReader(api, mock.Mock(), mock.Mock(), Path()).describe("pods", "default/a"))
     assert sections["log"]["items"][0]["text"] == text
     assert [sections[name]["items"][0]["message"] for name in ("events", "findings")] == [text, text]
+
+
+def describe_actor(data_dir, log, state):
+    if log is not None:
+        (data_dir / "logs").mkdir(exist_ok=True)
+        (data_dir / "logs" / "backup@m1.log").write_bytes(log)
+    client = mock.Mock(request=mock.AsyncMock(return_value=Inspection(state)))
+    reader = details.DetailReader(mock.Mock(), client, lambda: Directory(Path("/run"), []), data_dir)
+    return asyncio.run(reader.describe_actor("backup@m1"))
+
+
+def test_log_of_an_actor_has_structured_and_plain_lines(tmp_path):
+    line = {"actor": "backup@m1", "timestamp": "2026-01-02T03:04:05Z", "level": "error", "event": "failed", "key": "a"}
+    log = json.dumps(line).encode() + b'\n\x1b[31mprinted\xff\n[1]\n{"level": 1}\n'
+    newest, *others, oldest = describe_actor(tmp_path, log, {})["log"]["items"]
+    assert oldest == {"at": "2026-01-02T03:04:05Z", "level": "error", "event": "failed", "text": "key=a"}
+    assert [each["text"] for each in (newest, *others)] == ['{"level": 1}', "[1]", "printed\N{REPLACEMENT CHARACTER}"]
+
+
+def test_log_and_state_of_an_actor_are_bounded(tmp_path):
+    state = {"raw": b"\0", "long": "x" * 9999, "small": {"a": None}, "large": {number: 1 for number in range(1000)}}
+    sections = describe_actor(tmp_path, b"".join(b"line %d\n" % number for number in range(10_000)), state)
+    assert [each["text"] for each in sections["log"]["items"]] == [f"line {n}" for n in range(9999, 9969, -1)]
+    fields = {each["path"]: each["value"] for each in sections["state"]["items"]}
+    assert len(fields) == details.MAX_STATE_FIELDS + 1 and len(fields["long"]) == details.MAX_VALUE_LENGTH + 1
+    assert (fields["small"], fields["large.0"], fields["…"]) == ('{"a": null}', "1", "853 more")
+    (only,) = describe_actor(tmp_path, b"x" * 100_000 + b"end\n", {})["log"]["items"]
+    assert only["text"].endswith("end") and len(only["text"]) == details.MAX_LINE_LENGTH + len(" … ")
+
+
+def test_missing_log_is_reported(tmp_path):
+    assert describe_actor(tmp_path, None, {})["log"]["error"].endswith("backup@m1.log: No such file or directory")
+
+
+def test_only_a_known_actor_is_described():
+    collector = mock.Mock(has_actor={"backup@m1"}.__contains__)
+    handler = ActionHandler(mock.Mock(), Path("/run"), collector, mock.Mock(), mock.Mock())
+    answer = asyncio.run(handler.perform_action({"do": "describe", "resource": "actor", "of": "../other"}))
+    assert answer["fault"] == "no actor on this machine is named '../other'"
 
 
 def test_conditions_are_matched_by_type_if_their_types_are_distinct():

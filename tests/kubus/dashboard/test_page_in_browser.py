@@ -24,6 +24,13 @@ class Backup(kubus.Actor):
     The dashboard omits this paragraph.
     '''
 
+    def inspect(self):
+        return {{"target": "{ODD}"}}
+
+    @kubus.method
+    def complain(self) -> None:
+        self.log.warning("{ODD}", volume="db")
+
     @kubus.method
     def watch(self) -> None:
         self.informer("configmaps")
@@ -89,6 +96,15 @@ def test_custom_actor_is_described_by_its_docstring(page):
     page.get_by_role("button", name="backup@m1: Serving").get_by_text(f"Saves {ODD} daily.", exact=True).wait_for()
 
 
+def test_panel_shows_the_state_and_the_log_of_an_actor(page, cluster):
+    page.get_by_role("button", name="backup@m1: Serving").press("Enter")
+    page.locator("[data-section=state] div", has_text=f'target"{ODD}"').wait_for()
+    cluster.kubus("call", "backup", "complain")
+    page.locator("[data-section=log] li", has_text="volume=db").locator(".busy", has_text=ODD).wait_for()
+    assert page.locator("img").count() == 0
+    check_with_axe(page, "light")
+
+
 def test_killed_actor_is_shown_restarting(page):
     page.get_by_role("button", name="scheduler@m1: Leader").press("Enter")
     page.get_by_role("button", name="Kill scheduler@m1").press("Enter")
@@ -133,7 +149,7 @@ def test_panel_explains_a_crashing_pod(page, cluster):
     check_with_axe(page, "light", "dark")
 
 
-def test_history_of_a_secret_hides_its_values(page, cluster):
+def test_history_and_actors_hide_the_values_of_a_secret(page, cluster):
     frames = []
     page.live.on("framereceived", lambda frame: frames.append(frame))
     for value in ("first-password", "second-password"):
@@ -144,6 +160,10 @@ def test_history_of_a_secret_hides_its_values(page, cluster):
     page.get_by_label("Show the history of an object").fill("secret/db")
     page.keyboard.press("Enter")
     page.locator("#history .change", has_text="data.password").get_by_text("hidden value 2").wait_for()
+    for actor, field in (("state", "commit_index"), ("apiserver", "watches"), ("controller-manager", "caches")):
+        page.get_by_role("button", name=f"{actor}@m1:").press("Enter")
+        page.locator("[data-section=state]", has_text=field).wait_for()
+        page.locator("[data-section=log] li").first.wait_for()
     assert any("hidden value 2" in frame for frame in frames)
     for value in ("first-password", "second-password"):
         assert not [frame for frame in frames if value in frame or base64.b64encode(value.encode()).decode() in frame]
