@@ -32,10 +32,12 @@ export function drawArrows(allEdges, highlighted) {
   const visible = edges.filter((edge) => drawn.has(keyOf(edge)));
   for (const edge of visible) {
     const weight = edge.rate >= 100 ? " heavy" : edge.rate >= 10 ? " medium" : edge.rate ? "" : " idle";
-    setAttribute(drawn.get(keyOf(edge)), "class", `arrow${weight}${isHighlighted(edge) ? " highlighted" : ""}`);
+    setAttribute(drawn.get(keyOf(edge)).arrow, "class", `arrow${weight}${isHighlighted(edge) ? " highlighted" : ""}`);
   }
   visible.sort((one, other) => isHighlighted(one) - isHighlighted(other) || (keyOf(one) < keyOf(other) ? -1 : 1));
-  setChildren(find("arrows"), visible.map((edge) => drawn.get(keyOf(edge))));
+  // Each net is drawn on its own backing, which leaves a gap in a line that it crosses, but not in one that joins it.
+  const nets = Map.groupBy(visible.map((edge) => drawn.get(keyOf(edge))), ({ net }) => net);
+  setChildren(find("arrows"), [...nets.values()].flatMap((net) => [...net.map((each) => each.backing), ...net.map((each) => each.arrow)]));
 }
 
 const keyOf = (edge) => `${edge.from.dataset.id} ${edge.twoWay ? "<>" : ">"} ${edge.to.dataset.id}`;
@@ -50,7 +52,7 @@ function route(router, edges, measure) {
     // A short arrow stays separate, so that the neighbors of a server each have their own arrowhead.
     const net = edge.twoWay || gap({ from, to }) < NEIGHBOR_DISTANCE ? key : edge.to.dataset.id;
     const points = router.route(from, to, net, edge.twoWay ? TWO_WAY_START_ROOM : undefined);
-    if (points) drawn.set(key, makeArrow(edge, points));
+    if (points) drawn.set(key, { net, ...makeArrow(edge, points) });
   }
 }
 
@@ -64,7 +66,8 @@ function makeArrow(edge, points) {
     arrow.append(makeSvg("polygon", { points: `${points[tip]} ${x + dx},${y + dy} ${x - dx},${y - dy}` }));
   }
   arrow.append(makeSvg("path", { d: roundedPath(line) }));
-  return arrow;
+  const clearOfCard = line.with(0, toward(line[0], line[1], 3));
+  return { arrow, backing: makeSvg("path", { class: "backing", d: roundedPath(clearOfCard) }) };
 }
 
 function roundedPath(points) {

@@ -9,7 +9,8 @@ const HEAD_ROOM = 11; // minimum length of the straight end of a route, which ho
 const CORNER = 9; // pixels at each end of a rectangle's side where no route attaches
 // In units of the cost of one cell.
 const COST = {
-  bend: 7, crossing: 6, overlap: 60, beside: 1.5, nearObstacle: 0.6, insideFrame: 0.5, alongFrame: 4, nearFrame: 0.4, offCenter: 0.65, secondHead: 30, shared: 0.25,
+  bend: 7, crossing: 6, overlap: 60, beside: 5, nearObstacle: 0.6, insideFrame: 0.5, alongFrame: 4, nearFrame: 0.4, offCenter: 0.65, secondHead: 30, shared: 0.25,
+  sidewaysStart: 25, // toward a target above or below; the sides of a server are left to the arrows that arrive there
   crowdedPort: 12, // a factor, so that arrowheads do not touch
 };
 const STEPS = [[1, 0], [0, 1], [-1, 0], [0, -1]]; // by direction; `direction & 1` is the axis
@@ -42,6 +43,9 @@ export class Router {
     if (!this.#nets.has(netName)) this.#nets.set(netName, { number: this.#nets.size + 1, tails: new Map(), spans: [] });
     const net = this.#nets.get(netName);
     const starts = new Map(this.#ports(from, startRoom, net).map((port) => [port.cell * 4 + port.direction, port]));
+    if (to.bottom < from.top || to.top > from.bottom) {
+      for (const port of starts.values()) if (!(port.direction & 1)) port.cost += COST.sidewaysStart;
+    }
     const ends = new Map(this.#ports(to, HEAD_ROOM, net).map((port) => [port.cell, port]));
     for (const cell of net.tails.keys()) ends.delete(cell);
     const last = this.#search(starts, ends, net, [...net.spans, grow(to, HEAD_ROOM + CELL)]);

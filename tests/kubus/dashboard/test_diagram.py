@@ -13,6 +13,18 @@ CONTROL_PLANE_ROLES = ("state", "apiserver", "scheduler", "controller-manager")
 WORKER_ROLES = ("kubelet", "proxy", "dns", "containerd")
 NODE = {"ready": True, "schedulable": True, "room": 110, "address": "10.0.0.1"}
 REQUESTS = {"rate": 2.0, "methods": ["api.request"]}
+# Lists the pairs of arrows to different servers that are less than 9 pixels apart for longer than a crossing takes.
+CROWDED_ARROWS = """() => {
+  const arrows = [...document.querySelectorAll("#arrows .arrow")].map((arrow) => {
+    const path = arrow.querySelector("path");
+    const points = Array.from({ length: path.getTotalLength() / 4 }, (_, index) => path.getPointAtLength(4 * index));
+    return { ...arrow.dataset, points: points.map(({ x, y }) => [x, y]) };
+  });
+  const isNear = ([x, y], arrow) => arrow.points.some((point) => Math.hypot(point[0] - x, point[1] - y) < 9);
+  const runsAlong = (one, other) => /1{6}/.test(one.points.map((point) => Number(isNear(point, other))).join(""));
+  return arrows.flatMap((one) => arrows.filter((other) => one.to !== other.to && runsAlong(one, other))
+    .map((other) => `${one.from} to ${one.to}, ${other.from} to ${other.to}`));
+}"""
 WINDOWS = ({"width": 1280, "height": 720}, {"width": 1440, "height": 900})
 
 pytestmark = pytest.mark.real
@@ -94,6 +106,22 @@ def test_large_cluster_fits_and_shows_its_problems(page, control_plane, workers,
     page.locator("#workers .tile.bad").click()
     page.get_by_role("button", name="Pod default/crashing: Error").wait_for()
     page.keyboard.press("Escape")
+
+
+@pytest.mark.parametrize("servers", [("m2", "m2"), ("m1", "m3")])
+def test_arrows_of_the_ha_config_can_be_told_apart(page, servers):
+    rows = cluster_rows(3, 2, 8)
+    rows |= {("actor", f"{role}@{node}"): actor(role, node) for role, node in (("proxy", "m1"), ("balancer", "w1"))}
+    for node in ("m1", "m2", "m3"):
+        clients = [f"scheduler@{node}", f"controller-manager@{node}", "balancer@w1"]
+        clients += ["proxy@m1", "HTTPS clients"] if node == "m1" else []
+        clients += [f"{role}@w{n}" for n in (1, 2) for role in WORKER_ROLES[:3] if servers[n - 1] == node]
+        rows["traffic", f"apiserver@{node}"] = dict.fromkeys(clients, REQUESTS)
+    page.set_viewport_size(WINDOWS[0])
+    show(page, rows)
+    check_geometry(page)
+    assert page.locator("#arrows .arrow").count() == 15 + 3 * len(set(servers))
+    assert page.evaluate(CROWDED_ARROWS) == []
 
 
 def test_failed_leader_loses_its_arrows_and_cards_stay_in_place(page):
