@@ -10,5 +10,7 @@ traffic     computes message rates from the actors' counters
 details     reads an object's Events, history and log, or an actor's state and log, for the side panel
 diagnosis   explains why a Pod is pending, crashing or not ready
 pod_steps   a Pod's lifecycle steps, with the source location of each
+traces      reads traces, and turns tracing on and off
+sequence    lays out a trace as a sequence diagram
 page/       the HTML, CSS and JavaScript
 """

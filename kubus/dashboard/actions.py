@@ -1,5 +1,6 @@
-"""The dashboard's actions: kill, pause, resume or restart an actor, partition a node, and describe an object."""
+"""The dashboard's actions: control an actor, partition a node, describe an object or an actor, and read a trace."""
 
+import asyncio
 import re
 import signal
 from pathlib import Path
@@ -9,6 +10,7 @@ from kubus.bus import BusError, Client, ipc_endpoint
 from kubus.dashboard.collect import DashboardCollector
 from kubus.dashboard.details import DetailReader
 from kubus.dashboard.partitions import NetworkPartitions, NodeNotPartitionableError
+from kubus.dashboard.traces import read_traces_view
 from kubus.runtime.supervisor import messages
 from kubus.runtime.system.command import CommandError
 
@@ -22,6 +24,7 @@ ACTOR_ACTION_MESSAGES = {
     "restart": "is restarting",
 }
 PARTITION_ACTION_MESSAGES = {"cut": "is disconnected", "join": "is reconnected"}
+TRACE_ACTIONS = {"trace": None, "start-tracing": True, "stop-tracing": False}  # whether each turns tracing on or off
 
 
 class ActionHandler:
@@ -29,6 +32,7 @@ class ActionHandler:
         self,
         client: Client,
         run_dir: Path,
+        data_dir: Path,
         collector: DashboardCollector,
         partitions: NetworkPartitions,
         details: DetailReader,
@@ -38,6 +42,7 @@ class ActionHandler:
         self._collector = collector
         self._partitions = partitions
         self._details = details
+        self._data_dir = data_dir
 
     async def perform_action(self, request: dict[str, Any]) -> dict[str, Any]:
         """Perform the action that a browser requests as `{"do": ACTION, "of": NAME}`, and return the response."""
@@ -49,6 +54,10 @@ class ActionHandler:
         if what == "describe":
             resource = request.get("resource")
             return await self._describe(resource, name) | {"resource": resource, "of": name}
+        if what in TRACE_ACTIONS:
+            namespace = str(request.get("namespace", "default"))
+            view = await asyncio.to_thread(read_traces_view, self._data_dir, name, namespace, TRACE_ACTIONS[what])
+            return view | {"number": request.get("number")}
         if what == "changes":
             return {"changes": await self._details.recent_changes()}
         if what == "way":

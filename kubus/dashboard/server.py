@@ -39,6 +39,8 @@ CONTENT_TYPES = {
     "panel.js": "text/javascript",
     "tables.js": "text/javascript",
     "long_table.js": "text/javascript",
+    "traces.js": "text/javascript",
+    "sequence.js": "text/javascript",
     "elements.js": "text/javascript",
 }
 WEBSOCKET_PATH = "/live"

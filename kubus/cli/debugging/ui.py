@@ -21,8 +21,8 @@ def command(data_dir: Path, port: int, opens: bool) -> None:
     """Serve a web dashboard for the cluster.
 
     The dashboard is a live diagram of the nodes, their actors and Pods, and the requests between the actors. It shows
-    an object's history and why a Pod is pending or crashing, and has buttons to kill actors and partition nodes. It
-    runs until you press Ctrl-C.
+    an object's history, why a Pod is pending or crashing, and the trace of a change, and has buttons to kill actors and
+    partition nodes. It runs until you press Ctrl-C.
 
     The printed URL contains a secret token. Anyone who has the URL can use the dashboard with your permissions.
     """
@@ -62,7 +62,7 @@ async def _serve_dashboard(data_dir: Path, run_dir: Path, port: int, opens: bool
     collector = DashboardCollector(state, events, partitions, client, api, run_dir, data_dir)
     directory = functools.partial(load_actor_directory, data_dir, run_dir)
     details = DetailReader(api, client, directory, data_dir)
-    actions = ActionHandler(client, run_dir, collector, partitions, details)
+    actions = ActionHandler(client, run_dir, data_dir, collector, partitions, details)
     page = DashboardServer(state, actions.perform_action, port)
     echo(page.address)
     if opens:

@@ -1,5 +1,7 @@
 // DOM helpers. User-supplied strings are always inserted as text, never as HTML.
 
+const OBJECT_NAME = /^([a-z0-9][a-z0-9.-]*)[/ ]([^/\s]+)(?: +-n +([^/\s]+))?$/i;
+
 export const find = (id) => document.getElementById(id);
 
 export function make(tag, text, attributes = {}) {
@@ -51,3 +53,18 @@ export function formatTime(at) {
 }
 
 export const formatRate = (rate) => `${rate < 10 ? rate.toFixed(1) : Math.round(rate)}/s`;
+
+export const note = (text) => box("p", "note", text);
+export const entry = (time, ...content) => box("li", "", box("span", "time", time), box("div", "", ...content));
+
+// Calls `onEnter` with the resource, name and namespace when the user enters an object's name in a text field.
+export function onObjectEntered(input, onEnter) {
+  input.addEventListener("input", () => input.setCustomValidity(""));
+  input.addEventListener("keydown", ({ key }) => {
+    if (key !== "Enter") return;
+    const [, resource, name, namespace = "default"] = OBJECT_NAME.exec(input.value.trim()) ?? [];
+    if (resource) return onEnter(resource.toLowerCase(), name, namespace);
+    input.setCustomValidity("Enter TYPE/NAME, optionally followed by -n NAMESPACE.");
+    input.reportValidity();
+  });
+}

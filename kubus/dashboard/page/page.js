@@ -5,9 +5,10 @@ import { find, pluralize, setAttribute, setText } from "./elements.js";
 import { connect, hooks, isDegraded, isSelected, isServing, nodeTone, podCountsByTone, rows } from "./model.js";
 import { drawPanel, handleAnswer, openSelection, refreshPanel } from "./panel.js";
 import { drawMessages, drawTables, tables } from "./tables.js";
+import { drawTraces, handleTraceAnswer } from "./traces.js";
 
 const AGE_REFRESH_INTERVAL_MS = 10_000;
-const VIEWS = new Map([["diagram-view", drawDiagram], ["tables-view", drawTables], ["messages-view", drawMessages]]);
+const VIEWS = new Map([["diagram-view", drawDiagram], ["tables-view", drawTables], ["messages-view", drawMessages], ["traces-view", drawTraces]]);
 
 const stale = new Set();
 let view;
@@ -51,12 +52,17 @@ function showView() {
     find(link.hash.slice(1)).hidden = link.hash !== `#${view}`;
     setAttribute(link, "aria-current", link.hash === `#${view}` && "page");
   }
+  [find("side-panel").hidden, find("trace-panel").hidden] = [view === "traces-view", view !== "traces-view"];
+  markStale("navigation"); // unlike "view", not on every change of the window's size
   markStale("view");
 }
 
 Object.assign(hooks, {
   markStale,
-  onAnswer: handleAnswer,
+  onAnswer(answer) {
+    if ("number" in answer) handleTraceAnswer(answer);
+    if (!("number" in answer) || answer.fault) handleAnswer(answer);
+  },
   onSelect: openSelection,
   onReset: () => Object.values(tables).forEach((table) => table.clear()),
   onRow(kind, key, row) {

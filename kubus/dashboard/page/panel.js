@@ -1,12 +1,15 @@
 // The side panel: the details of the selected actor or object, or else the cluster's recent activity.
 
 import { actorsOnSameCard, isExternalClient, makePartitionButton, makePodGrid } from "./diagram.js";
-import { box, button, find, formatRate, formatTime, make, pluralize, setAttribute, setChildren, setText } from "./elements.js";
+import {
+  box, button, entry, find, formatRate, formatTime, make, note, onObjectEntered, pluralize, setAttribute, setChildren, setText,
+} from "./elements.js";
 import {
   actorStatus, describeActor, hooks, isConnected, knownActors, nodeStatus, nodeTone, podStatus, podTone, podsOf, rows, select,
   selection, sendAction, trafficPairs,
 } from "./model.js";
 import { formatAge } from "./tables.js";
+import { showTrace } from "./traces.js";
 
 const POLL_INTERVAL_MS = 2000;
 const MIN_REQUEST_INTERVAL_MS = 500; // for an object that changes continuously
@@ -15,7 +18,6 @@ const PAIRS_SHOWN = 20;
 const STATUS_MESSAGE_MS = 10_000;
 const ACTOR_ACTIONS = [["Kill", "kill"], ["Pause", "hang"], ["Resume", "continue"], ["Restart", "restart"]];
 const LOG_TONES = new Map([["warning", "status busy"], ["error", "status bad"], ["critical", "status bad"]]);
-const LOOKUP = /^([a-z0-9][a-z0-9.-]*)[/ ]([^/\s]+)(?: +-n +([^/\s]+))?$/i;
 
 const sections = new Map(); // the panel's sections by name, each with the data from which it was built
 let details; // the server's last response about the selection
@@ -111,9 +113,7 @@ function listSection(name, title, emptyText, buildItems) {
   ]);
 }
 
-const note = (text) => box("p", "note", text);
 const entries = (items) => box("ol", "entries", ...items);
-const entry = (time, ...content) => box("li", "", box("span", "time", time), box("div", "", ...content));
 const facts = (pairs) => box("dl", "facts", ...pairs.map(([term, value]) => box("div", "", make("dt", term), make("dd", value))));
 
 function drawHead(kind, title, { text, tone }) {
@@ -224,7 +224,10 @@ function objectSections() {
 }
 
 function historySections() {
+  const [name, namespace] = selection.key.split("/").reverse();
+  const trace = () => showTrace(`${selection.resource}/${name}`, namespace);
   return [
+    section("trace", name, () => [button("Trace the latest change", trace, { class: "link" })]),
     listSection("history", "History", "No revision is recorded.", (revisions) => entries(revisions.map(revisionEntry))),
     details?.lifecycle?.items.length && listSection("lifecycle", "Lifecycle in the source code", "", lifecycleEntries),
   ];
@@ -285,11 +288,4 @@ function lifecycleEntries(steps) {
 
 find("close").addEventListener("click", () => select("", ""));
 window.addEventListener("keydown", (event) => event.key === "Escape" && selection.key && select("", ""));
-find("lookup").addEventListener("input", (event) => event.target.setCustomValidity(""));
-find("lookup").addEventListener("keydown", ({ key, target }) => {
-  if (key !== "Enter") return;
-  const [, resource, name, namespace = "default"] = LOOKUP.exec(target.value.trim()) ?? [];
-  if (resource) return select(resource.toLowerCase(), `${namespace}/${name}`);
-  target.setCustomValidity("Enter TYPE/NAME, optionally followed by -n NAMESPACE.");
-  target.reportValidity();
-});
+onObjectEntered(find("lookup"), (resource, name, namespace) => select(resource, `${namespace}/${name}`));

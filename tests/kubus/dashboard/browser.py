@@ -11,8 +11,10 @@ from typing import Any
 from axe_playwright_python.sync_playwright import Axe
 from playwright.sync_api import sync_playwright
 
+from kubus.dashboard.sequence import sequence_diagram
 from kubus.dashboard.server import DashboardServer
 from kubus.dashboard.state import DashboardState
+from kubus.tracing.model import Trace
 from tests.cluster import Cluster
 from tests.real_tier import need_program
 
@@ -60,6 +62,20 @@ GEOMETRY_FAULTS = """() => {
   }
   return [...new Set(faults)];
 }"""
+# Returns the lifelines at which each arrow of the sequence diagram begins and ends, and whether its label can be read.
+MEASURE_SEQUENCE = """() => {
+  const middle = (box) => (box.left + box.right) / 2;
+  const heads = [...document.querySelectorAll("#lifelines div")];
+  const lifelineAt = (x) => heads.find((head) => Math.abs(middle(head.getBoundingClientRect()) - x) < 1.5)?.innerText;
+  return [...document.querySelectorAll("#steps .step")].map((step) => {
+    const [arrow, label] = [step.querySelector(".message"), step.querySelector(".label")];
+    const { left, right } = arrow.getBoundingClientRect();
+    const [tail, head] = getComputedStyle(arrow).scale === "none" ? [left, right] : [right, left];
+    const isWhole = [...label.children].every((part) => part.scrollWidth <= part.clientWidth);
+    const isInside = label.getBoundingClientRect().right <= step.getBoundingClientRect().right + 1;
+    return [lifelineAt(arrow.matches(".self") ? head : tail), lifelineAt(head), isWhole && isInside];
+  });
+}"""
 
 
 @contextmanager
@@ -77,10 +93,12 @@ def served(cluster: Cluster) -> "Iterator[tuple[str, subprocess.Popen[str]]]":
 
 
 @contextmanager
-def shown(board: DashboardState) -> "Iterator[tuple[str, Callable[..., object]]]":
-    """Serve a board without a cluster, and yield the address and a thread-safe `board.set_row`."""
+def shown(board: DashboardState, trace: Trace | None = None) -> "Iterator[tuple[str, Callable[..., object]]]":
+    """Serve a board and a trace without a cluster, and yield the address and a thread-safe `board.set_row`."""
 
     async def act(request: dict[str, Any]) -> dict[str, Any]:
+        if request["do"] == "trace":
+            return {"is_tracing": True, "trace": trace and sequence_diagram(trace), **request}
         if request["do"] == "changes":
             return {"changes": {"items": []}}
         sections = ("history", "events", "findings", "log", "lifecycle")
@@ -127,6 +145,15 @@ def check_geometry(page: Any) -> None:
     page.evaluate(WAIT_UNTIL_DRAWN, page.viewport_size)
     faults = page.evaluate(GEOMETRY_FAULTS)
     assert not faults, faults
+
+
+def sequence_arrows(page: Any) -> list[tuple[str, str]]:
+    """Return the actors that each arrow of the sequence diagram connects, and assert that no label is cut off."""
+    page.evaluate(WAIT_UNTIL_DRAWN, page.viewport_size)
+    assert page.locator("#sequence").evaluate("(element) => element.scrollWidth <= element.clientWidth")
+    measured = page.evaluate(MEASURE_SEQUENCE)
+    assert measured and all(map(all, measured)), measured
+    return [(tail.replace("\n", "@"), head.replace("\n", "@")) for tail, head, _ in measured]
 
 
 def check_with_axe(page: Any, *schemes: str) -> None:

@@ -86,7 +86,7 @@ def test_missing_log_is_reported(tmp_path):
 
 def test_only_a_known_actor_is_described():
     collector = mock.Mock(has_actor={"backup@m1"}.__contains__)
-    handler = ActionHandler(mock.Mock(), Path("/run"), collector, mock.Mock(), mock.Mock())
+    handler = ActionHandler(mock.Mock(), Path("/run"), Path(), collector, mock.Mock(), mock.Mock())
     answer = asyncio.run(handler.perform_action({"do": "describe", "resource": "actor", "of": "../other"}))
     assert answer["fault"] == "no actor on this machine is named '../other'"
 

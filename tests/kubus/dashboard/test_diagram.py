@@ -1,5 +1,6 @@
 """Tests of the diagram's geometry and keyboard access in Chromium, with prepared rows instead of a cluster."""
 
+import itertools
 import time
 import uuid
 
@@ -7,7 +8,8 @@ import pytest
 
 from kubus.dashboard.rows import PodRow
 from kubus.dashboard.state import DashboardState
-from tests.kubus.dashboard.browser import arrow, check_geometry, check_with_axe, opened, shown
+from kubus.tracing.model import Span, Trace
+from tests.kubus.dashboard.browser import arrow, check_geometry, check_with_axe, opened, sequence_arrows, shown
 
 CONTROL_PLANE_ROLES = ("state", "apiserver", "scheduler", "controller-manager")
 WORKER_ROLES = ("kubelet", "proxy", "dns", "containerd")
@@ -26,6 +28,17 @@ CROWDED_ARROWS = """() => {
     .map((other) => `${one.from} to ${one.to}, ${other.from} to ${other.to}`));
 }"""
 WINDOWS = ({"width": 1280, "height": 720}, {"width": 1440, "height": 900})
+
+# A chain of causes through all actors that can take part in a rollout with the config `ha`, and back.
+CHAIN = ["apiserver@m1", "state@m1", "controller-manager@m2", "apiserver@m2", "state@m2", "scheduler@m3"]
+CHAIN += ["apiserver@m3", "kubelet@w1", "kubelet@w1", "kubelet@w2", "proxy@w1", "proxy@w2", "proxy@w2", "state@m1"]
+POD = "pods/payments-7f868db68d-8ck4g"
+TRACE = Trace(
+    tuple(
+        Span(str(n), "", str(n - 1), "request", name, "patch status", POD, "", n, n + 1, is_critical=n < 3)
+        for n, name in enumerate(CHAIN)
+    )
+)
 
 pytestmark = pytest.mark.real
 
@@ -65,7 +78,7 @@ def cluster_rows(control_plane, workers, pods, simulated=0):
 
 @pytest.fixture(scope="module")
 def page():
-    with shown(DashboardState()) as (address, put), opened(address) as page:
+    with shown(DashboardState(), TRACE) as (address, put), opened(address) as page:
         page.put, page.rows = put, {}
         yield page
 
@@ -160,6 +173,22 @@ def test_keyboard_reaches_every_pod_and_returns_from_the_panel(page):
     page.locator(".tile:focus", has_text="web-4").wait_for()
     page.keyboard.press("Tab")
     page.locator(".tile:focus", has_text="pending").wait_for()
+
+
+def test_sequence_diagram_fits_and_follows_the_keyboard(page):
+    page.set_viewport_size(WINDOWS[0])
+    page.get_by_role("link", name="Traces").press("Enter")
+    page.get_by_role("option").first.wait_for()
+    assert sequence_arrows(page) == list(itertools.pairwise(["client", *CHAIN]))
+    page.get_by_label("Only the critical path").focus()
+    for key in ("Tab", "End", "ArrowUp", "ArrowLeft", "ArrowLeft", "ArrowRight"):
+        page.keyboard.press(key)
+    page.locator("#step", has_text="actorproxy@w2start11.00 s").wait_for()
+    assert page.locator("#steps:focus").get_attribute("aria-activedescendant") == "step-11"
+    assert page.locator(".step.cause").get_attribute("id") == "step-10"
+    page.get_by_label("Only the critical path").check()
+    assert [head for _, head in sequence_arrows(page)] == CHAIN[:3]
+    page.get_by_role("link", name="Diagram").click()
 
 
 def test_age_of_a_pod_is_in_cluster_time(page):

@@ -11,7 +11,7 @@ from kubus.chaos.plan import ScheduledFault
 from kubus.chaos.timeline import Timeline
 from kubus.chaos.verdict import evaluate_timeline
 from tests.cluster import SIMULATED_CONFIG, Cluster
-from tests.kubus.dashboard.browser import arrow, check_geometry, check_with_axe, opened, served
+from tests.kubus.dashboard.browser import arrow, check_geometry, check_with_axe, opened, sequence_arrows, served
 
 ODD = "<img src=x onerror=alert(1)>"
 CUSTOM_ACTOR = f"""
@@ -207,6 +207,38 @@ def test_actor_without_permissions_is_degraded(page, cluster):
     page.get_by_role("button", name="backup@m1: Serving").wait_for()
     page.locator("#details .finding").wait_for(state="detached")
     assert "degraded" not in page.locator("#summary").text_content()
+
+
+def test_rollout_is_shown_as_a_sequence_diagram(page, cluster):
+    page.get_by_role("link", name="Traces").click()
+    page.get_by_role("heading", name="Tracing is off").wait_for()
+    page.get_by_role("button", name="Turn tracing on").press("Enter")
+    page.get_by_role("button", name="Turn tracing off").wait_for()
+    cluster.kubectl("create", "deployment", "web", "--image=i")
+    cluster.apply(
+        json.dumps({**POD, "metadata": {"name": "stuck"}, "spec": {**POD["spec"], "nodeSelector": {"a": "b"}}})
+    )
+    cluster.kubectl("rollout", "status", "deployment/web")
+    page.get_by_label("Trace the latest change to an object").fill("deploy/web")
+    page.keyboard.press("Enter")
+    page.get_by_role("heading", name="create deployments.apps/web").wait_for()
+    arrows = sequence_arrows(page)
+    assert arrows[:2] == [("client", "apiserver@m1"), ("apiserver@m1", "state@m1")]
+    assert {(actor, "apiserver@m1") for actor in ("controller-manager@m1", "scheduler@m1", "kubelet@w1")} <= set(arrows)
+    assert 0 < page.get_by_role("option", name="critical path").count() < len(arrows)
+
+    page.get_by_role("button", name="create pods/stuck").press("Enter")
+    page.locator("#trace-notes .busy", has_text="0/3 nodes are available").wait_for()
+    page.get_by_role("option").first.click()
+    page.locator("#step", has_text="kubernetes-admin").wait_for()
+    check_with_axe(page, "light", "dark")
+
+    page.get_by_role("link", name="Diagram").click()
+    open_pod(page, "picky", "#unscheduled").get_by_role("button", name="Trace the latest change").click()
+    page.locator("#trace-notes", has_text="no change to pods/picky").wait_for()
+    page.get_by_role("button", name="Turn tracing off").click()
+    page.get_by_role("heading", name="Tracing is off").wait_for()
+    page.get_by_role("link", name="Diagram").click()
 
 
 def test_chaos_report_is_accessible(page, tmp_path):
