@@ -25,7 +25,16 @@ MENDED = {
     "pynacl": ("1.6.2", "CVE-2025-69277"),
 }
 # Imported without a requirement: from Python 3.14's library, by the pytest plugin, from extras, and only by mypy.
-NOT_REQUIRED = {"kubus", "compression", "pytest", "nacl", "grpc_tools", "typing_extensions"}
+NOT_REQUIRED = {
+    "kubus",
+    "compression",
+    "pytest",
+    "nacl",
+    "opentelemetry",
+    "requests",
+    "grpc_tools",
+    "typing_extensions",
+}
 if sys.version_info >= (3, 14):
     NOT_REQUIRED.add("backports")  # imported only instead of `compression`
 

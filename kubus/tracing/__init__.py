@@ -7,6 +7,7 @@ Each actor records spans in a bounded buffer while tracing is on. This package c
     forest      joins spans into trees, and finds the critical path
     waiting     explains what an unfinished change waits for
     text        formats a trace for the terminal
+    otlp        sends spans to an OpenTelemetry collector
     reader      the functions below; `cluster` is a `kubus.cluster.client.connection.Cluster`
 
     read_trace(cluster, target: str, namespace: str = "default") -> Trace

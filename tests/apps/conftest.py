@@ -14,8 +14,8 @@ from tests.conftest import brought_up
 from tests.pages import ROOT
 from tests.real_tier import why_not_real
 
-PACKAGES = ("traefik", "prometheus", "opentofu", "terraform-provider-kubernetes", "kubernetes-helm", "tilt")
-PROGRAMS = ("traefik", "prometheus", "tofu", "helm", "tilt")
+PACKAGES = ("traefik", "prometheus", "opentofu", "terraform-provider-kubernetes", "kubernetes-helm", "tilt", "otel-tui")
+PROGRAMS = ("traefik", "prometheus", "tofu", "helm", "tilt", "otel-tui")
 LINTERS = ("actionlint", "shellcheck")
 INSTALL_TIMEOUT_S = 900.0
 

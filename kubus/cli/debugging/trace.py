@@ -22,9 +22,23 @@ if TYPE_CHECKING:
 @click.option(
     "-o", "--output", type=click.Choice(["text", "json"]), default="text", show_default=True, help="Output format."
 )
+@click.option(
+    "--otlp",
+    is_flag=False,
+    flag_value="",
+    metavar="[URL]",
+    help="Send the trace to an OpenTelemetry collector, by default at $OTEL_EXPORTER_OTLP_ENDPOINT. Without an object, "
+    "keep sending all traces.",
+)
 @data_dir_option
 def command(
-    target: str | None, namespace: str | None, enabled: bool | None, events: bool, output: str, data_dir: Path
+    target: str | None,
+    namespace: str | None,
+    enabled: bool | None,
+    events: bool,
+    output: str,
+    otlp: str | None,
+    data_dir: Path,
 ) -> None:
     """Show what happened because of a change.
 
@@ -40,12 +54,17 @@ def command(
         fail("--on and --off take no object or format; make the change first, and then show its trace", exits.USAGE)
     if target is None and (namespace is not None or events):
         fail("--namespace and --events require an object; the list of changes covers all namespaces", exits.USAGE)
+    if otlp is not None and (enabled is not None or output == "json"):
+        fail("--otlp cannot be combined with --on, --off or --output", exits.USAGE)
+    from kubus.cli.debugging.trace_export import export_traces
     from kubus.cli.running_cluster import connect_to_cluster
     from kubus.tracing.model import NoTraceError
 
     with connect_to_cluster(data_dir) as cluster, exit_on_error(NoTraceError):
         if enabled is not None:
             _switch(cluster, enabled)
+        elif otlp is not None:
+            export_traces(cluster, otlp, target, "default" if namespace is None else namespace)
         elif target is None:
             _print_changes(cluster, output)
         else:
