@@ -1,12 +1,15 @@
 // The side panel: the details of the selected actor or object, or else the cluster's recent activity.
 
 import { actorsOnSameCard, isExternalClient, makePartitionButton, makePodGrid } from "./diagram.js";
-import { box, button, find, formatRate, formatTime, make, pluralize, setAttribute, setChildren, setText } from "./elements.js";
+import {
+  box, button, entry, find, formatRate, formatTime, make, note, onObjectEntered, pluralize, setAttribute, setChildren, setText,
+} from "./elements.js";
 import {
   actorStatus, describeActor, hooks, isConnected, knownActors, nodeStatus, nodeTone, podStatus, podTone, podsOf, rows, select,
   selection, sendAction, trafficPairs,
 } from "./model.js";
 import { formatAge } from "./tables.js";
+import { showTrace } from "./traces.js";
 
 const POLL_INTERVAL_MS = 2000;
 const MIN_REQUEST_INTERVAL_MS = 500; // for an object that changes continuously
@@ -14,7 +17,7 @@ const EVENTS_SHOWN = 50;
 const PAIRS_SHOWN = 20;
 const STATUS_MESSAGE_MS = 10_000;
 const ACTOR_ACTIONS = [["Kill", "kill"], ["Pause", "hang"], ["Resume", "continue"], ["Restart", "restart"]];
-const LOOKUP = /^([a-z0-9][a-z0-9.-]*)[/ ]([^/\s]+)(?: +-n +([^/\s]+))?$/i;
+const LOG_TONES = new Map([["warning", "status busy"], ["error", "status bad"], ["critical", "status bad"]]);
 
 const sections = new Map(); // the panel's sections by name, each with the data from which it was built
 let details; // the server's last response about the selection
@@ -47,7 +50,8 @@ function schedule(delay) {
 }
 
 function request() {
-  if (selection.resource === "actor" || document.hidden || !isConnected()) return schedule(POLL_INTERVAL_MS);
+  const hasNoDetails = selection.resource === "actor" && !rows.actor.has(selection.key);
+  if (hasNoDetails || document.hidden || !isConnected()) return schedule(POLL_INTERVAL_MS);
   clearTimeout(timer?.id);
   [timer, isRequestPending] = [undefined, true];
   if (selection.key) sendAction("describe", selection.key, { resource: selection.resource });
@@ -60,7 +64,7 @@ export function handleAnswer(answer) {
   schedule(POLL_INTERVAL_MS);
   if (answer.changes) sections.set("latest", answer.changes);
   else if (answer.resource === selection.resource && answer.of === selection.key) {
-    const latest = answer.details?.history.items?.find((each) => each.resource);
+    const latest = answer.details?.history?.items?.find((each) => each.resource);
     // The user may have typed a short name, such as deploy.
     if (latest && (latest.resource !== selection.resource || latest.key !== selection.key)) return select(latest.resource, latest.key);
     details = answer.details ?? { error: answer.fault };
@@ -83,7 +87,8 @@ export function drawPanel(any) {
   }
   const isActor = selection.resource === "actor";
   setChildren(find("details-body"), (isActor ? actorSections() : objectSections()).filter(Boolean));
-  setChildren(find("history"), isActor ? [] : historySections().filter(Boolean));
+  setChildren(find("history"), (isActor ? actorLogSections() : historySections()).filter(Boolean));
+  setAttribute(find("history"), "aria-label", isActor ? "Log" : "History");
   for (const update of updaters) update();
 }
 
@@ -108,9 +113,7 @@ function listSection(name, title, emptyText, buildItems) {
   ]);
 }
 
-const note = (text) => box("p", "note", text);
 const entries = (items) => box("ol", "entries", ...items);
-const entry = (time, ...content) => box("li", "", box("span", "time", time), box("div", "", ...content));
 const facts = (pairs) => box("dl", "facts", ...pairs.map(([term, value]) => box("div", "", make("dt", term), make("dd", value))));
 
 function drawHead(kind, title, { text, tone }) {
@@ -176,11 +179,20 @@ function actorSections() {
     isLocal && section("process", process, (pairs) => [facts(pairs)]),
     actor.reason && section("findings", actor.reason, (reason) => [box("div", "finding bad", reason)]),
     actor.problems?.length && section("problems", actor.problems, (problems) => problems.map((text) => box("div", "finding busy", text))),
-    trafficSection("Requests to", "to", (pair) => pair.from === name),
-    trafficSection("Requests from", "from", (pair) => pair.to === name),
     events.length && section("restarts", events, () => [make("h3", "Events"), entries(events.map(([key, each]) => eventEntry(each, key)))]),
     siblings.length > 1 && siblingSection(siblings),
+    details?.state && listSection("state", "State", "This actor reports no state.", stateFields),
+    trafficSection("Requests to", "to", (pair) => pair.from === name),
+    trafficSection("Requests from", "from", (pair) => pair.to === name),
   ];
+}
+
+const stateFields = (fields) => box("dl", "fields", ...fields.map(({ path, value }) => box("div", "", make("dt", path), make("dd", value))));
+
+function actorLogSections() {
+  const line = ({ at, level, event, text }) =>
+    at ? entry(formatTime(at), box("strong", LOG_TONES.get(level), event), text && make("samp", text)) : box("li", "pair", make("samp", text));
+  return [rows.actor.has(selection.key) && listSection("log", "Log, newest first", "The log is empty.", (lines) => entries(lines.map(line)))];
 }
 
 const actionButton = (label, action, name) => button(label, () => sendAction(action, name), { "aria-label": `${label} ${name}` });
@@ -212,7 +224,10 @@ function objectSections() {
 }
 
 function historySections() {
+  const [name, namespace] = selection.key.split("/").reverse();
+  const trace = () => showTrace(`${selection.resource}/${name}`, namespace);
   return [
+    section("trace", name, () => [button("Trace the latest change", trace, { class: "link" })]),
     listSection("history", "History", "No revision is recorded.", (revisions) => entries(revisions.map(revisionEntry))),
     details?.lifecycle?.items.length && listSection("lifecycle", "Lifecycle in the source code", "", lifecycleEntries),
   ];
@@ -273,11 +288,4 @@ function lifecycleEntries(steps) {
 
 find("close").addEventListener("click", () => select("", ""));
 window.addEventListener("keydown", (event) => event.key === "Escape" && selection.key && select("", ""));
-find("lookup").addEventListener("input", (event) => event.target.setCustomValidity(""));
-find("lookup").addEventListener("keydown", ({ key, target }) => {
-  if (key !== "Enter") return;
-  const [, resource, name, namespace = "default"] = LOOKUP.exec(target.value.trim()) ?? [];
-  if (resource) return select(resource.toLowerCase(), `${namespace}/${name}`);
-  target.setCustomValidity("Enter TYPE/NAME, optionally followed by -n NAMESPACE.");
-  target.reportValidity();
-});
+onObjectEntered(find("lookup"), (resource, name, namespace) => select(resource, `${namespace}/${name}`));

@@ -1,5 +1,6 @@
 """Tests of the diagram's geometry and keyboard access in Chromium, with prepared rows instead of a cluster."""
 
+import itertools
 import time
 import uuid
 
@@ -7,13 +8,37 @@ import pytest
 
 from kubus.dashboard.rows import PodRow
 from kubus.dashboard.state import DashboardState
-from tests.kubus.dashboard.browser import arrow, check_geometry, check_with_axe, opened, shown
+from kubus.tracing.model import Span, Trace
+from tests.kubus.dashboard.browser import arrow, check_geometry, check_with_axe, opened, sequence_arrows, shown
 
 CONTROL_PLANE_ROLES = ("state", "apiserver", "scheduler", "controller-manager")
 WORKER_ROLES = ("kubelet", "proxy", "dns", "containerd")
 NODE = {"ready": True, "schedulable": True, "room": 110, "address": "10.0.0.1"}
 REQUESTS = {"rate": 2.0, "methods": ["api.request"]}
+# Lists the pairs of arrows to different servers that are less than 9 pixels apart for longer than a crossing takes.
+CROWDED_ARROWS = """() => {
+  const arrows = [...document.querySelectorAll("#arrows .arrow")].map((arrow) => {
+    const path = arrow.querySelector("path");
+    const points = Array.from({ length: path.getTotalLength() / 4 }, (_, index) => path.getPointAtLength(4 * index));
+    return { ...arrow.dataset, points: points.map(({ x, y }) => [x, y]) };
+  });
+  const isNear = ([x, y], arrow) => arrow.points.some((point) => Math.hypot(point[0] - x, point[1] - y) < 9);
+  const runsAlong = (one, other) => /1{6}/.test(one.points.map((point) => Number(isNear(point, other))).join(""));
+  return arrows.flatMap((one) => arrows.filter((other) => one.to !== other.to && runsAlong(one, other))
+    .map((other) => `${one.from} to ${one.to}, ${other.from} to ${other.to}`));
+}"""
 WINDOWS = ({"width": 1280, "height": 720}, {"width": 1440, "height": 900})
+
+# A chain of causes through all actors that can take part in a rollout with the config `ha`, and back.
+CHAIN = ["apiserver@m1", "state@m1", "controller-manager@m2", "apiserver@m2", "state@m2", "scheduler@m3"]
+CHAIN += ["apiserver@m3", "kubelet@w1", "kubelet@w1", "kubelet@w2", "proxy@w1", "proxy@w2", "proxy@w2", "state@m1"]
+POD = "pods/payments-7f868db68d-8ck4g"
+TRACE = Trace(
+    tuple(
+        Span(str(n), "", str(n - 1), "request", name, "patch status", POD, "", n, n + 1, is_critical=n < 3)
+        for n, name in enumerate(CHAIN)
+    )
+)
 
 pytestmark = pytest.mark.real
 
@@ -53,7 +78,7 @@ def cluster_rows(control_plane, workers, pods, simulated=0):
 
 @pytest.fixture(scope="module")
 def page():
-    with shown(DashboardState()) as (address, put), opened(address) as page:
+    with shown(DashboardState(), TRACE) as (address, put), opened(address) as page:
         page.put, page.rows = put, {}
         yield page
 
@@ -96,6 +121,22 @@ def test_large_cluster_fits_and_shows_its_problems(page, control_plane, workers,
     page.keyboard.press("Escape")
 
 
+@pytest.mark.parametrize("servers", [("m2", "m2"), ("m1", "m3")])
+def test_arrows_of_the_ha_config_can_be_told_apart(page, servers):
+    rows = cluster_rows(3, 2, 8)
+    rows |= {("actor", f"{role}@{node}"): actor(role, node) for role, node in (("proxy", "m1"), ("balancer", "w1"))}
+    for node in ("m1", "m2", "m3"):
+        clients = [f"scheduler@{node}", f"controller-manager@{node}", "balancer@w1"]
+        clients += ["proxy@m1", "HTTPS clients"] if node == "m1" else []
+        clients += [f"{role}@w{n}" for n in (1, 2) for role in WORKER_ROLES[:3] if servers[n - 1] == node]
+        rows["traffic", f"apiserver@{node}"] = dict.fromkeys(clients, REQUESTS)
+    page.set_viewport_size(WINDOWS[0])
+    show(page, rows)
+    check_geometry(page)
+    assert page.locator("#arrows .arrow").count() == 15 + 3 * len(set(servers))
+    assert page.evaluate(CROWDED_ARROWS) == []
+
+
 def test_failed_leader_loses_its_arrows_and_cards_stay_in_place(page):
     rows = cluster_rows(3, 3, 20)
     show(page, rows)
@@ -134,6 +175,22 @@ def test_keyboard_reaches_every_pod_and_returns_from_the_panel(page):
     page.locator(".tile:focus", has_text="pending").wait_for()
 
 
+def test_sequence_diagram_fits_and_follows_the_keyboard(page):
+    page.set_viewport_size(WINDOWS[0])
+    page.get_by_role("link", name="Traces").press("Enter")
+    page.get_by_role("option").first.wait_for()
+    assert sequence_arrows(page) == list(itertools.pairwise(["client", *CHAIN]))
+    page.get_by_label("Only the critical path").focus()
+    for key in ("Tab", "End", "ArrowUp", "ArrowLeft", "ArrowLeft", "ArrowRight"):
+        page.keyboard.press(key)
+    page.locator("#step", has_text="actorproxy@w2start11.00 s").wait_for()
+    assert page.locator("#steps:focus").get_attribute("aria-activedescendant") == "step-11"
+    assert page.locator(".step.cause").get_attribute("id") == "step-10"
+    page.get_by_label("Only the critical path").check()
+    assert [head for _, head in sequence_arrows(page)] == CHAIN[:3]
+    page.get_by_role("link", name="Diagram").click()
+
+
 def test_age_of_a_pod_is_in_cluster_time(page):
     day_s = 86400
     created = pod("w1")._replace(made=time.time() + 10 * day_s)
@@ -144,13 +201,15 @@ def test_age_of_a_pod_is_in_cluster_time(page):
     page.keyboard.press("Escape")
 
 
-def test_header_is_green_only_while_all_nodes_and_pods_are_healthy(page):
+def test_header_leads_with_the_most_serious_problem(page):
     show(page, cluster_rows(1, 1, 4))
     for kind, key, row, tone, text in [
-        ("cluster", "", {}, "bad", "1 node, 4 Pods (1 failing, 1 not ready)"),
-        ("pod", "default/crashing", None, "busy", "1 node, 3 Pods (1 not ready)"),
-        ("pod", "default/pending", pod("w1", "Succeeded"), "good", "1 node, 3 Pods"),
-        ("node", "w1", NODE | {"ready": False}, "bad", "1 node (1 down), 3 Pods"),
+        ("cluster", "", {}, "bad", "1 of 4 Pods failing, 1 of 4 Pods not ready"),
+        ("pod", "default/crashing", None, "busy", "1 of 3 Pods not ready"),
+        ("pod", "default/pending", pod("w1", "Succeeded"), "good", "All 8 actors serving, 1 node, 3 Pods"),
+        ("actor", "dns@w1", actor("dns", "w1", problems=["denied"]), "busy", "1 of 8 actors degraded"),
+        ("node", "w1", NODE | {"ready": False}, "bad", "1 of 1 node down, 1 of 8 actors degraded"),
+        ("actor", "dns@w1", actor("dns", "w1", health="failed"), "bad", "1 of 8 actors not serving, 1 of 1 node down"),
     ]:
         page.put(kind, key, row)
-        assert page.get_by_text(f"All 8 actors serving, {text}", exact=True).get_attribute("class") == f"status {tone}"
+        assert page.get_by_text(text, exact=True).get_attribute("class") == f"status {tone}"

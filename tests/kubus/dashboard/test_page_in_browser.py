@@ -11,7 +11,7 @@ from kubus.chaos.plan import ScheduledFault
 from kubus.chaos.timeline import Timeline
 from kubus.chaos.verdict import evaluate_timeline
 from tests.cluster import SIMULATED_CONFIG, Cluster
-from tests.kubus.dashboard.browser import arrow, check_geometry, check_with_axe, opened, served
+from tests.kubus.dashboard.browser import arrow, check_geometry, check_with_axe, opened, sequence_arrows, served
 
 ODD = "<img src=x onerror=alert(1)>"
 CUSTOM_ACTOR = f"""
@@ -23,6 +23,13 @@ class Backup(kubus.Actor):
 
     The dashboard omits this paragraph.
     '''
+
+    def inspect(self):
+        return {{"target": "{ODD}"}}
+
+    @kubus.method
+    def complain(self) -> None:
+        self.log.warning("{ODD}", volume="db")
 
     @kubus.method
     def watch(self) -> None:
@@ -89,6 +96,15 @@ def test_custom_actor_is_described_by_its_docstring(page):
     page.get_by_role("button", name="backup@m1: Serving").get_by_text(f"Saves {ODD} daily.", exact=True).wait_for()
 
 
+def test_panel_shows_the_state_and_the_log_of_an_actor(page, cluster):
+    page.get_by_role("button", name="backup@m1: Serving").press("Enter")
+    page.locator("[data-section=state] div", has_text=f'target"{ODD}"').wait_for()
+    cluster.kubus("call", "backup", "complain")
+    page.locator("[data-section=log] li", has_text="volume=db").locator(".busy", has_text=ODD).wait_for()
+    assert page.locator("img").count() == 0
+    check_with_axe(page, "light")
+
+
 def test_killed_actor_is_shown_restarting(page):
     page.get_by_role("button", name="scheduler@m1: Leader").press("Enter")
     page.get_by_role("button", name="Kill scheduler@m1").press("Enter")
@@ -133,7 +149,7 @@ def test_panel_explains_a_crashing_pod(page, cluster):
     check_with_axe(page, "light", "dark")
 
 
-def test_history_of_a_secret_hides_its_values(page, cluster):
+def test_history_and_actors_hide_the_values_of_a_secret(page, cluster):
     frames = []
     page.live.on("framereceived", lambda frame: frames.append(frame))
     for value in ("first-password", "second-password"):
@@ -144,6 +160,10 @@ def test_history_of_a_secret_hides_its_values(page, cluster):
     page.get_by_label("Show the history of an object").fill("secret/db")
     page.keyboard.press("Enter")
     page.locator("#history .change", has_text="data.password").get_by_text("hidden value 2").wait_for()
+    for actor, field in (("state", "commit_index"), ("apiserver", "watches"), ("controller-manager", "caches")):
+        page.get_by_role("button", name=f"{actor}@m1:").press("Enter")
+        page.locator("[data-section=state]", has_text=field).wait_for()
+        page.locator("[data-section=log] li").first.wait_for()
     assert any("hidden value 2" in frame for frame in frames)
     for value in ("first-password", "second-password"):
         assert not [frame for frame in frames if value in frame or base64.b64encode(value.encode()).decode() in frame]
@@ -184,8 +204,41 @@ def test_actor_without_permissions_is_degraded(page, cluster):
     page.get_by_text("1 of 6 actors degraded").wait_for()
     page.locator("#details .finding", has_text="kubus:backup cannot list configmaps").wait_for()
     cluster.kubectl("create", "clusterrolebinding", "backup", "--clusterrole=view", "--user=kubus:backup")
-    page.get_by_text("All 6 actors serving").wait_for()
+    page.get_by_role("button", name="backup@m1: Serving").wait_for()
     page.locator("#details .finding").wait_for(state="detached")
+    assert "degraded" not in page.locator("#summary").text_content()
+
+
+def test_rollout_is_shown_as_a_sequence_diagram(page, cluster):
+    page.get_by_role("link", name="Traces").click()
+    page.get_by_role("heading", name="Tracing is off").wait_for()
+    page.get_by_role("button", name="Turn tracing on").press("Enter")
+    page.get_by_role("button", name="Turn tracing off").wait_for()
+    cluster.kubectl("create", "deployment", "web", "--image=i")
+    cluster.apply(
+        json.dumps({**POD, "metadata": {"name": "stuck"}, "spec": {**POD["spec"], "nodeSelector": {"a": "b"}}})
+    )
+    cluster.kubectl("rollout", "status", "deployment/web")
+    page.get_by_label("Trace the latest change to an object").fill("deploy/web")
+    page.keyboard.press("Enter")
+    page.get_by_role("heading", name="create deployments.apps/web").wait_for()
+    arrows = sequence_arrows(page)
+    assert arrows[:2] == [("client", "apiserver@m1"), ("apiserver@m1", "state@m1")]
+    assert {(actor, "apiserver@m1") for actor in ("controller-manager@m1", "scheduler@m1", "kubelet@w1")} <= set(arrows)
+    assert 0 < page.get_by_role("option", name="critical path").count() < len(arrows)
+
+    page.get_by_role("button", name="create pods/stuck").press("Enter")
+    page.locator("#trace-notes .busy", has_text="0/3 nodes are available").wait_for()
+    page.get_by_role("option").first.click()
+    page.locator("#step", has_text="kubernetes-admin").wait_for()
+    check_with_axe(page, "light", "dark")
+
+    page.get_by_role("link", name="Diagram").click()
+    open_pod(page, "picky", "#unscheduled").get_by_role("button", name="Trace the latest change").click()
+    page.locator("#trace-notes", has_text="no change to pods/picky").wait_for()
+    page.get_by_role("button", name="Turn tracing off").click()
+    page.get_by_role("heading", name="Tracing is off").wait_for()
+    page.get_by_role("link", name="Diagram").click()
 
 
 def test_chaos_report_is_accessible(page, tmp_path):
