@@ -13,5 +13,6 @@ containerd/    the containerd runtime driver
 docker/        the Docker runtime driver
 server/        the kubelet API, on the bus and on port 10250
 streaming/     exec, attach and port-forward
+faults/        faults of Pods, for chaos tests
 resources.py   the typed names of API resources
 """

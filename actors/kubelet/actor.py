@@ -18,7 +18,13 @@ from collections.abc import Collection
 from typing import TYPE_CHECKING, Any
 
 from kubus.actors.kubelet.images.registry_relay import RegistryRelay
-from kubus.actors.kubelet.messages import BAD_REQUEST, CheckSandboxReply, CheckSandboxRequest
+from kubus.actors.kubelet.messages import (
+    BAD_REQUEST,
+    CheckSandboxReply,
+    CheckSandboxRequest,
+    HoldFaultRequest,
+    ReleaseFaultRequest,
+)
 from kubus.actors.kubelet.node import debug_endpoints
 from kubus.actors.kubelet.node.machine import detect_machine, node_addresses, simulated_machine
 from kubus.actors.kubelet.node.node import Machine
@@ -61,6 +67,7 @@ from kubus.runtime.task_throttle import TaskThrottle
 
 if TYPE_CHECKING:
     from kubus.actors.kubelet.actor_pods.sync import ActorPods
+    from kubus.actors.kubelet.faults.leases import FaultLeases
     from kubus.actors.kubelet.node.lease_renewer import LeaseRenewer
     from kubus.api_types.core_v1 import Node, Pod
 
@@ -128,6 +135,10 @@ class KubeletActor(Actor):
         self._kubelets = {name: NodeKubelet(name, self._create_runtime_driver(name), machine, shared) for name in names}
         self._pods.on_change(self._pod_changed)
         self._nodes.on_change(self._on_node_changed)
+        if not self._simulated and (records := KubeletPaths(self.setup.data_dir / "nodes" / names[0]).faults).exists():
+            from kubus.actors.kubelet.faults.guard import revert_recorded_faults
+
+            await revert_recorded_faults(records)
         self._register_handlers()
         self._router = self._create_node_router(api)
         if ports := relay_ports(self._cluster, self.setup.node):
@@ -187,11 +198,19 @@ class KubeletActor(Actor):
         self._container_handlers = ContainerHandlers(self._find_pod, self.clock, self._find_actor_pods)
         self._container_handlers.register(self.server)
         StreamHandlers(self._find_pod).register(self.server)
+        self.server.register(HoldFaultRequest, lambda request, context: self._faults.hold(request))
+        self.server.register(ReleaseFaultRequest, lambda request, context: self._faults.release(request))
         filesystem = next(iter(self._kubelets.values())).filesystem
         HostPathRemovalHandler(self.setup.data_dir / "volumes", filesystem).register(self.server)
         if not self._simulated:
             VolumeStoreHandlers(self._kubelets[self.setup.node].store).register(self.server)
             self.server.register(CheckSandboxRequest, self._check_sandbox)
+
+    @functools.cached_property
+    def _faults(self) -> FaultLeases:
+        from kubus.actors.kubelet.faults.leases import FaultLeases
+
+        return FaultLeases(self._kubelets, self.setup.data_dir, self.spawn)
 
     def _sync_actor_pods(self) -> None:
         if self.setup.name != f"kubelet@{self.setup.node}":  # an additional process for simulated nodes

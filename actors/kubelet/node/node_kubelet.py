@@ -167,7 +167,7 @@ class NodeKubelet:
             self._on_network_changed, shared.log,
         )  # fmt: skip
         self.writer = StatusWriter(shared.api, shared.status_writes, shared.log, self.record_pod_event)
-        deps = self._worker_dependencies()
+        deps = self.dependencies = self._worker_dependencies()
         self.pods = NodePods(deps, lambda: shared.pods.has_synced)
         self.sampler = self._create_sampler(deps.files)
         self.eviction = self._create_eviction_manager()

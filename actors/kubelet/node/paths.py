@@ -37,6 +37,11 @@ class KubeletPaths:
         return self.root / "volume-history"
 
     @property
+    def faults(self) -> Path:
+        """The directory of the scripts that revert the faults of Pods."""
+        return self.root / "faults"
+
+    @property
     def seccomp(self) -> Path:
         return self.root / "seccomp"
 

@@ -18,14 +18,16 @@ CONNECT_TIMEOUT_S = 10.0  # enough within one machine; upstream relies on TCP's 
 READ_BYTES = 128 * 1024  # per read; a connection buffers up to twice as much
 
 
-def create_socket_in_namespace(namespace: Path, family: socket.AddressFamily) -> socket.socket:
-    """Create a TCP socket in a network namespace. Raises `OSError` if the namespace does not exist."""
+def create_socket_in_namespace(
+    namespace: Path, family: socket.AddressFamily, kind: socket.SocketKind = socket.SOCK_STREAM
+) -> socket.socket:
+    """Create a socket in a network namespace. Raises `OSError` if the namespace does not exist."""
     made: list[socket.socket | OSError] = []
 
     def create_in_namespace() -> None:
         try:
             network_namespace.enter_namespace(namespace)
-            made.append(socket.socket(family, socket.SOCK_STREAM))
+            made.append(socket.socket(family, kind))
         except OSError as error:
             made.append(error)
 

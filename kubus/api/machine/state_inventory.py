@@ -95,7 +95,7 @@ DATA_DIRECTORY = (
     *_recreatable("ephemeral volumes and logs of Pods", "nodes/*/pods", "nodes/*/logs"),
     *_recreatable("sockets of drivers", "nodes/*/plugins_registry", "nodes/*/device-plugins", "nodes/*/pod-resources"),
     *_recreatable("devices of running Pods", "nodes/*/device_claims", "nodes/*/device_shares"),
-    *_recreatable("files of the kubelet", "nodes/*/volume-history", "nodes/*/nothing"),
+    *_recreatable("files of the kubelet", "nodes/*/volume-history", "nodes/*/nothing", "nodes/*/faults"),
     StatePath("admin", "the administrator's kubeconfig", is_recreatable=True, is_parent=True),
     StatePath("admin/kubeconfig.saved-*", "a kubeconfig that was edited by hand"),
     *_recreatable("the administrator's kubeconfig", "kubeconfig", "admin/kubeconfig", "admin/link"),

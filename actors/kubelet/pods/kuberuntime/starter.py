@@ -6,7 +6,9 @@ is visible in the runtime to the next sync.
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Sequence
+import asyncio
+from collections.abc import Awaitable, Callable, Iterator, Sequence
+from contextlib import contextmanager
 from typing import TYPE_CHECKING
 
 from kubus.actors.kubelet.devices.pod_claims import DevicePreparationError
@@ -102,6 +104,18 @@ class ContainerStarter:
         self._slots, self._counts, self._log = slots, counts, log
         self._logs_dir = paths.logs
         self._rootless = node.rootless
+        self._holds: dict[asyncio.Event, str] = {}  # the UIDs of the Pods that a fault keeps down
+
+    @contextmanager
+    def hold_back(self, uid: str) -> Iterator[None]:
+        """Make the starts of a Pod's containers wait until the context exits."""
+        released = asyncio.Event()
+        self._holds[released] = uid
+        try:
+            yield
+        finally:
+            del self._holds[released]
+            released.set()
 
     def check_supported(self, pod: Pod) -> None:
         """Raise RootlessLimitError if this node cannot create the Pod's volumes or its sandbox."""
@@ -146,6 +160,8 @@ class ContainerStarter:
 
     async def start_container(self, pod: Pod, sandbox: SandboxStatus, start: StartContainerAction) -> None:
         """Create a container unless it exists, start it, and run its postStart hook."""
+        while holds := [released for released, uid in self._holds.items() if uid == pods.uid(pod)]:
+            await holds[0].wait()
         kind = container_type(pod, start.name)
         self._counts.container_starts[kind] += 1
         try:

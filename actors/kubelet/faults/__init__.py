@@ -1,0 +1,12 @@
+"""Faults that the kubelet injects into its Pods for chaos tests. The package is loaded when it is first needed.
+
+A fault exists only in a Pod's network namespace or in the cgroups of its containers, so it works with every runtime.
+
+leases         the bus methods, which hold each fault until its caller stops renewing it
+target         the Pod that a fault affects
+guard          reverts a change in the kernel even if the kubelet is killed
+containers     kills, stops, pauses and stresses containers
+stress_worker  the program that uses a container's CPU time and memory
+packets        drops, delays and throttles packets
+dns_relay      fails DNS queries
+"""
