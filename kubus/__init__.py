@@ -45,6 +45,7 @@ _PLACES = {
     "DeadlineExceeded": "kubus.bus.errors",
     "Hint": "kubus.bus.pubsub",
     "Informer": "kubus.runtime.informer",
+    "NoEffectError": "kubus.chaos.processes",
     "NotRunning": "kubus.cluster.client.method_calls",
     "NotSteady": "kubus.chaos.steady_state",
     "Overloaded": "kubus.bus.errors",

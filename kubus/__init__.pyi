@@ -6,6 +6,7 @@ from kubus.bus.errors import Overloaded as Overloaded
 from kubus.bus.errors import RemoteError as RemoteError
 from kubus.bus.errors import Unavailable as Unavailable
 from kubus.bus.pubsub import Hint as Hint
+from kubus.chaos.processes import NoEffectError as NoEffectError
 from kubus.chaos.steady_state import NotSteady as NotSteady
 from kubus.cluster.client.connection import Cluster as Cluster
 from kubus.cluster.client.connection import connect as connect

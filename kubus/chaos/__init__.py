@@ -4,7 +4,7 @@ faults         the fault types
 plan           generates a fault schedule from a seed, and minimizes a failing schedule
 observations   the data that a run records
 timeline       the result of a run, and its recorder
-report         renders a timeline as an HTML report
+report         renders a timeline as a summary or an HTML report
 verdict        decides whether a run passed, failed or is inconclusive
 steady_state   the background workload of writes and rollouts
 custom_actors  observes the work of the user's actors
@@ -12,7 +12,11 @@ replay         derives the options of a replay from a timeline
 probe          runs the user's availability check
 injector       injects, verifies and reverts a fault
 processes      kills and pauses local actors
-pods           kills the user's Pods
+pods           deletes the user's Pods, and checks that they recover
+pod_selection  decides which Pods and which of their packets a fault affects
+pod_injector   has the kubelets hold a fault of Pods
+pod_faults     the faults of Pods as context managers
+chaos_mesh     translates the manifests of Chaos Mesh into faults of Pods
 links          partitions and throttles the links of nodes with `own_network`
 site           the local cluster's endpoints and networks
 run            coordinates a run

@@ -1,11 +1,26 @@
 """The types of fault that `kubus chaos` injects, as immutable values that can be compared and serialized."""
 
-from collections.abc import Sequence
-from typing import Literal
+from collections.abc import Mapping, Sequence
+from typing import Annotated, Any, Literal, assert_never
 
 import msgspec
 
+from kubus.actors.kubelet.messages import (
+    DropPackets,
+    Effect,
+    EmulateNetwork,
+    FailDns,
+    KillContainers,
+    LimitBandwidth,
+    PacketEffect,
+    PauseContainers,
+    Percent,
+    Port,
+    StopContainers,
+    Stress,
+)
 from kubus.bus.address import node_of
+from kubus.thread_safety import prepared
 
 
 class KillFault(msgspec.Struct, frozen=True, tag_field="fault", tag="kill"):
@@ -120,9 +135,120 @@ class PodKillFault(msgspec.Struct, frozen=True, tag_field="fault", tag="kill-pod
         return f"kill a Pod with {self.selector} in the namespace {self.namespace}"
 
 
+class PodSelection(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_fields=True):
+    """The running Pods that meet all conditions, or a part of them that `seed` determines."""
+
+    namespaces: Annotated[tuple[str, ...], msgspec.Meta(min_length=1)]
+    labels: str = ""  # a label selector
+    fields: str = ""  # a field selector
+    annotations: dict[str, str] = {}
+    names: tuple[str, ...] = ()  # NAMESPACE/NAME
+    nodes: tuple[str, ...] = ()
+    node_labels: str = ""  # a label selector
+    count: Annotated[int, msgspec.Meta(ge=1)] | None = None
+    percent: Percent | None = None  # rounded down
+    seed: int = 0
+
+    def __str__(self) -> str:
+        part = "the Pods" if self.count is None else "a Pod" if self.count == 1 else f"{self.count} Pods"
+        annotations = ",".join(f"{key}={value}" for key, value in self.annotations.items())
+        phrases = {
+            "named": ", ".join(self.names),
+            "with": ",".join(filter(None, (self.labels, self.fields))),
+            "annotated": annotations,
+            "on": ", ".join(self.nodes),
+            "on nodes with": self.node_labels,
+            "in": "" if self.names or self.namespaces == ("default",) else ", ".join(self.namespaces),
+        }
+        words = [f"{self.percent:g} % of"] if self.percent is not None else []
+        return " ".join([*words, part, *(f"{word} {text}" for word, text in phrases.items() if text)])
+
+
+class DeletePods(msgspec.Struct, frozen=True, tag="delete", forbid_unknown_fields=True):
+    """The only effect on Pods that the API server applies, and not a kubelet."""
+
+    grace_period_s: Annotated[int, msgspec.Meta(ge=0)] = 0
+
+
+class PodFault(msgspec.Struct, frozen=True, omit_defaults=True, tag_field="fault", tag="pods"):
+    """A fault of the user's Pods.
+
+    An effect on packets applies to those that go to or come from the peers and hosts, or to all if there are none.
+    """
+
+    pods: PodSelection
+    effect: Effect | DeletePods
+    for_s: Annotated[float, msgspec.Meta(ge=0, le=1e9)] = 0.0
+    peers: PodSelection | None = None
+    hosts: tuple[str, ...] = ()  # IP addresses, CIDRs or DNS names
+    tcp_hosts: tuple[tuple[str, Port], ...] = ()  # further hosts, each for one TCP port
+    direction: Literal["to", "from", "both"] = "to"
+    name: str = ""  # of its manifest; faults with different names can overlap
+
+    def __post_init__(self) -> None:
+        if not isinstance(self.effect, PacketEffect) and (self.peers or self.hosts or self.tcp_hosts):
+            raise ValueError("only a fault of packets can have peers")
+        if self.tcp_hosts and self.direction != "to":
+            raise ValueError(f"the direction {self.direction!r} is not supported for a host with a port")
+        is_queued = isinstance(self.effect, EmulateNetwork | LimitBandwidth)
+        if is_queued and self.direction != "to" and (self.hosts or self.peers is None):
+            raise ValueError(f"the direction {self.direction!r} needs peers that are Pods, except in a partition")
+
+    def __str__(self) -> str:
+        text = f"{self._action()} {self.pods}"
+        if isinstance(self.effect, PacketEffect):
+            hosts = [*self.hosts, *(f"{host}:{port}" for host, port in self.tcp_hosts)]
+            others = ", ".join([str(self.peers)] * bool(self.peers) + hosts) or "all addresses"
+            text += f" {'to and from' if self.direction == 'both' else self.direction} {others}"
+        return f"{self.name}: " * bool(self.name) + text + f" for {self.for_s:g} s" * bool(self.for_s)
+
+    def _action(self) -> str:
+        match effect := self.effect:
+            case DeletePods():
+                return "delete"
+            case KillContainers() | PauseContainers():
+                verb = "kill" if isinstance(effect, KillContainers) else "pause"
+                return f"{verb} {', '.join(effect.containers) or 'the containers'} of"
+            case StopContainers():
+                return "stop the containers of"
+            case Stress():
+                loads = [f"{effect.cpu_workers * effect.cpu_percent / 100:g} CPU"] * bool(effect.cpu_workers)
+                loads += [f"{effect.memory_bytes / 2**20:.0f} MiB"] * bool(effect.memory_bytes)
+                default = "the first container" if effect.first_container_only else "each container"
+                return f"use {' and '.join(loads)} in {', '.join(effect.containers) or default} of"
+            case FailDns():
+                verb = "fail" if effect.answer == "error" else "falsify"
+                return f"{verb} DNS queries for {', '.join(effect.patterns) or 'all names'} in"
+            case DropPackets():
+                return "drop the packets of"
+            case LimitBandwidth():
+                return f"limit to {effect.bit_s / 1000:.10g} kbit/s the packets of"
+            case EmulateNetwork():
+                amounts = {
+                    "lose {:g} % of": effect.loss_percent,
+                    "duplicate {:g} % of": effect.duplicate_percent,
+                    "corrupt {:g} % of": effect.corrupt_percent,
+                    "reorder {:g} % of": effect.reorder_percent,
+                    "delay by {:g} ms": effect.delay_ms,
+                    "limit to {:.10g} kbit/s": effect.bit_s / 1000,
+                }
+                return " and ".join(text.format(value) for text, value in amounts.items() if value) + " the packets of"
+        assert_never(effect)
+
+
+def build_pod_fault(fields: Mapping[str, Any]) -> PodFault:
+    """Return the fault with these fields, as a timeline has them. Raises ValueError if one is out of range."""
+    try:
+        fault: PodFault = msgspec.convert(fields, prepared(PodFault))
+    except msgspec.ValidationError as error:
+        raise ValueError(f"invalid fault: {error}") from None
+    return fault
+
+
 Fault = (
     KillFault
     | PodKillFault
+    | PodFault
     | PauseFault
     | FailpointFault
     | ClockSkewFault
@@ -141,6 +267,8 @@ def fault_targets(fault: Fault, actors: Sequence[str]) -> list[str]:
             return [actor]
         case PodKillFault():
             return ["Pods"]
+        case PodFault():
+            return [f"Pods of {fault.name}" if fault.name else "Pods"]
         case FailpointFault(role):
             return [role]
         case ContainerdDownFault(node):

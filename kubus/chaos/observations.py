@@ -99,7 +99,7 @@ class Observations(msgspec.Struct):
     verdict: VerdictSummary | None = None
     outages: list[Outage] = []
     slowest_probe_s: float = 0.0  # the longest duration of a successful probe
-    unreplaced: str = ""  # describes a killed Pod that was not replaced
+    unreplaced: str = ""  # describes Pods that were not replaced, or did not become ready again
     probe_timeout_s: float | None = None  # None in the timelines of earlier releases
     actors: list[str] = []  # the names or roles that the user has selected
     omitted_probe: str = ""  # the recorded shell command that a replay did not run

@@ -9,6 +9,16 @@ from typing import TypeVar
 
 import msgspec
 
+from kubus.actors.kubelet.messages import (
+    DropPackets,
+    Effect,
+    EmulateNetwork,
+    FailDns,
+    KillContainers,
+    LimitBandwidth,
+    PauseContainers,
+    Stress,
+)
 from kubus.bus.address import role_of
 from kubus.chaos.faults import (
     ClockSkewFault,
@@ -20,7 +30,9 @@ from kubus.chaos.faults import (
     NodeDownFault,
     PartitionFault,
     PauseFault,
+    PodFault,
     PodKillFault,
+    PodSelection,
     ThrottleFault,
     fault_targets,
 )
@@ -31,9 +43,11 @@ PAUSE_DURATION_RANGE_S = (0.5, 5.0)  # how long a process is paused; the supervi
 OUTAGE_DURATION_RANGE_S = (1.0, 8.0)  # duration of node, link, containerd, clock and disk faults
 CLOCK_SKEW_RANGE_S = (-300.0, 300.0)  # the drift of an unsynchronized clock
 THROTTLE_RATES_KBIT_S = (64, 256, 1024)
+LOSS_PERCENTS, DELAYS_MS, STRESS_MIB = (5, 20, 50), (20, 100, 500), (32, 64, 128)
 RECOVERY_TIME_S = 1.0  # recovery time before the same target gets another fault
 CRASH_RECOVERY_TIME_S = 6.0  # recovery time after a crash; the supervisor backs off after ten crashes a minute
 POD_INDEXES = 60  # divisible by small numbers of replicas, so that each of their Pods is equally likely
+CONTAINER_RECOVERY_TIME_S = 10.0  # the kubelet's first back-off for a container that keeps exiting
 MAX_SKIPPED_FAILPOINT_HITS = 2  # maximum number of hits that a failpoint skips before it fires
 
 FAILPOINTS_FAULT_KIND = "failpoints"
@@ -59,6 +73,7 @@ class FaultTargets(msgspec.Struct, frozen=True):
     nodes: tuple[str, ...] = ()  # nodes with `own_network`
     pods: tuple[str, str] | None = None  # the namespace and label selector of the user's Pods
     is_restricted: bool = False  # whether the user has selected the targets
+    peers: str = ""  # a label selector in the namespace of `pods`, for the other end of their packets
 
     @property
     def bus_actors(self) -> list[str]:
@@ -83,7 +98,9 @@ Rng = random.Random
 FaultGenerator = Callable[[Rng], Fault]
 
 
-def restrict_targets(targets: FaultTargets, actors: Sequence[str], pods: tuple[str, str] | None) -> FaultTargets:
+def restrict_targets(
+    targets: FaultTargets, actors: Sequence[str], pods: tuple[str, str] | None, peers: str = ""
+) -> FaultTargets:
     """Keep only the actors with the given names or roles, and add the Pods. Raises InvalidFaultsError."""
     if not actors and pods is None:
         return targets
@@ -96,19 +113,23 @@ def restrict_targets(targets: FaultTargets, actors: Sequence[str], pods: tuple[s
     # A failpoint is armed in all actors of its role, so it could crash an actor that was not selected.
     spared = {role_of(actor) for actor in targets.actors if actor not in kept}
     failpoints = {role: () if role in spared else names for role, names in targets.failpoints.items()}
-    return FaultTargets(kept, failpoints, pods=pods, is_restricted=True)
+    return FaultTargets(kept, failpoints, pods=pods, is_restricted=True, peers=peers)
 
 
 def default_fault_kinds(targets: FaultTargets) -> Sequence[str]:
     """Return the default kinds of fault. For selected targets, omit the kinds that cannot affect them."""
     if not targets.is_restricted:
         return DEFAULT_FAULT_KINDS
+    if targets.peers:
+        return ["partition"]
     return [kind for kind in DEFAULT_FAULT_KINDS if _can_affect(kind, targets)]
 
 
 def _can_affect(kind_name: str, targets: FaultTargets) -> bool:
     if kind_name == FAILPOINTS_FAULT_KIND:
         return any(name in ROLLOUT_FAILPOINTS for names in targets.failpoints.values() for name in names)
+    if kind_name in POD_EFFECTS:
+        return targets.pods is not None
     candidates = {
         "kill": targets.actors or targets.pods,
         "stop": targets.actors,
@@ -124,8 +145,10 @@ def generate_schedule(
     """Return a random schedule of at least one fault, in chronological order. Raises InvalidFaultsError."""
     if not wanted:
         raise InvalidFaultsError("the list of faults is empty")
-    if targets.pods is not None and "kill" not in wanted:
-        raise InvalidFaultsError("only the fault kill can affect Pods; add it to the faults")
+    if targets.pods is not None and {"kill", *POD_EFFECTS}.isdisjoint(wanted):
+        raise InvalidFaultsError(f"no fault affects the Pods; add one of kill, {', '.join(POD_EFFECTS)}")
+    if targets.peers and set(PACKET_FAULT_KINDS).isdisjoint(wanted):
+        raise InvalidFaultsError(f"no fault affects the peers; add one of {', '.join(PACKET_FAULT_KINDS)}")
     kinds = [_fault_generator_for_kind(kind_name, targets) for kind_name in wanted]
     rng = Rng(seed)
     steps: list[ScheduledFault] = []
@@ -136,10 +159,15 @@ def generate_schedule(
         affected = fault_targets(fault, targets.actors)
         if at_s >= max(recovers_at.get(name, 0.0) for name in affected):
             steps.append(ScheduledFault(at_s, fault))
-            rest_s = CRASH_RECOVERY_TIME_S if isinstance(fault, FailpointFault | PodKillFault) else RECOVERY_TIME_S
-            recovers_at |= dict.fromkeys(affected, at_s + fault.for_s + rest_s)
+            recovers_at |= dict.fromkeys(affected, at_s + fault.for_s + _recovery_time_s(fault))
         at_s = round(at_s + _random_in_range(rng, FAULT_INTERVAL_RANGE_S), 1)
     return steps
+
+
+def _recovery_time_s(fault: Fault) -> float:
+    if isinstance(fault, PodFault) and isinstance(fault.effect, KillContainers):
+        return CONTAINER_RECOVERY_TIME_S
+    return CRASH_RECOVERY_TIME_S if isinstance(fault, FailpointFault | PodKillFault) else RECOVERY_TIME_S
 
 
 def validate_schedule(steps: Sequence[ScheduledFault], targets: FaultTargets) -> None:
@@ -147,7 +175,7 @@ def validate_schedule(steps: Sequence[ScheduledFault], targets: FaultTargets) ->
     known = {*targets.actors, *targets.failpoints, *(f"link of {node}" for node in targets.nodes)}
     known |= {name for names in targets.failpoints.values() for name in names}
     for step in steps:
-        if isinstance(step.fault, PodKillFault):
+        if isinstance(step.fault, PodKillFault | PodFault):
             continue
         affected = fault_targets(step.fault, targets.actors)
         if isinstance(step.fault, FailpointFault):
@@ -160,17 +188,21 @@ def validate_selection(steps: Sequence[ScheduledFault], selected: FaultTargets) 
     """Raise InvalidFaultsError if a replayed fault affects neither Pods nor only the selected actors."""
     allowed = {*selected.actors, *map(role_of, selected.actors), "Pods"}
     for step in steps if selected.is_restricted else ():
-        if not allowed.issuperset(fault_targets(step.fault, selected.actors)):
+        if not isinstance(step.fault, PodFault) and not allowed.issuperset(fault_targets(step.fault, selected.actors)):
             raise InvalidFaultsError(f"{step.fault}: replayed faults keep their targets, and this one is not selected")
 
 
 def _fault_generator_for_kind(kind_name: str, targets: FaultTargets) -> FaultGenerator:
     """Return a function that generates a random fault of the named kind."""
     if targets.is_restricted and not _can_affect(kind_name, targets):
-        possible = [kind for kind in (*FAULT_GENERATORS, FAILPOINTS_FAULT_KIND) if _can_affect(kind, targets)]
+        possible = [kind for kind in FAULT_KINDS if _can_affect(kind, targets)]
         raise InvalidFaultsError(f"{kind_name!r} cannot affect the selected targets; choose from {', '.join(possible)}")
     if kind_name == "kill" and (pods := targets.pods) is not None:
         return lambda rng: _random_kill(rng, targets.actors, pods)
+    if kind_name in POD_EFFECTS:
+        if (selected := targets.pods) is None:
+            raise InvalidFaultsError(f"{kind_name}: this fault needs a selector for Pods")
+        return lambda rng: _random_pod_fault(rng, kind_name, *selected, targets.peers)
     roles = {name: role for role, names in targets.failpoints.items() for name in names}
     if kind_name in roles:
         return lambda rng: _random_failpoint(rng, kind_name, roles)
@@ -182,7 +214,7 @@ def _fault_generator_for_kind(kind_name: str, targets: FaultTargets) -> FaultGen
             )
         return lambda rng: _random_failpoint(rng, rng.choice(passed), roles)
     if kind_name not in FAULT_GENERATORS:
-        known = f"{', '.join([*FAULT_GENERATORS, FAILPOINTS_FAULT_KIND])}, and the failpoints {', '.join(roles)}"
+        known = f"{', '.join(FAULT_KINDS)}, and the failpoints {', '.join(roles)}"
         raise InvalidFaultsError(f"unknown fault {kind_name!r}; valid faults are {known}")
     generate, candidates = FAULT_GENERATORS[kind_name], _candidate_targets(kind_name, targets)
     return lambda rng: generate(rng, rng.choice(candidates))
@@ -217,6 +249,29 @@ FAULT_GENERATORS: dict[str, Callable[[Rng, str], Fault]] = {
     "node-down": lambda rng, node: NodeDownFault(node, _random_in_range(rng, OUTAGE_DURATION_RANGE_S)),
 }
 NODE_FAULT_KINDS = ("cut", "slow", "containerd-down", "node-down")
+POD_EFFECTS: dict[str, Callable[[Rng], Effect]] = {
+    "kill-container": lambda rng: KillContainers(),
+    "pause": lambda rng: PauseContainers(),
+    "partition": lambda rng: DropPackets(),
+    "loss": lambda rng: EmulateNetwork(loss_percent=rng.choice(LOSS_PERCENTS)),
+    "delay": lambda rng: EmulateNetwork(delay_ms=rng.choice(DELAYS_MS)),
+    "bandwidth": lambda rng: LimitBandwidth(1000 * rng.choice(THROTTLE_RATES_KBIT_S)),
+    "dns": lambda rng: FailDns(),
+    "cpu": lambda rng: Stress(cpu_workers=1),
+    "memory": lambda rng: Stress(memory_bytes=2**20 * rng.choice(STRESS_MIB)),
+}
+FAULT_KINDS = (*FAULT_GENERATORS, FAILPOINTS_FAULT_KIND, *POD_EFFECTS)
+PACKET_FAULT_KINDS = ("partition", "loss", "delay", "bandwidth")
+
+
+def _random_pod_fault(rng: Rng, kind_name: str, namespace: str, selector: str, peers: str) -> PodFault:
+    effect = POD_EFFECTS[kind_name](rng)
+    for_s = 0.0 if isinstance(effect, KillContainers) else _random_in_range(rng, OUTAGE_DURATION_RANGE_S)
+    if peers and kind_name in PACKET_FAULT_KINDS:
+        sides = PodSelection((namespace,), selector), PodSelection((namespace,), peers)
+        return PodFault(sides[0], effect, for_s, sides[1], direction="both")
+    one = PodSelection((namespace,), selector, count=1, seed=rng.getrandbits(32))
+    return PodFault(one, effect, for_s, direction="both" if isinstance(effect, DropPackets) else "to")
 
 
 def _random_kill(rng: Rng, actors: Sequence[str], pods: tuple[str, str]) -> Fault:

@@ -1,27 +1,29 @@
-"""Kills the user's Pods, and waits for their replacements.
-
-Only a Pod that has an owner is killed, because nothing would replace any other Pod.
-"""
+"""Deletes the user's Pods, and checks that Pods recover from faults."""
 
 import asyncio
-from collections.abc import Callable
+from collections import Counter
+from collections.abc import Callable, Iterable, Sequence
 
 from kubus.api.client import ApiClient
 from kubus.api.errors import ApiError
 from kubus.api.meta import Object, key_of
-from kubus.api.objects.pods import is_ready
+from kubus.api.objects.pods import is_ready, is_terminating
 from kubus.bus import BusError
-from kubus.chaos.faults import PodKillFault
+from kubus.chaos.faults import DeletePods, PodFault, PodKillFault
 from kubus.chaos.plan import InvalidFaultsError
+from kubus.chaos.pod_selection import list_pods, matching_pods
 from kubus.chaos.processes import NoEffectError, event_loop_time
 
 POLL_INTERVAL_S = 0.2
 KILL_TIMEOUT_S = 30.0  # to find and delete a Pod, while another fault may affect the API server
 REPLACEMENT_TIMEOUT_S = 90.0  # as for the last rollout
 MIN_READY_S = 2.0  # a container without a readiness probe is ready for an instant even if it cannot start
+FIRST_BACK_OFF_S, MAX_BACK_OFF_S = 10.0, 300.0  # the kubelet's delay before it restarts a container
 
 
 class PodKiller:
+    """Kills only Pods that have an owner, because nothing would replace any other Pod."""
+
     def __init__(self, api: ApiClient) -> None:
         self._api = api
 
@@ -39,7 +41,7 @@ class PodKiller:
         try:
             async with asyncio.timeout(KILL_TIMEOUT_S):
                 victim, before = await self._choose_pod(fault)
-                await self._delete(victim)
+                await delete_pod(self._api, victim, 0)
         except TimeoutError:
             raise NoEffectError(f"no ready Pod could be deleted within {KILL_TIMEOUT_S:g} s") from None
         report_evidence(f"Pod {key_of(victim)} was deleted")
@@ -72,30 +74,94 @@ class PodKiller:
                 return candidates[fault.index % len(candidates)], {pod["metadata"]["uid"] for pod in pods}
             await asyncio.sleep(POLL_INTERVAL_S)
 
-    async def _delete(self, pod: Object) -> None:
-        """Retry with the same UID, so that a lost response cannot cause the deletion of a second Pod."""
-        metadata = pod["metadata"]
-        while True:
-            try:
-                await self._api.delete(
-                    "pods", metadata["name"], metadata["namespace"], uid=metadata["uid"], grace_period_s=0
-                )
-                return
-            except ApiError as error:
-                if error.reason in ("NotFound", "Conflict"):
-                    return
-                if error.code < 500 and not error.retry_after_s:
-                    raise NoEffectError(error.message) from error
-            except BusError:
-                pass
-            await asyncio.sleep(POLL_INTERVAL_S)
-
     async def _list(self, fault: PodKillFault) -> list[Object]:
         """Return the matching Pods, or none while the API server is unavailable."""
         try:
             return list((await self._api.list("pods", fault.namespace, label_selector=fault.selector))["items"])
         except (ApiError, BusError):
             return []
+
+
+async def delete_pod(api: ApiClient, pod: Object, grace_period_s: int) -> None:
+    """Retry with the same UID, so that a lost response cannot cause the deletion of a second Pod."""
+    metadata = pod["metadata"]
+    while True:
+        try:
+            await api.delete(
+                "pods", metadata["name"], metadata["namespace"], uid=metadata["uid"], grace_period_s=grace_period_s
+            )
+            return
+        except ApiError as error:
+            if error.reason in ("NotFound", "Conflict"):
+                return
+            if error.code < 500 and not error.retry_after_s:
+                raise NoEffectError(error.message) from error
+        except BusError:
+            pass
+        await asyncio.sleep(POLL_INTERVAL_S)
+
+
+class RecoveryCheck:
+    """Checks that each workload that faults can affect has as many ready Pods afterwards as before."""
+
+    def __init__(self, api: ApiClient, faults: Sequence[PodFault]) -> None:
+        self._api = api
+        self._selections = [side for fault in faults for side in (fault.pods, fault.peers) if side is not None]
+        self._deletes_pods = any(isinstance(fault.effect, DeletePods) for fault in faults)
+        self._ready_before: Counter[str] = Counter()
+
+    async def take_baseline(self) -> None:
+        """Raises ApiError or BusError."""
+        pods = await list_pods(self._api, self._selections)
+        selected = [pod for selection in self._selections for pod in await matching_pods(self._api, selection, pods)]
+        workloads = {_workload_of(pod) for pod in selected if self._can_recover(pod)}
+        self._ready_before = Counter(name for name in map(_workload_of, filter(_is_up, pods)) if name in workloads)
+
+    async def wait(self) -> str:
+        """Return which workload has not recovered, or ""."""
+        began_s, limit_s = event_loop_time(), 0.0
+        up_since_s: dict[tuple[str, str, int], float] = {}  # by workload, UID and number of restarts
+        while self._ready_before:
+            try:
+                pods = await list_pods(self._api, self._selections)
+            except (ApiError, BusError):  # a fault may have struck the API server
+                pods = []
+            pods, now_s = [pod for pod in pods if _workload_of(pod) in self._ready_before], event_loop_time()
+            if pods and not limit_s:
+                limit_s = REPLACEMENT_TIMEOUT_S + longest_back_off_s(pods)
+            runs = [(_workload_of(pod), pod["metadata"]["uid"], _count_restarts(pod)) for pod in pods if _is_up(pod)]
+            up_since_s = {run: up_since_s.get(run, now_s) for run in runs}
+            ready = Counter(run[0] for run, since_s in up_since_s.items() if now_s - since_s >= MIN_READY_S)
+            if (name := min(self._ready_before - ready, default=None)) is None:
+                break
+            if now_s - began_s > (limit_s or REPLACEMENT_TIMEOUT_S):
+                counts = f"{ready[name]} of {self._ready_before[name]} Pods"
+                return f"{name} had only {counts} ready {now_s - began_s:.0f} s after the faults"
+            await asyncio.sleep(POLL_INTERVAL_S)
+        return ""
+
+    def _can_recover(self, pod: Object) -> bool:
+        is_restarted = pod["spec"].get("restartPolicy") == "Always" and not self._deletes_pods
+        return is_restarted or bool(pod["metadata"].get("ownerReferences"))
+
+
+def longest_back_off_s(pods: Iterable[Object]) -> float:
+    """Return an upper bound for how long the kubelet can delay the next restart of a container of these Pods."""
+    restarts = max(map(_count_restarts, pods), default=0)
+    return min(MAX_BACK_OFF_S, FIRST_BACK_OFF_S * 2.0 ** min(restarts, 10)) if restarts else 0.0
+
+
+def _workload_of(pod: Object) -> str:
+    """Return the Pod's owner, or the Pod. The ReplicaSets of a Deployment count as one, because it may roll out."""
+    metadata = pod["metadata"]
+    kind, name = next(((owner["kind"], owner["name"]) for owner in metadata.get("ownerReferences") or ()), ("", ""))
+    if kind == "ReplicaSet" and (suffix := (metadata.get("labels") or {}).get("pod-template-hash")):
+        kind, name = "Deployment", name.removesuffix(f"-{suffix}")
+    return f"{kind or 'Pod'} {metadata['namespace']}/{name or metadata['name']}"
+
+
+def _is_up(pod: Object) -> bool:
+    return _has_succeeded(pod) or (is_ready(pod) and not is_terminating(pod))
 
 
 def _has_succeeded(pod: Object) -> bool:

@@ -1,4 +1,4 @@
-"""Renders the results of a chaos test as a self-contained HTML report without scripts.
+"""Renders the results of a chaos test as a summary, or as a self-contained HTML report without scripts.
 
 User input, such as the probe command, is escaped. For accessibility, all information in a graphic is also in the text
 of the same table row.
@@ -6,15 +6,38 @@ of the same table row.
 
 import base64
 import hashlib
+import re
+from collections import Counter
 from collections.abc import Iterable, Iterator
 from html import escape
 from importlib.resources import files
 
 from kubus.chaos.observations import FAULT_INJECTED, FAULT_REVERTED, FAULT_VERIFIED, UNPROVED, Observations
-from kubus.chaos.verdict import is_tolerated
+from kubus.chaos.verdict import is_tolerated, longest_outage
+from kubus.verdict import counted
 
 BAR_WIDTH = 1000.0  # width of a timeline bar, in SVG units
 MIN_SPAN_WIDTH = 3.0  # minimum width, so that instantaneous events are visible
+MAX_SUMMARIZED_FAULTS = 5
+
+
+def summarize(timeline: Observations) -> Iterator[str]:
+    """Yield a few lines about the faults and the probe, which precede the verdict."""
+    proofs = {event.step: event.text for event in timeline.events if event.what == FAULT_VERIFIED}
+    yield f"{len(proofs)} of {counted(len(timeline.steps), 'fault')} took effect{':' if proofs else '.'}"
+    if len(proofs) <= MAX_SUMMARIZED_FAULTS:
+        yield from (f"  {timeline.steps[step].fault} ({proof})" for step, proof in proofs.items())
+    else:
+        faults = Counter(re.sub(r" for \S+ s$", "", str(timeline.steps[step].fault)) for step in proofs)
+        listed = faults.most_common(MAX_SUMMARIZED_FAULTS)
+        yield from (f"  {fault} ({counted(count, 'time')})" for fault, count in listed)
+        if others := len(proofs) - sum(count for _, count in listed):
+            yield f"  and {others} more, which --verbose and --timeline show"
+    if timeline.outages:
+        longest_s = longest_outage(timeline).length_s
+        yield f"The probe had {counted(len(timeline.outages), 'outage')}, of at most {longest_s:.1f} s."
+    elif timeline.probe:
+        yield "The probe never failed."
 
 
 def render_html_report(timeline: Observations) -> str:

@@ -1,8 +1,8 @@
 """Coordinates a `kubus chaos` test: starts the workload, injects faults, waits for recovery, and records the events.
 
 Every fault is reverted and the test's namespace is deleted, even after an error or Ctrl-C. The test contacts only the
-local supervisor, actors and API servers. This module uses only the event loop's clock, so it can run in a deterministic
-simulation.
+local supervisor, actors and API servers, and the kubelets of selected Pods. This module uses only the event loop's
+clock, so it can run in a deterministic simulation.
 """
 
 import asyncio
@@ -17,11 +17,12 @@ from typing import Any
 import msgspec
 
 from kubus.api.client import ApiClient
+from kubus.api.errors import ApiError
 from kubus.api.meta import rfc3339
 from kubus.bus import BusError, Client, Subscriber, ipc_endpoint
 from kubus.bus.address import role_of
 from kubus.chaos.custom_actors import CustomActorMonitor
-from kubus.chaos.faults import Fault, PodKillFault, fault_targets
+from kubus.chaos.faults import Fault, PodFault, PodKillFault, fault_targets
 from kubus.chaos.injector import REVERT_TIMEOUT_S, FaultInjector
 from kubus.chaos.observations import (
     ACTOR_EVENT,
@@ -48,7 +49,8 @@ from kubus.chaos.plan import (
     validate_schedule,
     validate_selection,
 )
-from kubus.chaos.pods import PodKiller
+from kubus.chaos.pod_injector import PodInjector
+from kubus.chaos.pods import PodKiller, RecoveryCheck
 from kubus.chaos.probe import PROBE_TIMEOUT_S, InvalidProbeError, ProbeMonitor, create_probe
 from kubus.chaos.processes import ActorProcesses, NoEffectError
 from kubus.chaos.site import LocalClusterLayout, read_cluster_layout
@@ -61,6 +63,7 @@ from kubus.runtime.messages import FailpointsRequest
 from kubus.runtime.supervisor import messages
 from kubus.runtime.supervisor.datadir import lock_holder_pid
 from kubus.runtime.system.command import CommandError
+from kubus.verdict import counted
 
 REQUEST_TIMEOUT_S = 5.0
 SUPERVISOR_POLL_S = 1.0  # interval for checking that the cluster is still running
@@ -85,7 +88,8 @@ class ChaosOptions(msgspec.Struct, frozen=True):
     probe_timeout_s: float = PROBE_TIMEOUT_S
     actors: tuple[str, ...] = ()  # if this or `pods` is set, faults affect only these names or roles and those Pods
     pods: str = ""  # a label selector
-    namespace: str = "default"  # of `pods`
+    namespace: str = "default"  # of `pods` and `peers`
+    peers: str = ""  # a label selector; faults of packets affect only those between `pods` and these Pods
 
 
 async def record_lifecycle_events(layout: LocalClusterLayout, recorder: TimelineRecorder) -> None:
@@ -152,6 +156,7 @@ class ChaosRunner:
         self._injector = FaultInjector(processes, layout.networks, layout.nsenter_prefix)
         self._listen = listen
         self._api = ApiClient(client, layout.apiservers)
+        self._pod_injector = PodInjector(client, self._api, layout.kubelets, layout.run_dir)
 
     async def plan_and_run(self, options: ChaosOptions, on_event: Callable[[Event], None]) -> Timeline:
         """Schedule and inject the faults. If the test fails and `shrink` is set, find a minimal set of faults."""
@@ -165,9 +170,8 @@ class ChaosRunner:
 
     def _infer_selection(self, steps: Sequence[ScheduledFault]) -> tuple[str, ...]:
         """Return the custom actors that a schedule strikes, if it strikes no other actor. They are its subjects."""
-        names = [
-            name for step in steps if not isinstance(step.fault, PodKillFault) for name in fault_targets(step.fault, ())
-        ]
+        faults = [step.fault for step in steps if not isinstance(step.fault, PodKillFault | PodFault)]
+        names = [name for fault in faults for name in fault_targets(fault, ())]
         is_aimed = all(name.partition("@")[0] in self._layout.custom_roles for name in names)
         return tuple(dict.fromkeys(names)) if is_aimed else ()
 
@@ -176,9 +180,11 @@ class ChaosRunner:
         targets = await self._discover_targets()
         if options.namespace != "default" and not options.pods:
             raise InvalidFaultsError("a namespace needs a selector for Pods")
+        if options.peers and not options.pods:
+            raise InvalidFaultsError("peers need a selector for Pods")
         if options.steps is None:
             pods = (options.namespace, options.pods) if options.pods else None
-            targets = restrict_targets(targets, options.actors, pods)
+            targets = restrict_targets(targets, options.actors, pods, options.peers)
             kinds = default_fault_kinds(targets) if options.faults is None else options.faults
             steps = generate_schedule(options.seed, options.duration_s, kinds, targets)
         elif options.pods:
@@ -190,8 +196,11 @@ class ChaosRunner:
         selectors = {
             (step.fault.namespace, step.fault.selector) for step in steps if isinstance(step.fault, PodKillFault)
         }
-        for namespace, selector in selectors | ({targets.pods} if targets.pods else set()):
+        if targets.pods and not _pod_faults(steps):
+            selectors.add(targets.pods)
+        for namespace, selector in selectors:
             await PodKiller(self._api).validate(namespace, selector)
+        await self._pod_injector.validate(_pod_faults(steps))
         return steps
 
     async def run(
@@ -297,6 +306,13 @@ class ChaosRunner:
         timeline, actors = recorder.timeline, list(await self._processes.fetch_pids())
         custom_actors = self._monitor_custom_actors(recorder, actors)
         await custom_actors.take_baseline()
+        recovery = RecoveryCheck(self._api, _pod_faults(timeline.steps))
+        try:
+            await recovery.take_baseline()
+        except ApiError as error:
+            raise NotSteady(f"cannot list the Pods: {error.message}") from error
+        end_s = max([timeline.duration_s, *(step.at_s + step.fault.for_s for step in timeline.steps)])
+        recorder.report_progress(f"for {counted(len(timeline.steps), 'fault')}, about {end_s:.0f} s")
         async with asyncio.TaskGroup() as tasks:
             sampling = tasks.create_task(custom_actors.run())
             watching = [tasks.create_task(self._listen(self._layout, recorder))]
@@ -307,7 +323,9 @@ class ChaosRunner:
             for task in load:
                 task.cancel()
             recorder.report_progress("for the last rollout and for all actors to recover")
+            recovering = tasks.create_task(recovery.wait())
             await workload.collect_final_state()
+            timeline.unreplaced = "; ".join(filter(None, [timeline.unreplaced, await recovering]))
             sampling.cancel()
             await custom_actors.wait_for_recovery(self._layout.read_output)
             if monitor is not None:
@@ -343,12 +361,20 @@ class ChaosRunner:
                 recorder.record_event(FAULT_REVERTED, str(step.fault), number)
 
     async def _inject(self, fault: Fault, timeline: Timeline, report_evidence: Callable[[str], None]) -> None:
-        if not isinstance(fault, PodKillFault):
+        if isinstance(fault, PodFault):
+            async with self._pod_injector.holding(fault) as proof:
+                report_evidence(proof.evidence)
+                await asyncio.sleep(fault.for_s)
+        elif not isinstance(fault, PodKillFault):
             await self._injector.inject(fault, report_evidence)
         elif timeline.unreplaced:
             raise NoEffectError("no further Pod is killed, because an earlier one was not replaced")
         else:
             timeline.unreplaced = await PodKiller(self._api).kill(fault, report_evidence)
+
+
+def _pod_faults(steps: Sequence[ScheduledFault]) -> list[PodFault]:
+    return [step.fault for step in steps if isinstance(step.fault, PodFault)]
 
 
 def _has_test_failed(timeline: Timeline) -> bool:

@@ -7,7 +7,10 @@ from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
 
+from kubus.api.config import ClusterConfig
+from kubus.api.simulated_nodes import kubelet_by_simulated_node
 from kubus.bus import Directory
+from kubus.cluster.client.connection import load_actor_directory
 from kubus.cluster.compose import actor_names, local_nodes
 from kubus.cluster.node_network.desired_state import NodeNetworks, node_networks
 from kubus.cluster.rootless import namespaces
@@ -28,6 +31,7 @@ class LocalClusterLayout:
     environment: Mapping[str, str] = field(default_factory=dict)
     custom_roles: Collection[str] = ()
     read_output: Callable[[str], str] = field(default=lambda actor: "")  # returns the end of an actor's log
+    kubelets: Mapping[str, str] = field(default_factory=dict)  # endpoints on any machine, for the config's Nodes
 
 
 def read_cluster_layout(data_dir: Path, run_dir: Path) -> LocalClusterLayout:
@@ -45,7 +49,16 @@ def read_cluster_layout(data_dir: Path, run_dir: Path) -> LocalClusterLayout:
         {"KUBUS_DATA_DIR": str(data_dir), "KUBECONFIG": str(data_dir / "kubeconfig"), "PATH": path},
         {role for node in config.nodes.values() for role in node.actors},
         partial(_read_log, data_dir),
+        kubelet_endpoints(config, load_actor_directory(data_dir, run_dir)),
     )
+
+
+def kubelet_endpoints(config: ClusterConfig, directory: Directory) -> dict[str, str]:
+    actors = {name: f"kubelet@{name}" for name in config.nodes}
+    for name, node in config.nodes.items():
+        if node.count > 1:
+            actors |= kubelet_by_simulated_node(config, name, directory.names)
+    return {node: directory.work(actor) for node, actor in actors.items()}
 
 
 def _read_log(data_dir: Path, actor: str) -> str:

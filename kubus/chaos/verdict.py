@@ -5,7 +5,8 @@ The subjects of a test are the custom actors that the user has selected, and oth
 
 from collections.abc import Iterator
 
-from kubus.chaos.observations import FAULT_VERIFIED, Observations, Outage
+from kubus.chaos.faults import PodFault
+from kubus.chaos.observations import FAULT_VERIFIED, UNPROVED, Observations, Outage
 from kubus.verdict import Evidence, Verdict, counted, decide
 
 MAX_LISTED_OBJECTS = 5  # maximum number of lost objects to list by name
@@ -78,9 +79,12 @@ def _inconclusive_reasons(timeline: Observations) -> Iterator[str]:
     if timeline.omitted_probe:
         yield "the recorded probe did not run; add --run-recorded-probe to run it, or replace it with --probe"
     proved = {event.step for event in timeline.events if event.what == FAULT_VERIFIED}
+    problems = {event.step: event.text for event in timeline.events if event.what == UNPROVED}
     for number, step in enumerate(timeline.steps):
         if number not in proved:
             yield f"{step.fault}: the fault did not take effect"
+        elif number in problems and isinstance(step.fault, PodFault):  # it was interrupted, or was not reverted
+            yield f"{step.fault}: {problems[number]}"
 
 
 def _evidence(timeline: Observations) -> Evidence:

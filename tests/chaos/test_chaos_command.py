@@ -23,7 +23,8 @@ from tests.pages import examples
 pytestmark = [pytest.mark.chaos, pytest.mark.timeout(120)]
 
 MINUTE, SHORT = re.compile(r"(duration[ _s=]+)60"), r"\g<1>1"
-PLAIN, WITH_PROBE, TARGETED, PAGE_OF_RUN, REPLAY, SHRINK, SCRIPT, TEST = examples("chaos.md")
+# long_pod_faults.py runs the four examples that need containers.
+PLAIN, WITH_PROBE, TARGETED, _, _, _, _, PAGE_OF_RUN, REPLAY, SHRINK, SCRIPT = examples("chaos.md")
 
 
 def short(example: str) -> str:
@@ -73,7 +74,7 @@ def test_documented_targets_limit_the_faults(shared_cluster: Cluster):
         shared_cluster.kubectl("create", "deployment", "web", "--image=web", "-n", "shop")
         shared_cluster.kubectl("rollout", "status", "deployment/web", "-n", "shop")
         output = shared_cluster.kubus(*words).stdout
-        assert re.search(r"proved +Pod shop/web-\S+ was deleted", output) and "passed: " in output
+        assert re.search(r"\(Pod shop/web-\S+ was deleted\)", output) and "passed: " in output
     finally:
         shared_cluster.kubectl("delete", "namespace", "shop", "--wait=false")
 
@@ -83,14 +84,10 @@ def test_documented_python_example_works(shared_cluster: Cluster, monkeypatch, c
     monkeypatch.setenv("PATH", shared_cluster.environment()["PATH"])
     exec(compile(short(SCRIPT), "docs/guides/chaos.md", "exec"), {})
     assert "passed: " in capsys.readouterr().out
-    names: dict = {}
-    exec(compile(short(TEST), "docs/guides/chaos.md", "exec"), names)
-    with kubus.connect() as cluster:
-        names["test_cluster_tolerates_faults"](cluster)
 
 
 def test_paused_actors_resume_when_the_run_is_interrupted(shared_cluster: Cluster):
-    command = shared_cluster.command("chaos", "--seed", "1", "--faults", "stop")
+    command = shared_cluster.command("chaos", "--seed", "1", "--faults", "stop", "--verbose")
     with subprocess.Popen(command, stdout=subprocess.PIPE, text=True, env=shared_cluster.environment()) as run:
         assert run.stdout is not None
         proof = next(line for line in run.stdout if "is paused" in line)

@@ -112,6 +112,8 @@ def test_three_nodes_enforce_a_network_policy_and_one_can_be_removed(session: Us
     eventually(lambda: session.type(request) == "blocked\n", "the NetworkPolicy is enforced")
     session.type("kubectl delete networkpolicy deny")
     session.type("kubus chaos --seed 1 --duration 3 --faults cut")
+    for fault in ("partition", "bandwidth", "dns"):
+        session.type(f"kubus chaos --seed 1 --duration 1 --pods run=w1 --faults {fault}")
 
     session.type("kubus node add w4 && kubus node remove w3 --force")
     assert len(servers(session)) == 2

@@ -6,7 +6,8 @@ Emulation is slow, so the tests and kubectl run outside the machine, and reach t
 import json
 import shlex
 import subprocess
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
@@ -20,6 +21,13 @@ POLL_INTERVAL_S = 3  # each poll uses the machine's only CPU
 # A process with PID 1 ignores SIGTERM unless it has a handler, and systemd would wait 90 s for it at shutdown.
 IDLE_SCRIPT = "trap exit TERM; sleep 1000000 & wait"
 KUBECONFIG = Path("/run/kubeconfig")
+HOLD_FAULT_SCRIPT = """
+import sys, kubus
+from kubus.chaos import pod_faults
+with pod_faults.{function}(kubus.connect(), {arguments}):
+    print("held", flush=True)
+    sys.stdin.read()
+"""
 
 
 class CommandError(Exception):
@@ -122,6 +130,16 @@ class Cluster:
     def connect(self) -> None:
         KUBECONFIG.write_text(ssh(f"cat {self.data_dir}/kubeconfig"))
         run("ssh", "-O", "forward", "-L", "127.0.0.1:6443:127.0.0.1:6443", "root@guest")
+
+    @contextmanager
+    def fault(self, function: str, arguments: str) -> Iterator[None]:
+        """Hold a fault of Pods from inside the machine, with the interpreter of its `kubus` command."""
+        script = shlex.quote(HOLD_FAULT_SCRIPT.format(function=function, arguments=arguments))
+        command = ["ssh", f"{self.user}@guest", f'$(sed -n "1s/^#!//p" "$(command -v kubus)") -c {script}']
+        with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as holder:
+            assert holder.stdout is not None and holder.stdout.readline() == "held\n"
+            yield
+        assert holder.returncode == 0
 
     def logs(self) -> str:
         return ssh(f"journalctl --lines=40; tail -n 20 {self.data_dir}/logs/*.log || true")

@@ -168,6 +168,25 @@ class NodeTests:
         assert "203.0.113.1" in pod.exec("nslookup -type=a www.public.test.")
         assert "203.0.113.2" in pod.exec("nslookup -type=a wiki.vpn.test.")
 
+    def test_faults_of_pods_take_effect_and_end(self, cluster: Cluster):
+        ssh("modprobe --all sch_netem sch_htb sch_tbf nft_fwd_netdev nft_numgen")  # a user cannot load all of them
+        pod, peer = (Pod.create(name, resources=resources("500m", "128Mi")) for name in ("faulty", "peer"))
+        address = peer.wait_until_running().status()["podIP"]
+        cgroup = pod.wait_until_running().container_cgroup()
+
+        def round_trip_ms() -> float:
+            return float(re.findall(r"min/avg/max = ([\d.]+)", pod.exec(f"ping -c 3 -W 60 {address}"))[0])
+
+        with cluster.fault("delay_packets", "'test=faulty', 'test=peer', delay_ms=3000"):
+            assert round_trip_ms() >= 3000
+        assert round_trip_ms() < 3000
+        with cluster.fault("pause_containers", "'test=faulty'"):
+            assert "frozen 1" in read_cgroup(cgroup, "cgroup.events")
+        assert "frozen 0" in read_cgroup(cgroup, "cgroup.events")
+        with cluster.fault("stress", "'test=faulty', memory='64Mi'"):
+            assert int(read_cgroup(cgroup, "memory.current")[0]) > 64 * MIB
+        assert int(read_cgroup(cgroup, "memory.current")[0]) < 32 * MIB
+
 
 class RootNodeTests(NodeTests):
     default_apparmor_profile = "cri-containerd.apparmor.d"

@@ -15,7 +15,7 @@ from kubus.bus.address import node_of, role_of
 from kubus.chaos.observations import ACTOR_EVENT
 from kubus.chaos.processes import ActorProcesses
 from kubus.chaos.run import ChaosOptions, ChaosRunner
-from kubus.chaos.site import LocalClusterLayout
+from kubus.chaos.site import LocalClusterLayout, kubelet_endpoints
 from kubus.chaos.steady_state import NAMESPACE
 from kubus.chaos.timeline import Timeline, TimelineRecorder
 from kubus.cluster.client.manifests import apply_object
@@ -58,6 +58,7 @@ class ChaosHost:
             cluster.directory.work_of_role("apiserver"),
             custom_roles=set(map(role_of, custom_actors(cluster.config))),
             read_output=lambda actor: "\n".join(str(line) for line in cluster.world.log if line.process == actor),
+            kubelets=kubelet_endpoints(cluster.config, cluster.directory),
         )
         processes = ActorProcesses(cluster.bus, cluster.directory.run_dir, self)
         runner = ChaosRunner(cluster.bus, layout, SystemClock(), processes, self._listen)

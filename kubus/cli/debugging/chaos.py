@@ -1,13 +1,15 @@
 """`kubus chaos`: inject faults into the running cluster and check that it survives them."""
 
+import os
 import random
 import signal
+from collections.abc import Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 import click
 
-from kubus.cli.debugging.chaos_simulation import MAX_SEED, refuse_given, with_simulation
+from kubus.cli.debugging.chaos_simulation import MAX_SEED, given_parameters, refuse_given, with_simulation
 from kubus.cli.parameter_types import PathType
 from kubus.cli.shared_options import (
     check_output_path,
@@ -17,6 +19,7 @@ from kubus.cli.shared_options import (
     fail,
     in_cluster_namespaces,
     print_or_write,
+    require_running_cluster,
 )
 from kubus.cluster import exits
 from kubus.runtime.system.output_files import own_file_predicate_by_content
@@ -24,12 +27,14 @@ from kubus.thread_safety import prepared
 
 if TYPE_CHECKING:
     from kubus.chaos.observations import Event
+    from kubus.chaos.plan import ScheduledFault
     from kubus.chaos.replay import Replay
     from kubus.chaos.timeline import Timeline
 
 MAX_DURATION_S = 3600.0
 REPORT_FILE_MODE = 0o666  # the umask decides, as for the redirected output of the command
-RECORDED_PARAMETERS = ("seed", "duration", "faults", "actors", "pods", "namespace")  # a replay takes them from its file
+TARGET_PARAMETERS = ("faults", "actors", "pods", "peers")  # manifests take their place
+RECORDED_PARAMETERS = (*TARGET_PARAMETERS, "seed", "duration", "namespace", "manifests")  # a replay's file has them
 
 
 @click.command("chaos")
@@ -44,7 +49,7 @@ RECORDED_PARAMETERS = ("seed", "duration", "faults", "actors", "pods", "namespac
     type=click.FloatRange(1, MAX_DURATION_S),
     default=30.0,
     show_default=True,
-    help="Total duration of the fault injection, in seconds.",
+    help="Total duration of the fault injection, in seconds. If you set it, it also limits the faults of --filename.",
 )
 @click.option(
     "--faults",
@@ -59,7 +64,27 @@ RECORDED_PARAMETERS = ("seed", "duration", "faults", "actors", "pods", "namespac
     help="Inject faults only into this actor, or the actors of this role. Can be repeated, and combined with --pods.",
 )
 @click.option("--pods", metavar="SELECTOR", help="Inject faults only into the Pods that match this label selector.")
-@click.option("-n", "--namespace", default="default", show_default=True, help="Namespace of --pods.")
+@click.option(
+    "--peers",
+    metavar="SELECTOR",
+    help="Let network faults affect the packets between --pods and these Pods. The default fault is then partition.",
+)
+@click.option(
+    "-n",
+    "--namespace",
+    default="default",
+    show_default=True,
+    help="Namespace of --pods, of --peers, and of manifests that name none.",
+)
+@click.option(
+    "-f",
+    "--filename",
+    "manifests",
+    type=PathType(),
+    multiple=True,
+    help="Inject the faults of the Chaos Mesh manifests in this file or directory. With --simulate, apply the "
+    "manifests of any kind instead. Can be repeated.",
+)
 @click.option(
     "--probe",
     default="",
@@ -87,24 +112,11 @@ RECORDED_PARAMETERS = ("seed", "duration", "faults", "actors", "pods", "namespac
 @click.option("--shrink", is_flag=True, help="If the run fails, find the fewest faults that reproduce the failure.")
 @click.option("--timeline", type=PathType(dir_okay=False), help="Write the events of the run to this JSON file.")
 @click.option("--page", type=PathType(dir_okay=False), help="Write an HTML report of the run to this file.")
+@click.option("-v", "--verbose", is_flag=True, help="Print every event of the run, with the evidence of each fault.")
 @with_simulation
 @in_cluster_namespaces
 def command(
-    data_dir: Path,
-    seed: int | None,
-    duration: float,
-    faults: str | None,
-    actors: tuple[str, ...],
-    pods: str | None,
-    namespace: str,
-    probe: str,
-    gap: float | None,
-    probe_timeout: float | None,
-    replay: Path | None,
-    run_recorded_probe: bool,
-    shrink: bool,
-    timeline: Path | None,
-    page: Path | None,
+    data_dir: Path, shrink: bool, timeline: Path | None, page: Path | None, verbose: bool, **values: Any
 ) -> None:
     """Inject faults and check that the cluster survives them.
 
@@ -117,6 +129,8 @@ def command(
     kubus chaos --faults kill,stop --probe http://10.96.0.12/ --gap 2
     kubus chaos --faults state.persisted --probe 'kubectl get nodes' --gap 5
     kubus chaos --actor greeter --pods app=web
+    kubus chaos --pods app=web --peers app=db --faults partition,loss
+    kubus chaos -f network-chaos.yaml
     kubus chaos --simulate --seeds 0:100
     kubus chaos --simulate --config cluster.yaml -f app.yaml --actor sites --check checks:check_sites
 
@@ -126,26 +140,24 @@ def command(
     _check_usage(click.get_current_context().params)
     from kubus.chaos.plan import InvalidFaultsError
     from kubus.chaos.probe import InvalidProbeError
+    from kubus.chaos.run import ChaosOptions, run_chaos
     from kubus.chaos.steady_state import NotSteady
-    from kubus.cli.running_cluster import connect_to_cluster
+    from kubus.cli.running_cluster import exit_on_bus_error
+    from kubus.cluster.client.connection import create_blocking_client
 
-    if replay is not None:
-        options, omitted_probe = _plan_replay(replay, run_recorded_probe, probe, gap, probe_timeout)
+    if values["replay"] is not None:
+        names = ("replay", "run_recorded_probe", "probe", "gap", "probe_timeout")
+        fields, omitted_probe = _plan_replay(*(values[name] for name in names))
     else:
-        kinds = None if faults is None else [word.strip() for word in faults.split(",")]
-        options = {
-            "seed": random.randrange(MAX_SEED) if seed is None else seed,
-            "duration_s": duration,
-            "faults": kinds,
-        }
-        options |= {"actors": actors, "pods": pods or "", "namespace": namespace}
-        options |= {"probe": probe, "gap_s": gap or 0.0, "probe_timeout_s": probe_timeout}
-        omitted_probe = ""
+        fields, omitted_probe = _plan_run(values), ""
+    options = ChaosOptions(faults=fields.pop("faults", None), shrink=shrink, **fields)
     _install_signal_handlers()
-    echo(f"seed {options['seed']}")
+    echo(f"seed {options.seed}")
+    data_dir, on_event = Path(os.path.abspath(data_dir)), _print_event if verbose else _print_notable_event
+    run_dir, _ = require_running_cluster(data_dir)
     try:
-        with connect_to_cluster(data_dir) as cluster:
-            found = cluster.chaos(**options, shrink=shrink, on_event=_print_event)
+        with create_blocking_client(data_dir) as bus, exit_on_bus_error():
+            found = bus.run(lambda client: run_chaos(client, data_dir, run_dir, options, on_event))
     except (InvalidFaultsError, InvalidProbeError) as error:
         fail(str(error), exits.USAGE)
     except NotSteady as error:
@@ -167,9 +179,37 @@ def _check_usage(values: dict[str, Any]) -> None:
             raise click.UsageError("--probe and --gap must be used together")
         if not values["probe"]:
             refuse_given(["probe_timeout"], "needs --probe")
-    if values["pods"] is not None and not values["pods"].strip():
-        raise click.UsageError("--pods needs a label selector, such as app=web")
+    if values["manifests"]:
+        refuse_given(TARGET_PARAMETERS, "cannot be used with --filename, whose manifests define the faults")
+    for name in ("pods", "peers"):
+        if values[name] is not None and not values[name].strip():
+            raise click.UsageError(f"--{name} needs a label selector, such as app=web")
     _check_report_paths(values["timeline"], values["page"])
+
+
+def _plan_run(values: dict[str, Any]) -> dict[str, Any]:
+    """Return the fields of the `ChaosOptions` of a run that is not a replay."""
+    from kubus.chaos.probe import PROBE_TIMEOUT_S
+
+    seed = random.randrange(MAX_SEED) if values["seed"] is None else values["seed"]
+    fields = {"seed": seed, "probe": values["probe"], "gap_s": values["gap"] or 0.0}
+    fields["probe_timeout_s"] = values["probe_timeout"] or PROBE_TIMEOUT_S
+    if values["manifests"]:
+        steps = _read_manifests(values["manifests"], seed, values["namespace"], values["duration"])
+        return fields | {"steps": steps, "duration_s": max(step.fault.for_s for step in steps)}
+    kinds = None if values["faults"] is None else tuple(word.strip() for word in values["faults"].split(","))
+    fields |= {"duration_s": values["duration"], "faults": kinds, "actors": values["actors"]}
+    return fields | {"pods": values["pods"] or "", "peers": values["peers"] or "", "namespace": values["namespace"]}
+
+
+def _read_manifests(paths: Sequence[Path], seed: int, namespace: str, duration_s: float) -> list["ScheduledFault"]:
+    from kubus.chaos.chaos_mesh import read_faults
+
+    limit_s = duration_s if given_parameters(["duration"]) else None
+    try:
+        return read_faults(paths, seed, namespace, duration_s, limit_s, lambda text: echo(f"warning: {text}", err=True))
+    except (OSError, ValueError) as error:
+        fail(str(error), exits.USAGE)
 
 
 def _check_report_paths(timeline: Path | None, page: Path | None) -> None:
@@ -182,8 +222,9 @@ def _check_report_paths(timeline: Path | None, page: Path | None) -> None:
 
 def _report_result(found: "Timeline", timeline: Path | None, page: Path | None, *, shrink: bool) -> None:
     """Write the reports, print the verdict, and exit with its status."""
+    from kubus.chaos.report import summarize
     from kubus.chaos.verdict import evaluate_timeline
-    from kubus.verdict import Outcome
+    from kubus.verdict import Outcome, last_lines
 
     result = evaluate_timeline(found)
     found.conclude(result)
@@ -191,6 +232,8 @@ def _report_result(found: "Timeline", timeline: Path | None, page: Path | None, 
         print_or_write(found.json(), timeline, own_file_predicate_by_content(_is_timeline), REPORT_FILE_MODE)
     if page is not None:
         print_or_write(found.html(), page, own_file_predicate_by_content(_is_html_report), REPORT_FILE_MODE)
+    for line in summarize(found):
+        echo(last_lines(line))
     if shrink and result.outcome == Outcome.FAILED:
         echo(
             "fewest faults: "
@@ -236,6 +279,20 @@ def _read_timeline(path: Path) -> "Timeline":
 
 def _print_event(event: "Event") -> None:
     echo(f"{event.at_s:7.2f} s  {event.what:<9} {event.text}")
+
+
+def _print_notable_event(event: "Event") -> None:
+    from kubus.chaos import observations
+
+    match event.what:
+        case observations.WAITING_EVENT:
+            echo(f"Waiting {event.text} ...")
+        case observations.SHRINK_ATTEMPT_EVENT:
+            echo(f"Shrinking: {event.text}")
+        case observations.UNPROVED:
+            echo(f"After {event.at_s:.0f} s, a fault did not work as planned: {event.text}")
+        case observations.PROBE_EVENT:
+            echo(f"After {event.at_s:.0f} s, the probe {event.text}")
 
 
 def _is_timeline(content: bytes) -> bool:

@@ -25,10 +25,9 @@ if TYPE_CHECKING:
 MAX_SEED = 2**32 - 1
 MAX_NODES = 250  # the default Pod network has 256 subnets
 OWN_PARAMETERS = (
-    "seeds", "config", "manifests", "nodes", "control_plane_nodes", "checks", "check_timeout", "jobs", "keep", "trace",
-    "no_shrink",
+    "seeds", "config", "nodes", "control_plane_nodes", "checks", "check_timeout", "jobs", "keep", "trace", "no_shrink",
 )  # fmt: skip
-SHARED_PARAMETERS = ("simulate", "seed", "duration", "faults", "actors", "shrink")
+SHARED_PARAMETERS = ("simulate", "seed", "duration", "faults", "actors", "shrink", "manifests")
 # The command that replays a seed repeats every other option, so that a new one cannot be forgotten.
 UNREPEATED_PARAMETERS = ("simulate", "seed", "seeds", "jobs", "keep", "trace", "shrink", "no_shrink")
 
@@ -60,14 +59,6 @@ _OPTIONS = (
     ),
     click.option("--seeds", type=_SeedRange(), help="Run the seeds from A up to, but not including, B."),
     click.option("--config", type=PathType(), help="Simulate the nodes, custom actors and manifests of this config."),
-    click.option(
-        "-f",
-        "--filename",
-        "manifests",
-        type=PathType(),
-        multiple=True,
-        help="Also apply the manifests in this file or directory. Can be repeated.",
-    ),
     click.option("--nodes", type=click.IntRange(1, MAX_NODES), default=3, show_default=True, help="Number of workers."),
     click.option(
         "--control-plane-nodes",
@@ -114,7 +105,7 @@ def with_simulation(run_on_cluster: Callable[..., None]) -> Callable[..., None]:
     return command
 
 
-def _given(names: Collection[str | None]) -> list[click.Parameter]:
+def given_parameters(names: Collection[str | None]) -> list[click.Parameter]:
     context = click.get_current_context()
     return [
         parameter
@@ -124,7 +115,7 @@ def _given(names: Collection[str | None]) -> list[click.Parameter]:
 
 
 def refuse_given(names: Collection[str | None], reason: str) -> None:
-    if given := _given(names):
+    if given := given_parameters(names):
         raise click.UsageError(f"{given[0].opts[-1]} {reason}")
 
 
@@ -228,7 +219,7 @@ class _Report:
         self._virtual_s = self._cpu_s = 0.0
         self._kept_faults, self._has_kept_faults = values["keep"] or [], values["keep"] is not None
         self._command = ["kubus", "chaos", "--simulate"]
-        for parameter in _given({*OWN_PARAMETERS, *SHARED_PARAMETERS}.difference(UNREPEATED_PARAMETERS)):
+        for parameter in given_parameters({*OWN_PARAMETERS, *SHARED_PARAMETERS}.difference(UNREPEATED_PARAMETERS)):
             value = values[parameter.name or ""]
             self._command += [f"{parameter.opts[-1]}={item}" for item in (value if parameter.multiple else [value])]
 

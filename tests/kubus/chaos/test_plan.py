@@ -8,6 +8,7 @@ from kubus.chaos.plan import (
     FAILPOINTS_FAULT_KIND,
     FAULT_GENERATORS,
     NODE_FAULT_KINDS,
+    POD_EFFECTS,
     FaultTargets,
     InvalidFaultsError,
     ScheduledFault,
@@ -102,6 +103,20 @@ def test_selected_targets_get_all_faults():
     validate_schedule(msgspec.json.decode(msgspec.json.encode(steps), type=list[ScheduledFault]), TARGETS)
 
 
+def test_every_fault_of_pods_is_drawn_and_only_faults_of_packets_have_peers():
+    targets = restrict_targets(TARGETS, [], ("shop", "app=web"), "app=db")
+    steps = generate_schedule(1, 600, list(POD_EFFECTS), targets)
+    assert msgspec.json.decode(msgspec.json.encode(steps), type=list[ScheduledFault]) == steps
+    shapes = {(type(step.fault.effect).__name__, step.fault.pods.count, bool(step.fault.peers)) for step in steps}
+    assert shapes == {(name, None, True) for name in ("DropPackets", "EmulateNetwork", "LimitBandwidth")} | {
+        (name, 1, False) for name in ("KillContainers", "PauseContainers", "FailDns", "Stress")
+    }
+    with pytest.raises(InvalidFaultsError, match="no fault affects the peers"):
+        generate_schedule(1, 5, ["dns"], targets)
+    with pytest.raises(InvalidFaultsError, match="dns: this fault needs a selector for Pods"):
+        generate_schedule(1, 5, ["dns"], TARGETS)
+
+
 def test_failpoints_spare_actors_that_are_not_selected():
     both = FaultTargets(("state@m1", "state@m2"), {"state": ("state.persisted",)})
     assert FAILPOINTS_FAULT_KIND in default_fault_kinds(restrict_targets(both, ["state"], None))
@@ -114,8 +129,14 @@ def test_failpoints_spare_actors_that_are_not_selected():
         (["shop"], None, ["kill"], "no actor 'shop' runs on this machine; choose from state@m1"),
         (["kubelet"], None, ["cut"], "'cut' cannot affect the selected targets; choose from kill, stop, clock"),
         (["kubelet"], None, ["state.persisted"], "cannot affect"),
-        ([], ("default", "a=b"), ["kill", "stop"], "'stop' cannot affect the selected targets; choose from kill$"),
-        (["kubelet"], ("default", "a=b"), ["stop"], "only the fault kill can affect Pods"),
+        (
+            [],
+            ("default", "a=b"),
+            ["kill", "stop"],
+            "'stop' cannot affect the selected targets; choose from kill, kill-cont",
+        ),
+        (["kubelet"], ("default", "a=b"), ["stop"], "no fault affects the Pods"),
+        (["kubelet"], None, ["dns"], "cannot affect"),
     ],
 )
 def test_faults_that_cannot_affect_the_targets_are_rejected(actors, pods, kinds, message):

@@ -10,8 +10,8 @@ from kubus.chaos.verdict import evaluate_timeline
 from tests.kubus.chaos.timelines import timeline
 
 URL = "http://localhost:8080/"
-# The recorded steps are the result of the first three, and the last one does not affect a run.
-UNRECORDED_OPTIONS = {"faults", "pods", "namespace", "shrink"}
+# The recorded steps are the result of the first four, and the last one does not affect a run.
+UNRECORDED_OPTIONS = {"faults", "pods", "peers", "namespace", "shrink"}
 
 
 def test_every_option_of_a_run_is_restored():

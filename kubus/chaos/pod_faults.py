@@ -1,0 +1,208 @@
+"""Faults of Pods for scripts and tests. Each function takes the cluster first, so that it can be one of its methods.
+
+`pods` is a label selector for running Pods in `namespace`. With `count`, a fault affects only that many of them. A
+block begins when the fault is proved, and the fault is reverted when the block ends or the process dies. All functions
+raise ValueError if the fault is invalid or cannot work in these Pods, NoEffectError if it is not proved or does not
+last for the whole block, and BusError.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from contextlib import AbstractContextManager, closing, contextmanager
+from typing import TYPE_CHECKING, Any, Literal
+
+if TYPE_CHECKING:
+    from kubus.chaos.faults import PodFault
+    from kubus.chaos.pod_injector import FaultProof
+    from kubus.cluster.client.connection import Cluster
+
+Direction = Literal["to", "from", "both"]
+
+
+def partition(
+    cluster: Cluster,
+    pods: str,
+    peers: str | None = None,
+    *,
+    direction: Direction = "both",
+    namespace: str = "default",
+    peer_namespace: str | None = None,
+    count: int | None = None,
+) -> AbstractContextManager[FaultProof]:
+    """Drop all packets between the Pods and their `peers`, or isolate the Pods if there are no peers.
+
+    This includes established connections and those through Services. `direction="to"` drops only the packets that the
+    Pods send, and `"from"` only those that they receive.
+    """
+    effect = {"type": "partition"}
+    return _inject(cluster, effect, pods, namespace, count, peers, peer_namespace, direction)
+
+
+def lose_packets(
+    cluster: Cluster,
+    pods: str,
+    peers: str | None = None,
+    *,
+    percent: float,
+    namespace: str = "default",
+    peer_namespace: str | None = None,
+    count: int | None = None,
+) -> AbstractContextManager[FaultProof]:
+    """Lose a random part of the packets that the Pods send, or of those that they send to `peers`."""
+    return _inject(cluster, {"type": "netem", "loss_percent": percent}, pods, namespace, count, peers, peer_namespace)
+
+
+def delay_packets(
+    cluster: Cluster,
+    pods: str,
+    peers: str | None = None,
+    *,
+    delay_ms: float,
+    jitter_ms: float = 0.0,
+    namespace: str = "default",
+    peer_namespace: str | None = None,
+    count: int | None = None,
+) -> AbstractContextManager[FaultProof]:
+    """Delay the packets that the Pods send, or those that they send to `peers`. The nodes' kernels need netem."""
+    effect = {"type": "netem", "delay_ms": delay_ms, "jitter_ms": jitter_ms}
+    return _inject(cluster, effect, pods, namespace, count, peers, peer_namespace)
+
+
+def limit_bandwidth(
+    cluster: Cluster,
+    pods: str,
+    peers: str | None = None,
+    *,
+    kbit_s: float,
+    namespace: str = "default",
+    peer_namespace: str | None = None,
+    count: int | None = None,
+) -> AbstractContextManager[FaultProof]:
+    """Limit the rate at which each of the Pods sends, or at which it sends to `peers`."""
+    effect = {"type": "bandwidth", "bit_s": round(kbit_s * 1000)}
+    return _inject(cluster, effect, pods, namespace, count, peers, peer_namespace)
+
+
+def fail_dns(
+    cluster: Cluster,
+    pods: str,
+    names: str | Sequence[str] = (),
+    *,
+    namespace: str = "default",
+    count: int | None = None,
+) -> AbstractContextManager[FaultProof]:
+    """Answer the Pods' DNS queries with SERVFAIL, or only those for `names`, which can contain `*` and `?`."""
+    return _inject(cluster, {"type": "dns", "patterns": _as_list(names)}, pods, namespace, count)
+
+
+def stress(
+    cluster: Cluster,
+    pods: str,
+    *,
+    cpus: int = 0,
+    memory: str | int = 0,
+    containers: str | Sequence[str] = (),
+    namespace: str = "default",
+    count: int | None = None,
+) -> AbstractContextManager[FaultProof]:
+    """Keep `cpus` threads busy and hold `memory`, such as "256Mi", in the cgroup of each container."""
+    from kubus.api.quantity import to_integer
+
+    effect = {"type": "stress", "cpu_workers": cpus, "memory_bytes": to_integer(memory)}
+    return _inject(cluster, effect | {"containers": _as_list(containers)}, pods, namespace, count)
+
+
+def pause_containers(
+    cluster: Cluster,
+    pods: str,
+    containers: str | Sequence[str] = (),
+    *,
+    namespace: str = "default",
+    count: int | None = None,
+) -> AbstractContextManager[FaultProof]:
+    """Freeze all processes of the Pods' containers, or of the named ones."""
+    return _inject(cluster, {"type": "pause", "containers": _as_list(containers)}, pods, namespace, count)
+
+
+def kill_containers(
+    cluster: Cluster,
+    pods: str,
+    containers: str | Sequence[str] = (),
+    *,
+    namespace: str = "default",
+    count: int | None = None,
+) -> FaultProof:
+    """Kill the Pods' containers, or the named ones, and return when they have exited. The restart policy applies."""
+    with _inject(
+        cluster, {"type": "kill-container", "containers": _as_list(containers)}, pods, namespace, count
+    ) as proof:
+        return proof
+
+
+def _as_list(names: str | Sequence[str]) -> list[str]:
+    return [names] if isinstance(names, str) else list(names)
+
+
+def _inject(
+    cluster: Cluster,
+    effect: dict[str, Any],
+    pods: str,
+    namespace: str,
+    count: int | None,
+    peers: str | None = None,
+    peer_namespace: str | None = None,
+    direction: Direction = "to",
+) -> AbstractContextManager[FaultProof]:
+    from kubus.chaos.faults import build_pod_fault
+
+    if not pods.strip() or (peers is not None and not peers.strip()):
+        raise ValueError("a fault needs a label selector, such as app=web")
+    if peers is None and peer_namespace is not None:
+        raise ValueError("peer_namespace needs peers")
+    fields = {"pods": {"namespaces": [namespace], "labels": pods, "count": count}, "direction": direction}
+    if peers is not None:
+        fields["peers"] = {"namespaces": [peer_namespace or namespace], "labels": peers}
+    return hold(cluster, build_pod_fault(fields | {"effect": effect}))
+
+
+@contextmanager
+def hold(cluster: Cluster, fault: PodFault) -> Iterator[FaultProof]:
+    """Hold any fault of Pods. A separate thread and bus client renew it, whatever the block does with the cluster."""
+    import asyncio
+    from concurrent import futures
+
+    from kubus.api.client import ApiClient
+    from kubus.chaos.pod_injector import PodInjector
+    from kubus.chaos.site import kubelet_endpoints
+    from kubus.cluster.client.connection import create_async_client, load_actor_directory
+    from kubus.cluster.up.records import running_config
+    from kubus.runtime.supervisor.rundir import find_run_dir
+
+    data_dir = cluster.data_dir
+    directory = load_actor_directory(data_dir, find_run_dir(data_dir))
+    proved: futures.Future[Any] = futures.Future()
+    block_ended: futures.Future[None] = futures.Future()
+
+    async def hold() -> None:
+        task, ended = asyncio.current_task(), asyncio.wrap_future(block_ended)
+        assert task is not None
+        ended.add_done_callback(lambda _: proved.done() or task.cancel())  # Ctrl-C before the block has begun
+        with closing(create_async_client(data_dir)) as client:
+            api = ApiClient(client, directory.work_of_role("apiserver"))
+            kubelets = kubelet_endpoints(running_config(data_dir), directory)
+            injector = PodInjector(client, api, kubelets, directory.run_dir)
+            await injector.validate([fault])
+            async with injector.holding(fault) as proof:
+                proved.set_result(proof)
+                await ended
+
+    with futures.ThreadPoolExecutor(1, "kubus-fault") as thread:
+        holding = thread.submit(asyncio.run, hold())
+        try:
+            futures.wait([proved, holding], return_when=futures.FIRST_COMPLETED)
+            if proved.done():
+                yield proved.result()
+        finally:
+            block_ended.set_result(None)
+        holding.result()

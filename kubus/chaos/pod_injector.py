@@ -1,0 +1,317 @@
+"""Has the kubelets of the selected Pods hold a fault, on any machine, and collects their evidence.
+
+A kubelet holds a fault on a lease, which this module renews. Nothing here has to run for the fault to end.
+"""
+
+import asyncio
+import ipaddress
+import socket
+import uuid
+from collections.abc import AsyncIterator, Mapping, Sequence
+from contextlib import asynccontextmanager, suppress
+from pathlib import Path
+from typing import Any, NamedTuple
+
+from kubus.actors.kubelet.messages import (
+    FAULT_LEASE_S,
+    NOT_FOUND,
+    NOT_RUNNING,
+    EmulateNetwork,
+    FaultStatus,
+    HoldFaultRequest,
+    KillContainers,
+    LimitBandwidth,
+    PacketEffect,
+    ReleaseFaultRequest,
+)
+from kubus.api.addresses import bus_endpoints
+from kubus.api.client import ApiClient
+from kubus.api.config import ClusterConfig
+from kubus.api.errors import ApiError
+from kubus.api.machine import joined_nodes
+from kubus.api.meta import Object, key_of
+from kubus.api.selectors import SelectorError
+from kubus.bus import BusError, Client, Refused, RemoteError, Request, ipc_endpoint
+from kubus.bus.address import with_server_name
+from kubus.chaos.faults import DeletePods, PodFault, PodSelection
+from kubus.chaos.plan import InvalidFaultsError
+from kubus.chaos.pod_selection import (
+    Assignment,
+    Members,
+    assign,
+    list_objects,
+    list_pods,
+    matching_pods,
+    service_backends,
+    uid_of,
+)
+from kubus.chaos.pods import delete_pod, longest_back_off_s
+from kubus.chaos.processes import NoEffectError, event_loop_time
+
+PROOF_TIMEOUT_S = 30.0  # to find the Pods and to observe the effect, while another fault may affect their kubelets
+PROOF_INTERVAL_S, RENEWAL_INTERVAL_S = 0.1, 1.0
+LIST_TIMEOUT_S, RENEWAL_TIMEOUT_S = 2.0, 4.0  # with the interval, less than the lease
+SLOW_REQUEST_TIMEOUT_S = 20.0  # for a check or a release, which waits for programs on the node
+MAX_LISTED_PODS = 3
+
+
+class FaultProof(NamedTuple):
+    """The Pods in which a fault has taken effect, as NAMESPACE/NAME, and what their kubelets have observed."""
+
+    pods: list[str]
+    evidence: str
+
+
+class PodInjector:
+    def __init__(self, client: Client, api: ApiClient, kubelets: Mapping[str, str], run_dir: Path) -> None:
+        self._client, self.api, self._kubelets, self._run_dir = client, api, dict(kubelets), run_dir
+
+    async def validate(self, faults: Sequence[PodFault]) -> None:
+        """Raise InvalidFaultsError unless each fault can work in every Pod that it may choose. Raises BusError."""
+        checked = set()
+        for fault in faults:
+            await _resolve_hosts(fault)
+            for selection in filter(None, (fault.pods, fault.peers)):
+                for pod in await self._find_candidates(selection):
+                    if not isinstance(fault.effect, DeletePods) and (uid_of(pod), fault.effect) not in checked:
+                        checked.add((uid_of(pod), fault.effect))
+                        await self._check_pod(fault, pod)
+
+    async def _find_candidates(self, selection: PodSelection) -> list[Object]:
+        try:
+            pods = await matching_pods(self.api, selection, await list_pods(self.api, [selection]))
+        except (ApiError, SelectorError) as error:
+            raise InvalidFaultsError(f"cannot select {str(selection)!r}: {error}") from None
+        if not Members(selection, pods, ()).pods:
+            raise InvalidFaultsError(f"{str(selection)!r} selects no running Pod")
+        return pods
+
+    async def _check_pod(self, fault: PodFault, pod: Object) -> None:
+        try:
+            await self.request(pod, _hold_request("", fault, Assignment(pod), dry_run=True), SLOW_REQUEST_TIMEOUT_S)
+        except (RemoteError, Refused) as error:
+            if not _is_temporary(error):
+                raise InvalidFaultsError(f"{fault}: {_describe(pod, error)}") from None
+
+    @asynccontextmanager
+    async def holding(self, fault: PodFault) -> AsyncIterator[FaultProof]:
+        """Inject a fault, enter the context when it is proved, and revert it on exit.
+
+        Raises NoEffectError if it cannot be proved, and on exit if it did not hold throughout or cannot be reverted.
+        """
+        held = _HeldFault(self, fault)
+        try:
+            proof = await held.prove()
+            renewing = asyncio.ensure_future(held.keep_renewing())
+            try:
+                yield proof
+            finally:
+                renewing.cancel()
+                await asyncio.wait([renewing])
+            if not renewing.cancelled():
+                renewing.result()
+        finally:
+            await held.release()
+        if held.problems:
+            raise NoEffectError(held.problems[0])
+
+    async def request(self, pod: Object, request: Request, timeout_s: float) -> Any:
+        """Send a request to a Pod's kubelet. Raises BusError."""
+        node = pod["spec"]["nodeName"]
+        if node not in self._kubelets:
+            self._kubelets[node] = await self._find_added_kubelet(node)
+        return await self._client.request(self._kubelets[node], request, timeout_s=timeout_s)
+
+    async def _find_added_kubelet(self, node: str) -> str:
+        """Return the endpoint for a node that has joined from another machine, or else was added on this one."""
+        name = f"kubelet@{node}"
+        try:
+            secret = await self.api.get("secrets", joined_nodes.PREFIX + node, joined_nodes.NAMESPACE)
+        except ApiError as error:
+            if error.code != 404:
+                raise BusError(f"cannot look up the node {node}: {error.message}") from error
+            return ipc_endpoint(self._run_dir, name, "work")
+        joined = joined_nodes.node_from_secret(secret)
+        endpoints = bus_endpoints(ClusterConfig(nodes={node: joined.config})) if joined and joined.config else {}
+        if name not in endpoints:
+            raise Refused(f"the node {node} has no kubelet of Kubus")
+        return with_server_name(endpoints[name]["work"], name)
+
+
+class _HeldFault:
+    def __init__(self, injector: PodInjector, fault: PodFault) -> None:
+        self._injector, self._api, self._fault, self._id = injector, injector.api, fault, uuid.uuid4().hex
+        self._selections = [selection for selection in (fault.pods, fault.peers) if selection is not None]
+        self._sides: list[Members] = []
+        self._hosts: tuple[list[str], list[tuple[str, int]]] = [], []
+        self._assignments: list[Assignment] = []
+        self._statuses: dict[str, FaultStatus] = {}  # by UID
+        self._waiting_for = "no running Pod is selected"
+        self._applied: dict[str, Object] = {}  # the Pods whose kubelets may hold the fault, by UID
+        self._stopped: set[str] = set()  # the UIDs of the Pods that were not running at their last renewal
+        self.problems: list[str] = []
+
+    async def prove(self) -> FaultProof:
+        began_s = event_loop_time()
+        try:
+            self._hosts = await _resolve_hosts(self._fault)
+        except InvalidFaultsError as error:
+            raise NoEffectError(str(error)) from None
+        while True:
+            await self._refresh_assignments(PROOF_TIMEOUT_S)
+            pods = [assignment.pod for assignment in self._assignments]
+            if pods and isinstance(self._fault.effect, DeletePods):
+                return await self._delete(pods, self._fault.effect)
+            await self._renew()
+            if self.problems:
+                raise NoEffectError(self.problems[0])
+            if proof := self._proof():
+                return proof
+            if event_loop_time() - began_s > PROOF_TIMEOUT_S + longest_back_off_s(pods):
+                raise NoEffectError(f"no effect after {event_loop_time() - began_s:.0f} s: {self._waiting_for}")
+            await asyncio.sleep(PROOF_INTERVAL_S)
+
+    async def keep_renewing(self) -> None:
+        while not isinstance(self._fault.effect, KillContainers | DeletePods):
+            await asyncio.sleep(RENEWAL_INTERVAL_S)
+            await self._refresh_assignments(LIST_TIMEOUT_S)
+            await self._renew()
+
+    def _proof(self) -> FaultProof | None:
+        """A Pod that only receives packets has no evidence if they are already dropped at their senders."""
+        statuses = [(each, self._statuses.get(uid_of(each.pod), FaultStatus())) for each in self._assignments]
+        for assignment, status in statuses:
+            if not status.injection:
+                return None
+            if not status.evidence:
+                self._waiting_for = f"nothing was observed in Pod {key_of(assignment.pod)}"
+                if assignment.destinations or not assignment.sources:
+                    return None
+        evidence = {key_of(each.pod): status.evidence for each, status in statuses if status.evidence}
+        return _summarize([key_of(each.pod) for each in self._assignments], evidence) if evidence else None
+
+    async def _delete(self, pods: Sequence[Object], effect: DeletePods) -> FaultProof:
+        try:
+            async with asyncio.timeout(PROOF_TIMEOUT_S):
+                for pod in pods:
+                    await delete_pod(self._api, pod, effect.grace_period_s)
+        except TimeoutError:
+            raise NoEffectError(f"the Pods could not be deleted within {PROOF_TIMEOUT_S:g} s") from None
+        return _summarize(list(map(key_of, pods)), dict.fromkeys(map(key_of, pods), "deleted"))
+
+    async def _refresh_assignments(self, timeout_s: float) -> None:
+        """Follow the Pods. While the API server is unavailable, the fault stays as it is."""
+        needs_services = self._fault.peers and isinstance(self._fault.effect, EmulateNetwork | LimitBandwidth)
+        try:
+            async with asyncio.timeout(timeout_s):
+                pods = await list_pods(self._api, self._selections)
+                matching = [await matching_pods(self._api, selection, pods) for selection in self._selections]
+                services = await list_objects(self._api, "services", self._selections) if needs_services else []
+        except (ApiError, BusError, TimeoutError) as error:
+            self._waiting_for = f"cannot list the Pods: {str(error) or 'timed out'}"
+            return
+        if not self._sides and all(matching):
+            self._sides = [Members(self._fault.pods, matching[0], pods)]
+            if self._fault.peers:
+                self._sides.append(Members(self._fault.peers, matching[1], pods, opposite=self._sides[0].pods))
+        if self._sides:
+            for side, found in zip(self._sides, matching, strict=True):
+                side.update(found, pods)
+            own, peers = self._sides[0].pods, self._sides[1].pods if self._fault.peers else []
+            if isinstance(self._fault.effect, PacketEffect):  # such Pods can only have started during the fault
+                own, peers = ([pod for pod in side if not pod["spec"].get("hostNetwork")] for side in (own, peers))
+            self._assignments = assign(self._fault, own, peers, *self._hosts, service_backends(services, pods))
+
+    async def _renew(self) -> None:
+        former = self._applied.keys() - {uid_of(assignment.pod) for assignment in self._assignments}
+        await asyncio.gather(*map(self._renew_one, self._assignments), *map(self._release_former, former))
+
+    async def _renew_one(self, assignment: Assignment) -> None:
+        pod, uid = assignment.pod, uid_of(assignment.pod)
+        self._applied[uid] = pod
+        try:
+            request = _hold_request(self._id, self._fault, assignment)
+            status: FaultStatus = await self._injector.request(pod, request, RENEWAL_TIMEOUT_S)
+        except BusError as error:
+            self._waiting_for = _describe(pod, error)
+            if not _is_temporary(error):
+                self._report(self._waiting_for)
+            elif isinstance(error, RemoteError):
+                self._stopped.add(uid)
+            return
+        self._stopped.discard(uid)
+        self._record_status(pod, status)
+
+    def _record_status(self, pod: Object, status: FaultStatus) -> None:
+        if self._statuses.get(uid_of(pod), status).injection not in ("", status.injection):
+            self._report(f"the fault was interrupted in Pod {key_of(pod)}, for example by a restart of its kubelet")
+        self._statuses[uid_of(pod)] = status
+
+    def _report(self, problem: str) -> None:
+        if problem not in self.problems:
+            self.problems.append(problem)
+
+    async def _release_former(self, uid: str) -> None:
+        pod = self._applied.pop(uid)
+        self._statuses.pop(uid, None)
+        with suppress(BusError):  # the Pod is gone, or else the lease expires
+            await self._injector.request(pod, ReleaseFaultRequest(self._id, uid), RENEWAL_TIMEOUT_S)
+
+    async def release(self) -> None:
+        """Return when the fault has ended in all Pods."""
+        await asyncio.gather(*map(self._release_one, self._applied.values()))
+
+    async def _release_one(self, pod: Object) -> None:
+        expires_s = event_loop_time() + FAULT_LEASE_S
+        try:
+            request = ReleaseFaultRequest(self._id, uid_of(pod))
+            status = await self._injector.request(pod, request, SLOW_REQUEST_TIMEOUT_S)
+        except BusError as error:
+            self._report(f"the end of the fault is not confirmed: {_describe(pod, error)}")
+            if not isinstance(error, RemoteError | Refused):
+                await asyncio.sleep(expires_s - event_loop_time())
+        else:
+            if uid_of(pod) not in self._stopped:
+                self._record_status(pod, status)
+
+
+def _hold_request(fault_id: str, fault: PodFault, assignment: Assignment, dry_run: bool = False) -> HoldFaultRequest:
+    assert not isinstance(fault.effect, DeletePods)
+    pod, destinations, sources, ports = assignment
+    namespace, name = pod["metadata"]["namespace"], pod["metadata"]["name"]
+    return HoldFaultRequest(fault_id, namespace, name, uid_of(pod), fault.effect, destinations, sources, ports, dry_run)
+
+
+def _is_temporary(error: BusError) -> bool:
+    return error.kind in (NOT_FOUND, NOT_RUNNING) if isinstance(error, RemoteError) else not isinstance(error, Refused)
+
+
+def _describe(pod: Object, error: BusError) -> str:
+    advice = "; faults of Pods need a current kubelet and a control-plane machine" * isinstance(error, Refused)
+    return f"Pod {key_of(pod)} on {pod['spec']['nodeName']}: {error.message}{advice}"
+
+
+def _summarize(pods: list[str], evidence: Mapping[str, str]) -> FaultProof:
+    listed = [f"{pod}: {text}" for pod, text in evidence.items()]
+    more = [f"and {len(listed) - MAX_LISTED_PODS} more Pods"] * (len(listed) > MAX_LISTED_PODS)
+    return FaultProof(pods, "; ".join(listed[:MAX_LISTED_PODS] + more))
+
+
+async def _resolve_hosts(fault: PodFault) -> tuple[list[str], list[tuple[str, int]]]:
+    ports = [(network, port) for host, port in fault.tcp_hosts for network in await _resolve([host])]
+    return await _resolve(fault.hosts), ports
+
+
+async def _resolve(hosts: Sequence[str]) -> list[str]:
+    """Return the CIDRs of addresses, CIDRs and DNS names. Raises InvalidFaultsError."""
+    networks = []
+    for host in hosts:
+        try:
+            networks.append(str(ipaddress.ip_network(host.partition("%")[0], strict=False)))
+        except ValueError:
+            try:
+                found = await asyncio.get_running_loop().getaddrinfo(host, None, type=socket.SOCK_DGRAM)
+            except (OSError, ValueError) as error:
+                raise InvalidFaultsError(f"cannot resolve the host {host!r}: {error}") from None
+            networks += sorted(str(entry[4][0]) for entry in found)
+    return networks

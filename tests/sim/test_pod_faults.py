@@ -1,0 +1,127 @@
+"""Faults of Pods in an in-process cluster: the kubelet's lease, the selection, the refusals and the verdict."""
+
+import msgspec
+import pytest
+
+from kubus.actors.kubelet.messages import (
+    FAULT_LEASE_S,
+    DropPackets,
+    FailDns,
+    HoldFaultRequest,
+    KillContainers,
+    PauseContainers,
+    StopContainers,
+    Stress,
+)
+from kubus.api.objects.pods import is_ready
+from kubus.chaos.faults import DeletePods, PodFault, PodSelection
+from kubus.chaos.observations import UNPROVED, Event
+from kubus.chaos.plan import InvalidFaultsError, ScheduledFault
+from kubus.chaos.pod_injector import PodInjector
+from kubus.chaos.pod_selection import matching_pods
+from kubus.chaos.pods import RecoveryCheck
+from kubus.chaos.processes import NoEffectError
+from kubus.chaos.report import summarize
+from kubus.chaos.run import ChaosOptions
+from kubus.chaos.site import kubelet_endpoints
+from kubus.chaos.steady_state import deployment_manifest
+from kubus.chaos.verdict import evaluate_timeline
+from kubus.simulation.cluster import InProcessCluster
+from tests.sim.chaos_runs import disturb
+
+APP = PodSelection(("default",), "app=rollout")
+
+
+@pytest.fixture
+def cluster(start_cluster) -> InProcessCluster:
+    started = start_cluster(nodes=1)
+    started.run(started.api.create("deployments.apps", deployment_manifest(), "default"))
+    started.settle()
+    return started
+
+
+def injector_of(cluster: InProcessCluster) -> PodInjector:
+    kubelets = kubelet_endpoints(cluster.config, cluster.directory)
+    return PodInjector(cluster.bus, cluster.api, kubelets, cluster.directory.run_dir)
+
+
+def pods_of(cluster: InProcessCluster) -> list[dict]:
+    return cluster.run(cluster.api.list("pods", "default"))["items"]
+
+
+def test_a_fault_lasts_while_it_is_renewed_and_ends_with_its_lease(cluster: InProcessCluster):
+    metadata = pods_of(cluster)[0]["metadata"]
+    request = HoldFaultRequest("test", "default", metadata["name"], metadata["uid"], StopContainers())
+    injections = set()
+    for _ in range(3):
+        injections.add(cluster.run(cluster.bus.request(cluster.directory.work("kubelet@w1"), request, timeout_s=5)))
+        cluster.advance(FAULT_LEASE_S - 1)
+        assert list(map(is_ready, pods_of(cluster))) == [False, True]
+    assert [status.evidence for status in injections] == ["no container is running"]
+    cluster.advance(2)
+    assert list(map(is_ready, pods_of(cluster))) == [True, True]
+
+
+def test_a_fault_that_has_ended_early_is_reported(cluster: InProcessCluster):
+    holding = injector_of(cluster).holding(PodFault(APP, StopContainers()))
+    assert len(cluster.run(holding.__aenter__()).pods) == 2
+    cluster.kill("kubelet@w1")
+    cluster.advance(5)
+    with pytest.raises(NoEffectError, match="interrupted"):
+        cluster.run(holding.__aexit__(None, None, None))
+
+
+def test_faults_that_cannot_work_are_refused(cluster: InProcessCluster):
+    async def refusal(fault: PodFault) -> str:
+        with pytest.raises(InvalidFaultsError) as raised:
+            await injector_of(cluster).validate([fault])
+        return str(raised.value)
+
+    for effect in (DropPackets(), FailDns(), PauseContainers(), Stress(cpu_workers=1)):
+        assert "the node is simulated" in cluster.run(refusal(PodFault(APP, effect)))
+    assert "no container 'side'" in cluster.run(refusal(PodFault(APP, KillContainers(("side",)))))
+    for selection, reason in (
+        (PodSelection(("default",), "app=none"), "selects no running Pod"),
+        (PodSelection(("default",), percent=49), "selects no running Pod"),
+        (PodSelection(("default",), "app in"), "cannot select"),
+        (PodSelection(("default",), fields="spec.image=x"), "'spec.image'"),
+    ):
+        assert reason in cluster.run(refusal(PodFault(selection, KillContainers())))
+
+
+def test_each_condition_of_a_selection_counts(cluster: InProcessCluster):
+    pods = pods_of(cluster)
+    pods[0]["metadata"]["annotations"] = {"a": "b"}
+    name = pods[0]["metadata"]["name"]
+    for conditions, count in (
+        ({"annotations": {"a": "b"}}, 1),
+        ({"names": (f"default/{name}",)}, 1),
+        ({"fields": f"metadata.name!={name}"}, 1),
+        ({"nodes": ("w2",)}, 0),
+        ({"node_labels": "kubernetes.io/hostname=w1"}, 2),
+        ({"node_labels": "kubernetes.io/hostname=w2"}, 0),
+    ):
+        assert len(cluster.run(matching_pods(cluster.api, PodSelection(("default",), **conditions), pods))) == count
+
+
+def test_a_workload_that_does_not_recover_is_named(cluster: InProcessCluster):
+    check = RecoveryCheck(cluster.api, [PodFault(APP, KillContainers())])
+    cluster.run(check.take_baseline())
+    assert cluster.run(check.wait()) == ""
+    cluster.run(cluster.api.patch("deployments.apps", "rollout", {"spec": {"replicas": 1}}, "default"))
+    cluster.settle()
+    assert "Deployment default/rollout had only 1 of 2 Pods ready" in cluster.run(check.wait())
+
+
+def test_a_run_proves_each_fault_and_summarizes_them():
+    one = PodSelection(("default",), "app=rollout", count=1)
+    faults = PodFault(one, KillContainers()), PodFault(one, StopContainers(), 3), PodFault(APP, DeletePods())
+    steps = tuple(ScheduledFault(float(number), fault) for number, fault in enumerate(faults))
+    deployment = deployment_manifest() | {"metadata": {"name": "app", "namespace": "default"}}
+    run = disturb(ChaosOptions(0, 1.0, None, steps=steps), objects=[deployment])
+    assert run.result.passed, run.result
+    interrupted = msgspec.structs.replace(run, events=[*run.events, Event(2.0, UNPROVED, "it was interrupted", 1)])
+    assert evaluate_timeline(interrupted).reasons == (f"{faults[1]}: it was interrupted",)
+    heading, *lines = summarize(run)
+    assert heading == "3 of 3 faults took effect:"
+    assert all(map(str.endswith, lines, ("container sleeper exited)", "no container is running)", "deleted)")))
