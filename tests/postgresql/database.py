@@ -39,6 +39,20 @@ MANIFEST = (HERE / "patroni.yaml").read_text()
 # Release 0.1.0 applies fsGroup at every update of a Pod, which stops PostgreSQL, unless the Pod has this policy.
 MANIFEST_FOR_PREVIOUS = MANIFEST.replace("fsGroup: 999", "fsGroup: 999, fsGroupChangePolicy: OnRootMismatch")
 
+ISOLATION = """
+apiVersion: chaos-mesh.org/v1alpha1
+kind: NetworkChaos
+metadata: {name: isolate-primary}
+spec: {action: partition, direction: both, mode: all, selector: {labelSelectors: {role: primary}}, duration: 45s}
+"""
+# `kubectl exec` does not use the Pod's network, so it also reaches an isolated primary.
+AT_MOST_ONE_PRIMARY = f"""
+sleep {POLL_S}
+count=$(for n in 0 1 2; do kubectl exec db-$n -- psql -Atc 'SELECT pg_is_in_recovery()' & done | grep -cx f)
+echo $count primaries
+test $count -le 1
+"""
+
 
 class Database:
     def __init__(self, hosts: Hosts) -> None:
@@ -48,11 +62,14 @@ class Database:
         self._after_backup: set[int] = set()  # rows that a restore may drop
         self._writer: subprocess.Popen[bytes] | None = None
 
-    def deploy(self) -> None:
+    def deploy(self, patroni_patch: str = "") -> None:
         m1, directory = self.admin, self.admin.directory
         (directory / "cluster.yaml").write_text(CONFIG)
         m1.run("kubus up --config cluster.yaml --only m1 --detach && kubus kubeconfig -o admin.conf")
         create_context(directory / "context", find_postgresql())
+        if patroni_patch:
+            with (directory / "context" / "patroni" / "patroni" / "ha.py").open("a") as module:
+                module.write(patroni_patch)
         m1.run(f"kubus image build context {IMAGE} --output image.tar && kubus image import image.tar")
         for name in NAMES[1:]:
             self._join(self.hosts[name])
@@ -93,6 +110,14 @@ class Database:
         """Status 7 means that everything held but a failpoint was not reached, as in a standby controller manager."""
         self.primary_host().run(f"kubus chaos --seed {seed} --duration {duration_s} {options} || test $? = 7")
         self.verify("chaos")
+
+    def isolate_primary(self, status: int) -> str:
+        """Cut the primary off for longer than its lock lasts, and return the output of `kubus chaos`."""
+        (self.admin.directory / "probe.sh").write_text(AT_MOST_ONE_PRIMARY)
+        (self.admin.directory / "isolation.yaml").write_text(ISOLATION)
+        output = self.admin.run("kubus chaos -f isolation.yaml --probe 'sh probe.sh' --gap 1", status=status)
+        print(output)
+        return output
 
     def cut_power(self) -> None:
         host = self.primary_host()
@@ -235,12 +260,12 @@ class Database:
 
 
 @contextmanager
-def deployed(installation: releases.Installation) -> Iterator[Database]:
+def deployed(installation: releases.Installation, patroni_patch: str = "") -> Iterator[Database]:
     find_postgresql()
     with booted(NAMES, installation) as hosts:
         database = Database(hosts)
         try:
-            database.deploy()
+            database.deploy(patroni_patch)
             yield database
         except BaseException:
             print(database.describe())
