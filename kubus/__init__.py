@@ -48,6 +48,7 @@ _PLACES = {
     "FilterPlugin": "kubus.actors.scheduler.plugin_api",
     "Hint": "kubus.bus.pubsub",
     "Informer": "kubus.runtime.informer",
+    "NoEffectError": "kubus.chaos.processes",
     "NodeState": "kubus.actors.scheduler.plugin_api",
     "NotRunning": "kubus.cluster.client.method_calls",
     "NotSteady": "kubus.chaos.steady_state",
