@@ -1,6 +1,6 @@
 """A small HTTP/1.1 server for health checks and metrics, and the request parsing that the kubelet's server shares.
 
-The API server has its own HTTP implementation, which is tuned for throughput and supports HTTP/2.
+The API server has its own HTTP implementation, which is tuned for throughput.
 """
 
 import asyncio

@@ -3,6 +3,7 @@
 This is the API server's hot path, so a connection has one task for all its requests, and a response usually takes one
 write. Pipelined requests are handled in order while reading is paused. The client certificate is parsed once per
 connection. Only the start of a long body is read until the headers are authorized and memory is reserved.
+An HTTP server framework would double the HTTP overhead of a request.
 
 Malformed HTTP gets 400 and closes the connection. A client that sends or reads too slowly is disconnected silently. A
 disconnect cancels watches and queued requests (`flowcontrol.disconnects`). Other requests run to completion, because a

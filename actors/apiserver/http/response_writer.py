@@ -1,6 +1,7 @@
 """Writes HTTP responses to a connection: in one piece, in chunks with a known length, or as a stream.
 
 Chunked writes wait while the client reads too slowly. A client that stops reading for too long is disconnected.
+Each chunk is encrypted while the client reads the previous one.
 """
 
 import asyncio

@@ -4,7 +4,7 @@ The replicas of a workload differ only in their identity and in a few generated 
 the IP address and the container IDs. Defaulting, validation and field tracking treat all well-formed values of these
 alike. They therefore run for the first replica in a batch, and the others get its result with their own values.
 Preconditions and admission depend on the cluster and on the user, and run for each Pod. The caller has checked that no
-policy or webhook matches.
+policy or webhook matches. A rule that depends on one of the generated values therefore belongs in admission.
 """
 
 import re

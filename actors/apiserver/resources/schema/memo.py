@@ -2,7 +2,8 @@
 
 The replicas of a workload have the same Pod spec, and an update checks the same spec several times. A value is
 identified by the SHA-256 digest of its JSON, which takes a small fraction of the time of a traversal in Python. Only
-successes are remembered, and the outcome of a check must depend on nothing but the value and the feature gates.
+successes are remembered, and the outcome of a check must depend on nothing but the value and the feature gates. A rule
+that also reads a Pod's metadata belongs in `PodStrategy.validate`, not in `validate_pod_spec`.
 """
 
 import re
