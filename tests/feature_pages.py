@@ -1,6 +1,5 @@
-"""Renders the tables of `kubus.api.features` as a reference page, and as a section of the limitations page."""
+"""Renders the tables of `kubus.api.features` as a reference page."""
 
-import re
 from collections import defaultdict
 
 from kubus.api.features import VERSIONS, tables
@@ -9,8 +8,8 @@ REFERENCE = """\
 # Feature gates
 
 This page is generated from the tables in `kubus/api/features/`. It lists what the config keys `feature_gates` and
-`runtime_config` can [switch](../guides/versions.md#feature-gates-and-beta-apis). The
-[limitations](../getting-started/limitations.md#versions-and-feature-gates) list the gates that Kubus does not follow.
+`runtime_config` can [switch](../guides/versions.md#feature-gates-and-beta-apis), and the
+[gates that Kubus does not follow](#gates-that-kubus-does-not-follow).
 
 ## Gates
 
@@ -21,20 +20,17 @@ Each cell has the stage and the default. A gate cannot be changed in a version i
 ## Beta APIs
 
 {apis}
-"""
-HEADING = "### Gates that Kubus does not follow"
-LIMITATIONS = f"""\
-{HEADING}
 
-These tables are generated from `kubus/api/features/gates.txt`. They omit the gates that select between implementations
-inside Kubernetes, and those for Windows and cloud providers. Kubus lacks the features of the following gates:
+## Gates that Kubus does not follow
 
-{{missing}}
+These tables omit the gates that select between implementations inside Kubernetes, and those for Windows and cloud
+providers. Kubus lacks the features of the following gates:
+
+{missing}
 
 The features of the following gates are also active in earlier versions, and cannot be switched off:
 
-{{early}}
-
+{early}
 """
 
 
@@ -63,6 +59,8 @@ def reference_page() -> str:
             ["Gate", *VERSIONS], [[f"`{gate.name}`", *(cell(gate, version) for version in VERSIONS)] for gate in gates]
         ),
         apis=table(["API", "Gate that it needs", "Versions"], apis),
+        missing=by_first_default("off", VERSIONS),
+        early=by_first_default("on", VERSIONS[1:]),
     )
 
 
@@ -81,11 +79,3 @@ def by_first_default(support: str, versions: tuple[str, ...]) -> str:
         if names[version]
     ]
     return table(["On by default since", "Gates"], rows)
-
-
-def with_section(page: str) -> str:
-    """Return the limitations page with the current tables."""
-    section = LIMITATIONS.format(missing=by_first_default("off", VERSIONS), early=by_first_default("on", VERSIONS[1:]))
-    page, count = re.subn(f"^{HEADING}$.*?(?=^## )", section, page, flags=re.M | re.S)
-    assert count == 1, f"the page lacks the heading {HEADING}"
-    return page

@@ -44,3 +44,9 @@ def examples(page: str, heading: str = "") -> list[str]:
 def words_of(command: str) -> list[str]:
     """Return a command's arguments, without the program name and a trailing comment."""
     return shlex.split(command, comments=True)[1:]
+
+
+def session(block: str) -> list[tuple[str, str]]:
+    """Return each `$ command` of a console example, with the output that the page shows for it."""
+    steps = (step.partition("\n") for step in re.split(r"(?m)^\$ ", block)[1:])
+    return [(command, shown) for command, _, shown in steps]

@@ -1,7 +1,7 @@
 """Generates the reference pages from the code. Run `python -m tests.reference` to rewrite them.
 
 The configuration page comes from the fields of `kubus.api.config` and their comments, the commands from click, and the
-bus methods from each role's messages. The last section of the agreement page comes from
+bus methods from each role's messages. The upstream bugs come from
 `tests/differential/intended.yaml`. `test_reference` fails if a page is out of date.
 """
 
@@ -27,8 +27,6 @@ from tests import feature_pages
 from tests.differential import intended
 
 DOCS = Path(__file__).resolve().parents[1] / "docs" / "reference"
-LIMITATIONS = next(DOCS.parent.glob("*/limitations.md"))
-AGREEMENT = DOCS / "kubernetes-agreement.md"
 
 CONFIGURATION = """\
 # Configuration
@@ -62,7 +60,7 @@ METHODS = """\
 # Bus methods
 
 This page lists the methods that each Kubus component serves on the internal message bus. Call a method with the command
-`kubus call ACTOR METHOD '{"field": value}'`, or from Python with `kubus.bus.Client`. [Bus protocol](wire.md) specifies
+`kubus call ACTOR METHOD '{"field": value}'`, or from Python with `kubus.connect()`. [Bus protocol](wire.md) specifies
 the wire format.
 
 A *unary* method returns one response. A *stream* returns a sequence of records, and a *bidirectional stream* also
@@ -205,11 +203,10 @@ def pages() -> dict[str, str]:
         "commands.md": COMMANDS + "".join(commands(kubus, "kubus")),
         "feature-gates.md": feature_pages.reference_page(),
         "methods.md": METHODS + "".join(tables),
+        "upstream-bugs.md": intended.reference_page(),
     }
 
 
 if __name__ == "__main__":
     for name, text in pages().items():
         (DOCS / name).write_text(text)
-    LIMITATIONS.write_text(feature_pages.with_section(LIMITATIONS.read_text()))
-    AGREEMENT.write_text(intended.with_section(AGREEMENT.read_text()))

@@ -1,6 +1,7 @@
 """A shell in which tests run the commands of the documentation."""
 
 import os
+import re
 import shlex
 import signal
 import subprocess
@@ -12,6 +13,16 @@ from tests.cluster import Cluster
 
 LIMIT_S = 60.0
 KEEP = "status=$?; env -0 >{path}; exit $status"
+
+
+def output_pattern(shown: str) -> str:
+    """Return a pattern in which `...` matches any text, and process IDs, ports, sizes and times may differ."""
+    variable = r"(\.\.\.|\s+|\b\d{3,}(?:\.\d+)?\b|\b\d+\.\d+(?= (?:s|MB)\b)|\b\d+s\b)"
+    parts = re.split(variable, shown.strip())
+    replacement = {".": ".*", " ": r"\s*", "\n": r"\s*"}
+    return "".join(
+        replacement.get(part[0], r"\d[\d.ms]*") if n % 2 else re.escape(part) for n, part in enumerate(parts)
+    )
 
 
 class Machine(Cluster):
@@ -47,6 +58,12 @@ class Terminal:
         self._environment = dict(each.split("=", 1) for each in kept if each)
         self.folder = Path(self._environment["PWD"])
         return done.stdout
+
+    def check_output(self, line: str, shown: str) -> bool:
+        """Run a command line, and fail unless it prints what a page shows."""
+        output = self.type(line).strip()
+        assert re.fullmatch(output_pattern(shown), output, re.S), f"$ {line}\n{output}"
+        return True
 
     @contextmanager
     def following(self, line: str) -> Iterator[Callable[[], str]]:

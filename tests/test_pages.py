@@ -138,10 +138,9 @@ def test_documented_command_starts_one_actor(tmp_path):
 
 def test_documented_extras_environments_and_paths_exist():
     """The extras, tox environments and paths that these sections name exist. `.ci/machine` runs the commands."""
-    parts = [("README.md", "Start"), ("CONTRIBUTING.md", "Set up"), ("CONTRIBUTING.md", "Running the tests")]
-    typed = "\n".join(
-        each for part in [*parts, ("benchmarks.md", "Running the benchmarks")] for each in examples(*part)
-    )
+    parts = [("README.md", "Start"), ("README.md", "Next steps"), ("CONTRIBUTING.md", "Set up")]
+    parts += [("CONTRIBUTING.md", "Running the tests"), ("benchmarks.md", "Running the benchmarks")]
+    typed = "\n".join(each for part in parts for each in examples(*part))
     tox, setup = ConfigParser(), ConfigParser()
     tox.read(ROOT / "tox.ini")
     setup.read(ROOT / "setup.cfg")
@@ -157,7 +156,8 @@ def test_documented_extras_environments_and_paths_exist():
 
 @pytest.mark.processes
 def test_machine_script_finds_the_readme_commands_or_fails(tmp_path: Path):
-    expected = "\n".join(examples("README.md", "Start")).replace(" && kubus up", "\nkubus up")
+    blocks = [*examples("README.md", "Start"), *examples("README.md", "Next steps")]
+    expected = "\n".join(blocks).replace(" && kubus up", "\nkubus up")
     assert subprocess.check_output([ROOT / ".ci/machine", "print"], text=True).strip() == expected
     shutil.copytree(ROOT / ".ci", tmp_path / ".ci")
     for phrase in ("## Start", "&& kubus up", "To run the tests:"):

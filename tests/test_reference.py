@@ -2,12 +2,12 @@
 
 import pytest
 
-from tests import feature_pages
-from tests.differential import intended
-from tests.reference import AGREEMENT, DOCS, LIMITATIONS, pages
+from tests.reference import DOCS, pages
 
 
-@pytest.mark.parametrize("name", ["configuration.md", "commands.md", "methods.md", "feature-gates.md"])
+@pytest.mark.parametrize(
+    "name", ["configuration.md", "commands.md", "methods.md", "feature-gates.md", "upstream-bugs.md"]
+)
 def test_generated_page_is_up_to_date(name):
     assert (DOCS / name).read_text() == pages()[name], "regenerate it: python -m tests.reference"
 
@@ -16,13 +16,3 @@ def test_every_key_of_the_config_is_explained():
     rows = [line.strip("| ").split(" | ") for line in pages()["configuration.md"].splitlines() if line[:3] == "| `"]
     assert len(rows) > 100
     assert [row[0] for row in rows if len(row) < 4 and row[1] != "object"] == []
-
-
-def test_limitations_page_lists_the_gates():
-    page = LIMITATIONS.read_text()
-    assert page == feature_pages.with_section(page), "regenerate it: python -m tests.reference"
-
-
-def test_agreement_page_lists_the_upstream_bugs():
-    page = AGREEMENT.read_text()
-    assert page == intended.with_section(page), "regenerate it: python -m tests.reference"

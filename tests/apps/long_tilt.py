@@ -1,4 +1,4 @@
-"""The Tiltfile of docs/guides/images.md deploys an application, and redeploys it after an edit."""
+"""The Tiltfile of docs/guides/develop.md deploys an application, and redeploys it after an edit."""
 
 from pathlib import Path
 
@@ -9,10 +9,10 @@ from tests.terminal import Terminal
 
 
 def test_tilt_redeploys_after_an_edit(cluster: Cluster, prefix: Path, tmp_path: Path) -> None:
-    (tiltfile,) = examples("images.md", "Use Tilt")
+    (tiltfile,) = examples("develop.md", "Use Tilt")
     (tmp_path / "Tiltfile").write_text(tiltfile)
     (tmp_path / "site").mkdir()
-    (tmp_path / "site" / "Dockerfile").write_text(examples("images.md", "Build an image")[0])
+    (tmp_path / "site" / "Dockerfile").write_text(examples("develop.md", "Build")[0])
     (tmp_path / "site" / "index.html").write_text("first")
     terminal = Terminal(cluster, tmp_path)
     terminal.type("kubectl create deployment site --image site --dry-run=client -o yaml > site.yaml")

@@ -19,6 +19,7 @@ PLACEHOLDER = re.compile(r"\{([\w.-]+)(?: / ([\w.-]+)|([^{}]*))\}")
 README_SECTION = re.compile(r"^## Performance\n.*?(?=\n## )", re.M | re.S)
 MISSING = "not measured"
 RATIO_DIGITS = 2
+HEADLINE_DIGITS = 2  # a third digit would be less than the variation between runs
 
 
 def median(run: Run, reference: str) -> float | None:
@@ -51,7 +52,7 @@ def operation_rows(run: Run) -> str:
     )
 
 
-def fill(template: str, run: Run) -> str:
+def fill(template: str, run: Run, digits: int = 3) -> str:
     def replacement(match: re.Match[str]) -> str:
         name, divisor_name, unit = match.groups()
         if name == "operations":
@@ -61,7 +62,7 @@ def fill(template: str, run: Run) -> str:
         value, divisor = median(run, name), median(run, divisor_name) if divisor_name else 1
         if value is None or not divisor:
             return MISSING
-        return rounded(value / divisor, RATIO_DIGITS) if divisor_name else rounded(value) + unit
+        return rounded(value / divisor, RATIO_DIGITS) if divisor_name else rounded(value, digits) + unit
 
     return PLACEHOLDER.sub(replacement, template)
 
@@ -71,7 +72,7 @@ def render(run: Run) -> dict[Path, str]:
     before, after = README_SECTION.split(README.read_text())
     return {
         PAGE: fill((TEMPLATES / "benchmarks.md").read_text(), run),
-        README: before + fill((TEMPLATES / "headlines.md").read_text(), run) + after,
+        README: before + fill((TEMPLATES / "headlines.md").read_text(), run, HEADLINE_DIGITS) + after,
     }
 
 

@@ -10,10 +10,11 @@ import yaml
 
 Suite = Literal["api", "scenarios", "node"]
 
-HEADING = "## Upstream bugs"
 INTRODUCTION = """\
-Kubus does not reproduce the following bugs of Kubernetes, and the comparisons ignore these intended differences. The
-table is generated from `tests/differential/intended.yaml`.
+# Upstream bugs
+
+Kubus does not reproduce the following bugs of Kubernetes, and the [comparisons](kubernetes-agreement.md) ignore these
+intended differences. This page is generated from `tests/differential/intended.yaml`.
 """
 
 
@@ -42,11 +43,6 @@ def match(suite: Suite, description: str) -> Difference | None:
     return None
 
 
-def section() -> str:
+def reference_page() -> str:
     rows = [f"| {each.summary} | {each.evidence} |" for each in load()]
-    return "\n".join([HEADING, "", INTRODUCTION, "| Behavior of Kubus | Evidence of the bug |", "|---|---|", *rows, ""])
-
-
-def with_section(page: str) -> str:
-    """Return the agreement page with the current list as its last section."""
-    return f"{page.partition(HEADING)[0].rstrip()}\n\n{section()}"
+    return "\n".join([INTRODUCTION, "| Behavior of Kubus | Evidence of the bug |", "|---|---|", *rows, ""])

@@ -1,6 +1,7 @@
-"""The examples of docs/guides/images.md, and the behavior that only a real containerd can confirm."""
+"""The examples of docs/guides/develop.md and images.md, and the behavior that only a real containerd can confirm."""
 
 import os
+from functools import partial
 
 import pytest
 
@@ -9,7 +10,8 @@ from kubus.node.images.archive import build_image_archive as build_archive
 from kubus.node.images.tar_reader import zstd
 from tests.actors.kubelet.containerd.built import folder_of, image_with_layer, tar_with
 from tests.cluster import Cluster
-from tests.pages import examples
+from tests.pages import examples, session
+from tests.polling import eventually
 from tests.terminal import Terminal
 
 pytestmark = pytest.mark.real
@@ -24,35 +26,48 @@ RUN --mount=type=secret,id=word,target=/out/word --mount=type=cache,id={cache},t
 """
 
 
-def assert_rebuild_restarts_the_deployment(terminal: Terminal, create: str, wait: str, build: str, _: str) -> None:
-    terminal.type(create)
-    terminal.type(wait)
+def follow(terminal: Terminal, block: str) -> None:
+    """Run a console example. Requests and logs are read repeatedly, because the test types faster than a person."""
+    for command, shown in session(block):
+        check = partial(terminal.check_output, command, shown)
+        if command.startswith(("curl", "kubectl logs")):
+            eventually(check, command)
+        else:
+            check()
+
+
+def assert_only_a_new_build_restarts_the_deployment(terminal: Terminal, rebuild: str) -> None:
+    build, _ = session(rebuild)[0]
     listed = terminal.type(f"{build.removesuffix(' --restart')} 2>&1")
     assert "Pod default/site does not run" in listed and "this build yet: Deployment default/site." in listed
     assert terminal.type("kubectl get deployment site -o jsonpath='{.metadata.generation}'") == "1"
-    image_id = terminal.type(build).split()[1]
-    terminal.type(wait)
+    follow(terminal, rebuild)
+    repeated = terminal.type(f"{build} 2>repeated.log")
+    assert "Restarted" not in (terminal.folder / "repeated.log").read_text()
+    image_id = repeated.split()[1]
     assert image_id in terminal.type("kubectl get pods -l app=site -o jsonpath='{..imageID}'").split()
     assert image_id[:19] in terminal.type("kubus image list | grep site:1")
-    assert "Restarted" not in terminal.type(f"{build} 2>&1")
     assert "imagePullPolicy" in terminal.type("kubus image build site site --build-arg VERSION=latest 2>&1")
     terminal.type("kubus image remove site")
 
 
 def test_documented_examples_work(real_cluster: Cluster, tmp_path):
-    dockerfile, build, rebuild, _, move, reproducible = examples("images.md")  # tests/apps runs the Tiltfile
-    site = folder_of(tmp_path / "site", dockerfile, **{"index.html": "hello"})
+    dockerfile, *first_round, rebuild, _ = examples("develop.md")  # tests/apps runs the Tiltfile
+    move, reproducible = examples("images.md")
+    site = folder_of(tmp_path / "site", dockerfile)
     terminal = Terminal(real_cluster, tmp_path)
     try:
-        assert [terminal.type(line) for line in build.splitlines()][-1] == "1.0\n"
-        assert_rebuild_restarts_the_deployment(terminal, *rebuild.splitlines())
+        for block in first_round:
+            follow(terminal, block)
+        terminal.type("kubectl run site --image site:1 && kubectl wait --for condition=Ready pod/site")
+        assert_only_a_new_build_restarts_the_deployment(terminal, rebuild)
         _, imported, listed, removed = (terminal.type(line) for line in move.splitlines())
         assert imported == "docker.io/library/site:2\n" and "site:2" in listed and "site:2" in removed
         digest = terminal.type(reproducible)
         os.utime(site / "index.html", (5, 5))
         assert terminal.type(f"{reproducible} --no-cache") == digest
     finally:
-        real_cluster.kubectl("delete", "deployment", "site", "--ignore-not-found")
+        real_cluster.kubectl("delete", "deployment,service", "site", "--ignore-not-found")
         real_cluster.kubectl("delete", "pod", "-l", "app=site", "--grace-period=1")
         real_cluster.kubectl("delete", "pod", "site", "--ignore-not-found", "--grace-period=1")
         real_cluster.kubus("image", "remove", "site:1", "--force", status=None)

@@ -34,6 +34,8 @@ NOT_RUN = (
 
 # For the line that starts with each key: a pattern, and how often the output contains it.
 OUTPUTS = {
+    "python revision.py": (r"revision [1-9]", 1),
+    "kubus chaos": (r"passed: ", 1),
     "kubus ui": (r"(?s)http://127\.0\.0\.1:.*", 1),
     "kubectl -n web get pods": (r" 2/2 +Running ", 3),
     "kubus shell curl": (r"Hello from web-", 1),

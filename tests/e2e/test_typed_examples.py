@@ -37,7 +37,7 @@ def test_inline_kubectl_commands_work(terminal: Terminal):
 
 
 def test_access_guide_commands_work(terminal: Terminal):
-    _, _, typed = examples("access.md", "Authentication")
+    (typed,) = examples("access.md", "Add a user")
     kubeconfig, binding = typed.splitlines()
     terminal.type(kubeconfig)
     assert (terminal.folder / "jane.kubeconfig").stat().st_mode & 0o077 == 0
