@@ -6,10 +6,14 @@ import yaml
 
 from kubus.actors.apiserver.resources.bootstrap.policy import default_roles_and_bindings
 from kubus.api import features
+from tests import reference
+from tests.bench import page as benchmarks
 from tests.pages import PAGES, ROOT
 
 DOCS = ROOT / "docs"
+INDEX = DOCS / "README.md"
 MAX_GUIDE_WORDS = 2000  # ten minutes of reading, counted as by `wc -w`; details belong in docs/reference
+MAX_MANUAL_WORDS = 70_000  # of the README and docs/, without the generated pages
 HEADING = re.compile(r"^#+ (.+)", re.M)
 LINK = re.compile(r"\]\(([\w./-]+\.md)?(?:#([\w-]+))?\)")
 
@@ -47,12 +51,23 @@ def test_links_lead_to_headings_and_reach_every_page():
     assert set(DOCS.rglob("*.md")) - {target for page, target, _ in links if target != page} == set()
 
 
+def test_the_index_lists_every_page():
+    listed = {(DOCS / path).resolve() for path, _ in LINK.findall(INDEX.read_text())}
+    assert set(DOCS.rglob("*.md")) - listed == {INDEX}
+
+
 def test_only_the_upgrade_guide_names_releases():
-    """The benchmarks may name the releases that they measured."""
     release = re.compile(r"(?:Kubus|[Rr]eleases?(?:\s+up\s+to)?)\s+0\.\d+\.\d")
-    assert {page.name for page in PAGES if release.search(page.read_text())} - {"benchmarks.md"} == {"upgrades.md"}
+    assert {page.name for page in PAGES if release.search(page.read_text())} == {"upgrades.md"}
 
 
 def test_guides_are_short():
     words = {page.name: len(page.read_text().split()) for page in (DOCS / "guides").iterdir()}
     assert {name: count for name, count in words.items() if count > MAX_GUIDE_WORDS} == {}
+
+
+def test_the_manual_is_short():
+    """Words are counted as by `wc -w`, including code and markup. A page is generated if a program writes all of it."""
+    generated = {benchmarks.PAGE, *(reference.DOCS / name for name in reference.pages())}
+    written = {ROOT / "README.md", *DOCS.rglob("*.md")} - generated
+    assert sum(len(page.read_text().split()) for page in written) <= MAX_MANUAL_WORDS
