@@ -1,7 +1,7 @@
 """Generates the reference pages from the code. Run `python -m tests.reference` to rewrite them.
 
 The configuration page comes from the fields of `kubus.api.config` and their comments, the commands from click, and the
-bus methods from each role's messages. The last section of the agreement page comes from
+bus methods from each role's messages. The upstream bugs come from
 `tests/differential/intended.yaml`. `test_reference` fails if a page is out of date.
 """
 
@@ -28,8 +28,6 @@ from tests.differential import intended
 from tests.upstream_changes import ledger
 
 DOCS = Path(__file__).resolve().parents[1] / "docs" / "reference"
-LIMITATIONS = next(DOCS.parent.glob("*/limitations.md"))
-AGREEMENT = DOCS / "kubernetes-agreement.md"
 
 CONFIGURATION = """\
 # Configuration
@@ -220,11 +218,10 @@ def pages() -> dict[str, str]:
         "feature-gates.md": feature_pages.reference_page(),
         "missing-changes.md": ledger.reference_page(),
         "methods.md": METHODS + "".join(tables),
+        "upstream-bugs.md": intended.reference_page(),
     }
 
 
 if __name__ == "__main__":
     for name, text in pages().items():
         (DOCS / name).write_text(text)
-    LIMITATIONS.write_text(feature_pages.with_section(LIMITATIONS.read_text()))
-    AGREEMENT.write_text(intended.with_section(AGREEMENT.read_text()))
