@@ -26,3 +26,5 @@ from kubus.own_actor import method as method
 from kubus.runtime.informer import Informer as Informer
 from kubus.runtime.objects import ResourceName as ResourceName
 from kubus.runtime.workqueue import WorkQueue as WorkQueue
+from kubus.tracing.model import NoTraceError as NoTraceError
+from kubus.tracing.model import Trace as Trace

@@ -279,7 +279,7 @@ class SchedulerActor(Actor):
                 await self._wait_for_work(now_s)
 
     def _schedule_batch(self, now_s: float, limit: int) -> int:
-        decisions = self.core.schedule(now_s, limit)
+        decisions = self.core.schedule(now_s, limit, explains=self._tracer.is_on)
         for decision in decisions:
             self._scheduler_metrics.attempt_started(decision.key, decision.pod, now_s)
             if isinstance(decision, BindDecision):
@@ -295,7 +295,10 @@ class SchedulerActor(Actor):
         """Make the work that carries out a decision a step of a trace. A detail `explanation` can have lines."""
         if not self._tracer.is_on:
             return work
-        details = {"node": decision.node} if isinstance(decision, BindDecision) else {"explanation": decision.message}
+        if isinstance(decision, BindDecision):
+            details = {"node": decision.node, "explanation": decision.explanation}
+        else:
+            details = {"explanation": decision.message}
         causes = tracing.last_write_of(decision.pod)
         return self._tracer.work("schedule", decision.key, causes, "pods", **details).run(work)
 

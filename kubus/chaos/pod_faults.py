@@ -8,16 +8,59 @@ last for the whole block, and BusError.
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
-from contextlib import AbstractContextManager, closing, contextmanager
-from typing import TYPE_CHECKING, Any, Literal
+import asyncio
+import functools
+from collections.abc import AsyncIterator, Callable, Iterator, Sequence
+from concurrent import futures
+from contextlib import (
+    AbstractAsyncContextManager,
+    AbstractContextManager,
+    AsyncExitStack,
+    ExitStack,
+    asynccontextmanager,
+    closing,
+    contextmanager,
+)
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, Concatenate, Literal, ParamSpec, Protocol
 
 if TYPE_CHECKING:
     from kubus.chaos.faults import PodFault
     from kubus.chaos.pod_injector import FaultProof
-    from kubus.cluster.client.connection import Cluster
 
 Direction = Literal["to", "from", "both"]
+Parameters = ParamSpec("Parameters")
+
+
+class Cluster(Protocol):
+    """A connection in its synchronous or its asyncio form."""
+
+    data_dir: Path
+
+
+def for_asyncio(
+    inject: Callable[Concatenate[Cluster, Parameters], AbstractContextManager[FaultProof]],
+) -> Callable[Concatenate[Cluster, Parameters], AbstractAsyncContextManager[FaultProof]]:
+    """Return the form of a fault for `async with`."""
+
+    @functools.wraps(inject)
+    @asynccontextmanager
+    async def hold_fault(
+        cluster: Cluster, /, *arguments: Parameters.args, **options: Parameters.kwargs
+    ) -> AsyncIterator[FaultProof]:
+        # With a single thread, the exit follows the entry even if the task is cancelled while it enters.
+        thread, entered = futures.ThreadPoolExecutor(1, "kubus-fault"), ExitStack()
+
+        async def leave(*error: Any) -> None:
+            await asyncio.shield(asyncio.wrap_future(thread.submit(entered.__exit__, *error)))
+
+        async with AsyncExitStack() as cleanup:
+            cleanup.callback(thread.shutdown, wait=False)
+            cleanup.push_async_exit(leave)
+            fault = inject(cluster, *arguments, **options)
+            yield await asyncio.wrap_future(thread.submit(entered.enter_context, fault))
+
+    return hold_fault
 
 
 def partition(
@@ -169,9 +212,6 @@ def _inject(
 @contextmanager
 def hold(cluster: Cluster, fault: PodFault) -> Iterator[FaultProof]:
     """Hold any fault of Pods. A separate thread and bus client renew it, whatever the block does with the cluster."""
-    import asyncio
-    from concurrent import futures
-
     from kubus.api.client import ApiClient
     from kubus.chaos.pod_injector import PodInjector
     from kubus.chaos.site import kubelet_endpoints

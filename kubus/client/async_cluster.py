@@ -12,6 +12,8 @@ from typing import TYPE_CHECKING, Any, Literal, Self, TypeVar, cast
 
 from kubus.api.client import ApiClient
 from kubus.api.meta import key_of
+from kubus.bus.errors import Unavailable
+from kubus.chaos import pod_faults
 from kubus.client import failure_report, pod_access
 from kubus.client.commands import COMMAND_LINE, COMMAND_TIMEOUT_S, CommandFailedError, environment_for, run_command
 from kubus.client.resource_names import request_resource
@@ -29,7 +31,9 @@ from kubus.verdict import Verdict
 if TYPE_CHECKING:
     from kubus.chaos.observations import Event
     from kubus.chaos.plan import ScheduledFault
+    from kubus.chaos.pod_injector import FaultProof
     from kubus.chaos.timeline import Timeline
+    from kubus.tracing.model import Trace
 
 IMAGE_TIMEOUT_S = 600.0  # allows for an image of several GiB on a slow disk
 MAX_VERDICTS = 1000  # a long-running script forgets the earlier ones
@@ -253,7 +257,41 @@ class AsyncCluster(AsyncConnection):
         """Return the environment in which kubectl, kubus and `kubus.connect()` find this cluster."""
         return environment_for(self.data_dir)
 
+    # -- traces
+
+    async def set_tracing(self, enabled: bool = True) -> None:
+        """Start recording traces, or stop and discard them. Raises Unavailable if an actor does not respond."""
+        from kubus.tracing.collector import Collector
+
+        states = await Collector(self._actor_client, await self._current_names()).switch(enabled)
+        if others := [name for name, is_on in states.items() if is_on is not enabled]:
+            raise Unavailable(f"tracing is now {'on' if enabled else 'off'}, except in {', '.join(others)}")
+
+    async def trace(self, target: str, namespace: str = "default") -> "Trace":
+        """Return what the latest change to an object such as "deployment/web" has caused. `str()` of it is a tree.
+
+        Raises NoTraceError if no such change was recorded, and ValueError for an invalid target.
+        """
+        from kubus.tracing.reader import find_trace
+
+        return await find_trace(self._actor_client, await self._current_names(), target, namespace)
+
     # -- faults
+
+    partition = pod_faults.for_asyncio(pod_faults.partition)
+    lose_packets = pod_faults.for_asyncio(pod_faults.lose_packets)
+    delay_packets = pod_faults.for_asyncio(pod_faults.delay_packets)
+    limit_bandwidth = pod_faults.for_asyncio(pod_faults.limit_bandwidth)
+    fail_dns = pod_faults.for_asyncio(pod_faults.fail_dns)
+    stress = pod_faults.for_asyncio(pod_faults.stress)
+    pause_containers = pod_faults.for_asyncio(pod_faults.pause_containers)
+
+    async def kill_containers(
+        self, pods: str, containers: str | Sequence[str] = (), *, namespace: str = "default", count: int | None = None
+    ) -> "FaultProof":
+        """Kill the Pods' containers, or the named ones, and return when they have exited."""
+        kill = partial(pod_faults.kill_containers, self, pods, containers, namespace=namespace, count=count)
+        return await asyncio.to_thread(kill)
 
     async def chaos(
         self,

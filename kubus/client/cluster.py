@@ -9,6 +9,7 @@ from typing import Any, Literal, TypeVar
 
 from kubus.api.client import ApiClient
 from kubus.bus.address import Directory
+from kubus.chaos import pod_faults
 from kubus.client.async_cluster import AsyncCluster
 from kubus.client.commands import CommandFailedError
 from kubus.client.wait_loop import WaitError
@@ -43,7 +44,17 @@ class Cluster(connection.Cluster):
     build = blocking(AsyncCluster.build)
     run = blocking(AsyncCluster.run)
     kubectl = blocking(AsyncCluster.kubectl)
+    set_tracing = blocking(AsyncCluster.set_tracing)
+    trace = blocking(AsyncCluster.trace)
     chaos = blocking(AsyncCluster.chaos)
+    partition = pod_faults.partition
+    lose_packets = pod_faults.lose_packets
+    delay_packets = pod_faults.delay_packets
+    limit_bandwidth = pod_faults.limit_bandwidth
+    fail_dns = pod_faults.fail_dns
+    stress = pod_faults.stress
+    pause_containers = pod_faults.pause_containers
+    kill_containers = blocking(AsyncCluster.kill_containers)
 
     # With `blocking`, mypy would not infer the result of these three for a resource that is a plain string.
 

@@ -5,7 +5,7 @@ import contextlib
 import re
 import time
 from collections.abc import Callable, Coroutine, Iterator, Sequence
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import Any, TypeVar
 
 import orjson
 
@@ -13,16 +13,12 @@ from kubus.actors.apiserver.messages import UNKNOWN_RESOURCE, HistoryObjectReply
 from kubus.api.client.client_servers import Servers
 from kubus.bus import BusError, Client, Directory, RemoteError
 from kubus.bus.address import node_of
-from kubus.cluster.client.method_calls import NON_ACTOR_ROLE
-from kubus.runtime.supervisor.rundir import find_run_dir
+from kubus.bus.blocking import BlockingClient
+from kubus.cluster.client.connection import Cluster, create_blocking_client
 from kubus.tracing import waiting
 from kubus.tracing.collector import REQUEST_TIMEOUT_S, Collector
 from kubus.tracing.forest import UNRECORDED_CAUSE, is_event, mark_critical_path, split_into_trees
 from kubus.tracing.model import Change, NoTraceError, Span, SpanBatch, Trace
-
-if TYPE_CHECKING:
-    from kubus.bus.blocking import BlockingClient
-    from kubus.cluster.client.connection import Cluster
 
 MAX_CHECKED_OBJECTS = 2000  # whose status is read to find what a change waits for
 _CHANGE_ID = re.compile(r"[0-9a-f]{16}|[0-9a-f]{32}")
@@ -30,7 +26,7 @@ _CHANGE_ID = re.compile(r"[0-9a-f]{16}|[0-9a-f]{32}")
 Result = TypeVar("Result")
 
 
-def read_trace(cluster: "Cluster", target: str, namespace: str = "default") -> Trace:
+def read_trace(cluster: Cluster, target: str, namespace: str = "default") -> Trace:
     """Return the trace of the latest change to an object such as "deployment/web", or that with a change or trace ID.
 
     Raises NoTraceError, ValueError for an invalid target, and BusError.
@@ -38,7 +34,7 @@ def read_trace(cluster: "Cluster", target: str, namespace: str = "default") -> T
     return _run(cluster, lambda client, directory: find_trace(client, directory, target, namespace))
 
 
-def recent_changes(cluster: "Cluster", limit: int = 20) -> list[Change]:
+def recent_changes(cluster: Cluster, limit: int = 20) -> list[Change]:
     """Return the latest changes, oldest first. Raises NoTraceError if tracing is off, and BusError."""
     if limit < 1:
         raise ValueError(f"the limit must be at least 1, not {limit}")
@@ -47,17 +43,17 @@ def recent_changes(cluster: "Cluster", limit: int = 20) -> list[Change]:
     return [Change(tree[0], len(tree), Trace(tuple(tree)).duration_s) for tree in changes[-limit:]]
 
 
-def set_tracing(cluster: "Cluster", enabled: bool) -> list[str]:
+def set_tracing(cluster: Cluster, enabled: bool) -> list[str]:
     """Turn tracing on or off in every actor, and return the names of those that did not comply. Raises BusError."""
     states = _run(cluster, lambda client, directory: Collector(client, directory).switch(enabled))
     return [name for name, is_on in states.items() if is_on is not enabled]
 
 
-def is_tracing(cluster: "Cluster") -> bool:
+def is_tracing(cluster: Cluster) -> bool:
     return any(_run(cluster, lambda client, directory: Collector(client, directory).switch(None)).values())
 
 
-def follow_spans(cluster: "Cluster", interval_s: float = 1.0) -> Iterator[SpanBatch]:
+def follow_spans(cluster: Cluster, interval_s: float = 1.0) -> Iterator[SpanBatch]:
     """Yield the buffered spans and then the new ones, each once, when it has finished.
 
     Raises NoTraceError if tracing is off, and BusError if no actor responds.
@@ -169,22 +165,16 @@ async def _create_collector(client: Client, directory: Directory) -> Collector:
     return Collector(client, directory)
 
 
-def _run(cluster: "Cluster", work: Callable[[Client, Directory], Coroutine[Any, Any, Result]]) -> Result:
+def _run(cluster: Cluster, work: Callable[[Client, Directory], Coroutine[Any, Any, Result]]) -> Result:
     directory = _directory_of(cluster)
     with _connect(cluster) as blocking:
         return blocking.run(lambda client: work(client, directory))
 
 
-def _connect(cluster: "Cluster") -> "contextlib.closing[BlockingClient]":
-    from kubus.cluster.client.connection import create_blocking_client  # that module imports this one
-
+def _connect(cluster: Cluster) -> contextlib.closing[BlockingClient]:
     return contextlib.closing(create_blocking_client(cluster.data_dir))
 
 
-def _directory_of(cluster: "Cluster") -> Directory:
-    """Return the actors of the config, and those that this machine has started since, such as added nodes."""
-    from kubus.cluster.client.connection import load_actor_directory
-
-    configured = load_actor_directory(cluster.data_dir, find_run_dir(cluster.data_dir))
-    started = [name for name, actor in cluster.status().items() if actor.role != NON_ACTOR_ROLE]
-    return Directory(configured.run_dir, dict.fromkeys([*configured.names, *started]), configured.remote)
+def _directory_of(cluster: Cluster) -> Directory:
+    directory: Directory = cluster._run(lambda connection: connection._current_names())
+    return directory

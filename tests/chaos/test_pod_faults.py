@@ -1,6 +1,9 @@
 """Faults of real Pods, as the Pods see them. `long_pod_faults.py` has the other faults."""
 
-from kubus.chaos import pod_faults
+import asyncio
+
+import pytest
+
 from tests.chaos.pod_workload import deployed
 from tests.cluster import Cluster
 
@@ -8,8 +11,17 @@ from tests.cluster import Cluster
 def test_a_partition_separates_only_its_two_sides(real_cluster: Cluster):
     with deployed(real_cluster) as workload:
         db = workload.ip("db"), workload.service_ip("db")
-        with pod_faults.partition(workload.connection, "app=db", "app=web") as proof:
+        with workload.connection.partition("app=db", "app=web") as proof:
             assert workload.reachable("web", *db) == [False, False]
             assert workload.reachable("other", *db, workload.ip("web"), limit_s=20) == [True, True, True]
         assert len(proof.pods) == 2 and "packets were dropped" in proof.evidence
         assert workload.reachable("web", *db, limit_s=20) == [True, True]
+
+        async def leave_a_partition_by_an_error():
+            async with workload.connection.connect_async() as cluster, cluster.partition("app=db", "app=web") as proof:
+                assert workload.reachable("web", db[0]) == [False]
+                raise LookupError(proof.evidence)
+
+        with pytest.raises(LookupError, match="packets were dropped"):
+            asyncio.run(leave_a_partition_by_an_error())
+        assert workload.reachable("web", db[0], limit_s=5) == [True]  # sooner than the fault's lease expires

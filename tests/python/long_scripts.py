@@ -31,10 +31,12 @@ def test_scripts_pass_a_strict_type_check(tmp_path):
 
 
 @pytest.mark.real
-def test_the_failover_example_scales_its_application_after_killing_the_leader(tmp_path):
+def test_the_failover_example_kills_the_leader_partitions_pods_and_prints_a_trace(tmp_path):
     need_real()
     run(tmp_path, *installed.command("examples", wheel=True))
     script = (tmp_path / "examples" / "failover.py").read_text()
     assert len(script.splitlines()) <= 20 and re.findall(r"^(?:import|from) .*", script, re.M) == ["import kubus"]
     printed = run(tmp_path, installed.bin_directory(wheel=True) / "python", "examples/failover.py")
-    assert re.search(r" 3 ready\nkilled state@m\d .*\npassed: the cluster has 8 containers that stayed up", printed)
+    assert re.search(r" 3 ready\nkilled state@m\d .*\npartitioned web/web-.* packets were dropped.*\nChange ", printed)
+    steps = ("patch deployments.apps/web", "replicaset controller", "nodes fit", "StartContainer", "write the rules of")
+    assert [step for step in steps if step not in printed] == [] and "Waiting for" not in printed, printed

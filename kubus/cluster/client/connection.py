@@ -202,6 +202,12 @@ class AsyncConnection:
     def _caller(self) -> MethodCaller:
         return MethodCaller(self._actor_client, self._names)
 
+    async def _current_names(self) -> Directory:
+        """Return the actors of the config, and those that this machine has started since, such as added nodes."""
+        configured = load_actor_directory(self.data_dir, self._run_dir)
+        started = [name for name, actor in (await self.status()).items() if actor.role != NON_ACTOR_ROLE]
+        return Directory(configured.run_dir, dict.fromkeys([*configured.names, *started]), configured.remote)
+
     def _connect_again(self) -> Self:
         return type(self)(self.data_dir)
 

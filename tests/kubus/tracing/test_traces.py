@@ -155,6 +155,7 @@ def test_an_unfinished_change_says_what_it_waits_for(start_cluster):
     trace = trace_of(cluster, "deployment/alpha")
     assert trace.waiting_for == ()
     critical = [(span.name, span.details.get("node")) for span in trace.spans if span.is_critical]
+    assert "w1 has the highest score; 1/1 nodes fit" in str(trace) and " = NodeResourcesFit " in str(trace)
     assert ("schedule", "w1") in critical and ("sync", None) in critical and len(critical) < len(trace.spans)
 
 
