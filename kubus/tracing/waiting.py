@@ -6,6 +6,7 @@ from kubus.api.meta import Object, condition_of, is_terminating
 from kubus.api.objects.pods import container_statuses, is_ready, is_terminal
 from kubus.api.objects.rollout import is_rolled_out
 from kubus.tracing.model import Span
+from kubus.verdict import counted
 
 WORKLOAD_KINDS = ("Deployment", "StatefulSet", "DaemonSet", "ReplicaSet", "ReplicationController")
 # The message of another reason can come from the container runtime, which may quote an environment variable.
@@ -40,7 +41,7 @@ def unfinished_state(found: Object) -> str:
     available = status.get("availableReplicas", status.get("numberAvailable", 0))
     wanted = status.get("desiredNumberScheduled", found["spec"].get("replicas", 1))
     updated = f", and {status.get('updatedReplicas', 0)} updated" if found["kind"] == "Deployment" else ""
-    return f"wants {wanted} Pods, and has {available} available{updated}"
+    return f"wants {counted(wanted, 'Pod')}, and has {available} available{updated}"
 
 
 def _unfinished_pod(pod: Object) -> str:

@@ -147,7 +147,7 @@ def test_an_unfinished_change_says_what_it_waits_for(start_cluster):
     deploy(cluster, "alpha", replicas=1, nodeSelector={"disk": "ssd"})
     cluster.settle()
     of_deployment, _, of_pod = trace_of(cluster, "deployment/alpha").waiting_for
-    assert of_deployment == "deployments.apps/alpha wants 1 Pods, and has 0 available, and 1 updated."
+    assert of_deployment == "deployments.apps/alpha wants 1 Pod, and has 0 available, and 1 updated."
     assert "│   0/1 nodes are available" in str(trace_of(cluster, "deployment/alpha"))
     assert "waits for a node: 0/1 nodes are available: 1 node(s) didn't match" in of_pod
     cluster.run(cluster.api.patch("nodes", "w1", {"metadata": {"labels": {"disk": "ssd"}}}))
