@@ -308,6 +308,7 @@ class AsyncCluster(AsyncConnection):
         actors: str | Sequence[str] = (),
         pods: str = "",
         namespace: str = "default",
+        peers: str = "",
     ) -> "Timeline":
         """Inject faults, and return the timeline with its verdict. See docs/guides/chaos.md.
 
@@ -322,7 +323,7 @@ class AsyncCluster(AsyncConnection):
         names = (actors,) if isinstance(actors, str) else tuple(actors)
         schedule = None if steps is None else tuple(steps)
         wanted = ChaosOptions(
-            seed, duration_s, kinds, probe, gap_s, schedule, shrink, timeout_s, names, pods, namespace
+            seed, duration_s, kinds, probe, gap_s, schedule, shrink, timeout_s, names, pods, namespace, peers
         )
         return await run_chaos(self._actor_client, self.data_dir, self._run_dir, wanted, on_event)
 

@@ -13,7 +13,6 @@ import signal
 import subprocess
 import sys
 import time
-import types
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -294,10 +293,9 @@ def test_an_interrupted_fault_is_applied_again_and_reported(workload: Workload):
 
 
 def test_documented_python_example_works(workload: Workload):
-    partition = functools.partial(pod_faults.partition, workload.connection)
     names: dict = {}
     exec(*examples("chaos.md", "Inject a fault from Python"), names)
-    names["test_web_needs_the_database"](types.SimpleNamespace(partition=partition, kubectl=workload.cluster.kubectl))
+    names["test_web_needs_the_database"](workload.connection)
 
 
 def test_documented_commands_work(workload: Workload, tmp_path):
