@@ -13,7 +13,7 @@ different versions can share an interpreter. A module-level cache of anything th
 """
 
 import contextlib
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 
 from kubus.api.features.feature_set import FeatureError, FeatureSet, parse_version
 from kubus.api.features.tables import VERSIONS
@@ -28,6 +28,7 @@ UNRECORDED_VERSION = "1.36"  # of a cluster whose saved config names none; relea
 
 class _Active:
     feature_set = FeatureSet(DEFAULT_VERSION)
+    values: Mapping[str, bool] | None = None  # those of `feature_set`, because one request asks for a dozen
 
 
 def current() -> FeatureSet:
@@ -36,11 +37,15 @@ def current() -> FeatureSet:
 
 def enabled(name: str) -> bool:
     """Return the value of a feature gate, or of an ungated change, in the cluster of the calling actor."""
-    return current().enabled(name)
+    active = environment.current().local(_Active)
+    if active.values is None:
+        active.values = active.feature_set.values()
+    return active.values[name]
 
 
 def activate(feature_set: FeatureSet) -> None:
-    environment.current().local(_Active).feature_set = feature_set
+    active = environment.current().local(_Active)
+    active.feature_set, active.values = feature_set, None
 
 
 @contextlib.contextmanager

@@ -46,6 +46,10 @@ class FeatureSet(NamedTuple):
         """Return the value of a gate or an ungated change. Raises KeyError for a name that is in neither table."""
         return _values(self)[name]
 
+    def values(self) -> Mapping[str, bool]:
+        """Return the value of every gate and ungated change."""
+        return _values(self)
+
     def allows(self, api: tables.Api) -> bool:
         """Return whether the gates allow an API to be served."""
         return not api.needs_gate or self.enabled(api.gate)
