@@ -106,8 +106,8 @@ def test_pods_wait_without_tasks_while_status_writes_time_out(tmp_path: Path) ->
     async def play(world: ManyNodes) -> None:
         patch, attempts = world.api.client.patch, Counter[str]()
 
-        async def time_out(resource: str, *args: Any, **kwargs: Any) -> Any:
-            attempts[resource] += 1
+        async def time_out(resource: object, *args: Any, **kwargs: Any) -> Any:
+            attempts[str(resource)] += 1
             raise DeadlineExceeded("no response")
 
         await asyncio.sleep(1)
