@@ -79,7 +79,7 @@ DATA_DIRECTORY = (
     *_recreatable("the last served Kubernetes version", "actors/apiserver@*/kubernetes-version"),
     *_recreatable("chosen ports", "actors/apiserver@*/endpoint", "actors/balancer@*/endpoint"),
     *_recreatable("chosen ports", "actors/proxy@*/localhost-ports.json"),
-    *_recreatable("the switch of tracing", "actors/*@*/tracing.on"),
+    *_recreatable("the switch of tracing", *(f"actors/{role}@*/tracing.on" for role in _STATELESS_ROLES)),
     StatePath("actors/*@*", "files of a custom actor"),
     StatePath("nodes", "images and files of nodes", is_parent=True),
     StatePath("nodes/added.json", "the nodes that were added at run time", saved=Saved.AS_RECORD),

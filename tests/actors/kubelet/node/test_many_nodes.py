@@ -197,8 +197,8 @@ def test_pod_is_synced_while_the_status_writes_of_other_pods_keep_timing_out(tmp
     async def play(world: ManyNodes) -> None:
         patch = world.api.client.patch
 
-        async def hang_for_other_pods(resource: str, name: str, *args: Any, **kwargs: Any) -> Any:
-            if resource == "pods" and name != "p":  # as with an unresponsive webhook for their namespace
+        async def hang_for_other_pods(resource: object, name: str, *args: Any, **kwargs: Any) -> Any:
+            if str(resource) == "pods" and name != "p":  # as with an unresponsive webhook for their namespace
                 await asyncio.sleep(10)
                 raise DeadlineExceeded("no response")
             return await patch(resource, name, *args, **kwargs)
