@@ -12,6 +12,7 @@ import msgspec
 import pytest
 from cryptography.hazmat.primitives.asymmetric import ec, rsa
 
+from kubus.actors.apiserver.admission import table
 from kubus.api.config import ClusterConfig
 from kubus.envtest import assets as asset_files
 from kubus.envtest import credentials, etcd, features, flags, kube_apiserver, options
@@ -39,7 +40,9 @@ def test_flags_select_the_version_its_gates_and_beta_apis():
         "--feature-gates=DynamicResourceAllocation=true",
         "--runtime-config=api/beta",
     )
-    expected = ("1.32", (("DynamicResourceAllocation", True),), (("resource.k8s.io/v1beta1", True),))
+    groups = ("admissionregistration", "authentication", "networking", "resource", "storage")
+    apis = tuple((f"{group}.k8s.io/v1beta1", True) for group in groups)
+    expected = ("1.32", (("DynamicResourceAllocation", True),), apis)
     assert translate(*words)[1].feature_set == expected
 
 
@@ -153,8 +156,12 @@ def test_the_api_server_refuses_a_directory_that_etcd_did_not_create(tmp_path: P
 
 def test_every_plugin_that_can_be_disabled_is_checked_by_the_api_server():
     source = "".join(path.read_text() for path in (pages.ROOT / "actors" / "apiserver" / "admission").rglob("*.py"))
-    lines = "\n".join(line for line in source.splitlines() if "disabled" in line or "_is_enabled" in line)
-    assert [name for name in sorted(features.DEFAULT_PLUGINS) if f'"{name}"' not in lines] == []
+    lines = "\n".join(line for line in source.splitlines() if "disabled" in line)
+    in_table = {step.plugin for steps in table.PLUGINS.values() for step in steps if not step.is_optional}
+    assert [name for name in sorted(features.DEFAULT_PLUGINS - in_table) if f'"{name}"' not in lines] == []
+    for disabled, expected in ((frozenset(), True), (features.DEFAULT_PLUGINS, False)):
+        phases = table.select_steps("pods", "", "CREATE", False, frozenset(), disabled)
+        assert any(step.plugin in features.DEFAULT_PLUGINS for steps in phases for step in steps) == expected
 
 
 @pytest.mark.parametrize(
