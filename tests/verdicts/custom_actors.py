@@ -13,6 +13,7 @@ CLASSES = {
     "crashing": "Crashing",
     "idle": "Idle",
     "never quiet": "NeverQuiet",
+    "deployer": "Deployer",
     "finished early": "FinishedEarly",
     "failing handler": "FailingHandler",
 }

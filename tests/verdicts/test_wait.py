@@ -1,5 +1,6 @@
 """The verdicts of `wait`, in an in-process cluster."""
 
+import json
 from functools import partial
 
 import pytest
@@ -13,10 +14,10 @@ from tests.python.workloads import CRASHES, apply, workload
 from tests.verdicts.custom_actors import binding_of, config_of
 from tests.verdicts.subjects import assert_verdict, each_subject
 
-# The Deployment of each subject, and a part of the explanation. The denied operator cannot create one.
+# The Deployment of each subject, and a part of the explanation. Only RBAC distinguishes "denied" from the last.
 DEPLOYMENTS = {
     "dead": ({"annotations": {"simulated.kubus.dev/start-error": "no such file"}}, "0 of 1 Pods are ready"),
-    "denied": (None, "subject@w1: kubus:subject cannot patch configmaps"),
+    "denied": ({}, "subject@w1: kubus:subject cannot patch deployments.apps"),
     "crashing": ({"annotations": CRASHES}, "exited with status 3"),
     "idle": ({"replicas": 0}, "nothing to wait for"),
     "never quiet": ({}, "has 1 container that Kubus only simulated, so nothing is known about the application"),
@@ -38,13 +39,15 @@ def wait(cluster, *arguments):
 
 @each_subject
 def test_only_a_working_application_passes(subject):
-    """An operator that writes all the time runs beside each Deployment."""
+    """An operator that writes all the time applies each Deployment."""
     options, explanation = DEPLOYMENTS[subject]
-    with InProcessCluster(config=config_of("never quiet")) as cluster:
+    with InProcessCluster(config=config_of("deployer")) as cluster:
         cluster.run(cluster.api.apply("clusterrolebindings.rbac.authorization.k8s.io", binding_of(subject)))
-        if options is not None:
-            apply(cluster, workload("Deployment", **options))
+        order = {"metadata": {"name": "web"}, "data": {"deployment": json.dumps(workload("Deployment", **options))}}
+        cluster.run(cluster.api.create("configmaps", order, "default"))
         verdict = wait(cluster)
+        deployments = cluster.run(cluster.api.list("deployments.apps", "default"))["items"]
+    assert len(deployments) == (subject != "denied")
     assert_verdict(subject, verdict)
     assert explanation in str(verdict) and is_only_simulated(verdict) == verdict.passed
     assert (verdict.outcome == "inconclusive") == (subject in ("denied", "idle"))

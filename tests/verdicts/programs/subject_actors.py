@@ -1,5 +1,7 @@
 """Custom actors for the table of subjects."""
 
+import json
+
 import kubus
 
 
@@ -27,6 +29,19 @@ class Crashing(NeverQuiet):
         await self.write()
         await self.clock.sleep(1)
         raise RuntimeError("a planted crash")
+
+
+class Deployer(NeverQuiet):
+    """Also applies the Deployments that the ConfigMaps of the default namespace describe."""
+
+    async def write(self):
+        await super().write()
+        try:
+            for config_map in (await self.api.list("configmaps", "default"))["items"]:
+                if manifest := config_map["data"].get("deployment"):
+                    await self.api.apply("deployments.apps", json.loads(manifest))
+        except (kubus.ApiError, kubus.BusError) as error:
+            self.log.info("the deployment has failed", error=str(error))
 
 
 class Idle(kubus.Actor):
