@@ -56,4 +56,5 @@ def test_every_tox_environment_is_in_ci_or_a_campaign():
     """The exceptions are `fast`, which is part of `test`, and two that produce measurements and constraints."""
     unlabelled = {name for name, environment in tox_environments().items() if "labels" not in environment}
     assert unlabelled == {"full", "fast", "bench", "newest"}
-    assert re.search(r"run-parallel .*\n.* -e .* list -d .*,full", (ROOT / ".ci/run").read_text())
+    commands = re.findall(r'"\$tox" (run.*) --skip-pkg-install$', (ROOT / ".ci/run").read_text(), re.M)
+    assert commands == ["run-parallel --parallel all --parallel-live", "run -e full"]
