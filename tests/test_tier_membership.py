@@ -53,8 +53,8 @@ def test_every_campaign_path_has_files():
 
 
 def test_every_tox_environment_is_in_ci_or_a_campaign():
-    """The exceptions are `fast`, which is part of `test`, and two that produce measurements and constraints."""
+    """The exceptions are two parts of `test`, and two that produce measurements and constraints."""
     unlabelled = {name for name, environment in tox_environments().items() if "labels" not in environment}
-    assert unlabelled == {"full", "fast", "bench", "newest"}
+    assert unlabelled == {"full", "fast", "type", "bench", "newest"}
     commands = re.findall(r'"\$tox" (run.*) --skip-pkg-install$', (ROOT / ".ci/run").read_text(), re.M)
     assert commands == ["run-parallel --parallel all --parallel-live", "run -e full"]

@@ -1,0 +1,10 @@
+"""The type check of `tox`. As a test, it shares the cores with the other tests instead of running alone before them."""
+
+import pytest
+
+from tests.type_check import check_types
+
+
+@pytest.mark.timeout(900)
+def test_the_source_passes_mypy():
+    check_types("-m", "tests.typed_objects")

@@ -1,0 +1,12 @@
+"""Runs mypy on the source."""
+
+import subprocess
+import sys
+
+from tests.pages import ROOT
+
+
+def check_types(*options: str) -> None:
+    command = [sys.executable, "-m", "mypy", "-p", "kubus", *options]
+    done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True)
+    assert done.returncode == 0, done.stdout + done.stderr
