@@ -293,9 +293,10 @@ def test_an_interrupted_fault_is_applied_again_and_reported(workload: Workload):
 
 
 def test_documented_python_example_works(workload: Workload):
-    names: dict = {}
-    exec(*examples("chaos.md", "Inject a fault from Python"), names)
-    names["test_web_needs_the_database"](workload.connection)
+    """It calls kubectl, so it runs in the cluster's network namespace."""
+    (example,) = examples("chaos.md", "Inject a fault from Python")
+    call = f"import kubus; test_web_needs_the_database(kubus.connect({str(workload.cluster.data_dir)!r}))"
+    workload.cluster.run(sys.executable, "-c", f"{example}\n{call}")
 
 
 def test_documented_commands_work(workload: Workload, tmp_path):
