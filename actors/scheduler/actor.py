@@ -16,7 +16,7 @@ from collections.abc import Callable, Coroutine, Iterable
 from functools import partial
 from typing import TYPE_CHECKING, Any, TypeVar
 
-from kubus.actors.scheduler.binding import BindingError, BindingRejectedError, bind_pod, unschedulable_status_patch
+from kubus.actors.scheduler.binding import BindingError, BindingRejectedError, bind_pod, write_unscheduled_status
 from kubus.actors.scheduler.claims import device_claims
 from kubus.actors.scheduler.claims.device_binding import RESOURCE_CLAIMS, ResourceClaimBinder
 from kubus.actors.scheduler.claims.extended_resources import extended_claim_status
@@ -481,15 +481,9 @@ class SchedulerActor(Actor):
                 return
             if pod["metadata"]["uid"] != decision.pod["metadata"]["uid"]:
                 return
-            patch = unschedulable_status_patch(pod, decision.reason, decision.message, decision.nominated, self.clock)
             if decision.reason in (UNSCHEDULABLE, SCHEDULER_ERROR):
                 self._record_event(pod, "Warning", "FailedScheduling", decision.message)
-            if patch is None:
-                return
-            metadata = pod["metadata"]
             try:
-                await self.api.patch(
-                    "pods", metadata["name"], patch, metadata["namespace"], subresource="status", kind="strategic"
-                )
+                await write_unscheduled_status(self.api, pod, decision, self.clock)
             except (ApiError, BusError) as error:
                 self.log.debug("could not write the PodScheduled condition", pod=decision.key, error=str(error))

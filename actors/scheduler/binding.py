@@ -17,9 +17,11 @@ from kubus.runtime.clock import Clock
 from kubus.runtime.objects import ResourceName
 
 if TYPE_CHECKING:
+    from kubus.actors.scheduler.decisions import NotScheduledDecision
     from kubus.api_types.core_v1 import Binding, Pod
 
 POD_SCHEDULED = "PodScheduled"
+MAX_STATUS_ATTEMPTS = 5  # writes that may conflict; after them, the next scheduling attempt reports the Pod
 _BINDINGS = ResourceName["Binding"]("pods")  # posted to the subresource `binding`
 
 
@@ -62,6 +64,26 @@ async def _is_pod_bound(api: ApiClient, pod: Pod, node: str) -> bool:
     except ApiError as error:
         raise BindingError(error.message) from error
     return found["metadata"]["uid"] == metadata["uid"] and found["spec"].get("nodeName") == node
+
+
+async def write_unscheduled_status(api: ApiClient, pod: Pod, decision: NotScheduledDecision, clock: Clock) -> None:
+    """Record why a Pod is pending, unless it has been bound or replaced. Raises ApiError or BusError.
+
+    The write is conditional. If it overtook a Binding, the Pod would keep PodScheduled=False while it runs.
+    """
+    name, namespace, uid = pod["metadata"]["name"], pod["metadata"]["namespace"], pod["metadata"]["uid"]
+    for attempts_left in reversed(range(MAX_STATUS_ATTEMPTS)):
+        patch = unschedulable_status_patch(pod, decision.reason, decision.message, decision.nominated, clock)
+        if patch is None or pod["spec"].get("nodeName") or pod["metadata"]["uid"] != uid:
+            return
+        patch["metadata"] = {"resourceVersion": pod["metadata"]["resourceVersion"]}
+        try:
+            await api.patch("pods", name, patch, namespace, subresource="status", kind="strategic")
+            return
+        except ApiError as error:
+            if error.reason != "Conflict" or not attempts_left:
+                raise
+        pod = await api.get(ResourceName["Pod"]("pods"), name, namespace)
 
 
 def unschedulable_status_patch(

@@ -53,6 +53,7 @@ from kubus.actors.scheduler.preemption.candidates import nodes_feasible_when_emp
 from kubus.actors.scheduler.preemption.nominations import Nomination, Nominations
 from kubus.actors.scheduler.preemption.preemption import PreemptionEvaluator
 from kubus.actors.scheduler.queue import SchedulingQueue
+from kubus.api import features
 from kubus.api.objects.held_resources import held_spec
 from kubus.api.objects.pods import is_terminal, priority
 from kubus.api.objects.volume_matching import claim_keys_of_pod
@@ -222,8 +223,8 @@ class SchedulerCore:
 
         Otherwise the Pod would wait for victim deletions that may never happen.
         """
-        self._nominations.remove(key)
         self.queue.move_unschedulable_to_backoff(key, now_s)
+        self._replace_nomination(key, None, now_s)
 
     def expire_assumed_pods(self, now_s: float) -> list[str]:
         """Forget assumed pods that the watch never confirmed; return their keys."""
@@ -416,13 +417,17 @@ class SchedulerCore:
         custom = evaluation.custom if evaluation else None
         attempt = self._preemption.try_preempt(pod, requirements, nominated_node, self._random, holders, custom)
         self._limit.disable()
-        if attempt.is_hopeless and self._nominations.remove(key):
-            self.queue.requeue_for_event(cluster_events.POD_DELETED, now_s)
+        if attempt.is_hopeless:
+            self._replace_nomination(key, None, now_s)
+        displaced: tuple[str, ...] = ()
+        if attempt.victims:  # while the Pod is in flight, so that leaving its former node does not requeue it
+            displaced = self._nominate_node(key, Nomination(attempt.node, priority(pod), requirements), now_s)
         self.queue.mark_unschedulable(key, plugins, now_s, backs_off=not attempt.is_waiting)
         if not attempt.victims:
             cleared = "" if attempt.is_hopeless and (pod.get("status") or {}).get("nominatedNodeName") else None
             return NotScheduledDecision(key, pod, UNSCHEDULABLE, f"{message} preemption: {attempt.message}", cleared)
-        displaced = self._nominate_node(key, Nomination(attempt.node, priority(pod), requirements), now_s)
+        if features.enabled("PreemptionPlacementMessage"):
+            message += f" preemption: {attempt.message}"
         return NotScheduledDecision(key, pod, UNSCHEDULABLE, message, attempt.node, attempt.victims, displaced)
 
     def _handle_insufficient_devices(
@@ -477,8 +482,18 @@ class SchedulerCore:
         for other in displaced:
             self._nominations.remove(other)
             self.queue.move_unschedulable_to_backoff(other, now_s)
-        self._nominations.put(key, nomination)
+        self._replace_nomination(key, nomination, now_s)
         return displaced
+
+    def _replace_nomination(self, key: str, nomination: Nomination | None, now_s: float) -> None:
+        """Move or remove a Pod's reservation, and requeue the Pods that may fit on the node that it leaves."""
+        former_node = self._nominations.nominated_node(key)
+        if nomination is None:
+            self._nominations.remove(key)
+        else:
+            self._nominations.put(key, nomination)
+        if former_node and former_node != self._nominations.nominated_node(key):
+            self.queue.requeue_for_event(cluster_events.POD_DELETED, now_s)
 
     def _requirements_of(
         self, pod: Pod, volumes: VolumeSlotRequest | None = None, conflicts: bytes = b""
@@ -527,7 +542,7 @@ class SchedulerCore:
             return
         known = key in self._pending
         self._pending[key] = new
-        self._sync_nomination(key, old if known else None, new)
+        self._sync_nomination(key, old if known else None, new, now_s)
         if known and old is not None and not _should_requeue_pod(old, new):
             return
         gated = bool(spec.get("schedulingGates"))
@@ -537,22 +552,22 @@ class SchedulerCore:
             self._gated.pop(key, None)
         self.queue.add(key, spec.get("priority") or 0, now_s, gated)
 
-    def _sync_nomination(self, key: str, old: Pod | None, new: Pod) -> None:
+    def _sync_nomination(self, key: str, old: Pod | None, new: Pod, now_s: float) -> None:
         """Apply a change of the Pod's `status.nominatedNodeName`, made by this scheduler or a previous leader."""
         nominated = (new.get("status") or {}).get("nominatedNodeName")
         before = (old.get("status") or {}).get("nominatedNodeName") if old is not None else None
         if nominated == before:
             return
-        self._nominations.remove(key)
+        nomination = None
         if nominated and not self.cache.is_assumed(key):  # an assumed Pod already holds its capacity
             requirements = self._requirements_of(new, self.volume_limits.volume_request_for_pod(new))
-            self._nominations.put(key, Nomination(nominated, priority(new), requirements))
+            nomination = Nomination(nominated, priority(new), requirements)
+        self._replace_nomination(key, nomination, now_s)
 
     def _remove_pending_pod(self, key: str, now_s: float) -> None:
         self._pending.pop(key, None)
         self.device_claims.unregister_waiter(key)
-        if self._nominations.remove(key):
-            self.queue.requeue_for_event(cluster_events.POD_DELETED, now_s)
+        self._replace_nomination(key, None, now_s)
         self._gated.pop(key, None)
         self.queue.remove(key)
 

@@ -36,6 +36,7 @@ class QueuedPod:
     priority: int
     state: QueueState
     attempts: int = 0
+    rejections: int = 0  # the attempts that found no node; those that failed with an error do not count
     backoff_until_s: float = 0.0
     plugins: frozenset[str] = field(default_factory=frozenset)  # the plugins that rejected the Pod
     ticket: int = 0  # identifies the Pod's valid heap entry; entries with other tickets are skipped
@@ -74,7 +75,8 @@ class SchedulingQueue:
                 return
             self._leave_current_state(pod)
             self._counts[pod.state] -= 1
-        pod = self._pods[key] = QueuedPod(key, priority, QueueState.GATED, attempts=pod.attempts if pod else 0)
+        attempts, rejections = (pod.attempts, pod.rejections) if pod else (0, 0)
+        pod = self._pods[key] = QueuedPod(key, priority, QueueState.GATED, attempts, rejections)
         self._counts[QueueState.GATED] += 1
         if not gated:
             self._move_to_active(pod, now_s)
@@ -113,7 +115,8 @@ class SchedulingQueue:
             return
         self._enter_state(pod, QueueState.UNSCHEDULABLE)
         pod.plugins = plugins
-        pod.backoff_until_s = now_s + backoff_s(pod.attempts) if backs_off else now_s
+        pod.rejections += 1
+        pod.backoff_until_s = now_s + backoff_s(pod.rejections) if backs_off else now_s
         self._unschedulable.setdefault(plugins, set()).add(key)
         heapq.heappush(self._waiting, (now_s + MAX_UNSCHEDULABLE_WAIT_S, pod.ticket, key))
 

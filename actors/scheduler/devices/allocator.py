@@ -18,6 +18,7 @@ from kubus.actors.scheduler.devices.requests import PendingClaim
 from kubus.actors.scheduler.devices.search import DeviceSearch
 from kubus.actors.scheduler.devices.tentative import ChosenDevice, FreePoolCounters, TentativeAllocations
 from kubus.actors.scheduler.pod_info.node_selector import node_name_term
+from kubus.api import features
 
 if TYPE_CHECKING:
     from kubus.api_types.core_v1 import Node, NodeSelector, NodeSelectorTerm
@@ -39,7 +40,7 @@ def build_allocation_result(
     claim: PendingClaim, chosen: Sequence[ChosenDevice], node: str, random: Random
 ) -> AllocationResult:
     devices: DeviceAllocationResult = {"results": [_device_allocation_result(one, random) for one in chosen]}
-    if config := [*_class_configs(claim, chosen), *_claim_configs(claim, chosen)]:
+    if config := [*_class_configs(chosen), *_claim_configs(claim, chosen)]:
         devices["config"] = config
     result: AllocationResult = {"devices": devices}
     if selector := _node_selector_for_devices(chosen, node):
@@ -89,7 +90,7 @@ def _device_allocation_result(chosen: ChosenDevice, random: Random) -> DeviceReq
     return result
 
 
-def _class_configs(claim: PendingClaim, chosen: Sequence[ChosenDevice]) -> Iterator[DeviceAllocationConfiguration]:
+def _class_configs(chosen: Sequence[ChosenDevice]) -> Iterator[DeviceAllocationConfiguration]:
     """Yield the configuration of each DeviceClass that a claim uses, with the device requests that it applies to."""
     requests: dict[str, dict[str, None]] = {}
     classes = {}
@@ -99,7 +100,7 @@ def _class_configs(claim: PendingClaim, chosen: Sequence[ChosenDevice]) -> Itera
         requests.setdefault(name, {})[one.wanted.name] = None
     for name, device_class in classes.items():
         for config in device_class["spec"].get("config") or ():
-            yield _allocation_config("FromClass", config, list(requests[name]), claim)
+            yield _allocation_config("FromClass", config, list(requests[name]), chosen)
 
 
 def _claim_configs(claim: PendingClaim, chosen: Sequence[ChosenDevice]) -> Iterator[DeviceAllocationConfiguration]:
@@ -108,17 +109,20 @@ def _claim_configs(claim: PendingClaim, chosen: Sequence[ChosenDevice]) -> Itera
     for config in (claim.obj["spec"].get("devices") or {}).get("config") or ():
         requests = config.get("requests") or []
         if not requests or not served.isdisjoint(requests):
-            yield _allocation_config("FromClaim", config, requests, claim)
+            yield _allocation_config("FromClaim", config, requests, chosen)
 
 
 def _allocation_config(
-    source: str, config: DeviceClassConfiguration | DeviceClaimConfiguration, requests: list[str], claim: PendingClaim
+    source: str,
+    config: DeviceClassConfiguration | DeviceClaimConfiguration,
+    requests: list[str],
+    chosen: Sequence[ChosenDevice],
 ) -> DeviceAllocationConfiguration:
-    is_for_all = len(requests) == len(claim.requests)
+    is_for_all = all(one.wanted.name in requests or one.wanted.parent_request_name in requests for one in chosen)
     result: DeviceAllocationConfiguration = {"source": source}
     if "opaque" in config:
         result["opaque"] = config["opaque"]
-    if requests and not is_for_all:
+    if requests and not (is_for_all and features.enabled("DeviceConfigForAllRequests")):
         result["requests"] = requests
     return result
 

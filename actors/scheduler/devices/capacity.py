@@ -29,7 +29,8 @@ def consumed_capacity(device: Device, requested: Mapping[str, str], used: Amount
     for name, capacity in offered.items():
         qualified = qualified_name(name, device.id.driver)
         amount = _apply_request_policy(wanted.get(qualified), capacity)
-        if amount is None or used.get(qualified, 0) + to_nano_units(amount) > to_nano_units(capacity["value"]):
+        free = to_nano_units(capacity["value"]) - used.get(qualified, 0)
+        if amount is None or not 0 <= to_nano_units(amount) <= free:  # a negative amount would add capacity
             return None
         taken[name] = amount
     return taken

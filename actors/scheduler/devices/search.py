@@ -10,11 +10,13 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING, NamedTuple
 
+from kubus.actors.scheduler.devices.capacity import consumed_capacity
 from kubus.actors.scheduler.devices.device import Device
 from kubus.actors.scheduler.devices.pools import AccessibleDevices
 from kubus.actors.scheduler.devices.requests import AllocationError, DeviceRequest, PendingClaim
 from kubus.actors.scheduler.devices.selectors import device_matches_selectors
 from kubus.actors.scheduler.devices.tentative import ChosenDevice, TentativeAllocations
+from kubus.api import features
 from kubus.api.objects.taints import BLOCKING_EFFECTS, untolerated_taints
 
 if TYPE_CHECKING:
@@ -202,8 +204,13 @@ class DeviceSearch:
             yield from (
                 one
                 for one in offer.devices
-                if device_matches_selectors(wanted.selectors, one) and self._tentative.has_enough_capacity(one, wanted)
+                if device_matches_selectors(wanted.selectors, one) and self._matches_capacity(one, wanted)
             )
+
+    def _matches_capacity(self, device: Device, wanted: DeviceRequest) -> bool:
+        if features.enabled("AllDevicesNeedCapacity"):
+            return consumed_capacity(device, wanted.capacity, {}) is not None
+        return self._tentative.has_enough_capacity(device, wanted)
 
 
 def _tolerates_device_taints(wanted: DeviceRequest, device: Device) -> bool:

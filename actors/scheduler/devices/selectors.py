@@ -6,10 +6,15 @@ domains are empty maps, as in Kubernetes. Results are cached per device, and the
 
 from kubus.actors.scheduler.devices.device import Device, qualified_name
 from kubus.actors.scheduler.devices.requests import AllocationError, DeviceSelector
+from kubus.api import features
 from kubus.api.meta import Object
 
 # Cached results per device; bounded because claims can contain arbitrary expressions.
 MAX_CACHED_RESULTS_PER_DEVICE = 32
+MISSING_KEY_HINT = (
+    "consider using CEL optional chaining (.? followed by orValue()) "
+    "or guarding the check with has() for optional fields"
+)
 
 
 def device_matches_selectors(selectors: tuple[DeviceSelector, ...], device: Device) -> bool:
@@ -36,11 +41,17 @@ def _evaluate_selector(selector: DeviceSelector, device: Device) -> bool:
     except CompileError as error:
         raise AllocationError(f"{what}: CEL compile error: {error}") from error
     except CelError as error:
-        raise AllocationError(f"{what} on device {device.id}: CEL runtime error: {error}") from error
+        raise _runtime_error(what, device, str(error)) from error
     if not isinstance(result, bool):
-        reason = f"CEL result of type {type(result).__name__} could not be converted to bool"
-        raise AllocationError(f"{what} on device {device.id}: CEL runtime error: {reason}")
+        raise _runtime_error(what, device, f"CEL result of type {type(result).__name__} could not be converted to bool")
     return result
+
+
+def _runtime_error(selector: str, device: Device, reason: str) -> AllocationError:
+    if not features.enabled("DeviceSelectorErrorDetails"):
+        return AllocationError(f"{selector}: CEL runtime error: {reason}")
+    hint = f". {MISSING_KEY_HINT}" if "no such key:" in reason else ""
+    return AllocationError(f"{selector} on device {device.id}: CEL runtime error: {reason}{hint}")
 
 
 def _cel_device(device: Device) -> Object:

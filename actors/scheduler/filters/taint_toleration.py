@@ -9,6 +9,7 @@ from kubus.actors.scheduler.cache.arrays import NodeArrays, Rows
 from kubus.actors.scheduler.cache.node_info import Taint
 from kubus.actors.scheduler.cluster_events import NODE_ADDED, NODE_TAINT_CHANGED
 from kubus.actors.scheduler.pod_info.requirements import PodRequirements
+from kubus.api import features
 from kubus.api.objects.taints import BLOCKING_EFFECTS
 
 NAME = "TaintToleration"
@@ -24,7 +25,9 @@ def feasible_mask(arrays: NodeArrays, requirements: PodRequirements, rows: Rows)
 
 
 def count_failure_reasons(arrays: NodeArrays, requirements: PodRequirements, rows: np.ndarray) -> dict[str, int]:
-    """Count the rejected nodes by their first untolerated taint."""
+    """Count the rejected nodes. Older versions count them by their first untolerated taint."""
+    if features.enabled("TaintMessageWithoutNames"):  # the owner of a Pod may not be allowed to read Nodes
+        return {"node(s) had untolerated taint(s)": len(rows)}
 
     @functools.cache
     def is_untolerated(taint: Taint) -> bool:

@@ -48,6 +48,7 @@ class _Volume(TypedDict, total=False):
     name: Any
     persistentVolumeClaim: Any
     ephemeral: Any
+    image: Any
 
 
 class _Spec(TypedDict, total=False):
@@ -99,8 +100,8 @@ def compact_pod(pod: Object) -> "Pod":
     """Return a smaller copy of a `CachedPod`, without the volumes and conditions that the scheduler ignores."""
     spec, status = dict(pod["spec"]), dict(pod.get("status") or {})
     volumes = spec.pop("volumes", None) or ()
-    if claims := [volume for volume in volumes if volume.get("persistentVolumeClaim") or volume.get("ephemeral")]:
-        spec["volumes"] = claims
+    if used := [one for one in volumes if one.get("persistentVolumeClaim") or one.get("ephemeral") or one.get("image")]:
+        spec["volumes"] = used
     node = spec.pop("nodeName", None)
     used_types = BOUND_POD_CONDITIONS if node else PENDING_POD_CONDITIONS
     if conditions := [each for each in status.pop("conditions", None) or () if each.get("type") in used_types]:

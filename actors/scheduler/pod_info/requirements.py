@@ -30,7 +30,7 @@ from kubus.api.objects.pods import HostPort, host_ports, init_and_regular_contai
 from kubus.api.scheduler_profiles import DEFAULT_PROFILE, Profile
 
 if TYPE_CHECKING:
-    from kubus.api_types.core_v1 import Container, NodeSelector, Pod, Toleration
+    from kubus.api_types.core_v1 import Container, NodeSelector, Pod, PodSpec, Toleration
 
 
 class PreferredNodeTerm(NamedTuple):
@@ -53,6 +53,7 @@ class PodRequirements:
     tolerations: tuple[Toleration, ...]
     host_ports: tuple[HostPort, ...]
     images: tuple[str, ...]
+    volume_images: tuple[str, ...]
     affinity: PodAffinity
     spread: tuple[SpreadConstraint, ...]
     volumes: VolumeSlotRequest | None  # None if no node volume limit applies to the Pod
@@ -94,6 +95,8 @@ def requirements_cache_key(
         [_container_scheduling_fields(container) for container in spec["containers"]],
         [_container_scheduling_fields(container) for container in spec.get("initContainers") or ()],
     ]
+    if "volumes" in spec and (images := _volume_images(spec)):
+        fields += ["images", images]
     if not spread and (siblings := shared_replica_labels(pod)):
         fields += ["siblings", pod["metadata"].get("namespace"), siblings]
     if with_labels or affinity or spread:
@@ -106,6 +109,11 @@ def requirements_cache_key(
 
 def _container_scheduling_fields(container: Container) -> tuple[object, ...]:
     return tuple(map(container.get, ("image", "resources", "ports", "restartPolicy", "restartPolicyRules")))
+
+
+def _volume_images(spec: PodSpec) -> tuple[str, ...]:
+    sources = (volume.get("image") for volume in spec.get("volumes") or ())
+    return tuple(normalized_image_name(source.get("reference") or "") for source in sources if source)
 
 
 def _parse_node_selector_terms(selector: NodeSelector) -> Iterator[NodeSelectorTerm]:
@@ -144,6 +152,7 @@ def compile_requirements(
         tolerations=tuple(spec.get("tolerations") or ()),
         host_ports=tuple(sorted(host_ports(spec))),
         images=tuple(normalized_image_name(c.get("image") or "") for c in init_and_regular_containers(spec)),
+        volume_images=_volume_images(spec),
         affinity=parse_pod_affinity(affinity, namespace),
         spread=parse_spread_constraints(spec.get("topologySpreadConstraints") or (), namespace, labels)
         or default_spread_constraints(namespace, shared_replica_labels(pod)),

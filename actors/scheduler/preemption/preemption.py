@@ -34,7 +34,7 @@ VICTIMS_TERMINATING_MESSAGE = "not eligible due to a terminating pod on the nomi
 
 @dataclass(frozen=True, slots=True)
 class PreemptionResult:
-    """The result of a preemption attempt: the `victims` on `node`, or a `message` that explains why there are none.
+    """The result of a preemption attempt: the `victims` on `node`, if any, and a `message` for the Pod's condition.
 
     `is_waiting` means that victims are terminating. `is_hopeless` means that preemption cannot help, so an earlier
     nomination should be cleared.
@@ -88,7 +88,9 @@ class PreemptionEvaluator:
             if victims is None:
                 message = diagnosis.format_failure_message(len(arrays), candidates.count_rejection_reasons())
                 return PreemptionResult(message=message, is_hopeless=True)
-        return PreemptionResult(arrays.names[victims.row], victims.pods, is_waiting=True)
+        node = arrays.names[victims.row]
+        message = f"found a potential placement for pod on node {node}, preempting {len(victims.pods)} victims"
+        return PreemptionResult(node, victims.pods, message, is_waiting=True)
 
     def _victims_including_pvc_users(
         self, holders: frozenset[str], requirements: PodRequirements, priority: int, custom: PluginRunner | None

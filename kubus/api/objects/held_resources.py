@@ -1,7 +1,7 @@
 """Compute the resources that a Pod holds during an in-place resize (KEP-1287), for the scheduler and quota.
 
-A container counts with the maximum of its desired, allocated and actual resources. The desired resources are ignored if
-the resize is infeasible.
+A Pod counts with the maximum of its desired, allocated and actual totals. Older versions take that maximum for each
+container. The desired resources are ignored if the resize is infeasible.
 """
 
 from __future__ import annotations
@@ -9,6 +9,8 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any
 
+from kubus.api import features
+from kubus.api.objects.effective_resources import Side, container_totals, integer_amounts
 from kubus.api.quantity import parse_quantity
 
 if TYPE_CHECKING:
@@ -36,9 +38,52 @@ def held_spec(pod: Pod | Object) -> PodSpec:
                 _with_max_of_spec_and_status_resources(item, reported.get(item["name"]), infeasible)
                 for item in spec[containers]
             ]
+    if changed and features.enabled("ResizeCountsPodTotals"):
+        changed = _containers_with_largest_totals(spec, status, infeasible)
     if spec.get("resources") and _spec_differs_from_status(spec, status if _status_has_resources(status) else None):
         changed["resources"] = _with_max_of_spec_and_status_resources(spec, status, infeasible)["resources"]
     return spec | changed if changed else spec
+
+
+def _containers_with_largest_totals(spec: Spec, status: Mapping[str, Any], infeasible: bool) -> Spec:
+    """Return the lists of containers, with each resource taken from the stage of the resize that needs most of it."""
+    lists = {name: spec[name] for name, _ in _CONTAINER_STATUS_FIELDS if spec.get(name)}
+    statuses = (item for _, name in _CONTAINER_STATUS_FIELDS for item in status.get(name) or ())
+    reported = {item["name"]: item for item in statuses if _status_has_resources(item)}
+    held: dict[str, Spec] = {item["name"]: {"requests": {}, "limits": {}} for items in lists.values() for item in items}
+
+    def with_resources(resources: Mapping[str, Resources]) -> Spec:
+        return {
+            name: [
+                {**item, "resources": {**(item.get("resources") or {}), **resources[item["name"]]}} for item in items
+            ]
+            for name, items in lists.items()
+        }
+
+    for side in ("requests", "limits"):
+        amounts = [
+            _stages(item, reported.get(item["name"]), side, infeasible) for name in lists for item in lists[name]
+        ]
+        stages = [
+            {name: {side: own} for name, own in zip(held, stage, strict=True)} for stage in zip(*amounts, strict=True)
+        ]
+        totals = [container_totals(with_resources(stage), side, integer_amounts) for stage in stages]
+        for resource in dict.fromkeys(name for total in totals for name in total):
+            sizes = [total.get(resource, -1) for total in totals]
+            for name, own in stages[sizes.index(max(sizes))].items():
+                if resource in own[side]:
+                    held[name][side][resource] = own[side][resource]
+    return with_resources(held)
+
+
+def _stages(
+    container: Mapping[str, Any], reported: Mapping[str, Any] | None, side: Side, infeasible: bool
+) -> tuple[Resources, Resources, Resources]:
+    """Return a container's desired, allocated and actual amounts. A missing one equals the one before it."""
+    desired = {} if infeasible and reported else (container.get("resources") or {}).get(side) or {}
+    reported = reported or {}
+    allocated = (reported.get("allocatedResources") if side == "requests" else None) or desired
+    return desired, allocated, (reported.get("resources") or {}).get(side) or allocated
 
 
 def _is_resize_infeasible(pod: Pod | Object) -> bool:

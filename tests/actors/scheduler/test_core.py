@@ -30,7 +30,7 @@ def test_failure_message_counts_upstream_reasons():
     cluster.pod(pod("a", "2", "1Gi"))
     assert cluster.schedule()["a"] == (
         "0/6 nodes are available: 1 Insufficient memory, 1 Too many pods, 1 node(s) were unschedulable, "
-        "2 Insufficient cpu, 2 node(s) had untolerated taint {dedicated: db}."
+        "2 Insufficient cpu, 2 node(s) had untolerated taint(s)."
     )
 
 

@@ -123,6 +123,17 @@ def test_devices_are_freed_if_allocation_was_not_written() -> None:
     assert sorted(world.decide().values()) == ["3 cannot allocate all claims", "n1"]
 
 
+def test_pods_with_a_shared_claim_and_their_own_go_to_different_nodes() -> None:
+    network = a_slice(device("net"), pool="all", allNodes=True)
+    world = World(network, a_slice(device("a"), pool="n1"), a_slice(device("a"), pool="n2"))
+    result = {"request": "gpu", "driver": DRIVER, "pool": "all", "device": "net"}
+    world.claim(claim(request(), name="shared"), allocation={"devices": {"results": [result]}})
+    for name in "ab":
+        world.claim(claim(request(), name=name))
+        world.pod(name, "shared", name)
+    assert sorted(world.decide().values()) == ["n1", "n2"]
+
+
 def test_pods_sharing_claim_are_placed_with_its_devices() -> None:
     world = World(a_slice(device("a"), pool="n2"))
     shared = claim(request())
