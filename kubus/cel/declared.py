@@ -43,6 +43,7 @@ class Declared:
     element: "Declared | None" = None
     name: str = ""
     key: "Declared | None" = None  # of a map whose keys are not strings
+    sizes_selected_values: bool = False  # cost estimates know the size of `map.name`, not only of `map["name"]`
 
 
 ANYTHING = Declared(DYN, MAX_REQUEST_BYTES - 2)

@@ -135,11 +135,12 @@ def _equal_as_floats(one: Any, other: Any) -> bool:
 def _are_lists_equal(one: list[Any], other: list[Any]) -> bool:
     if len(one) != len(other):
         return False
-    keyed = one if isinstance(one, MapList) else other
-    if isinstance(keyed, MapList):
-        others = {keyed.key_of(item): item for item in other}
-        return all((key := keyed.key_of(item)) in others and are_equal(item, others[key]) for item in one)
-    if isinstance(one, SetList) or isinstance(other, SetList):
+    if type(one) is list:
+        one, other = other, one  # a plain list can have duplicates, so the items of a set or map list are looked up
+    if isinstance(one, MapList):
+        others = {one.key_of(item): item for item in other}
+        return all((key := one.key_of(item)) in others and are_equal(item, others[key]) for item in one)
+    if isinstance(one, SetList):
         return all(contains(other, item) for item in one)
     return all(are_equal(a, b) for a, b in zip(one, other, strict=True))
 
@@ -153,11 +154,19 @@ def contains(items: list[Any], wanted: Any) -> bool:
 def concatenate_lists(one: list[Any], other: list[Any]) -> list[Any]:
     """Concatenate two lists, merging them if the first is a set or map list."""
     if isinstance(one, MapList):
-        later = {one.key_of(item): item for item in other}
-        kept = [later.pop(one.key_of(item), item) for item in one]
-        return MapList([*kept, *later.values()], one.key_of)
+        merged, positions = MapList(one, one.key_of), {one.key_of(item): i for i, item in enumerate(one)}
+        for item in other:  # as in Kubernetes, items that share a new key are all appended
+            if (position := positions.get(one.key_of(item))) is None:
+                merged.append(item)
+            else:
+                merged[position] = item
+        return merged
     if isinstance(one, SetList):
-        return SetList([*one, *(item for item in other if not contains(one, item))])
+        union = SetList(one)
+        for item in other:
+            if not contains(union, item):
+                union.append(item)
+        return union
     return [*one, *other]
 
 

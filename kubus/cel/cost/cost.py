@@ -354,7 +354,7 @@ def _resolve_path(found: Declared | None, steps: Path) -> Declared | None:
         elif step == _KEYS:
             found = declared.KEY if found.kind == declared.MAP else None
         else:
-            found = found.fields.get(step)
+            found = found.fields.get(step, found.element if found.sizes_selected_values else None)
     return found
 
 

@@ -4,9 +4,11 @@ An expression can read `device.driver`, `device.attributes[DOMAIN].NAME` and `de
 estimated for the largest allowed device. Only the scheduler evaluates selectors.
 """
 
+from dataclasses import replace
 from functools import cache
 
 from kubus.actors.apiserver.resources.validation import field
+from kubus.api import features
 from kubus.api.errors import Cause
 from kubus.cel import declared, literal_checks, typecheck
 from kubus.cel.cost import cost
@@ -31,6 +33,8 @@ _DEVICE_TYPE = Declared(
         "allowMultipleAllocations": Declared(declared.BOOL),
     },
 )
+_SIZED_ATTRIBUTES = map_of(replace(map_of(_ATTRIBUTE_TYPE, MAX_ATTRIBUTES), sizes_selected_values=True), MAX_ATTRIBUTES)
+_SIZED_DEVICE_TYPE = replace(_DEVICE_TYPE, fields={**_DEVICE_TYPE.fields, "attributes": _SIZED_ATTRIBUTES})
 
 
 @cache
@@ -50,6 +54,7 @@ def validate_expression(expression: str, path: str) -> list[Cause]:
     if program.result_type() not in ("BOOL", "DYN"):
         detail = f"must evaluate to bool or the unknown type, not {program.result_type().lower()}"
         return [field.invalid(path, expression, detail)]
-    if cost.estimate(program.serialized(), {"device": _DEVICE_TYPE}) > MAX_SELECTOR_COST:
+    device = _SIZED_DEVICE_TYPE if features.enabled("DeviceAttributeLength") else _DEVICE_TYPE
+    if cost.estimate(program.serialized(), {"device": device}) > MAX_SELECTOR_COST:
         return [field.forbidden(path, "too complex, exceeds cost limit")]
     return []
