@@ -5,7 +5,7 @@ from datetime import UTC, datetime
 
 from cryptography import x509
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
-from cryptography.hazmat.primitives.serialization import Encoding
+from cryptography.hazmat.primitives.serialization import Encoding, load_der_public_key
 
 from kubus.api.meta import Object, parse_time, rfc3339
 
@@ -36,7 +36,10 @@ def outcome(kind: str) -> Object:
 
 
 def issued_status(request: Object, lifetime_s: int = 3600, skew_s: int = 0) -> Object:
-    key = x509.load_der_x509_csr(base64.b64decode(request["spec"]["stubPKCS10Request"])).public_key()
+    if request["spec"].get("pkixPublicKey"):
+        key = load_der_public_key(base64.b64decode(request["spec"]["pkixPublicKey"]))
+    else:
+        key = x509.load_der_x509_csr(base64.b64decode(request["spec"]["stubPKCS10Request"])).public_key()
     start_s = parse_time(request["metadata"]["creationTimestamp"]) + skew_s
     return outcome("Issued") | {
         "certificateChain": certificate(is_ca=False, key=key, start_s=start_s, lifetime_s=lifetime_s),

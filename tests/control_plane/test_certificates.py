@@ -12,6 +12,7 @@ from kubus.actors.kubelet.environment.pod_certificates import generate_key
 from tests.conformance.access import Object, Refused
 from tests.conformance.pods import Space, container, pod
 from tests.control_plane.support import as_user, grant
+from tests.in_process import StartCluster, spaces_of
 from tests.pod_signer import SIGNER, certificate, issued_status, outcome, trust_bundle
 
 GROUP = "certificates.k8s.io"
@@ -137,3 +138,26 @@ def test_signer_writes_one_consistent_outcome(newest):
     signer.patch(REQUESTS, "r", {"status": issued}, "status")
     with refused("immutable after PodCertificateRequest is issued"):
         signer.patch(REQUESTS, "r", {"status": outcome("Failed")}, "status")
+
+
+def test_apply_to_a_request_owns_no_status(newest):
+    space, whole = newest
+    body = new_request(space, whole) | {"apiVersion": f"{GROUP}/v1", "kind": "PodCertificateRequest"}
+    path, content_type = f"/apis/{GROUP}/v1/namespaces/default/podcertificaterequests/r", "application/apply-patch+yaml"
+    response = space.api.cluster.request(
+        "PATCH", f"{path}?fieldManager=a", body | {"status": outcome("Denied")}, content_type=content_type
+    )
+    assert response.status == 201, response.body
+    assert [list(entry["fieldsV1"]) for entry in space.get(REQUESTS, "r")["metadata"]["managedFields"]] == [["f:spec"]]
+
+
+def test_request_can_be_updated_in_either_version(start_cluster: StartCluster):
+    cluster = start_cluster(nodes=1, kubernetes_version="1.37", runtime_config={f"{GROUP}/v1beta1": True})
+    space, whole = spaces_of(cluster)
+    beta = f"{GROUP}/v1beta1/podcertificaterequests"
+    space.create(beta, new_request(space, whole))
+    assert "pkixPublicKey" not in space.get(REQUESTS, "r")["spec"]
+    for resource in (REQUESTS, beta):
+        request = space.get(resource, "r")
+        request["metadata"]["annotations"] = {"through": resource}
+        assert space.update(resource, request)["spec"] == request["spec"]

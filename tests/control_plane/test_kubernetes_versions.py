@@ -111,6 +111,7 @@ def test_beta_claim_is_allocated_and_survives_an_upgrade(start_cluster):
         ("1.33", "admissionregistration.k8s.io", {"ValidatingAdmissionPolicy", "ValidatingAdmissionPolicyBinding"}),
         ("1.33", "certificates.k8s.io", {"ClusterTrustBundle"}),
         ("1.34", "admissionregistration.k8s.io", {"MutatingAdmissionPolicy", "MutatingAdmissionPolicyBinding"}),
+        ("1.35", "certificates.k8s.io", {"ClusterTrustBundle", "PodCertificateRequest"}),
         ("1.35", "storagemigration.k8s.io", {"StorageVersionMigration"}),
     ],
 )

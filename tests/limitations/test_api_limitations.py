@@ -43,9 +43,9 @@ def test_cluster_ip_is_validated_strictly_without_the_gate():
     assert code == 422 and "spec.clusterIP" in status["message"]
 
 
-def test_pod_certificate_requests_have_no_beta_api():
-    with pytest.raises(features.FeatureError, match="does not serve the API"):
-        features.FeatureSet.of("1.36", {"PodCertificateRequest": True}, {})
+def test_workload_api_cannot_be_enabled():
+    with pytest.raises(features.FeatureError, match="cannot switch the API"):
+        features.FeatureSet.of("1.37", {}, {"scheduling.k8s.io/v1beta1": True})
 
 
 def test_openapi_has_no_zero_defaults():

@@ -1,11 +1,13 @@
 """The beta versions of built-in resources. Objects are stored in v1 if it exists, so an upgrade needs no migration.
 
 Most beta versions differ from v1 only in `apiVersion`. In resource.k8s.io/v1beta1, a request has the fields of
-`exactly` inline, and a device has its fields under `basic`.
+`exactly` inline, and a device has its fields under `basic`. A PodCertificateRequest has two more fields for its key,
+which are stored if they are set.
 """
 
 from collections.abc import Callable, Iterator
 from dataclasses import replace
+from functools import partial
 
 from kubus.actors.apiserver.resources.kinds.lease_candidates import LEASE_CANDIDATES
 from kubus.actors.apiserver.resources.resource import Conversion, Registry, Resource, Strategy
@@ -20,10 +22,12 @@ _KINDS_WITH_NAMED_REPLACEMENT = (
     "ClusterTrustBundle",
     "MutatingAdmissionPolicy",
     "MutatingAdmissionPolicyBinding",
+    "PodCertificateRequest",
     "StorageVersionMigration",
     "VolumeAttributesClass",
 )
 _REQUEST_FIELDS = ("name", "firstAvailable")  # those that are not part of `exactly`
+_BETA_KEY_FIELDS = ("pkixPublicKey", "proofOfPossession")
 
 Convert = Callable[[Object], Object]
 
@@ -54,11 +58,15 @@ def _beta_version(stable: Resource, version: str, warning: str) -> Resource:
     api_version = f"{stable.group}/{version}"
     lists = _RESTRUCTURED_LISTS.get(stable.kind) if api_version == _RESTRUCTURED_VERSION else None
     path, item_to_v1, item_from_v1 = lists or ((), dict, dict)
+    to_v1: Convert = partial(_with_converted_items, path=path, convert=item_to_v1)
+    from_v1: Convert = partial(_with_converted_items, path=path, convert=item_from_v1)
+    if stable.kind == "PodCertificateRequest":
+        to_v1, from_v1 = _without_unset_key_fields, _with_key_fields
     conversion = Conversion(
         stable.group,
         stable.version,
-        lambda obj: {**_with_converted_items(obj, path, item_to_v1), "apiVersion": stable.api_version},
-        lambda obj: {**_with_converted_items(obj, path, item_from_v1), "apiVersion": api_version},
+        lambda obj: {**to_v1(obj), "apiVersion": stable.api_version},
+        lambda obj: {**from_v1(obj), "apiVersion": api_version},
     )
     return replace(
         stable,
@@ -75,6 +83,15 @@ def _with_converted_items(holder: Object, path: tuple[str, ...], convert: Conver
         return holder
     converted = _with_converted_items(part, path[1:], convert) if path[1:] else [convert(item) for item in part]
     return {**holder, path[0]: converted}
+
+
+def _without_unset_key_fields(request: Object) -> Object:
+    spec = request.get("spec") or {}
+    return {**request, "spec": {name: value for name, value in spec.items() if value or name not in _BETA_KEY_FIELDS}}
+
+
+def _with_key_fields(request: Object) -> Object:
+    return {**request, "spec": dict.fromkeys(_BETA_KEY_FIELDS) | (request.get("spec") or {})}
 
 
 def _request_to_v1(request: Object) -> Object:

@@ -19,14 +19,16 @@ import orjson
 from kubus.actors.kubelet.environment.downward import ConfigError
 from kubus.actors.kubelet.pods import pod as pods
 from kubus.actors.kubelet.resources import NODES, POD_CERTIFICATE_REQUESTS, SERVICE_ACCOUNTS
+from kubus.api import features
 from kubus.api.client import ApiClient
 from kubus.api.errors import ApiError
-from kubus.api.meta import parse_time
+from kubus.api.meta import Object, parse_time
 from kubus.api.pem import normalized_certificates
 from kubus.bus import BusError
 from kubus.runtime import cluster_time, environment
 from kubus.runtime.clock import Clock
 from kubus.runtime.informer import Informer
+from kubus.runtime.objects import ResourceName
 
 if TYPE_CHECKING:
     from structlog.typing import FilteringBoundLogger
@@ -110,16 +112,19 @@ class PodCertificates:
         # From here on, the outcome of an earlier request is ignored.
         name = credential.request_name = f"req-{environment.random_hex(8)}"
         credential.next_key = credential.next_key or await asyncio.to_thread(generate_key, source["keyType"])
-        await self._api.create(
-            POD_CERTIFICATE_REQUESTS, _build_request(name, source, credential.next_key[1], pod, account, node)
-        )
+        request = _build_request(name, source, credential.next_key[1], pod, account, node)
+        if features.enabled("PodCertificateStubRequests"):
+            await self._api.create(_resource(), request)
+        else:
+            earlier = await asyncio.to_thread(_with_proof_of_possession, request, credential.next_key[0])
+            await self._api.create(_resource().name, earlier)
         if credential.request_name:  # the outcome can arrive before the response
             credential.request_at_s, credential.error = self._real_time_s() + REQUEST_TIMEOUT_S, NOT_ISSUED
 
     def _watch_requests(self) -> None:
         if not self._is_watching:
             self._is_watching = True
-            source = self._api.source(POD_CERTIFICATE_REQUESTS, field_selector=f"spec.nodeName={self._node}")
+            source = self._api.source(_resource(), field_selector=f"spec.nodeName={self._node}")
             informer = Informer(source, name=POD_CERTIFICATE_REQUESTS.name, log=self._log, clock=self._clock)
             informer.on_change(self._on_request_changed)
             self._spawn(informer.run(), informer.name)
@@ -134,6 +139,15 @@ class PodCertificates:
             if credential.request_name == new["metadata"]["name"]:
                 _record_outcome(credential, new["status"])
                 self._on_change(uid)
+
+
+def _version() -> str:
+    """Return the version in which signers see the requests. If it is disabled, a Pod reports that its request fails."""
+    return "v1" if features.current().serves("certificates.k8s.io/v1", "podcertificaterequests") else "v1beta1"
+
+
+def _resource() -> ResourceName[PodCertificateRequest]:
+    return ResourceName(f"{POD_CERTIFICATE_REQUESTS.name}/{_version()}")
 
 
 def generate_key(key_type: str) -> tuple[bytes, bytes]:
@@ -175,7 +189,28 @@ def _build_request(
         spec["unverifiedUserAnnotations"] = source["userAnnotations"]
     owner: OwnerReference = {"apiVersion": "v1", "kind": "Pod", "name": pods.name(pod), "uid": pods.uid(pod)}
     metadata: ObjectMeta = {"name": name, "namespace": pods.namespace(pod), "ownerReferences": [owner]}
-    return {"apiVersion": "certificates.k8s.io/v1", "kind": "PodCertificateRequest", "metadata": metadata, "spec": spec}
+    api_version = f"certificates.k8s.io/{_version()}"
+    return {"apiVersion": api_version, "kind": "PodCertificateRequest", "metadata": metadata, "spec": spec}
+
+
+def _with_proof_of_possession(request: PodCertificateRequest, private_key: bytes) -> Object:
+    """Return a request in its first beta form, which has a public key and a signature of the Pod's UID."""
+    from cryptography.hazmat.primitives import hashes, serialization
+    from cryptography.hazmat.primitives.asymmetric import ec, ed25519, padding, rsa
+
+    key = serialization.load_pem_private_key(private_key, None)
+    uid, sha256 = request["spec"]["podUID"].encode(), hashes.SHA256()
+    if isinstance(key, rsa.RSAPrivateKey):
+        proof = key.sign(uid, padding.PSS(padding.MGF1(sha256), padding.PSS.MAX_LENGTH), sha256)
+    elif isinstance(key, ec.EllipticCurvePrivateKey):
+        proof = key.sign(uid, ec.ECDSA(sha256))
+    else:
+        assert isinstance(key, ed25519.Ed25519PrivateKey), "`generate_key` creates no other type"
+        proof = key.sign(uid)
+    public = key.public_key().public_bytes(serialization.Encoding.DER, serialization.PublicFormat.SubjectPublicKeyInfo)
+    spec = {name: value for name, value in request["spec"].items() if name != "stubPKCS10Request"}
+    spec |= {"pkixPublicKey": base64.b64encode(public).decode(), "proofOfPossession": base64.b64encode(proof).decode()}
+    return {**request, "spec": spec}
 
 
 def _record_outcome(credential: _Credential, status: PodCertificateRequestStatus) -> None:

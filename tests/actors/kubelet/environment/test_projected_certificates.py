@@ -18,6 +18,7 @@ from kubus.api.meta import Object
 from kubus.runtime import environment
 from tests.actors.kubelet.sample_pods import pod
 from tests.conformance import pods
+from tests.conformance.access import Refused
 from tests.in_process import StartCluster, spaces_of
 from tests.pod_signer import REFRESH_AFTER_S, SIGNER, certificate, issued_status, outcome, trust_bundle
 
@@ -74,6 +75,7 @@ def test_certificate_is_requested_renewed_and_finally_denied(start_cluster: Star
     async def play() -> None:
         (ignored,) = await requests_at(0)
         assert ignored["spec"]["unverifiedUserAnnotations"] == source["userAnnotations"]
+        assert [(one["apiVersion"], one["kind"]) for one in ignored["metadata"]["ownerReferences"]] == [("v1", "Pod")]
         assert await requests_at(1) == []
         with pytest.raises(ConfigError, match="not issued yet"):
             certificates.get(owner, source)
@@ -93,3 +95,45 @@ def test_certificate_is_requested_renewed_and_finally_denied(start_cluster: Star
         assert await requests_at(10 * REQUEST_TIMEOUT_S) == []
 
     cluster.run(play())
+
+
+@pytest.mark.parametrize(
+    ("version", "key_types", "key_fields"),
+    [
+        ("1.35", ["ED25519", "ECDSAP384", "RSA3072"], {"pkixPublicKey", "proofOfPossession"}),
+        ("1.36", ["ED25519"], {"stubPKCS10Request"}),
+    ],
+)
+def test_signer_issues_certificates_through_the_beta_api(start_cluster: StartCluster, version, key_types, key_fields):
+    switches = {
+        "feature_gates": {"PodCertificateRequest": True},
+        "runtime_config": {"certificates.k8s.io/v1beta1": True},
+    }
+    cluster = start_cluster(nodes=1, kubernetes_version=version, **switches)
+    space, beta = spaces_of(cluster)[0], "certificates.k8s.io/v1beta1/podcertificaterequests"
+    owner = space.create("pods", pods.pod(pods.container(None), nodeName="w1"))
+    sources = [{"signerName": SIGNER, "keyType": key_type} for key_type in key_types]
+    clock = SimpleNamespace(monotonic=environment.monotonic, wall=environment.wall)
+    certificates = PodCertificates(
+        "w1", cluster.api, lambda work, name: asyncio.create_task(work), lambda uid: None, structlog.get_logger(), clock
+    )
+
+    async def acquire() -> None:
+        with features.using(features.FeatureSet(version)):
+            await certificates.acquire(owner, sources)
+
+    cluster.run(acquire())
+    for request in space.list(beta):
+        assert (
+            set(filter(request["spec"].get, ("pkixPublicKey", "proofOfPossession", "stubPKCS10Request"))) == key_fields
+        )
+        space.update(beta, request | {"status": issued_status(request)}, "status")
+        with pytest.raises(Refused, match="spec: Invalid value"):
+            space.patch(beta, request["metadata"]["name"], {"spec": {"podName": "other"}})
+        if "proofOfPossession" in key_fields:
+            with pytest.raises(Refused, match="could not verify proof-of-possession signature"):
+                space.create(beta, {"metadata": {"name": "copy"}, "spec": request["spec"] | {"podUID": "other"}})
+    space.settle()
+    for source in sources:
+        key, chain = cluster.run(asyncio.to_thread(certificates.get, owner, source))
+        assert load_pem_private_key(key, None).public_key() == x509.load_pem_x509_certificate(chain).public_key()

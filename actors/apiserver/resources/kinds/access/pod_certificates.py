@@ -2,20 +2,26 @@
 
 The spec is immutable, and the status is written once, when the signer issues, denies or fails the request. The kubelet
 relies on these checks, and mounts an issued chain without verifying it again.
+
+In v1beta1, a public key and a signature of the Pod's UID can take the place of the PKCS#10 request.
 """
 
 import base64
 from collections.abc import Iterator
 
 from cryptography import x509
-from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
+from cryptography.exceptions import InvalidSignature
+from cryptography.hazmat.primitives.asymmetric import ec, ed25519, padding, rsa
+from cryptography.hazmat.primitives.asymmetric.types import PublicKeyTypes
+from cryptography.hazmat.primitives.hashes import SHA256
+from cryptography.hazmat.primitives.serialization import load_der_public_key
 
 from kubus.actors.apiserver.resources.kinds.access.certificates import X509_ERRORS, validate_signer_name
 from kubus.actors.apiserver.resources.kinds.status_strategy import StatusSubresourceStrategy, validate_conditions
 from kubus.actors.apiserver.resources.kinds.storage.volume_sources import validate_file_path
 from kubus.actors.apiserver.resources.validation import field, go_structs
 from kubus.actors.apiserver.resources.validation.metadata import MAX_ANNOTATIONS_BYTES
-from kubus.api import names
+from kubus.api import features, names
 from kubus.api.errors import Cause
 from kubus.api.meta import Object, parse_time
 from kubus.api.pem import CERTIFICATE, pem_blocks
@@ -33,6 +39,8 @@ PATH_FIELDS = ("credentialBundlePath", "keyPath", "certificateChainPath")
 _OUTCOMES = ("Issued", "Denied", "Failed")
 _CURVES = (ec.SECP256R1, ec.SECP384R1, ec.SECP521R1)
 _REQUEST, _CHAIN = "spec.stubPKCS10Request", "status.certificateChain"
+_KEY_FIELDS = ("stubPKCS10Request", "pkixPublicKey", "proofOfPossession")
+_UNKNOWN_KEY_TYPE = "unknown public key type; supported types are Ed25519, ECDSA, and RSA"
 _REQUIRED_TIMES = {
     "notBefore": "consistent with the issued certificate",
     "notAfter": "consistent with the issued certificate",
@@ -65,10 +73,13 @@ class PodCertificateRequestStrategy(StatusSubresourceStrategy):
         if not MIN_LIFETIME_S <= lifetime_s <= longest_s:
             detail = f"must be in the range [{MIN_LIFETIME_S}, {longest_s}]"
             causes.append(field.invalid("spec.maxExpirationSeconds", lifetime_s, detail))
-        return causes + _validate_stub_request(base64.b64decode(spec.get("stubPKCS10Request") or ""))
+        return causes + _validate_key_fields(spec)
 
     def validate_update(self, obj: Object, old: Object) -> list[Cause]:
-        return go_structs.validate_immutable_fields(obj, old, "certificates_v1.PodCertificateRequest", ("spec",))
+        version = obj["apiVersion"].rpartition("/")[2]
+        return go_structs.validate_immutable_fields(
+            obj, old, f"certificates_{version}.PodCertificateRequest", ("spec",)
+        )
 
     def validate_status_update(self, obj: Object, old: Object) -> list[Cause]:
         status, before = obj["status"], old.get("status") or {}
@@ -125,11 +136,55 @@ def _validate_user_annotations(annotations: dict[str, str], path: str) -> list[C
     return [*causes, field.too_long(path, MAX_ANNOTATIONS_BYTES)] if size_bytes > MAX_ANNOTATIONS_BYTES else causes
 
 
+def _validate_key_fields(spec: Object) -> list[Cause]:
+    stub, key, proof = (base64.b64decode(spec.get(name) or "") for name in _KEY_FIELDS)
+    if stub and not key and not proof:
+        return _validate_stub_request(stub)
+    if (key and proof and not stub) or not features.enabled("PodCertificateStubRequests"):
+        return _validate_key_and_proof(key, proof, spec)
+    return [_invalid("spec", "exactly one of (stubPKCS10Request) or (pkixPublicKey, proofOfPossession) must be set")]
+
+
+def _validate_key_and_proof(der: bytes, proof: bytes, spec: Object) -> list[Cause]:
+    path, uid = "spec.pkixPublicKey", spec.get("podUID", "").encode()
+    for at, value in ((path, der), ("spec.proofOfPossession", proof)):
+        if len(value) > MAX_REQUEST_BYTES:
+            return [field.too_long(at, MAX_REQUEST_BYTES)]
+    try:
+        key = load_der_public_key(der)
+    except X509_ERRORS:
+        return [field.invalid(path, spec.get("pkixPublicKey"), "must be a valid PKIX-serialized public key")]
+    if causes := _validate_key_strength(key, path, "P256 or P384"):  # as in Kubernetes, which also accepts P521
+        return causes
+    try:
+        if isinstance(key, rsa.RSAPublicKey):
+            key.verify(proof, uid, padding.PSS(padding.MGF1(SHA256()), padding.PSS.AUTO), SHA256())
+        elif isinstance(key, ec.EllipticCurvePublicKey):
+            key.verify(proof, uid, ec.ECDSA(SHA256()))
+        elif isinstance(key, ed25519.Ed25519PublicKey):
+            key.verify(proof, uid)
+        else:
+            return [field.invalid(path, spec["pkixPublicKey"], _UNKNOWN_KEY_TYPE)]
+    except InvalidSignature:
+        return [_invalid("spec.proofOfPossession", "could not verify proof-of-possession signature")]
+    return []
+
+
+def _validate_key_strength(key: PublicKeyTypes, path: str, curves: str) -> list[Cause]:
+    if isinstance(key, rsa.RSAPublicKey) and key.key_size not in (3072, 4096):
+        return [field.invalid(path, f"{key.key_size}-bit modulus", "RSA keys must have modulus size 3072 or 4096")]
+    if isinstance(key, ec.EllipticCurvePublicKey) and not isinstance(key.curve, _CURVES):
+        return [field.invalid(path, f"curve {key.curve.name}", f"elliptic public keys must use curve {curves}")]
+    return []
+
+
+def _requested_key(spec: Object) -> PublicKeyTypes | None:
+    if spec.get("stubPKCS10Request"):
+        return x509.load_der_x509_csr(base64.b64decode(spec["stubPKCS10Request"])).public_key()
+    return load_der_public_key(base64.b64decode(spec["pkixPublicKey"])) if spec.get("pkixPublicKey") else None
+
+
 def _validate_stub_request(der: bytes) -> list[Cause]:
-    if not der:
-        return [
-            _invalid("spec", "exactly one of (stubPKCS10Request) or (pkixPublicKey, proofOfPossession) must be set")
-        ]
     if len(der) > MAX_REQUEST_BYTES:
         return [field.too_long(_REQUEST, MAX_REQUEST_BYTES)]
     try:
@@ -137,13 +192,10 @@ def _validate_stub_request(der: bytes) -> list[Cause]:
         key = request.public_key()
     except X509_ERRORS:
         return [_invalid(_REQUEST, "must be a valid PKCS#10 CSR")]
-    if isinstance(key, rsa.RSAPublicKey) and key.key_size not in (3072, 4096):
-        return [field.invalid(_REQUEST, f"{key.key_size}-bit modulus", "RSA keys must have modulus size 3072 or 4096")]
-    if isinstance(key, ec.EllipticCurvePublicKey) and not isinstance(key.curve, _CURVES):
-        detail = "elliptic public keys must use curve P256, P384, or P521"
-        return [field.invalid(_REQUEST, f"curve {key.curve.name}", detail)]
+    if causes := _validate_key_strength(key, _REQUEST, "P256, P384, or P521"):
+        return causes
     if not isinstance(key, rsa.RSAPublicKey | ec.EllipticCurvePublicKey | ed25519.Ed25519PublicKey):
-        return [_invalid(_REQUEST, "unknown public key type; supported types are Ed25519, ECDSA, and RSA")]
+        return [_invalid(_REQUEST, _UNKNOWN_KEY_TYPE)]
     return [] if request.is_signature_valid else [_invalid(_REQUEST, "invalid signature")]
 
 
@@ -170,7 +222,7 @@ def _validate_issued_chain(status: Object, spec: Object) -> list[Cause]:
     except ValueError as error:
         return [field.invalid(_CHAIN, text, str(error))]
     causes = list(_validate_alternative_names(leaf))
-    if leaf.public_key() != x509.load_der_x509_csr(base64.b64decode(spec["stubPKCS10Request"])).public_key():
+    if leaf.public_key() != _requested_key(spec):
         return [*causes, field.invalid(_CHAIN, text, "leaf certificate was not issued to the requested public key")]
     for name, rule in _REQUIRED_TIMES.items():
         if not status.get(name):
