@@ -57,6 +57,8 @@ def rfc3339_micro(wall_s: float) -> str:
 
 def go_duration(seconds: float) -> str:
     """Format seconds as a Go duration, such as 1m30s."""
+    if 0 < seconds < 1:
+        return f"{seconds * 1000:g}ms"
     whole, rest = divmod(seconds, 60)
     hours, minutes = divmod(int(whole), 60)
     text = f"{hours}h{minutes}m" if hours else f"{minutes}m" if minutes else ""

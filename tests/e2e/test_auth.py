@@ -218,7 +218,7 @@ def test_anonymous_users_read_only_health_and_version(cluster: Cluster):
 def test_responses_name_their_flow_schema(cluster: Cluster):
     """API priority and fairness should support FlowSchema API operations [Conformance]"""
     listed = eventually(
-        lambda: [line for line in cluster.kubectl("get", "flowschemas").splitlines() if "False" in line][12:],
+        lambda: [line for line in cluster.kubectl("get", "flowschemas").splitlines() if "False" in line][10:],
         "all flow schemas have their status",
     )
     assert listed and "catch-all" in cluster.kubectl("get", "prioritylevelconfigurations")

@@ -4,6 +4,7 @@
 deleted. The others are suggested. They are created once, and updated while they have the autoupdate annotation.
 """
 
+from kubus.api import features
 from kubus.api.meta import Object
 
 AUTOUPDATE_ANNOTATION = "apf.kubernetes.io/autoupdate-spec"
@@ -108,11 +109,10 @@ SUGGESTED_LEVELS: tuple[Object, ...] = (
 SUGGESTED_SCHEMAS: tuple[Object, ...] = (
     _flow_schema("probes", 2, "exempt", [_policy_rule(list(_ALL_USERS), None, _PROBE_PATHS)], by=""),
     _flow_schema(
-        "system-leader-election", 100, "leader-election", [_policy_rule([_CONTROLLERS, _SCHEDULER], [_LEASES])]
-    ),
-    _flow_schema("endpoint-controller", 150, "workload-high", [_ENDPOINTS_RULE]),
-    _flow_schema(
-        "workload-leader-election", 200, "leader-election", [_policy_rule([_service_account_subject("*")], [_LEASES])]
+        "system-leader-election",
+        100,
+        "leader-election",
+        [_policy_rule([_CONTROLLERS, _SCHEDULER, _service_account_subject("*")], [_LEASES])],
     ),
     _flow_schema("system-node-high", 400, "node-high", [_policy_rule([_NODES], _NODE_HEARTBEATS)]),
     _flow_schema("system-nodes", 500, "system", _match_all_rules(_NODES)),
@@ -128,11 +128,35 @@ SUGGESTED_SCHEMAS: tuple[Object, ...] = (
     _flow_schema("service-accounts", 9000, "workload-low", _match_all_rules(_group_subject("system:serviceaccounts"))),
     _flow_schema("global-default", 9900, "global-default", _match_all_rules(*_ALL_USERS)),
 )
+_LEGACY_SCHEMAS = (  # for leader election with Endpoints or ConfigMaps
+    _flow_schema("endpoint-controller", 150, "workload-high", [_ENDPOINTS_RULE]),
+    _flow_schema(
+        "workload-leader-election",
+        200,
+        "leader-election",
+        [
+            _policy_rule(
+                [_service_account_subject("*")],
+                [_resource_rule(_LEADER_ELECTION_VERBS, "", ["endpoints", "configmaps"]), _LEASES],
+            )
+        ],
+    ),
+)
+
+
+def suggested_schemas() -> tuple[Object, ...]:
+    """Return the suggested FlowSchemas of the cluster's Kubernetes version."""
+    return SUGGESTED_SCHEMAS if retired_schemas() else SUGGESTED_SCHEMAS + _LEGACY_SCHEMAS
+
+
+def retired_schemas() -> tuple[Object, ...]:
+    """Return the FlowSchemas that only earlier Kubernetes versions suggest."""
+    return _LEGACY_SCHEMAS if features.enabled("LeaseOnlyLeaderElection") else ()
 
 
 def default_objects() -> list[Object]:
     """Return the default PriorityLevelConfigurations, followed by the default FlowSchemas."""
-    return [*MANDATORY_LEVELS, *SUGGESTED_LEVELS, *MANDATORY_SCHEMAS, *SUGGESTED_SCHEMAS]
+    return [*MANDATORY_LEVELS, *SUGGESTED_LEVELS, *MANDATORY_SCHEMAS, *suggested_schemas()]
 
 
 def is_mandatory(obj: Object) -> bool:

@@ -1,7 +1,8 @@
 """Maintains the default API Priority and Fairness objects and the Dangling condition of each FlowSchema.
 
 Missing objects are created. The spec of a mandatory object is always restored, and that of a suggested object while
-its annotation allows it. Every API server runs this controller.
+its annotation allows it. With that annotation, an object that is no longer suggested is deleted. Every API server runs
+this controller.
 """
 
 import asyncio
@@ -29,7 +30,7 @@ COLLECTION_PATHS = {
 
 
 def writes_to_restore_defaults(present: dict[tuple[str, str], Object]) -> list[tuple[str, str, Object]]:
-    """Return (method, path, body) for each request that creates or restores a default FlowSchema or priority level."""
+    """Return (method, path, body) for each request that creates, restores or deletes a default object."""
     writes = []
     for obj in defaults.default_objects():
         name = obj["metadata"]["name"]
@@ -38,6 +39,11 @@ def writes_to_restore_defaults(present: dict[tuple[str, str], Object]) -> list[t
             writes.append(("POST", COLLECTION_PATHS[obj["kind"]], obj))
         elif _is_auto_update_enabled(found, obj) and _has_different_spec(found["spec"], obj["spec"]):
             writes.append(("PUT", f"{COLLECTION_PATHS[obj['kind']]}/{name}", {**found, "spec": obj["spec"]}))
+    for obj in defaults.retired_schemas():
+        name = obj["metadata"]["name"]
+        if (found := present.get((obj["kind"], name))) is not None and _is_auto_update_enabled(found, obj):
+            options = {"preconditions": {"resourceVersion": found["metadata"]["resourceVersion"]}}
+            writes.append(("DELETE", f"{COLLECTION_PATHS[obj['kind']]}/{name}", options))
     return writes
 
 

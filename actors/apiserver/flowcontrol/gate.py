@@ -114,7 +114,7 @@ class FlowControlGate:
         self._configured = (self._schemas.changed_revision, self._levels.changed_revision)
         # A suggested object applies until its stored version replaces it. Otherwise the first requests of a new cluster
         # would all go to the priority level catch-all, which rejects a burst instead of queuing it.
-        schemas = [*defaults.SUGGESTED_SCHEMAS, *(entry.content() for entry in self._schemas.entries.values())]
+        schemas = [*defaults.suggested_schemas(), *(entry.content() for entry in self._schemas.entries.values())]
         levels = [*defaults.SUGGESTED_LEVELS, *(entry.content() for entry in self._levels.entries.values())]
         self._wake_seated_requests(self.fairness.configure(schemas, levels))
         classifier = self.fairness.classifier

@@ -13,7 +13,7 @@ import orjson
 
 from kubus.actors.apiserver.request.call import JSON, ApiResponse, LargeResponse, ResponseEncoding
 from kubus.actors.apiserver.request.offload import offload_if_large, run_in_thread
-from kubus.actors.apiserver.resources.columns.table import compute_cells, format_cells, to_table
+from kubus.actors.apiserver.resources.columns.table import compute_cells, format_cells, has_dependent_rows, to_table
 from kubus.actors.apiserver.serializer.cache import ENCODINGS
 from kubus.actors.apiserver.serializer.encodings import (
     MAX_INLINE_BYTES,
@@ -57,7 +57,8 @@ async def build_list_response(
         items = await _map_in_slices(representation.render_embedded_object, bodies)
         head = list_json_prefix(METADATA_LIST, representation.meta_api_version, metadata)
         return _join_response(head, items, b",", LIST_END, representation.content_type)
-    if form == TABLE and resource.conversion is None and resource.custom is None:  # a CRD's columns can change
+    is_builtin = resource.conversion is None and resource.custom is None  # a CRD's columns can change
+    if form == TABLE and is_builtin and not has_dependent_rows(resource):
         return await _table(representation, bodies, metadata)
     return await offload_if_large(sum(map(len, bodies)), representation.list_response, bodies, metadata)
 

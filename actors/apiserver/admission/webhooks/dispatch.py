@@ -16,6 +16,7 @@ from kubus.actors.apiserver.admission.webhooks.configuration import ServiceRefer
 from kubus.actors.apiserver.admission.webhooks.errors import WebhookCallError, WebhookClientError
 from kubus.actors.apiserver.admission.webhooks.review import (
     InvalidReviewError,
+    UndecodablePatchError,
     WebhookResponse,
     build_request,
     denial_error,
@@ -28,7 +29,7 @@ from kubus.actors.apiserver.monitoring.audit.event import PATCH_ANNOTATION_PREFI
 from kubus.actors.apiserver.request.dependencies import Dependencies
 from kubus.actors.apiserver.resources.patch.patch import apply_admission_patch
 from kubus.actors.apiserver.resources.prepare import new_uid
-from kubus.api import errors
+from kubus.api import errors, features
 from kubus.api.errors import ApiError
 from kubus.api.meta import Object
 
@@ -113,6 +114,10 @@ class WebhookDispatcher:
             return parse_response(body, request["uid"], mutating=mutating)
         except InvalidReviewError as error:
             raise NoValidResponseError(f"received invalid webhook response: {error}") from error
+        except UndecodablePatchError as error:
+            if not features.enabled("UndecodablePatchIsCallFailure"):
+                raise errors.internal(str(error)) from error
+            raise NoValidResponseError(f"received undecodable patch in webhook response: {error}") from error
 
     async def close(self) -> None:
         if self._client is not None:

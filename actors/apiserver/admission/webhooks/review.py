@@ -9,12 +9,15 @@ import orjson
 
 from kubus.actors.apiserver.admission.attributes import AdmissionAttributes
 from kubus.actors.apiserver.resources.resource import Resource
-from kubus.api import errors
 from kubus.api.errors import ApiError
 from kubus.api.meta import Object
 
 API_VERSION, KIND = "admission.k8s.io/v1", "AdmissionReview"
 MAX_WARNING_CHARS = 4096  # total length of the warnings in one response, as in Kubernetes
+
+
+class UndecodablePatchError(ValueError):
+    """A webhook's response is valid, but its patch is not a JSON Patch."""
 
 
 class InvalidReviewError(ValueError):
@@ -156,13 +159,13 @@ def _decode_patch(response: Object, *, mutating: bool) -> bytes:
 
 
 def _parse_patch_operations(patch: bytes) -> list[Any]:
-    """Parse a JSON Patch, treating `null` as empty. Raises ApiError if it is malformed, regardless of failurePolicy."""
+    """Parse a JSON Patch, treating `null` as empty. Raises UndecodablePatchError."""
     try:
         operations = orjson.loads(patch) if patch else []
     except orjson.JSONDecodeError as error:
-        raise errors.internal(f"response.patch is not JSON: {error}") from error
+        raise UndecodablePatchError(f"response.patch is not JSON: {error}") from error
     if operations is None:
         return []
-    if not isinstance(operations, list):
-        raise errors.internal("response.patch is not a list of operations")
+    if not isinstance(operations, list) or not all(isinstance(one, dict | None) for one in operations):
+        raise UndecodablePatchError("response.patch is not a list of operations")
     return operations

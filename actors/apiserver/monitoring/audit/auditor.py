@@ -15,7 +15,11 @@ from kubus.actors.apiserver.monitoring.audit.policy import COMPLETE, RECEIVED, S
 from kubus.actors.apiserver.request.call import JSON, ApiCall, ApiResponse, StreamResponse
 from kubus.actors.apiserver.request.request_info import RequestInfo
 from kubus.actors.apiserver.resources.prepare import new_uid
+from kubus.api import features
+from kubus.api.meta import go_duration
 from kubus.runtime.clock import Clock
+
+SLOW_REQUEST_S = 0.5  # the event of a longer request records its latency, as in Kubernetes
 
 AuthorizeFunction = Callable[[ApiCall, RequestInfo], tuple[bool, str]]
 
@@ -23,13 +27,14 @@ AuthorizeFunction = Callable[[ApiCall, RequestInfo], tuple[bool, str]]
 class AuditTrail:
     """The audit events of one request."""
 
-    __slots__ = ("_auditor", "_call", "_event", "_info", "_rule")
+    __slots__ = ("_auditor", "_began_s", "_call", "_event", "_info", "_rule")
 
     def __init__(self, auditor: "Auditor", rule: Rule, call: ApiCall, info: RequestInfo) -> None:
         self._auditor = auditor
         self._rule = rule
         self._call = call
         self._info = info
+        self._began_s = auditor.clock.monotonic()
         call.audit_id = call.audit_id or new_uid()
         self._event = event.new_event(call.audit_id, rule, call, info, auditor.clock.wall())
         self._write_stage_event(RECEIVED)
@@ -60,6 +65,9 @@ class AuditTrail:
         if stage in self._rule.omitted:
             return
         self._event["stage"] = stage
+        latency_s = self._auditor.clock.monotonic() - self._began_s
+        if stage == COMPLETE and latency_s > SLOW_REQUEST_S and features.enabled("AuditTotalLatency"):
+            event.add_annotations(self._event, self._rule, {"apiserver.latency.k8s.io/total": go_duration(latency_s)})
         self._auditor.write_event(self._event)
 
 

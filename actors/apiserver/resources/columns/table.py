@@ -7,7 +7,8 @@ from typing import Any
 from kubus.actors.apiserver.resources.columns.cells import AGE_COLUMN, NAME_COLUMN
 from kubus.actors.apiserver.resources.columns.durations import Elapsed
 from kubus.actors.apiserver.resources.resource import Column, Resource
-from kubus.api import errors
+from kubus.api import errors, features
+from kubus.api.objects.default_classes import default_class_name
 
 TABLE_API_VERSION = "meta.k8s.io/v1"
 INCLUDE_OBJECT_POLICIES = ("Metadata", "None", "Object")
@@ -22,13 +23,25 @@ def to_table(
     if include_object not in INCLUDE_OBJECT_POLICIES:
         raise errors.bad_request(f'unrecognized includeObject value: "{include_object}"')
     columns = resource.columns or _DEFAULT_COLUMNS
+    rows = [_build_row(resource, columns, obj, now, include_object) for obj in objs]
+    if has_dependent_rows(resource):
+        effective = default_class_name(resource.kind, objs)
+        for obj, row in zip(objs, rows, strict=True):
+            if obj["metadata"]["name"] != effective:
+                row["cells"][0] = obj["metadata"]["name"]
     return {
         "kind": "Table",
         "apiVersion": TABLE_API_VERSION,
         "metadata": list_meta or {},
         "columnDefinitions": [_column_definition(column) for column in columns],
-        "rows": [_build_row(resource, columns, obj, now, include_object) for obj in objs],
+        "rows": rows,
     }
+
+
+def has_dependent_rows(resource: Resource) -> bool:
+    """Return whether a row depends on the other objects of its list, so that it cannot be cached."""
+    is_storage_class = resource.group_resource == "storageclasses.storage.k8s.io"
+    return is_storage_class and features.enabled("EffectiveDefaultClassMarker")
 
 
 def compute_cells(resource: Resource, obj: dict) -> tuple[Any, ...]:

@@ -45,6 +45,14 @@ def configuration(**more: Any) -> dict[str, Any]:
     }  # fmt: skip
 
 
+def test_expressions_read_claims_whose_names_are_not_identifiers():
+    mappings = {"username": {"expression": "claims['a.io'].name + claims[?'b.io'].orValue('!')"}}
+    rules = [{"expression": "!user.extra[?'a.io/b'].hasValue()"}]
+    changed = ISSUER | {"claimMappings": mappings, "userValidationRules": rules}
+    [issuer] = compile_authentication(configuration(jwt=[changed]), "x").issuers
+    assert issuer.identity_from_claims(CLAIMS | {"a.io": {"name": "jane"}}).user == "jane!"
+
+
 def test_claims_are_mapped_to_user_and_groups():
     [issuer] = compile_authentication(configuration(), "x").issuers
     found = issuer.identity_from_claims(CLAIMS)

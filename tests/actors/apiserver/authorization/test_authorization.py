@@ -60,6 +60,12 @@ def configuration(*authorizers: dict[str, Any]) -> dict[str, Any]:
 OF_NODES, OF_ROLES = {"type": "Node", "name": "node"}, {"type": "RBAC", "name": "rbac"}
 
 
+def test_caching_of_a_webhook_can_be_disabled(beside: Path):
+    uncached = hook(cacheAuthorizedRequests=False, cacheUnauthorizedRequests=False)
+    first, *_ = compile_authorizers(configuration(uncached, OF_NODES, OF_ROLES), "x", beside)
+    assert (first.authorized_ttl_s, first.unauthorized_ttl_s) == (0, 0)
+
+
 def test_a_valid_authorization_configuration_is_read(beside: Path):
     more = {
         "authorizedTTL": "1m", "matchConditionSubjectAccessReviewVersion": "v1",

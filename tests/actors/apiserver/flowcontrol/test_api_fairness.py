@@ -54,7 +54,7 @@ async def test_default_objects_are_created_with_a_dangling_condition(api):
     await create_default_objects(api)
     await create_default_objects(api)
     schemas = (await api.must("GET", f"{GROUP}/flowschemas"))["items"]
-    assert len(schemas) == 13 and len((await api.must("GET", f"{GROUP}/prioritylevelconfigurations"))["items"]) == 8
+    assert len(schemas) == 11 and len((await api.must("GET", f"{GROUP}/prioritylevelconfigurations"))["items"]) == 8
     assert all(one["status"]["conditions"][0]["status"] == "False" for one in schemas)
     await api.must("POST", f"{GROUP}/flowschemas", flow_schema(schema("lost", "nowhere", ["ann"])))
     await api.server.barrier.wait_until_fresh()
@@ -98,7 +98,7 @@ async def test_default_objects_are_written_concurrently_up_to_a_limit(api):
         return 201
 
     await DefaultConfigReconciler(api.cache, api.clock, send).reconcile()
-    assert max(concurrency) == MAX_CONCURRENT_WRITES < len(concurrency) == 21
+    assert max(concurrency) == MAX_CONCURRENT_WRITES < len(concurrency) == 19
 
 
 def test_defaults_are_completed_after_an_interrupted_first_start():

@@ -45,7 +45,7 @@ def started(seats: int = 600) -> FairnessDispatcher:
         (JANE, parse_request_info("GET", "/metrics", ""), "global-default"),
         (CONTROLLERS, LEASE, "system-leader-election"),
         (CONTROLLERS, PODS, "kube-controller-manager"),
-        (CONTROLLERS, parse_request_info("PUT", "/api/v1/namespaces/a/endpoints/b", ""), "endpoint-controller"),
+        (CONTROLLERS, parse_request_info("PUT", "/api/v1/namespaces/a/endpoints/b", ""), "kube-controller-manager"),
         (NODE, NODE_STATUS, "system-node-high"),
         (
             NODE,
@@ -53,7 +53,7 @@ def started(seats: int = 600) -> FairnessDispatcher:
             "system-node-high",
         ),
         (NODE, PODS, "system-nodes"),
-        (SYSTEM_ACCOUNT, LEASE, "workload-leader-election"),
+        (SYSTEM_ACCOUNT, LEASE, "system-leader-election"),
         (SYSTEM_ACCOUNT, PODS, "kube-system-service-accounts"),
         (ACCOUNT, LEASE, "service-accounts"),
         (JANE, PODS, "global-default"),

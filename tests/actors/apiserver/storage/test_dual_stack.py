@@ -115,6 +115,13 @@ async def test_full_secondary_range_rejects_only_services_that_need_it(api):
     assert families_of((await api.must("POST", SERVICES, service("c")))["spec"]) == ["IPv4"]
 
 
+@with_api(service_cidr=f"{FOUR},fd00:10:96::/64", pod_cidr=PODS)
+async def test_addresses_stay_inside_a_range_of_64_bits(api):
+    spec = {"ports": [{"port": 1}], "ipFamilies": ["IPv6"]}
+    services = [await api.must("POST", SERVICES, {"metadata": {"name": f"s{i}"}, "spec": spec}) for i in range(20)]
+    assert all(ip_address(one["spec"]["clusterIP"]) in ip_network("fd00:10:96::/64") for one in services)
+
+
 def test_service_cidr_grows_with_the_config():
     def config(cidrs: str) -> ClusterConfig:
         return ClusterConfig({"m1": NodeConfig()}, network=NetworkConfig(service_cidr=cidrs))
