@@ -13,6 +13,7 @@ import msgspec
 
 from kubus.actors.controller_manager.objects.scales import RestMapper, ScaleUnavailableError
 from kubus.actors.controller_manager.objects.timestamps import to_epoch_seconds
+from kubus.api import features
 from kubus.api.client import ApiClient
 from kubus.api.durations import parse_duration_s
 from kubus.api.errors import ApiError
@@ -111,7 +112,10 @@ class MetricsReader:
                 except MetricsUnavailableError as error:
                     raise MetricsUnavailableError(f"unable to get metric {wanted['name']}: {error}") from error
             case "Object":
-                return await self._read_object_metric(metric["object"], namespace)
+                try:
+                    return await self._read_object_metric(metric["object"], namespace)
+                except MetricsUnavailableError as error:
+                    raise MetricsUnavailableError(_object_metric_error(metric["object"], namespace, error)) from error
             case "External":
                 return await self._read_external_metric(metric["external"]["metric"], namespace)
         raise MetricsUnavailableError(f'unknown metric source type "{kind}"')
@@ -192,6 +196,13 @@ class MetricsReader:
             return msgspec.convert(response, prepared(shape))
         except (ApiError, BusError, msgspec.ValidationError) as error:
             raise MetricsUnavailableError(f"unable to fetch metrics from {api} metrics API: {error}") from error
+
+
+def _object_metric_error(source: ObjectMetricSource, namespace: str, cause: MetricsUnavailableError) -> str:
+    metric, kind, name = source["metric"]["name"], source["describedObject"]["kind"], source["describedObject"]["name"]
+    if features.enabled("ObjectMetricErrorOrder"):
+        return f"unable to get metric {metric} on {kind} {namespace}/{name}: {cause}"
+    return f"unable to get metric {metric}: {kind} on {namespace} {name}/{cause}"
 
 
 def selector_string(selector: LabelSelector | None) -> str:

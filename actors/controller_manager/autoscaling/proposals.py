@@ -15,6 +15,7 @@ from kubus.actors.controller_manager.autoscaling.samples import (
     calculate_replicas,
     group_pods,
 )
+from kubus.api import features
 from kubus.api.objects.pods import is_ready, long_running_containers, phase
 from kubus.api.quantity import cpu_millis as milli
 from kubus.api.quantity import format_quantity
@@ -106,7 +107,7 @@ def _replicas_for_resource(
     replicas = calculate_replicas(groups, scaled.replicas, scaled.tolerance, utilization_ratio, assumed_usage)
     return replicas, {
         "averageUtilization": _utilization(groups.samples, requests),
-        "averageValue": _format_milli_quantity(average),
+        "averageValue": _format_milli_quantity(average, resource),
     }
 
 
@@ -119,7 +120,7 @@ def _replicas_for_average(
     replicas = calculate_replicas(
         groups, scaled.replicas, scaled.tolerance, lambda found: average_usage(found) / wanted, lambda name: wanted
     )
-    return replicas, {"averageValue": _format_milli_quantity(average)}
+    return replicas, {"averageValue": _format_milli_quantity(average, resource)}
 
 
 def _replicas_for_object_or_external_metric(
@@ -177,5 +178,6 @@ def _raise_if_no_pods(scaled: TargetState) -> None:
         raise MetricsUnavailableError(NO_PODS_MESSAGE)
 
 
-def _format_milli_quantity(milli_amount: int) -> str:
-    return format_quantity(Decimal(milli_amount) / 1000)
+def _format_milli_quantity(milli_amount: int, resource: str = "") -> str:
+    is_binary = resource == "memory" and features.enabled("BinaryMemoryMetrics")
+    return format_quantity(Decimal(milli_amount) / 1000, binary=is_binary)

@@ -46,10 +46,10 @@ def address_families(service: Service) -> list[str]:
 
 
 def pod_ip_of_family(pod: Pod, family: str) -> str | None:
-    """Return the Pod's IP address of the given family, or None if it has none yet."""
-    for address in pod_ips(pod):
-        if address and f"IPv{ipaddress.ip_address(address).version}" == family:
-            return address
+    """Return the Pod's IP address of the given family in canonical form, or None if it has none yet."""
+    for text in pod_ips(pod):
+        if text and f"IPv{(address := ipaddress.ip_address(text)).version}" == family:
+            return text if family == IPV4 else str(address)
     return None
 
 

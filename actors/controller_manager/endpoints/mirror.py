@@ -82,7 +82,8 @@ def _desired_endpoints(endpoints: Endpoints) -> dict[SliceGroupKey, list[Endpoin
 
 
 def _build_endpoint(address: EndpointAddress, is_ready: bool) -> Endpoint:
-    entry: Endpoint = {"addresses": [unambiguous_address(address["ip"])], "conditions": {"ready": is_ready}}
+    canonical = str(ipaddress.ip_address(unambiguous_address(address["ip"])))
+    entry: Endpoint = {"addresses": [canonical], "conditions": {"ready": is_ready}}
     if address.get("hostname"):
         entry["hostname"] = address["hostname"]
     if address.get("nodeName"):

@@ -73,6 +73,17 @@ def test_third_party_attachment_is_ignored():
     assert attached(simulation) == ["w0", "w1"]
 
 
+def test_attachment_is_deleted_after_its_driver_has_stopped_requiring_it():
+    simulation = started(2)
+    simulation.run()
+    assert attached(simulation) == ["w0"]
+    world = simulation.world
+    world.put("csidrivers.storage.k8s.io", {"metadata": {"name": SOURCE["driver"]}, "spec": {"attachRequired": False}})
+    world.remove("pods", world.objects["pods"]["default/first"], graceful=False)
+    simulation.run()
+    assert attached(simulation) == []
+
+
 def test_no_attachment_if_attach_is_not_required():
     simulation = started(2)
     driver = {"metadata": {"name": SOURCE["driver"]}, "spec": {"attachRequired": False}}
