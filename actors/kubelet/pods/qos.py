@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 
 from kubus.actors.kubelet.pods import pod as pods
 from kubus.actors.kubelet.runtime.runtime import Resources
+from kubus.api import features
 from kubus.api.objects.effective_resources import (
     container_totals,
     effective_limits,
@@ -49,6 +50,7 @@ def container_resources(pod: Pod, container: Container, node_memory_bytes: int) 
     requests = resources.get("requests") or {}
     limits = {**(_pod_level_resources(pod).get("limits") or {}), **(resources.get("limits") or {})}
     request_milli = cpu_millis(requests.get("cpu") or limits.get("cpu") or 0)
+    huge_pages = limits if features.enabled("PodLevelHugePagesInContainers") else resources.get("limits") or {}
     return Resources(
         cpu_shares=milli_cpu_to_shares(request_milli),
         cpu_quota_us=milli_cpu_to_quota(cpu_millis(limits.get("cpu") or 0)),
@@ -57,7 +59,7 @@ def container_resources(pod: Pod, container: Container, node_memory_bytes: int) 
         oom_score_adj=oom_score_adj(pod, container, node_memory_bytes),
         hugepage_limits={
             name.removeprefix(HUGEPAGES_RESOURCE_PREFIX).replace("i", "") + "B": bytes_of(value)
-            for name, value in (resources.get("limits") or {}).items()
+            for name, value in huge_pages.items()
             if name.startswith(HUGEPAGES_RESOURCE_PREFIX)
         },
     )

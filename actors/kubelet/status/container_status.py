@@ -15,9 +15,11 @@ from kubus.actors.kubelet.pods.kuberuntime.compute import HealthByContainerId, r
 from kubus.actors.kubelet.pods.kuberuntime.observed import PodRuntime, has_exited, has_succeeded, is_alive, is_running
 from kubus.actors.kubelet.pods.kuberuntime.restart_rules import (
     has_restart_all_containers_rule,
+    last_restart_all_containers_time_ns,
     should_restart_after_exit,
 )
 from kubus.actors.kubelet.runtime.runtime import ContainerState, ContainerStatus
+from kubus.api import features
 from kubus.api.meta import is_terminating, rfc3339
 from kubus.api.objects.pods import is_sidecar
 
@@ -42,6 +44,21 @@ CONTAINER_STATUS_UNKNOWN_STATE: ContainerStateTerminated = {
     "exitCode": 137,  # reported as killed, because the exit was not observed
     "reason": "ContainerStatusUnknown",
     "message": "The container could not be located when the pod was terminated",
+    "startedAt": None,
+    "finishedAt": None,
+}
+_LOST_INIT_CONTAINER_STATE: ContainerStateTerminated = {
+    "exitCode": 0,
+    "reason": "Completed",
+    "message": "Unable to get init container status from container runtime and pod has been initialized, "
+    "treat it as exited normally",
+    "startedAt": None,
+    "finishedAt": None,
+}
+_RESTARTED_WITH_ALL_STATE: ContainerStateTerminated = {
+    "exitCode": 137,  # as in Kubernetes, also for the container whose exit has caused the restart
+    "reason": "RestartingAllContainers",
+    "message": "The container is removed because RestartAllContainers in place",
     "startedAt": None,
     "finishedAt": None,
 }
@@ -98,7 +115,10 @@ def container_statuses(
     """Return the statuses of the Pod's regular, init or ephemeral containers, in spec order."""
     before = {item["name"]: item for item in previous.get(list_name) or ()}
     missed = _containers_due_to_start(pod, runtime) if inputs.finished else frozenset()
-    list_info = _ContainerListInfo(is_init=list_name == "initContainerStatuses", missed=missed)
+    restarted_ns = last_restart_all_containers_time_ns(pod, runtime) if containers else 0
+    is_init = list_name == "initContainerStatuses"
+    is_initialized = bool(is_init and containers) and _must_have_completed_init(pod, runtime, restarted_ns)
+    list_info = _ContainerListInfo(is_init, missed, restarted_ns, is_initialized)
     statuses = []
     for container in containers:
         earlier = before.get(container["name"])
@@ -137,6 +157,8 @@ class _ContainerListInfo(Struct, frozen=True):
 
     is_init: bool
     missed: frozenset[str]  # the containers whose turn to start had come when the Pod finished
+    restarted_ns: int  # when a rule last restarted all containers, or 0
+    is_initialized: bool  # these are init containers, and all but the sidecars must have completed
 
     def is_non_sidecar_init_container(self, container: Container) -> bool:
         """Return whether this is a non-sidecar init container, which is ready once it has succeeded."""
@@ -154,8 +176,13 @@ def _build_container_status(
     name = container["name"]
     newest = runtime.newest_instance(name)
     if newest is None:
-        return _status_without_runtime_container(pod, container, before, inputs, list_info)
+        absent = _status_without_runtime_container(pod, container, before, inputs, list_info)
+        if list_info.is_initialized and not is_sidecar(container) and "waiting" in absent["state"]:
+            absent["state"], absent["ready"] = {"terminated": _LOST_INIT_CONTAINER_STATE}, True
+        return absent
     state, last = _current_and_last_state(pod, container, runtime, newest, before, inputs)
+    if list_info.restarted_ns and _was_restarted_with_all(runtime.instances(name), list_info.restarted_ns):
+        last = last if has_exited(newest) and "waiting" in state else {"terminated": _RESTARTED_WITH_ALL_STATE}
     running = "running" in state
     started, ready = started_and_ready(container, newest, inputs.healths) if running else (False, False)
     if list_info.is_non_sidecar_init_container(container):
@@ -180,6 +207,20 @@ def _build_container_status(
     if name in inputs.device_health:
         status["allocatedResourcesStatus"] = inputs.device_health[name]
     return status
+
+
+def _must_have_completed_init(pod: Pod, runtime: PodRuntime, since_ns: int) -> bool:
+    """Return whether a regular container was created in the newest sandbox after `since_ns`."""
+    if runtime.sandbox is None or not features.enabled("LostInitContainerIsCompleted"):
+        return False
+    names, sandbox_id = {item["name"] for item in pods.containers(pod)}, runtime.sandbox.sandbox.id
+    created = (item.container for item in runtime.containers)
+    return any(item.name in names and item.sandbox_id == sandbox_id and item.created_ns > since_ns for item in created)
+
+
+def _was_restarted_with_all(instances: Sequence[ContainerStatus], restarted_ns: int) -> bool:
+    """Return whether the newest of a container's instances is the first since all containers were restarted."""
+    return len(instances) > 1 and instances[1].container.created_ns <= restarted_ns < instances[0].container.created_ns
 
 
 def _resource_status_from_spec(container: Container) -> core_v1.ContainerStatus:

@@ -156,7 +156,10 @@ def _pod_conditions(
         for kind, verdict in results.items()
     ]
     for kind, (reason, message) in () if phase in TERMINAL_PHASES else inputs.more_conditions.items():
-        resizing = _build_condition(kind, True, reason, message, before.get(kind), generation, inputs.now_s)
+        observed = generation
+        if kind == "PodResizeInProgress" and "PodResizePending" in inputs.more_conditions and kind in before:
+            observed = before[kind].get("observedGeneration")  # the newest generation is the pending one
+        resizing = _build_condition(kind, True, reason, message, before.get(kind), observed, inputs.now_s)
         conditions.append(resizing | {"lastProbeTime": resizing["lastTransitionTime"]})
     if inputs.ending is not None and inputs.ending.is_disruption:
         target, verdict = "DisruptionTarget", (True, "TerminationByKubelet", inputs.ending.message)

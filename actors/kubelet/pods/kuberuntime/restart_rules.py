@@ -46,11 +46,14 @@ def matching_rule_action(container: Container, exit_code: int) -> str:
 
 
 def last_restart_all_containers_time_ns(pod: Pod, runtime: PodRuntime) -> int:
-    """Return the time of the last exit in this sandbox that triggered RestartAllContainers, or 0."""
+    """Return the instant before the last exit in this sandbox that triggered RestartAllContainers, or 0.
+
+    Containers that were created later belong to the restart. In simulated time, they can have the time of the exit.
+    """
     sandbox = runtime.sandbox
     ruled = [item for item in init_and_regular_containers(pod["spec"]) if item.get("restartPolicyRules")]
     ends = (
-        status.finished_ns
+        max(status.finished_ns - 1, 0)
         for container in ruled
         for status in runtime.instances(container["name"])
         if has_exited(status)

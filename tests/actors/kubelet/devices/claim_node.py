@@ -19,7 +19,7 @@ class Node:
     def __init__(self, folder: Path) -> None:
         self._folder = folder
         self.prepared: list[str] = []
-        self.fault = ""
+        self.fault = self.share_id = ""
         self.stored: dict[str, Object] = {"gpu": claim("gpu", "a", "b")}
         self.plugin = Plugin(DRA, NAME, folder / "dra.sock", (DRA_SERVICE_VERSION,))
         self.restart()
@@ -41,6 +41,8 @@ class Node:
             made.error = self.fault
             made.devices.add(request_names=["gpu/big"], pool_name="n", device_name="0", cdi_device_ids=["e.com/gpu=0"])
             made.devices.add(pool_name="n", device_name="1", cdi_device_ids=["e.com/gpu=0", "e.com/net=1"])
+            if self.share_id:
+                made.devices[0].share_id = self.share_id
         return answer
 
     def unprepare(self, request: Any) -> Any:

@@ -175,3 +175,52 @@ def test_resource_slices_are_deleted_once_their_driver_has_been_unavailable_for_
         assert await deletions(start_cleaner(), 0, 30) == []
 
     asyncio.run(scenario())
+
+
+def test_other_claims_are_prepared_if_one_already_is(tmp_path: Path) -> None:
+    async def scenario(node: Node) -> None:
+        await node.drivers.register(node.plugin)
+        await node.claims.prepare(pod("a"))
+        node.stored["own"], second = claim("own", "b"), pod("b")
+        second["spec"]["resourceClaims"].append({"name": "own", "resourceClaimName": "own"})
+        await node.claims.prepare(second)
+        assert node.prepared == ["gpu", "own"]
+
+    run(tmp_path, scenario)
+
+
+def test_retried_preparation_records_each_device_once_with_its_share(tmp_path: Path) -> None:
+    async def scenario(node: Node) -> None:
+        await node.drivers.register(node.plugin)
+        node.fault = "no power"
+        with pytest.raises(DevicePreparationError):
+            await node.claims.prepare(pod("a"))
+        node.fault, node.share_id = "", "share"
+        await node.claims.prepare(pod("a"))
+        node.restart()
+        devices = node.claims.devices_of_request(pod("a"), "g", "")
+        assert [(device.name, device.share_id) for device in devices] == [("0", "share"), ("1", "")]
+
+    run(tmp_path, scenario)
+
+
+def test_claim_that_is_being_unprepared_is_prepared_again_for_the_next_pod(tmp_path: Path) -> None:
+    async def scenario(node: Node) -> None:
+        await node.drivers.register(node.plugin)
+        await node.claims.prepare(pod("a"))
+        await asyncio.gather(node.claims.release("uid-a"), node.claims.prepare(pod("b")))
+        assert (node.prepared, set(node.claims.pod_uids_with_devices())) == (["gpu"], {"uid-b"})
+
+    run(tmp_path, scenario)
+
+
+def test_devices_of_a_claim_from_a_template_are_found_by_its_name_in_the_pod(tmp_path: Path) -> None:
+    async def scenario(node: Node) -> None:
+        owner = pod("a") | {"status": {"resourceClaimStatuses": [{"name": "g", "resourceClaimName": "a-g"}]}}
+        owner["spec"]["resourceClaims"] = [{"name": "g", "resourceClaimTemplateName": "template"}]
+        node.stored["a-g"] = claim("a-g", "a", ownerReferences=[{"uid": "uid-a", "controller": True}])
+        await node.drivers.register(node.plugin)
+        await node.claims.prepare(owner)
+        assert [device.name for device in node.claims.devices_of_request(owner, "g", "")] == ["0", "1"]
+
+    run(tmp_path, scenario)

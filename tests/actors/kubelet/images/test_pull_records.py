@@ -92,6 +92,11 @@ def test_the_verification_policy_decides_who_may_use_an_image(
     assert pulled(tmp_path, OWNER, verification).can_use_cached_image(NAME, ID, [STRANGER]) is pulled_by_another
 
 
+@pytest.mark.parametrize(("allowed", "image"), [("alpine", "docker.io/library/alpine:3"), ("alpine", "alpine:3")])
+def test_short_names_match_the_allowlist(allowed: str, image: str) -> None:
+    assert not VerificationPolicy("NeverVerifyAllowlistedImages", [allowed]).requires_verification(image, False)
+
+
 def test_records_of_removed_images_are_pruned(tmp_path: Path) -> None:
     records = pulled(tmp_path, OWNER)
     records.prune({ID}, 1e12)

@@ -69,6 +69,8 @@ def test_runtime_features_are_reported() -> None:
         {"features": {"recursiveReadOnlyMounts": True, "userNamespaces": False}},
         {"name": "runc", "features": {"recursiveReadOnlyMounts": True, "userNamespaces": True}},
     ]
+    reordered = RuntimeFeatures(True, dict(reversed(list(able.handlers.items()))))
+    assert node_status("w1", Machine(CAPACITY), NodeObservation(0.0, features=reordered, port=10350), {}) == reported
     assert reported["daemonEndpoints"] == {"kubeletEndpoint": {"Port": 10350}}
     assert "runtimeHandlers" not in node_status("w1", Machine(CAPACITY), NodeObservation(0.0), {})
 

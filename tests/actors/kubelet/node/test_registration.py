@@ -1,6 +1,7 @@
 """Tests for Node registration with a lagging informer and after deletion."""
 
 import asyncio
+import dataclasses
 from typing import Any
 
 import structlog
@@ -118,3 +119,17 @@ async def test_lease_is_renewed_immediately_after_a_conflict(life):
     await life.registration._renew_lease()
     (renewed,) = life.api.objects[LEASES.name].values()
     assert renewed["spec"]["holderIdentity"] == "w1"
+
+
+@live
+async def test_reboot_emits_one_event_although_status_writes_fail(life):
+    life.registration.machine = dataclasses.replace(MACHINE, info={"bootID": "first"})
+    await life.sync_status()
+    life.api.set_reachable(False)
+    life.registration.machine = dataclasses.replace(MACHINE, info={"bootID": "second"})
+    life.registration.schedule_status_update()
+    await asyncio.sleep(30)
+    life.api.set_reachable(True)
+    await life.sync_status()
+    await life.sync_status()
+    assert [reason for _, reason, _ in life.events].count("Rebooted") == 1

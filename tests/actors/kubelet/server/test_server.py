@@ -117,7 +117,9 @@ def test_requests_are_authenticated_and_authorized(pki: Path) -> None:
         assert refused.startswith("403 ")
         assert "user=kubernetes-admin, verb=get, resource=nodes, subresource(s)=['stats']" in refused
         assert (await world.send_request("/nothing")).startswith("404 ")
-        assert (await world.send_request("/pods", method="DELETE")).startswith("405 ")
+        world.api.allowed += ("log",)
+        for path in ("/pods", "/logs/", "/containerLogs/default/p/c"):
+            assert (await world.send_request(path, method="DELETE")).startswith("405 ")
         assert (await world.send_request("/healthz", method="HEAD")).endswith("\r\n\r\n")
         world.api.is_away = True
         assert (await world.send_request("/healthz", "Authorization: Bearer t2", as_admin=False)).startswith("500 ")

@@ -220,6 +220,7 @@ def test_manifest_restored_during_termination_runs_again(tmp_path: Path) -> None
         ({"containers": [{"name": "c", "image": "i", "ports": [{"containerPort": "x"}]}]}, "containerPort"),
         ({"containers": [{"name": "c", "image": "i", "envFrom": [{"secretRef": {"name": "s"}}]}]}, "envFrom"),
         ({"containers": [{"name": "c", "image": "i"}], "volumes": [{"name": "v", "secret": {}}]}, "volumes[v].secret"),
+        ({"containers": [{"name": "c", "image": "i"}], "resourceClaims": [{"name": "a"}]}, "resourceClaims"),
         ({"containers": [{"name": "c", "image": "i"}], "terminationGracePeriodSeconds": "soon"}, "Grace"),
     ],
 )

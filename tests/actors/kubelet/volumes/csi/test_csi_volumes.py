@@ -324,6 +324,26 @@ def test_volume_limit_is_updated_periodically_until_the_driver_deregisters(tmp_p
     asyncio.run(scenario())
 
 
+def test_failed_republish_keeps_the_mount_and_tokens_can_be_secrets(tmp_path: Path) -> None:
+    async def scenario() -> None:
+        spec = {"tokenRequests": [{"audience": "a"}], "serviceAccountTokenInSecrets": True, "requiresRepublish": True}
+        world = World(tmp_path, podInfoOnMount=False, **spec)
+        world.api.put("serviceaccounts", {"metadata": {"name": "default", "namespace": "default"}})
+        user = world.api.put("pods", pod(serviceAccountName="default"))
+        async with world.driver.running():
+            await world.drivers.register(world.plugin)
+            await world.volumes.mount(user, VOLUME)
+            request, files = world.driver.last("NodePublishVolume"), sorted(tmp_path.rglob("*"))
+            assert "csi.storage.k8s.io/serviceAccount.tokens" in request.secrets and not request.volume_context
+            world.clock.advance(3600)
+            world.driver.refuses["NodePublishVolume"] = grpc.StatusCode.FAILED_PRECONDITION
+            with pytest.raises(VolumeError):
+                await world.volumes.mount(user, VOLUME)
+            assert sorted(tmp_path.rglob("*")) == files
+
+    asyncio.run(scenario())
+
+
 def test_driver_receives_service_account_tokens(tmp_path: Path) -> None:
     async def scenario() -> None:
         world = World(tmp_path, tokenRequests=[{"audience": "cloud"}], podInfoOnMount=False)

@@ -1,0 +1,195 @@
+"""Changes in how the kubelet runs Pods and reports their status."""
+
+import asyncio
+import dataclasses
+from pathlib import Path
+
+from kubus.actors.kubelet.environment.environment import expand_variables
+from kubus.actors.kubelet.eviction.ranking import rank_for_eviction
+from kubus.actors.kubelet.pods.kuberuntime.backoff import Backoff
+from kubus.actors.kubelet.pods.kuberuntime.compute import ProbeHealth, compute_pod_actions
+from kubus.actors.kubelet.pods.qos import container_resources
+from kubus.actors.kubelet.stats.usage import PodUsage, Usage
+from kubus.actors.kubelet.status.container_status import StatusInputs
+from kubus.actors.kubelet.status.pod_status import generate_pod_status
+from kubus.api.meta import get_condition
+from tests.actors.kubelet.node.world import World, scenario
+from tests.actors.kubelet.sample_pods import NOW_S, container, instance, pod, runtime, sandbox
+from tests.upstream_changes.probes import changes_in
+
+WEB, INIT = container("web"), container("init")
+PROXY = container("proxy", restartPolicy="Always", startupProbe={"tcpSocket": {"port": 1}})
+STARTED = {"proxy-1": ProbeHealth(started=True, ready=True)}
+
+
+def starts(obj, observed, healths=None) -> list[str]:
+    return [action.name for action in compute_pod_actions(obj, observed, healths or {}, Backoff(), NOW_S).start]
+
+
+def test_containers_start_when_a_restarted_sidecar_passes_its_startup_probe():
+    observed = runtime(instance(PROXY, "exited", exit_code=137), instance(PROXY, attempt=1))
+    obj = pod(WEB, inits=(PROXY,), restartPolicy="Never")
+    assert (starts(obj, observed), starts(obj, observed, STARTED)) == ([], ["web"])
+
+
+def test_container_restarts_before_a_new_kubelet_has_probed_its_sidecar():
+    assert starts(pod(WEB, inits=(PROXY,)), runtime(instance(PROXY), instance(WEB, "exited", exit_code=1))) == ["web"]
+
+
+def test_init_container_runs_again_in_a_new_sandbox():
+    observed = runtime(
+        instance(INIT, "exited"), instance(WEB, "exited", exit_code=137), sandboxes=(sandbox(ready=False), sandbox(1))
+    )
+    assert starts(pod(WEB, inits=(INIT,)), observed) == ["init"]
+
+
+def test_newest_sandbox_has_the_highest_attempt_although_the_clock_went_back():
+    second = sandbox(1)
+    second = dataclasses.replace(second, sandbox=dataclasses.replace(second.sandbox, created_ns=1))
+    assert runtime(sandboxes=(second, sandbox(ready=False))).sandbox is second
+
+
+@changes_in("1.36", before=None, after="Completed")
+def test_pod_is_initialized_after_its_init_container_was_removed():
+    status = generate_pod_status(pod(WEB, inits=(INIT,)), runtime(instance(WEB)), {}, StatusInputs(NOW_S))
+    assert get_condition(status["conditions"], "Initialized")["status"] == "True"
+    return status["initContainerStatuses"][0]["state"].get("terminated", {}).get("reason")
+
+
+def test_resize_conditions_have_the_generation_of_their_resize():
+    status, obj, conditions = {}, pod(WEB), {}
+    for generation, kind in ((2, "PodResizeInProgress"), (3, "PodResizePending")):
+        obj["metadata"]["generation"], conditions = generation, conditions | {kind: ("", "")}
+        inputs = StatusInputs(NOW_S, more_conditions=conditions)
+        status = generate_pod_status(obj, runtime(instance(WEB)), status, inputs)
+    assert [get_condition(status["conditions"], kind)["observedGeneration"] for kind in conditions] == [2, 3]
+
+
+@changes_in("1.34", before={}, after={"2MB": 4 << 20})
+def test_container_gets_the_huge_pages_of_its_pod():
+    obj = pod(WEB, resources={"limits": {"memory": "1Gi", "hugepages-2Mi": "4Mi"}})
+    return container_resources(obj, WEB, 1 << 30).hugepage_limits
+
+
+def test_eviction_compares_usage_with_pod_level_requests():
+    within, above = pod(WEB, resources={"requests": {"memory": "1Gi"}}), pod(WEB)
+    above["metadata"]["uid"] = "u2"
+    usages = {
+        uid: PodUsage(uid, "default", "p", Usage(working_set_bytes=used), ()) for uid, used in (("u1", 9), ("u2", 1))
+    }
+    assert rank_for_eviction([within, above], usages, "memory") == [above, within]
+
+
+def test_dollar_sign_before_a_multibyte_character_is_kept():
+    assert expand_variables("$£ $(A)", {"A": "€"}) == "$£ €"
+
+
+def test_all_containers_restart_promptly_and_say_why(tmp_path: Path):
+    rules = [{"action": "RestartAllContainers", "exitCodes": {"operator": "In", "values": [88]}}]
+
+    async def play(world: World) -> None:
+        ruled = container("web", restartPolicy="Never", restartPolicyRules=rules)
+        world.create(ruled, rules={"run-seconds": "5", "exit-code": "88"}, restartPolicy="Never")
+        await world.until(world.ready)
+        assert await world.until(lambda: world.only()["restartCount"] == 1 and world.ready()) < 6
+        last = world.only()["lastState"]["terminated"]
+        assert (last["reason"], last["exitCode"]) == ("RestartingAllContainers", 137)
+        assert len((await world.driver.list()).containers) == 2, "the previous instance has the previous log"
+
+    scenario(tmp_path, play)
+
+
+def test_sandbox_condition_is_true_before_the_image_is_pulled(tmp_path: Path):
+    async def play(world: World) -> None:
+        async def never(*arguments: object) -> None:
+            await asyncio.Event().wait()
+
+        world.driver.pull_image = never
+        world.create(container("web", imagePullPolicy="Always"))
+        await asyncio.sleep(5)
+        assert get_condition(world.status()["conditions"], "PodReadyToStartContainers")["status"] == "True"
+        assert "waiting" in world.only()["state"]
+
+    scenario(tmp_path, play)
+
+
+def test_deletion_interrupts_a_post_start_hook(tmp_path: Path):
+    async def play(world: World) -> None:
+        world.create(container("web", lifecycle={"postStart": {"sleep": {"seconds": 30}}}))
+        await asyncio.sleep(2)
+        world.api.request_deletion("p", 30)
+        assert await world.until(lambda: world.api.pod("p") is None) < 5
+
+    scenario(tmp_path, play)
+
+
+def test_new_pod_with_pod_level_resources_reports_no_resize(tmp_path: Path):
+    async def play(world: World) -> None:
+        seen = set()
+
+        def is_ready() -> bool:
+            seen.update(condition["type"] for condition in world.status().get("conditions", ()))
+            return world.ready()
+
+        world.create(WEB, resources={"limits": {"cpu": "1", "memory": "1Gi"}})
+        await world.until(is_ready)
+        assert not [kind for kind in seen if "Resize" in kind]
+
+    scenario(tmp_path, play)
+
+
+def test_sidecar_is_resized_in_place(tmp_path: Path):
+    async def play(world: World) -> None:
+        sidecar = container("side", restartPolicy="Always", resources={"requests": {"cpu": "100m"}})
+        world.create(WEB, inits=(sidecar,))
+        await world.until(world.ready)
+        resized = {"name": "side", "resources": {"requests": {"cpu": "200m"}}}
+        world.api.edit("pods", "default/p", {"spec": {"initContainers": [resized]}}, "resize", kind="strategic")
+        await world.until(lambda: world.status()["initContainerStatuses"][0]["resources"] == resized["resources"])
+        assert world.status()["initContainerStatuses"][0]["restartCount"] == 0
+
+    scenario(tmp_path, play)
+
+
+def test_longest_restart_backoff_is_configurable(tmp_path: Path):
+    async def play(world: World) -> None:
+        world.create(WEB, rules={"run-seconds": "0.1", "exit-code": "1"})
+        await asyncio.sleep(20)
+        assert world.only()["restartCount"] >= 6  # 2 with the default
+
+    scenario(tmp_path, play, max_container_restart_period_s=2)
+
+
+def test_pod_resources_api_gets_only_active_pods(tmp_path: Path):
+    async def play(world: World) -> None:
+        world.create(WEB, name="finished", rules={"run-seconds": "1"}, restartPolicy="Never")
+        world.create(WEB)
+        await asyncio.sleep(5)
+        assert world.status("finished")["phase"] == "Succeeded"
+        assert [active["metadata"]["name"] for active in world.node.pods.admitted_pods()] == ["p"]
+
+    scenario(tmp_path, play)
+
+
+def test_events_have_the_version_and_uid_of_their_node_or_pod(tmp_path: Path):
+    async def play(world: World) -> None:
+        world.create(WEB)
+        world.node._record_node_event("Normal", "Test", "A simulated node has no Events of its own.")
+        await asyncio.sleep(5)
+        subjects = (world.api.pod("p"), world.api.objects["nodes"]["w1"])
+        found = {(event["involvedObject"]["apiVersion"], event["involvedObject"]["uid"]) for event in world.api.events}
+        assert found == {("v1", subject["metadata"]["uid"]) for subject in subjects}
+
+    scenario(tmp_path, play)
+
+
+def test_rejected_pod_holds_no_resources(tmp_path: Path):
+    async def play(world: World) -> None:
+        whole = world.api.objects["nodes"]["w1"]["status"]["allocatable"]["cpu"]
+        large = container("web", resources={"requests": {"cpu": whole}})
+        world.create(large, name="rejected", nodeSelector={"absent": "label"})
+        world.create(large)
+        await world.until(world.ready)
+        assert world.status("rejected")["phase"] == "Failed"
+
+    scenario(tmp_path, play)
