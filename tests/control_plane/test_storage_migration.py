@@ -79,3 +79,9 @@ def test_crd_that_changed_during_the_migration_keeps_its_stored_versions():
     (write,) = storage_migration.release_crd(crd, "Succeeded", 0)
     assert write.patch["status"]["storedVersions"] == ["v1", "v2"]
     assert storage_migration.release_crd(crd | {"status": write.patch["status"]}, "Succeeded", 0) == []
+
+
+def test_migration_fails_if_its_crd_is_gone(whole: Space):
+    whole.delete(CRDS, CRD)
+    assert true_conditions(migrate(whole)) == {"Failed"}
+    assert true_conditions(migrate(whole, "configmaps", "")) == {"Succeeded"}

@@ -361,3 +361,87 @@ def test_write_to_a_service_cidr_ignores_its_status():
     status = {"conditions": [{"type": "Ready", "status": "True", "reason": "a", "lastTransitionTime": NOW}]}
     changed = updated("ServiceCIDR", created("ServiceCIDR", named({"cidrs": ["10.1.0.0/16"]})), status=status)
     return bool(changed["status"].get("conditions"))
+
+
+def device_claim(**request: Any) -> dict[str, Any]:
+    return named({"devices": {"requests": [{"name": "a", **request}]}})
+
+
+def device_slice(**spec: Any) -> dict[str, Any]:
+    return named({"driver": "a", "nodeName": "a", "pool": {"name": "a", "resourceSliceCount": 1}, **spec})
+
+
+def restarted(action: str) -> dict[str, Any]:
+    rules = [{"action": action, "exitCodes": {"operator": "In", "values": [1]}}]
+    return pod({"restartPolicy": "Never", "restartPolicyRules": rules})
+
+
+FROM_FILE = {"env": [{"name": "A", "valueFrom": {"fileKeyRef": {"volumeName": "a", "path": "a", "key": "A"}}}]}
+COUNTERS = [{"name": "a", "counters": {"a": {"value": "1"}}}]
+# A text in an object -> the first version that stores it by default, the kind, and the object
+NEW_DEFAULTS = {
+    "hostUsers": ("1.33", "Pod", pod(hostUsers=False)),
+    "adminAccess": ("1.34", "ResourceClaim", device_claim(exactly={"deviceClassName": "a", "adminAccess": True})),
+    "firstAvailable": ("1.34", "ResourceClaim", device_claim(firstAvailable=[{"name": "a", "deviceClassName": "a"}])),
+    "limits": ("1.34", "Pod", pod(resources={"limits": {"cpu": "1"}})),
+    "fileKeyRef": ("1.35", "Pod", pod(FROM_FILE, volumes=[{"name": "a", "emptyDir": {}}])),
+    "hostnameOverride": ("1.35", "Pod", pod(hostnameOverride="a")),
+    "nodeAllocatableUpdatePeriodSeconds": ("1.35", "CSIDriver", named({"nodeAllocatableUpdatePeriodSeconds": 10})),
+    "restartPolicyRules": ("1.35", "Pod", restarted("Restart")),
+    "RestartAllContainers": ("1.36", "Pod", restarted("RestartAllContainers")),
+    "allowMultipleAllocations": (
+        "1.36", "ResourceSlice", device_slice(devices=[{"name": "a", "allowMultipleAllocations": True}])
+    ),
+    "extendedResourceName": ("1.36", "DeviceClass", named({"extendedResourceName": "a.example/a"})),
+    "sharedCounters": ("1.36", "ResourceSlice", device_slice(sharedCounters=COUNTERS)),
+    "taints": (
+        "1.36", "ResourceSlice", device_slice(devices=[{"name": "a", "taints": [{"key": "a", "effect": "NoSchedule"}]}])
+    ),
+    "preventPodSchedulingIfMissing": ("1.37", "CSIDriver", named({"preventPodSchedulingIfMissing": True})),
+}  # fmt: skip
+
+
+@pytest.mark.parametrize("text", NEW_DEFAULTS)
+def test_field_is_stored_from_the_version_that_enables_it(text):
+    since, kind, obj = NEW_DEFAULTS[text]
+    probe = changes_in(since, before=False, after=True)
+    probe(lambda: not errors(kind, obj) and text in str(created(kind, obj)["spec"]))()
+
+
+@holds_in("1.37", [["spec.containers[0].securityContext"], "b"])
+def test_update_keeps_sys_admin_without_privilege_escalation():
+    context = {"allowPrivilegeEscalation": False, "capabilities": {"add": ["CAP_SYS_ADMIN"]}}
+    stored = created("Pod", pod())
+    stored["spec"]["containers"][0]["securityContext"] = context
+    changed = updated("Pod", stored, spec__containers__0__image="b")
+    return [list(errors("Pod", pod({"securityContext": context}))), changed["spec"]["containers"][0]["image"]]
+
+
+@holds_in("1.34", [[], ["spec.resources.limits[hugepages-2Mi]"]])
+def test_pod_level_huge_pages_bound_the_sum_of_the_containers():
+    def limits(amount: str) -> dict[str, Any]:
+        return {"resources": {"limits": {"memory": "1Gi", "hugepages-2Mi": amount}}}
+
+    containers = [
+        CONTAINER | {"name": name, "resources": {"limits": {"cpu": "1", "hugepages-2Mi": "2Mi"}}} for name in "ab"
+    ]
+    found = [errors("Pod", pod(containers=containers, **limits(amount))) for amount in ("4Mi", "2Mi")]
+    return [[path for path in paths if ".limits" in path] for paths in found]
+
+
+@holds_in("1.34", [[], ["status.devices[0].networkData.ips[0]"], ["status.devices[0].networkData.ips[0]"]])
+def test_addresses_of_a_device_are_validated_strictly():
+    identity = {"driver": "a", "pool": "a", "device": "a"}
+    allocation = {"devices": {"results": [{"request": "a", **identity}]}}
+    claim = device_claim(exactly={"deviceClassName": "a"})
+    statuses = [
+        {"allocation": allocation, "devices": [identity | {"networkData": {"ips": [address]}}]}
+        for address in ("10.0.0.1/24", "010.0.0.1/24", "2001:DB8::1/64")
+    ]
+    return [list(errors("ResourceClaim", claim, status)) for status in statuses]
+
+
+@changes_in("1.33", before={"spec.selectors[0].cel.expression": "Forbidden: too complex, exceeds cost limit"}, after={})
+def test_cost_of_a_selector_assumes_the_length_of_an_attribute():
+    selector = {"cel": {"expression": "device.attributes['a'].a.contains(device.attributes['a'].b)"}}
+    return errors("DeviceClass", named({"selectors": [selector]}))

@@ -41,6 +41,11 @@ def test_a_proxy_is_unhealthy_once_a_change_has_waited_too_long():
     assert health.healthz(1000, 1_700_000_300).status == 200
 
 
+def test_health_is_reported_by_ip_family():
+    for response in (ProxyHealth().healthz(0, 0), ProxyHealth().livez(0, 0)):
+        assert json.loads(response.body)["status"]["IPv4"]["healthy"] is True
+
+
 def test_ineligible_node_fails_healthz_but_passes_livez():
     health = ProxyHealth(node_eligible=False)
     assert (health.healthz(0, 0).status, health.livez(0, 0).status) == (503, 200)

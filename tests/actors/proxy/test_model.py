@@ -163,7 +163,7 @@ def test_udp_flows_without_a_serving_endpoint_are_stale():
     to_service, to_node = Flow("10.96.0.10", 53, ("10.244.0.5", 53)), Flow("192.0.2.1", 30053, ("10.244.0.5", 53))
     unanswered = Flow("10.96.0.10", 53, ("10.96.0.10", 53))  # from before there were rules for the address
     assert stale_now(dns("10.244.0.5")) == [unanswered]
-    assert stale_now(dns("10.244.0.6")) == [to_service, unanswered, to_node]
+    assert stale_now(dns("10.244.0.6")) == stale_now(dns()) == [to_service, unanswered, to_node]
     assert stale_now(dns("10.244.0.5", internalTrafficPolicy="Local", externalTrafficPolicy="Local")) == [unanswered]
     assert stale_now(dns("10.244.0.5", target_port=5353)) == [to_service, unanswered, to_node]
     assert stale_now({}) == []
@@ -179,3 +179,10 @@ def test_deleted_udp_service_gets_one_more_flow_cleanup():
     services.set_frontends("default/dns", {})
     assert services.changed and set(services.take_endpoints_to_check().values()) == {frozenset()}
     assert services.take_endpoints_to_check() == {}
+
+
+def test_address_of_a_terminated_pod_serves_its_new_pod():
+    former, new = endpoint("10.244.0.5", ready=False, serving=False, terminating=True), endpoint("10.244.0.5")
+    udp = service(type="NodePort", ports=(("", 53, 30053, "UDP"),))
+    for entries in ((former, new), (new, former)):
+        assert udp_frontends(udp, [endpoint_slice(*entries, port=53, protocol="UDP")]) == dns("10.244.0.5") != dns()

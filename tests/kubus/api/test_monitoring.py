@@ -13,6 +13,7 @@ from kubus.api.config import ClusterConfig, NetworkConfig, NodeConfig
 from kubus.api.monitoring.secure_server import SecureMetricsServer
 from kubus.api.monitoring.server import NODE_LIST_INTERVAL_S, ClusterClients
 from kubus.api.monitoring.targets import COMPONENT_BY_ROLE, metrics_address, parse_node_targets
+from kubus.api.monitoring.zpages import ZPages
 from kubus.cluster.keys.pki import ensure_pki
 from kubus.runtime.clock import ManualClock
 from kubus.runtime.http_server import Response, start_http_server
@@ -66,8 +67,8 @@ class FakeApi:
         spec = review["spec"]
         if review["kind"] == "TokenReview":
             return {"status": {"authenticated": spec["token"] != "unknown", "user": {"username": spec["token"]}}}
-        is_metrics = spec["nonResourceAttributes"] == {"verb": "get", "path": "/metrics"}
-        return {"status": {"allowed": spec["user"] == "reader" and is_metrics}}
+        readable = [{"verb": "get", "path": path} for path in ("/metrics", "/statusz", "/flagz")]
+        return {"status": {"allowed": spec["user"] == "reader" and spec["nonResourceAttributes"] in readable}}
 
     async def call(self, *request: str) -> dict[str, Any]:
         self.node_lists += 1
@@ -101,6 +102,28 @@ def test_https_metrics_need_authentication_and_authorization(tmp_path: Path) -> 
                 await server.stop()
 
     assert asyncio.run(statuses()) == expected
+
+
+def test_https_port_has_status_and_flag_pages(tmp_path: Path) -> None:
+    config = ClusterConfig(nodes=NODES)
+    pki, zpages = ensure_pki(tmp_path, config).directory, ZPages("kube-scheduler", ["/metrics"], config.controllers)
+    tls = ssl.create_default_context(cafile=pki / "ca.crt")
+
+    async def statuses() -> list[int]:
+        with socket.create_server(("127.0.0.1", 0)) as listener:
+            listener.setblocking(False)
+            server = SecureMetricsServer(
+                listener, pki, FakeApi(), lambda path: Response(404, b""), ManualClock(), LOG, zpages
+            )  # type: ignore[arg-type]
+            server.start()
+            try:
+                requests = [(path, user) for path in ("/statusz", "/flagz") for user in ("reader", "other")]
+                return [await status_of(listener.getsockname()[1], *request, tls) for request in requests]
+            finally:
+                await server.stop()
+
+    assert asyncio.run(statuses()) == [200, 403, 200, 403]
+    assert b"/metrics" in zpages.respond("/statusz").body
 
 
 def test_plain_metrics_are_only_for_pods_and_nodes() -> None:
