@@ -7,6 +7,7 @@ loopback.
 
 import ipaddress
 import os
+import zlib
 from collections.abc import Iterable, Mapping
 from pathlib import Path
 
@@ -14,6 +15,7 @@ from kubus.bus.errors import BusError
 
 SOCKET_NAMES = ("work", "control", "events")
 MAX_IPC_PATH_BYTES = 107  # sockaddr_un.sun_path without the terminating NUL
+MAX_SOCKET_STEM_LENGTH = 48  # leaves 50 bytes for the run directory; a longer actor name is abbreviated
 
 
 class BadAddress(BusError):
@@ -34,9 +36,17 @@ def node_of(name: str) -> str:
     return first if first and number.isdigit() else node
 
 
+def socket_file_name(name: str, socket: str) -> str:
+    """Return the file name of an actor's socket."""
+    if len(name) > MAX_SOCKET_STEM_LENGTH:
+        checksum = f"~{zlib.crc32(name.encode()):08x}"
+        name = name[: MAX_SOCKET_STEM_LENGTH - len(checksum)] + checksum
+    return f"{name}.{socket}"
+
+
 def ipc_endpoint(run_dir: Path, name: str, socket: str) -> str:
     """Return the endpoint of an actor's socket in a run directory. Raises BadAddress if the path is too long."""
-    path = os.path.join(run_dir, f"{name}.{socket}")
+    path = os.path.join(run_dir, socket_file_name(name, socket))
     if len(os.fsencode(path)) > MAX_IPC_PATH_BYTES:
         raise BadAddress(f"socket path {path} has more than {MAX_IPC_PATH_BYTES} bytes; use a shorter run directory")
     return f"ipc://{path}"

@@ -114,7 +114,8 @@ class ContainerdPaths(RuntimePaths):
 
     @property
     def socket(self) -> Path:
-        return self.socket_dir / "containerd.sock"
+        fits = len(str(self.socket_dir / LONGEST_SOCKET_NAME).encode()) <= CONTAINERD_SOCKET_PATH_MAX
+        return self.socket_dir / ("containerd.sock" if fits else "cri.sock")  # for a node name of 63 characters
 
     @property
     def crun_self_test_cgroup(self) -> str:

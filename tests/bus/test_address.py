@@ -26,6 +26,12 @@ def test_overlong_socket_path_is_rejected():
         ipc_endpoint(Path("/" + "d" * 100), "state@m1", "work")
 
 
+def test_actors_of_nodes_with_long_names_have_different_sockets_that_fit_without_root():
+    run_dir = Path("/run/user/1000000/kubus-1000000-0123456789ab")
+    endpoints = {ipc_endpoint(run_dir, f"controller-manager@{'n' * 62}{last}", "control") for last in "12"}
+    assert len(endpoints) == 2
+
+
 def test_a_directory_gives_endpoints_by_name_and_role():
     directory = Directory(
         Path("/run/k"), ["state@m1", "kubelet@w1", "kubelet@w2"], {"kubelet@w2": {"work": "tcp://h:1"}}

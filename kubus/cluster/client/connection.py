@@ -20,7 +20,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Concatenate, ParamSpec, Self, TypeVar
 
 from kubus.api.supervisor_messages import ADVANCE_TIMEOUT_S, BAD_ADVANCE, NOT_QUIET
-from kubus.bus.address import Directory, ipc_endpoint
+from kubus.bus.address import Directory, ipc_endpoint, socket_file_name
 from kubus.bus.blocking import SUBSCRIBE_TIMEOUT_S, BlockingClient
 from kubus.bus.client import Client
 from kubus.bus.errors import RemoteError
@@ -375,7 +375,9 @@ def load_actor_directory(data_dir: Path, run_dir: Path) -> Directory:
         return Directory(run_dir, [])
     local = actor_names(config, recorded_local_nodes(Path(data_dir).absolute()))
     elsewhere = {name: sockets for name, sockets in bus_endpoints(config).items() if name not in local}
-    more_kubelets = [name for name in possible_kubelet_processes(config) if (run_dir / f"{name}.control").exists()]
+    more_kubelets = [
+        name for name in possible_kubelet_processes(config) if (run_dir / socket_file_name(name, "control")).exists()
+    ]
     return Directory(run_dir, [*actor_names(config), *more_kubelets], elsewhere)
 
 

@@ -33,7 +33,8 @@ MAX_PROCESSES = 16  # per API server; each process handles every change, so more
 MAX_HISTORY_MB = 1024  # `kubus history` searches all of it within one request
 MIN_NODE_CIDR_PREFIX = 20  # so that an address's index fits into an interface name
 MAX_USER_ID = (1 << 31) - 1  # some programs and file systems mishandle higher user IDs
-MAX_NODE_NAME_LENGTH = 52  # so that the path of the socket `controller-manager@NAME.control` is not too long
+MAX_NODE_NAME_LENGTH = 63  # of the value of the label kubernetes.io/hostname
+MAX_MACHINE_NODE_NAME_LENGTH = 52  # a machine requests a certificate for system:node:NAME, which X.509 limits to 64
 
 _ETCD_ENDPOINT_PATTERN = re.compile(r"https?://[^/:\s]+:\d+$|https?://\[[0-9a-fA-F:.]+\]:\d+$")
 _BRIDGE_NAME_PATTERN = re.compile(r"[A-Za-z0-9][-A-Za-z0-9_.]{0,14}")  # the kernel's limit
@@ -95,9 +96,10 @@ def _check_cluster_and_node_names(loaded: LoadedConfig[ClusterConfig]) -> None:
     if names.dns_label(loaded.value.name):
         problem = f"expected lower-case letters, digits and '-', got {loaded.value.name!r}"
         raise loaded.error(["name"], f"{problem}; at most {names.DNS_LABEL_MAX}")
+    max_length = MAX_MACHINE_NODE_NAME_LENGTH if is_multi_machine(loaded.value) else MAX_NODE_NAME_LENGTH
     for name in loaded.value.nodes:
         try:
-            parse_node_name(name, MAX_NODE_NAME_LENGTH)
+            parse_node_name(name, max_length)
         except InvalidNameError as error:
             raise loaded.error(["nodes", name], str(error)) from error
 
