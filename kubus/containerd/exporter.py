@@ -17,7 +17,7 @@ from kubus.containerd.proto import images_pb2
 from kubus.node.errors import ContainerRuntimeError, NotInRuntimeError, RuntimeRejectedError
 from kubus.node.images import manifests
 from kubus.node.images.archive import ArchiveError, Blob, encode_canonical_json
-from kubus.node.images.image_names import split_reference
+from kubus.node.images.image_names import full_repository_of, split_reference
 from kubus.node.images.manifests import ImageBlobs
 
 if TYPE_CHECKING:
@@ -41,6 +41,23 @@ async def list_image_sizes(socket: Path) -> dict[str, int]:
                 with contextlib.suppress(NotInRuntimeError, RuntimeRejectedError, ArchiveError):  # an export reports it
                     sizes[name] = sum(blob.size for blob in (await _find_blobs(connection, name)).all)
             return sizes
+
+
+async def find_image_id(socket: Path, reference: str) -> str:
+    """Return the ID of the image that a reference with a digest names, or "". Raises ContainerRuntimeError.
+
+    The CRI knows only the digests of images that it pulled. This function reads the manifests of the repository's
+    images. The ID comes from the same manifests as the digest, so it is right even if a tag moves meanwhile.
+    """
+    repository, digest = full_repository_of(reference), split_reference(reference)[2]
+    async with connect(socket) as connection:
+        response = await connection.call("Images.List", images_pb2.ListImagesRequest(), LIST_TIMEOUT_S)
+        for name in (image.name for image in response.images if split_reference(image.name)[0] == repository):
+            with contextlib.suppress(NotInRuntimeError, RuntimeRejectedError, ArchiveError):  # removed or incomplete
+                blobs = await _find_blobs(connection, name)
+                if any(manifest.digest == digest for manifest in blobs.manifests):
+                    return blobs.config.digest
+    return ""
 
 
 async def export_archive(socket: Path, image: str, archive: Path) -> None:

@@ -447,7 +447,7 @@ class ContainerdDriver(LinuxDriver):
     # -- images -----------------------------------------------------------------------------------------------------
 
     async def image_status(self, reference: str) -> Image | None:
-        return await self._images.status(reference)
+        return await self._node_images.status(reference)
 
     async def pull_image(self, reference: str, auth: ImageAuth | None = None) -> str:
         if self._is_external:  # the registry hosts of an external containerd are unknown

@@ -7,10 +7,11 @@ from pathlib import Path
 
 from kubus.actors.kubelet.containerd.paths import ContainerdPaths
 from kubus.actors.kubelet.runtime.runtime import ImageAuth
-from kubus.containerd import image_sharing, importer
+from kubus.containerd import exporter, image_sharing, importer
 from kubus.containerd.image_store import ImageStore
 from kubus.containerd.unsynced_images import ImageFlushTracker
 from kubus.node.images.image_names import PAUSE_IMAGE
+from kubus.node.records import Image
 
 
 class NodeImages:
@@ -33,6 +34,13 @@ class NodeImages:
             await importer.ensure_built_in_images(
                 self._socket, self._paths.images, is_image_present, self._track_until_flushed
             )
+
+    async def status(self, reference: str) -> Image | None:
+        """Look up an image. Unlike the CRI, also find an imported or built image by the digest of its manifest."""
+        image = await self._store.status(reference)
+        if image is None and "@" in reference and (image_id := await exporter.find_image_id(self._socket, reference)):
+            return await self._store.status(image_id)
+        return image
 
     async def pull(self, reference: str, auth: ImageAuth | None) -> str:
         image = None if self._is_external else await self._store.status(reference)

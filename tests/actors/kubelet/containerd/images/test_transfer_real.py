@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 
 from kubus.actors.kubelet.containerd.images.image_layers import ImageLayers
+from kubus.actors.kubelet.containerd.images.node_images import NodeImages
 from kubus.cluster.backup import image_archives, image_stores
 from kubus.containerd import content, exporter, importer, leases, snapshotter
 from kubus.containerd.call import connect
@@ -115,6 +116,25 @@ def test_multi_platform_image_keeps_its_digest_through_an_export(store: Store, c
     assert store.load(saved) == names
     assert store.file_of(names[1]) == text
     store.remove(names[0])
+
+
+def test_imported_image_is_found_by_the_digest_of_its_index_or_manifest(store: Store):
+    def find(reference: str) -> list[str]:
+        async def run() -> list[str]:
+            async with connect(store.socket) as connection:
+                images = NodeImages(ImageStore(connection.call), store.paths, store.socket, False)
+                return list(image.tags) if (image := await images.status(reference)) else []
+
+        return asyncio.run(run())
+
+    layout, name = Layout(), "docker.io/library/pinned:1"
+    manifest, newer = layout.add_image(b"pinned"), layout.add_image(b"newer")
+    index = layout.add_index(manifest)
+    store.load(layout.archive(named(name, index)))
+    assert find(f"pinned:other@{index['digest']}") == find(f"pinned@{manifest['digest']}") == [name]
+    assert find(f"pinned:1@{newer['digest']}") == find(f"another@{index['digest']}") == []
+    store.load(layout.archive(named(name, newer)))
+    assert (find(f"pinned:1@{index['digest']}"), find(f"pinned:1@{newer['digest']}")) == ([], [name])
 
 
 def test_failed_import_changes_nothing(store: Store):
