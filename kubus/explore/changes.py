@@ -24,6 +24,7 @@ _REFERENCE = re.compile(r"(?i:name|namespace|secret|ref|class|selector|kind|apiV
 _PAUSE = re.compile(r"(?i)pause|suspend|unmanaged")
 # An operator may parse the text of such a field. The setting is valid as INI, TOML and Java properties.
 _CONFIG_TEXT, _NEW_SETTING = re.compile(r"(?i)(conf|config|configuration|properties)$"), f"{NEW_TEXT}=1"
+_NUMBER = re.compile(r"\d{1,100}")  # int() rejects thousands of digits, so a longer number counts as several
 _BASE64 = re.compile(r"(?:[A-Za-z0-9+/]{4})*(?:[A-Za-z0-9+/]{2}==|[A-Za-z0-9+/]{3}=)")
 _NEW_BASE64 = "a3VidXM="
 
@@ -120,9 +121,8 @@ def _other_list(items: list[Any], schema: Object) -> list[Any] | None:
 def _other_text(text: str, schema: Object) -> str | None:
     if schema.get("format") == "byte" or _BASE64.fullmatch(text):
         other = _NEW_BASE64
-    elif number := re.search(
-        r"\d+(?=\D*$)", text
-    ):  # keeps the form of a quantity, a version, a schedule or a config file
+    elif numbers := list(_NUMBER.finditer(text)):  # keeps the form of a quantity, a version or a config file
+        number = numbers[-1]
         other = f"{text[: number.start()]}{int(number[0]) + 1}{text[number.end() :]}"
     elif "format" in schema:
         return None

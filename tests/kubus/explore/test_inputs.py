@@ -142,6 +142,7 @@ def test_the_containers_arguments_and_paths_reach_the_command():
         ("tls", None, {"type": "boolean"}, [True]),
         ("mode", "b", {"enum": ["a", "b"]}, ["a"]),
         ("storage", "10Gi", TEXT, ["11Gi"]),
+        pytest.param("note", "n" + "1" * 5000, TEXT, ["n" + "1" * 4999 + "2"], id="long number"),
         ("key", "YQ==", TEXT, ["a3VidXM="]),
         ("code", "ab", TEXT | {"maxLength": 2}, []),
         ("plugins", None, {"type": "array", "items": TEXT}, [["kubus"]]),
