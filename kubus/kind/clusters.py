@@ -1,17 +1,28 @@
 """Finds the clusters that `kubus kind` created, and exports their logs."""
 
 import contextlib
+import fcntl
+import os
 import re
 import shutil
 from collections.abc import Iterator
 from pathlib import Path
 
 from kubus.cluster import named_clusters
-from kubus.cluster.up.records import CONFIG_RECORD, recorded_config_if_readable
+from kubus.cluster.up.records import (
+    CONFIG_RECORD,
+    FORK_IN_PROGRESS_DIR,
+    RESTORE_IN_PROGRESS_DIR,
+    recorded_config_if_readable,
+)
 from kubus.kind import KindError
+from kubus.runtime.supervisor import datadir
 from kubus.runtime.system.output_files import open_output_file
+from kubus.runtime.system.ownership import is_data_dir
 
 EXPORT_MARKER = "kind-version.txt"  # kind writes this file too
+# A start writes the record before any actor runs, so a directory without these has never had objects or volumes.
+SIGNS_OF_USE = (CONFIG_RECORD, FORK_IN_PROGRESS_DIR, RESTORE_IN_PROGRESS_DIR, "actors", "volumes")
 
 
 def check_name(name: str) -> None:
@@ -40,6 +51,40 @@ def exists(name: str) -> bool:
     if (data_dir / CONFIG_RECORD).exists() and _kind_name(data_dir) != name:
         raise KindError(f"{data_dir} contains a cluster that this command did not create; use another name")
     return data_dir.exists()
+
+
+@contextlib.contextmanager
+def claim(name: str) -> Iterator[int]:
+    """Reserve a name for a new cluster, and yield the descriptor of the lock. Raises KindError if the name is taken.
+
+    Of two concurrent commands, only one gets the name and may delete its directory. The directory of a command that
+    was killed before its cluster started is used again. The lock is on `logs`, because the start locks the directory
+    itself, and accepts no file in a new one.
+    """
+    data_dir = data_dir_of(name)
+    taken = KindError(f'node(s) already exist for a cluster with the name "{name}"')
+    if _is_used(data_dir):
+        raise taken
+    named_clusters.create_clusters_directory(data_dir)
+    for directory in (data_dir, data_dir / "logs"):
+        directory.mkdir(datadir.DIRECTORY_MODE, exist_ok=True)
+    descriptor = os.open(data_dir / "logs", os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
+    try:
+        try:
+            fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        except BlockingIOError:
+            raise taken from None
+        if _is_used(data_dir):
+            raise taken
+        yield descriptor
+    finally:
+        os.close(descriptor)
+
+
+def _is_used(data_dir: Path) -> bool:
+    if not is_data_dir(data_dir):
+        return os.path.lexists(data_dir) and (data_dir.is_symlink() or not datadir.is_empty_data_dir(data_dir))
+    return bool(datadir.lock_holder_pid(data_dir)) or any(os.path.lexists(data_dir / name) for name in SIGNS_OF_USE)
 
 
 def node_names(name: str) -> list[str]:

@@ -6,10 +6,11 @@ That code joins the namespaces of a rootless cluster, which a process cannot lea
 import contextlib
 import io
 import os
+import signal
 import sys
 import time
 import traceback
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import click
@@ -17,11 +18,12 @@ import click
 from kubus.api.config import ClusterConfig
 from kubus.cli.program.kind_conventions import VERBOSITY_KEY, log
 from kubus.cli.shared_options import DATA_DIR_KEY, choose_runtime, fail
-from kubus.cluster import exits, named_clusters
+from kubus.cluster import exits
 from kubus.cluster.keys import kubeconfig, user_kubeconfig
 from kubus.cluster.up.report import ConsoleReport, PipeReport
 from kubus.kind import KindError, clusters
 from kubus.runtime.config import ConfigError, LoadedConfig
+from kubus.runtime.system.ownership import is_being_purged
 
 STOP_TIMEOUT_S = 60.0  # the default of `kubus down`
 
@@ -40,22 +42,35 @@ class _KindReport(ConsoleReport):
 
 
 def create_cluster(name: str, loaded: LoadedConfig[ClusterConfig], output: str, wait_s: float, *, retain: bool) -> None:
-    """Start a cluster and make its context current. After a failure, delete it unless `retain` is set."""
+    """Start a cluster and make its context current. Unless `retain` is set, a failure or a signal deletes it."""
     data_dir = clusters.data_dir_of(name)
-    named_clusters.create_clusters_directory(data_dir)
+    if is_being_purged(data_dir):  # the deletion was interrupted
+        delete_cluster(name, output)
+    with _sigterm_as_interrupt(), clusters.claim(name) as lock:
+
+        def start() -> None:
+            os.close(lock)  # the cluster's processes outlive this command
+            _start(loaded, data_dir, wait_s)
+
+        try:
+            log(f'Creating cluster "{name}" ...')
+            if not _succeeds_in_child(data_dir, start):
+                raise KindError(f"its files are in {data_dir}" if retain else "use --retain to keep its logs")
+            export_kubeconfig(name, output)
+        except (KindError, KeyboardInterrupt):
+            if not retain:
+                delete_cluster(name, "")
+            raise
+
+
+@contextlib.contextmanager
+def _sigterm_as_interrupt() -> Iterator[None]:
+    """A cancelled CI job gets SIGTERM."""
+    previous = signal.signal(signal.SIGTERM, signal.default_int_handler)
     try:
-        data_dir.mkdir(0o700)  # of two concurrent commands, only one owns the directory and may delete it
-    except FileExistsError:
-        raise KindError(f'node(s) already exist for a cluster with the name "{name}"') from None
-    log(f'Creating cluster "{name}" ...')
-    try:
-        if not _succeeds_in_child(data_dir, lambda: _start(loaded, data_dir, wait_s)):
-            raise KindError(f"its files are in {data_dir}" if retain else "use --retain to keep its logs")
-        export_kubeconfig(name, output)
-    except (KindError, KeyboardInterrupt):
-        if not retain:
-            delete_cluster(name, "")
-        raise
+        yield
+    finally:
+        signal.signal(signal.SIGTERM, previous)
 
 
 def _start(loaded: LoadedConfig[ClusterConfig], data_dir: Path, wait_s: float) -> None:
@@ -105,9 +120,7 @@ def delete_cluster(name: str, output: str) -> None:
         raise KindError(f'failed to delete cluster "{name}": {error}') from error
     down.check_lock_is_own(data_dir)
     if kubeconfig.path(data_dir).exists():
-        listed = [output] if output else os.environ.get("KUBECONFIG", "").split(os.pathsep)
-        copies = list(filter(None, listed)) or [str(user_kubeconfig.default_kubeconfig())]
-        user_kubeconfig.remove_named_cluster_context(data_dir, log, copies)
+        user_kubeconfig.remove_named_cluster_context(data_dir, log, _selected_kubeconfigs(output))
 
     def purge_quietly() -> None:
         with contextlib.redirect_stdout(io.StringIO()):
@@ -117,6 +130,17 @@ def delete_cluster(name: str, output: str) -> None:
         raise KindError(f'failed to delete cluster "{name}"')
     if nodes:
         log(f"Deleted nodes: {quoted_list(nodes)}")
+
+
+def delete_cluster_and_stale_context(name: str, output: str) -> None:
+    """As in kind, a deletion frees the name in the kubeconfig, even if the cluster is already gone."""
+    delete_cluster(name, output)
+    user_kubeconfig.remove_foreign_context(f"kind-{name}", _selected_kubeconfigs(output), log)
+
+
+def _selected_kubeconfigs(output: str) -> list[str]:
+    listed = [output] if output else os.environ.get("KUBECONFIG", "").split(os.pathsep)
+    return list(filter(None, listed)) or [str(user_kubeconfig.default_kubeconfig())]
 
 
 def quoted_list(names: list[str]) -> str:
@@ -145,9 +169,16 @@ def _succeeds_in_child(data_dir: Path, work: Callable[[], None]) -> bool:
     """Call a function that reports its own errors and exits, as commands do."""
     sys.stderr.flush()
     if pid := os.fork():
-        return os.waitpid(pid, 0)[1] == 0
+        try:
+            return os.waitpid(pid, 0)[1] == 0
+        except KeyboardInterrupt:  # the child must not continue while the caller deletes its work
+            with contextlib.suppress(ProcessLookupError, ChildProcessError):
+                os.kill(pid, signal.SIGTERM)
+                os.waitpid(pid, 0)
+            raise
     status = exits.FAILURE
     try:
+        signal.signal(signal.SIGTERM, signal.SIG_DFL)
         click.get_current_context().meta[DATA_DIR_KEY] = data_dir
         work()
         status = exits.OK

@@ -109,11 +109,24 @@ def remove_cluster(existing: str, own: str) -> str:
         if entry["name"] in own_clusters and entry["context"].get("cluster") == entry["name"]
     }
     names = {"clusters": own_clusters, "contexts": contexts, "users": {entry["name"] for entry in removed["users"]}}
+    return _without_entries(existing, before, names)
+
+
+def remove_foreign_entries(existing: str, name: str) -> str:
+    """Return the kubeconfig `existing` without the entries `name`, unless Kubus wrote them. Raises MergeError."""
+    before = parse_kubeconfig(existing)
+    found = {section: entry for section in SECTIONS for entry in before.get(section) or () if entry["name"] == name}
+    if not found or ("clusters" in found and _has_kubus_certificate("cluster", found["clusters"])):
+        return existing
+    return _without_entries(existing, before, {section: {name} for section in SECTIONS})
+
+
+def _without_entries(existing: str, before: dict[str, Any], names: dict[str, set[str]]) -> str:
     root = _parse_nodes(existing)
     for section in filter(before.get, SECTIONS):
         entries = _get_yaml_value(root, section)
         entries.value = [entry for entry in entries.value if _get_yaml_value(entry, "name").value not in names[section]]
-    if before.get("current-context") in contexts:
+    if before.get("current-context") in names["contexts"]:
         _set_yaml_value(root, "current-context", string_node(""))
     comments = "".join(f"{comment}\n" for comment in find_comments(existing))
     return comments + dump_nodes(root)

@@ -1,14 +1,18 @@
 """Adds a cluster's context to the user's own kubeconfig, and removes a named cluster's context when it is purged."""
 
+import contextlib
+import errno
+import functools
 import json
 import os
-from collections.abc import Callable, Sequence
+import time
+from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 
 from kubus.api.machine.data_dir_location import is_original, is_vacated, previous_path
 from kubus.cluster.keys import kubeconfig, kubeconfig_merge
 from kubus.cluster.keys.kubeconfig_merge import MergeError
-from kubus.cluster.locking.machine_lock import LockError, machine_lock
+from kubus.cluster.locking.machine_lock import POLL_INTERVAL_S, LockError, machine_lock
 from kubus.cluster.named_clusters import cluster_name
 from kubus.cluster.up.records import recorded_config, recorded_local_nodes
 from kubus.runtime.system.files import write_if_changed
@@ -16,6 +20,7 @@ from kubus.runtime.system.output_files import ForeignFileError, write_output_fil
 from kubus.runtime.user_files.files import UserFileError, decode_text, read_bytes
 
 MERGE_RECORD = Path(kubeconfig.ADMIN_DIRECTORY, "merged.json")  # the files that a named cluster was merged into
+LOCK_FILE_TIMEOUT_S = 5.0  # kubectl holds the lock for milliseconds, so an older one was left by a killed program
 
 Reporter = Callable[[str], None]
 
@@ -87,6 +92,22 @@ def remove_named_cluster_context(data_dir: Path, report: Reporter, files: Sequen
             report(f"Warning: the cluster's context was not removed: {error}")
 
 
+def remove_foreign_context(name: str, files: Sequence[str], report: Reporter) -> None:
+    """Remove the context, cluster and user `name` that another program wrote. A failure is only reported."""
+
+    def remove(output: Path, existing: str) -> str:
+        if (edited := kubeconfig_merge.remove_foreign_entries(existing, name)) != existing:
+            report(f"Removing the entries {name}, which another program wrote, from {output}")
+        return edited
+
+    for output in filter(Path.is_file, map(Path, files)):
+        try:
+            if name in decode_text(read_bytes(output), output):  # other files need neither a lock nor a warning
+                _update_file(output, functools.partial(remove, output), report)
+        except (KubeconfigUpdateError, UserFileError, OSError) as error:
+            report(f"Warning: the context {name} was not removed: {error}")
+
+
 def render_admin_kubeconfig(data_dir: Path) -> str:
     if (config := recorded_config(data_dir)) is None:
         raise KubeconfigUpdateError(f"{data_dir} has no recorded config")
@@ -101,11 +122,34 @@ def _merged_kubeconfig_paths(data_dir: Path) -> list[str]:
     return list(json.loads(record.read_bytes())) if record.exists() else []
 
 
+@contextlib.contextmanager
+def _lock_as_kubectl(output: Path) -> Iterator[None]:
+    """Hold FILE.lock, with which kubectl, kind and other users of client-go exclude each other."""
+    lock, deadline_s = Path(f"{output}.lock"), time.monotonic() + LOCK_FILE_TIMEOUT_S
+    with contextlib.ExitStack() as stack:
+        while output.is_file() or not output.exists():
+            try:
+                lock.touch(0o600, exist_ok=False)
+            except FileExistsError:
+                if time.monotonic() >= deadline_s:
+                    raise LockError(f"{lock} exists; if no other program is editing the file, delete it") from None
+                time.sleep(POLL_INTERVAL_S)
+                continue
+            except OSError as error:
+                if error.errno not in (errno.EACCES, errno.EROFS):  # otherwise kubectl cannot lock it either
+                    raise
+            else:
+                stack.callback(lock.unlink, missing_ok=True)
+            break
+        yield
+
+
 def _update_file(output: Path, edit: Callable[[str], str], report: Reporter) -> str:
     """Replace the text of `output` with the result of `edit`, and return that result. Raises KubeconfigUpdateError."""
     try:
         output.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
-        with machine_lock(output.resolve().parent, report):  # other clusters may update the file too
+        # Kubus' commands queue for the first lock, which a killed command cannot leave behind.
+        with machine_lock(output.resolve().parent, report), _lock_as_kubectl(output):
             existing = read_bytes(output) if output.is_file() else b""
             text = decode_text(existing, output)
             if (edited := edit(text)) != text:
