@@ -28,6 +28,8 @@ T = TypeVar("T")
 class ConfigError(Exception):
     """A config file is unreadable or invalid. The message can be shown to the user as it is."""
 
+    place: KeyPath = ()  # the key path of the invalid setting, if there is one
+
 
 @dataclass(frozen=True)
 class LoadedConfig(Generic[T]):
@@ -64,27 +66,51 @@ def parse(content: bytes, source: str, kind: type[T]) -> LoadedConfig[T]:
     return _convert_document(_parse_document(content, source), kind)
 
 
-def parse_as_go(content: bytes, source: str, kind: type[T]) -> LoadedConfig[T]:
-    """Like `parse`, for a Go program's file: a string accepts any scalar, and null selects a key's default."""
-    document = _parse_document(content, source)
-    document.value = _with_go_scalars(document.value, kind, (), document)
-    return _convert_document(document, kind)
+def parse_as_go(content: bytes, source: str, kind: type[T]) -> tuple[T, list[str]]:
+    """Like `parse`, for a Go program's file: a string accepts any scalar, and null selects a key's default.
+
+    An invalid setting is left out, and its problem is returned. Raises ConfigError if the whole file is invalid.
+    """
+    document, problems = _parse_document(content, source), list[str]()
+    value = _valid_go_value(document.value, kind, (), document, problems)
+    if value is msgspec.UNSET:
+        raise ConfigError("\n".join(problems))
+    return value, problems
 
 
-def _with_go_scalars(value: Any, kind: Any, place: KeyPath, document: Document) -> Any:
+def _valid_go_value(value: Any, kind: Any, place: KeyPath, document: Document, problems: list[str]) -> Any:
+    """Convert a value. If that fails, add to `problems` and return UNSET."""
+
+    def convert(key: Key, item: Any, item_kind: Any) -> Any:
+        return _valid_go_value(item, item_kind, (*place, key), document, problems)
+
+    kind = _unwrap_optional(kind, value)
+    origin, item_kind = typing.get_origin(kind), (typing.get_args(kind) or (Any,))[-1]
+    if origin is list and isinstance(value, list):
+        items = (convert(index, item, item_kind) for index, item in enumerate(value))
+        return [item for item in items if item is not msgspec.UNSET]
+    if origin is dict and isinstance(value, dict):
+        pairs = ((key, convert(key, item, item_kind)) for key, item in value.items())
+        return {key: item for key, item in pairs if item is not msgspec.UNSET}
+    if _is_struct(kind) and isinstance(value, dict):
+        fields, valid = {info.encode_name: info for info in msgspec.structs.fields(kind)}, {}
+        for key, item in value.items():
+            if key not in fields:
+                problem = f"unknown key; {suggest_key(key, fields)}"
+                problems.append(str(_build_config_error(document, (*place, key), problem)))
+            elif item is not None and (converted := convert(key, item, fields[key].type)) is not msgspec.UNSET:
+                valid[fields[key].name] = converted
+        missing = [key for key, info in fields.items() if info.required and info.name not in valid]
+        for key in (key for key in missing if value.get(key) is None):
+            problems.append(str(_build_config_error(document, place, f"key {key} is missing")))
+        return msgspec.UNSET if missing else kind(**valid)
     if kind is str and not isinstance(value, dict | list):
-        return "" if value is None else document.spellings.get(place, value)
-    item_kind = (typing.get_args(kind) or (Any,))[-1]
-    if isinstance(value, list):
-        return [_with_go_scalars(item, item_kind, (*place, index), document) for index, item in enumerate(value)]
-    if not isinstance(value, dict):
-        return value
-    fields = {info.encode_name: info.type for info in msgspec.structs.fields(kind)} if _is_struct(kind) else {}
-    return {
-        key: _with_go_scalars(item, fields.get(key, item_kind), (*place, key), document)
-        for key, item in value.items()
-        if item is not None or key not in fields
-    }
+        value = "" if value is None else document.spellings.get(place, value)
+    try:
+        return _convert_to_type(value, kind, place, document)
+    except ConfigError as error:
+        problems.append(str(error))
+        return msgspec.UNSET
 
 
 def from_value(value: Any, source: str, kind: type[T]) -> LoadedConfig[T]:
@@ -246,7 +272,9 @@ def _is_struct(kind: Any) -> bool:
 
 
 def _build_config_error(document: Document, place: KeyPath, problem: str) -> ConfigError:
-    return ConfigError(str(document.error(place, f"{format_key_path(place)}: {problem}" if place else problem)))
+    error = ConfigError(str(document.error(place, f"{format_key_path(place)}: {problem}" if place else problem)))
+    error.place = place
+    return error
 
 
 def _closest(word: str, choices: Iterable[str], cutoff: float) -> list[str]:

@@ -2,11 +2,13 @@
 
 schema        the config format v1alpha4
 draft         the Kubus config under construction, with the warnings and rejections
-translation   nodes, networking, the version and feature gates
+translation   nodes, networking and the version
+gates         feature gates and APIs
 kubeadm       applies kubeadm patches, and translates the result
 settings      the Kubus key for each kubeadm setting and component flag
+unapplied     the settings and flags without such a key: accepted, reported in a warning, or rejected
 containerd    registry settings from containerd patches
-clusters      finds the clusters, and exports their logs
+clusters      finds the clusters, reserves their names, and exports their logs
 local_images  saves images from Docker, Podman or nerdctl
 """
 

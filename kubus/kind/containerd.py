@@ -8,8 +8,8 @@ from urllib.parse import urlsplit
 
 from kubus.api.registries import ANY_REGISTRY, LOOPBACK_HOSTS
 from kubus.kind import settings
-from kubus.kind.draft import Draft, Settings, host_file, leaves, merged, mount_source
-from kubus.runtime.user_files.files import MAX_SETTINGS_BYTES, read_text
+from kubus.kind.draft import Draft, Settings, host_file, leaves, mount_source
+from kubus.runtime.user_files.files import MAX_SETTINGS_BYTES, read_text, shorten
 
 CRI_PLUGINS = ("io.containerd.grpc.v1.cri", "io.containerd.cri.v1.images", "io.containerd.cri.v1.runtime", "cri")
 SETTINGS_ADVICE = "set it under registries in the file that $KUBUS_KIND_SETTINGS names"
@@ -19,6 +19,27 @@ UNREAD_FILES = {
     "/etc/containerd/config.toml": "use containerdConfigPatches",
     "/etc/kubernetes/manifests": "apply the Pods with kubectl",
 }
+MAX_DOTS_PER_LINE = 64  # tomllib needs quadratic time and memory for a dotted key; real keys have about ten parts
+MAX_TOML_DEPTH = 32  # as for other settings
+# The values that describe Kubus' containerd, by the last parts of the key.
+FIXED: dict[tuple[str, ...], Any] = {
+    ("enable_cdi",): True,
+    ("cdi_spec_dirs",): ["/etc/cdi", "/var/run/cdi"],
+    ("enable_unprivileged_ports",): True,
+    ("enable_unprivileged_icmp",): True,
+    ("enable_selinux",): False,
+    ("device_ownership_from_security_context",): False,
+    ("io.containerd.nri.v1.nri", "disable"): True,
+    ("runtimes", "runc", "runtime_type"): "io.containerd.runc.v2",
+}
+# Keys that affect only speed, disk usage or diagnostics, or that adapt containerd to its machine.
+TUNING_KEYS = frozenset({
+    "sandbox_image", "snapshotter", "SystemdCgroup", "discard_unpacked_layers", "disable_snapshot_annotations",
+    "max_concurrent_downloads", "image_pull_progress_timeout", "image_pull_with_sync_fs", "use_local_image_pull",
+    "restrict_oom_score_adj", "disable_apparmor", "disable_hugetlb_controller", "tolerate_missing_hugetlb_controller",
+    "tolerate_missing_hugepages_controller", "stats_collect_period", "stream_idle_timeout", "oom_score",
+})  # fmt: skip
+TUNING_TABLES = frozenset({"debug", "timeouts", "io.containerd.gc.v1.scheduler", "pinned_images"})
 
 Mounts = Sequence[tuple[str, str]]
 
@@ -27,37 +48,60 @@ def translate_patches(draft: Draft, patches: Sequence[str], mounts: Mounts) -> N
     document: Settings = {}
     for index, text in enumerate(patches):
         with draft.translating(f"containerdConfigPatches[{index}]"):
-            document = merged(document, _parse_toml(text))
+            draft.spend(len(text))
+            _merge_tables(document, _parse_toml(text))
     document.pop("version", None)
     for place, value in leaves(document):
         is_cri = len(place) > 2 and place[0] == "plugins" and place[1] in CRI_PLUGINS
-        with draft.translating(name := f"containerdConfigPatches: {'.'.join(place[2:] if is_cri else place)}"):
+        key_path = shorten(".".join(map(shorten, place[2:] if is_cri else place)))
+        with draft.translating(name := f"containerdConfigPatches: {key_path}"):
             match place[2:] if is_cri else ():
                 case ("registry", "mirrors", host, "endpoint"):
                     _add_mirrors(draft, host, settings.items(value))
                 case ("registry", "configs", host, "tls", "insecure_skip_verify"):
                     _registry(draft, host)["insecure_skip_verify"] = settings.boolean(value)
                 case ("registry", "configs", host, "tls", "ca_file" | "cert_file" | "key_file" as key):
+                    draft.spend(len(mounts))
                     _registry(draft, host)[key] = host_file(settings.text(value), mounts)
                 case ("registry", "config_path"):
                     if value and not translate_hosts_files(draft, settings.text(value), mounts):
                         draft.warn(name, f"extraMounts puts no hosts.toml there; to add a registry, {SETTINGS_ADVICE}")
                 case ("registry", *_):
                     raise ValueError(f"Kubus does not read it from a patch; {SETTINGS_ADVICE}")
-                case ("sandbox_image",) | ("containerd", "snapshotter") | (*_, "runc", "options", "SystemdCgroup"):
-                    draft.warn(name, "has no effect, because Kubus chooses the value that suits this machine")
                 case _:
-                    raise ValueError("Kubus applies only registry settings to containerd; remove it")
+                    _check_other_setting(draft, name, place, value)
     for registry in draft.config["registries"].values():
         if registry.get("plain_http"):
             registry.pop("insecure_skip_verify", None)
 
 
+def _check_other_setting(draft: Draft, name: str, place: tuple[str, ...], value: Any) -> None:
+    is_default_runtime = place[-1] == "default_runtime_name" and value in ("runc", "crun")
+    if place[-1] in TUNING_KEYS or not TUNING_TABLES.isdisjoint(place) or is_default_runtime:
+        draft.warn(name, "has no effect, because Kubus chooses the value that suits this machine")
+    elif not any(place[-len(end) :] == end and value == fixed for end, fixed in FIXED.items()):
+        raise ValueError("Kubus applies only registry settings to containerd; remove it")
+
+
 def _parse_toml(text: str) -> Settings:
+    if any(line.count(".") > MAX_DOTS_PER_LINE for line in text.split("\n")):
+        raise ValueError(f"a line has more than {MAX_DOTS_PER_LINE} dots; split it")
     try:
-        return dict(merged({}, tomllib.loads(text)))
+        return tomllib.loads(text)
     except RecursionError:
         raise ValueError("the TOML is nested too deeply") from None
+
+
+def _merge_tables(target: Settings, patch: Settings, depth: int = 0) -> None:
+    if depth > MAX_TOML_DEPTH:
+        raise ValueError("the TOML is nested too deeply")
+    for key, value in patch.items():
+        if not isinstance(value, dict):
+            target[key] = value
+            continue
+        if not isinstance(target.get(key), dict):
+            target[key] = {}
+        _merge_tables(target[key], value, depth + 1)
 
 
 def _registry(draft: Draft, host: str) -> Settings:
@@ -92,6 +136,7 @@ def translate_hosts_files(draft: Draft, directory: str, mounts: Mounts) -> bool:
     if source := mount_source(directory, mounts):
         hosts |= {path.name for path in Path(source).glob("*") if path.is_dir()}
     for host in sorted(hosts):
+        draft.spend(len(mounts))
         with draft.translating(node_path := f"{directory}/{host}/hosts.toml"):
             try:
                 document = _parse_toml(read_text(Path(host_file(node_path, mounts)), MAX_SETTINGS_BYTES))

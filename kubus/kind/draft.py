@@ -1,27 +1,39 @@
 """The Kubus config that a translation builds, with everything that it could not translate exactly."""
 
 import contextlib
+import posixpath
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
-from pathlib import PurePosixPath
 from typing import Any
 
+from kubus.kind import KindError
+
 Settings = dict[str, Any]
+
+# Copies, aliases and the patches that every node inherits multiply a file's size. This bounds the bytes that a
+# translation handles, and still allows 100 nodes with 4 kB of patches each.
+MAX_EXPANDED_BYTES = 512 * 1024
 
 
 @dataclass
 class Draft:
     config: Settings = field(default_factory=dict)
     warnings: list[str] = field(default_factory=list)
-    rejections: list[str] = field(default_factory=list)
+    rejections: list[str] = field(default_factory=list)  # both lists can have repeated lines
+    expanded_bytes: int = 0
 
     def warn(self, setting: str, difference: str) -> None:
-        if (line := f"{setting}: {difference}") not in self.warnings:
-            self.warnings.append(line)
+        self.warnings.append(f"{setting}: {difference}")
 
     def reject(self, setting: str, reason: str) -> None:
-        if (line := f"{setting}: {reason}") not in self.rejections:
-            self.rejections.append(line)
+        self.rejections.append(f"{setting}: {reason}")
+
+    def spend(self, size_bytes: int) -> None:
+        """Account for work that the file's own size does not bound. Raises KindError."""
+        self.expanded_bytes += size_bytes
+        if self.expanded_bytes > MAX_EXPANDED_BYTES:
+            limit = f"{MAX_EXPANDED_BYTES // 1024} KiB"
+            raise KindError(f"the config expands to more than {limit}; use fewer nodes, or fewer and smaller patches")
 
     @contextlib.contextmanager
     def translating(self, setting: str) -> Iterator[None]:
@@ -64,10 +76,10 @@ def leaves(value: Any, place: tuple[str, ...] = ()) -> Iterator[tuple[tuple[str,
 
 def mount_source(path: str, mounts: Sequence[tuple[str, str]]) -> str:
     """Return where a path comes from, given the source and target of each mount, or "" if no mount contains it."""
-    for source, target in sorted(mounts, key=lambda mount: -len(mount[1])):
-        if PurePosixPath(path).is_relative_to(target):
-            return str(source / PurePosixPath(path).relative_to(target))
-    return ""
+    path = posixpath.normpath(path) + "/"
+    containing = (mount for mount in mounts if path.startswith(mount[1].rstrip("/") + "/"))
+    source, target = max(containing, key=lambda mount: len(mount[1]), default=("", ""))
+    return source and posixpath.normpath(f"{source}/{path.removeprefix(target)}").replace("//", "/")
 
 
 def host_file(path: str, mounts: Sequence[tuple[str, str]]) -> str:

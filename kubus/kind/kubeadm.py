@@ -8,12 +8,15 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Any
 
+import orjson
+
 from kubus.api.quantity import parse_quantity
 from kubus.api.scheduler_profiles import InvalidProfilesError, parse_profiles
-from kubus.kind import schema, settings
+from kubus.kind import schema, settings, unapplied
 from kubus.kind.draft import Draft, Settings, assign, host_file, merged, mount_source
-from kubus.kind.settings import APISERVER_FLAG, CLUSTER, KUBELET, PROXY, SCHEDULER_FLAG
+from kubus.kind.settings import APISERVER_FLAG, CLUSTER, KUBELET, KUBELET_FLAG, PROXY, SCHEDULER_FLAG
 from kubus.runtime.user_files.documents import SETTINGS, format_key_path, parse_document, parse_documents, read_settings
+from kubus.runtime.user_files.files import shorten
 
 INIT, JOIN = "InitConfiguration", "JoinConfiguration"
 API_VERSIONS = {
@@ -25,6 +28,10 @@ FLAG_SECTIONS = ("extraArgs", "kubeletExtraArgs")
 AUDIT_LOG = f"{APISERVER_FLAG}audit-log-path"
 VOLUMES = f"{CLUSTER}.apiServer.extraVolumes"
 SCHEDULER_CONFIG, SCHEDULER_VOLUMES = f"{SCHEDULER_FLAG}config", f"{CLUSTER}.scheduler.extraVolumes"
+RESOLVER_FILES = (f"{KUBELET}.resolvConf", f"{KUBELET_FLAG}resolv-conf")
+SEAT_LIMITS = (f"{APISERVER_FLAG}max-requests-inflight", f"{APISERVER_FLAG}max-mutating-requests-inflight")
+TOLERATIONS = tuple(f"{APISERVER_FLAG}default-{state}-toleration-seconds" for state in ("not-ready", "unreachable"))
+PATCH_RULES = SETTINGS._replace(limits=SETTINGS.limits._replace(max_values=2000))  # bounds the cost of aliases
 
 Mounts = Sequence[tuple[str, str]]
 
@@ -36,23 +43,28 @@ def translate_patches(draft: Draft, cluster: schema.Cluster, nodes: Sequence[Set
     patched = [_patched(draft, common, node, f"nodes[{index}].") for index, node in enumerate(cluster.nodes)]
     shared = {kind: patched[first][kind] for kind in (CLUSTER, KUBELET, PROXY)}
     for index, (node, documents) in enumerate(zip(nodes, patched, strict=True)):
+        draft.spend(_size_of(documents) + _size_of(shared) + len(mounts))
         own = INIT if index == first else JOIN
         for kind, document in documents.items():
             if kind != own and document not in (common[kind], shared.get(kind)):
                 draft.warn(f"nodes[{index}]: {kind}", "has no effect, as in kind, because this node does not read it")
-        values = dict(_named_values(shared | documents[own]))
+        values = dict(_named_values(draft, documents[own] | shared))
+        values = dict(sorted(values.items(), key=lambda item: item[0].startswith(KUBELET_FLAG)))  # flags override
+        _translate_flag_pairs(draft, values)
         volumes: Mounts = []
         with draft.translating(VOLUMES):
             volumes = _volumes(values.pop(VOLUMES, []))
         with draft.translating(SCHEDULER_CONFIG):
             scheduler_volumes = _volumes(values.pop(SCHEDULER_VOLUMES, []))
-            if path := settings.text(values.pop(SCHEDULER_CONFIG, "")):
+            if (path := settings.text(values.pop(SCHEDULER_CONFIG, ""))) and index == first:
                 _translate_scheduler_config(draft, host_file(mount_source(path, scheduler_volumes) or path, mounts))
         for name, value in values.items():
             with draft.translating(name):
                 if name in settings.FILES or name == AUDIT_LOG:
                     path = settings.text(value)
                     _translate_file(draft, name, mount_source(path, volumes) or path, mounts)
+                elif name in RESOLVER_FILES:
+                    _translate_resolver_file(node, settings.text(value), _mounts_of(node))
                 else:
                     _translate_value(draft, node, name, value)
         with draft.translating("kubeReserved"):
@@ -62,6 +74,13 @@ def translate_patches(draft: Draft, cluster: schema.Cluster, nodes: Sequence[Set
     if audit and not {"policy_file", "log_file"} <= audit.keys():
         draft.warn("audit flags", "have no effect, as in kind, without both audit-policy-file and audit-log-path")
         del draft.config["apiserver"]["audit"]
+
+
+def _size_of(value: Any) -> int:
+    try:
+        return len(orjson.dumps(value))
+    except orjson.JSONEncodeError:
+        raise ValueError("it is nested too deeply, or has a number of more than 64 bits") from None
 
 
 def _empty_documents() -> Settings:
@@ -80,19 +99,32 @@ def _patched(draft: Draft, documents: Settings, owner: schema.Cluster | schema.N
     documents = dict(documents)
     for index, text in enumerate(owner.kubeadm_config_patches):
         with draft.translating(place := f"{prefix}kubeadmConfigPatches[{index}]"):
-            for document in parse_documents(text, "patch", SETTINGS):
+            draft.spend(len(text) + _size_of(documents))
+            for document in parse_documents(text, "patch", PATCH_RULES):
+                draft.spend(_size_of(document.value) + _size_of(documents))
                 document.warn_about_duplicates(lambda warning: draft.warn("kubeadmConfigPatches", warning))
                 patch = _with_flag_maps(document.value or {})
                 if not isinstance(patch, dict):
                     raise ValueError("expected a map with the key kind")
                 patch.pop("metadata", None)
                 if patch and _matches(draft, place, kind := str(patch.pop("kind", "")), patch.pop("apiVersion", "")):
-                    documents[kind] = merged(documents[kind], patch)
+                    documents[kind] = merged(documents[kind], _with_earlier_names(patch, documents[kind]))
     for index, target in enumerate(owner.json_patches):
         with draft.translating(place := f"{prefix}kubeadmConfigPatchesJSON6902[{index}]"):
             if _matches(draft, place, target.kind, f"{target.group}/{target.version}".strip("/")):
-                documents[target.kind] = _apply_json_patch(documents[target.kind], target.patch)
+                draft.spend(len(target.patch) + _size_of(documents))
+                result = _apply_json_patch(documents[target.kind], target.patch)
+                draft.spend(_size_of(result))
+                documents[target.kind] = _with_flag_maps(result)
     return documents
+
+
+def _with_earlier_names(patch: Settings, document: Settings) -> Settings:
+    """kind adds a patch's certSANs to the existing ones."""
+    match patch, document:
+        case {"apiServer": {"certSANs": list(added)}}, {"apiServer": {"certSANs": list(existing)}}:
+            patch["apiServer"]["certSANs"] = [*existing, *added]
+    return patch
 
 
 def _matches(draft: Draft, place: str, kind: str, api_version: Any) -> bool:
@@ -122,7 +154,7 @@ def _with_flag_maps(value: Any, key: str = "") -> Any:
 def _apply_json_patch(document: Settings, text: str) -> Settings:
     from kubus.actors.apiserver.resources.patch.json_patch import apply_json_patch  # rarely needed
 
-    operations = parse_document(text, "patch", SETTINGS).value
+    operations = parse_document(text, "patch", PATCH_RULES).value
     if not isinstance(operations, list) or not all(isinstance(item, dict) and item.get("path") for item in operations):
         raise ValueError("expected a list of operations, each with a path")
     for operation in operations:
@@ -130,14 +162,20 @@ def _apply_json_patch(document: Settings, text: str) -> Settings:
         if last == "-" and parent.endswith(FLAG_SECTIONS):
             ((name, value),) = _with_flag_maps([operation.get("value")], "extraArgs").items()
             operation.update(path=f"{parent}/{name}", value=value)
-    return dict(_with_flag_maps(apply_json_patch(_with_flag_maps(document), operations)))
+    try:
+        return dict(apply_json_patch(_with_flag_maps(document), operations))
+    except orjson.JSONEncodeError:
+        raise ValueError("it is nested too deeply, or has a number of more than 64 bits") from None
 
 
-def _named_values(section: Settings, prefix: str = "") -> Iterator[tuple[str, Any]]:
+def _named_values(draft: Draft, section: Settings, prefix: str = "") -> Iterator[tuple[str, Any]]:
+    fields = unapplied.KUBEADM_FIELDS.get(prefix, "").split()
     for key, value in section.items():
-        name = prefix + key
-        if isinstance(value, dict) and name not in settings.RULES and name not in settings.WITHOUT_EFFECT:
-            yield from _named_values(value, f"{name}.")
+        name = shorten(prefix + key)
+        if fields and key not in fields:
+            draft.warn(name, "has no effect, as in kind, because kubeadm has no such field")
+        elif isinstance(value, dict) and name not in settings.RULES and name not in unapplied.WITHOUT_EFFECT:
+            yield from _named_values(draft, value, f"{name}.")
         else:
             yield name, value
 
@@ -156,6 +194,29 @@ def _translate_file(draft: Draft, name: str, node_path: str, mounts: Mounts) -> 
     assign(draft.config, "apiserver.audit.log_file", path := mount_source(node_path, mounts))
     if not path:
         draft.warn(name, "is not in extraMounts, so the log is logs/audit.log in the cluster's data directory")
+
+
+def _mounts_of(node: Settings) -> Mounts:
+    return [(mount["host_path"], mount["node_path"]) for mount in node.get("mounts", ())]
+
+
+def _translate_resolver_file(node: Settings, path: str, mounts: Mounts) -> None:
+    if path != "/etc/resolv.conf" or mount_source(path, mounts):
+        node["kubelet"]["resolvConf"] = path and host_file(path, mounts)
+
+
+def _translate_flag_pairs(draft: Draft, values: Settings) -> None:
+    """Translate the flags of which Kubus has one key for two, and remove them from `values`."""
+    if SEAT_LIMITS[1] in values:
+        with draft.translating(SEAT_LIMITS[1]):
+            limits = [settings.number(values.pop(name, 400)) for name in reversed(SEAT_LIMITS)]
+            values[SEAT_LIMITS[0]] = sum(limits) if all(limits) else 0
+    if values.keys() & TOLERATIONS:
+        with draft.translating(" and ".join(TOLERATIONS)):
+            first, second = map(settings.number, [values.pop(name, 300) for name in TOLERATIONS])
+            if first != second:
+                raise ValueError("Kubus has one default for both; give them the same value")
+            assign(draft.config, "controllers.pod_eviction_toleration_s", first)
 
 
 def _translate_scheduler_config(draft: Draft, path: str) -> None:
@@ -178,12 +239,8 @@ def _translate_value(draft: Draft, node: Settings, name: str, value: Any) -> Non
     if name in settings.RULES:
         key, convert = settings.RULES[name]
         assign(node if key.startswith("node.") else draft.config, key.removeprefix("node."), convert(value))
-    elif name in settings.WITHOUT_EFFECT:
-        draft.warn(name, f"has no effect, because {settings.WITHOUT_EFFECT[name]}")
-    elif name not in settings.FIXED:
-        raise ValueError(next(advice for start, advice in settings.ALTERNATIVES.items() if name.startswith(start)))
-    elif settings.text(value) not in settings.FIXED[name]:
-        raise ValueError(f"Kubus cannot change it; use {settings.FIXED[name][0]}, or remove it")
+    elif reason := unapplied.reason_without_effect(name, value):
+        draft.warn(name, f"has no effect, because {reason}")
 
 
 def _add_reservations(kubelet: Settings) -> None:

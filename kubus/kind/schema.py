@@ -71,6 +71,6 @@ class Cluster(Section, frozen=True):
 DEFAULT_CLUSTER = Cluster("Cluster", "kind.x-k8s.io/v1alpha4")
 
 
-def parse_cluster(content: bytes, source: str) -> Cluster:
-    """Raises ConfigError."""
-    return parse_as_go(content, source, Cluster).value
+def parse_cluster(content: bytes, source: str) -> tuple[Cluster, list[str]]:
+    """Return the valid part of a config, and the problems of the rest. Raises ConfigError if nothing is valid."""
+    return parse_as_go(content, source, Cluster)

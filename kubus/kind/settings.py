@@ -1,9 +1,10 @@
-"""The Kubus key for each kubeadm setting and component flag. A setting that is in no table is rejected.
+"""The Kubus key for each kubeadm setting and component flag. `unapplied` has the settings without one.
 
 A conversion raises ValueError for a value that Kubus cannot provide. A key that begins with `node.` belongs to the
 node's section of the config.
 """
 
+import re
 from collections.abc import Callable
 from typing import Any
 
@@ -18,6 +19,15 @@ CONTROLLER_FLAG = f"{CLUSTER}.controllerManager.extraArgs."
 SCHEDULER_FLAG = f"{CLUSTER}.scheduler.extraArgs."
 KUBELET_FLAG = "nodeRegistration.kubeletExtraArgs."
 DEBUG_VERBOSITY = 4  # the level of debug messages in Kubernetes' logging conventions
+UNLIMITED_SEATS = 100_000  # kube-apiserver treats a concurrency limit of 0 as no limit
+LEASE_RENEWALS = 4  # per duration of a Node's Lease, as in the kubelet
+# kube-controller-manager's names, without hyphens, that Kubus spells differently or that name nothing that it runs.
+_CONTROLLER_NAMES = {
+    "podgc": "podgarbagecollector", "horizontalpodautoscaling": "horizontalpodautoscaler", "endpoints": "endpoint",
+    "rootcacertpublisher": "rootcacertificatepublisher", "pvprotection": "persistentvolumeprotection",
+    "pvcprotection": "persistentvolumeclaimprotection",
+    **dict.fromkeys(("bootstrapsigner", "cloudnodelifecycle", "route", "noderoute", "service", "servicelb", "ttl"), ""),
+}  # fmt: skip
 
 
 def text(value: Any) -> str:
@@ -27,7 +37,7 @@ def text(value: Any) -> str:
 
 
 def number(value: Any) -> int:
-    if not text(value).removeprefix("-").isdecimal():
+    if not re.fullmatch(r"-?[0-9]{1,18}", text(value)):
         raise ValueError(f"expected an integer, got {value!r}")
     return int(value)
 
@@ -84,7 +94,44 @@ def _disabled_controllers(value: Any) -> list[str]:
     names = items(value)
     if "*" not in names:
         raise ValueError("Kubus can only disable controllers; write *,-NAME")
-    return [name[1:].removesuffix("-controller") for name in names if name.startswith("-")]
+    if not (disabled := [name[1:] for name in names if name.startswith("-")]):
+        return []
+    from kubus.actors.controller_manager.controllers import CONTROLLERS  # slow to import
+
+    def normalize(name: str) -> str:
+        name = name.replace("-", "").removesuffix("controller").removesuffix("controller")
+        return _CONTROLLER_NAMES.get(name, name)
+
+    known = {normalize(controller.name): controller.name for controller in CONTROLLERS}
+    if unknown := [name for name in disabled if normalize(name) not in ("", *known)]:
+        raise ValueError(f"Kubus cannot disable {', '.join(unknown)}; remove it from the list")
+    return [known[normalize(name)] for name in disabled if normalize(name)]
+
+
+def _no_default_plugins(value: Any) -> dict[str, Any]:
+    if fixed := sorted({*items(value)} - features.OPTIONAL_PLUGINS):
+        raise ValueError(f"Kubus cannot disable {', '.join(fixed)}; remove it from the list")
+    return {}
+
+
+def _log_level(value: Any) -> dict[str, str]:
+    return {"level": "debug"} if number(value) >= DEBUG_VERBOSITY else {}
+
+
+def _node_lease(value: Any) -> dict[str, float]:
+    return {"lease_duration_s": number(value), "lease_renew_s": number(value) / LEASE_RENEWALS}
+
+
+def _shutdown_groups(value: Any) -> list[dict[str, int]]:
+    if not isinstance(value, list):
+        raise ValueError("expected a list")
+    return [
+        {
+            "priority": number(group.get("priority", 0)),
+            "shutdown_grace_period_s": number(group.get("shutdownGracePeriodSeconds", 0)),
+        }
+        for group in map(pairs, value)
+    ]
 
 
 _APISERVER_FLAGS: dict[str, Rule] = {
@@ -106,7 +153,10 @@ _APISERVER_FLAGS: dict[str, Rule] = {
     "audit-log-maxbackup": ("apiserver.audit.max_backups", number),
     "audit-log-maxsize": ("apiserver.audit.max_size_mb", number),
     "event-ttl": ("apiserver.event_ttl_s", lambda value: round(seconds(value))),
-    "max-requests-inflight": ("apiserver.max_requests_inflight", number),
+    "max-requests-inflight": ("apiserver.max_requests_inflight", lambda value: number(value) or UNLIMITED_SEATS),
+    "disable-admission-plugins": ("apiserver", _no_default_plugins),
+    "service-cluster-ip-range": ("network.service_cidr", text),
+    "etcd-compaction-interval": ("state.compact_every_s", lambda value: round(seconds(value))),
     "shutdown-delay-duration": ("apiserver.shutdown_delay_s", seconds),
 }
 _CONTROLLER_FLAGS: dict[str, Rule] = {
@@ -114,6 +164,8 @@ _CONTROLLER_FLAGS: dict[str, Rule] = {
     "node-monitor-period": ("controllers.node_monitor_period_s", seconds),
     "node-monitor-grace-period": ("controllers.node_monitor_grace_period_s", seconds),
     "horizontal-pod-autoscaler-sync-period": ("controllers.horizontal_pod_autoscaler_sync_period_s", seconds),
+    "cluster-cidr": ("network.pod_cidr", text),
+    "service-cluster-ip-range": ("network.service_cidr", text),
     "node-cidr-mask-size": ("network.node_cidr_mask", number),
     "node-cidr-mask-size-ipv4": ("network.node_cidr_mask", number),
     "node-cidr-mask-size-ipv6": ("network.node_cidr_mask_ipv6", number),
@@ -125,7 +177,7 @@ _LEADER_FLAGS: dict[str, Rule] = {
 }
 _COMMON_FLAGS: dict[str, Rule] = {
     "feature-gates": ("feature_gates", switches),
-    "v": ("log", lambda value: {"level": "debug"} if number(value) >= DEBUG_VERBOSITY else {}),
+    "v": ("log", _log_level),
 }
 # The field of KubeletConfiguration, the equivalent flag if there is one, the key under `kubelet`, and the conversion.
 _KUBELET_SETTINGS: list[tuple[str, str, str, Callable[[Any], Any]]] = [
@@ -140,6 +192,10 @@ _KUBELET_SETTINGS: list[tuple[str, str, str, Callable[[Any], Any]]] = [
     ("evictionMinimumReclaim", "eviction-minimum-reclaim", "eviction_minimum_reclaim", pairs),
     ("evictionPressureTransitionPeriod", "eviction-pressure-transition-period",
      "eviction_pressure_transition_period_s", seconds),
+    ("evictionMaxPodGracePeriod", "eviction-max-pod-grace-period", "eviction_max_pod_grace_period_s", number),
+    ("imagePullCredentialsVerificationPolicy", "", "image_pull_credentials_verification_policy", text),
+    ("preloadedImagesVerificationAllowlist", "", "preloaded_images_verification_allowlist", items),
+    ("port", "port", "port", number),
     ("imageGCHighThresholdPercent", "image-gc-high-threshold", "image_gc_high_threshold_percent", number),
     ("imageGCLowThresholdPercent", "image-gc-low-threshold", "image_gc_low_threshold_percent", number),
     ("allowedUnsafeSysctls", "allowed-unsafe-sysctls", "allowed_unsafe_sysctls", items),
@@ -149,6 +205,7 @@ _KUBELET_SETTINGS: list[tuple[str, str, str, Callable[[Any], Any]]] = [
     ("nodeStatusUpdateFrequency", "node-status-update-frequency", "status_period_s", seconds),
     ("shutdownGracePeriod", "", "shutdown_grace_period_s", seconds),
     ("shutdownGracePeriodCriticalPods", "", "shutdown_grace_period_critical_pods_s", seconds),
+    ("shutdownGracePeriodByPodPriority", "", "shutdown_grace_period_by_pod_priority", _shutdown_groups),
     ("crashLoopBackOff.maxContainerRestartPeriod", "", "max_container_restart_period_s", seconds),
 ]  # fmt: skip
 _FLAGS = {
@@ -163,9 +220,20 @@ RULES: dict[str, Rule] = {
     **{f"{KUBELET}.{name}": (f"node.kubelet.{key}", convert) for name, _, key, convert in _KUBELET_SETTINGS},
     f"{KUBELET_FLAG}node-labels": ("node.labels", pairs),
     f"{KUBELET_FLAG}register-with-taints": ("node.registered_taints", _taints),  # `kubeadm` adds them to `taints`
+    f"{KUBELET}.registerWithTaints": ("node.registered_taints", _taints),
+    f"{KUBELET_FLAG}hostname-override": ("node.name", text),
+    f"{KUBELET}.nodeLeaseDurationSeconds": ("node.kubelet", _node_lease),
+    f"{KUBELET}.logging.verbosity": ("log", _log_level),
     f"{KUBELET}.featureGates": ("feature_gates", switches),
     f"{PROXY}.featureGates": ("feature_gates", switches),
-    f"{PROXY}.nodePortAddresses": ("network.node_port_addresses", items),
+    f"{PROXY}.nodePortAddresses": (
+        "network.node_port_addresses",
+        lambda value: [cidr for cidr in items(value) if cidr != "primary"],
+    ),
+    f"{PROXY}.healthzBindAddress": (
+        "proxy.healthz_bind_address",
+        lambda value: text(value) if ":" in text(value) else f"{text(value)}:10256",
+    ),
     f"{CLUSTER}.apiServer.certSANs": ("apiserver.extra_names", items),
     f"{CLUSTER}.networking.dnsDomain": ("network.domain", text),
     f"{CLUSTER}.networking.podSubnet": ("network.pod_cidr", text),
@@ -182,56 +250,4 @@ FILES = {
     f"{APISERVER_FLAG}authorization-config": "apiserver.authorization.config_file",
     f"{APISERVER_FLAG}admission-control-config-file": "apiserver.admission.config_file",
     f"{APISERVER_FLAG}encryption-provider-config": "apiserver.encryption_provider_config",
-}
-
-# Settings that Kubus cannot change, with the values that describe what it does.
-FIXED = {
-    f"{APISERVER_FLAG}authorization-mode": ("Node,RBAC", "RBAC,Node"),
-    f"{APISERVER_FLAG}allow-privileged": ("true",),
-    f"{APISERVER_FLAG}audit-log-format": ("json",),
-    f"{APISERVER_FLAG}service-account-key-file": ("/etc/kubernetes/pki/sa.pub",),
-    f"{APISERVER_FLAG}service-account-signing-key-file": ("/etc/kubernetes/pki/sa.key",),
-    **{f"{prefix}profiling": ("false",) for prefix in (APISERVER_FLAG, CONTROLLER_FLAG, SCHEDULER_FLAG)},
-    f"{KUBELET_FLAG}authorization-mode": ("Webhook",),
-    f"{KUBELET_FLAG}authentication-token-webhook": ("true",),
-    f"{KUBELET_FLAG}fail-swap-on": ("false",),
-    f"{KUBELET}.failSwapOn": ("false",),
-    f"{PROXY}.mode": ("nftables", "iptables"),
-    f"{PROXY}.conntrack.maxPerCore": ("0",),
-}
-
-_METRICS = "Kubus always serves this component's metrics on its node's address"
-_CERTIFICATE = "the cluster's CA signs the kubelets' serving certificates without a CertificateSigningRequest"
-_CGROUPS = "Kubus manages the cgroups itself"
-_NO_KUBEADM = "Kubus does not run kubeadm"
-_NO_ETCD = "Kubus has its own datastore"
-# Settings that tune a part of kind that Kubus does not have. They are accepted with a warning.
-WITHOUT_EFFECT = {
-    f"{CONTROLLER_FLAG}bind-address": _METRICS,
-    f"{SCHEDULER_FLAG}bind-address": _METRICS,
-    f"{PROXY}.metricsBindAddress": _METRICS,
-    f"{KUBELET}.serverTLSBootstrap": _CERTIFICATE,
-    f"{KUBELET_FLAG}rotate-server-certificates": _CERTIFICATE,
-    f"{KUBELET}.cgroupDriver": _CGROUPS,
-    f"{KUBELET_FLAG}cgroup-driver": _CGROUPS,
-    f"{KUBELET}.failCgroupV1": _CGROUPS,
-    f"{CLUSTER}.etcd.local.dataDir": _NO_ETCD,
-    f"{CLUSTER}.etcd.local.extraArgs.unsafe-no-fsync": _NO_ETCD,
-    f"{CLUSTER}.imageRepository": "the control plane needs no images",
-    f"{CLUSTER}.apiServer.timeoutForControlPlane": _NO_KUBEADM,
-    "nodeRegistration.ignorePreflightErrors": _NO_KUBEADM,
-    "timeouts": _NO_KUBEADM,
-}
-
-# What to do instead of a rejected setting, by the beginning of its name.
-ALTERNATIVES = {
-    f"{CLUSTER}.etcd": "Kubus has its own datastore; remove it, and set state.etcd if you need the etcd API",
-    f"{CLUSTER}.dns": "Kubus has its own DNS server; remove it, and use Kubus' dns settings",
-    f"{CLUSTER}.kubernetesVersion": "select the version with the tag of the node image instead",
-    f"{CLUSTER}.controlPlaneEndpoint": "use networking.apiServerAddress and apiServer.certSANs instead",
-    f"{APISERVER_FLAG}authorization-webhook": "use the flag authorization-config instead",
-    f"{APISERVER_FLAG}anonymous-auth": "set anonymous in the file of the flag authentication-config instead",
-    f"{APISERVER_FLAG}audit-webhook": "Kubus has no audit webhook; use the flag audit-log-path instead",
-    f"{APISERVER_FLAG}max-mutating-requests-inflight": "Kubus has one limit; add it to max-requests-inflight",
-    "": "Kubus has no equivalent; remove it, or keep kind for the tests that need it",
 }

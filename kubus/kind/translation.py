@@ -1,6 +1,7 @@
 """Translates a kind config into a Kubus config. Every setting is translated, reported in a warning, or rejected."""
 
 import ipaddress
+import itertools
 import os
 import re
 from collections import Counter
@@ -14,14 +15,15 @@ from kubus.api import features
 from kubus.api.config import ClusterConfig
 from kubus.cluster.named_clusters import name_for_kind
 from kubus.cluster.up.plan import validated_cluster
-from kubus.kind import KindError, clusters, kubeadm, schema, settings
+from kubus.kind import KindError, clusters, gates, kubeadm, schema, settings
 from kubus.kind.draft import Draft, Settings, assign, merged
-from kubus.runtime.config import LoadedConfig, from_value
-from kubus.runtime.user_files.documents import read_settings
+from kubus.runtime.config import ConfigError, LoadedConfig, from_value
+from kubus.runtime.user_files.documents import KeyPath, read_settings
 
 SETTINGS_VARIABLE = "KUBUS_KIND_SETTINGS"
 CONTROL_PLANE = "node-role.kubernetes.io/control-plane"
 NOT_FOR_LOAD_BALANCERS = "node.kubernetes.io/exclude-from-external-load-balancers"
+MAX_VALIDATION_ERRORS = 20  # each costs another validation; further ones are reported when these are fixed
 NODE_API_PORT = 6443  # of the API server inside a node of kind
 LOCAL_REGISTRY = "localhost:5001"  # the address in kind's guide to local registries
 HOSTS_DIRECTORY = "/etc/containerd/certs.d"  # kind's containerd reads it without a patch
@@ -43,15 +45,18 @@ class Translation:
     warnings: list[str]
 
 
-def translate(cluster: schema.Cluster, name: str, image: str, variables: Mapping[str, str]) -> Translation:
-    """Raises KindError with all rejected settings, ConfigError, or the errors of `read_settings`."""
+def translate(
+    cluster: schema.Cluster, name: str, image: str, variables: Mapping[str, str], problems: Sequence[str] = ()
+) -> Translation:
+    """Raises KindError with all rejected settings and the `problems` of parsing, or the errors of `read_settings`."""
     name = name or cluster.name or "kind"
     clusters.check_name(name)
     cluster = msgspec.structs.replace(cluster, nodes=cluster.nodes or [schema.Node()])
+    draft = Draft(_base_config(name, cluster), rejections=list(problems))
+    if not any(node.role == "control-plane" for node in cluster.nodes):
+        draft.reject("nodes", "must have at least one control-plane node")
+        cluster = msgspec.structs.replace(cluster, nodes=[*cluster.nodes, schema.Node()])
     control_planes = [node for node in cluster.nodes if node.role == "control-plane"]
-    if not control_planes:
-        raise KindError("must have at least one control-plane node")
-    draft = Draft(_base_config(name, cluster))
     endpoint = draft.config.setdefault("balancer" if len(control_planes) > 1 else "apiserver", {})
     _translate_images(draft, cluster, image)
     _translate_networking(draft, cluster.networking, endpoint)
@@ -62,18 +67,40 @@ def translate(cluster: schema.Cluster, name: str, image: str, variables: Mapping
     _add_nodes(draft, len(control_planes), nodes)
     _translate_containerd(draft, cluster)
     _normalize_addresses(draft, endpoint)
-    _check_features(draft)
+    gates.translate_gates_and_apis(draft)
     _check_variables(draft, variables)
-    if draft.rejections:
-        raise KindError("\n  ".join(["Kubus cannot apply these settings:", *draft.rejections]))
     config, base = {key: value for key, value in draft.config.items() if value != {}}, Path.cwd()
     if path := variables.get(SETTINGS_VARIABLE):
         additions = read_settings(Path(path), warn=draft.warnings.append).value or {}
         if not isinstance(additions, dict) or "kind_name" in additions:
             raise KindError(f"{path}: expected a map of Kubus' config keys, other than kind_name")
         config, base = merged(config, additions), Path(path).absolute().parent
-    source = "the translated config" + (f" with {path}" if path else "")
-    return Translation(name, config, validated_cluster(from_value(config, source, ClusterConfig), base), draft.warnings)
+    loaded = _validate(draft, config, "the translated config" + (f" with {path}" if path else ""), base)
+    if loaded is None or draft.rejections:
+        raise KindError("\n  ".join(["Kubus cannot apply these settings:", *dict.fromkeys(draft.rejections)]))
+    return Translation(name, config, loaded, list(dict.fromkeys(draft.warnings)))
+
+
+def _validate(draft: Draft, config: Settings, source: str, base: Path) -> LoadedConfig[ClusterConfig] | None:
+    """Validation stops at the first error. To find the others, it is repeated without the invalid setting."""
+    for _ in range(MAX_VALIDATION_ERRORS):
+        try:
+            return validated_cluster(from_value(config, source, ClusterConfig), base)
+        except ConfigError as error:
+            draft.rejections.append(str(error))
+            if not _remove_setting(config, error.place):
+                break
+    return None
+
+
+def _remove_setting(section: Settings, place: KeyPath) -> bool:
+    """Remove a key, or the whole list that the key path leads into. Return whether there was one."""
+    keys = [str(key) for key in itertools.takewhile(lambda key: isinstance(key, str), place)]
+    if keys[:1] == ["nodes"] and (len(keys) == 1 or keys[-1] == "roles"):  # the rest would be no cluster
+        return False
+    for key in keys[:-1]:
+        section = section.get(key, {})
+    return bool(keys) and section.pop(keys[-1], None) is not None
 
 
 def _base_config(name: str, cluster: schema.Cluster) -> Settings:
@@ -139,7 +166,7 @@ def _normalize_addresses(draft: Draft, endpoint: Settings) -> None:
     network = draft.config["network"]
     for key, place in (("pod_cidr", "networking.podSubnet"), ("service_cidr", "networking.serviceSubnet")):
         with draft.translating(place):
-            if subnets := [ipaddress.ip_network(cidr, strict=False) for cidr in settings.items(network.get(key, ""))]:
+            if subnets := [ipaddress.ip_network(cidr, strict=False) for cidr in settings.items(network.pop(key, ""))]:
                 if subnets[0].version != 4:
                     raise ValueError("IPv4 is always the primary family in Kubus; list an IPv4 subnet first")
                 network[key] = ",".join(map(str, subnets))
@@ -173,6 +200,8 @@ def _translate_nodes(draft: Draft, cluster: schema.Cluster, name: str, endpoint:
             with draft.translating(place := f"nodes[{index}].extraMounts[{number}]"):
                 if mount.propagation == "None":
                     draft.warn(f"{place}.propagation", "only the mountPropagation of each Pod limits propagation")
+                if mount.selinux_relabel:
+                    draft.warn(f"{place}.selinuxRelabel", "has no effect, because containers have no SELinux labels")
                 section.setdefault("mounts", []).append(_translate_mount(mount))
         for number, mapping in enumerate(node.extra_port_mappings):
             with draft.translating(f"nodes[{index}].extraPortMappings[{number}]"):
@@ -185,8 +214,6 @@ def _translate_nodes(draft: Draft, cluster: schema.Cluster, name: str, endpoint:
 
 
 def _translate_mount(mount: schema.Mount) -> Settings:
-    if mount.selinux_relabel:
-        raise ValueError("Kubus does not support selinuxRelabel; remove it, and label the files with chcon")
     if not mount.host_path:
         raise ValueError("hostPath is empty")
     return {
@@ -231,7 +258,8 @@ def _add_nodes(draft: Draft, control_plane_count: int, sections: Sequence[Settin
 
 def _mounts(nodes: Sequence[schema.Node]) -> list[tuple[str, str]]:
     """As in kind, a relative path starts at the working directory."""
-    return [(os.path.abspath(mount.host_path), mount.container_path) for node in nodes for mount in node.extra_mounts]
+    mounts = (mount for node in nodes for mount in node.extra_mounts)
+    return [(os.path.abspath(mount.host_path), os.path.normpath(mount.container_path)) for mount in mounts]
 
 
 def _translate_containerd(draft: Draft, cluster: schema.Cluster) -> None:
@@ -244,24 +272,6 @@ def _translate_containerd(draft: Draft, cluster: schema.Cluster) -> None:
         containerd.translate_hosts_files(draft, HOSTS_DIRECTORY, mounts)
         containerd.translate_patches(draft, cluster.containerd_config_patches, mounts)
         containerd.reject_unread_files(draft, mounts)
-
-
-def _check_features(draft: Draft) -> None:
-    try:
-        feature_set = features.FeatureSet.of(draft.config["kubernetes_version"], draft.config["feature_gates"])
-    except features.FeatureError as error:
-        draft.reject("featureGates", f"{error}; remove the gate, or select another version with --image")
-        return
-    if switches := draft.config.pop("runtime_config", None):
-        from kubus.envtest import flags, options  # loads the API server's resources
-
-        values = flags.Values({"runtime-config": [f"{name}={is_on}" for name, is_on in switches.items()]})
-        try:
-            draft.config["runtime_config"] = options.select_apis(values, feature_set, has_nodes=True)
-        except flags.StartError as error:
-            draft.reject("runtimeConfig", f"{str(error).removeprefix('--runtime-config: ')}; remove the entry")
-        for warning in options.find_warnings(values):
-            draft.warn("runtimeConfig", warning.removeprefix("--runtime-config: "))
 
 
 def _check_variables(draft: Draft, variables: Mapping[str, str]) -> None:

@@ -1,7 +1,7 @@
 """The Kubernetes version of a cluster, with the gates and APIs that the cluster sets."""
 
 import functools
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from typing import NamedTuple
 
 from kubus.api.features import tables
@@ -28,8 +28,8 @@ class FeatureSet(NamedTuple):
         """Raises FeatureError."""
         switches = tuple(sorted((gates or {}).items())), tuple(sorted((runtime_config or {}).items()))
         feature_set = cls(parse_version(version), *switches)
-        if gates:
-            _check_gates(feature_set)
+        if gates and (problems := [problem for _, problem in find_gate_problems(feature_set)]):
+            raise FeatureError("; ".join(problems))
         if runtime_config:
             _check_runtime_config(feature_set)
         return feature_set
@@ -88,26 +88,35 @@ def _apis() -> dict[tuple[str, str], tables.Api]:
     return {(api.group_version, api.resource): api for api in tables.read_apis()}
 
 
-def _check_gates(feature_set: FeatureSet) -> None:
-    gates, version, settings = tables.read_gates(), feature_set.version, dict(feature_set.gates)
-    for name, is_enabled in settings.items():
-        gate = gates.get(name)
-        if gate is None:
-            raise FeatureError(f"Kubus does not support the feature gate {name}")
-        if not gate.stage(version):
-            raise FeatureError(f"Kubernetes {version} does not have the feature gate {name}")
-        refusal = f"the feature gate {name} cannot be {'enabled' if is_enabled else 'disabled'}"
-        if gate.stage(version) == "locked" and is_enabled != gate.default(version):
-            raise FeatureError(f"{refusal} in Kubernetes {version}")
-        possible = {"switch": is_enabled, "on": True, "off": False, "internal": gate.default(version)}
-        if is_enabled != possible[gate.support]:
-            raise FeatureError(f"{refusal} in Kubus")
-        if is_enabled and gate.lacks_api(version):
-            raise FeatureError(f"{refusal}, because Kubus does not serve the API that it has in Kubernetes {version}")
+def find_gate_problems(feature_set: FeatureSet) -> Iterator[tuple[str, str]]:
+    """Yield the name of each gate that cannot have its value, with the reason."""
+    gates, settings = tables.read_gates(), dict(feature_set.gates)
+    for name, is_enabled in feature_set.gates:
+        if name not in gates:
+            problem = f"Kubus does not support the feature gate {name}"
+        elif not (problem := _gate_problem(gates[name], feature_set.version, is_enabled=is_enabled)):
+            continue
+        del settings[name]
+        yield name, problem
+    values = _values(feature_set._replace(gates=tuple(settings.items())))
     for name, gate in gates.items():
         for needed in gate.needs:
-            if {name, needed} & settings.keys() and feature_set.enabled(name) and not feature_set.enabled(needed):
-                raise FeatureError(f"the feature gate {name} needs {needed}; enable both or disable both")
+            if {name, needed} & settings.keys() and values[name] and not values[needed]:
+                yield name, f"the feature gate {name} needs {needed}; enable both or disable both"
+
+
+def _gate_problem(gate: tables.Gate, version: str, *, is_enabled: bool) -> str:
+    if not gate.stage(version):
+        return f"Kubernetes {version} does not have the feature gate {gate.name}"
+    refusal = f"the feature gate {gate.name} cannot be {'enabled' if is_enabled else 'disabled'}"
+    if gate.stage(version) == "locked" and is_enabled != gate.default(version):
+        return f"{refusal} in Kubernetes {version}"
+    possible = {"switch": is_enabled, "on": True, "off": False, "internal": gate.default(version)}
+    if is_enabled != possible[gate.support]:
+        return f"{refusal} in Kubus"
+    if is_enabled and gate.lacks_api(version):
+        return f"{refusal}, because Kubus does not serve the API that it has in Kubernetes {version}"
+    return ""
 
 
 def _check_runtime_config(feature_set: FeatureSet) -> None:

@@ -116,12 +116,13 @@ def _translate(name: str, config: str, image: str) -> "Translation":
     from kubus.runtime.user_files.files import MAX_SETTINGS_BYTES, UserFileError, read_bytes
 
     try:
-        cluster = schema.DEFAULT_CLUSTER
+        cluster, problems = schema.DEFAULT_CLUSTER, list[str]()
         if config == "-":
-            cluster = schema.parse_cluster(sys.stdin.buffer.read(MAX_SETTINGS_BYTES + 1), "standard input")
+            cluster, problems = schema.parse_cluster(sys.stdin.buffer.read(MAX_SETTINGS_BYTES + 1), "standard input")
         elif config:
-            cluster = schema.parse_cluster(read_bytes(Path(config), MAX_SETTINGS_BYTES, allow_pipe=True), config)
-        translated = translation.translate(cluster, name, image, os.environ)
+            content = read_bytes(Path(config), MAX_SETTINGS_BYTES, allow_pipe=True)
+            cluster, problems = schema.parse_cluster(content, config)
+        translated = translation.translate(cluster, name, image, os.environ, problems)
     except (ConfigError, UserFileError) as error:
         raise KindError(str(error)) from error
     except OSError as error:
@@ -171,7 +172,7 @@ def delete_cluster(name: str, kubeconfig: str) -> None:
     from kubus.cli.program import kind_lifecycle
 
     log(f'Deleting cluster "{name}" ...')
-    kind_lifecycle.delete_cluster(name, kubeconfig)
+    kind_lifecycle.delete_cluster_and_stale_context(name, kubeconfig)
 
 
 @delete.command("clusters")
@@ -188,7 +189,7 @@ def delete_clusters(names: Sequence[str], is_all: bool, kubeconfig: str) -> None
     deleted, failures = [], []
     for name in clusters.cluster_names() if is_all else names:
         try:
-            kind_lifecycle.delete_cluster(name, kubeconfig)
+            kind_lifecycle.delete_cluster_and_stale_context(name, kubeconfig)
             deleted.append(name)
         except KindError as error:
             failures.append(str(error))

@@ -100,7 +100,10 @@ def _check_mounts(loaded: LoadedConfig[ClusterConfig], place: list[str], node: N
 def _check_port_mappings(loaded: LoadedConfig[ClusterConfig], place: list[str], node: NodeConfig) -> None:
     if node.port_mappings and not (place[0] == "nodes" and node.own_network and has_node_networks(loaded.value)):
         raise loaded.error(place, "allowed only for a node with `own_network` that is not in a pool")
-    others = [mapping for other in loaded.value.nodes.values() for mapping in other.port_mappings or ()]
+    addresses_by_port: dict[tuple[int, str], list[str]] = {}
+    for other in loaded.value.nodes.values() if node.port_mappings else ():
+        for mapping in other.port_mappings or ():
+            addresses_by_port.setdefault((mapping.host_port, mapping.protocol), []).append(mapping.address)
     for index, mapping in enumerate(node.port_mappings or ()):
         for key, port, lowest in (("node_port", mapping.node_port, 1), ("host_port", mapping.host_port, 0)):
             if not lowest <= port <= 65535:
@@ -108,11 +111,7 @@ def _check_port_mappings(loaded: LoadedConfig[ClusterConfig], place: list[str], 
         if ":" in mapping.address or not is_ip_address(mapping.address):
             problem = f"expected an IPv4 address, such as 127.0.0.1 or 0.0.0.0, got {mapping.address!r}"
             raise loaded.error([*place, index, "address"], problem)
-        addresses = [
-            other.address
-            for other in others
-            if (other.host_port, other.protocol) == (mapping.host_port, mapping.protocol)
-        ]
+        addresses = addresses_by_port.get((mapping.host_port, mapping.protocol), [])
         if mapping.host_port and sum(address in (mapping.address, "0.0.0.0") for address in addresses) > 1:
             raise loaded.error(
                 [*place, index, "host_port"], f"{mapping.host_port} is mapped twice; choose another port"

@@ -1,6 +1,8 @@
 """The commands of `kubus kind` that need no running cluster. tests/e2e/test_kind.py covers the others."""
 
 import os
+import signal
+import time
 from pathlib import Path
 
 import pytest
@@ -8,13 +10,14 @@ import yaml
 from click.testing import CliRunner, Result
 
 from kubus.cli.main import kubus
+from kubus.cli.program import kind_lifecycle
 from kubus.cluster import named_clusters
-from kubus.cluster.keys import kubeconfig
+from kubus.cluster.keys import kubeconfig, user_kubeconfig
 from kubus.cluster.keys.generation import prepare_keys
 from kubus.cluster.machine import kubectl, runtime_choice
 from kubus.cluster.up.plan import load_cluster
 from kubus.cluster.up.records import running_config, write_config_records
-from kubus.kind import clusters, schema, translation
+from kubus.kind import KindError, clusters, schema, translation
 from kubus.runtime.config import ConfigError
 from kubus.runtime.supervisor.datadir import DataDir
 
@@ -140,6 +143,75 @@ def test_nodes_are_never_simulated_and_only_retain_keeps_a_failed_cluster(monkey
     assert clusters.exists("kind")
     kind("delete cluster")
     assert os.listdir() == []
+
+
+def test_a_name_is_free_again_if_its_creation_was_killed_before_the_start():
+    with clusters.claim("a"):
+        assert "already exist" in kind("create cluster -n a", 1).stderr
+    supervisor = DataDir(clusters.data_dir_of("a"))
+    assert "already exist" in kind("create cluster -n a", 1).stderr
+    supervisor.close()
+    with clusters.claim("a"):
+        (clusters.data_dir_of("a") / "actors/state@m1").mkdir(parents=True)
+    assert "already exist" in kind("create cluster -n a", 1).stderr
+
+
+def test_a_directory_with_the_users_files_is_not_claimed():
+    (data_dir := clusters.data_dir_of("a")).mkdir(parents=True)
+    (data_dir / "notes").touch()
+    with pytest.raises(KindError, match="already exist"), clusters.claim("a"):
+        pass
+    assert os.listdir(data_dir) == ["notes"]
+
+
+@pytest.mark.processes
+def test_sigterm_stops_the_start_and_deletes_the_cluster(monkeypatch: pytest.MonkeyPatch):
+    def start(*_) -> None:
+        stopped_cluster("kind")
+        os.kill(os.getppid(), signal.SIGTERM)
+        signal.pause()
+
+    monkeypatch.setattr(kind_lifecycle, "_start", start)
+    kind("create cluster", 1)
+    assert not clusters.exists("kind")
+
+
+def test_deletion_frees_the_name_of_a_cluster_that_kind_left_in_the_kubeconfig():
+    document, stale = (yaml.safe_load(OTHER_KUBECONFIG.replace("work", name)) for name in ("work", "kind-a"))
+    both = stale | {section: document[section] + stale[section] for section in ("clusters", "users", "contexts")}
+    Path("config").write_text(content := yaml.safe_dump(both))
+    kind("delete cluster -n b")
+    kind("delete cluster -n a --kubeconfig absent")
+    assert Path("config").read_text() == content
+    assert "Removing the entries kind-a" in kind("delete cluster -n a").stderr
+    assert yaml.safe_load(Path("config").read_text()) == document | {"current-context": ""}
+    assert os.listdir() == ["config"]
+
+
+def test_deletion_keeps_the_context_of_a_namesake_in_another_data_home():
+    data_dir = stopped_cluster("a")
+    prepare_keys(data_dir, running_config(data_dir), ())
+    kind("export kubeconfig -n a")
+    kind("delete cluster -n a", env={"KUBUS_DATA_HOME": "other"})
+    assert yaml.safe_load(Path("config").read_text())["current-context"] == "kind-a"
+
+
+def test_the_kubeconfig_is_read_and_written_under_the_lock_of_kubectl(monkeypatch: pytest.MonkeyPatch):
+    def finish_edit(_: float) -> None:
+        Path("config").write_text(OTHER_KUBECONFIG)
+        lock.unlink()
+
+    data_dir, lock = stopped_cluster("a"), Path("config.lock")
+    prepare_keys(data_dir, running_config(data_dir), ())
+    lock.touch()
+    with monkeypatch.context() as patch:
+        patch.setattr(user_kubeconfig, "LOCK_FILE_TIMEOUT_S", 0)
+        assert "config.lock exists" in kind("export kubeconfig -n a", 1).stderr
+    assert lock.exists() and not Path("config").exists()
+    monkeypatch.setattr(time, "sleep", finish_edit)
+    kind("export kubeconfig -n a")
+    assert [user["name"] for user in yaml.safe_load(Path("config").read_text())["users"]] == ["work", "kind-a"]
+    assert not lock.exists()
 
 
 def test_up_recognizes_the_configs_of_kind_and_k3d():

@@ -7,7 +7,8 @@ from pathlib import Path
 import pytest
 
 from kubus.cli.nodes.node import _worker_template
-from kubus.kind import KindError, schema, settings, translation
+from kubus.containerd.paths import CONTAINERD_SOCKET_PATH_MAX, containerd_paths
+from kubus.kind import KindError, schema, settings, translation, unapplied
 from kubus.runtime.config import ConfigError
 from tests.actors.scheduler.objects import configuration
 from tests.pages import examples
@@ -17,7 +18,8 @@ CRI = 'plugins."io.containerd.grpc.v1.cri"'
 
 def translate(text: str, image: str = "", **variables: str) -> translation.Translation:
     content = f"kind: Cluster\napiVersion: kind.x-k8s.io/v1alpha4\n{text}".encode()
-    return translation.translate(schema.parse_cluster(content, "kind.yaml"), "", image, variables)
+    cluster, problems = schema.parse_cluster(content, "kind.yaml")
+    return translation.translate(cluster, "", image, variables, problems)
 
 
 def patches(*documents: str, key: str = "kubeadmConfigPatches") -> str:
@@ -26,6 +28,19 @@ def patches(*documents: str, key: str = "kubeadmConfigPatches") -> str:
 
 def apiserver_flags(flags: str) -> str:
     return patches(f"{{kind: ClusterConfiguration, apiServer: {{extraArgs: {flags}}}}}")
+
+
+def controller_flags(flags: str) -> str:
+    return patches(f"{{kind: ClusterConfiguration, controllerManager: {{extraArgs: {flags}}}}}")
+
+
+def kubelet(fields: str) -> str:
+    return patches(f"{{kind: KubeletConfiguration, {fields}}}")
+
+
+def json_patch(*operations: dict[str, str]) -> str:
+    patch = {"kind": "ClusterConfiguration", "patch": json.dumps(operations)}
+    return f"kubeadmConfigPatchesJSON6902: {json.dumps([patch])}\n"
 
 
 def containerd(*documents: str) -> str:
@@ -186,6 +201,16 @@ def test_registries_come_from_patches_and_hosts_files(tmp_path: Path):
         (apiserver_flags("{oidc-ca-file: /ca.crt}"), "oidc-ca-file: .*extraMounts"),
         (apiserver_flags("[{name: v, value: 1}, {name: v, value: 2}]"), "repeats a flag"),
         (patches("{kind: InitConfiguration, skipPhases: [addon/coredns]}"), "skipPhases: "),
+        (apiserver_flags("{disable-admission-plugins: 'AlwaysPullImages,PodSecurity'}"), "disable PodSecurity;"),
+        (apiserver_flags("{default-unreachable-toleration-seconds: 5}"), "the same value"),
+        (apiserver_flags("{request-timeout: 1s}"), "request-timeout: "),
+        (controller_flags("{controllers: '*,-unheard'}"), "cannot disable unheard"),
+        (kubelet("cpuManagerPolicy: static"), "cpuManagerPolicy: .*use none"),
+        (kubelet("containerLogMaxSize: 1Ki"), "containerLogMaxSize: "),
+        (patches("{kind: ClusterConfiguration, apiServer: {extraEnvs: [{name: SSL_CERT_FILE}]}}"), "extraEnvs: "),
+        (containerd(f"[{CRI}]\nenable_cdi = false"), "enable_cdi: "),
+        ("featureGates: {AllAlpha: true}", "AllAlpha"),
+        (f"name: {'n' * 50}", "at most 63"),
         (patches("a: ["), r"kubeadmConfigPatches\[0\]: "),
         (containerd("["), r"containerdConfigPatches\[0\]: "),
         (containerd(f"[{CRI}.containerd.runtimes.gvisor]\nruntime_type = 'a'"), "gvisor.runtime_type: "),
@@ -205,12 +230,107 @@ def test_a_rejection_names_the_setting(text: str, message: str):
         patches("{kind: ClusterConfiguration, apiVersion: kubeadm.k8s.io/v1beta2, networking: {dnsDomain: a}}"),
         patches("{kind: KubeletConfiguration, cgroupDriver: systemd}"),
         apiserver_flags("{audit-log-maxage: 1}"),
+        apiserver_flags("{enable-aggregator-routing: 'true'}"),
+        apiserver_flags("{request-timeout: 5m}"),
+        controller_flags("{concurrent-job-syncs: '50'}"),
+        kubelet("syncFrequency: 5s"),
+        kubelet("containerLogMaxSize: 1Gi"),
+        patches("{kind: ClusterConfiguration, etcd: {local: {extraArgs: {listen-metrics-urls: 'http://[::]:2381'}}}}"),
+        patches("{kind: ClusterConfiguration, nodeRegistration: {name: misplaced}}"),
+        patches("{kind: InitConfiguration, skipPhases: [preflight]}"),
+        "featureGates: {EventedPLEG: true}",
+        "featureGates: {InPlacePodVerticalScalingAllocatedStatus: true}",
+        containerd(f"[{CRI}.containerd]\ndiscard_unpacked_layers = false"),
         containerd(f"[{CRI}.registry]\nconfig_path = '/etc/containerd/certs.d'"),
     ],
 )
 def test_a_setting_without_effect_gets_a_warning(text: str):
     result = translate(text)
     assert len(result.warnings) == 1 and result.settings == translate("").settings
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        apiserver_flags("{anonymous-auth: true, disable-admission-plugins: AlwaysPullImages}"),
+        kubelet("cpuManagerPolicy: none, resolvConf: /etc/resolv.conf, authentication: {webhook: {enabled: true}}"),
+        containerd(f"[{CRI}]\nenable_cdi = true"),
+        "featureGates: {AllAlpha: false}",
+    ],
+)
+def test_a_setting_that_describes_kubus_needs_no_warning(text: str):
+    result = translate(text)
+    assert result.warnings == [] and result.settings == translate("").settings
+
+
+def test_two_flags_can_share_a_key():
+    tolerations = "default-not-ready-toleration-seconds: 7, default-unreachable-toleration-seconds: 7"
+    config = translate(apiserver_flags(f"{{max-mutating-requests-inflight: 50, {tolerations}}}")).loaded.value
+    assert (config.apiserver.max_requests_inflight, config.controllers.pod_eviction_toleration_s) == (450, 7)
+
+
+def test_controllers_have_their_upstream_names():
+    names = "*,bootstrapsigner,-ttl,-garbagecollector,-podgc,-replicationcontroller-controller,-job-controller"
+    disabled = translate(controller_flags(f"{{controllers: '{names}'}}")).loaded.value.controllers.disabled
+    assert disabled == ["garbage-collector", "pod-garbage-collector", "replication", "job"]
+
+
+def test_a_kubelet_flag_overrides_the_field():
+    flag = "{kind: InitConfiguration, nodeRegistration: {kubeletExtraArgs: {max-pods: '9'}}}"
+    fields = "{kind: KubeletConfiguration, maxPods: 7, nodeLeaseDurationSeconds: 8, resolvConf: /etc/pods/resolv.conf}"
+    nodes = "nodes: [{extraMounts: [{hostPath: /dns, containerPath: /etc/pods, selinuxRelabel: true}]}]"
+    config = translate(patches(flag, fields) + nodes).loaded.value.nodes["kind-control-plane"].kubelet
+    assert (config.max_pods, config.lease_renew_s, config.resolv_conf) == (9, 2, "/dns/resolv.conf")
+
+
+def test_certificate_names_add_up():
+    patch = "{kind: ClusterConfiguration, apiServer: {certSANs: [%s]}}"
+    assert translate(patches(patch % "a", patch % "b")).loaded.value.apiserver.extra_names == ["a", "b"]
+
+
+def test_one_run_names_all_problems():
+    text = """
+nods: []
+networking: {ipFamily: ipv5, apiServerPort: 70000}
+featureGates: {First: true, Second: true, SidecarContainers: false}
+runtimeConfig: {third/v1: true, fourth/v1: true}
+nodes: [{role: worker, labels: {fifth: 'a b', sixth: 'a b'}, extraMounts: [{hostPath: a}]}]
+"""
+    with pytest.raises(KindError) as raised:
+        translate(text + apiserver_flags("{seventh: a}"))
+    expected = ["nods", "ipv5", "containerPath", "control-plane", "seventh", "First", "Second", "SidecarContainers",
+                "fourth", "third", "70000", "fifth", "sixth"]  # fmt: skip
+    for word, line in zip(expected, str(raised.value).splitlines()[1:], strict=True):
+        assert word in line
+
+
+def test_the_longest_name_that_works_in_kind_is_accepted(tmp_path: Path):
+    node = f"{'n' * 49}-control-plane"
+    assert node in translate(f"name: {'n' * 49}").loaded.value.nodes
+    assert len(f"{containerd_paths(tmp_path, node).socket}.ttrpc") <= CONTAINERD_SOCKET_PATH_MAX
+
+
+@pytest.mark.parametrize(
+    ("text", "message"),
+    [
+        (containerd("a." * 30_000 + "a = 1"), "more than 64 dots"),
+        (containerd("a = " + "{a = " * 40 + "1" + "}" * 40), "nested too deeply"),
+        (json_patch(*({"op": "copy", "from": "/apiServer", "path": f"/apiServer/{n}"} for n in range(15))), "expands"),
+        (json_patch(*[{"op": "copy", "from": "/apiServer", "path": "/apiServer/a"}] * 270), "nested too deeply"),
+        (kubelet(f"a: {'x' * 50_000}") + f"nodes: [{'{}, ' * 20}]", "expands"),
+        (patches(f"{{a: &a [{'1, ' * 20}], b: &b [{'*a, ' * 20}], c: [{'*b, ' * 20}]}}"), "more than 2000"),
+    ],
+    ids=["dots", "tables", "copies", "depth", "nodes", "aliases"],
+)
+def test_a_small_config_cannot_cause_much_work(text: str, message: str):
+    with pytest.raises(KindError, match=message):
+        translate(text)
+
+
+def test_a_setting_is_in_one_table():
+    tables = (settings.RULES, settings.FILES, unapplied.FIXED, unapplied.WITHOUT_EFFECT, unapplied.WITHOUT_EFFECT_IF)
+    names = [name for table in tables for name in table]
+    assert len(names) == len(set(names))
 
 
 def test_the_documented_settings_override_the_translation(tmp_path: Path):
@@ -232,7 +352,7 @@ def test_every_rule_names_a_config_key_and_tolerates_a_wrong_type():
             value = {key: value}
         return patches(json.dumps({"kind": kind} | value))
 
-    for name in settings.RULES:
+    for name in (*settings.RULES, *unapplied.WITHOUT_EFFECT_IF):
         with contextlib.suppress(KindError, ConfigError):
             translate(as_patch(name, [{"a": []}]))
         try:
