@@ -19,8 +19,8 @@ class JsonPatch(Section, frozen=True):
 
 
 class Mount(Section, frozen=True):
-    host_path: str
     container_path: str
+    host_path: str = ""
     read_only: bool = False
     selinux_relabel: bool = False
     propagation: Literal["", "None", "HostToContainer", "Bidirectional"] = ""

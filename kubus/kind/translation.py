@@ -200,6 +200,8 @@ def _translate_nodes(draft: Draft, cluster: schema.Cluster, name: str, endpoint:
             with draft.translating(place := f"nodes[{index}].extraMounts[{number}]"):
                 if mount.propagation == "None":
                     draft.warn(f"{place}.propagation", "only the mountPropagation of each Pod limits propagation")
+                if not mount.host_path:
+                    draft.warn(f"{place}.hostPath", "is empty, so the working directory is mounted, as in kind")
                 if mount.selinux_relabel:
                     draft.warn(f"{place}.selinuxRelabel", "has no effect, because containers have no SELinux labels")
                 section.setdefault("mounts", []).append(_translate_mount(mount))
@@ -214,8 +216,6 @@ def _translate_nodes(draft: Draft, cluster: schema.Cluster, name: str, endpoint:
 
 
 def _translate_mount(mount: schema.Mount) -> Settings:
-    if not mount.host_path:
-        raise ValueError("hostPath is empty")
     return {
         "host_path": os.path.abspath(mount.host_path),
         "node_path": os.path.normpath(mount.container_path),

@@ -16,6 +16,7 @@ from kubus.kind.settings import (
     KUBELET,
     KUBELET_FLAG,
     PROXY,
+    RULES,
     SCHEDULER_FLAG,
     items,
     seconds,
@@ -57,6 +58,7 @@ FIXED = {
         "proxy-client-cert-file": f"{_PKI}/front-proxy-client.crt",
         "proxy-client-key-file": f"{_PKI}/front-proxy-client.key",
         "requestheader-client-ca-file": f"{_PKI}/front-proxy-ca.crt",
+        "requestheader-allowed-names": "front-proxy-client",
         "requestheader-username-headers": "X-Remote-User",
         "requestheader-uid-headers": "X-Remote-Uid",
         "requestheader-group-headers": "X-Remote-Group",
@@ -67,6 +69,7 @@ FIXED = {
         "cloud-provider": "external ",
         "cluster-signing-cert-file root-ca-file": f"{_PKI}/ca.crt",
         "cluster-signing-key-file": f"{_PKI}/ca.key",
+        "service-account-private-key-file": f"{_PKI}/sa.key",
         "secure-port": "10257",
         "terminated-pod-gc-threshold": "12500",
     }),
@@ -92,6 +95,7 @@ FIXED = {
         "authentication.x509.clientCAFile": f"{_PKI}/ca.crt",
         "address": "0.0.0.0",
         "readOnlyPort": "0",
+        "nodeStatusMaxImages": "50",
         "staticPodPath": "/etc/kubernetes/manifests",
         "containerRuntimeEndpoint": _SOCKETS,
         "cpuManagerPolicy topologyManagerPolicy": "none",
@@ -128,7 +132,7 @@ _NAMES_BY_REASON = {
     ],
     "Kubus sets the request rates and concurrency of its components itself": [
         *_names((*_CANDIDATE_FLAGS, KUBELET_FLAG), "kube-api-qps kube-api-burst kube-api-content-type"),
-        *_names(CONTROLLER_FLAG, "concurrent-* concurrent_rc_syncs mirroring-concurrent-service-endpoint-syncs"),
+        *_names(CONTROLLER_FLAG, "concurrent-* mirroring-concurrent-* controller-start-interval"),
         *_names(APISERVER_FLAG, "delete-collection-workers http2-max-streams-per-connection"),
         *_names(f"{KUBELET}.", "kubeAPIQPS kubeAPIBurst contentType eventRecordQPS eventBurst registryPullQPS "
                 "registryBurst serializeImagePulls maxParallelImagePulls"),
@@ -149,7 +153,8 @@ _NAMES_BY_REASON = {
                 "authentication.webhook.cacheTTL authorization.webhook"),
         *_names(KUBELET_FLAG, "file-check-frequency http-check-frequency volume-stats-agg-period housekeeping-interval "
                 "runtime-request-timeout streaming-connection-idle-timeout minimum-image-ttl-duration "
-                "cpu-manager-reconcile-period"),
+                "cpu-manager-reconcile-period global-housekeeping-interval authentication-token-webhook-cache-ttl "
+                "authorization-webhook-cache-*"),
     ],
     "Kubus' components have their own logs, traces and health checks, and no Go profiler": [
         *_names((*_CONTROL_PLANE_FLAGS, KUBELET_FLAG), "vmodule logging-format log-flush-frequency log-json-* "
@@ -242,6 +247,10 @@ KUBEADM_FIELDS = {
     **{f"{CLUSTER}.{component}.": "extraArgs extraVolumes extraEnvs" for component in COMPONENTS},
     f"{CLUSTER}.apiServer.": "extraArgs extraVolumes extraEnvs certSANs timeoutForControlPlane",
 }
+# Fields are case-sensitive, so kubeadm also ignores a field of the kubelet or the proxy that differs only in case.
+_FIELDS_BY_LOWER_CASE = {
+    name.lower(): name for name in (*RULES, *FIXED, *WITHOUT_EFFECT, *WITHOUT_EFFECT_IF) if "xtraArgs." not in name
+}
 
 
 def reason_without_effect(name: str, value: Any) -> str:
@@ -260,4 +269,6 @@ def reason_without_effect(name: str, value: Any) -> str:
     for start, reason in _WILDCARDS.items():
         if name.startswith(start):
             return reason
+    if field := _FIELDS_BY_LOWER_CASE.get(name.lower()):
+        return f"kubeadm has no such field; did you mean {field.rpartition('.')[2]}?"
     raise ValueError(next(advice for start, advice in ALTERNATIVES.items() if name.startswith(start)))

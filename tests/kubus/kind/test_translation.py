@@ -234,6 +234,7 @@ def test_a_rejection_names_the_setting(text: str, message: str):
         apiserver_flags("{request-timeout: 5m}"),
         controller_flags("{concurrent-job-syncs: '50'}"),
         kubelet("syncFrequency: 5s"),
+        kubelet("MaxPods: 5"),
         kubelet("containerLogMaxSize: 1Gi"),
         patches("{kind: ClusterConfiguration, etcd: {local: {extraArgs: {listen-metrics-urls: 'http://[::]:2381'}}}}"),
         patches("{kind: ClusterConfiguration, nodeRegistration: {name: misplaced}}"),
@@ -281,6 +282,12 @@ def test_a_kubelet_flag_overrides_the_field():
     nodes = "nodes: [{extraMounts: [{hostPath: /dns, containerPath: /etc/pods, selinuxRelabel: true}]}]"
     config = translate(patches(flag, fields) + nodes).loaded.value.nodes["kind-control-plane"].kubelet
     assert (config.max_pods, config.lease_renew_s, config.resolv_conf) == (9, 2, "/dns/resolv.conf")
+
+
+def test_an_empty_host_path_is_the_working_directory():
+    result = translate("nodes: [{extraMounts: [{hostPath: , containerPath: /source}]}]")
+    assert result.loaded.value.nodes["kind-control-plane"].mounts[0].host_path == str(Path.cwd())
+    assert "working directory" in result.warnings[0]
 
 
 def test_certificate_names_add_up():
