@@ -19,8 +19,8 @@ class JsonPatch(Section, frozen=True):
 
 
 class Mount(Section, frozen=True):
-    host_path: str
     container_path: str
+    host_path: str = ""
     read_only: bool = False
     selinux_relabel: bool = False
     propagation: Literal["", "None", "HostToContainer", "Bidirectional"] = ""
@@ -71,6 +71,6 @@ class Cluster(Section, frozen=True):
 DEFAULT_CLUSTER = Cluster("Cluster", "kind.x-k8s.io/v1alpha4")
 
 
-def parse_cluster(content: bytes, source: str) -> Cluster:
-    """Raises ConfigError."""
-    return parse_as_go(content, source, Cluster).value
+def parse_cluster(content: bytes, source: str) -> tuple[Cluster, list[str]]:
+    """Return the valid part of a config, and the problems of the rest. Raises ConfigError if nothing is valid."""
+    return parse_as_go(content, source, Cluster)
