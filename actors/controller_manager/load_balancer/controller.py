@@ -25,6 +25,7 @@ from kubus.actors.controller_manager.load_balancer.backends import (
     nodes_with_endpoints,
     truncate_address_list,
 )
+from kubus.actors.controller_manager.load_balancer.contention import Contention
 from kubus.actors.controller_manager.load_balancer.node_ports import (
     NodePortAllocator,
     Port,
@@ -40,6 +41,7 @@ from kubus.actors.controller_manager.load_balancer.pool import (
 from kubus.actors.controller_manager.load_balancer.reconcile import (
     SERVICES,
     LoadBalancerAddresses,
+    build_ingress,
     hand_over_service_to_other_controller,
     ingress_ips,
     publish_addresses,
@@ -82,7 +84,8 @@ class ServiceController(Controller):
         self._old_nodes: set[str] = set()  # nodes whose proxy needs the annotation of earlier releases
         self._backends: dict[str, BackendNode] = {}
         self._given: dict[str, tuple[tuple[str, ...], ...]] = {}  # per Service, its previous and its assigned addresses
-        self.services = self.watch(ResourceName["Service"](SERVICES), _keys_affected_by_service)
+        self._contention = Contention()
+        self.services = self.watch(ResourceName["Service"](SERVICES), self._keys_affected_by_service)
         self.caches.index(self.services, _BY_TYPE, lambda service: [service["spec"].get("type", "")])
         self.nodes = self.watch(ResourceName["Node"]("nodes"), self._keys_affected_by_node)
         self.slices = self.watch(ResourceName["EndpointSlice"](ENDPOINT_SLICES), self._keys_affected_by_slice)
@@ -128,7 +131,10 @@ class ServiceController(Controller):
                 return unpublish_addresses(service)
             self._allocator.release(key)  # the addresses no longer receive traffic
             self._given.pop(key, None)
+            self._contention.forget(key)
             return []
+        if backoff := self._contention.back_off(key, service, self.clock.monotonic()):
+            return backoff
         try:
             assign = self._assign_pool_addresses if self._config.addresses else self._assign_node_addresses
             assigned = assign(key, service)
@@ -219,6 +225,20 @@ class ServiceController(Controller):
             return None
         return nodes_with_endpoints(self.slices.by_index(_BY_SERVICE_NAME, key_of(service)))
 
+    def _keys_affected_by_service(self, key: str, old: Service | None, new: Service | None) -> Iterable[str]:
+        if not any(service is not None and has_load_balancer(service) for service in (old, new)):
+            return []
+        if old is None or new is None or old["metadata"]["uid"] != new["metadata"]["uid"]:
+            self._contention.forget(key)
+            return [key]
+        published = (
+            build_ingress(self._given[key][1]) if key in self._given and self._should_handle_service(new) else []
+        )
+        if published and load_balancer_ingress(old) == published != load_balancer_ingress(new):
+            self._contention.record_overwrite(key, self.clock.monotonic())
+        self._contention.observe(key, new)
+        return [key]
+
     def _keys_affected_by_node(self, key: str, old: Node | None, new: Node | None) -> Iterable[str]:
         before, backend = self._backends.pop(key, None), backend_for_node(new)
         if backend is not None:
@@ -255,11 +275,6 @@ class ServiceController(Controller):
     def _keys_affected_by_pod(self, key: str, old: Pod | None, new: Pod | None) -> Iterable[str]:
         changed = _occupied_host_ports(old) ^ _occupied_host_ports(new)
         return {holder for port in changed if (holder := self._ports.service_using(port))}
-
-
-def _keys_affected_by_service(key: str, old: Service | None, new: Service | None) -> Iterable[str]:
-    found = [service for service in (old, new) if service is not None]
-    return [key] if any(map(has_load_balancer, found)) else []
 
 
 def _occupied_host_ports(pod: Pod | None) -> set[Port]:

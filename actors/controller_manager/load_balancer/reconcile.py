@@ -6,6 +6,7 @@ addresses while it has the standard Kubernetes cleanup finalizer.
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from typing import TYPE_CHECKING, NamedTuple
 
 from kubus.actors.controller_manager.control_loop.actions import Action, EmitEvent, Patch
@@ -15,7 +16,6 @@ from kubus.api.load_balancer import (
     BY_NODES,
     CONDITION,
     announcement_condition,
-    is_managed_by_kubus,
 )
 from kubus.api.names import unambiguous_address
 from kubus.api.objects.services import load_balancer_ingress
@@ -40,10 +40,14 @@ def ingress_ips(service: Service) -> list[str]:
     return [unambiguous_address(point["ip"]) for point in load_balancer_ingress(service) if point.get("ip")]
 
 
+def build_ingress(addresses: Iterable[str]) -> list[LoadBalancerIngress]:
+    return [{"ip": address, "ipMode": "VIP"} for address in addresses]
+
+
 def publish_addresses(service: Service, wanted: LoadBalancerAddresses, now: str, has_old_proxies: bool) -> list[Action]:
     """Return the patch that publishes the Service's addresses, or [] if they are up to date."""
     metadata, by, present = service["metadata"], wanted.announced_by, announcement_condition(service) or {}
-    ingress: list[LoadBalancerIngress] = [{"ip": address, "ipMode": "VIP"} for address in wanted.addresses]
+    ingress = build_ingress(wanted.addresses)
     annotation = by if has_old_proxies and by != BY_NODES else None
     status = "False" if by == BY_NOBODY else "True"
     since = present.get("lastTransitionTime") if present.get("status") == status else now
@@ -73,11 +77,13 @@ def unpublish_addresses(service: Service) -> list[Action]:
 
 def hand_over_service_to_other_controller(service: Service) -> list[Action]:
     """Return the patch that hands the Service over to another controller that has assigned it an address."""
-    return (
-        [_build_service_patch(service, None, None, load_balancer_ingress(service), None)]
-        if is_managed_by_kubus(service)
-        else []
-    )
+    message = "Another controller has assigned an address, so the built-in controller leaves the Service to it"
+    return [release_service(service, EmitEvent(service, "Normal", "LoadBalancerHandedOver", message))]
+
+
+def release_service(service: Service, event: EmitEvent) -> Patch:
+    """Return the patch that removes this controller's condition and finalizer, and keeps the addresses as they are."""
+    return _build_service_patch(service, None, None, load_balancer_ingress(service), event)
 
 
 def report_sync_failure(service: Service, reason: str) -> list[Action]:

@@ -1,5 +1,7 @@
 """Tests for the allocation and release of addresses for Services of type LoadBalancer."""
 
+import itertools
+import json
 from typing import Any
 
 import pytest
@@ -225,6 +227,77 @@ def test_externally_managed_service_is_ignored(config: LoadBalancerConfig):
     assert addresses(simulation, "later") == ["192.0.2.8"]
     metadata = service(simulation.world, "later")["metadata"]
     assert not metadata.get("finalizers") and not metadata.get("annotations")
+    assert ("later", "LoadBalancerHandedOver") in {event[:2] for event in simulation.recorder.events}
+
+
+@pytest.mark.parametrize("config", [POOL, AT_NODES])
+@pytest.mark.parametrize(
+    "status",
+    [
+        {"loadBalancer": {"ingress": None}},  # as MetalLB does without a pool
+        {"loadBalancer": {"ingress": None}, "conditions": None},
+        {"loadBalancer": {"ingress": [{"ip": "OWN", "ipMode": "Proxy"}]}},
+    ],
+)
+def test_controller_backs_off_while_another_overwrites_its_addresses(config: LoadBalancerConfig, status: Object):
+    simulation, written_at = cluster(config), []
+    world = simulation.world
+    status = json.loads(json.dumps(status).replace("OWN", "10.0.0.200" if config.addresses else "10.0.0.1"))
+
+    def overwrite() -> None:
+        found = service(world, "web")
+        ingress = (found["status"].get("loadBalancer") or {}).get("ingress")
+        if ingress and ingress[0]["ipMode"] == "VIP" and len(written_at) < 7:
+            written_at.append(simulation.clock.monotonic())
+            world.edit("services", "default/web", {"status": status}, "status")
+
+    put_service(world, "web")
+    simulation.check = overwrite
+    simulation.run()
+    delays = [later - earlier for earlier, later in itertools.pairwise(written_at)]
+    assert delays == pytest.approx([1, 5, 30, 120, 300, 300])
+    assert [reason for _, reason, _ in simulation.recorder.events].count("LoadBalancerContested") == 7
+    assert addresses(simulation, "web"), "the controller resumes when the other one has gone"
+
+
+def test_service_has_no_finalizer_during_the_backoff():
+    simulation, seen = cluster(), []
+    world = simulation.world
+
+    def clear_once() -> None:
+        found = service(world, "web")
+        if not seen and found["status"].get("conditions"):
+            seen.append(True)
+            world.edit("services", "default/web", {"status": {"loadBalancer": None, "conditions": None}}, "status")
+        elif seen and seen[-1] != (has_finalizer := bool(found["metadata"].get("finalizers"))):
+            seen.append(has_finalizer)
+
+    put_service(world, "web")
+    simulation.check = clear_once
+    simulation.run()
+    assert seen == [True, False, True]
+
+
+def test_own_changes_cause_no_backoff():
+    simulation, world = (made := cluster()), made.world
+    changes = [
+        lambda: put_node(world, "w3", "10.0.0.3"),
+        lambda: world.edit("services", "default/web", {"spec": {"ports": [{"port": 22, "protocol": "TCP"}]}}),
+        lambda: world.edit("services", "default/web", {"spec": {"ports": [{"port": 81, "protocol": "TCP"}]}}),
+        lambda: world.edit("services", "default/web", {"spec": {"type": "NodePort"}}),
+    ]
+    writes = world.writes + 1
+
+    def change_after_each_write() -> None:
+        nonlocal writes
+        if changes and world.writes > writes:
+            changes.pop(0)()
+            writes = world.writes
+
+    put_service(world, "web")
+    simulation.check = change_after_each_write
+    assert addresses(simulation, "web") == changes == []
+    assert "LoadBalancerContested" not in {reason for _, reason, _ in simulation.recorder.events}
 
 
 def test_service_without_annotation_stays_managed():
