@@ -12,6 +12,6 @@
     storage/          datastore transactions, the watch cache, and allocation of Service IPs and ports
 
 `customresources/` serves CustomResourceDefinitions, `aggregator/` serves APIServices, and `monitoring/` provides
-metrics, health checks and audit logging. `history/` records writes for `kubus history`. `actor` assembles the server,
-and `messages` defines its bus API.
+metrics, health checks and audit logging. `history/` records writes for `kubus history`. `addons/` creates the objects
+of the built-in add-ons. `actor` assembles the server, and `messages` defines its bus API.
 """

@@ -19,6 +19,7 @@ from itertools import count, takewhile
 from pathlib import Path
 from typing import Any
 
+from kubus.actors.apiserver.addons.setup import AddonSetup
 from kubus.actors.apiserver.admission.plugins.settings import load_admission_settings
 from kubus.actors.apiserver.admission.policies.status_controller import PolicyStatusController
 from kubus.actors.apiserver.authentication.bus_identity import BusIdentities
@@ -209,7 +210,13 @@ class ApiServerActor(Actor):
     async def _ensure_initial_objects(self, pki: Path) -> None:
         await ensure_system_objects(self._server, self._handler, self._for_pods or self._https.address)
         await ensure_cluster_info(self._server, self._handler, self._for_pods or self._https.address, pki / "ca.crt")
-        await self._extensions.ensure_extension_auth_config_map(partial(send_loopback_request, self._handler))
+        addons = AddonSetup(self._server, self._for_pods or self._https.address, self._write_as_apiserver)
+        await asyncio.gather(  # concurrent writes share one sync of the disk
+            self._extensions.ensure_extension_auth_config_map(partial(send_loopback_request, self._handler)),
+            addons.run_once(),
+        )
+        if not addons.is_complete:
+            self.spawn(addons.run_until_complete(), "add-on objects")
 
     async def _start_serving(self, config: Any) -> None:
         """Start accepting requests, publish the URL of this server, and start the background controllers."""

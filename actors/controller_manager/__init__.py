@@ -9,6 +9,7 @@
     endpoints/           EndpointSlices and Endpoints
     load_balancer/       addresses for Services of type LoadBalancer
     ingress/             the built-in Ingress controller
+    addons/              the handover of cluster DNS, and the status of the workloads that stand for actors
     volumes/             provisioning, binding and attachment of PersistentVolumes
     namespace/           deletion of Namespaces and their content
     garbage_collector/   cascading deletion

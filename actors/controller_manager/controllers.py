@@ -51,6 +51,8 @@ from kubus.actors.controller_manager.workloads.replicaset.controller import (
 from kubus.actors.controller_manager.workloads.statefulset.controller import StatefulSetController
 from kubus.actors.controller_manager.workloads.ttl_after_finished import TtlAfterFinishedController
 from kubus.api import features
+from kubus.api.addons import addon_of
+from kubus.api.cluster_dns import followed_service, replaces_builtin_dns
 from kubus.api.load_balancer import has_load_balancer
 from kubus.api.meta import key_of
 from kubus.api.objects import ingress
@@ -151,6 +153,21 @@ ON_DEMAND_CONTROLLERS = (
             ControllerStartTrigger("services", lambda service: key_of(service) == ingress.KEY),
         ),
         is_supported=lambda config: config.may_have_real_proxy,
+    ),
+    OnDemandController(
+        "kubus.actors.controller_manager.addons.dns_service:DnsServiceController",
+        (
+            ControllerStartTrigger(
+                "services", lambda found: replaces_builtin_dns(found) or bool(followed_service(found))
+            ),
+        ),
+    ),
+    OnDemandController(
+        "kubus.actors.controller_manager.addons.status:AddonStatusController",
+        tuple(
+            ControllerStartTrigger(resource, lambda workload: addon_of(workload) is not None)
+            for resource in ("deployments.apps", "daemonsets.apps")
+        ),
     ),
     OnDemandController(
         "kubus.actors.controller_manager.auth.certificates.trust_bundle_publisher:TrustBundlePublisher",

@@ -3,6 +3,8 @@
 It serves DNS over UDP and TCP, and /metrics over HTTP, at the cluster DNS address of each IP family. The proxy assigns
 that address to this machine and restricts it to local Pods. The proxy also redirects port 53 to the server's port. The
 actor watches Services, EndpointSlices, Namespaces and Nodes, and each change invalidates the affected cached responses.
+It also watches the ConfigMap kube-system/coredns.
+
 It has no persistent state. Queries sent while it restarts are lost, and clients retry them.
 """
 
@@ -13,7 +15,7 @@ import socket
 import time
 from collections.abc import Callable, Collection, Iterable, Mapping
 from functools import partial
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from prometheus_client import generate_latest
 from prometheus_client.core import CounterMetricFamily, Metric
@@ -27,6 +29,7 @@ from kubus.actors.dns.records import HOST_NAME, ClusterRecords
 from kubus.actors.dns.sockets import TcpServer, UdpServer, bind_socket
 from kubus.api.addresses import DNS_LISTEN_PORT, NAME_SERVER_PORT, Address, dns_addresses, name_server, nodes_gateway
 from kubus.api.client import ApiClient
+from kubus.api.cluster_dns import COREDNS, SYSTEM_NAMESPACE, builtin_dns_settings
 from kubus.api.config import DnsConfig, cluster_config_from_settings, node_config_from_settings
 from kubus.api.machine.nftables import can_rewrite_packets
 from kubus.api.machine.resolver import NO_LOOKUPS, Dns, forwarding_dns
@@ -35,7 +38,11 @@ from kubus.api.monitoring.server import READINESS_CHECK, serve_metrics
 from kubus.runtime.actor import Actor, Setup
 from kubus.runtime.http_server import PROMETHEUS_TEXT, Response, start_http_server
 from kubus.runtime.informer import Informer, Transform, TransformingListerWatcher
+from kubus.runtime.offload import run_in_thread
 from kubus.runtime.problems import set_problem
+
+if TYPE_CHECKING:
+    from kubus.actors.dns.corefile_routes import CorefileRouter
 
 RESOLV_CONF_REFRESH_S = 1.0  # minimum interval between reads of resolv.conf
 
@@ -114,11 +121,16 @@ class DnsActor(Actor):
         self._gateway = nodes_gateway(config) if own.own_network else ""
         self._nodes = self._create_informer(api, "nodes", transforms.trim_node)
         self._nodes.on_change(self._on_node)
+        named = api.source("configmaps", SYSTEM_NAMESPACE, field_selector=f"metadata.name={COREDNS}")
+        self._config_maps = Informer(named, name="configmaps", log=self.log)
+        self._has_corefile_changed, self._is_corefile_applied = asyncio.Event(), asyncio.Event()
+        self._config_maps.on_change(lambda key, old, new: self._has_corefile_changed.set())
         self.metrics.register(DnsCollector(self._metric_values))
 
     async def start(self) -> None:
-        for informer in (self._services, self._slices, self._namespaces, self._nodes):
+        for informer in (self._services, self._slices, self._namespaces, self._nodes, self._config_maps):
             self.spawn(informer.run(), f"informer {informer.name}")
+        self.spawn(self._follow_corefile(), "Corefile")
         self.spawn(self._mark_synced(), "wait for informer sync")
         self.spawn(serve_metrics(self, self._api, self._health_checks), "metrics")
         for address in self._addresses:
@@ -175,6 +187,34 @@ class DnsActor(Actor):
             host = os.environ.get("KUBUS_HOST_ADDRESS") or self._gateway
             self._answers.invalidate(self._records.put_host(HOST_NAME, [host] if host else addresses))
 
+    async def _follow_corefile(self) -> None:
+        """Apply each version of the Corefile. As in CoreDNS, one that does not parse leaves the previous in force."""
+        await self._config_maps.synced()
+        applied: Mapping[str, str] = {}
+        while True:
+            self._has_corefile_changed.clear()
+            data = builtin_dns_settings(self._config_maps.get(f"{SYSTEM_NAMESPACE}/{COREDNS}"))
+            cause = ""
+            if data != applied:
+                try:
+                    router = await run_in_thread(self._build_router, data) if data else None
+                except ValueError as error:
+                    cause = str(error)
+                    self.log.warning("could not read the Corefile; keeping the previous rules", error=cause)
+                else:
+                    self._questions.set_router(router)
+                    applied = data
+                    self.log.info("applied the Corefile" if data else "removed the Corefile's rules")
+            set_problem(f"cannot read the ConfigMap {SYSTEM_NAMESPACE}/{COREDNS}", cause)
+            self._is_corefile_applied.set()
+            await self._has_corefile_changed.wait()
+
+    def _build_router(self, data: Mapping[str, str]) -> "CorefileRouter":
+        from kubus.actors.dns.corefile_routes import CorefileRouter  # most clusters have no Corefile
+        from kubus.api.corefile.directives import read_corefile
+
+        return CorefileRouter(read_corefile(data, self._records.domain, self._addresses))
+
     async def _mark_synced(self) -> None:
         for informer in (self._services, self._slices, self._namespaces):
             await informer.synced()
@@ -207,6 +247,7 @@ class DnsActor(Actor):
             async with asyncio.timeout(SYNC_TIMEOUT_S):
                 for informer in (self._services, self._slices, self._namespaces):
                     await informer.synced()
+                await self._is_corefile_applied.wait()
 
     async def _bind_with_retry(self, address: str, port: int, kind: socket.SocketKind) -> socket.socket:
         """Bind a socket, retrying until the port is available. Each listener retries independently."""

@@ -84,6 +84,10 @@ class ClusterCache:
         found = self._cache.get(message)
         return self._rotate_addresses(found) if isinstance(found, AddressResponse) else found
 
+    def clear(self) -> None:
+        self._cache.clear()
+        self._by_source.clear()
+
     def invalidate(self, sources: Iterable[str]) -> None:
         """Invalidate the cached responses that depend on the given Services, Namespaces or IP addresses."""
         for source in sources:
@@ -145,8 +149,7 @@ class ClusterCache:
 
     def _cache_response(self, message: bytes, made: bytes | AddressResponse, sources: Iterable[str]) -> None:
         if len(self._cache) >= MAX_CACHED_RESPONSES:
-            self._cache.clear()
-            self._by_source.clear()
+            self.clear()
         self._cache[message] = made
         for source in sources:
             self._by_source[source].add(message)

@@ -31,6 +31,9 @@ UNRESPONSIVE_PENALTY_S = 10.0  # how long an unresponsive server is tried last
 
 # The signature of `upstream.query_upstream`.
 UpstreamQueryFunction = Callable[[Address, bytes, bool, bool, float], Awaitable[Reply]]
+# The servers of a Corefile's `forward`, in which None stands for `UpstreamServers.others`.
+ChosenServers = tuple[Address | None, ...]
+DEFAULT_SERVERS: ChosenServers = (None,)
 
 
 class UpstreamServers(NamedTuple):
@@ -39,10 +42,14 @@ class UpstreamServers(NamedTuple):
     others: Sequence[Address] = ()
     stubs: Mapping[Labels, Sequence[Address]] = {}
 
-    def servers_for_name(self, name: Labels) -> Sequence[Address]:
-        """Return the servers for a name, by the longest matching stub domain."""
-        domains = (name[start:] for start in range(len(name)))
-        return next((self.stubs[domain] for domain in domains if domain in self.stubs), self.others)
+    def servers_for_name(self, name: Labels, chosen: ChosenServers = DEFAULT_SERVERS) -> Sequence[Address]:
+        """Return the servers of the longest matching stub domain, or else the chosen ones."""
+        for start in range(len(name) if self.stubs else 0):
+            if name[start:] in self.stubs:
+                return self.stubs[name[start:]]
+        if chosen == DEFAULT_SERVERS:
+            return self.others
+        return tuple(dict.fromkeys(server for each in chosen for server in (self.others if each is None else (each,))))
 
 
 class _QueryKey(NamedTuple):
@@ -51,6 +58,7 @@ class _QueryKey(NamedTuple):
     question: bytes
     wants_dnssec: bool
     checking_disabled: bool
+    chosen: ChosenServers
 
 
 class Forwarder:
@@ -72,9 +80,16 @@ class Forwarder:
     def __len__(self) -> int:
         return len(self._cache)
 
-    def get_cached_reply(self, name: Labels, query: Query) -> tuple[Reply, int] | None:
+    def clear(self) -> None:
+        """Forget the cached responses and which servers were unresponsive."""
+        self._cache.clear()
+        self._unresponsive_at.clear()
+
+    def get_cached_reply(
+        self, name: Labels, query: Query, chosen: ChosenServers = DEFAULT_SERVERS
+    ) -> tuple[Reply, int] | None:
         """Return the cached DNS response for a name and the seconds since it was cached, or None on a cache miss."""
-        key = _query_key(name, query)
+        key = _query_key(name, query, chosen)
         cached_at, reply = self._cache.get(key, (0.0, None))
         if reply is None:
             return None
@@ -84,11 +99,13 @@ class Forwarder:
         del self._cache[key]
         return None
 
-    async def resolve(self, name: Labels, query: Query, client: str = "") -> tuple[Reply, int]:
+    async def resolve(
+        self, name: Labels, query: Query, client: str = "", chosen: ChosenServers = DEFAULT_SERVERS
+    ) -> tuple[Reply, int]:
         """Resolve a name upstream. Return the response, which may be an error, and the seconds since it was cached."""
-        if found := self.get_cached_reply(name, query):
+        if found := self.get_cached_reply(name, query, chosen):
             return found
-        key = _query_key(name, query)
+        key = _query_key(name, query, chosen)
         task = self._in_flight.get(key) or self._start_upstream_query(name, key, client)
         if task is None:
             return upstream_response.REFUSED_REPLY, 0
@@ -101,7 +118,7 @@ class Forwarder:
         A client has a separate share for each set of upstream servers, so an unresponsive server of one stub domain
         does not affect its other queries.
         """
-        share = client, tuple(self._servers().servers_for_name(name))
+        share = client, tuple(self._servers().servers_for_name(name, key.chosen))
         if self._slots.is_exhausted_for(share):
             return None
         task = asyncio.get_running_loop().create_task(self._fetch_and_cache(name, key), name="upstream DNS query")
@@ -114,9 +131,9 @@ class Forwarder:
         return task
 
     async def _fetch_and_cache(self, name: Labels, key: _QueryKey) -> Reply:
-        servers = self._servers().servers_for_name(name)
+        servers = self._servers().servers_for_name(name, key.chosen)
         if not servers:
-            return upstream_response.REFUSED_REPLY
+            return upstream_response.REFUSED_REPLY if key.chosen else upstream_response.SERVFAIL_REPLY
         reply = await self._query_servers_in_order(servers, key)
         if reply.lifetime_s:
             while len(self._cache) >= MAX_CACHED_RESPONSES:
@@ -135,7 +152,9 @@ class Forwarder:
                     return failure
                 self.sent += 1
                 try:
-                    reply = await self._query_upstream(server, *key, within_s)
+                    reply = await self._query_upstream(
+                        server, key.question, key.wants_dnssec, key.checking_disabled, within_s
+                    )
                 except NoReplyError:
                     self._unresponsive_at[server] = self._now()
                     continue
@@ -150,7 +169,6 @@ class Forwarder:
         return self._now() - self._unresponsive_at.get(server, -UNRESPONSIVE_PENALTY_S) < UNRESPONSIVE_PENALTY_S
 
 
-def _query_key(name: Labels, query: Query) -> _QueryKey:
-    return _QueryKey(
-        wire.encode_question(name, query.kind), query.wants_dnssec, bool(query.flags & wire.CHECKING_DISABLED)
-    )
+def _query_key(name: Labels, query: Query, chosen: ChosenServers) -> _QueryKey:
+    checking_disabled = bool(query.flags & wire.CHECKING_DISABLED)
+    return _QueryKey(wire.encode_question(name, query.kind), query.wants_dnssec, checking_disabled, chosen)

@@ -1,20 +1,26 @@
 """Handling of one DNS query: synchronously from local data or the cache, and asynchronously otherwise."""
 
+from __future__ import annotations
+
 import asyncio
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from kubus.actors.dns import wire
-from kubus.actors.dns.cluster_cache import RECORD_TTL_S as OWN_TTL_S
 from kubus.actors.dns.cluster_cache import (
+    MAX_CNAME_CHAIN,
     ClusterCache,
     SlowPathNotLoadedError,
     UpstreamLookup,
     get_loaded_slow_path,
     load_slow_path,
 )
-from kubus.actors.dns.forwarder import Forwarder
+from kubus.actors.dns.cluster_cache import RECORD_TTL_S as OWN_TTL_S
+from kubus.actors.dns.forwarder import DEFAULT_SERVERS, Forwarder
 from kubus.actors.dns.wire import MAX_UDP_BYTES, MESSAGE_ID_BYTES, QUESTION_OFFSET, Query
-from kubus.runtime.offload import run_in_thread_if
+from kubus.runtime.offload import run_in_thread, run_in_thread_if
+
+if TYPE_CHECKING:
+    from kubus.actors.dns.corefile_routes import CorefileRouter, Route
 
 
 class QueryHandler:
@@ -23,19 +29,30 @@ class QueryHandler:
     def __init__(self, answers: ClusterCache, forwarder: Forwarder) -> None:
         self._answers, self._forwarder = answers, forwarder
         self.has_cluster_synced = False  # until the informers have synced, a missing name may still exist
+        self._router: CorefileRouter | None = None
+
+    def set_router(self, router: CorefileRouter | None) -> None:
+        """Apply the rules of a Corefile, or none. Cached responses may contradict them, and are dropped."""
+        self._router = router
+        self._answers.clear()
+        self._forwarder.clear()
 
     def try_answer_synchronously(self, message: bytes) -> bytes | None:
         """Return the response to a UDP query, or None if it must be handled asynchronously."""
         query = wire.parse_query(message)
         if query is None or not self.has_cluster_synced:
             return None
+        route = self._router.route(query) if self._router else None
+        if route is not None and route.rewritten is not None:
+            return None
         try:
-            found = self._answers.answer(query, message[MESSAGE_ID_BYTES:])
+            found = self._answer_locally(query, route, message[MESSAGE_ID_BYTES:])
         except SlowPathNotLoadedError:
             return None
         if isinstance(found, bytes):
             return found
-        kept = None if found.aliases else self._forwarder.get_cached_reply(found.name, query)
+        chosen = route.servers if route else DEFAULT_SERVERS
+        kept = None if found.aliases else self._forwarder.get_cached_reply(found.name, query, chosen)
         return kept[0].encode_for_query(query, kept[1]) if kept else None
 
     async def answer(self, message: bytes, by_tcp: bool = False, client: str = "") -> bytes | None:
@@ -55,27 +72,44 @@ class QueryHandler:
             await _import_slow_path()
             return await self._answer_parsed_query(query, client)
 
-    async def _answer_parsed_query(self, query: Query, client: str) -> bytes:
-        found = self._answers.answer(query)
-        if isinstance(found, UpstreamLookup):
-            return await self._forward(query, found, client)
-        return found if self.has_cluster_synced else wire.encode_empty_response(query, wire.SERVFAIL)
-
-    async def _forward(self, query: Query, found: UpstreamLookup, client: str) -> bytes:
-        if not found.aliases:
-            reply, age_s = await self._forwarder.resolve(found.name, query, client)
-            return reply.encode_for_query(query, age_s)
-        named = query._replace(
-            question=wire.encode_question(found.name, query.kind), room=wire.MAX_TCP_BYTES, has_edns=False
-        )
-        reply, age_s = await self._forwarder.resolve(found.name, named, client)
+    async def _answer_parsed_query(self, query: Query, client: str, depth: int = 0) -> bytes:
+        """`depth` counts the ExternalName Services that led to this query, which rewrites can join to a loop."""
+        route = self._router.route(query) if self._router else None
         try:
-            whole = reply.encode_for_query(named, age_s)
-            return await _call_slow_path(
-                "encode_external_name_response", query, found.aliases, OWN_TTL_S, whole, size_bytes=len(whole)
-            )
+            if route is None or route.rewritten is None:
+                return await self._resolve(query, route, client, depth)
+            whole = await self._resolve(route.query, route, client, depth)
+            encode = (await _import_slow_path()).encode_rewritten_response
+            # Answer rules run for each record, so their regular expressions are slow even for a small response.
+            return await run_in_thread(encode, query, whole, route.rewritten.rename)
         except ValueError:
             return wire.encode_empty_response(query, wire.SERVFAIL)
+
+    def _answer_locally(self, query: Query, route: Route | None, message: bytes = b"") -> bytes | UpstreamLookup:
+        if route is not None and route.response is not None:
+            return route.response
+        if route is not None and not route.serves_cluster:
+            return UpstreamLookup(query.labels)
+        found = self._answers.answer(query, message)
+        if isinstance(found, bytes) and not self.has_cluster_synced:
+            return wire.encode_empty_response(query, wire.SERVFAIL)
+        return found
+
+    async def _resolve(self, query: Query, route: Route | None, client: str, depth: int) -> bytes:
+        """Return the response to a query that needs no further rewrite. Raises ValueError for a malformed response."""
+        found = self._answer_locally(query, route)
+        if isinstance(found, bytes):
+            return found
+        if not found.aliases:
+            chosen = route.servers if route else DEFAULT_SERVERS
+            reply, age_s = await self._forwarder.resolve(found.name, query, client, chosen)
+            return reply.encode_for_query(query, age_s)
+        if depth == MAX_CNAME_CHAIN:
+            return wire.encode_empty_response(query, wire.SERVFAIL)
+        whole = await self._answer_parsed_query(wire.internal_query(query, found.name), client, depth + 1)
+        return await _call_slow_path(
+            "encode_external_name_response", query, found.aliases, OWN_TTL_S, whole, size_bytes=len(whole)
+        )
 
 
 async def _import_slow_path() -> Any:

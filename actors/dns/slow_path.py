@@ -1,10 +1,11 @@
-"""The slow path, which uses dnspython for rare cases: TXT and SOA records, external CNAMEs and unusual messages.
+"""The slow path, which uses dnspython for rare cases: TXT and SOA, external CNAMEs, rewrites and unusual messages.
 
 dnspython is large and slow to import, so this module is imported only on first use. As in `wire`, responses exclude the
 message ID.
 """
 
-from collections.abc import Sequence
+import functools
+from collections.abc import Callable, Sequence
 
 import dns.exception
 import dns.flags
@@ -23,6 +24,11 @@ from kubus.actors.dns.wire import MESSAGE_ID_BYTES, Query
 
 _ZERO_MESSAGE_ID = b"\0\0"
 _HEADER_BYTES_WITHOUT_ID = wire.QUESTION_OFFSET - MESSAGE_ID_BYTES  # header size without the ID
+# The field that a Corefile's `answer value` changes, by record type.
+_NAME_FIELDS = {
+    "CNAME": "target", "DNAME": "target", "MX": "exchange", "NAPTR": "replacement", "NS": "target", "PTR": "target",
+    "SOA": "mname", "SRV": "target",
+}  # fmt: skip
 
 
 def answer(query: Query, found: LookupResult, ttl_s: int) -> bytes:
@@ -42,16 +48,42 @@ def encode_external_name_response(
 
     Raises ValueError if the upstream response is malformed.
     """
-    try:
-        other = dns.message.from_wire(_ZERO_MESSAGE_ID + upstream_response)
-    except dns.exception.DNSException as error:
-        raise ValueError(f"malformed upstream response: {error}") from error
-    response = _empty_response(query)
+    other, response = _decode_response(upstream_response), _empty_response(query)
     _add_records(response, response.answer, aliases, ttl_s)
     response.set_rcode(other.rcode())
     response.answer += other.answer
     response.authority += other.authority
     return _encode_response(response, query)
+
+
+def encode_rewritten_response(query: Query, whole: bytes, rename: Callable[[str, bool], str]) -> bytes:
+    """Encode the response to a query from `whole`, the response for its rewritten name.
+
+    `rename(name, is_owner)` returns a name as the client gets it. Raises ValueError if `whole` is malformed.
+    """
+
+    @functools.cache
+    def renamed(name: dns.name.Name, is_owner: bool) -> dns.name.Name:
+        return dns.name.from_text(rename(name.to_text().lower(), is_owner))
+
+    other, response = _decode_response(whole), _empty_response(query)
+    response.flags |= other.flags & (dns.flags.AA | dns.flags.TC)
+    response.set_rcode(other.rcode())
+    for source, section in zip(other.sections[1:], response.sections[1:], strict=True):
+        for records in source:
+            field = _NAME_FIELDS.get(dns.rdatatype.to_text(records.rdtype))
+            data = [
+                each.replace(**{field: renamed(getattr(each, field), False)}) if field else each for each in records
+            ]
+            section.append(dns.rrset.from_rdata_list(renamed(records.name, True), records.ttl, data))
+    return _encode_response(response, query)
+
+
+def _decode_response(response: bytes) -> dns.message.Message:
+    try:
+        return dns.message.from_wire(_ZERO_MESSAGE_ID + response)
+    except dns.exception.DNSException as error:
+        raise ValueError(f"malformed upstream response: {error}") from error
 
 
 def parse_slow_path_query(message: bytes) -> Query | bytes:

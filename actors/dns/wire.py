@@ -87,6 +87,12 @@ def _with_edns(plain: Query, message: bytes, start: int) -> Query | None:
     return plain._replace(room=room, has_edns=True, wants_dnssec=bool(rest & DNSSEC_OK), is_cacheable=not length)
 
 
+def internal_query(query: Query, labels: tuple[str, ...]) -> Query:
+    """Return the query for another name, whose response is not truncated because it is encoded again."""
+    question = encode_question(labels, query.kind)
+    return query._replace(question=question, labels=labels, room=MAX_TCP_BYTES, has_edns=False)
+
+
 def encode_opt_record(query: Query) -> bytes:
     """Return the OPT record for the response, or nothing if the query had none (RFC 6891, RFC 3225)."""
     if not query.has_edns:

@@ -4,6 +4,7 @@ from collections import Counter
 from collections.abc import Callable, Iterable
 from typing import Any
 
+from kubus.api.addons import addon_of
 from kubus.api.client import ApiClient
 from kubus.api.meta import Object, condition_of, controller_of, is_terminating, key_of
 from kubus.api.monitoring.targets import is_actor_pod
@@ -155,6 +156,8 @@ async def _check_pods_stay_up(api: ApiClient, found: Object, uptime: UptimeObser
     if _is_job(found) and _needs_pods(found):
         is_confirmed = any(not _check_pod_stays_up(pod, uptime) for pod in await pods_of(api, found))
         return "" if is_confirmed else "none of its Pods has succeeded or stayed up"
+    if addon_of(found):  # its actors are ready only while they pass health checks
+        return ""
     if not _is_workload(found):
         return _check_uptime(found, uptime) if _is_pod(found) else ""
     reasons = {pod["metadata"]["name"]: uptime.check(pod) for pod in await pods_of(api, found) if is_ready(pod)}

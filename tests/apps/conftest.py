@@ -14,8 +14,17 @@ from tests.conftest import brought_up
 from tests.pages import ROOT
 from tests.real_tier import why_not_real
 
-PACKAGES = ("traefik", "prometheus", "opentofu", "terraform-provider-kubernetes", "kubernetes-helm", "tilt", "otel-tui")
-PROGRAMS = ("traefik", "prometheus", "tofu", "helm", "tilt", "otel-tui")
+PACKAGES = (
+    "traefik",
+    "prometheus",
+    "opentofu",
+    "terraform-provider-kubernetes",
+    "kubernetes-helm",
+    "tilt",
+    "otel-tui",
+    "coredns",
+)
+PROGRAMS = ("traefik", "prometheus", "tofu", "helm", "tilt", "otel-tui", "coredns")
 LINTERS = ("actionlint", "shellcheck")
 INSTALL_TIMEOUT_S = 900.0
 

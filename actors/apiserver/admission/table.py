@@ -14,6 +14,7 @@ from typing import Any, NamedTuple
 
 from kubus.actors.apiserver.admission.attributes import CREATE, DELETE, UPDATE, AdmissionAttributes
 from kubus.actors.apiserver.admission.plugins import (
+    builtin_addons,
     certificates,
     claim_status_access,
     device_admin_access,
@@ -30,6 +31,7 @@ from kubus.actors.apiserver.admission.plugins import (
     taints_and_topology,
 )
 from kubus.actors.apiserver.admission.pod_security import plugin as pod_security
+from kubus.api.addons import ADDON_NAMESPACES
 
 MAX_CACHED_SELECTIONS = 1024  # more than the built-in resources need; custom resources are unlimited
 
@@ -55,6 +57,7 @@ class Step:
     run: Callable[[AdmissionAttributes, Any, Any], Awaitable[None] | None]
     is_optional: bool = False  # runs only if the config enables the plugin
     is_for_nodes: bool = False  # runs only for the requests of kubelets
+    is_for_addons: bool = False  # runs only in the namespaces of the built-in add-ons
     traverses_object: bool = False  # a synchronous step that runs in a thread for a large object
 
 
@@ -83,6 +86,8 @@ PLUGINS: dict[Phase, list[Step]] = {
         Step("PodTopologyLabels", [CREATE], ["pods", "pods/binding"], taints_and_topology.copy_topology_labels),
         Step("AlwaysPullImages", _WRITE, ["pods", "pods/ephemeralcontainers"], pod_runtime.force_image_pulls,
              is_optional=True, traverses_object=True),
+        Step("BuiltinAddons", [CREATE], builtin_addons.HELM_KEYS, builtin_addons.offer_to_helm, is_for_addons=True),
+        Step("BuiltinAddons", _WRITE, ["services"], builtin_addons.keep_dns_address, is_for_addons=True),
     ],
     Phase.ADMIT: [
         Step("NamespaceLifecycle", [DELETE], ["namespaces"], namespace_lifecycle.admit_delete),
@@ -117,6 +122,10 @@ PLUGINS: dict[Phase, list[Step]] = {
         Step("DenyServiceExternalIPs", _WRITE, ["services"], networking.deny_new_external_ips, is_optional=True),
         Step("OwnerReferencesPermissionEnforcement", _WRITE, ["*/*"], owner_references.check_permissions,
              is_optional=True),
+        Step("BuiltinAddons", [*_WRITE, DELETE], ["configmaps"], builtin_addons.warn_about_config_map,
+             is_for_addons=True),
+        Step("BuiltinAddons", [UPDATE, DELETE], [*builtin_addons.WORKLOADS, "deployments.apps/scale"],
+             builtin_addons.warn_about_workload, is_for_addons=True),
     ],
 }
 # fmt: on
@@ -136,13 +145,20 @@ NO_STEPS = Selection((), (), ())
 def steps_for(attrs: AdmissionAttributes) -> Selection:
     settings, is_node = attrs.deps.admission, bool(attrs.identity.nodes)
     return select_steps(
-        attrs.resource.group_resource, attrs.subresource, attrs.operation, is_node, settings.plugins, settings.disabled
-    )
+        attrs.resource.group_resource, attrs.subresource, attrs.operation, is_node, settings.plugins, settings.disabled,
+        attrs.namespace in ADDON_NAMESPACES,
+    )  # fmt: skip
 
 
 @lru_cache(maxsize=MAX_CACHED_SELECTIONS)
 def select_steps(
-    resource: str, subresource: str, operation: str, is_node: bool, enabled: frozenset[str], disabled: frozenset[str]
+    resource: str,
+    subresource: str,
+    operation: str,
+    is_node: bool,
+    enabled: frozenset[str],
+    disabled: frozenset[str],
+    has_addons: bool = False,
 ) -> Selection:
     patterns = {f"{resource}/{subresource}"} if subresource else {resource, "*"}
     if not subresource or operation == UPDATE:
@@ -151,6 +167,6 @@ def select_steps(
     def applies(step: Step) -> bool:
         is_enabled = step.plugin in enabled if step.is_optional else step.plugin not in disabled
         matches = operation in step.operations and not patterns.isdisjoint(step.resources)
-        return is_enabled and matches and (is_node or not step.is_for_nodes)
+        return is_enabled and matches and (is_node or not step.is_for_nodes) and (has_addons or not step.is_for_addons)
 
     return Selection(*(tuple(filter(applies, PLUGINS[phase])) for phase in Phase))

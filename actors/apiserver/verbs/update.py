@@ -9,7 +9,7 @@ from typing import Any
 
 from kubus.actors.apiserver.admission.attributes import UPDATE, AdmissionAttributes
 from kubus.actors.apiserver.admission.chain import admit_update, has_mutators, run_mutators, run_validating_admission
-from kubus.actors.apiserver.admission.plugins import resource_quota
+from kubus.actors.apiserver.admission.plugins import builtin_addons, resource_quota
 from kubus.actors.apiserver.authorization.rules import Attributes
 from kubus.actors.apiserver.flowcontrol.disconnects import hold_unless_client_leaves
 from kubus.actors.apiserver.request.call import ApiCall, ApiResponse
@@ -286,7 +286,7 @@ class ObjectUpdate:
             validate_subresource(resource, part, obj, old)
             return unsupported_field_warnings(resource.group_resource, obj, old)
         else:
-            validate_object(resource, obj, old, self._call.body)
+            validate_object(resource, obj, builtin_addons.as_replaceable(obj, old), self._call.body)
             unsupported = unsupported_field_warnings(resource.group_resource, obj, old)
             return resource.strategy.update_warnings(obj, old) + unsupported
         return []

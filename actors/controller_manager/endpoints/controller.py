@@ -14,6 +14,7 @@ from kubus.actors.controller_manager.control_loop.controller import Controller
 from kubus.actors.controller_manager.control_loop.relations import index_by_label, namespace_of, select_by_labels
 from kubus.actors.controller_manager.endpoints import components, legacy, mirror, slices
 from kubus.actors.controller_manager.endpoints.addresses import selects_pods
+from kubus.api.addresses import NAME_SERVER_PORT
 from kubus.api.meta import is_terminating, key_of
 from kubus.api.monitoring.targets import NODE_ROLES, is_actor_pod
 from kubus.api.objects.pods import is_ready, is_terminal
@@ -55,7 +56,8 @@ class _ServiceEndpointsController(Controller):
             return actors
         selector = from_labels(service["spec"]["selector"])
         matching = select_by_labels(self.pods, namespace_of(service), selector)
-        if actors:  # their mirror Pods would be second endpoints
+        # Mirror Pods would be second endpoints. That of the DNS server has CoreDNS' labels, but no DNS port.
+        if actors or any(port["port"] == NAME_SERVER_PORT for port in service["spec"].get("ports") or ()):
             matching = [pod for pod in matching if not is_actor_pod(pod)]
         return sorted(matching, key=lambda pod: pod["metadata"]["name"]) + actors
 

@@ -55,8 +55,9 @@ async def update_scale(server: Server, call: ApiCall, info: RequestInfo, resourc
         _validate_metadata(resource, scale)
         return apply_scale(resource, deep_copy(current), scale)
 
-    entry = await ObjectUpdate(server, call, info, resource).run(build_object)
-    return _scale_response(server, call, info, resource, entry, warnings)
+    update = ObjectUpdate(server, call, info, resource)
+    entry = await update.run(build_object)
+    return _scale_response(server, call, info, resource, entry, warnings + update.warnings)
 
 
 async def patch_scale(server: Server, call: ApiCall, info: RequestInfo, resource: Resource) -> ApiResponse:
@@ -80,8 +81,9 @@ async def patch_scale(server: Server, call: ApiCall, info: RequestInfo, resource
         _validate_metadata(resource, scale)
         return apply_scale(resource, deep_copy(current), scale)
 
-    entry = await ObjectUpdate(server, call, info, resource).run(build_object)
-    return _scale_response(server, call, info, resource, entry, warnings)
+    update = ObjectUpdate(server, call, info, resource)
+    entry = await update.run(build_object)
+    return _scale_response(server, call, info, resource, entry, warnings + update.warnings)
 
 
 async def _apply_scale(server: Server, call: ApiCall, info: RequestInfo, resource: Resource) -> ApiResponse:
@@ -105,8 +107,9 @@ async def _apply_scale(server: Server, call: ApiCall, info: RequestInfo, resourc
             raise _custom_scale_error(info)
         return applied
 
-    entry = await ObjectUpdate(server, call, info, resource, is_tracked=True).run(build_object)
-    return _scale_response(server, call, info, resource, entry, warnings)
+    update = ObjectUpdate(server, call, info, resource, is_tracked=True)
+    entry = await update.run(build_object)
+    return _scale_response(server, call, info, resource, entry, warnings + update.warnings)
 
 
 def _custom_scale_error(info: RequestInfo) -> errors.ApiError:

@@ -25,6 +25,7 @@ from kubus.actors.controller_manager.workloads.daemonset.reconcile import (
     reconcile,
 )
 from kubus.actors.controller_manager.workloads.history import CONTROLLER_REVISIONS, next_revision, revision_name
+from kubus.api.addons import addon_of
 from kubus.api.meta import key_of
 from kubus.runtime.objects import ResourceName
 from kubus.runtime.offload import is_large_data
@@ -58,7 +59,7 @@ class DaemonSetController(Controller):
 
     async def compute_actions(self, key: str, failure: Failure | None) -> list[Action]:
         found = self.sets.get(key)
-        if found is None:
+        if found is None or addon_of(found):
             return []
         matches = selector_predicate(found)
         pods = claim_objects(DAEMON_SETS, found, "pods", owned_and_orphaned(self.pods, found), matches)

@@ -22,6 +22,7 @@ from kubus.actors.controller_manager.workloads.deployment import revisions
 from kubus.actors.controller_manager.workloads.deployment.reconcile import ObservedState, reconcile
 from kubus.actors.controller_manager.workloads.deployment.revisions import DEPLOYMENTS, REPLICA_SETS
 from kubus.actors.controller_manager.workloads.deployment.strategy import is_rolling
+from kubus.api.addons import addon_of
 from kubus.api.objects.pods import is_terminal
 from kubus.runtime.objects import ResourceName
 
@@ -52,7 +53,7 @@ class DeploymentController(Controller):
 
     async def compute_actions(self, key: str, failure: Failure | None) -> list[Action]:
         deployment = self.deployments.get(key)
-        if deployment is None:
+        if deployment is None or addon_of(deployment):
             return []
         candidates = owned_and_orphaned(self.replica_sets, deployment)
         claimed = claim_objects(DEPLOYMENTS, deployment, REPLICA_SETS, candidates, selector_predicate(deployment))

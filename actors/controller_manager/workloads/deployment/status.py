@@ -37,7 +37,7 @@ def calculate_status(rollout: Rollout, now: float) -> DeploymentStatus:
     if features.enabled("DeploymentReplicaSetTerminatingReplicas"):
         status["terminatingReplicas"] = _sum_status_field(rollout, "terminatingReplicas")
     status["observedGeneration"] = rollout.deployment["metadata"].get("generation", 0)
-    _set_available_condition(status, available >= min_available(rollout.deployment), now)
+    set_available_condition(status, available >= min_available(rollout.deployment), now)
     return status
 
 
@@ -45,7 +45,7 @@ def _sum_status_field(rollout: Rollout, name: StatusCounter) -> int:
     return sum(status_count(replica_set, name) for replica_set in rollout.all_replica_sets)
 
 
-def _set_available_condition(status: DeploymentStatus, available: bool, now: float) -> None:
+def set_available_condition(status: DeploymentStatus, available: bool, now: float) -> None:
     if available:
         message = "Deployment has minimum availability."
         set_condition(status, "Available", "True", "MinimumReplicasAvailable", message, now)

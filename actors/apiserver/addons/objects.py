@@ -1,0 +1,143 @@
+"""Builds the objects that scripts expect in a cluster of kind, and the DNS server's access to its ConfigMap.
+
+Scripts edit the ConfigMaps with sed, so they keep kubeadm's layout. The descriptive ones state only what is true.
+"""
+
+import hashlib
+
+import orjson
+
+from kubus.actors.apiserver.resources.bootstrap.policy import API_VERSION, DNS_ROLE, RBAC_GROUP
+from kubus.actors.apiserver.resources.bootstrap.rules import policy_rule
+from kubus.api import features
+from kubus.api.addons import ADDONS, Addon
+from kubus.api.addresses import DNS, Address, nodes_of_role
+from kubus.api.cluster_dns import COREDNS, COREFILE_KEY, OWNER, OWNER_LABEL, SYSTEM_NAMESPACE
+from kubus.api.config import ClusterConfig
+from kubus.api.meta import Object
+
+DIGEST_ANNOTATION = "kubus.io/config-digest"  # of a descriptive ConfigMap's data as Kubus wrote it
+COREFILE = """\
+.:53 {{
+    errors
+    health {{
+       lameduck 5s
+    }}
+    ready
+    kubernetes {domain} in-addr.arpa ip6.arpa {{
+       pods insecure
+       fallthrough in-addr.arpa ip6.arpa
+       ttl 30
+    }}
+    prometheus :9153
+    forward . /etc/resolv.conf {{
+       max_concurrent 1000
+    }}
+    cache 30
+    loop
+    reload
+    loadbalance
+}}
+"""
+CLUSTER_CONFIGURATION = """\
+apiVersion: kubeadm.k8s.io/v1beta4
+clusterName: {name}
+controlPlaneEndpoint: {address}
+kind: ClusterConfiguration
+kubernetesVersion: {version}
+networking:
+  dnsDomain: {network.domain}
+  podSubnet: {network.pod_cidr}
+  serviceSubnet: {network.service_cidr}
+"""
+PROXY_CONFIGURATION = """\
+apiVersion: kubeproxy.config.k8s.io/v1alpha1
+clusterCIDR: {network.pod_cidr}
+ipvs:
+  strictARP: false
+kind: KubeProxyConfiguration
+mode: nftables
+"""
+PROXY_KUBECONFIG = """\
+apiVersion: v1
+kind: Config
+clusters:
+- cluster:
+    server: https://{address}
+  name: default
+"""
+
+
+def build_dns_access() -> list[Object]:
+    rbac = {"apiVersion": API_VERSION, "metadata": _metadata(DNS_ROLE)}
+    return [
+        {**rbac, "kind": "Role", "rules": [policy_rule("list watch", "configmaps", "", COREDNS)]},
+        {
+            **rbac,
+            "kind": "RoleBinding",
+            "roleRef": {"apiGroup": RBAC_GROUP, "kind": "Role", "name": DNS_ROLE},
+            "subjects": [{"apiGroup": RBAC_GROUP, "kind": "User", "name": "system:kube-dns"}],
+        },
+    ]
+
+
+def running_addons(config: ClusterConfig) -> list[Addon]:
+    """Return the add-ons whose actors run in this cluster, and report their readiness through mirror Pods."""
+    return [addon for addon in ADDONS if config.mirror_pods and nodes_of_role(config, addon.role)]
+
+
+def build_namespaces(config: ClusterConfig) -> list[Object]:
+    names = sorted({addon.namespace for addon in running_addons(config)} - {SYSTEM_NAMESPACE})
+    return [{"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": name}} for name in names]
+
+
+def build_addon_objects(config: ClusterConfig, address: Address) -> list[Object]:
+    """Return the workloads and their ConfigMaps."""
+    addons = running_addons(config)
+    objects = [_build_workload(addon) for addon in addons]
+    if nodes_of_role(config, DNS):
+        objects.append(_build_config_map(COREDNS, {COREFILE_KEY: COREFILE.format(domain=config.network.domain)}))
+    if any(addon.name == "kube-proxy" for addon in addons):
+        settings = PROXY_CONFIGURATION.format(network=config.network)
+        data = {"config.conf": settings, "kubeconfig.conf": PROXY_KUBECONFIG.format(address=address)}
+        objects.append(_build_descriptive_config_map("kube-proxy", data))
+    return objects
+
+
+def build_kubeadm_config(config: ClusterConfig, address: Address) -> Object:
+    name = str(config.kind_name)
+    is_plain = name[0].isalpha() and name not in ("true", "false", "null", "yes", "no", "on", "off", "y", "n")
+    text = CLUSTER_CONFIGURATION.format(
+        name=name if is_plain else orjson.dumps(name).decode(),
+        address=orjson.dumps(str(address)).decode() if ":" in address.host else address,
+        version=features.current().git_version,
+        network=config.network,
+    )
+    return _build_descriptive_config_map("kubeadm-config", {"ClusterConfiguration": text})
+
+
+def _build_workload(addon: Addon) -> Object:
+    template = {
+        "metadata": {"labels": addon.labels},
+        "spec": {"containers": [{"name": addon.container, "image": addon.image}]},
+    }
+    return {
+        "apiVersion": "apps/v1",
+        "kind": addon.kind,
+        "metadata": _metadata(addon.name, addon.namespace, addon.labels),
+        "spec": {"selector": {"matchLabels": addon.labels}, "template": template},
+    }
+
+
+def _build_descriptive_config_map(name: str, data: dict[str, str]) -> Object:
+    config_map = _build_config_map(name, data)
+    config_map["metadata"]["annotations"] = {DIGEST_ANNOTATION: hashlib.sha256(orjson.dumps(data)).hexdigest()[:16]}
+    return config_map
+
+
+def _build_config_map(name: str, data: dict[str, str]) -> Object:
+    return {"apiVersion": "v1", "kind": "ConfigMap", "metadata": _metadata(name), "data": data}
+
+
+def _metadata(name: str, namespace: str = SYSTEM_NAMESPACE, labels: dict[str, str] | None = None) -> Object:
+    return {"name": name, "namespace": namespace, "labels": {**(labels or {}), OWNER_LABEL: OWNER}}

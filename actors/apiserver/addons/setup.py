@@ -1,0 +1,82 @@
+"""Writes the objects of the built-in add-ons. Several API servers may do so concurrently.
+
+As with kubeadm, the objects of kind are created once, because scripts delete them to install their own. The ConfigMap
+kubeadm-config is written last, and records that this has happened.
+"""
+
+import asyncio
+from collections.abc import Awaitable, Callable, Iterable
+
+from kubus.actors.apiserver.addons import objects
+from kubus.actors.apiserver.request.dependencies import Dependencies
+from kubus.actors.apiserver.resources.bootstrap.system_objects import is_dns_enabled
+from kubus.actors.apiserver.resources.registry import REGISTRY
+from kubus.actors.apiserver.resources.resource import Resource
+from kubus.api.addresses import Address, connectable_address
+from kubus.api.meta import Object
+
+RETRY_DELAY_S = 5.0  # a webhook can reject these writes until its Pods run, which they cannot before the API server
+
+# Sends (method, path, body) as the API server, logs a failure, and returns the HTTP status.
+WriteFunction = Callable[[str, str, Object], Awaitable[int]]
+
+
+class AddonSetup:
+    def __init__(self, deps: Dependencies, address: tuple[str, int], write: WriteFunction) -> None:
+        self._deps, self._address, self._write = deps, connectable_address(Address(*address)), write
+        self.is_complete = False
+
+    async def run_once(self) -> None:
+        access = objects.build_dns_access() if is_dns_enabled(self._deps.config) else []
+        self.is_complete = all(await asyncio.gather(self._create_missing(access), self._ensure_objects_of_kind()))
+
+    async def run_until_complete(self) -> None:
+        while not self.is_complete:
+            await asyncio.sleep(RETRY_DELAY_S)
+            await self.run_once()
+
+    async def _ensure_objects_of_kind(self) -> bool:
+        config = self._deps.config
+        if not config.kind_name:
+            return True
+        last = objects.build_kubeadm_config(config, self._address)
+        others = objects.build_addon_objects(config, self._address)
+        if self._stored(last) is not None:
+            return all(await asyncio.gather(*map(self._update_description, [*others, last])))
+        for group in (objects.build_namespaces(config), others, [last]):
+            if not await self._create_missing(group):
+                return False
+        return True
+
+    async def _create_missing(self, wanted: Iterable[Object]) -> bool:
+        writes = (self._write("POST", _collection_path(obj), obj) for obj in wanted if self._stored(obj) is None)
+        return all(status in (201, 409) for status in await asyncio.gather(*writes))
+
+    async def _update_description(self, obj: Object) -> bool:
+        """Rewrite a descriptive ConfigMap if the cluster has changed, as in a fork. Otherwise, users' edits stay."""
+        stored = self._stored(obj)
+        if stored is None or _digest(stored) in ("", _digest(obj)):
+            return True
+        return await self._write("PUT", f"{_collection_path(obj)}/{obj['metadata']['name']}", obj) in (200, 404)
+
+    def _stored(self, obj: Object) -> Object | None:
+        resource, metadata = _resource_of(obj), obj["metadata"]
+        key = resource.key(metadata.get("namespace"), metadata["name"])
+        entry = self._deps.cache.for_resource(resource).entries.get(key)
+        return None if entry is None else entry.decode()
+
+
+def _digest(obj: Object) -> str:
+    return str((obj["metadata"].get("annotations") or {}).get(objects.DIGEST_ANNOTATION, ""))
+
+
+def _resource_of(obj: Object) -> Resource:
+    resource = REGISTRY.by_kind(obj["apiVersion"], obj["kind"])
+    assert resource is not None, f"{obj['kind']} is missing from the registry"
+    return resource
+
+
+def _collection_path(obj: Object) -> str:
+    version, namespace = obj["apiVersion"], obj["metadata"].get("namespace")
+    base = f"/apis/{version}" if "/" in version else f"/api/{version}"
+    return f"{base}{f'/namespaces/{namespace}' if namespace else ''}/{_resource_of(obj).plural}"
