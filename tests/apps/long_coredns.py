@@ -22,7 +22,7 @@ from tests.actors.dns.objects import some_answers
 from tests.polling import eventually
 
 LOOPBACK = "127.0.0.1"
-# conda-forge has only CoreDNS 1.8.4. Unlike later releases, it returns the rewritten question if a rewrite has no answer
+# conda-forge has only CoreDNS 1.8.4. Unlike later releases, it returns the rewritten question without an answer
 # rule, and reverts chained rewrites in the wrong order.
 WRONG_IN_1_8 = {
     "regular expressions": {"ui.plain.test A"},

@@ -141,13 +141,15 @@ async def test_helm_replaces_the_objects_of_the_built_in_server_without_force(ap
     assert is_builtin_dns(await api.must("GET", KUBE_DNS))
     assert (await api.patch(COREDNS, {"spec": {"selector": {"matchLabels": None, "matchExpressions": [
         {"key": "k8s-app", "operator": "Exists"}]}}}))[0] == 422  # fmt: skip
+    await warnings_of(api, "PATCH", COREDNS, {"spec": {"replicas": 3}})
+    await warnings_of(api, "PATCH", f"{COREDNS}/scale", {"spec": {"replicas": 2}})
     await helm_apply(api, COREFILE, "ConfigMap", data={"Corefile": ".:1053 {\n}"})
     service = await helm_apply(api, KUBE_DNS, "Service", spec={"selector": SELECTOR, "ports": DNS_PORTS})
     assert (is_builtin_dns(service), service["spec"]["clusterIP"]) == (False, "10.96.0.10")
     assert service["spec"]["ports"] == DNS_PORTS
     template = {"metadata": {"labels": SELECTOR}, "spec": {"containers": [{"name": "coredns", "image": "coredns:1"}]}}
     deployment = await helm_apply(
-        api, COREDNS, "Deployment", spec={"selector": {"matchLabels": SELECTOR}, "template": template}
+        api, COREDNS, "Deployment", spec={"replicas": 1, "selector": {"matchLabels": SELECTOR}, "template": template}
     )
     assert deployment["spec"]["selector"] == {"matchLabels": SELECTOR}
     assert (await api.patch(COREDNS, {"spec": {"selector": {"matchLabels": {"k8s-app": None}}}}))[0] == 422

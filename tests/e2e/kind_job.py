@@ -61,6 +61,7 @@ def run_job(terminal: Terminal) -> None:
             run(f"(PATH=$(cat path):$PATH; {step['run']})")
         run("export KIND_CLUSTER_NAME=dev")
         _check_settings(terminal)
+        _check_system_objects(terminal)
         _check_images(terminal)
         run(f"kubus kind export logs logs && grep started logs/{NODE}/pods/default_web_*/web/0.log")
         run("kubus kind get kubeconfig >printed && kubus kind export kubeconfig --kubeconfig exported")
@@ -84,6 +85,18 @@ def _check_settings(terminal: Terminal) -> None:
     assert (claims["iss"], claims["aud"]) == ("https://issuer.example", ["tests"])
     review = json.dumps({"apiVersion": "authentication.k8s.io/v1", "kind": "TokenReview", "spec": {"token": token}})
     assert json.loads(run(f"echo '{review}' | kubectl create --validate=false -o json -f -"))["status"]["authenticated"]
+
+
+def _check_system_objects(terminal: Terminal) -> None:
+    run, system = terminal.type, "kubectl -n kube-system"
+    edit = "sed 's/^    *ready$/&\\n        rewrite name api.test kubernetes.default.svc.cluster.local/'"
+    run(f"{system} get configmap coredns -o yaml | {edit} | kubectl apply -f -")
+    assert "has no effect" in run(f"{system} rollout restart deployment/coredns 2>&1")
+    for workload in ("deployment/coredns", "daemonset/kube-proxy", "daemonset/kindnet"):
+        run(f"{system} rollout status {workload} --timeout=30s")
+    address = run("kubectl get service kubernetes -o jsonpath='{.spec.clusterIP}'").strip()
+    lookup = "kubectl exec web -- nslookup -type=a api.test. || true"
+    eventually(lambda: f"Address: {address}\n" in run(lookup), "the rewritten name resolves")
 
 
 def _check_images(terminal: Terminal) -> None:

@@ -83,7 +83,13 @@ def build_dns_access() -> list[Object]:
 
 def running_addons(config: ClusterConfig) -> list[Addon]:
     """Return the add-ons whose actors run in this cluster, and report their readiness through mirror Pods."""
-    return [addon for addon in ADDONS if config.mirror_pods and nodes_of_role(config, addon.role)]
+    is_left_out = {
+        "kindnet": getattr(config.network, "builtin_cni", True) is False,
+        "kube-proxy": getattr(config.proxy, "services", True) is False,
+        "local-path-provisioner": "local-volume" in (config.controllers.disabled or ()),
+    }
+    running = (addon for addon in ADDONS if nodes_of_role(config, addon.role) and not is_left_out.get(addon.name))
+    return list(running) if config.mirror_pods else []
 
 
 def build_namespaces(config: ClusterConfig) -> list[Object]:

@@ -87,6 +87,8 @@ PLUGINS: dict[Phase, list[Step]] = {
         Step("AlwaysPullImages", _WRITE, ["pods", "pods/ephemeralcontainers"], pod_runtime.force_image_pulls,
              is_optional=True, traverses_object=True),
         Step("BuiltinAddons", [CREATE], builtin_addons.HELM_KEYS, builtin_addons.offer_to_helm, is_for_addons=True),
+        Step("BuiltinAddons", [UPDATE], ["deployments.apps", "deployments.apps/scale"],
+             builtin_addons.keep_field_managers, is_for_addons=True),
         Step("BuiltinAddons", _WRITE, ["services"], builtin_addons.keep_dns_address, is_for_addons=True),
     ],
     Phase.ADMIT: [

@@ -34,6 +34,12 @@ def offer_to_helm(attrs: AdmissionAttributes, obj: Object, _: None) -> None:
         entry.update(manager="helm", operation="Apply")
 
 
+def keep_field_managers(attrs: AdmissionAttributes, workload: Object, old: Object) -> None:
+    """Do not let an edit without effect own fields, which would conflict with the real workload when it is applied."""
+    if addon_of(old) and addon_of(workload) and "managedFields" in old["metadata"]:
+        workload["metadata"]["managedFields"] = old["metadata"]["managedFields"]
+
+
 def keep_dns_address(attrs: AdmissionAttributes, service: Object, old: Object | None) -> None:
     """Give another cluster IP to a DNS server's Service that asks for that of kube-dns, which will lead to its Pods.
 
