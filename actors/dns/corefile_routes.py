@@ -26,8 +26,8 @@ class CorefileRouter:
 
     def route(self, query: Query) -> Route | None:
         """Return the route of a query, or None if the Corefile does not cover it."""
-        # A label may contain a dot, which must not match a separator.
-        name = ".".join([label.replace(".", "\\046") for label in query.labels]) + "."
+        # A label may contain any byte. A dot must not match a separator, and RE2 could split a non-ASCII character.
+        name = ".".join([label.replace(".", "?") for label in query.labels]).encode("ascii", "replace").decode() + "."
         block = self._corefile.block_for(name)
         if block is None or query.klass != wire.CLASS_IN:
             return None

@@ -1,7 +1,7 @@
 """Translates the directives of a Corefile into rules. An unusable directive is reported, and the others still apply.
 
-The limits bound the work for one query, which runs on the DNS server's event loop. Reading a Corefile can take a few
-tenths of a second, so callers use a thread.
+The limits bound the work for one query, which runs on the DNS server's event loop. Reading a Corefile can take a
+second, so callers use a thread.
 """
 
 import contextlib
@@ -32,8 +32,8 @@ from kubus.api.corefile.syntax import CorefileError, Directive
 from kubus.api.patterns import compile_pattern
 
 MAX_CHARS = 256 * 1024  # of the Corefile and the hosts files that it names together; about 6,000 hosts
-MAX_RULES = 500  # rewrites, their answer rules and forwards; a query that matches none of them takes about 0.3 ms
-# RE2 instructions of all patterns. A usual pattern has 50, and the worst patterns then take milliseconds for a query.
+MAX_RULES = 500  # rewrites, their answer rules and forwards; a query that tries all of them takes up to 3 ms
+# RE2 instructions of all patterns. A usual pattern has 30, and the worst patterns then take 5 ms for a query.
 MAX_PATTERN_INSTRUCTIONS = 5_000
 MAX_SERVERS = 15  # of one `forward`, as in CoreDNS
 MAX_TTL_S = 65_535  # of `hosts`, as in CoreDNS

@@ -175,6 +175,10 @@ def test_a_pattern_that_would_backtrack_is_matched():
     assert server.resolve(f"{'a' * 60}.test A").endswith("198.51.100.1")
 
 
+def test_a_pattern_can_match_any_byte_of_a_name():
+    assert Server(root(r"rewrite name regex ^(\C) {1}.test")).resolve("\\200.test A") == "SERVFAIL"
+
+
 WORDS = [
     "rewrite name", "rewrite continue name", "regex", "suffix", "prefix", "substring", "answer", "auto", "name",
     "value", "hosts {\n", "forward", "fallthrough", "ttl", "except", "{", "}", "\n", ".", '""', '"', "a.test", "a",
