@@ -224,5 +224,11 @@ def test_a_workload_that_stands_for_actors_reports_their_readiness(start_cluster
         status = actor_pods.build_status(pod, actor, "10.0.0.2", "10.0.0.2", 10.0)
         cluster.run(cluster.api.update("pods", {**pod, "status": status}, "status"))
         assert is_ready() == expected
+    server = {"metadata": {"name": "names"}, "spec": {"selector": labels, "ports": DNS_PORTS}}
+    cluster.run(cluster.api.create("services", server, "kube-system"))
+    cluster.settle()
+    assert not cluster.run(cluster.api.get("endpoints", "names", "kube-system")).get("subsets"), (
+        "a mirror Pod has no DNS port"
+    )
     cluster.run(cluster.api.delete("pods", f"{role}-w2", "kube-system", grace_period_s=0))
     assert is_ready()
