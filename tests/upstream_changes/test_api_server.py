@@ -9,6 +9,7 @@ from kubus.actors.apiserver.admission.policies.status_controller import PolicySt
 from kubus.actors.apiserver.aggregator.remote import identity_headers
 from kubus.actors.apiserver.authorization.authorizer import authorization_attributes
 from kubus.actors.apiserver.flowcontrol import defaults
+from kubus.actors.apiserver.flowcontrol.ensurer import DefaultConfigReconciler
 from kubus.actors.apiserver.monitoring.audit.auditor import Auditor
 from kubus.actors.apiserver.monitoring.audit.policy import compile_policy
 from kubus.actors.apiserver.request import resource_version
@@ -66,6 +67,20 @@ async def test_upgrade_deletes_a_former_default_flow_schema_unless_it_was_custom
     assert (await api.patch(f"{SCHEMAS}/endpoint-controller", customized))[0] == 200
     await api.server.barrier.wait_until_fresh()
     return await legacy_schemas(api)
+
+
+@holds_in("1.34", [2, 0, 2])
+async def test_former_flow_schemas_that_an_older_api_server_recreates_are_deleted_once_a_minute(api):
+    with features.using(features.FeatureSet("1.33")):
+        await create_default_objects(api)
+    send, deletions = mock.AsyncMock(return_value=200), []  # the objects stay, as if they were recreated
+    reconciler = DefaultConfigReconciler(api.cache, api.clock, send)
+    for elapsed_s in (0, 59, 1):
+        api.clock.advance(elapsed_s)
+        send.reset_mock()
+        await reconciler.reconcile()
+        deletions.append(sum(call.args[0] == "DELETE" for call in send.call_args_list))
+    return deletions
 
 
 class AuditEvents(list):

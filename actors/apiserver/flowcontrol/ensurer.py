@@ -7,6 +7,7 @@ this controller.
 
 import asyncio
 import itertools
+import math
 from collections.abc import Callable, Coroutine, Iterable
 from typing import Any
 
@@ -30,7 +31,7 @@ COLLECTION_PATHS = {
 
 
 def writes_to_restore_defaults(present: dict[tuple[str, str], Object]) -> list[tuple[str, str, Object]]:
-    """Return (method, path, body) for each request that creates, restores or deletes a default object."""
+    """Return (method, path, body) for each request that creates or restores a default object."""
     writes = []
     for obj in defaults.default_objects():
         name = obj["metadata"]["name"]
@@ -39,6 +40,12 @@ def writes_to_restore_defaults(present: dict[tuple[str, str], Object]) -> list[t
             writes.append(("POST", COLLECTION_PATHS[obj["kind"]], obj))
         elif _is_auto_update_enabled(found, obj) and _has_different_spec(found["spec"], obj["spec"]):
             writes.append(("PUT", f"{COLLECTION_PATHS[obj['kind']]}/{name}", {**found, "spec": obj["spec"]}))
+    return writes
+
+
+def writes_to_delete_retired(present: dict[tuple[str, str], Object]) -> list[tuple[str, str, Object]]:
+    """Return (method, path, body) for each request that deletes a FlowSchema that is no longer suggested."""
+    writes: list[tuple[str, str, Object]] = []
     for obj in defaults.retired_schemas():
         name = obj["metadata"]["name"]
         if (found := present.get((obj["kind"], name))) is not None and _is_auto_update_enabled(found, obj):
@@ -77,6 +84,7 @@ class DefaultConfigReconciler:
         }
         self._clock = clock
         self._send = send
+        self._may_delete_at_s = -math.inf
 
     async def run(self) -> None:
         """Reconcile the default objects after every change and every RESYNC_INTERVAL_S, until cancelled."""
@@ -92,7 +100,13 @@ class DefaultConfigReconciler:
 
     async def reconcile(self) -> None:
         """Create or update the default FlowSchemas and priority levels. Failed writes are retried later."""
-        await self._send_together(writes_to_restore_defaults(self._existing_objects()))
+        present, now_s = self._existing_objects(), self._clock.monotonic()
+        writes = writes_to_restore_defaults(present)
+        # During a rolling upgrade, an API server of the earlier release recreates them at once.
+        if now_s >= self._may_delete_at_s and (deletions := writes_to_delete_retired(present)):
+            writes += deletions
+            self._may_delete_at_s = now_s + RESYNC_INTERVAL_S
+        await self._send_together(writes)
         present = self._existing_objects()
         levels = {name for kind, name in present if kind == "PriorityLevelConfiguration"}
         levels |= {obj["metadata"]["name"] for obj in defaults.MANDATORY_LEVELS}

@@ -286,7 +286,8 @@ class ObjectUpdate:
             validate_subresource(resource, part, obj, old)
             return unsupported_field_warnings(resource.group_resource, obj, old)
         else:
-            validate_object(resource, obj, builtin_addons.as_replaceable(obj, old), self._call.body)
+            base = builtin_addons.as_replaceable(obj, old) if resource.group == "apps" else old
+            validate_object(resource, obj, base, self._call.body)
             unsupported = unsupported_field_warnings(resource.group_resource, obj, old)
             return resource.strategy.update_warnings(obj, old) + unsupported
         return []
