@@ -56,7 +56,7 @@ class NodeRanking:
         return self._scores_with_inter_pod_plugins() if self._has_inter_pod_constraints() else self._ranked
 
     def _has_inter_pod_constraints(self) -> bool:
-        return self.requirements.has_inter_pod_constraints or self._has_pod_affinity()
+        return bool(self.requirements.spread) or self._has_pod_affinity()
 
     def _has_pod_affinity(self) -> bool:
         pods = self._arrays.pods

@@ -63,11 +63,6 @@ class PodRequirements:
     scored_resources: tuple[tuple[str, int, int], ...]  # name, weight and request, for the NodeResourcesFit score
 
     @property
-    def has_inter_pod_constraints(self) -> bool:
-        """Return whether the Pod has inter-Pod affinity or topology spread constraints."""
-        return bool(self.spread) or not self.affinity.is_empty
-
-    @property
     def required_node_names(self) -> frozenset[str] | None:
         """Return the node names that the Pod's required node affinity allows, or None if it lists no names."""
         if not self.required_terms or "NodeAffinity" not in self.profile.filters:
@@ -92,8 +87,8 @@ def requirements_cache_key(
         *map(spec.get, ("schedulerName", "nodeSelector", "tolerations", "overhead", "resources")),
         affinity,
         spread,
-        [_container_scheduling_fields(container) for container in spec["containers"]],
-        [_container_scheduling_fields(container) for container in spec.get("initContainers") or ()],
+        [*map(_container_scheduling_fields, spec["containers"])],
+        [*map(_container_scheduling_fields, spec.get("initContainers") or ())],
     ]
     if "volumes" in spec and (images := _volume_images(spec)):
         fields += ["images", images]

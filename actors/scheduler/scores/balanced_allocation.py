@@ -61,4 +61,4 @@ def score_row(arrays: NodeArrays, requirements: PodRequirements, row: int) -> in
 
 
 def _balance_score_of_node(cpu: float, memory: float) -> int:
-    return int((1.0 - abs(min(cpu, 1.0) - min(memory, 1.0)) / 2) * MAX_SCORE)
+    return int((1.0 - abs((cpu if cpu < 1.0 else 1.0) - (memory if memory < 1.0 else 1.0)) / 2) * MAX_SCORE)

@@ -34,8 +34,8 @@ def score_row(arrays: NodeArrays, requirements: PodRequirements, row: int) -> in
     """Compute the score of a single node without NumPy operations."""
     total = weights = 0
     for resource, weight, wanted in requirements.scored_resources:
-        if resource in arrays.resources and (allocatable := arrays.allocatable.item(arrays.resources[resource], row)):
-            column = arrays.resources[resource]
+        column = arrays.resources.get(resource)
+        if column is not None and (allocatable := arrays.allocatable.item(column, row)):
             if column <= MEMORY:
                 used = arrays.nonzero.item(column, row)
             else:

@@ -44,5 +44,8 @@ def qos_class(spec: PodSpec | Object) -> str:
 
 def _positive_quantities(given: Mapping[str, str]) -> dict[str, Decimal]:
     """Return the positive CPU and memory quantities."""
-    found = {name: parse_quantity(given[name]) for name in COMPUTE if given and name in given}
-    return {name: amount for name, amount in found.items() if amount > 0}
+    found = {}
+    for name in COMPUTE:
+        if name in given and (amount := parse_quantity(given[name])) > 0:
+            found[name] = amount
+    return found

@@ -96,7 +96,9 @@ def custom_schemas() -> CustomSchemas:
 
 def schema_for_kind(api_version: str, kind: str) -> ObjectSchema | CustomKindSchema | None:
     """Return the compiled schema of a kind, or None if the kind has no schema."""
-    return custom_schemas().get((api_version, kind)) or current().schema_for_kind(api_version, kind)
+    # Each write calls this several times, so it inlines `custom_schemas` and `current`.
+    custom = environment.current().local(CustomSchemas).get((api_version, kind))
+    return custom or builtin_schemas(features.current().version).schema_for_kind(api_version, kind)
 
 
 def fill_zero_values(obj: dict[str, Any], *, nulls: bool = True) -> dict[str, Any]:
