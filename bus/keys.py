@@ -203,7 +203,8 @@ def _write_key_file(path: Path, text: bytes, mode: int) -> None:
     if path.exists() and path.read_bytes().strip() == text and path.stat().st_mode & 0o777 == mode:
         return
     path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
-    temporary = path.with_name(f"{path.name}.{os.getpid()}.new")  # other processes may write the same key concurrently
+    # Other processes may write the same key concurrently, and have the same ID in another PID namespace.
+    temporary = path.with_name(f"{path.name}.{int.from_bytes(os.urandom(4))}.new")
     temporary.unlink(missing_ok=True)
     with os.fdopen(os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_EXCL, mode), "wb") as file:
         file.write(text + b"\n")

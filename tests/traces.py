@@ -13,6 +13,7 @@ import psutil
 from kubus.api.machine.network import instance_id, namespace_name
 from kubus.cluster.node_network.desired_state import NETNS_DIRECTORY
 from kubus.containerd.paths import ContainerdPaths, containerd_paths
+from kubus.runtime.system.node_init import find_running
 
 CGROUPS = Path("/sys/fs/cgroup")
 UID = re.compile(r"[0-9a-f]{8}-(?:[0-9a-f]{4}-){3}[0-9a-f]{12}")
@@ -45,6 +46,15 @@ def _mounts(data_dir: Path) -> list[str]:
         return []
     points = [line.split()[1] for line in mounts.read_text().splitlines()]
     return [f"mount {point}" for point in points if point.startswith(str(data_dir))]
+
+
+def _mounts_inside_node(places: ContainerdPaths) -> list[str]:
+    """Find the mounts of Pods in a node's own mount namespace, which the machine does not see."""
+    if (init := find_running(places.init_record)) is None:
+        return []
+    points = [line.split()[1] for line in Path(f"/proc/{init.pid}/mounts").read_text().splitlines()]
+    parents = ("/var/lib/kubelet/pods/", "/run/netns/cni-", f"{places.state_dir}/")
+    return [f"mount {point}" for point in points if point.startswith(parents)]
 
 
 def _network(data_dir: Path, namespace: str) -> list[str]:
@@ -91,7 +101,7 @@ def of_pods(data_dir: Path, node: str, inside: list[str]) -> list[str]:
     """
     places = containerd_paths(data_dir, node)
     mounts = [line for line in _mounts(data_dir) if not line.endswith(f"/{places.crun_readonly_mount_point.name}")]
-    found = [*_pod_files(places), *mounts, *_pod_cgroups(places), *_shims(places)]
+    found = [*_pod_files(places), *mounts, *_mounts_inside_node(places), *_pod_cgroups(places), *_shims(places)]
     return found or [*_pod_links(inside), *_in_containerd(places)]
 
 
@@ -131,6 +141,7 @@ def of_descriptors(pid: int, data_dir: Path, node: str) -> list[str]:
     """Return one line for each Pod file or deleted file that a process has open."""
     home = data_dir.resolve() / "nodes" / node
     own = tuple(str(home / folder) for folder in ("pods", "logs", "containerd/commands"))
+    own += ("/var/lib/kubelet/pods", "/var/log/pods") if containerd_paths(data_dir, node).has_namespaces else ()
     found = []
     for path in Path(f"/proc/{pid}/fd").iterdir():
         try:
@@ -145,7 +156,8 @@ def of_descriptors(pid: int, data_dir: Path, node: str) -> list[str]:
 def of_gone_pods(data_dir: Path, node: str, known: set[str]) -> list[str]:
     """Return one line for each resource of a Pod with an unknown UID. This starts no process."""
     places = containerd_paths(data_dir, node)
-    found = [*_pod_files(places), *_mounts(data_dir / "nodes" / node / "pods"), *_pod_cgroups(places)]
+    mounts = [*_mounts(data_dir / "nodes" / node / "pods"), *_mounts_inside_node(places)]
+    found = [*_pod_files(places), *mounts, *_pod_cgroups(places)]
     return [line for line in found if (uid := UID.search(line)) is not None and uid[0] not in known]
 
 

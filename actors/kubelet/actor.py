@@ -15,6 +15,7 @@ import asyncio
 import functools
 import socket
 from collections.abc import Collection
+from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
 from kubus.actors.kubelet.images.registry_relay import RegistryRelay
@@ -57,12 +58,14 @@ from kubus.api.monitoring.zpages import ZPages
 from kubus.api.registries import relay_ports
 from kubus.api.simulated_nodes import kubelet_by_simulated_node
 from kubus.bus import Context, RemoteError
+from kubus.containerd.paths import containerd_paths
 from kubus.node.verified_runtimes import can_verify, record_path
 from kubus.runtime.actor import Actor
 from kubus.runtime.clock import ClusterClock, wall_clock_jumps
 from kubus.runtime.http_server import StartableServer
 from kubus.runtime.informer import Informer, ListerWatcher
 from kubus.runtime.objects import ObjectT, ResourceName
+from kubus.runtime.system.files import write_if_changed
 from kubus.runtime.task_throttle import TaskThrottle
 
 if TYPE_CHECKING:
@@ -135,14 +138,13 @@ class KubeletActor(Actor):
         self._kubelets = {name: NodeKubelet(name, self._create_runtime_driver(name), machine, shared) for name in names}
         self._pods.on_change(self._pod_changed)
         self._nodes.on_change(self._on_node_changed)
-        if not self._simulated and (records := KubeletPaths(self.setup.data_dir / "nodes" / names[0]).faults).exists():
-            from kubus.actors.kubelet.faults.guard import revert_recorded_faults
-
-            await revert_recorded_faults(records)
+        paths = shared.paths_of(self.setup.node)
+        if not self._simulated:
+            await self._prepare_node_files(paths)
         self._register_handlers()
         self._router = self._create_node_router(api)
         if ports := relay_ports(self._cluster, self.setup.node):
-            self.spawn(RegistryRelay(self.setup.data_dir, self.log).run(ports), "registry relay")
+            self.spawn(RegistryRelay(self.setup.data_dir, self.log, is_inside_node=paths.has_namespaces).run(ports), "registry relay")
         for informer in (self._pods, self._nodes, services):
             if informer is not None:
                 self.spawn(informer.run(), informer.name)
@@ -189,6 +191,17 @@ class KubeletActor(Actor):
     def _leadership_status(self) -> None:
         """A kubelet has no leader. `inspect` would visit each simulated node for each health check."""
 
+    async def _prepare_node_files(self, paths: KubeletPaths) -> None:
+        if paths.has_namespaces:
+            try:
+                write_if_changed(paths.config_file, debug_endpoints.render_config_file(self._cluster, self._config))
+            except OSError as error:  # the disk is full, or one of the node's `mounts` is there
+                self.log.warning("cannot describe the kubelet's settings", path=str(paths.config_file), error=str(error))
+        if paths.faults.exists():
+            from kubus.actors.kubelet.faults.guard import revert_recorded_faults
+
+            await revert_recorded_faults(paths.faults)
+
     def _create_lease_renewer(self, api: ApiClient) -> LeaseRenewer:
         from kubus.actors.kubelet.node.lease_renewer import LeaseRenewer
 
@@ -200,8 +213,9 @@ class KubeletActor(Actor):
         StreamHandlers(self._find_pod).register(self.server)
         self.server.register(HoldFaultRequest, lambda request, context: self._faults.hold(request))
         self.server.register(ReleaseFaultRequest, lambda request, context: self._faults.release(request))
-        filesystem = next(iter(self._kubelets.values())).filesystem
-        HostPathRemovalHandler(self.setup.data_dir / "volumes", filesystem).register(self.server)
+        filesystem, paths = next(iter(self._kubelets.values())).filesystem, self._shared.paths_of(self.setup.node)
+        volumes = self.setup.data_dir / "volumes"
+        HostPathRemovalHandler(volumes, filesystem, has_private_root=paths.has_private_root).register(self.server)
         if not self._simulated:
             VolumeStoreHandlers(self._kubelets[self.setup.node].store).register(self.server)
             self.server.register(CheckSandboxRequest, self._check_sandbox)
@@ -294,8 +308,13 @@ class KubeletActor(Actor):
         if self._simulated:
             return simulated_machine(config.max_pods, overrides, self._config.address or own_address())
         dual_stack = len(self._cluster.network.pod_cidrs) > 1
-        node_fs = KubeletPaths(self.setup.data_dir / "nodes" / self.setup.node).node_fs
-        return detect_machine(node_fs, config, overrides, self._config.address, dual_stack=dual_stack)
+        paths = self._shared.paths_of(self.setup.node)
+        machine = detect_machine(paths.node_fs, config, overrides, self._config.address, dual_stack=dual_stack)
+        if not paths.has_namespaces:
+            return machine
+        # A node's ID is mounted at /etc/machine-id only if the machine has that file.
+        own_id = containerd_paths(self.setup.data_dir, self.setup.node).machine_id_file.read_text().strip()
+        return replace(machine, info={**machine.info, "machineID": own_id})
 
     # -- event handlers
 

@@ -9,6 +9,7 @@ nodes/           adding and removing nodes at run time
 keys/            certificates, bus keys, kubeconfigs and bundles
 locking/         the lock that runs administrative commands one at a time
 node_network/    network namespaces for nodes that share a machine
+node_namespaces/  the mount, UTS and PID namespaces of such nodes
 machine/         checks and installation of the machine's prerequisites
 rootless/        real nodes for an ordinary user, in a user namespace
 control_plane/   datastore membership, rolling restarts and failover

@@ -19,7 +19,10 @@ from kubus.api.config import ClusterConfig, NodeConfig
 from kubus.api.simulated_nodes import additional_kubelet_processes
 from kubus.bus.address import node_of, role_of
 from kubus.cluster.keys import bus_keys
+from kubus.cluster.node_namespaces.selection import has_namespaces
+from kubus.cluster.node_namespaces.selection import needs_containerd as needs_containerd
 from kubus.cluster.node_network.desired_state import namespace_path
+from kubus.containerd.paths import containerd_paths
 from kubus.runtime.forkserver.messages import PrivilegeDropSpec, SandboxSpec
 from kubus.runtime.supervisor.spec import ActorLaunchSpec, ChildSpec, CommandLaunchSpec
 from kubus.runtime.system.cpu_cores import usable_cores
@@ -134,6 +137,7 @@ def compose(
         more_kubelets += additional
     if nodes_gateway(config):
         specs = assign_network_namespaces(specs, config, data_dir)
+    specs = [_inside_node(spec, config, data_dir) for spec in specs]
     if privilege_drop is not None:
         specs = [_with_dropped_privileges(spec, config, privilege_drop) for spec in specs]
     endpoints = bus_endpoints(config)
@@ -146,6 +150,13 @@ def compose(
         preload=modules_to_preload(config, here),
         privilege_drop=privilege_drop,
     )
+
+
+def _inside_node(spec: ChildSpec, config: ClusterConfig, data_dir: Path) -> ChildSpec:
+    """Return the spec of a kubelet or containerd with the mount and UTS namespaces of its node, if that has any."""
+    if spec.role not in ("kubelet", CONTAINERD) or not has_namespaces(config, data_dir, spec.node):
+        return spec
+    return msgspec.structs.replace(spec, init_record=str(containerd_paths(data_dir, spec.node).init_record))
 
 
 def _is_first_process_of_component(name: str) -> bool:
@@ -184,6 +195,8 @@ def setup_steps(config: ClusterConfig, data_dir: Path, here: Collection[str] = (
     work: list[Callable[[], Any]] = [
         functools.partial(_check_external_containerd, socket) for socket in sorted(existing - {""})
     ]
+    inside = [name for name in nodes if has_namespaces(config, data_dir, name)]
+    work += [functools.partial(_create_node_identity, data_dir, name) for name in inside]
     work += [functools.partial(_prepare_containerd, config, data_dir, name) for name in nodes]
     work += [
         functools.partial(_prepare_docker, data_dir, name, node.docker_socket or "")
@@ -192,12 +205,8 @@ def setup_steps(config: ClusterConfig, data_dir: Path, here: Collection[str] = (
     ]
     if nodes_gateway(config):
         work.append(functools.partial(_create_node_networks, config, data_dir, nodes))
+    work += [functools.partial(_start_node_namespaces, config, data_dir, name) for name in inside]
     return [*work, functools.partial(_build_builtin_images, data_dir)] if work else []
-
-
-def needs_containerd(node: NodeConfig) -> bool:
-    """Return whether Kubus starts a containerd for this node."""
-    return "kubelet" in node.roles and node.runtime == "containerd" and not node.containerd_socket
 
 
 def uses_docker(node: NodeConfig) -> bool:
@@ -272,6 +281,18 @@ def _create_node_networks(config: ClusterConfig, data_dir: Path, nodes: Collecti
 
     if (networks := desired_state.node_networks(config, data_dir, nodes)) is not None:
         kernel.ensure_node_networks(networks)
+
+
+def _create_node_identity(data_dir: Path, node: str) -> None:
+    from kubus.cluster.node_namespaces.lifecycle import create_identity
+
+    create_identity(data_dir, node)
+
+
+def _start_node_namespaces(config: ClusterConfig, data_dir: Path, node: str) -> None:
+    from kubus.cluster.node_namespaces.lifecycle import ensure_namespaces
+
+    ensure_namespaces(config, data_dir, node)
 
 
 def _check_external_containerd(socket: str) -> None:

@@ -11,6 +11,7 @@ from collections.abc import Collection
 
 from kubus.containerd.paths import ContainerdPaths
 from kubus.runtime.system.mountinfo import unescape_octal
+from kubus.runtime.system.node_init import read_record
 
 NATIVE_SNAPSHOTS_GLOB = "io.containerd.snapshotter.v1.native/snapshots/*"
 
@@ -19,6 +20,8 @@ def container_pids(paths: ContainerdPaths, pod_uids: Collection[str] | None = No
     """Return the PIDs of the processes in a node's containers, optionally only for the Pods in `pod_uids`."""
     upper_directory = f"upperdir={paths.root}/"
     native_snapshots = {identity for path in paths.root.glob(NATIVE_SNAPSHOTS_GLOB) if (identity := _inode_id(path))}
+    init = read_record(paths.init_record)
+    max_depth = 2 if init is not None and init.is_private else 1
     found = []
     for pid in (int(name) for name in os.listdir("/proc") if name.isdigit()):
         mounts = read_proc_file(pid, "mountinfo")
@@ -27,7 +30,7 @@ def container_pids(paths: ContainerdPaths, pod_uids: Collection[str] | None = No
         if not is_overlay_snapshot and not (native_snapshots and _inode_id(f"/proc/{pid}/root") in native_snapshots):
             continue
         # Kubus in a container may use the same paths, and this process may itself run in a Pod of another cluster.
-        if pid_namespace_depth(pid) > 1 or _inode_id(f"/proc/{pid}/root") == _inode_id("/"):
+        if pid_namespace_depth(pid) > max_depth or _inode_id(f"/proc/{pid}/root") == _inode_id("/"):
             continue
         if pod_uids is None or any(f"/pods/{uid}/".encode() in mounts for uid in pod_uids):
             found.append(pid)

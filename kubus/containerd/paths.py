@@ -10,6 +10,7 @@ from pathlib import Path
 
 from kubus.api.machine.network import instance_id
 from kubus.node.paths import RuntimePaths
+from kubus.node.standard_paths import NETWORK_NAMESPACES_DIR
 
 SOCKET_PATH_MAX = 107  # sizeof(sockaddr_un.sun_path) - 1; a longer path can't be bound
 CONTAINERD_SOCKET_PATH_MAX = 104  # containerd applies the lower limit of the BSDs on all systems
@@ -70,7 +71,7 @@ class ContainerdPaths(RuntimePaths):
     @property
     def network_namespaces_dir(self) -> Path:
         """The directory in which containerd mounts the network namespace of each sandbox."""
-        return self.state_dir / "io.containerd.grpc.v1.cri" / "netns"
+        return NETWORK_NAMESPACES_DIR if self.has_namespaces else self.state_dir / "io.containerd.grpc.v1.cri" / "netns"
 
     @property
     def exec_fifos_dir(self) -> Path:

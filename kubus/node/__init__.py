@@ -2,6 +2,7 @@
 
 errors, records  the exceptions and records of a container runtime
 paths            a node's directories and cgroups
+standard_paths   the paths that node agents expect on every node
 machine          detection of CNI plugins, busybox and capabilities
 verified_runtimes  remembers the runtimes on which a test sandbox has started
 mounting         tmpfs, overlay and bind mounts

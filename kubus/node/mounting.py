@@ -66,6 +66,21 @@ def make_recursive_readonly(path: Path) -> None:
     libc.set_mount_attributes_recursively(path, libc.MOUNT_ATTR_RDONLY)
 
 
+def make_tree_readonly(path: Path) -> None:
+    """Make a mount read-only, and the mounts below it too if the kernel supports that."""
+    if supports_recursive_readonly():
+        make_recursive_readonly(path)
+    else:
+        flags = os.statvfs(path).f_flag & (MS_NOSUID | MS_NODEV | MS_NOEXEC)  # a user namespace cannot clear them
+        libc.mount("", path, MS_REMOUNT | MS_BIND | MS_RDONLY | flags)
+
+
+def allow_execution(path: Path) -> None:
+    """Clear the noexec flag that a bind mount has inherited from its source."""
+    if (flags := os.statvfs(path).f_flag) & MS_NOEXEC:
+        libc.mount("", path, MS_REMOUNT | MS_BIND | flags & (MS_NOSUID | MS_NODEV))
+
+
 def bind_readonly(source: Path, target: Path) -> None:
     """Bind-mount a file or directory read-only."""
     _bind_with_flags(source, target, MS_RDONLY | MS_NOSUID | MS_NODEV)

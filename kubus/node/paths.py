@@ -4,7 +4,10 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
+from kubus.node.standard_paths import CNI_CONF_DIR
+
 PULL_RECORDS_DIR = "image_manager"  # in a node's directory, as in the upstream kubelet
+INIT_PROGRAM = "namespaces/sleep"  # in a node's directory
 SLICE_SUFFIX = ".slice"  # suffix of cgroups that systemd manages
 
 
@@ -17,8 +20,49 @@ class RuntimePaths:
     instance: str
 
     @property
+    def node_dir(self) -> Path:
+        return self.data_dir / "nodes" / self.node
+
+    @property
+    def namespaces_dir(self) -> Path:
+        """The directory of a node that has its own mount and UTS namespaces."""
+        return self.node_dir / "namespaces"
+
+    @property
+    def machine_id_file(self) -> Path:
+        return self.namespaces_dir / "machine-id"
+
+    @property
+    def hostname_file(self) -> Path:
+        return self.namespaces_dir / "hostname"
+
+    @property
+    def has_namespaces(self) -> bool:
+        return self.machine_id_file.exists()
+
+    @property
+    def init_record(self) -> Path:
+        """The record of the process that keeps the node's namespaces alive."""
+        return self.namespaces_dir / "init.json"
+
+    @property
+    def init_program(self) -> Path:
+        """The first word of that process's command line. It selects a command of busybox, and is not a file."""
+        return self.node_dir / INIT_PROGRAM
+
+    @property
+    def private_root(self) -> Path:
+        """The root directory of a node with `private_host_paths`."""
+        return self.node_dir / "rootfs"
+
+    @property
     def cni_conf(self) -> Path:
         return self.data_dir / "nodes" / self.node / "cni" / "net.d"
+
+    @property
+    def cni_conf_in_node(self) -> Path:
+        """The path of `cni_conf` for the node's kubelet and container runtime."""
+        return CNI_CONF_DIR if self.has_namespaces else self.cni_conf
 
     @property
     def ipam_data_dir(self) -> Path:

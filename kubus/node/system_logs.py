@@ -1,8 +1,10 @@
 """The standard log layout for log collectors.
 
 Logs are stored in /var/log/pods/NAMESPACE_NAME_UID/CONTAINER/N.log, with symlinks named
-/var/log/containers/POD_NAMESPACE_CONTAINER-ID.log. Collectors mount only /var/log, so the real files are there. The
-data directory has a symlink per Pod, which marks this cluster's logs on a shared machine and lets a purge find them.
+/var/log/containers/POD_NAMESPACE_CONTAINER-ID.log. Collectors mount only /var/log, so the real files are there.
+
+A node without a mount namespace of its own uses the machine's /var/log. Its directory then has a symlink per Pod, which
+marks this cluster's logs on a shared machine and lets a purge find them.
 
 Logs stay in the data directory if /var/log is not writable, if another cluster has a Pod with the same UID, or if the
 Pod predates this layout.
@@ -13,16 +15,16 @@ import os
 from collections.abc import Iterable, Sequence
 from pathlib import Path
 
+from kubus.node.standard_paths import LOG_DIR
 from kubus.runtime.system import deletion
 
-SYSTEM_LOG_DIR = Path("/var/log")
 MAX_CREATE_ATTEMPTS = 3
 MAX_LINK_NAME_LENGTH = 251  # Kubernetes truncates symlink names to this length, before the extension
 
 
 class SystemLogs:
-    def __init__(self, own: Path, system: Path = SYSTEM_LOG_DIR):
-        """Manage the Pod logs under /var/log. `own` is the node's own log directory, DATA/nodes/NODE/logs/pods."""
+    def __init__(self, own: Path, system: Path = LOG_DIR):
+        """Manage the Pod logs under /var/log. `own` is the directory that only this node uses for them."""
         self._own, self._pods, self._containers = own, system / "pods", system / "containers"
 
     def create_pod_log_directory(self, folder: str, containers: Iterable[str]) -> None:
@@ -30,7 +32,7 @@ class SystemLogs:
         own, shown = self._own / folder, self._pods / folder
         if not own.is_symlink() and not own.is_dir():
             self._own.mkdir(parents=True, exist_ok=True)
-            if not self._create_linked_directory(own, shown):
+            if own == shown or not self._create_linked_directory(own, shown):
                 own.mkdir()
         place = own.resolve()
         for name in containers:
@@ -81,7 +83,7 @@ def container_log_link_name(pod: str, namespace: str, container: str, identity: 
     return f"{pod}_{namespace}_{container}-{identity}"[:MAX_LINK_NAME_LENGTH] + ".log"
 
 
-def find_system_logs(own: Iterable[Path], system: Path = SYSTEM_LOG_DIR) -> tuple[Sequence[Path], Sequence[Path]]:
+def find_system_logs(own: Iterable[Path], system: Path = LOG_DIR) -> tuple[Sequence[Path], Sequence[Path]]:
     """Return the symlinks and Pod log directories in /var/log of the nodes whose log directories are in `own`."""
     directories = [target for root in own for target in _read_links(root).values()]
     claimed = {
@@ -105,7 +107,7 @@ def _read_links(directory: Path, prefix: str = "") -> dict[Path, Path]:
     return targets
 
 
-def remove_empty_log_dirs(system: Path = SYSTEM_LOG_DIR) -> None:
+def remove_empty_log_dirs(system: Path = LOG_DIR) -> None:
     """Remove /var/log/pods and /var/log/containers if they are empty."""
     for name in ("pods", "containers"):
         with contextlib.suppress(OSError):

@@ -24,6 +24,7 @@ from kubus.runtime.linux import libc
 from kubus.runtime.process import python_gc
 from kubus.runtime.process.exits import EXIT_CRASHED
 from kubus.runtime.system import network_namespace
+from kubus.runtime.system.node_init import OpenNamespaces, drop_missing_directories
 from kubus.thread_safety import prepared
 
 # Enough for the connection limits of every server. Most shells start programs with a soft limit of 1,024, and a server
@@ -43,7 +44,7 @@ EXIT_NO_EXEC = 127  # the shell's exit code for a command that cannot be execute
 LOG_MODE = 0o600
 
 
-def run_child(message: StartActor | StartCommand, parent: int, lifeline: int) -> NoReturn:
+def run_child(message: StartActor | StartCommand, parent: int, lifeline: int, node: OpenNamespaces | None) -> NoReturn:
     """Run the requested actor or command in this newly forked process. Never returns."""
     code = EXIT_CRASHED
     try:
@@ -52,6 +53,10 @@ def run_child(message: StartActor | StartCommand, parent: int, lifeline: int) ->
         _redirect_stdio(message.log_path)
         if message.network_namespace:
             network_namespace.enter_namespace(message.network_namespace)
+        if node is not None:
+            node.enter()
+            node.close()
+            drop_missing_directories(message.env if isinstance(message, StartCommand) else os.environ)
         if isinstance(message, StartActor) and (restraint := message.restraint) is not None:
             if restraint.user_modules:
                 from kubus.runtime.sandbox.child_setup import drop_privileges_keeping_user_modules

@@ -47,6 +47,7 @@ class StartActor(msgspec.Struct, frozen=True, tag="start-actor"):
     network_namespace: str = ""  # a path, or empty for the fork server's namespace
     restraint: PrivilegeDropSpec | None = None  # None keeps the supervisor's privileges
     sandbox: SandboxSpec | None = None
+    init_record: str = ""  # see `ChildSpec`
 
 
 class StartCommand(msgspec.Struct, frozen=True, tag="start-command"):
@@ -57,6 +58,7 @@ class StartCommand(msgspec.Struct, frozen=True, tag="start-command"):
     cwd: str
     log_path: str
     network_namespace: str = ""
+    init_record: str = ""
 
 
 ForkServerRequest = InitializeRequest | StartActor | StartCommand

@@ -21,10 +21,11 @@ import socket
 import sys
 from collections import deque
 from collections.abc import Mapping
+from pathlib import Path
 
 from setproctitle import setproctitle
 
-from kubus.runtime.forkserver import child
+from kubus.runtime.forkserver import child, pid_namespace
 from kubus.runtime.forkserver.messages import (
     LENGTH_PREFIX,
     Exited,
@@ -37,6 +38,7 @@ from kubus.runtime.forkserver.messages import (
     encode_message,
     request_decoder,
 )
+from kubus.runtime.system import node_init
 
 log = logging.getLogger("kubus.warm")
 
@@ -119,11 +121,18 @@ class ForkServer:
         gc.freeze()  # so that garbage collection in a child does not write to shared pages
         if sys.version_info < (3, 12):  # later, attribute names are immortal
             sys._clear_type_cache()  # in a child, evicting an entry would write to the shared page of its name
-        parent = os.getpid()
-        pid = os.fork()
-        if pid == 0:
-            self._release_resources_in_child()
-            child.run_child(message, parent, self._lifeline)
+        node = node_init.open_namespaces(Path(message.init_record)) if message.init_record else None
+        try:
+            if node is None or node.pid is None:
+                parent, pid = os.getpid(), os.fork()
+            else:
+                parent, pid = 0, pid_namespace.fork_into(node.pid)  # a parent in an outer namespace has the ID 0
+            if pid == 0:
+                self._release_resources_in_child()
+                child.run_child(message, parent, self._lifeline, node)
+        finally:
+            if node is not None:
+                node.close()
         self._children[pid] = message
         self._pair.sendall(encode_message(Forked(message.name, message.incarnation, pid)))
 
@@ -141,7 +150,8 @@ class ForkServer:
             pid, status = _reap_next_child(self._children)
             if not pid:
                 return
-            message = self._children.pop(pid)
+            if (message := self._children.pop(pid, None)) is None:
+                continue  # an orphan that `pid_namespace.fork_into` adopted
             by_signal = os.WTERMSIG(status) if os.WIFSIGNALED(status) else 0
             code = os.WEXITSTATUS(status) if os.WIFEXITED(status) else -by_signal
             self._pair.sendall(encode_message(Exited(message.name, pid, code, by_signal)))

@@ -15,10 +15,13 @@ MS_RDONLY, MS_NOSUID, MS_NODEV, MS_NOEXEC, MS_REMOUNT, MS_BIND, MS_REC = 1, 2, 4
 MS_UNBINDABLE, MS_SLAVE, MS_SHARED = 1 << 17, 1 << 19, 1 << 20
 MNT_DETACH, UMOUNT_NOFOLLOW = 2, 8
 MOUNT_ATTR_RDONLY = 1
-SYS_MOUNT_SETATTR = 442  # the same on all architectures
+SYS_OPEN_TREE, SYS_MOVE_MOUNT, SYS_MOUNT_SETATTR = 428, 429, 442  # the same on all architectures
+OPEN_TREE_CLONE, MOVE_MOUNT_F_EMPTY_PATH = 1, 4
 AT_FDCWD, AT_RECURSIVE = -100, 0x8000  # <linux/fcntl.h>
 CLONE_FS, CLONE_NEWNS, CLONE_NEWUSER, CLONE_NEWNET = 0x200, 0x20000, 0x10000000, 0x40000000  # <linux/sched.h>
+CLONE_NEWUTS, CLONE_NEWPID = 0x4000000, 0x20000000
 PR_SET_PDEATHSIG, PR_SET_KEEPCAPS, PR_SET_SECCOMP, PR_SET_NO_NEW_PRIVS = 1, 8, 22, 38  # <linux/prctl.h>
+PR_SET_CHILD_SUBREAPER = 36
 SECCOMP_MODE_FILTER, BPF_INSTRUCTION_BYTES = 2, 8
 CAPABILITY_VERSION_3 = 0x20080522  # <linux/capability.h>
 IN_MODIFY, IN_ATTRIB, IN_DELETE_SELF, IN_MOVE_SELF = 0x2, 0x4, 0x400, 0x800  # <linux/inotify.h>
@@ -68,6 +71,22 @@ def set_mount_attributes_recursively(path: Path | str, attributes: int) -> None:
     _call("syscall", SYS_MOUNT_SETATTR, *arguments, action=f"change the mount attributes of {path}")
 
 
+def clone_mount_tree(path: Path) -> int:
+    """Return a descriptor of an unattached recursive bind mount, which can be attached in another mount namespace."""
+    flags = OPEN_TREE_CLONE | AT_RECURSIVE | os.O_CLOEXEC
+    return _call("syscall", SYS_OPEN_TREE, AT_FDCWD, os.fsencode(path), flags, action=f"bind-mount {path}")
+
+
+def attach_mount_tree(tree: int, target: Path) -> None:
+    arguments = tree, b"", AT_FDCWD, os.fsencode(target), MOVE_MOUNT_F_EMPTY_PATH
+    _call("syscall", SYS_MOVE_MOUNT, *arguments, action=f"mount on {target}")
+
+
+def pivot_root_to_working_directory() -> None:
+    """Make the working directory the root of this mount namespace. The old root is then mounted on top of it."""
+    _call("pivot_root", b".", b".", action="change the root directory")
+
+
 # -- namespaces
 
 
@@ -92,6 +111,10 @@ def unshare_network() -> None:
     _call("unshare", CLONE_NEWNET, action="create a network namespace")
 
 
+def unshare_namespaces(types: int) -> None:
+    _call("unshare", types, action="create namespaces")
+
+
 def unshare_working_directory() -> None:
     _call("unshare", CLONE_FS, action="unshare the working directory")
 
@@ -107,6 +130,11 @@ def setns(descriptor: int, name: Path | str, required_type: int = 0) -> None:
 def kill_on_parent_death() -> None:
     """Have the kernel kill this process when the thread that created it exits."""
     _call("prctl", PR_SET_PDEATHSIG, signal.SIGKILL, 0, 0, 0, action="prctl(PR_SET_PDEATHSIG)")
+
+
+def set_child_subreaper(is_enabled: bool) -> None:
+    """Choose whether this process adopts its descendants when their parents exit."""
+    _call("prctl", PR_SET_CHILD_SUBREAPER, int(is_enabled), 0, 0, 0, action="prctl(PR_SET_CHILD_SUBREAPER)")
 
 
 def set_process_flag(option: int) -> None:

@@ -295,6 +295,7 @@ class Supervisor:
     def _fork_child(self, name: str, incarnation: int) -> None:
         child = self.core.children[name]
         launch, log_path, namespace = child.spec.launch, str(self.cluster.log_path(name)), child.spec.network_namespace
+        init = child.spec.init_record
         assert self.link is not None, "cannot fork without a running fork server"
         self.prober.clean_up_after_exit(child.spec)
         self.runs.record_start(name)
@@ -304,11 +305,13 @@ class Supervisor:
             if sandbox is not None:
                 self._copy_keys(self.cluster.keys_dir)
             self.link.send(
-                warm.StartActor(name, incarnation, launch.target, setup, log_path, namespace, launch.restraint, sandbox)
+                warm.StartActor(
+                    name, incarnation, launch.target, setup, log_path, namespace, launch.restraint, sandbox, init
+                )
             )
         else:
             env = {**os.environ, **launch.env}
-            self.link.send(warm.StartCommand(name, incarnation, launch.argv, env, launch.cwd, log_path, namespace))
+            self.link.send(warm.StartCommand(name, incarnation, launch.argv, env, launch.cwd, log_path, namespace, init))
 
     def _build_actor_setup(self, spec: ChildSpec, launch: ActorLaunchSpec) -> dict[str, Any]:
         cluster = self.cluster

@@ -38,6 +38,7 @@ class ChildSpec(msgspec.Struct, frozen=True):
     start_deadline_s: float = 30.0  # from fork to `serving`; after this the child is killed and restarted
     stop_deadline_s: float = 10.0  # from TERM to KILL
     network_namespace: str = ""  # a path, or empty for the supervisor's namespace
+    init_record: str = ""  # the path of a `node_init.InitRecord`, if the process runs in that node's namespaces
 
 
 class RestartPolicy(msgspec.Struct, frozen=True):

@@ -16,7 +16,7 @@ from collections.abc import Iterable
 from pathlib import Path
 
 from kubus.runtime.system.mountinfo import parse_mountinfo
-from kubus.runtime.system.ownership import enclosing_data_dir
+from kubus.runtime.system.ownership import NODE_LINK, enclosing_data_dir
 
 MOUNT_TABLE = Path("/proc/thread-self/mountinfo")  # a thread of the image builder has its own mount namespace
 
@@ -119,6 +119,19 @@ def detach_in_own_namespace(mount_points: Iterable[Path]) -> None:
     for point in mount_points:
         with contextlib.suppress(OSError):
             libc.umount2(point, libc.MNT_DETACH)
+
+
+def detach_from_node(mount_point: Path) -> None:
+    """Detach a mount, if there is one, from the mount namespace of a node, which this process must have entered."""
+    from kubus.runtime.linux import libc
+
+    if not NODE_LINK.is_symlink():
+        raise NotOwnedError(mount_point, "this process is not inside a node")
+    try:
+        libc.umount2(mount_point, libc.MNT_DETACH)
+    except OSError as error:
+        if error.errno not in (errno.EINVAL, errno.ENOENT):
+            raise
 
 
 # -- cgroups

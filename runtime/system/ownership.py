@@ -13,6 +13,8 @@ from pathlib import Path
 MARKER_FILE = "kubus-data-dir"
 PURGE_MARKER_FILE = "kubus-data-dir.purging"
 LOCK_FILE = "lock"
+# Exists only in the mount namespace of a node. It is a symbolic link to DATA/nodes/NODE.
+NODE_LINK = Path("/run/kubus/node")
 MAX_LOCK_BYTES = 32  # the lock file contains one process ID
 MAX_SEARCH_DEPTH = 8  # for nested data directories; a container can create a tree that is deeper than any path
 

@@ -14,6 +14,7 @@ from kubus.containerd.handlers import OciRuntime, OciRuntimes
 from kubus.containerd.snapshotter import OVERLAYFS
 from kubus.containerd.toml import to_toml, to_toml_table
 from kubus.node.images.image_names import PAUSE_IMAGE
+from kubus.node.standard_paths import CNI_BIN_DIR
 
 FORMAT_VERSIONS = {2: (0, 0), 3: (2, 0), 4: (2, 3)}  # the first release that gets each version of the format
 RUNC_SHIM_TYPE = "io.containerd.runc.v2"  # the shim for all runc-compatible runtimes
@@ -87,7 +88,7 @@ def _common_cri_settings(paths: ContainerdPaths, machine: MachineFeatures) -> di
     return {
         "restrict_oom_score_adj": not machine.may_lower_oom_score,
         "disable_apparmor": not machine.apparmor,
-        "netns_mounts_under_state_dir": True,
+        "netns_mounts_under_state_dir": not paths.has_namespaces,
         "max_container_log_line_size": MAX_LOG_LINE_BYTES,
         "tolerate_missing_hugetlb_controller": True,
         "enable_unprivileged_ports": True,
@@ -158,5 +159,6 @@ def _plugin_tables_v3(paths: ContainerdPaths, machine: MachineFeatures) -> list[
 
 def _cni_settings(paths: ContainerdPaths, machine: MachineFeatures) -> dict[str, Any]:
     has_list = machine.containerd_version >= (2, 1)  # 2.4 no longer reads `bin_dir`
-    plugins = {"bin_dirs": list(machine.cni_bin_dirs)} if has_list else {"bin_dir": machine.cni_bin_dirs[0]}
-    return {**plugins, "conf_dir": str(paths.cni_conf), "max_conf_num": 1}
+    bin_dirs = [str(CNI_BIN_DIR)] if paths.has_namespaces else list(machine.cni_bin_dirs)
+    plugins = {"bin_dirs": bin_dirs} if has_list else {"bin_dir": bin_dirs[0]}
+    return {**plugins, "conf_dir": str(paths.cni_conf_in_node), "max_conf_num": 1}

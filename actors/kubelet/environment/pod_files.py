@@ -289,6 +289,8 @@ class PodFiles(PodFileManager):
         path = self._paths.hosts_file(pods.uid(pod))
         path.parent.mkdir(parents=True, exist_ok=True)
         own = NODE_HOSTS_FILE.read_text() if pods.is_host_network(pod) and NODE_HOSTS_FILE.is_file() else ""
+        if pods.is_host_network(pod) and self._paths.has_namespaces:  # the machine's file lacks this host name
+            own += "".join(f"\n{ip}\t{self._paths.root.name}" for ip in self._host_ips) + "\n"
         text = hosts_file(pod, pod_ips, self._domain, own)
         if not path.is_file() or path.read_text() != text:
             path.write_text(text)

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING
 
 from kubus.actors.kubelet.streaming.namespace import SocketConnection, connect
 from kubus.actors.kubelet.streaming.process import UnreachableError
+from kubus.node.standard_paths import MACHINE_NETWORK_NAMESPACE
 from kubus.runtime.problems import add_permanent_problem
 from kubus.runtime.supervisor.datadir import lock_holder_pid
 
@@ -24,8 +25,8 @@ MAX_CONNECTIONS = 64  # far more than containerd opens; further clients are disc
 class RegistryRelay:
     """A TCP relay from localhost in a node's network namespace to registries on the host's localhost."""
 
-    def __init__(self, data_dir: Path, log: FilteringBoundLogger) -> None:
-        self._data_dir, self._log = data_dir, log
+    def __init__(self, data_dir: Path, log: FilteringBoundLogger, *, is_inside_node: bool = False) -> None:
+        self._data_dir, self._log, self._is_inside_node = data_dir, log, is_inside_node
         self._slots = asyncio.Semaphore(MAX_CONNECTIONS)
 
     async def run(self, relay_ports: Mapping[int, int]) -> None:
@@ -41,14 +42,19 @@ class RegistryRelay:
                     servers.callback(server.close)
             await asyncio.Event().wait()
 
+    def _machine_namespace(self) -> Path:
+        """Return the supervisor's network namespace. A node with its own PID namespace cannot see that process."""
+        if self._is_inside_node:
+            return MACHINE_NETWORK_NAMESPACE
+        return Path(f"/proc/{lock_holder_pid(self._data_dir)}/ns/net")
+
     async def _relay(self, target: int, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         with contextlib.closing(SocketConnection(reader, writer)) as client:
             if self._slots.locked():
                 return
             async with self._slots:
-                machine = Path(f"/proc/{lock_holder_pid(self._data_dir)}/ns/net")  # the supervisor's namespace
                 try:
-                    server = await connect(machine, [LOOPBACK, "::1"], target)
+                    server = await connect(self._machine_namespace(), [LOOPBACK, "::1"], target)
                 except UnreachableError as error:
                     self._log.info("no registry or proxy listens on the machine's localhost", problem=str(error))
                     return

@@ -9,7 +9,7 @@ from pathlib import Path
 from urllib.parse import quote
 
 from kubus.actors.kubelet.messages import NodeReply
-from kubus.node.system_logs import SYSTEM_LOG_DIR
+from kubus.node.standard_paths import LOG_DIR
 
 NODE_LOGS_URL_PREFIX = "/logs"
 MAX_NODE_LOG_BYTES = 16 << 20  # larger files must be read on the node
@@ -20,7 +20,7 @@ def is_logs_path(path: str) -> bool:
     return path == NODE_LOGS_URL_PREFIX or path.startswith(NODE_LOGS_URL_PREFIX + "/")
 
 
-def serve_node_logs(path: str, root: Path = SYSTEM_LOG_DIR) -> NodeReply:
+def serve_node_logs(path: str, root: Path = LOG_DIR) -> NodeReply:
     """Return the response for a `/logs` path: a directory listing or a file's content."""
     try:
         found = (root / path.removeprefix(NODE_LOGS_URL_PREFIX).strip("/")).resolve()

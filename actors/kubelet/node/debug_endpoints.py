@@ -22,13 +22,14 @@ from kubus.api.config import ClusterConfig, KubeletConfig, NodeConfig
 from kubus.api.machine.resolver import resolver_file
 from kubus.api.meta import go_duration
 
+TYPE_META = {"kind": "KubeletConfiguration", "apiVersion": "kubelet.config.k8s.io/v1beta1"}
+
 
 def kubelet_configuration(cluster: ClusterConfig, node: NodeConfig) -> dict[str, Any]:
     """Return a node's configuration as a KubeletConfiguration."""
     own: KubeletConfig = node.kubelet
-    type_meta = {"kind": "KubeletConfiguration", "apiVersion": "kubelet.config.k8s.io/v1beta1"}
     return {
-        **(type_meta if features.enabled("ConfigzHasKind") else {}),
+        **(TYPE_META if features.enabled("ConfigzHasKind") else {}),
         "enableServer": True,
         "registerNode": True,
         "clusterDomain": cluster_domain_of(cluster, node),
@@ -64,6 +65,13 @@ def kubelet_configuration(cluster: ClusterConfig, node: NodeConfig) -> dict[str,
             for item in own.shutdown_grace_period_by_pod_priority
         ],
     }
+
+
+def render_config_file(cluster: ClusterConfig, node: NodeConfig) -> str:
+    """Return the node's /var/lib/kubelet/config.yaml. Each key has its own line, because scripts search for them."""
+    settings = TYPE_META | kubelet_configuration(cluster, node)
+    lines = (f"{key}: {orjson.dumps(value).decode()}\n" for key, value in settings.items())
+    return "# Describes the kubelet's settings. The kubelet does not read this file.\n" + "".join(lines)
 
 
 def running_pods(runtime: Pleg) -> dict[str, Any]:

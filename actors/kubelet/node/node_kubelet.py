@@ -33,7 +33,6 @@ from kubus.actors.kubelet.node.machine import has_apparmor
 from kubus.actors.kubelet.node.node import Machine, NodeObservation, allocatable, initial_taints
 from kubus.actors.kubelet.node.node_admission import NodeAdmission
 from kubus.actors.kubelet.node.node_network import NodeNetwork
-from kubus.actors.kubelet.node.paths import KubeletPaths
 from kubus.actors.kubelet.node.registration import NodeRegistration, ignore_event
 from kubus.actors.kubelet.node.runtime_health import RuntimeHealth
 from kubus.actors.kubelet.node.sandbox_check import SandboxCheck
@@ -133,9 +132,9 @@ class NodeKubelet:
         self.driver = driver
         self._shared = shared
         self._machine = machine
-        self._paths = KubeletPaths(shared.data_dir / "nodes" / name)
+        self._paths = shared.paths_of(name)
         self.store = VolumeStore(self._paths)
-        is_private = shared.cluster.private_host_paths and shared.services is not None
+        is_private = shared.cluster.private_host_paths and shared.services is not None and not self._paths.has_namespaces
         self.filesystem = NodeFilesystem(self._paths, shared.config.mounts or ()) if is_private else None
         self._local_storage_node_labels()  # before anything else creates files in the node's directory
         self._owner = f"{shared.owner}/{name}"
@@ -295,7 +294,7 @@ class NodeKubelet:
             cluster_domain=cluster_domain_of(shared.cluster, shared.config),
             host_ips=self._machine.addresses,
             seccomp_default=shared.config.kubelet.seccomp_default,
-            rootless=None if self._is_simulated else detect_rootless_limits(),
+            rootless=None if self._is_simulated else detect_rootless_limits(self._paths.has_private_root),
             is_simulated=self._is_simulated,
         )
         starter = ContainerStarter(

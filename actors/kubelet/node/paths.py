@@ -1,21 +1,41 @@
-"""Paths of the kubelet's files under `DATA/nodes/NODE`, in the same layout as the upstream kubelet."""
+"""Paths of the kubelet's files under `DATA/nodes/NODE`, in the same layout as the upstream kubelet.
+
+A node with its own mount namespace has that directory at /var/lib/kubelet too, and its kubelet uses that path for
+everything that it shares with Pods and drivers. A node without one translates their paths.
+"""
 
 import os
 from dataclasses import dataclass
 from pathlib import Path
 
 from kubus.node.paths import PULL_RECORDS_DIR
-
-KUBELET_ROOT = Path("/var/lib/kubelet")  # the kubelet root directory that manifests assume on every node
+from kubus.node.standard_paths import KUBELET_ROOT, POD_LOG_DIR
+from kubus.runtime.system.ownership import NODE_LINK
 
 
 @dataclass(frozen=True, slots=True)
 class KubeletPaths:
     root: Path  # DATA/nodes/NODE
+    has_namespaces: bool = False  # whether this process runs in the node's own mount namespace
+    has_private_root: bool = False  # whether that namespace has its own root directory
+
+    @classmethod
+    def detect(cls, root: Path, *, private_host_paths: bool) -> "KubeletPaths":
+        """Return the paths for the kubelet process of a real node."""
+        is_inside = NODE_LINK.is_symlink() and os.path.realpath(NODE_LINK) == os.path.realpath(root)
+        return cls(root, is_inside, is_inside and private_host_paths)
+
+    @property
+    def kubelet_dir(self) -> Path:
+        return KUBELET_ROOT if self.has_namespaces else self.root
+
+    @property
+    def config_file(self) -> Path:
+        return self.kubelet_dir / "config.yaml"
 
     @property
     def pods(self) -> Path:
-        return self.root / "pods"
+        return self.kubelet_dir / "pods"
 
     @property
     def node_fs(self) -> Path:
@@ -24,7 +44,7 @@ class KubeletPaths:
 
     @property
     def logs(self) -> Path:
-        return self.root / "logs" / "pods"
+        return POD_LOG_DIR if self.has_namespaces else self.root / "logs" / "pods"
 
     @property
     def image_pull_records_dir(self) -> Path:
@@ -43,22 +63,22 @@ class KubeletPaths:
 
     @property
     def seccomp(self) -> Path:
-        return self.root / "seccomp"
+        return self.kubelet_dir / "seccomp"
 
     @property
     def plugins(self) -> Path:
         """The directory for driver sockets and staged volumes, with one subdirectory per driver."""
-        return self.root / "plugins"
+        return self.kubelet_dir / "plugins"
 
     @property
     def plugins_registry(self) -> Path:
         """The directory for plugin registration sockets."""
-        return self.root / "plugins_registry"
+        return self.kubelet_dir / "plugins_registry"
 
     @property
     def device_plugins(self) -> Path:
         """The directory for device plugin sockets and the kubelet's registration socket."""
-        return self.root / "device-plugins"
+        return self.kubelet_dir / "device-plugins"
 
     @property
     def dra_checkpoint_dir(self) -> Path:
@@ -73,16 +93,16 @@ class KubeletPaths:
     @property
     def pod_resources(self) -> Path:
         """The directory for the socket of the PodResources API."""
-        return self.root / "pod-resources"
+        return self.kubelet_dir / "pod-resources"
 
     def to_node_path(self, path: str | Path) -> Path:
         """Translate a path under /var/lib/kubelet to the same path in this node's own kubelet directory."""
         plain = Path("/" + os.path.normpath(path).lstrip("/"))
-        return self.root / plain.relative_to(KUBELET_ROOT) if plain.is_relative_to(KUBELET_ROOT) else Path(path)
+        return self.kubelet_dir / plain.relative_to(KUBELET_ROOT) if plain.is_relative_to(KUBELET_ROOT) else Path(path)
 
     def to_container_path(self, path: Path) -> Path:
         """Map a path in this node's directory to the /var/lib/kubelet path that driver containers see."""
-        return KUBELET_ROOT / path.relative_to(self.root)
+        return KUBELET_ROOT / path.relative_to(self.kubelet_dir)
 
     def pod(self, uid: str) -> Path:
         return self.pods / uid

@@ -8,6 +8,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
+from kubus.actors.kubelet.node.paths import KubeletPaths
 from kubus.actors.kubelet.pods.isolation import NetworkIsolation
 from kubus.actors.kubelet.pods.pod_workers.sync_queue import SyncQueue
 from kubus.actors.kubelet.server.port import KUBELET_PORT
@@ -56,3 +57,9 @@ class SharedDependencies:
     sandbox_check_record: Path | None = None  # remembers that a test sandbox has started; None disables the test
     sync_queue: SyncQueue | None = None  # None with a real node
     keep_renewing: Callable[[str, int], Awaitable[int]] | None = None  # of a LeaseRenewer; None with a single node
+
+    def paths_of(self, node: str) -> KubeletPaths:
+        root = self.data_dir / "nodes" / node
+        if self.services is None:
+            return KubeletPaths(root)
+        return KubeletPaths.detect(root, private_host_paths=bool(self.cluster.private_host_paths))

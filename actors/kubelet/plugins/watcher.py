@@ -15,7 +15,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from kubus.actors.kubelet.node.paths import KUBELET_ROOT, KubeletPaths
+from kubus.actors.kubelet.node.paths import KubeletPaths
+from kubus.node.standard_paths import KUBELET_ROOT
 from kubus.actors.kubelet.plugins.plugin import Plugin, PluginCallError, PluginHandler, PluginRejectedError
 from kubus.runtime.clock import Clock
 from kubus.runtime.problems import set_problem

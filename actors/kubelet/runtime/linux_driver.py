@@ -44,7 +44,7 @@ class LinuxDriver(abc.ABC):
         self._bridge = bridge_name(setup.data_dir, cluster, setup.node)
         self._tables = paths.instance + ("-" + node_suffix(setup.data_dir, cluster, setup.node)).rstrip("-")
         self._host_ports = HostPorts(self._tables, self.sandbox_status, self._port_mappings)
-        self._network_repair = NetworkRepair(paths.instance, self._tables, paths.cni_conf, self._host_ports)
+        self._network_repair = NetworkRepair(paths.instance, self._tables, paths.cni_conf_in_node, self._host_ports)
 
     @abc.abstractmethod
     async def sandbox_status(self, sandbox_id: str) -> SandboxStatus: ...

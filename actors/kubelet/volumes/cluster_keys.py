@@ -13,6 +13,7 @@ from pathlib import Path
 from kubus.actors.kubelet.environment.downward import ConfigError
 from kubus.actors.kubelet.runtime.runtime import Mount
 from kubus.containerd.paths import containerd_paths
+from kubus.node.standard_paths import CONTAINERD_RUN_DIR
 from kubus.runtime.supervisor.rundir import find_run_dir
 from kubus.runtime.system.mountinfo import MountEntry, parse_mountinfo
 
@@ -31,7 +32,7 @@ class ClusterKeyMasker:
 
         The directories in `secret` can never be mounted. The parameter `empty_dir` is the empty directory that masks
         hidden ones. The directories in `sockets` are masked too, but can be mounted directly, because some tools need
-        the runtime socket.
+        the runtime socket. For the same reason, a node that has the socket at its standard path keeps it there.
         """
         self._secret = tuple(secret)
         self._hidden = (*self._secret, *sockets)
@@ -47,7 +48,7 @@ class ClusterKeyMasker:
         inside = {
             path
             for path in _host_paths_exposing(self._hidden, table)
-            if is_within_directory(path, real) and path != real
+            if is_within_directory(path, real) and path not in (real, str(CONTAINERD_RUN_DIR))
         }
         outermost = [
             path for path in inside if not any(is_within_directory(path, other) for other in inside if other != path)

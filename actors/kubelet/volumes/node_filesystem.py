@@ -1,4 +1,6 @@
-"""The file tree of a node with `private_host_paths`, in which hostPath and local volumes are resolved.
+"""Resolves hostPath and local volumes for a node with `private_host_paths` that has no mount namespace of its own.
+
+Such a node uses Docker or an external containerd, or an earlier release has created it.
 
 The tree is a directory of the node, with a table of mounts on top. The mounts exist only in this table and in
 containers, so deleting the node's directory never reaches their files. Symbolic links and `..` are resolved as under
@@ -11,12 +13,13 @@ from collections.abc import Iterable, Iterator
 from pathlib import Path, PurePosixPath
 from typing import Literal, NamedTuple
 
-from kubus.actors.kubelet.node.paths import KUBELET_ROOT, KubeletPaths
+from kubus.actors.kubelet.node.paths import KubeletPaths
+from kubus.actors.kubelet.volumes.private_root import KERNEL_PATHS
 from kubus.api.config import MountConfig
+from kubus.node.standard_paths import KUBELET_ROOT
 
 ROOT = PurePosixPath("/")
 MAX_SYMLINKS = 40  # in one path, as in Linux
-KERNEL_PATHS = ("/dev", "/proc", "/sys")
 # Manifests expect every node to have these.
 SYSTEM_PATHS = (
     "/lib/modules", "/etc/localtime", "/etc/machine-id", "/etc/os-release", "/etc/ssl/certs", "/usr/share/zoneinfo",

@@ -19,7 +19,7 @@ from pathlib import Path
 
 from kubus.actors.kubelet.messages import VolumeCopies, VolumeCopy
 from kubus.actors.kubelet.node.paths import KubeletPaths
-from kubus.api.machine.data_dir_location import MACHINE_ID
+from kubus.api.machine.data_dir_location import MACHINE_ID, recorded_location
 from kubus.api.machine.volume_store import CLAIMS, STORES, VOLUMES, is_volume_name, store_ids
 from kubus.api.objects.local_volumes import INSTANCE_LABEL, STORE_LABEL
 from kubus.runtime import environment
@@ -61,7 +61,9 @@ class VolumeStore:
                     make_directory(self.root / STORES)
                     (self.root / STORES / environment.random_hex(8)).touch()
                     sync_directory(self.root / STORES)
-        instance = _directory_identity(self.root / STORES, MACHINE_ID)
+        # A node with its own machine ID shares the store with the machine's other nodes all the same.
+        location = recorded_location(self._data_dir) if self._paths.has_namespaces else None
+        instance = _directory_identity(self.root / STORES, location.machine if location else _read_text_or_empty(MACHINE_ID))
         return {INSTANCE_LABEL: instance} | {STORE_LABEL + store: "true" for store in self.ids()}
 
     def record_whether_node_was_upgraded(self) -> None:
@@ -69,7 +71,8 @@ class VolumeStore:
         if self._paths.upgrade_history_file.exists():
             return
         history = HISTORY_NEW_NODE
-        if self._paths.logs.parent.is_dir() or self._paths.plugins_registry.is_dir():
+        has_files = self._paths.logs.parent.is_dir() or self._paths.plugins_registry.is_dir()
+        if has_files and not self._paths.has_namespaces:
             has_volumes = self.root.is_dir() and any(map(is_volume_name, os.listdir(self.root)))
             was_empty = self.root.is_dir() and not has_volumes and not self.ids()
             history = (
@@ -106,9 +109,10 @@ class VolumeStore:
         If there are several, empty directories are omitted, because an earlier release created them in place of the
         data.
         """
+        boot_id = _read_text_or_empty(BOOT_ID_PATH)
         with self._locked():
             found = [
-                VolumeCopy(str(path), _directory_identity(path, BOOT_ID_PATH), not any(path.iterdir()))
+                VolumeCopy(str(path), _directory_identity(path, boot_id), not any(path.iterdir()))
                 for path in self._possible_data_directories(name, legacy_path)
             ]
         copies = [copy for copy in found if not copy.is_empty] or found[:1]
@@ -207,10 +211,10 @@ def _move_or_link(source: Path, target: Path) -> None:
     sync_directory(target.parent)
 
 
-def _directory_identity(directory: Path, scope: Path) -> str:
+def _directory_identity(directory: Path, scope: str) -> str:
     """Return an identifier by which two nodes can detect that they share a directory. A copy has another identifier."""
     status = directory.stat()
-    return hashlib.sha256(f"{_read_text_or_empty(scope)} {status.st_dev} {status.st_ino}".encode()).hexdigest()[:16]
+    return hashlib.sha256(f"{scope} {status.st_dev} {status.st_ino}".encode()).hexdigest()[:16]
 
 
 def _read_text_or_empty(path: Path) -> str:

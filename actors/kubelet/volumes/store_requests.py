@@ -20,6 +20,7 @@ from kubus.actors.kubelet.messages import (
     RemoveVolumeRequest,
     VolumeCopies,
 )
+from kubus.actors.kubelet.volumes import private_root
 from kubus.actors.kubelet.volumes.node_filesystem import NodeFilesystem
 from kubus.actors.kubelet.volumes.store import VolumeStore
 from kubus.api.machine.volume_store import STORES, is_volume_name
@@ -37,9 +38,9 @@ class HostPathRemovalHandler:
     request for the volumes of the default StorageClass.
     """
 
-    def __init__(self, volumes: Path, filesystem: NodeFilesystem | None = None):
+    def __init__(self, volumes: Path, filesystem: NodeFilesystem | None = None, *, has_private_root: bool = False):
         """Create the handler. `volumes` is the directory that holds the volumes of the default StorageClass."""
-        self._volumes, self._filesystem = volumes, filesystem
+        self._volumes, self._filesystem, self._has_private_root = volumes, filesystem, has_private_root
 
     def register(self, server: Server) -> None:
         server.register(RemoveVolumeRequest, self.remove)
@@ -56,7 +57,10 @@ class HostPathRemovalHandler:
         if not (is_own or is_temporary) or path.name == "..":
             raise RemoteError(f"{path} cannot be removed: it is not a volume under /tmp", kind=BAD_REQUEST)
         try:
-            await asyncio.to_thread(_remove_volume, directory / path.name, is_own)
+            if self._has_private_root and not is_own:
+                await asyncio.to_thread(private_root.remove_volume, directory / path.name, inside=REMOVABLE_VOLUME_ROOT)
+            else:
+                await asyncio.to_thread(_remove_volume, directory / path.name, is_own)
         except OSError as error:
             raise RemoteError(f"{path}: {error.strerror}", kind=FAILED) from error
         return Empty()

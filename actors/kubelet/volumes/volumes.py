@@ -22,7 +22,7 @@ from kubus.actors.kubelet.node.paths import KubeletPaths
 from kubus.actors.kubelet.pods import pod as pods
 from kubus.actors.kubelet.pods import qos
 from kubus.actors.kubelet.runtime.runtime import Device, Mount, Propagation
-from kubus.actors.kubelet.volumes import atomic, content, image_volumes, ownership
+from kubus.actors.kubelet.volumes import atomic, content, image_volumes, ownership, private_root
 from kubus.actors.kubelet.volumes.claims import VolumeLocation
 from kubus.actors.kubelet.volumes.cluster_keys import ClusterKeyMasker
 from kubus.actors.kubelet.volumes.content import Tokens
@@ -56,7 +56,6 @@ PVC_PLUGIN_NAME = "kubernetes.io/local-volume"
 MOUNT_DURATION_BUCKETS_S = (0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0, 15.0, 25.0, 50.0, 120.0, 300.0, 600.0)
 EMPTY_DIR_MODE = 0o777
 TMPFS_MODE = 0o1777
-SHARED_MEMORY_PATH = Path("/dev/shm")
 FS_GROUP_DIR_MODE_BITS = 0o2070  # the mode bits that fsGroup adds to a directory
 _MOUNT_PROPAGATION_MODES = {
     "None": Propagation.PRIVATE,
@@ -191,7 +190,7 @@ class Volumes:
 
         Image volumes always have these flags. With hostIPC, the node's /dev/shm is checked too.
         """
-        sources = [SHARED_MEMORY_PATH] if pod["spec"].get("hostIPC") else []
+        sources = [private_root.SHARED_MEMORY_PATH] if pod["spec"].get("hostIPC") else []
         for volume in pod["spec"].get("volumes") or ():
             if "image" in volume:
                 return True
@@ -246,6 +245,10 @@ class Volumes:
             if subpath and not (file.path.is_relative_to(source) and source.exists()):
                 source = file.mount.source  # the subPath is in another mount, or the volume is still to be created
             subpath = "/".join(file.path.relative_to(source).parts)
+        is_host_path = "hostPath" in volume or location is not None
+        protects_kernel = self._paths.has_private_root and is_host_path and not _is_privileged(container)
+        host_path = source / subpath
+        is_readonly |= protects_kernel and private_root.is_kernel_path(host_path)
         recursive = _should_mount_recursive_readonly(wanted) and source.is_dir()
         if subpath or recursive:
             target = self._paths.subpath(pods.uid(pod), volume["name"], container["name"], index)
@@ -265,9 +268,13 @@ class Volumes:
         if recursive or "image" in volume:  # already read-only; the runtime would replace the mount's flags
             wanted = {**wanted, "readOnly": False}
         mounts = [_build_mount(wanted, source, is_readonly or (not recursive and _is_projected(volume))), *nested]
-        if self._keys is not None and ("hostPath" in volume or location is not None) and not _is_privileged(container):
+        if self._keys is not None and is_host_path and not _is_privileged(container):
             for mount in list(mounts):
                 mounts += self._keys.mounts_hiding_cluster_keys(Path(mount.host_path), mount.container_path)
+        if protects_kernel:
+            taken = set(map(_absolute_mount_path, container["volumeMounts"]))
+            kernel = private_root.read_only_kernel_mounts(host_path, mounts[0])
+            mounts += [mount for mount in kernel if mount.container_path not in taken]
         return mounts
 
     def devices(self, pod: Pod, container: Container) -> list[Device]:
@@ -304,7 +311,7 @@ class Volumes:
         path = self.path(pod, volume)
         if "hostPath" in volume:
             kind = volume["hostPath"].get("type") or ""
-            _check_host_path(path, kind.removesuffix("OrCreate") if self._was_set_up(pod, volume) else kind)
+            self._check_host_path(path, kind.removesuffix("OrCreate") if self._was_set_up(pod, volume) else kind)
             return
         if "image" in volume:
             return  # mounted when the first container that uses it starts
@@ -312,7 +319,7 @@ class Volumes:
         location = self._location_of(pods.uid(pod), volume["name"])
         if location is not None:
             _check_volume_data_exists(location)
-            _check_host_path(path, location.kind)
+            self._check_host_path(path, location.kind)
             return
         if "emptyDir" in volume:
             self._prepare_empty_dir(path, volume["emptyDir"] or {}, group, pod, sources)
@@ -328,6 +335,12 @@ class Volumes:
         atomic.write(path, content.build_volume_files(pod, volume, sources, tokens), group)
         for nested in _nested_mount_paths(pod, volume["name"]):  # the runtime cannot write to a read-only volume
             mounting.create_mount_point_in_volume(path, nested)
+
+    def _check_host_path(self, path: Path, kind: str) -> None:
+        is_created = not kind or kind.endswith("OrCreate")  # without a type, the container runtime creates a directory
+        if is_created and not self._paths.has_private_root and not os.path.exists(path):
+            _check_is_persistent(path)
+        _check_host_path_type(path, kind)
 
     def _apply_fs_group(self, pod: Pod, volume: str) -> str:
         """Apply fsGroup to a local PersistentVolume, and return a warning, if any."""
@@ -462,14 +475,16 @@ def _build_mount(wanted: VolumeMount, source: Path, is_readonly: bool = False) -
     )
 
 
-def _check_host_path(path: Path, kind: str) -> None:
-    """Check a hostPath against its type, first creating it for the `OrCreate` types."""
-    is_created = not kind or kind.endswith("OrCreate")  # without a type, the container runtime creates a directory
-    if is_created and not os.path.exists(path) and not any(map(path.is_relative_to, TRANSIENT_HOST_PATHS)):
+def _check_is_persistent(path: Path) -> None:
+    if not any(map(path.is_relative_to, TRANSIENT_HOST_PATHS)):
         try:
             check_not_in_memory(path)
         except PermissionError as error:
             raise ConfigError(f"hostPath {path} cannot be used: {error.strerror}") from error
+
+
+def _check_host_path_type(path: Path, kind: str) -> None:
+    """Check a hostPath against its type, first creating it for the `OrCreate` types."""
     if kind == "DirectoryOrCreate" and not path.exists():
         path.mkdir(parents=True, mode=0o755)
     elif kind == "FileOrCreate" and not path.exists():

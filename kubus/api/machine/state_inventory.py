@@ -93,6 +93,7 @@ DATA_DIRECTORY = (
     StatePath("nodes/*/rootfs", "data of a node's hostPath and local volumes"),
     StatePath("nodes/*/plugins", "files of storage and device drivers"),
     *_recreatable("state of the container runtime", "nodes/*/containerd", "nodes/*/docker", "nodes/*/cni"),
+    *_recreatable("a node's identity and settings", "nodes/*/namespaces", "nodes/*/config.yaml"),
     *_recreatable("ephemeral volumes and logs of Pods", "nodes/*/pods", "nodes/*/logs"),
     *_recreatable("sockets of drivers", "nodes/*/plugins_registry", "nodes/*/device-plugins", "nodes/*/pod-resources"),
     *_recreatable("devices of running Pods", "nodes/*/device_claims", "nodes/*/device_shares"),

@@ -15,13 +15,13 @@ from kubus.api.objects.pods import init_and_regular_containers, is_terminal
 from kubus.cluster.backup.inventory import PV_PREFIX
 from kubus.cluster.fork.addresses import AddressMap
 from kubus.cluster.fork.objects import PODS, SERVICE_CIDRS, SERVICES, Values, stored_objects
+from kubus.node.standard_paths import KUBELET_ROOT
 
 CRON_JOBS = b"/registry/batch/cronjobs/"
 EVENTS = b"/registry/events/"
 WEBHOOK_CONFIGURATIONS = tuple(
     b"/registry/admissionregistration.k8s.io/%swebhookconfigurations/" % kind for kind in (b"mutating", b"validating")
 )
-KUBELET_ROOT = "/var/lib/kubelet"  # each node maps this host path to a directory of its own
 DEFAULT_SERVICE_CIDR = "kubernetes"
 NETWORK_VOLUME_TYPES = ("nfs", "iscsi", "fc")
 _IPV4_PATTERN = re.compile(rb"(?<![\d.])\d{1,3}(?:\.\d{1,3}){3}(?![\d/])")

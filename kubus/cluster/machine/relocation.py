@@ -19,7 +19,10 @@ from kubus.runtime.system import deletion
 from kubus.runtime.system.files import write_if_changed
 
 # a node's runtime state, which refers to the old path
-RUNTIME_STATE_PATHS = ("containerd/state", "containerd/root/io.containerd.runtime.v2.task", "cni", "docker/sandboxes")
+RUNTIME_STATE_PATHS = (
+    "containerd/state", "containerd/root/io.containerd.runtime.v2.task", "cni", "docker/sandboxes",
+    "namespaces/init.json",
+)  # fmt: skip
 
 
 class CopiedDataDirError(Exception):

@@ -148,13 +148,14 @@ def _create_or_attach_namespace(wanted: NodeNetworks, node: NodeNetwork) -> None
 
 
 def _process_in_namespace(data_dir: Path, node: str) -> Path | None:
-    """Return the /proc directory of a process in a node's namespace (its containerd or a shim), or None."""
+    """Return the /proc directory of a process in a node's namespace (its init, containerd or a shim), or None."""
     paths = containerd_paths(data_dir, node)
     known = {(SHIM_PROGRAM, str(paths.socket)), ("containerd", str(paths.config))}
     for process in Path("/proc").glob("[0-9]*"):
         with contextlib.suppress(OSError):  # the process has exited
             program, *words = os.fsdecode((process / "cmdline").read_bytes()).split("\0")
-            if any(os.path.basename(program) == name and path in words for name, path in known):
+            is_runtime = any(os.path.basename(program) == name and path in words for name, path in known)
+            if is_runtime or program == str(paths.init_program):
                 return process
     return None
 

@@ -19,6 +19,7 @@ from kubus.api import supervisor_messages
 from kubus.api.addresses import MASTER_ROLES, roles_of
 from kubus.api.config import ClusterConfig, NodeConfig
 from kubus.api.machine import added_nodes
+from kubus.api.machine.resolver import RESOLV_CONF
 from kubus.api.objects.node_pools import POOL_LABEL
 from kubus.bus import BadAddress, BusError, Context, Empty, RemoteError
 from kubus.bus.address import ipc_endpoint
@@ -39,6 +40,8 @@ from kubus.runtime.forkserver.messages import PrivilegeDropSpec
 from kubus.runtime.names import InvalidNameError, parse_node_name
 from kubus.runtime.supervisor.shell import Supervisor
 from kubus.runtime.system import deletion
+from kubus.runtime.system.files import Fingerprint, file_fingerprint
+from kubus.runtime.system.node_init import find_running
 from kubus.thread_safety import prepared
 
 
@@ -65,6 +68,8 @@ def _invalid_node_error(message: str) -> RemoteError:
     return RemoteError(message, kind=supervisor_messages.BAD_NODE)
 
 
+NAMESPACE_CHECK_INTERVAL_S = 2.0
+RESOLVER_FILES = (RESOLV_CONF, Path("/etc/hosts"))  # they change when a laptop joins another network
 IMPORTED_IMAGES = "image_manager/loaded"  # the kubelet's records of imported images, relative to the node's directory
 
 
@@ -231,6 +236,35 @@ class LocalNodeManager:
             for name, node in self._config.nodes.items():
                 if node.roles != before.nodes[name].roles:
                     await self._start_node(name, prepare=True)
+
+    async def maintain_namespaces(self) -> None:
+        """Restart the nodes' init processes, and update their copies of the machine's resolver files, until canceled."""
+        applied: dict[str, list[Fingerprint]] = {}
+        errors: dict[str, str] = {}
+        initial = [*map(file_fingerprint, RESOLVER_FILES)]
+        while True:
+            await asyncio.sleep(NAMESPACE_CHECK_INTERVAL_S)
+            specs = [child.spec for child in self._supervisor.core.children.values()]
+            for name, record in {spec.node: Path(spec.init_record) for spec in specs if spec.init_record}.items():
+                files, init = [*map(file_fingerprint, RESOLVER_FILES)], find_running(record)
+                if init is not None and (not init.is_private or applied.get(name, initial) == files):
+                    continue
+                error = await self._update_namespaces(name)
+                if not error:
+                    applied[name] = files
+                if error != errors.get(name, "") or (init is None and not error):
+                    self._supervisor.log_event("nodes", error or f"restored the namespaces of {name}")
+                errors[name] = error
+
+    async def _update_namespaces(self, name: str) -> str:
+        """Return the error, or an empty string."""
+        async with self._changing.setdefault(name, asyncio.Lock()):
+            try:
+                if self._actors_of(name) and not self._supervisor.core.stopping:
+                    await self._run_node_task(node_tasks.UPDATE_NAMESPACES, name, supervisor_messages.ADD_TIMEOUT_S)
+            except RemoteError as error:
+                return error.message
+        return ""
 
     def is_serving(self, name: str) -> bool:
         """Return whether a node runs on this machine and all its actors have started to serve."""

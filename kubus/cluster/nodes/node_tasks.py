@@ -12,7 +12,7 @@ from pathlib import Path
 from kubus.runtime.names import NodeName, parse_node_name
 from kubus.runtime.system.command import python_subprocess_env
 
-PREPARE, SAVE_IMAGES, CLEAN = "prepare", "save-images", "clean"
+PREPARE, UPDATE_NAMESPACES, SAVE_IMAGES, CLEAN = "prepare", "update-namespaces", "save-images", "clean"
 
 
 class NodeTaskError(Exception):
@@ -44,6 +44,13 @@ def _prepare_node(data_dir: Path, node: NodeName) -> None:
         work()
 
 
+def _update_namespaces(data_dir: Path, node: NodeName) -> None:
+    from kubus.cluster.node_namespaces.lifecycle import ensure_namespaces
+    from kubus.cluster.up.records import running_config
+
+    ensure_namespaces(running_config(data_dir), data_dir, node)
+
+
 def _save_images(data_dir: Path, node: NodeName) -> None:
     from kubus.containerd.image_sharing import export_images_no_other_node_has
     from kubus.containerd.paths import containerd_paths
@@ -67,7 +74,12 @@ def _clean_up_node(data_dir: Path, node: NodeName) -> None:
 if __name__ == "__main__":
     _task, _data_dir, _node = sys.argv[1:]
     try:
-        _tasks = {PREPARE: _prepare_node, SAVE_IMAGES: _save_images, CLEAN: _clean_up_node}
+        _tasks = {
+            PREPARE: _prepare_node,
+            UPDATE_NAMESPACES: _update_namespaces,
+            SAVE_IMAGES: _save_images,
+            CLEAN: _clean_up_node,
+        }
         _tasks[_task](Path(_data_dir), parse_node_name(_node))
     except Exception as error:  # noqa: BLE001 - the last frame of this process; its parent raises the message
         sys.exit(f"{type(error).__name__}: {error}")

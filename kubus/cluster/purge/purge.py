@@ -49,6 +49,7 @@ from kubus.containerd.paths import (
     fallback_socket_dir,
     shim_socket,
 )
+from kubus.node.paths import INIT_PROGRAM
 from kubus.node.system_logs import remove_empty_log_dirs
 from kubus.runtime.names import NodeName, parse_node_name
 from kubus.runtime.supervisor import datadir, rundir
@@ -126,12 +127,13 @@ def _pids_to_kill(scope: PurgeScope, found: MachineResources) -> list[int]:
 
 
 def is_cluster_process(scope: PurgeScope, argv: Sequence[str]) -> bool:
-    """Return whether a command line belongs to this cluster's containerd or one of its shims.
+    """Return whether a command line belongs to this cluster's containerd, one of its shims, or a node's init process.
 
     It matches paths instead of node names, which are unknown if the data directory was deleted.
     """
     program = os.path.basename(argv[0]) if argv else ""
-    value = Path(_command_option_value(argv, {"containerd": "--config", SHIM_PROGRAM: "-address"}.get(program, "")))
+    option = {"containerd": "--config", SHIM_PROGRAM: "-address"}.get(program, "")
+    value = Path(argv[0] if argv and argv[0].endswith(f"/{INIT_PROGRAM}") else _command_option_value(argv, option))
     return any(value.is_relative_to(home) for home in scope.containerd_directories)
 
 
@@ -347,6 +349,13 @@ def purge_node(data_dir: Path, node: NodeName, *, is_supervisor_running: bool = 
     if not is_supervisor_running:
         _check_is_stopped(data_dir)
     return purge(scope)
+
+
+def kill_node_processes(data_dir: Path, node: NodeName) -> list[str]:
+    """Kill a stopped node's containers and its init process, as a power loss would. Return the failures."""
+    return execute_actions(
+        [action for action in _pending_actions(node_scope(data_dir, node)) if action.verb is ActionKind.KILL]
+    )
 
 
 def describe_plan(scopes: Iterable[PurgeScope]) -> list[str]:

@@ -73,12 +73,15 @@ from kubus.cluster.up.records import (
 )
 from kubus.cluster.up.registries import store_registry_files
 from kubus.cluster.up.report import ProgressReport
+from kubus.containerd.paths import containerd_paths
 from kubus.runtime import release
 from kubus.runtime.config import ConfigError
 from kubus.runtime.forkserver.link import ForkServerClient
 from kubus.runtime.forkserver.messages import PrivilegeDropSpec
+from kubus.runtime.names import parse_node_name
 from kubus.runtime.supervisor.datadir import DISK_FULL_REMEDY, DataDir, DataDirError, DataDirInUseError
 from kubus.runtime.system.full_disk import DiskFullError, explain_full_disk
+from kubus.runtime.system.node_init import read_record
 from kubus.runtime.system.user_namespace import is_rootless
 from kubus.runtime.user_files.files import UserFileError, read_bytes
 
@@ -267,6 +270,8 @@ def _prepare_data_dir(data_dir: Path, up_options: UpOptions, report: Callable[[s
         _check_manifests(config.manifests)
     changes.store_bridge_numbers(data_dir, before, config, here)
     config = _without_dns_role_if_no_bus_key(config, data_dir, here, report)
+    run_dir = _prepare_run_dir(data_dir, config, here)  # before the nodes mount it
+    _restart_nodes_with_another_root(data_dir, config, here, report)
     make_pki = functools.partial(prepare_keys, data_dir, config, here)
     makers: list[Callable[[], object]] = [make_pki, *setup_steps(config, data_dir, here)]
     if not (data_dir / CONFIG_RECORD).exists():
@@ -277,20 +282,42 @@ def _prepare_data_dir(data_dir: Path, up_options: UpOptions, report: Callable[[s
     _record_kubus_version(data_dir, report)
     write_config_records(data_dir, config, here, up_options.requested_config)
     # The event loop's imports take as long as the child process, so do them while it runs.
-    from kubus.runtime.sandbox import gateway
-    from kubus.runtime.supervisor import rundir
-
     importlib.import_module("kubus.cluster.up.supervise")
-    pooled = [
-        f"{role}@{placeholder_node_name(name)}" for name, pool in config.pools.items() for role in roles_of(pool.node)
-    ]
-    prefix = gateway.LONGEST_DIRECTORY_NAME if custom_users.custom_roles(config) else ""
-    names = (*actor_names(config, here), *possible_kubelet_processes(config), *pooled, "supervisor")
-    run_dir = rundir.prepare_run_dir(data_dir, [prefix + name for name in names])
     making.wait()
     _check_encryption_keys_exist(data_dir, config, here)
     _prepare_time_offset(data_dir)
     return replace(up_options, config=config, joining=joining), run_dir
+
+
+def _prepare_run_dir(data_dir: Path, config: ClusterConfig, here: Collection[str]) -> Path:
+    from kubus.runtime.supervisor import rundir
+
+    prefix = ""
+    if custom_users.custom_roles(config):
+        from kubus.runtime.sandbox import gateway
+
+        prefix = gateway.LONGEST_DIRECTORY_NAME
+    pooled = [
+        f"{role}@{placeholder_node_name(name)}" for name, pool in config.pools.items() for role in roles_of(pool.node)
+    ]
+    names = (*actor_names(config, here), *possible_kubelet_processes(config), *pooled, "supervisor")
+    return rundir.prepare_run_dir(data_dir, [prefix + name for name in names])
+
+
+def _restart_nodes_with_another_root(
+    data_dir: Path, config: ClusterConfig, here: Collection[str], report: Callable[[str], None]
+) -> None:
+    """Stop the nodes whose root directory changes with `private_host_paths`. Raises StartupError."""
+    for name in local_nodes(config, here):
+        paths = containerd_paths(data_dir, name)
+        if (record := read_record(paths.init_record)) is None or record.is_private == bool(config.private_host_paths):
+            continue
+        from kubus.cluster.purge.purge import kill_node_processes  # rarely needed
+
+        report(f"private_host_paths has changed, so {name} restarts with all its containers.")
+        if failures := kill_node_processes(data_dir, parse_node_name(name)):
+            raise StartupError(f"cannot stop node {name}: {'; '.join(failures)}")
+        paths.init_record.unlink()
 
 
 def _thaw_pods(data_dir: Path) -> None:

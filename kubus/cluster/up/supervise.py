@@ -119,6 +119,7 @@ async def run_supervisor(
         "renewing": renew_periodically(renew, SystemClock()),
         "machine changes": renew_after_machine_changes(renew, SystemClock(), follows_address=follows_address),
         "networks of nodes": repair_node_networks_periodically(nodes.networks, supervisor.log_event, repair_ports),
+        "namespaces of nodes": nodes.maintain_namespaces(),
         "unfinished fork": _stop_if_fork_is_abandoned(supervisor),
         "resolver relay": _relay_to_host_resolver(nodes, supervisor),
     }

@@ -26,13 +26,15 @@ class RootlessLimits:
 
     max_user_id: int
     max_group_id: int
+    has_pid_namespace: bool = False  # whether the node has its own
 
     def check_pod(self, pod: Pod) -> None:
         """Raise RootlessLimitError if the Pod's volumes or its sandbox cannot be created."""
-        if pod["spec"].get("hostPID"):
+        if pod["spec"].get("hostPID") and not self.has_pid_namespace:
             raise RootlessLimitError(
                 "a rootless cluster does not support hostPID, because only root can mount /proc for the host's "
-                "processes; remove hostPID and mount /proc as a hostPath volume, or run Kubus as root"
+                "processes; remove hostPID and mount /proc as a hostPath volume, set private_host_paths, or run Kubus "
+                "as root"
             )
         if pod["spec"].get("hostUsers") is False:
             raise RootlessLimitError(
@@ -59,9 +61,9 @@ class RootlessLimits:
                 )
 
 
-def detect_rootless_limits() -> RootlessLimits | None:
+def detect_rootless_limits(has_pid_namespace: bool) -> RootlessLimits | None:
     """Return the limits of this process's user namespace, or None if the cluster is not rootless."""
-    return RootlessLimits(_highest_id("uid_map"), _highest_id("gid_map")) if is_rootless() else None
+    return RootlessLimits(_highest_id("uid_map"), _highest_id("gid_map"), has_pid_namespace) if is_rootless() else None
 
 
 def _highest_id(map_name: str) -> int:

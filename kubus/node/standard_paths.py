@@ -1,0 +1,13 @@
+"""The paths at which manifests and node agents expect the files of every node."""
+
+from pathlib import Path
+
+KUBELET_ROOT = Path("/var/lib/kubelet")
+LOG_DIR = Path("/var/log")
+POD_LOG_DIR, CONTAINER_LOG_DIR = LOG_DIR / "pods", LOG_DIR / "containers"
+CNI_CONF_DIR, CNI_BIN_DIR, CNI_STATE_DIR = Path("/etc/cni/net.d"), Path("/opt/cni/bin"), Path("/var/lib/cni")
+MACHINE_ID, HOSTNAME = Path("/etc/machine-id"), Path("/etc/hostname")
+RUN = Path("/run")
+CONTAINERD_RUN_DIR = RUN / "containerd"
+NETWORK_NAMESPACES_DIR = RUN / "netns"
+MACHINE_NETWORK_NAMESPACE = RUN / "kubus" / "machine-network"  # only inside the mount namespace of a node
