@@ -111,6 +111,7 @@ class KubeletActor(Actor):
         )
         proxies = local_proxy_endpoints(self._cluster, self.setup.node, directory)
         self._turns = TaskThrottle()
+        has_test_sandbox = can_verify(self._config) and self._cluster.network.has_builtin_cni
         status_writes = WriteSlots(MAX_SIMULATED_STATUS_WRITES if self._simulated else MAX_CONCURRENT_STATUS_WRITES)
         shared = self._shared = SharedDependencies(
             cluster=self._cluster,
@@ -130,7 +131,7 @@ class KubeletActor(Actor):
             port=self._port.port if self._port is not None else KUBELET_PORT,
             isolation=None if self._simulated else NetworkIsolation(self.client, proxies, self.log),
             turns=self._turns,
-            sandbox_check_record=record_path(self._config, self.setup.data_dir) if can_verify(self._config) else None,
+            sandbox_check_record=record_path(self._config, self.setup.data_dir) if has_test_sandbox else None,
             sync_queue=SyncQueue(status_writes, self.spawn) if self._simulated else None,
             keep_renewing=self._create_lease_renewer(api).keep_renewing if len(names) > 1 else None,
         )

@@ -124,6 +124,9 @@ class ProxyActor(Actor):
         self.network = config.network
         own = node_config_from_settings(setup.settings)
         self.simulated, self._has_kubelet = own.runtime == "simulated", "kubelet" in own.roles
+        # A proxy without a kubelet connects the control plane to the Pods, whichever programs the nodes run.
+        self._serves_services = config.proxy.services is not False or not self._has_kubelet
+        self._routes_pods = config.network.has_builtin_cni or not self._has_kubelet
         self.table = proxy_table(setup.data_dir)
         self.bridge = bridge_name(setup.data_dir, config, setup.node)
         self._node_cidr, self._node_gateways = "", dict[str, str]()  # CIDR of namespaced nodes; gateways by node name
@@ -229,6 +232,7 @@ class ProxyActor(Actor):
                 self.spawn(self._announced.sync_forever(), "load balancers")
             if self._others is not None:
                 self.spawn(self._others.run(), "informer remote nodes")
+            if self._others is not None and self._routes_pods:
                 local_networks = (self.network.pod_cidrs[0], self.network.node_cidr)
                 self.spawn(
                     self._machines.maintain_routes(self.setup.node, self._address, self._node_gateways, local_networks),
@@ -237,7 +241,8 @@ class ProxyActor(Actor):
             self.spawn(self._detect_flushed_rules(), "look")
             self.spawn(self._delete_stale_flows(), "conntrack")
             self.spawn(self._configure_conntrack(), "conntrack settings")
-            self.spawn(self._checks.serve(), "health")
+            if self._serves_services:  # otherwise kube-proxy needs the port
+                self.spawn(self._checks.serve(), "health")
             self.spawn(self._run_after_first_rule_sync(self._firewall.run), "firewall")
         if self._localhost is not None:
             self.spawn(self._run_after_first_rule_sync(self._localhost.run), "localhost ports")
@@ -467,6 +472,8 @@ class ProxyActor(Actor):
                 table.ruleset.put(
                     key, render_node_sets(networks, filter(table.family.matches_address, self._pod_facing_addresses()))
                 )
+            return
+        if not self._serves_services:
             return
         service, slices = self._services.get(key), self._slices.by_index("service", key)
         if key == ingress.KEY and not self.simulated:

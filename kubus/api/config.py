@@ -32,6 +32,13 @@ class NetworkConfig(msgspec.Struct, forbid_unknown_fields=True, frozen=True):
     masquerade: bool = True  # Masquerade traffic that leaves the Pod network with the node's address.
     # CIDR for the addresses of nodes with `own_network`. If empty, a /24 that is unused on this machine.
     node_cidr: str = ""
+    # Provide the Pod network. If false, nodes are NotReady until you install a [CNI plugin](network.md#other-plugins).
+    # If not set, true.
+    builtin_cni: bool | msgspec.UnsetType = msgspec.UNSET
+
+    @property
+    def has_builtin_cni(self) -> bool:
+        return self.builtin_cni is not False
 
     @property
     def pod_cidrs(self) -> tuple[str, ...]:
@@ -377,6 +384,9 @@ class ProxyConfig(msgspec.Struct, forbid_unknown_fields=True, frozen=True):
     # Serve node ports, load balancer ports and Ingress [at 127.0.0.1](../guides/networking.md#access-from-localhost).
     # If not set, true.
     localhost_ports: bool | msgspec.UnsetType = msgspec.UNSET
+    # Implement Services on the nodes that run Pods. Set it to false to install kube-proxy or a replacement. If not set,
+    # true.
+    services: bool | msgspec.UnsetType = msgspec.UNSET
 
 
 class LoadBalancerConfig(msgspec.Struct, forbid_unknown_fields=True, frozen=True):

@@ -177,6 +177,7 @@ class ContainerdDriver(LinuxDriver):
         self.paths: ContainerdPaths = containerd_paths(Path(setup.data_dir), node)
         super().__init__(setup, self.paths)
         self._is_external = bool(config.containerd_socket)  # an external containerd, whose owner manages the network
+        self._manages_network = not self._is_external and self._network.has_builtin_cni
         self.socket = Path(config.containerd_socket) if self._is_external else self.paths.socket
         self._pause_seccomp = Seccomp("RuntimeDefault")  # containerd ignores it if the kernel has no seccomp
         self._sandbox_configs = SandboxConfigs(self._call)
@@ -270,8 +271,9 @@ class ContainerdDriver(LinuxDriver):
         if self._is_external:
             await self._use_external_containerd_settings()
         state = await self.list()
-        if not self._is_external:
+        if self._manages_network:
             await self._configure_network(pod_cidrs, state)
+        if not self._is_external:
             await crash_cleanup.delete_stale_leases(self._call, self.socket)
             sandbox_ids = {item.id for item in state.sandboxes}
             await self._orphaned_shims.clean_up_unknown_containers(sandbox_ids | {item.id for item in state.containers})
@@ -280,10 +282,11 @@ class ContainerdDriver(LinuxDriver):
             await asyncio.to_thread(network_repair.delete_empty_ipam_leases, self.paths.ipam_data_dir)
         await self._node_images.ensure_initial_images()
         await self.streams.kill_orphaned_execs()
-        await _wait_for_network(self.status)
+        if self._network.has_builtin_cni:
+            await _wait_for_network(self.status)
 
     async def repair_network(self, pod_cidrs: Sequence[str]) -> bool:
-        return not self._is_external and await super().repair_network(pod_cidrs)
+        return self._manages_network and await super().repair_network(pod_cidrs)
 
     async def _port_mappings(self, sandbox_id: str) -> Sequence[PortMapping]:
         return requests.port_mappings(await self._sandbox_configs.config_of(sandbox_id))
@@ -319,7 +322,7 @@ class ContainerdDriver(LinuxDriver):
             if not sandbox_id:
                 self.cgroups.remove_pod(spec.pod_uid)
         self._sandbox_configs.add_sandbox(sandbox_id, config)
-        if spec.port_mappings and spec.network is NamespaceMode.POD and not self._is_external:
+        if spec.port_mappings and spec.network is NamespaceMode.POD and self._manages_network:
             await self._open_host_ports(sandbox_id, spec.port_mappings)
         return sandbox_id
 

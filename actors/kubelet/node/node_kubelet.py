@@ -164,6 +164,7 @@ class NodeKubelet:
         self._network = NodeNetwork(
             name, self._set_up_network, lambda: self.registration.node, lambda: self.pleg.reachable,
             self._on_network_changed, shared.log,
+            None if self._is_simulated or shared.cluster.network.has_builtin_cni else self._runtime.network_plugin_fault,
         )  # fmt: skip
         self.writer = StatusWriter(shared.api, shared.status_writes, shared.log, self.record_pod_event)
         deps = self.dependencies = self._worker_dependencies()

@@ -32,8 +32,13 @@ class NodeNetwork:
         is_reachable: Callable[[], bool],
         changed: Callable[[], None],
         log: FilteringBoundLogger,
+        plugin_fault: Callable[[], Awaitable[str]] | None = None,
     ):
-        """`is_reachable` checks the container runtime. `changed` is called when the Pod network's error changes."""
+        """`is_reachable` checks the container runtime. `changed` is called when the Pod network's error changes.
+
+        If a user's CNI plugin provides the network, `plugin_fault` returns why that is not ready.
+        """
+        self._plugin_fault = plugin_fault
         self.fault = WAITING_FOR_POD_CIDR_MESSAGE  # why the network is not ready; empty when it is
         self.failures = 0  # consecutive attempts that the runtime or the kernel has rejected
         self._name, self._ensure_network, self._node = name, make, node
@@ -59,6 +64,7 @@ class NodeNetwork:
                 continue
             try:
                 await self._ensure_network(cidrs)
+                fault = await self._plugin_fault() if self._plugin_fault else ""
             except ContainerRuntimeError as error:
                 if isinstance(error, RuntimeUnreachableError):
                     self._log.debug("pod network setup is waiting for the runtime", node=self._name, error=str(error))
@@ -69,20 +75,23 @@ class NodeNetwork:
                 self._due.set()
             else:
                 self._configured_cidrs, pause_s = cidrs, RETRY_DELAY_RANGE_S[0]
-                self._set_network_error("")
+                self._set_network_error(fault)
 
     async def run_repair_loop(self, repair: Callable[[Sequence[str]], Awaitable[bool]]) -> None:
-        """Periodically restore network rules that other programs have deleted."""
+        """Periodically restore network rules that other programs have deleted, or check the user's CNI plugin."""
         while True:
             await asyncio.sleep(REPAIR_INTERVAL_S)
             if not self._configured_cidrs or not self._is_reachable():
                 continue
             try:
-                if await repair(self._configured_cidrs):
+                if self._plugin_fault:
+                    self._set_network_error(await self._plugin_fault())
+                elif await repair(self._configured_cidrs):
                     self._log.warning("restored deleted pod network rules", node=self._name)
             except ContainerRuntimeError as error:
                 self._configured_cidrs = ()
-                self._set_network_error(str(error))
+                if not isinstance(error, RuntimeUnreachableError):
+                    self._set_network_error(str(error))
                 self._due.set()
 
     def _set_network_error(self, fault: str) -> None:

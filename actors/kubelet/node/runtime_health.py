@@ -53,6 +53,11 @@ class RuntimeHealth:
             return ""
         return f"container runtime is down: {self._pleg.fault}"
 
+    async def network_plugin_fault(self) -> str:
+        """Return why the runtime cannot attach Pods to a network, or an empty string. Raises ContainerRuntimeError."""
+        status = await self._driver.status()
+        return "" if status.network_ready else status.message or "NetworkReady=false"
+
     async def images(self) -> Sequence[Image]:
         if not self._pleg.reachable:
             return ()

@@ -22,7 +22,8 @@ def wants_namespaces(config: ClusterConfig, name: str) -> bool:
     shares_machine = node.own_network or any(
         not other.own_network and other.address == node.address for other in others
     )
-    return needs_containerd(node) and bool(shares_machine or config.private_host_paths)
+    needs_own_paths = config.private_host_paths or not config.network.has_builtin_cni
+    return needs_containerd(node) and bool(shares_machine or needs_own_paths)
 
 
 def has_namespaces(config: ClusterConfig, data_dir: Path, name: str) -> bool:

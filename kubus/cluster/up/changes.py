@@ -156,6 +156,11 @@ def check_networks(before: ClusterConfig, config: ClusterConfig) -> None:
             f"network.pod_cidr is {old.pod_cidr} in this cluster, and {new.pod_cidr} does not contain the subnets "
             f"that its nodes already use; {NEW_CLUSTER_ADVICE}"
         )
+    if new.has_builtin_cni != old.has_builtin_cni:
+        raise ConfigChangeError(
+            f"network.builtin_cni is {str(old.has_builtin_cni).lower()} in this cluster, and its Pods are attached to "
+            f"that network; {NEW_CLUSTER_ADVICE}"
+        )
     if new.domain != old.domain:
         raise ConfigChangeError(
             f"network.domain is {old.domain} in this cluster, and its ServiceAccount tokens are valid only for that "

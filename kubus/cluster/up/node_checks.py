@@ -73,6 +73,8 @@ def _check_docker(loaded: LoadedConfig[ClusterConfig], place: list[str], node: N
         raise loaded.error([*place, "containerd_socket"], "not allowed with `runtime: docker`; use docker_socket")
     if node.own_network:
         raise loaded.error([*place, "own_network"], f"allowed only for {OWN_NETWORK_REQUIREMENT}")
+    if not loaded.value.network.has_builtin_cni:
+        raise loaded.error([*place, "runtime"], "Docker nodes need `network.builtin_cni`; use containerd")
     if place[0] == "nodes" and "kubelet" in node.roles:
         for name, other in loaded.value.nodes.items():
             if name != place[1] and uses_docker(other) and other.address == node.address:

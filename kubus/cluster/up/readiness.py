@@ -14,6 +14,7 @@ from kubus.bus.errors import BusError
 POLL_INTERVAL_S = 0.02  # polling is cheap, because the API server responds from memory
 REQUEST_TIMEOUT_S = 2.0
 FORBIDDEN, NOT_FOUND = 403, 404
+NO_PLUGIN_REASON = "NetworkPluginNotReady"  # of the CRI condition, which a kubelet quotes when nothing else is missing
 
 
 class _Condition(msgspec.Struct):
@@ -54,6 +55,7 @@ class ReadinessWaiter:
     client: Client
     endpoints: list[str]
     deadline: float  # monotonic
+    needs_cni: bool = True  # otherwise a Node that waits only for its CNI plugin counts as Ready
 
     async def wait_for_api(self, interval_s: float = POLL_INTERVAL_S) -> None:
         """Wait until /readyz succeeds. Raises NotReadyError at the deadline."""
@@ -102,11 +104,12 @@ class ReadinessWaiter:
         """Return the named Nodes that are Ready. A worker is not allowed to list Nodes, so it fetches each one."""
         reply = await self._get("/api/v1/nodes")
         if reply.status == 200:
-            return ready_nodes(reply.body)
+            return ready_nodes(reply.body, needs_cni=self.needs_cni)
         if reply.status != FORBIDDEN:
             return set()
-        found = [(name, await self._get(f"/api/v1/nodes/{name}")) for name in names]
-        return {name for name, each in found if each.status == 200 and _is_ready(_node_decoder.decode(each.body))}
+        found = [await self._get(f"/api/v1/nodes/{name}") for name in names]
+        nodes = (_node_decoder.decode(each.body) for each in found if each.status == 200)
+        return {node.metadata.name for node in nodes if _is_ready(node, self.needs_cni)}
 
     async def _get(self, path: str) -> ApiReply:
         request = ApiRequest("GET", path)
@@ -114,10 +117,14 @@ class ReadinessWaiter:
         return reply
 
 
-def ready_nodes(body: bytes) -> set[str]:
+def ready_nodes(body: bytes, *, needs_cni: bool = True) -> set[str]:
     """Return the names of the Ready nodes in a NodeList's JSON."""
-    return {node.metadata.name for node in _node_list_decoder.decode(body).items or () if _is_ready(node)}
+    return {node.metadata.name for node in _node_list_decoder.decode(body).items or () if _is_ready(node, needs_cni)}
 
 
-def _is_ready(node: _Node) -> bool:
-    return any(condition.type == "Ready" and condition.status == "True" for condition in node.status.conditions)
+def _is_ready(node: _Node, needs_cni: bool) -> bool:
+    return any(
+        condition.status == "True" or (not needs_cni and NO_PLUGIN_REASON in condition.message)
+        for condition in node.status.conditions
+        if condition.type == "Ready"
+    )

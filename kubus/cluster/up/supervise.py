@@ -286,7 +286,7 @@ async def _run_readiness_checks(
     config = up_options.config
     with closing(create_bus_client(cluster.data_dir, config, up_options.here, BUS_SENDER_NAME)) as client:
         deadline = time.monotonic() + max(_ready_deadline_s(config), up_options.min_ready_timeout_s)
-        readiness = ReadinessWaiter(client, cluster.directory.work_of_role("apiserver"), deadline)
+        readiness = ReadinessWaiter(client, cluster.directory.work_of_role("apiserver"), deadline, config.network.has_builtin_cni)
         reporter = asyncio.create_task(
             other_machines.report_unreachable(client, cluster, report.note), name="who is missing"
         )
@@ -307,7 +307,11 @@ async def _run_readiness_checks(
         await _check_sandboxes(up_options, cluster, observer, deadline)
         await readiness.wait_for_nodes(names)
         await _wait_until_serving(observer, deadline)
-        count = len(names) + await _wait_for_pools(up_options, readiness, nodes, report)
+        count = len(names)
+        if config.network.has_builtin_cni:
+            count += await _wait_for_pools(up_options, readiness, nodes, report)
+        else:
+            report.note("network.builtin_cni is false, so the nodes are Ready only when a CNI plugin is installed.")
         _write_kubeconfig(up_options, cluster)  # every API server's port is known by now
         if observer.has_pending_manifests:
             report.note(await _apply_manifests(config.manifests or [], readiness, observer, report))
