@@ -10,4 +10,6 @@ MACHINE_ID, HOSTNAME = Path("/etc/machine-id"), Path("/etc/hostname")
 RUN = Path("/run")
 CONTAINERD_RUN_DIR = RUN / "containerd"
 NETWORK_NAMESPACES_DIR = RUN / "netns"
+# A node with its own mount namespace has its own version of these.
+NODE_DIRECTORIES = (KUBELET_ROOT, LOG_DIR, CNI_CONF_DIR, CNI_BIN_DIR, CNI_STATE_DIR, RUN)
 MACHINE_NETWORK_NAMESPACE = RUN / "kubus" / "machine-network"  # only inside the mount namespace of a node

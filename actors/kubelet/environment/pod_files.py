@@ -22,6 +22,7 @@ from kubus.actors.kubelet.environment.user_ids import UidRangeAllocator
 from kubus.actors.kubelet.logs.rotation import log_files
 from kubus.actors.kubelet.node.paths import KubeletPaths
 from kubus.actors.kubelet.pods import pod as pods
+from kubus.actors.kubelet.pods.events import RecordEvent
 from kubus.actors.kubelet.pods.kuberuntime.container_spec import DEFAULT_TERMINATION_LOG_PATH, log_directory, log_path
 from kubus.actors.kubelet.resources import ENVIRONMENT_SOURCES, PERSISTENT_VOLUME_CLAIMS, SECRETS
 from kubus.actors.kubelet.runtime.runtime import ContainerStatus, Device, Dns, ImageAuth, Mount, RuntimeDriver
@@ -31,6 +32,7 @@ from kubus.actors.kubelet.volumes.cluster_keys import ClusterKeyMasker
 from kubus.actors.kubelet.volumes.csi.csi_volume import is_resize_pending
 from kubus.actors.kubelet.volumes.image_volumes import ImageVolumes
 from kubus.actors.kubelet.volumes.node_filesystem import NodeFilesystem
+from kubus.actors.kubelet.volumes.shared_host_paths import warn_of_shared_host_paths
 from kubus.actors.kubelet.volumes.volumes import VolumeError, Volumes
 from kubus.api import features
 from kubus.api.cluster_dns import DNS_SERVICE_KEY as DNS_SERVICE
@@ -72,12 +74,15 @@ class PodFiles(PodFileManager):
         keys: ClusterKeyMasker | None = None,
         certificates: PodCertificates | None = None,
         filesystem: NodeFilesystem | None = None,
+        record_event: RecordEvent | None = None,
     ):
         self._paths, self._objects, self._tokens, self._services = paths, objects, tokens, services
         self._claims, self._csi, self._node_devices = claims, csi, node_devices
         self._domain, self._host_ips, self._allocatable = domain, host_ips, allocatable
         self._name_servers, self._certificates = name_servers, certificates
         self._volumes = Volumes(paths, claims.location, log, keys, filesystem)
+        self._record_event = record_event
+        self._shares_host_paths = filesystem is None and not paths.has_private_root
         self._image_volumes = ImageVolumes(driver, paths)
         self._logs = SystemLogs(paths.logs)
         self._user_ids = UidRangeAllocator(paths, str(paths.root))
@@ -107,6 +112,8 @@ class PodFiles(PodFileManager):
         if not pods.is_static(pod):  # static Pods must start without the API server
             await self._services.synced()
         outdated += await self._prepare_volumes(pod)
+        if self._shares_host_paths and self._record_event is not None:
+            await run_in_thread_if(is_large_data(pod), warn_of_shared_host_paths, self._paths, self._record_event, pod)
         directory = log_directory(self._paths.logs, pod).name
         names = [container["name"] for container in all_containers(pod["spec"])]
         await run_in_thread_if(is_large_data(pod), self._logs.create_pod_log_directory, directory, names)

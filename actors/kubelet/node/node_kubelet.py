@@ -412,7 +412,7 @@ class NodeKubelet:
             cluster_domain_of(shared.cluster, shared.config), self._machine.addresses, lambda: free, self.driver,
             self._csi, self._create_devices(), shared.log,
             name_servers(shared.cluster, self.name, shared.config), self._create_cluster_key_masker(),
-            certificates if features.enabled("PodCertificateRequest") else None, self.filesystem,
+            certificates if features.enabled("PodCertificateRequest") else None, self.filesystem, self.record_pod_event,
         )  # fmt: skip
 
     def _create_devices(self) -> NodeDevices:

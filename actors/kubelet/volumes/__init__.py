@@ -3,5 +3,5 @@
 `volumes` is the entry point. `content` computes projected files, and `atomic` writes them.
 `claims` locates persistent volumes, `store` holds those of the default StorageClass, and `ownership` applies
 fsGroup. `cluster_keys` hides the cluster's credentials from hostPath mounts. `private_root` and `node_filesystem`
-give a node its own host paths.
+give a node its own host paths, and `shared_host_paths` warns if nodes that lack them write to the same one.
 """

@@ -38,6 +38,11 @@ if TYPE_CHECKING:
     "--port", type=click.IntRange(0, 65535), help="Port of the API server or its load balancer. 0 selects a free port."
 )
 @click.option(
+    "--private-host-paths",
+    is_flag=True,
+    help="Give each node its own files and processes, as the config key private_host_paths does.",
+)
+@click.option(
     "--only",
     multiple=True,
     type=NODE_NAME,
@@ -64,6 +69,7 @@ def command(
     install_missing: bool,
     nodes: int | None,
     port: int | None,
+    private_host_paths: bool,
     only: tuple[str, ...],
     bundle: Path | None,
     join: bool,
@@ -102,6 +108,7 @@ def command(
             from_bundle[0] if from_bundle else with_machine_defaults(load_cluster(path), data_dir, port, nodes, report)
         )
         requested = resolve_version(requested, data_dir, kubernetes_version, is_from_bundle=from_bundle is not None)
+        requested = with_overrides(requested, private_host_paths=private_host_paths)
         supported = choose_runtime(requested, data_dir, install_missing=install_missing, report=report.note)
         unsupported = with_overrides(requested, nodes=nodes, port=port) if supported is not requested else None
         # the Pods are on the simulated nodes that ran instead, so keep those

@@ -91,10 +91,9 @@ def own_directories(paths: ContainerdPaths) -> dict[Path, Path]:
 
 def shared_layout(paths: ContainerdPaths, machine: MachineFiles) -> list[Step]:
     """Return the steps that turn a copy of the machine's tree, with a new /run and /sys, into a node's."""
-    own = (standard.RUN, *own_directories(paths))
 
     def is_covered(path: Path) -> bool:
-        return any(directory in path.parents for directory in own)
+        return any(directory in path.parents for directory in standard.NODE_DIRECTORIES)
 
     identity = [mount for mount in _identity_mounts(paths) if mount.path.exists()]  # nothing is added to /etc
     needed = [mount for mount in _machine_mounts(machine) if is_covered(mount.path)]

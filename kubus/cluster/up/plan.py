@@ -97,12 +97,16 @@ def _find_builtin_config(path: Path | None) -> Traversable | None:
     return found if found.is_file() else None
 
 
-def with_overrides(config: ClusterConfig, *, nodes: int | None = None, port: int | None = None) -> ClusterConfig:
-    """Return the config with --nodes and --port applied. Raises ConfigError.
+def with_overrides(
+    config: ClusterConfig, *, nodes: int | None = None, port: int | None = None, private_host_paths: bool = False
+) -> ClusterConfig:
+    """Return the config with the flags of `kubus up` applied. Raises ConfigError.
 
     `port` is the port that clients use, which is the balancer's if there is one. Port 0 also applies to the API servers
     behind it.
     """
+    if private_host_paths:
+        config = msgspec.structs.replace(config, private_host_paths=True)
     if port is not None:
         section = client_port_section(config)
         config = msgspec.structs.replace(
