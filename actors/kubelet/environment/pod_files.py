@@ -32,7 +32,7 @@ from kubus.actors.kubelet.volumes.cluster_keys import ClusterKeyMasker
 from kubus.actors.kubelet.volumes.csi.csi_volume import is_resize_pending
 from kubus.actors.kubelet.volumes.image_volumes import ImageVolumes
 from kubus.actors.kubelet.volumes.node_filesystem import NodeFilesystem
-from kubus.actors.kubelet.volumes.shared_host_paths import warn_of_shared_host_paths
+from kubus.actors.kubelet.volumes.shared_host_paths import record_written_host_paths
 from kubus.actors.kubelet.volumes.volumes import VolumeError, Volumes
 from kubus.api import features
 from kubus.api.cluster_dns import DNS_SERVICE_KEY as DNS_SERVICE
@@ -113,7 +113,8 @@ class PodFiles(PodFileManager):
             await self._services.synced()
         outdated += await self._prepare_volumes(pod)
         if self._shares_host_paths and self._record_event is not None:
-            await run_in_thread_if(is_large_data(pod), warn_of_shared_host_paths, self._paths, self._record_event, pod)
+            for warning in await run_in_thread_if(is_large_data(pod), record_written_host_paths, self._paths, pod):
+                self._record_event(pod, "Warning", "HostPathShared", warning)
         directory = log_directory(self._paths.logs, pod).name
         names = [container["name"] for container in all_containers(pod["spec"])]
         await run_in_thread_if(is_large_data(pod), self._logs.create_pod_log_directory, directory, names)

@@ -15,7 +15,6 @@ from typing import TYPE_CHECKING
 
 from kubus.actors.kubelet.node.paths import KubeletPaths
 from kubus.actors.kubelet.pods import pod as pods
-from kubus.actors.kubelet.pods.events import RecordEvent
 from kubus.actors.kubelet.volumes.private_root import is_kernel_path
 from kubus.api.objects.pods import all_containers
 from kubus.node.standard_paths import KUBELET_ROOT, NODE_DIRECTORIES
@@ -27,8 +26,9 @@ MARKERS_DIR = "host-paths"  # in a Pod's directory
 TYPES_WITHOUT_DATA = ("Socket", "CharDevice")
 
 
-def warn_of_shared_host_paths(paths: KubeletPaths, record_event: RecordEvent, pod: Pod) -> None:
-    """Record a Pod's writable host paths, and emit an Event for each new one that other nodes have. Raises OSError."""
+def record_written_host_paths(paths: KubeletPaths, pod: Pod) -> list[str]:
+    """Record a Pod's writable host paths. Return a warning for each new one that other nodes have. Raises OSError."""
+    warnings = []
     for path in _written_paths_of_machine(paths, pod):
         digest = hashlib.sha256(os.fsencode(path)).hexdigest()
         marker = paths.pod(pods.uid(pod)) / MARKERS_DIR / digest
@@ -39,11 +39,11 @@ def warn_of_shared_host_paths(paths: KubeletPaths, record_event: RecordEvent, po
         nodes = paths.root.parent
         writers = {other.relative_to(nodes).parts[0] for other in nodes.glob(f"*/pods/*/{MARKERS_DIR}/{digest}")}
         if others := sorted(writers - {paths.root.name}):
-            message = (
+            warnings.append(
                 f"Pods on {', '.join(others)} can write to the same hostPath {path}, because these nodes share one "
                 "machine. To give each node its own files, start the cluster with --private-host-paths."
             )
-            record_event(pod, "Warning", "HostPathShared", message)
+    return warnings
 
 
 def _written_paths_of_machine(paths: KubeletPaths, pod: Pod) -> Iterator[Path]:

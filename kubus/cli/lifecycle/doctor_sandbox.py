@@ -15,6 +15,7 @@ from kubus.cli.shared_options import require_running_cluster
 from kubus.cluster.machine.doctor import Check, Verdict
 from kubus.cluster.machine.sandbox_check import find_problem, remedy_for
 from kubus.cluster.up.changes import RUNTIME_MARKERS
+from kubus.cluster.up.records import recorded_config_if_readable
 from kubus.harness import network
 from kubus.harness.launched_cluster import STARTUP_TIMEOUT_S, CommandFailedError, LaunchedCluster
 from kubus.node.verified_runtimes import can_verify, record_path
@@ -29,6 +30,8 @@ TEMPORARY_NODE = "w1"
 def check_running_cluster(data_dir: Path) -> list[Check]:
     """Start a sandbox on each of this machine's nodes whose Pod network Kubus manages."""
     run_dir, _ = require_running_cluster(data_dir)
+    if (config := recorded_config_if_readable(data_dir)) is not None and not config.network.has_builtin_cni:
+        return []
     nodes = {path.parents[1].name for marker in RUNTIME_MARKERS.values() for path in data_dir.glob(f"nodes/*/{marker}")}
     return [_check_node(run_dir, node) for node in sorted(nodes) if any(run_dir.glob(f"kubelet@{node}.*"))]
 
