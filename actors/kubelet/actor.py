@@ -145,7 +145,10 @@ class KubeletActor(Actor):
         self._register_handlers()
         self._router = self._create_node_router(api)
         if ports := relay_ports(self._cluster, self.setup.node):
-            self.spawn(RegistryRelay(self.setup.data_dir, self.log, is_inside_node=paths.has_namespaces).run(ports), "registry relay")
+            self.spawn(
+                RegistryRelay(self.setup.data_dir, self.log, is_inside_node=paths.has_namespaces).run(ports),
+                "registry relay",
+            )
         for informer in (self._pods, self._nodes, services):
             if informer is not None:
                 self.spawn(informer.run(), informer.name)
@@ -197,7 +200,9 @@ class KubeletActor(Actor):
             try:
                 write_if_changed(paths.config_file, debug_endpoints.render_config_file(self._cluster, self._config))
             except OSError as error:  # the disk is full, or one of the node's `mounts` is there
-                self.log.warning("cannot describe the kubelet's settings", path=str(paths.config_file), error=str(error))
+                self.log.warning(
+                    "cannot describe the kubelet's settings", path=str(paths.config_file), error=str(error)
+                )
         if paths.faults.exists():
             from kubus.actors.kubelet.faults.guard import revert_recorded_faults
 

@@ -311,7 +311,9 @@ class Supervisor:
             )
         else:
             env = {**os.environ, **launch.env}
-            self.link.send(warm.StartCommand(name, incarnation, launch.argv, env, launch.cwd, log_path, namespace, init))
+            self.link.send(
+                warm.StartCommand(name, incarnation, launch.argv, env, launch.cwd, log_path, namespace, init)
+            )
 
     def _build_actor_setup(self, spec: ChildSpec, launch: ActorLaunchSpec) -> dict[str, Any]:
         cluster = self.cluster

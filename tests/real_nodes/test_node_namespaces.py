@@ -97,7 +97,7 @@ def test_a_node_has_its_own_identity_and_logs(cluster: Cluster):
         in_pod(cluster, pod, "cmp /sys/class/net/eth0/address /node/sys/class/net/eth0/address")
         for files in ("/var/log/pods/*/*/*.log", "/var/log/containers/*.log"):
             assert in_pod(cluster, pod, f"cat {files} | grep -o 'runs on .*'") == f"runs on {node}"
-    instances = {cluster.get("node", node)["metadata"]["labels"]["volumes.kubus.dev/instance"] for node in NODES}
+    instances = {cluster.get("node", node)["metadata"]["labels"]["volumes.kubus.dev/store-instance"] for node in NODES}
     assert len(instances) == 1, "the nodes still know that they share the volume store"
 
 
@@ -124,7 +124,11 @@ def test_a_mount_propagates_within_its_node_only(cluster: Cluster):
 
 
 def test_two_nodes_that_write_to_one_host_path(cluster: Cluster, tmp_path: Path):
-    paths = {"/state": str(tmp_path), "/own": "/run/agent", "/modules": "/lib/modules" if cluster.is_private else "/sys"}
+    paths = {
+        "/state": str(tmp_path),
+        "/own": "/run/agent",
+        "/modules": "/lib/modules" if cluster.is_private else "/sys",
+    }
     for node in NODES:
         start(cluster, {f"writer-{node}": agent(node, paths)})
         in_pod(cluster, f"writer-{node}", f"touch /state/{node} /own/{node}")
@@ -146,7 +150,7 @@ def test_host_pid_reaches_the_node_only_if_it_is_private(cluster: Cluster):
     assert (first != os.readlink("/proc/self/ns/pid")) == cluster.is_private
     if cluster.is_private:
         assert in_pod(cluster, "debug", "nsenter -t 1 -m -u -- /bin/sh -c 'hostname; touch /srv/seen'") == "w2"
-        assert in_node(cluster, "w2", "ls /srv; ! touch /usr/bin/new") == "seen"
+        assert in_node(cluster, "w2", "ls /srv; test ! -w /usr/bin") == "seen"
         assert (cluster.data_dir / "nodes/w2/rootfs/srv/seen").exists()
         in_node(cluster, "w2", "(true &); true")
         children = psutil.Process(init_of(cluster, "w2").pid).children
@@ -190,8 +194,9 @@ def test_a_private_node_follows_its_config_and_protects_the_machine(tmp_path: Pa
     with running(with_mount("old", "/usr/bin/extra")) as cluster:
         start(cluster, {"root": agent("w1", {"/node": "/", "/kernel": "/proc/sys"})})
         assert in_node(cluster, "w1", "ls /usr/bin/extra/data") == "old"
-        writes = "touch /node/dev/new 2>&1 || true; (echo w1 >/kernel/kernel/hostname) 2>&1 || true"
-        assert in_pod(cluster, "root", writes).count("Read-only file system") == 2
+        rows = [line.split() for line in in_pod(cluster, "root", "cat /proc/mounts").splitlines()]
+        access = {row[1]: row[3][:2] for row in rows}  # the topmost mount is the last
+        assert [access[path] for path in ("/node", "/node/dev", "/node/sys", "/kernel")] == ["rw", "ro", "ro", "ro"]
         for path, is_deleted in (("/tmp/shared/data", False), ("/tmp/own", True)):
             in_node(cluster, "w1", f"mkdir -p {path}")
             request = ("call", "kubelet@w1", "kubelet.remove_volume", json.dumps({"path": path}))
@@ -208,7 +213,9 @@ def test_a_private_node_follows_its_config_and_protects_the_machine(tmp_path: Pa
         cluster.kubus("down")
         cluster.config.write_text(config())
         assert "w1 restarts with all its containers" in cluster.up()
-        eventually(lambda: in_pod(cluster, "root", f"ls /node{tmp_path}") == "new\nold", "the Pod has the machine's files")
+        eventually(
+            lambda: in_pod(cluster, "root", f"ls /node{tmp_path}") == "new\nold", "the Pod has the machine's files"
+        )
     assert [path.name for path in sorted(tmp_path.glob("*/data/*"))] == ["new", "old"]
 
 
@@ -240,7 +247,7 @@ def test_nodes_wait_for_a_cni_plugin():
 
         cluster.kubus("down")
         cluster.config.write_text(config())
-        assert "builtin_cni is false" in cluster.kubus("up", "-d", "--config", str(cluster.config), status=2).stderr
+        assert "builtin_cni is false" in cluster.kubus("up", "-d", "--config", str(cluster.config), status=5).stderr
         cluster.kubus("up", "--detach")
 
 

@@ -134,7 +134,9 @@ class NodeKubelet:
         self._machine = machine
         self._paths = shared.paths_of(name)
         self.store = VolumeStore(self._paths)
-        is_private = shared.cluster.private_host_paths and shared.services is not None and not self._paths.has_namespaces
+        is_private = (
+            shared.cluster.private_host_paths and shared.services is not None and not self._paths.has_namespaces
+        )
         self.filesystem = NodeFilesystem(self._paths, shared.config.mounts or ()) if is_private else None
         self._local_storage_node_labels()  # before anything else creates files in the node's directory
         self._owner = f"{shared.owner}/{name}"
@@ -161,10 +163,11 @@ class NodeKubelet:
         self._admission = NodeAdmission(name, machine, lambda: self.pods, self._node_info_for_admission, shared)
         record = shared.sandbox_check_record
         self._sandbox_check = SandboxCheck(driver, self.pleg, self._owner, record, shared.log) if record else None
+        has_builtin_cni = self._is_simulated or shared.cluster.network.has_builtin_cni
         self._network = NodeNetwork(
             name, self._set_up_network, lambda: self.registration.node, lambda: self.pleg.reachable,
             self._on_network_changed, shared.log,
-            None if self._is_simulated or shared.cluster.network.has_builtin_cni else self._runtime.network_plugin_fault,
+            None if has_builtin_cni else self._runtime.network_plugin_fault,
         )  # fmt: skip
         self.writer = StatusWriter(shared.api, shared.status_writes, shared.log, self.record_pod_event)
         deps = self.dependencies = self._worker_dependencies()

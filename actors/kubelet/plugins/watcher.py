@@ -16,8 +16,8 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from kubus.actors.kubelet.node.paths import KubeletPaths
-from kubus.node.standard_paths import KUBELET_ROOT
 from kubus.actors.kubelet.plugins.plugin import Plugin, PluginCallError, PluginHandler, PluginRejectedError
+from kubus.node.standard_paths import KUBELET_ROOT
 from kubus.runtime.clock import Clock
 from kubus.runtime.problems import set_problem
 from kubus.runtime.workqueue import RetryLimiter

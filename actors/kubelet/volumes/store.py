@@ -63,7 +63,9 @@ class VolumeStore:
                     sync_directory(self.root / STORES)
         # A node with its own machine ID shares the store with the machine's other nodes all the same.
         location = recorded_location(self._data_dir) if self._paths.has_namespaces else None
-        instance = _directory_identity(self.root / STORES, location.machine if location else _read_text_or_empty(MACHINE_ID))
+        instance = _directory_identity(
+            self.root / STORES, location.machine if location else _read_text_or_empty(MACHINE_ID)
+        )
         return {INSTANCE_LABEL: instance} | {STORE_LABEL + store: "true" for store in self.ids()}
 
     def record_whether_node_was_upgraded(self) -> None:

@@ -1,6 +1,6 @@
 """The directories, links, mounts and copies that make up a node's file tree. This module only reads the machine.
 
-Every node has its own version of the standard paths, which are directories under DATA/nodes/NODE. The rest of a *shared*
+Every node has its own version of the standard paths, which are under DATA/nodes/NODE. The rest of a *shared*
 tree is the machine's. The rest of a *private* tree is DATA/nodes/NODE/rootfs, with the machine's programs read-only.
 
 The machine's /usr is mounted in a hidden directory and reached through links, so that Pods can create directories such

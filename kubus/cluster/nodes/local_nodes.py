@@ -238,7 +238,7 @@ class LocalNodeManager:
                     await self._start_node(name, prepare=True)
 
     async def maintain_namespaces(self) -> None:
-        """Restart the nodes' init processes, and update their copies of the machine's resolver files, until canceled."""
+        """Restart the nodes' init processes, and update their copies of the resolver files, until canceled."""
         applied: dict[str, list[Fingerprint]] = {}
         errors: dict[str, str] = {}
         initial = [*map(file_fingerprint, RESOLVER_FILES)]

@@ -286,7 +286,9 @@ async def _run_readiness_checks(
     config = up_options.config
     with closing(create_bus_client(cluster.data_dir, config, up_options.here, BUS_SENDER_NAME)) as client:
         deadline = time.monotonic() + max(_ready_deadline_s(config), up_options.min_ready_timeout_s)
-        readiness = ReadinessWaiter(client, cluster.directory.work_of_role("apiserver"), deadline, config.network.has_builtin_cni)
+        readiness = ReadinessWaiter(
+            client, cluster.directory.work_of_role("apiserver"), deadline, config.network.has_builtin_cni
+        )
         reporter = asyncio.create_task(
             other_machines.report_unreachable(client, cluster, report.note), name="who is missing"
         )

@@ -58,7 +58,10 @@ def test_a_node_keeps_the_choice_of_its_first_start(tmp_path: Path):
 def test_a_purge_recognizes_only_its_own_init_processes(tmp_path: Path):
     argv = [str(containerd_paths(tmp_path / "a", "w1").init_program), "1"]
     scopes = [(tmp_path / "a", None), (tmp_path / "a", "w1"), (tmp_path / "a", "w10"), (tmp_path / "ab", None)]
-    found = [is_cluster_process(PurgeScope(path, "id", "", node=node and parse_node_name(node)), argv) for path, node in scopes]
+    found = [
+        is_cluster_process(PurgeScope(path, "id", "", node=node and parse_node_name(node)), argv)
+        for path, node in scopes
+    ]
     assert found == [True, True, False, False]
 
 
@@ -98,7 +101,9 @@ def test_every_link_on_the_way_to_a_file_is_found(tmp_path: Path):
         ("/dev", {}, False),
     ],
 )
-def test_a_second_node_that_writes_to_a_host_path_is_warned_once(tmp_path: Path, path: str, mount: dict, is_warned: bool):
+def test_a_second_node_that_writes_to_a_host_path_is_warned_once(
+    tmp_path: Path, path: str, mount: dict, is_warned: bool
+):
     writer = container("writer", volumeMounts=[{"name": "v", "mountPath": "/v"} | mount])
     spec = pod(writer, volumes=[{"name": "v", "hostPath": {"path": path}}])
     counts = [len(record_written_host_paths(KubeletPaths(tmp_path / node), spec)) for node in ("w1", "w2", "w2")]
