@@ -89,7 +89,7 @@ def command(
     """
     begun = time.monotonic()
     from kubus.cluster.up.bringup import serve
-    from kubus.cluster.up.kubernetes_version import resolve_version, version_of, with_version
+    from kubus.cluster.up.kubernetes_version import resolve_version, version_of
     from kubus.cluster.up.notify import create_console_report
     from kubus.cluster.up.options import UpOptions
     from kubus.cluster.up.plan import check_local_nodes, load_cluster, with_absolute_paths, with_overrides
@@ -111,10 +111,8 @@ def command(
         requested = with_overrides(requested, private_host_paths=private_host_paths)
         supported = choose_runtime(requested, data_dir, install_missing=install_missing, report=report.note)
         unsupported = with_overrides(requested, nodes=nodes, port=port) if supported is not requested else None
-        # the Pods are on the simulated nodes that ran instead, so keep those
         if unsupported and recorded_path and recorded_path.name != CONFIG_RECORD:
-            supported = load_cluster(recorded_path.with_name(CONFIG_RECORD)).value
-            supported = with_version(supported, requested=version_of(requested))
+            supported = _substitute_of_last_start(recorded_path.with_name(CONFIG_RECORD), requested)
         wanted = with_overrides(supported, nodes=nodes, port=port)
         here = only or (from_bundle[1] if from_bundle else recorded_local_nodes(data_dir) if recorded_path else ())
         check_local_nodes(wanted, here)
@@ -134,6 +132,14 @@ def command(
 
         raise SystemExit(run_detached(lambda pipe: serve(up_options, pipe), report))
     raise SystemExit(serve(up_options, report))
+
+
+def _substitute_of_last_start(path: Path, requested: "ClusterConfig") -> "ClusterConfig":
+    """Return the config with simulated nodes that ran instead of the requested one, because the Pods are on those."""
+    from kubus.cluster.up.kubernetes_version import version_of, with_version
+    from kubus.cluster.up.plan import load_cluster
+
+    return with_version(load_cluster(path).value, requested=version_of(requested))
 
 
 def _provide_kubectl(report: "ConsoleReport", version: str, *, install_missing: bool, is_joining: bool) -> None:

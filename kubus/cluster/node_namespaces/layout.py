@@ -22,7 +22,15 @@ USR, MACHINE_USR = Path("/usr"), Path("/usr/.machine")
 EXTENSIBLE_DIRECTORIES = ("/usr", "/usr/lib", "/usr/libexec", "/usr/share")
 DIRECTORIES = ("/etc", "/home", "/mnt", "/opt", "/root", "/srv", "/usr/local/bin", "/var/lib", "/var/local")
 TEMPORARY_DIRECTORIES = ("/tmp", "/var/tmp")
-SHARED_ETC_DIRECTORIES = ("alternatives", "apparmor.d", "ca-certificates", "crypto-policies", "pki", "ssl")
+SHARED_ETC_DIRECTORIES = (
+    "alternatives",
+    "apparmor.d",
+    "ca-certificates",
+    "crypto-policies",
+    "pki/ca-trust",
+    "pki/tls/certs",
+    "ssl/certs",
+)
 COPIED_ETC_FILES = (
     "group", "hosts", "ld.so.cache", "localtime", "nsswitch.conf", "os-release", "passwd", "protocols", "resolv.conf",
     "services",
