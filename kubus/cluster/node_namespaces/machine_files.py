@@ -17,6 +17,7 @@ import kubus
 from kubus.api.config import NodeConfig
 from kubus.api.machine.resolver import RESOLV_CONF, SYSTEMD_UPSTREAM_RESOLV_CONF
 from kubus.cluster.node_namespaces.layout import Link, MachineFiles
+from kubus.containerd.handlers import RUNC
 from kubus.containerd.paths import ContainerdPaths
 from kubus.node import verified_runtimes
 from kubus.node.machine import find_busybox, find_cni_dir
@@ -101,6 +102,8 @@ def _program_files() -> Iterator[Path]:
     for program in filter(None, (*map(find_program, PROGRAMS), find_busybox(), sys.executable)):
         yield Path(program)
         yield from (Path(os.path.realpath(program)).parent.parent / name for name in LIBRARY_DIRECTORIES)
+    if runc := find_program(RUNC):  # it executes itself through an overlay of its directory, which shows no mounts
+        yield Path(os.path.realpath(runc)).parent
 
 
 def _resolver_directories() -> Iterator[Path]:
