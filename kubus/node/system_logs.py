@@ -60,7 +60,9 @@ class SystemLogs:
             self._containers.mkdir(parents=True, exist_ok=True)
             path = self._containers / link
             path.unlink(missing_ok=True)
-            path.symlink_to((self._own / folder).resolve() / log)
+            target = (self._own / folder).resolve() / log
+            # A node's own /var/log is also read at other paths: in the data directory, and below a mount of `/`.
+            path.symlink_to(os.path.relpath(target, self._containers) if self._own == self._pods else target)
 
     def remove_link(self, link: str) -> None:
         (self._containers / link).unlink(missing_ok=True)
@@ -103,7 +105,7 @@ def _read_links(directory: Path, prefix: str = "") -> dict[Path, Path]:
     for link in (directory / name for name in names if name.startswith(prefix)):
         with contextlib.suppress(FileNotFoundError):
             if link.is_symlink():
-                targets[link] = Path(os.readlink(link))
+                targets[link] = Path(os.path.normpath(directory / os.readlink(link)))
     return targets
 
 

@@ -95,7 +95,7 @@ def test_a_node_has_its_own_identity_and_logs(cluster: Cluster):
         assert in_pod(cluster, pod, "hostname; hostname -i").split() == [node, status["addresses"][0]["address"]]
         assert in_pod(cluster, pod, "cat /node/etc/machine-id") == status["nodeInfo"]["machineID"]
         in_pod(cluster, pod, "cmp /sys/class/net/eth0/address /node/sys/class/net/eth0/address")
-        for files in ("/var/log/pods/*/*/*.log", "/var/log/containers/*.log"):
+        for files in ("/var/log/pods/*/*/*.log", "/var/log/containers/*.log", "/node/var/log/containers/*.log"):
             assert in_pod(cluster, pod, f"cat {files} | grep -o 'runs on .*'") == f"runs on {node}"
     instances = {cluster.get("node", node)["metadata"]["labels"]["volumes.kubus.dev/store-instance"] for node in NODES}
     assert len(instances) == 1, "the nodes still know that they share the volume store"
@@ -146,8 +146,8 @@ def test_two_nodes_that_write_to_one_host_path(cluster: Cluster, tmp_path: Path)
 
 def test_host_pid_reaches_the_node_only_if_it_is_private(cluster: Cluster):
     start(cluster, {"debug": agent("w2", {}, PRIVILEGED, hostPID=True)})
-    first = in_pod(cluster, "debug", "readlink /proc/1/ns/pid")
-    assert (first != os.readlink("/proc/self/ns/pid")) == cluster.is_private
+    namespace = in_pod(cluster, "debug", "readlink /proc/self/ns/pid")
+    assert (namespace != os.readlink("/proc/self/ns/pid")) == cluster.is_private
     if cluster.is_private:
         assert in_pod(cluster, "debug", "nsenter -t 1 -m -u -- /bin/sh -c 'hostname; touch /srv/seen'") == "w2"
         assert in_node(cluster, "w2", "ls /srv; test ! -w /usr/bin") == "seen"
