@@ -11,6 +11,7 @@ import psutil
 import pytest
 import yaml
 
+from kubus.api.machine.network import proxy_table
 from kubus.containerd.paths import containerd_paths
 from kubus.runtime.system.node_init import InitRecord, find_running
 from tests import releases
@@ -76,6 +77,18 @@ def init_of(cluster: Cluster, node: str) -> InitRecord:
 
 def container_id(cluster: Cluster, pod: str) -> str:
     return cluster.get("pod", pod)["status"]["containerStatuses"][0]["containerID"]
+
+
+def release_volume(cluster: Cluster, name: str, path: str) -> None:
+    """Create a hostPath PersistentVolume whose claim is gone, so that its files are to be deleted."""
+    spec = {
+        "capacity": {"storage": "1Mi"},
+        "accessModes": ["ReadWriteOnce"],
+        "hostPath": {"path": path},
+        "persistentVolumeReclaimPolicy": "Delete",
+        "claimRef": {"namespace": "default", "name": name, "uid": "gone"},
+    }
+    create(cluster, "v1", "PersistentVolume", name, spec=spec)
 
 
 @pytest.fixture(scope="module", params=["shared", "private"])
@@ -197,11 +210,11 @@ def test_a_private_node_follows_its_config_and_protects_the_machine(tmp_path: Pa
         rows = [line.split() for line in in_pod(cluster, "root", "cat /proc/mounts").splitlines()]
         access = {row[1]: row[3][:2] for row in rows}  # the topmost mount is the last
         assert [access[path] for path in ("/node", "/node/dev", "/node/sys", "/kernel")] == ["rw", "ro", "ro", "ro"]
-        for path, is_deleted in (("/tmp/shared/data", False), ("/tmp/own", True)):
-            in_node(cluster, "w1", f"mkdir -p {path}")
-            request = ("call", "kubelet@w1", "kubelet.remove_volume", json.dumps({"path": path}))
-            assert (cluster.kubus(*request, status=None).returncode == 0) == is_deleted
-            in_node(cluster, "w1", f"test {'!' if is_deleted else ''} -e {path}")
+        in_node(cluster, "w1", "mkdir /tmp/own")
+        for name, path in (("own", "/tmp/own"), ("shared", "/tmp/shared/data")):
+            release_volume(cluster, name, path)
+        eventually(lambda: "mounted from the machine" in json.dumps(cluster.get("pv", "shared")), "it is refused")
+        eventually(lambda: in_node(cluster, "w1", "ls /tmp; ls /tmp/shared") == "shared\ndata", "the other is deleted")
         before = container_id(cluster, "root")
 
         cluster.kubus("down")
@@ -242,7 +255,7 @@ def test_nodes_wait_for_a_cni_plugin():
         for address in (f"{nodes['w1']['status']['addresses'][0]['address']}:8080", service):
             fetch = ("timeout", "3", "busybox", "wget", "-qO-", f"http://{address}")
             eventually(lambda fetch=fetch: cluster.run(*fetch).stdout == "hello\n", f"the machine reaches {address}")
-        assert service not in in_node(cluster, "w1", "nft list ruleset")
+        assert service not in in_node(cluster, "w1", f"nft list table ip {proxy_table(cluster.data_dir)}")
         assert service in in_pod(cluster, "web", "nslookup web.default.svc.cluster.local")
 
         cluster.kubus("down")
