@@ -157,6 +157,7 @@ def of_gone_pods(data_dir: Path, node: str, known: set[str]) -> list[str]:
     """Return one line for each resource of a Pod with an unknown UID. This starts no process."""
     places = containerd_paths(data_dir, node)
     mounts = [*_mounts(data_dir / "nodes" / node / "pods"), *_mounts_inside_node(places)]
+    mounts = [line for line in mounts if "/pods/" in line]  # the name of a network namespace also looks like a UID
     found = [*_pod_files(places), *mounts, *_pod_cgroups(places)]
     return [line for line in found if (uid := UID.search(line)) is not None and uid[0] not in known]
 
