@@ -142,12 +142,13 @@ def _translate_images(draft: Draft, cluster: schema.Cluster, override: str) -> N
 
 def _translate_networking(draft: Draft, networking: schema.Networking, endpoint: Settings) -> None:
     if networking.disable_default_cni:
-        reason = "Kubus cannot use another CNI plugin; remove it, because its own network enforces NetworkPolicies"
-        draft.reject("networking.disableDefaultCNI", reason)
+        draft.config["network"]["builtin_cni"] = False
     if networking.ip_family == "ipv6":
         draft.reject("networking.ipFamily", "Kubus has no IPv6-only clusters; use dual")
-    if networking.kube_proxy_mode in ("ipvs", "none"):
-        draft.reject("networking.kubeProxyMode", "Kubus always runs its own proxy; use nftables, or remove it")
+    if networking.kube_proxy_mode == "ipvs":
+        draft.reject("networking.kubeProxyMode", "Kubus' own proxy has no IPVS mode; use nftables or none")
+    elif networking.kube_proxy_mode == "none":
+        assign(draft.config, "proxy.services", False)
     elif networking.kube_proxy_mode == "iptables":
         draft.warn("networking.kubeProxyMode", "Kubus implements Services with nftables")
     if networking.dns_search is not None:
@@ -200,6 +201,8 @@ def _translate_nodes(draft: Draft, cluster: schema.Cluster, name: str, endpoint:
             with draft.translating(place := f"nodes[{index}].extraMounts[{number}]"):
                 if mount.propagation == "None":
                     draft.warn(f"{place}.propagation", "only the mountPropagation of each Pod limits propagation")
+                if mount.propagation == "Bidirectional":
+                    draft.warn(f"{place}.propagation", "mounts do not propagate from the node to the machine")
                 if not mount.host_path:
                     draft.warn(f"{place}.hostPath", "is empty, so the working directory is mounted, as in kind")
                 if mount.selinux_relabel:

@@ -193,7 +193,9 @@ def _identity_mounts(paths: ContainerdPaths) -> list[Mount]:
 
 def _standard_files(paths: ContainerdPaths, machine: MachineFiles) -> list[Step]:
     plugins = [machine.cni_dir / name for name in COPIED_CNI_PLUGINS]
+    socket = standard.CONTAINERD_RUN_DIR / "containerd.sock"
     return [
+        *([Link(socket, paths.socket.name)] if paths.socket.name != socket.name else []),
         Link(NODE_LINK, str(paths.node_dir)),
         *map(Directory, (standard.POD_LOG_DIR, standard.CONTAINER_LOG_DIR, standard.NETWORK_NAMESPACES_DIR)),
         *(Copy(standard.CNI_BIN_DIR / plugin.name, plugin) for plugin in plugins if plugin.exists()),

@@ -181,7 +181,7 @@ def test_registries_come_from_patches_and_hosts_files(tmp_path: Path):
 @pytest.mark.parametrize(
     ("text", "message"),
     [
-        ("networking: {disableDefaultCNI: true, kubeProxyMode: none}", "disableDefaultCNI: .*\n.*kubeProxyMode: "),
+        ("networking: {ipFamily: ipv6, kubeProxyMode: ipvs}", "ipFamily: .*\n.*kubeProxyMode: "),
         ("networking: {ipFamily: ipv6}", "ipFamily: .*use dual"),
         ("networking: {dnsSearch: []}", "dnsSearch: .*dnsConfig"),
         ("networking: {podSubnet: nonsense}", "podSubnet: "),
@@ -366,3 +366,8 @@ def test_every_rule_names_a_config_key_and_tolerates_a_wrong_type():
             translate(as_patch(name, "1"))
         except (KindError, ConfigError) as error:
             assert "unknown key" not in str(error), name
+
+
+def test_the_pod_network_and_the_service_proxy_can_be_left_out():
+    config = translate("networking: {disableDefaultCNI: true, kubeProxyMode: none}").loaded.value
+    assert (config.network.builtin_cni, config.proxy.services) == (False, False)
