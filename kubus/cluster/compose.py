@@ -205,7 +205,8 @@ def setup_steps(config: ClusterConfig, data_dir: Path, here: Collection[str] = (
     ]
     if nodes_gateway(config):
         work.append(functools.partial(_create_node_networks, config, data_dir, nodes))
-    work += [functools.partial(_start_node_namespaces, config, data_dir, name) for name in inside]
+    if inside:
+        work.append(functools.partial(_start_node_namespaces, config, data_dir, inside))
     return [*work, functools.partial(_build_builtin_images, data_dir)] if work else []
 
 
@@ -289,10 +290,10 @@ def _create_node_identity(data_dir: Path, node: str) -> None:
     create_identity(data_dir, node)
 
 
-def _start_node_namespaces(config: ClusterConfig, data_dir: Path, node: str) -> None:
-    from kubus.cluster.node_namespaces.lifecycle import ensure_namespaces
+def _start_node_namespaces(config: ClusterConfig, data_dir: Path, nodes: Collection[str]) -> None:
+    from kubus.cluster.node_namespaces.lifecycle import ensure_all_namespaces
 
-    ensure_namespaces(config, data_dir, node)
+    ensure_all_namespaces(config, data_dir, nodes)
 
 
 def _check_external_containerd(socket: str) -> None:

@@ -9,7 +9,7 @@ import functools
 import os
 import secrets
 import signal
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from pathlib import Path
 
 import msgspec
@@ -41,6 +41,13 @@ def create_identity(data_dir: Path, name: str) -> None:
     if not paths.has_namespaces:
         make_directory(paths.namespaces_dir)
         atomic_write(paths.machine_id_file, f"{secrets.token_hex(MACHINE_ID_BYTES)}\n", 0o444)
+
+
+def ensure_all_namespaces(config: ClusterConfig, data_dir: Path, names: Iterable[str]) -> None:
+    """Call `ensure_namespaces` for several nodes concurrently, and wait for all. Raises ForkedTaskError."""
+    with contextlib.ExitStack() as children:
+        for name in names:
+            children.callback(ChildProcess([functools.partial(ensure_namespaces, config, data_dir, name)]).wait)
 
 
 def ensure_namespaces(config: ClusterConfig, data_dir: Path, name: str) -> None:
