@@ -173,15 +173,19 @@ def test_host_pid_reaches_the_node_only_if_it_is_private(cluster: Cluster):
 
 def test_containers_survive_a_stop_and_a_killed_runtime(cluster: Cluster):
     before, init = container_id(cluster, "on-w1"), init_of(cluster, "w1")
-    mounts = Path(f"/proc/{init.pid}/mountinfo")
-    count = len(mounts.read_text().splitlines())
+
+    def mount_points() -> list[str]:
+        points = (line.split()[1] for line in Path(f"/proc/{init.pid}/mounts").read_text().splitlines())
+        return sorted(point for point in points if "kubus" not in point or str(cluster.data_dir) in point)
+
+    points = mount_points()  # without those of other clusters, which come and go
     cluster.kubus("down")
     cluster.up()
     for name in ("containerd@w1", "kubelet@w1"):
         cluster.kubus("kill", name, "--signal", "KILL")
     eventually(lambda: in_pod(cluster, "on-w1", "cat /var/run/secrets/*/*/namespace") == "default", "the Pod responds")
     assert (container_id(cluster, "on-w1"), init_of(cluster, "w1").pid) == (before, init.pid)
-    assert len(mounts.read_text().splitlines()) == count
+    assert mount_points() == points
 
 
 def test_a_killed_init_process_is_replaced(cluster: Cluster):
