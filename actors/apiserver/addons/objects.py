@@ -84,8 +84,8 @@ def build_dns_access() -> list[Object]:
 def running_addons(config: ClusterConfig) -> list[Addon]:
     """Return the add-ons whose actors run in this cluster, and report their readiness through mirror Pods."""
     is_left_out = {
-        "kindnet": getattr(config.network, "builtin_cni", True) is False,
-        "kube-proxy": getattr(config.proxy, "services", True) is False,
+        "kindnet": not config.network.has_builtin_cni,
+        "kube-proxy": config.proxy.services is False,
         "local-path-provisioner": "local-volume" in (config.controllers.disabled or ()),
     }
     running = (addon for addon in ADDONS if nodes_of_role(config, addon.role) and not is_left_out.get(addon.name))
