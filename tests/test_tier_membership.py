@@ -56,5 +56,5 @@ def test_every_tox_environment_is_in_ci_or_a_campaign():
     """The exceptions are two parts of `test`, and two that produce measurements and constraints."""
     unlabelled = {name for name, environment in tox_environments().items() if "labels" not in environment}
     assert unlabelled == {"full", "fast", "type", "bench", "newest"}
-    commands = re.findall(r'"\$tox" (run.*) --skip-pkg-install$', (ROOT / ".ci/run").read_text(), re.M)
+    commands = re.findall(r'"\$tox" (run.*) --skip-pkg-install', (ROOT / ".ci/run").read_text(), re.M)
     assert commands == ["run-parallel --parallel all --parallel-live", "run -e full"]

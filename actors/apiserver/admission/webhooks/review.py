@@ -77,7 +77,7 @@ def encode_review(request: Object) -> bytes:
 
 
 def parse_response(body: bytes, uid: str, *, mutating: bool) -> WebhookResponse:
-    """Parse a webhook's response. Raises InvalidReviewError if it is invalid, or ApiError if its patch is malformed."""
+    """Parse a webhook's response. Raises InvalidReviewError if it is invalid, or UndecodablePatchError."""
     try:
         reply = orjson.loads(body)
     except orjson.JSONDecodeError as error:

@@ -10,7 +10,12 @@ import orjson
 import pytest
 import structlog
 
-from kubus.actors.apiserver.admission.webhooks.review import InvalidReviewError, denial_error, parse_response
+from kubus.actors.apiserver.admission.webhooks.review import (
+    InvalidReviewError,
+    UndecodablePatchError,
+    denial_error,
+    parse_response,
+)
 from kubus.actors.apiserver.authentication.jwt_issuers import ClaimMapping, Issuer
 from kubus.actors.apiserver.authentication.oidc import OidcAuthenticator, ProviderError
 from kubus.actors.apiserver.authorization.webhook_authorizer import WebhookError, parse_decision
@@ -69,7 +74,7 @@ def test_a_malformed_admission_review_raises_its_error(allowed):
     for document in spoilt(right):
         try:
             verdict = parse_response(in_json(document), "1", mutating=True)
-        except (InvalidReviewError, ApiError):
+        except (InvalidReviewError, UndecodablePatchError):
             continue
         error = denial_error("hook", verdict.status)
         assert 400 <= error.code < 600
