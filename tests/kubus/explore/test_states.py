@@ -1,6 +1,7 @@
 """The comparison of a run's objects with those of fault-free runs, and the choice of faults."""
 
 import base64
+import random
 import uuid
 
 import pytest
@@ -12,7 +13,8 @@ from kubus.explore.states import Expectations, Normalizer, learn_names
 
 
 def random_text(length: int = 12) -> str:
-    return uuid.uuid4().hex[:length]
+    """Each test seeds `random`. The text begins with a letter, because numbers are not compared with their copies."""
+    return random.choice("abcdef") + random.randbytes(length).hex()[: length - 1]
 
 
 def secret(name: str, value: str = "", **metadata) -> dict:
