@@ -18,7 +18,7 @@ DEFAULT_SHELL = "/bin/sh"
 @click.option("--node", type=NODE_NAME, help="Run the command inside this node, with its files, host name and network.")
 @data_dir_option
 def command(words: tuple[str, ...], node: str | None, data_dir: Path) -> None:
-    """Run a command where Pod and Service IPs are reachable, or inside a node.
+    """Run a command in the Pod network, or inside a node.
 
     Without COMMAND, it starts your shell. The addresses of a rootless cluster exist only in the cluster's network
     namespace, and the command runs there as user 0. For any other cluster, the command runs on the host.
