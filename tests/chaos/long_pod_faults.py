@@ -67,13 +67,14 @@ def processes_with(word: str, cluster: Cluster) -> list[psutil.Process]:
 def changes_in(workload: Workload, app: str) -> str:
     """Return the nftables tables and the qdiscs in a Pod's network namespace."""
     uid = workload.pod(app)["metadata"]["uid"]
-    pids = [
-        pid
-        for pid in psutil.pids()
-        if uid in read_or_empty(Path(f"/proc/{pid}/mountinfo")) and uid in read_or_empty(Path(f"/proc/{pid}/cgroup"))
+    members = [
+        process
+        for process in psutil.process_iter(["create_time"])
+        if all(uid in read_or_empty(Path(f"/proc/{process.pid}/{name}")) for name in ("cgroup", "mountinfo"))
     ]
+    oldest = min(members, key=lambda process: process.info["create_time"])  # PIDs wrap around, and children exit
     script = "nft list tables; tc qdisc show | sed /noqueue/d"
-    command = ["nsenter", f"--net=/proc/{min(pids)}/ns/net", "sh", "-ec", script]
+    command = ["nsenter", f"--net=/proc/{oldest.pid}/ns/net", "sh", "-ec", script]
     return subprocess.run(command, capture_output=True, text=True, check=True).stdout
 
 
