@@ -97,7 +97,10 @@ def cluster(request: pytest.FixtureRequest, machine: None) -> Iterator[Cluster]:
         print(cluster.logs())
         cluster.purge()
     ssh(f"test ! -e {cluster.data_dir}")
-    assert ssh("find /sys/fs/cgroup /etc/systemd/system /run/systemd/transient -name 'kubus*'") == ""
+    assert ssh("find /sys/fs/cgroup /etc/systemd/system /run/systemd/transient -name 'kubus*'") == "", ssh(
+        "ps -eo pid,stat,cgroup:60,args | grep -vF '['; systemctl status --lines=20 'kubus*' kubus.service || true;"
+        "find /sys/fs/cgroup -path '*kubus*' -name cgroup.events | xargs -r grep -H populated"
+    )
     assert "kubus" not in ssh("nft list tables; cat /proc/mounts; ps -eo args")
 
 
