@@ -7,6 +7,6 @@ from tests.pages import ROOT
 
 
 def check_types(*options: str) -> None:
-    command = [sys.executable, "-m", "mypy", "-p", "kubus", *options]
+    command = [sys.executable, "-m", "mypy", *options]
     done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True)
     assert done.returncode == 0, done.stdout + done.stderr

@@ -7,4 +7,4 @@ from tests.type_check import check_types
 
 @pytest.mark.timeout(900)
 def test_the_source_passes_mypy():
-    check_types("-m", "tests.typed_objects")
+    check_types("-p", "kubus", "-m", "tests.typed_objects")
