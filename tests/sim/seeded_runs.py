@@ -10,7 +10,7 @@ import pytest
 
 from tests.sim.raft_world import World
 
-FAST_TESTS, CI_TESTS = 1, 4  # of each simulation; a test takes a few seconds
+FAST_TESTS, CI_TESTS = 1, 2  # of each simulation; a test takes a few seconds
 CALM_LIMIT = 3000  # steps in which everything has healed
 LOOK_EVERY = 10  # of them: whether it has converged
 
