@@ -16,6 +16,7 @@ retry_log, problems        warnings for a step that keeps failing; the failures 
 task_throttle              throttling of tasks that become ready together
 fair_share                 limits that one client cannot use up
 round_robin                a queue that serves its flows in turn
+printable                  escaping untrusted text for a terminal
 advice                     selects the cluster in the commands that messages suggest
 user_files/, config        reading the YAML and JSON files that users write; converting them to typed configuration
 user_modules               importing the classes that a config names

@@ -23,6 +23,7 @@ from kubus.actors.scheduler.pod_info.pod_requests import pod_requests
 from kubus.actors.scheduler.scores.normalize import MAX_SCORE
 from kubus.api.objects.held_resources import held_spec
 from kubus.api.scheduler_profiles import Profile
+from kubus.runtime.printable import printable
 from kubus.runtime.process.cpu_limit import CpuLimitExceededError, call_interruptibly
 from kubus.runtime.user_modules import UnloadableClassError, import_subclass
 
@@ -174,7 +175,7 @@ class PluginRunner:
             return ""
         if not isinstance(reason, str) or not reason.strip():
             raise _failure(name, "filter", state, f"expected None or a reason, got {_describe_result(reason)}")
-        return _printable(reason)
+        return _reason_text(reason)
 
     def _call(self, name: str, point: str, method: Callable[[PodState, NodeState], Any], state: NodeState) -> Any:
         try:
@@ -191,7 +192,7 @@ def _failure(name: str, point: str, state: NodeState, problem: str) -> PluginErr
 
 def _describe_exception(error: BaseException) -> str:
     """Return the exception and the last line that ran in the plugin's file."""
-    text = _printable(traceback.format_exception_only(error)[-1].strip())
+    text = _reason_text(traceback.format_exception_only(error)[-1].strip())
     frames = traceback.extract_tb(error.__traceback__)[1:]
     own = [frame for frame in frames if frame.filename == frames[0].filename]
     return f"{text} ({own[-1].filename.rpartition('/')[2]}:{own[-1].lineno})" if own else text
@@ -200,10 +201,8 @@ def _describe_exception(error: BaseException) -> str:
 def _describe_result(value: object) -> str:
     """The `repr` of any other type is the user's code, which could fail too."""
     is_plain = value is None or type(value) in (bool, float, str) or (type(value) is int and value.bit_length() <= 64)
-    return _printable(repr(value)) if is_plain else f"a value of type {type(value).__name__}"
+    return _reason_text(repr(value)) if is_plain else f"a value of type {type(value).__name__}"
 
 
-def _printable(text: str) -> str:
-    """Escape line breaks, terminal controls, and the surrogates that JSON cannot encode."""
-    text = text[:MAX_REASON_LENGTH]
-    return text if text.isprintable() else repr(text)[1:-1]
+def _reason_text(text: str) -> str:
+    return printable(text[:MAX_REASON_LENGTH])

@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from kubus.testing.cluster import Cluster
 
 FIXTURE_NAME = "kubus_cluster"
-NODE_TYPES = ("auto", "real", "simulated")
+NODE_TYPES = ("auto", "real", "simulated")  # as in harness/temporary.py, which is too slow to import here
 REPORT_ATTRIBUTE = "kubus_nodes"  # of a test report, which pytest-xdist sends to the process that prints the summary
 SIMULATION_WARNING = (
     "wait() passed, but the containers were only simulated, so nothing is known about the application; "

@@ -8,6 +8,7 @@ import datetime
 from collections import defaultdict
 from collections.abc import Iterator
 
+from kubus.runtime.printable import printable
 from kubus.tracing.forest import is_event
 from kubus.tracing.model import Change, Span, Trace
 
@@ -49,11 +50,6 @@ def change_row(change: Change) -> list[str]:
     author = root.details.get("user", root.actor)
     cells = [root.id, _time(root), _duration(change.duration_s), str(change.span_count), author, root.namespace]
     return [printable(cell) for cell in (*cells, f"{root.name} {root.object}")]
-
-
-def printable(text: str) -> str:
-    """Escape control characters, because clients choose user agents and some names."""
-    return "".join(each if each.isprintable() else ascii(each)[1:-1] for each in text)
 
 
 def _event_spans(trace: Trace) -> set[str]:

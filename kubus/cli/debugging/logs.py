@@ -12,6 +12,7 @@ import click
 
 from kubus.cli.parameter_types import ACTOR_NAME
 from kubus.cli.shared_options import data_dir_option, fail
+from kubus.runtime.printable import printable
 
 POLL_INTERVAL_S = 0.1  # interval for polling a followed file
 LEVEL_COLORS = {"debug": "blue", "info": "green", "warning": "yellow", "error": "red", "critical": "red"}
@@ -82,7 +83,7 @@ def format_entry(line: str) -> str:
 
 def _escape(text: str) -> str:
     """Show control characters instead of letting them act. A log can quote what any client or Pod has sent."""
-    return "".join(char if char.isprintable() else ascii(char)[1:-1] for char in text.expandtabs())
+    return printable(text.expandtabs())
 
 
 def _rewind_if_truncated(descriptor: int) -> None:

@@ -5,8 +5,8 @@ from typing import TYPE_CHECKING
 
 from kubus.cli.shared_options import echo, exit_on_error, fail
 from kubus.cluster import exits
+from kubus.runtime.printable import printable
 from kubus.tracing.reader import follow_spans, read_trace
-from kubus.tracing.text import printable
 
 if TYPE_CHECKING:
     from kubus.cluster.client.connection import Cluster
