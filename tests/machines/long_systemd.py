@@ -31,6 +31,7 @@ MIB = 2**20
 EVICTION_THRESHOLD_MIB = 1800  # of 3 GiB; an idle cluster leaves about 2,300 MiB
 POD_PIDS_LIMIT = 200
 NODE_PORT = 30080
+SERVICE_CGROUP = "/sys/fs/cgroup/system.slice/kubus.service"
 SERVER_SCRIPT = f"mkdir /tmp/www; echo hello >/tmp/www/index.html; httpd -p 8080 -h /tmp/www; {IDLE_SCRIPT}"
 
 
@@ -97,11 +98,10 @@ def cluster(request: pytest.FixtureRequest, machine: None) -> Iterator[Cluster]:
         print(cluster.logs())
         cluster.purge()
     ssh(f"test ! -e {cluster.data_dir}")
-    assert ssh("find /sys/fs/cgroup /etc/systemd/system /run/systemd/transient -name 'kubus*'") == "", ssh(
-        "ps -eo pid,stat,cgroup:60,args | grep -vF '['; systemctl status --lines=20 'kubus*' kubus.service || true;"
-        "find /sys/fs/cgroup -path '*kubus*' -name cgroup.events | xargs -r grep -H populated"
-    )
     assert "kubus" not in ssh("nft list tables; cat /proc/mounts; ps -eo args")
+    # The service's cgroup outlives its unit, because it holds the shims. systemd removes it once it is empty.
+    wait_for(lambda: ssh(f"test ! -e {SERVICE_CGROUP}") == "", "systemd has removed the cgroup of the service")
+    assert ssh("find /sys/fs/cgroup /etc/systemd/system /run/systemd/transient -name 'kubus*'") == ""
 
 
 @pytest.fixture(autouse=True)
