@@ -12,7 +12,7 @@ from tests.kubus.simulation.seeds import options, trace_hashes_of_two_processes
 
 
 @pytest.mark.sweep
-@pytest.mark.parametrize("seed", [2, 3, *(pytest.param(seed, marks=pytest.mark.long) for seed in (4, 5))])
+@pytest.mark.parametrize("seed", [2, *(pytest.param(seed, marks=pytest.mark.long) for seed in (3, 4, 5))])
 def test_the_invariants_hold(seed):
     result = run_seed(options(), seed)
     assert result.verdict, f"{result.verdict}; replay: kubus chaos --simulate --seed {seed}"
