@@ -15,7 +15,9 @@ import pytest
 from tests.process_guard import guard
 
 TESTS = Path(__file__).parent
-SMOKE_DIRECTORY, LARGE_INPUTS_DIRECTORY = TESTS / "smoke", TESTS / "large"
+SMOKE_DIRECTORY = TESTS / "smoke"
+# Large inputs, generated inputs, and tables that run a whole cluster for each row. These get the marker `sweep`.
+SWEEP_DIRECTORIES = {TESTS / name for name in ("fuzz", "large", "verdicts")}
 
 # A campaign's files are named long_*.py, or are in this directory. They belong to the tier `long` unless listed below.
 REAL_NODES_DIRECTORY = TESTS / "real_nodes"
@@ -119,7 +121,7 @@ def _is_in_process_directory(path: Path) -> bool:
 
 def pytest_itemcollected(item: pytest.Item) -> None:
     fixtures = getattr(item, "fixturenames", ())
-    if item.path.is_relative_to(LARGE_INPUTS_DIRECTORY):
+    if item.path.parent in SWEEP_DIRECTORIES:
         item.add_marker("sweep")
     if REAL_FIXTURES.intersection(fixtures):
         item.add_marker("real")

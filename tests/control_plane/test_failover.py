@@ -137,7 +137,9 @@ def block_incoming(cluster: InProcessCluster, machine: str) -> None:
     cluster.network.stall(machine)
 
 
-@pytest.mark.parametrize("fault", [power_off, pause, partition, block_incoming])
+@pytest.mark.parametrize(
+    "fault", [power_off, *(pytest.param(each, marks=pytest.mark.sweep) for each in (pause, partition, block_incoming))]
+)
 def test_the_api_is_unavailable_for_at_most_a_second(cluster: InProcessCluster, clients: Clients, fault):
     for hits_leader in (True, False):
         leading = leaders(cluster)

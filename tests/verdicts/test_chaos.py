@@ -3,7 +3,6 @@
 import functools
 
 import msgspec
-import pytest
 
 from kubus.chaos.replay import plan_replay
 from kubus.chaos.run import ChaosOptions
@@ -26,7 +25,6 @@ def test_only_a_working_actor_passes(subject):
     assert_explained(subject, verdict)
 
 
-@pytest.mark.sweep
 @each_subject
 def test_only_a_working_actor_passes_a_replay(subject):
     recorded = msgspec.json.decode(record("never quiet").json(), type=Timeline)

@@ -33,7 +33,6 @@ def test_faults_that_affect_nothing_are_not_evidence():
     assert verdict.reasons == ("no fault struck while subject was working",)
 
 
-@pytest.mark.sweep
 @pytest.mark.parametrize("subject", ["idle", "never quiet"])
 def test_an_actor_is_judged_even_if_it_is_not_selected(subject):
     assert_verdict(subject, simulate(subject, actors=()))

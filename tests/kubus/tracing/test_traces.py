@@ -83,6 +83,7 @@ def test_two_rollouts_at_once_each_have_their_own_writes(start_cluster):
         *(pytest.param(role, marks=pytest.mark.long) for role in ("state", "scheduler")),
     ],
 )
+@pytest.mark.sweep
 def test_no_write_is_lost_in_a_failover(start_cluster, role):
     cluster = start_cluster(control_plane_nodes=3, nodes=1, controllers=SHORT_LEASES)
     switch(cluster, True)

@@ -62,6 +62,7 @@ async def attempt(api: Api, path: str, name: str, sent: dict[str, Any]) -> None:
     check(*await api.call("PATCH", applied, sent, **APPLY), sent)
 
 
+@pytest.mark.sweep
 @pytest.mark.parametrize("seed", range(3))
 def test_corrupted_object_never_causes_a_server_error(seed: int) -> None:
     import asyncio

@@ -101,6 +101,7 @@ def test_connection_reset_does_not_close_an_unrelated_descriptor(behave):
         uvloop.run(check(server.port))
 
 
+@pytest.mark.sweep
 @pytest.mark.parametrize("seed", range(4))
 def test_randomly_misbehaving_servers_leak_no_descriptors(seed):
     """Every concurrent call ends, the number of open descriptors is unchanged, and a healthy server still works."""
