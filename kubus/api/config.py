@@ -291,6 +291,15 @@ class KubeletConfig(msgspec.Struct, forbid_unknown_fields=True, frozen=True):
     # status.
     port: int | None = None
     start_latency_ms: int = 50  # Milliseconds that a Pod on a simulated node takes from sandbox creation to running.
+    # Number of images that the Node's status lists, the largest first. -1 means all. If not set, 50.
+    node_status_max_images: int | msgspec.UnsetType = msgspec.UNSET
+    # Size at which a container's log is rotated. If not set, 10Mi.
+    container_log_max_size: str | msgspec.UnsetType = msgspec.UNSET
+    # Number of log files for each container, including the current one. If not set, 5.
+    container_log_max_files: int | msgspec.UnsetType = msgspec.UNSET
+    # Path of containerd's socket inside a node with `private_host_paths`. Its directory must contain nothing else. If
+    # not set, /run/containerd/containerd.sock.
+    container_runtime_endpoint: str | msgspec.UnsetType = msgspec.UNSET
 
     @property
     def shutdown_groups(self) -> list[PriorityGrace]:

@@ -17,7 +17,6 @@ SETTINGS_ADVICE = "set it under registries in the file that $KUBUS_KIND_SETTINGS
 UNREAD_FILES = {
     "/var/lib/kubelet/config.json": f"use an image pull Secret, or {SETTINGS_ADVICE}",
     "/etc/containerd/config.toml": "use containerdConfigPatches",
-    "/etc/kubernetes/manifests": "apply the Pods with kubectl",
 }
 MAX_DOTS_PER_LINE = 64  # tomllib needs quadratic time and memory for a dotted key; real keys have about ten parts
 MAX_TOML_DEPTH = 32  # as for other settings
@@ -44,8 +43,10 @@ TUNING_TABLES = frozenset({"debug", "timeouts", "io.containerd.gc.v1.scheduler",
 Mounts = Sequence[tuple[str, str]]
 
 
-def translate_patches(draft: Draft, patches: Sequence[str], mounts: Mounts) -> None:
+def translate_patches(draft: Draft, patches: Sequence[str], mounts: Mounts) -> str:
+    """Return the path of containerd's socket, or "" if the patches do not set it."""
     document: Settings = {}
+    socket = ""
     for index, text in enumerate(patches):
         with draft.translating(f"containerdConfigPatches[{index}]"):
             draft.spend(len(text))
@@ -68,11 +69,14 @@ def translate_patches(draft: Draft, patches: Sequence[str], mounts: Mounts) -> N
                         draft.warn(name, f"extraMounts puts no hosts.toml there; to add a registry, {SETTINGS_ADVICE}")
                 case ("registry", *_):
                     raise ValueError(f"Kubus does not read it from a patch; {SETTINGS_ADVICE}")
+                case () if place == ("grpc", "address"):
+                    socket = settings.socket_path(value)
                 case _:
                     _check_other_setting(draft, name, place, value)
     for registry in draft.config["registries"].values():
         if registry.get("plain_http"):
             registry.pop("insecure_skip_verify", None)
+    return socket
 
 
 def _check_other_setting(draft: Draft, name: str, place: tuple[str, ...], value: Any) -> None:

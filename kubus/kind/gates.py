@@ -23,6 +23,10 @@ def _valid_gates(draft: Draft) -> FeatureSet:
     for name in [name for name in values if name in gates and gates[name].support == "internal"]:
         if values.pop(name) != gates[name].default(version):
             draft.warn(f"featureGates: {name}", "has no effect, because it selects code that only Kubernetes has")
+    for name in [name for name in values if name in gates and gates[name].support == "off"]:
+        if values[name] and gates[name].stage(version) and gates[name].default(version):  # the same as no entry
+            del values[name]
+            draft.warn(f"featureGates: {name}", f"is the default of Kubernetes {version}, but Kubus lacks the feature")
     for name in [name for name in UNREAD_ONCE_DEPRECATED if name in values]:
         if gates[name].stage(version) == "deprecated":
             del values[name]

@@ -26,6 +26,7 @@ API_VERSIONS = {
 }
 FLAG_SECTIONS = ("extraArgs", "kubeletExtraArgs")
 AUDIT_LOG = f"{APISERVER_FLAG}audit-log-path"
+VERSION = f"{CLUSTER}.kubernetesVersion"
 VOLUMES = f"{CLUSTER}.apiServer.extraVolumes"
 SCHEDULER_CONFIG, SCHEDULER_VOLUMES = f"{SCHEDULER_FLAG}config", f"{CLUSTER}.scheduler.extraVolumes"
 RESOLVER_FILES = (f"{KUBELET}.resolvConf", f"{KUBELET_FLAG}resolv-conf")
@@ -65,6 +66,10 @@ def translate_patches(draft: Draft, cluster: schema.Cluster, nodes: Sequence[Set
                     _translate_file(draft, name, mount_source(path, volumes) or path, mounts)
                 elif name in RESOLVER_FILES:
                     _translate_resolver_file(node, settings.text(value), _mounts_of(node))
+                elif name == "skipPhases":
+                    _translate_skipped_phases(draft, settings.items(value))
+                elif name == VERSION:
+                    _check_version(draft, settings.text(value))
                 else:
                     _translate_value(draft, node, name, value)
         with draft.translating("kubeReserved"):
@@ -203,6 +208,21 @@ def _mounts_of(node: Settings) -> Mounts:
 def _translate_resolver_file(node: Settings, path: str, mounts: Mounts) -> None:
     if path != "/etc/resolv.conf" or mount_source(path, mounts):
         node["kubelet"]["resolvConf"] = path and host_file(path, mounts)
+
+
+def _translate_skipped_phases(draft: Draft, phases: Sequence[str]) -> None:
+    for phase in phases:
+        if phase == "addon/kube-proxy":
+            assign(draft.config, "proxy.services", False)
+        elif phase in unapplied.PHASES_WITHOUT_EFFECT:
+            draft.warn(f"skipPhases: {phase}", "has no effect, because Kubus does not run kubeadm")
+        else:
+            draft.reject("skipPhases", f"Kubus cannot leave out {shorten(phase)}; remove it from the list")
+
+
+def _check_version(draft: Draft, version: str) -> None:
+    if version.removeprefix("v").split(".")[:2] != (actual := draft.config["kubernetes_version"]).split("."):
+        raise ValueError(f"the cluster has version {actual}; select another one with the tag of the node image")
 
 
 def _translate_flag_pairs(draft: Draft, values: Settings) -> None:

@@ -10,6 +10,7 @@ from typing import Any
 
 from kubus.api.durations import parse_timeout_s
 from kubus.envtest import features, flags
+from kubus.node.standard_paths import runtime_socket
 
 Rule = tuple[str, Callable[[Any], Any]]
 
@@ -114,6 +115,10 @@ def _no_default_plugins(value: Any) -> dict[str, Any]:
     return {}
 
 
+def socket_path(value: Any) -> str:
+    return str(runtime_socket(text(value).removeprefix("unix://")))
+
+
 def _log_level(value: Any) -> dict[str, str]:
     return {"level": "debug"} if number(value) >= DEBUG_VERBOSITY else {}
 
@@ -196,6 +201,10 @@ _KUBELET_SETTINGS: list[tuple[str, str, str, Callable[[Any], Any]]] = [
     ("imagePullCredentialsVerificationPolicy", "", "image_pull_credentials_verification_policy", text),
     ("preloadedImagesVerificationAllowlist", "", "preloaded_images_verification_allowlist", items),
     ("port", "port", "port", number),
+    ("nodeStatusMaxImages", "node-status-max-images", "node_status_max_images", number),
+    ("containerLogMaxSize", "container-log-max-size", "container_log_max_size", text),
+    ("containerLogMaxFiles", "container-log-max-files", "container_log_max_files", number),
+    ("containerRuntimeEndpoint", "container-runtime-endpoint", "container_runtime_endpoint", socket_path),
     ("imageGCHighThresholdPercent", "image-gc-high-threshold", "image_gc_high_threshold_percent", number),
     ("imageGCLowThresholdPercent", "image-gc-low-threshold", "image_gc_low_threshold_percent", number),
     ("allowedUnsafeSysctls", "allowed-unsafe-sysctls", "allowed_unsafe_sysctls", items),
@@ -238,6 +247,8 @@ RULES: dict[str, Rule] = {
     f"{CLUSTER}.networking.dnsDomain": ("network.domain", text),
     f"{CLUSTER}.networking.podSubnet": ("network.pod_cidr", text),
     f"{CLUSTER}.networking.serviceSubnet": ("network.service_cidr", text),
+    f"{CLUSTER}.proxy.disabled": ("proxy", lambda value: {"services": False} if boolean(value) else {}),
+    "nodeRegistration.criSocket": ("node.kubelet.container_runtime_endpoint", socket_path),
     "nodeRegistration.name": ("node.name", text),
     "nodeRegistration.taints": ("node.taints", _taints),
 }

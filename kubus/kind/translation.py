@@ -17,6 +17,7 @@ from kubus.cluster.named_clusters import name_for_kind
 from kubus.cluster.up.plan import validated_cluster
 from kubus.kind import KindError, clusters, gates, kubeadm, schema, settings
 from kubus.kind.draft import Draft, Settings, assign, merged
+from kubus.node.standard_paths import STATIC_POD_DIR, runtime_socket
 from kubus.runtime.config import ConfigError, LoadedConfig, from_value
 from kubus.runtime.user_files.documents import KeyPath, read_settings
 
@@ -65,7 +66,7 @@ def translate(
         draft.config["runtime_config"] = settings.switches(cluster.runtime_config)
     kubeadm.translate_patches(draft, cluster, nodes, _mounts(control_planes[:1]))
     _add_nodes(draft, len(control_planes), nodes)
-    _translate_containerd(draft, cluster)
+    _check_sockets(draft, nodes, _translate_containerd(draft, cluster))
     _normalize_addresses(draft, endpoint)
     gates.translate_gates_and_apis(draft)
     _check_variables(draft, variables)
@@ -208,6 +209,8 @@ def _translate_nodes(draft: Draft, cluster: schema.Cluster, name: str, endpoint:
                 if mount.selinux_relabel:
                     draft.warn(f"{place}.selinuxRelabel", "has no effect, because containers have no SELinux labels")
                 section.setdefault("mounts", []).append(_translate_mount(mount))
+                if Path(section["mounts"][-1]["node_path"]).is_relative_to(STATIC_POD_DIR):
+                    section["kubelet"]["pod_manifests"] = str(STATIC_POD_DIR)
         for number, mapping in enumerate(node.extra_port_mappings):
             with draft.translating(f"nodes[{index}].extraPortMappings[{number}]"):
                 if node.role == "control-plane" and mapping.container_port == NODE_API_PORT:
@@ -265,16 +268,29 @@ def _mounts(nodes: Sequence[schema.Node]) -> list[tuple[str, str]]:
     return [(os.path.abspath(mount.host_path), os.path.normpath(mount.container_path)) for mount in mounts]
 
 
-def _translate_containerd(draft: Draft, cluster: schema.Cluster) -> None:
+def _translate_containerd(draft: Draft, cluster: schema.Cluster) -> str:
+    """Return the path of containerd's socket, or "" for the default."""
     if cluster.containerd_json_patches:
         draft.reject("containerdConfigPatchesJSON6902", "write the registry settings as containerdConfigPatches")
     mounts = _mounts(cluster.nodes)
-    if mounts or cluster.containerd_config_patches:
-        from kubus.kind import containerd  # loads the TOML parser
+    if not mounts and not cluster.containerd_config_patches:
+        return ""
+    from kubus.kind import containerd  # loads the TOML parser
 
-        containerd.translate_hosts_files(draft, HOSTS_DIRECTORY, mounts)
-        containerd.translate_patches(draft, cluster.containerd_config_patches, mounts)
-        containerd.reject_unread_files(draft, mounts)
+    containerd.translate_hosts_files(draft, HOSTS_DIRECTORY, mounts)
+    socket = containerd.translate_patches(draft, cluster.containerd_config_patches, mounts)
+    containerd.reject_unread_files(draft, mounts)
+    return socket
+
+
+def _check_sockets(draft: Draft, nodes: Sequence[Settings], socket: str) -> None:
+    """In kind, a node does not start unless its kubelet and containerd name the same socket."""
+    for kubelet in (node["kubelet"] for node in nodes):
+        if (wanted := runtime_socket(kubelet.pop("container_runtime_endpoint", ""))) != runtime_socket(socket):
+            advice = "give criSocket and containerd's grpc.address the same value"
+            draft.reject("nodeRegistration.criSocket", f"containerd does not listen on {wanted}; {advice}")
+        elif wanted != runtime_socket():
+            kubelet["container_runtime_endpoint"] = str(wanted)
 
 
 def _check_variables(draft: Draft, variables: Mapping[str, str]) -> None:

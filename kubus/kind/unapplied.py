@@ -8,7 +8,6 @@ observes, and is rejected.
 from collections.abc import Callable
 from typing import Any
 
-from kubus.api.quantity import parse_quantity
 from kubus.kind.settings import (
     APISERVER_FLAG,
     CLUSTER,
@@ -18,15 +17,12 @@ from kubus.kind.settings import (
     PROXY,
     RULES,
     SCHEDULER_FLAG,
-    items,
     seconds,
     text,
 )
 
 COMPONENTS = ("apiServer", "controllerManager", "scheduler")
 _PKI = "/etc/kubernetes/pki"
-_SOCKETS = "unix:///run/containerd/containerd.sock /run/containerd/containerd.sock"
-_SOCKETS += " unix:///var/run/containerd/containerd.sock /var/run/containerd/containerd.sock"
 _CONTROL_PLANE_FLAGS = (APISERVER_FLAG, CONTROLLER_FLAG, SCHEDULER_FLAG)
 _CANDIDATE_FLAGS = (CONTROLLER_FLAG, SCHEDULER_FLAG)
 
@@ -83,7 +79,6 @@ FIXED = {
         "node-ip": "0.0.0.0 ",
         "read-only-port": "0",
         "root-dir": "/var/lib/kubelet",
-        "container-runtime-endpoint": _SOCKETS,
         "cpu-manager-policy topology-manager-policy": "none",
         "memory-manager-policy": "None",
     }),
@@ -95,9 +90,7 @@ FIXED = {
         "authentication.x509.clientCAFile": f"{_PKI}/ca.crt",
         "address": "0.0.0.0",
         "readOnlyPort": "0",
-        "nodeStatusMaxImages": "50",
         "staticPodPath": "/etc/kubernetes/manifests",
-        "containerRuntimeEndpoint": _SOCKETS,
         "cpuManagerPolicy topologyManagerPolicy": "none",
         "memoryManagerPolicy": "None",
         "memorySwap.swapBehavior": "NoSwap ",
@@ -107,13 +100,12 @@ FIXED = {
         "bindAddress": "0.0.0.0",
         "iptables.masqueradeAll nftables.masqueradeAll": "false",
     }),
-    **_fixed(f"{CLUSTER}.", {"certificatesDir": _PKI, "dns.disabled proxy.disabled": "false"}),
-    **_fixed("", {"nodeRegistration.criSocket": _SOCKETS, "localAPIEndpoint.bindPort": "6443"}),
+    **_fixed(f"{CLUSTER}.", {"certificatesDir": _PKI, "dns.disabled": "false"}),
+    **_fixed("", {"localAPIEndpoint.bindPort": "6443"}),
 }  # fmt: skip
 
 _NO_KUBEADM = "Kubus does not run kubeadm"
 _NO_ETCD = "Kubus has its own datastore"
-_LOG_ROTATION = "Kubus keeps five log files of 10 MiB for each container"
 # The settings that get a warning, by reason. A name covers everything below it. A final `*` matches any suffix.
 _NAMES_BY_REASON = {
     "Kubus always serves this component's metrics on its node's address": [
@@ -169,10 +161,9 @@ _NAMES_BY_REASON = {
     "Kubus has its own buffering and rotation of the audit log": _names(
         APISERVER_FLAG, "audit-log-mode audit-log-batch-* audit-log-compress"
     ),
-    _LOG_ROTATION: [
-        *_names(f"{KUBELET}.", "containerLogMaxFiles containerLogMaxWorkers containerLogMonitorInterval"),
-        f"{KUBELET_FLAG}container-log-max-files",
-    ],
+    "Kubus checks the size of all container logs every ten seconds": _names(
+        f"{KUBELET}.", "containerLogMaxWorkers containerLogMonitorInterval"
+    ),
     "Kubus always connects to the endpoints of a Service": [f"{APISERVER_FLAG}enable-aggregator-routing"],
     "Kubus chooses how the API server reaches a kubelet": _names(
         APISERVER_FLAG, "kubelet-preferred-address-types kubelet-timeout"
@@ -211,23 +202,18 @@ def _sets_only_go_variables(value: Any) -> bool:
 
 # Settings that are tuning only with some values: a lower limit is there to be reached by a test.
 WITHOUT_EFFECT_IF: dict[str, tuple[Callable[[Any], bool], str]] = {
-    **dict.fromkeys(
-        (f"{KUBELET}.containerLogMaxSize", f"{KUBELET_FLAG}container-log-max-size"),
-        (lambda value: parse_quantity(text(value)) >= parse_quantity("10Mi"), _LOG_ROTATION),
-    ),
     f"{APISERVER_FLAG}request-timeout": (lambda value: seconds(value) >= 60, "requests time out after a minute"),
     **dict.fromkeys(
         (f"{CLUSTER}.{component}.extraEnvs" for component in COMPONENTS),
         (_sets_only_go_variables, "Kubus' components are not Go programs"),
     ),
-    "skipPhases": (lambda value: {*items(value)} <= {"preflight", "show-join-command", "upload-certs"}, _NO_KUBEADM),
 }
+PHASES_WITHOUT_EFFECT = ("preflight", "show-join-command", "upload-certs")
 
 # What to do instead of a rejected setting, by the beginning of its name.
 ALTERNATIVES = {
     f"{CLUSTER}.etcd": "Kubus has its own datastore; remove it, and set state.etcd if you need the etcd API",
     f"{CLUSTER}.dns": "Kubus has its own DNS server; remove it, and use Kubus' dns settings",
-    f"{CLUSTER}.kubernetesVersion": "select the version with the tag of the node image instead",
     f"{CLUSTER}.controlPlaneEndpoint": "use networking.apiServerAddress and apiServer.certSANs instead",
     f"{APISERVER_FLAG}authorization-webhook": "use the flag authorization-config instead",
     f"{APISERVER_FLAG}audit-webhook": "Kubus has no audit webhook; use the flag audit-log-path instead",

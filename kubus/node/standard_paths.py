@@ -6,10 +6,21 @@ KUBELET_ROOT = Path("/var/lib/kubelet")
 LOG_DIR = Path("/var/log")
 POD_LOG_DIR, CONTAINER_LOG_DIR = LOG_DIR / "pods", LOG_DIR / "containers"
 CNI_CONF_DIR, CNI_BIN_DIR, CNI_STATE_DIR = Path("/etc/cni/net.d"), Path("/opt/cni/bin"), Path("/var/lib/cni")
-MACHINE_ID, HOSTNAME = Path("/etc/machine-id"), Path("/etc/hostname")
+HOSTNAME = Path("/etc/hostname")
+STATIC_POD_DIR = Path("/etc/kubernetes/manifests")
 RUN = Path("/run")
 CONTAINERD_RUN_DIR = RUN / "containerd"
 NETWORK_NAMESPACES_DIR = RUN / "netns"
 # A node with its own mount namespace has its own version of these.
 NODE_DIRECTORIES = (KUBELET_ROOT, LOG_DIR, CNI_CONF_DIR, CNI_BIN_DIR, CNI_STATE_DIR, RUN)
 MACHINE_NETWORK_NAMESPACE = RUN / "kubus" / "machine-network"  # only inside the mount namespace of a node
+
+
+def without_run_link(path: str) -> Path:
+    """Return a node's path with /run in place of /var/run, which is a link to it."""
+    return RUN / Path(path).relative_to("/var/run") if Path(path).is_relative_to("/var/run") else Path(path)
+
+
+def runtime_socket(configured: str = "") -> Path:
+    """Return the path of containerd's socket inside a node."""
+    return without_run_link(configured) if configured else CONTAINERD_RUN_DIR / "containerd.sock"

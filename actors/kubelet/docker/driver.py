@@ -34,6 +34,7 @@ from kubus.actors.kubelet.docker.daemon import docker_paths
 from kubus.actors.kubelet.docker.engine import LONG_OPERATION_TIMEOUT_S, ConflictError, Engine, Response
 from kubus.actors.kubelet.docker.images import parse_image
 from kubus.actors.kubelet.docker.streams import DockerStreams, network_namespace_of
+from kubus.actors.kubelet.logs.rotation import LogLimits
 from kubus.actors.kubelet.network import cni, network_repair
 from kubus.actors.kubelet.runtime.linux_driver import LinuxDriver
 from kubus.actors.kubelet.runtime.runtime import (
@@ -58,6 +59,7 @@ from kubus.actors.kubelet.runtime.runtime import (
     SandboxStatus,
 )
 from kubus.actors.kubelet.stats.cgroups import CgroupReader
+from kubus.api.config import node_config_from_settings
 from kubus.node.images.image_names import PAUSE_IMAGE, full_repository_of
 from kubus.runtime.actor import Setup
 from kubus.runtime.failpoint import trigger_if_armed
@@ -80,6 +82,7 @@ class DockerDriver(LinuxDriver):
         socket = self._paths.recorded_socket()
         assert socket is not None, "the socket is recorded before the node's actors start"
         self._engine = Engine(socket)
+        self._log_limits = LogLimits.of(node_config_from_settings(setup.settings).kubelet)
         self._containers = NodeContainers(self._engine, self._paths.instance, node)
         self._images = self._paths.open_images(self._engine)
         self.streams = DockerStreams(self._engine, self._containers)
@@ -299,7 +302,7 @@ class DockerDriver(LinuxDriver):
             _create_missing_mount_sources(spec)
             resolv_conf = self._paths.sandboxes_dir / sandbox_id / "resolv.conf"
             config = specs.container_config(
-                spec, sandbox_id, sandbox, resolv_conf, may_lower_oom_score=self._may_lower_oom_score
+                spec, sandbox_id, sandbox, resolv_conf, self._log_limits, may_lower_oom_score=self._may_lower_oom_score
             )
             metadata = ContainerMetadata(
                 sandbox_id=sandbox_id,

@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import Any
 
 from kubus.actors.kubelet.docker.containers import SandboxMetadata
-from kubus.actors.kubelet.logs.rotation import MAX_LOG_FILE_BYTES, MAX_LOG_FILES
+from kubus.actors.kubelet.logs.rotation import LogLimits
 from kubus.actors.kubelet.runtime import pause_profile
 from kubus.actors.kubelet.runtime.runtime import (
     POD_NAME_LABEL,
@@ -70,7 +70,13 @@ def sandbox_config(spec: SandboxSpec, image: str, cgroup_parent: str, *, may_low
 
 
 def container_config(
-    spec: ContainerSpec, sandbox_id: str, sandbox: SandboxMetadata, resolv_conf: Path, *, may_lower_oom_score: bool
+    spec: ContainerSpec,
+    sandbox_id: str,
+    sandbox: SandboxMetadata,
+    resolv_conf: Path,
+    logs: LogLimits,
+    *,
+    may_lower_oom_score: bool,
 ) -> dict[str, Any]:
     """Return the config of a container that joins a sandbox. Raises RuntimeRejectedError or OSError."""
     if any(spec.resources.hugepage_limits.values()):
@@ -110,7 +116,7 @@ def container_config(
             ],
             "LogConfig": {
                 "Type": "json-file",
-                "Config": {"max-size": str(MAX_LOG_FILE_BYTES), "max-file": str(MAX_LOG_FILES), "compress": "false"},
+                "Config": {"max-size": str(logs.file_bytes), "max-file": str(logs.files), "compress": "false"},
             },
             "OomScoreAdj": oom_score_adj if may_lower_oom_score else max(0, oom_score_adj),
         },

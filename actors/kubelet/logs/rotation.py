@@ -1,4 +1,4 @@
-"""Rotation of container logs, with the upstream defaults of 10 MiB per file and five files per container.
+"""Rotation of container logs.
 
 A rotated file gets a timestamp suffix, and the runtime then reopens the log. If the kubelet crashes between these
 steps, the next check finds the log missing and makes the runtime reopen it.
@@ -11,18 +11,29 @@ import contextlib
 import time
 from collections.abc import Callable, Iterable
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, NamedTuple
 
 from kubus.actors.kubelet.pods.kuberuntime.observed import is_running
 from kubus.actors.kubelet.runtime.runtime import ContainerRuntimeError, ContainerStatus, RuntimeDriver
+from kubus.api.config import KubeletConfig
+from kubus.api.quantity import bytes_of
 from kubus.runtime.problems import set_problem
 
 if TYPE_CHECKING:
     from structlog.typing import FilteringBoundLogger
 
-MAX_LOG_FILE_BYTES = 10 * 1024 * 1024
-MAX_LOG_FILES = 5  # per container, including the current file
+DEFAULT_MAX_SIZE, DEFAULT_MAX_FILES = "10Mi", 5  # as in Kubernetes
 ROTATION_CHECK_INTERVAL_S = 10.0
+
+
+class LogLimits(NamedTuple):
+    file_bytes: int
+    files: int  # per container, including the current file
+
+    @classmethod
+    def of(cls, config: KubeletConfig) -> LogLimits:
+        size = config.container_log_max_size or DEFAULT_MAX_SIZE
+        return cls(bytes_of(size), config.container_log_max_files or DEFAULT_MAX_FILES)
 
 
 def log_files(path: Path) -> list[Path]:
@@ -31,36 +42,40 @@ def log_files(path: Path) -> list[Path]:
     return [*aside, path]
 
 
-def needs_rotation(path: Path) -> bool:
+def needs_rotation(path: Path, limits: LogLimits) -> bool:
     """Return whether a running container's log is too large or missing, and so needs a new file."""
     if path.is_symlink():  # to a file that Docker rotates itself
         return False
     try:
-        return path.stat().st_size > MAX_LOG_FILE_BYTES
+        return path.stat().st_size > limits.file_bytes
     except FileNotFoundError:
         return path.parent.is_dir()
 
 
-def rotate_file(path: Path, wall_s: float) -> None:
+def rotate_file(path: Path, wall_s: float, limits: LogLimits) -> None:
     """Rename the current log file and delete the oldest rotated files."""
     if path.exists():
         stamp = time.strftime("%Y%m%d-%H%M%S", time.gmtime(wall_s))
         path.rename(path.with_name(f"{path.name}.{stamp}"))
-    for old in log_files(path)[:-MAX_LOG_FILES]:
+    for old in log_files(path)[: -limits.files]:
         old.unlink(missing_ok=True)
 
 
 async def rotate_container_logs(
-    driver: RuntimeDriver, containers: Iterable[ContainerStatus], wall_s: float, log: FilteringBoundLogger
+    driver: RuntimeDriver,
+    containers: Iterable[ContainerStatus],
+    limits: LogLimits,
+    wall_s: float,
+    log: FilteringBoundLogger,
 ) -> None:
     """Rotate the logs of all running containers that need it."""
     failures = []
     for status in containers:
         path = Path(status.log_path)
-        if not status.log_path or not is_running(status) or not needs_rotation(path):
+        if not status.log_path or not is_running(status) or not needs_rotation(path, limits):
             continue
         try:
-            rotate_file(path, wall_s)
+            rotate_file(path, wall_s, limits)
         except OSError as error:  # on a full disk, even a rename can fail
             log.warning("could not rotate a container's log", path=str(path), error=str(error))
             failures.append(f"{path}: {error}")
@@ -85,10 +100,11 @@ def _undo_rotation(path: Path) -> None:
 async def run_rotation_loop(
     driver: RuntimeDriver,
     containers: Callable[[], list[ContainerStatus]],
+    limits: LogLimits,
     wall: Callable[[], float],
     log: FilteringBoundLogger,
 ) -> None:
     """Rotate container logs periodically until cancelled."""
     while True:
         await asyncio.sleep(ROTATION_CHECK_INTERVAL_S)
-        await rotate_container_logs(driver, containers(), wall(), log)
+        await rotate_container_logs(driver, containers(), limits, wall(), log)

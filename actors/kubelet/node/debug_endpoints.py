@@ -12,6 +12,7 @@ import orjson
 from kubus.actors.kubelet.environment.name_servers import cluster_domain_of
 from kubus.actors.kubelet.logs import rotation as log_rotation
 from kubus.actors.kubelet.messages import NodeReply
+from kubus.actors.kubelet.node.node import max_images_in_status
 from kubus.actors.kubelet.node.registration import STATUS_REPORT_INTERVAL_S
 from kubus.actors.kubelet.pods.pleg import Pleg
 from kubus.actors.kubelet.runtime.runtime import ContainerState
@@ -42,10 +43,11 @@ def kubelet_configuration(cluster: ClusterConfig, node: NodeConfig) -> dict[str,
         "seccompDefault": own.seccomp_default,
         "nodeStatusUpdateFrequency": go_duration(own.status_period_s),
         "nodeStatusReportFrequency": go_duration(STATUS_REPORT_INTERVAL_S),
+        "nodeStatusMaxImages": max_images_in_status(own),
         "nodeLeaseDurationSeconds": own.lease_duration_s,
         "crashLoopBackOff": {"maxContainerRestartPeriod": go_duration(own.max_container_restart_period_s)},
-        "containerLogMaxSize": f"{log_rotation.MAX_LOG_FILE_BYTES >> 20}Mi",
-        "containerLogMaxFiles": log_rotation.MAX_LOG_FILES,
+        "containerLogMaxSize": own.container_log_max_size or log_rotation.DEFAULT_MAX_SIZE,
+        "containerLogMaxFiles": log_rotation.LogLimits.of(own).files,
         "containerLogMonitorInterval": go_duration(log_rotation.ROTATION_CHECK_INTERVAL_S),
         "imageGCHighThresholdPercent": own.image_gc_high_threshold_percent,
         "imageGCLowThresholdPercent": own.image_gc_low_threshold_percent,

@@ -13,6 +13,7 @@ import psutil
 from kubus.actors.kubelet.node.node import Machine, reserved_resources
 from kubus.api import features
 from kubus.api.config import KubeletConfig
+from kubus.api.machine.data_dir_location import MACHINE_ID
 from kubus.api.machine.own_address import ipv6_on_same_interface, own_address
 from kubus.api.quantity import format_quantity
 from kubus.node.machine import read_text_or_empty
@@ -66,7 +67,7 @@ def has_apparmor() -> bool:
 
 def system_info() -> dict[str, str]:
     return {
-        "machineID": read_text_or_empty(Path("/etc/machine-id")),
+        "machineID": read_text_or_empty(MACHINE_ID),
         "systemUUID": read_text_or_empty(Path("/sys/class/dmi/id/product_uuid")),
         "bootID": read_text_or_empty(Path("/proc/sys/kernel/random/boot_id")),
         "kernelVersion": platform.release(),

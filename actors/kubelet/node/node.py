@@ -11,7 +11,7 @@ from kubus.actors.kubelet.runtime.runtime import Image, RuntimeFeatures
 from kubus.actors.kubelet.server.port import KUBELET_PORT
 from kubus.api import features
 from kubus.api.addresses import serves_remote_kubelets
-from kubus.api.config import ClusterConfig, NodeConfig
+from kubus.api.config import ClusterConfig, KubeletConfig, NodeConfig
 from kubus.api.meta import get_condition, rfc3339, rfc3339_micro
 from kubus.api.objects import declared_features
 from kubus.api.objects.effective_resources import is_extended_resource
@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     from kubus.api_types.core_v1 import ContainerImage, Node, NodeCondition, NodeRuntimeHandler, NodeStatus, Taint
     from kubus.api_types.meta_v1 import ObjectMeta, OwnerReference
 
-MAX_IMAGES_IN_STATUS = 50  # the Node status lists only the largest images, as in Kubernetes
+DEFAULT_MAX_IMAGES = 50  # the Node status lists only the largest images, as in Kubernetes
 MAX_NAMES_PER_IMAGE = 5
 NOT_READY_TAINT = "node.kubernetes.io/not-ready"
 CONTROL_PLANE_TAINT = "node-role.kubernetes.io/control-plane"
@@ -70,12 +70,17 @@ class NodeObservation:
     pressures: frozenset[str] = frozenset()
     runtime: str = ""  # containerd://1.6.20
     images: Sequence[Image] = ()
+    max_images: int = DEFAULT_MAX_IMAGES  # -1 for all
     features: RuntimeFeatures = RuntimeFeatures()
     port: int = KUBELET_PORT  # the kubelet's HTTPS port
     has_address_pool: bool = False  # whether the cluster has a pool of load balancer addresses
     volumes_in_use: Sequence[str] = ()  # volumes that must stay attached
     # device plugin resource -> (capacity, allocatable)
     devices: Mapping[str, tuple[str, str]] = field(default_factory=dict)
+
+
+def max_images_in_status(config: KubeletConfig) -> int:
+    return config.node_status_max_images if isinstance(config.node_status_max_images, int) else DEFAULT_MAX_IMAGES
 
 
 def initial_taints(cluster: ClusterConfig, node: NodeConfig) -> list[Taint]:
@@ -116,6 +121,7 @@ def node_status(name: str, machine: Machine, observed: NodeObservation, previous
     stale = [name for name in previous.get("allocatable") or {} if is_extended_resource(name) and name not in extended]
     version = f"{features.current().git_version}+kubus"
     node_features = {"supplementalGroupsPolicy": observed.features.strict_groups}
+    images = sorted(observed.images, key=lambda item: -item.size_bytes)
     unclaimed: dict[str, Any] = {name: None for name in stale if name not in machine.capacity}
     return {
         "capacity": {**machine.capacity, **extended, **{name: all_ for name, (all_, _) in observed.devices.items()}},
@@ -147,10 +153,7 @@ def node_status(name: str, machine: Machine, observed: NodeObservation, previous
             ),
         },
         "volumesInUse": list(observed.volumes_in_use) or None,
-        "images": [
-            _image_status_entry(item)
-            for item in sorted(observed.images, key=lambda item: -item.size_bytes)[:MAX_IMAGES_IN_STATUS]
-        ],
+        "images": list(map(_image_status_entry, images if observed.max_images < 0 else images[: observed.max_images])),
     }
 
 

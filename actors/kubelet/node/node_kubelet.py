@@ -26,11 +26,11 @@ from kubus.actors.kubelet.environment.tokens import TokenCache
 from kubus.actors.kubelet.eviction.eviction import MONITORING_INTERVAL_S, EvictionManager
 from kubus.actors.kubelet.eviction.ranking import is_critical
 from kubus.actors.kubelet.images.images import ImagePuller
-from kubus.actors.kubelet.logs.rotation import run_rotation_loop
+from kubus.actors.kubelet.logs.rotation import LogLimits, run_rotation_loop
 from kubus.actors.kubelet.logs.termination_message import with_termination_message
 from kubus.actors.kubelet.messages import CheckSandboxReply
 from kubus.actors.kubelet.node.machine import has_apparmor
-from kubus.actors.kubelet.node.node import Machine, NodeObservation, allocatable, initial_taints
+from kubus.actors.kubelet.node.node import Machine, NodeObservation, allocatable, initial_taints, max_images_in_status
 from kubus.actors.kubelet.node.node_admission import NodeAdmission
 from kubus.actors.kubelet.node.node_network import NodeNetwork
 from kubus.actors.kubelet.node.registration import NodeRegistration, ignore_event
@@ -84,6 +84,7 @@ from kubus.api.objects.local_volumes import INSTANCE_LABEL, SIMULATED_STORE, STO
 from kubus.api.objects.pods import is_mirror, priority
 from kubus.api.quantity import bytes_of, cpu_millis
 from kubus.node.images.pull_records import PullRecords, VerificationPolicy
+from kubus.node.standard_paths import runtime_socket
 from kubus.runtime import cluster_time, environment
 from kubus.runtime.problems import add_permanent_problem
 from kubus.runtime.workqueue import RetryLimiter
@@ -201,7 +202,8 @@ class NodeKubelet:
         ):
             self._shared.spawn(work, f"{what} of {self.name}")
         if self._shared.services is not None:
-            rotating = run_rotation_loop(self.driver, self.pleg.containers, self._shared.clock.wall, self._shared.log)
+            limits, wall = LogLimits.of(self._shared.config.kubelet), self._shared.clock.wall
+            rotating = run_rotation_loop(self.driver, self.pleg.containers, limits, wall, self._shared.log)
             self._shared.spawn(rotating, f"log rotation of {self.name}")
             self._shared.spawn(self.sampler.run(), f"usage of {self.name}")
             self._shared.spawn(
@@ -476,7 +478,8 @@ class NodeKubelet:
         shared = self._shared
         if not shared.config.kubelet.hide_cluster_keys:
             return None
-        return create_cluster_key_masker(shared.data_dir, shared.cluster.nodes, self._paths.root / "nothing")
+        socket = runtime_socket(shared.config.kubelet.container_runtime_endpoint or "")
+        return create_cluster_key_masker(shared.data_dir, shared.cluster.nodes, self._paths.root / "nothing", socket)
 
     def _create_prober(self) -> ProberInterface:
         if isinstance(self.driver, SimulatedDriver):
@@ -578,6 +581,7 @@ class NodeKubelet:
             pressures=self.eviction.conditions,
             runtime=f"{version.name}://{version.version}" if version.name else "",
             images=images,
+            max_images=max_images_in_status(self._shared.config.kubelet),
             port=self._shared.port,
             has_address_pool=bool(self._shared.cluster.load_balancer.addresses),
             features=self._runtime.features,

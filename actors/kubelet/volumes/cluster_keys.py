@@ -20,23 +20,32 @@ from kubus.runtime.system.mountinfo import MountEntry, parse_mountinfo
 MOUNTINFO_PATH = Path("/proc/self/mountinfo")
 
 
-def create_cluster_key_masker(data_dir: Path, nodes: Iterable[str], empty_dir: Path) -> "ClusterKeyMasker":
+def create_cluster_key_masker(
+    data_dir: Path, nodes: Iterable[str], empty_dir: Path, own_socket: Path
+) -> "ClusterKeyMasker":
     """Return the directories to hide for a cluster's data directory and nodes."""
     secret = (*(data_dir / name for name in ("pki", "actors", "admin")), find_run_dir(data_dir))
-    return ClusterKeyMasker(secret, {containerd_paths(data_dir, name).socket_dir for name in nodes}, empty_dir)
+    sockets = {containerd_paths(data_dir, name).socket_dir for name in nodes}
+    return ClusterKeyMasker(secret, sockets, empty_dir, own_socket.parent)
 
 
 class ClusterKeyMasker:
-    def __init__(self, secret: Iterable[Path], sockets: Iterable[Path], empty_dir: Path):
+    def __init__(
+        self,
+        secret: Iterable[Path],
+        sockets: Iterable[Path],
+        empty_dir: Path,
+        own_socket_dir: Path = CONTAINERD_RUN_DIR,
+    ):
         """Configure which host directories are hidden from containers.
 
         The directories in `secret` can never be mounted. The parameter `empty_dir` is the empty directory that masks
         hidden ones. The directories in `sockets` are masked too, but can be mounted directly, because some tools need
-        the runtime socket. For the same reason, a node that has the socket at its standard path keeps it there.
+        the runtime socket. For the same reason, a node that has its socket in `own_socket_dir` keeps it there.
         """
         self._secret = tuple(secret)
         self._hidden = (*self._secret, *sockets)
-        self._empty_dir = empty_dir
+        self._empty_dir, self._own_socket_dir = empty_dir, own_socket_dir
 
     def mounts_hiding_cluster_keys(self, source: Path, target: str) -> list[Mount]:
         """Return the mounts that hide the cluster's keys below a hostPath. Raises ConfigError for a key directory."""
@@ -48,7 +57,7 @@ class ClusterKeyMasker:
         inside = {
             path
             for path in _host_paths_exposing(self._hidden, table)
-            if is_within_directory(path, real) and path not in (real, str(CONTAINERD_RUN_DIR))
+            if is_within_directory(path, real) and path not in (real, str(self._own_socket_dir))
         }
         outermost = [
             path for path in inside if not any(is_within_directory(path, other) for other in inside if other != path)

@@ -1,6 +1,7 @@
 """Resolves hostPath and local volumes for a node with `private_host_paths` that has no mount namespace of its own.
 
-Such a node uses Docker or an external containerd, or an earlier release has created it.
+Three kinds of node need this: those on Docker and those with a `containerd_socket`, whose daemon resolves the sources
+of mounts on the machine, and those that release 0.6.0 created, whose running containers use the translated paths.
 
 The tree is a directory of the node, with a table of mounts on top. The mounts exist only in this table and in
 containers, so deleting the node's directory never reaches their files. Symbolic links and `..` are resolved as under
@@ -16,13 +17,14 @@ from typing import Literal, NamedTuple
 from kubus.actors.kubelet.node.paths import KubeletPaths
 from kubus.actors.kubelet.volumes.private_root import KERNEL_PATHS
 from kubus.api.config import MountConfig
-from kubus.node.standard_paths import KUBELET_ROOT
+from kubus.api.machine.data_dir_location import MACHINE_ID
+from kubus.node.standard_paths import KUBELET_ROOT, without_run_link
 
 ROOT = PurePosixPath("/")
 MAX_SYMLINKS = 40  # in one path, as in Linux
 # Manifests expect every node to have these.
 SYSTEM_PATHS = (
-    "/lib/modules", "/etc/localtime", "/etc/machine-id", "/etc/os-release", "/etc/ssl/certs", "/usr/share/zoneinfo",
+    "/lib/modules", "/etc/localtime", str(MACHINE_ID), "/etc/os-release", "/etc/ssl/certs", "/usr/share/zoneinfo",
 )  # fmt: skip
 DIRECTORIES = ("etc", "home", "mnt", "opt", "root", "run", "srv", "usr/local/bin", "var/lib", "var/local", "var/log")
 TEMPORARY_DIRECTORIES = ("tmp", "var/tmp", "dev/shm")
@@ -64,9 +66,7 @@ class NodeFilesystem:
         }
         self._mounts = {PurePosixPath(point): mount for point, mount in built_in.items()}
         for mount in mounts:
-            point = PurePosixPath(mount.node_path)
-            point = ROOT / point.relative_to("/var") if point.is_relative_to("/var/run") else point
-            self._mounts[point] = NodeMount(
+            self._mounts[PurePosixPath(without_run_link(mount.node_path))] = NodeMount(
                 Path(os.path.realpath(mount.host_path)), "none" if mount.read_only else "all"
             )
         self._fixed_paths = {path for point in self._mounts for path in (point, *point.parents)}

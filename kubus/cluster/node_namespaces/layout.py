@@ -13,6 +13,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from kubus.api.config import MountConfig
+from kubus.api.machine.data_dir_location import MACHINE_ID
 from kubus.containerd.paths import ContainerdPaths
 from kubus.node import standard_paths as standard
 from kubus.node.machine import CGROUP_ROOT, CNI_PLUGINS
@@ -38,6 +39,7 @@ COPIED_ETC_FILES = (
 # Copies, because installers of CNI plugins overwrite them in place.
 COPIED_CNI_PLUGINS = (*CNI_PLUGINS, "portmap", "ptp")
 KERNEL_FILE_SYSTEMS = ("/sys/fs/selinux", "/sys/kernel/debug", "/sys/kernel/security", "/sys/kernel/tracing")
+STANDARD_SOCKET = standard.runtime_socket()
 RESERVED_PATHS = (Path("/proc"), standard.RUN, USR)  # the kubelet and containerd cannot do without the node's own
 
 
@@ -85,7 +87,7 @@ class MachineFiles:
     cni_dir: Path = Path("/")
 
 
-def own_directories(paths: ContainerdPaths) -> dict[Path, Path]:
+def own_directories(paths: ContainerdPaths, socket: Path = STANDARD_SOCKET) -> dict[Path, Path]:
     """Return the machine's path of each standard directory of a node."""
     return {
         standard.KUBELET_ROOT: paths.node_dir,
@@ -93,7 +95,7 @@ def own_directories(paths: ContainerdPaths) -> dict[Path, Path]:
         standard.CNI_CONF_DIR: paths.cni_conf,
         standard.CNI_BIN_DIR: paths.node_dir / "cni" / "bin",
         standard.CNI_STATE_DIR: paths.node_dir / "cni" / "state",
-        standard.CONTAINERD_RUN_DIR: paths.socket_dir,
+        socket.parent: paths.socket_dir,
     }
 
 
@@ -106,13 +108,15 @@ def shared_layout(paths: ContainerdPaths, machine: MachineFiles) -> list[Step]:
     identity = [mount for mount in _identity_mounts(paths) if mount.path.exists()]  # nothing is added to /etc
     needed = [mount for mount in _machine_mounts(machine) if is_covered(mount.path)]
     return [
-        *_outermost_first([*needed, *_standard_mounts(paths), *identity]),
+        *_outermost_first([*needed, *_standard_mounts(paths, STANDARD_SOCKET), *identity]),
         *(link for link in machine.links if is_covered(link.path)),
-        *_standard_files(paths, machine),
+        *_standard_files(paths, machine, STANDARD_SOCKET),
     ]
 
 
-def private_layout(paths: ContainerdPaths, machine: MachineFiles, mounts: Iterable[MountConfig]) -> list[Step]:
+def private_layout(
+    paths: ContainerdPaths, machine: MachineFiles, mounts: Iterable[MountConfig], socket: Path = STANDARD_SOCKET
+) -> list[Step]:
     """Return the steps that fill a root directory that has only /dev, /proc, /run and /sys. Raises LayoutError."""
     configured = [_configured_mount(paths.node, mount) for mount in mounts]
     etc = Path("/etc")
@@ -121,22 +125,36 @@ def private_layout(paths: ContainerdPaths, machine: MachineFiles, mounts: Iterab
     needed = [mount for mount in _machine_mounts(machine) if not _is_reached_through_links(mount)]
     top_links = [link for link in machine.links if link.path.parent == link.path.parent.parent]
     parents = {parent for mount in configured for parent in _real_parents(mount.path) if parent.is_relative_to(USR)}
-    files: list[Step] = [*machine.links, *copies, *_standard_files(paths, machine)]
-    return [
+    files: list[Step] = [*machine.links, *copies, *_standard_files(paths, machine, socket)]
+    own = [*_standard_mounts(paths, socket), *_identity_mounts(paths)]
+    steps: list[Step] = [
         *top_links,
         *(Directory(Path(name)) for name in DIRECTORIES if all(link.path != Path(name) for link in top_links)),
         *(Directory(Path(name), 0o1777) for name in TEMPORARY_DIRECTORIES),
         Link(Path("/var/run"), "../run"),
         Mount(MACHINE_USR, USR, read_only=True),
         *_links_to_machine_usr(USR, {*map(Path, EXTENSIBLE_DIRECTORIES), *parents}),
-        *_outermost_first([*needed, *shared_etc, *_standard_mounts(paths), *_identity_mounts(paths), *configured]),
+        *_outermost_first([*needed, *shared_etc, *own, *configured]),
         *(step for step in files if not any(step.path.is_relative_to(mount.path) for mount in configured)),
     ]
+    if socket != STANDARD_SOCKET:
+        _check_socket_directory(paths, socket, steps)
+    return steps
+
+
+def _check_socket_directory(paths: ContainerdPaths, socket: Path, steps: Iterable[Step]) -> None:
+    """The whole directory is mounted, because containerd replaces the socket at each start."""
+    own = (Mount(socket.parent, paths.socket_dir), Link(socket, paths.socket.name))
+    others = {step.path for step in steps if step not in own} | set(own_directories(paths)) - {STANDARD_SOCKET.parent}
+    if socket.is_relative_to(USR) or any(path.is_relative_to(socket.parent) for path in others):
+        raise LayoutError(
+            f"nodes.{paths.node}.kubelet.container_runtime_endpoint: {socket.parent} has other files of the node; "
+            "choose a directory for the socket alone"
+        )
 
 
 def _configured_mount(node: str, mount: MountConfig) -> Mount:
-    path = Path(mount.node_path)
-    path = Path("/") / path.relative_to("/var") if path.is_relative_to("/var/run") else path
+    path = standard.without_run_link(mount.node_path)
     if path in RESERVED_PATHS:
         raise LayoutError(
             f"nodes.{node}.mounts: the node needs its own {mount.node_path}; mount a path below it, or choose another "
@@ -178,22 +196,21 @@ def _machine_mounts(machine: MachineFiles) -> list[Mount]:
     ]
 
 
-def _standard_mounts(paths: ContainerdPaths) -> list[Mount]:
+def _standard_mounts(paths: ContainerdPaths, socket: Path) -> list[Mount]:
     kernel = [CGROUP_ROOT, *map(Path, KERNEL_FILE_SYSTEMS)]
     return [
-        *(Mount(path, source) for path, source in own_directories(paths).items()),
+        *(Mount(path, source) for path, source in own_directories(paths, socket).items()),
         *(Mount(path, path) for path in kernel if os.path.ismount(path)),
         Mount(standard.MACHINE_NETWORK_NAMESPACE, Path("/proc/self/ns/net")),
     ]
 
 
 def _identity_mounts(paths: ContainerdPaths) -> list[Mount]:
-    return [Mount(standard.MACHINE_ID, paths.machine_id_file), Mount(standard.HOSTNAME, paths.hostname_file)]
+    return [Mount(MACHINE_ID, paths.machine_id_file), Mount(standard.HOSTNAME, paths.hostname_file)]
 
 
-def _standard_files(paths: ContainerdPaths, machine: MachineFiles) -> list[Step]:
+def _standard_files(paths: ContainerdPaths, machine: MachineFiles, socket: Path) -> list[Step]:
     plugins = [machine.cni_dir / name for name in COPIED_CNI_PLUGINS]
-    socket = standard.CONTAINERD_RUN_DIR / "containerd.sock"
     return [
         *([Link(socket, paths.socket.name)] if paths.socket.name != socket.name else []),
         Link(NODE_LINK, str(paths.node_dir)),

@@ -23,6 +23,7 @@ from kubus.cluster.node_namespaces.machine_files import find_machine_files
 from kubus.cluster.node_network.desired_state import namespace_path
 from kubus.containerd.container_processes import read_proc_file
 from kubus.containerd.paths import ContainerdPaths, containerd_paths
+from kubus.node.standard_paths import runtime_socket
 from kubus.runtime.supervisor import process
 from kubus.runtime.system.files import atomic_write, make_directory
 from kubus.runtime.system.node_init import InitRecord, read_record
@@ -85,7 +86,8 @@ def _prepare_layout(config: ClusterConfig, data_dir: Path, paths: ContainerdPath
     machine = find_machine_files(paths, node, data_dir)
     if not config.private_host_paths:
         return layout.shared_layout(paths, machine)
-    steps = layout.private_layout(paths, machine, node.mounts or ())
+    socket = runtime_socket(node.kubelet.container_runtime_endpoint or "")
+    steps = layout.private_layout(paths, machine, node.mounts or (), socket)
     for source in (paths.private_root, *(Path(mount.host_path) for mount in node.mounts or ())):
         if not source.exists():
             source.mkdir(parents=True, exist_ok=True)

@@ -44,7 +44,11 @@ def find_machine_files(paths: ContainerdPaths, node: NodeConfig, data_dir: Path)
     with contextlib.suppress(OSError):  # the kubelet reports that it cannot write a record
         records.mkdir(parents=True, exist_ok=True)
     writable = [data_dir, *_links_to_disks(paths), find_run_dir(data_dir), paths.fallback_socket_dir, records]
-    configured = [path for path in (node.kubelet.resolv_conf, node.kubelet.pod_manifests) if path]
+    configured = [
+        path
+        for path in (node.kubelet.resolv_conf, node.kubelet.pod_manifests)
+        if path and not any(Path(mount.node_path).is_relative_to(path) for mount in node.mounts or ())
+    ]  # a path that `mounts` fills is the node's own
     variables = [path for name in PATH_VARIABLES for path in os.environ.get(name, "").split(os.pathsep) if path]
     read_only = [
         *map(Path, (*SYSTEM_DIRECTORIES, *configured, *variables)),

@@ -16,6 +16,7 @@ from kubus.api.addresses import DNS, MAX_OWN_ACTORS, ROLES, has_node_networks, r
 from kubus.api.config import EVICTION_SIGNALS, ClusterConfig, KubeletConfig, NodeConfig
 from kubus.api.quantity import parse_quantity
 from kubus.cluster.compose import uses_docker
+from kubus.cluster.node_namespaces.selection import needs_containerd
 from kubus.runtime.config import LoadedConfig, suggest_key
 
 MAX_NODES = 10_000  # per simulated kubelet; twice the cluster size that Kubernetes supports
@@ -29,6 +30,7 @@ ACTOR_CLASS_PATTERN = re.compile(r"[^\W\d]\w*(\.[^\W\d]\w*)*:[^\W\d]\w*")
 # Built-in roles, which custom actors may not use as names.
 RESERVED_ROLES = frozenset({*ROLES, DNS, "cli", "supervisor", "chaos", "containerd", "warm-parent"})
 OWN_NETWORK_REQUIREMENT = "a node with the roles kubelet and proxy, whose containerd is started by Kubus"
+SOCKET_PATH_PATTERN = re.compile(r"(/\w[-.\w]*){2,}\.sock")
 PERCENTAGE_PATTERN = re.compile(r"[0-9]+(\.[0-9]+)?%")
 
 
@@ -59,6 +61,8 @@ def check_node(loaded: LoadedConfig[ClusterConfig], node: NodeConfig, place: Seq
         _check_taint(loaded, [*place, "taints", index], taint)
     _check_quantities(loaded, [*place, "capacity"], node.capacity)
     _check_kubelet(loaded, [*place, "kubelet"], node.kubelet)
+    _check_log_and_image_limits(loaded, [*place, "kubelet"], node.kubelet)
+    _check_runtime_endpoint(loaded, [*place, "kubelet", "container_runtime_endpoint"], node)
 
 
 def _check_docker(loaded: LoadedConfig[ClusterConfig], place: list[str], node: NodeConfig) -> None:
@@ -217,6 +221,24 @@ def _check_kubelet(loaded: LoadedConfig[ClusterConfig], place: list[str], kubele
     _check_dns_settings(loaded, place, kubelet)
     _check_quantities(loaded, [*place, "system_reserved"], kubelet.system_reserved)
     _check_eviction(loaded, place, kubelet)
+
+
+def _check_log_and_image_limits(loaded: LoadedConfig[ClusterConfig], place: list[str], kubelet: KubeletConfig) -> None:
+    for key, minimum in (("node_status_max_images", -1), ("container_log_max_files", 2)):
+        if isinstance(value := getattr(kubelet, key), int) and value < minimum:
+            raise loaded.error([*place, key], f"expected {minimum} or more, got {value}")
+    size = kubelet.container_log_max_size
+    if isinstance(size, str) and not (_is_quantity(size) and parse_quantity(size) >= 1):
+        raise loaded.error([*place, "container_log_max_size"], f"expected a size, such as 10Mi, got {size!r}")
+
+
+def _check_runtime_endpoint(loaded: LoadedConfig[ClusterConfig], place: list[str], node: NodeConfig) -> None:
+    if not isinstance(path := node.kubelet.container_runtime_endpoint, str):
+        return
+    if not (loaded.value.private_host_paths and needs_containerd(node)):
+        raise loaded.error(place, "allowed only with `private_host_paths: true`, if Kubus starts the node's containerd")
+    if not SOCKET_PATH_PATTERN.fullmatch(path):
+        raise loaded.error(place, f"expected a path such as /run/k3s/containerd/containerd.sock, got {path!r}")
 
 
 def _check_dns_settings(loaded: LoadedConfig[ClusterConfig], place: list[str], kubelet: KubeletConfig) -> None:

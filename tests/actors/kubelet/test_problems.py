@@ -54,7 +54,9 @@ def test_a_log_that_cannot_be_rotated(tmp_path, monkeypatch):
     driver = Mock(reopen_log=AsyncMock(side_effect=ContainerRuntimeError("down")))
     containers = [Mock(log_path=str(tmp_path / "0.log"))]
     check_problem_lasts_until(
-        lambda: rotation.run_rotation_loop(driver, containers.copy, float, Mock()), containers.clear, "0.log: down"
+        lambda: rotation.run_rotation_loop(driver, containers.copy, rotation.LogLimits(1, 5), float, Mock()),
+        containers.clear,
+        "0.log: down",
     )
 
 

@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 
+from kubus.api.features import DEFAULT_VERSION
 from kubus.cli.nodes.node import _worker_template
 from kubus.containerd.paths import CONTAINERD_SOCKET_PATH_MAX, containerd_paths
 from kubus.kind import KindError, schema, settings, translation, unapplied
@@ -206,7 +207,14 @@ def test_registries_come_from_patches_and_hosts_files(tmp_path: Path):
         (apiserver_flags("{request-timeout: 1s}"), "request-timeout: "),
         (controller_flags("{controllers: '*,-unheard'}"), "cannot disable unheard"),
         (kubelet("cpuManagerPolicy: static"), "cpuManagerPolicy: .*use none"),
-        (kubelet("containerLogMaxSize: 1Ki"), "containerLogMaxSize: "),
+        (kubelet("containerLogMaxSize: large"), "container_log_max_size: expected a size"),
+        (kubelet("containerLogMaxFiles: 1"), "container_log_max_files: expected 2 or more"),
+        (kubelet("nodeStatusMaxImages: -2"), "node_status_max_images: expected -1 or more"),
+        (kubelet("containerRuntimeEndpoint: unix:///run/crio/crio.sock"), "does not listen on /run/crio/crio.sock"),
+        (containerd("[grpc]\naddress = '/run/a/b.sock'"), "does not listen on /run/containerd/containerd.sock"),
+        (containerd("[grpc]\naddress = '/a/../b.sock'") + kubelet("containerRuntimeEndpoint: /a/../b.sock"), "a path"),
+        (patches("{kind: ClusterConfiguration, kubernetesVersion: v1.33.1}"), "kubernetesVersion: .*node image"),
+        ("featureGates: {GenericWorkload: true}", "GenericWorkload cannot be enabled"),
         (patches("{kind: ClusterConfiguration, apiServer: {extraEnvs: [{name: SSL_CERT_FILE}]}}"), "extraEnvs: "),
         (containerd(f"[{CRI}]\nenable_cdi = false"), "enable_cdi: "),
         ("featureGates: {AllAlpha: true}", "AllAlpha"),
@@ -235,7 +243,7 @@ def test_a_rejection_names_the_setting(text: str, message: str):
         controller_flags("{concurrent-job-syncs: '50'}"),
         kubelet("syncFrequency: 5s"),
         kubelet("MaxPods: 5"),
-        kubelet("containerLogMaxSize: 1Gi"),
+        "featureGates: {NodeSwap: true}",
         patches("{kind: ClusterConfiguration, etcd: {local: {extraArgs: {listen-metrics-urls: 'http://[::]:2381'}}}}"),
         patches("{kind: ClusterConfiguration, nodeRegistration: {name: misplaced}}"),
         patches("{kind: InitConfiguration, skipPhases: [preflight]}"),
@@ -257,6 +265,8 @@ def test_a_setting_without_effect_gets_a_warning(text: str):
         kubelet("cpuManagerPolicy: none, resolvConf: /etc/resolv.conf, authentication: {webhook: {enabled: true}}"),
         containerd(f"[{CRI}]\nenable_cdi = true"),
         "featureGates: {AllAlpha: false}",
+        patches("{kind: InitConfiguration, nodeRegistration: {criSocket: unix:///var/run/containerd/containerd.sock}}"),
+        patches(f"{{kind: ClusterConfiguration, kubernetesVersion: v{DEFAULT_VERSION}.1, proxy: {{disabled: false}}}}"),
     ],
 )
 def test_a_setting_that_describes_kubus_needs_no_warning(text: str):
@@ -366,6 +376,15 @@ def test_every_rule_names_a_config_key_and_tolerates_a_wrong_type():
             translate(as_patch(name, "1"))
         except (KindError, ConfigError) as error:
             assert "unknown key" not in str(error), name
+
+
+@pytest.mark.parametrize(
+    "patch",
+    ["kind: InitConfiguration, skipPhases: [addon/kube-proxy]", "kind: ClusterConfiguration, proxy: {disabled: true}"],
+)
+def test_kubeadm_can_leave_out_the_service_proxy(patch: str):
+    result = translate(patches(f"{{{patch}}}"))
+    assert result.warnings == [] and result.settings == translate("networking: {kubeProxyMode: none}").settings
 
 
 def test_the_pod_network_and_the_service_proxy_can_be_left_out():

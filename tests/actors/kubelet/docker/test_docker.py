@@ -18,7 +18,7 @@ from kubus.actors.kubelet.docker.engine import ConflictError, Engine, negotiate_
 from kubus.actors.kubelet.docker.images import DockerImages, encode_auth, parse_image
 from kubus.actors.kubelet.images.images import ImagePuller
 from kubus.actors.kubelet.logs.reader import LogOptions, LogReader
-from kubus.actors.kubelet.logs.rotation import needs_rotation
+from kubus.actors.kubelet.logs.rotation import LogLimits, needs_rotation
 from kubus.actors.kubelet.runtime.runtime import (
     ContainerSecurity,
     ContainerSpec,
@@ -45,7 +45,10 @@ WORKER = {"roles": ["kubelet", "proxy"], "runtime": "docker"}
 
 
 def host_config(spec: ContainerSpec = SPEC, sandbox: SandboxMetadata = SANDBOX) -> dict:
-    return specs.container_config(spec, "S", sandbox, Path("/resolv.conf"), may_lower_oom_score=False)["HostConfig"]
+    config = specs.container_config(
+        spec, "S", sandbox, Path("/resolv.conf"), LogLimits(1, 5), may_lower_oom_score=False
+    )
+    return config["HostConfig"]
 
 
 @pytest.mark.parametrize(
@@ -203,7 +206,7 @@ def test_dockers_log_files_are_read_and_not_rotated(tmp_path):
     assert read(tail_lines=2) == read(since_s=2) == b"a long line\nbad\n"
     assert read(stream="Stderr", timestamps=True) == b"1970-01-01T00:00:03.500000000Z bad\n"
     (tmp_path / "docker.log").unlink()
-    assert not needs_rotation(link)
+    assert not needs_rotation(link, LogLimits(1, 5))
 
 
 def test_an_import_prefers_a_file_to_an_image_of_the_same_name(tmp_path, monkeypatch):

@@ -24,7 +24,7 @@ def running_container(log: Path) -> ContainerStatus:
 
 
 def start_cri_file(log: Path, number: int) -> None:
-    rotation.rotate_file(log, number)
+    rotation.rotate_file(log, number, rotation.LogLimits(1, 5))
     log.write_text(f"{TIME} stdout F {number}\n")
 
 
@@ -68,11 +68,10 @@ def test_a_slow_client_gets_every_file_that_still_exists(
     assert asyncio.run(follow()).decode().split() == list(expected)
 
 
-def test_a_container_that_exits_during_a_rotation_keeps_its_log(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
-    monkeypatch.setattr(rotation, "MAX_LOG_FILE_BYTES", 1)
+def test_a_container_that_exits_during_a_rotation_keeps_its_log(tmp_path: Path):
     log = tmp_path / "0.log"
     start_cri_file(log, 0)
     start_cri_file(log, 1)
     driver = Mock(reopen_log=AsyncMock(side_effect=RuntimeRejectedError("container is not running")))
-    asyncio.run(rotation.rotate_container_logs(driver, [running_container(log)], 2, Mock()))
+    asyncio.run(rotation.rotate_container_logs(driver, [running_container(log)], rotation.LogLimits(1, 5), 2, Mock()))
     assert tail_text(log, 10, 100) == "1\n"

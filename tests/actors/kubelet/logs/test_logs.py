@@ -8,6 +8,7 @@ import pytest
 from kubus.actors.kubelet.logs import reader as logs
 from kubus.actors.kubelet.logs import rotation as log_rotation
 from kubus.actors.kubelet.logs.reader import LogOptions, LogReader, tail_text
+from kubus.api.config import KubeletConfig
 from kubus.api.meta import parse_time
 
 START_S = parse_time("2024-01-01T00:00:00Z")
@@ -168,16 +169,16 @@ def test_tail_text_returns_the_end_of_the_log(log: Path) -> None:
     assert tail_text(log, lines=80, limit_bytes=16) == "line 98\nline 99\n"
 
 
-def test_large_logs_are_rotated_and_old_files_deleted(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(log_rotation, "MAX_LOG_FILE_BYTES", 10)
+def test_large_logs_are_rotated_and_old_files_deleted(tmp_path: Path) -> None:
+    assert log_rotation.LogLimits.of(KubeletConfig()) == (10 * 2**20, 5)
+    limits = log_rotation.LogLimits.of(KubeletConfig(container_log_max_size="10", container_log_max_files=3))
     path = tmp_path / "0.log"
     for number in range(8):
         path.write_text(f"a log that is too long {number}")
-        assert log_rotation.needs_rotation(path)
-        log_rotation.rotate_file(path, 1_700_000_000 + number)
-        assert log_rotation.needs_rotation(path), "one that is missing is to be reopened"
+        assert log_rotation.needs_rotation(path, limits)
+        log_rotation.rotate_file(path, 1_700_000_000 + number, limits)
+        assert log_rotation.needs_rotation(path, limits), "one that is missing is to be reopened"
         path.write_text("new")
-        assert not log_rotation.needs_rotation(path)
+        assert not log_rotation.needs_rotation(path, limits)
     texts = [file.read_text()[-1] for file in log_rotation.log_files(path)]
-    assert texts == ["3", "4", "5", "6", "7", "w"][-len(texts) :]
-    assert len(texts) == log_rotation.MAX_LOG_FILES
+    assert texts == ["6", "7", "w"]

@@ -83,6 +83,16 @@ def test_nothing_is_written_into_a_configured_mount(tmp_path: Path):
         layout.private_layout(paths, machine, [MountConfig("/run", "/var/run")])
 
 
+def test_another_socket_replaces_the_standard_one(tmp_path: Path):
+    paths = containerd_paths(tmp_path, "w1")
+    steps = layout.private_layout(paths, MachineFiles(), [], Path("/run/k3s/cri.sock"))
+    assert {Mount(Path("/run/k3s"), paths.socket_dir), Link(Path("/run/k3s/cri.sock"), "containerd.sock")} <= set(steps)
+    assert not any(step.path.is_relative_to("/run/containerd") for step in steps)
+    for directory in ("/run", "/var/lib", "/tmp", "/var/lib/kubelet", "/usr/bin"):
+        with pytest.raises(layout.LayoutError, match=f"{directory} has other files"):
+            layout.private_layout(paths, MachineFiles(), [], Path(directory, "cri.sock"))
+
+
 def test_every_link_on_the_way_to_a_file_is_found(tmp_path: Path):
     (tmp_path / "real/bin").mkdir(parents=True)
     links = [Link(tmp_path / "current", str(tmp_path / "real/bin")), Link(tmp_path / "real/bin/tool", "../tool")]

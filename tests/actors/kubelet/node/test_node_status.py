@@ -13,13 +13,14 @@ from kubus.actors.kubelet.node.node import (
     NodeObservation,
     allocatable,
     initial_taints,
+    max_images_in_status,
     node_status,
     node_status_patch,
     reserved_resources,
     transition_events,
 )
-from kubus.actors.kubelet.runtime.runtime import HandlerFeatures, RuntimeFeatures
-from kubus.api.config import ClusterConfig
+from kubus.actors.kubelet.runtime.runtime import HandlerFeatures, Image, RuntimeFeatures
+from kubus.api.config import ClusterConfig, KubeletConfig
 
 CAPACITY = {"cpu": "4", "memory": "8Gi", "ephemeral-storage": "100Gi", "pods": "110", "hugepages-2Mi": "1Gi"}
 
@@ -52,6 +53,16 @@ def test_pressure_transitions_emit_events() -> None:
     calm, pressed = ({"conditions": [{"type": "MemoryPressure", "status": value}]} for value in ("False", "True"))
     assert [reason for _, reason, _ in transition_events("w1", calm, pressed)] == ["NodeHasInsufficientMemory"]
     assert [reason for _, reason, _ in transition_events("w1", pressed, calm)] == ["NodeHasSufficientMemory"]
+
+
+@pytest.mark.parametrize(("limit", "count"), [(msgspec.UNSET, 50), (-1, 60), (0, 0), (2, 2)])
+def test_the_status_lists_the_largest_images(limit: int, count: int) -> None:
+    images = [Image(f"sha256:{size}", (f"app:{size}",), (), size) for size in range(60)]
+    seen = NodeObservation(
+        0.0, images=images, max_images=max_images_in_status(KubeletConfig(node_status_max_images=limit))
+    )
+    listed = node_status("w1", Machine(CAPACITY), seen, {})["images"]
+    assert [image["sizeBytes"] for image in listed] == list(range(59, 59 - count, -1))
 
 
 def test_swap_capacity_is_reported_if_present() -> None:
