@@ -210,7 +210,7 @@ class ApiServerActor(Actor):
     async def _ensure_initial_objects(self, pki: Path) -> None:
         await ensure_system_objects(self._server, self._handler, self._for_pods or self._https.address)
         await ensure_cluster_info(self._server, self._handler, self._for_pods or self._https.address, pki / "ca.crt")
-        addons = AddonSetup(self._server, self._for_pods or self._https.address, self._write_as_apiserver)
+        addons = AddonSetup(self._server, self._for_pods or self._https.address, self._send_as_apiserver)
         await asyncio.gather(  # concurrent writes share one sync of the disk
             self._extensions.ensure_extension_auth_config_map(partial(send_loopback_request, self._handler)),
             addons.run_once(),
@@ -422,12 +422,15 @@ class ApiServerActor(Actor):
 
     async def _write_as_apiserver(self, method: str, path: str, body: dict[str, Any]) -> int:
         """Write an object as the API server itself and return the HTTP status. Failures are logged, not retried."""
+        return (await self._send_as_apiserver(method, path, body))[0]
+
+    async def _send_as_apiserver(self, method: str, path: str, body: dict[str, Any]) -> tuple[int, str]:
         with self._own_durations.timed(method):
             status, response = await send_loopback_request(self._handler, method, path, body)
         self._own_responses[method, status] += 1
         if status >= 300 and status != 409:
             self.log.warning("internal API write failed", method=method, path=path, answer=response[:500])
-        return status
+        return status, response
 
     def inspect(self) -> dict[str, Any]:
         if not hasattr(self, "_https"):

@@ -10,6 +10,7 @@ from kubus.bus.errors import RemoteError
 from kubus.bus.pubsub import Publisher
 from kubus.bus.record import Empty, Request
 from kubus.bus.server import Context, Handler, Server
+from kubus.runtime.problems import current_problems
 from kubus.runtime.sandbox import gateway
 from kubus.runtime.supervisor import process
 from kubus.runtime.supervisor.child import ChildPhase, SupervisedChild
@@ -96,6 +97,7 @@ class SupervisorControlServer:
             warm_parent_pss_mb=memory[1],
             data_dir=str(supervisor.cluster.data_dir),
             run_dir=str(supervisor.cluster.run_dir),
+            problems=current_problems(),
         )
         rows = zip(children, leads, memory[2:], strict=True)
         return Status(itself, [_build_child_status(child, leader, pss_mb, now) for child, leader, pss_mb in rows])

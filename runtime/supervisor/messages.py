@@ -38,6 +38,7 @@ class SupervisorStatus(Record, frozen=True, array_like=True, gc=False):
     warm_parent_pss_mb: float
     data_dir: str
     run_dir: str
+    problems: list[str] = []  # failures of its own work, such as the repair of a node
 
 
 class Status(Record, frozen=True, array_like=True, gc=False):

@@ -3,11 +3,13 @@
 import asyncio
 import functools
 from typing import Any
+from unittest import mock
 
 import msgspec
 import pytest
 import yaml
 
+from kubus.actors.apiserver.addons import setup as addon_setup
 from kubus.actors.apiserver.addons.setup import AddonSetup
 from kubus.actors.apiserver.request.call import Identity
 from kubus.actors.apiserver.resources.apply.request import APPLY_MEDIA_TYPE
@@ -16,9 +18,11 @@ from kubus.actors.kubelet.actor_pods import objects as actor_pods
 from kubus.api.cluster_dns import is_builtin_dns
 from kubus.api.config import ClusterConfig, NetworkConfig, NodeConfig
 from kubus.api.objects.rollout import is_rolled_out
+from kubus.runtime.problems import current_problems
 from kubus.runtime.supervisor.messages import ActorRuns, Run
 from tests.actors.apiserver.api_harness import Api, serving
 from tests.in_process import StartCluster
+from tests.polling import until
 
 Object = dict[str, Any]
 
@@ -34,8 +38,12 @@ DNS_PORTS = [{"name": "udp-53", "port": 53, "protocol": "UDP", "targetPort": 105
 async def start(api: Api, config: ClusterConfig = KIND, refused: str = "") -> bool:
     """Run the startup steps of an API server, in which writes to the path `refused` fail."""
 
-    async def write(method: str, path: str, obj: Object) -> int:
-        return 500 if path == refused else (await send_loopback_request(api.handler, method, path, obj))[0]
+    async def write(method: str, path: str, obj: Object) -> tuple[int, str]:
+        return (
+            (500, '{"message":"no"}')
+            if path == refused
+            else await send_loopback_request(api.handler, method, path, obj)
+        )
 
     api.server.config = config
     await ensure_system_objects(api.server, api.handler, ADDRESS)
@@ -53,6 +61,24 @@ def with_api(test):
     wrapper = functools.wraps(test)(lambda: asyncio.run(run()))
     del wrapper.__wrapped__
     return wrapper
+
+
+@with_api
+async def test_a_failing_write_is_a_problem_of_the_api_server_until_it_succeeds(api: Api):
+    api.server.config = KIND
+    await ensure_system_objects(api.server, api.handler, ADDRESS)
+    quota = {"metadata": {"name": "none"}, "spec": {"hard": {"configmaps": "0"}}}
+    await api.must("POST", f"{CORE}/resourcequotas", quota)
+    await api.server.barrier.wait_until_fresh()
+    setup = AddonSetup(api.server, ADDRESS, functools.partial(send_loopback_request, api.handler))
+    with mock.patch.object(addon_setup, "RETRY_DELAY_S", 0.01):
+        retrying = asyncio.create_task(setup.run_until_complete())
+        await until(
+            lambda: any("add-on: ConfigMap coredns: " in line and "quota" in line for line in current_problems())
+        )
+        await api.must("DELETE", f"{CORE}/resourcequotas/none")
+        await retrying
+    assert not any("add-on" in line for line in current_problems())
 
 
 async def warnings_of(api: Api, method: str, path: str, body: Any = None, media_type: str = "") -> list[str]:

@@ -5,7 +5,9 @@ kubeadm-config is written last, and records that this has happened.
 """
 
 import asyncio
-from collections.abc import Awaitable, Callable, Iterable
+from collections.abc import Awaitable, Callable, Collection, Iterable
+
+import orjson
 
 from kubus.actors.apiserver.addons import objects
 from kubus.actors.apiserver.request.dependencies import Dependencies
@@ -14,24 +16,28 @@ from kubus.actors.apiserver.resources.registry import REGISTRY
 from kubus.actors.apiserver.resources.resource import Resource
 from kubus.api.addresses import Address, connectable_address
 from kubus.api.meta import Object
+from kubus.runtime.problems import set_problem
 
 RETRY_DELAY_S = 5.0  # a webhook can reject these writes until its Pods run, which they cannot before the API server
 
-# Sends (method, path, body) as the API server, logs a failure, and returns the HTTP status.
-WriteFunction = Callable[[str, str, Object], Awaitable[int]]
+# Sends (method, path, body) as the API server, logs a failure, and returns the HTTP status and the response.
+WriteFunction = Callable[[str, str, Object], Awaitable[tuple[int, str]]]
 
 
 class AddonSetup:
     def __init__(self, deps: Dependencies, address: tuple[str, int], write: WriteFunction) -> None:
         self._deps, self._address, self._write = deps, connectable_address(Address(*address)), write
         self.is_complete = False
+        self._failures: list[str] = []  # of the last attempt
 
     async def run_once(self) -> None:
+        self._failures = []
         access = objects.build_dns_access() if is_dns_enabled(self._deps.config) else []
         self.is_complete = all(await asyncio.gather(self._create_missing(access), self._ensure_objects_of_kind()))
 
     async def run_until_complete(self) -> None:
         while not self.is_complete:
+            set_problem("cannot write an object of a built-in add-on", *self._failures)
             await asyncio.sleep(RETRY_DELAY_S)
             await self.run_once()
 
@@ -49,15 +55,23 @@ class AddonSetup:
         return True
 
     async def _create_missing(self, wanted: Iterable[Object]) -> bool:
-        writes = (self._write("POST", _collection_path(obj), obj) for obj in wanted if self._stored(obj) is None)
-        return all(status in (201, 409) for status in await asyncio.gather(*writes))
+        missing = (obj for obj in wanted if self._stored(obj) is None)
+        return all(
+            await asyncio.gather(*(self._send("POST", _collection_path(obj), obj, (201, 409)) for obj in missing))
+        )
+
+    async def _send(self, method: str, path: str, obj: Object, accepted: Collection[int]) -> bool:
+        status, response = await self._write(method, path, obj)
+        if status not in accepted:
+            self._failures.append(f"{obj['kind']} {obj['metadata']['name']}: {orjson.loads(response)['message']}")
+        return status in accepted
 
     async def _update_description(self, obj: Object) -> bool:
         """Rewrite a descriptive ConfigMap if the cluster has changed, as in a fork. Otherwise, users' edits stay."""
         stored = self._stored(obj)
         if stored is None or _digest(stored) in ("", _digest(obj)):
             return True
-        return await self._write("PUT", f"{_collection_path(obj)}/{obj['metadata']['name']}", obj) in (200, 404)
+        return await self._send("PUT", f"{_collection_path(obj)}/{obj['metadata']['name']}", obj, (200, 404))
 
     def _stored(self, obj: Object) -> Object | None:
         resource, metadata = _resource_of(obj), obj["metadata"]

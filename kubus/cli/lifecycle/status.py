@@ -159,6 +159,7 @@ def _format_status(document: dict[str, Any]) -> str:
     )
     ports = map(_format_localhost_port, document.get("localhost_ports", ()))
     problems = [f"{actor['name']}: {problem}" for actor in actors for problem in actor.get("problems", ())]
+    problems += [f"supervisor: {problem}" for problem in supervisor["problems"]]
     warnings = [
         f"recently logged by {actor['name']}: {warning}"
         for actor in actors

@@ -38,6 +38,7 @@ from kubus.cluster.up.records import update_recorded_nodes
 from kubus.runtime.config import ConfigError, LoadedConfig
 from kubus.runtime.forkserver.messages import PrivilegeDropSpec
 from kubus.runtime.names import InvalidNameError, parse_node_name
+from kubus.runtime.problems import set_problem
 from kubus.runtime.supervisor.shell import Supervisor
 from kubus.runtime.system import deletion
 from kubus.runtime.system.files import Fingerprint, file_fingerprint
@@ -245,16 +246,19 @@ class LocalNodeManager:
         while True:
             await asyncio.sleep(NAMESPACE_CHECK_INTERVAL_S)
             specs = [child.spec for child in self._supervisor.core.children.values()]
-            for name, record in {spec.node: Path(spec.init_record) for spec in specs if spec.init_record}.items():
+            records = {spec.node: Path(spec.init_record) for spec in specs if spec.init_record}
+            earlier, errors = errors, {}
+            for name, record in records.items():
                 files, init = [*map(file_fingerprint, RESOLVER_FILES)], find_running(record)
                 if init is not None and (not init.is_private or applied.get(name, initial) == files):
                     continue
                 error = await self._update_namespaces(name)
                 if not error:
                     applied[name] = files
-                if error != errors.get(name, "") or (init is None and not error):
+                if error != earlier.get(name, "") or (init is None and not error):
                     self._supervisor.log_event("nodes", error or f"restored the namespaces of {name}")
                 errors[name] = error
+            set_problem("cannot repair a node", *errors.values())
 
     async def _update_namespaces(self, name: str) -> str:
         """Return the error, or an empty string."""

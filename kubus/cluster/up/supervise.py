@@ -35,6 +35,7 @@ from kubus.cluster.up.report import ProgressReport
 from kubus.node.verified_runtimes import can_verify, record_path
 from kubus.runtime.clock import SystemClock
 from kubus.runtime.forkserver.link import ForkServerClient
+from kubus.runtime.problems import set_problem
 from kubus.runtime.supervisor.events import AnnounceLifecycleChange
 from kubus.runtime.supervisor.shell import ClusterSettings, Supervisor, handle_signals
 from kubus.runtime.system.user_namespace import is_rootless
@@ -55,22 +56,27 @@ async def repair_node_networks_periodically(
     while True:
         await asyncio.sleep(NETWORK_REPAIR_INTERVAL_S)
         networks = wanted()
-        if networks is None:
-            continue
-        from kubus.cluster.node_network import kernel  # few clusters have such nodes
+        error = "" if networks is None else await _repair_node_networks(networks, note, repair_ports)
+        if error and error != reported:
+            note("node networks", error)
+        reported = error
+        set_problem("cannot repair the node network", error)
 
-        try:
-            if kernel.are_networks_complete(networks):
-                await asyncio.to_thread(repair_ports)
-                continue
+
+async def _repair_node_networks(
+    networks: NodeNetworks, note: Callable[[str, str], None], repair_ports: Callable[[], None]
+) -> str:
+    """Return the error, or an empty string."""
+    from kubus.cluster.node_network import kernel  # few clusters have such nodes
+
+    try:
+        if not kernel.are_networks_complete(networks):
             await asyncio.to_thread(kernel.ensure_node_networks, networks)
-            await asyncio.to_thread(repair_ports)
-            reported = ""
             note("node networks", "restored a missing namespace, link or rule of the node network")
-        except (kernel.NodeNetworkError, OSError) as error:
-            if str(error) != reported:
-                reported = str(error)
-                note("node networks", reported)
+        await asyncio.to_thread(repair_ports)
+    except (kernel.NodeNetworkError, OSError) as error:
+        return str(error)
+    return ""
 
 
 READY_DEADLINE_S = 120.0  # until the API is ready and every node registered; a long log may have to be replayed

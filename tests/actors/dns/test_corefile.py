@@ -1,7 +1,7 @@
 """The DNS server applies the ConfigMap kube-system/coredns, and no Corefile can make it fail or hang."""
 
 import asyncio
-import contextlib
+from collections import Counter
 
 import dns.message
 import pytest
@@ -179,6 +179,7 @@ def test_a_pattern_can_match_any_byte_of_a_name():
     assert Server(root(r"rewrite name regex ^(\C) {1}.test")).resolve("\\200.test A") == "SERVFAIL"
 
 
+QUESTIONS = ("a.test A", "a\\.\\200.test A", f"{WEB} SRV", ". NS")
 WORDS = [
     "rewrite name", "rewrite continue name", "regex", "suffix", "prefix", "substring", "answer", "auto", "name",
     "value", "hosts {\n", "forward", "fallthrough", "ttl", "except", "{", "}", "\n", ".", '""', '"', "a.test", "a",
@@ -186,9 +187,30 @@ WORDS = [
 ]  # fmt: skip
 
 
-@given(st.lists(st.lists(st.sampled_from(WORDS), max_size=8).map(" ".join), max_size=3))
-def test_any_corefile_is_rejected_or_answers_queries(lines: list[str]):
-    with contextlib.suppress(CorefileError):
-        server = Server(root(*lines))
-        for question in ("a.test A", "a\\.\\200.test A", f"{WEB} SRV", ". NS"):
-            assert server.resolve(question)
+# Random words alone are almost never valid, so other lines have the shape of a directive.
+WORD = st.sampled_from(WORDS)
+NAME = st.sampled_from(["a.test", "a", "test", ".", "(.*)", "(x)?", "{1}", "{0}{0}", "*", "é", WEB])
+LINE = st.one_of(
+    st.lists(WORD, max_size=8).map(" ".join),
+    st.builds("rewrite name {} {} {}".format, st.sampled_from(["exact", "regex", "suffix", "prefix"]), NAME, NAME),
+    st.builds("hosts {{\n192.0.2.1 {}\nfallthrough\n}}".format, NAME),
+)
+
+
+def test_any_corefile_is_rejected_or_answers_queries():
+    outcomes = Counter[str]()
+
+    @given(st.lists(LINE, min_size=1, max_size=3))
+    def check(lines: list[str]):
+        try:
+            server = Server(root(*lines))
+        except CorefileError:
+            outcomes["rejected"] += 1
+            return
+        answers = [server.resolve(question) for question in QUESTIONS]
+        assert all(answers)
+        outcomes["same answers" if answers == usual else "other answers"] += 1
+
+    usual = list(map(Server(root()).resolve, QUESTIONS))
+    check()
+    assert min(outcomes["rejected"], outcomes["other answers"]) >= 5, outcomes
