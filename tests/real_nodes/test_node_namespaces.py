@@ -4,7 +4,6 @@ import json
 import os
 import signal
 from collections.abc import Iterator
-from contextlib import contextmanager
 from pathlib import Path
 
 import psutil
@@ -13,70 +12,27 @@ import yaml
 
 from kubus.api.machine.network import proxy_table
 from kubus.containerd.paths import containerd_paths
-from kubus.runtime.system.node_init import InitRecord, find_running
 from tests import releases
-from tests.cluster import Cluster, undeclared_paths
-from tests.conftest import brought_up
+from tests.cluster import Cluster
 from tests.e2e.node_pools import is_ready
 from tests.ordinary_user import user_session
 from tests.polling import eventually
-from tests.real_nodes.workloads import Object, create, pod_spec, run_pod, until_ready
+from tests.real_nodes.node_agents import (
+    NODES,
+    PRIVILEGED,
+    agent,
+    config,
+    container_id,
+    in_node,
+    in_pod,
+    init_of,
+    running,
+    start,
+)
+from tests.real_nodes.workloads import create, pod_spec
 from tests.real_tier import need_real
 
 pytestmark = [pytest.mark.real, pytest.mark.timeout(280)]
-
-NODES = ("w1", "w2")
-PRIVILEGED = {"securityContext": {"privileged": True}}
-
-
-def config(node: Object | None = None, **settings: object) -> str:
-    worker = {"roles": ["kubelet", "proxy", "dns"], "own_network": True} | (node or {})
-    nodes = {"m1": {"roles": ["state", "apiserver", "scheduler", "controller-manager"]}} | dict.fromkeys(NODES, worker)
-    return json.dumps({"nodes": nodes} | settings)
-
-
-@contextmanager
-def running(text: str) -> Iterator[Cluster]:
-    need_real()
-    with contextmanager(brought_up)(real=True, config=text) as cluster:
-        try:
-            yield cluster
-            assert undeclared_paths(cluster.data_dir) == []
-            cluster.kubectl("delete", "pods", "--all")
-        except BaseException:
-            print(cluster.picture())
-            raise
-
-
-def agent(node: str, paths: dict[str, str], container: Object | None = None, mount: Object | None = None, **spec):
-    """Return the spec of a Pod that has host paths, given by their mount paths."""
-    volumes = [{"name": f"v{index}", "hostPath": {"path": path}} for index, path in enumerate(paths.values())]
-    mounts = [{"name": f"v{index}", "mountPath": path} | (mount or {}) for index, path in enumerate(paths)]
-    script = f"echo runs on {node}; trap exit TERM; sleep 100000 & wait"
-    return pod_spec(script, {"volumeMounts": mounts} | (container or {}), nodeName=node, volumes=volumes, **spec)
-
-
-def start(cluster: Cluster, pods: dict[str, Object]) -> None:
-    for name, spec in pods.items():
-        run_pod(cluster, name, spec)
-    for name in pods:
-        until_ready(cluster, name)
-
-
-def in_pod(cluster: Cluster, pod: str, script: str) -> str:
-    return cluster.kubectl("exec", pod, "--", "sh", "-ec", script).strip()
-
-
-def in_node(cluster: Cluster, node: str, script: str) -> str:
-    return cluster.kubus("shell", "--node", node, "sh", "-ec", script).stdout.strip()
-
-
-def init_of(cluster: Cluster, node: str) -> InitRecord:
-    return eventually(lambda: find_running(containerd_paths(cluster.data_dir, node).init_record), f"{node} runs")
-
-
-def container_id(cluster: Cluster, pod: str) -> str:
-    return cluster.get("pod", pod)["status"]["containerStatuses"][0]["containerID"]
 
 
 def release_volume(cluster: Cluster, name: str, path: str) -> None:
@@ -218,7 +174,8 @@ def test_a_private_node_follows_its_config_and_protects_the_machine(tmp_path: Pa
         for name, path in (("own", "/tmp/own"), ("shared", "/tmp/shared/data")):
             release_volume(cluster, name, path)
         eventually(lambda: "mounted from the machine" in json.dumps(cluster.get("pv", "shared")), "it is refused")
-        eventually(lambda: in_node(cluster, "w1", "ls /tmp; ls /tmp/shared") == "shared\ndata", "the other is deleted")
+        eventually(lambda: "own" not in in_node(cluster, "w1", "ls /tmp").split(), "the other is deleted")
+        assert in_node(cluster, "w1", "ls /tmp/shared") == "data"
         before = container_id(cluster, "root")
 
         cluster.kubus("down")

@@ -42,10 +42,26 @@ def confirm_deletion(data_dir: Path, *, yes: bool) -> None:
         has_volumes, has_files = _print_volumes(data_dir), _print_users_files(data_dir)
     except OSError as error:
         fail(f"cannot list the data in {error.filename or data_dir}: {error.strerror}")
-    if yes or not (has_volumes or has_files) or not (sys.stdin and sys.stdin.isatty() and sys.stderr.isatty()):
+    if (has_volumes or has_files) and not yes:
+        _prompt_on_terminal("`kubus snapshot save FILE --volumes` saves the volumes." if has_volumes else "")
+
+
+def _confirm_deletion_of_node(data_dir: Path, node: NodeName, *, yes: bool) -> None:
+    """The volumes of a private node are not in the volume store, so neither this purge nor a snapshot keeps them."""
+    from kubus.containerd.paths import containerd_paths
+
+    root = containerd_paths(data_dir, node).private_root
+    if root.exists() and not lock_holder_pid(data_dir):  # the purge refuses a running cluster
+        echo(f"This deletes the hostPath and local volumes of {node} in {root}.", err=True)
+        if not yes:
+            _prompt_on_terminal("Snapshots omit them. To keep one, copy its directory first.")
+
+
+def _prompt_on_terminal(advice: str) -> None:
+    if not (sys.stdin and sys.stdin.isatty() and sys.stderr.isatty()):
         return
-    if has_volumes:
-        echo("`kubus snapshot save FILE --volumes` saves the volumes.", err=True)
+    if advice:
+        echo(advice, err=True)
     if not click.confirm("Delete it?", err=True):
         fail("canceled; nothing was stopped or deleted")
 
@@ -118,6 +134,7 @@ def command(data_dir: Path, purge: bool, only: NodeName | None, timeout: float, 
         _print_plan(data_dir, only)
     elif only is not None:
         join_cluster_namespaces(data_dir)
+        _confirm_deletion_of_node(data_dir, only, yes=yes)
         with admin_lock(data_dir, Scope.MACHINE):
             _purge_node(data_dir, only)
     else:

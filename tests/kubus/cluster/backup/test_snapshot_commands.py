@@ -255,14 +255,16 @@ def test_a_purge_of_one_node_keeps_the_volumes(stopped, kubus):
 
 
 @pytest.mark.parametrize(
-    ("options", "typed", "is_deleted"), [((), b"\n", False), ((), b"y\n", True), (("--yes",), b"", True)]
+    ("options", "typed", "is_deleted"),
+    [((), b"\n", False), ((), b"y\n", True), (("--yes",), b"", True), (("--only", "w1"), b"\n", False)],
 )
 def test_a_purge_on_a_terminal_prompts_first(stopped, options, typed, is_deleted):
     data_dir = stopped()
+    (data_dir / "nodes/w1/rootfs").mkdir(parents=True)
     keyboard, terminal = pty.openpty()
     with open(keyboard, "r+b", buffering=0) as user, open(terminal, "r+b", buffering=0) as device:
         user.write(typed)
         command = installed.command("down", "--purge", *options)
         done = subprocess.run(command, stdin=device, stdout=device, stderr=device, timeout=60)
-        assert (b"Delete it?" in user.read(10_000)) == (not options)
+        assert (b"Delete it?" in user.read(10_000)) == ("--yes" not in options)
     assert (done.returncode, data_dir.exists()) == ((0, False) if is_deleted else (1, True))

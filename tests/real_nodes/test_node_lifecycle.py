@@ -1,0 +1,178 @@
+"""Nodes with their own namespaces through a purge, a snapshot, a fork, faults, an upgrade and a rollback."""
+
+import json
+import shutil
+import uuid
+from pathlib import Path
+
+import psutil
+import pytest
+
+from kubus.containerd.paths import containerd_paths
+from tests import releases, traces
+from tests.cluster import Cluster
+from tests.e2e.node_pools import WAIT_S, until_settled
+from tests.forks import forked_cluster
+from tests.polling import eventually
+from tests.real_nodes.node_agents import PRIVILEGED, agent, config, in_node, in_pod, init_of, running, start
+from tests.real_nodes.workloads import Object, create, pod_spec, until_ready
+from tests.real_tier import need_real
+
+pytestmark = [pytest.mark.real, pytest.mark.timeout(600)]
+
+
+def with_claim(cluster: Cluster, spec: Object) -> Object:
+    """Add a volume of the default StorageClass at /claim."""
+    size = {"requests": {"storage": "1Mi"}}
+    create(cluster, "v1", "PersistentVolumeClaim", "data", spec={"accessModes": ["ReadWriteOnce"], "resources": size})
+    spec["volumes"].append({"name": "claim", "persistentVolumeClaim": {"claimName": "data"}})
+    spec["containers"][0]["volumeMounts"].append({"name": "claim", "mountPath": "/claim"})
+    return spec
+
+
+def until_output(cluster: Cluster, script: str, expected: str) -> None:
+    eventually(lambda: in_pod(cluster, "app", script) == expected, f"`{script}` prints {expected}", WAIT_S)
+
+
+@pytest.mark.parametrize("state", ["running", "stopped", "without the node's directory"])
+def test_a_purge_leaves_nothing_of_a_private_node(tmp_path: Path, state: str):
+    need_real()
+    mark = f"agent-{uuid.uuid4().hex}"
+    files = [f"{parent}/{mark}" for parent in ("/etc", "/opt/cni/bin", "/run", "/tmp", "/var/log", "/dev/shm")]
+    mounts = [{"host_path": str(tmp_path), "node_path": "/shared"}]
+    cluster = Cluster(real=True, config=config({"mounts": mounts}, private_host_paths=True))
+    try:
+        cluster.up()
+        start(cluster, {"agent": agent("w1", {}, PRIVILEGED, hostPID=True)})
+        script = f"touch /shared/kept {' '.join(files)}; mkdir /shared/{mark}; mount -t tmpfs {mark} /shared/{mark}"
+        in_pod(cluster, "agent", f"nsenter -t 1 -m -- /bin/sh -ec '{script}'")
+        in_node(cluster, "w1", "setsid sleep 100000 <&- >&- 2>&- &")  # a daemon outside of all Pods and their cgroups
+        init = psutil.Process(init_of(cluster, "w1").pid)
+        eventually(lambda: ["sleep", "100000"] in [child.cmdline() for child in init.children()], "the daemon runs")
+        processes = [init, *init.children(recursive=True)]
+        assert mark in Path(f"/proc/{init.pid}/mounts").read_text()
+        if state != "running":
+            cluster.kubus("down")
+        if state == "without the node's directory":
+            shutil.rmtree(cluster.data_dir / "nodes/w1")
+    finally:
+        cluster.purge()
+        left = traces.of_cluster(cluster.data_dir, cluster.namespace)
+        cluster.forget()
+    assert left == []
+    eventually(lambda: not any(process.is_running() for process in processes), "the machine has reaped the processes")
+    assert [file for file in files if Path(file).exists()] == []
+    assert not containerd_paths(cluster.data_dir, "w1").fallback_socket_dir.exists()
+    assert mark not in Path("/proc/self/mounts").read_text()
+    assert sorted(path.name for path in tmp_path.iterdir()) == [mark, "kept"]
+
+
+def test_private_nodes_survive_faults_and_are_forked_and_restored(tmp_path: Path):
+    need_real()
+    settings = json.loads(config(private_host_paths=True))
+    pool = {"node": {"roles": settings["nodes"].pop("w2")["roles"]}, "count": 1}
+    with forked_cluster(real=True, config=json.dumps(settings | {"pools": {"extra": pool}})) as cluster:
+        cluster.up()
+        (pooled,) = until_settled(cluster, 1)
+        start(cluster, {"app": with_claim(cluster, agent("w1", {"/own": "/srv"})), "pooled": agent(pooled, {})})
+        in_pod(cluster, "app", "touch /claim/saved /own/private")
+        assert in_node(cluster, pooled, "hostname; ls /srv") == pooled
+
+        actors = ("--actor", "kubelet", "--actor", "containerd")
+        cluster.kubus("chaos", "--seed", "1", "--duration", "10", "--faults", "kill,stop", *actors, limit_s=300)
+        until_output(cluster, "ls /claim; ls /own", "saved\nprivate")
+
+        cluster.kubus("fork", "experiment", limit_s=300)
+        in_copy = (f"--kubeconfig={cluster.copy}/kubeconfig", "exec", "app", "--", "sh", "-ec")
+        script = "touch /claim/copy /own/copy; echo $(ls /claim) / $(ls /own)"
+        assert eventually(lambda: cluster.kubectl(*in_copy, script), "the copy runs", WAIT_S) == "copy saved / copy\n"
+        cluster.kubus("down", "--purge", "--name", "experiment")
+        assert traces.of_cluster(cluster.copy) == []
+        assert in_pod(cluster, "app", "ls /claim; ls /own") == "saved\nprivate"
+
+        snapshot = str(tmp_path / "snapshot")
+        cluster.kubus("snapshot", "save", snapshot, "--volumes", limit_s=WAIT_S)
+        cluster.purge()
+        assert traces.of_cluster(cluster.data_dir, cluster.namespace) == []
+        cluster.kubus("snapshot", "restore", snapshot, "--config", str(cluster.config), limit_s=WAIT_S)
+        cluster.up()
+        until_output(cluster, "ls /claim; ls /own", "saved")
+        assert until_settled(cluster, 1) == {pooled}
+        assert init_of(cluster, "w1").is_private and init_of(cluster, pooled).is_private
+
+
+@pytest.mark.parametrize("is_private", [False, True])
+def test_the_upgrade_guide_keeps_the_volumes_in_both_directions(tmp_path: Path, is_private: bool):
+    need_real()
+    (tmp_path / "release").mkdir()
+    old_kubus = str(releases.earlier("0.6.0", tmp_path / "release").programs / "kubus")
+    cluster = Cluster(real=True, config=config(private_host_paths=is_private))
+    host_path = "/srv/state" if is_private else str(tmp_path / "state")
+    private_files = cluster.data_dir / "nodes/w1/rootfs/srv/state"
+
+    def purge_nodes(*nodes: str) -> None:
+        cluster.kubus("down")
+        if is_private:
+            shutil.copytree(private_files, tmp_path / "copy")
+        for node in nodes:
+            warning = cluster.kubus("down", "--purge", "--only", node).stderr
+            assert node != "w1" or ("deletes the hostPath and local volumes" in warning) == is_private
+        if is_private:
+            assert not private_files.exists()
+            shutil.move(tmp_path / "copy", private_files)
+
+    try:
+        cluster.run(old_kubus, "up", "--detach", "--config", str(cluster.config), limit_s=WAIT_S)
+        start(cluster, {"app": with_claim(cluster, agent("w1", {"/own": host_path}))})
+        in_pod(cluster, "app", "touch /claim/a /own/b")
+        cluster.run(old_kubus, "down")
+        cluster.up()
+
+        purge_nodes("w1", "w2")
+        cluster.up()
+        until_output(cluster, "ls /claim; ls /own", "a\nb")
+        assert init_of(cluster, "w1").is_private == is_private
+
+        purge_nodes(*(path.parent.name for path in cluster.data_dir.glob("nodes/*/namespaces")))
+        cluster.run(old_kubus, "up", "--detach", limit_s=WAIT_S)
+        cluster.kubectl("delete", "service", "kube-dns", "--namespace", "kube-system")
+        until_output(cluster, "ls /claim; ls /own", "a\nb")
+        start(cluster, {"new": agent("w2", {})})
+        lookup = "nslookup -type=a kubernetes.default.svc.cluster.local"
+        eventually(lambda: in_pod(cluster, "new", lookup), "cluster DNS responds", WAIT_S)
+        assert cluster.kubectl("logs", "app") == "runs on w1\n"
+    finally:
+        cluster.purge()
+        left = traces.of_cluster(cluster.data_dir, cluster.namespace)
+        cluster.forget()
+    assert left == []
+
+
+def test_a_private_node_has_the_configured_socket_and_static_pods_and_reports_a_failed_repair(tmp_path: Path):
+    spec = pod_spec("while :; do seq 1000; sleep 1; done", terminationGracePeriodSeconds=0)
+    manifest = tmp_path / "static.json"
+    manifest.write_text(json.dumps({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "static"}, "spec": spec}))
+    (source := tmp_path / "disk/data").mkdir(parents=True)
+    mounts = {str(manifest): "/etc/kubernetes/manifests/static.json", str(source): "/data"}
+    kubelet = {
+        "container_runtime_endpoint": "/var/run/other/cri.sock",
+        "pod_manifests": "/etc/kubernetes/manifests",
+        "container_log_max_size": "1Ki",
+    }
+    node = {"kubelet": kubelet, "mounts": [{"host_path": key, "node_path": value} for key, value in mounts.items()]}
+    with running(config(node, private_host_paths=True)) as cluster:
+        start(cluster, {"agent": agent("w1", {"/node": "/run"})})
+        in_pod(cluster, "agent", "test -S /node/other/cri.sock; test ! -e /node/containerd/containerd.sock")
+        until_ready(cluster, "static-w1")
+        eventually(lambda: in_node(cluster, "w1", "ls /var/log/pods/*static*/main/0.log.*"), "the log is rotated")
+
+        source.rmdir()
+        source.parent.rmdir()
+        source.parent.touch()
+        psutil.Process(init_of(cluster, "w2").pid).kill()
+        problem = "supervisor: cannot repair a node: "
+        eventually(lambda: problem in cluster.kubus("status", status=None).stdout, "the status names the failure")
+        source.parent.unlink()
+        eventually(lambda: problem not in cluster.kubus("status").stdout, "the node is repaired", WAIT_S)
+        manifest.write_text("")
+        eventually(lambda: "static" not in cluster.kubectl("get", "pods"), "the static Pods are gone", WAIT_S)
