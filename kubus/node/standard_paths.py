@@ -8,6 +8,7 @@ POD_LOG_DIR, CONTAINER_LOG_DIR = LOG_DIR / "pods", LOG_DIR / "containers"
 CNI_CONF_DIR, CNI_BIN_DIR, CNI_STATE_DIR = Path("/etc/cni/net.d"), Path("/opt/cni/bin"), Path("/var/lib/cni")
 HOSTNAME = Path("/etc/hostname")
 STATIC_POD_DIR = Path("/etc/kubernetes/manifests")
+KERNEL_PATHS = ("/dev", "/proc", "/sys")  # even in a private node, they reach the machine
 RUN = Path("/run")
 CONTAINERD_RUN_DIR = RUN / "containerd"
 NETWORK_NAMESPACES_DIR = RUN / "netns"

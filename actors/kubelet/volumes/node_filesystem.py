@@ -15,10 +15,9 @@ from pathlib import Path, PurePosixPath
 from typing import Literal, NamedTuple
 
 from kubus.actors.kubelet.node.paths import KubeletPaths
-from kubus.actors.kubelet.volumes.private_root import KERNEL_PATHS
 from kubus.api.config import MountConfig
 from kubus.api.machine.data_dir_location import MACHINE_ID
-from kubus.node.standard_paths import KUBELET_ROOT, without_run_link
+from kubus.node.standard_paths import KERNEL_PATHS, KUBELET_ROOT, without_run_link
 
 ROOT = PurePosixPath("/")
 MAX_SYMLINKS = 40  # in one path, as in Linux

@@ -7,10 +7,10 @@ import os
 from pathlib import Path
 
 from kubus.actors.kubelet.runtime.runtime import Mount
+from kubus.node.standard_paths import KERNEL_PATHS
 from kubus.runtime.system import deletion
 
 ROOT = Path("/")
-KERNEL_PATHS = ("/dev", "/proc", "/sys")
 SHARED_MEMORY_PATH = Path("/dev/shm")  # the node's own
 
 

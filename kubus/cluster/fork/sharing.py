@@ -15,7 +15,7 @@ from kubus.api.objects.pods import init_and_regular_containers, is_terminal
 from kubus.cluster.backup.inventory import PV_PREFIX
 from kubus.cluster.fork.addresses import AddressMap
 from kubus.cluster.fork.objects import PODS, SERVICE_CIDRS, SERVICES, Values, stored_objects
-from kubus.node.standard_paths import KUBELET_ROOT
+from kubus.node.standard_paths import KERNEL_PATHS, KUBELET_ROOT, without_run_link
 
 CRON_JOBS = b"/registry/batch/cronjobs/"
 EVENTS = b"/registry/events/"
@@ -35,11 +35,11 @@ def find_conflicts(values: Values, config: ClusterConfig, *, shares_network: boo
     found = [
         f"PersistentVolume {key_of(volume)} has its data outside the data directory"
         for _, volume in stored_objects(values, PV_PREFIX)
-        if not local_volumes.is_local(volume)
+        if not local_volumes.is_local(volume) and not _is_private_volume(volume["spec"], config)
     ]
     for name, spec in _pod_specs(values):
         node = config.nodes.get(spec.get("nodeName") or "")
-        found += [f"{name} {use}" for use in _shared_storage(spec)]
+        found += [f"{name} {use}" for use in _shared_storage(spec, config)]
         if shares_network and not (node and node.own_network):
             found += [f"{name} {use}" for use in _shared_ports(spec)]
     return found + (list(_shared_service_addresses(values)) if shares_network else [])
@@ -53,12 +53,27 @@ def _pod_specs(values: Values) -> Iterator[tuple[str, Object]]:
         yield f"CronJob {key_of(job)}", job["spec"]["jobTemplate"]["spec"]["template"]["spec"]
 
 
-def _shared_storage(spec: Object) -> Iterator[str]:
+def _is_private_volume(spec: Object, config: ClusterConfig) -> bool:
+    source = spec.get("hostPath") or spec.get("local")
+    return bool(config.private_host_paths and source and not _reaches_machine(source["path"], config))
+
+
+def _reaches_machine(host_path: str, config: ClusterConfig) -> bool:
+    """Return whether a Pod can write to files of the machine through a host path, on any node."""
+    if not config.private_host_paths:
+        return not PurePosixPath(host_path).is_relative_to(KUBELET_ROOT)
+    nodes = (*config.nodes.values(), *(pool.node for pool in config.pools.values()))
+    mounted = [mount.node_path for node in nodes for mount in node.mounts or () if not mount.read_only]
+    path, shared = without_run_link(host_path), map(without_run_link, (*KERNEL_PATHS, *mounted))
+    return any(path.is_relative_to(each) or each.is_relative_to(path) for each in shared)
+
+
+def _shared_storage(spec: Object, config: ClusterConfig) -> Iterator[str]:
     mounts = [mount for container in init_and_regular_containers(spec) for mount in container.get("volumeMounts") or ()]
     writable = {mount["name"] for mount in mounts if not mount.get("readOnly")}
     for volume in (each for each in spec.get("volumes") or () if each["name"] in writable):
         path = (volume.get("hostPath") or {}).get("path")
-        if path and not PurePosixPath(path).is_relative_to(KUBELET_ROOT):
+        if path and _reaches_machine(path, config):
             yield f"can write to the host path {path}"
         elif any(kind in volume for kind in NETWORK_VOLUME_TYPES):
             yield f"can write to the network volume {volume['name']}"

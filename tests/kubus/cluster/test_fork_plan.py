@@ -240,6 +240,20 @@ def test_shared_resources_are_found():
     assert names(config_with(), shares_network=False) == {"a/writer"}
 
 
+@pytest.mark.parametrize(
+    ("path", "is_shared"),
+    [("/srv", False), ("/docs", False), ("/run/shared/a", True), ("/var/run", True), ("/dev/sdb", True), ("/", True)],
+)
+def test_a_private_node_shares_only_its_writable_mounts_and_the_kernel(path: str, is_shared: bool):
+    mounts = [
+        {"host_path": "/a", "node_path": "/var/run/shared"},
+        {"host_path": "/b", "node_path": "/docs", "read_only": True},
+    ]
+    config = config_with({"mounts": mounts}, private_host_paths=True)
+    values = pod_with_host_path("a/writer", path) | stored(objects.PV_PREFIX, "disk", spec={"local": {"path": path}})
+    assert len(sharing.find_conflicts(values, config, shares_network=False)) == (2 if is_shared else 0)
+
+
 def test_references_to_the_original_get_a_warning():
     hooks = [{"clientConfig": {"url": "https://hook.example"}}, {"clientConfig": {"service": {}}}]
     values = {
