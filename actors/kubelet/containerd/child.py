@@ -30,7 +30,7 @@ from kubus.node.machine import (
     uses_cgroups,
 )
 from kubus.runtime.system.command import SYSTEM_DIRS, find_program
-from kubus.runtime.system.files import write_if_changed
+from kubus.runtime.system.files import Fingerprint, file_fingerprint, write_if_changed
 from kubus.runtime.system.user_namespace import is_rootless
 
 VERSION_TIMEOUT_S = 60.0  # `containerd --version` reads 50 MB, possibly from a cold, slow disk
@@ -50,6 +50,12 @@ def containerd_version(program: str) -> tuple[int, int]:
     return parse_version(response.stdout)
 
 
+@functools.cache
+def _version_of_file(program: str, fingerprint: Fingerprint) -> tuple[int, int]:
+    """Running containerd takes a third of a node's preparation, so the nodes of one start share the result."""
+    return containerd_version(program)
+
+
 def detect_machine_features(paths: ContainerdPaths, handler: str = "") -> MachineFeatures:
     """Detect containerd, the CNI plugins and the OCI runtimes. Raises RuntimeMissingError or HandlerMissingError."""
     program = find_program("containerd")
@@ -61,7 +67,7 @@ def detect_machine_features(paths: ContainerdPaths, handler: str = "") -> Machin
             f"the CNI plugins {', '.join(CNI_PLUGINS)} were not found in any of {', '.join(cni_search_path())}"
         )
     return MachineFeatures(
-        containerd_version=containerd_version(program),
+        containerd_version=_version_of_file(program, file_fingerprint(Path(program))),
         cni_bin_dirs=(cni_dir,),
         may_lower_oom_score=may_lower_oom_score(),
         apparmor=find_program("apparmor_parser") is not None and not is_rootless(),  # only root can load profiles
