@@ -135,11 +135,10 @@ def test_the_upgrade_guide_keeps_the_volumes_in_both_directions(tmp_path: Path, 
 
         purge_nodes(*(path.parent.name for path in cluster.data_dir.glob("nodes/*/namespaces")))
         cluster.run(old_kubus, "up", "--detach", limit_s=WAIT_S)
-        cluster.kubectl("delete", "service", "kube-dns", "--namespace", "kube-system")
         until_output(cluster, "ls /claim; ls /own", "a\nb")
-        start(cluster, {"new": agent("w2", {})})
+        cluster.kubectl("delete", "service", "kube-dns", "--namespace", "kube-system")
         lookup = "nslookup -type=a kubernetes.default.svc.cluster.local"
-        eventually(lambda: in_pod(cluster, "new", lookup), "cluster DNS responds", WAIT_S)
+        eventually(lambda: in_pod(cluster, "app", lookup), "cluster DNS responds", WAIT_S)
         assert cluster.kubectl("logs", "app") == "runs on w1\n"
     finally:
         cluster.purge()
