@@ -21,8 +21,8 @@ _CHANNEL_OPTIONS = [
     ("grpc.max_receive_message_length", MAX_MESSAGE_BYTES),
     ("grpc.max_send_message_length", MAX_MESSAGE_BYTES),
     # containerd restarts within half a second, but gRPC's default reconnect backoff is 1 to 120 s.
+    # `grpc.min_reconnect_backoff_ms` keeps its default, because it is the timeout of a connection attempt.
     ("grpc.initial_reconnect_backoff_ms", 50),
-    ("grpc.min_reconnect_backoff_ms", 50),
     ("grpc.max_reconnect_backoff_ms", 500),
     ("grpc.use_local_subchannel_pool", 1),
     ("grpc.enable_http_proxy", 0),

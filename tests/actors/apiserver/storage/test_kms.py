@@ -1,6 +1,7 @@
 """Tests for KMS encryption with a fake plugin."""
 
 import asyncio
+import socket
 from contextlib import asynccontextmanager
 
 import grpc
@@ -14,8 +15,9 @@ from cryptography.hazmat.primitives.kdf.hkdf import HKDFExpand
 from kubus.actors.apiserver.resources.registry import REGISTRY
 from kubus.actors.apiserver.storage.encryption import offline
 from kubus.actors.apiserver.storage.encryption.client import EncryptingStateClient
+from kubus.actors.apiserver.storage.encryption.configuration import Provider
 from kubus.actors.apiserver.storage.encryption.keyring import MANAGED_CONFIG_FILE, Keyring
-from kubus.actors.apiserver.storage.encryption.kms import HEALTHY_STATUS_TTL_S
+from kubus.actors.apiserver.storage.encryption.kms import HEALTHY_STATUS_TTL_S, KmsCipher
 from kubus.actors.apiserver.storage.encryption.offline import KeyFile, decrypt_objects
 from kubus.actors.apiserver.storage.encryption.proto import kms_pb2 as pb
 from kubus.actors.apiserver.storage.encryption.reencryption import reencrypt_page
@@ -180,3 +182,13 @@ async def test_requests_have_the_authority_localhost(tmp_path):
         await keys.check_kms_plugins()
     await keys.close()
     assert b":authority\x09localhost" in received.result()
+
+
+def test_the_handshake_has_no_shorter_timeout_than_the_call(tmp_path):
+    async def check() -> str:
+        cipher = KmsCipher(Provider("kms", name="ours", socket=str(tmp_path / "s"), timeout_s=0.3), ManualClock())
+        await cipher.check_status()
+        return cipher.fault
+
+    with socket.create_server(str(tmp_path / "s"), family=socket.AF_UNIX):
+        assert asyncio.run(check()) == "KMS provider ours: the plugin did not respond in time"
