@@ -224,19 +224,31 @@ class CsiVolumes:
         return self._update_volume_limit_periodically(self.drivers.find(name))
 
     async def unmount(self, uid: str) -> None:
-        """Unpublish a Pod's volumes and unstage unused ones. Can be retried after `PluginCallError` or `OSError`."""
+        """Unpublish a Pod's volumes and unstage unused ones. Can be retried after `PluginCallError` or `OSError`.
+
+        As in Kubernetes, one volume's failure does not hold up the others, which other nodes may be waiting for.
+        """
         found = records.published_for_pod(self._paths, uid)
         if found:
             deletion.unmount_tree(self._paths.subpaths(uid), inside=self._paths.pods)  # they keep the volumes busy
+        failures: dict[str, Exception] = {}  # by unique name
         for record in found:
             state = self._volumes.setdefault(record.unique_name, _VolumeState())
             state.users.add(uid)
-            async with state.lock:
-                await self._unpublish_volume(record)
-        for name, state in list(self._volumes.items()):
-            if uid in state.users:
+            try:
                 async with state.lock:
-                    await self._unstage_if_unused(name, state, uid)
+                    await self._unpublish_volume(record)
+            except (PluginCallError, OSError) as error:
+                failures[record.unique_name] = error
+        for name, state in list(self._volumes.items()):
+            if uid in state.users and name not in failures:
+                try:
+                    async with state.lock:
+                        await self._unstage_if_unused(name, state, uid)
+                except (PluginCallError, OSError) as error:
+                    failures[name] = error
+        if failures:
+            raise next(iter(failures.values()))
         for key in [key for key in self._published if key[0] == uid]:
             del self._published[key]
             self._limiter.forget(key)

@@ -30,6 +30,7 @@ class FolderDriver:
         self.places, self.able = places, tuple(able)
         self.calls: list[tuple[str, Any]] = []  # method, request
         self.refuses: dict[str, grpc.StatusCode] = {}  # by method
+        self.refused_volume = ""  # limits the refusals to one volume ID
         self.limit = 16
         self.socket = places.plugins / NAME / "csi.sock"
 
@@ -63,7 +64,7 @@ class FolderDriver:
     def _answer(self, method: str) -> Any:
         def answered(request: Any) -> Any:
             self.calls.append((method, request))
-            if method in self.refuses:
+            if method in self.refuses and (not self.refused_volume or request.volume_id == self.refused_volume):
                 raise Refusal(self.refuses[method], "no such luck")
             return getattr(self, method)(request)
 

@@ -180,6 +180,26 @@ def test_restarted_kubelet_cleans_up_leftover_volumes(tmp_path: Path) -> None:
     asyncio.run(scenario())
 
 
+@pytest.mark.parametrize("method", ["NodeUnpublishVolume", "NodeUnstageVolume"])
+def test_a_volume_that_cannot_be_released_does_not_hold_up_the_others(tmp_path: Path, method: str) -> None:
+    async def scenario() -> None:
+        world = World(tmp_path)
+        async with world.driver.running():
+            await world.drivers.register(world.plugin)
+            for name in ("gone", "other"):
+                await world.volumes.mount(named("a"), CsiVolume(name, NAME, name))
+            world.driver.refuses[method], world.driver.refused_volume = grpc.StatusCode.NOT_FOUND, "gone"
+            with pytest.raises(PluginCallError, match="code = NotFound"):
+                await world.volumes.unmount("uid-a")
+            left = [json.loads(path.read_text())["volumeHandle"] for path in tmp_path.rglob("vol_data.json")]
+            assert left == ["gone"] * (2 if method == "NodeUnpublishVolume" else 1), "a published volume stays staged"
+            world.driver.refuses.clear()
+            await world.volumes.unmount("uid-a")
+            assert [path.name for path in tmp_path.rglob("*") if path.is_file()] == []
+
+    asyncio.run(scenario())
+
+
 def test_driver_errors_are_retried_with_backoff(tmp_path: Path) -> None:
     async def scenario() -> None:
         world = World(tmp_path)
