@@ -11,6 +11,7 @@ import pytest
 import yaml
 
 from kubus.api.machine.network import proxy_table
+from kubus.api.objects.pods import MIRROR_ANNOTATION
 from kubus.containerd.paths import containerd_paths
 from tests import releases
 from tests.cluster import Cluster
@@ -49,7 +50,7 @@ def release_volume(cluster: Cluster, name: str, path: str) -> None:
 
 @pytest.fixture(scope="module", params=["shared", "private"])
 def cluster(request: pytest.FixtureRequest) -> Iterator[Cluster]:
-    with running(config(private_host_paths=request.param == "private")) as cluster:
+    with running(config(private_host_paths=request.param == "private", mirror_pods=True)) as cluster:
         cluster.is_private = request.param == "private"
         paths = {"/node": "/", "/var/log": "/var/log"}
         start(cluster, {f"on-{node}": agent(node, paths, None, {"readOnly": True}, hostNetwork=True) for node in NODES})
@@ -90,6 +91,46 @@ def test_a_mount_propagates_within_its_node_only(cluster: Cluster):
     assert len(in_node(cluster, "w1", "ls /run/netns | grep ^cni-").split()) == 2
     in_pod(cluster, "driver", f"umount {point}")
     cluster.kubectl("delete", "pod", "driver", *pods)
+
+
+def test_a_backup_agent_finds_the_directory_of_each_running_pod(cluster: Cluster):
+    def directories() -> set[str]:
+        pods = cluster.get("pods", "--all-namespaces", "--field-selector=spec.nodeName=w1,status.phase=Running")
+        metadata = (pod["metadata"] for pod in pods["items"])
+        return {each.get("annotations", {}).get(MIRROR_ANNOTATION, each["uid"]) for each in metadata}
+
+    cluster.kubectl("wait", "--namespace=kube-system", "pod/kubelet-w1", "--for=create")
+    cluster.kubectl("wait", "--namespace=kube-system", "pods", "--all", "--for=condition=Ready")
+    root, expected = cluster.data_dir / "nodes/w1/pods", directories()
+    eventually(lambda: set(os.listdir(root)) == expected, "each Pod has a directory")
+    for name in expected:
+        (root / name / "kept").touch()
+    (root / "of-an-earlier-supervisor").mkdir()
+    eventually(lambda: set(os.listdir(root)) == expected, "the orphan is removed")
+    assert {file.parent.name for file in root.glob("*/kept")} == expected
+
+
+def test_a_backup_agent_reaches_a_local_volume_through_its_pod(cluster: Cluster, tmp_path: Path):
+    in_node(cluster, "w1", f"mkdir -p {tmp_path}; echo saved >{tmp_path}/file")
+    on_w1 = {"matchExpressions": [{"key": "kubernetes.io/hostname", "operator": "In", "values": ["w1"]}]}
+    common, size = {"accessModes": ["ReadWriteOnce"], "storageClassName": ""}, {"storage": "1Mi"}
+    local = {"local": {"path": str(tmp_path)}, "nodeAffinity": {"required": {"nodeSelectorTerms": [on_w1]}}}
+    create(cluster, "v1", "PersistentVolume", "disk", spec=common | local | {"capacity": size})
+    create(cluster, "v1", "PersistentVolumeClaim", "data", spec=common | {"resources": {"requests": size}})
+    volumes = [{"name": "data", "persistentVolumeClaim": {"claimName": "data"}}]
+    user = pod_spec(container={"volumeMounts": [{"name": "data", "mountPath": "/data"}]}, volumes=volumes)
+    backup = agent("w1", {"/pods": "/var/lib/kubelet/pods"}, None, {"mountPropagation": "HostToContainer"})
+    start(cluster, {"backup": backup})
+    start(cluster, {"user": user})
+    uid = cluster.get("pod", "user")["metadata"]["uid"]
+    volume = f"/pods/{uid}/volumes/kubernetes.io~local-volume/disk"
+    assert in_pod(cluster, "backup", f"cat {volume}/file; echo restored >{volume}/file") == "saved"
+    assert in_pod(cluster, "user", "cat /data/file") == "restored"
+    assert os.listdir(cluster.data_dir / f"nodes/w1{volume}") == [], "deleting the data directory cannot reach it"
+    cluster.kubectl("delete", "pod/user", "pvc/data", "pv/disk")
+    eventually(lambda: uid not in in_pod(cluster, "backup", "ls /pods; cat /proc/mounts"), "the volume is unmounted")
+    assert in_node(cluster, "w1", f"cat {tmp_path}/file") == "restored"
+    cluster.kubectl("delete", "pod", "backup")
 
 
 def test_two_nodes_that_write_to_one_host_path(cluster: Cluster, tmp_path: Path):

@@ -1,4 +1,8 @@
-"""Keeps the mirror Pods of actors in step with the supervisor. Changing or deleting a Pod does not affect its actor."""
+"""Keeps the mirror Pods of actors in step with the supervisor. Changing or deleting a Pod does not affect its actor.
+
+Like a static Pod, each has a directory that is named after its hash. Node agents such as Velero's refuse to start if a
+running Pod has none. The kubelet removes it as an orphan when the Pod is gone.
+"""
 
 from __future__ import annotations
 
@@ -16,6 +20,7 @@ from kubus.actors.kubelet.resources import PODS
 from kubus.api.addresses import nodes_gateway
 from kubus.api.errors import ApiError
 from kubus.api.monitoring.targets import NAMESPACE, is_actor_pod
+from kubus.api.objects.pods import MIRROR_ANNOTATION
 from kubus.bus import BusError, Client, RemoteError
 from kubus.bus.address import ipc_endpoint
 from kubus.runtime.actor import Setup
@@ -34,6 +39,7 @@ class ActorPods:
     def __init__(self, node: str, addresses: Sequence[str], setup: Setup, client: Client, shared: SharedDependencies):
         self._node, self._addresses = node, addresses
         self._setup, self._client, self._shared = setup, client, shared
+        self._paths = shared.paths_of(node) if shared.services is not None else None  # a simulated node has no files
         self._wake = asyncio.Event()
 
     def schedule_sync(self) -> None:
@@ -47,7 +53,7 @@ class ActorPods:
             self._wake.clear()
             try:
                 await self._sync()
-            except (ApiError, BusError) as error:
+            except (ApiError, BusError, OSError) as error:
                 retries.record_failure(error)
             else:
                 retries.record_success()
@@ -97,3 +103,5 @@ class ActorPods:
             if status != pod.get("status"):
                 updated: Pod = {**pod, "status": status}
                 await api.update(PODS, updated, "status")
+            if self._paths is not None:  # last, so that a full disk does not keep the status from being written
+                self._paths.pod(wanted["metadata"]["annotations"][MIRROR_ANNOTATION]).mkdir(parents=True, exist_ok=True)

@@ -81,7 +81,7 @@ from kubus.api.client.events import EventRecorder
 from kubus.api.config import SHUTDOWN_SLACK_S, SYSTEM_CRITICAL, KubeletConfig, PriorityGrace
 from kubus.api.monitoring.targets import format_node_targets, is_actor_pod
 from kubus.api.objects.local_volumes import INSTANCE_LABEL, SIMULATED_STORE, STORE_LABEL
-from kubus.api.objects.pods import is_mirror, priority
+from kubus.api.objects.pods import MIRROR_ANNOTATION, is_mirror, priority
 from kubus.api.quantity import bytes_of, cpu_millis
 from kubus.node.images.pull_records import PullRecords, VerificationPolicy
 from kubus.node.standard_paths import runtime_socket
@@ -172,7 +172,7 @@ class NodeKubelet:
         )  # fmt: skip
         self.writer = StatusWriter(shared.api, shared.status_writes, shared.log, self.record_pod_event)
         deps = self.dependencies = self._worker_dependencies()
-        self.pods = NodePods(deps, lambda: shared.pods.has_synced)
+        self.pods = NodePods(deps, lambda: shared.pods.has_synced, self._actor_pod_hashes)
         self.sampler = self._create_sampler(deps.files)
         self.eviction = self._create_eviction_manager()
         self._eviction_check: cluster_time.Timer | None = None  # set from scheduling a check until it ends
@@ -269,6 +269,10 @@ class NodeKubelet:
         }
 
     # -- parts ------------------------------------------------------------------------------------------------------
+
+    def _actor_pod_hashes(self) -> set[str]:
+        pods = self._shared.pods.by_index(BY_NODE_INDEX, self.name)
+        return {pod["metadata"]["annotations"][MIRROR_ANNOTATION] for pod in pods if is_actor_pod(pod)}
 
     async def _set_up_network(self, pod_cidrs: Sequence[str]) -> None:
         await self.driver.ensure_network(pod_cidrs)

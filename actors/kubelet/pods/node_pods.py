@@ -7,7 +7,7 @@ down. Orphans are terminated and removed only after both the Pod informer and th
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from contextlib import AbstractContextManager
 from typing import TYPE_CHECKING
 
@@ -30,10 +30,15 @@ ORPHAN_CHECK_INTERVAL_S = 10.0  # interval between checks for orphans
 
 
 class NodePods:
-    def __init__(self, deps: WorkerDependencies, has_synced: Callable[[], bool]):
-        """Start without Pod workers. `has_synced` returns whether the Pod informer has completed its initial list."""
+    def __init__(
+        self, deps: WorkerDependencies, has_synced: Callable[[], bool], actor_pod_hashes: Callable[[], Collection[str]]
+    ):
+        """Start without Pod workers. `has_synced` returns whether the Pod informer has completed its initial list.
+
+        `actor_pod_hashes` names the directories of the actors' mirror Pods, which have no workers but are not orphans.
+        """
         self._deps = deps
-        self._has_synced = has_synced
+        self._has_synced, self._actor_pod_hashes = has_synced, actor_pod_hashes
         self._workers: dict[str, PodWorker] = {}
         self._on_finished = self._on_worker_finished  # one bound method for all workers
         self._by_key: dict[str, str] = {}
@@ -142,8 +147,9 @@ class NodePods:
     def _clean_up_orphans(self) -> None:
         there = (*self._deps.pleg.uids(), *self._deps.driver.pods_with_cgroups())
         known = dict.fromkeys(there, UNKNOWN_POD) | self._deps.files.pods_on_disk()
+        in_use = self._actor_pod_hashes()
         for uid, key in known.items():
-            if uid not in self._workers and self._can_detect_orphans():
+            if uid not in self._workers and uid not in in_use and self._can_detect_orphans():
                 self._terminate_orphan(uid, key)
 
     def _add_worker(self, pod: Pod) -> PodWorker:

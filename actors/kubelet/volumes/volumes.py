@@ -320,6 +320,8 @@ class Volumes:
         if location is not None:
             _check_volume_data_exists(location)
             self._check_host_path(path, location.kind)
+            if location.is_owned and location.is_node_path:
+                self._bind_local_volume(path, self._paths.volume(pods.uid(pod), "local-volume", location.name))
             return
         if "emptyDir" in volume:
             self._prepare_empty_dir(path, volume["emptyDir"] or {}, group, pod, sources)
@@ -335,6 +337,14 @@ class Volumes:
         atomic.write(path, content.build_volume_files(pod, volume, sources, tokens), group)
         for nested in _nested_mount_paths(pod, volume["name"]):  # the runtime cannot write to a read-only volume
             mounting.create_mount_point_in_volume(path, nested)
+
+    def _bind_local_volume(self, source: Path, target: Path) -> None:
+        """Mount a local PersistentVolume in its Pod's directory, where backup agents look for it.
+
+        Without a mount namespace, a user who deletes the data directory by hand would also delete the volume's files.
+        """
+        if self._paths.has_namespaces and not (target.exists() and target.samefile(source)):
+            mounting.bind_subpath(source, ".", target)
 
     def _check_host_path(self, path: Path, kind: str) -> None:
         is_created = not kind or kind.endswith("OrCreate")  # without a type, the container runtime creates a directory
