@@ -154,7 +154,7 @@ class ProxyActor(Actor):
         self._address = own_address = config.nodes[setup.node].address
         self._local_nodes = {name for name, node in config.nodes.items() if node.address == own_address}
         self._others: Informer | None = None  # Nodes of other machines
-        if gateway or any(node.address != own_address for node in config.nodes.values()):
+        if gateway or any(node.address for node in config.nodes.values()):  # machines can also join later
             self._others = Informer(self.api.source("nodes"), name="remote nodes", log=self.log)
             self._others.on_change(lambda key, old, new: self._on_other_node(key, new))
             number = vxlan_network_id(config.name, config.network.pod_cidrs[0])
